@@ -4,22 +4,9 @@ use std::collections::BTreeMap;
 use std::time::Duration;
 
 use quorate_types::mutants::{Mutant, planted};
-use quorate_types::{KeyspaceId, Level, Mono, NodeId};
+use quorate_types::{KeyspaceId, Level, Mono, NodeId, ReadRepairPolicy};
 
 use crate::tag::Tag;
-
-/// How reads repair stale replicas.
-#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
-pub enum ReadRepairPolicy {
-    /// Before the answer, the newest record is written to the stale replicas among those that answered, until as many
-    /// hold it as the level needs. Makes quorum reads of a key monotonic across clients.
-    #[default]
-    Blocking,
-    /// After the answer, all `n` replicas are compared and stale ones are repaired, at any level.
-    Background,
-    /// No repair.
-    Off,
-}
 
 /// How one keyspace is replicated, read and written.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]

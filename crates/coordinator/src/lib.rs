@@ -111,11 +111,12 @@ mod tag;
 mod truncation;
 mod write;
 
-pub use config::{CoordinatorConfig, HedgePolicy, KeyspacePolicy, ReadRepairPolicy};
+pub use config::{CoordinatorConfig, HedgePolicy, KeyspacePolicy};
 pub use coordinator::{Coordinator, InFlight};
 pub use counters::Counters;
 pub use effect::{Effect, IfBehind, PageAsk};
 pub use limits::Load;
+pub use quorate_types::ReadRepairPolicy;
 pub use request::{
     Attempt, ClientExplain, ClientPage, ClientRead, ClientWrite, Liveness, Origin, PageHandle, PageReply,
     Part, ReadHandle, ReadReply, StampHandle, UnstampedWrite, WriteHandle,

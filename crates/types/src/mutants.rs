@@ -11,6 +11,19 @@
 //! acknowledgements of an earlier link (a closed link's messages are dropped); a log that is not synced before the manifest
 //! (under `always` the replay point is durable).
 
+/// Plants a bug in one statement of its own, which a reader can skip: the code around it is the production code.
+///
+/// `mutant!(Name => what goes wrong)` or `mutant!(Name if condition => what goes wrong)`. It is type-checked in every
+/// build, so it stays in step with the code around it.
+#[macro_export]
+macro_rules! mutant {
+    ($name:ident $(if $condition:expr)? => $bug:expr) => {
+        if $crate::mutants::planted($crate::mutants::Mutant::$name) $(&& $condition)? {
+            $bug;
+        }
+    };
+}
+
 /// Whether this bug is in force here.
 #[cfg(not(feature = "mutants"))]
 #[inline]

@@ -13,7 +13,7 @@ use quorate_wire::{FullIf, ReadResult, ResponseBody};
 use super::merged::MergedRecord;
 use super::progress::{Progress, Reason, hedge_delay, nearest_first};
 use super::repair::Repairs;
-use crate::config::ReadRepairPolicy;
+use crate::ReadRepairPolicy;
 use crate::context::Context;
 use crate::effect::{Effect, IfBehind};
 use crate::plan::Plan;

@@ -1,0 +1,17 @@
+//! The read repair policy of a keyspace.
+
+use serde::{Deserialize, Serialize};
+
+/// How reads repair stale replicas.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(rename_all = "snake_case")]
+pub enum ReadRepairPolicy {
+    /// Before the answer, the newest record is written to the stale replicas among those that answered, until as many
+    /// hold it as the level needs. Makes quorum reads of a key monotonic across clients.
+    #[default]
+    Blocking,
+    /// After the answer, all `n` replicas are compared and stale ones are repaired, at any level.
+    Background,
+    /// No repair.
+    Off,
+}
