@@ -30,36 +30,36 @@ struct Crate {
     below: &'static [&'static str],
 }
 
-const fn house(name: &'static str, kind: Kind, below: &'static [&'static str]) -> Crate {
+const fn entry(name: &'static str, kind: Kind, below: &'static [&'static str]) -> Crate {
     Crate { name, kind, below }
 }
 
 /// The arrows: each crate with what it may know. The root package may know all of them.
 const CRATES: &[Crate] = &[
-    house("types", Kind::Pure, &[]),
-    house("wal", Kind::Disk, &[]),
-    house("ring", Kind::Pure, &["types"]),
-    house("wire", Kind::Pure, &["types"]),
-    house("membership", Kind::Pure, &["types", "ring", "wire"]),
-    house("resp", Kind::Pure, &["types", "wire"]),
-    house("http", Kind::Driver, &["types", "wire"]),
-    house("store", Kind::Disk, &["types", "wal"]),
-    house("coordinator", Kind::Pure, &["types", "ring", "wire"]),
-    house("antientropy", Kind::Pure, &["types", "wire"]),
-    house(
+    entry("types", Kind::Pure, &[]),
+    entry("wal", Kind::Disk, &[]),
+    entry("ring", Kind::Pure, &["types"]),
+    entry("wire", Kind::Pure, &["types"]),
+    entry("membership", Kind::Pure, &["types", "ring", "wire"]),
+    entry("resp", Kind::Pure, &["types", "wire"]),
+    entry("http", Kind::Driver, &["types", "wire"]),
+    entry("store", Kind::Disk, &["types", "wal"]),
+    entry("coordinator", Kind::Pure, &["types", "ring", "wire", "membership"]),
+    entry("antientropy", Kind::Pure, &["types", "wire"]),
+    entry(
         "node",
         Kind::Pure,
         &["types", "ring", "wire", "store", "coordinator", "membership", "antientropy"],
     ),
-    house("transport", Kind::Driver, &["types", "wire"]),
-    house("client", Kind::Driver, &["types", "ring", "wire", "transport"]),
-    house(
+    entry("transport", Kind::Driver, &["types", "wire"]),
+    entry("client", Kind::Driver, &["types", "ring", "wire", "transport"]),
+    entry(
         "server",
         Kind::Driver,
         &["types", "wal", "ring", "wire", "resp", "http", "store", "coordinator", "node", "transport"],
     ),
-    house("checker", Kind::Pure, &["types", "wire", "coordinator"]),
-    house(
+    entry("checker", Kind::Pure, &["types", "wire", "coordinator"]),
+    entry(
         "sim",
         Kind::Disk,
         &["types", "wal", "ring", "wire", "store", "coordinator", "node", "transport", "checker"],

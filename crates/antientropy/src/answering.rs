@@ -25,8 +25,10 @@ pub(crate) type SealedAnswers = BTreeMap<u64, SealedAnswer>;
 /// How the bucket differs here; `None`: it is equal. `purged` returns up to when all its replicas were equal.
 pub(crate) fn compare(
     replica: &dyn Replica,
-    (node, from): (NodeId, NodeId),
-    (stage, summary): (Stage, BucketSummary),
+    node: NodeId,
+    from: NodeId,
+    stage: Stage,
+    summary: BucketSummary,
     purged: impl Fn(BucketId) -> Timestamp,
 ) -> Option<DifferenceKind> {
     let bucket = summary.bucket;

@@ -15,7 +15,7 @@ pub enum Effect {
         /// Identifies the request.
         ticket: u64,
         /// The request.
-        question: Question,
+        request: Request,
         /// Whether an incomplete replica may answer.
         source: Source,
     },
@@ -109,7 +109,7 @@ pub enum PullScope {
 
 /// A request to a replica.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub enum Question {
+pub enum Request {
     /// Which of these buckets are equal there? All use one connection
     /// ([`Replica::connection`](crate::Replica::connection)).
     Compare {
@@ -145,19 +145,19 @@ pub enum Question {
     },
 }
 
-impl Question {
+impl Request {
     /// The bucket of the request; the first one of several.
     pub fn bucket(&self) -> BucketId {
         match self {
-            Question::Compare { buckets, .. } => buckets[0].bucket,
-            Question::Outline { bucket, .. }
-            | Question::Read { bucket, .. }
-            | Question::Page { bucket, .. } => *bucket,
+            Request::Compare { buckets, .. } => buckets[0].bucket,
+            Request::Outline { bucket, .. } | Request::Read { bucket, .. } | Request::Page { bucket, .. } => {
+                *bucket
+            }
         }
     }
 }
 
-/// The answer to a [`Question`].
+/// The answer to a [`Request`].
 #[derive(Clone, Debug, PartialEq)]
 pub enum Answer {
     /// To `Compare`: the buckets that differ.

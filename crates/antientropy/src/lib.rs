@@ -1,5 +1,7 @@
 //! Anti-entropy: replicas of a bucket find differences, pull what they lack, and agree on what can be purged.
 //!
+//! Internal to Quorate: its interface may change with any release.
+//!
 //! An [`AntiEntropy`] serves one shard. Time, answers and requests of peers come in as calls; requests, records to
 //! apply and log entries go out as [`Effect`]s. It reads the shard's data through [`Replica`].
 //!
@@ -37,7 +39,7 @@ mod replica;
 mod rounds;
 mod status;
 
-pub use effect::{Answer, Applied, Effect, PullScope, Pulled, Question, Source};
+pub use effect::{Answer, Applied, Effect, PullScope, Pulled, Request, Source};
 pub use machine::{AntiEntropy, RepairConfig};
 pub use replica::{HeldRecord, Replica};
 pub use status::{BucketReport, RepairStatus};

@@ -4,13 +4,12 @@ use std::collections::BTreeMap;
 use std::time::Duration;
 
 use bytes::Bytes;
-use quorate_types::mutants::{Mutant, planted};
-use quorate_types::{AsOf, BucketId, Mono, NodeId, Now, Refusal, Timestamp};
+use quorate_types::{AsOf, BucketId, Mono, NodeId, Now, Refusal, Timestamp, mutant};
 use quorate_wire::{BucketSummary, Compare, Difference, DifferenceKind, Stage};
 
 use crate::answering::{SealedAnswer, SealedAnswers, compare};
 use crate::budget::Budget;
-use crate::effect::{Answer, Applied, Effect, PullScope, Question, Source};
+use crate::effect::{Answer, Applied, Effect, PullScope, Request, Source};
 use crate::proof::Proofs;
 use crate::pulls::Pulls;
 use crate::purges::Purges;
@@ -110,9 +109,8 @@ impl AntiEntropy {
         }
         let written = Timestamp::from_parts(before(now, self.config.settle), u16::MAX);
         let purges = &self.purges;
-        let batches = self
-            .rounds
-            .compare_settled((now.mono, written), replica, |bucket| purges.proven(replica, bucket));
+        let batches =
+            self.rounds.compare_settled(now.mono, written, replica, |bucket| purges.proven(replica, bucket));
         self.compare(Stage::Written(written), batches, out);
         self.announce_proven(now, replica, out);
         self.prove(now, replica, out);
@@ -143,11 +141,11 @@ impl AntiEntropy {
     ) {
         match (self.pending.remove(&ticket), answer) {
             (Some(Pending::Compare { to, stage, buckets }), Answer::Compared(Ok(differences))) => {
-                self.on_compared(now, (to, stage), (&buckets, &differences), replica);
+                self.on_compared(now, to, stage, &buckets, &differences, replica);
             }
             (Some(Pending::Compare { stage, buckets, .. }), _) => self.on_not_compared(stage, &buckets),
             (Some(Pending::Pull { pull, key }), answer) => {
-                let found = self.pulls.on_answer((now.mono, replica), (pull, key), answer);
+                let found = self.pulls.on_answer(now.mono, replica, pull, key, answer);
                 for (bucket, (key, record)) in
                     found.into_iter().flat_map(|(bucket, all)| all.into_iter().map(move |one| (bucket, one)))
                 {
@@ -176,16 +174,19 @@ impl AntiEntropy {
     }
 
     /// A replica compares its buckets with ours. `reply` is the shard's id of the request.
+    #[expect(clippy::too_many_arguments, reason = "a request, its sender and its id")]
     pub fn on_compare(
         &mut self,
         now: Now,
-        (from, reply): (NodeId, u64),
+        from: NodeId,
+        reply: u64,
         request: &Compare,
         replica: &dyn Replica,
         out: &mut Vec<Effect>,
     ) {
         let mut differences = Vec::new();
-        let mut to_seal = Vec::new();
+        let (mut to_seal, mut seals) = (Vec::new(), true);
+        mutant!(PurgeUnsealed => seals = false);
         let latest = Timestamp::from_parts(before(now, self.config.purge_delay / 2), 0);
         for (index, &summary) in (0..).zip(&request.buckets) {
             let kind = match request.stage {
@@ -195,11 +196,11 @@ impl AntiEntropy {
                 }
                 // A fast clock must not seal partitions that others write to now.
                 Stage::Sealed(through) if through > latest => Some(DifferenceKind::Refused),
-                Stage::Sealed(_) if !planted(Mutant::PurgeUnsealed) => {
+                Stage::Sealed(_) if seals => {
                     to_seal.push((index, summary));
                     continue;
                 }
-                stage => self.differs(now, from, (stage, summary), replica),
+                stage => self.differs(now, from, stage, summary, replica),
             };
             differences.extend(kind.map(|kind| Difference { index, kind }));
         }
@@ -211,7 +212,7 @@ impl AntiEntropy {
         self.answers
             .insert(first, SealedAnswer { from, to: reply, through, differences, open: to_seal.len() });
         for (index, summary) in to_seal {
-            self.seal(SealedFor::Answer { first, index, summary }, (summary.bucket, through), out);
+            self.seal(SealedFor::Answer { first, index, summary }, summary.bucket, through, out);
         }
     }
 
@@ -220,14 +221,23 @@ impl AntiEntropy {
         match self.seals.remove(&ticket) {
             Some(SealedFor::Proof(bucket)) => {
                 let purged = self.purges.proven(replica, bucket);
-                if let Some((through, batches)) = self.proofs.on_sealed((self.node, replica), bucket, purged)
-                {
-                    let questions = self.compare(Stage::Sealed(through), batches, out);
-                    self.proofs.on_questions_sent(questions);
+                if let Some((through, batches)) = self.proofs.on_sealed(self.node, replica, bucket, purged) {
+                    let requests = self.compare(Stage::Sealed(through), batches, out);
+                    self.proofs.on_requests_sent(requests);
                 }
             }
             Some(SealedFor::Answer { first, index, summary }) => {
-                self.on_sealed_answer(now, (first, index), summary, replica, out);
+                let Some(answer) = self.answers.get(&first) else { return };
+                let (from, through) = (answer.from, answer.through);
+                let kind = self.differs(now, from, Stage::Sealed(through), summary, replica);
+                let Some(answer) = self.answers.get_mut(&first) else { return };
+                answer.differences.extend(kind.map(|kind| Difference { index, kind }));
+                answer.open -= 1;
+                if answer.open == 0
+                    && let Some(SealedAnswer { to, differences, .. }) = self.answers.remove(&first)
+                {
+                    out.push(Effect::Reply { to, result: Ok(differences) });
+                }
             }
             None => {}
         }
@@ -256,25 +266,19 @@ impl AntiEntropy {
         self.rounds.reports()
     }
 
-    fn ask(
-        &mut self,
-        (to, source): (NodeId, Source),
-        pending: Pending,
-        question: Question,
-        out: &mut Vec<Effect>,
-    ) {
+    fn ask(&mut self, to: NodeId, source: Source, pending: Pending, request: Request, out: &mut Vec<Effect>) {
         self.last_ticket += 1;
         self.pending.insert(self.last_ticket, pending);
-        out.push(Effect::Ask { to, ticket: self.last_ticket, question, source });
+        out.push(Effect::Ask { to, ticket: self.last_ticket, request, source });
     }
 
     /// Sends comparisons. Returns how many.
     fn compare(&mut self, stage: Stage, batches: Batches, out: &mut Vec<Effect>) -> usize {
         let mut sent = 0;
-        for (to, question) in batches.into_questions(stage) {
-            let Question::Compare { buckets, .. } = &question else { continue };
+        for (to, request) in batches.into_requests(stage) {
+            let Request::Compare { buckets, .. } = &request else { continue };
             let buckets = buckets.clone();
-            self.ask((to, Source::Complete), Pending::Compare { to, stage, buckets }, question, out);
+            self.ask(to, Source::Complete, Pending::Compare { to, stage, buckets }, request, out);
             sent += 1;
         }
         if matches!(stage, Stage::Now | Stage::Written(_)) {
@@ -283,11 +287,14 @@ impl AntiEntropy {
         sent
     }
 
+    #[expect(clippy::too_many_arguments, reason = "a request and its answer")]
     fn on_compared(
         &mut self,
         now: Now,
-        (from, stage): (NodeId, Stage),
-        (buckets, differences): (&[BucketSummary], &[Difference]),
+        from: NodeId,
+        stage: Stage,
+        buckets: &[BucketSummary],
+        differences: &[Difference],
         replica: &dyn Replica,
     ) {
         let differing_at: BTreeMap<u32, DifferenceKind> =
@@ -297,7 +304,7 @@ impl AntiEntropy {
             let bucket = summary.bucket;
             let Some(&kind) = differing_at.get(&index) else {
                 self.on_equal(stage, bucket, from, replica);
-                self.on_proven(now, (bucket, summary.purged), replica);
+                self.on_proven(now, bucket, summary.purged, replica);
                 continue;
             };
             unequal.push(bucket);
@@ -307,10 +314,10 @@ impl AntiEntropy {
                 continue;
             }
             if matches!(stage, Stage::Now | Stage::Written(_)) {
-                self.rounds.on_unequal(now.wall_ms, replica, (bucket, from));
+                self.rounds.on_unequal(now.wall_ms, replica, bucket, from);
             }
             let Some(purged) = purged else { continue };
-            self.on_proven(now, (bucket, purged), replica);
+            self.on_proven(now, bucket, purged, replica);
             self.pulls.want(bucket, from, PullScope::Settled);
         }
         self.on_stage_answered(stage, unequal);
@@ -343,7 +350,7 @@ impl AntiEntropy {
         }
         let through = Timestamp::from_parts(before(now, self.config.purge_delay), 0);
         for bucket in self.proofs.begin(replica, through) {
-            self.seal(SealedFor::Proof(bucket), (bucket, through), out);
+            self.seal(SealedFor::Proof(bucket), bucket, through, out);
         }
     }
 
@@ -352,15 +359,15 @@ impl AntiEntropy {
         let Some((through, buckets)) = self.proofs.take_proven() else { return };
         let mut batches = Batches::default();
         for bucket in buckets {
-            self.on_proven(now, (bucket, through), replica);
+            self.on_proven(now, bucket, through, replica);
             batches.add_all(replica, self.node, BucketSummary { bucket, digest: 0, purged: through });
         }
         self.compare(Stage::Proven, batches, out);
     }
 
-    fn on_proven(&mut self, now: Now, proven: (BucketId, Timestamp), replica: &dyn Replica) {
-        if proven.1 > Timestamp(0) && !replica.is_behind(proven.0) {
-            self.purges.on_proven((now.mono, self.config.purge_delay), replica, proven);
+    fn on_proven(&mut self, now: Now, bucket: BucketId, through: Timestamp, replica: &dyn Replica) {
+        if through > Timestamp(0) && !replica.is_behind(bucket) {
+            self.purges.on_proven(now.mono, self.config.purge_delay, replica, bucket, through);
         }
     }
 
@@ -392,8 +399,8 @@ impl AntiEntropy {
                 if matches!(scope, PullScope::Everything(_)) { Timestamp(u64::MAX) } else { settled };
             AsOf::settled(written, purges.proven(replica, bucket))
         });
-        while let Some((to, pull, key, question)) = self.pulls.next_question(now.mono) {
-            self.ask(to, Pending::Pull { pull, key }, question, out);
+        while let Some(((to, source), pull, key, request)) = self.pulls.next_request(now.mono) {
+            self.ask(to, source, Pending::Pull { pull, key }, request, out);
         }
     }
 
@@ -402,14 +409,15 @@ impl AntiEntropy {
         &mut self,
         now: Now,
         from: NodeId,
-        (stage, summary): (Stage, BucketSummary),
+        stage: Stage,
+        summary: BucketSummary,
         replica: &dyn Replica,
     ) -> Option<DifferenceKind> {
         let purges = &self.purges;
         let purged = |bucket| purges.proven(replica, bucket);
-        let kind = compare(replica, (self.node, from), (stage, summary), purged);
+        let kind = compare(replica, self.node, from, stage, summary, purged);
         if matches!(kind, None | Some(DifferenceKind::Digest { .. })) && summary.purged > Timestamp(0) {
-            self.on_proven(now, (summary.bucket, summary.purged), replica);
+            self.on_proven(now, summary.bucket, summary.purged, replica);
         }
         if kind.and_then(differing).is_some() && stage != Stage::Now {
             self.has_changed = true;
@@ -418,36 +426,10 @@ impl AntiEntropy {
         kind
     }
 
-    fn seal(
-        &mut self,
-        sealed_for: SealedFor,
-        (bucket, through): (BucketId, Timestamp),
-        out: &mut Vec<Effect>,
-    ) {
+    fn seal(&mut self, sealed_for: SealedFor, bucket: BucketId, through: Timestamp, out: &mut Vec<Effect>) {
         self.last_ticket += 1;
         self.seals.insert(self.last_ticket, sealed_for);
         out.push(Effect::Seal { ticket: self.last_ticket, bucket, through });
-    }
-
-    fn on_sealed_answer(
-        &mut self,
-        now: Now,
-        (first, index): (u64, u32),
-        summary: BucketSummary,
-        replica: &dyn Replica,
-        out: &mut Vec<Effect>,
-    ) {
-        let Some(answer) = self.answers.get(&first) else { return };
-        let (from, through) = (answer.from, answer.through);
-        let kind = self.differs(now, from, (Stage::Sealed(through), summary), replica);
-        let Some(answer) = self.answers.get_mut(&first) else { return };
-        answer.differences.extend(kind.map(|kind| Difference { index, kind }));
-        answer.open -= 1;
-        if answer.open == 0
-            && let Some(SealedAnswer { to, differences, .. }) = self.answers.remove(&first)
-        {
-            out.push(Effect::Reply { to, result: Ok(differences) });
-        }
     }
 }
 

@@ -8,8 +8,7 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use quorate_types::mutants::{Mutant, planted};
-use quorate_types::{AsOf, BucketId, Cut, NodeId, Timestamp};
+use quorate_types::{AsOf, BucketId, Cut, NodeId, Timestamp, mutant};
 use quorate_wire::BucketSummary;
 
 use crate::replica::Replica;
@@ -57,7 +56,8 @@ impl Proofs {
     /// A bucket is sealed here. Once all are, returns the comparisons for the other replicas.
     pub(crate) fn on_sealed(
         &mut self,
-        (node, replica): (NodeId, &dyn Replica),
+        node: NodeId,
+        replica: &dyn Replica,
         bucket: BucketId,
         purged: Timestamp,
     ) -> Option<(Timestamp, Batches)> {
@@ -67,7 +67,8 @@ impl Proofs {
         let sealed: Vec<BucketSummary> = proof.buckets.values().copied().collect::<Option<_>>()?;
         let mut batches = Batches::default();
         for summary in sealed {
-            if !batches.add_all(replica, node, summary) && !planted(Mutant::PurgeOneMissing) {
+            if !batches.add_all(replica, node, summary) {
+                mutant!(PurgeOneMissing => continue);
                 proof.buckets.remove(&summary.bucket);
             }
         }
@@ -80,9 +81,9 @@ impl Proofs {
     }
 
     /// The number of comparisons that were sent.
-    pub(crate) fn on_questions_sent(&mut self, questions: usize) {
+    pub(crate) fn on_requests_sent(&mut self, requests: usize) {
         if let Some(proof) = &mut self.running {
-            proof.open = questions;
+            proof.open = requests;
         }
     }
 

@@ -10,7 +10,7 @@ use bytes::Bytes;
 use quorate_types::{AsOf, BucketId, Cut, ListedKey, NodeId, PageStart, Record, Refusal, Timestamp};
 use quorate_wire::{FullIf, Outline, Outlined, PageResult, ReadResult};
 
-use crate::effect::{Answer, Applied, PullScope, Question, Source};
+use crate::effect::{Answer, Applied, PullScope, Request, Source};
 use crate::replica::Replica;
 
 /// Most reads in flight per pull.
@@ -61,7 +61,8 @@ enum Step {
 impl Pull {
     pub(crate) fn new(
         replica: &dyn Replica,
-        (bucket, from): (BucketId, NodeId),
+        bucket: BucketId,
+        from: NodeId,
         scope: PullScope,
         as_of: AsOf,
     ) -> Pull {
@@ -89,32 +90,32 @@ impl Pull {
     }
 
     /// The next request that may be sent now, with its key if it has one.
-    pub(crate) fn next_question(&mut self) -> Option<(Question, Option<Bytes>)> {
+    pub(crate) fn next_request(&mut self) -> Option<(Request, Option<Bytes>)> {
         if self.has_failed || self.applying > APPLYING_MAX {
             return None;
         }
         let (bucket, as_of) = (self.bucket, self.as_of);
-        let question = match self.keys.front() {
+        let request = match self.keys.front() {
             Some((_, full)) => {
                 let open_max = if *full == FullIf::Always { 1 } else { READS_MAX };
                 let (key, full) = self.keys.pop_front_if(|_| self.open < open_max)?;
-                (Question::Read { bucket, key: key.clone(), full }, Some(key))
+                (Request::Read { bucket, key: key.clone(), full }, Some(key))
             }
             None if self.open > 0 => return None,
             None => match &self.step {
                 Step::Ranges(cut) => {
-                    (Question::Outline { bucket, as_of, outline: Outline::Ranges(*cut) }, None)
+                    (Request::Outline { bucket, as_of, outline: Outline::Ranges(*cut) }, None)
                 }
                 Step::Keys { cut, ranges, after } => {
                     let outline = Outline::Keys { cut: *cut, range: *ranges.last()?, after: after.clone() };
-                    (Question::Outline { bucket, as_of, outline }, None)
+                    (Request::Outline { bucket, as_of, outline }, None)
                 }
-                Step::Page(start) => (Question::Page { bucket, start: start.clone() }, None),
+                Step::Page(start) => (Request::Page { bucket, start: start.clone() }, None),
                 Step::Done => return None,
             },
         };
         self.open += 1;
-        Some(question)
+        Some(request)
     }
 
     /// An answer arrived. Returns the records to apply.
@@ -132,7 +133,7 @@ impl Pull {
             }
             (Answer::Outlined(Outlined::Keys { entries, done, purged }), None) => {
                 let last = entries.last().filter(|_| !done).map(|listed| listed.key.clone());
-                self.on_keys(replica, entries, (last, purged))
+                self.on_keys(replica, entries, last, purged)
             }
             (Answer::Page(PageResult::Page { entries, done }), None) => {
                 let last = entries.last().filter(|_| !done).map(|(key, _)| key.clone());
@@ -225,7 +226,8 @@ impl Pull {
         &mut self,
         replica: &dyn Replica,
         entries: Vec<ListedKey>,
-        (last, purged): (Option<Bytes>, Timestamp),
+        last: Option<Bytes>,
+        purged: Timestamp,
     ) -> Vec<(Bytes, Record)> {
         let Step::Keys { cut, ranges, after } = &mut self.step else { return self.fail() };
         let mut deleted = Vec::new();
@@ -338,10 +340,9 @@ mod tests {
     fn an_older_copy_deletes_what_all_others_have_purged_though_it_was_purged_itself_since_that_was_written()
     {
         let as_of = AsOf::settled(Timestamp(u64::MAX), Timestamp(100));
-        let mut pull =
-            Pull::new(&OneKey, (BUCKET, NodeId(2)), PullScope::Everything(Source::Complete), as_of);
+        let mut pull = Pull::new(&OneKey, BUCKET, NodeId(2), PullScope::Everything(Source::Complete), as_of);
         let mut answered = |answer| {
-            pull.next_question().expect("it is not over");
+            pull.next_request().expect("it is not over");
             pull.on_answer(&OneKey, None, Answer::Outlined(answer))
         };
         assert_eq!(answered(Outlined::Ranges { digests: vec![0], sealed: Timestamp(300) }), []);

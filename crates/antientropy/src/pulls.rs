@@ -11,7 +11,7 @@ use quorate_types::{AsOf, BucketId, Mono, NodeId, Record};
 use quorate_wire::{Outlined, PageResult, ReadResult};
 
 use crate::budget::Budget;
-use crate::effect::{Answer, Applied, Effect, PullScope, Pulled, Question, Source};
+use crate::effect::{Answer, Applied, Effect, PullScope, Pulled, Request, Source};
 use crate::pull::Pull;
 use crate::replica::Replica;
 
@@ -21,7 +21,7 @@ const ACTIVE_MAX: usize = 16;
 const ENTRY_BYTES: usize = 32;
 
 /// A request of a pull, with its key if it has one.
-pub(crate) type PullQuestion = ((NodeId, Source), u64, Option<Bytes>, Question);
+pub(crate) type PullQuestion = ((NodeId, Source), u64, Option<Bytes>, Request);
 
 #[derive(Debug)]
 pub(crate) struct Pulls {
@@ -65,7 +65,7 @@ impl Pulls {
         self.waiting.len() + self.active.len()
     }
 
-    /// When [`Pulls::next_question`] may return more if nothing else happens.
+    /// When [`Pulls::next_request`] may return more if nothing else happens.
     pub(crate) fn next_timer(&self) -> Option<Mono> {
         self.is_overdrawn.then(|| self.budget.next())
     }
@@ -78,29 +78,31 @@ impl Pulls {
             let Some((bucket, from)) = free else { return };
             let scope = self.waiting.remove(&(bucket, from)).unwrap_or(PullScope::Settled);
             self.next += 1;
-            self.active.insert(self.next, Pull::new(replica, (bucket, from), scope, as_of(bucket, scope)));
+            self.active.insert(self.next, Pull::new(replica, bucket, from, scope, as_of(bucket, scope)));
         }
     }
 
-    /// The next question that the budget allows.
-    pub(crate) fn next_question(&mut self, now: Mono) -> Option<PullQuestion> {
+    /// The next request that the budget allows.
+    pub(crate) fn next_request(&mut self, now: Mono) -> Option<PullQuestion> {
         self.is_overdrawn = now < self.budget.next() && !self.active.is_empty();
         if self.is_overdrawn {
             return None;
         }
         self.active.iter_mut().find_map(|(&id, pull)| {
-            let (question, key) = pull.next_question()?;
+            let (request, key) = pull.next_request()?;
             let source =
                 if let PullScope::Everything(source) = pull.scope { source } else { Source::Complete };
-            Some(((pull.from, source), id, key, question))
+            Some(((pull.from, source), id, key, request))
         })
     }
 
     /// An answer arrived. Returns the records to apply, with their bucket.
     pub(crate) fn on_answer(
         &mut self,
-        (now, replica): (Mono, &dyn Replica),
-        (pull, key): (u64, Option<Bytes>),
+        now: Mono,
+        replica: &dyn Replica,
+        pull: u64,
+        key: Option<Bytes>,
         answer: Answer,
     ) -> Option<(BucketId, Vec<(Bytes, Record)>)> {
         let bytes = bytes_of(&answer);

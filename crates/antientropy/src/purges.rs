@@ -27,9 +27,11 @@ impl Purges {
     /// All replicas of a bucket were equal up to a time. It is purged again if records that were dead by then arrived later.
     pub(crate) fn on_proven(
         &mut self,
-        (now, delay): (Mono, Duration),
+        now: Mono,
+        delay: Duration,
         replica: &dyn Replica,
-        (bucket, through): (BucketId, Timestamp),
+        bucket: BucketId,
+        through: Timestamp,
     ) {
         let is_new = through > self.proven(replica, bucket);
         if is_new {

@@ -8,11 +8,10 @@
 use std::collections::BTreeMap;
 use std::time::Duration;
 
-use quorate_types::mutants::{Mutant, planted};
-use quorate_types::{AsOf, BucketId, Cut, Mono, NodeId, Now, Timestamp};
+use quorate_types::{AsOf, BucketId, Cut, Mono, NodeId, Now, Timestamp, mutant};
 use quorate_wire::{BucketSummary, DifferenceKind, Stage};
 
-use crate::effect::Question;
+use crate::effect::Request;
 use crate::replica::Replica;
 use crate::status::BucketReport;
 
@@ -67,10 +66,10 @@ impl Batches {
         connection.is_some()
     }
 
-    pub(crate) fn into_questions(self, stage: Stage) -> impl Iterator<Item = (NodeId, Question)> {
+    pub(crate) fn into_requests(self, stage: Stage) -> impl Iterator<Item = (NodeId, Request)> {
         self.0.into_iter().flat_map(move |((to, _), buckets)| {
             let chunks: Vec<_> = buckets.chunks(BUCKETS_MAX).map(<[_]>::to_vec).collect();
-            chunks.into_iter().map(move |buckets| (to, Question::Compare { stage, buckets }))
+            chunks.into_iter().map(move |buckets| (to, Request::Compare { stage, buckets }))
         })
     }
 }
@@ -129,13 +128,15 @@ impl Rounds {
             let replicas = replica.replicas(bucket);
             let is_known =
                 |other| is_up(&other) && (other == node || led.equal & replica_bit(replicas, other) != 0);
-            let unknown = replicas.iter().copied().filter(|replica| !is_known(*replica));
-            let unknown = unknown.fold(0, |places, replica| places | replica_bit(replicas, replica));
-            led.mark_differing(now.wall_ms, unknown);
-            let down = replicas.iter().copied().filter(|replica| !is_up(replica));
-            let down = down.fold(0, |places, replica| places | replica_bit(replicas, replica));
-            (led.equal, led.as_of_ms) =
-                (if planted(Mutant::PurgeOneMissing) { down } else { 0 }, now.wall_ms);
+            let bits_without = |is_one: &dyn Fn(NodeId) -> bool| {
+                replicas
+                    .iter()
+                    .filter(|one| !is_one(**one))
+                    .fold(0, |bits, one| bits | replica_bit(replicas, *one))
+            };
+            led.mark_differing(now.wall_ms, bits_without(&is_known));
+            (led.equal, led.as_of_ms) = (0, now.wall_ms);
+            mutant!(PurgeOneMissing => led.equal = bits_without(&|other| is_up(&other)));
             self.led.insert(bucket, led);
             let digest = replica.digest(bucket);
             batches.add_all(replica, node, BucketSummary { bucket, digest, purged: Timestamp(0) });
@@ -146,7 +147,8 @@ impl Rounds {
     /// Compares buckets again whose digests differed, for records written up to `written`.
     pub(crate) fn compare_settled(
         &mut self,
-        (now, written): (Mono, Timestamp),
+        now: Mono,
+        written: Timestamp,
         replica: &dyn Replica,
         purged: impl Fn(BucketId) -> Timestamp,
     ) -> Batches {
@@ -192,12 +194,7 @@ impl Rounds {
     }
 
     /// `from` has other content in a bucket, or could not compare it.
-    pub(crate) fn on_unequal(
-        &mut self,
-        wall_ms: u64,
-        replica: &dyn Replica,
-        (bucket, from): (BucketId, NodeId),
-    ) {
+    pub(crate) fn on_unequal(&mut self, wall_ms: u64, replica: &dyn Replica, bucket: BucketId, from: NodeId) {
         if let Some(led) = self.led.get_mut(&bucket) {
             led.mark_differing(wall_ms, replica_bit(replica.replicas(bucket), from));
         }

@@ -6,7 +6,7 @@
 use std::time::Duration;
 
 use bytes::Bytes;
-use quorate_antientropy::{Answer, AntiEntropy, Effect, HeldRecord, Question, RepairConfig, Replica, Source};
+use quorate_antientropy::{Answer, AntiEntropy, Effect, HeldRecord, RepairConfig, Replica, Request, Source};
 use quorate_types::{
     AsOf, BucketId, Cut, KeyspaceId, Mono, NodeId, Now, PartitionId, Record, Timestamp, Version,
 };
@@ -80,7 +80,7 @@ impl Replica for Bucket {
 struct Bench {
     machine: AntiEntropy,
     now: Now,
-    /// A question of a pull that is not answered.
+    /// A request of a pull that is not answered.
     open: Option<u64>,
     purged_at: Option<Mono>,
     applied: usize,
@@ -104,11 +104,11 @@ impl Bench {
         self.machine.poll(self.now, &Bucket, &mut effects);
         while let Some(effect) = effects.pop() {
             match effect {
-                Effect::Ask { ticket, question: Question::Compare { .. }, .. } => {
+                Effect::Ask { ticket, request: Request::Compare { .. }, .. } => {
                     let equal = Answer::Compared(Ok(Vec::new()));
                     self.machine.on_answer(self.now, ticket, equal, &Bucket, &mut effects);
                 }
-                Effect::Ask { ticket, question: Question::Outline { .. }, .. } => {
+                Effect::Ask { ticket, request: Request::Outline { .. }, .. } => {
                     let differs = Outlined::Ranges { digests: vec![8], sealed: Timestamp(0) };
                     self.machine.on_answer(
                         self.now,

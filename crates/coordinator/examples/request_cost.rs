@@ -6,15 +6,15 @@
 //!
 //! Three replicas, QUORUM beside LINEARIZABLE, keys of 16 and values of 100 bytes; in steady state with 1,024 requests
 //! in flight. The write includes its three sends, three acknowledgements and the answer, and at LINEARIZABLE the three
-//! questions before them, their answers and the stamp; the effects are dropped. Replicas agree, so reads repair nothing.
+//! queries before them, their answers and the stamp; the effects are dropped. Replicas agree, so reads repair nothing.
 
 use std::sync::Arc;
 use std::time::Duration;
 
 use bytes::Bytes;
 use quorate_coordinator::{
-    Attempt, ClientRead, Coordinator, CoordinatorConfig, Effect, KeyspacePolicy, Liveness, Origin, Part,
-    ReadReply, Tag, UnstampedWrite,
+    Attempt, ClientRead, Coordinator, CoordinatorConfig, Effect, KeyspacePolicy, Liveness, Origin, ReadReply,
+    RecordPart, Tag, UnstampedWrite,
 };
 use quorate_ring::{Member, Ring};
 use quorate_types::{KeyspaceId, Level, Mono, NodeId, Now, Record, SessionId, Timestamp, Version};
@@ -79,7 +79,7 @@ impl Bench {
             key: key.clone(),
             token: self.ring.token(key),
             value: Some(value.clone()),
-            part: Part::Both,
+            part: RecordPart::Both,
             expires_at_ms: None,
             level: Some(level),
             deadline: self.now.mono + Duration::from_secs(2),

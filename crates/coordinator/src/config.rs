@@ -3,8 +3,7 @@
 use std::collections::BTreeMap;
 use std::time::Duration;
 
-use quorate_types::mutants::{Mutant, planted};
-use quorate_types::{KeyspaceId, Level, Mono, NodeId, ReadRepairPolicy};
+use quorate_types::{KeyspaceId, Level, Mono, NodeId, ReadRepairPolicy, mutant};
 
 use crate::tag::Tag;
 
@@ -33,8 +32,8 @@ impl KeyspacePolicy {
 
     /// How a read at `level` repairs stale replicas: LINEARIZABLE reads always repair before they answer.
     pub fn read_repair_at(&self, level: Level) -> ReadRepairPolicy {
+        mutant!(LinearizableReadAsIs if level == Level::Linearizable => return ReadRepairPolicy::Off);
         match level {
-            Level::Linearizable if planted(Mutant::LinearizableReadAsIs) => ReadRepairPolicy::Off,
             Level::Linearizable => ReadRepairPolicy::Blocking,
             _ => self.read_repair,
         }

@@ -4,7 +4,7 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::time::Duration;
 
-use quorate_ring::Ring;
+use quorate_membership::Topology;
 use quorate_types::{KeyspaceId, Mono, NodeId, Now, PartitionId, Receipt, Refusal, TruncationMark};
 use quorate_wire::{PeerRing, Response, ResponseBody};
 
@@ -15,7 +15,7 @@ use crate::effect::Effect;
 use crate::latency::Latencies;
 use crate::limits::{HedgeBudget, Load, REQUEST_BYTES_MAX, REQUESTS_MAX};
 use crate::plan::{NotServed, PlanError};
-use crate::replicas::Replicas;
+use crate::replicas::{Members, Replicas};
 use crate::request::{Liveness, Origin};
 use crate::slab::Slot;
 
@@ -30,7 +30,7 @@ const ASKED_LAST_FOR: Duration = Duration::from_secs(1);
 #[derive(Debug)]
 pub(crate) struct Shared {
     pub(crate) config: CoordinatorConfig,
-    pub(crate) ring: Arc<Ring>,
+    pub(crate) topology: Arc<Topology>,
     pub(crate) deadlines: Deadlines,
     pub(crate) counters: Counters,
     pub(crate) load: Load,
@@ -47,15 +47,18 @@ impl Shared {
         node == self.config.node || live.is_alive(node)
     }
 
-    /// Whether `node` is alive and, by its own configuration as well, a replica of `partition` for `keyspace`.
-    pub(crate) fn serves(
+    /// Those of `replicas` that are alive and, by their own configuration as well, hold `partition` for `keyspace`.
+    pub(crate) fn serving(
         &self,
         live: &dyn Liveness,
-        node: NodeId,
-        (keyspace, partition): (KeyspaceId, PartitionId),
-    ) -> bool {
-        let holds = |ring: &PeerRing| self.ring.is_replica(partition, ring.n(keyspace), node);
-        self.is_alive(live, node) && live.other_ring(node).is_none_or(holds)
+        replicas: &Replicas,
+        keyspace: KeyspaceId,
+        partition: PartitionId,
+    ) -> Members {
+        replicas.members_where(|node| {
+            let holds = |ring: &PeerRing| self.topology.ring().is_replica(partition, ring.n(keyspace), node);
+            self.is_alive(live, node) && live.other_ring(node).is_none_or(holds)
+        })
     }
 
     /// `node` refused a read because it is incomplete. Other partitions of it may be complete, so it is asked last
@@ -136,35 +139,5 @@ impl Context<'_> {
     pub(crate) fn time_left_ms(&self, deadline: Mono) -> u32 {
         let left = deadline.since(self.now.mono).as_nanos().div_ceil(1_000_000);
         u32::try_from(left).unwrap_or(u32::MAX)
-    }
-
-    /// An empty receipt, if one was requested.
-    pub(crate) fn receipt(&self, replicas: &Replicas, wanted: ReceiptFor) -> Option<Box<Receipt>> {
-        (wanted == ReceiptFor::Receipt).then(|| Box::new(self.empty_receipt(replicas)))
-    }
-
-    pub(crate) fn empty_receipt(&self, replicas: &Replicas) -> Receipt {
-        Receipt {
-            coordinator: self.shared.config.node,
-            replicas: replicas.as_slice().to_vec(),
-            queried: Vec::new(),
-            answered: Vec::new(),
-            hinted: Vec::new(),
-            refused: Vec::new(),
-            repair: quorate_types::ReadRepair::None,
-        }
-    }
-}
-
-/// Whether an answer carries a receipt.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(crate) enum ReceiptFor {
-    Receipt,
-    AnswerOnly,
-}
-
-impl From<bool> for ReceiptFor {
-    fn from(want_receipt: bool) -> ReceiptFor {
-        if want_receipt { ReceiptFor::Receipt } else { ReceiptFor::AnswerOnly }
     }
 }

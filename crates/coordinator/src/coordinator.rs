@@ -4,10 +4,10 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 
 use bytes::Bytes;
+use quorate_membership::Topology;
 use quorate_ring::Ring;
-use quorate_types::mutants::{Mutant, planted};
 use quorate_types::{
-    KeyspaceId, Level, Mono, NodeId, Now, ReadOutcome, Refusal, TruncationMark, Version, WriteOutcome,
+    KeyspaceId, Level, Mono, NodeId, Now, ReadOutcome, Refusal, TruncationMark, Version, WriteOutcome, mutant,
 };
 use quorate_wire::{PageOutcome, ResponseBody};
 
@@ -28,6 +28,7 @@ use crate::request::{
     UnstampedWrite, WriteHandle,
 };
 use crate::slab::{Kind, Slot};
+use crate::tracker::Tracker;
 use crate::write::{WriteResult, Writes};
 
 /// Requests in flight.
@@ -76,7 +77,7 @@ impl Coordinator {
     pub fn new(config: CoordinatorConfig, ring: Arc<Ring>) -> Coordinator {
         let shared = Shared {
             config,
-            ring,
+            topology: Arc::new(Topology::of_ring(ring)),
             deadlines: Deadlines::new(),
             counters: Counters::default(),
             load: Load::default(),
@@ -88,12 +89,17 @@ impl Coordinator {
         Coordinator {
             shared,
             writes: Writes::new(),
-            queries: Queries::new(),
-            reads: Reads::new(),
-            pages: Pages::new(),
-            explains: Explains::new(),
+            queries: Queries::new(Kind::Query),
+            reads: Reads::new(Kind::Read),
+            pages: Pages::new(Kind::Page),
+            explains: Explains::new(Kind::Explain),
             due: Vec::new(),
         }
+    }
+
+    /// Plans later requests by `topology`. Those in flight keep their replicas.
+    pub fn on_topology(&mut self, topology: Arc<Topology>) {
+        self.shared.topology = topology;
     }
 
     /// Starts a write: sends it to all live replicas and emits hints for the others.
@@ -113,7 +119,13 @@ impl Coordinator {
         let mut context = Context { now, shared: &mut self.shared, out };
         self.writes.evict_stragglers(&mut context, request.bytes);
         match plan(&context, live, &request) {
-            Ok(plan) => self.writes.start(&mut context, write, &plan),
+            Ok(plan) => {
+                let mut tracker = Tracker::new(&context, write.origin, plan.quorum);
+                if write.want_receipt {
+                    tracker.keep_receipt(&context);
+                }
+                self.writes.start(&mut context, write, &plan, tracker);
+            }
             Err(why) => context.refuse_unserved(write.origin, why, declined_write),
         }
     }
@@ -121,8 +133,9 @@ impl Coordinator {
     /// Whether a write at `level` (`None`: the keyspace's default) is LINEARIZABLE: it begins with
     /// [`Self::start_unstamped_write`], unless it is a retry that carries its version.
     pub fn stamps_later(&self, keyspace: KeyspaceId, level: Option<Level>) -> bool {
+        mutant!(StampWithoutAsking => return false);
         let default = || self.shared.config.keyspaces.get(&keyspace).map(|policy| policy.write_level);
-        level.or_else(default) == Some(Level::Linearizable) && !planted(Mutant::StampWithoutAsking)
+        level.or_else(default) == Some(Level::Linearizable)
     }
 
     /// Starts a LINEARIZABLE write: asks all live replicas for their newest version. Once a majority has answered,
@@ -147,7 +160,13 @@ impl Coordinator {
         let mut context = Context { now, shared: &mut self.shared, out };
         self.writes.evict_stragglers(&mut context, request.bytes);
         match plan(&context, live, &request) {
-            Ok(plan) => self.queries.start(&mut context, write, &plan),
+            Ok(plan) => {
+                let mut tracker = Tracker::new(&context, write.origin, plan.quorum);
+                if write.want_receipt {
+                    tracker.keep_receipt(&context);
+                }
+                self.queries.start(&mut context, write, &plan, tracker);
+            }
             Err(why) => context.refuse_unserved(write.origin, why, declined_write),
         }
     }
@@ -163,8 +182,8 @@ impl Coordinator {
     ) {
         let (mut context, slot) = (Context { now, shared: &mut self.shared, out }, handle.slot());
         match slot.kind() {
-            Some(Kind::Write) => self.writes.on_stamp((&mut context, live), slot, stamp),
-            _ => self.queries.on_stamp((&mut context, live), slot, stamp, &mut self.writes),
+            Some(Kind::Write) => self.writes.on_stamp(&mut context, live, slot, stamp),
+            _ => self.queries.on_stamp(&mut context, live, slot, stamp, &mut self.writes),
         }
     }
 
@@ -250,40 +269,25 @@ impl Coordinator {
     pub fn origin_of(&self, handle: u64) -> Option<Origin> {
         let slot = Slot(handle);
         match slot.kind()? {
-            Kind::Write => self.writes.origin(slot),
-            Kind::Read => self.reads.origin(slot),
-            Kind::Explain => self.explains.origin(slot),
-            Kind::Page => self.pages.origin(slot),
-            Kind::Query => self.queries.origin(slot),
+            Kind::Write => self.writes.tasks.get(slot).map(|task| task.tracker.origin),
+            Kind::Read => self.reads.get(slot).map(|task| task.tracker.origin),
+            Kind::Explain => self.explains.get(slot).map(|task| task.tracker.origin),
+            Kind::Page => self.pages.get(slot).map(|task| task.tracker.origin),
+            Kind::Query => self.queries.get(slot).map(|task| task.tracker.origin),
         }
     }
 
     /// `from` has the write on disk and applied.
     pub fn on_write_acked(&mut self, now: Now, from: NodeId, handle: WriteHandle, out: &mut Vec<Effect>) {
-        self.on_write_result(now, (from, handle), WriteResult::Acked, out);
+        self.on_write_result(now, from, handle, WriteResult::Acked, out);
     }
 
-    /// `from` did not apply the write and never will.
-    pub fn on_write_refused(
+    /// The result of a write or a repair at `from`.
+    pub fn on_write_result(
         &mut self,
         now: Now,
         from: NodeId,
         handle: WriteHandle,
-        reason: Refusal,
-        out: &mut Vec<Effect>,
-    ) {
-        self.on_write_result(now, (from, handle), WriteResult::Refused(reason), out);
-    }
-
-    /// The link to `from` ended or was full: the write may or may not be applied there.
-    pub fn on_write_lost(&mut self, now: Now, from: NodeId, handle: WriteHandle, out: &mut Vec<Effect>) {
-        self.on_write_result(now, (from, handle), WriteResult::Lost, out);
-    }
-
-    fn on_write_result(
-        &mut self,
-        now: Now,
-        (from, handle): (NodeId, WriteHandle),
         result: WriteResult,
         out: &mut Vec<Effect>,
     ) {
@@ -322,7 +326,7 @@ impl Coordinator {
 
     /// `node` is down: reads ask another replica, or fail at once if there is none.
     ///
-    /// Writes to it are reported one by one ([`Self::on_write_lost`]). O(reads and first phases in flight).
+    /// Writes to it are reported one by one ([`Self::on_write_result`]). O(reads and first phases in flight).
     pub fn on_peer_down(&mut self, now: Now, live: &impl Liveness, node: NodeId, out: &mut Vec<Effect>) {
         let mut context = Context { now, shared: &mut self.shared, out };
         self.queries.on_peer_down(&mut context, node);
@@ -338,7 +342,7 @@ impl Coordinator {
         let mut context = Context { now, shared: &mut self.shared, out };
         for slot in due.drain(..) {
             match slot.kind() {
-                Some(Kind::Write) => self.writes.on_timer((&mut context, live), slot),
+                Some(Kind::Write) => self.writes.on_timer(&mut context, live, slot),
                 Some(Kind::Read) => self.reads.on_timer(&mut context, live, slot),
                 Some(Kind::Explain) => self.explains.on_timer(&mut context, slot),
                 Some(Kind::Page) => self.pages.on_timer(&mut context, live, slot),
@@ -358,8 +362,8 @@ impl Coordinator {
     pub fn in_flight(&self) -> InFlight {
         InFlight {
             load: self.shared.load,
-            writes: self.writes.len(),
-            stragglers: self.writes.straggling(),
+            writes: self.writes.tasks.len(),
+            stragglers: self.writes.straggling,
             queries: self.queries.len(),
             reads: self.reads.len(),
             pages: self.pages.len(),

@@ -19,7 +19,7 @@ pub enum IfBehind {
 /// An action for the node. `to` may be the node itself.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Effect {
-    /// Send a write, then report the result with `on_write_acked`, `on_write_refused` or `on_write_lost`.
+    /// Send a write, then report the result with `on_write_acked`, `on_write_result` or `on_write_result`.
     Write {
         /// The replica.
         to: NodeId,

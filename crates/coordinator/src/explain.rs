@@ -5,62 +5,43 @@
 //! - replicas that are down are not asked; they are shown as not alive and silent;
 //! - nothing is repaired, no value is fetched (except empty ones), and expiry is not judged.
 
-use quorate_types::{Mono, NodeId, NodeTiming, Version};
+use quorate_types::{Mono, NodeId, Version};
 use quorate_wire::{CopyView, Explanation, FullIf, ReadDigest, ReadResult, ReplicaView, ResponseBody};
 
 use crate::context::Context;
 use crate::effect::{Effect, IfBehind};
 use crate::plan::plan_explain;
-use crate::replicas::{Members, Replicas};
-use crate::request::{ClientExplain, Liveness, Origin, ReadHandle, ReadReply};
-use crate::slab::{Kind, Slab, Slot};
-use crate::slow::{Replies, RequestTarget};
+use crate::quorum::Quorum;
+use crate::request::{ClientExplain, Liveness, ReadHandle, ReadReply};
+use crate::slab::{Slab, Slot};
+use crate::slow::RequestTarget;
+use crate::tracker::Tracker;
 
 #[derive(Debug)]
-struct ExplainTask {
+pub(crate) struct ExplainTask {
+    pub(crate) tracker: Tracker,
     request: ClientExplain,
-    n: u8,
-    started: Mono,
     deadline: Mono,
-    replicas: Replicas,
-    waiting: Members,
     views: Vec<ReplicaView>,
 }
 
 /// All explains in flight.
-#[derive(Debug)]
-pub(crate) struct Explains {
-    tasks: Slab<ExplainTask>,
-}
+pub(crate) type Explains = Slab<ExplainTask>;
 
 impl Explains {
-    pub(crate) fn new() -> Explains {
-        Explains { tasks: Slab::new(Kind::Explain) }
-    }
-
-    pub(crate) fn len(&self) -> usize {
-        self.tasks.len()
-    }
-
-    /// The origin of the request, while it is in flight.
-    pub(crate) fn origin(&self, slot: Slot) -> Option<Origin> {
-        self.tasks.look(slot).map(|task| task.request.origin)
-    }
-
     pub(crate) fn start(&mut self, context: &mut Context, live: &dyn Liveness, explain: ClientExplain) {
-        let (n, replicas) = match plan_explain(context, &explain) {
-            Ok(surveyed) => surveyed,
+        let task = match plan_explain(context, &explain) {
+            Ok(quorum) => ExplainTask::new(context, live, explain, quorum),
             Err(reason) => return context.refuse(explain.origin, reason),
         };
-        let task = ExplainTask::new(context, live, explain, (n, replicas));
         context.shared.load.enter(task.bytes());
         let deadline = task.deadline;
-        let slot = self.tasks.insert(task);
-        let Some(task) = self.tasks.at(slot) else { return };
+        let slot = self.insert(task);
+        let Some(task) = self.get_mut(slot) else { return };
         context.wake(deadline, slot);
-        for member in task.waiting.iter() {
+        for member in task.tracker.waiting.iter() {
             context.out.push(Effect::Read {
-                to: replicas.node(member),
+                to: task.tracker.node(member),
                 handle: ReadHandle::from(slot),
                 keyspace: task.request.keyspace,
                 key: task.request.key.clone(),
@@ -76,21 +57,20 @@ impl Explains {
 
     pub(crate) fn on_reply(&mut self, context: &mut Context, reply: ReadReply) {
         let slot = reply.handle.slot();
-        let Some(task) = self.tasks.at(slot) else {
+        let Some(task) = self.get_mut(slot) else {
             context.counters().answers_stale += 1;
             return;
         };
-        match task.replicas.member(reply.from).filter(|&member| task.waiting.remove(member)) {
-            Some(member) => task.view(context, member, copy_of(reply.result)),
-            None => context.counters().answers_duplicate += 1,
+        if let Some(member) = task.tracker.receive(context, reply.from) {
+            task.view(context, member, copy_of(reply.result));
         }
         self.end_if_complete(context, slot);
     }
 
     pub(crate) fn on_peer_down(&mut self, context: &mut Context, node: NodeId) {
-        for slot in self.tasks.slots_where(|task| task.replicas.member(node).is_some()) {
-            let Some(task) = self.tasks.at(slot) else { continue };
-            if let Some(member) = task.replicas.member(node).filter(|&member| task.waiting.remove(member)) {
+        for slot in self.slots_where(|_| true) {
+            let Some(task) = self.get_mut(slot) else { continue };
+            if let Some(member) = task.tracker.on_peer_down(node) {
                 task.view(context, member, CopyView::Silent);
                 self.end_if_complete(context, slot);
             }
@@ -98,36 +78,32 @@ impl Explains {
     }
 
     pub(crate) fn on_timer(&mut self, context: &mut Context, slot: Slot) {
-        let Some(task) = self.tasks.at(slot).filter(|task| task.deadline <= context.now.mono) else { return };
-        for member in std::mem::take(&mut task.waiting).iter() {
+        let Some(task) = self.get_mut(slot).filter(|task| task.deadline <= context.now.mono) else { return };
+        for member in std::mem::take(&mut task.tracker.waiting).iter() {
             task.view(context, member, CopyView::Silent);
         }
         self.end_if_complete(context, slot);
     }
 
     fn end_if_complete(&mut self, context: &mut Context, slot: Slot) {
-        if self.tasks.at(slot).is_none_or(|task| !task.waiting.is_empty()) {
+        if self.get_mut(slot).is_none_or(|task| !task.tracker.waiting.is_empty()) {
             return;
         }
-        let Some(task) = self.tasks.remove(slot) else { return };
-        context.shared.load.unanswered -= 1;
+        let Some(mut task) = self.remove(slot) else { return };
         context.shared.load.bytes -= task.bytes();
         context.counters().explains_answered += 1;
-        context.report_if_slow((task.request.origin, task.started), |context| {
-            (task.request.keyspace, RequestTarget::Key(task.request.key.clone()), task.replies(context))
-        });
-        let (origin, explanation) = task.explanation();
+        let ClientExplain { origin, keyspace, key, token, .. } = task.request;
+        task.tracker.finish(context, keyspace, || RequestTarget::Key(key));
+        let (n, replicas) = (task.tracker.quorum.required, task.views);
+        let winner = replicas.iter().filter_map(|view| version_of(&view.copy)).max();
+        let explanation = Explanation { token, partition: token.partition(), n, replicas, winner };
         context.answer(origin, ResponseBody::Explain(Box::new(explanation)), None);
     }
 }
 
 impl ExplainTask {
-    fn new(
-        context: &Context,
-        live: &dyn Liveness,
-        request: ClientExplain,
-        (n, replicas): (usize, Replicas),
-    ) -> ExplainTask {
+    fn new(context: &Context, live: &dyn Liveness, request: ClientExplain, quorum: Quorum) -> ExplainTask {
+        let replicas = quorum.replicas;
         let alive = replicas.members_where(|node| context.shared.is_alive(live, node));
         let view = |member| ReplicaView {
             node: replicas.node(member),
@@ -136,15 +112,11 @@ impl ExplainTask {
             copy: CopyView::Silent,
             hints_here: 0,
         };
-        ExplainTask {
-            n: n as u8,
-            started: context.now.mono,
-            deadline: request.deadline.min(context.now.mono + context.shared.config.explain_timeout),
-            replicas,
-            waiting: alive,
-            views: replicas.members_where(|_| true).iter().map(view).collect(),
-            request,
-        }
+        let mut tracker = Tracker::new(context, request.origin, quorum);
+        tracker.keep_receipt(context);
+        tracker.ask(alive);
+        let deadline = request.deadline.min(context.now.mono + context.shared.config.explain_timeout);
+        ExplainTask { tracker, request, deadline, views: replicas.all().iter().map(view).collect() }
     }
 
     fn bytes(&self) -> u64 {
@@ -152,36 +124,13 @@ impl ExplainTask {
     }
 
     fn view(&mut self, context: &Context, member: u8, copy: CopyView) {
-        let view = &mut self.views[usize::from(member)];
-        (view.copy, view.elapsed_us) = (copy, context.elapsed_us(self.started));
-    }
-
-    /// Replicas that are down were not asked.
-    fn replies(&self, context: &Context) -> Replies {
-        let (mut receipt, mut silent) = (context.empty_receipt(&self.replicas), Vec::new());
-        for ReplicaView { node, alive, elapsed_us, copy, .. } in &self.views {
-            let (node, elapsed_us) = (*node, *elapsed_us);
-            match copy {
-                CopyView::Silent if *alive => silent.push(node),
-                CopyView::Silent => {}
-                CopyView::Refused(reason) => receipt.refused.push((node, reason.clone())),
-                _ => receipt.answered.push(NodeTiming { node, elapsed_us, version: version_of(copy) }),
-            }
+        match &copy {
+            CopyView::Silent => self.tracker.silent.insert(member),
+            CopyView::Refused(reason) => self.tracker.on_refusal(member, reason.clone()),
+            _ => self.tracker.on_answer(context, member, version_of(&copy)),
         }
-        receipt.answered.sort_by_key(|timing| timing.elapsed_us);
-        Replies { receipt, silent }
-    }
-
-    fn explanation(self) -> (Origin, Explanation) {
-        let winner = self.views.iter().filter_map(|view| version_of(&view.copy)).max();
-        let explanation = Explanation {
-            token: self.request.token,
-            partition: self.request.token.partition(),
-            n: self.n,
-            replicas: self.views,
-            winner,
-        };
-        (self.request.origin, explanation)
+        let view = &mut self.views[usize::from(member)];
+        (view.copy, view.elapsed_us) = (copy, context.elapsed_us(self.tracker.started));
     }
 }
 

@@ -1,5 +1,7 @@
 //! Coordinates client requests: consistency levels, outcomes, read repair, hinted handoff.
 //!
+//! Internal to Quorate: its interface may change with any release.
+//!
 //! A [`Coordinator`] sends client requests to the replicas of their keys. Requests, answers of replicas and the time
 //! come in as calls; sends, answers and hints go out as [`Effect`]s. It does no I/O, reads no clock but the
 //! [`Now`](quorate_types::Now) it is given, and uses no randomness: the same calls give the same effects.
@@ -13,7 +15,7 @@
 //! use std::time::Duration;
 //!
 //! use quorate_coordinator::{
-//!     Attempt, ClientWrite, Coordinator, CoordinatorConfig, Effect, KeyspacePolicy, Liveness, Origin, Part,
+//!     Attempt, ClientWrite, Coordinator, CoordinatorConfig, Effect, KeyspacePolicy, Liveness, Origin, RecordPart,
 //!     Tag,
 //! };
 //! use quorate_ring::{Member, Ring};
@@ -44,7 +46,7 @@
 //!     token: ring.token(b"k"),
 //!     value: Some("v".into()),
 //!     version: Version::new(Timestamp::from_parts(1_000, 0), nodes[0]),
-//!     part: Part::Both,
+//!     part: RecordPart::Both,
 //!     attempt: Attempt::First,
 //!     expires_at_ms: None,
 //!     level: None,
@@ -102,12 +104,14 @@ mod limits;
 mod page;
 mod plan;
 mod query;
+mod quorum;
 mod read;
 mod replicas;
 mod request;
 mod slab;
 mod slow;
 mod tag;
+mod tracker;
 mod truncation;
 mod write;
 
@@ -119,8 +123,13 @@ pub use limits::Load;
 pub use quorate_types::ReadRepairPolicy;
 pub use request::{
     Attempt, ClientExplain, ClientPage, ClientRead, ClientWrite, Liveness, Origin, PageHandle, PageReply,
-    Part, ReadHandle, ReadReply, StampHandle, UnstampedWrite, WriteHandle,
+    ReadHandle, ReadReply, RecordPart, StampHandle, UnstampedWrite, WriteHandle,
 };
 pub use slow::{Replies, RequestTarget, SlowRequest};
 pub use tag::Tag;
 pub use truncation::Truncation;
+pub use write::WriteResult;
+
+/// The name of [`RecordPart`] in release 0.1.0.
+#[deprecated(note = "renamed to `RecordPart`")]
+pub type Part = RecordPart;

@@ -8,59 +8,33 @@
 //!
 //! Source: short reads are what makes merged pages wrong (CASSANDRA-8933): see `merge`.
 
-use quorate_types::{Mono, NodeId, Receipt, Refusal};
+use quorate_types::NodeId;
 use quorate_wire::{PageOutcome, PageResult, ResponseBody};
 
 use self::merge::{Bounds, ReplicaPage, entry_bytes, merge};
-use crate::context::{Context, TOPOLOGY_SPREADS_WITHIN};
+use crate::context::Context;
 use crate::effect::{Effect, IfBehind, PageAsk};
 use crate::plan::Plan;
-use crate::replicas::{Members, Replicas};
-use crate::request::{ClientPage, Liveness, Origin, PageHandle, PageReply};
-use crate::slab::{Kind, Slab, Slot};
-use crate::slow::{Replies, RequestTarget, Timings};
+use crate::replicas::Members;
+use crate::request::{ClientPage, Liveness, PageHandle, PageReply};
+use crate::slab::{Slab, Slot};
+use crate::slow::RequestTarget;
+use crate::tracker::Tracker;
 
 mod merge;
 
 #[derive(Debug)]
-struct PageTask {
-    origin: Origin,
-    started: Mono,
+pub(crate) struct PageTask {
+    pub(crate) tracker: Tracker,
     ask: PageAsk,
-    required: u8,
-    replicas: Replicas,
-    asked: Members,
-    waiting: Members,
-    /// Refused because their copies are incomplete.
-    behind: Members,
-    /// Refused because the topology has changed; they are asked again.
-    outdated: Members,
     pages: Vec<ReplicaPage>,
-    timings: Timings,
-    refusals: Vec<(NodeId, Refusal)>,
     held_bytes: u64,
 }
 
 /// All page reads in flight.
-#[derive(Debug)]
-pub(crate) struct Pages {
-    tasks: Slab<PageTask>,
-}
+pub(crate) type Pages = Slab<PageTask>;
 
 impl Pages {
-    pub(crate) fn new() -> Pages {
-        Pages { tasks: Slab::new(Kind::Page) }
-    }
-
-    pub(crate) fn len(&self) -> usize {
-        self.tasks.len()
-    }
-
-    /// The origin of the request, while it is in flight.
-    pub(crate) fn origin(&self, slot: Slot) -> Option<Origin> {
-        self.tasks.look(slot).map(|task| task.origin)
-    }
-
     pub(crate) fn start(
         &mut self,
         context: &mut Context,
@@ -71,14 +45,14 @@ impl Pages {
         let task = PageTask::new(context, page, plan);
         context.shared.load.enter(task.held_bytes);
         let deadline = task.ask.deadline;
-        let slot = self.tasks.insert(task);
+        let slot = self.insert(task);
         context.wake(deadline, slot);
         self.proceed(context, live, slot);
     }
 
     pub(crate) fn on_reply(&mut self, context: &mut Context, live: &dyn Liveness, reply: PageReply) {
         let slot = reply.handle.slot();
-        let Some(task) = self.tasks.at(slot) else {
+        let Some(task) = self.get_mut(slot) else {
             context.counters().answers_stale += 1;
             return;
         };
@@ -87,40 +61,35 @@ impl Pages {
     }
 
     pub(crate) fn on_peer_down(&mut self, context: &mut Context, live: &dyn Liveness, node: NodeId) {
-        for slot in self.tasks.slots_where(|task| task.waits_for(node).is_some()) {
-            if let Some(task) = self.tasks.at(slot) {
-                task.stop_waiting_for(node);
-                self.proceed(context, live, slot);
-            }
+        for slot in self.slots_where(|task| task.tracker.on_peer_down(node).is_some()) {
+            self.proceed(context, live, slot);
         }
     }
 
     pub(crate) fn on_timer(&mut self, context: &mut Context, live: &dyn Liveness, slot: Slot) {
-        let Some(task) = self.tasks.at(slot) else { return };
+        let Some(task) = self.get_mut(slot) else { return };
         if task.ask.deadline > context.now.mono {
-            let outdated = std::mem::take(&mut task.outdated);
-            task.asked = task.asked.without(outdated);
+            task.tracker.take_outdated();
             return self.proceed(context, live, slot);
         }
         let timed_out = task.timed_out();
-        self.end(context, slot, timed_out);
+        self.answer(context, slot, timed_out);
     }
 
     fn proceed(&mut self, context: &mut Context, live: &dyn Liveness, slot: Slot) {
-        let Some(task) = self.tasks.at(slot) else { return };
+        let Some(task) = self.get_mut(slot) else { return };
         task.ask_as_many_as_needed(context, live, slot);
-        if task.pages.len() >= usize::from(task.required) {
+        if task.tracker.is_met() {
             let merged = task.merged(context);
-            self.end(context, slot, merged);
-        } else if task.possible_answers() < usize::from(task.required) && !task.ask_again(context, slot) {
+            self.answer(context, slot, merged);
+        } else if !task.tracker.can_be_met() && !task.ask_again(context, slot) {
             let failed = task.failed();
-            self.end(context, slot, failed);
+            self.answer(context, slot, failed);
         }
     }
 
-    fn end(&mut self, context: &mut Context, slot: Slot, outcome: PageOutcome) {
-        let Some(task) = self.tasks.remove(slot) else { return };
-        context.shared.load.unanswered -= 1;
+    fn answer(&mut self, context: &mut Context, slot: Slot, outcome: PageOutcome) {
+        let Some(mut task) = self.remove(slot) else { return };
         context.shared.load.bytes -= task.held_bytes;
         match outcome {
             PageOutcome::Page { .. } => context.counters().pages_answered += 1,
@@ -128,13 +97,9 @@ impl Pages {
             PageOutcome::Unavailable { .. } => context.counters().unavailable += 1,
             PageOutcome::TimedOut { .. } => context.counters().reads_timed_out += 1,
         }
-        context.report_if_slow((task.origin, task.started), |context| {
-            let PageAsk { keyspace, partition, start, .. } = &task.ask;
-            let target = RequestTarget::Page { partition: *partition, start: start.clone() };
-            let silent = task.replicas.nodes_of(task.waiting);
-            (*keyspace, target, Replies { receipt: task.slow_receipt(context), silent })
-        });
-        context.answer(task.origin, ResponseBody::Page(outcome), None);
+        let PageAsk { keyspace, partition, start, .. } = task.ask;
+        task.tracker.finish(context, keyspace, || RequestTarget::Page { partition, start });
+        context.answer(task.tracker.origin, ResponseBody::Page(outcome), None);
     }
 }
 
@@ -151,80 +116,38 @@ impl PageTask {
             if_behind: IfBehind::Refuse,
             deadline: page.deadline,
         };
-        PageTask {
-            origin: page.origin,
-            started: context.now.mono,
-            ask,
-            required: plan.required,
-            replicas: plan.replicas.with_first(config.node),
-            asked: Members::NONE,
-            waiting: Members::NONE,
-            behind: Members::NONE,
-            outdated: Members::NONE,
-            pages: Vec::new(),
-            timings: Timings::default(),
-            refusals: Vec::new(),
-            held_bytes,
-        }
-    }
-
-    fn possible_answers(&self) -> usize {
-        self.pages.len() + usize::from(self.waiting.len())
+        let mut tracker = Tracker::new(context, page.origin, plan.quorum);
+        tracker.quorum.sort_by(|node| u32::from(node != config.node));
+        PageTask { tracker, ask, pages: Vec::new(), held_bytes }
     }
 
     fn ask_as_many_as_needed(&mut self, context: &mut Context, live: &dyn Liveness, slot: Slot) {
-        let place = (self.ask.keyspace, self.ask.partition);
-        let alive = self.replicas.members_where(|node| context.shared.serves(live, node, place));
-        while self.possible_answers() < usize::from(self.required) {
-            let Some(member) = alive.without(self.asked).first() else { return };
-            self.asked.insert(member);
-            self.waiting.insert(member);
+        let PageAsk { keyspace, partition, .. } = self.ask;
+        let alive = context.shared.serving(live, &self.tracker.quorum.replicas, keyspace, partition);
+        while !self.tracker.can_be_met() {
+            let Some(member) = alive.without(self.tracker.asked).first() else { return };
             self.ask_for_page(context, slot, member);
         }
     }
 
-    /// Asks replicas again that refused, as for a read of one key. False if none is left.
+    /// Asks replicas again that refused. False if none is left.
     fn ask_again(&mut self, context: &mut Context, slot: Slot) -> bool {
-        if !self.outdated.is_empty() {
-            context.wake(context.now.mono + TOPOLOGY_SPREADS_WITHIN, slot);
-            return true;
+        let Some(incomplete) = self.tracker.retry_refused(context, slot) else { return false };
+        for member in incomplete.iter() {
+            self.ask.if_behind = IfBehind::Answer;
+            self.ask_for_page(context, slot, member);
         }
-        let all = self.replicas.as_slice().len();
-        if self.behind.is_empty() || self.possible_answers() + usize::from(self.behind.len()) < all {
-            return false;
-        }
-        if !self.waiting.is_empty() {
-            return true;
-        }
-        self.required = all as u8;
-        self.ask.if_behind = IfBehind::Answer;
-        self.refusals.retain(|(_, reason)| *reason != Refusal::CatchingUp);
-        self.waiting = std::mem::take(&mut self.behind);
-        self.waiting.iter().for_each(|member| self.ask_for_page(context, slot, member));
         true
     }
 
-    fn ask_for_page(&self, context: &mut Context, slot: Slot, member: u8) {
-        let (to, handle) = (self.replicas.node(member), PageHandle::from(slot));
+    fn ask_for_page(&mut self, context: &mut Context, slot: Slot, member: u8) {
+        self.tracker.ask(Members::one(member));
+        let (to, handle) = (self.tracker.node(member), PageHandle::from(slot));
         context.out.push(Effect::ReadPage { to, handle, ask: self.ask.clone() });
     }
 
-    fn waits_for(&self, node: NodeId) -> Option<u8> {
-        self.replicas.member(node).filter(|&member| self.waiting.contains(member))
-    }
-
-    fn stop_waiting_for(&mut self, node: NodeId) {
-        if let Some(member) = self.waits_for(node) {
-            self.waiting.remove(member);
-        }
-    }
-
     fn take(&mut self, context: &mut Context, from: NodeId, result: PageResult) {
-        let Some(member) = self.waits_for(from) else {
-            context.counters().answers_duplicate += 1;
-            return;
-        };
-        self.waiting.remove(member);
+        let Some(member) = self.tracker.receive(context, from) else { return };
         match result {
             // It reports more entries but returns none to continue from: treated as no answer.
             PageResult::Page { entries, done: false } if entries.is_empty() => {
@@ -232,18 +155,12 @@ impl PageTask {
             }
             PageResult::Page { entries, done } => {
                 let bytes: u64 = entries.iter().map(entry_bytes).sum();
-                self.timings.record(member, context.elapsed_us(self.started));
+                self.tracker.on_answer(context, member, None);
                 self.held_bytes += bytes;
                 context.shared.load.bytes += bytes;
                 self.pages.push(ReplicaPage { entries, done });
             }
-            PageResult::Refused(Refusal::RingMismatch { .. }) => self.outdated.insert(member),
-            PageResult::Refused(reason) => {
-                if reason == Refusal::CatchingUp {
-                    self.behind.insert(member);
-                }
-                self.refusals.push((from, reason));
-            }
+            PageResult::Refused(reason) => self.tracker.on_refusal(member, reason),
         }
     }
 
@@ -254,32 +171,24 @@ impl PageTask {
             wall_ms: context.now.wall_ms,
             mark: context.shared.truncated.get(&self.ask.keyspace).copied(),
         };
-        let (entries, next) = merge(&context.shared.ring, std::mem::take(&mut self.pages), &bounds);
+        let (entries, next) = merge(context.shared.topology.ring(), std::mem::take(&mut self.pages), &bounds);
         PageOutcome::Page { entries, next }
     }
 
-    fn slow_receipt(&self, context: &Context) -> Receipt {
-        Receipt {
-            answered: self.timings.of(&self.replicas),
-            refused: self.refusals.clone(),
-            ..context.empty_receipt(&self.replicas)
-        }
-    }
-
     fn timed_out(&self) -> PageOutcome {
-        PageOutcome::TimedOut { answered: self.pages.len() as u8, required: self.required }
+        PageOutcome::TimedOut { answered: self.tracker.count(), required: self.tracker.quorum.required }
     }
 
     /// `Unavailable` if some replicas are incomplete, as if they were down; `Rejected` if all that were asked refused.
     fn failed(&self) -> PageOutcome {
-        if !self.behind.is_empty() {
+        let Tracker { quorum, answered, waiting, behind, .. } = self.tracker;
+        if !behind.is_empty() {
             return PageOutcome::Unavailable {
-                required: self.required,
-                alive: self.possible_answers() as u8,
+                required: quorum.required,
+                alive: quorum.count(answered.or(waiting)),
             };
         }
-        let unanimous = self.refusals.len() == usize::from(self.asked.len());
-        match self.refusals.last().filter(|_| unanimous) {
+        match self.tracker.unanimous_refusals().last() {
             Some((_, reason)) => PageOutcome::Rejected { reason: reason.clone() },
             None => self.timed_out(),
         }

@@ -4,6 +4,7 @@ use quorate_types::{KeyspaceId, Level, Mono, PartitionId, Refusal};
 
 use crate::config::KeyspacePolicy;
 use crate::context::Context;
+use crate::quorum::Quorum;
 use crate::replicas::{Members, Replicas};
 use crate::request::{ClientExplain, Liveness};
 
@@ -23,9 +24,7 @@ pub(crate) struct PlanRequest {
 pub(crate) struct Plan {
     pub(crate) policy: KeyspacePolicy,
     pub(crate) level: Level,
-    pub(crate) required: u8,
-    /// Nearest first on the ring.
-    pub(crate) replicas: Replicas,
+    pub(crate) quorum: Quorum,
     pub(crate) alive: Members,
 }
 
@@ -61,44 +60,37 @@ pub(crate) fn plan(context: &Context, live: &dyn Liveness, request: &PlanRequest
     let policy = config.keyspaces.get(&request.keyspace);
     let policy = *policy.ok_or_else(|| PlanError::rejected(Refusal::UnknownKeyspace))?;
     let level = request.level.unwrap_or_else(|| (request.default_level)(&policy));
-    let required = required(level, policy.n)?;
-    if request.deadline <= context.now.mono {
-        return Err(PlanError::Refused(Refusal::DeadlinePassed));
+    let required = level.required(policy.n).map_err(|e| PlanError::rejected(e.into()))? as u8;
+    admit(context, request.deadline, request.bytes).map_err(PlanError::Refused)?;
+    let quorum = Quorum::new(context.shared.topology.replica_sets(request.partition, policy.n), required);
+    let alive = context.shared.serving(live, &quorum.replicas, request.keyspace, request.partition);
+    if quorum.is_met_by(alive) {
+        return Ok(Plan { policy, level, quorum, alive });
     }
-    context.shared.load.admits(config, request.bytes).map_err(PlanError::Refused)?;
-    let replicas = Replicas::new(context.shared.ring.replicas(request.partition, policy.n).iter().copied());
-    let alive = replicas.members_where(|node| context.shared.is_alive(live, node));
-    if alive.len() < required {
-        return Err(PlanError::NotServed(NotServed::Unavailable { required, alive: alive.len() }));
+    let alive = quorum.replicas.members_where(|node| context.shared.is_alive(live, node));
+    if quorum.is_met_by(alive) {
+        return Err(PlanError::rejected(other_rings(context, live, &quorum.replicas)));
     }
-    let place = (request.keyspace, request.partition);
-    let alive = replicas.members_where(|node| context.shared.serves(live, node, place));
-    if alive.len() < required {
-        return Err(PlanError::rejected(other_rings(context, live, &replicas)));
-    }
-    Ok(Plan { policy, level, required, replicas, alive })
+    Err(PlanError::NotServed(NotServed::Unavailable { required, alive: quorum.count(alive) }))
 }
 
 /// The refusal if too few of `replicas` have the same configuration of the keyspace.
 fn other_rings(context: &Context, live: &dyn Liveness, replicas: &Replicas) -> Refusal {
     let other = replicas.as_slice().iter().find_map(|&node| live.other_ring(node));
-    let ours = context.shared.ring.hash();
+    let ours = context.shared.topology.ring().hash();
     Refusal::RingMismatch { theirs: other.map_or(ours, |ring| ring.hash), ours }
 }
 
 /// The `n` replicas of an explained key. Refuses only for overload, a passed deadline or an unknown keyspace.
-pub(crate) fn plan_explain(context: &Context, explain: &ClientExplain) -> Result<(usize, Replicas), Refusal> {
-    let config = &context.shared.config;
-    let n = config.keyspaces.get(&explain.keyspace).ok_or(Refusal::UnknownKeyspace)?.n;
-    if explain.deadline <= context.now.mono {
-        return Err(Refusal::DeadlinePassed);
-    }
-    context.shared.load.admits(config, explain.key.len() as u64)?;
-    let replicas = context.shared.ring.replicas(explain.token.partition(), n);
-    Ok((n, Replicas::new(replicas.iter().copied())))
+pub(crate) fn plan_explain(context: &Context, explain: &ClientExplain) -> Result<Quorum, Refusal> {
+    let n = context.shared.config.keyspaces.get(&explain.keyspace).ok_or(Refusal::UnknownKeyspace)?.n;
+    admit(context, explain.deadline, explain.key.len() as u64)?;
+    Ok(Quorum::new(context.shared.topology.replica_sets(explain.token.partition(), n), n as u8))
 }
 
-fn required(level: Level, n: usize) -> Result<u8, PlanError> {
-    let required = level.required(n).map_err(|e| PlanError::rejected(e.into()))?;
-    Ok(required as u8)
+fn admit(context: &Context, deadline: Mono, bytes: u64) -> Result<(), Refusal> {
+    if deadline <= context.now.mono {
+        return Err(Refusal::DeadlinePassed);
+    }
+    context.shared.load.admits(&context.shared.config, bytes)
 }

@@ -22,36 +22,20 @@ use quorate_types::NodeId;
 use self::task::ReadTask;
 use crate::context::Context;
 use crate::plan::Plan;
-use crate::request::{ClientRead, Liveness, Origin, ReadReply};
-use crate::slab::{Kind, Slab, Slot};
+use crate::request::{ClientRead, Liveness, ReadReply};
+use crate::slab::{Slab, Slot};
 use crate::write::WriteResult;
 
 mod merged;
 mod progress;
 mod repair;
-mod retry;
+
 mod task;
 
 /// All reads in flight.
-#[derive(Debug)]
-pub(crate) struct Reads {
-    tasks: Slab<ReadTask>,
-}
+pub(crate) type Reads = Slab<ReadTask>;
 
 impl Reads {
-    pub(crate) fn new() -> Reads {
-        Reads { tasks: Slab::new(Kind::Read) }
-    }
-
-    pub(crate) fn len(&self) -> usize {
-        self.tasks.len()
-    }
-
-    /// The origin of the request, while it is in flight.
-    pub(crate) fn origin(&self, slot: Slot) -> Option<Origin> {
-        self.tasks.look(slot).map(ReadTask::origin)
-    }
-
     pub(crate) fn start(
         &mut self,
         context: &mut Context,
@@ -62,15 +46,15 @@ impl Reads {
         context.shared.load.enter(read.key.len() as u64);
         let hedge = context.shared.config.hedge;
         context.shared.hedges.earn(&hedge);
-        let slot = self.tasks.insert(ReadTask::new(context, live, read, plan));
-        if let Some(task) = self.tasks.at(slot) {
+        let slot = self.insert(ReadTask::new(context, live, read, plan));
+        if let Some(task) = self.get_mut(slot) {
             task.begin(context, slot);
         }
     }
 
     pub(crate) fn on_reply(&mut self, context: &mut Context, live: &dyn Liveness, reply: ReadReply) {
         let slot = reply.handle.slot();
-        let Some(task) = self.tasks.at(slot) else {
+        let Some(task) = self.get_mut(slot) else {
             context.counters().answers_stale += 1;
             return;
         };
@@ -86,7 +70,7 @@ impl Reads {
         slot: Slot,
         result: &WriteResult,
     ) {
-        let Some(task) = self.tasks.at(slot) else {
+        let Some(task) = self.get_mut(slot) else {
             context.counters().answers_stale += 1;
             return;
         };
@@ -95,28 +79,27 @@ impl Reads {
     }
 
     pub(crate) fn on_peer_down(&mut self, context: &mut Context, live: &dyn Liveness, node: NodeId) {
-        for slot in self.tasks.slots_where(|task| task.waits_for(node)) {
-            if let Some(task) = self.tasks.at(slot) {
+        for slot in self.slots_where(|task| task.tracker.on_peer_down(node).is_some()) {
+            if let Some(task) = self.get_mut(slot) {
                 task.update_alive(context, live);
-                task.stop_waiting_for(node);
                 self.proceed(context, slot);
             }
         }
     }
 
     pub(crate) fn on_timer(&mut self, context: &mut Context, live: &dyn Liveness, slot: Slot) {
-        let Some(task) = self.tasks.at(slot) else { return };
+        let Some(task) = self.get_mut(slot) else { return };
         task.update_alive(context, live);
         task.on_time(context, slot);
         self.proceed(context, slot);
     }
 
     fn proceed(&mut self, context: &mut Context, slot: Slot) {
-        let Some(task) = self.tasks.at(slot) else { return };
+        let Some(task) = self.get_mut(slot) else { return };
         task.proceed(context, slot);
         if task.is_over() {
             task.release(context);
-            self.tasks.end(slot);
+            self.end(slot);
         }
     }
 }

@@ -3,28 +3,39 @@
 use quorate_types::NodeId;
 use quorate_types::limits::REPLICAS_MAX;
 
-/// At most [`REPLICAS_MAX`] distinct nodes in an order; no heap.
+/// The two replica sets of a moving partition differ in one node.
+pub(crate) const MEMBERS_MAX: usize = REPLICAS_MAX + 1;
+
+/// At most [`MEMBERS_MAX`] distinct nodes in an order; no heap.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) struct Replicas {
-    nodes: [NodeId; REPLICAS_MAX],
+    nodes: [NodeId; MEMBERS_MAX],
     len: u8,
 }
 
 impl Replicas {
-    /// The first [`REPLICAS_MAX`] of `nodes`.
+    /// The first [`MEMBERS_MAX`] of `nodes`.
     pub(crate) fn new(nodes: impl IntoIterator<Item = NodeId>) -> Replicas {
-        let mut replicas = Replicas { nodes: [NodeId(0); REPLICAS_MAX], len: 0 };
-        for node in nodes.into_iter().take(REPLICAS_MAX) {
+        let mut replicas = Replicas { nodes: [NodeId(0); MEMBERS_MAX], len: 0 };
+        for node in nodes.into_iter().take(MEMBERS_MAX) {
             replicas.nodes[usize::from(replicas.len)] = node;
             replicas.len += 1;
         }
         replicas
     }
 
-    /// The same, but with `node` first if it is among them.
-    pub(crate) fn with_first(&self, node: NodeId) -> Replicas {
-        let own = self.as_slice().iter().filter(|&&n| n == node);
-        Replicas::new(own.chain(self.as_slice().iter().filter(|&&n| n != node)).copied())
+    /// The same nodes in a stable order by `distance`.
+    pub(crate) fn sorted_by(&self, distance: impl Fn(NodeId) -> u32) -> Replicas {
+        let order = &mut [(0, NodeId(0)); MEMBERS_MAX][..usize::from(self.len)];
+        for (entry, &node) in order.iter_mut().zip(&self.nodes) {
+            *entry = (distance(node), node);
+        }
+        order.sort_by_key(|&(distance, _)| distance);
+        Replicas::new(order.iter().map(|&(_, node)| node))
+    }
+
+    pub(crate) fn all(&self) -> Members {
+        Members(((1u16 << self.len) - 1) as u8)
     }
 
     pub(crate) fn as_slice(&self) -> &[NodeId] {
@@ -55,6 +66,10 @@ pub(crate) struct Members(u8);
 
 impl Members {
     pub(crate) const NONE: Members = Members(0);
+
+    pub(crate) fn one(member: u8) -> Members {
+        Members(1 << member)
+    }
 
     pub(crate) fn len(self) -> u8 {
         self.0.count_ones() as u8
@@ -128,7 +143,10 @@ mod tests {
         assert_eq!((set.len(), replicas.member(NodeId(7)), replicas.member(NodeId(1))), (2, Some(2), None));
         assert_eq!(set.or(Members(2)).without(set), Members(2));
         assert_eq!(set.and(Members(6)), Members(4));
-        assert_eq!(replicas.with_first(NodeId(7)).as_slice(), [NodeId(7), NodeId(9), NodeId(4)]);
-        assert_eq!(replicas.with_first(NodeId(1)), replicas);
+        assert_eq!(
+            replicas.sorted_by(|node| u32::from(node != NodeId(7))).as_slice(),
+            [NodeId(7), NodeId(9), NodeId(4)]
+        );
+        assert_eq!(replicas.sorted_by(|_| 0), replicas);
     }
 }

@@ -98,7 +98,7 @@ pub enum Attempt {
 /// The part of a record that a write changes. The other part is sent as it was read, with its old version, so that a
 /// concurrent write to it is not lost.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
-pub enum Part {
+pub enum RecordPart {
     /// Value and expiry.
     #[default]
     Both,
@@ -130,7 +130,7 @@ pub struct ClientWrite {
     /// The version; a retry carries that of the first attempt.
     pub version: Version,
     /// The part that it changes.
-    pub part: Part,
+    pub part: RecordPart,
     /// Whether it is a retry.
     pub attempt: Attempt,
     /// When the value expires, wall milliseconds. Ignored if only the value changes.
@@ -149,9 +149,9 @@ impl ClientWrite {
         let ClientWrite { version, expires_at_ms, .. } = *self;
         let Some(value) = self.value.clone() else { return Record::tombstone(version) };
         match self.part {
-            Part::Both => Record::put(version, value, expires_at_ms),
-            Part::Value { expiry } => Record { version, value: Some(value), expiry },
-            Part::Expiry { of } => {
+            RecordPart::Both => Record::put(version, value, expires_at_ms),
+            RecordPart::Value { expiry } => Record { version, value: Some(value), expiry },
+            RecordPart::Expiry { of } => {
                 Record { version: of, value: Some(value), expiry: Expiry { version, at_ms: expires_at_ms } }
             }
         }
@@ -173,7 +173,7 @@ pub struct UnstampedWrite {
     /// The value, of a legal length; `None` deletes.
     pub value: Option<Bytes>,
     /// The part that it changes.
-    pub part: Part,
+    pub part: RecordPart,
     /// When the value expires, wall milliseconds.
     pub expires_at_ms: Option<u64>,
     /// How many replicas must have it on disk; `None` = the keyspace's default.

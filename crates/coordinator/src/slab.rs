@@ -84,14 +84,14 @@ impl<T> Slab<T> {
         Slot::new(0, self.kind, index)
     }
 
-    pub(crate) fn at(&mut self, slot: Slot) -> Option<&mut T> {
+    pub(crate) fn get_mut(&mut self, slot: Slot) -> Option<&mut T> {
         let mine = slot.kind() == Some(self.kind);
         let entry = self.entries.get_mut(slot.index()).filter(|entry| mine && entry.guard == slot.guard())?;
         entry.value.as_mut()
     }
 
-    /// [`Slab::at`], read-only.
-    pub(crate) fn look(&self, slot: Slot) -> Option<&T> {
+    /// [`Slab::get_mut`], read-only.
+    pub(crate) fn get(&self, slot: Slot) -> Option<&T> {
         let mine = slot.kind() == Some(self.kind);
         let entry = self.entries.get(slot.index()).filter(|entry| mine && entry.guard == slot.guard())?;
         entry.value.as_ref()
@@ -110,7 +110,7 @@ impl<T> Slab<T> {
 
     /// Frees the slot; the value is still to be taken out.
     fn vacate(&mut self, slot: Slot) -> Option<&mut Option<T>> {
-        self.at(slot)?;
+        self.get_mut(slot)?;
         self.free.push(slot.index() as u32);
         let entry = &mut self.entries[slot.index()];
         entry.guard = entry.guard.wrapping_add(1);
@@ -118,9 +118,12 @@ impl<T> Slab<T> {
     }
 
     /// The slots in use for which `wanted` holds, in index order.
-    pub(crate) fn slots_where(&self, wanted: impl Fn(&T) -> bool) -> Vec<Slot> {
-        let used = self.entries.iter().enumerate().filter(|(_, s)| s.value.as_ref().is_some_and(&wanted));
-        used.map(|(index, entry)| Slot::new(entry.guard, self.kind, index)).collect()
+    pub(crate) fn slots_where(&mut self, wanted: impl Fn(&mut T) -> bool) -> Vec<Slot> {
+        let entries = self.entries.iter_mut().enumerate();
+        let slot = |index, entry: &mut Entry<T>| {
+            wanted(entry.value.as_mut()?).then(|| Slot::new(entry.guard, self.kind, index))
+        };
+        entries.filter_map(|(index, entry)| slot(index, entry)).collect()
     }
 }
 
@@ -135,10 +138,10 @@ mod tests {
         assert_eq!(slab.remove(first), Some("a"));
         let second = slab.insert("b");
         assert_eq!(first.index(), second.index());
-        assert_eq!(slab.at(first), None);
-        assert_eq!((slab.look(first), slab.look(second)), (None, Some(&"b")));
+        assert_eq!(slab.get_mut(first), None);
+        assert_eq!((slab.get(first), slab.get(second)), (None, Some(&"b")));
         assert_eq!(slab.remove(first), None);
-        assert_eq!(slab.at(second), Some(&mut "b"));
+        assert_eq!(slab.get_mut(second), Some(&mut "b"));
     }
 
     #[test]
@@ -146,7 +149,7 @@ mod tests {
         let mut writes = Slab::new(Kind::Write);
         let mut reads = Slab::new(Kind::Read);
         let (write, read) = (writes.insert(1), reads.insert(2));
-        assert_eq!((writes.at(read), reads.at(write)), (None, None));
+        assert_eq!((writes.get_mut(read), reads.get_mut(write)), (None, None));
         assert_eq!(Slot(u64::MAX).kind(), None);
     }
 
@@ -157,6 +160,6 @@ mod tests {
         slab.remove(slots[1]);
         slab.remove(slots[3]);
         assert_eq!((slab.insert(7).index(), slab.insert(8).index(), slab.len()), (3, 1, 4));
-        assert_eq!(slab.slots_where(|&v| v > 6).len(), 2);
+        assert_eq!(slab.slots_where(|v| *v > 6).len(), 2);
     }
 }

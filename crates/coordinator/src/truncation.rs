@@ -4,29 +4,24 @@
 
 use std::collections::BTreeSet;
 
-use quorate_ring::Ring;
-use quorate_types::mutants::{Mutant, planted};
-use quorate_types::{NodeId, PartitionId};
+use quorate_membership::Topology;
+use quorate_types::{NodeId, PartitionId, mutant};
 
 /// The state of one truncation. It sends nothing: the caller asks the nodes and passes in their answers.
 #[derive(Clone, Debug)]
 pub struct Truncation {
     required: u8,
     /// The replicas of the partitions, each set once.
-    sets: BTreeSet<Vec<NodeId>>,
+    sets: BTreeSet<BTreeSet<NodeId>>,
     acked: BTreeSet<NodeId>,
     refused: BTreeSet<NodeId>,
 }
 
 impl Truncation {
     /// A truncation of a keyspace with `n` replicas of each key, of which `required` must confirm it. O(partitions).
-    pub fn new(ring: &Ring, n: usize, required: u8) -> Truncation {
-        let sorted = |partition| {
-            let mut replicas = ring.replicas(partition, n).to_vec();
-            replicas.sort_unstable();
-            replicas
-        };
-        let sets = PartitionId::all().map(sorted).collect();
+    pub fn new(topology: &Topology, n: usize, required: u8) -> Truncation {
+        let sets = PartitionId::all().flat_map(|partition| topology.replica_sets(partition, n).sets());
+        let sets = sets.map(|set| set.iter().copied().collect()).collect();
         Truncation { required, sets, acked: BTreeSet::new(), refused: BTreeSet::new() }
     }
 
@@ -37,13 +32,15 @@ impl Truncation {
 
     /// The smallest number of replicas of any partition for which `is_one` holds.
     pub fn fewest(&self, is_one: impl Fn(NodeId) -> bool) -> u8 {
-        let count = |set: &Vec<NodeId>| set.iter().filter(|node| is_one(**node)).count() as u8;
+        let count = |set: &BTreeSet<NodeId>| set.iter().filter(|node| is_one(**node)).count() as u8;
         self.sets.iter().map(count).min().unwrap_or(0)
     }
 
     /// The smallest number of confirmations of any key.
     pub fn acked(&self) -> u8 {
-        self.fewest(|node| self.acked.contains(&node)) + u8::from(planted(Mutant::TruncationOneShort))
+        let acked = self.fewest(|node| self.acked.contains(&node));
+        mutant!(TruncationOneShort => return acked + 1);
+        acked
     }
 
     /// Whether the outcome is final: enough replicas confirmed it, or too many refused.
@@ -75,7 +72,7 @@ impl Truncation {
 
 #[cfg(test)]
 mod tests {
-    use quorate_ring::Member;
+    use quorate_ring::{Member, Ring};
     use quorate_types::KeyspaceId;
 
     use super::*;
@@ -85,7 +82,7 @@ mod tests {
     fn truncation() -> Truncation {
         let members = NODES.map(|node| Member::new(node, 1.0, None));
         let ring = Ring::build(3, &members, &[(KeyspaceId(1), 3)]).unwrap();
-        Truncation::new(&ring, 3, 2)
+        Truncation::new(&Topology::of_ring(ring.into()), 3, 2)
     }
 
     #[test]

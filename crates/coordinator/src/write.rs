@@ -26,37 +26,37 @@
 
 use std::collections::VecDeque;
 
-use quorate_types::mutants::{Mutant, planted};
-use quorate_types::{NodeId, Refusal, Version, crash_point};
+use quorate_types::{NodeId, Refusal, Version, crash_point, mutant};
 
 use self::task::WriteTask;
 use crate::context::{Context, TOPOLOGY_SPREADS_WITHIN};
 use crate::effect::Effect;
 use crate::plan::Plan;
-use crate::query::Found;
-use crate::request::{ClientWrite, Liveness, Origin, StampHandle};
+use crate::replicas::Members;
+use crate::request::{ClientWrite, Liveness, StampHandle};
 use crate::slab::{Kind, Slab, Slot};
+use crate::tracker::Tracker;
 
 mod task;
 
 /// The result of a write at one replica.
-#[derive(Debug)]
-pub(crate) enum WriteResult {
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub enum WriteResult {
     /// Durable and applied.
     Acked,
     /// Not applied, and never will be.
     Refused(Refusal),
-    /// Unknown: it may or may not be applied.
+    /// The link ended or no answer came: it may or may not be applied.
     Lost,
 }
 
 /// All writes in flight.
 #[derive(Debug)]
 pub(crate) struct Writes {
-    tasks: Slab<WriteTask>,
+    pub(crate) tasks: Slab<WriteTask>,
     /// Answered writes that still wait for a replica, oldest first; some entries may have ended.
     stragglers: VecDeque<Slot>,
-    straggling: usize,
+    pub(crate) straggling: usize,
 }
 
 impl Writes {
@@ -64,42 +64,17 @@ impl Writes {
         Writes { tasks: Slab::new(Kind::Write), stragglers: VecDeque::new(), straggling: 0 }
     }
 
-    pub(crate) fn len(&self) -> usize {
-        self.tasks.len()
+    /// `tracker` is new, or that of the first phase of a LINEARIZABLE write.
+    pub(crate) fn start(&mut self, context: &mut Context, write: ClientWrite, plan: &Plan, tracker: Tracker) {
+        self.begin(context, WriteTask::new(write, plan, tracker), plan.alive);
     }
 
-    /// The origin of the request, while it is in flight.
-    pub(crate) fn origin(&self, slot: Slot) -> Option<Origin> {
-        self.tasks.look(slot).map(WriteTask::origin)
-    }
-
-    pub(crate) fn straggling(&self) -> usize {
-        self.straggling
-    }
-
-    pub(crate) fn start(&mut self, context: &mut Context, write: ClientWrite, plan: &Plan) {
-        let task = WriteTask::new(context, write, plan);
-        self.begin(context, task);
-    }
-
-    /// The second phase of a LINEARIZABLE write; its receipt includes the answers of the first.
-    pub(crate) fn start_second(
-        &mut self,
-        context: &mut Context,
-        write: ClientWrite,
-        (plan, found): (&Plan, Found),
-    ) {
-        let mut task = WriteTask::new(context, write, plan);
-        task.add_first_phase(found);
-        self.begin(context, task);
-    }
-
-    fn begin(&mut self, context: &mut Context, task: WriteTask) {
+    fn begin(&mut self, context: &mut Context, task: WriteTask, alive: Members) {
         context.shared.load.enter(task.bytes());
-        let deadline = task.deadline();
+        let deadline = task.deadline;
         let slot = self.tasks.insert(task);
-        let task = self.tasks.at(slot).expect("it was just inserted");
-        task.send(context, slot);
+        let task = self.tasks.get_mut(slot).expect("it was just inserted");
+        task.send(context, slot, alive);
         crash_point!("write.sent");
         task.hint_those_down(context);
         context.wake(deadline, slot);
@@ -112,7 +87,7 @@ impl Writes {
         slot: Slot,
         result: WriteResult,
     ) {
-        let Some(task) = self.tasks.at(slot) else {
+        let Some(task) = self.tasks.get_mut(slot) else {
             context.counters().answers_stale += 1;
             return;
         };
@@ -125,15 +100,16 @@ impl Writes {
     /// The clock issued a version above the one from the future, or refused to.
     pub(crate) fn on_stamp(
         &mut self,
-        (context, live): (&mut Context, &dyn Liveness),
+        context: &mut Context,
+        live: &dyn Liveness,
         slot: Slot,
         stamp: Result<Version, Refusal>,
     ) {
-        let Some(task) = self.tasks.at(slot).filter(|task| task.is_stamping()) else {
+        let Some(task) = self.tasks.get_mut(slot).filter(|task| task.is_stamping()) else {
             context.counters().answers_stale += 1;
             return;
         };
-        let late = task.deadline() <= context.now.mono;
+        let late = task.deadline <= context.now.mono;
         let Some(stamp) = stamp.ok().filter(|_| !late) else {
             task.keep_stamp();
             return self.conclude(context, slot);
@@ -141,7 +117,7 @@ impl Writes {
         let Some(task) = self.withdraw(context, slot) else { return };
         context.counters().writes_restamped += 1;
         let alive = task.serving(context, live);
-        self.begin(context, task.restamped(stamp, alive));
+        self.begin(context, task.restamped(stamp), alive);
     }
 
     /// Removes a write that will be sent again from a new slot: late answers to the old one find nothing.
@@ -154,14 +130,14 @@ impl Writes {
 
     /// Handles the deadline: replicas that did not answer have missed the write. Before it, sends a write again that
     /// was refused for its topology.
-    pub(crate) fn on_timer(&mut self, (context, live): (&mut Context, &dyn Liveness), slot: Slot) {
-        let Some(task) = self.tasks.at(slot) else { return };
-        if task.deadline() > context.now.mono {
+    pub(crate) fn on_timer(&mut self, context: &mut Context, live: &dyn Liveness, slot: Slot) {
+        let Some(task) = self.tasks.get_mut(slot) else { return };
+        if task.deadline > context.now.mono {
             if task.is_outdated()
                 && let Some(task) = self.withdraw(context, slot)
             {
                 let alive = task.serving(context, live);
-                self.begin(context, task.replanned(alive));
+                self.begin(context, task.replanned(), alive);
             }
             return;
         }
@@ -175,7 +151,7 @@ impl Writes {
     pub(crate) fn evict_stragglers(&mut self, context: &mut Context, bytes: u64) {
         while self.is_over_limit(context, bytes) {
             let Some(slot) = self.stragglers.pop_front() else { return };
-            if let Some(task) = self.tasks.at(slot) {
+            if let Some(task) = self.tasks.get_mut(slot) {
                 task.stop_waiting();
                 context.counters().stragglers_cut += 1;
                 self.conclude(context, slot);
@@ -190,7 +166,7 @@ impl Writes {
 
     /// Answers and emits hints as soon as possible, and ends the write when no replica is left to wait for.
     fn conclude(&mut self, context: &mut Context, slot: Slot) {
-        let Some(task) = self.tasks.at(slot) else { return };
+        let Some(task) = self.tasks.get_mut(slot) else { return };
         if let Some(above) = task.starts_restamping() {
             context.out.push(Effect::Stamp { handle: StampHandle::from(slot), above: Some(above) });
         }
@@ -205,17 +181,15 @@ impl Writes {
         if task.starts_straggling() {
             self.straggle(slot);
         }
-        let Some(task) = self.tasks.at(slot).filter(|task| task.is_over()) else { return };
-        if planted(Mutant::PendingLeaks) && task.deadline() <= context.now.mono {
-            return;
-        }
+        let Some(task) = self.tasks.get_mut(slot).filter(|task| task.is_over()) else { return };
+        mutant!(PendingLeaks if task.deadline <= context.now.mono => return);
         context.shared.load.bytes -= task.bytes();
         self.straggling -= usize::from(task.straggles());
         self.tasks.end(slot);
     }
 
     fn straggle(&mut self, slot: Slot) {
-        while self.stragglers.front().is_some_and(|&oldest| self.tasks.at(oldest).is_none()) {
+        while self.stragglers.front().is_some_and(|&oldest| self.tasks.get_mut(oldest).is_none()) {
             self.stragglers.pop_front();
         }
         self.stragglers.push_back(slot);

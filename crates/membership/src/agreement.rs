@@ -29,7 +29,7 @@ use quorate_wire::{Ballot, DiskReport, PeerMessage, Phase, Step, TopologyNews, V
 pub(crate) use self::acceptor::Acceptor;
 use self::outbox::Outbox;
 use self::proposer::Proposer;
-use crate::mutants::{Mutant, planted};
+use crate::mutants::mutant;
 use crate::{PartitionSet, Saved, Topology, TopologyInvalid};
 
 /// An action for the driver, to be carried out in order.
@@ -129,7 +129,7 @@ impl Agreement {
             self.state.acceptor.promised = Some(ballot);
             self.outbox.on_change();
             self.proposer = Some(Proposer::new(ballot));
-            self.tell_members(ballot, &Phase::Prepare);
+            self.broadcast_vote(ballot, &Phase::Prepare);
         }
         self.flush(out);
     }
@@ -187,7 +187,7 @@ impl Agreement {
     fn on_reply(&mut self, peer: NodeId, message: PeerMessage) {
         let handled = match message {
             PeerMessage::Vote(vote) => self.on_vote(peer, *vote),
-            PeerMessage::Topology(news) => self.on_news(peer, *news),
+            PeerMessage::Topology(update) => self.on_update(peer, *update),
             _ => Ok(()),
         };
         if let Err(why) = handled {
@@ -195,9 +195,9 @@ impl Agreement {
         }
     }
 
-    fn on_news(&mut self, peer: NodeId, news: TopologyNews) -> Result<(), TopologyInvalid> {
+    fn on_update(&mut self, peer: NodeId, update: TopologyNews) -> Result<(), TopologyInvalid> {
         let (ours, hash) = (self.topology().epoch(), self.topology().hash());
-        match news {
+        match update {
             TopologyNews::Disks(DiskReport { epoch, hash: theirs, .. })
             | TopologyNews::Current { epoch, hash: theirs } => match epoch.cmp(&ours) {
                 Ordering::Less => self.tell_whole(peer),
@@ -265,8 +265,8 @@ impl Agreement {
                 self.answer(peer, ballot, |acceptor| acceptor.accept(ballot, step));
                 crash_point!("topology.accepted");
             }
-            Phase::Promise { accepted } => self.on_promise((peer, disk), ballot, accepted),
-            Phase::Accepted => self.on_accepted((peer, disk), ballot)?,
+            Phase::Promise { accepted } => self.on_promise(peer, disk, ballot, accepted),
+            Phase::Accepted => self.on_accepted(peer, disk, ballot)?,
             Phase::Nack { promised } => self.round = self.round.max(promised.round),
         }
         Ok(())
@@ -278,10 +278,9 @@ impl Agreement {
             return;
         }
         let phase = vote(&mut self.state.acceptor);
-        if !planted(Mutant::VoteNotPersisted) {
-            self.outbox.on_change();
-        }
-        self.tell(peer, ballot, phase);
+        mutant!(VoteNotPersisted => return self.send_vote(peer, ballot, phase));
+        self.outbox.on_change();
+        self.send_vote(peer, ballot, phase);
     }
 
     /// The proposer that `ballot` belongs to.
@@ -289,17 +288,17 @@ impl Agreement {
         self.proposer.as_mut().filter(|proposer| proposer.ballot == ballot)
     }
 
-    fn on_promise(&mut self, from: (NodeId, DiskId), ballot: Ballot, accepted: Option<(Ballot, Step)>) {
+    fn on_promise(&mut self, from: NodeId, disk: DiskId, ballot: Ballot, accepted: Option<(Ballot, Step)>) {
         let current = Arc::clone(self.topology());
         let promised =
-            self.proposer_of(ballot).and_then(|proposer| proposer.on_promise(from, accepted, &current));
+            self.proposer_of(ballot).and_then(|proposer| proposer.on_promise(from, disk, accepted, &current));
         let Some((disks, accepted)) = promised else { return };
         // Nothing was accepted and nothing is due: no proposal.
         let Some(step) = accepted.or_else(|| self.wanted(disks)) else { return self.proposer = None };
         if let Some(proposer) = &mut self.proposer {
             proposer.propose(step.clone());
         }
-        self.tell_members(ballot, &Phase::Accept { step });
+        self.broadcast_vote(ballot, &Phase::Accept { step });
     }
 
     /// The step that this node proposes if it may choose; `disks` are those of the members that promised.
@@ -311,17 +310,18 @@ impl Agreement {
         }
     }
 
-    fn on_accepted(&mut self, from: (NodeId, DiskId), ballot: Ballot) -> Result<(), TopologyInvalid> {
+    fn on_accepted(&mut self, from: NodeId, disk: DiskId, ballot: Ballot) -> Result<(), TopologyInvalid> {
         let current = Arc::clone(self.topology());
-        let decided = self.proposer_of(ballot).and_then(|proposer| proposer.on_accepted(from, &current));
+        let decided =
+            self.proposer_of(ballot).and_then(|proposer| proposer.on_accepted(from, disk, &current));
         let Some(step) = decided else { return Ok(()) };
         let (parent, next) = (current.hash(), current.after(&step)?);
         let epoch = next.epoch();
         self.adopt(next);
-        let news = TopologyNews::Decided { epoch, parent, step };
+        let update = TopologyNews::Decided { epoch, parent, step };
         let node = self.node;
         for peer in self.members().into_iter().filter(|peer| *peer != node) {
-            self.send(peer, PeerMessage::Topology(Box::new(news.clone())));
+            self.send(peer, PeerMessage::Topology(Box::new(update.clone())));
         }
         Ok(())
     }
@@ -330,13 +330,13 @@ impl Agreement {
         self.topology().members().iter().map(|member| member.node).collect()
     }
 
-    fn tell_members(&mut self, ballot: Ballot, phase: &Phase) {
+    fn broadcast_vote(&mut self, ballot: Ballot, phase: &Phase) {
         for peer in self.members() {
-            self.tell(peer, ballot, phase.clone());
+            self.send_vote(peer, ballot, phase.clone());
         }
     }
 
-    fn tell(&mut self, peer: NodeId, ballot: Ballot, phase: Phase) {
+    fn send_vote(&mut self, peer: NodeId, ballot: Ballot, phase: Phase) {
         let (epoch, parent) = (self.topology().epoch() + 1, self.topology().hash());
         let vote = Vote { epoch, parent, ballot, disk: self.state.disk, phase };
         self.send(peer, PeerMessage::Vote(Box::new(vote)));

@@ -39,7 +39,7 @@ pub enum TopologyInvalid {
     },
     /// A place that a partition can't have.
     #[error("the topology places partition {partition} on no replicas, or too many; the active one was kept")]
-    Place {
+    ReplicaSets {
         /// The partition.
         partition: PartitionId,
     },

@@ -6,7 +6,7 @@ use std::sync::Arc;
 use quorate_types::PartitionId;
 
 use crate::Topology;
-use crate::mutants::{Mutant, planted};
+use crate::mutants::mutant;
 
 /// How many tags a replica remembers: a sender that is further behind gets the topology first.
 const TAGS_KNOWN: usize = 64;
@@ -54,7 +54,7 @@ impl Fence {
     /// `tag`: the replicas must not have changed since. Unknown tags, newer ones included, are refused.
     pub fn admits(&self, tag: u64, partition: PartitionId, n: usize) -> bool {
         let epoch = self.tags.iter().find(|(known, _)| *known == tag).map(|(_, epoch)| *epoch);
-        epoch
-            .is_some_and(|epoch| self.topology.changed(partition, n) <= epoch || planted(Mutant::OlderServed))
+        mutant!(OlderServed => return epoch.is_some());
+        epoch.is_some_and(|epoch| self.topology.changed(partition, n) <= epoch)
     }
 }

@@ -1,5 +1,7 @@
 //! The topology of a cluster, and the agreement of its members on the next one.
 //!
+//! Internal to Quorate: its interface may change with any release.
+//!
 //! A [`Topology`] is an agreed value with an epoch: the members, the disk of each, and the replicas of each
 //! partition, which are one set, or two while a replica is exchanged. The members of epoch e choose the one [`Step`]
 //! that makes epoch e + 1 by single-decree Paxos ([`Agreement`]), without a leader or a log. Reads and writes never
@@ -53,7 +55,7 @@ mod error;
 mod fence;
 mod mutants;
 mod partitions;
-mod place;
+mod replica_sets;
 mod saved;
 #[cfg(test)]
 mod tests;
@@ -64,7 +66,7 @@ pub use agreement::{Agreement, Due, Effect};
 pub use error::TopologyInvalid;
 pub use fence::Fence;
 pub use partitions::PartitionSet;
-pub use place::Place;
 pub use quorate_wire::Step;
+pub use replica_sets::ReplicaSets;
 pub use saved::Saved;
 pub use topology::{EPOCH_FIRST, Member, Topology};

@@ -1,5 +1,15 @@
 //! Planted bugs, to prove that the exploration of the agreement finds bugs. Compiled only for this crate's tests.
 
+/// Plants a bug in one statement of its own, as `quorate_types::mutant!` does.
+macro_rules! mutant {
+    ($name:ident $(if $condition:expr)? => $bug:expr) => {
+        if crate::mutants::planted(crate::mutants::Mutant::$name) $(&& $condition)? {
+            $bug;
+        }
+    };
+}
+pub(crate) use mutant;
+
 /// A bug that can be planted.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum Mutant {

@@ -28,20 +28,20 @@ impl PartitionSet {
 
     /// Whether it contains `partition`. False if there is no such partition.
     pub fn contains(&self, partition: PartitionId) -> bool {
-        let (word, bit) = place(partition);
+        let (word, bit) = position(partition);
         self.0.get(word).is_some_and(|bits| bits & bit != 0)
     }
 
     /// Adds `partition` if it exists. Returns whether it was missing.
     pub fn insert(&mut self, partition: PartitionId) -> bool {
-        let (word, bit) = place(partition);
+        let (word, bit) = position(partition);
         let bits = self.0.get_mut(word).filter(|bits| **bits & bit == 0);
         bits.map(|bits| *bits |= bit).is_some()
     }
 
     /// Removes `partition`. Returns whether it was in the set.
     pub fn remove(&mut self, partition: PartitionId) -> bool {
-        let (word, bit) = place(partition);
+        let (word, bit) = position(partition);
         let bits = self.0.get_mut(word).filter(|bits| **bits & bit != 0);
         bits.map(|bits| *bits &= !bit).is_some()
     }
@@ -82,7 +82,7 @@ impl PartitionSet {
     }
 }
 
-fn place(partition: PartitionId) -> (usize, u64) {
+fn position(partition: PartitionId) -> (usize, u64) {
     (usize::from(partition.0) / 64, 1 << (partition.0 % 64))
 }
 

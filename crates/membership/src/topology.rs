@@ -14,8 +14,8 @@ use quorate_types::{DiskId, NodeId, PartitionId};
 use quorate_wire::Step;
 use xxhash_rust::xxh3::Xxh3;
 
-use crate::mutants::{Mutant, planted};
-use crate::{Place, TopologyInvalid};
+use crate::mutants::mutant;
+use crate::{ReplicaSets, TopologyInvalid};
 
 /// The epoch of the topology that the ring gives.
 pub const EPOCH_FIRST: u64 = 1;
@@ -133,11 +133,11 @@ impl Topology {
     /// The replicas of `partition`, for keyspaces with `n` of them.
     ///
     /// Panics if there is no such partition.
-    pub fn place(&self, partition: PartitionId, n: usize) -> Place<'_> {
+    pub fn replica_sets(&self, partition: PartitionId, n: usize) -> ReplicaSets<'_> {
         match self.places.get(&(partition, n)) {
-            None => Place::Settled(self.ring.replicas(partition, n)),
-            Some(Placed { replicas, next: None, .. }) => Place::Settled(replicas),
-            Some(Placed { replicas, next: Some(next), .. }) => Place::Joint(replicas, next),
+            None => ReplicaSets::Settled(self.ring.replicas(partition, n)),
+            Some(Placed { replicas, next: None, .. }) => ReplicaSets::Settled(replicas),
+            Some(Placed { replicas, next: Some(next), .. }) => ReplicaSets::Joint(replicas, next),
         }
     }
 
@@ -146,13 +146,13 @@ impl Topology {
     pub fn changed(&self, partition: PartitionId, n: usize) -> u64 {
         let placed = self.places.get(&(partition, n)).map_or(EPOCH_FIRST, |placed| placed.since);
         let since = |node| self.member(node).map_or(EPOCH_FIRST, |member| member.since);
-        self.place(partition, n).replicas().map(since).fold(placed, u64::max)
+        self.replica_sets(partition, n).replicas().map(since).fold(placed, u64::max)
     }
 
     /// The number of votes that decide the next step: all members for the founding, then a majority.
     pub fn votes_required(&self) -> usize {
+        mutant!(MinorityDecides if self.is_founded() => return 1);
         match self.members.len() {
-            _ if self.is_founded() && planted(Mutant::MinorityDecides) => 1,
             members if self.is_founded() => members / 2 + 1,
             members => members,
         }
@@ -164,8 +164,8 @@ impl Topology {
     /// most disks at once. The two groups share a member that remembers its vote, as long as one disk that voted is left.
     pub fn is_decided_by(&self, votes: &BTreeMap<NodeId, DiskId>) -> bool {
         let is_recorded = |(node, disk): &(&NodeId, &DiskId)| {
+            mutant!(LostDiskVotes => return true);
             self.member(**node).is_some_and(|member| member.disk == Some(**disk))
-                || planted(Mutant::LostDiskVotes)
         };
         let by_all = self.members.iter().all(|member| votes.contains_key(&member.node));
         by_all || (self.is_founded() && votes.iter().filter(is_recorded).count() >= self.votes_required())
@@ -195,7 +195,8 @@ impl Topology {
         let is_new = self.member(node).is_some_and(|member| member.disk != Some(disk));
         let mut members = self.members.clone();
         let member = members.iter_mut().find(|member| member.node == node)?;
-        let since = if planted(Mutant::AdmittedUnnoticed) { member.since } else { self.epoch + 1 };
+        let mut since = self.epoch + 1;
+        mutant!(AdmittedUnnoticed => since = member.since);
         *member = Member { node, disk: Some(disk), since };
         (is_new && self.is_founded()).then_some(members)
     }

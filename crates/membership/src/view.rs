@@ -97,7 +97,7 @@ fn placed(view: &PlaceView) -> Result<Placed, TopologyInvalid> {
     let is_set = |set: &Vec<NodeId>| (1..=REPLICAS_MAX).contains(&set.len());
     let PlaceView { partition, n, since, replicas, next } = view;
     if !is_set(replicas) || !next.iter().all(is_set) || !(1..=REPLICAS_MAX).contains(&usize::from(*n)) {
-        return Err(TopologyInvalid::Place { partition: *partition });
+        return Err(TopologyInvalid::ReplicaSets { partition: *partition });
     }
     Ok(Placed { since: *since, replicas: replicas.clone(), next: next.clone() })
 }

@@ -17,7 +17,7 @@ use quorate_types::{Generation, KeyspaceId, Mono, NodeId, Now, SessionId, Timest
 use quorate_wire::{ExpiryRequest, LinkEpoch, PROTOCOL_MAX, Request, RequestBody};
 
 const NODES: usize = 3;
-const TURN: u64 = 256;
+const PER_TICK: u64 = 256;
 const ROUNDS: u64 = 2_000;
 
 struct Replica {
@@ -51,9 +51,9 @@ impl Replica {
         self.spent += began.elapsed();
     }
 
-    fn end_turn(&mut self, now: Now) -> Effects {
+    fn end_tick(&mut self, now: Now) -> Effects {
         let began = Instant::now();
-        self.shard.end_turn(now, &mut self.effects);
+        self.shard.end_tick(now, &mut self.effects);
         self.spent += began.elapsed();
         std::mem::take(&mut self.effects)
     }
@@ -95,13 +95,13 @@ fn cluster() -> Vec<Replica> {
     (0..NODES).map(replica).collect()
 }
 
-/// Runs turns until no messages are left. Returns the answers to clients.
+/// Runs ticks until no messages are left. Returns the answers to clients.
 fn settle(cluster: &mut [Replica], now: Now) -> u64 {
     let mut answers = 0;
     loop {
         let mut quiet = true;
         for node in 0..NODES {
-            let effects = cluster[node].end_turn(now);
+            let effects = cluster[node].end_tick(now);
             answers += effects.answers.len() as u64;
             quiet &= effects.sends.is_empty() && effects.log.is_empty();
             for (sent_on, message) in effects.sends {
@@ -121,8 +121,8 @@ fn settle(cluster: &mut [Replica], now: Now) -> u64 {
 
 /// CPU time of this thread; zero if the system does not report it. Wall time would be wrong on a busy machine.
 fn cpu_time() -> Duration {
-    let told = std::fs::read_to_string("/proc/thread-self/schedstat").unwrap_or_default();
-    Duration::from_nanos(told.split(' ').next().and_then(|ns| ns.parse().ok()).unwrap_or(0))
+    let stat = std::fs::read_to_string("/proc/thread-self/schedstat").unwrap_or_default();
+    Duration::from_nanos(stat.split(' ').next().and_then(|ns| ns.parse().ok()).unwrap_or(0))
 }
 
 fn main() {
@@ -134,8 +134,8 @@ fn main() {
     }
     let (mut answers, cpu) = (0, cpu_time());
     for round in 1..=ROUNDS {
-        let requests = (0..TURN).map(|i| {
-            let number = round * TURN + i;
+        let requests = (0..PER_TICK).map(|i| {
+            let number = round * PER_TICK + i;
             let key = Bytes::from(format!("{:016}", number * 7_919 % 200_000));
             let value = Bytes::from(vec![b'v'; 100]);
             let (level, expiry, version) = (None, ExpiryRequest::Never, None);
@@ -152,7 +152,7 @@ fn main() {
         answers += settle(&mut cluster, now(round));
     }
     let cpu = cpu_time().saturating_sub(cpu);
-    let writes = TURN * ROUNDS;
+    let writes = PER_TICK * ROUNDS;
     let per_write = |time: Duration| time.as_nanos() / u128::from(writes);
     assert_eq!(answers, writes, "every write is answered");
     for (node, replica) in cluster.iter().enumerate() {

@@ -1,9 +1,9 @@
-//! The output of a shard: everything that its driver carries out after a turn.
+//! The output of a shard: everything that its driver carries out after a tick.
 //!
 //! Invariants:
-//! - the effects of one turn are carried out in batches, sends before the local sync, so that the syncs of all
+//! - the effects of one tick are carried out in batches, sends before the local sync, so that the syncs of all
 //!   replicas overlap;
-//! - sequence numbers of log records have no gaps and increase over turns; the driver appends the records in that order.
+//! - sequence numbers of log records have no gaps and increase over ticks; the driver appends the records in that order.
 
 use quorate_coordinator::Origin;
 use quorate_membership::TopologyInvalid;
@@ -17,7 +17,7 @@ use crate::shard::TopologyUpdate;
 use crate::slow::SlowAnswer;
 use crate::span::FinishedSpan;
 
-/// The effects of one turn. The driver clears and reuses it.
+/// The effects of one tick. The driver clears and reuses it.
 #[derive(Debug, Default)]
 pub struct Effects {
     /// Records to append to the log.
@@ -47,7 +47,7 @@ pub struct Effects {
     pub topology_updates: Vec<TopologyUpdate>,
     /// Peers whose topology was refused, and why: to be logged, each once.
     pub topologies_refused: Vec<(NodeId, TopologyInvalid)>,
-    /// Peers that came up or went down in this turn, in order: for information only.
+    /// Peers that came up or went down in this tick, in order: for information only.
     pub peers: Vec<PeerChange>,
 }
 

@@ -20,14 +20,13 @@
 use std::collections::BTreeMap;
 use std::time::Duration;
 
+use quorate_coordinator::WriteResult;
 use quorate_store::{Hint, HintNumber};
-use quorate_types::mutants::{Mutant, planted};
-use quorate_types::{Mono, NodeId, Now, Refusal, rarely};
+use quorate_types::{Mono, NodeId, Now, Refusal, mutant, rarely};
 
 use crate::config::HandoffConfig;
 use crate::effects::HintCommand;
 use crate::event::HintBacklog;
-use crate::outbound::WriteResult;
 
 /// After this time without an answer, a page is requested again.
 const READ_TIMEOUT: Duration = Duration::from_secs(30);
@@ -107,11 +106,7 @@ pub(crate) struct Handoff {
 
 impl Handoff {
     /// The dispatcher of `shard` (number, shards), on a node with `rank` of `nodes` before it on the ring.
-    pub(crate) fn new(
-        config: HandoffConfig,
-        shard: (usize, usize),
-        (rank, nodes): (usize, usize),
-    ) -> Handoff {
+    pub(crate) fn new(config: HandoffConfig, shard: (usize, usize), rank: usize, nodes: usize) -> Handoff {
         let stagger = config.stagger * rank as u32;
         let rate = (config.rate_bytes / nodes.saturating_sub(1).max(1) as u64).max(1);
         Handoff { config, shard, stagger, rate, targets: BTreeMap::new() }
@@ -224,13 +219,15 @@ impl Handoff {
         hint.waiting = waiting;
         match result {
             WriteResult::Acked => {}
-            WriteResult::Refused(why) if is_for_good(why) => {
+            WriteResult::Refused(why) if is_permanent(why) => {
                 if hint.state == HintState::Delivered {
                     hint.state = HintState::Dropped;
                 }
             }
-            _ if planted(Mutant::FailedHintIsDelivered) => {}
-            _ => hint.state = HintState::Failed,
+            _ => {
+                hint.state = HintState::Failed;
+                mutant!(FailedHintIsDelivered => hint.state = HintState::Delivered);
+            }
         }
         page.open -= usize::from(waiting == 0);
     }
@@ -306,7 +303,9 @@ impl Target {
         config: &HandoffConfig,
     ) -> Option<(PageEnd, Option<HintNumber>)> {
         let State::Sending(page) = &self.state else { return None };
-        if page.open > 0 && !planted(Mutant::HintDeletedBeforeAck) {
+        let mut is_open = page.open > 0;
+        mutant!(HintDeletedBeforeAck => is_open = false);
+        if is_open {
             return None;
         }
         let done = page.hints.iter().take_while(|hint| hint.state != HintState::Failed);
@@ -368,7 +367,7 @@ impl PageEnd {
 }
 
 /// Whether this refusal is permanent.
-fn is_for_good(why: &Refusal) -> bool {
+fn is_permanent(why: &Refusal) -> bool {
     matches!(
         why,
         Refusal::NotReplica

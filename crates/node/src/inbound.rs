@@ -50,7 +50,7 @@ pub(crate) struct Inbound {
     /// Batches `first ..`.
     states: VecDeque<State>,
     first: u64,
-    /// Batches to acknowledge at the end of the turn.
+    /// Batches to acknowledge at the end of the tick.
     ready: Vec<u64>,
 }
 
@@ -96,7 +96,7 @@ impl Inbound {
         self.on_settled(epoch, batch, Some((index, why)));
     }
 
-    /// This turn's acknowledgements for the peer.
+    /// This tick's acknowledgements for the peer.
     pub(crate) fn take_acks(&mut self, credit_bytes: u32) -> Option<Acks> {
         let epoch = self.epoch.filter(|_| !self.ready.is_empty())?;
         let mut ready = std::mem::take(&mut self.ready);
@@ -109,7 +109,7 @@ impl Inbound {
                 Some(State::Partial(refused)) => {
                     acks.partial.push(PartialBatch { batch, refused: refused.clone() });
                 }
-                _ => {} // left the window in this turn
+                _ => {} // left the window in this tick
             }
         }
         ready.clear();

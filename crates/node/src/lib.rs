@@ -1,5 +1,7 @@
 //! One shard of a replica as one machine: events in, effects out.
 //!
+//! Internal to Quorate: its interface may change with any release.
+//!
 //! A [`Shard`] coordinates client requests for its partitions (`quorate-coordinator`), stores this node's copies of them
 //! (`quorate-store`), issues timestamps, and manages the links to the shards of its peers: write batches, acknowledgements,
 //! liveness, hints. Input is an [`Event`], output is [`Effects`]; sockets, files, threads and clocks belong to the driver.
@@ -8,10 +10,10 @@
 //!  Request ─► dedupe ─► stamp ─► coordinator ─┬─► own copy ──► log ═ Logged ═► store ─► acked
 //!                                             ├─► link: WriteBatch … Acks ─────────────► acked
 //!                                             └─► Answer, Hint
-//!  Peer{Writes} ─► checks ─► log ═ Logged ═► store ─► Acks at the end of the turn
+//!  Peer{Writes} ─► checks ─► log ═ Logged ═► store ─► Acks at the end of the tick
 //! ```
 //!
-//! A turn is any number of [`Shard::on_event`] calls and one [`Shard::end_turn`]. The driver then carries out the effects
+//! A tick is any number of [`Shard::on_event`] calls and one [`Shard::end_tick`]. The driver then carries out the effects
 //! (sends, log, answers, hints) in batches. [`Shard::next_timer`] returns when a `Tick` is due if nothing else happens.
 //!
 //! ```
@@ -40,12 +42,12 @@
 //!
 //! let mut effects = Effects::new();
 //! shard.on_event(now, Event::Request { origin, request }, &mut effects);
-//! shard.end_turn(now, &mut effects);
+//! shard.end_tick(now, &mut effects);
 //! // A real driver appends `effects.log` and syncs; here everything is durable at once, first the clock's ceiling.
 //! while let Some(through) = effects.log.last_sequence() {
 //!     effects.log.clear();
 //!     shard.on_event(now, Event::Logged { through }, &mut effects);
-//!     shard.end_turn(now, &mut effects);
+//!     shard.end_tick(now, &mut effects);
 //! }
 //! let (_, response) = &effects.answers[0];
 //! assert!(matches!(response.body, ResponseBody::Write(WriteOutcome::Written { acked: 1, .. })));

@@ -56,7 +56,9 @@ impl Links {
         &mut self,
         link: LinkId,
         peer: LinkPeer,
-        (epoch, protocol, ring_hash): (LinkEpoch, u16, u64),
+        epoch: LinkEpoch,
+        protocol: u16,
+        ring_hash: u64,
     ) -> Vec<LinkId> {
         self.protocols.insert(peer.node, protocol);
         let replaced = self.replaced_by(peer);
@@ -64,7 +66,7 @@ impl Links {
         if slot == self.outbound.len() {
             self.outbound.push(None);
         }
-        self.outbound[slot] = Some((link, Outbound::new(peer, (epoch, protocol, ring_hash))));
+        self.outbound[slot] = Some((link, Outbound::new(peer, epoch, protocol, ring_hash)));
         self.slots.insert(link, slot);
         let route = self.route_of(peer.node);
         route.links.resize_with(usize::from(peer.shards), || None);
@@ -197,7 +199,7 @@ mod tests {
 
     fn up(links: &mut Links, link: u64, peer: LinkPeer) -> Vec<LinkId> {
         let epoch = LinkEpoch { generation: Generation(1), connection: link };
-        let replaced = links.up(LinkId(link), peer, (epoch, 1, 7));
+        let replaced = links.up(LinkId(link), peer, epoch, 1, 7);
         for &link in &replaced {
             drop(links.down(link));
         }
@@ -224,7 +226,7 @@ mod tests {
         let mut links = Links::default();
         up(&mut links, 1, peer(1, 0, 1));
         let epoch = LinkEpoch { generation: Generation(1), connection: 2 };
-        assert_eq!(links.up(LinkId(2), peer(1, 0, 1), (epoch, 1, 7)), [LinkId(1)]);
+        assert_eq!(links.up(LinkId(2), peer(1, 0, 1), epoch, 1, 7), [LinkId(1)]);
         assert!(links.down(LinkId(1)).is_some());
         assert!(links.down(LinkId(1)).is_none());
         assert_eq!(entry(&mut links, 9), Some(2));

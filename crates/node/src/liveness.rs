@@ -93,7 +93,7 @@ pub(crate) struct Peers {
     most_at_start_ms: Option<i64>,
     /// Lower bounds of the peers' wall clocks at that time, microseconds, slowest first.
     least_at_start_us: Vec<i64>,
-    /// Our own wall clock at the start of this turn.
+    /// Our own wall clock at the start of this tick.
     own_wall_ms: u64,
 }
 
@@ -160,7 +160,8 @@ impl Peers {
         &mut self,
         now: Mono,
         link: LinkId,
-        (peer, ring): (LinkPeer, Option<Arc<PeerRing>>),
+        peer: LinkPeer,
+        ring: Option<Arc<PeerRing>>,
     ) {
         match ring {
             Some(ring) => drop(self.other_rings.insert(peer.node, ring)),
@@ -453,7 +454,7 @@ mod tests {
     fn connected() -> Peers {
         let mut peers = Peers::new(ME, [ME, PEER], LivenessConfig::default());
         peers.on_time(at(0));
-        peers.on_outbound_up(at(0), LinkId(1), (far_end(), None));
+        peers.on_outbound_up(at(0), LinkId(1), far_end(), None);
         assert_eq!(peers.take_changes(), [PeerChange { peer: PEER, down: None }]);
         peers
     }
@@ -501,7 +502,7 @@ mod tests {
         peers.on_dial_failed(at(6), PEER, DialFailure::Refused);
         assert!(!peers.is_alive(PEER));
         let mut peers = connected();
-        peers.on_outbound_up(at(1), LinkId(2), (far_end(), None));
+        peers.on_outbound_up(at(1), LinkId(2), far_end(), None);
         peers.on_link_down(at(2), LinkId(1), LinkLoss::Reset);
         assert!(peers.is_alive(PEER));
         peers.on_link_down(at(3), LinkId(2), LinkLoss::Reset);
@@ -515,7 +516,7 @@ mod tests {
         let mut peers = Peers::new(ME, [ME, PEER], LivenessConfig::default());
         let redialled: Vec<bool> = [0, 10, 249, 250].map(|ms| peers.on_inbound_message(at(ms), PEER)).into();
         assert_eq!(redialled, [true, false, false, true]);
-        peers.on_outbound_up(at(300), LinkId(1), (far_end(), None));
+        peers.on_outbound_up(at(300), LinkId(1), far_end(), None);
         assert!(!peers.on_inbound_message(at(900), PEER));
         assert!(!peers.on_inbound_message(at(900), NodeId(77)), "no member");
     }
@@ -570,7 +571,7 @@ mod tests {
         let mut peers = Peers::new(ME, nodes, LivenessConfig::default());
         let now = Now { mono: at(1_000), wall_ms: 500_000 };
         for (link, node) in (1..).zip(nodes).skip(1) {
-            peers.on_outbound_up(at(1_000), LinkId(link), (LinkPeer { node, ..far_end() }, None));
+            peers.on_outbound_up(at(1_000), LinkId(link), LinkPeer { node, ..far_end() }, None);
         }
         peers.pings(now, &mut Vec::new());
         let lead = |peers: &Peers, ms, wall_ms| peers.ahead_of_most(at(ms), wall_ms);

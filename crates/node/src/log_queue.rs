@@ -100,7 +100,7 @@ impl LogQueue {
     }
 
     /// Appends the seal of a partition. Not after a failure.
-    pub(crate) fn append_seal(&mut self, (mark, ticket): (PartitionMark, u64), log: &mut LogBuffer) {
+    pub(crate) fn append_seal(&mut self, mark: PartitionMark, ticket: u64, log: &mut LogBuffer) {
         debug_assert!(!self.failed, "checked by the caller");
         log.push(self.next_sequence(), KIND_SEAL, |out| log::encode_partition_mark(out, mark));
         self.entries.push_back(Entry::Seal(ticket));
@@ -123,7 +123,8 @@ impl LogQueue {
     /// Appends the truncation of a keyspace. Not after a failure.
     pub(crate) fn append_truncation(
         &mut self,
-        (keyspace, mark): (KeyspaceId, TruncationMark),
+        keyspace: KeyspaceId,
+        mark: TruncationMark,
         log: &mut LogBuffer,
     ) {
         debug_assert!(!self.failed, "checked by the caller");

@@ -10,10 +10,10 @@
 use std::collections::{BTreeMap, VecDeque};
 use std::time::Duration;
 
+use quorate_coordinator::WriteResult;
 use quorate_coordinator::{PageHandle, ReadHandle};
 use quorate_membership::Topology;
-use quorate_types::mutants::{Mutant, planted};
-use quorate_types::{KeyedRecord, Mono, NodeId, Refusal, Trace, rarely};
+use quorate_types::{KeyedRecord, Mono, NodeId, Refusal, Trace, mutant, rarely};
 use quorate_wire::{
     Acks, BatchRange, LinkEpoch, PROTOCOL_REPAIR, PROTOCOL_TRACED, PartialBatch, PeerMessage, ReplicaWrite,
     Traced, WriteBatch,
@@ -31,17 +31,6 @@ const BATCH_WRITES: usize = 8_192;
 const SLACK: Duration = Duration::from_millis(500);
 /// Approximate size of a write on the wire and in memory besides its key and value.
 const WRITE_OVERHEAD_BYTES: usize = 64;
-
-/// The result of a write at a replica.
-#[derive(Clone, Debug, PartialEq, Eq)]
-pub(crate) enum WriteResult {
-    /// Durable and applied.
-    Acked,
-    /// Not applied, and never will be.
-    Refused(Refusal),
-    /// Unknown: no answer came.
-    Lost,
-}
 
 /// The result of a write, with who waits for it.
 pub(crate) type Settled<W> = (W, WriteResult);
@@ -101,7 +90,7 @@ pub(crate) struct Outbound<W> {
 }
 
 impl<W: Copy> Outbound<W> {
-    pub(crate) fn new(peer: LinkPeer, (epoch, protocol, ring_hash): (LinkEpoch, u16, u64)) -> Outbound<W> {
+    pub(crate) fn new(peer: LinkPeer, epoch: LinkEpoch, protocol: u16, ring_hash: u64) -> Outbound<W> {
         Outbound {
             peer,
             epoch,
@@ -157,7 +146,7 @@ impl<W: Copy> Outbound<W> {
         self.protocol >= protocol
     }
 
-    /// Adds a write to this turn's batch, with its trace if the peer accepts traces.
+    /// Adds a write to this tick's batch, with its trace if the peer accepts traces.
     pub(crate) fn push(&mut self, now: Mono, write: ReplicaWrite, waiter: W, trace: Option<&Trace>) {
         let bytes = sent_bytes(&write);
         if self.open_bytes + bytes > BATCH_BYTES || self.open.writes.len() >= BATCH_WRITES {
@@ -175,7 +164,7 @@ impl<W: Copy> Outbound<W> {
         }
     }
 
-    /// Moves this turn's batches to `sends`.
+    /// Moves this tick's batches to `sends`.
     pub(crate) fn flush(&mut self, now: Mono, link: LinkId, sends: &mut Vec<(LinkId, PeerMessage)>) {
         self.close(now);
         for (batch, traces) in self.closed.drain(..) {
@@ -217,15 +206,17 @@ impl<W: Copy> Outbound<W> {
         let end = self.first + self.sent.len() as u64;
         // Limited to what was sent: the range itself may span all of u64.
         for batch in range.first.max(self.first)..range.last.saturating_add(1).min(end) {
-            if planted(Mutant::DuplicateAckCounts) {
-                let kept = self.sent[(batch - self.first) as usize].iter();
-                settled.extend(
-                    kept.flat_map(|batch| &batch.waiters).map(|waiter| (*waiter, WriteResult::Acked)),
-                );
-            } else if let Some(batch) = self.take(batch) {
+            mutant!(DuplicateAckCounts => { self.settle_but_keep(batch, settled); continue });
+            if let Some(batch) = self.take(batch) {
                 settled.extend(batch.waiters.into_iter().map(|waiter| (waiter, WriteResult::Acked)));
             }
         }
+    }
+
+    /// For a planted bug only.
+    fn settle_but_keep(&self, batch: u64, settled: &mut Vec<Settled<W>>) {
+        let waiters = self.sent[(batch - self.first) as usize].iter().flat_map(|batch| &batch.waiters);
+        settled.extend(waiters.map(|waiter| (*waiter, WriteResult::Acked)));
     }
 
     fn on_partial(&mut self, partial: PartialBatch, settled: &mut Vec<Settled<W>>) {

@@ -1,7 +1,7 @@
-//! One shard as a state machine: its parts, and how a turn runs.
+//! One shard as a state machine: its parts, and how a tick runs.
 //!
 //! Invariants:
-//! - a turn is any number of events and one [`Shard::end_turn`], which sends what is batched (writes per link,
+//! - a tick is any number of events and one [`Shard::end_tick`], which sends what is batched (writes per link,
 //!   acknowledgements, local reads, a clock ceiling);
 //! - the coordinator's effects are carried out before the next event, until there are none;
 //! - the shard serves only partitions p with p mod `shards` = `shard`, and refuses all others.
@@ -12,8 +12,7 @@ use std::sync::Arc;
 use quorate_coordinator::{Coordinator, Effect};
 use quorate_ring::Ring;
 use quorate_store::{Store, Ticket};
-use quorate_types::mutants::{Mutant, planted};
-use quorate_types::{Mono, NodeId, Now, Refusal, Timestamp, crash_point};
+use quorate_types::{Mono, NodeId, Now, Refusal, Timestamp, crash_point, mutant};
 
 use crate::config::ShardConfig;
 use crate::counters::NodeCounters;
@@ -34,7 +33,7 @@ use catching_up::CatchUp;
 use local::{LocalRead, Waiting};
 use purging::Purges;
 use repairing::Repair;
-use requests::{Parked, WriteRequest};
+use requests::{Parked, PendingWrite};
 use slow_requests::SlowRequests;
 use topology::ShardTopology;
 use traces::Traces;
@@ -65,7 +64,6 @@ pub use topology::{ActiveTopology, TopologyUpdate};
 /// One shard of one replica.
 pub struct Shard {
     config: ShardConfig,
-    ring: Arc<Ring>,
     replica: Replica,
     topology: ShardTopology,
     /// Only in shard 0.
@@ -92,7 +90,7 @@ struct Replica {
     store: Store,
     log: LogQueue,
     is_disk_full: bool,
-    /// Reads of this turn.
+    /// Reads of this tick.
     reads: Vec<LocalRead>,
     /// Operations that wait for the store.
     waiting: BTreeMap<Ticket, Waiting>,
@@ -110,7 +108,7 @@ struct Clients {
     /// Writes that wait for a clock ceiling.
     parked: VecDeque<Parked>,
     /// Writes that read their key first, by the number of that read.
-    reading_first: BTreeMap<u64, WriteRequest>,
+    reading_first: BTreeMap<u64, PendingWrite>,
     read_first_number: u64,
     draining: Option<Drain>,
 }
@@ -133,23 +131,23 @@ struct Scratch {
 impl Shard {
     /// Creates a shard with `store` that issues timestamps above `clock_start`, the stored ceiling. All peers are down.
     ///
-    /// The first turn logs a clock ceiling; writes wait until it is durable.
-    pub fn new(config: ShardConfig, ring: Arc<Ring>, store: Store, clock_start: Timestamp) -> Shard {
+    /// The first tick logs a clock ceiling; writes wait until it is durable.
+    pub fn new(config: ShardConfig, ring: Arc<Ring>, store: Store, mut clock_start: Timestamp) -> Shard {
         let held = store.config();
         assert_eq!((held.shard, held.shards), (config.shard, config.shards), "the store of another shard");
         let members: Vec<NodeId> = ring.members().iter().map(|member| member.id).collect();
         let rank = members.iter().filter(|&&node| node < config.node).count();
         let limits = &config.limits;
-        let clock_start = if planted(Mutant::ClockGoesBack) { Timestamp(0) } else { clock_start };
+        mutant!(ClockGoesBack => clock_start = Timestamp(0));
         let mut coordinator = Coordinator::new(config.coordinator.clone(), Arc::clone(&ring));
         store.truncations().for_each(|(keyspace, mark)| coordinator.on_truncated(keyspace, mark));
         let sweep_due = store.is_sweeping().then_some(Mono(0));
         let truncations = Truncations::new(sweep_due);
         Shard {
             coordinator,
-            topology: ShardTopology::new(&ring),
+            topology: ShardTopology::new(ring),
             agreement: None,
-            stamps: Stamps::new((config.shard, config.generation), clock_start, config.clock),
+            stamps: Stamps::new(config.shard, config.generation, clock_start, config.clock),
             links: Links::default(),
             clients: Clients {
                 sessions: Sessions::new(
@@ -163,7 +161,7 @@ impl Shard {
                 draining: None,
             },
             hints: Hints {
-                handoff: Handoff::new(config.handoff, (config.shard, config.shards), (rank, members.len())),
+                handoff: Handoff::new(config.handoff, (config.shard, config.shards), rank, members.len()),
                 pending: 0,
             },
             purges: Purges::new(store.seals().map(|mark| mark.through).max().unwrap_or_default()),
@@ -187,19 +185,19 @@ impl Shard {
             scratch: Scratch::default(),
             housekeeping_due: Mono(0),
             config,
-            ring,
         }
     }
 
-    /// Handles an event. Appends its effects to `out`; [`Shard::end_turn`] adds more.
+    /// Handles an event. Appends its effects to `out`; [`Shard::end_tick`] adds more.
     pub fn on_event(&mut self, now: Now, event: Event, out: &mut Effects) {
         self.peers.on_time(now.mono);
         let now = self.peers.judge_clock(now, self.skew_max_ms());
+        mutant!(HintsForgottenAtStart if matches!(event, Event::HintsFound { .. }) => return);
         match event {
             Event::Request { origin, request } => self.on_request(now, origin, request, out),
             Event::TracedRequest(traced) => self.on_traced_request(now, *traced, out),
             Event::SessionClosed { session } => self.clients.sessions.on_closed(now.mono, session),
-            Event::LinkUp { link, peer, direction } => self.on_link_up(now, link, (peer, direction), out),
+            Event::LinkUp { link, peer, direction } => self.on_link_up(now, link, peer, direction, out),
             Event::LinkDown { link, why } => self.on_link_down(now, link, why),
             Event::DialFailed { peer, why } => self.peers.on_dial_failed(now.mono, peer, why),
             Event::Peer { link, message } => self.on_peer(now, link, message, out),
@@ -214,7 +212,6 @@ impl Shard {
                 self.counters.hints_refused += refused;
                 self.hints.handoff.on_backlog(now.mono, target, backlog);
             }
-            Event::HintsFound { .. } if planted(Mutant::HintsForgottenAtStart) => {}
             Event::HintsFound { target, backlog } => self.hints.handoff.on_backlog(now.mono, target, backlog),
             Event::HintPage { target, hints } => self.on_hint_page(now, target, hints, out),
             Event::HintPageFailed { target } => {
@@ -228,8 +225,8 @@ impl Shard {
         self.carry_out(now, out);
     }
 
-    /// Ends a turn: runs timers that are due and sends everything batched.
-    pub fn end_turn(&mut self, now: Now, out: &mut Effects) {
+    /// Ends a tick: runs timers that are due and sends everything batched.
+    pub fn end_tick(&mut self, now: Now, out: &mut Effects) {
         self.peers.on_time(now.mono);
         let now = self.peers.judge_clock(now, self.skew_max_ms());
         if now.mono >= self.housekeeping_due {
@@ -251,6 +248,12 @@ impl Shard {
         self.reserve_stamps(now, out);
         self.flush_links(now, out);
         self.traces.take_finished(out);
+    }
+
+    /// The name of [`Shard::end_tick`] in release 0.1.0.
+    #[deprecated(note = "renamed to `end_tick`")]
+    pub fn end_turn(&mut self, now: Now, out: &mut Effects) {
+        self.end_tick(now, out);
     }
 
     /// When an [`Event::Tick`] is due if nothing else happens; `None`: never.

@@ -44,7 +44,7 @@ pub enum WaitedFor {
 
 impl SlowAnswer {
     /// Adds a wait for `what` from `began` until `ended`, both counted from the request's arrival.
-    pub(crate) fn waited(&mut self, what: WaitedFor, (began, ended): (Duration, Duration)) {
+    pub(crate) fn waited(&mut self, what: WaitedFor, began: Duration, ended: Duration) {
         let known: Duration = self.waits.iter().map(|wait| wait.took).sum();
         let earlier = began.saturating_sub(known);
         if !earlier.is_zero() {

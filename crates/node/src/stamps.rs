@@ -3,14 +3,13 @@
 //! Invariants:
 //! - no timestamp at or above a ceiling is issued before the ceiling is durable; a restart begins at the highest stored one;
 //! - at most one ceiling is in flight to the log;
-//! - a write without a timestamp waits in order, and a ceiling for it is logged in the same turn: after a start or a
+//! - a write without a timestamp waits in order, and a ceiling for it is logged in the same tick: after a start or a
 //!   long pause, writes wait for two syncs at most and none fails. Their timestamps are as of their arrival. Beyond
 //!   `clock_parked_max`: `Overloaded { clock_ceiling }`.
 //!
 //! Source: Kulkarni et al., Logical Physical Clocks (2014).
 
-use quorate_types::mutants::{Mutant, planted};
-use quorate_types::{ClockSkew, FutureStamps, Generation, Hlc, HlcExhausted, Mono, Now, Timestamp};
+use quorate_types::{ClockSkew, FutureStamps, Generation, Hlc, HlcExhausted, Mono, Now, Timestamp, mutant};
 
 use crate::config::ClockConfig;
 
@@ -31,11 +30,7 @@ pub(crate) struct Stamps {
 impl Stamps {
     /// A clock that starts at `start`, the stored ceiling. Its first ceiling is logged after [`Stamps::begin`] or
     /// when a write waits: by then peers may have shown that this node's clock is wrong.
-    pub(crate) fn new(
-        (shard, generation): (usize, Generation),
-        start: Timestamp,
-        config: ClockConfig,
-    ) -> Stamps {
+    pub(crate) fn new(shard: usize, generation: Generation, start: Timestamp, config: ClockConfig) -> Stamps {
         let hlc = Hlc::new(shard, start, config.skew_max);
         let future = FutureStamps::new(shard, generation);
         Stamps { hlc, future, config, durable: start, pending: None, used: None, wanted: false }
@@ -96,9 +91,7 @@ impl Stamps {
         let ceiling = self.hlc.ceiling_wanted(now.wall_ms, self.config.ahead)?;
         self.wanted = false;
         self.pending = Some((sequence, ceiling));
-        if planted(Mutant::CeilingNotAwaited) {
-            self.hlc.raise_ceiling(ceiling);
-        }
+        mutant!(CeilingNotAwaited => self.hlc.raise_ceiling(ceiling));
         Some(ceiling)
     }
 
@@ -134,7 +127,7 @@ mod tests {
 
     /// A clock that a write waits for.
     fn stamps(start: Timestamp) -> Stamps {
-        let mut stamps = Stamps::new((0, Generation(1)), start, ClockConfig::default());
+        let mut stamps = Stamps::new(0, Generation(1), start, ClockConfig::default());
         assert_eq!(stamps.ceiling_to_log(now(0), 1), None, "nobody wants one");
         assert!(stamps.issue(now(0)).is_err());
         stamps

@@ -37,7 +37,7 @@ pub struct ShardStatus {
     pub counters: BTreeMap<&'static str, u64>,
 }
 
-/// How often each limit of a shard was reached since its start. Compared after every turn, so it is small and has no names.
+/// How often each limit of a shard was reached since its start. Compared after every tick, so it is small and has no names.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub struct LimitsReached([u64; 7]);
 

@@ -197,7 +197,8 @@ impl Truncations {
     pub(crate) fn on_refused(
         &mut self,
         node: NodeId,
-        (keyspace, mark): (KeyspaceId, TruncationMark),
+        keyspace: KeyspaceId,
+        mark: TruncationMark,
         why: &Refusal,
     ) {
         for task in self.under(keyspace, mark) {
@@ -210,7 +211,7 @@ impl Truncations {
         self.under(keyspace, mark).any(|task| task.restamps_left > 0)
     }
 
-    pub(crate) fn restamp(&mut self, (keyspace, mark): (KeyspaceId, TruncationMark), stamp: Version) {
+    pub(crate) fn restamp(&mut self, keyspace: KeyspaceId, mark: TruncationMark, stamp: Version) {
         for task in self.under(keyspace, mark).filter(|task| task.restamps_left > 0) {
             task.restamp(stamp);
         }

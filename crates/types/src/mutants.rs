@@ -95,6 +95,8 @@ mutants! {
     TruncationsNotTold: "a node that missed a truncation is not told of it",
     TruncationNotInCheckpoint: "a checkpoint leaves truncations out",
     TruncationOneShort: "a truncation is answered one replica too early",
+    ReadWhileBehind: "a replica answers reads before it has caught up",
+    CaughtUpFromOne: "a partition counts as complete when it was pulled from one other replica",
     PurgeUnsealed: "a purge is proven without a seal: what comes late is taken",
     PurgeOneMissing: "a purge is proven though a replica can't be asked",
     StampWithoutAsking: "LINEARIZABLE: a write is stamped without asking for the newest version",

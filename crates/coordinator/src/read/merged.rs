@@ -41,9 +41,7 @@ impl MergedRecord {
     /// The record that a repair writes.
     pub(super) fn winner(&self) -> Option<&Record> {
         #[cfg(feature = "mutants")]
-        if quorate_types::mutants::planted(quorate_types::mutants::Mutant::RepairWritesOlder) {
-            return self.first.as_ref();
-        }
+        quorate_types::mutant!(RepairWritesOlder => return self.first.as_ref());
         self.newest()
     }
 
@@ -66,7 +64,7 @@ impl MergedRecord {
                 self.first.clone_from(&first);
                 self.newest = first;
                 self.digest = None;
-                self.up_to_date = [member].into_iter().collect();
+                self.up_to_date = Members::one(member);
             }
             (None, false) => self.up_to_date.insert(member),
             (None, true) => {}

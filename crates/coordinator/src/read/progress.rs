@@ -1,14 +1,15 @@
-//! The replicas of a read: their order, and which were asked and have answered.
+//! Which replica a read asks next, and whether for the value or a digest.
 
 use std::time::Duration;
 
-use quorate_types::limits::REPLICAS_MAX;
 use quorate_types::{Mono, NodeId};
 use quorate_wire::FullIf;
 
 use crate::context::Context;
-use crate::replicas::{Members, Replicas};
+use crate::quorum::Quorum;
+use crate::replicas::{MEMBERS_MAX, Members};
 use crate::request::Liveness;
+use crate::tracker::Tracker;
 
 /// Why one more replica is asked.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -19,110 +20,51 @@ pub(super) enum Reason {
     Hedge,
 }
 
-/// The replicas of a read in the order in which they are asked, and their states.
-#[derive(Debug)]
+/// What each replica was asked for, and when.
+#[derive(Debug, Default)]
 pub(super) struct Progress {
-    pub(super) replicas: Replicas,
     pub(super) alive: Members,
-    pub(super) asked: Members,
-    pub(super) waiting: Members,
-    pub(super) answered: Members,
-    /// Refused because their copies are incomplete.
-    pub(super) behind: Members,
-    /// Refused because of the topology; they are asked again.
-    pub(super) outdated: Members,
     /// Those asked for the value whatever its size.
-    asked_for_value: Members,
+    pub(super) asked_for_value: Members,
     /// Those asked a second time, after a digest.
-    again: Members,
-    asked_at: [Mono; REPLICAS_MAX],
+    pub(super) asked_again: Members,
+    pub(super) asked_at: [Mono; MEMBERS_MAX],
 }
 
 impl Progress {
-    /// With no replica asked yet; nearest first.
-    pub(super) fn new(replicas: Replicas, alive: Members) -> Progress {
-        Progress {
-            replicas,
-            alive,
-            asked: Members::NONE,
-            waiting: Members::NONE,
-            answered: Members::NONE,
-            behind: Members::NONE,
-            outdated: Members::NONE,
-            asked_for_value: Members::NONE,
-            again: Members::NONE,
-            asked_at: [Mono(0); REPLICAS_MAX],
-        }
-    }
-
     /// The next one to ask.
-    pub(super) fn next(&self) -> Option<u8> {
-        self.alive.without(self.asked).first()
+    pub(super) fn next(&self, tracker: &Tracker) -> Option<u8> {
+        self.alive.without(tracker.asked).first()
     }
 
     /// Whether to ask the next replica for the value or a digest: one value must be on its way.
-    pub(super) fn full(&self, reason: Reason, digest_above: u32) -> FullIf {
-        let here = !self.asked_for_value.and(self.answered).is_empty();
-        let coming = !self.asked_for_value.and(self.waiting).is_empty();
-        match reason {
-            _ if here => FullIf::UpTo(digest_above),
-            Reason::Needed if coming => FullIf::UpTo(digest_above),
-            _ => FullIf::Always,
+    pub(super) fn full(&self, tracker: &Tracker, reason: Reason, digest_above: u32) -> FullIf {
+        let expected = match reason {
+            Reason::Needed => tracker.answered.or(tracker.waiting),
+            Reason::Hedge => tracker.answered,
+        };
+        if self.asked_for_value.and(expected).is_empty() {
+            FullIf::Always
+        } else {
+            FullIf::UpTo(digest_above)
         }
     }
 
     /// `member` is asked for `full`, for the first or second time.
-    pub(super) fn ask(&mut self, now: Mono, member: u8, full: FullIf) {
-        if self.asked.contains(member) {
-            self.again.insert(member);
+    pub(super) fn ask(&mut self, tracker: &mut Tracker, now: Mono, member: u8, full: FullIf) {
+        if tracker.asked.contains(member) {
+            self.asked_again.insert(member);
         }
-        self.asked.insert(member);
-        self.waiting.insert(member);
-        self.answered.remove(member);
+        tracker.ask(Members::one(member));
         self.asked_at[usize::from(member)] = now;
         if full == FullIf::Always {
             self.asked_for_value.insert(member);
         }
     }
-
-    pub(super) fn was_asked_for_value(&self, member: u8) -> bool {
-        self.asked_for_value.contains(member)
-    }
-
-    pub(super) fn was_asked_again(&self, member: u8) -> bool {
-        self.again.contains(member)
-    }
-
-    pub(super) fn asked_at(&self, member: u8) -> Mono {
-        self.asked_at[usize::from(member)]
-    }
-
-    /// Whether some replicas are incomplete and all others have answered or still may: then what the incomplete ones
-    /// lack is known.
-    pub(super) fn lacks_only_incomplete(&self) -> bool {
-        let known = self.answered.or(self.waiting).or(self.behind);
-        !self.behind.is_empty() && usize::from(known.len()) == self.replicas.as_slice().len()
-    }
-
-    /// Replicas that have answered or still may.
-    pub(super) fn possible_answers(&self) -> u8 {
-        self.answered.len() + self.waiting.len()
-    }
-}
-
-/// `replicas` in the order in which they are asked: this node, then by speed in powers of two, then by the ring.
-pub(super) fn nearest_first(context: &Context, live: &dyn Liveness, replicas: &Replicas) -> Replicas {
-    let mut order = [(0, NodeId(0)); REPLICAS_MAX];
-    let nodes = replicas.as_slice();
-    for (place, &node) in order.iter_mut().zip(nodes) {
-        *place = (distance(context, live, node), node);
-    }
-    order[..nodes.len()].sort_by_key(|&(distance, _)| distance);
-    Replicas::new(order[..nodes.len()].iter().map(|&(_, node)| node))
 }
 
 /// 0 for this node, else the binary magnitude of its p99; unmeasured replicas are tried early, incomplete ones last.
-fn distance(context: &Context, live: &dyn Liveness, node: NodeId) -> u32 {
+pub(super) fn distance(context: &Context, live: &dyn Liveness, node: NodeId) -> u32 {
     if context.shared.is_asked_last(context.now.mono, node) {
         return u32::MAX;
     }
@@ -132,16 +74,15 @@ fn distance(context: &Context, live: &dyn Liveness, node: NodeId) -> u32 {
     context.shared.p99(live, node).map_or(1, |p99| 2 + p99.as_micros().max(1).ilog2())
 }
 
-/// The time to wait for the slowest of the first `count` replicas before another one is asked.
-pub(super) fn hedge_delay(
-    context: &Context,
-    live: &dyn Liveness,
-    replicas: &Replicas,
-    count: u8,
-) -> Duration {
+/// The time to wait for the slowest of the replicas asked first before another one is asked.
+pub(super) fn hedge_delay(context: &Context, live: &dyn Liveness, quorum: &Quorum) -> Duration {
     let policy = context.shared.config.hedge;
-    let others =
-        replicas.as_slice().iter().take(usize::from(count)).filter(|&&n| n != context.shared.config.node);
+    let others = quorum
+        .replicas
+        .as_slice()
+        .iter()
+        .take(usize::from(quorum.required))
+        .filter(|&&n| n != context.shared.config.node);
     let slowest = others.map(|&n| context.shared.p99(live, n).unwrap_or(policy.delay_unmeasured)).max();
     slowest.unwrap_or(policy.delay_unmeasured).max(policy.delay_min)
 }

@@ -5,8 +5,7 @@
 //! - if a stale replica can't be repaired, another one is written to instead, so that enough replicas hold the record
 //!   (as in Cassandra's BlockingPartitionRepair).
 
-use quorate_types::mutants::{Mutant, planted};
-use quorate_types::{KeyedRecord, NodeId, ReadRepair, Timestamp, Version, crash_point};
+use quorate_types::{KeyedRecord, NodeId, Timestamp, crash_point, mutant};
 use quorate_wire::Purpose;
 
 use super::task::{Phase, ReadTask};
@@ -30,13 +29,9 @@ impl ReadTask {
     pub(super) fn repair_blocking(&mut self, context: &mut Context, slot: Slot, behind: Members) {
         context.counters().repairs_blocking += 1;
         self.phase = Phase::Repairing;
-        self.repairs.holders = self.progress.answered.without(behind);
-        if planted(Mutant::RepairNotAwaited) {
-            self.repairs.holders = self.progress.answered;
-        }
-        if let Some(receipt) = &mut self.receipt {
-            receipt.repair = ReadRepair::Blocking(self.progress.replicas.nodes_of(behind));
-        }
+        self.repairs.holders = self.tracker.answered.without(behind);
+        mutant!(RepairNotAwaited => self.repairs.holders = self.tracker.answered);
+        self.tracker.on_blocking_repair(behind);
         self.repair(context, slot, behind);
         crash_point!("read.repair_sent");
         self.hedge_later(context, slot);
@@ -44,14 +39,15 @@ impl ReadTask {
     }
 
     pub(super) fn proceed_repairing(&mut self, context: &mut Context, slot: Slot) {
-        let possible = |repairs: &Repairs| repairs.holders.len() + repairs.waiting.len();
-        while possible(&self.repairs) < self.required && self.repair_another(context, slot) {}
-        if self.repairs.holders.len() >= self.required {
+        let quorum = self.tracker.quorum;
+        let is_possible = |repairs: Repairs| quorum.is_met_by(repairs.holders.or(repairs.waiting));
+        while !is_possible(self.repairs) && self.repair_another(context, slot) {}
+        if quorum.is_met_by(self.repairs.holders) {
             self.answer_last(context);
             self.phase = Phase::Finishing;
             self.proceed(context, slot);
-        } else if possible(&self.repairs) < self.required {
-            self.time_out(context, self.repairs.holders.len());
+        } else if !is_possible(self.repairs) {
+            self.time_out(context, self.repairs.holders);
         }
     }
 
@@ -63,7 +59,7 @@ impl ReadTask {
 
     pub(super) fn repair_another(&mut self, context: &mut Context, slot: Slot) -> bool {
         let Some(member) = self.next_repair_target() else { return false };
-        self.repair(context, slot, [member].into_iter().collect());
+        self.repair(context, slot, Members::one(member));
         true
     }
 
@@ -72,13 +68,10 @@ impl ReadTask {
         let Some(winner) = self.merged.winner() else { return };
         let time_left_ms = context.time_left_ms(self.timing.deadline);
         for member in behind.iter() {
-            let (to, handle) = (self.progress.replicas.node(member), WriteHandle::from(slot));
+            let (to, handle) = (self.tracker.node(member), WriteHandle::from(slot));
             let (keyspace, token, key) = (self.keyspace, self.token, self.key.clone());
             let mut write = KeyedRecord { keyspace, token, key, record: winner.clone() };
-            if planted(Mutant::RepairRestamps) {
-                let now = Timestamp::from_parts(context.now.wall_ms, 0);
-                write.record.version = Version::new(now, context.shared.config.node);
-            }
+            mutant!(RepairRestamps => write.record.version.timestamp = Timestamp::from_parts(context.now.wall_ms, 0));
             context.out.push(Effect::Write { to, handle, write, purpose: Purpose::Repair, time_left_ms });
             context.counters().repair_writes += 1;
             self.repairs.waiting.insert(member);
@@ -87,7 +80,7 @@ impl ReadTask {
 
     /// Records the result of a repair at `from`.
     pub(super) fn repaired(&mut self, context: &mut Context, from: NodeId, result: &WriteResult) {
-        let member = self.progress.replicas.member(from);
+        let member = self.tracker.quorum.replicas.member(from);
         let Some(member) = member.filter(|&m| self.repairs.waiting.contains(m)) else {
             context.counters().answers_duplicate += 1;
             return;

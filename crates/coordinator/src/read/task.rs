@@ -3,24 +3,23 @@
 use std::time::Duration;
 
 use bytes::Bytes;
-use quorate_types::mutants::{Mutant, planted};
 use quorate_types::{
-    KeyspaceId, Mono, NodeId, NodeTiming, ReadOutcome, Receipt, Record, Refusal, Token, Version, crash_point,
-    rarely,
+    KeyspaceId, Mono, NodeId, ReadOutcome, Record, Refusal, Token, crash_point, mutant, rarely,
 };
 use quorate_wire::{FullIf, ReadResult, ResponseBody};
 
 use super::merged::MergedRecord;
-use super::progress::{Progress, Reason, hedge_delay, nearest_first};
+use super::progress::{Progress, Reason, distance, hedge_delay};
 use super::repair::Repairs;
 use crate::ReadRepairPolicy;
 use crate::context::Context;
 use crate::effect::{Effect, IfBehind};
 use crate::plan::Plan;
 use crate::replicas::Members;
-use crate::request::{ClientRead, Liveness, Origin, ReadHandle};
+use crate::request::{ClientRead, Liveness, ReadHandle};
 use crate::slab::Slot;
-use crate::slow::{Replies, RequestTarget, Timings};
+use crate::slow::RequestTarget;
+use crate::tracker::Tracker;
 
 /// The phase of the read.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -39,19 +38,17 @@ pub(super) enum Phase {
 
 #[derive(Debug)]
 pub(super) struct Timing {
-    pub(super) started: Mono,
     pub(super) deadline: Mono,
     hedge_at: Option<Mono>,
     pub(super) hedge_delay: Duration,
 }
 
 #[derive(Debug)]
-pub(super) struct ReadTask {
-    origin: Origin,
+pub(crate) struct ReadTask {
+    pub(crate) tracker: Tracker,
     pub(super) keyspace: KeyspaceId,
     pub(super) key: Bytes,
     pub(super) token: Token,
-    pub(super) required: u8,
     policy: ReadRepairPolicy,
     pub(super) phase: Phase,
     pub(super) timing: Timing,
@@ -59,9 +56,6 @@ pub(super) struct ReadTask {
     pub(super) if_behind: IfBehind,
     pub(super) merged: MergedRecord,
     pub(super) repairs: Repairs,
-    pub(super) refusals: Vec<(NodeId, Refusal)>,
-    timings: Timings,
-    pub(super) receipt: Option<Box<Receipt>>,
     /// Bytes accounted for it besides the key.
     held_bytes: u64,
     in_background: bool,
@@ -69,64 +63,60 @@ pub(super) struct ReadTask {
 
 impl ReadTask {
     pub(super) fn new(context: &Context, live: &dyn Liveness, read: ClientRead, plan: &Plan) -> ReadTask {
-        let replicas = nearest_first(context, live, &plan.replicas);
-        let place = (read.keyspace, read.token.partition());
-        let alive = replicas.members_where(|node| context.shared.serves(live, node, place));
-        let started = context.now.mono;
-        let hedge_delay = hedge_delay(context, live, &replicas, plan.required);
+        let mut tracker = Tracker::new(context, read.origin, plan.quorum);
+        if read.want_receipt {
+            tracker.keep_receipt(context);
+        }
+        tracker.quorum.sort_by(|node| distance(context, live, node));
+        let alive =
+            context.shared.serving(live, &tracker.quorum.replicas, read.keyspace, read.token.partition());
+        let hedge_delay = hedge_delay(context, live, &tracker.quorum);
         ReadTask {
-            origin: read.origin,
+            tracker,
             keyspace: read.keyspace,
             key: read.key,
             token: read.token,
-            required: plan.required,
             policy: plan.policy.read_repair_at(plan.level),
             phase: Phase::Asking,
-            timing: Timing { started, deadline: read.deadline, hedge_at: None, hedge_delay },
-            progress: Progress::new(replicas, alive),
+            timing: Timing { deadline: read.deadline, hedge_at: None, hedge_delay },
+            progress: Progress { alive, ..Progress::default() },
             if_behind: IfBehind::Refuse,
             merged: MergedRecord::default(),
             repairs: Repairs::default(),
-            refusals: Vec::new(),
-            timings: Timings::default(),
-            receipt: context.receipt(&plan.replicas, read.want_receipt.into()),
             held_bytes: 0,
             in_background: false,
         }
     }
 
-    pub(super) fn origin(&self) -> Origin {
-        self.origin
-    }
-
     pub(super) fn begin(&mut self, context: &mut Context, slot: Slot) {
-        for _ in 0..self.required {
-            self.ask_next(context, slot, Reason::Needed);
-        }
+        while !self.tracker.can_be_met() && self.ask_next(context, slot, Reason::Needed) {}
         context.wake(self.timing.deadline, slot);
         self.hedge_later(context, slot);
     }
 
     /// Updates which replicas are alive.
     pub(super) fn update_alive(&mut self, context: &Context, live: &dyn Liveness) {
-        let place = (self.keyspace, self.token.partition());
-        self.progress.alive =
-            self.progress.replicas.members_where(|node| context.shared.serves(live, node, place));
+        self.progress.alive = context.shared.serving(
+            live,
+            &self.tracker.quorum.replicas,
+            self.keyspace,
+            self.token.partition(),
+        );
     }
 
     fn ask_next(&mut self, context: &mut Context, slot: Slot, reason: Reason) -> bool {
-        let Some(member) = self.progress.next() else { return false };
+        let Some(member) = self.progress.next(&self.tracker) else { return false };
         let digests_only = rarely!("read.digests_only");
         let digest_above = if digests_only { 0 } else { context.shared.config.digest_above_bytes };
-        let full = self.progress.full(reason, digest_above);
+        let full = self.progress.full(&self.tracker, reason, digest_above);
         self.ask(context, slot, member, full);
         true
     }
 
     pub(super) fn ask(&mut self, context: &mut Context, slot: Slot, member: u8, full: FullIf) {
-        self.progress.ask(context.now.mono, member, full);
+        self.progress.ask(&mut self.tracker, context.now.mono, member, full);
         context.out.push(Effect::Read {
-            to: self.progress.replicas.node(member),
+            to: self.tracker.node(member),
             handle: ReadHandle::from(slot),
             keyspace: self.keyspace,
             key: self.key.clone(),
@@ -139,60 +129,36 @@ impl ReadTask {
 
     /// Records the answer of `from`.
     pub(super) fn take(&mut self, context: &mut Context, from: NodeId, result: ReadResult) {
-        let Some(member) = self.progress.replicas.member(from).filter(|&m| self.progress.asked.contains(m))
-        else {
-            context.counters().answers_stale += 1;
-            return;
-        };
-        let listening = matches!(self.phase, Phase::Asking | Phase::Comparing);
-        if !listening || !self.progress.waiting.remove(member) {
-            context.counters().answers_duplicate += 1;
-            return;
+        if !matches!(self.phase, Phase::Asking | Phase::Comparing) {
+            return context.counters().answers_duplicate += 1;
         }
-        let elapsed = context.now.mono.since(self.progress.asked_at(member));
+        let Some(member) = self.tracker.receive(context, from) else { return };
+        let elapsed = context.now.mono.since(self.progress.asked_at[usize::from(member)]);
         context.shared.latencies.record(from, elapsed);
         match result {
             ReadResult::Record(record) => {
-                self.note_answer(context, from, record.as_ref().map(Record::newest));
-                self.progress.answered.insert(member);
+                self.tracker.on_answer(context, member, record.as_ref().map(Record::newest));
                 self.merged.record(member, record);
             }
-            ReadResult::Digest(digest) if !self.progress.was_asked_for_value(member) => {
-                self.note_answer(context, from, Some(digest.newest()));
-                self.progress.answered.insert(member);
+            ReadResult::Digest(digest) if !self.progress.asked_for_value.contains(member) => {
+                self.tracker.on_answer(context, member, Some(digest.newest()));
                 self.merged.digest(member, digest);
             }
             // A duplicate of its first answer: the second one is still outstanding.
-            ReadResult::Digest(_) if self.progress.was_asked_again(member) => {
+            ReadResult::Digest(_) if self.progress.asked_again.contains(member) => {
                 context.counters().answers_duplicate += 1;
-                self.progress.waiting.insert(member);
+                self.tracker.waiting.insert(member);
             }
             // It was asked for the value, not a digest: treated as no answer.
             ReadResult::Digest(_) => context.counters().answers_stale += 1,
             ReadResult::Refused(reason) => {
-                match reason {
-                    Refusal::CatchingUp => {
-                        self.progress.behind.insert(member);
-                        context.shared.ask_last(context.now.mono, from);
-                    }
-                    Refusal::RingMismatch { .. } => self.progress.outdated.insert(member),
-                    _ => {}
+                if reason == Refusal::CatchingUp {
+                    context.shared.ask_last(context.now.mono, from);
                 }
-                self.refusals.push((from, reason));
+                self.tracker.on_refusal(member, reason);
             }
         }
         self.account(context);
-    }
-
-    fn note_answer(&mut self, context: &Context, node: NodeId, version: Option<Version>) {
-        let elapsed_us = context.elapsed_us(self.timing.started);
-        if let Some(member) = self.progress.replicas.member(node) {
-            self.timings.record(member, elapsed_us);
-        }
-        if let Some(receipt) = &mut self.receipt {
-            receipt.answered.retain(|earlier| earlier.node != node);
-            receipt.answered.push(NodeTiming { node, elapsed_us, version });
-        }
     }
 
     fn account(&mut self, context: &mut Context) {
@@ -201,36 +167,30 @@ impl ReadTask {
         self.held_bytes = held;
     }
 
-    pub(super) fn waits_for(&self, node: NodeId) -> bool {
-        self.progress.replicas.member(node).is_some_and(|member| self.progress.waiting.contains(member))
-    }
-
-    pub(super) fn stop_waiting_for(&mut self, node: NodeId) {
-        if let Some(member) = self.progress.replicas.member(node) {
-            self.progress.waiting.remove(member);
-        }
-    }
-
     /// Continues as far as possible.
     pub(super) fn proceed(&mut self, context: &mut Context, slot: Slot) {
         match self.phase {
             Phase::Asking => self.proceed_asking(context, slot),
             Phase::Repairing => self.proceed_repairing(context, slot),
-            Phase::Comparing if self.progress.waiting.is_empty() => self.compare(context, slot),
+            Phase::Comparing if self.tracker.waiting.is_empty() => self.compare(context, slot),
             Phase::Finishing if self.repairs.waiting.is_empty() => self.phase = Phase::Over,
             Phase::Comparing | Phase::Finishing | Phase::Over => {}
         }
     }
 
     fn proceed_asking(&mut self, context: &mut Context, slot: Slot) {
-        while self.progress.possible_answers() < self.required && self.ask_next(context, slot, Reason::Needed)
-        {
-        }
-        let short = planted(Mutant::ReadOneShort) && !self.progress.answered.is_empty();
-        if self.progress.answered.len() + u8::from(short) >= self.required {
+        while !self.tracker.can_be_met() && self.ask_next(context, slot, Reason::Needed) {}
+        mutant!(ReadOneShort if self.tracker.count() + 1 >= self.tracker.quorum.required.max(2) => return self.decide(context, slot));
+        if self.tracker.is_met() {
             self.decide(context, slot);
-        } else if self.progress.possible_answers() < self.required && !self.ask_again(context, slot) {
-            self.give_up(context);
+        } else if !self.tracker.can_be_met() {
+            let Some(incomplete) = self.tracker.retry_refused(context, slot) else {
+                return self.give_up(context);
+            };
+            for member in incomplete.iter() {
+                self.if_behind = IfBehind::Answer;
+                self.ask(context, slot, member, FullIf::Always);
+            }
         }
     }
 
@@ -238,7 +198,7 @@ impl ReadTask {
         if self.fetch_winner(context, slot) {
             return;
         }
-        let behind = self.merged.behind(self.progress.answered);
+        let behind = self.merged.behind(self.tracker.answered);
         match self.policy {
             ReadRepairPolicy::Blocking if !behind.is_empty() => self.repair_blocking(context, slot, behind),
             ReadRepairPolicy::Background => {
@@ -276,8 +236,8 @@ impl ReadTask {
         self.phase = Phase::Comparing;
         // Incomplete replicas are compared as well, and get what they lack.
         self.if_behind = IfBehind::Answer;
-        let behind = std::mem::take(&mut self.progress.behind);
-        for member in self.progress.alive.without(self.progress.asked).or(behind).iter() {
+        let behind = std::mem::take(&mut self.tracker.behind);
+        for member in self.progress.alive.without(self.tracker.asked).or(behind).iter() {
             self.ask(context, slot, member, full);
         }
         context.wake(self.timing.deadline, slot);
@@ -288,7 +248,7 @@ impl ReadTask {
         if self.fetch_winner(context, slot) {
             return;
         }
-        let behind = self.merged.behind(self.progress.answered);
+        let behind = self.merged.behind(self.tracker.answered);
         if behind.is_empty() {
             self.phase = Phase::Over;
             return;
@@ -302,9 +262,9 @@ impl ReadTask {
 
     /// Compares without the replicas that did not answer.
     fn compare_answered(&mut self, context: &mut Context, slot: Slot) {
-        self.progress.waiting = Members::NONE;
+        self.tracker.waiting = Members::NONE;
         while let Some(unseen) = self.merged.winner_without_value() {
-            self.progress.answered.remove(unseen);
+            self.tracker.answered.remove(unseen);
         }
         self.compare(context, slot);
     }
@@ -313,14 +273,14 @@ impl ReadTask {
     pub(super) fn on_time(&mut self, context: &mut Context, slot: Slot) {
         if self.timing.deadline <= context.now.mono {
             match self.phase {
-                Phase::Asking => self.time_out(context, self.progress.answered.len()),
-                Phase::Repairing => self.time_out(context, self.repairs.holders.len()),
+                Phase::Asking => self.time_out(context, self.tracker.answered),
+                Phase::Repairing => self.time_out(context, self.repairs.holders),
                 Phase::Comparing => self.compare_answered(context, slot),
                 Phase::Finishing | Phase::Over => self.phase = Phase::Over,
             }
             return;
         }
-        self.retry_outdated();
+        self.tracker.take_outdated();
         if self.timing.hedge_at.is_some_and(|at| at <= context.now.mono) {
             self.timing.hedge_at = None;
             self.hedge(context, slot);
@@ -341,7 +301,7 @@ impl ReadTask {
     /// Whether the client waits for a replica that another one could replace.
     fn can_hedge(&self) -> bool {
         match self.phase {
-            Phase::Asking => !self.progress.waiting.is_empty() && self.progress.next().is_some(),
+            Phase::Asking => !self.tracker.waiting.is_empty() && self.progress.next(&self.tracker).is_some(),
             Phase::Repairing => self.next_repair_target().is_some(),
             Phase::Comparing | Phase::Finishing | Phase::Over => false,
         }
@@ -364,28 +324,28 @@ impl ReadTask {
     }
 
     fn give_up(&mut self, context: &mut Context) {
-        if !self.progress.behind.is_empty() {
+        if !self.tracker.behind.is_empty() {
             // As if the incomplete replicas were down.
-            let alive = self.progress.possible_answers();
+            let alive = self.tracker.quorum.count(self.tracker.answered.or(self.tracker.waiting));
             context.counters().unavailable += 1;
-            self.respond(context, ReadOutcome::Unavailable { required: self.required, alive });
+            self.respond(context, ReadOutcome::Unavailable { required: self.tracker.quorum.required, alive });
             return self.phase = Phase::Over;
         }
-        let unanimous = self.refusals.len() == usize::from(self.progress.asked.len());
-        match self.refusals.first().filter(|_| unanimous) {
+        match self.tracker.unanimous_refusals().first() {
             Some((_, reason)) => {
                 let outcome = ReadOutcome::Rejected { reason: reason.clone() };
                 context.counters().reads_rejected += 1;
                 self.respond(context, outcome);
                 self.phase = Phase::Over;
             }
-            None => self.time_out(context, self.progress.answered.len()),
+            None => self.time_out(context, self.tracker.answered),
         }
     }
 
-    pub(super) fn time_out(&mut self, context: &mut Context, answered: u8) {
+    pub(super) fn time_out(&mut self, context: &mut Context, answered: Members) {
+        let answered = self.tracker.quorum.count(answered);
         context.counters().reads_timed_out += 1;
-        self.respond(context, ReadOutcome::TimedOut { answered, required: self.required });
+        self.respond(context, ReadOutcome::TimedOut { answered, required: self.tracker.quorum.required });
         self.phase = Phase::Over;
     }
 
@@ -410,26 +370,9 @@ impl ReadTask {
     }
 
     fn respond(&mut self, context: &mut Context, outcome: ReadOutcome) {
-        context.shared.load.unanswered -= 1;
-        let mut receipt = self.receipt.take();
-        if let Some(receipt) = &mut receipt {
-            receipt.refused = std::mem::take(&mut self.refusals);
-        }
-        context.report_if_slow((self.origin, self.timing.started), |context| {
-            let receipt = receipt.as_deref().cloned().unwrap_or_else(|| self.slow_receipt(context));
-            let silent = self.progress.replicas.nodes_of(self.progress.waiting.or(self.repairs.waiting));
-            (self.keyspace, RequestTarget::Key(self.key.clone()), Replies { receipt, silent })
-        });
-        context.answer(self.origin, ResponseBody::Read(outcome), receipt);
-    }
-
-    fn slow_receipt(&self, context: &Context) -> Receipt {
-        let replicas = &self.progress.replicas;
-        Receipt {
-            answered: self.timings.of(replicas),
-            refused: self.refusals.clone(),
-            ..context.empty_receipt(replicas)
-        }
+        self.tracker.silent = self.repairs.waiting;
+        let receipt = self.tracker.finish(context, self.keyspace, || RequestTarget::Key(self.key.clone()));
+        context.answer(self.tracker.origin, ResponseBody::Read(outcome), receipt);
     }
 
     pub(super) fn is_over(&self) -> bool {

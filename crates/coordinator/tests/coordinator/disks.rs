@@ -106,14 +106,14 @@ fn a_write_that_is_refused_for_its_topology_until_its_deadline_may_exist() {
     let mut harness = harness();
     harness.put(Level::All);
     harness.ack(0);
-    let mut told = Vec::new();
+    let mut lines = Vec::new();
     for _ in 0..200 {
         for replica in 0..3 {
-            told.extend(harness.is_elsewhere(replica));
+            lines.extend(harness.is_elsewhere(replica));
         }
-        told.extend(harness.wait_ms(25));
+        lines.extend(harness.wait_ms(25));
     }
-    let answers: Vec<_> = told.iter().filter(|line| !line.contains(" r")).collect();
+    let answers: Vec<_> = lines.iter().filter(|line| !line.contains(" r")).collect();
     assert_eq!(answers, ["indeterminate 0 of 3 as Some(5)"]);
     assert!(harness.is_idle());
 }

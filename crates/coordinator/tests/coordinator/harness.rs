@@ -10,8 +10,8 @@ use std::time::Duration;
 use bytes::Bytes;
 use quorate_coordinator::{
     Attempt, ClientExplain, ClientPage, ClientRead, ClientWrite, Coordinator, CoordinatorConfig, Effect,
-    IfBehind, KeyspacePolicy, Liveness, Origin, PageHandle, PageReply, Part, ReadHandle, ReadReply,
-    RequestTarget, SlowRequest, StampHandle, Tag, UnstampedWrite, WriteHandle,
+    IfBehind, KeyspacePolicy, Liveness, Origin, PageHandle, PageReply, ReadHandle, ReadReply, RecordPart,
+    RequestTarget, SlowRequest, StampHandle, Tag, UnstampedWrite, WriteHandle, WriteResult,
 };
 use quorate_ring::{Member, Ring};
 use quorate_types::{
@@ -147,7 +147,7 @@ impl Harness {
             token: self.token(),
             value: Some(format!("v{version}").into()),
             version: at(version),
-            part: Part::Both,
+            part: RecordPart::Both,
             attempt: Attempt::First,
             expires_at_ms: None,
             level: Some(level),
@@ -165,7 +165,7 @@ impl Harness {
     pub fn start_write(&mut self, write: ClientWrite) -> Vec<String> {
         let mut out = Vec::new();
         self.coordinator.start_write(self.now, &self.live, write, &mut out);
-        self.told(out)
+        self.describe(out)
     }
 
     /// A put of `value` at LINEARIZABLE, which has no version yet.
@@ -181,7 +181,7 @@ impl Harness {
             key: Bytes::from_static(KEY),
             token: self.token(),
             value: Some(value.to_owned().into()),
-            part: Part::Both,
+            part: RecordPart::Both,
             expires_at_ms: None,
             level: Some(Level::Linearizable),
             deadline: self.deadline(),
@@ -192,7 +192,7 @@ impl Harness {
     pub fn start_unstamped(&mut self, write: UnstampedWrite) -> Vec<String> {
         let mut out = Vec::new();
         self.coordinator.start_unstamped_write(self.now, &self.live, write, &mut out);
-        self.told(out)
+        self.describe(out)
     }
 
     /// The clock issues this version, or says why not.
@@ -200,7 +200,7 @@ impl Harness {
         let handle = self.stamp.expect("a stamp was asked for");
         let mut out = Vec::new();
         self.coordinator.on_stamp(self.now, &self.live, (handle, stamp.map(at)), &mut out);
-        self.told(out)
+        self.describe(out)
     }
 
     pub fn client_read(&mut self, level: Level) -> ClientRead {
@@ -223,7 +223,7 @@ impl Harness {
     pub fn start_read(&mut self, read: ClientRead) -> Vec<String> {
         let mut out = Vec::new();
         self.coordinator.start_read(self.now, &self.live, read, &mut out);
-        self.told(out)
+        self.describe(out)
     }
 
     pub fn page(&mut self, level: Level, limit: u32) -> Vec<String> {
@@ -238,7 +238,7 @@ impl Harness {
         };
         let mut out = Vec::new();
         self.coordinator.start_page(self.now, &self.live, page, &mut out);
-        self.told(out)
+        self.describe(out)
     }
 
     pub fn explain(&mut self) -> Vec<String> {
@@ -251,7 +251,7 @@ impl Harness {
         };
         let mut out = Vec::new();
         self.coordinator.start_explain(self.now, &self.live, explain, &mut out);
-        self.told(out)
+        self.describe(out)
     }
 
     /// The last write or repair was acknowledged by a replica.
@@ -263,7 +263,7 @@ impl Harness {
         let handle = self.write.expect("a write was sent");
         let mut out = Vec::new();
         self.coordinator.on_write_acked(self.now, node, handle, &mut out);
-        self.told(out)
+        self.describe(out)
     }
 
     /// The replica goes by another topology than the write was planned by.
@@ -288,15 +288,15 @@ impl Harness {
     fn refuse_as(&mut self, replica: usize, reason: Refusal) -> Vec<String> {
         let (node, handle) = (self.replicas[replica], self.write.expect("a write was sent"));
         let mut out = Vec::new();
-        self.coordinator.on_write_refused(self.now, node, handle, reason, &mut out);
-        self.told(out)
+        self.coordinator.on_write_result(self.now, node, handle, WriteResult::Refused(reason), &mut out);
+        self.describe(out)
     }
 
     pub fn lose(&mut self, replica: usize) -> Vec<String> {
         let (node, handle) = (self.replicas[replica], self.write.expect("a write was sent"));
         let mut out = Vec::new();
-        self.coordinator.on_write_lost(self.now, node, handle, &mut out);
-        self.told(out)
+        self.coordinator.on_write_result(self.now, node, handle, WriteResult::Lost, &mut out);
+        self.describe(out)
     }
 
     /// A replica answers the last read or explain.
@@ -305,7 +305,7 @@ impl Harness {
         let mut out = Vec::new();
         let reply = ReadReply { from: self.replicas[replica], handle, result };
         self.coordinator.on_read_reply(self.now, &self.live, reply, &mut out);
-        self.told(out)
+        self.describe(out)
     }
 
     pub fn holds(&mut self, replica: usize, record: &Record) -> Vec<String> {
@@ -329,7 +329,7 @@ impl Harness {
         let mut out = Vec::new();
         let reply = PageReply { from: self.replicas[replica], handle, result };
         self.coordinator.on_page_reply(self.now, &self.live, reply, &mut out);
-        self.told(out)
+        self.describe(out)
     }
 
     /// A replica is found dead.
@@ -338,7 +338,7 @@ impl Harness {
         self.live.down.insert(node);
         let mut out = Vec::new();
         self.coordinator.on_peer_down(self.now, &self.live, node, &mut out);
-        self.told(out)
+        self.describe(out)
     }
 
     /// Advances the time; the driver wakes at every timer.
@@ -351,7 +351,7 @@ impl Harness {
         }
         self.now.mono = end;
         self.now.wall_ms += time.as_millis() as u64;
-        self.told(out)
+        self.describe(out)
     }
 
     pub fn wait_ms(&mut self, ms: u64) -> Vec<String> {
@@ -363,7 +363,7 @@ impl Harness {
         self.coordinator.in_flight().is_idle()
     }
 
-    fn told(&mut self, effects: Vec<Effect>) -> Vec<String> {
+    fn describe(&mut self, effects: Vec<Effect>) -> Vec<String> {
         effects.into_iter().map(|effect| self.text_of(effect)).collect()
     }
 
@@ -424,15 +424,15 @@ impl Harness {
             }
         };
         let Receipt { queried, answered, hinted, .. } = &slow.replies.receipt;
-        let mut told = vec![format!("slow {target}, asked after {} ms", slow.sent_after.as_millis())];
+        let mut lines = vec![format!("slow {target}, asked after {} ms", slow.sent_after.as_millis())];
         for (what, timings) in [("queried", queried), ("answered", answered)] {
             let timings = timings.iter();
-            told.extend(timings.map(|one| format!("{what} {} {}us", self.name(one.node), one.elapsed_us)));
+            lines.extend(timings.map(|one| format!("{what} {} {}us", self.name(one.node), one.elapsed_us)));
         }
         for (what, nodes) in [("hinted", hinted), ("silent", &slow.replies.silent)] {
-            told.extend(nodes.iter().map(|&node| format!("{what} {}", self.name(node))));
+            lines.extend(nodes.iter().map(|&node| format!("{what} {}", self.name(node))));
         }
-        told.join("; ")
+        lines.join("; ")
     }
 
     fn answered(&mut self, response: Response) -> String {

@@ -64,12 +64,12 @@ mod put_in_two_phases {
         harness.ack(0);
         harness.ack(2);
         let receipt = harness.receipt.take().unwrap();
-        let told = |timings: &[quorate_types::NodeTiming]| -> Vec<_> {
+        let lines = |timings: &[quorate_types::NodeTiming]| -> Vec<_> {
             timings.iter().map(|t| (t.node, t.elapsed_us, t.version)).collect()
         };
         let r = &harness.replicas;
-        assert_eq!(told(&receipt.queried), [(r[1], 0, Some(at(7))), (r[0], 3_000, None)]);
-        assert_eq!(told(&receipt.answered), [(r[0], 2_000, None), (r[2], 2_000, None)]);
+        assert_eq!(lines(&receipt.queried), [(r[1], 0, Some(at(7))), (r[0], 3_000, None)]);
+        assert_eq!(lines(&receipt.answered), [(r[0], 2_000, None), (r[2], 2_000, None)]);
     }
 
     #[test]
@@ -149,9 +149,9 @@ mod what_fails_in_the_first_phase {
         let mut harness = harness();
         harness.put_unstamped("new");
         assert_eq!(harness.dies(0), [""; 0]);
-        let told = harness.dies(1);
+        let lines = harness.dies(1);
         assert_eq!(
-            told,
+            lines,
             ["rejected: 0 of the 2 replicas needed returned their version; nothing was written"]
         );
         assert!(harness.is_idle());
@@ -243,8 +243,8 @@ mod what_fails_in_the_second_phase {
         let mut harness = stamped();
         harness.stamp(Ok(8));
         harness.ack(0);
-        let told = harness.wait_ms(2_010);
-        assert_eq!(told, ["hint for r1 new@8", "hint for r2 new@8", "indeterminate 1 of 2 as Some(8)"]);
+        let lines = harness.wait_ms(2_010);
+        assert_eq!(lines, ["hint for r1 new@8", "hint for r2 new@8", "indeterminate 1 of 2 as Some(8)"]);
         assert!(harness.is_idle());
     }
 

@@ -36,10 +36,10 @@ fn a_page_is_the_newest_of_what_as_many_replicas_as_the_level_needs_show() {
         End::Done,
     );
     assert_eq!(harness.shows(0, first), [""; 0]);
-    let told = harness.shows(1, second);
+    let lines = harness.shows(1, second);
     let order = harness.ring.token(b"a") < harness.ring.token(b"b");
     let wanted = if order { "page [new@2, b@5] next false" } else { "page [b@5, new@2] next false" };
-    assert_eq!(told, [wanted]);
+    assert_eq!(lines, [wanted]);
     assert!(harness.is_idle());
 }
 

@@ -226,11 +226,11 @@ fn repair_and_handoff_are_chosen_apart() {
         harness.get(Level::All);
         harness.holds(0, &put(5, "v5"));
         harness.holds(1, &put(5, "v5"));
-        let told = harness.holds_nothing(2);
+        let lines = harness.holds_nothing(2);
         match read_repair {
-            ReadRepairPolicy::Blocking => assert_eq!(told, ["repair r2 v5@5"]),
-            ReadRepairPolicy::Background => assert_eq!(told, ["found v5@5", "repair r2 v5@5"]),
-            ReadRepairPolicy::Off => assert_eq!(told, ["found v5@5"]),
+            ReadRepairPolicy::Blocking => assert_eq!(lines, ["repair r2 v5@5"]),
+            ReadRepairPolicy::Background => assert_eq!(lines, ["found v5@5", "repair r2 v5@5"]),
+            ReadRepairPolicy::Off => assert_eq!(lines, ["found v5@5"]),
         }
     }
 }

@@ -34,13 +34,13 @@ fn a_write_that_took_long_is_reported_with_a_receipt_that_it_did_not_ask_for() {
 
 #[test]
 fn a_read_that_took_long_is_reported_too_and_a_quick_one_is_not() {
-    for (waited_ms, told) in [(0, None), (150, Some("slow key, asked after 0 ms; answered r0 150000us"))] {
+    for (waited_ms, lines) in [(0, None), (150, Some("slow key, asked after 0 ms; answered r0 150000us"))] {
         let mut harness = harness();
         let read = ClientRead { want_receipt: false, ..harness.client_read(Level::One) };
         harness.start_read(read);
         harness.wait_ms(waited_ms);
         let done = harness.holds(0, &put(5, "v"));
-        assert_eq!(done[..done.len() - 1], Vec::from_iter(told), "{waited_ms} ms");
+        assert_eq!(done[..done.len() - 1], Vec::from_iter(lines), "{waited_ms} ms");
         assert_eq!(harness.receipt, None);
     }
 }
@@ -79,7 +79,7 @@ fn an_explain_that_waited_for_a_silent_replica_is_reported_with_its_key_and_who_
     harness.holds_nothing(2);
     harness.holds_nothing(1);
     let done = harness.wait_ms(500);
-    assert_eq!(done[0], "slow key, asked after 0 ms; answered r1 1000us; answered r2 1000us; silent r0");
+    assert_eq!(done[0], "slow key, asked after 0 ms; answered r2 1000us; answered r1 1000us; silent r0");
     assert_eq!(done.len(), 2, "{done:?}");
 }
 
@@ -119,13 +119,13 @@ fn one_that_timed_out_names_those_that_were_asked_and_silent_and_not_those_that_
     let mut harness = harness();
     harness.get(Level::One);
     let done = harness.wait_ms(2_010);
-    let slow = done.iter().find(|told| told.starts_with("slow")).expect("it is slow");
+    let slow = done.iter().find(|lines| lines.starts_with("slow")).expect("it is slow");
     assert_eq!(slow, "slow key, asked after 0 ms; silent r0");
     let write = ClientWrite { want_receipt: false, ..harness.client_write(5, Level::Quorum) };
     harness.start_write(write);
     harness.ack(1);
     let done = harness.wait_ms(2_010);
-    let slow = done.iter().find(|told| told.starts_with("slow")).expect("it is slow");
+    let slow = done.iter().find(|lines| lines.starts_with("slow")).expect("it is slow");
     assert_eq!(
         slow,
         "slow key, asked after 0 ms; answered r1 0us; hinted r0; hinted r2; silent r0; silent r2"

@@ -10,7 +10,7 @@ use std::time::Duration;
 use bytes::Bytes;
 use quorate_coordinator::{
     Attempt, ClientRead, ClientWrite, Coordinator, CoordinatorConfig, Effect, InFlight, KeyspacePolicy,
-    Liveness, Origin, Part, ReadHandle, ReadReply, Tag, WriteHandle,
+    Liveness, Origin, ReadHandle, ReadReply, RecordPart, Tag, WriteHandle, WriteResult,
 };
 use quorate_ring::{Member, Ring};
 use quorate_types::{
@@ -232,7 +232,7 @@ impl World {
             token: self.ring.token(&written.key),
             value: written.record.value.clone(),
             version,
-            part: Part::Both,
+            part: RecordPart::Both,
             attempt,
             expires_at_ms: None,
             level: Some(Level::Exactly(written.required as u8)),
@@ -322,7 +322,9 @@ impl World {
             Message::Refused { coordinator, from, handle } => {
                 self.hears(coordinator, from, handle, |_, _| {});
                 let reason = Refusal::LogFailed;
-                self.on(coordinator, |c, now, _, out| c.on_write_refused(now, from, handle, reason, out));
+                self.on(coordinator, |c, now, _, out| {
+                    c.on_write_result(now, from, handle, WriteResult::Refused(reason), out);
+                });
             }
             Message::Reply { coordinator, reply } => {
                 self.on(coordinator, |c, now, live, out| c.on_read_reply(now, live, reply, out));
@@ -388,7 +390,9 @@ impl World {
         };
         if let Some((coordinator, node, handle)) = lost {
             self.hears(coordinator, node, handle, |_, _| {});
-            self.on(coordinator, |c, now, _, out| c.on_write_lost(now, node, handle, out));
+            self.on(coordinator, |c, now, _, out| {
+                c.on_write_result(now, node, handle, WriteResult::Lost, out);
+            });
         }
     }
 

@@ -1,6 +1,6 @@
 //! Writes: outcomes, hints, receipts.
 
-use quorate_coordinator::{Attempt, ClientWrite, KeyspacePolicy, Part};
+use quorate_coordinator::{Attempt, ClientWrite, KeyspacePolicy, RecordPart};
 use quorate_types::{Expiry, Level, NodeId, Record, Refusal, WriteOutcome};
 use quorate_wire::{PeerRing, ResponseBody};
 
@@ -88,8 +88,8 @@ fn at_the_deadline_a_write_with_too_few_acks_is_indeterminate_and_the_silent_are
     let mut harness = harness();
     harness.put(Level::Quorum);
     harness.ack(1);
-    let told = harness.wait_ms(2_010);
-    assert_eq!(told, ["hint for r0 v5@5", "hint for r2 v5@5", "indeterminate 1 of 2 as Some(5)"]);
+    let lines = harness.wait_ms(2_010);
+    assert_eq!(lines, ["hint for r0 v5@5", "hint for r2 v5@5", "indeterminate 1 of 2 as Some(5)"]);
     assert!(harness.is_idle());
 }
 
@@ -227,11 +227,11 @@ fn a_write_of_one_part_carries_the_other_under_its_own_stamp_and_is_answered_by_
     let (older, at_ms) = (at(3), Some(77));
     let parts = [
         (
-            Part::Expiry { of: older },
+            RecordPart::Expiry { of: older },
             Record { version: older, value: None, expiry: Expiry { version: at(5), at_ms } },
         ),
         (
-            Part::Value { expiry: Expiry { version: older, at_ms } },
+            RecordPart::Value { expiry: Expiry { version: older, at_ms } },
             Record { version: at(5), value: None, expiry: Expiry { version: older, at_ms } },
         ),
     ];

@@ -6,7 +6,7 @@ use quorate_types::{DiskId, NodeId};
 use quorate_wire::{Ballot, Step};
 
 use crate::Topology;
-use crate::mutants::{Mutant, planted};
+use crate::mutants::mutant;
 
 /// The members that promised with their disks, and the step that must be proposed, if one may be decided already.
 pub(super) type Promised = (Vec<(NodeId, DiskId)>, Option<Step>);
@@ -35,16 +35,18 @@ impl Proposer {
     /// step that must be proposed because it may be decided already. Then call [`Proposer::propose`].
     pub(super) fn on_promise(
         &mut self,
-        (from, disk): (NodeId, DiskId),
+        from: NodeId,
+        disk: DiskId,
         reported: Option<(Ballot, Step)>,
         current: &Topology,
     ) -> Option<Promised> {
         let State::Preparing { disks, accepted } = &mut self.state else { return None };
         disks.insert(from, disk);
         let ballot = |proposal: &Option<(Ballot, Step)>| proposal.as_ref().map(|(ballot, _)| *ballot);
-        if ballot(&reported) > ballot(accepted) && !planted(Mutant::AcceptedIgnored) {
+        if ballot(&reported) > ballot(accepted) {
             *accepted = reported;
         }
+        mutant!(AcceptedIgnored => *accepted = None);
         let step = || accepted.as_ref().map(|(_, step)| step.clone());
         let promised = || (disks.iter().map(|(node, disk)| (*node, *disk)).collect(), step());
         current.is_decided_by(disks).then(promised)
@@ -55,7 +57,7 @@ impl Proposer {
     }
 
     /// Counts an acceptance. Returns the step once enough members accepted it as the one after `current`.
-    pub(super) fn on_accepted(&mut self, (from, disk): (NodeId, DiskId), current: &Topology) -> Option<Step> {
+    pub(super) fn on_accepted(&mut self, from: NodeId, disk: DiskId, current: &Topology) -> Option<Step> {
         let State::Accepting { step, disks } = &mut self.state else { return None };
         disks.insert(from, disk);
         current.is_decided_by(disks).then(|| step.clone())

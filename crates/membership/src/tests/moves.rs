@@ -58,9 +58,10 @@ struct Chain {
 
 impl Chain {
     fn new(topologies: Vec<Arc<Topology>>, last: (u8, u8)) -> Chain {
-        let bits = |place: crate::Place<'_>| place.replicas().fold(0, |set, node| set | 1 << (node.0 - 1));
+        let bits =
+            |place: crate::ReplicaSets<'_>| place.replicas().fold(0, |set, node| set | 1 << (node.0 - 1));
         let met = |topology: &Arc<Topology>| {
-            let place = topology.place(PARTITION, N);
+            let place = topology.replica_sets(PARTITION, N);
             let is_met = |required, set: u16| place.is_met(required, |node| set >> (node.0 - 1) & 1 == 1);
             [0, 1, 2, 3].map(|required| {
                 (0..16).filter(|set| is_met(required, *set)).fold(0, |sets, set| sets | 1 << set)
@@ -74,7 +75,7 @@ impl Chain {
         });
         Chain {
             admitted: admitted.collect(),
-            replicas: topologies.iter().map(|topology| bits(topology.place(PARTITION, N))).collect(),
+            replicas: topologies.iter().map(|topology| bits(topology.replica_sets(PARTITION, N))).collect(),
             met: topologies.iter().map(met).collect(),
             last,
             topologies,

@@ -3,7 +3,7 @@
 use quorate_types::{DiskId, Generation, NodeId, PartitionId};
 use quorate_wire::{DiskMark, PeerMessage, TopologyNews};
 
-use crate::{Agreement, Effect, Fence, PartitionSet, Place, Saved, Step, Topology, TopologyInvalid};
+use crate::{Agreement, Effect, Fence, PartitionSet, ReplicaSets, Saved, Step, Topology, TopologyInvalid};
 
 fn found(count: u32) -> Step {
     Step::Found { disks: (1..=count).map(|node| (NodeId(node), DiskId(u128::from(node)))).collect() }
@@ -24,7 +24,7 @@ fn the_founding_keeps_tag_and_places_and_a_new_disk_changes_those_of_its_partiti
         assert_eq!(admitted.changed(partition, 3), if has_copy { 3 } else { 1 });
         assert_eq!(fence.admits(founded.tag(), partition, 3), !has_copy);
         assert!(fence.admits(admitted.tag(), partition, 3));
-        assert_eq!(admitted.place(partition, 3), Place::Settled(ring.replicas(partition, 3)));
+        assert_eq!(admitted.replica_sets(partition, 3), ReplicaSets::Settled(ring.replicas(partition, 3)));
     }
 }
 
@@ -56,9 +56,9 @@ fn settle(agreement: &mut Agreement, mut effects: Vec<Effect>) {
 
 fn receives_whole(state: Saved, topology: &Topology) -> Agreement {
     let mut agreement = Agreement::new(NodeId(2), state);
-    let news = PeerMessage::Topology(Box::new(TopologyNews::Whole(topology.view())));
+    let update = PeerMessage::Topology(Box::new(TopologyNews::Whole(topology.view())));
     let mut effects = Vec::new();
-    agreement.on_message(NodeId(1), news, &mut effects);
+    agreement.on_message(NodeId(1), update, &mut effects);
     settle(&mut agreement, effects);
     agreement
 }
@@ -89,8 +89,8 @@ fn a_partition_counts_as_pulled_once_the_disk_is_admitted() {
     agreement.on_pulled(partition, &mut Vec::new());
     assert_eq!(agreement.behind().len(), lacking);
     let admitted = founded.after(&Step::Admit { node, disk: DiskId(9) }).unwrap();
-    let news = PeerMessage::Topology(Box::new(TopologyNews::Whole(admitted.view())));
-    agreement.on_message(NodeId(1), news, &mut Vec::new());
+    let update = PeerMessage::Topology(Box::new(TopologyNews::Whole(admitted.view())));
+    agreement.on_message(NodeId(1), update, &mut Vec::new());
     assert_eq!(agreement.behind().len(), lacking, "admitted, and still empty");
     agreement.on_pulled(partition, &mut Vec::new());
     assert_eq!(agreement.behind().len(), lacking - 1);
@@ -104,8 +104,8 @@ fn the_newest_mark_of_a_disk_is_remembered_and_another_disk_begins_anew() {
     let ring = super::ring(3);
     let mut agreement = Agreement::new(NodeId(2), Saved::first(DiskId(2), ring));
     let mark = |disk, durable| DiskMark { disk: DiskId(disk), generation: Generation(1), durable };
-    for (told, kept) in [((1, 5), (1, 5)), ((1, 9), (1, 9)), ((1, 7), (1, 9)), ((4, 2), (4, 2))] {
-        agreement.on_mark(NodeId(1), mark(told.0, told.1));
+    for (reported, kept) in [((1, 5), (1, 5)), ((1, 9), (1, 9)), ((1, 7), (1, 9)), ((4, 2), (4, 2))] {
+        agreement.on_mark(NodeId(1), mark(reported.0, reported.1));
         assert_eq!(agreement.last_mark_of(NodeId(1)), Some(mark(kept.0, kept.1)));
     }
     assert_eq!(agreement.last_mark_of(NodeId(3)), None);

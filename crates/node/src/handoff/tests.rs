@@ -12,7 +12,7 @@ fn now(ms: u64) -> Now {
 }
 
 fn handoff() -> Handoff {
-    let mut handoff = Handoff::new(HandoffConfig::default(), (0, 2), (2, 4));
+    let mut handoff = Handoff::new(HandoffConfig::default(), (0, 2), 2, 4);
     handoff.on_backlog(at(0), TARGET, backlog(5));
     handoff
 }
@@ -201,7 +201,7 @@ fn hints_are_taken_until_the_oldest_is_older_than_the_window() {
 #[test]
 fn pages_keep_to_the_rate_and_to_what_the_target_grants() {
     let config = HandoffConfig { rate_bytes: 3_000, page_bytes_min: 10, ..HandoffConfig::default() };
-    let mut handoff = Handoff::new(config, (0, 1), (0, 4));
+    let mut handoff = Handoff::new(config, (0, 1), 0, 4);
     handoff.on_backlog(at(0), TARGET, backlog(5));
     handoff.on_credit(TARGET, 700);
     let read = HintCommand::ReadPage { target: TARGET, after: HintNumber(0), bytes_max: 700 };

@@ -9,7 +9,7 @@ const EPOCH: LinkEpoch = LinkEpoch { generation: Generation(7), connection: 3 };
 
 fn link() -> Outbound<u32> {
     let peer = LinkPeer { node: NodeId(2), generation: Generation(1), shard: 0, shards: 1 };
-    Outbound::new(peer, (EPOCH, PROTOCOL_MAX, 99))
+    Outbound::new(peer, EPOCH, PROTOCOL_MAX, 99)
 }
 
 fn write(bytes: usize) -> ReplicaWrite {
@@ -109,10 +109,10 @@ fn a_partial_batch_names_the_refused_ones_and_acknowledges_the_others() {
     send(&mut link, &[1, 2, 3]);
     let refused = vec![(1, Refusal::NotReplica), (77, Refusal::ShuttingDown)];
     let partial = vec![PartialBatch { batch: 1, refused }];
-    let told = settle(&mut link, Acks { partial, ..acks(&[]) });
+    let reported = settle(&mut link, Acks { partial, ..acks(&[]) });
     let expected =
         [(1, WriteResult::Acked), (2, WriteResult::Refused(Refusal::NotReplica)), (3, WriteResult::Acked)];
-    assert_eq!(told, expected);
+    assert_eq!(reported, expected);
 }
 
 #[test]

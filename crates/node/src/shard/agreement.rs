@@ -27,7 +27,7 @@ use crate::event::{LinkId, LinkPeer};
 
 /// The least time between two reports to a peer.
 const REPORT_EVERY: Duration = Duration::from_millis(250);
-/// Reports are repeated after this time without news: the peer may have missed a decision.
+/// Reports are repeated after this time without a change: the peer may have missed a decision.
 const REPEAT_EVERY: Duration = Duration::from_secs(5);
 /// How long a starting node waits for links to the other members after the first link: running members are linked by then.
 const LINKED_WITHIN: Duration = Duration::from_millis(200);
@@ -92,7 +92,7 @@ enum LinkWait {
 #[derive(Debug)]
 pub(super) struct AgreementDriver {
     machine: Agreement,
-    /// Effects to carry out at the end of the turn.
+    /// Effects to carry out at the end of the tick.
     effects: Vec<Effect>,
     active: Arc<Topology>,
     linked: BTreeMap<NodeId, LinkedPeer>,
@@ -100,8 +100,8 @@ pub(super) struct AgreementDriver {
     log_end: u64,
     spare: Option<DiskId>,
     is_disk_verified: bool,
-    /// Whether anything changed that the end of the turn must handle.
-    has_news: bool,
+    /// Whether anything changed that the end of the tick must handle.
+    has_changed: bool,
     /// The last refused topology of each peer, so that it is reported once.
     refused: BTreeMap<NodeId, TopologyInvalid>,
     wait: LinkWait,
@@ -136,7 +136,7 @@ impl Shard {
             log_end,
             spare: Some(spare),
             is_disk_verified: is_alone,
-            has_news: true,
+            has_changed: true,
             refused: BTreeMap::new(),
             generation: self.config.generation,
             wait: LinkWait::First,
@@ -148,7 +148,8 @@ impl Shard {
             report_at: Mono(0),
             repeat_at: Mono(0),
         };
-        self.topology = ShardTopology::of(agreement.update(), &self.ring);
+        self.topology = ShardTopology::of(agreement.update(self.topology.placement()));
+        self.coordinator.on_topology(Arc::clone(self.topology.placement()));
         self.agreement = (self.config.shard == 0).then(|| Box::new(agreement));
         self
     }
@@ -164,7 +165,8 @@ impl Shard {
     pub(super) fn send_disk_report(
         &mut self,
         now: Now,
-        (link, protocol): (LinkId, u16),
+        link: LinkId,
+        protocol: u16,
         peer: &LinkPeer,
         out: &mut Effects,
     ) {
@@ -189,7 +191,7 @@ impl Shard {
         if linked.links.is_empty() {
             agreement.linked.retain(|_, linked| !linked.links.is_empty());
             agreement.machine.save(&mut agreement.effects);
-            agreement.has_news = true;
+            agreement.has_changed = true;
         }
     }
 
@@ -197,32 +199,32 @@ impl Shard {
     pub(super) fn on_topology_saved(&mut self, number: u64) {
         if let Some(agreement) = &mut self.agreement {
             agreement.machine.on_persisted(number, &mut agreement.effects);
-            agreement.has_news = true;
+            agreement.has_changed = true;
         }
     }
 
     /// A `Topology` or `Vote` message from a peer.
     pub(super) fn on_agreement(&mut self, peer: NodeId, message: PeerMessage, out: &mut Effects) {
         let Some(agreement) = &mut self.agreement else { return self.counters.messages_unexpected += 1 };
-        if let PeerMessage::Topology(news) = &message
-            && let TopologyNews::Disks(report) = &**news
+        if let PeerMessage::Topology(update) = &message
+            && let TopologyNews::Disks(report) = &**update
         {
             agreement.on_report(peer, report);
             let link = agreement.link_to(peer).filter(|_| report.asks);
             out.sends.extend(link.map(|link| (link, agreement.report(peer))));
         }
         agreement.machine.on_message(peer, message, &mut agreement.effects);
-        agreement.has_news = true;
+        agreement.has_changed = true;
     }
 
     pub(super) fn complete(&mut self, partition: PartitionId) {
         if let Some(agreement) = &mut self.agreement {
             agreement.machine.on_pulled(partition, &mut agreement.effects);
-            agreement.has_news = true;
+            agreement.has_changed = true;
         }
     }
 
-    /// Runs the agreement at the end of a turn.
+    /// Runs the agreement at the end of a tick.
     pub(super) fn continue_agreement(&mut self, now: Now, out: &mut Effects) {
         let is_due = |agreement: &mut Box<AgreementDriver>| agreement.is_due(now.mono);
         let Some(mut agreement) = self.agreement.take_if(is_due) else { return };
@@ -231,8 +233,8 @@ impl Shard {
         agreement.propose_if_due(now.mono);
         agreement.report_to_all(now.mono, out);
         agreement.carry_out(out);
-        agreement.has_news = false;
-        let update = agreement.update();
+        agreement.has_changed = false;
+        let update = agreement.update(self.topology.placement());
         self.agreement = Some(agreement);
         if !self.topology.is(&update) {
             out.topology_updates.push(TopologyUpdate::Active(update.clone()));
@@ -248,11 +250,11 @@ impl Shard {
 }
 
 impl AgreementDriver {
-    /// Whether the agreement has anything to do in a turn that ends at `now`: usually not.
+    /// Whether the agreement has anything to do in a tick that ends at `now`: usually not.
     fn is_due(&self, now: Mono) -> bool {
         let is_past = |at: Option<Mono>| at.is_some_and(|at| at <= now);
         let has_waited = matches!(self.wait, LinkWait::Until(end) if end <= now);
-        self.has_news || self.report_at <= now || is_past(self.propose_at) || has_waited
+        self.has_changed || self.report_at <= now || is_past(self.propose_at) || has_waited
     }
 
     fn link_to(&self, peer: NodeId) -> Option<LinkId> {
@@ -280,8 +282,8 @@ impl AgreementDriver {
         self.is_replaced |= report.recorded.is_some_and(|recorded| recorded != own);
         // Since this start we reported no more than is durable; before it, no more than the log had when it was opened.
         let held =
-            |told: &DiskMark| if told.generation == self.generation { self.durable } else { self.log_end };
-        let had_more = |told: DiskMark| told.disk == own && told.durable > held(&told);
+            |mark: &DiskMark| if mark.generation == self.generation { self.durable } else { self.log_end };
+        let had_more = |mark: DiskMark| mark.disk == own && mark.durable > held(&mark);
         if report.told.is_some_and(had_more)
             && let Some(spare) = self.spare.take()
         {
@@ -365,7 +367,7 @@ impl AgreementDriver {
 
     /// The active topology. Before the cluster is founded an empty disk counts as complete, as no other one is known,
     /// unless a peer reports that the cluster may be founded.
-    fn update(&self) -> ActiveTopology {
+    fn update(&self, placement: &Arc<Topology>) -> ActiveTopology {
         let own = Some(self.machine.disk());
         let topology = self.machine.topology();
         let recorded = topology.member(self.machine.node()).and_then(|member| member.disk);
@@ -374,8 +376,10 @@ impl AgreementDriver {
             None => Arc::new(PartitionSet::EMPTY),
             Some(_) => Arc::clone(self.machine.behind()),
         };
+        let is_as_configured = self.active.ring().hash() == placement.ring().hash();
         ActiveTopology {
             topology: Arc::clone(&self.active),
+            placement: Arc::clone(if is_as_configured { &self.active } else { placement }),
             behind,
             is_disk_verified: self.is_disk_verified,
             is_disk_registered: recorded == own,

@@ -11,7 +11,7 @@ use std::time::Duration;
 use quorate_antientropy::{PullScope, Pulled, Source};
 use quorate_ring::Ring;
 use quorate_store::log::PartitionMark;
-use quorate_types::{BucketId, Mono, NodeId, Now, PartitionId, Timestamp};
+use quorate_types::{BucketId, Mono, NodeId, Now, PartitionId, Timestamp, mutant};
 
 use super::Shard;
 use crate::effects::Effects;
@@ -69,7 +69,7 @@ impl Shard {
         self.catch_up.due = now.mono + RETRY;
         let partitions: Vec<PartitionId> = self.incomplete_partitions().collect();
         for partition in partitions {
-            let new = || pending(&self.ring, partition, self.config.node);
+            let new = || pending(self.topology.ring(), partition, self.config.node);
             let buckets = self.catch_up.partitions.entry(partition).or_insert_with(new);
             for (bucket, pending) in buckets.iter_mut() {
                 let source = if pending.are_all_incomplete() { Source::Any } else { Source::Complete };
@@ -93,6 +93,7 @@ impl Shard {
         if pulled.is_complete {
             pending.sealed = pending.sealed.max(pulled.sealed);
             pending.sources.remove(&pulled.from);
+            mutant!(CaughtUpFromOne => pending.sources.clear());
         } else if let Some(other) = pending.sources.get_mut(&pulled.from) {
             let refusals = if pulled.is_source_behind { other.refusals.saturating_add(1) } else { 0 };
             *other = SourceReplica { is_pulling: false, refusals };
@@ -110,7 +111,7 @@ impl Shard {
         if mark.through > self.replica.store.sealed(mark.keyspace, mark.partition) && self.check_log().is_ok()
         {
             self.seal(mark);
-            self.replica.log.append_seal((mark, NOBODY), &mut out.log);
+            self.replica.log.append_seal(mark, NOBODY, &mut out.log);
         }
     }
 

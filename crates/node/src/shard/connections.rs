@@ -11,7 +11,8 @@ impl Shard {
         &mut self,
         now: Now,
         link: LinkId,
-        (peer, direction): (LinkPeer, Direction),
+        peer: LinkPeer,
+        direction: Direction,
         out: &mut Effects,
     ) {
         if !self.peers.knows(peer.node) || peer.shard >= peer.shards {
@@ -24,22 +25,22 @@ impl Shard {
             Direction::Inbound | Direction::InboundSpeaking { .. } => {
                 let protocol = direction.protocol();
                 self.links.up_inbound(link, peer.node, protocol);
-                self.send_disk_report(now, (link, protocol), &peer, out);
-                self.send_marks(now, (link, protocol), out);
+                self.send_disk_report(now, link, protocol, &peer, out);
+                self.send_marks(now, link, protocol, out);
                 if self.peers.on_inbound_message(now.mono, peer.node) {
                     out.redial.push(peer.node);
                 }
                 return;
             }
         };
-        let ring_hash = ring.as_ref().map_or_else(|| self.ring.hash(), |ring| ring.hash);
-        let replaced = self.links.up(link, peer, (epoch, protocol, ring_hash));
+        let ring_hash = ring.as_ref().map_or_else(|| self.topology.ring().hash(), |ring| ring.hash);
+        let replaced = self.links.up(link, peer, epoch, protocol, ring_hash);
         if let Some(outbound) = self.links.outbound(link) {
             outbound.set_topology(self.topology.topology());
         }
-        self.send_disk_report(now, (link, protocol), &peer, out);
-        self.send_marks(now, (link, protocol), out);
-        self.peers.on_outbound_up(now.mono, link, (peer, ring));
+        self.send_disk_report(now, link, protocol, &peer, out);
+        self.send_marks(now, link, protocol, out);
+        self.peers.on_outbound_up(now.mono, link, peer, ring);
         for old in replaced {
             out.close.push(old);
             self.on_link_down(now, old, LinkLoss::ClosedHere);
@@ -77,7 +78,7 @@ impl Shard {
         }
     }
 
-    /// Sends what was batched in this turn: per link one batch of writes, acknowledgements and a ping.
+    /// Sends what was batched in this tick: per link one batch of writes, acknowledgements and a ping.
     pub(super) fn flush_links(&mut self, now: Now, out: &mut Effects) {
         let credit_bytes = self.credit_bytes();
         for (link, outbound) in self.links.all_outbound() {

@@ -1,6 +1,7 @@
 //! Hinted handoff: stores the coordinator's hints, and replays stored hints to their targets.
 
 use quorate_coordinator::Liveness;
+use quorate_coordinator::WriteResult;
 use quorate_store::{Hint, HintNumber};
 use quorate_types::{KeyedRecord, NodeId, Now, Refusal, crash_point, rarely};
 use quorate_wire::Purpose;
@@ -9,7 +10,6 @@ use super::Shard;
 use crate::effects::{Effects, HintCommand};
 use crate::handoff::HintSlot;
 use crate::log_queue::{Mutation, Waiter};
-use crate::outbound::WriteResult;
 
 impl Shard {
     /// Stores a hint, unless the target has missed writes for longer than `hint_window`.
@@ -45,12 +45,12 @@ impl Shard {
                 crash_point!("handoff.page_done");
             }
         }
-        let (ring, peers) = (&self.ring, &self.peers);
+        let (ring, peers) = (self.topology.ring(), &self.peers);
         self.hints.handoff.poll(now.mono, |target| is_ready(ring, peers, target), &mut out.hints);
     }
 
     pub(super) fn is_hint_target_ready(&self, target: NodeId) -> bool {
-        is_ready(&self.ring, &self.peers, target)
+        is_ready(self.topology.ring(), &self.peers, target)
     }
 
     pub(super) fn on_hint_page(
@@ -70,30 +70,31 @@ impl Shard {
     }
 
     fn send_hint(&mut self, now: Now, slot: HintSlot, hint: &Hint, out: &mut Effects) {
-        let Some(n) = self.ring.n(hint.keyspace) else {
+        let Some(n) = self.topology.ring().n(hint.keyspace) else {
             return self.hints.handoff.on_dropped(slot);
         };
         let write = self.keyed(hint);
         let partition = write.token.partition();
-        if self.ring.is_replica(partition, n, slot.target) {
+        if self.topology.ring().is_replica(partition, n, slot.target) {
             self.hints.handoff.on_copy(slot);
             let other = self.peers.other_ring(slot.target);
-            if other.is_some_and(|ring| !self.ring.is_replica(partition, ring.n(hint.keyspace), slot.target))
-            {
+            if other.is_some_and(|ring| {
+                !self.topology.ring().is_replica(partition, ring.n(hint.keyspace), slot.target)
+            }) {
                 // The target becomes a replica once it has our configuration: until then the hint waits.
                 return self.on_hint_result(slot, &WriteResult::Refused(Refusal::Unreachable));
             }
             let mutation = Mutation { write, purpose: Purpose::Hint, waiter: Waiter::Handoff(slot) };
-            return self.write_remote(now, slot.target, (mutation, self.hint_wait_ms()), None);
+            return self.write_remote(now, slot.target, mutation, self.hint_wait_ms(), None);
         }
         self.counters.hints_rerouted += 1;
-        for owner in self.ring.replicas(partition, n).to_vec() {
-            self.reroute_hint(now, (slot, owner), hint, out);
+        for owner in self.topology.ring().replicas(partition, n).to_vec() {
+            self.reroute_hint(now, slot, owner, hint, out);
         }
     }
 
     /// Sends a copy to a current owner, because the target no longer owns the partition.
-    fn reroute_hint(&mut self, now: Now, (slot, owner): (HintSlot, NodeId), hint: &Hint, out: &mut Effects) {
+    fn reroute_hint(&mut self, now: Now, slot: HintSlot, owner: NodeId, hint: &Hint, out: &mut Effects) {
         let write = self.keyed(hint);
         let partition = write.token.partition();
         let mutation = Mutation { write, purpose: Purpose::Repair, waiter: Waiter::Handoff(slot) };
@@ -102,12 +103,12 @@ impl Shard {
                 return self.append_hint(owner, hint.clone(), out);
             }
             self.hints.handoff.on_copy(slot);
-            return self.write_remote(now, owner, (mutation, self.hint_wait_ms()), None);
+            return self.write_remote(now, owner, mutation, self.hint_wait_ms(), None);
         }
         self.hints.handoff.on_copy(slot);
         if self.owns(partition) {
             self.write_local(now, mutation, out);
-        } else if self.ring.n(hint.keyspace).is_some_and(|n| n > 1) {
+        } else if self.topology.ring().n(hint.keyspace).is_some_and(|n| n > 1) {
             // Another shard owns this node's copy. The other owners have the write, and read repair brings it here.
             self.on_hint_result(slot, &WriteResult::Acked);
         } else {
@@ -117,7 +118,7 @@ impl Shard {
 
     fn keyed(&self, hint: &Hint) -> KeyedRecord {
         let Hint { keyspace, key, record, .. } = hint.clone();
-        KeyedRecord { keyspace, token: self.ring.token(&key), key, record }
+        KeyedRecord { keyspace, token: self.topology.ring().token(&key), key, record }
     }
 
     fn hint_wait_ms(&self) -> u32 {

@@ -6,10 +6,9 @@
 use std::collections::BTreeSet;
 
 use bytes::Bytes;
-use quorate_coordinator::{IfBehind, PageAsk, PageHandle, PageReply, ReadHandle, ReadReply};
+use quorate_coordinator::{IfBehind, PageAsk, PageHandle, PageReply, ReadHandle, ReadReply, WriteResult};
 use quorate_store::{Access, Page, Ticket};
-use quorate_types::mutants::{Mutant, planted};
-use quorate_types::{KeyedRecord, KeyspaceId, Merge, Now, Record, Refusal, Token, crash_point};
+use quorate_types::{KeyedRecord, KeyspaceId, Merge, Now, Record, Refusal, Token, crash_point, mutant};
 use quorate_wire::{FullIf, PageResult, PeerMessage, ReadResult};
 
 use super::Shard;
@@ -17,7 +16,6 @@ use super::traces::SpanKey;
 use crate::effects::Effects;
 use crate::event::{LinkId, LinkLoss};
 use crate::log_queue::{Entry, Mutation, Waiter};
-use crate::outbound::WriteResult;
 
 /// Records that are prefetched together before they are written or read.
 const READ_AHEAD: usize = 32;
@@ -86,7 +84,7 @@ impl Shard {
                 match self.replica.log.next_durable() {
                     Some(Entry::Mutation(mutation)) => self.apply(now, mutation),
                     Some(Entry::Truncation(keyspace, mark)) => {
-                        self.apply_truncation(now, (keyspace, mark), out);
+                        self.apply_truncation(now, keyspace, mark, out);
                     }
                     Some(Entry::Seal(ticket)) => self.on_sealed(now, ticket, out),
                     Some(Entry::Purge(mark)) => self.purge(mark),
@@ -119,7 +117,8 @@ impl Shard {
             if let Waiter::Peer(write) = waiter {
                 senders.insert(write.link);
             }
-            let result = if planted(Mutant::FailedLogAcks) { WriteResult::Acked } else { WriteResult::Lost };
+            let mut result = WriteResult::Lost;
+            mutant!(FailedLogAcks => result = WriteResult::Acked);
             self.settle(now, self.config.node, waiter, result);
         }
         for link in senders {
@@ -132,12 +131,12 @@ impl Shard {
         self.read_held_back(now, out);
     }
 
-    /// Queues a local read; [`Self::answer_reads`] answers it at the end of the turn.
+    /// Queues a local read; [`Self::answer_reads`] answers it at the end of the tick.
     pub(super) fn read_local(&mut self, order: LocalRead) {
         self.replica.reads.push(order);
     }
 
-    /// Answers the reads of this turn, and those that follow from them.
+    /// Answers the reads of this tick, and those that follow from them.
     pub(super) fn answer_reads(&mut self, now: Now, out: &mut Effects) {
         while !self.replica.reads.is_empty() {
             let mut reads = std::mem::take(&mut self.replica.reads).into_iter();
@@ -166,8 +165,8 @@ impl Shard {
     }
 
     fn reply_read(&mut self, now: Now, order: &LocalRead, record: Option<Record>, out: &mut Effects) {
-        let judges = planted(Mutant::ReplicaJudgesExpiry);
-        let record = record.filter(|record| !(judges && record.is_expired(now.wall_ms)));
+        let mut record = record;
+        mutant!(ReplicaJudgesExpiry => record.take_if(|record| record.is_expired(now.wall_ms)));
         self.reply_read_result(now, order, ReadResult::of(record, order.full), out);
     }
 

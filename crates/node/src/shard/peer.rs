@@ -7,10 +7,11 @@
 //! - work for other coordinators has its own limits, so that neither side starves the other.
 
 use quorate_antientropy::Answer;
-use quorate_coordinator::{PageAsk, PageReply, ReadReply};
+use quorate_coordinator::{PageAsk, PageReply, ReadReply, WriteResult};
 use quorate_types::limits::VALUE_BYTES_MAX;
-use quorate_types::mutants::{Mutant, planted};
-use quorate_types::{KeyedRecord, KeyspaceId, Mono, NodeId, Now, PartitionId, Refusal, crash_point, rarely};
+use quorate_types::{
+    KeyedRecord, KeyspaceId, Mono, NodeId, Now, PartitionId, Refusal, crash_point, mutant, rarely,
+};
 use quorate_wire::{Acks, PageResult, PeerMessage, Purpose, ReadResult, WriteBatch};
 
 use super::Shard;
@@ -21,7 +22,7 @@ use crate::effects::Effects;
 use crate::event::{LinkId, LinkLoss};
 use crate::inbound::Arrival;
 use crate::log_queue::{Mutation, PeerWrite, Waiter};
-use crate::outbound::{ReadKind, WriteResult, write_bytes};
+use crate::outbound::{ReadKind, write_bytes};
 use crate::span::SpanKind;
 
 impl Shard {
@@ -52,20 +53,20 @@ impl Shard {
             }
             PeerMessage::Acks(acks) => self.on_acks(now, link, acks),
             PeerMessage::ReadReply { id, result } => {
-                self.on_read_response(now, (link, id), Answer::Read(result), out);
+                self.on_read_response(now, link, id, Answer::Read(result), out);
             }
             PeerMessage::PageReply { id, result } => {
-                self.on_read_response(now, (link, id), Answer::Page(result), out);
+                self.on_read_response(now, link, id, Answer::Page(result), out);
             }
             PeerMessage::Compared { id, result } => {
-                self.on_read_response(now, (link, id), Answer::Compared(result), out);
+                self.on_read_response(now, link, id, Answer::Compared(result), out);
             }
             PeerMessage::Outlined { id, result } => {
-                self.on_read_response(now, (link, id), Answer::Outlined(result), out);
+                self.on_read_response(now, link, id, Answer::Outlined(result), out);
             }
             PeerMessage::Truncated { keyspace, mark, refused } => {
                 let peer = self.links.outbound(link).map(|outbound| outbound.peer);
-                self.on_truncated(now, peer, (keyspace, mark, refused), out);
+                self.on_truncated(now, peer, keyspace, mark, refused, out);
             }
             PeerMessage::Topology(_) | PeerMessage::Vote(_) => {
                 if let Some(peer) = self.links.outbound(link).map(|outbound| outbound.node()) {
@@ -95,10 +96,15 @@ impl Shard {
             PeerMessage::Read { id, ring_hash: tag, keyspace, key, full, time_left_ms } => {
                 let (tag, if_behind) = self.topology.decode_tag(tag);
                 self.counters.peer_reads += 1;
-                let token = self.ring.token(&key);
-                let span = self.span_of_read(link, (SpanKind::Read, keyspace, token));
-                let place = (keyspace, token.partition());
-                let checked = check_key(key.len()).and(self.check_peer_request(tag, place, time_left_ms));
+                let token = self.topology.ring().token(&key);
+                let span = self.peer_span(link, 0, SpanKind::Read, keyspace, token);
+
+                let checked = check_key(key.len()).and(self.check_peer_request(
+                    tag,
+                    keyspace,
+                    token.partition(),
+                    time_left_ms,
+                ));
                 match checked {
                     Ok(()) => {
                         let reply = ReplyTo::Link(link, id);
@@ -127,15 +133,16 @@ impl Shard {
                 let (tag, if_behind) = self.topology.decode_tag(ring_hash);
                 let deadline = Mono(0);
                 let ask = PageAsk { keyspace, partition, start, limit, bytes_max, if_behind, deadline };
-                self.on_page_request(now, (link, id), ask, (tag, time_left_ms), out);
+                let checked = self.check_peer_request(tag, keyspace, partition, time_left_ms);
+                self.on_page_request(now, link, id, ask, checked, out);
             }
             PeerMessage::Compare(compare) => self.on_compare(now, link, &compare, out),
-            PeerMessage::Outline(question) => self.on_outline(link, &question, out),
+            PeerMessage::Outline(request) => self.on_outline(link, &request, out),
             PeerMessage::Truncate { keyspace, mark, time_left_ms } => {
-                self.on_truncate(now, link, (keyspace, mark, time_left_ms), out);
+                self.on_truncate(now, link, keyspace, mark, time_left_ms, out);
             }
             PeerMessage::Truncated { keyspace, mark, refused } => {
-                self.on_truncated(now, None, (keyspace, mark, refused), out);
+                self.on_truncated(now, None, keyspace, mark, refused, out);
             }
             PeerMessage::Traced(traced) => self.on_traced_peer_request(now, link, *traced, out),
             PeerMessage::Topology(_) | PeerMessage::Vote(_) => {
@@ -147,18 +154,20 @@ impl Shard {
         }
     }
 
+    #[expect(clippy::too_many_arguments, reason = "the fields of one message")]
     fn on_page_request(
         &mut self,
         now: Now,
-        (link, id): (LinkId, u64),
+        link: LinkId,
+        id: u64,
         ask: PageAsk,
-        (tag, time_left_ms): (u64, u32),
+        checked: Result<(), Refusal>,
         out: &mut Effects,
     ) {
         self.counters.peer_reads += 1;
         let PageAsk { keyspace, partition, .. } = ask;
-        let span = self.span_of_read(link, (SpanKind::Page, keyspace, partition.first_token()));
-        match self.check_peer_request(tag, (keyspace, partition), time_left_ms) {
+        let span = self.peer_span(link, 0, SpanKind::Page, keyspace, partition.first_token());
+        match checked {
             Ok(()) => {
                 let reply = ReplyTo::Link(link, id);
                 if let Some(span) = span {
@@ -191,7 +200,7 @@ impl Shard {
     }
 
     /// Passes the response to read `id` on to its sender.
-    fn on_read_response(&mut self, now: Now, (link, id): (LinkId, u64), answer: Answer, out: &mut Effects) {
+    fn on_read_response(&mut self, now: Now, link: LinkId, id: u64, answer: Answer, out: &mut Effects) {
         let Some(outbound) = self.links.outbound(link) else { return };
         let from = outbound.node();
         let effects = &mut self.scratch.effects;
@@ -217,46 +226,37 @@ impl Shard {
             Arrival::TooOld => return self.counters.peer_batches_too_old += 1,
         }
         self.counters.peer_writes += writes.len() as u64;
+        let acknowledge = |shard: &mut Shard| {
+            if let Some(inbound) = shard.links.inbound(link) {
+                inbound.on_applied(epoch, batch);
+            }
+        };
         for (index, write) in (0..).zip(writes) {
             let (purpose, time_left_ms, token) =
-                (write.purpose, write.time_left_ms, self.ring.token(&write.key));
+                (write.purpose, write.time_left_ms, self.topology.ring().token(&write.key));
             let write = write.keyed(token);
             let bytes = write_bytes(&write);
             let waiter = Waiter::Peer(PeerWrite { link, epoch, batch, index, bytes: bytes as u32 });
             let mutation = Mutation { write, purpose, waiter };
-            let span = self.span_of_write(link, index, &mutation);
-            match self.check_write(now, (peer, ring_hash), (&mutation, time_left_ms), bytes) {
-                Ok(false) => {
-                    if let Some(inbound) = self.links.inbound(link) {
-                        inbound.on_applied(epoch, batch);
-                    }
-                }
+            let span = self.peer_span(link, index, purpose.into(), mutation.write.keyspace, token);
+            match self.check_write(now, peer, ring_hash, &mutation, time_left_ms) {
+                Ok(false) => acknowledge(self),
                 Ok(true) => {
                     self.replica.peer_writes += 1;
                     self.replica.peer_bytes += bytes;
                     if let Some(span) = span {
                         self.begin_span(now, SpanKey::Write(waiter), span);
                     }
-                    if planted(Mutant::MemoryBeforeLog) {
-                        let KeyedRecord { keyspace, key, record, .. } = &mutation.write;
-                        let _ = self.replica.store.apply(*keyspace, token, key, record);
-                    }
+                    mutant!(MemoryBeforeLog => self.apply_unlogged(&mutation.write));
                     self.replica.log.append(mutation, &mut out.log);
                     crash_point!("peer.queued");
-                    if planted(Mutant::AckBeforeDurable)
-                        && let Some(inbound) = self.links.inbound(link)
-                    {
-                        inbound.on_applied(epoch, batch);
-                    }
+                    mutant!(AckBeforeDurable => acknowledge(self));
                 }
                 Err(why) => {
                     self.counters.peer_writes_refused += 1;
                     self.refuse_span(span, &why);
                     if let Some(inbound) = self.links.inbound(link) {
-                        if planted(Mutant::RefusedIsAcked) {
-                            inbound.on_applied(epoch, batch);
-                            continue;
-                        }
+                        mutant!(RefusedIsAcked => { inbound.on_applied(epoch, batch); continue });
                         inbound.on_refused(epoch, batch, index, why);
                     }
                 }
@@ -266,6 +266,11 @@ impl Shard {
             out.close.push(link);
             self.on_link_down(now, link, LinkLoss::ClosedHere);
         }
+    }
+
+    /// For a planted bug only.
+    fn apply_unlogged(&mut self, write: &KeyedRecord) {
+        let _ = self.replica.store.apply(write.keyspace, write.token, &write.key, &write.record);
     }
 
     /// A peer's write has a result.
@@ -283,17 +288,18 @@ impl Shard {
     fn check_write(
         &mut self,
         now: Now,
-        (peer, tag): (NodeId, u64),
-        (mutation, time_left_ms): (&Mutation, u32),
-        bytes: usize,
+        peer: NodeId,
+        tag: u64,
+        mutation: &Mutation,
+        time_left_ms: u32,
     ) -> Result<bool, Refusal> {
         self.check_log()?;
         let Mutation { write, purpose, .. } = mutation;
         self.counters.peer_writes_expired += u64::from(time_left_ms == 0);
-        self.check_peer_request(tag, (write.keyspace, write.token.partition()), time_left_ms)?;
+        self.check_peer_request(tag, write.keyspace, write.token.partition(), time_left_ms)?;
         check_key(write.key.len())?;
         self.check_size(mutation)?;
-        self.check_share(bytes)?;
+        self.check_share(write_bytes(write))?;
         if *purpose == Purpose::Write {
             self.check_stamp(now, peer, write.record.version)?;
         }
@@ -329,7 +335,8 @@ impl Shard {
     pub(super) fn check_peer_request(
         &self,
         tag: u64,
-        (keyspace, partition): (KeyspaceId, PartitionId),
+        keyspace: KeyspaceId,
+        partition: PartitionId,
         time_left_ms: u32,
     ) -> Result<(), Refusal> {
         if self.is_ending() {
@@ -338,12 +345,12 @@ impl Shard {
         if time_left_ms == 0 {
             return Err(Refusal::DeadlinePassed);
         }
-        self.check_tag(tag, (keyspace, partition))?;
-        let n = self.ring.n(keyspace).ok_or(Refusal::UnknownKeyspace)?;
+        self.check_tag(tag, keyspace, partition)?;
+        let n = self.topology.ring().n(keyspace).ok_or(Refusal::UnknownKeyspace)?;
         if !self.owns(partition) {
             return Err(wrong_shard());
         }
-        if !self.ring.is_replica(partition, n, self.config.node) {
+        if !self.topology.ring().is_replica(partition, n, self.config.node) {
             return Err(Refusal::NotReplica);
         }
         Ok(())

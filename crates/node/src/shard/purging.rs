@@ -10,8 +10,7 @@ use std::collections::BTreeMap;
 use std::time::Duration;
 
 use quorate_store::log::PartitionMark;
-use quorate_types::mutants::{Mutant, planted};
-use quorate_types::{KeyedRecord, KeyspaceId, Mono, Now, PartitionId, Refusal, Timestamp};
+use quorate_types::{KeyedRecord, KeyspaceId, Mono, Now, PartitionId, Refusal, Timestamp, mutant};
 use quorate_wire::Purpose;
 
 use super::Shard;
@@ -27,7 +26,7 @@ const PARTITIONS_MAX: usize = 256;
 /// The current round of purges.
 #[derive(Debug)]
 pub(super) struct Purges {
-    /// When the next round over the keyspaces with one replica is due; `None` before the first turn.
+    /// When the next round over the keyspaces with one replica is due; `None` before the first tick.
     round_due: Option<Mono>,
     /// When the next step is due.
     step_due: Mono,
@@ -104,7 +103,7 @@ impl Shard {
         }
     }
 
-    /// Seals a partition. Its seal or purge must be appended to the log in the same turn.
+    /// Seals a partition. Its seal or purge must be appended to the log in the same tick.
     pub(super) fn seal(&mut self, mark: PartitionMark) {
         self.replica.store.seal(mark.keyspace, mark.partition, mark.through);
         self.purges.sealed = self.purges.sealed.max(mark.through);
@@ -137,8 +136,9 @@ impl Shard {
             let sealed = self.replica.store.sealed(*keyspace, token.partition());
             record.view().dead_from().is_some_and(|from| from <= sealed)
         };
+        mutant!(PurgeUnsealed => return Ok(true));
         match purpose {
-            _ if !is_late || planted(Mutant::PurgeUnsealed) => Ok(true),
+            _ if !is_late => Ok(true),
             Purpose::Hint => Ok(false),
             Purpose::Repair if is_dead() => Ok(false),
             Purpose::Write | Purpose::Repair => Err(Refusal::too_late()),
@@ -156,7 +156,7 @@ impl Shard {
             while marks.len() < self.purges.partitions {
                 let Some(partition) = self.replica.store.next_due(keyspace, from, through) else { break };
                 from = PartitionId(partition.0 + 1);
-                if self.ring.is_replica(partition, 1, self.config.node) {
+                if self.topology.ring().is_replica(partition, 1, self.config.node) {
                     marks.push(PartitionMark { keyspace, partition, through });
                 }
             }

@@ -12,64 +12,21 @@
 //!   from a fast clock;
 //! - nothing is written unless the read succeeded, and each request gets exactly one answer.
 
-use quorate_coordinator::{ClientRead, Origin};
-use quorate_types::{Level, Now, ReadOutcome, Record, Refusal, SessionId, WriteOutcome};
+use quorate_coordinator::{ClientRead, Origin, RecordPart};
+use quorate_types::{Level, Now, ReadOutcome, Refusal, SessionId, WriteOutcome};
 use quorate_wire::{ExpiryRequest, ResponseBody};
 
 use super::Shard;
-use super::requests::{Change, WriteRequest};
+use super::requests::PendingWrite;
 use crate::effects::Effects;
 
 /// The connection number of internal reads: no driver uses it.
 const OURS: u64 = u64::MAX;
 
-impl WriteRequest {
-    /// Whether the key must be read before the write.
-    pub(super) fn must_read_first(&self) -> bool {
-        matches!(self.change, Change::Put(_, ExpiryRequest::Keep) | Change::Expire(..))
-    }
-
-    /// The consistency level of that read.
-    fn read_level(&self) -> Option<Level> {
-        if let Change::Expire(_, level) = self.change { level } else { None }
-    }
-
-    /// The write completed with the `record` that was read; `None`: the key has no live value.
-    fn with_record(mut self, record: Option<Record>) -> Option<WriteRequest> {
-        let found =
-            record.and_then(|record| record.value.map(|value| (value, record.version, record.expiry)));
-        self.change = match (self.change, found) {
-            (Change::Put(value, ExpiryRequest::Keep), Some((_, _, expiry))) => {
-                Change::PutKeepingExpiry(value, expiry)
-            }
-            (Change::Put(value, ExpiryRequest::Keep), None) => Change::Put(value, ExpiryRequest::Never),
-            (Change::Expire(expiry, _), Some((value, version, _))) => {
-                Change::ExpireKeepingValue(expiry, value, version)
-            }
-            (Change::Expire(..), None) => return None,
-            (other, _) => other,
-        };
-        Some(self)
-    }
-
-    /// The answer to the write if its read failed.
-    fn read_failed(&self, outcome: ReadOutcome) -> ResponseBody {
-        if matches!(self.change, Change::Expire(..)) {
-            return ResponseBody::Read(outcome);
-        }
-        match outcome {
-            ReadOutcome::Unavailable { required, alive } => {
-                ResponseBody::Write(WriteOutcome::Unavailable { required, alive })
-            }
-            ReadOutcome::Rejected { reason } => ResponseBody::Write(WriteOutcome::Rejected { reason }),
-            _ => ResponseBody::Refused(Refusal::DeadlinePassed),
-        }
-    }
-}
-
 impl Shard {
-    /// Reads the key of `write`, which continues when the read is answered.
-    pub(super) fn read_first(&mut self, now: Now, write: WriteRequest) {
+    /// Reads the key of a write, which continues when the read is answered.
+    pub(super) fn read_first(&mut self, now: Now, pending: PendingWrite, level: Option<Level>) {
+        let write = &pending.write;
         self.counters.reads_first += 1;
         self.clients.read_first_number += 1;
         let number = self.clients.read_first_number;
@@ -78,11 +35,11 @@ impl Shard {
             keyspace: write.keyspace,
             key: write.key.clone(),
             token: write.token,
-            level: write.read_level(),
-            deadline: write.terms.deadline,
+            level,
+            deadline: write.deadline,
             want_receipt: false,
         };
-        self.clients.reading_first.insert(number, write);
+        self.clients.reading_first.insert(number, pending);
         self.coordinator.start_read(now, &self.peers, read, &mut self.scratch.effects);
     }
 
@@ -93,23 +50,35 @@ impl Shard {
 
     /// The read before a write is answered: continues the write.
     pub(super) fn on_read_first(&mut self, now: Now, number: u64, body: ResponseBody, out: &mut Effects) {
-        let Some(write) = self.clients.reading_first.remove(&number) else { return };
-        let record = match body {
-            ResponseBody::Read(ReadOutcome::Found { record }) => Some(record),
-            ResponseBody::Read(ReadOutcome::Deleted { .. } | ReadOutcome::NotFound { .. })
-                if matches!(write.change, Change::Put(..)) =>
-            {
-                None
+        let Some(mut pending) = self.clients.reading_first.remove(&number) else { return };
+        let (origin, is_put) = (pending.write.origin, pending.expiry == ExpiryRequest::Keep);
+        match body {
+            ResponseBody::Read(ReadOutcome::Found { record }) => {
+                pending.above = Some(record.newest());
+                if is_put {
+                    pending.write.part = RecordPart::Value { expiry: record.expiry };
+                } else {
+                    pending.write.part = RecordPart::Expiry { of: record.version };
+                    pending.write.value = record.value;
+                }
             }
-            ResponseBody::Read(outcome) => {
-                let body = write.read_failed(outcome);
-                return self.respond(write.origin, body, out);
-            }
-            other => return self.respond(write.origin, other, out),
-        };
-        let above = record.as_ref().map(Record::newest);
-        if let Some(write) = write.with_record(record) {
-            self.write_or_refuse(now, WriteRequest { above, ..write }, out);
+            ResponseBody::Read(ReadOutcome::Deleted { .. } | ReadOutcome::NotFound { .. }) if is_put => {}
+            ResponseBody::Read(outcome) if is_put => return self.respond(origin, failed_put(outcome), out),
+            other => return self.respond(origin, other, out),
         }
+        if let Err(refusal) = self.try_write(now, pending) {
+            self.refuse(origin, refusal, out);
+        }
+    }
+}
+
+/// The answer to a put whose read failed.
+fn failed_put(outcome: ReadOutcome) -> ResponseBody {
+    match outcome {
+        ReadOutcome::Unavailable { required, alive } => {
+            ResponseBody::Write(WriteOutcome::Unavailable { required, alive })
+        }
+        ReadOutcome::Rejected { reason } => ResponseBody::Write(WriteOutcome::Rejected { reason }),
+        _ => ResponseBody::Refused(Refusal::DeadlinePassed),
     }
 }

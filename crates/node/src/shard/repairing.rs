@@ -10,27 +10,29 @@ use std::time::Duration;
 
 use bytes::Bytes;
 use quorate_antientropy::{
-    Answer, AntiEntropy, Applied, Effect, HeldRecord, Question, RepairConfig, Replica, Source,
+    Answer, AntiEntropy, Applied, Effect, HeldRecord, RepairConfig, Replica, Request, Source,
 };
 use quorate_coordinator::IfBehind;
+use quorate_coordinator::WriteResult;
 use quorate_ring::Ring;
 use quorate_store::log::PartitionMark;
 use quorate_store::{Access, Store, key_digest};
 use quorate_types::{
     AsOf, BucketId, Cut, KeyedRecord, KeyspaceId, Merge, Mono, NodeId, Now, PARTITIONS, PageStart,
-    PartitionId, Record, Refusal, Timestamp, Version,
+    PartitionId, Refusal, Timestamp, Version,
 };
 use quorate_wire::{
     Compare, Difference, Outline, OutlineQuestion, Outlined, PROTOCOL_REPAIR, PeerMessage, Purpose, Stage,
 };
 
 use super::Shard;
+use super::route::RemoteRead;
 use super::topology::ActiveTopology;
 use crate::effects::Effects;
 use crate::event::LinkId;
 use crate::links::Links;
 use crate::log_queue::{Mutation, Waiter};
-use crate::outbound::{PendingRead, ReadKind, WriteResult};
+use crate::outbound::{PendingRead, ReadKind};
 
 /// How long to wait for an answer.
 const ANSWER_WAIT: Duration = Duration::from_secs(10);
@@ -44,15 +46,15 @@ const PAGE_BYTES_MAX: u32 = 1 << 20;
 pub(super) struct Repair {
     pub(super) machine: AntiEntropy,
     /// Unanswered comparisons of peers: link and request id.
-    questions: BTreeMap<u64, (LinkId, u64)>,
-    last_question: u64,
+    requests: BTreeMap<u64, (LinkId, u64)>,
+    last_request: u64,
     effects: Vec<Effect>,
 }
 
 impl Repair {
     pub(super) fn new(node: NodeId, config: RepairConfig) -> Repair {
         let machine = AntiEntropy::new(node, config);
-        Repair { machine, questions: BTreeMap::new(), last_question: 0, effects: Vec::new() }
+        Repair { machine, requests: BTreeMap::new(), last_request: 0, effects: Vec::new() }
     }
 }
 
@@ -197,7 +199,9 @@ impl Shard {
         let places =
             compare.buckets.iter().map(|summary| (summary.bucket.keyspace, summary.bucket.partition));
         let checked = places
-            .map(|place| self.check_peer_request(compare.ring_hash, place, compare.time_left_ms))
+            .map(|(keyspace, partition)| {
+                self.check_peer_request(compare.ring_hash, keyspace, partition, compare.time_left_ms)
+            })
             // Buckets without a replica here are refused one by one: a configuration may be rolling out.
             .find(|checked| !matches!(checked, Ok(()) | Err(Refusal::UnknownKeyspace | Refusal::NotReplica)))
             .unwrap_or(Ok(()))
@@ -210,32 +214,32 @@ impl Shard {
             self.send_held_marks(link, out);
         }
         let repair = &mut self.repair;
-        repair.last_question += 1;
-        let question = repair.last_question;
-        repair.questions.insert(question, (link, compare.id));
+        repair.last_request += 1;
+        let request = repair.last_request;
+        repair.requests.insert(request, (link, compare.id));
         self.with_repair(now, out, |machine, replica, effects| {
-            machine.on_compare(now, (from, question), compare, replica, effects);
+            machine.on_compare(now, from, request, compare, replica, effects);
         });
     }
 
     /// A peer asks what this replica of a bucket contains.
-    pub(super) fn on_outline(&mut self, link: LinkId, question: &OutlineQuestion, out: &mut Effects) {
-        let OutlineQuestion { id, ring_hash, bucket, as_of, ref outline, time_left_ms } = *question;
-        let place = (bucket.keyspace, bucket.partition);
+    pub(super) fn on_outline(&mut self, link: LinkId, request: &OutlineQuestion, out: &mut Effects) {
+        let OutlineQuestion { id, ring_hash, bucket, as_of, ref outline, time_left_ms } = *request;
         let (tag, if_behind) = self.topology.decode_tag(ring_hash);
-        let checked = self.check_peer_request(tag, place, time_left_ms);
+        let checked = self.check_peer_request(tag, bucket.keyspace, bucket.partition, time_left_ms);
         let is_unproven = !self.active_topology().is_disk_verified && if_behind == IfBehind::Refuse;
         let checked = if is_unproven { checked.and(Err(Refusal::CatchingUp)) } else { checked };
         let result = match checked.and_then(|()| self.check_copy(bucket.partition, if_behind)) {
             Err(why) => Outlined::Refused(why),
-            Ok(()) => self.outlined((bucket, as_of), outline, ENTRIES_MAX as usize),
+            Ok(()) => self.outlined(bucket, as_of, outline, ENTRIES_MAX as usize),
         };
         out.sends.push((link, PeerMessage::Outlined { id, result }));
     }
 
     pub(super) fn outlined(
         &self,
-        (bucket, as_of): (BucketId, AsOf),
+        bucket: BucketId,
+        as_of: AsOf,
         outline: &Outline,
         keys_max: usize,
     ) -> Outlined {
@@ -275,7 +279,7 @@ impl Shard {
         let replica = ShardReplica {
             node: self.config.node,
             shard: (self.config.shard, self.config.shards),
-            ring: &self.ring,
+            ring: self.topology.ring(),
             store: &self.replica.store,
             links: &self.links,
             active: self.topology.active_topology(),
@@ -291,33 +295,29 @@ impl Shard {
 
     fn carry_repair(&mut self, now: Now, effect: Effect, out: &mut Effects) {
         match effect {
-            Effect::Ask { to, ticket, question, source } => {
+            Effect::Ask { to, ticket, request, source } => {
                 let sent = PendingRead { deadline: now.mono + ANSWER_WAIT, kind: ReadKind::Repair(ticket) };
                 let if_behind = if source == Source::Any { IfBehind::Answer } else { IfBehind::Refuse };
-                let place = (to, question.bucket().partition, if_behind);
-                if matches!(question, Question::Compare { stage: Stage::Written(_), .. })
-                    && let Some(link) = self.links.speaking_to(to, place.1, PROTOCOL_REPAIR)
+                let partition = request.bucket().partition;
+                if matches!(request, Request::Compare { stage: Stage::Written(_), .. })
+                    && let Some(link) = self.links.speaking_to(to, partition, PROTOCOL_REPAIR)
                 {
                     self.send_held_marks(link, out);
                 }
-                self.ask_remote(
-                    now,
-                    place,
-                    (sent, None),
-                    |id, ring_hash| message(id, ring_hash, question),
-                    out,
-                );
+                let read = RemoteRead { to, partition, if_behind, sent, trace: None };
+                self.ask_remote(now, read, |id, ring_hash| message(id, ring_hash, request), out);
             }
             Effect::Reply { to, result } => self.reply_compared(to, result, out),
             Effect::Apply { pull, bucket, key, record } => {
-                self.append_pulled(now, pull, (bucket, key, record), out);
+                let (keyspace, token) = (bucket.keyspace, self.topology.ring().token(&key));
+                self.append_pulled(now, pull, KeyedRecord { keyspace, token, key, record }, out);
             }
             Effect::Seal { ticket, bucket, through } => {
                 let mark = PartitionMark { keyspace: bucket.keyspace, partition: bucket.partition, through };
                 match self.check_log() {
                     Ok(()) => {
                         self.seal(mark);
-                        self.replica.log.append_seal((mark, ticket), &mut out.log);
+                        self.replica.log.append_seal(mark, ticket, &mut out.log);
                     }
                     Err(why) => self.with_repair(now, out, |machine, _, effects| {
                         machine.on_unsealed(ticket, why, effects);
@@ -335,49 +335,43 @@ impl Shard {
         }
     }
 
-    fn reply_compared(&mut self, question: u64, result: Result<Vec<Difference>, Refusal>, out: &mut Effects) {
-        if let Some((link, id)) = self.repair.questions.remove(&question)
+    fn reply_compared(&mut self, request: u64, result: Result<Vec<Difference>, Refusal>, out: &mut Effects) {
+        if let Some((link, id)) = self.repair.requests.remove(&request)
             && self.links.inbound_peer(link).is_some()
         {
             out.sends.push((link, PeerMessage::Compared { id, result }));
         }
     }
 
-    fn append_pulled(
-        &mut self,
-        now: Now,
-        pull: u64,
-        (bucket, key, record): (BucketId, Bytes, Record),
-        out: &mut Effects,
-    ) {
-        let (waiter, token) = (Waiter::Pull(pull), self.ring.token(&key));
-        if let Access::Ready(Some(mut held)) = self.replica.store.view(bucket.keyspace, token, &key)
-            && held.merge(record.view()) == Merge::Unchanged
+    fn append_pulled(&mut self, now: Now, pull: u64, write: KeyedRecord, out: &mut Effects) {
+        let waiter = Waiter::Pull(pull);
+        if let Access::Ready(Some(mut held)) =
+            self.replica.store.view(write.keyspace, write.token, &write.key)
+            && held.merge(write.record.view()) == Merge::Unchanged
         {
             return self.repair.machine.on_applied(pull, Applied::Unchanged);
         }
         if let Err(why) = self.check_log() {
             return self.settle(now, self.config.node, waiter, WriteResult::Refused(why));
         }
-        let write = KeyedRecord { keyspace: bucket.keyspace, token, key, record };
         self.replica.log.append(Mutation { write, purpose: Purpose::Repair, waiter }, &mut out.log);
     }
 }
 
-fn message(id: u64, ring_hash: u64, question: Question) -> PeerMessage {
+fn message(id: u64, ring_hash: u64, request: Request) -> PeerMessage {
     let time_left_ms = ANSWER_WAIT.as_millis() as u32;
-    match question {
-        Question::Compare { stage, buckets } => {
+    match request {
+        Request::Compare { stage, buckets } => {
             PeerMessage::Compare(Box::new(Compare { id, ring_hash, stage, buckets, time_left_ms }))
         }
-        Question::Outline { bucket, as_of, outline } => {
-            let question = OutlineQuestion { id, ring_hash, bucket, as_of, outline, time_left_ms };
-            PeerMessage::Outline(Box::new(question))
+        Request::Outline { bucket, as_of, outline } => {
+            let request = OutlineQuestion { id, ring_hash, bucket, as_of, outline, time_left_ms };
+            PeerMessage::Outline(Box::new(request))
         }
-        Question::Read { bucket, key, full } => {
+        Request::Read { bucket, key, full } => {
             PeerMessage::Read { id, ring_hash, keyspace: bucket.keyspace, key, full, time_left_ms }
         }
-        Question::Page { bucket, start } => page(id, ring_hash, bucket, start),
+        Request::Page { bucket, start } => page(id, ring_hash, bucket, start),
     }
 }
 

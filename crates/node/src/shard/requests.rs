@@ -4,13 +4,11 @@ use std::time::Duration;
 
 use bytes::Bytes;
 use quorate_coordinator::{
-    Attempt, ClientExplain, ClientPage, ClientRead, Origin, Part, RequestTarget, StampHandle, UnstampedWrite,
+    Attempt, ClientExplain, ClientPage, ClientRead, Origin, RecordPart, RequestTarget, StampHandle,
+    UnstampedWrite,
 };
 use quorate_types::limits::KEY_BYTES_MAX;
-use quorate_types::mutants::{Mutant, planted};
-use quorate_types::{
-    Expiry, KeyspaceId, Level, Mono, Now, Refusal, SessionId, Token, Version, crash_point, rarely,
-};
+use quorate_types::{Mono, Now, Refusal, SessionId, Token, Version, crash_point, mutant, rarely};
 use quorate_wire::{ExpiryRequest, Request, RequestBody, Response, ResponseBody};
 
 use super::Shard;
@@ -19,41 +17,15 @@ use crate::effects::Effects;
 use crate::sessions::Admission;
 use crate::truncations::{Task, Unstamped};
 
-/// A write without a timestamp.
+/// A write, and what decides its version and its expiry.
 #[derive(Debug)]
-pub(super) struct WriteRequest {
-    pub(super) origin: Origin,
-    pub(super) keyspace: KeyspaceId,
-    pub(super) key: Bytes,
-    pub(super) token: Token,
-    pub(super) change: Change,
+pub(super) struct PendingWrite {
+    pub(super) write: UnstampedWrite,
+    pub(super) expiry: ExpiryRequest,
+    /// The version of the first attempt, if this is a retry.
     pub(super) version: Option<Version>,
     /// The version that was read before the write: the new one must be larger.
     pub(super) above: Option<Version>,
-    pub(super) terms: Terms,
-}
-
-/// The change that a write makes.
-#[derive(Debug)]
-pub(super) enum Change {
-    /// Sets the value, and the expiry unless that is kept.
-    Put(Bytes, ExpiryRequest),
-    /// Deletes the record.
-    Delete,
-    /// Sets the expiry, after a read at this level.
-    Expire(ExpiryRequest, Option<Level>),
-    /// Sets the value and keeps the expiry that was read.
-    PutKeepingExpiry(Bytes, Expiry),
-    /// Sets the expiry and keeps the value that was read.
-    ExpireKeepingValue(ExpiryRequest, Bytes, Version),
-}
-
-/// Options of a request.
-#[derive(Clone, Copy, Debug)]
-pub(super) struct Terms {
-    pub(super) level: Option<Level>,
-    pub(super) deadline: Mono,
-    pub(super) want_receipt: bool,
 }
 
 /// A write that waits for a clock ceiling, and since when.
@@ -69,59 +41,33 @@ pub(super) struct Parked {
 #[derive(Debug)]
 pub(super) enum ParkedWrite {
     /// A write that has not started.
-    Write(Box<WriteRequest>),
+    Write(Box<PendingWrite>),
     /// A LINEARIZABLE write between its two phases.
     Stamp(StampHandle),
     /// A truncation that has not started.
     Truncation(Box<Unstamped>),
 }
 
-impl WriteRequest {
-    pub(super) fn origin(&self) -> Origin {
-        self.origin
-    }
-
-    /// The write without its version. A time to live counts from now.
-    fn unstamped(self, now: Now) -> UnstampedWrite {
-        let WriteRequest { origin, keyspace, key, token, change, terms, .. } = self;
-        let (value, expiry, part) = match change {
-            Change::Put(value, expiry) => (Some(value), expiry, Part::Both),
-            Change::Delete => (None, ExpiryRequest::Never, Part::Both),
-            Change::Expire(..) => {
-                unreachable!("a change of the expiry reads first and continues as `ExpireKeepingValue`")
-            }
-            Change::PutKeepingExpiry(value, expiry) => {
-                (Some(value), ExpiryRequest::Never, Part::Value { expiry })
-            }
-            Change::ExpireKeepingValue(expiry, value, of) => (Some(value), expiry, Part::Expiry { of }),
+impl PendingWrite {
+    /// The write as it starts now, from when a time to live counts.
+    fn started(self, now: Now) -> UnstampedWrite {
+        let expires_at_ms = match self.expiry {
+            ExpiryRequest::Never | ExpiryRequest::Keep => None,
+            ExpiryRequest::TtlMs(ttl) => Some(now.wall_ms.saturating_add(ttl)),
+            ExpiryRequest::AtMs(at) => Some(at),
         };
-        let expires_at_ms = expires_at_ms(now, expiry);
-        let Terms { level, deadline, want_receipt } = terms;
-        UnstampedWrite {
-            origin,
-            keyspace,
-            key,
-            token,
-            value,
-            part,
-            expires_at_ms,
-            level,
-            deadline,
-            want_receipt,
-        }
+        UnstampedWrite { expires_at_ms, ..self.write }
     }
 }
 
 impl Shard {
     pub(super) fn on_request(&mut self, now: Now, origin: Origin, request: Request, out: &mut Effects) {
         self.counters.requests += 1;
-        let deadline = now.mono + Duration::from_millis(u64::from(request.time_left_ms));
-        let terms = Terms { level: None, deadline, want_receipt: request.want_receipt };
         self.record_if_slow(now, origin, &request.body);
         let started = if self.clients.draining.is_some() {
             Err(Refusal::ShuttingDown)
         } else {
-            self.begin(now, origin, (request.body, terms), out)
+            self.begin(now, origin, request, out)
         };
         if let Err(refusal) = started {
             self.refuse(origin, refusal, out);
@@ -132,51 +78,36 @@ impl Shard {
         &mut self,
         now: Now,
         origin: Origin,
-        (body, terms): (RequestBody, Terms),
+        request: Request,
         out: &mut Effects,
     ) -> Result<(), Refusal> {
+        let Request { body, want_receipt, time_left_ms, .. } = request;
+        let deadline = now.mono + Duration::from_millis(u64::from(time_left_ms));
         match body {
             RequestBody::Get { keyspace, key, level } => {
-                let Terms { deadline, want_receipt, .. } = terms;
                 let token = self.checked_key(&key)?;
                 let read = ClientRead { origin, keyspace, key, token, level, deadline, want_receipt };
                 self.coordinator.start_read(now, &self.peers, read, &mut self.scratch.effects);
             }
-            RequestBody::Put { keyspace, key, value, level, expiry, version } => {
-                let token = self.checked_key(&key)?;
-                self.check_value(value.len())?;
-                let (change, terms) = (Change::Put(value, expiry), Terms { level, ..terms });
-                self.on_write_request(now, (origin, version), (keyspace, key, token), (change, terms), out);
-            }
-            RequestBody::Delete { keyspace, key, level, version } => {
-                let token = self.checked_key(&key)?;
-                let (change, terms) = (Change::Delete, Terms { level, ..terms });
-                self.on_write_request(now, (origin, version), (keyspace, key, token), (change, terms), out);
-            }
-            RequestBody::Expire { keyspace, key, expiry, read, write, version } => {
-                if expiry == ExpiryRequest::Keep {
-                    return Err(Refusal::Unsupported { what: "an expire that keeps the expiry".to_owned() });
-                }
-                let token = self.checked_key(&key)?;
-                let (change, terms) = (Change::Expire(expiry, read), Terms { level: write, ..terms });
-                self.on_write_request(now, (origin, version), (keyspace, key, token), (change, terms), out);
+            RequestBody::Put { .. } | RequestBody::Delete { .. } | RequestBody::Expire { .. } => {
+                self.begin_write(now, origin, Request { body, ..request }, deadline, out)?;
             }
             RequestBody::Page { keyspace, partition, start, limit, level } => {
                 if !self.owns(partition) {
                     return Err(wrong_shard());
                 }
-                let deadline = terms.deadline;
+
                 let page = ClientPage { origin, keyspace, partition, start, limit, level, deadline };
                 self.coordinator.start_page(now, &self.peers, page, &mut self.scratch.effects);
             }
             RequestBody::Explain { keyspace, key } => {
                 let token = self.checked_key(&key)?;
-                let explain = ClientExplain { origin, keyspace, key, token, deadline: terms.deadline };
+                let explain = ClientExplain { origin, keyspace, key, token, deadline };
                 self.coordinator.start_explain(now, &self.peers, explain, &mut self.scratch.effects);
             }
             RequestBody::Truncate { keyspace, level, version, force } => {
-                let terms = Terms { level, ..terms };
-                let request = TruncateRequest { origin, keyspace, version, is_forced: force, terms };
+                let request =
+                    TruncateRequest { origin, keyspace, version, is_forced: force, level, deadline };
                 self.on_truncate_request(now, &request, out);
             }
             RequestBody::Outline { bucket, as_of, outline } => {
@@ -192,6 +123,58 @@ impl Shard {
         Ok(())
     }
 
+    fn begin_write(
+        &mut self,
+        now: Now,
+        origin: Origin,
+        request: Request,
+        deadline: Mono,
+        out: &mut Effects,
+    ) -> Result<(), Refusal> {
+        // Whether the key is read first, and at which level.
+        let read_level = match request.body {
+            RequestBody::Expire { expiry: ExpiryRequest::Keep, .. } => {
+                return Err(Refusal::Unsupported { what: "an expire that keeps the expiry".to_owned() });
+            }
+            RequestBody::Expire { read, .. } => Some(read),
+            RequestBody::Put { expiry: ExpiryRequest::Keep, .. } => Some(None),
+            _ => None,
+        };
+        let (keyspace, key, value, level, expiry, version) = match request.body {
+            RequestBody::Put { keyspace, key, value, level, expiry, version } => {
+                (keyspace, key, Some(value), level, expiry, version)
+            }
+            RequestBody::Delete { keyspace, key, level, version } => {
+                (keyspace, key, None, level, ExpiryRequest::Never, version)
+            }
+            RequestBody::Expire { keyspace, key, expiry, write, version, .. } => {
+                (keyspace, key, None, write, expiry, version)
+            }
+            _ => unreachable!("called for writes only"),
+        };
+        let token = self.checked_key(&key)?;
+        self.check_value(value.as_ref().map_or(0, Bytes::len))?;
+        if !self.is_new(now, origin, version, out) {
+            return Ok(());
+        }
+        let write = UnstampedWrite {
+            origin,
+            keyspace,
+            key,
+            token,
+            value,
+            part: RecordPart::Both,
+            expires_at_ms: None,
+            level,
+            deadline,
+            want_receipt: request.want_receipt,
+        };
+        let pending = PendingWrite { write, expiry, version, above: None };
+        let Some(level) = read_level else { return self.try_write(now, pending) };
+        self.read_first(now, pending, level);
+        Ok(())
+    }
+
     /// Whether this write must be executed. A duplicate is answered or dropped here.
     pub(super) fn is_new(
         &mut self,
@@ -200,9 +183,9 @@ impl Shard {
         version: Option<Version>,
         out: &mut Effects,
     ) -> bool {
+        mutant!(DuplicateRestamped => return true);
         let admission = match origin.session {
             SessionId::NONE => Admission::Execute,
-            _ if planted(Mutant::DuplicateRestamped) => Admission::Execute,
             _ => self.clients.sessions.admit(now.mono, origin, version),
         };
         match admission {
@@ -223,50 +206,25 @@ impl Shard {
         false
     }
 
-    fn on_write_request(
-        &mut self,
-        now: Now,
-        (origin, version): (Origin, Option<Version>),
-        (keyspace, key, token): (KeyspaceId, Bytes, Token),
-        (change, terms): (Change, Terms),
-        out: &mut Effects,
-    ) {
-        if !self.is_new(now, origin, version, out) {
-            return;
-        }
-        let write = WriteRequest { origin, keyspace, key, token, change, version, above: None, terms };
-        if write.must_read_first() {
-            self.read_first(now, write);
-        } else {
-            self.write_or_refuse(now, write, out);
-        }
-    }
-
-    pub(super) fn write_or_refuse(&mut self, now: Now, write: WriteRequest, out: &mut Effects) {
-        let origin = write.origin;
-        if let Err(refusal) = self.try_write(now, write) {
-            self.refuse(origin, refusal, out);
-        }
-    }
-
-    fn try_write(&mut self, now: Now, write: WriteRequest) -> Result<(), Refusal> {
+    pub(super) fn try_write(&mut self, now: Now, mut pending: PendingWrite) -> Result<(), Refusal> {
         self.check_log()?;
         if self.hints.pending >= self.config.limits.hints_pending_max || rarely!("write.overloaded") {
             self.counters.limit_hints_pending += 1;
             return Err(overloaded("hints_pending_max"));
         }
-        match write.version.filter(|_| !planted(Mutant::RetryRestamped)) {
+        mutant!(RetryRestamped => pending.version = None);
+        match pending.version {
             Some(version) => {
-                self.check_retry(now, &write, version)?;
-                self.start_write(now, write, (version, Attempt::Retry));
+                self.check_retry(now, &pending.write, version)?;
+                self.start_write(now, pending, version, Attempt::Retry);
             }
-            None if self.coordinator.stamps_later(write.keyspace, write.terms.level) => {
-                let (write, effects) = (write.unstamped(now), &mut self.scratch.effects);
+            None if self.coordinator.stamps_later(pending.write.keyspace, pending.write.level) => {
+                let (write, effects) = (pending.started(now), &mut self.scratch.effects);
                 self.coordinator.start_unstamped_write(now, &self.peers, write, effects);
             }
-            None => match self.issue(now, write.above.max(self.held_ahead(now, &write)))? {
-                Some(version) => self.start_write(now, write, (version, Attempt::First)),
-                None => self.park(now, ParkedWrite::Write(Box::new(write)))?,
+            None => match self.issue(now, pending.above.max(self.held_ahead(now, &pending.write)))? {
+                Some(version) => self.start_write(now, pending, version, Attempt::First),
+                None => self.park(now, ParkedWrite::Write(Box::new(pending)))?,
             },
         }
         Ok(())
@@ -292,9 +250,9 @@ impl Shard {
             let Ok(stamp) = self.stamps.issue(then) else { return self.clients.parked.push_front(parked) };
             let version = Version::new(stamp, self.config.node);
             match parked.what {
-                ParkedWrite::Write(write) => {
-                    self.record_if_parked_slow(now, &write, parked.since);
-                    self.start_write(now, *write, (version, Attempt::First));
+                ParkedWrite::Write(pending) => {
+                    self.record_if_parked_slow(now, &pending.write, parked.since);
+                    self.start_write(now, *pending, version, Attempt::First);
                 }
                 ParkedWrite::Stamp(handle) => self.stamped(now, handle, Ok(version)),
                 ParkedWrite::Truncation(unstamped) => {
@@ -308,22 +266,28 @@ impl Shard {
     pub(super) fn refuse_parked(&mut self, now: Now, why: &Refusal, out: &mut Effects) {
         for parked in std::mem::take(&mut self.clients.parked) {
             match parked.what {
-                ParkedWrite::Write(write) => {
-                    self.record_if_parked_slow(now, &write, parked.since);
-                    self.refuse(write.origin, why.clone(), out);
+                ParkedWrite::Write(pending) => {
+                    self.record_if_parked_slow(now, &pending.write, parked.since);
+                    self.refuse(pending.write.origin, why.clone(), out);
                 }
                 ParkedWrite::Stamp(handle) => self.stamped(now, handle, Err(why.clone())),
                 ParkedWrite::Truncation(unstamped) => {
-                    let of = (unstamped.origin, unstamped.keyspace);
-                    self.record_if_ceiling_slow(now, of, || RequestTarget::Truncation, parked.since);
+                    let (origin, keyspace) = (unstamped.origin, unstamped.keyspace);
+                    self.record_if_ceiling_slow(
+                        now,
+                        origin,
+                        keyspace,
+                        || RequestTarget::Truncation,
+                        parked.since,
+                    );
                     self.refuse(unstamped.origin, why.clone(), out);
                 }
             }
         }
     }
 
-    fn start_write(&mut self, now: Now, write: WriteRequest, (version, attempt): (Version, Attempt)) {
-        let write = write.unstamped(now).stamped(version, attempt);
+    fn start_write(&mut self, now: Now, pending: PendingWrite, version: Version, attempt: Attempt) {
+        let write = pending.started(now).stamped(version, attempt);
         crash_point!("write.stamped");
         self.coordinator.start_write(now, &self.peers, write, &mut self.scratch.effects);
     }
@@ -363,7 +327,7 @@ impl Shard {
     /// The token of a client's key, if the key is valid and belongs to this shard.
     fn checked_key(&self, key: &[u8]) -> Result<Token, Refusal> {
         check_key(key.len())?;
-        let token = self.ring.token(key);
+        let token = self.topology.ring().token(key);
         if self.owns(token.partition()) { Ok(token) } else { Err(wrong_shard()) }
     }
 
@@ -373,14 +337,6 @@ impl Shard {
             return Err(Refusal::ValueTooLarge { bytes: bytes as u64, bytes_max: u64::from(bytes_max) });
         }
         Ok(())
-    }
-}
-
-fn expires_at_ms(now: Now, expiry: ExpiryRequest) -> Option<u64> {
-    match expiry {
-        ExpiryRequest::Never | ExpiryRequest::Keep => None,
-        ExpiryRequest::TtlMs(ttl) => Some(now.wall_ms.saturating_add(ttl)),
-        ExpiryRequest::AtMs(at) => Some(at),
     }
 }
 

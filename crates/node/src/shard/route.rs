@@ -2,12 +2,11 @@
 
 use std::time::Duration;
 
-use bytes::Bytes;
-use quorate_coordinator::{Effect, IfBehind, Origin, PageAsk, PageReply, ReadReply};
-use quorate_types::{KeyspaceId, Mono, NodeId, Now, PartitionId, ReadOutcome, Refusal, Trace};
+use quorate_coordinator::{Effect, IfBehind, Origin, PageAsk, PageReply, ReadReply, WriteResult};
+use quorate_types::{Mono, NodeId, Now, PartitionId, ReadOutcome, Refusal, Trace};
 use quorate_wire::{
-    FullIf, PROTOCOL_REPAIR, PageOutcome, PageResult, PeerMessage, ReadResult, ReplicaWrite, Response,
-    ResponseBody, Traced,
+    PROTOCOL_REPAIR, PageOutcome, PageResult, PeerMessage, ReadResult, ReplicaWrite, Response, ResponseBody,
+    Traced,
 };
 
 use super::Shard;
@@ -16,8 +15,18 @@ use super::requests::overloaded;
 use super::traces::SpanKey;
 use crate::effects::Effects;
 use crate::log_queue::{Mutation, Waiter};
-use crate::outbound::{PendingRead, ReadKind, WriteResult, write_bytes};
-use crate::span::SpanKind;
+use crate::outbound::{PendingRead, ReadKind, write_bytes};
+use crate::span::{Span, SpanKind};
+
+/// A read for a replica on another node.
+#[derive(Clone, Copy)]
+pub(super) struct RemoteRead {
+    pub(super) to: NodeId,
+    pub(super) partition: PartitionId,
+    pub(super) if_behind: IfBehind,
+    pub(super) sent: PendingRead,
+    pub(super) trace: Option<Trace>,
+}
 
 impl Shard {
     /// Carries out the coordinator's effects, and those that follow from them, until there are none.
@@ -33,17 +42,19 @@ impl Shard {
     }
 
     fn carry(&mut self, now: Now, effect: Effect, out: &mut Effects) {
+        let coordinator = self.config.node;
+        let span = |trace, kind, keyspace, token| Span { trace, coordinator, kind, keyspace, token };
         match effect {
             Effect::Write { to, handle, write, purpose, time_left_ms } => {
                 let waiter = Waiter::Coordinator(handle);
                 let trace = self.trace_of(handle.raw());
                 let mutation = Mutation { write, purpose, waiter };
                 if to != self.config.node {
-                    return self.write_remote(now, to, (mutation, time_left_ms), trace.as_ref());
+                    return self.write_remote(now, to, mutation, time_left_ms, trace.as_ref());
                 }
                 if let Some(trace) = trace {
-                    let asked = (purpose.into(), mutation.write.keyspace, mutation.write.token);
-                    self.begin_own_span(now, SpanKey::Write(waiter), trace, asked);
+                    let span = span(trace, purpose.into(), mutation.write.keyspace, mutation.write.token);
+                    self.begin_span(now, SpanKey::Write(waiter), span);
                 }
                 self.write_local(now, mutation, out);
             }
@@ -51,13 +62,21 @@ impl Shard {
                 let trace = self.trace_of(handle.raw());
                 if to != self.config.node {
                     let sent = PendingRead { deadline, kind: ReadKind::Key(handle) };
-                    let ask = |id, tag| read_message(now, (id, tag), deadline, (keyspace, key, full));
-                    let place = (to, token.partition(), if_behind);
-                    return self.ask_remote(now, place, (sent, trace), ask, out);
+                    let time_left_ms = time_left_ms(now.mono, deadline);
+                    let message = |id, ring_hash| PeerMessage::Read {
+                        id,
+                        ring_hash,
+                        keyspace,
+                        key,
+                        full,
+                        time_left_ms,
+                    };
+                    let read = RemoteRead { to, partition: token.partition(), if_behind, sent, trace };
+                    return self.ask_remote(now, read, message, out);
                 }
                 let reply = ReplyTo::Coordinator(handle);
                 if let Some(trace) = trace {
-                    self.begin_own_span(now, SpanKey::Read(reply), trace, (SpanKind::Read, keyspace, token));
+                    self.begin_span(now, SpanKey::Read(reply), span(trace, SpanKind::Read, keyspace, token));
                 }
                 self.read_local(LocalRead { keyspace, token, key, full, if_behind, reply });
             }
@@ -65,14 +84,15 @@ impl Shard {
                 let trace = self.trace_of(handle.raw());
                 if to != self.config.node {
                     let sent = PendingRead { deadline: ask.deadline, kind: ReadKind::Page(handle) };
-                    let place = (to, ask.partition, ask.if_behind);
-                    let message = |id, tag| page_message(now, (id, tag), ask);
-                    return self.ask_remote(now, place, (sent, trace), message, out);
+                    let read =
+                        RemoteRead { to, partition: ask.partition, if_behind: ask.if_behind, sent, trace };
+                    let message = |id, tag| page_message(now, id, tag, ask);
+                    return self.ask_remote(now, read, message, out);
                 }
                 let reply = ReplyTo::Coordinator(handle);
                 if let Some(trace) = trace {
-                    let asked = (SpanKind::Page, ask.keyspace, ask.partition.first_token());
-                    self.begin_own_span(now, SpanKey::Page(reply), trace, asked);
+                    let span = span(trace, SpanKind::Page, ask.keyspace, ask.partition.first_token());
+                    self.begin_span(now, SpanKey::Page(reply), span);
                 }
                 self.page_local(now, LocalPage { ask, reply }, out);
             }
@@ -86,12 +106,13 @@ impl Shard {
         }
     }
 
-    /// Adds a write to this turn's batch for the replica's shard.
+    /// Adds a write to this tick's batch for the replica's shard.
     pub(super) fn write_remote(
         &mut self,
         now: Now,
         to: NodeId,
-        (mutation, time_left_ms): (Mutation, u32),
+        mutation: Mutation,
+        time_left_ms: u32,
         trace: Option<&Trace>,
     ) {
         let Mutation { write, purpose, waiter } = mutation;
@@ -122,30 +143,24 @@ impl Shard {
             self.end_write_span(now, waiter, &result);
         }
         let effects = &mut self.scratch.effects;
-        match (waiter, result) {
-            (Waiter::Coordinator(handle), WriteResult::Acked) => {
-                self.coordinator.on_write_acked(now, from, handle, effects);
+        match waiter {
+            Waiter::Coordinator(handle) => {
+                self.coordinator.on_write_result(now, from, handle, result, effects);
             }
-            (Waiter::Coordinator(handle), WriteResult::Refused(why)) => {
-                self.coordinator.on_write_refused(now, from, handle, why, effects);
-            }
-            (Waiter::Coordinator(handle), WriteResult::Lost) => {
-                self.coordinator.on_write_lost(now, from, handle, effects);
-            }
-            (Waiter::Handoff(slot), result) => self.on_hint_result(slot, &result),
-            (Waiter::Peer(write), result) => self.on_peer_write_settled(write, result),
-            (Waiter::Pull(pull), result) => self.on_pulled_record(pull, &result),
+            Waiter::Handoff(slot) => self.on_hint_result(slot, &result),
+            Waiter::Peer(write) => self.on_peer_write_settled(write, result),
+            Waiter::Pull(pull) => self.on_pulled_record(pull, &result),
         }
     }
 
     pub(super) fn ask_remote(
         &mut self,
         now: Now,
-        (to, partition, if_behind): (NodeId, PartitionId, IfBehind),
-        (sent, trace): (PendingRead, Option<Trace>),
+        read: RemoteRead,
         message: impl FnOnce(u64, u64) -> PeerMessage,
         out: &mut Effects,
     ) {
+        let RemoteRead { to, partition, if_behind, sent, trace } = read;
         match self.links.to(to, partition) {
             Some((link, outbound)) => {
                 let trace = trace.filter(|_| outbound.takes_traces());
@@ -153,9 +168,9 @@ impl Shard {
                 // The complement of the tag marks that all replicas are read, so that an incomplete one answers too.
                 // Older peers are never incomplete.
                 let is_marked = if_behind == IfBehind::Answer && outbound.speaks(PROTOCOL_REPAIR);
-                let question = message(id, if is_marked { !outbound.tag() } else { outbound.tag() });
+                let request = message(id, if is_marked { !outbound.tag() } else { outbound.tag() });
                 let traces = trace.map_or_else(Vec::new, |trace| vec![(0, trace)]);
-                out.sends.push((link, Traced::message(traces, question)));
+                out.sends.push((link, Traced::message(traces, request)));
             }
             None => self.fail_read(now, to, sent),
         }
@@ -205,17 +220,7 @@ fn for_client(reason: &mut Refusal) {
     }
 }
 
-fn read_message(
-    now: Now,
-    (id, tag): (u64, u64),
-    deadline: Mono,
-    (keyspace, key, full): (KeyspaceId, Bytes, FullIf),
-) -> PeerMessage {
-    let time_left_ms = time_left_ms(now.mono, deadline);
-    PeerMessage::Read { id, ring_hash: tag, keyspace, key, full, time_left_ms }
-}
-
-fn page_message(now: Now, (id, tag): (u64, u64), ask: PageAsk) -> PeerMessage {
+fn page_message(now: Now, id: u64, tag: u64, ask: PageAsk) -> PeerMessage {
     let PageAsk { keyspace, partition, start, limit, bytes_max, deadline, .. } = ask;
     let time_left_ms = time_left_ms(now.mono, deadline);
     PeerMessage::ReadPage { id, ring_hash: tag, keyspace, partition, start, limit, bytes_max, time_left_ms }

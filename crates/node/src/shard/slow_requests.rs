@@ -13,12 +13,11 @@
 use std::collections::BTreeMap;
 use std::time::Duration;
 
-use quorate_coordinator::{Origin, RequestTarget, SlowRequest, Tag};
+use quorate_coordinator::{Origin, RequestTarget, SlowRequest, Tag, UnstampedWrite};
 use quorate_types::{KeyspaceId, Now, SessionId};
 use quorate_wire::RequestBody;
 
 use super::Shard;
-use super::requests::WriteRequest;
 use crate::effects::Effects;
 use crate::slow::{SlowAnswer, WaitedFor};
 
@@ -69,16 +68,17 @@ impl Shard {
         if self.coordinator.config().is_slow(now.mono, origin.tag)
             && let Some((keyspace, target)) = target(body)
         {
-            let waited = (Duration::ZERO, origin.tag.elapsed(now.mono));
-            self.slow_requests.of(origin, keyspace, target).waited(WaitedFor::Shard, waited);
+            let (from, to) = (Duration::ZERO, origin.tag.elapsed(now.mono));
+            self.slow_requests.of(origin, keyspace, target).waited(WaitedFor::Shard, from, to);
         }
     }
 
     /// The same for a write that waited for a clock ceiling from `since`.
-    pub(super) fn record_if_parked_slow(&mut self, now: Now, write: &WriteRequest, since: Now) {
+    pub(super) fn record_if_parked_slow(&mut self, now: Now, write: &UnstampedWrite, since: Now) {
         self.record_if_ceiling_slow(
             now,
-            (write.origin(), write.keyspace),
+            write.origin,
+            write.keyspace,
             || RequestTarget::Key(write.key.clone()),
             since,
         );
@@ -88,14 +88,15 @@ impl Shard {
     pub(super) fn record_if_ceiling_slow(
         &mut self,
         now: Now,
-        (origin, keyspace): (Origin, KeyspaceId),
+        origin: Origin,
+        keyspace: KeyspaceId,
         target: impl FnOnce() -> RequestTarget,
         since: Now,
     ) {
         if self.coordinator.config().is_slow(now.mono, origin.tag) {
-            let waited = (origin.tag.elapsed(since.mono), origin.tag.elapsed(now.mono));
+            let (from, to) = (origin.tag.elapsed(since.mono), origin.tag.elapsed(now.mono));
             let slow = self.slow_requests.of(origin, keyspace, target());
-            slow.waited(WaitedFor::ClockCeiling, waited);
+            slow.waited(WaitedFor::ClockCeiling, from, to);
         }
     }
 
@@ -104,13 +105,13 @@ impl Shard {
     pub(super) fn record_slow(&mut self, now: Now, slow: SlowRequest) {
         let SlowRequest { origin, keyspace, target, sent_after, replies } = slow;
         let (origin, what) = if Shard::is_read_first(origin) {
-            let Some(write) = self.clients.reading_first.get(&origin.number) else { return };
-            (write.origin(), WaitedFor::ReadFirst(replies))
+            let Some(pending) = self.clients.reading_first.get(&origin.number) else { return };
+            (pending.write.origin, WaitedFor::ReadFirst(replies))
         } else {
             (origin, WaitedFor::Replicas(replies))
         };
-        let waited = (sent_after, origin.tag.elapsed(now.mono));
-        self.slow_requests.of(origin, keyspace, target).waited(what, waited);
+        let (from, to) = (sent_after, origin.tag.elapsed(now.mono));
+        self.slow_requests.of(origin, keyspace, target).waited(what, from, to);
     }
 }
 

@@ -13,13 +13,13 @@
 //! - a replica refuses a client's write that is older than a version which no clock can have issued yet; the
 //!   coordinator retries with a larger timestamp.
 
-use quorate_coordinator::StampHandle;
+use quorate_coordinator::{StampHandle, UnstampedWrite};
 use quorate_store::Access;
 use quorate_types::{ClockSkew, KeyedRecord, Merge, NodeId, Now, Refusal, Timestamp, Version, crash_point};
 use quorate_wire::Purpose;
 
 use super::Shard;
-use super::requests::{ParkedWrite, WriteRequest};
+use super::requests::ParkedWrite;
 use crate::liveness::MESSAGE_MS;
 use crate::log_queue::Mutation;
 use crate::stamps::Ahead;
@@ -91,7 +91,7 @@ impl Shard {
     }
 
     /// The newest version of the key in the local store, if the store has versions ahead of the clock: it saves a retry.
-    pub(super) fn held_ahead(&self, now: Now, write: &WriteRequest) -> Option<Version> {
+    pub(super) fn held_ahead(&self, now: Now, write: &UnstampedWrite) -> Option<Version> {
         let newest = self.replica.store.newest();
         if newest.wall_ms() <= now.wall_ms || newest <= self.stamps.latest() {
             return None;
@@ -99,7 +99,7 @@ impl Shard {
         self.newest_held(write)
     }
 
-    fn newest_held(&self, write: &WriteRequest) -> Option<Version> {
+    fn newest_held(&self, write: &UnstampedWrite) -> Option<Version> {
         match self.replica.store.view(write.keyspace, write.token, &write.key) {
             Access::Ready(held) => held.map(|held| held.version.max(held.expiry.version)),
             Access::Pending(_) => None,
@@ -111,7 +111,7 @@ impl Shard {
     pub(super) fn check_retry(
         &mut self,
         now: Now,
-        write: &WriteRequest,
+        write: &UnstampedWrite,
         version: Version,
     ) -> Result<(), Refusal> {
         let known =

@@ -13,7 +13,7 @@ use std::sync::Arc;
 use quorate_coordinator::IfBehind;
 use quorate_membership::{Fence, PartitionSet, Topology};
 use quorate_ring::Ring;
-use quorate_types::{KeyspaceId, Now, PartitionId, Refusal};
+use quorate_types::{KeyspaceId, Now, PartitionId, Refusal, mutant};
 use quorate_wire::PROTOCOL_REPAIR;
 
 use super::Shard;
@@ -25,6 +25,8 @@ use crate::event::LinkId;
 pub struct ActiveTopology {
     /// The topology that the members agreed on.
     pub topology: Arc<Topology>,
+    /// The topology that places keys: the same, unless the configured nodes were edited after the founding.
+    pub placement: Arc<Topology>,
     /// Partitions that are incomplete on this node.
     pub behind: Arc<PartitionSet>,
     /// Whether this node's disk was compared with the reports of peers: it is the same one, or registered as new.
@@ -55,19 +57,30 @@ pub(super) struct ShardTopology {
 
 impl ShardTopology {
     /// With all partitions complete, and the topology that `ring` gives.
-    pub(super) fn new(ring: &Arc<Ring>) -> ShardTopology {
-        let topology = Arc::new(Topology::of_ring(Arc::clone(ring)));
-        let behind = Arc::new(PartitionSet::EMPTY);
-        ShardTopology::of(
-            ActiveTopology { topology, behind, is_disk_verified: true, is_disk_registered: true },
-            ring,
-        )
+    pub(super) fn new(ring: Arc<Ring>) -> ShardTopology {
+        let topology = Arc::new(Topology::of_ring(ring));
+        let (placement, behind) = (Arc::clone(&topology), Arc::new(PartitionSet::EMPTY));
+        ShardTopology::of(ActiveTopology {
+            topology,
+            placement,
+            behind,
+            is_disk_verified: true,
+            is_disk_registered: true,
+        })
     }
 
-    pub(super) fn of(active: ActiveTopology, ring: &Ring) -> ShardTopology {
-        let fence = Fence::new(Arc::clone(&active.topology), ring.hash());
+    pub(super) fn of(active: ActiveTopology) -> ShardTopology {
+        let fence = Fence::new(Arc::clone(&active.topology), active.placement.ring().hash());
         let are_all_readable = active.is_disk_verified && active.behind.is_empty();
         ShardTopology { tag: fence.tag(), fence, active, are_all_readable }
+    }
+
+    pub(super) fn placement(&self) -> &Arc<Topology> {
+        &self.active.placement
+    }
+
+    pub(super) fn ring(&self) -> &Ring {
+        self.active.placement.ring()
     }
 
     pub(super) fn is(&self, active: &ActiveTopology) -> bool {
@@ -133,6 +146,7 @@ impl Shard {
             self.topology.tag = self.topology.fence.tag();
         }
         self.topology.are_all_readable = active.is_disk_verified && active.behind.is_empty();
+        self.coordinator.on_topology(Arc::clone(&active.placement));
         self.topology.active = active;
         self.read_held_back(now, out);
     }
@@ -141,11 +155,12 @@ impl Shard {
     pub(super) fn check_tag(
         &self,
         tag: u64,
-        (keyspace, partition): (KeyspaceId, PartitionId),
+        keyspace: KeyspaceId,
+        partition: PartitionId,
     ) -> Result<(), Refusal> {
         let ShardTopology { tag: ours, fence, .. } = &self.topology;
         let admits = |n| self.owns(partition) && fence.admits(tag, partition, n);
-        if tag == *ours || self.ring.n(keyspace).is_some_and(admits) {
+        if tag == *ours || self.topology.ring().n(keyspace).is_some_and(admits) {
             return Ok(());
         }
         Err(Refusal::RingMismatch { theirs: tag, ours: *ours })
@@ -158,6 +173,7 @@ impl Shard {
 
     /// Refuses a read of an incomplete partition, unless the request allows it.
     pub(super) fn check_copy(&self, partition: PartitionId, if_behind: IfBehind) -> Result<(), Refusal> {
+        mutant!(ReadWhileBehind => return Ok(()));
         let may_read = self.topology.are_all_readable
             || if_behind == IfBehind::Answer
             || !self.topology.active.behind.contains(partition);

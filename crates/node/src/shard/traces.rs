@@ -9,7 +9,7 @@
 
 use std::collections::BTreeMap;
 
-use quorate_coordinator::{Origin, PageHandle, ReadHandle};
+use quorate_coordinator::{Origin, PageHandle, ReadHandle, WriteResult};
 use quorate_types::{KeyspaceId, Mono, Now, Refusal, Token, Trace};
 use quorate_wire::Traced;
 
@@ -17,8 +17,7 @@ use super::Shard;
 use super::local::ReplyTo;
 use crate::effects::Effects;
 use crate::event::{LinkId, TracedRequest};
-use crate::log_queue::{Mutation, Waiter};
-use crate::outbound::WriteResult;
+use crate::log_queue::Waiter;
 use crate::span::{FinishedSpan, Span, SpanKind, SpanOutcome};
 
 /// The traces and open spans of a shard.
@@ -27,10 +26,10 @@ pub(super) struct Traces {
     /// Traces of requests that this shard coordinates and has not answered, by connection and number.
     requests: BTreeMap<(u64, u64), Trace>,
     /// Traces of the peer request being handled, by the index of its write.
-    question: Vec<(u32, Trace)>,
+    of_peer: Vec<(u32, Trace)>,
     /// Open spans, each with its start.
     spans: BTreeMap<SpanKey, (Span, Mono)>,
-    /// Spans that ended in this turn.
+    /// Spans that ended in this tick.
     finished: Vec<FinishedSpan>,
 }
 
@@ -54,12 +53,6 @@ impl Traces {
     pub(super) fn take_finished(&mut self, out: &mut Effects) {
         out.spans.append(&mut self.finished);
     }
-
-    /// The trace of write `index` of the peer request being handled.
-    fn of_question(&self, index: u32) -> Option<Trace> {
-        let at = self.question.binary_search_by_key(&index, |(index, _)| *index).ok()?;
-        Some(self.question[at].1)
-    }
 }
 
 fn key(origin: Origin) -> (u64, u64) {
@@ -81,7 +74,7 @@ impl Shard {
         }
         let mut origin = self.coordinator.origin_of(handle)?;
         if Shard::is_read_first(origin) {
-            origin = self.clients.reading_first.get(&origin.number)?.origin;
+            origin = self.clients.reading_first.get(&origin.number)?.write.origin;
         }
         self.traces.requests.get(&key(origin)).copied()
     }
@@ -94,50 +87,24 @@ impl Shard {
         traced: Traced,
         out: &mut Effects,
     ) {
-        self.traces.question = traced.traces;
+        self.traces.of_peer = traced.traces;
         self.on_peer_request(now, link, traced.question, out);
-        self.traces.question.clear();
+        self.traces.of_peer.clear();
     }
 
-    /// The span for write `index` of the peer request being handled, if it is traced.
+    /// The span for operation `index` of the peer request being handled, if it is traced.
     #[inline]
-    pub(super) fn span_of_write(&self, link: LinkId, index: u32, mutation: &Mutation) -> Option<Span> {
-        if self.traces.question.is_empty() {
-            return None;
-        }
-        let Mutation { write, purpose, .. } = mutation;
-        self.span(link, self.traces.of_question(index)?, ((*purpose).into(), write.keyspace, write.token))
-    }
-
-    /// The span for the peer read being handled, if it is traced.
-    #[inline]
-    pub(super) fn span_of_read(&self, link: LinkId, asked: (SpanKind, KeyspaceId, Token)) -> Option<Span> {
-        if self.traces.question.is_empty() {
-            return None;
-        }
-        self.span(link, self.traces.of_question(0)?, asked)
-    }
-
-    fn span(
+    pub(super) fn peer_span(
         &self,
         link: LinkId,
-        trace: Trace,
-        (kind, keyspace, token): (SpanKind, KeyspaceId, Token),
+        index: u32,
+        kind: SpanKind,
+        keyspace: KeyspaceId,
+        token: Token,
     ) -> Option<Span> {
-        let coordinator = self.links.inbound_peer(link)?;
+        let at = self.traces.of_peer.binary_search_by_key(&index, |(index, _)| *index).ok()?;
+        let (trace, coordinator) = (self.traces.of_peer[at].1, self.links.inbound_peer(link)?);
         Some(Span { trace, coordinator, kind, keyspace, token })
-    }
-
-    /// Starts a span for a request of this node's own coordinator.
-    pub(super) fn begin_own_span(
-        &mut self,
-        now: Now,
-        key: SpanKey,
-        trace: Trace,
-        (kind, keyspace, token): (SpanKind, KeyspaceId, Token),
-    ) {
-        let coordinator = self.config.node;
-        self.begin_span(now, key, Span { trace, coordinator, kind, keyspace, token });
     }
 
     /// Starts a span.

@@ -3,8 +3,9 @@
 //!
 //! ```text
 //! request ─► stamped above all versions of the keyspace here ─► Truncate to every shard of every node ─► answer
-//! Truncate ─► log ═ durable ═► store: hidden ─► Truncated to all peers and shards a new link ─► Truncated, for each
-//! keyspace, before anything else copies that differ ─► Truncated, both ways: a link may lose messages and stay up
+//! Truncate ─► log ═ durable ═► store: hidden ─► Truncated to all peers and shards
+//! a new link ─► Truncated, for each keyspace, before anything else
+//! copies that differ ─► Truncated, both ways: a link may lose messages and stay up
 //! ```
 //!
 //! Invariants:
@@ -15,16 +16,15 @@
 //!   larger timestamp (docs/adr/0009).
 
 use quorate_coordinator::{Liveness, Origin, Replies, RequestTarget, Truncation};
-use quorate_types::mutants::{Mutant, planted};
 use quorate_types::{
-    KeyspaceId, Merge, NodeId, Now, Receipt, Refusal, Timestamp, TruncationMark, Version, WriteOutcome,
-    crash_point,
+    KeyspaceId, Level, Merge, Mono, NodeId, Now, Receipt, Refusal, Timestamp, TruncationMark, Version,
+    WriteOutcome, crash_point, mutant,
 };
 use quorate_wire::{PROTOCOL_REPAIR, PeerMessage, ResponseBody};
 
 use super::Shard;
 use super::local::Waiting;
-use super::requests::{ParkedWrite, Terms, overloaded};
+use super::requests::{ParkedWrite, overloaded};
 use super::route::time_left_ms;
 use crate::effects::Effects;
 use crate::event::{LinkId, LinkPeer};
@@ -32,9 +32,9 @@ use crate::liveness::MESSAGE_MS;
 use crate::slow::WaitedFor;
 use crate::truncations::{Missed, Task, Unstamped};
 
-/// Records freed per turn: about half a millisecond.
+/// Records freed per tick: about half a millisecond.
 const SWEEP_RECORDS: usize = 4_096;
-/// The time between two such turns.
+/// The time between two such ticks.
 const SWEEP_EVERY: std::time::Duration = std::time::Duration::from_millis(1);
 
 /// A client's truncation request.
@@ -44,7 +44,8 @@ pub(super) struct TruncateRequest {
     pub(super) keyspace: KeyspaceId,
     pub(super) version: Option<Version>,
     pub(super) is_forced: bool,
-    pub(super) terms: Terms,
+    pub(super) level: Option<Level>,
+    pub(super) deadline: Mono,
 }
 
 /// Where a reply goes.
@@ -73,11 +74,11 @@ impl Shard {
         if self.truncations.is_full() {
             return Err(refused(overloaded("truncations_max")));
         }
-        if request.terms.deadline <= now.mono {
+        if request.deadline <= now.mono {
             return Err(refused(Refusal::DeadlinePassed));
         }
         let replicas = self.plan_truncation(request).map_err(rejected)?;
-        let TruncateRequest { origin, keyspace, version, terms, .. } = *request;
+        let TruncateRequest { origin, keyspace, version, deadline, .. } = *request;
         let (required, alive) = (replicas.required(), replicas.fewest(|node| self.peers.is_alive(node)));
         if alive < required {
             return Err(ResponseBody::Write(WriteOutcome::Unavailable { required, alive }));
@@ -87,7 +88,7 @@ impl Shard {
             Some(version) => self.check_truncation_retry(now, keyspace, version).map(|()| Some(version)),
             None => self.issue(now, Some(above)),
         };
-        let unstamped = Unstamped { origin, keyspace, deadline: terms.deadline, replicas };
+        let unstamped = Unstamped { origin, keyspace, deadline, replicas };
         match stamp.map_err(refused)? {
             Some(stamp) => {
                 let task = Task::new(now.mono, unstamped, stamp);
@@ -108,9 +109,9 @@ impl Shard {
         if let Some(node) = self.links.older_than(PROTOCOL_REPAIR) {
             return Err(Refusal::PeerTooOld { node: node.to_string() });
         }
-        let level = request.terms.level.unwrap_or(policy.write_level);
+        let level = request.level.unwrap_or(policy.write_level);
         let required = level.required(policy.n)?;
-        Ok(Truncation::new(&self.ring, policy.n, required as u8))
+        Ok(Truncation::new(self.topology.placement(), policy.n, required as u8))
     }
 
     /// As [`Shard::check_retry`], for a whole keyspace.
@@ -124,7 +125,7 @@ impl Shard {
         if version.timestamp <= known { Ok(()) } else { self.follow(now, version) }
     }
 
-    /// Runs truncations at the end of a turn: sends new ones, answers finished ones, frees deleted records.
+    /// Runs truncations at the end of a tick: sends new ones, answers finished ones, frees deleted records.
     pub(super) fn continue_truncations(&mut self, now: Now, out: &mut Effects) {
         for (keyspace, mark, deadline) in self.truncations.take_unsent() {
             let order =
@@ -136,8 +137,8 @@ impl Shard {
                 self.truncations.on_held(self.own_shard(self.config.shard), keyspace, held);
             }
             match self.check_log() {
-                Ok(()) => self.append_mark((keyspace, mark), Missed::No, out),
-                Err(why) => self.truncations.on_refused(self.config.node, (keyspace, mark), &why),
+                Ok(()) => self.append_mark(keyspace, mark, Missed::No, out),
+                Err(why) => self.truncations.on_refused(self.config.node, keyspace, mark, &why),
             }
         }
         for (task, outcome) in self.truncations.take_ended(now.mono, self.config.node) {
@@ -153,7 +154,7 @@ impl Shard {
         let origin = task.origin;
         if self.coordinator.config().is_slow(now.mono, origin.tag) {
             let (holders, refusals) = task.replies();
-            let silent = self.ring.members().iter().map(|member| member.id);
+            let silent = self.topology.ring().members().iter().map(|member| member.id);
             let silent = silent.filter(|node| !holders.contains(node)).collect();
             let receipt = Receipt {
                 coordinator: self.config.node,
@@ -164,17 +165,18 @@ impl Shard {
                 refused: refusals.to_vec(),
                 repair: quorate_types::ReadRepair::None,
             };
-            let waited = (origin.tag.elapsed(task.started), origin.tag.elapsed(now.mono));
+            let (from, to) = (origin.tag.elapsed(task.started), origin.tag.elapsed(now.mono));
             let slow = self.slow_requests.of(origin, task.keyspace, RequestTarget::Truncation);
-            slow.waited(WaitedFor::Replicas(Replies { receipt, silent }), waited);
+            slow.waited(WaitedFor::Replicas(Replies { receipt, silent }), from, to);
         }
         self.counters.truncations += u64::from(matches!(outcome, WriteOutcome::Written { .. }));
         self.respond(origin, ResponseBody::Write(outcome), out);
     }
 
     /// Sends all truncation marks and open truncations on a new link, before anything else.
-    pub(super) fn send_marks(&self, now: Now, (link, protocol): (LinkId, u16), out: &mut Effects) {
-        if protocol < PROTOCOL_REPAIR || planted(Mutant::TruncationsNotTold) {
+    pub(super) fn send_marks(&self, now: Now, link: LinkId, protocol: u16, out: &mut Effects) {
+        mutant!(TruncationsNotTold => return);
+        if protocol < PROTOCOL_REPAIR {
             return;
         }
         self.send_held_marks(link, out);
@@ -192,11 +194,14 @@ impl Shard {
     }
 
     /// A peer coordinates a truncation.
+    #[expect(clippy::too_many_arguments, reason = "the fields of one message")]
     pub(super) fn on_truncate(
         &mut self,
         now: Now,
         link: LinkId,
-        (keyspace, mark, time_left_ms): (KeyspaceId, TruncationMark, u32),
+        keyspace: KeyspaceId,
+        mark: TruncationMark,
+        time_left_ms: u32,
         out: &mut Effects,
     ) {
         let Some(peer) = self.links.inbound_peer(link) else { return };
@@ -207,20 +212,20 @@ impl Shard {
         } else {
             self.check_stamp(now, peer, Version::new(mark.0, peer))
         };
-        let taken = checked.and_then(|()| self.try_append_mark(now, (keyspace, mark), out));
-        self.reply_truncate(TruncateReplyTo::Link(link), (keyspace, mark), taken, out);
+        let taken = checked.and_then(|()| self.try_append_mark(now, keyspace, mark, out));
+        self.reply_truncate(TruncateReplyTo::Link(link), keyspace, mark, taken, out);
     }
 
     /// Another shard of this node coordinates a truncation, or has confirmed one.
     pub(super) fn on_other_shard(&mut self, now: Now, shard: usize, message: PeerMessage, out: &mut Effects) {
         match message {
             PeerMessage::Truncate { keyspace, mark, .. } => {
-                let taken = self.try_append_mark(now, (keyspace, mark), out);
-                self.reply_truncate(TruncateReplyTo::OwnShards, (keyspace, mark), taken, out);
+                let taken = self.try_append_mark(now, keyspace, mark, out);
+                self.reply_truncate(TruncateReplyTo::OwnShards, keyspace, mark, taken, out);
             }
             PeerMessage::Truncated { keyspace, mark, refused } => {
                 let sibling = self.own_shard(shard);
-                self.on_truncated(now, Some(sibling), (keyspace, mark, refused), out);
+                self.on_truncated(now, Some(sibling), keyspace, mark, refused, out);
             }
             _ => self.counters.messages_unexpected += 1,
         }
@@ -230,7 +235,8 @@ impl Shard {
     fn try_append_mark(
         &mut self,
         now: Now,
-        (keyspace, mark): (KeyspaceId, TruncationMark),
+        keyspace: KeyspaceId,
+        mark: TruncationMark,
         out: &mut Effects,
     ) -> Result<(), Refusal> {
         self.check_log()?;
@@ -239,20 +245,21 @@ impl Shard {
         if !is_held && newest > mark.0 && newest.wall_ms() > self.fastest_ms(now).saturating_add(MESSAGE_MS) {
             return Err(self.behind(now, newest));
         }
-        self.append_mark((keyspace, mark), Missed::No, out);
+        self.append_mark(keyspace, mark, Missed::No, out);
         Ok(())
     }
 
     /// Appends a mark to the log, unless it is applied or pending.
     fn append_mark(
         &mut self,
-        (keyspace, mark): (KeyspaceId, TruncationMark),
+        keyspace: KeyspaceId,
+        mark: TruncationMark,
         is_missed: Missed,
         out: &mut Effects,
     ) {
         let is_held = self.replica.store.truncation(keyspace) >= Some(mark);
         if !is_held && self.check_log().is_ok() && self.truncations.stage(keyspace, mark, is_missed) {
-            self.replica.log.append_truncation((keyspace, mark), &mut out.log);
+            self.replica.log.append_truncation(keyspace, mark, &mut out.log);
             crash_point!("truncation.queued");
         }
     }
@@ -261,7 +268,8 @@ impl Shard {
     fn reply_truncate(
         &mut self,
         reply_to: TruncateReplyTo,
-        (keyspace, mark): (KeyspaceId, TruncationMark),
+        keyspace: KeyspaceId,
+        mark: TruncationMark,
         taken: Result<(), Refusal>,
         out: &mut Effects,
     ) {
@@ -278,16 +286,19 @@ impl Shard {
     }
 
     /// A shard has confirmed or refused a truncation. `None`: a peer reported it on an inbound link.
+    #[expect(clippy::too_many_arguments, reason = "the fields of one message")]
     pub(super) fn on_truncated(
         &mut self,
         now: Now,
         from: Option<LinkPeer>,
-        (keyspace, mark, refused): (KeyspaceId, TruncationMark, Option<Refusal>),
+        keyspace: KeyspaceId,
+        mark: TruncationMark,
+        refused: Option<Refusal>,
         out: &mut Effects,
     ) {
         let Some(why) = refused else {
             self.coordinator.on_truncated(keyspace, mark);
-            self.append_mark((keyspace, mark), Missed::Yes, out);
+            self.append_mark(keyspace, mark, Missed::Yes, out);
             if let Some(from) = from {
                 self.truncations.on_held(from, keyspace, mark);
             }
@@ -299,17 +310,18 @@ impl Shard {
         {
             let above = Version::new(Timestamp::from_parts(newest_ms, u16::MAX), NodeId(u32::MAX));
             if let Ok(Some(stamp)) = self.issue(now, Some(above)) {
-                return self.truncations.restamp((keyspace, mark), stamp);
+                return self.truncations.restamp(keyspace, mark, stamp);
             }
         }
-        self.truncations.on_refused(from.node, (keyspace, mark), &why);
+        self.truncations.on_refused(from.node, keyspace, mark, &why);
     }
 
     /// A mark is durable: applies it and sends it to all peers and shards.
     pub(super) fn apply_truncation(
         &mut self,
         now: Now,
-        (keyspace, mark): (KeyspaceId, TruncationMark),
+        keyspace: KeyspaceId,
+        mark: TruncationMark,
         out: &mut Effects,
     ) {
         self.truncations.on_applied(keyspace, mark);

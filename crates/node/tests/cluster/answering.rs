@@ -49,7 +49,7 @@ impl Bench {
         let shard = Shard::new(config, Arc::clone(&ring), store, Timestamp(0));
         let mut bench = Bench { shard, ring, effects: Effects::new(), link: LinkId(9), batch: 0, logged: 0 };
         bench.dialled(LinkId(9));
-        bench.turn();
+        bench.tick();
         bench.sync();
         bench
     }
@@ -65,9 +65,9 @@ impl Bench {
         self.shard.on_event(now(), event, &mut self.effects);
     }
 
-    /// Ends the turn: what is said to the peer.
-    fn turn(&mut self) -> Vec<PeerMessage> {
-        self.shard.end_turn(now(), &mut self.effects);
+    /// Ends the tick: what is said to the peer.
+    fn tick(&mut self) -> Vec<PeerMessage> {
+        self.shard.end_tick(now(), &mut self.effects);
         self.logged = self.effects.log.last_sequence().unwrap_or(self.logged);
         let sends = self.effects.sends.drain(..).map(|(_, message)| message).collect();
         self.effects.clear();
@@ -78,12 +78,12 @@ impl Bench {
     fn sync(&mut self) -> Vec<PeerMessage> {
         let through = self.logged;
         self.event(Event::Logged { through });
-        self.turn()
+        self.tick()
     }
 
     fn ask(&mut self, message: PeerMessage) -> Vec<PeerMessage> {
         self.event(Event::Peer { link: self.link, message });
-        self.turn()
+        self.tick()
     }
 
     fn batch(&mut self, writes: Vec<ReplicaWrite>) -> Vec<PeerMessage> {
@@ -172,7 +172,7 @@ fn what_the_log_has_not_reached_is_neither_applied_nor_acknowledged() {
     bench.batch(vec![write.clone()]);
     bench.batch(vec![ReplicaWrite { version: newer, ..later }]);
     bench.event(Event::Logged { through: first });
-    assert_eq!(ranges(&bench.turn()), [BatchRange { first: 1, last: 1 }]);
+    assert_eq!(ranges(&bench.tick()), [BatchRange { first: 1, last: 1 }]);
     let token = bench.ring.token(&write.key);
     let held = bench.shard.store().read(keyspace(), token, &write.key).ready().flatten();
     assert_eq!(held.map(|record| record.version), Some(write.version));
@@ -347,7 +347,7 @@ fn after_the_log_failed_writes_are_refused_those_that_waited_are_not_answered_an
     bench.batch(vec![bench.write()]);
     bench.event(Event::LogFailed);
     assert_eq!(bench.effects.close, [bench.link], "its sender need not wait for the deadline");
-    assert_eq!(bench.turn(), [], "it may come back at the restart: neither acknowledged nor refused");
+    assert_eq!(bench.tick(), [], "it may come back at the restart: neither acknowledged nor refused");
     bench.dialled(LinkId(10));
     assert_eq!(bench.refusal(bench.write()), Refusal::LogFailed);
     let (ring_hash, key) = (bench.ring.hash(), bench.key((true, true)));
@@ -375,6 +375,6 @@ fn messages_on_the_wrong_side_of_a_link_or_on_none_are_counted_and_change_nothin
     assert_eq!(bench.ask(PeerMessage::Pong { number: 1, wall_ms: 0 }), []);
     let message = PeerMessage::Ping { number: 1, wall_ms: 0 };
     bench.event(Event::Peer { link: LinkId(1_000), message });
-    assert_eq!(bench.turn(), []);
+    assert_eq!(bench.tick(), []);
     assert_eq!(bench.shard.status(Now { mono: Mono(0), wall_ms: 0 }).counters["messages_unexpected"], 2);
 }

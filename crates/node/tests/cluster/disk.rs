@@ -27,7 +27,7 @@ pub struct HintLog {
 }
 
 impl Disk {
-    /// Appends the records of a turn.
+    /// Appends the records of a tick.
     pub fn append(&mut self, shard: usize, log: &LogBuffer) -> Option<u64> {
         let staged = self.staged.entry(shard).or_default();
         staged.extend(log.records().map(|r| (r.sequence, r.kind, r.bytes.to_vec())));

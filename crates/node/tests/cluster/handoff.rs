@@ -90,8 +90,8 @@ fn explain_says_how_many_hints_the_coordinator_holds_for_each_replica() {
     let explain = RequestBody::Explain { keyspace: keyspace(), key: Bytes::from_static(b"k") };
     let asked = cluster.ask(replicas[0], "k", explain);
     let ResponseBody::Explain(explained) = cluster.answer(asked).body else { panic!("an explanation") };
-    let told: Vec<_> = explained.replicas.iter().map(|view| (view.alive, view.hints_here)).collect();
-    assert_eq!(told, [(true, 0), (true, 0), (false, 3)]);
+    let reported: Vec<_> = explained.replicas.iter().map(|view| (view.alive, view.hints_here)).collect();
+    assert_eq!(reported, [(true, 0), (true, 0), (false, 3)]);
 }
 
 #[test]

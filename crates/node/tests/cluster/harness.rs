@@ -214,7 +214,7 @@ impl Cluster {
         for shard in 0..shards {
             let place = Place { node, shard };
             let events = found.iter().cloned().chain([Event::Tick]).map(What::Event).collect();
-            self.turn(place, events);
+            self.tick(place, events);
         }
         if self.nodes[node].dials {
             self.dial_all(node);
@@ -269,7 +269,7 @@ impl Cluster {
     pub fn unstall_log(&mut self, node: usize) {
         self.nodes[node].log_stalled = false;
         for shard in 0..self.plan.shards {
-            self.turn(Place { node, shard }, vec![What::Event(Event::Tick)]);
+            self.tick(Place { node, shard }, vec![What::Event(Event::Tick)]);
         }
         for happening in std::mem::take(&mut self.nodes[node].held) {
             self.push(Duration::ZERO, happening);
@@ -279,7 +279,7 @@ impl Cluster {
     /// Hands an event to all shards of a node at once.
     pub fn tell(&mut self, node: usize, event: &Event) {
         for shard in 0..self.plan.shards {
-            self.turn(Place { node, shard }, vec![What::Event(event.clone())]);
+            self.tick(Place { node, shard }, vec![What::Event(event.clone())]);
         }
     }
 
@@ -348,11 +348,11 @@ impl Cluster {
         })
     }
 
-    /// One step of time: everything that is due at the next moment, one turn per shard.
+    /// One step of time: everything that is due at the next moment, one tick per shard.
     fn step(&mut self) {
         let at = self.next_time().expect("pings go on for ever").max(self.now);
         self.now = at;
-        let mut turns: BTreeMap<Place, Vec<What>> = BTreeMap::new();
+        let mut ticks: BTreeMap<Place, Vec<What>> = BTreeMap::new();
         while let Some(entry) = self.queue.first_entry().filter(|entry| entry.key().0 <= at) {
             let happening = entry.remove();
             let node = &mut self.nodes[happening.to.node];
@@ -360,21 +360,21 @@ impl Cluster {
                 match happening.what {
                     _ if node.paused => node.held.push(happening),
                     What::Synced(_) if node.log_stalled => node.held.push(happening),
-                    what => turns.entry(happening.to).or_default().push(what),
+                    what => ticks.entry(happening.to).or_default().push(what),
                 }
             }
         }
         let due: Vec<Place> =
             self.timers().filter(|&(timer, _)| timer <= at).map(|(_, place)| place).collect();
         for place in due {
-            turns.entry(place).or_default().push(What::Event(Event::Tick));
+            ticks.entry(place).or_default().push(What::Event(Event::Tick));
         }
-        for (place, whats) in turns {
-            self.turn(place, whats);
+        for (place, whats) in ticks {
+            self.tick(place, whats);
         }
     }
 
-    fn turn(&mut self, place: Place, whats: Vec<What>) {
+    fn tick(&mut self, place: Place, whats: Vec<What>) {
         let now = self.now(place.node);
         for what in whats {
             if !self.nodes[place.node].up {
@@ -387,11 +387,11 @@ impl Cluster {
             }
         }
         let Machine { shard, effects } = &mut self.nodes[place.node].shards[place.shard];
-        shard.end_turn(now, effects);
+        shard.end_tick(now, effects);
         let timer = shard.next_timer();
         assert!(
             timer.is_none_or(|at| at > now.mono),
-            "a timer that is due after the turn makes its driver spin"
+            "a timer that is due after the tick makes its driver spin"
         );
         let mut effects = std::mem::take(effects);
         self.carry_out(place, &mut effects);

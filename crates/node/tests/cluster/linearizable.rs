@@ -170,9 +170,9 @@ fn a_page_at_linearizable_is_rejected_by_name() {
     };
     let asked = cluster.ask(0, "k", body);
     let answer = cluster.answer(asked).body;
-    let told = matches!(
+    let reported = matches!(
         answer,
         ResponseBody::Page(quorate_wire::PageOutcome::Rejected { reason: Refusal::Unsupported { .. } })
     );
-    assert!(told, "{answer:?}");
+    assert!(reported, "{answer:?}");
 }

@@ -155,7 +155,7 @@ fn a_duplicate_that_waited_in_the_queue_is_told_with_its_key_though_it_was_only_
 
 #[test]
 fn a_write_that_reads_first_is_told_with_the_read_that_it_waited_for() {
-    for (in_queue, read, told) in [
+    for (in_queue, read, reported) in [
         (Duration::ZERO, 150 * MS, &["2 read first 150", "2 replicas 0"][..]),
         // The request is slow, the read alone is not.
         (60 * MS, 60 * MS, &["earlier 60", "2 read first 60", "2 replicas 0"][..]),
@@ -168,7 +168,7 @@ fn a_write_that_reads_first_is_told_with_the_read_that_it_waited_for() {
         resume_others(&mut cluster);
         let (body, waits) = waits(&mut cluster, asked);
         assert!(matches!(body, ResponseBody::Write(WriteOutcome::Written { .. })), "{body:?}");
-        assert_eq!(waits, told);
+        assert_eq!(waits, reported);
     }
 }
 
@@ -205,7 +205,7 @@ fn without_ceiling(cluster: &mut Cluster, in_queue: Duration) -> (usize, ReadKin
 
 #[test]
 fn a_write_that_waited_for_the_clocks_ceiling_is_told_so() {
-    for (in_queue, told) in [
+    for (in_queue, reported) in [
         (Duration::ZERO, &["clock 150", "2 replicas 0"][..]),
         (60 * MS, &["earlier 60", "clock 90", "2 replicas 0"]),
     ] {
@@ -215,7 +215,7 @@ fn a_write_that_waited_for_the_clocks_ceiling_is_told_so() {
         cluster.unstall_log(own);
         let (body, waits) = waits(&mut cluster, asked);
         assert!(matches!(body, ResponseBody::Write(WriteOutcome::Written { .. })), "{body:?}");
-        assert_eq!(waits, told);
+        assert_eq!(waits, reported);
     }
 }
 

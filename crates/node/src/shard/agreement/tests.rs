@@ -30,7 +30,7 @@ struct World {
     now: Now,
     protocol: u16,
     disks: u128,
-    lives: u64,
+    starts: u64,
     /// Answers to the world's own reads, by their ids.
     answers: BTreeMap<u64, ReadResult>,
     /// Whether messages between nodes wait.
@@ -49,7 +49,7 @@ impl World {
         let now = Now { mono: Mono(1), wall_ms: 1_700_000_000_000 };
         let (nodes, answers, waiting) = (BTreeMap::new(), BTreeMap::new(), Vec::new());
         let mut world =
-            World { ring, nodes, now, protocol, disks: 0, lives: 0, answers, is_silent: false, waiting };
+            World { ring, nodes, now, protocol, disks: 0, starts: 0, answers, is_silent: false, waiting };
         (1..=count).for_each(|node| world.start_empty(node));
         world.run();
         world
@@ -62,13 +62,13 @@ impl World {
     }
 
     fn start(&mut self, node: u32, payload: Vec<u8>, log_end: u64) {
-        self.lives += 1;
+        self.starts += 1;
         let own = CoordinatorConfig::new(NodeId(node));
         let policy = KeyspacePolicy { n: self.ring.n(KEYSPACE).unwrap(), ..KeyspacePolicy::default() };
         let coordinator = CoordinatorConfig { keyspaces: BTreeMap::from([(KEYSPACE, policy)]), ..own };
-        let config = ShardConfig::new(coordinator, Generation(self.lives), 0, 1);
+        let config = ShardConfig::new(coordinator, Generation(self.starts), 0, 1);
         let store = Store::new(StoreConfig { hash_seed: 7, shard: 0, shards: 1 });
-        let spare = DiskId(1_000 + u128::from(self.lives));
+        let spare = DiskId(1_000 + u128::from(self.starts));
         let start = AgreementStart::new(&payload, log_end, spare, &self.ring).unwrap();
         let disk = start.saved.disk;
         let shard = Shard::new(config, Arc::clone(&self.ring), store, Timestamp(0)).with_agreement(&start);
@@ -91,9 +91,9 @@ impl World {
 
     fn link_up(&mut self, from: u32, to: u32) {
         let peer =
-            |node| LinkPeer { node: NodeId(node), generation: Generation(self.lives), shard: 0, shards: 1 };
+            |node| LinkPeer { node: NodeId(node), generation: Generation(self.starts), shard: 0, shards: 1 };
         let (dialler, answerer, protocol) = (peer(from), peer(to), self.protocol);
-        let epoch = LinkEpoch { generation: Generation(self.lives), connection: 1 };
+        let epoch = LinkEpoch { generation: Generation(self.starts), connection: 1 };
         let link = link(from, to);
         let direction = Direction::InboundSpeaking { protocol };
         self.tell(to, Event::LinkUp { link, peer: dialler, direction });
@@ -102,9 +102,9 @@ impl World {
     }
 
     fn tell(&mut self, node: u32, event: Event) {
-        let Some(told) = self.nodes.get_mut(&node) else { return };
+        let Some(target) = self.nodes.get_mut(&node) else { return };
         let mut out = Effects::new();
-        told.shard.on_event(self.now, event, &mut out);
+        target.shard.on_event(self.now, event, &mut out);
         self.carry_out(node, out);
     }
 
@@ -142,8 +142,8 @@ impl World {
             for node in self.nodes.keys().copied().collect::<Vec<_>>() {
                 let mut out = Effects::new();
                 let shard = &mut self.nodes.get_mut(&node).unwrap().shard;
-                shard.end_turn(self.now, &mut out);
-                assert!(shard.next_agreement().is_none_or(|at| at > self.now.mono), "a turn without end");
+                shard.end_tick(self.now, &mut out);
+                assert!(shard.next_agreement().is_none_or(|at| at > self.now.mono), "a tick without end");
                 self.carry_out(node, out);
             }
             let waiting = if self.is_silent { Vec::new() } else { std::mem::take(&mut self.waiting) };
@@ -169,7 +169,7 @@ impl World {
         let message = PeerMessage::Read { id, ring_hash, keyspace, key, full, time_left_ms: 1_000 };
         self.tell(node, Event::Peer { link: link(from, node), message });
         let mut out = Effects::new();
-        self.nodes.get_mut(&node).unwrap().shard.end_turn(self.now, &mut out);
+        self.nodes.get_mut(&node).unwrap().shard.end_tick(self.now, &mut out);
         self.carry_out(node, out);
         self.answers.get(&id).cloned()
     }
@@ -188,7 +188,7 @@ fn members_that_are_all_linked_found_the_cluster_and_nothing_is_behind() {
         let world = World::new(count, PROTOCOL_MAX);
         assert_eq!(world.epochs(), vec![2; count as usize]);
         for node in 1..=count {
-            let ActiveTopology { topology, behind, is_disk_verified, is_disk_registered } =
+            let ActiveTopology { topology, behind, is_disk_verified, is_disk_registered, .. } =
                 world.active_topology(node);
             assert_eq!(topology.member(NodeId(node)).unwrap().disk, Some(world.nodes[&node].disk));
             assert!(behind.is_empty() && *is_disk_verified && *is_disk_registered, "{node} of {count}");

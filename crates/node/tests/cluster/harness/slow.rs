@@ -1,21 +1,21 @@
-//! Checks the reports of slow answers in every turn of every test.
+//! Checks the reports of slow answers in every tick of every test.
 
 use super::*;
 
 impl Cluster {
     /// Each slow answer has a report with its target and waits that cover its whole duration; no other answer has one.
     pub(super) fn take_slow(&mut self, effects: &mut Effects) {
-        let mut told = effects.slow.drain(..).peekable();
+        let mut reported = effects.slow.drain(..).peekable();
         for (origin, _) in &effects.answers {
             let elapsed = origin.tag.elapsed(self.now);
-            let slow = told.next_if(|slow| slow.origin == *origin);
+            let slow = reported.next_if(|slow| slow.origin == *origin);
             assert_eq!(slow.is_some(), elapsed >= self.plan.slow_after, "{origin:?} after {elapsed:?}");
             let Some(slow) = slow else { continue };
             assert_eq!((slow.keyspace, &slow.target), (keyspace(), &self.target[&origin.number]));
             assert_eq!(slow.waits.iter().map(|wait| wait.took).sum::<Duration>(), elapsed, "{slow:?}");
             self.slow.push(slow);
         }
-        assert_eq!(told.next(), None, "what is slow is told with its answer");
+        assert_eq!(reported.next(), None, "what is slow is reported with its answer");
     }
 }
 

@@ -4,23 +4,23 @@
 
 use quorate_types::NodeId;
 
-use crate::mutants::{Mutant, planted};
+use crate::mutants::mutant;
 
 /// The replicas of a partition, nearest first.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum Place<'a> {
+pub enum ReplicaSets<'a> {
     /// One set.
     Settled(&'a [NodeId]),
     /// The old and the new set during an exchange: reads and writes must reach their level in both.
     Joint(&'a [NodeId], &'a [NodeId]),
 }
 
-impl<'a> Place<'a> {
+impl<'a> ReplicaSets<'a> {
     /// One or two replica sets.
     pub fn sets(self) -> impl Iterator<Item = &'a [NodeId]> {
         let (first, second) = match self {
-            Place::Settled(replicas) => (replicas, None),
-            Place::Joint(old, new) => (old, Some(new)),
+            ReplicaSets::Settled(replicas) => (replicas, None),
+            ReplicaSets::Joint(old, new) => (old, Some(new)),
         };
         std::iter::once(first).chain(second)
     }
@@ -28,16 +28,17 @@ impl<'a> Place<'a> {
     /// Every node that has or receives a replica, each once: n, or n + 1 of them.
     pub fn replicas(self) -> impl Iterator<Item = NodeId> {
         let (first, second) = match self {
-            Place::Settled(replicas) => (replicas, &[][..]),
-            Place::Joint(old, new) => (old, new),
+            ReplicaSets::Settled(replicas) => (replicas, &[][..]),
+            ReplicaSets::Joint(old, new) => (old, new),
         };
         first.iter().chain(second.iter().filter(|node| !first.contains(node))).copied()
     }
 
     /// Whether at least `required` replicas of *every* set satisfy `answered`.
     pub fn is_met(self, required: usize, answered: impl Fn(NodeId) -> bool) -> bool {
-        let sets = if planted(Mutant::OneSetCounted) { 1 } else { 2 };
-        self.sets().take(sets).all(|set| set.iter().filter(|node| answered(**node)).count() >= required)
+        let is_met = |set: &[NodeId]| set.iter().filter(|node| answered(**node)).count() >= required;
+        mutant!(OneSetCounted => return self.sets().take(1).all(is_met));
+        self.sets().all(is_met)
     }
 }
 
@@ -52,17 +53,17 @@ mod tests {
 
     #[test]
     fn a_level_is_met_only_when_it_is_met_in_both_sets() {
-        let place = Place::Joint(&[A, B, C], &[D, B, C]);
+        let place = ReplicaSets::Joint(&[A, B, C], &[D, B, C]);
         assert!(!place.is_met(2, |node| [A, B].contains(&node)));
         assert!(!place.is_met(2, |node| [D, B].contains(&node)));
         assert!(place.is_met(2, |node| [B, C].contains(&node)));
         assert!(place.is_met(2, |node| [A, B, D].contains(&node)));
-        assert!(Place::Settled(&[A, B, C]).is_met(2, |node| [A, B].contains(&node)));
+        assert!(ReplicaSets::Settled(&[A, B, C]).is_met(2, |node| [A, B].contains(&node)));
     }
 
     #[test]
     fn a_replica_of_both_sets_is_named_once() {
-        let replicas: Vec<NodeId> = Place::Joint(&[A, B, C], &[D, B, C]).replicas().collect();
+        let replicas: Vec<NodeId> = ReplicaSets::Joint(&[A, B, C], &[D, B, C]).replicas().collect();
         assert_eq!(replicas, [A, B, C, D]);
     }
 }

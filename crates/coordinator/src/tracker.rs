@@ -1,0 +1,273 @@
+//! Tracks the replicas of one request: which were asked, answered or refused, and when. Builds its receipt.
+//!
+//! A receipt needs allocations. It is created in advance only if the request asked for one, and afterwards for a slow
+//! request: until then the tracker only stores, in place, when each replica answered.
+
+use quorate_types::{KeyspaceId, Mono, NodeId, NodeTiming, ReadRepair, Receipt, Refusal, Version};
+
+use crate::context::{Context, TOPOLOGY_SPREADS_WITHIN};
+use crate::effect::Effect;
+use crate::quorum::Quorum;
+use crate::replicas::{MEMBERS_MAX, Members, Replicas};
+use crate::request::Origin;
+use crate::slab::Slot;
+use crate::slow::{Replies, RequestTarget, SlowRequest};
+
+#[derive(Debug)]
+pub(crate) struct Tracker {
+    pub(crate) origin: Origin,
+    pub(crate) started: Mono,
+    pub(crate) quorum: Quorum,
+    pub(crate) asked: Members,
+    pub(crate) waiting: Members,
+    /// Answered a read, or acknowledged a write.
+    pub(crate) answered: Members,
+    /// Had not answered when the request stopped waiting for them.
+    pub(crate) silent: Members,
+    /// Refused because their copies are incomplete.
+    pub(crate) behind: Members,
+    /// Refused because of the topology; they are asked again.
+    pub(crate) outdated: Members,
+    pub(crate) hinted: Members,
+    pub(crate) refusals: Vec<(NodeId, Refusal)>,
+    /// Of the first phase of a LINEARIZABLE write.
+    queried: Timings,
+    timings: Timings,
+    receipt: Option<Box<Receipt>>,
+}
+
+impl Tracker {
+    pub(crate) fn new(context: &Context, origin: Origin, quorum: Quorum) -> Tracker {
+        Tracker {
+            origin,
+            started: context.now.mono,
+            quorum,
+            asked: Members::NONE,
+            waiting: Members::NONE,
+            answered: Members::NONE,
+            silent: Members::NONE,
+            behind: Members::NONE,
+            outdated: Members::NONE,
+            hinted: Members::NONE,
+            refusals: Vec::new(),
+            queried: Timings::default(),
+            timings: Timings::default(),
+            receipt: None,
+        }
+    }
+
+    /// Keeps a receipt from now on, with the versions that replicas report.
+    pub(crate) fn keep_receipt(&mut self, context: &Context) {
+        self.receipt = Some(Box::new(self.receipt_so_far(context)));
+    }
+
+    pub(crate) fn node(&self, member: u8) -> NodeId {
+        self.quorum.replicas.node(member)
+    }
+
+    /// Whether enough replicas have answered.
+    pub(crate) fn is_met(&self) -> bool {
+        self.quorum.is_met_by(self.answered)
+    }
+
+    /// Whether enough replicas have answered or still may.
+    pub(crate) fn can_be_met(&self) -> bool {
+        self.quorum.is_met_by(self.answered.or(self.waiting))
+    }
+
+    /// How many answers count for the level.
+    pub(crate) fn count(&self) -> u8 {
+        self.quorum.count(self.answered)
+    }
+
+    /// `members` are asked; their earlier answers no longer count.
+    pub(crate) fn ask(&mut self, members: Members) {
+        self.asked = self.asked.or(members);
+        self.waiting = self.waiting.or(members);
+        self.answered = self.answered.without(members);
+    }
+
+    /// A message of `from` has arrived. Returns its position if it was awaited, else counts it as stale or duplicate.
+    pub(crate) fn receive(&mut self, context: &mut Context, from: NodeId) -> Option<u8> {
+        match self.quorum.replicas.member(from) {
+            Some(member) if self.waiting.remove(member) => return Some(member),
+            Some(member) if self.asked.contains(member) => context.counters().answers_duplicate += 1,
+            _ => context.counters().answers_stale += 1,
+        }
+        None
+    }
+
+    /// `member` has answered, with `version` as its newest. A second answer replaces the first.
+    pub(crate) fn on_answer(&mut self, context: &Context, member: u8, version: Option<Version>) {
+        let elapsed_us = context.elapsed_us(self.started);
+        self.answered.insert(member);
+        self.timings.record(member, elapsed_us);
+        if let Some(receipt) = &mut self.receipt {
+            let node = self.quorum.replicas.node(member);
+            receipt.answered.retain(|earlier| earlier.node != node);
+            receipt.answered.push(NodeTiming { node, elapsed_us, version });
+        }
+    }
+
+    pub(crate) fn on_refusal(&mut self, member: u8, reason: Refusal) {
+        match reason {
+            Refusal::CatchingUp => self.behind.insert(member),
+            Refusal::RingMismatch { .. } => self.outdated.insert(member),
+            _ => {}
+        }
+        self.refusals.push((self.node(member), reason));
+    }
+
+    pub(crate) fn on_hint(&mut self, member: u8) {
+        self.hinted.insert(member);
+        if let Some(receipt) = &mut self.receipt {
+            receipt.hinted.push(self.quorum.replicas.node(member));
+        }
+    }
+
+    pub(crate) fn on_blocking_repair(&mut self, stale: Members) {
+        if let Some(receipt) = &mut self.receipt {
+            receipt.repair = ReadRepair::Blocking(self.quorum.replicas.nodes_of(stale));
+        }
+    }
+
+    /// Stops waiting for `node`. Returns its position if it was awaited.
+    pub(crate) fn on_peer_down(&mut self, node: NodeId) -> Option<u8> {
+        self.quorum.replicas.member(node).filter(|&member| self.waiting.remove(member))
+    }
+
+    /// The refusals if every replica that was asked refused, else none.
+    pub(crate) fn unanimous_refusals(&self) -> &[(NodeId, Refusal)] {
+        if self.refusals.len() == usize::from(self.asked.len()) { &self.refusals } else { &[] }
+    }
+
+    /// Returns the replicas that refused for their topology, and treats them as not asked.
+    pub(crate) fn take_outdated(&mut self) -> Members {
+        self.asked = self.asked.without(self.outdated);
+        self.refusals.retain(|(_, reason)| !matches!(reason, Refusal::RingMismatch { .. }));
+        std::mem::take(&mut self.outdated)
+    }
+
+    /// For a read that can't reach its level: `None` if it fails, else the incomplete replicas to ask now, if any.
+    ///
+    /// Replicas with another topology are asked again after a short delay. Incomplete ones are asked when all others
+    /// have answered: then what they lack is known.
+    pub(crate) fn retry_refused(&mut self, context: &mut Context, slot: Slot) -> Option<Members> {
+        if !self.outdated.is_empty() {
+            context.wake(context.now.mono + TOPOLOGY_SPREADS_WITHIN, slot);
+            return Some(Members::NONE);
+        }
+        if self.behind.is_empty()
+            || self.answered.or(self.waiting).or(self.behind) != self.quorum.replicas.all()
+        {
+            return None;
+        }
+        if !self.waiting.is_empty() {
+            return Some(Members::NONE);
+        }
+        self.quorum.require_all();
+        self.refusals.retain(|(_, reason)| *reason != Refusal::CatchingUp);
+        Some(std::mem::take(&mut self.behind))
+    }
+
+    /// Forgets answers and hints before a write is sent again.
+    pub(crate) fn restart(&mut self) {
+        self.take_outdated();
+        [self.asked, self.waiting, self.answered, self.hinted] = [Members::NONE; 4];
+        self.timings = Timings::default();
+        if let Some(receipt) = &mut self.receipt {
+            (receipt.answered, receipt.hinted) = (Vec::new(), Vec::new());
+        }
+    }
+
+    /// Files the answers so far under the first phase of a LINEARIZABLE write.
+    pub(crate) fn end_query(&mut self) {
+        self.take_outdated();
+        self.queried = std::mem::take(&mut self.timings);
+        if let Some(receipt) = &mut self.receipt {
+            receipt.queried = std::mem::take(&mut receipt.answered);
+            receipt.refused = std::mem::take(&mut self.refusals);
+        }
+    }
+
+    /// The request is answered now: reports it if it is slow, and returns its receipt if it has one.
+    #[inline]
+    pub(crate) fn finish(
+        &mut self,
+        context: &mut Context,
+        keyspace: KeyspaceId,
+        target: impl FnOnce() -> RequestTarget,
+    ) -> Option<Box<Receipt>> {
+        context.shared.load.unanswered -= 1;
+        if let Some(receipt) = &mut self.receipt {
+            receipt.refused.extend_from_slice(&self.refusals);
+        }
+        if context.shared.config.is_slow(context.now.mono, self.origin.tag) {
+            let receipt = self.receipt.as_deref().cloned().unwrap_or_else(|| self.receipt_so_far(context));
+            let replies =
+                Replies { receipt, silent: self.quorum.replicas.nodes_of(self.waiting.or(self.silent)) };
+            let sent_after = self.origin.tag.elapsed(self.started);
+            let slow = SlowRequest { origin: self.origin, keyspace, target: target(), sent_after, replies };
+            context.out.push(Effect::Slow(Box::new(slow)));
+        }
+        self.receipt.take()
+    }
+
+    fn receipt_so_far(&self, context: &Context) -> Receipt {
+        let replicas = &self.quorum.replicas;
+        Receipt {
+            coordinator: context.shared.config.node,
+            replicas: replicas.as_slice().to_vec(),
+            queried: self.queried.of(replicas),
+            answered: self.timings.of(replicas),
+            hinted: replicas.nodes_of(self.hinted),
+            refused: self.refusals.clone(),
+            repair: ReadRepair::None,
+        }
+    }
+}
+
+/// When each replica answered.
+#[derive(Clone, Copy, Debug, Default)]
+struct Timings {
+    answered: Members,
+    elapsed_us: [u32; MEMBERS_MAX],
+}
+
+impl Timings {
+    /// Stores when the replica `member` answered; a second answer replaces the first.
+    fn record(&mut self, member: u8, elapsed_us: u32) {
+        self.answered.insert(member);
+        self.elapsed_us[usize::from(member)] = elapsed_us;
+    }
+
+    /// The timings for a receipt, ordered by time.
+    fn of(&self, replicas: &Replicas) -> Vec<NodeTiming> {
+        let timing = |member| NodeTiming {
+            node: replicas.node(member),
+            elapsed_us: self.elapsed_us[usize::from(member)],
+            version: None,
+        };
+        let mut timings: Vec<NodeTiming> = self.answered.iter().map(timing).collect();
+        timings.sort_by_key(|timing| timing.elapsed_us);
+        timings
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_replica_that_answers_again_counts_with_its_last_answer_and_all_have_room() {
+        let replicas = Replicas::new((0..MEMBERS_MAX as u32).map(NodeId));
+        let mut timings = Timings::default();
+        for member in 0..MEMBERS_MAX as u8 {
+            timings.record(member, 10 + u32::from(member));
+        }
+        timings.record(1, 99);
+        let noted: Vec<(u32, u32)> =
+            timings.of(&replicas).iter().map(|timing| (timing.node.0, timing.elapsed_us)).collect();
+        assert_eq!(noted, [(0, 10), (2, 12), (3, 13), (4, 14), (5, 15), (6, 16), (7, 17), (1, 99)]);
+    }
+}
