@@ -5,6 +5,7 @@
 // An example may read the clock: it measures.
 #![allow(clippy::disallowed_methods, clippy::disallowed_types)]
 
+use std::collections::BTreeSet;
 use std::time::Instant;
 
 use quorate_ring::{Member, Ring, RingError, movement};
@@ -24,21 +25,7 @@ const MIXED: &[f64] = &[1.0, 2.0, 3.0, 4.0];
 const ONE_BIG: &[f64] = &[4.0, 1.0, 1.0, 1.0, 1.0, 1.0, 1.0];
 
 fn main() -> Result<(), RingError> {
-    println!(
-        "{:>5} {:>9} {:>5} | {:>8} {:>6} {:>6} {:>6} {:>6} | {:>6} {:>6} | {:>6} {:>6}",
-        "nodes",
-        "capacity",
-        "zones",
-        "build ms",
-        "load",
-        "n=1",
-        "n=5",
-        "peers",
-        "join",
-        "load",
-        "leave",
-        "load"
-    );
+    println!("nodes  capacity zones | build ms   load    n=1    n=5  peers |   join   load |  leave   load");
     for capacities in [EVEN, MIXED, ONE_BIG] {
         for zones in [0, 2, 3, 5] {
             for nodes in [3, 4, 5, 6, 8, 10, 16, 32, 64, 100, 200] {
@@ -94,15 +81,8 @@ fn load(ring: &Ring, n: usize) -> f64 {
 /// With how many others the node with the fewest shares a partition.
 fn peers(ring: &Ring) -> usize {
     let of = |node| {
-        let mut peers: Vec<NodeId> = PartitionId::all()
-            .map(|p| ring.replicas(p, N))
-            .filter(|r| r.contains(&node))
-            .flatten()
-            .copied()
-            .collect();
-        peers.sort_unstable();
-        peers.dedup();
-        peers.len() - 1
+        let shared = PartitionId::all().map(|p| ring.replicas(p, N)).filter(|r| r.contains(&node));
+        shared.flatten().collect::<BTreeSet<_>>().len() - 1
     };
     ring.members().iter().map(|m| of(m.id)).min().unwrap_or(0)
 }

@@ -40,13 +40,11 @@ impl Ring {
         };
         let mut all: Vec<Ownership> = self.members().iter().zip(shares).map(member).collect();
         for partition in PartitionId::all() {
-            let replicas = self.replicas(partition, n);
-            replicas
-                .iter()
-                .filter_map(|&node| self.index(node))
-                .for_each(|i| all[usize::from(i)].replica += 1);
-            if let Some(i) = replicas.first().and_then(|&node| self.index(node)) {
-                all[usize::from(i)].primary += 1;
+            for (rank, i) in
+                self.replicas(partition, n).iter().filter_map(|&node| self.index(node)).enumerate()
+            {
+                all[usize::from(i)].replica += 1;
+                all[usize::from(i)].primary += usize::from(rank == 0);
             }
         }
         all

@@ -7,8 +7,6 @@ pub(crate) mod allocator;
 mod arrangement;
 mod plan;
 
-use quorate_types::PARTITIONS;
-
 pub(crate) use arrangement::arranged;
 
 /// Per partition the index of the node that holds its boundary, or [`NOBODY`].
@@ -20,8 +18,3 @@ pub(crate) const NOBODY: u16 = u16::MAX;
 /// The number of copies that placement balances: the default `n`. A constant, because keyspaces may come and go and
 /// nodes must not move for it; other `n` follow as far as neighbours differ beyond three.
 pub(crate) const COPIES_AIM: usize = 3;
-
-/// A ring without vnodes.
-pub(crate) fn empty() -> Vnodes {
-    vec![NOBODY; PARTITIONS]
-}

@@ -14,7 +14,8 @@ use crate::placement::{NOBODY, Vnodes};
 
 /// Per partition, `width` node indexes, nearest first; `width` is at most the number of nodes with a vnode.
 pub(crate) fn table(nodes: &Topology, vnodes: &Vnodes, width: usize) -> Vec<u16> {
-    let mut sweep = Sweep::new(nodes);
+    let by_zone = vec![Vec::new(); nodes.zone_sizes.len()];
+    let mut sweep = Sweep { zones: Vec::new(), nodes: by_zone, seen_at: vec![0; nodes.len()] };
     let mut rows = vec![0; PARTITIONS * width];
     for at in (0..2 * PARTITIONS).rev() {
         let partition = at % PARTITIONS;
@@ -39,15 +40,6 @@ struct Sweep {
 }
 
 impl Sweep {
-    fn new(nodes: &Topology) -> Sweep {
-        let zones = nodes.zone_sizes.len();
-        Sweep {
-            zones: Vec::with_capacity(zones),
-            nodes: vec![Vec::new(); zones],
-            seen_at: vec![0; nodes.len()],
-        }
-    }
-
     fn pass(&mut self, zone: u16, node: u16, at: usize) {
         to_front(&mut self.zones, zone);
         to_front(&mut self.nodes[usize::from(zone)], node);

@@ -10,7 +10,7 @@ use quorate_types::{KeyspaceId, NodeId, PARTITIONS, PartitionId, Token, limits::
 use xxhash_rust::xxh3::Xxh3;
 
 use crate::member::{Topology, checked};
-use crate::placement::{NOBODY, Vnodes, allocator, arranged, empty};
+use crate::placement::{NOBODY, Vnodes, allocator, arranged};
 use crate::{Member, RingError, preference};
 
 /// An immutable placement of all partitions on the members.
@@ -177,8 +177,7 @@ fn checked_keyspaces(keyspaces: &[(KeyspaceId, usize)]) -> Result<Vec<(KeyspaceI
 }
 
 /// The vnodes when `newcomers`, sorted, have joined the `settled` one after the other.
-fn after_joins(held: Vnodes, settled: Vec<Member>, newcomers: Vec<Member>) -> Vnodes {
-    let (mut vnodes, mut present) = (held, settled);
+fn after_joins(mut vnodes: Vnodes, mut present: Vec<Member>, newcomers: Vec<Member>) -> Vnodes {
     for newcomer in newcomers {
         let at = present.partition_point(|member| member.id < newcomer.id);
         vnodes
@@ -192,7 +191,7 @@ fn after_joins(held: Vnodes, settled: Vec<Member>, newcomers: Vec<Member>) -> Vn
 }
 
 fn held_tokens(members: &[Member]) -> Result<Vnodes, RingError> {
-    let mut vnodes = empty();
+    let mut vnodes = vec![NOBODY; PARTITIONS];
     for (at, member) in members.iter().enumerate() {
         for &partition in &member.tokens {
             let holder = &mut vnodes[usize::from(partition.0)];

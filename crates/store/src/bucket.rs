@@ -7,8 +7,7 @@
 //! - order (by token, then key) is made when asked for, never kept.
 
 use hashbrown::HashTable;
-use quorate_types::mutants::{Mutant, planted};
-use quorate_types::{Merge, PageStart, RecordRef, Timestamp, Token, TruncationMark};
+use quorate_types::{Merge, PageStart, RecordRef, Timestamp, Token, TruncationMark, mutant};
 
 use crate::digest::{BucketDigest, KeyDigest, record_digest};
 use crate::due::{self, Cells};
@@ -91,7 +90,8 @@ pub(crate) struct Bucket {
     /// Where the records lie in the keyspace's slab.
     table: HashTable<Slot>,
     digest: BucketDigest,
-    due: Timestamp,
+    /// No record in it is dead before this time.
+    pub due: Timestamp,
     /// What is written late must not bring back what was purged: see [`crate::Store::is_sealed`].
     pub sealed: Timestamp,
     /// What was dead by then was dropped.
@@ -133,9 +133,7 @@ impl Bucket {
         else {
             let slot = packed::insert(records, place.key, incoming);
             self.table.insert_unique(hash, slot, |&other| hash_of(records.get(other), *seed));
-            if !skipped(incoming) {
-                self.digest.add(record_digest(place.key, incoming));
-            }
+            self.digest.add(summand(KeyDigest::of(place.key), incoming));
             counts.add(place.key, incoming);
             self.due = self.due.min(incoming.dead_from().unwrap_or(due::NEVER));
             return (Merge::Changed, None);
@@ -143,18 +141,14 @@ impl Bucket {
         let packed = records.get(*slot);
         let (held, held_len) = (packed::record_of(packed), packed.len());
         let mut merged = held;
-        if planted(Mutant::OverwrittenUncompared) {
-            merged = incoming;
-        } else if merged.merge(incoming) == Merge::Unchanged {
+        let mut merge = merged.merge(incoming);
+        mutant!(OverwrittenUncompared => (merged, merge) = (incoming, Merge::Changed));
+        if merge == Merge::Unchanged {
             return (Merge::Unchanged, None);
         }
         let key_digest = KeyDigest::of(place.key);
-        if !skipped(held) {
-            self.digest.subtract(key_digest.with(held));
-        }
-        if !skipped(merged) {
-            self.digest.add(key_digest.with(merged));
-        }
+        self.digest.subtract(summand(key_digest, held));
+        self.digest.add(summand(key_digest, merged));
         counts.subtract(place.key, held);
         counts.add(place.key, merged);
         self.due = self.due.min(merged.dead_from().unwrap_or(due::NEVER));
@@ -178,11 +172,6 @@ impl Bucket {
         self.due <= through
     }
 
-    /// Nothing in it was dead before.
-    pub fn dead_since(&self) -> Timestamp {
-        self.due
-    }
-
     /// Takes out what is dead through `through`; the slots that this has left unused.
     ///
     /// Looks at every slot, but only at those records that may be dead.
@@ -198,16 +187,13 @@ impl Bucket {
                 others.insert(slot.note());
                 return true;
             }
-            let packed = records.get(*slot);
-            let (key, record) = (packed::key_of(packed), packed::record_of(packed));
+            let (key, record) = packed::unpack(records.get(*slot));
             let from = record.dead_from().unwrap_or(due::NEVER);
             if from > through {
                 due = due.min(from);
                 return true;
             }
-            if !skipped(record) {
-                self.digest.subtract(record_digest(key, record));
-            }
+            self.digest.subtract(summand(KeyDigest::of(key), record));
             counts.subtract(key, record);
             dead.push(*slot);
             false
@@ -226,14 +212,8 @@ impl Bucket {
     }
 
     pub fn read<'a>(&self, place: Place<'_>, records: &'a Slab) -> Option<RecordRef<'a>> {
-        let hash = table_hash(place.token);
-        let mut found = None;
-        self.table.find(hash, |&slot| {
-            let packed = records.get(slot);
-            found = (packed::key_of(packed) == place.key).then_some(packed);
-            found.is_some()
-        })?;
-        found.map(packed::record_of)
+        let mut candidates = self.table.iter_hash(table_hash(place.token)).map(|&slot| records.get(slot));
+        candidates.find(|packed| packed::key_of(packed) == place.key).map(packed::record_of)
     }
 
     /// Reads what [`Self::touch_slot`] needs; the number means nothing.
@@ -271,15 +251,12 @@ impl Bucket {
         let (held, mut unused) = (self.table.len(), Vec::new());
         (self.digest, self.due) = (BucketDigest::default(), due::NEVER);
         self.table.retain(|slot| {
-            let packed = records.get(*slot);
-            let (key, record) = (packed::key_of(packed), packed::record_of(packed));
+            let (key, record) = packed::unpack(records.get(*slot));
             let Some(left) = mark.over(record) else {
                 unused.push(*slot);
                 return false;
             };
-            if !skipped(left) {
-                self.digest.add(record_digest(key, left));
-            }
+            self.digest.add(summand(KeyDigest::of(key), left));
             counts.add(key, left);
             self.due = self.due.min(left.dead_from().unwrap_or(due::NEVER));
             if left != record {
@@ -299,11 +276,8 @@ impl Bucket {
     }
 
     pub fn recomputed_digest(&self, records: &Slab, mark: Option<TruncationMark>) -> BucketDigest {
-        let mut digest = BucketDigest::default();
-        for (key, record) in self.shown(records, mark) {
-            digest.add(record_digest(key, record));
-        }
-        digest
+        let digests = self.shown(records, mark).map(|(key, record)| record_digest(key, record));
+        BucketDigest(digests.fold(0, u128::wrapping_add))
     }
 
     /// All its records with their keys, in no order that means anything, as `mark` leaves them.
@@ -312,12 +286,8 @@ impl Bucket {
         records: &'a Slab,
         mark: Option<TruncationMark>,
     ) -> impl Iterator<Item = (&'a [u8], RecordRef<'a>)> {
-        let packed = self.table.iter().map(|&slot| records.get(slot));
-        packed.filter_map(move |packed| {
-            let record = packed::record_of(packed);
-            let left = mark.map_or(Some(record), |mark| mark.over(record))?;
-            Some((packed::key_of(packed), left))
-        })
+        let all = self.table.iter().map(|&slot| packed::unpack(records.get(slot)));
+        all.filter_map(move |(key, record)| Some((key, mark.map_or(Some(record), |mark| mark.over(record))?)))
     }
 
     /// Packed records in (token, key) order within `bounds`, at least one if any is left, and whether that was
@@ -325,10 +295,22 @@ impl Bucket {
     pub fn ordered<'a>(
         &self,
         bounds: Bounds<'_>,
-        (records, mark): (&'a Slab, Option<TruncationMark>),
+        records: &'a Slab,
+        mark: Option<TruncationMark>,
         seed: u64,
     ) -> (Vec<&'a [u8]>, bool) {
-        let mut found = self.candidates(bounds.start, records, seed);
+        // No key is empty, so the empty key sorts before all keys of its token.
+        let after = match bounds.start {
+            PageStart::First => None,
+            PageStart::After(key) => Some((Token::of(key, seed), key)),
+            PageStart::At(token) => Some((token, &[][..])),
+        };
+        let all = self.table.iter().map(|&slot| {
+            let packed = records.get(slot);
+            let key = packed::key_of(packed);
+            (Token::of(key, seed), key, packed)
+        });
+        let mut found: Vec<_> = all.filter(|&(token, key, _)| Some((token, key)) > after).collect();
         if let Some(mark) = mark.filter(|mark| !self.is_swept(*mark)) {
             found.retain(|(_, _, packed)| mark.over(packed::record_of(packed)).is_some());
         }
@@ -340,26 +322,6 @@ impl Bucket {
         found.sort_unstable();
         let fitting = fitting(&found, bounds.bytes_max);
         (found[..fitting].iter().map(|&(_, _, packed)| packed).collect(), fitting == total)
-    }
-
-    fn candidates<'a>(
-        &self,
-        start: PageStart<&[u8]>,
-        records: &'a Slab,
-        seed: u64,
-    ) -> Vec<(Token, &'a [u8], &'a [u8])> {
-        // No key is empty: an empty one stands before all of its token.
-        let after = match start {
-            PageStart::First => None,
-            PageStart::After(key) => Some((Token::of(key, seed), key)),
-            PageStart::At(token) => Some((token, &[][..])),
-        };
-        let placed = self.table.iter().map(|&slot| {
-            let packed = records.get(slot);
-            let key = packed::key_of(packed);
-            (Token::of(key, seed), key, packed)
-        });
-        placed.filter(|&(token, key, _)| after.is_none_or(|after| (token, key) > after)).collect()
     }
 }
 
@@ -389,9 +351,10 @@ fn hash_of(packed: &[u8], seed: u64) -> u64 {
     table_hash(Token::of(packed::key_of(packed), seed))
 }
 
-/// Whether a bucket's digest leaves this record out, as a planted bug would.
-fn skipped(record: RecordRef<'_>) -> bool {
-    planted(Mutant::DigestSkipsTombstones) && record.value.is_none()
+/// A record's contribution to the incremental digest of its bucket.
+fn summand(key: KeyDigest, record: RecordRef<'_>) -> u128 {
+    mutant!(DigestSkipsTombstones if record.value.is_none() => return 0);
+    key.with(record)
 }
 
 #[cfg(test)]

@@ -8,8 +8,10 @@
 //! Source: Bellare & Micciancio, A New Paradigm for Collision-Free Hashing (1997), AdHash: not proof against an
 //! adversary who picks records, which no node of a cluster is.
 
-use quorate_types::{RecordRef, Version, value_hash};
+use quorate_types::{RecordRef, value_hash};
 use xxhash_rust::xxh3::xxh3_128;
+
+use crate::packed::version_bytes;
 
 /// The sum over one bucket's records; zero for an empty bucket.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord, Hash)]
@@ -61,16 +63,9 @@ impl KeyDigest {
     }
 }
 
-fn version_bytes(version: Version) -> [u8; 12] {
-    let mut bytes = [0; 12];
-    bytes[..8].copy_from_slice(&version.timestamp.0.to_le_bytes());
-    bytes[8..].copy_from_slice(&version.node.0.to_le_bytes());
-    bytes
-}
-
 #[cfg(test)]
 mod tests {
-    use quorate_types::{Expiry, NodeId, Record, Timestamp};
+    use quorate_types::{Expiry, NodeId, Record, Timestamp, Version};
 
     use super::*;
 

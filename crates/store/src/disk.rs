@@ -50,12 +50,11 @@ pub(crate) fn ensure_dir(io: &dyn Io, dir: &Path) -> Result<(), DiskError> {
     io.ensure_dir(dir).map_err(DiskError::io("create, or sync the directory above,", dir))
 }
 
-/// The names in `dir`; `None` if there is no such directory.
-pub(crate) fn names(io: &dyn Io, dir: &Path) -> Result<Option<Vec<String>>, DiskError> {
+/// The names in `dir`; none if it does not exist.
+pub(crate) fn names(io: &dyn Io, dir: &Path) -> Result<Vec<String>, DiskError> {
     match io.list(dir) {
-        Ok(names) => Ok(Some(names)),
-        Err(e) if e.kind() == ErrorKind::NotFound => Ok(None),
-        Err(e) => Err(DiskError::io("list", dir)(e)),
+        Err(e) if e.kind() == ErrorKind::NotFound => Ok(Vec::new()),
+        listed => listed.map_err(DiskError::io("list", dir)),
     }
 }
 

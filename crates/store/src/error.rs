@@ -3,7 +3,7 @@
 //! Absent, corrupt, foreign and refused are four different things here; none of them changes a byte on disk.
 
 use std::io;
-use std::path::PathBuf;
+use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
 use quorate_types::NodeId;
@@ -13,12 +13,16 @@ use thiserror::Error;
 use crate::disk::Identity;
 use crate::log::EntryInvalid;
 
+/// The last resort for a damaged data directory.
+const START_EMPTY: &str =
+    "start this node empty: it copies its keys from other replicas, and they answer reads until then";
+
 /// Everything this crate refuses or fails at on disk.
 #[derive(Clone, Debug, Error)]
 #[non_exhaustive]
 pub enum DiskError {
     /// The file system refused. What was durable before still is.
-    #[error("could not {action} {path}: {source}; what was durable before still is", path = path.display())]
+    #[error("could not {action} {path}: {source}; data that was already durable is unaffected")]
     Io {
         /// What was tried.
         action: &'static str,
@@ -30,8 +34,7 @@ pub enum DiskError {
     /// Another process has the directory. Nothing was changed.
     #[error(
         "the data directory {dir} is in use by another process: stop it first, or give this node a directory of its \
-         own; nothing was changed",
-        dir = dir.display()
+         own; nothing was changed"
     )]
     Locked {
         /// The data directory.
@@ -41,7 +44,7 @@ pub enum DiskError {
     #[error(
         "the data directory {dir} belongs to node {found_node} of cluster {found_cluster}, this is node {node} of \
          cluster {cluster}: start that node, or give this one a directory of its own; nothing was changed",
-        dir = dir.display(), found_node = found.node_name, found_cluster = found.cluster_name,
+        found_node = found.node_name, found_cluster = found.cluster_name,
         node = expected.node_name, cluster = expected.cluster_name
     )]
     OtherIdentity {
@@ -55,10 +58,7 @@ pub enum DiskError {
     /// There is data but a file that says whose or from where is gone. Nothing was changed.
     #[error(
         "{path} is missing, but {proof} exists, so this is not a new directory. Nothing was changed. Put the file back \
-         from a backup, or \
-         move the directory aside and start this node empty: it copies its keys from other replicas, and they \
-         answer reads until then",
-        path = path.display(), proof = proof.display()
+         from a backup, or move the directory aside and {START_EMPTY}"
     )]
     Lost {
         /// The file that must exist.
@@ -69,9 +69,7 @@ pub enum DiskError {
     /// Bytes that were durable do not read back as they were written. Nothing was overwritten.
     #[error(
         "{path} is corrupt at byte {offset}: {damage}. Nothing was overwritten. Put the file back from a backup, or \
-         move the directory aside and start this node empty: it copies its keys from other replicas, and they \
-         answer reads until then",
-        path = path.display()
+         move the directory aside and {START_EMPTY}"
     )]
     Corrupt {
         /// The damaged file.
@@ -84,8 +82,7 @@ pub enum DiskError {
     /// A file in a version of its format that this release does not know. Nothing was changed.
     #[error(
         "{path} has format version {version}, this release reads {known}: use the release that wrote it, or a newer \
-         one; nothing was changed",
-        path = path.display()
+         one; nothing was changed"
     )]
     UnknownVersion {
         /// The file.
@@ -98,9 +95,7 @@ pub enum DiskError {
     /// The log is not the one that the manifest was written for. Nothing was overwritten.
     #[error(
         "the log in {dir} has id {found}, the manifest belongs to log {expected}: put back the log that belongs to \
-         it, or move the data directory aside and start this node empty: it copies its keys from other replicas, \
-         and they answer reads until then; nothing was overwritten",
-        dir = dir.display()
+         it, or move the data directory aside and {START_EMPTY}; nothing was overwritten"
     )]
     OtherLog {
         /// The log's directory.
@@ -113,10 +108,8 @@ pub enum DiskError {
     /// The log ends before the point that the checkpoint was taken at. Nothing was overwritten.
     #[error(
         "the log in {dir} ends at LSN {last}, below the checkpoint's replay point {replay_point}: it lost its end or \
-         is an older copy. Nothing was changed. If that was a read error of the disk, the next start succeeds; else put back the log that belongs to the checkpoint, or move the data \
-         directory aside and start this node empty: it copies its keys from other replicas, and they answer \
-         reads until then",
-        dir = dir.display()
+         is an older copy. Nothing was changed. If that was a read error of the disk, the next start succeeds; else put \
+         back the log that belongs to the checkpoint, or move the data directory aside and {START_EMPTY}"
     )]
     LogBehind {
         /// The log's directory.
@@ -129,8 +122,7 @@ pub enum DiskError {
     /// A record of a log is intact but means nothing to this release. Nothing was overwritten.
     #[error(
         "record {lsn} of the log in {dir} is intact, but this release can't decode it: {source}; nothing was overwritten; use the \
-         release that wrote it, or a newer one",
-        dir = dir.display()
+         release that wrote it, or a newer one"
     )]
     Entry {
         /// The log's directory.
@@ -164,6 +156,10 @@ impl DiskError {
     pub(crate) fn io(action: &'static str, path: impl Into<PathBuf>) -> impl FnOnce(io::Error) -> DiskError {
         let path = path.into();
         move |source| DiskError::Io { action, path, source: Arc::new(source) }
+    }
+
+    pub(crate) fn entry(dir: &Path, lsn: Lsn) -> impl FnOnce(EntryInvalid) -> DiskError {
+        move |source| DiskError::Entry { dir: dir.into(), lsn, source }
     }
 
     /// Whether it failed only because the disk is full.

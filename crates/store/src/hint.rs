@@ -3,7 +3,7 @@
 use bytes::{BufMut, Bytes};
 use quorate_types::{KeyspaceId, Record};
 
-use crate::log::{self, EntryInvalid, KIND_MUTATION, LogEntry};
+use crate::log::{self, EntryInvalid};
 use crate::packed;
 
 /// A write that its target has not acknowledged.
@@ -36,15 +36,9 @@ impl Hint {
 
     pub(crate) fn decode(payload: &[u8]) -> Result<Hint, EntryInvalid> {
         let (created, mutation) = payload.split_at_checked(8).ok_or(EntryInvalid::TooShort)?;
-        match log::decode(KIND_MUTATION, mutation)? {
-            LogEntry::Mutation { keyspace, key, record } => Ok(Hint {
-                keyspace,
-                key: Bytes::copy_from_slice(key),
-                record: record.to_record(),
-                created_wall_ms: packed::read_u64(created),
-            }),
-            _ => Err(EntryInvalid::UnknownKind { kind: KIND_MUTATION }),
-        }
+        let (keyspace, key, record) = log::decode_mutation(mutation)?;
+        let (key, record) = (Bytes::copy_from_slice(key), record.to_record());
+        Ok(Hint { keyspace, key, record, created_wall_ms: packed::read_u64(created) })
     }
 }
 

@@ -71,8 +71,7 @@ impl HintLogs {
     pub fn open(io: Arc<dyn Io>, data_dir: &Path, options: HintOptions) -> Result<HintLogs, DiskError> {
         let dir = data_dir.join("hints");
         let mut logs = HintLogs { io, dir, options, logs: BTreeMap::new() };
-        let names = disk::names(&*logs.io, &logs.dir)?.unwrap_or_default();
-        for target in names.iter().filter_map(|name| target_of(name)) {
+        for target in disk::names(&*logs.io, &logs.dir)?.iter().filter_map(|name| target_of(name)) {
             logs.log(target)?;
         }
         Ok(logs)

@@ -38,16 +38,13 @@ impl Keyspace {
         &mut self,
         bucket: usize,
         place: Place<'_>,
-        incoming: RecordRef<'_>,
+        mut incoming: RecordRef<'_>,
         config: StoreConfig,
     ) -> Merge {
         self.newest = self.newest.max(incoming.version.timestamp).max(incoming.expiry.version.timestamp);
-        let mut incoming = incoming;
         if let Some(mark) = self.mark {
-            match mark.over(incoming) {
-                Some(left) => incoming = left,
-                None => return Merge::Unchanged,
-            }
+            let Some(left) = mark.over(incoming) else { return Merge::Unchanged };
+            incoming = left;
             self.sweep_bucket(bucket, config);
         }
         let Keyspace { buckets, records, counts, .. } = self;

@@ -151,7 +151,11 @@ pub fn encode_truncation(out: &mut Vec<u8>, keyspace: KeyspaceId, mark: Truncati
 /// The entry of `kind` in `payload`, borrowed from it.
 pub fn decode(kind: u8, payload: &[u8]) -> Result<LogEntry<'_>, EntryInvalid> {
     match kind {
-        KIND_MUTATION => decode_mutation(payload),
+        KIND_MUTATION => decode_mutation(payload).map(|(keyspace, key, record)| LogEntry::Mutation {
+            keyspace,
+            key,
+            record,
+        }),
         KIND_CLOCK_CEILING => {
             sized::<8>(payload).map(|ceiling| LogEntry::ClockCeiling(Timestamp(packed::read_u64(ceiling))))
         }
@@ -165,10 +169,10 @@ pub fn decode(kind: u8, payload: &[u8]) -> Result<LogEntry<'_>, EntryInvalid> {
     }
 }
 
-fn decode_mutation(payload: &[u8]) -> Result<LogEntry<'_>, EntryInvalid> {
+pub(crate) fn decode_mutation(payload: &[u8]) -> Result<(KeyspaceId, &[u8], RecordRef<'_>), EntryInvalid> {
     let (keyspace, packed) = payload.split_at_checked(4).ok_or(EntryInvalid::TooShort)?;
     let (key, record) = packed::parse(packed)?;
-    Ok(LogEntry::Mutation { keyspace: KeyspaceId(packed::read_u32(keyspace)), key, record })
+    Ok((KeyspaceId(packed::read_u32(keyspace)), key, record))
 }
 
 /// A payload that has `BYTES` bytes.

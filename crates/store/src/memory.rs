@@ -16,7 +16,7 @@ use quorate_types::{
     TruncationMark,
 };
 
-use crate::bucket::{Bounds, Bucket, Counts, Place, Totals};
+use crate::bucket::{Bounds, Bucket, Place, Totals};
 use crate::digest::BucketDigest;
 use crate::keyspace::Keyspace;
 use crate::packed;
@@ -68,7 +68,7 @@ pub struct Page {
 /// The records of one shard.
 pub struct Store {
     config: StoreConfig,
-    keyspaces: BTreeMap<KeyspaceId, Keyspace>,
+    pub(crate) keyspaces: BTreeMap<KeyspaceId, Keyspace>,
     newest: Timestamp,
 }
 
@@ -148,14 +148,6 @@ impl Store {
 
     pub(crate) fn keyspace(&mut self, keyspace: KeyspaceId) -> &mut Keyspace {
         self.keyspaces.entry(keyspace).or_insert_with(|| Keyspace::new(self.config.shards))
-    }
-
-    pub(crate) fn keyspaces(&self) -> impl Iterator<Item = (KeyspaceId, &Keyspace)> {
-        self.keyspaces.iter().map(|(&id, keyspace)| (id, keyspace))
-    }
-
-    pub(crate) fn keyspace_of(&self, keyspace: KeyspaceId) -> Option<&Keyspace> {
-        self.keyspaces.get(&keyspace)
     }
 
     /// The newest stamp that was ever merged into this store, of any key; recovery merges what was durable.
@@ -243,21 +235,12 @@ impl Store {
 
     /// The keyspaces that hold anything, in order of their numbers, with their counts. O(keyspaces).
     pub fn stats(&self) -> impl Iterator<Item = (KeyspaceId, Totals)> {
-        self.counts().map(|(id, counts)| (id, counts.totals))
-    }
-
-    pub(crate) fn counts(&self) -> impl Iterator<Item = (KeyspaceId, &Counts)> {
-        self.keyspaces.iter().map(|(&id, keyspace)| (id, &keyspace.counts))
+        self.keyspaces.iter().map(|(&id, keyspace)| (id, keyspace.counts.totals))
     }
 
     /// How many records with a value expire, those included that have, by keyspace as in [`Store::stats`]. O(keyspaces).
     pub fn expiring(&self) -> impl Iterator<Item = (KeyspaceId, u64)> {
-        self.counts().map(|(id, counts)| (id, counts.expiring))
-    }
-
-    /// The first keyspace numbered `from` or higher.
-    pub(crate) fn keyspace_from(&self, from: KeyspaceId) -> Option<KeyspaceId> {
-        self.keyspaces.range(from..).next().map(|(&id, _)| id)
+        self.keyspaces.iter().map(|(&id, keyspace)| (id, keyspace.counts.expiring))
     }
 
     /// Packed records of this shard's `slot`-th partition, without what is deleted by a truncation; `None` behind the last.
@@ -267,9 +250,8 @@ impl Store {
         slot: usize,
         bounds: Bounds<'_>,
     ) -> Option<(Vec<&[u8]>, bool)> {
-        let keyspace = self.keyspaces.get(&keyspace)?;
-        let held = (&keyspace.records, keyspace.mark);
-        Some(keyspace.buckets.get(slot)?.ordered(bounds, held, self.config.hash_seed))
+        let Keyspace { buckets, records, mark, .. } = self.keyspaces.get(&keyspace)?;
+        Some(buckets.get(slot)?.ordered(bounds, records, *mark, self.config.hash_seed))
     }
 
     pub(crate) fn bucket(&self, keyspace: KeyspaceId, partition: PartitionId) -> Option<(&Bucket, &Slab)> {
@@ -291,7 +273,6 @@ impl Store {
 
 /// A key with what `mark` leaves of its record, which is not all hidden.
 fn entry(packed: &[u8], mark: Option<TruncationMark>) -> (Bytes, Record) {
-    let record = packed::record_of(packed);
-    let shown = mark.map_or(Some(record), |mark| mark.over(record));
-    (Bytes::copy_from_slice(packed::key_of(packed)), shown.unwrap_or(record).to_record())
+    let (key, record) = packed::unpack(packed);
+    (Bytes::copy_from_slice(key), mark.and_then(|mark| mark.over(record)).unwrap_or(record).to_record())
 }

@@ -47,12 +47,8 @@ impl Store {
         limit: usize,
     ) -> Listing {
         let after = after.map(|key| (Token::of(key, self.config().hash_seed), key));
-        let records = self.records_as_of(bucket, as_of);
-        let mut found: Vec<_> = records
-            .filter(|&(token, key, _)| {
-                cut.range_of(token) == range && after.is_none_or(|after| (token, key) > after)
-            })
-            .collect();
+        let in_range = self.records_as_of(bucket, as_of).filter(|&(token, ..)| cut.range_of(token) == range);
+        let mut found: Vec<_> = in_range.filter(|&(token, key, _)| Some((token, key)) > after).collect();
         found.sort_unstable_by_key(|&(token, key, _)| (token, key));
         let done = found.len() <= limit.max(1);
         found.truncate(limit.max(1));

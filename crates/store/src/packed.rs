@@ -10,10 +10,8 @@
 //! - parsing any bytes never panics; what [`write`] wrote, [`parse`] gives back.
 
 use bytes::BufMut;
-use quorate_types::{
-    Expiry, NodeId, RecordRef, Timestamp, Version,
-    limits::{KEY_BYTES_MAX, VALUE_BYTES_MAX},
-};
+use quorate_types::limits::{KEY_BYTES_MAX, VALUE_BYTES_MAX};
+use quorate_types::{Expiry, NodeId, RecordRef, Timestamp, Version};
 
 use crate::due;
 use crate::log::EntryInvalid;
@@ -35,9 +33,9 @@ pub(crate) fn len(key: &[u8], record: RecordRef<'_>) -> usize {
 pub(crate) fn write(out: &mut impl BufMut, key: &[u8], record: RecordRef<'_>) {
     let flags = flags(record);
     out.put_u8(flags);
-    write_version(out, record.version);
+    out.put_slice(&version_bytes(record.version));
     if flags & EXPIRY_VERSION != 0 {
-        write_version(out, record.expiry.version);
+        out.put_slice(&version_bytes(record.expiry.version));
     }
     if let Some(at_ms) = record.expiry.at_ms {
         out.put_u64_le(at_ms);
@@ -72,7 +70,12 @@ pub(crate) fn parse(bytes: &[u8]) -> Result<(&[u8], RecordRef<'_>), EntryInvalid
     if flags & EXPIRES != 0 {
         expiry.at_ms = Some(read_u64(&head[at..]));
     }
-    let value = value_of(flags, value)?;
+    let value = match (flags & TOMBSTONE != 0, value.len()) {
+        (true, 0) => None,
+        (true, bytes) => return Err(EntryInvalid::TombstoneWithValue { bytes }),
+        (false, 0..=VALUE_BYTES_MAX) => Some(value),
+        (false, bytes) => return Err(EntryInvalid::ValueLength { bytes }),
+    };
     Ok((key, RecordRef { version, value, expiry }))
 }
 
@@ -84,38 +87,25 @@ pub(crate) fn key_of(bytes: &[u8]) -> &[u8] {
 
 /// The record in `bytes` that [`write`] wrote.
 pub(crate) fn record_of(bytes: &[u8]) -> RecordRef<'_> {
-    parse(bytes).expect("a bucket holds only what this module packed").1
+    unpack(bytes).1
+}
+
+/// The key and record in `bytes` that [`write`] wrote.
+pub(crate) fn unpack(bytes: &[u8]) -> (&[u8], RecordRef<'_>) {
+    parse(bytes).expect("a bucket holds only what this module packed")
 }
 
 fn flags(record: RecordRef<'_>) -> u8 {
-    let mut flags = 0;
-    if record.value.is_none() {
-        flags |= TOMBSTONE;
-    }
-    if record.expiry.version != record.version {
-        flags |= EXPIRY_VERSION;
-    }
-    if record.expiry.at_ms.is_some() {
-        flags |= EXPIRES;
-    }
-    flags
+    let flag = |bit, is_set| if is_set { bit } else { 0 };
+    flag(TOMBSTONE, record.value.is_none())
+        | flag(EXPIRY_VERSION, record.expiry.version != record.version)
+        | flag(EXPIRES, record.expiry.at_ms.is_some())
 }
 
 fn head_len(flags: u8) -> usize {
     let expiry_version = if flags & EXPIRY_VERSION != 0 { VERSION_BYTES } else { 0 };
     let expires = if flags & EXPIRES != 0 { 8 } else { 0 };
     1 + VERSION_BYTES + expiry_version + expires
-}
-
-fn value_of(flags: u8, value: &[u8]) -> Result<Option<&[u8]>, EntryInvalid> {
-    if flags & TOMBSTONE == 0 {
-        return if value.len() > VALUE_BYTES_MAX {
-            Err(EntryInvalid::ValueLength { bytes: value.len() })
-        } else {
-            Ok(Some(value))
-        };
-    }
-    if value.is_empty() { Ok(None) } else { Err(EntryInvalid::TombstoneWithValue { bytes: value.len() }) }
 }
 
 fn split_key(bytes: &[u8]) -> Result<(&[u8], &[u8]), EntryInvalid> {
@@ -126,9 +116,11 @@ fn split_key(bytes: &[u8]) -> Result<(&[u8], &[u8]), EntryInvalid> {
     rest.split_at_checked(key_bytes).ok_or(EntryInvalid::TooShort)
 }
 
-fn write_version(out: &mut impl BufMut, version: Version) {
-    out.put_u64_le(version.timestamp.0);
-    out.put_u32_le(version.node.0);
+pub(crate) fn version_bytes(version: Version) -> [u8; VERSION_BYTES] {
+    let mut bytes = [0; VERSION_BYTES];
+    bytes[..8].copy_from_slice(&version.timestamp.0.to_le_bytes());
+    bytes[8..].copy_from_slice(&version.node.0.to_le_bytes());
+    bytes
 }
 
 fn read_version(bytes: &[u8]) -> Version {

@@ -54,7 +54,7 @@ impl Store {
 
     fn marks(&self, through: fn(&Bucket) -> Timestamp) -> impl Iterator<Item = PartitionMark> {
         let StoreConfig { shard, shards, .. } = self.config();
-        let buckets = self.keyspaces().flat_map(move |(id, keyspace)| {
+        let buckets = self.keyspaces.iter().flat_map(move |(&id, keyspace)| {
             keyspace.buckets.iter().enumerate().map(move |(slot, bucket)| (id, slot, through(bucket)))
         });
         buckets.filter(|&(_, _, through)| through > Timestamp(0)).map(move |(keyspace, slot, through)| {
@@ -93,7 +93,7 @@ impl Store {
     ) -> Option<PartitionId> {
         let StoreConfig { shard, shards, .. } = self.config();
         let first = usize::from(from.0).saturating_sub(shard).div_ceil(shards);
-        let buckets = &self.keyspace_of(keyspace)?.buckets;
+        let buckets = &self.keyspaces.get(&keyspace)?.buckets;
         let due = (first..buckets.len()).find(|&slot| buckets[slot].is_due(through))?;
         Some(PartitionId((due * shards + shard) as u16))
     }
@@ -102,14 +102,14 @@ impl Store {
     ///
     /// Coarse: it may lie a minute or more before the death of the oldest record.
     pub fn dead_since(&self, keyspace: KeyspaceId) -> Timestamp {
-        let buckets = self.keyspace_of(keyspace).into_iter().flat_map(|keyspace| &keyspace.buckets);
-        buckets.map(Bucket::dead_since).min().unwrap_or(NEVER)
+        let buckets = self.keyspaces.get(&keyspace).into_iter().flat_map(|keyspace| &keyspace.buckets);
+        buckets.map(|bucket| bucket.due).min().unwrap_or(NEVER)
     }
 
     /// How many values of each keyspace have expired at `wall_ms` and are held still, in the order of [`Store::stats`].
     ///
     /// One counts from 1 s after its end, or 1/32 of its time to live. O(different ends that have passed).
     pub fn expired(&self, wall_ms: u64) -> impl Iterator<Item = (KeyspaceId, u64)> {
-        self.counts().map(move |(id, counts)| (id, counts.expiries.expired(wall_ms)))
+        self.keyspaces.iter().map(move |(&id, keyspace)| (id, keyspace.counts.expiries.expired(wall_ms)))
     }
 }

@@ -10,7 +10,8 @@
 
 mod chunk;
 
-use chunk::{CHUNK_BYTES, Chunk};
+use chunk::CHUNK_BYTES;
+use memmap2::MmapMut;
 
 /// Slots are multiples of this, bytes.
 const STEP_BYTES: usize = 8;
@@ -146,7 +147,7 @@ struct SizeClass {
     /// Source: Lemire, Kaser and Kurz, Faster Remainder by Direct Computation (2019).
     reciprocal: u64,
     /// All full but the last; none is empty.
-    chunks: Vec<Chunk>,
+    chunks: Vec<MmapMut>,
     /// Slots in use.
     len: usize,
 }
@@ -161,7 +162,7 @@ impl SizeClass {
     fn push(&mut self, write: impl FnOnce(&mut [u8])) -> usize {
         let index = self.len;
         if index == self.chunks.len() * self.slots_per_chunk as usize {
-            self.chunks.push(Chunk::new(self.chunks.len()));
+            self.chunks.push(chunk::allocate(self.chunks.len()));
         }
         self.len += 1;
         write(self.slot_mut(index));
@@ -175,12 +176,12 @@ impl SizeClass {
 
     fn slot(&self, index: usize) -> &[u8] {
         let (chunk, at) = self.place(index);
-        &self.chunks[chunk].bytes()[at..at + self.slot_bytes]
+        &self.chunks[chunk][at..at + self.slot_bytes]
     }
 
     fn slot_mut(&mut self, index: usize) -> &mut [u8] {
         let (chunk, at) = self.place(index);
-        &mut self.chunks[chunk].bytes_mut()[at..at + self.slot_bytes]
+        &mut self.chunks[chunk][at..at + self.slot_bytes]
     }
 
     /// Removes a slot by moving the last one there: the last one's index, and what lies there now.
@@ -189,11 +190,11 @@ impl SizeClass {
         let last = self.len;
         let ((from_chunk, from), (to_chunk, to)) = (self.place(last), self.place(index));
         if from_chunk == to_chunk {
-            self.chunks[to_chunk].bytes_mut().copy_within(from..from + self.slot_bytes, to);
+            self.chunks[to_chunk].copy_within(from..from + self.slot_bytes, to);
         } else {
             let (chunks, last_chunk) = self.chunks.split_at_mut(from_chunk);
-            let moved = &last_chunk[0].bytes()[from..from + self.slot_bytes];
-            chunks[to_chunk].bytes_mut()[to..to + self.slot_bytes].copy_from_slice(moved);
+            let moved = &last_chunk[0][from..from + self.slot_bytes];
+            chunks[to_chunk][to..to + self.slot_bytes].copy_from_slice(moved);
         }
         if from == 0 {
             self.chunks.pop();

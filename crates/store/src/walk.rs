@@ -5,8 +5,7 @@
 //! replay point. Merging the log on top gives the present state either way.
 
 use bytes::BufMut;
-use quorate_types::mutants::{Mutant, planted};
-use quorate_types::{KeyspaceId, rarely};
+use quorate_types::{KeyspaceId, mutant, rarely};
 
 use crate::bucket::Bounds;
 use crate::disk::SLICE_BYTES_MAX;
@@ -36,7 +35,9 @@ impl Walk {
     pub fn next_slice(&mut self, store: &Store, out: &mut Vec<u8>, bytes_max: usize) -> bool {
         let bytes_max = if rarely!("checkpoint.small_slice") { 1 } else { bytes_max };
         let (start, bytes_max) = (out.len(), bytes_max.min(SLICE_BYTES_MAX));
-        while let Some(keyspace) = self.keyspace(store) {
+        while !self.done
+            && let Some((&keyspace, _)) = store.keyspaces.range(self.keyspace..).next()
+        {
             if keyspace != self.keyspace {
                 *self = Walk { keyspace, slot: 0, after: None, done: false };
             }
@@ -47,10 +48,6 @@ impl Walk {
             self.take(store, out, bytes_max - written);
         }
         false
-    }
-
-    fn keyspace(&self, store: &Store) -> Option<KeyspaceId> {
-        if self.done { None } else { store.keyspace_from(self.keyspace) }
     }
 
     fn next_keyspace(&mut self) {
@@ -65,8 +62,9 @@ impl Walk {
             self.next_keyspace();
             return;
         };
-        let left_out = planted(Mutant::WalkSkipsRecords) && self.after.is_some();
-        for packed in records.iter().skip(usize::from(left_out)) {
+        let mut slice = records.iter();
+        mutant!(WalkSkipsRecords if self.after.is_some() => slice.next());
+        for packed in slice {
             out.put_u32_le(4 + packed.len() as u32);
             out.put_u32_le(self.keyspace.0);
             out.put_slice(packed);

@@ -73,8 +73,7 @@ impl Dialer {
 
     /// The last connection was greeted and welcomed.
     pub fn succeeded(&mut self) {
-        let now = self.now();
-        self.redial.succeeded(now);
+        self.redial.succeeded(self.now());
     }
 
     fn give_up_current(&mut self) {

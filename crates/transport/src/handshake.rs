@@ -5,7 +5,6 @@
 
 use std::time::Duration;
 
-use bytes::Bytes;
 use quorate_wire::{
     Encode, HandshakeRefusal, Hello, HelloReply, Message, PeerRing, Role, Welcome, WireError, decode,
     handshake_frame,
@@ -76,13 +75,11 @@ pub fn welcome_peer(
     connection: &Connection,
     (welcome, ours): (Welcome, Option<PeerRing>),
 ) -> Result<(), TransportError> {
-    send(
-        connection,
-        &match ours {
-            None => HelloReply::Welcome(welcome),
-            Some(ours) => HelloReply::OtherRing(welcome, ours),
-        },
-    )
+    let reply = match ours {
+        None => HelloReply::Welcome(welcome),
+        Some(ours) => HelloReply::OtherRing(welcome, ours),
+    };
+    send(connection, &reply)
 }
 
 /// Answers that it may not, and closes the connection. The refusal reaches it as far as the network allows.
@@ -104,9 +101,8 @@ async fn first_message(connection: &mut Connection, within: Duration) -> Result<
         peer_addr: connection.peer_addr.clone(),
         after: within,
     })??;
-    let frame = frames.pop().unwrap_or_else(Bytes::new);
-    let none = || WireError::Truncated { missing: 1 };
-    Ok(decode(frame).next().unwrap_or_else(|| Err(none()))?)
+    let frame = frames.pop().unwrap_or_default();
+    Ok(decode(frame).next().unwrap_or(Err(WireError::Truncated { missing: 1 }))?)
 }
 
 fn unexpected(message: &Message, expected: &'static str) -> TransportError {

@@ -108,12 +108,8 @@ impl Redial {
     }
 
     fn wait(&self, chance: u64) -> Duration {
-        let longest = self
-            .options
-            .first
-            .saturating_mul(1 << self.failures.min(20))
-            .min(self.options.max)
-            .max(self.options.first);
+        let RedialOptions { first, max, .. } = self.options;
+        let longest = first.saturating_mul(1 << self.failures.min(20)).min(max).max(first);
         let half = u64::try_from(longest.as_nanos() / 2).unwrap_or(u64::MAX / 2);
         Duration::from_nanos(half + chance % (half + 1))
     }

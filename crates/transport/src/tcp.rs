@@ -12,6 +12,7 @@ mod queue;
 mod source;
 
 use std::io;
+use std::io::ErrorKind::{ConnectionAborted, ConnectionRefused, ConnectionReset, Interrupted};
 use std::net::SocketAddr;
 use std::time::Duration;
 
@@ -98,7 +99,7 @@ impl Listener for TcpAcceptor {
             match self.listener.accept().await {
                 Ok((stream, peer)) => return connection(stream, peer.to_string(), self.options),
                 // The caller hung up while it waited: not our failure.
-                Err(error) if is_of_one_caller(&error) => {}
+                Err(error) if matches!(error.kind(), ConnectionAborted | ConnectionReset | Interrupted) => {}
                 Err(source) => return Err(TransportError::Accept { source }),
             }
         }
@@ -119,9 +120,7 @@ async fn dial(addr: &str) -> Result<TcpStream, TransportError> {
     TcpStream::connect(&targets[..]).await.map_err(|source| {
         let addr = addr.to_owned();
         match source.kind() {
-            io::ErrorKind::ConnectionRefused | io::ErrorKind::ConnectionReset => {
-                TransportError::Refused { addr, source }
-            }
+            ConnectionRefused | ConnectionReset => TransportError::Refused { addr, source },
             _ => TransportError::Unreachable { addr, source },
         }
     })
@@ -133,13 +132,6 @@ fn cannot_listen(addr: &str, source: io::Error) -> TransportError {
         io::ErrorKind::AddrInUse => TransportError::AddressInUse { addr, source },
         _ => TransportError::CannotListen { addr, source },
     }
-}
-
-fn is_of_one_caller(error: &io::Error) -> bool {
-    matches!(
-        error.kind(),
-        io::ErrorKind::ConnectionAborted | io::ErrorKind::ConnectionReset | io::ErrorKind::Interrupted
-    )
 }
 
 fn connection(

@@ -57,7 +57,7 @@ fn unescaped(text: &str) -> Option<Vec<u8>> {
     has_hex.then_some(out)
 }
 
-fn hex(digit: u8) -> Option<u8> {
+pub(crate) fn hex(digit: u8) -> Option<u8> {
     char::from(digit).to_digit(16).map(|digit| digit as u8)
 }
 

@@ -191,14 +191,11 @@ impl Refusal {
 }
 
 fn overloaded(limit: &str) -> String {
-    if limit == DISK_SPACE {
-        return "the node's disk is full; it takes writes again when there is room".to_owned();
+    match limit {
+        DISK_SPACE => "the node's disk is full; it takes writes again when there is room".to_owned(),
+        CATCHING_UP => "the replicas of the key that answer are catching up after the loss of their disks; ask again later".to_owned(),
+        _ => format!("overloaded: {limit} is exhausted"),
     }
-    if limit == CATCHING_UP {
-        return "the replicas of the key that answer are catching up after the loss of their disks; ask again later"
-            .to_owned();
-    }
-    format!("overloaded: {limit} is exhausted")
 }
 
 /// What became of a put or a delete.

@@ -141,17 +141,10 @@ impl Point {
 }
 
 const fn same(a: &[u8], b: &[u8]) -> bool {
-    if a.len() != b.len() {
-        return false;
+    match (a, b) {
+        ([x, a @ ..], [y, b @ ..]) => *x == *y && same(a, b),
+        _ => a.is_empty() && b.is_empty(),
     }
-    let mut at = 0;
-    while at < a.len() {
-        if a[at] != b[at] {
-            return false;
-        }
-        at += 1;
-    }
-    true
 }
 
 /// A place where a simulated replica may die. Does nothing in production.
@@ -174,7 +167,7 @@ macro_rules! rarely {
 
 thread_local! {
     static ON: Cell<bool> = const { Cell::new(false) };
-    static SCENE: RefCell<Scene> = const { RefCell::new(Scene::nowhere()) };
+    static SCENE: RefCell<Scene> = RefCell::default();
 }
 
 /// Behind [`crash_point!`].
@@ -226,7 +219,7 @@ impl fmt::Debug for Crash {
 }
 
 /// What points do to one replica, and how often it came by each.
-#[derive(Debug)]
+#[derive(Debug, Default)]
 pub struct Scene {
     passed: Vec<u64>,
     fired: Vec<u64>,
@@ -245,22 +238,11 @@ pub struct Chance {
     pub times: u64,
 }
 
-impl Default for Scene {
-    /// A place without points.
-    fn default() -> Scene {
-        Scene::nowhere()
-    }
-}
-
 impl Scene {
-    const fn nowhere() -> Scene {
-        Scene { passed: Vec::new(), fired: Vec::new(), chance: None, crash: None, noted: None }
-    }
-
     /// A scene in which rare branches are taken if there is a `chance`, and nobody dies yet.
     pub fn new(chance: Option<Chance>) -> Scene {
         let counts = || vec![0; Point::COUNT];
-        Scene { passed: counts(), fired: counts(), chance, ..Scene::nowhere() }
+        Scene { passed: counts(), fired: counts(), chance, ..Scene::default() }
     }
 
     /// Plans a death, in place of one that was planned before.
@@ -287,17 +269,14 @@ impl Scene {
     /// Passes a point: the death that is due there at once.
     fn reach(&mut self, at: Point) -> Option<Crash> {
         self.passed[usize::from(at.0)] += 1;
-        let crash = self.crash.as_mut().filter(|crash| crash.at == at)?;
-        crash.nth = crash.nth.saturating_sub(1);
-        if crash.nth > 0 {
-            return None;
+        let crash = self.crash.take_if(|crash| {
+            crash.nth = crash.nth.saturating_sub(u64::from(crash.at == at));
+            crash.at == at && crash.nth == 0
+        })?;
+        if !crash.at_once {
+            self.noted = Some(at);
         }
-        let crash = self.crash.take()?;
-        if crash.at_once {
-            return Some(crash);
-        }
-        self.noted = Some(at);
-        None
+        crash.at_once.then_some(crash)
     }
 
     /// Each draw depends on the site and on how often it was come by, and on nothing else that happened.

@@ -39,11 +39,7 @@ impl<const N: usize> HexId<N> {
 }
 
 fn digit(byte: u8) -> Option<u8> {
-    match byte {
-        b'0'..=b'9' => Some(byte - b'0'),
-        b'a'..=b'f' => Some(byte - b'a' + 10),
-        _ => None,
-    }
+    crate::key_text::hex(byte).filter(|_| !byte.is_ascii_uppercase())
 }
 
 impl<const N: usize> fmt::Display for HexId<N> {

@@ -53,7 +53,7 @@ impl Messages {
             return Ok(None);
         }
         let (kind, body) = split_message(&self.frame[self.at..])?;
-        let message = Body::new(kind, &self.frame, body).message()?;
+        let message = Body { kind, frame: &self.frame, rest: body }.message()?;
         self.at += MESSAGE_HEADER_BYTES + body.len();
         Ok(Some(message))
     }

@@ -14,15 +14,11 @@ impl<T: sealed::Body> Encode for T {}
 
 /// Where a body goes: the frame's buffer up to a limit.
 pub struct Room<'a> {
-    buffer: &'a mut BytesMut,
-    bytes_max: usize,
+    pub(crate) buffer: &'a mut BytesMut,
+    pub(crate) bytes_max: usize,
 }
 
-impl<'a> Room<'a> {
-    pub(crate) fn new(buffer: &'a mut BytesMut, bytes_max: usize) -> Room<'a> {
-        Room { buffer, bytes_max }
-    }
-
+impl Room<'_> {
     fn put<T: Serialize + ?Sized>(&mut self, value: &T) -> postcard::Result<()> {
         let storage = Room { buffer: &mut *self.buffer, bytes_max: self.bytes_max };
         postcard::serialize_with_flavor(value, storage)

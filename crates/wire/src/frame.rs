@@ -70,7 +70,7 @@ impl FrameWriter {
         let kind = message.body_kind();
         self.buffer.put_slice(&[kind as u8, kind.version(), 0, 0, 0, 0]);
         let body_at = self.buffer.len();
-        message.body(&mut Room::new(&mut self.buffer, self.bytes_max))?;
+        message.body(&mut Room { buffer: &mut self.buffer, bytes_max: self.bytes_max })?;
         let body_bytes = (self.buffer.len() - body_at) as u32;
         self.buffer[body_at - 4..body_at].copy_from_slice(&body_bytes.to_le_bytes());
         Ok(())
@@ -110,11 +110,7 @@ pub fn frame_of(message: &impl Encode) -> Result<Bytes, WireError> {
 pub fn handshake_frame(message: &impl Encode) -> Result<Bytes, WireError> {
     let mut writer = FrameWriter::new(HANDSHAKE_BYTES_MAX);
     writer.push(message)?;
-    let frame = writer.finish();
-    let mut bytes = BytesMut::with_capacity(MAGIC.len() + frame.len());
-    bytes.put_slice(&MAGIC);
-    bytes.put_slice(&frame);
-    Ok(bytes.freeze())
+    Ok([&MAGIC[..], &writer.finish()].concat().into())
 }
 
 /// Cuts a stream of bytes into frames, without copying them.
@@ -152,59 +148,41 @@ impl FrameReader {
 
     /// The next complete frame, `None` if more bytes are needed. Its header is not checked beyond its length.
     pub fn next_frame(&mut self) -> Result<Option<Bytes>, WireError> {
-        if self.awaits_magic {
-            return self.handshake_frame();
+        let (magic, bytes_max) = self.expected();
+        if self.buffer.iter().zip(magic).any(|(found, wanted)| found != wanted) {
+            return Err(WireError::NotQuorate { first: FirstBytes::of(&self.buffer) });
         }
-        self.frame(0, self.bytes_max)
+        let Some(bytes) = self.frame_bytes(magic.len()) else { return Ok(None) };
+        if bytes > bytes_max {
+            return Err(WireError::FrameTooLarge { bytes, bytes_max });
+        }
+        if bytes < FRAME_HEADER_BYTES as u64 {
+            return Err(WireError::Truncated { missing: FRAME_HEADER_BYTES as u64 - bytes });
+        }
+        if self.buffer.len() < magic.len() + bytes as usize {
+            return Ok(None);
+        }
+        self.awaits_magic = false;
+        self.buffer.advance(magic.len());
+        Ok(Some(self.buffer.split_to(bytes as usize).freeze()))
     }
 
     /// How many bytes the frame at the buffer's front still lacks, 0 if that is not known yet. Never more than the
     /// limit of a frame: safe to reserve.
     pub fn missing_bytes(&self) -> usize {
-        let start = if self.awaits_magic { MAGIC.len() } else { 0 };
-        match frame_bytes(self.buffer.get(start..).unwrap_or_default()) {
-            Some(bytes) if bytes <= self.limit() as u64 => {
-                (start + bytes as usize).saturating_sub(self.buffer.len())
-            }
-            _ => 0,
-        }
+        let (magic, bytes_max) = self.expected();
+        let bytes = self.frame_bytes(magic.len()).filter(|&bytes| bytes <= bytes_max);
+        bytes.map_or(0, |bytes| (magic.len() + bytes as usize).saturating_sub(self.buffer.len()))
     }
 
-    fn limit(&self) -> usize {
-        if self.awaits_magic { HANDSHAKE_BYTES_MAX } else { self.bytes_max }
+    /// The magic before the next frame (empty after the handshake), and the frame's size limit.
+    fn expected(&self) -> (&'static [u8], u64) {
+        if self.awaits_magic { (&MAGIC, HANDSHAKE_BYTES_MAX as u64) } else { (&[], self.bytes_max as u64) }
     }
 
-    fn handshake_frame(&mut self) -> Result<Option<Bytes>, WireError> {
-        let seen = self.buffer.len().min(MAGIC.len());
-        if self.buffer[..seen] != MAGIC[..seen] {
-            return Err(WireError::NotQuorate { first: FirstBytes::of(&self.buffer) });
-        }
-        let frame = self.frame(MAGIC.len(), HANDSHAKE_BYTES_MAX)?;
-        self.awaits_magic = frame.is_none();
-        Ok(frame)
+    /// The size of the frame at `start`, if its length field has arrived.
+    fn frame_bytes(&self, start: usize) -> Option<u64> {
+        let len = u32::from_le_bytes(*self.buffer.get(start..)?.first_chunk()?);
+        Some(u64::from(len) + PREFIX_BYTES as u64)
     }
-
-    fn frame(&mut self, start: usize, bytes_max: usize) -> Result<Option<Bytes>, WireError> {
-        let Some(bytes) = frame_bytes(self.buffer.get(start..).unwrap_or_default()) else {
-            return Ok(None);
-        };
-        if bytes > bytes_max as u64 {
-            return Err(WireError::FrameTooLarge { bytes, bytes_max: bytes_max as u64 });
-        }
-        if bytes < FRAME_HEADER_BYTES as u64 {
-            return Err(WireError::Truncated { missing: FRAME_HEADER_BYTES as u64 - bytes });
-        }
-        let bytes = bytes as usize;
-        if self.buffer.len() < start + bytes {
-            return Ok(None);
-        }
-        self.buffer.advance(start);
-        Ok(Some(self.buffer.split_to(bytes).freeze()))
-    }
-}
-
-/// The size that a frame's header announces, if the header is there.
-fn frame_bytes(input: &[u8]) -> Option<u64> {
-    let len = u32::from_le_bytes(*input.first_chunk()?);
-    Some(u64::from(len) + PREFIX_BYTES as u64)
 }

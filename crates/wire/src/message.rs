@@ -7,84 +7,63 @@
 
 use std::fmt;
 
-use crate::{Hello, HelloReply, PeerMessage, Request, Response};
+use crate::{Hello, HelloReply, PeerMessage, Request, Response, WireError};
 
-/// The type byte of a message.
-#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
-#[repr(u8)]
-pub enum Kind {
-    /// [`Hello`].
-    Hello = 1,
-    /// [`HelloReply`].
-    HelloReply = 2,
-    /// [`PeerMessage::Ping`].
-    Ping = 16,
-    /// [`PeerMessage::Pong`].
-    Pong = 17,
-    /// [`PeerMessage::Writes`].
-    Writes = 18,
-    /// [`PeerMessage::Acks`].
-    Acks = 19,
-    /// [`PeerMessage::Read`].
-    Read = 20,
-    /// [`PeerMessage::ReadReply`].
-    ReadReply = 21,
-    /// [`PeerMessage::ReadPage`].
-    ReadPage = 22,
-    /// [`PeerMessage::PageReply`].
-    PageReply = 23,
-    /// [`PeerMessage::Traced`].
-    Traced = 24,
-    /// [`PeerMessage::Compare`].
-    Compare = 25,
-    /// [`PeerMessage::Compared`].
-    Compared = 26,
-    /// [`PeerMessage::Outline`].
-    Outline = 27,
-    /// [`PeerMessage::Outlined`].
-    Outlined = 28,
-    /// [`PeerMessage::Topology`].
-    Topology = 30,
-    /// [`PeerMessage::Vote`].
-    Vote = 31,
-    /// [`Request`].
-    Request = 32,
-    /// [`Response`].
-    Response = 33,
-    /// [`PeerMessage::Truncate`].
-    Truncate = 40,
-    /// [`PeerMessage::Truncated`].
-    Truncated = 41,
+/// Defines [`Kind`] and the mappings to it from one table: variants of [`Message`], then those of [`PeerMessage`].
+macro_rules! kinds {
+    ($($name:ident = $byte:literal),*; $($peer:ident = $peer_byte:literal,)*) => {
+        /// The type byte of a message.
+        #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
+        #[repr(u8)]
+        pub enum Kind {
+            $(#[doc = concat!("[`", stringify!($name), "`].")] $name = $byte,)*
+            $(#[doc = concat!("[`PeerMessage::", stringify!($peer), "`].")] $peer = $peer_byte,)*
+        }
+
+        const KINDS: &[Kind] = &[$(Kind::$name,)* $(Kind::$peer,)*];
+
+        impl Message {
+            /// Its type.
+            pub fn kind(&self) -> Kind {
+                match self {
+                    $(Message::$name(_) => Kind::$name,)*
+                    Message::Peer(message) => message.kind(),
+                }
+            }
+        }
+
+        impl PeerMessage {
+            /// Its type.
+            pub fn kind(&self) -> Kind {
+                match self {
+                    $(PeerMessage::$peer { .. } => Kind::$peer,)*
+                }
+            }
+        }
+    };
 }
 
-const KINDS: [Kind; 21] = [
-    Kind::Hello,
-    Kind::HelloReply,
-    Kind::Ping,
-    Kind::Pong,
-    Kind::Writes,
-    Kind::Acks,
-    Kind::Read,
-    Kind::ReadReply,
-    Kind::ReadPage,
-    Kind::PageReply,
-    Kind::Traced,
-    Kind::Compare,
-    Kind::Compared,
-    Kind::Outline,
-    Kind::Outlined,
-    Kind::Topology,
-    Kind::Vote,
-    Kind::Request,
-    Kind::Response,
-    Kind::Truncate,
-    Kind::Truncated,
-];
+// Each request with its reply.
+kinds! {
+    Hello = 1, HelloReply = 2,
+    Request = 32, Response = 33;
+
+    Ping = 16, Pong = 17,
+    Writes = 18, Acks = 19,
+    Read = 20, ReadReply = 21,
+    ReadPage = 22, PageReply = 23,
+    Traced = 24,
+    Compare = 25, Compared = 26,
+    Outline = 27, Outlined = 28,
+    Topology = 30,
+    Vote = 31,
+    Truncate = 40, Truncated = 41,
+}
 
 impl Kind {
     /// The kind whose type byte is `byte`, if this build knows it.
     pub fn of_byte(byte: u8) -> Option<Kind> {
-        KINDS.into_iter().find(|kind| *kind as u8 == byte)
+        KINDS.iter().copied().find(|kind| *kind as u8 == byte)
     }
 
     /// The version of its body that this build writes and reads.
@@ -118,40 +97,21 @@ pub enum Message {
     Response(Response),
 }
 
-impl Message {
-    /// Its type.
-    pub fn kind(&self) -> Kind {
-        match self {
-            Message::Hello(_) => Kind::Hello,
-            Message::HelloReply(_) => Kind::HelloReply,
-            Message::Peer(message) => message.kind(),
-            Message::Request(_) => Kind::Request,
-            Message::Response(_) => Kind::Response,
+macro_rules! try_from_message {
+    ($variant:ident, $type:ty, $expected:literal) => {
+        impl TryFrom<Message> for $type {
+            type Error = WireError;
+
+            fn try_from(message: Message) -> Result<Self, WireError> {
+                match message {
+                    Message::$variant(message) => Ok(message),
+                    other => Err(WireError::Unexpected { kind: other.kind(), expected: $expected }),
+                }
+            }
         }
-    }
+    };
 }
 
-impl PeerMessage {
-    /// Its type.
-    pub fn kind(&self) -> Kind {
-        match self {
-            PeerMessage::Ping { .. } => Kind::Ping,
-            PeerMessage::Pong { .. } => Kind::Pong,
-            PeerMessage::Writes(_) => Kind::Writes,
-            PeerMessage::Acks(_) => Kind::Acks,
-            PeerMessage::Read { .. } => Kind::Read,
-            PeerMessage::ReadReply { .. } => Kind::ReadReply,
-            PeerMessage::ReadPage { .. } => Kind::ReadPage,
-            PeerMessage::PageReply { .. } => Kind::PageReply,
-            PeerMessage::Traced(_) => Kind::Traced,
-            PeerMessage::Compare(_) => Kind::Compare,
-            PeerMessage::Compared { .. } => Kind::Compared,
-            PeerMessage::Outline(_) => Kind::Outline,
-            PeerMessage::Outlined { .. } => Kind::Outlined,
-            PeerMessage::Truncate { .. } => Kind::Truncate,
-            PeerMessage::Truncated { .. } => Kind::Truncated,
-            PeerMessage::Topology(_) => Kind::Topology,
-            PeerMessage::Vote(_) => Kind::Vote,
-        }
-    }
-}
+try_from_message!(Peer, PeerMessage, "a message between nodes");
+try_from_message!(Request, Request, "a request");
+try_from_message!(Response, Response, "a response");

@@ -11,8 +11,8 @@ use bytes::Bytes;
 use quorate_types::{KeyspaceId, PageStart, PartitionId, Refusal, TruncationMark};
 
 use crate::{
-    Acks, Compare, Difference, FullIf, Message, OutlineQuestion, Outlined, PageResult, ReadResult,
-    TopologyNews, Traced, Vote, WireError, WriteBatch,
+    Acks, Compare, Difference, FullIf, OutlineQuestion, Outlined, PageResult, ReadResult, TopologyNews,
+    Traced, Vote, WriteBatch,
 };
 
 /// One message between two nodes.
@@ -126,15 +126,4 @@ pub enum PeerMessage {
     Topology(Box<TopologyNews>),
     /// A message of the agreement on the next topology. From [`PROTOCOL_REPAIR`](crate::PROTOCOL_REPAIR) on, either way.
     Vote(Box<Vote>),
-}
-
-impl TryFrom<Message> for PeerMessage {
-    type Error = WireError;
-
-    fn try_from(message: Message) -> Result<PeerMessage, WireError> {
-        match message {
-            Message::Peer(message) => Ok(message),
-            other => Err(WireError::Unexpected { kind: other.kind(), expected: "a message between nodes" }),
-        }
-    }
 }

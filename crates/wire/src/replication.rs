@@ -75,17 +75,10 @@ impl<B> From<SentWrite<B>> for ReplicaWrite<B> {
 
 impl<B: Serialize> Serialize for ReplicaWrite<B> {
     fn serialize<S: Serializer>(&self, serializer: S) -> Result<S::Ok, S::Error> {
-        let implied = Expiry { version: self.version, at_ms: None };
-        SentWrite {
-            keyspace: self.keyspace,
-            key: &self.key,
-            version: self.version,
-            value: self.value.as_ref(),
-            expiry: (self.expiry != implied).then_some(self.expiry),
-            purpose: self.purpose,
-            time_left_ms: self.time_left_ms,
-        }
-        .serialize(serializer)
+        let ReplicaWrite { keyspace, ref key, version, ref value, expiry, purpose, time_left_ms } = *self;
+        let expiry = (expiry != Expiry { version, at_ms: None }).then_some(expiry);
+        let sent = SentWrite { keyspace, key, version, value: value.as_ref(), expiry, purpose, time_left_ms };
+        sent.serialize(serializer)
     }
 }
 

@@ -10,7 +10,7 @@ use bytes::Bytes;
 use quorate_types::{AsOf, BucketId, KeyspaceId, Level, PageStart, PartitionId, Version};
 use serde::{Deserialize, Serialize};
 
-use crate::{Message, Outline, WireError};
+use crate::Outline;
 
 /// When a value shall expire.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Hash, Serialize, Deserialize)]
@@ -147,15 +147,4 @@ pub enum RequestBody<B = Bytes> {
         /// What is asked.
         outline: Outline,
     },
-}
-
-impl TryFrom<Message> for Request {
-    type Error = WireError;
-
-    fn try_from(message: Message) -> Result<Request, WireError> {
-        match message {
-            Message::Request(request) => Ok(request),
-            other => Err(WireError::Unexpected { kind: other.kind(), expected: "a request" }),
-        }
-    }
 }

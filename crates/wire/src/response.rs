@@ -4,7 +4,7 @@ use bytes::Bytes;
 use quorate_types::{ReadOutcome, Receipt, Record, Refusal, Timestamp, WriteOutcome};
 use serde::{Deserialize, Serialize};
 
-use crate::{Explanation, Message, NodeStatus, Outlined, RepairView, RingView, WireError};
+use crate::{Explanation, NodeStatus, Outlined, RepairView, RingView};
 
 /// The answer to one request. Exactly one is sent per request, in no particular order.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
@@ -75,15 +75,4 @@ pub enum PageOutcome {
         /// Why.
         reason: Refusal,
     },
-}
-
-impl TryFrom<Message> for Response {
-    type Error = WireError;
-
-    fn try_from(message: Message) -> Result<Response, WireError> {
-        match message {
-            Message::Response(response) => Ok(response),
-            other => Err(WireError::Unexpected { kind: other.kind(), expected: "a response" }),
-        }
-    }
 }

@@ -9,7 +9,7 @@
 
 use quorate_types::Trace;
 
-use crate::{Kind, PeerMessage};
+use crate::PeerMessage;
 
 /// A question, and the traces of those requests in it that belong to one.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -27,12 +27,5 @@ impl Traced {
             return question;
         }
         PeerMessage::Traced(Box::new(Traced { traces, question }))
-    }
-}
-
-impl Kind {
-    /// Whether it is a question that may be traced.
-    pub(crate) fn may_be_traced(self) -> bool {
-        matches!(self, Kind::Writes | Kind::Read | Kind::ReadPage)
     }
 }

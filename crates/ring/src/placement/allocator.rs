@@ -129,9 +129,12 @@ impl Joining<'_> {
             if self.plan.is_exhausted() {
                 return;
             }
-            self.give_back(arc);
+            if let Some(Taken { boundary, from }) = self.taken[arc].take() {
+                self.plan.set(boundary, from);
+            }
             if let Some(boundary) = self.best_of(span(arc, self.taken.len())) {
-                self.take(arc, boundary);
+                self.taken[arc] = Some(Taken { boundary, from: self.plan.vnodes[boundary] });
+                self.plan.set(boundary, self.newcomer);
             }
         }
     }
@@ -156,17 +159,6 @@ impl Joining<'_> {
         match self.plan.vnodes[boundary] {
             NOBODY => true,
             node => node != self.newcomer && self.plan.held(node) > 1,
-        }
-    }
-
-    fn take(&mut self, arc: usize, boundary: usize) {
-        self.taken[arc] = Some(Taken { boundary, from: self.plan.vnodes[boundary] });
-        self.plan.set(boundary, self.newcomer);
-    }
-
-    fn give_back(&mut self, arc: usize) {
-        if let Some(Taken { boundary, from }) = self.taken[arc].take() {
-            self.plan.set(boundary, from);
         }
     }
 }

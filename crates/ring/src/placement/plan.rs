@@ -146,7 +146,7 @@ impl<'a> Plan<'a> {
             let holder = self.vnodes[boundary];
             if holder == NOBODY
                 || self.is_exhausted()
-                || !self.copies.is_above(holder)
+                || self.copies.filled(holder) <= FILLED_MAX
                 || self.held(holder) == 1
             {
                 continue;
@@ -239,10 +239,6 @@ impl Tally {
     fn filled(&self, node: u16) -> i64 {
         let i = usize::from(node);
         self.counts[i] * UNIT * 1_000 / self.aims[i]
-    }
-
-    fn is_above(&self, node: u16) -> bool {
-        self.filled(node) > FILLED_MAX
     }
 
     fn deviation(&self, i: usize) -> i64 {

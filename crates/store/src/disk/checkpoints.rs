@@ -10,12 +10,10 @@
 //! A crash before 3 leaves the old checkpoint and a log that reaches back to it, one after it the new checkpoint
 //! and at worst a log longer than needed.
 
-use std::io::ErrorKind;
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
-use quorate_types::mutants::{Mutant, planted};
-use quorate_types::{Timestamp, crash_point};
+use quorate_types::{Timestamp, crash_point, mutant};
 use quorate_wal::io::LockGuard;
 use quorate_wal::{Io, Lsn, Wal};
 
@@ -64,7 +62,7 @@ impl CheckpointRun {
     ) -> Result<PartWriter, DiskError> {
         assert!(shard < self.shards, "shard {shard} of {}", self.shards);
         let id = PartId { checkpoint: self.number, shard: shard as u16 };
-        PartWriter::create(&*self.io, &self.parts_dir, (id, applied), preamble)
+        PartWriter::create(&*self.io, &self.parts_dir, id, applied, preamble)
     }
 
     /// The checkpoint's number.
@@ -112,14 +110,10 @@ impl Checkpoints {
         let CheckpointRun { parts_dir, number, shards, .. } = run;
         check_parts(&mut parts, number, shards);
         let mut manifest = self.next_manifest(number, &parts, ceiling);
-        if planted(Mutant::LogCutTooEarly) {
-            manifest.replay_point = wal.durable_lsn();
-        }
+        mutant!(LogCutTooEarly => manifest.replay_point = wal.durable_lsn());
         wal.sync_to(manifest.replay_point)?;
         crash_point!("checkpoint.log_synced");
-        if !planted(Mutant::PartNameNotSynced) {
-            self.io.sync_dir(&parts_dir).map_err(DiskError::io("sync", &parts_dir))?;
-        }
+        self.sync_names(&parts_dir)?;
         crash_point!("checkpoint.parts_named");
         self.in_doubt = Some(number);
         manifest.publish(&*self.io, &self.dir)?;
@@ -131,6 +125,11 @@ impl Checkpoints {
         self.sweep()?;
         crash_point!("checkpoint.swept");
         Ok(&self.manifest)
+    }
+
+    fn sync_names(&self, parts_dir: &Path) -> Result<(), DiskError> {
+        mutant!(PartNameNotSynced => return Ok(()));
+        self.io.sync_dir(parts_dir).map_err(DiskError::io("sync", parts_dir))
     }
 
     fn next_manifest(&self, checkpoint: u64, parts: &[PartDone], ceiling: Timestamp) -> Manifest {
@@ -149,12 +148,7 @@ impl Checkpoints {
     /// Removes the parts that no manifest on disk can name.
     pub fn sweep(&self) -> Result<(), DiskError> {
         let dir = parts_dir(&self.dir);
-        let names = match self.io.list(&dir) {
-            Ok(names) => names,
-            Err(e) if e.kind() == ErrorKind::NotFound => return Ok(()),
-            Err(e) => return Err(DiskError::io("list", &dir)(e)),
-        };
-        for name in names {
+        for name in super::names(&*self.io, &dir)? {
             let number = PartId::checkpoint_of(&name);
             if number.is_some() && number != Some(self.manifest.checkpoint) && number != self.in_doubt {
                 let path = dir.join(&name);

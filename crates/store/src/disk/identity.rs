@@ -2,12 +2,12 @@
 
 use std::path::{Path, PathBuf};
 
-use bytes::BufMut;
+use bytes::{Buf, BufMut};
 use quorate_types::{ClusterId, NodeId};
 use quorate_wal::Io;
 
-use super::sealed::{self, Fields, Kind};
-use crate::error::{Damage, DiskError};
+use super::sealed::{self, Kind};
+use crate::error::DiskError;
 
 const KIND: Kind = Kind { magic: *b"QRIDENT\n", version: 1, bytes_max: sealed::SMALL };
 
@@ -32,10 +32,7 @@ impl Identity {
 
     /// The identity of `dir`; `None` if it has none.
     pub fn read(io: &dyn Io, dir: &Path) -> Result<Option<Identity>, DiskError> {
-        let path = Identity::path(dir);
-        let Some(payload) = sealed::read(io, &path, KIND)? else { return Ok(None) };
-        let identity = Identity::decode(&payload);
-        identity.map(Some).ok_or(DiskError::Corrupt { path, offset: 16, damage: Damage::Fields })
+        sealed::read(io, &Identity::path(dir), KIND, Identity::decode)
     }
 
     /// Makes `dir` this node's.
@@ -63,11 +60,14 @@ impl Identity {
         out
     }
 
-    fn decode(payload: &[u8]) -> Option<Identity> {
-        let mut fields = Fields(payload);
-        let (cluster, node) = (ClusterId(fields.u64()?), NodeId(fields.u32()?));
-        let (cluster_name, node_name) = (fields.text()?, fields.text()?);
-        fields.end(Identity { cluster, cluster_name, node, node_name })
+    fn decode(mut rest: &[u8]) -> Option<Identity> {
+        let (cluster, node) = (ClusterId(rest.try_get_u64_le().ok()?), NodeId(rest.try_get_u32_le().ok()?));
+        let mut text = || {
+            let len = usize::from(rest.try_get_u16_le().ok()?);
+            String::from_utf8(rest.split_off(..len)?.to_vec()).ok()
+        };
+        let (cluster_name, node_name) = (text()?, text()?);
+        rest.is_empty().then_some(Identity { cluster, cluster_name, node, node_name })
     }
 }
 

@@ -7,12 +7,12 @@
 
 use std::path::{Path, PathBuf};
 
-use bytes::BufMut;
+use bytes::{Buf, BufMut};
 use quorate_types::{Generation, Timestamp};
 use quorate_wal::{Io, LogId, Lsn};
 
-use super::sealed::{self, Fields, Kind};
-use crate::error::{Damage, DiskError};
+use super::sealed::{self, Kind};
+use crate::error::DiskError;
 
 const KIND: Kind = Kind { magic: *b"QRMANIF\n", version: 1, bytes_max: sealed::SMALL };
 
@@ -52,10 +52,7 @@ impl Manifest {
 
     /// The manifest of `dir`; `None` if it has none.
     pub fn read(io: &dyn Io, dir: &Path) -> Result<Option<Manifest>, DiskError> {
-        let path = Manifest::path(dir);
-        let Some(payload) = sealed::read(io, &path, KIND)? else { return Ok(None) };
-        let manifest = Manifest::decode(&payload);
-        manifest.map(Some).ok_or(DiskError::Corrupt { path, offset: 16, damage: Damage::Fields })
+        sealed::read(io, &Manifest::path(dir), KIND, Manifest::decode)
     }
 
     pub(crate) fn publish(&self, io: &dyn Io, dir: &Path) -> Result<(), DiskError> {
@@ -64,8 +61,7 @@ impl Manifest {
 
     fn encode(&self) -> Vec<u8> {
         let mut out = Vec::new();
-        out.put_u64_le(self.log_id.get() as u64);
-        out.put_u64_le((self.log_id.get() >> 64) as u64);
+        out.put_u128_le(self.log_id.get());
         out.put_u64_le(self.replay_point.get());
         out.put_u64_le(self.clock_ceiling.0);
         out.put_u64_le(self.generation.0);
@@ -79,19 +75,21 @@ impl Manifest {
         out
     }
 
-    fn decode(payload: &[u8]) -> Option<Manifest> {
-        let mut fields = Fields(payload);
-        let log_id = LogId::new(fields.u128()?);
-        let (replay_point, clock_ceiling) = (Lsn::new(fields.u64()?), Timestamp(fields.u64()?));
-        let (generation, checkpoint) = (Generation(fields.u64()?), fields.u64()?);
-        let count = fields.u16()?;
-        let parts = (0..count).map(|_| decode_part(&mut fields)).collect::<Option<Vec<_>>>()?;
-        fields.end(Manifest { log_id, replay_point, clock_ceiling, generation, checkpoint, parts })
+    fn decode(mut rest: &[u8]) -> Option<Manifest> {
+        let log_id = LogId::new(rest.try_get_u128_le().ok()?);
+        let mut number = || rest.try_get_u64_le().ok();
+        let (replay_point, clock_ceiling) = (Lsn::new(number()?), Timestamp(number()?));
+        let (generation, checkpoint) = (Generation(number()?), number()?);
+        let parts =
+            (0..rest.try_get_u16_le().ok()?).map(|_| decode_part(&mut rest)).collect::<Option<_>>()?;
+        let manifest = Manifest { log_id, replay_point, clock_ceiling, generation, checkpoint, parts };
+        rest.is_empty().then_some(manifest)
     }
 }
 
-fn decode_part(fields: &mut Fields<'_>) -> Option<Part> {
-    Some(Part { bytes: fields.u64()?, records: fields.u64()?, crc: fields.u32()? })
+fn decode_part(rest: &mut &[u8]) -> Option<Part> {
+    let (bytes, records) = (rest.try_get_u64_le().ok()?, rest.try_get_u64_le().ok()?);
+    Some(Part { bytes, records, crc: rest.try_get_u32_le().ok()? })
 }
 
 #[cfg(test)]

@@ -20,11 +20,8 @@ use std::sync::Arc;
 
 use bytes::BufMut;
 use crc32fast::Hasher;
-use quorate_types::mutants::{Mutant, planted};
-use quorate_types::{
-    crash_point,
-    limits::{KEY_BYTES_MAX, VALUE_BYTES_MAX},
-};
+use quorate_types::limits::{KEY_BYTES_MAX, VALUE_BYTES_MAX};
+use quorate_types::{crash_point, mutant};
 use quorate_wal::io::{FileWriter, OpenMode};
 use quorate_wal::{Io, IoFile, Lsn};
 
@@ -108,13 +105,14 @@ impl PartWriter {
     pub(crate) fn create(
         io: &dyn Io,
         dir: &Path,
-        (id, applied): (PartId, Lsn),
+        id: PartId,
+        applied: Lsn,
         preamble: &Preamble,
     ) -> Result<PartWriter, DiskError> {
         let path = id.path(dir);
         let file = FileWriter::create(io, &path).map_err(DiskError::io("create", &path))?;
         let mut writer = PartWriter { id, applied, path, file, hasher: Hasher::new(), records: 0 };
-        let preamble = preamble.blocks();
+        let Preamble(preamble) = preamble;
         writer.put(&id.header(if preamble.is_empty() { VERSION } else { VERSION_PREAMBLE }))?;
         for block in preamble {
             writer.block(block)?;
@@ -132,7 +130,9 @@ impl PartWriter {
         if slice.is_empty() {
             return Ok(());
         }
-        self.records += count(slice);
+        let mut rest = slice;
+        self.records += std::iter::from_fn(|| take_prefixed(&mut rest)).count() as u64;
+        assert!(rest.is_empty(), "a slice ends within a record");
         self.block(slice)?;
         crash_point!("checkpoint.slice");
         Ok(())
@@ -142,12 +142,7 @@ impl PartWriter {
     pub fn finish(mut self) -> Result<PartDone, DiskError> {
         self.block(&[])?;
         let crc = self.hasher.finalize();
-        let bytes = if planted(Mutant::PartNotSynced) {
-            self.file.flush().map(|()| self.file.position())
-        } else {
-            self.file.finish()
-        };
-        let bytes = bytes.map_err(DiskError::io("sync", &self.path))?;
+        let bytes = sync(self.file).map_err(DiskError::io("sync", &self.path))?;
         crash_point!("checkpoint.part_synced");
         let part = Part { bytes, records: self.records, crc };
         Ok(PartDone { id: self.id, applied: self.applied, part })
@@ -168,14 +163,10 @@ impl PartWriter {
     }
 }
 
-/// Records in a slice that a walk made.
-fn count(mut slice: &[u8]) -> u64 {
-    let mut records = 0;
-    while !slice.is_empty() {
-        slice = &slice[4 + read_u32(slice) as usize..];
-        records += 1;
-    }
-    records
+/// Syncs the file and returns its length.
+fn sync(mut file: FileWriter) -> std::io::Result<u64> {
+    mutant!(PartNotSynced => return file.flush().map(|()| file.position()));
+    file.finish()
 }
 
 /// Reads the part `id` in `dir`, which must be the one that the manifest calls `expected`, entry by entry: mutations, and
@@ -190,16 +181,13 @@ pub(crate) fn load(
     let path = id.path(dir);
     let file = open(io, &path)?;
     let mut reader = PartReader { id, path, file, offset: 0, hasher: Hasher::new() };
-    let version = reader.header()?;
-    let (mut payload, mut records) = (Vec::new(), 0);
-    if version == VERSION_PREAMBLE {
-        while reader.block(&mut payload)? {
-            reader.preamble(&payload, apply)?;
-        }
+    if reader.header()? == VERSION_PREAMBLE {
+        reader.section(|rest| preamble::take_entry(rest).map(&mut *apply).map_err(Damage::Entry))?;
     }
-    while reader.block(&mut payload)? {
-        records += reader.records(&payload, apply)?;
-    }
+    let records = reader.section(|rest| {
+        let record = take_prefixed(rest).ok_or(Damage::Fields)?;
+        log::decode(KIND_MUTATION, record).map(&mut *apply).map_err(Damage::Entry)
+    })?;
     reader.end(expected, records)
 }
 
@@ -258,30 +246,18 @@ impl PartReader {
         Ok(bytes > 0)
     }
 
-    fn preamble(&self, mut payload: &[u8], apply: &mut dyn FnMut(LogEntry<'_>)) -> Result<(), DiskError> {
-        while !payload.is_empty() {
-            let offset = self.offset - payload.len() as u64;
-            let (entry, rest) =
-                preamble::split_entry(payload).map_err(|e| self.corrupt(offset, Damage::Entry(e)))?;
-            apply(entry);
-            payload = rest;
-        }
-        Ok(())
-    }
-
-    fn records(&self, mut payload: &[u8], apply: &mut dyn FnMut(LogEntry<'_>)) -> Result<u64, DiskError> {
-        let mut records = 0;
-        while !payload.is_empty() {
-            let offset = self.offset - payload.len() as u64;
-            let (record, rest) = split_record(payload).ok_or_else(|| self.corrupt(offset, Damage::Fields))?;
-            match log::decode(KIND_MUTATION, record) {
-                Ok(entry) => apply(entry),
-                Err(e) => return Err(self.corrupt(offset, Damage::Entry(e))),
+    /// Reads blocks up to the next empty one and returns the number of entries. Each call of `take` consumes one.
+    fn section(&mut self, mut take: impl FnMut(&mut &[u8]) -> Result<(), Damage>) -> Result<u64, DiskError> {
+        let (mut payload, mut entries) = (Vec::new(), 0);
+        while self.block(&mut payload)? {
+            let mut rest = &payload[..];
+            while !rest.is_empty() {
+                let offset = self.offset - rest.len() as u64;
+                take(&mut rest).map_err(|damage| self.corrupt(offset, damage))?;
+                entries += 1;
             }
-            records += 1;
-            payload = rest;
         }
-        Ok(records)
+        Ok(entries)
     }
 
     fn end(self, expected: Part, records: u64) -> Result<(), DiskError> {
@@ -310,9 +286,10 @@ impl PartReader {
     }
 }
 
-fn split_record(payload: &[u8]) -> Option<(&[u8], &[u8])> {
-    let (bytes, rest) = payload.split_at_checked(4)?;
-    rest.split_at_checked(read_u32(bytes) as usize)
+/// Takes one length-prefixed entry off the front of `rest`, which is unchanged if it is too short.
+pub(super) fn take_prefixed<'a>(rest: &mut &'a [u8]) -> Option<&'a [u8]> {
+    let len = read_u32(rest.get(..4)?) as usize;
+    rest.split_off(..len.checked_add(4)?)?.get(4..)
 }
 
 #[cfg(test)]
@@ -353,7 +330,7 @@ mod tests {
         let mut store = crate::Store::new(crate::StoreConfig { hash_seed: 0, shard: 0, shards: 1 });
         let mark = TruncationMark(Timestamp::from_parts(2000, 1));
         let _ = store.truncate(KeyspaceId(7), mark);
-        let writer = PartWriter::create(&io, dir, (ID, Lsn::ZERO), &store.preamble()).unwrap();
+        let writer = PartWriter::create(&io, dir, ID, Lsn::ZERO, &store.preamble()).unwrap();
         let part = writer.finish().unwrap().part;
         let golden = include_bytes!("../../tests/golden/part2.bin");
         assert_eq!(io.read(&ID.path(dir), 1000).unwrap(), golden);
@@ -372,7 +349,7 @@ mod tests {
 
         let (io, dir) = (SimIo::new(0), Path::new("/checkpoints"));
         io.create_dir(dir).unwrap();
-        let mut writer = PartWriter::create(&io, dir, (ID, Lsn::ZERO), &Preamble::default()).unwrap();
+        let mut writer = PartWriter::create(&io, dir, ID, Lsn::ZERO, &Preamble::default()).unwrap();
         writer.write(&slice(&[put, tombstone])).unwrap();
         writer.write(&[]).unwrap();
         writer.write(&slice(&[all])).unwrap();

@@ -4,26 +4,23 @@
 //! which has none.
 
 use bytes::BufMut;
-use quorate_types::mutants::{Mutant, planted};
+use quorate_types::mutant;
 
 use crate::log::{self, EntryInvalid, KIND_PURGE, KIND_SEAL, KIND_TRUNCATION, LogEntry};
 use crate::memory::Store;
-use crate::packed::read_u32;
 
 /// After this a block is full.
 const BLOCK_BYTES: usize = 64 << 10;
 
 /// See the module; by blocks. Taken from a store when its walk begins ([`Store::preamble`]).
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
-pub struct Preamble(Vec<Vec<u8>>);
+pub struct Preamble(pub(super) Vec<Vec<u8>>);
 
 impl Store {
     /// What a part of a checkpoint must say beside the records of a walk that begins now.
     pub fn preamble(&self) -> Preamble {
         let mut preamble = Preamble::default();
-        if planted(Mutant::TruncationNotInCheckpoint) {
-            return preamble;
-        }
+        mutant!(TruncationNotInCheckpoint => return preamble);
         for (keyspace, mark) in self.truncations() {
             preamble.push(KIND_TRUNCATION, |out| log::encode_truncation(out, keyspace, mark));
         }
@@ -39,10 +36,6 @@ impl Store {
 }
 
 impl Preamble {
-    pub(super) fn blocks(&self) -> &[Vec<u8>] {
-        &self.0
-    }
-
     fn push(&mut self, kind: u8, encode: impl FnOnce(&mut Vec<u8>)) {
         let mut block = self.0.pop_if(|last| last.len() < BLOCK_BYTES).unwrap_or_default();
         let start = block.len();
@@ -54,13 +47,12 @@ impl Preamble {
     }
 }
 
-/// The first entry of a preamble's block, and what follows it.
-pub(super) fn split_entry(preamble: &[u8]) -> Result<(LogEntry<'_>, &[u8]), EntryInvalid> {
-    let (len, rest) = preamble.split_at_checked(4).ok_or(EntryInvalid::TooShort)?;
-    let (entry, rest) = rest.split_at_checked(read_u32(len) as usize).ok_or(EntryInvalid::TooShort)?;
+/// Takes the first entry off a preamble block.
+pub(super) fn take_entry<'a>(rest: &mut &'a [u8]) -> Result<LogEntry<'a>, EntryInvalid> {
+    let entry = super::part::take_prefixed(rest).ok_or(EntryInvalid::TooShort)?;
     let (&kind, payload) = entry.split_first().ok_or(EntryInvalid::TooShort)?;
     match log::decode(kind, payload)? {
-        entry @ (LogEntry::Seal(_) | LogEntry::Purge(_) | LogEntry::Truncation { .. }) => Ok((entry, rest)),
+        entry @ (LogEntry::Seal(_) | LogEntry::Purge(_) | LogEntry::Truncation { .. }) => Ok(entry),
         _ => Err(EntryInvalid::UnknownKind { kind }),
     }
 }

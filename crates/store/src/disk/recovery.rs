@@ -3,9 +3,7 @@
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
-use quorate_types::mutants::{Mutant, planted};
-use quorate_types::{Generation, KeyspaceId, PartitionId, RecordRef, Timestamp, Token, crash_point};
-use quorate_wal::io::LockGuard;
+use quorate_types::{Generation, PartitionId, Timestamp, Token, crash_point, mutant};
 use quorate_wal::{Io, Lsn, Options, Recovery, TailState, Wal};
 
 use super::checkpoints::{Checkpoints, parts_dir};
@@ -74,7 +72,7 @@ pub fn wal_dir(dir: &Path) -> PathBuf {
 /// Reads the checkpoint and the log behind it: O(records). Whatever is refused ([`DiskError`] says what, where and
 /// how to go on), nothing that was there is overwritten. `wall_ms` only seeds the generation.
 pub fn open(io: Arc<dyn Io>, dir: &Path, options: OpenOptions, wall_ms: u64) -> Result<Opened, DiskError> {
-    open_files(io, dir, (options, None), wall_ms)
+    open_files(io, dir, options, None, wall_ms)
 }
 
 /// As [`open`], and reads the file `topology`, which begins with `first`.
@@ -87,20 +85,21 @@ pub fn open_with_topology(
     (options, first): (OpenOptions, FirstTopology),
     wall_ms: u64,
 ) -> Result<Opened, DiskError> {
-    open_files(io, dir, (options, Some(first)), wall_ms)
+    open_files(io, dir, options, Some(first), wall_ms)
 }
 
 fn open_files(
     io: Arc<dyn Io>,
     dir: &Path,
-    (options, topology): (OpenOptions, Option<FirstTopology>),
+    options: OpenOptions,
+    topology: Option<FirstTopology>,
     wall_ms: u64,
 ) -> Result<Opened, DiskError> {
     let OpenOptions { identity, shards, hash_seed, wal } = options;
     assert_eq!(wal.dir(), wal_dir(dir), "the log lies in the data directory");
     ensure_dir(&*io, dir)?;
     let lock = lock(&*io, dir)?;
-    let old = survey(&*io, dir, (&identity, topology.as_ref()))?;
+    let old = survey(&*io, dir, &identity, topology.as_ref())?;
     crash_point!("start.surveyed");
     ensure_dir(&*io, &parts_dir(dir))?;
     ensure_dir(&*io, &wal_dir(dir))?;
@@ -114,55 +113,30 @@ fn open_files(
     let (wal, recovery) = Wal::open(&wal.at_least(replay_point), Arc::clone(&io)).map_err(behind)?;
     crash_point!("start.log_opened");
     check_log(dir, old.as_ref(), &recovery)?;
-    replay.log((&*io, dir), &recovery, replay_point)?;
+    replay.log(&*io, dir, &recovery, replay_point.next())?;
     crash_point!("start.log_replayed");
     let topology = topology.map(|first| ensure_topology(&*io, dir, &first.beside_data)).transpose()?;
     let manifest = replay.manifest(old, &recovery, wall_ms);
-    let opener = Opener { io, dir, lock };
-    let opened = opener.opened(replay, wal, &recovery, manifest)?;
-    Ok(Opened { topology, ..opened })
-}
-
-/// What is left to do once everything is read.
-struct Opener<'a> {
-    io: Arc<dyn Io>,
-    dir: &'a Path,
-    lock: Box<dyn LockGuard>,
-}
-
-impl Opener<'_> {
-    fn opened(
-        self,
-        replay: Replay,
-        wal: Wal,
-        recovery: &Recovery,
-        manifest: Manifest,
-    ) -> Result<Opened, DiskError> {
-        manifest.publish(&*self.io, self.dir)?;
-        crash_point!("start.published");
-        let report = RecoveryReport {
-            checkpoint: manifest.checkpoint,
-            checkpoint_records: replay.checkpoint_records,
-            log_records: replay.log_records,
-            last_lsn: recovery.last_lsn(),
-            tail: recovery.tail(),
-        };
-        let mut stores = replay.stores;
-        for store in &mut stores {
-            while store.sweep(usize::MAX) {}
-        }
-        let (generation, clock_start) = (manifest.generation, manifest.clock_ceiling);
-        let checkpoints = Checkpoints::new(self.io, self.dir, manifest, self.lock);
-        checkpoints.sweep()?;
-        Ok(Opened { stores, wal, checkpoints, generation, clock_start, topology: None, report })
+    manifest.publish(&*io, dir)?;
+    crash_point!("start.published");
+    let Replay { mut stores, checkpoint_records, log_records, .. } = replay;
+    let Manifest { checkpoint, generation, clock_ceiling: clock_start, .. } = manifest;
+    let (last_lsn, tail) = (recovery.last_lsn(), recovery.tail());
+    let report = RecoveryReport { checkpoint, checkpoint_records, log_records, last_lsn, tail };
+    for store in &mut stores {
+        while store.sweep(usize::MAX) {}
     }
+    let checkpoints = Checkpoints::new(io, dir, manifest, lock);
+    checkpoints.sweep()?;
+    Ok(Opened { stores, wal, checkpoints, generation, clock_start, topology, report })
 }
 
 /// Checks whose directory it is, makes a new one this node's, and reads the manifest.
 fn survey(
     io: &dyn Io,
     dir: &Path,
-    (identity, topology): (&Identity, Option<&FirstTopology>),
+    identity: &Identity,
+    topology: Option<&FirstTopology>,
 ) -> Result<Option<Manifest>, DiskError> {
     let found = Identity::read(io, dir)?;
     if let Some(found) = &found {
@@ -190,8 +164,7 @@ fn survey(
 }
 
 fn first_with(io: &dyn Io, dir: &Path, suffix: &str) -> Result<Option<PathBuf>, DiskError> {
-    let names = names(io, dir)?.unwrap_or_default();
-    Ok(names.iter().find(|name| name.ends_with(suffix)).map(|name| dir.join(name)))
+    Ok(names(io, dir)?.iter().find(|name| name.ends_with(suffix)).map(|name| dir.join(name)))
 }
 
 /// Refuses a log that is not the manifest's; without a manifest, one that ever had a record.
@@ -236,9 +209,8 @@ impl Replay {
         for (shard, &expected) in (0..).zip(&manifest.parts) {
             let id = PartId { checkpoint: manifest.checkpoint, shard };
             let apply = &mut |entry: LogEntry<'_>| {
-                if !is_tombstone(&entry) || !planted(Mutant::TombstonesNotInCheckpoint) {
-                    self.entry(entry);
-                }
+                mutant!(TombstonesNotInCheckpoint if is_tombstone(&entry) => return);
+                self.entry(entry);
             };
             part::load(io, &parts_dir(dir), id, expected, apply)?;
             self.checkpoint_records += expected.records;
@@ -246,23 +218,14 @@ impl Replay {
         Ok(())
     }
 
-    fn log(
-        &mut self,
-        (io, dir): (&dyn Io, &Path),
-        recovery: &Recovery,
-        replay_point: Lsn,
-    ) -> Result<(), DiskError> {
-        let from = replay_point.next();
+    fn log(&mut self, io: &dyn Io, dir: &Path, recovery: &Recovery, from: Lsn) -> Result<(), DiskError> {
+        let dir = wal_dir(dir);
         let apply = |record: quorate_wal::Record<'_>| {
-            let entry = log::decode(record.kind, record.payload).map_err(|source| DiskError::Entry {
-                dir: wal_dir(dir),
-                lsn: record.lsn,
-                source,
-            })?;
-            if !is_tombstone(&entry) || !planted(Mutant::TombstonesNotReplayed) {
-                self.entry(entry);
-            }
+            let entry =
+                log::decode(record.kind, record.payload).map_err(DiskError::entry(&dir, record.lsn))?;
             self.log_records += 1;
+            mutant!(TombstonesNotReplayed if is_tombstone(&entry) => return Ok(()));
+            self.entry(entry);
             Ok(())
         };
         // Without a thread to read ahead, the log is read by this one.
@@ -274,7 +237,11 @@ impl Replay {
 
     fn entry(&mut self, entry: LogEntry<'_>) {
         match entry {
-            LogEntry::Mutation { keyspace, key, record } => self.apply(keyspace, key, record),
+            LogEntry::Mutation { keyspace, key, record } => {
+                let token = Token::of(key, self.hash_seed);
+                // Memory answers at once; a cold tier would queue the merge.
+                let _ = self.store_of(token.partition()).apply_view(keyspace, token, key, record);
+            }
             LogEntry::ClockCeiling(ceiling) => self.ceiling = self.ceiling.max(ceiling),
             LogEntry::Seal(mark) => {
                 self.store_of(mark.partition).seal(mark.keyspace, mark.partition, mark.through);
@@ -289,12 +256,6 @@ impl Replay {
                 }
             }
         }
-    }
-
-    fn apply(&mut self, keyspace: KeyspaceId, key: &[u8], record: RecordRef<'_>) {
-        let token = Token::of(key, self.hash_seed);
-        // Memory answers at once; a cold tier queues what it merges later.
-        let _ = self.store_of(token.partition()).apply_view(keyspace, token, key, record);
     }
 
     fn store_of(&mut self, partition: PartitionId) -> &mut Store {

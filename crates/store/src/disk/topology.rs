@@ -26,8 +26,7 @@ pub struct FirstTopology {
 /// The system gives no random numbers.
 pub fn new_disk_id(io: &dyn Io) -> Result<DiskId, DiskError> {
     let mut bytes = [0; 16];
-    io.fill_random(&mut bytes)
-        .map_err(DiskError::io("draw random numbers for", PathBuf::from("topology")))?;
+    io.fill_random(&mut bytes).map_err(DiskError::io("draw random numbers for", "topology"))?;
     Ok(DiskId(u128::from_le_bytes(bytes)))
 }
 
@@ -47,7 +46,7 @@ pub fn topology_path(dir: &Path) -> PathBuf {
 
 /// The payload of the file in `dir`; `None` if there is none: the node has taken no part in an agreement yet.
 pub fn read_topology(io: &dyn Io, dir: &Path) -> Result<Option<Vec<u8>>, DiskError> {
-    sealed::read(io, &topology_path(dir), KIND)
+    sealed::read(io, &topology_path(dir), KIND, |payload| Some(payload.to_vec()))
 }
 
 /// Makes `payload` that of the file in `dir`, atomically and durably. Blocks on the disk.

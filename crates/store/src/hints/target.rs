@@ -7,8 +7,7 @@
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
-use quorate_types::mutants::{Mutant, planted};
-use quorate_types::{NodeId, crash_point};
+use quorate_types::{NodeId, crash_point, mutant};
 use quorate_wal::{Chores, Io, Lsn, Options, Recovery, Replay, SyncPolicy, TailState, Wal};
 
 use super::pending::Pending;
@@ -21,6 +20,8 @@ use crate::packed::read_u64;
 
 /// Recycled segments kept per target.
 const SPARE_SEGMENTS_MAX: usize = 1;
+
+type HintPage = Vec<(HintNumber, Hint)>;
 
 pub(crate) struct TargetLog {
     io: Arc<dyn Io>,
@@ -62,10 +63,8 @@ impl TargetLog {
     ) -> Result<TargetLog, DiskError> {
         crate::disk::ensure_dir(&*io, &dir)?;
         let log = Log::open(&io, &dir, options)?;
-        let mut found = Found::default();
-        found.read(&log.recovery, &dir)?;
+        let (pending, delivered) = scan(&log.recovery, &dir)?;
         let recent = Recent::above(log.last());
-        let (pending, delivered) = (found.pending, found.delivered);
         let (unsynced, buffer) = (0, Vec::new());
         Ok(TargetLog { io, dir, target, options, log: Ok(log), pending, delivered, recent, unsynced, buffer })
     }
@@ -97,10 +96,7 @@ impl TargetLog {
         // One that stopped has refused what came since.
         let Ok(Log { wal, .. }) = &self.log else { return Ok(None) };
         let last = wal.last_lsn();
-        if planted(Mutant::HintsNotSynced) {
-            self.unsynced = 0;
-            return Ok(None);
-        }
+        mutant!(HintsNotSynced => { self.unsynced = 0; return Ok(None) });
         if wal.durable_lsn() >= last {
             return Ok(None);
         }
@@ -112,16 +108,12 @@ impl TargetLog {
 
     /// Durable hints above `after` that were not delivered, in order, one at least if there is one, until they pass
     /// `bytes_max`.
-    pub fn page(
-        &mut self,
-        after: HintNumber,
-        bytes_max: usize,
-    ) -> Result<Vec<(HintNumber, Hint)>, DiskError> {
+    pub fn page(&mut self, after: HintNumber, bytes_max: usize) -> Result<HintPage, DiskError> {
         let log = self.log.as_mut().map_err(|e| e.clone())?;
         // Behind what was delivered there may be records of progress, recycled with it.
         let recycled = HintNumber(log.wal.oldest_lsn().get() - 1);
         let mut after = after.max(self.delivered).max(recycled);
-        let recovered = log.recovered();
+        let recovered = HintNumber(log.recovery.last_lsn().get());
         if after < recovered {
             let page = log.page(&self.dir, after, bytes_max)?;
             if !page.is_empty() {
@@ -136,11 +128,13 @@ impl TargetLog {
             page.truncate(page.partition_point(|(number, _)| *number <= durable));
             return Ok(page);
         }
-        self.reopen()?.page_of(after, bytes_max)
-    }
-
-    fn page_of(&mut self, after: HintNumber, bytes_max: usize) -> Result<Vec<(HintNumber, Hint)>, DiskError> {
-        self.log.as_mut().map_err(|e| e.clone())?.page(&self.dir, after, bytes_max)
+        // Hints written since the log was opened, too many to keep in memory: only a reopened log can read them.
+        self.close()?;
+        self.unsynced = 0;
+        self.log = Log::open(&self.io, &self.dir, self.options);
+        let log = self.log.as_mut().map_err(|e| e.clone())?;
+        self.recent = Recent::above(log.last());
+        log.page(&self.dir, after, bytes_max)
     }
 
     /// The target has everything up to `through`. If the log can't take that down, it is known until it can:
@@ -153,11 +147,6 @@ impl TargetLog {
         self.pending.delivered(through);
         self.recent.delivered(through);
         self.unsynced = self.unsynced.min(self.pending.hints());
-        self.log_progress()
-    }
-
-    /// Takes down what was delivered, and gives up the segments that hold nothing else.
-    fn log_progress(&self) -> Result<(), DiskError> {
         let wal = &self.log.as_ref().map_err(Clone::clone)?.wal;
         let progress = wal.stage(KIND_HINTS_DELIVERED, &[&self.delivered.0.to_le_bytes()])?;
         crash_point!("hint.progress");
@@ -183,15 +172,13 @@ impl TargetLog {
     pub fn recover(&mut self, failure: DiskError) {
         // Dropped first: it holds the lock.
         self.log = Err(failure);
-        match TargetLog::open(Arc::clone(&self.io), self.dir.clone(), self.target, self.options) {
-            Ok(again) => {
-                let delivered = std::mem::replace(self, again).delivered;
-                let last = self.log.as_ref().map_or(delivered, Log::last);
-                if let Err(failure) = self.delivered(delivered.min(last)) {
-                    self.log = Err(failure);
-                }
-            }
-            Err(failure) => self.log = Err(failure),
+        let reopened = TargetLog::open(Arc::clone(&self.io), self.dir.clone(), self.target, self.options);
+        let recovered = reopened.and_then(|again| {
+            let delivered = std::mem::replace(self, again).delivered;
+            self.delivered(delivered.min(self.log.as_ref().map_or(delivered, Log::last)))
+        });
+        if let Err(failure) = recovered {
+            self.log = Err(failure);
         }
     }
 
@@ -203,17 +190,6 @@ impl TargetLog {
     /// Makes everything durable and ends the log in good order.
     pub fn close(&self) -> Result<(), DiskError> {
         Ok(self.log.as_ref().map_err(Clone::clone)?.wal.close()?)
-    }
-
-    /// Opens the log again, so that what was written since can be read. Only for hints that came after it was
-    /// opened and were too many to be kept in memory.
-    fn reopen(&mut self) -> Result<&mut TargetLog, DiskError> {
-        self.close()?;
-        self.unsynced = 0;
-        self.log = Log::open(&self.io, &self.dir, self.options);
-        let log = self.log.as_ref().map_err(Clone::clone)?;
-        self.recent = Recent::above(log.last());
-        Ok(self)
     }
 }
 
@@ -232,17 +208,7 @@ impl Log {
         HintNumber(self.wal.last_lsn().get())
     }
 
-    /// The last record that was there when the log was opened.
-    fn recovered(&self) -> HintNumber {
-        HintNumber(self.recovery.last_lsn().get())
-    }
-
-    fn page(
-        &mut self,
-        dir: &Path,
-        after: HintNumber,
-        bytes_max: usize,
-    ) -> Result<Vec<(HintNumber, Hint)>, DiskError> {
+    fn page(&mut self, dir: &Path, after: HintNumber, bytes_max: usize) -> Result<HintPage, DiskError> {
         let oldest = self.wal.oldest_lsn();
         let mut replay = match self.cursor.take() {
             Some(cursor) if cursor.at == after && cursor.oldest == oldest => cursor.replay,
@@ -256,47 +222,29 @@ impl Log {
                 continue;
             }
             bytes += record.payload.len();
-            page.push((at, Hint::decode(record.payload).map_err(entry_error(dir, record.lsn))?));
+            page.push((at, Hint::decode(record.payload).map_err(DiskError::entry(dir, record.lsn))?));
         }
         self.cursor = Some(Cursor { at, oldest, replay });
         Ok(page)
     }
 }
 
-/// What a log holds.
-#[derive(Default)]
-struct Found {
-    pending: Pending,
-    delivered: HintNumber,
-}
-
-impl Found {
-    fn read(&mut self, recovery: &Recovery, dir: &Path) -> Result<(), DiskError> {
-        let mut records = recovery.replay(recovery.oldest_lsn())?;
-        while let Some(record) = records.next_record()? {
-            self.take(record.kind, record.lsn, record.payload).map_err(entry_error(dir, record.lsn))?;
-        }
-        self.pending.delivered(self.delivered);
-        Ok(())
-    }
-
-    fn take(&mut self, kind: u8, lsn: Lsn, payload: &[u8]) -> Result<(), EntryInvalid> {
+/// Reads a whole log: its undelivered hints, and the last delivered one.
+fn scan(recovery: &Recovery, dir: &Path) -> Result<(Pending, HintNumber), DiskError> {
+    let (mut pending, mut delivered) = (Pending::default(), HintNumber(0));
+    let mut records = recovery.replay(recovery.oldest_lsn())?;
+    while let Some(quorate_wal::Record { kind, lsn, payload, .. }) = records.next_record()? {
+        let invalid = DiskError::entry(dir, lsn);
         match kind {
             KIND_HINT => {
-                let created_wall_ms = Hint::decode(payload)?.created_wall_ms;
-                self.pending.push(HintNumber(lsn.get()), payload.len(), created_wall_ms);
+                let created_wall_ms = Hint::decode(payload).map_err(invalid)?.created_wall_ms;
+                pending.push(HintNumber(lsn.get()), payload.len(), created_wall_ms);
             }
-            KIND_HINTS_DELIVERED if payload.len() == 8 => {
-                self.delivered = self.delivered.max(HintNumber(read_u64(payload)));
-            }
-            KIND_HINTS_DELIVERED => return Err(EntryInvalid::TooShort),
-            kind => return Err(EntryInvalid::UnknownKind { kind }),
+            KIND_HINTS_DELIVERED if payload.len() != 8 => return Err(invalid(EntryInvalid::TooShort)),
+            KIND_HINTS_DELIVERED => delivered = delivered.max(HintNumber(read_u64(payload))),
+            kind => return Err(invalid(EntryInvalid::UnknownKind { kind })),
         }
-        Ok(())
     }
-}
-
-fn entry_error(dir: &Path, lsn: Lsn) -> impl FnOnce(EntryInvalid) -> DiskError {
-    let dir = dir.to_path_buf();
-    move |source| DiskError::Entry { dir, lsn, source }
+    pending.delivered(delivered);
+    Ok((pending, delivered))
 }

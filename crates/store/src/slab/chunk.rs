@@ -11,29 +11,16 @@ pub(super) const CHUNK_BYTES: usize = 2 << 20;
 #[cfg(target_os = "linux")]
 const SMALL_PAGED: usize = 4;
 
-/// A piece of memory of [`CHUNK_BYTES`], all zeros at first; only what is touched is taken from the system.
-pub(super) struct Chunk(MmapMut);
-
-impl Chunk {
-    /// One more, where there are `others` already.
-    pub fn new(others: usize) -> Chunk {
-        let map = MmapMut::map_anon(CHUNK_BYTES);
-        let map = map.unwrap_or_else(|why| panic!("no memory for more records: {why}"));
-        #[cfg(target_os = "linux")]
-        {
-            let advice =
-                if others < SMALL_PAGED { memmap2::Advice::NoHugePage } else { memmap2::Advice::HugePage };
-            // A kernel without them is a little slower.
-            let _ = map.advise(advice);
-        }
-        Chunk(map)
+/// A zeroed chunk for a size class that already has `others`. Only touched pages take memory.
+pub(super) fn allocate(others: usize) -> MmapMut {
+    let map =
+        MmapMut::map_anon(CHUNK_BYTES).unwrap_or_else(|why| panic!("no memory for more records: {why}"));
+    #[cfg(target_os = "linux")]
+    {
+        let advice =
+            if others < SMALL_PAGED { memmap2::Advice::NoHugePage } else { memmap2::Advice::HugePage };
+        // A kernel without them is a little slower.
+        let _ = map.advise(advice);
     }
-
-    pub fn bytes(&self) -> &[u8] {
-        &self.0
-    }
-
-    pub fn bytes_mut(&mut self) -> &mut [u8] {
-        &mut self.0
-    }
+    map
 }

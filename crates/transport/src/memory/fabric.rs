@@ -13,7 +13,6 @@ use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::time::Duration;
 
 use async_trait::async_trait;
-use bytes::Bytes;
 use quorate_types::{Mono, NodeId};
 use tokio::sync::Notify;
 use tokio::time::Instant;
@@ -104,7 +103,7 @@ impl State {
         while let Some(delivery) = self.network.poll(now) {
             match self.inboxes.get_mut(&delivery.to) {
                 Some(inbox) => inbox.put(delivery.frame),
-                None if pipe::is_reset(&delivery.frame) => {}
+                None if delivery.frame == pipe::RESET => {}
                 None => self.network.send_in_order(now, delivery.to, delivery.from, pipe::RESET),
             }
         }
@@ -129,47 +128,34 @@ pub struct Memory {
     node: NodeId,
 }
 
-/// What a dial found.
-enum Dialled {
-    Connected(Pipe),
-    Silence,
-    Nobody,
-}
-
 impl Memory {
-    fn try_dial(&self, addr: &str) -> Dialled {
+    fn try_dial(&self, addr: &str) -> Result<Pipe, TransportError> {
         let mut state = self.fabric.0.lock();
         let Some(listener) = state.listeners.get(addr).map(|waiting| waiting.node) else {
-            return Dialled::Nobody;
+            let source = std::io::ErrorKind::ConnectionRefused.into();
+            return Err(TransportError::Refused { addr: addr.to_owned(), source });
         };
         if state.network.is_cut(self.node, listener) || state.network.is_cut(listener, self.node) {
-            return Dialled::Silence;
+            let after = self.fabric.0.options.dial_timeout;
+            return Err(TransportError::DialTimeout { addr: addr.to_owned(), after });
         }
         let (near, far) = state.open(self.node, listener);
         if let Some(waiting) = state.listeners.get_mut(addr) {
             waiting.dialled.push_back(far);
             waiting.arrived.notify_one();
         }
-        Dialled::Connected(near)
+        Ok(near)
     }
 }
 
 #[async_trait]
 impl Transport for Memory {
     async fn dial(&self, addr: &str) -> Result<Connection, TransportError> {
-        let addr = addr.to_owned();
-        match self.try_dial(&addr) {
-            Dialled::Connected(near) => Ok(pipe::connection(&self.fabric.0, near)),
-            Dialled::Nobody => {
-                let source = std::io::ErrorKind::ConnectionRefused.into();
-                Err(TransportError::Refused { addr, source })
-            }
-            Dialled::Silence => {
-                let after = self.fabric.0.options.dial_timeout;
-                tokio::time::sleep(after).await;
-                Err(TransportError::DialTimeout { addr, after })
-            }
+        let dialled = self.try_dial(addr);
+        if let Err(TransportError::DialTimeout { after, .. }) = &dialled {
+            tokio::time::sleep(*after).await;
         }
+        Ok(pipe::connection(&self.fabric.0, dialled?))
     }
 
     async fn listen(&self, addr: &str) -> Result<Box<dyn Listener>, TransportError> {
@@ -230,9 +216,4 @@ impl Drop for MemoryListener {
             state.network.send_in_order(now, pipe.near, pipe.far, pipe::RESET);
         }
     }
-}
-
-/// Frames that are no handshake travel as they are.
-pub(super) fn opens_connection(frame: &Bytes) -> bool {
-    frame.starts_with(&quorate_wire::MAGIC)
 }

@@ -68,7 +68,7 @@ impl Delay {
 }
 
 /// Up to `whole`, evenly by `drawn`.
-fn part(whole: Duration, drawn: u64) -> Duration {
+pub(super) fn part(whole: Duration, drawn: u64) -> Duration {
     let nanos = u64::try_from(whole.as_nanos()).unwrap_or(u64::MAX);
     Duration::from_nanos(drawn % nanos.saturating_add(1).max(1))
 }
@@ -98,13 +98,6 @@ impl Default for LinkFaults {
             reordering: Chance::NEVER,
             reorder_by: Duration::from_millis(10),
         }
-    }
-}
-
-impl LinkFaults {
-    /// How long a held-back frame waits, for the random number `drawn`.
-    pub(super) fn held_back(&self, drawn: u64) -> Duration {
-        part(self.reorder_by, drawn)
     }
 }
 

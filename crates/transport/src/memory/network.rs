@@ -171,8 +171,7 @@ impl Network {
     /// Drops what is on its way from and to `node`: its process is gone.
     pub fn forget(&mut self, node: NodeId) {
         let concerns = |flight: &Flight| flight.delivery.from.node == node || flight.delivery.to.node == node;
-        let gone: Vec<_> = self.flights.iter().filter(|(_, f)| concerns(f)).map(|(key, _)| *key).collect();
-        for flight in gone.iter().filter_map(|key| self.flights.remove(key)).collect::<Vec<_>>() {
+        for (_, flight) in self.flights.extract_if(.., |_, flight| concerns(flight)).collect::<Vec<_>>() {
             let (from, to) = (flight.delivery.from.node, flight.delivery.to.node);
             self.link(from, to).statistics.dropped += 1;
         }
@@ -207,8 +206,15 @@ impl Network {
     }
 
     fn link(&mut self, from: NodeId, to: NodeId) -> &mut Link {
-        let (seed, faults) = (self.seed, self.faults);
-        self.links.entry((from, to)).or_insert_with(|| Link::new(stream(seed, from, to), faults))
+        self.links.entry((from, to)).or_insert_with(|| Link {
+            faults: self.faults,
+            cut: false,
+            clogged: false,
+            held: VecDeque::new(),
+            chance: stream(self.seed, from, to),
+            ways: BTreeMap::new(),
+            statistics: NetworkStatistics::default(),
+        })
     }
 
     fn send_with(&mut self, now: Mono, delivery: Delivery, faults: LinkFaults) {
@@ -236,18 +242,6 @@ impl Network {
 }
 
 impl Link {
-    fn new(chance: ChaCha8Rng, faults: LinkFaults) -> Link {
-        Link {
-            faults,
-            cut: false,
-            clogged: false,
-            held: VecDeque::new(),
-            chance,
-            ways: BTreeMap::new(),
-            statistics: NetworkStatistics::default(),
-        }
-    }
-
     fn draw(&mut self) -> Drawn {
         let mut next = || self.chance.next_u64();
         Drawn {
@@ -292,7 +286,7 @@ impl Way {
         self.sent += 1;
         let earliest = now + faults.delay.of(drawn.delay);
         if faults.reordering.happens(drawn.reordering) {
-            return (self.sent, earliest + faults.held_back(drawn.held_back));
+            return (self.sent, earliest + super::faults::part(faults.reorder_by, drawn.held_back));
         }
         self.last_at = earliest.max(self.last_at + Duration::from_nanos(1));
         (self.sent, self.last_at)

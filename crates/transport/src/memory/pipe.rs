@@ -12,7 +12,7 @@ use quorate_wire::FrameReader;
 use tokio::sync::Notify;
 
 use super::Place;
-use super::fabric::{Shared, opens_connection};
+use super::fabric::Shared;
 use crate::connection::Sink;
 use crate::{Connection, Detached, FrameSink, FrameSource, SendError, TransportError};
 
@@ -20,10 +20,6 @@ use crate::{Connection, Detached, FrameSink, FrameSource, SendError, TransportEr
 const END: Bytes = Bytes::new();
 /// What breaks one. No frame is so short.
 pub(super) const RESET: Bytes = Bytes::from_static(b"!");
-
-pub(super) fn is_reset(frame: &Bytes) -> bool {
-    *frame == RESET
-}
 
 /// The two places of a connection, as one of them sees it.
 #[derive(Clone, Copy, Debug)]
@@ -55,7 +51,7 @@ impl Inbox {
         }
         match frame {
             frame if frame == END => self.over = Some(Over::Closed),
-            frame if is_reset(&frame) => {
+            frame if frame == RESET => {
                 self.frames.clear();
                 self.over = Some(Over::Reset);
             }
@@ -77,7 +73,7 @@ impl Inbox {
 /// The half of a connection that `pipe` names.
 pub(super) fn connection(shared: &Arc<Shared>, pipe: Pipe) -> Connection {
     let end = End { shared: Arc::clone(shared), pipe };
-    let sink = FrameSink(Arc::new(PipeSink(end.clone())));
+    let sink = FrameSink(Arc::new(end.clone()));
     let changed = shared.lock().inboxes.get(&pipe.near).map(|inbox| Arc::clone(&inbox.changed));
     let source = PipeSource { end, changed: changed.unwrap_or_default(), greeted: false };
     let peer_addr = format!("memory:{}/{}", pipe.far.node, pipe.far.port);
@@ -171,10 +167,7 @@ fn strip_magic(out: &mut Vec<Bytes>) -> Result<(), TransportError> {
 impl FrameSource for PipeSource {
     async fn recv(&mut self, out: &mut Vec<Bytes>) -> Result<(), TransportError> {
         loop {
-            let bell = Arc::clone(&self.changed);
-            let changed = bell.notified();
-            tokio::pin!(changed);
-            changed.as_mut().enable();
+            let changed = Arc::clone(&self.changed).notified_owned();
             let Found::Nothing { next_at } = self.look(out)? else { return Ok(()) };
             match next_at {
                 None => changed.await,
@@ -196,12 +189,10 @@ impl FrameSource for PipeSource {
     }
 }
 
-struct PipeSink(End);
-
 #[async_trait]
-impl Sink for PipeSink {
+impl Sink for End {
     fn try_send(&self, frame: Bytes) -> Result<(), SendError> {
-        let End { shared, pipe } = &self.0;
+        let End { shared, pipe } = self;
         let (now, queue_bytes_max) = (shared.now(), shared.options.link_queue_bytes_max);
         let mut state = shared.lock();
         if state.inboxes.get(&pipe.near).is_none_or(|inbox| inbox.over.is_some()) {
@@ -211,7 +202,8 @@ impl Sink for PipeSink {
         if queued_bytes > 0 && queued_bytes + frame.len() > queue_bytes_max {
             return Err(SendError::Full { queued_bytes, queue_bytes_max });
         }
-        if opens_connection(&frame) {
+        // The handshake is neither duplicated nor reordered.
+        if frame.starts_with(&quorate_wire::MAGIC) {
             state.network.send_in_order(now, pipe.near, pipe.far, frame);
         } else {
             state.network.send(now, pipe.near, pipe.far, frame);
@@ -221,15 +213,15 @@ impl Sink for PipeSink {
     }
 
     fn queued_bytes(&self) -> usize {
-        self.0.shared.lock().inboxes.get(&self.0.pipe.far).map_or(0, |inbox| inbox.bytes)
+        self.shared.lock().inboxes.get(&self.pipe.far).map_or(0, |inbox| inbox.bytes)
     }
 
     fn close(&self) {
-        self.0.finish(END);
+        self.finish(END);
     }
 
     fn reset(&self) {
-        self.0.finish(RESET);
+        self.finish(RESET);
     }
 
     async fn flushed(&self) {}

@@ -183,9 +183,8 @@ impl Link {
 
     async fn until(&self, condition: impl Fn(&Out) -> bool) {
         loop {
+            // Created before the check: from here on it receives every `notify_waiters`.
             let changed = self.changed.notified();
-            tokio::pin!(changed);
-            changed.as_mut().enable();
             if condition(&self.lock()) {
                 return;
             }

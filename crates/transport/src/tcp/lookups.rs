@@ -24,10 +24,13 @@ static LOOKUPS: Lookups = Lookups::new();
 
 /// The addresses that `addr`, host:port, stands for.
 pub(super) async fn look_up(addr: &str) -> io::Result<Vec<SocketAddr>> {
-    match addr.parse() {
-        Ok(addr) => Ok(vec![addr]),
-        Err(_) => LOOKUPS.found(addr, |name| name.to_socket_addrs().map(Iterator::collect)).await,
+    if let Ok(addr) = addr.parse() {
+        return Ok(vec![addr]);
     }
+    let (waiter, answer) = oneshot::channel();
+    LOOKUPS.join(addr, waiter, |name| name.to_socket_addrs().map(Iterator::collect))?;
+    let found = answer.await.map_err(|_| io::Error::from(io::ErrorKind::Interrupted))?;
+    found.map_err(|(kind, why)| io::Error::new(kind, why))
 }
 
 impl Lookups {
@@ -35,18 +38,7 @@ impl Lookups {
         Lookups(Mutex::new(BTreeMap::new()))
     }
 
-    /// What `resolve` finds for `name`, or has found for whoever asked before and still waits.
-    async fn found(
-        &'static self,
-        name: &str,
-        resolve: fn(&str) -> io::Result<Vec<SocketAddr>>,
-    ) -> io::Result<Vec<SocketAddr>> {
-        let (waiter, answer) = oneshot::channel();
-        self.join(name, waiter, resolve)?;
-        let found = answer.await.map_err(|_| io::Error::from(io::ErrorKind::Interrupted))?;
-        found.map_err(|(kind, why)| io::Error::new(kind, why))
-    }
-
+    /// Adds `waiter` to the running lookup of `name`, or starts one.
     fn join(
         &'static self,
         name: &str,

@@ -20,11 +20,7 @@ const READ_BYTES_MAX: usize = 256 << 10;
 
 /// A connection over `stream`, on the runtime of the calling task.
 pub(super) fn connection(stream: TcpStream, peer_addr: String, options: TcpOptions) -> Connection {
-    let incoming = Incoming {
-        reader: FrameReader::from_handshake(options.frame_bytes_max),
-        read_bytes: READ_BYTES_MIN,
-        greeted: false,
-    };
+    let incoming = Incoming::new(options);
     over_link(Link::new(stream, options), incoming, peer_addr)
 }
 
@@ -76,7 +72,7 @@ impl FrameSource for LinkSource {
         drop(sink);
         self.closes = false;
         let (link, options) = (Arc::clone(&self.link), self.link.options);
-        let incoming = std::mem::take(&mut self.incoming);
+        let incoming = std::mem::replace(&mut self.incoming, Incoming::new(options));
         let peer_addr = std::mem::take(&mut self.peer_addr);
         drop(self);
         let stream = Arc::into_inner(link).and_then(Link::into_idle_stream).ok_or(TransportError::InUse)?;
@@ -95,13 +91,12 @@ struct Incoming {
     greeted: bool,
 }
 
-impl Default for Incoming {
-    fn default() -> Self {
-        Incoming { reader: FrameReader::new(0), read_bytes: READ_BYTES_MIN, greeted: false }
-    }
-}
-
 impl Incoming {
+    fn new(options: TcpOptions) -> Incoming {
+        let reader = FrameReader::from_handshake(options.frame_bytes_max);
+        Incoming { reader, read_bytes: READ_BYTES_MIN, greeted: false }
+    }
+
     /// Hands out the complete frames, the handshake alone; whether there was one.
     fn take_frames(&mut self, out: &mut Vec<Bytes>) -> Result<bool, TransportError> {
         let before = out.len();
@@ -127,7 +122,8 @@ impl Incoming {
             if bytes > 0 && bytes < room { Err(io::ErrorKind::WouldBlock.into()) } else { Ok(()) }
         });
         match (read, tried) {
-            (Some(0), _) => Err(self.end_of_stream()),
+            (Some(0), _) if self.reader.pending_bytes() == 0 => Err(TransportError::Closed),
+            (Some(0), _) => Err(lost(io::ErrorKind::UnexpectedEof.into())),
             (Some(bytes), _) => {
                 if bytes == room {
                     self.read_bytes = (self.read_bytes * 2).min(READ_BYTES_MAX);
@@ -147,14 +143,6 @@ impl Incoming {
         let room = buffer.capacity() - buffer.len();
         if room < wanted / 4 {
             buffer.reserve(wanted);
-        }
-    }
-
-    /// In order, or in the middle of a frame.
-    fn end_of_stream(&self) -> TransportError {
-        match self.reader.pending_bytes() {
-            0 => TransportError::Closed,
-            _ => lost(io::ErrorKind::UnexpectedEof.into()),
         }
     }
 }

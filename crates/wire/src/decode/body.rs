@@ -27,15 +27,10 @@ const READ_FOUND: [u8; 2] = [1, 0];
 pub(super) struct Body<'a> {
     pub(super) kind: Kind,
     pub(super) frame: &'a Bytes,
-    rest: &'a [u8],
+    pub(super) rest: &'a [u8],
 }
 
 impl<'a> Body<'a> {
-    /// The body `rest` of a message of `kind` in `frame`.
-    pub(super) fn new(kind: Kind, frame: &'a Bytes, rest: &'a [u8]) -> Body<'a> {
-        Body { kind, frame, rest }
-    }
-
     pub(super) fn message(mut self) -> Result<Message, WireError> {
         let message = match self.kind {
             Kind::Hello => Message::Hello(self.take()?),
@@ -61,15 +56,15 @@ impl<'a> Body<'a> {
             Kind::ReadPage => self.read_page(),
             Kind::PageReply => self.page_reply(),
             Kind::Traced => self.traced(),
-            Kind::Truncate => self.take().map(|(keyspace, mark, time_left_ms)| PeerMessage::Truncate {
-                keyspace,
-                mark,
-                time_left_ms,
+            Kind::Truncate => Ok(PeerMessage::Truncate {
+                keyspace: self.take()?,
+                mark: self.take()?,
+                time_left_ms: self.take()?,
             }),
-            Kind::Truncated => self.take().map(|(keyspace, mark, refused)| PeerMessage::Truncated {
-                keyspace,
-                mark,
-                refused,
+            Kind::Truncated => Ok(PeerMessage::Truncated {
+                keyspace: self.take()?,
+                mark: self.take()?,
+                refused: self.take()?,
             }),
             Kind::Compare => self.compare(),
             Kind::Compared => self.take().map(|(id, result)| PeerMessage::Compared { id, result }),
@@ -91,11 +86,6 @@ impl<'a> Body<'a> {
         Ok(value)
     }
 
-    /// Bytes that are left.
-    pub(super) fn left(&self) -> usize {
-        self.rest.len()
-    }
-
     /// Whether the body goes on with `prefix`, which is then taken.
     fn skip(&mut self, prefix: [u8; 2]) -> bool {
         let rest = self.rest.strip_prefix(&prefix);
@@ -115,16 +105,9 @@ impl<'a> Body<'a> {
 
     #[inline]
     fn write(&mut self) -> Result<ReplicaWrite, WireError> {
-        let write: ReplicaWrite<&'a Slice> = self.take()?;
-        Ok(ReplicaWrite {
-            keyspace: write.keyspace,
-            key: self.key(write.key)?,
-            version: write.version,
-            value: write.value.map(|value| self.value(value)).transpose()?,
-            expiry: write.expiry,
-            purpose: write.purpose,
-            time_left_ms: write.time_left_ms,
-        })
+        let ReplicaWrite { keyspace, key, version, value, expiry, purpose, time_left_ms } = self.take()?;
+        let (key, value) = (self.key(key)?, value.map(|value| self.value(value)).transpose()?);
+        Ok(ReplicaWrite { keyspace, key, version, value, expiry, purpose, time_left_ms })
     }
 
     fn acks(&mut self) -> Result<Acks, WireError> {

@@ -57,24 +57,18 @@ impl<'a> Body<'a> {
     }
 
     fn check_key(&self, key: &[u8]) -> Result<(), WireError> {
-        match key.len() {
-            1..=KEY_BYTES_MAX => Ok(()),
-            bytes => Err(WireError::KeyLength {
-                kind: self.kind,
-                bytes: bytes as u64,
-                bytes_max: KEY_BYTES_MAX as u64,
-            }),
+        let (bytes, bytes_max) = (key.len() as u64, KEY_BYTES_MAX as u64);
+        if bytes == 0 || bytes > bytes_max {
+            return Err(WireError::KeyLength { kind: self.kind, bytes, bytes_max });
         }
+        Ok(())
     }
 
     fn check_value(&self, value: &[u8]) -> Result<(), WireError> {
-        match value.len() {
-            0..=VALUE_BYTES_MAX => Ok(()),
-            bytes => Err(WireError::ValueLength {
-                kind: self.kind,
-                bytes: bytes as u64,
-                bytes_max: VALUE_BYTES_MAX as u64,
-            }),
+        let (bytes, bytes_max) = (value.len() as u64, VALUE_BYTES_MAX as u64);
+        if bytes > bytes_max {
+            return Err(WireError::ValueLength { kind: self.kind, bytes, bytes_max });
         }
+        Ok(())
     }
 }

@@ -27,7 +27,7 @@ impl Body<'_> {
 
     fn traces(&mut self) -> Result<Vec<(u32, Trace)>, WireError> {
         let count: usize = self.take()?;
-        let mut traces = Vec::with_capacity(count.min(self.left() / TRACE_BYTES_MIN));
+        let mut traces = Vec::with_capacity(count.min(self.rest.len() / TRACE_BYTES_MIN));
         for _ in 0..count {
             let (index, id, parent, flags): (u32, [u8; 16], [u8; 8], u8) = self.take()?;
             let (Some(id), Some(parent)) = (TraceId::new(id), SpanId::new(parent)) else {
@@ -42,7 +42,7 @@ impl Body<'_> {
     fn question(&mut self) -> Result<PeerMessage, WireError> {
         let (byte, version): (u8, u8) = self.take()?;
         let kind = super::known_kind(byte, version)?;
-        if !kind.may_be_traced() {
+        if !matches!(kind, Kind::Writes | Kind::Read | Kind::ReadPage) {
             return Err(WireError::Unexpected { kind, expected: "a question that may be traced" });
         }
         self.kind = kind;

@@ -33,9 +33,17 @@ impl Host {
     /// The first of: no common protocol, another cluster, another node called, a caller that is not in the config,
     /// another ring, a shard that does not exist.
     pub fn judge(&self, hello: &Hello, session: SessionId) -> Result<Welcome, HandshakeRefusal> {
-        let protocol = common_protocol(hello)?;
-        self.check_cluster(hello)?;
-        self.check_called(hello)?;
+        let protocol = hello.common_protocol(PROTOCOL_MIN, PROTOCOL_MAX)?;
+        if let Some(theirs) = hello.cluster.filter(|theirs| *theirs != self.cluster) {
+            let (ours_name, theirs_name) = (self.cluster_name.clone(), hello.cluster_name.clone());
+            return Err(HandshakeRefusal::ClusterMismatch {
+                ours: self.cluster,
+                ours_name,
+                theirs,
+                theirs_name,
+            });
+        }
+        hello.check_dialled(self.node)?;
         if let Role::Peer { node, ring_hash, to_shard, .. } = hello.role {
             self.check_peer(node, ring_hash, to_shard)?;
         }
@@ -51,41 +59,17 @@ impl Host {
         session: SessionId,
         ours: &PeerRing,
     ) -> Result<(Welcome, Option<PeerRing>), HandshakeRefusal> {
-        let judged = self.judge(hello, session);
         let may_differ =
             ours.keyspaces.len() <= PEER_RING_KEYSPACES_MAX && hello.protocol_max & TAKES_OTHER_RING != 0;
-        match judged {
-            Err(HandshakeRefusal::RingMismatch { .. }) if may_differ => {
-                // All else is judged as if the caller had our ring.
-                let mut alike = hello.clone();
-                if let Role::Peer { ring_hash, .. } = &mut alike.role {
-                    *ring_hash = self.ring_hash;
-                }
-                self.judge(&alike, session).map(|welcome| (welcome, Some(ours.clone())))
-            }
-            judged => judged.map(|welcome| (welcome, None)),
+        let (mut hello, mut ring) = (hello.clone(), None);
+        if let Role::Peer { ring_hash, .. } = &mut hello.role
+            && may_differ
+            && *ring_hash != self.ring_hash
+        {
+            // Everything else is checked as if the caller had our ring.
+            (*ring_hash, ring) = (self.ring_hash, Some(ours.clone()));
         }
-    }
-
-    fn check_cluster(&self, hello: &Hello) -> Result<(), HandshakeRefusal> {
-        match hello.cluster {
-            Some(theirs) if theirs != self.cluster => Err(HandshakeRefusal::ClusterMismatch {
-                ours: self.cluster,
-                ours_name: self.cluster_name.clone(),
-                theirs,
-                theirs_name: hello.cluster_name.clone(),
-            }),
-            _ => Ok(()),
-        }
-    }
-
-    fn check_called(&self, hello: &Hello) -> Result<(), HandshakeRefusal> {
-        match hello.dialled {
-            Some(dialled) if dialled != self.node => {
-                Err(HandshakeRefusal::WrongNode { dialled, answers: self.node })
-            }
-            _ => Ok(()),
-        }
+        Ok((self.judge(&hello, session)?, ring))
     }
 
     fn check_peer(&self, peer: NodeId, ring_hash: u64, to_shard: u16) -> Result<(), HandshakeRefusal> {
@@ -105,38 +89,27 @@ impl Host {
 impl Hello {
     /// The welcome, if it comes from whom was called, in a protocol that was offered.
     pub fn accept(&self, welcome: Welcome) -> Result<Welcome, HandshakeRefusal> {
-        if let Some(dialled) = self.dialled.filter(|dialled| *dialled != welcome.node) {
-            return Err(HandshakeRefusal::WrongNode { dialled, answers: welcome.node });
-        }
-        if !(self.protocol_min..=self.newest_protocol()).contains(&welcome.protocol) {
-            return Err(HandshakeRefusal::ProtocolMismatch {
-                ours_min: welcome.protocol,
-                ours_max: welcome.protocol,
-                theirs_min: self.protocol_min,
-                theirs_max: self.newest_protocol(),
-            });
-        }
+        self.check_dialled(welcome.node)?;
+        self.common_protocol(welcome.protocol, welcome.protocol)?;
         Ok(welcome)
     }
 
-    fn newest_protocol(&self) -> u16 {
-        self.protocol_max & !TAKES_OTHER_RING
+    fn check_dialled(&self, answers: NodeId) -> Result<(), HandshakeRefusal> {
+        match self.dialled {
+            Some(dialled) if dialled != answers => Err(HandshakeRefusal::WrongNode { dialled, answers }),
+            _ => Ok(()),
+        }
     }
-}
 
-/// The newest protocol that both speak.
-fn common_protocol(hello: &Hello) -> Result<u16, HandshakeRefusal> {
-    let theirs_max = hello.newest_protocol();
-    let newest = theirs_max.min(PROTOCOL_MAX);
-    if newest >= hello.protocol_min.max(PROTOCOL_MIN) {
-        return Ok(newest);
+    /// The newest protocol in both the caller's range and the listener's.
+    fn common_protocol(&self, ours_min: u16, ours_max: u16) -> Result<u16, HandshakeRefusal> {
+        let (theirs_min, theirs_max) = (self.protocol_min, self.protocol_max & !TAKES_OTHER_RING);
+        let newest = theirs_max.min(ours_max);
+        if newest < theirs_min.max(ours_min) {
+            return Err(HandshakeRefusal::ProtocolMismatch { ours_min, ours_max, theirs_min, theirs_max });
+        }
+        Ok(newest)
     }
-    Err(HandshakeRefusal::ProtocolMismatch {
-        ours_min: PROTOCOL_MIN,
-        ours_max: PROTOCOL_MAX,
-        theirs_min: hello.protocol_min,
-        theirs_max,
-    })
 }
 
 #[cfg(test)]
