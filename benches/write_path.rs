@@ -1,4 +1,4 @@
-//! What each step of a write costs: `cargo bench --bench write_path`, once through in `cargo test --benches`.
+//! The cost of each step of a write: `cargo bench --bench write_path`, once through in `cargo test --benches`.
 //!
 //! Names say the parameters (`wal/append/sync=always/writers=8/payload=256`). Every bench checks what it measured:
 //! that what was encoded decodes, that what was appended is durable, that a write was acknowledged by a quorum and

@@ -1,4 +1,4 @@
-//! Three replicas of one shard each, in one thread: frames passed from hand to hand, encoded, with or without a disk.
+//! Three replicas of one shard each, in one thread: encoded frames are passed in memory, with or without a disk.
 
 use std::collections::BTreeMap;
 use std::hint::black_box;
@@ -20,19 +20,19 @@ use super::samples::{HASH_SEED, KEYS, keys, keyspace, put, ring, value};
 
 const NODES: u64 = 3;
 const GENERATION: Generation = Generation(1);
-/// How far time goes on with every turn.
-const TURN: Duration = Duration::from_micros(50);
+/// Simulated time per tick.
+const TICK: Duration = Duration::from_micros(50);
 
-/// Where a replica's records go before its memory.
+/// A replica's log.
 pub(crate) enum Log {
-    /// Durable at once, for it is none.
+    /// No log: records count as durable at once.
     Instant,
-    /// A log on disk, synced once a turn.
+    /// A log on disk, synced once a tick.
     Disk(Wal),
 }
 
 impl Log {
-    /// Makes the records of a turn durable; the last one's number, if there is one.
+    /// Makes the records of a tick durable; the last one's number, if there is one.
     fn commit(&self, effects: &mut Effects) -> Option<u64> {
         let through = effects.log.last_sequence();
         if let (Log::Disk(wal), Some(_)) = (self, through) {
@@ -56,12 +56,11 @@ struct Replica {
     shard: Shard,
     effects: Effects,
     log: Log,
-    /// Frames that wait for its next turn.
+    /// Frames that wait for its next tick.
     inbox: Vec<(LinkId, Bytes)>,
     writers: BTreeMap<LinkId, FrameWriter>,
 }
 
-/// See the module.
 pub(crate) struct Cluster {
     replicas: Vec<Replica>,
     now: Now,
@@ -97,7 +96,7 @@ impl Cluster {
             self.event(0, Event::Request { origin, request });
         }
         let mut written = 0;
-        while self.turn() {
+        while self.tick() {
             written += self.answered();
         }
         written + self.answered()
@@ -123,9 +122,9 @@ impl Cluster {
         self.requests.finish()
     }
 
-    /// One turn of every replica that has something to do; whether any had.
-    fn turn(&mut self) -> bool {
-        self.now.mono = self.now.mono + TURN;
+    /// One tick of every replica that has something to do; whether any had.
+    fn tick(&mut self) -> bool {
+        self.now.mono = self.now.mono + TICK;
         let mut busy = false;
         for at in 0..self.replicas.len() {
             let inbox = std::mem::take(&mut self.replicas[at].inbox);
@@ -135,7 +134,7 @@ impl Cluster {
                     self.event(at, Event::Peer { link, message });
                 }
             }
-            busy |= self.finish_turn(at);
+            busy |= self.finish_tick(at);
         }
         busy
     }
@@ -145,8 +144,8 @@ impl Cluster {
         shard.on_event(self.now, event, effects);
     }
 
-    /// As the driver of a replica: frames first, then the log, then what its being durable brings about.
-    fn finish_turn(&mut self, at: usize) -> bool {
+    /// The same order as the server: frames, then the log, then the effects of durability.
+    fn finish_tick(&mut self, at: usize) -> bool {
         let mut busy = false;
         let Replica { shard, effects, .. } = &mut self.replicas[at];
         if shard.next_timer().is_some_and(|due| due <= self.now.mono) {
@@ -201,7 +200,7 @@ impl Cluster {
             self.event(dialler, Event::LinkUp { link, peer: peer(dialled), direction: outbound });
             self.event(dialled, Event::LinkUp { link, peer: peer(dialler), direction: inbound });
         }
-        while self.turn() {}
+        while self.tick() {}
     }
 }
 
@@ -209,7 +208,7 @@ fn is_written(response: &Response) -> bool {
     matches!(response.body, ResponseBody::Write(WriteOutcome::Written { acked: 2.., .. }))
 }
 
-/// Who dialled a link, and whom.
+/// The dialling and the listening node of a link.
 fn ends(link: LinkId) -> (usize, usize) {
     ((link.0 / NODES) as usize, (link.0 % NODES) as usize)
 }
@@ -228,7 +227,7 @@ impl Replica {
         Replica { shard, effects: Effects::new(), log, inbox: Vec::new(), writers: BTreeMap::new() }
     }
 
-    /// Encodes what goes to peers; whether there was anything.
+    /// Encodes the messages to peers; returns whether there were any.
     fn pack(&mut self) -> bool {
         let busy = !self.effects.sends.is_empty();
         for (link, message) in self.effects.sends.drain(..) {

@@ -1,4 +1,4 @@
-//! One write as the coordinator sees it: planned, sent to three replicas, acknowledged thrice, answered.
+//! One write as the coordinator sees it: planned, sent to three replicas, acknowledged three times, answered.
 
 use std::time::Duration;
 

@@ -1,4 +1,4 @@
-//! Frames: what a replica sends its peers, and what a client sends.
+//! Encoding and decoding of peer and client frames.
 
 use std::hint::black_box;
 

@@ -1,4 +1,4 @@
-//! Finding a key's replicas, and its place in memory.
+//! Ring lookups and store operations.
 
 use std::hint::black_box;
 

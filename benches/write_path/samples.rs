@@ -1,4 +1,4 @@
-//! What the benches write: keys of 16 and values of 100 bytes, unless a name says otherwise.
+//! Sample data: keys of 16 and values of 100 bytes, unless a name says otherwise.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -10,7 +10,7 @@ use quorate_wire::{ExpiryRequest, Purpose, ReplicaWrite, Request, RequestBody};
 
 /// Distinct keys: more than fit a core's second-level cache with their records.
 pub(crate) const KEYS: usize = 1 << 14;
-/// How each bench is run: short, for what is measured is steady.
+/// The settings of each bench: short runs, because the results are stable.
 pub(crate) const MEASURED_FOR: Duration = Duration::from_secs(2);
 pub(crate) const HASH_SEED: u64 = 7;
 

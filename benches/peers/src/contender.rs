@@ -1,4 +1,4 @@
-//! What an adapter has to do for a log to take part.
+//! The adapter interface for the compared logs.
 //!
 //! Invariants, which `tests/adapters.rs` checks for each:
 //! - what [`Log::append_durable`] and [`Log::append_range`] acknowledged is replayed, in order, unaltered;
@@ -14,7 +14,7 @@ use anyhow::Result;
 
 /// A kind of log.
 pub trait Contender: Send + Sync {
-    /// As it stands in the tables.
+    /// Its name in the tables.
     fn name(&self) -> &'static str;
 
     /// Which options it is given, and how it is called.
@@ -23,11 +23,11 @@ pub trait Contender: Send + Sync {
     /// Opens the log in `dir`, or makes it.
     fn open(&self, dir: &Path, scale: Scale) -> Result<Box<dyn Log>>;
 
-    /// Opens what is in `dir`, as after a crash, and hands over every record, oldest first.
+    /// Opens the log in `dir`, as after a crash, and passes every record to `sink`, oldest first.
     fn replay(&self, dir: &Path, scale: Scale, sink: &SharedSink) -> Result<Ending>;
 
     /// How it waits without blocking a thread, if it can.
-    fn async_way(&self) -> Option<&'static str> {
+    fn async_method(&self) -> Option<&'static str> {
         None
     }
 
@@ -45,7 +45,7 @@ pub trait Log: Send + Sync {
     /// Takes one record per number, and syncs once behind the last. Only called if [`Contender::buffers`].
     fn append_range(&self, numbers: Range<u64>, payload: &mut Numbered) -> Result<()>;
 
-    /// As [`Log::append_durable`], without blocking. Only called if there is a [`Contender::async_way`].
+    /// As [`Log::append_durable`], without blocking. Only called if there is a [`Contender::async_method`].
     fn append_async<'a>(&'a self, payload: &[u8]) -> Pin<Box<dyn Future<Output = Result<()>> + Send + 'a>> {
         let _ = payload;
         Box::pin(async { anyhow::bail!("this log has no way to wait without blocking") })
@@ -56,13 +56,13 @@ pub trait Log: Send + Sync {
         Ok(())
     }
 
-    /// Ends in good order, where a log knows such a thing.
+    /// Closes cleanly, if the log supports that.
     fn close(&self) -> Result<()> {
         Ok(())
     }
 }
 
-/// What a log is opened for.
+/// The size for which a log is configured.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Scale {
     /// At most 1 MiB of records, in files that are quickly copied.
@@ -73,12 +73,12 @@ pub enum Scale {
     Keep(u64),
 }
 
-/// What a log says of itself after opening.
+/// The state that a log reports after opening.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub struct Ending {
     /// It reports that a torn tail was cut.
     pub torn: bool,
-    /// Where its own count of records or bytes stands, if its API tells.
+    /// Its own count of records or bytes, if its API exposes one.
     pub mark: u64,
 }
 
@@ -91,12 +91,12 @@ pub trait Sink: Send {
 /// A sink that a log may call from a thread of its own.
 pub type SharedSink = Arc<Mutex<dyn Sink>>;
 
-/// The sink, for as long as records come.
-pub(crate) fn filling(sink: &SharedSink) -> std::sync::MutexGuard<'_, dyn Sink + 'static> {
+/// Locks the sink.
+pub(crate) fn lock_sink(sink: &SharedSink) -> std::sync::MutexGuard<'_, dyn Sink + 'static> {
     sink.lock().unwrap_or_else(PoisonError::into_inner)
 }
 
-/// A payload that begins with a number, so that each record is another.
+/// A payload that begins with a number, so that each record is distinct.
 pub struct Numbered {
     bytes: Vec<u8>,
 }

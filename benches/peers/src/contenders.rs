@@ -1,4 +1,4 @@
-//! Who takes part where.
+//! The contenders of each benchmark.
 
 use crate::contender::Contender;
 
@@ -19,18 +19,18 @@ pub use self::wal_db::WalDb;
 pub use self::walogs::Walogs;
 
 /// Contenders in the order in which they are printed.
-pub type Field = Vec<Box<dyn Contender>>;
+pub type Contenders = Vec<Box<dyn Contender>>;
 
 /// Every adapter there is.
-pub fn everyone() -> Field {
+pub fn all_contenders() -> Contenders {
     let mut field = durable();
     field.push(Box::new(Ours::reading_ahead()));
     field.push(Box::new(WalDb::strict()));
     field
 }
 
-/// Those who are damaged.
-pub fn damaged() -> Field {
+/// For the corruption test.
+pub fn damaged() -> Contenders {
     vec![
         Box::new(Ours::plain()),
         Box::new(WalDb::file()),
@@ -42,8 +42,8 @@ pub fn damaged() -> Field {
     ]
 }
 
-/// Those who append.
-pub fn durable() -> Field {
+/// For durable appends.
+pub fn durable() -> Contenders {
     vec![
         Box::new(Ours::plain()),
         Box::new(Plain::bare()),
@@ -58,8 +58,8 @@ pub fn durable() -> Field {
     ]
 }
 
-/// Those who buffer: one way each.
-pub fn buffered() -> Field {
+/// For buffered appends: one configuration of each log.
+pub fn buffered() -> Contenders {
     vec![
         Box::new(Ours::plain()),
         Box::new(Plain::bare()),
@@ -71,8 +71,8 @@ pub fn buffered() -> Field {
     ]
 }
 
-/// Those who replay: one way each, ours in every way it has.
-pub fn replayed() -> Field {
+/// For replay: one configuration of each log, and both of ours.
+pub fn replayed() -> Contenders {
     let mut field = buffered();
     field.insert(1, Box::new(Ours::reading_ahead()));
     field
@@ -80,5 +80,5 @@ pub fn replayed() -> Field {
 
 /// The contender of that name.
 pub fn named(name: &str) -> Option<Box<dyn Contender>> {
-    everyone().into_iter().find(|contender| contender.name() == name)
+    all_contenders().into_iter().find(|contender| contender.name() == name)
 }

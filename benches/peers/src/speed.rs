@@ -4,18 +4,18 @@
 
 mod aims;
 mod appends;
-mod board;
 mod machine;
 mod measured;
 mod replay;
+mod results;
 mod table;
 
 pub use aims::{Aim, aims, aims_table};
 pub use appends::{Appends, Workload};
-pub use board::Board;
 pub use machine::{describe, exec_in_real_time, load};
 pub use measured::Measured;
 pub use replay::{Cooling, Replayed, Replays, Temperature, replay_here};
+pub use results::Results;
 pub use table::{appends_table, replays_table, settings_table};
 
 use std::path::Path;
@@ -39,7 +39,7 @@ pub struct Plan {
 }
 
 impl Plan {
-    /// For figures that are to be believed.
+    /// For published figures.
     pub const FULL: Self = Self {
         rounds: 5,
         warm_up: Duration::from_millis(400),
@@ -64,9 +64,9 @@ fn folder(dir: &Path) -> anyhow::Result<tempfile::TempDir> {
     Ok(tempfile::Builder::new().prefix("quorate-peers-").tempdir_in(dir)?)
 }
 
-/// The order of a round: another in each, so that nobody always comes behind the same one. What the one before leaves to the
-/// disk is felt: the same bare calls, measured at two places of a fixed order, differed by a sixth.
-fn in_turn<T>(field: &[T], round: usize) -> impl Iterator<Item = &T> {
+/// A different order for each round, because leftover disk work affects the next contender: the same bare calls at two
+/// positions of a fixed order differed by a sixth.
+fn shuffled<T>(field: &[T], round: usize) -> impl Iterator<Item = &T> {
     let place = |at: usize| {
         (at as u64 + 1)
             .wrapping_mul((2 * round as u64 + 1).wrapping_mul(0x9e37_79b9_7f4a_7c15))

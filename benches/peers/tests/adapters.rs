@@ -3,7 +3,7 @@
 use std::sync::{Arc, Mutex};
 
 use quorate_peers::contender::{Contender, Ending, Numbered, Scale, SharedSink, Sink};
-use quorate_peers::contenders::everyone;
+use quorate_peers::contenders::all_contenders;
 
 #[derive(Default)]
 struct Numbers {
@@ -30,8 +30,8 @@ fn replayed(contender: &dyn Contender, dir: &std::path::Path, scale: Scale) -> (
 }
 
 #[test]
-fn what_eight_writers_were_told_is_durable_is_replayed_once_each_in_each_writers_order() {
-    for contender in everyone() {
+fn acknowledged_records_of_eight_writers_are_replayed_once_in_each_writers_order() {
+    for contender in all_contenders() {
         let dir = tempfile::tempdir().unwrap();
         let log = contender.open(dir.path(), Scale::Small).unwrap();
         std::thread::scope(|scope| {
@@ -39,8 +39,8 @@ fn what_eight_writers_were_told_is_durable_is_replayed_once_each_in_each_writers
                 let log = &log;
                 scope.spawn(move || {
                     let mut payload = Numbered::new(100);
-                    for turn in 0..20 {
-                        log.append_durable(payload.stamp(writer << 32 | turn)).unwrap();
+                    for sequence in 0..20 {
+                        log.append_durable(payload.stamp(writer << 32 | sequence)).unwrap();
                     }
                 });
             }
@@ -61,7 +61,7 @@ fn what_eight_writers_were_told_is_durable_is_replayed_once_each_in_each_writers
 #[test]
 fn what_was_buffered_and_synced_once_is_replayed_in_order() {
     let scale = Scale::Keep(1 << 20);
-    for contender in everyone().into_iter().filter(|contender| contender.buffers()) {
+    for contender in all_contenders().into_iter().filter(|contender| contender.buffers()) {
         let dir = tempfile::tempdir().unwrap();
         let log = contender.open(dir.path(), scale).unwrap();
         log.append_range(0..3000, &mut Numbered::new(128)).unwrap();
@@ -76,7 +76,7 @@ fn what_was_buffered_and_synced_once_is_replayed_in_order() {
 #[test]
 fn what_was_awaited_is_replayed() {
     let runtime = tokio::runtime::Builder::new_multi_thread().worker_threads(2).build().unwrap();
-    for contender in everyone().into_iter().filter(|contender| contender.async_way().is_some()) {
+    for contender in all_contenders().into_iter().filter(|contender| contender.async_method().is_some()) {
         let dir = tempfile::tempdir().unwrap();
         let log: Arc<dyn quorate_peers::contender::Log> =
             contender.open(dir.path(), Scale::Small).unwrap().into();
@@ -98,7 +98,7 @@ fn what_was_awaited_is_replayed() {
 
 #[test]
 fn no_two_adapters_have_the_same_name() {
-    let mut names: Vec<_> = everyone().iter().map(|contender| contender.name()).collect();
+    let mut names: Vec<_> = all_contenders().iter().map(|contender| contender.name()).collect();
     names.sort_unstable();
     let all = names.len();
     names.dedup();

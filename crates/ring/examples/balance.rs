@@ -87,8 +87,7 @@ fn peers(ring: &Ring) -> usize {
     ring.members().iter().map(|m| of(m.id)).min().unwrap_or(0)
 }
 
-/// The copies that must move at least: what the joining node shall hold; of the leaving one's, what has room
-/// elsewhere.
+/// Copies moved, divided by the minimum: the joining node's fair share, or the leaving node's copies that fit elsewhere.
 fn moved_over_least(old: &Ring, new: &Ring) -> f64 {
     let joined = new.ownership(N).into_iter().find(|o| !old.contains(o.node)).map(|o| o.fair_share);
     let left = old.ownership(N).into_iter().find(|o| !new.contains(o.node));

@@ -1,4 +1,4 @@
-//! Why a ring can't be made. In every case no ring came to be and the one in use stays as it is.
+//! Errors of building a ring.
 
 use quorate_types::{KeyspaceId, NodeId, PARTITIONS, PartitionId, limits::REPLICAS_MAX};
 use thiserror::Error;
@@ -24,7 +24,7 @@ pub enum RingError {
         /// The number.
         id: NodeId,
     },
-    /// A capacity that is no share of anything.
+    /// An invalid capacity.
     #[error("node {id} has capacity {capacity}; it must be a finite number above zero")]
     CapacityInvalid {
         /// The node.
@@ -32,7 +32,7 @@ pub enum RingError {
         /// Its capacity.
         capacity: f64,
     },
-    /// One member names a zone, another does not: where the second one stands can't be known.
+    /// Only some members have a zone.
     #[error("node {with} names a zone and node {without} does not; name one for all nodes or for none")]
     ZonesMixed {
         /// A member with a zone.
@@ -48,7 +48,7 @@ pub enum RingError {
         /// What it holds.
         partition: PartitionId,
     },
-    /// Two claims to one boundary.
+    /// Two members hold the same token.
     #[error("nodes {first} and {second} both hold the token on partition {partition}")]
     TokenTwice {
         /// The boundary.
@@ -64,7 +64,7 @@ pub enum RingError {
         /// The number.
         keyspace: KeyspaceId,
     },
-    /// A replication factor that no partition can have.
+    /// An invalid replication factor.
     #[error("keyspace {keyspace} has n = {n}; it must be 1 to {REPLICAS_MAX}")]
     ReplicasInvalid {
         /// The keyspace.
@@ -72,7 +72,7 @@ pub enum RingError {
         /// Its `n`.
         n: usize,
     },
-    /// A node to remove that is none.
+    /// The node to remove is not a member.
     #[error("node {id} is not a member of the ring")]
     NotAMember {
         /// The node.

@@ -1,4 +1,4 @@
-//! Where data lives: tokens, partitions, vnodes and preference lists.
+//! Data placement: tokens, partitions, vnodes and preference lists.
 //!
 //! A key's token is its seeded xxh3 hash; the top twelve bits of it name one of 4,096 partitions. Vnodes sit on the
 //! partitions' boundaries: a partition is owned by the node of the first vnode clockwise, and copied to the next
@@ -30,7 +30,7 @@
 //! Every boundary carries a vnode, shared out in proportion to capacity (no node more than every third, as `n` = 3
 //! copies need distinct nodes; zones likewise), so arranged that neighbours differ. Then a vnode carries exactly
 //! `n` partitions, and an even count of vnodes is an even load of copies. A joining node takes boundaries over from
-//! the others, those of a leaving one are dealt out to the rest; either way each changed partition changes one
+//! the others, those of a leaving one are distributed to the rest; either way each changed partition changes one
 //! replica. All arithmetic that decides is on integers.
 //!
 //! # Guaranteed
@@ -38,7 +38,7 @@
 //! - Replicas of a partition are distinct; none shares a zone with another while some zone holds none.
 //! - [`Ring::replicas`] is a table lookup: no allocation, no search.
 //!
-//! # Aimed at, measured by `examples/balance.rs` and held by tests
+//! # Targets, measured by `examples/balance.rs` and checked by tests
 //! - For n = 3 and up to 100 nodes of capacities 1 to 4, no node carries more than 1.05 of its fair share, which is
 //!   its part of the capacity, except where distinct nodes and zones make that impossible ([`Ring::ownership`]).
 //! - A join or leave moves at most 1.1 times the copies that any fair placement would have to move (a join that makes

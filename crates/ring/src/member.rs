@@ -1,4 +1,4 @@
-//! Who is on the ring: members as they are handed in, and as the placement sees them.
+//! The members of a ring: as given by the caller, and indexed for placement.
 //!
 //! Invariants of [`Topology`]:
 //! - members are sorted by number and known by their index from there on, so the order of the input can't matter;
@@ -14,14 +14,14 @@ use crate::share::ONE;
 /// Most nodes of one ring: with four partitions to a node, nothing could be balanced any more.
 pub const MEMBERS_MAX: usize = 1024;
 
-/// One node, as the ring needs to know it.
+/// One node of the ring.
 #[derive(Clone, Debug, PartialEq)]
 pub struct Member {
     /// Its number, unique.
     pub id: NodeId,
     /// How much it should carry relative to the others; finite and above zero, in any unit.
     pub capacity: f64,
-    /// What it fails together with; all members name one, or none does.
+    /// Its failure domain; all members have one, or none has.
     pub zone: Option<String>,
     /// The boundaries it holds already and keeps; empty for a node that joins.
     pub tokens: Vec<PartitionId>,
@@ -46,7 +46,7 @@ pub(crate) struct Topology {
 }
 
 impl Topology {
-    /// Of members that [`checked`] has seen.
+    /// `members` must have passed [`checked`].
     pub(crate) fn of(members: &[Member]) -> Topology {
         let zones = zone_numbers(members);
         let mut zone_sizes = vec![0; zones.iter().max().map_or(0, |&last| usize::from(last) + 1)];

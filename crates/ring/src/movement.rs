@@ -1,4 +1,4 @@
-//! What has to move when one ring takes the place of another.
+//! The copies that move when one ring replaces another.
 
 use quorate_types::{NodeId, PartitionId};
 
@@ -7,10 +7,9 @@ use crate::Ring;
 /// One copy of one partition that comes to a node which had none.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub struct Move {
-    /// What moves.
+    /// The partition.
     pub partition: PartitionId,
-    /// The replica that gives its copy up; where none does, because there were fewer nodes than `n`, the nearest
-    /// replica there was.
+    /// The replica that loses its copy; if none does (there were fewer than `n` nodes), the old primary.
     pub from: NodeId,
     /// The node that gets the copy.
     pub to: NodeId,

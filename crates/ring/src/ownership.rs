@@ -1,11 +1,11 @@
-//! Who carries how much, beside what would be fair.
+//! Each node's load, compared with its fair share.
 
 use quorate_types::{NodeId, PARTITIONS, PartitionId};
 
 use crate::Ring;
 use crate::share::{ONE, fair_shares};
 
-/// What one node carries, in partitions.
+/// One node's load, in partitions.
 #[derive(Clone, Copy, Debug, PartialEq)]
 pub struct Ownership {
     /// The node.

@@ -1,16 +1,16 @@
-//! From vnodes to preference lists: the table that every request looks into.
+//! Builds the table of preference lists from the vnodes.
 //!
 //! Walking clockwise from a partition, a zone gives its first node, then, when every zone that has nodes left gave
 //! one, its second, and so on: list position is (round, distance). Any prefix of the list is the list for that `n`.
 //!
-//! The table is made in one sweep *against* the clock that keeps, per zone, its nodes by nearness: O(partitions ×
+//! The table is made in one counterclockwise sweep that keeps each zone's nodes by distance: O(partitions ×
 //! zones), however sparse the vnodes. Source: Dynamo (SOSP 2007) §4.3; zones as in Cassandra's
 //! NetworkTopologyStrategy, but by rounds, so that four copies in two zones are two and two.
 
 use quorate_types::PARTITIONS;
 
 use crate::member::Topology;
-use crate::placement::{NOBODY, Vnodes};
+use crate::placement::{UNASSIGNED, Vnodes};
 
 /// Per partition, `width` node indexes, nearest first; `width` is at most the number of nodes with a vnode.
 pub(crate) fn table(nodes: &Topology, vnodes: &Vnodes, width: usize) -> Vec<u16> {
@@ -19,7 +19,7 @@ pub(crate) fn table(nodes: &Topology, vnodes: &Vnodes, width: usize) -> Vec<u16>
     let mut rows = vec![0; PARTITIONS * width];
     for at in (0..2 * PARTITIONS).rev() {
         let partition = at % PARTITIONS;
-        if vnodes[partition] != NOBODY {
+        if vnodes[partition] != UNASSIGNED {
             sweep.pass(nodes.zone(vnodes[partition]), vnodes[partition], at);
         }
         if at < PARTITIONS {
@@ -29,7 +29,7 @@ pub(crate) fn table(nodes: &Topology, vnodes: &Vnodes, width: usize) -> Vec<u16>
     rows
 }
 
-/// Nodes by nearness, seen from a place that moves against the clock.
+/// Nodes by distance from a position that moves counterclockwise.
 struct Sweep {
     /// Zones by their nearest node.
     zones: Vec<u16>,

@@ -1,16 +1,16 @@
-//! The snapshot that requests look into.
+//! The immutable placement snapshot by which requests are routed.
 //!
 //! Invariants:
-//! - immutable; whoever holds an `Arc<Ring>` sees one consistent placement for as long as it holds it;
+//! - immutable: an `Arc<Ring>` is one consistent placement;
 //! - the preference lists of all partitions are in one table, [`REPLICAS_MAX`] wide or as wide as there are nodes;
-//! - `hash` covers whatever two nodes must agree on to serve together: members with capacity, zone and tokens, the
+//! - `hash` covers everything that two nodes must agree on to serve together: members with capacity, zone and tokens, the
 //!   seed of the token hash, the keyspaces with their `n`. Not: addresses, liveness, the order of the input.
 
 use quorate_types::{KeyspaceId, NodeId, PARTITIONS, PartitionId, Token, limits::REPLICAS_MAX};
 use xxhash_rust::xxh3::Xxh3;
 
 use crate::member::{Topology, checked};
-use crate::placement::{NOBODY, Vnodes, allocator, arranged};
+use crate::placement::{UNASSIGNED, Vnodes, allocator, arranged};
 use crate::{Member, RingError, preference};
 
 /// An immutable placement of all partitions on the members.
@@ -43,13 +43,13 @@ impl Ring {
     ) -> Result<Ring, RingError> {
         let members = checked(members)?;
         let keyspaces = checked_keyspaces(keyspaces)?;
-        let (settled, newcomers): (Vec<Member>, Vec<Member>) =
+        let (settled, joiners): (Vec<Member>, Vec<Member>) =
             members.iter().cloned().partition(|member| !member.tokens.is_empty());
         let nodes = Topology::of(&members);
         let vnodes = if settled.is_empty() {
             allocator::evened(&nodes, arranged(&nodes))
         } else {
-            after_joins(held_tokens(&settled)?, settled, newcomers)
+            after_joins(held_tokens(&settled)?, settled, joiners)
         };
         Ok(Ring::of(seed, members, vnodes, keyspaces))
     }
@@ -62,7 +62,7 @@ impl Ring {
         Ring::build(self.seed, &members, &self.keyspaces)
     }
 
-    /// This ring without `node`, whose tokens are dealt out to the others.
+    /// This ring without `node`, whose tokens are distributed to the others.
     pub fn leave(&self, node: NodeId) -> Result<Ring, RingError> {
         let gone = self.index(node).ok_or(RingError::NotAMember { id: node })?;
         let mut members = self.members.clone();
@@ -77,7 +77,7 @@ impl Ring {
         for member in &mut members {
             member.tokens.clear();
         }
-        for (partition, &node) in PartitionId::all().zip(&vnodes).filter(|&(_, &node)| node != NOBODY) {
+        for (partition, &node) in PartitionId::all().zip(&vnodes).filter(|&(_, &node)| node != UNASSIGNED) {
             members[usize::from(node)].tokens.push(partition);
         }
         let width = REPLICAS_MAX.min(nodes.len());
@@ -120,13 +120,12 @@ impl Ring {
         &self.keyspaces
     }
 
-    /// What two nodes must agree on to serve together, in 64 bits.
+    /// A hash of everything that two nodes must agree on to serve together.
     pub fn hash(&self) -> u64 {
         self.hash
     }
 
-    /// What decides who holds which partition, in 64 bits: [`Ring::hash`] without the keyspaces. Nodes that agree on
-    /// this may serve the keyspaces that both have.
+    /// [`Ring::hash`] without the keyspaces. Nodes that agree on it may serve their common keyspaces.
     pub fn placement_hash(&self) -> u64 {
         self.placement_hash
     }
@@ -148,7 +147,7 @@ impl Ring {
 
     /// The vnodes in ring order: the boundary and the node that holds it.
     pub fn vnodes(&self) -> impl Iterator<Item = (PartitionId, NodeId)> {
-        let held = PartitionId::all().zip(&self.vnodes).filter(|&(_, &node)| node != NOBODY);
+        let held = PartitionId::all().zip(&self.vnodes).filter(|&(_, &node)| node != UNASSIGNED);
         held.map(|(partition, &node)| (partition, self.nodes.ids[usize::from(node)]))
     }
 
@@ -176,26 +175,26 @@ fn checked_keyspaces(keyspaces: &[(KeyspaceId, usize)]) -> Result<Vec<(KeyspaceI
     }
 }
 
-/// The vnodes when `newcomers`, sorted, have joined the `settled` one after the other.
-fn after_joins(mut vnodes: Vnodes, mut present: Vec<Member>, newcomers: Vec<Member>) -> Vnodes {
-    for newcomer in newcomers {
-        let at = present.partition_point(|member| member.id < newcomer.id);
+/// The vnodes after the sorted `joiners` have joined one by one.
+fn after_joins(mut vnodes: Vnodes, mut present: Vec<Member>, joiners: Vec<Member>) -> Vnodes {
+    for joiner in joiners {
+        let at = present.partition_point(|member| member.id < joiner.id);
         vnodes
             .iter_mut()
-            .filter(|node| **node != NOBODY && usize::from(**node) >= at)
+            .filter(|node| **node != UNASSIGNED && usize::from(**node) >= at)
             .for_each(|node| *node += 1);
-        present.insert(at, newcomer);
+        present.insert(at, joiner);
         vnodes = allocator::joined(&Topology::of(&present), vnodes, at as u16);
     }
     vnodes
 }
 
 fn held_tokens(members: &[Member]) -> Result<Vnodes, RingError> {
-    let mut vnodes = vec![NOBODY; PARTITIONS];
+    let mut vnodes = vec![UNASSIGNED; PARTITIONS];
     for (at, member) in members.iter().enumerate() {
         for &partition in &member.tokens {
             let holder = &mut vnodes[usize::from(partition.0)];
-            if *holder != NOBODY {
+            if *holder != UNASSIGNED {
                 let first = members[usize::from(*holder)].id;
                 return Err(RingError::TokenTwice { partition, first, second: member.id });
             }

@@ -1,4 +1,4 @@
-//! What each node should carry: fair shares of copies, and of vnodes.
+//! Each node's fair share of copies and of vnodes.
 //!
 //! The fair share of a node is its part of the capacity, as far as the rules allow: a partition has at most one copy
 //! on a node, and its copies spread over the zones in rounds. What a node or zone may not take, the others take in
@@ -49,7 +49,7 @@ fn capacities_by_zone(nodes: &Topology) -> Vec<Vec<u64>> {
     zones
 }
 
-/// What a node of this capacity takes when the water stands at `level`: at most one copy.
+/// The share of a node of this capacity at the water-filling `level`: at most one copy.
 fn filled(capacity: u64, level: u128) -> u64 {
     ((u128::from(capacity) * level) >> 32).min(u128::from(ONE)) as u64
 }

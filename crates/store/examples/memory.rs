@@ -1,4 +1,4 @@
-//! What a record costs: fills a store and prints resident bytes per record beyond key and value, and the time of
+//! The cost of a record: fills a store and prints resident bytes per record beyond key and value, and the time of
 //! an apply and a read. `cargo run --release -p quorate-store --example memory [RECORDS]`
 //!
 //! Resident memory is the whole process's, from `/proc/self/statm`, so malloc's rounding and the tables' free

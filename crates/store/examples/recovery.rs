@@ -1,4 +1,4 @@
-//! How long a node is gone: opens a directory with a log of a million writes, takes a checkpoint, opens it again.
+//! Recovery time: opens a directory with a log of a million writes, takes a checkpoint, opens it again.
 //! `cargo run --release -p quorate-store --example recovery [RECORDS]`
 #![allow(clippy::disallowed_methods)] // an example measures with the clock
 

@@ -2,7 +2,7 @@
 //!
 //! Invariants:
 //! - the digest is the sum over exactly the records in the table;
-//! - each slot's note is the cell in which its record dies, and none dies before `due`;
+//! - each slot's note is its record's cell of the timing wheel, and no record is dead before `due`;
 //! - no key is in the table twice: keys are compared whole, the hash only narrows the search;
 //! - order (by token, then key) is made when asked for, never kept.
 
@@ -15,12 +15,12 @@ use crate::expiries::Expiries;
 use crate::packed;
 use crate::slab::{Moved, Slab, Slot};
 
-/// What a record takes beside its packed bytes where pages and slices carry it.
+/// The overhead of a record in a page or slice, bytes.
 pub(crate) const RECORD_FRAMING_BYTES: usize = 8;
 
 /// A key with its token, both from the caller.
 #[derive(Clone, Copy)]
-pub(crate) struct Place<'a> {
+pub(crate) struct HashedKey<'a> {
     pub token: Token,
     pub key: &'a [u8],
 }
@@ -87,14 +87,14 @@ pub(crate) struct Bounds<'a> {
 }
 
 pub(crate) struct Bucket {
-    /// Where the records lie in the keyspace's slab.
+    /// The records' slots in the keyspace's slab.
     table: HashTable<Slot>,
     digest: BucketDigest,
     /// No record in it is dead before this time.
     pub due: Timestamp,
-    /// What is written late must not bring back what was purged: see [`crate::Store::is_sealed`].
+    /// Keeps late writes from resurrecting purged records: see [`crate::Store::is_sealed`].
     pub sealed: Timestamp,
-    /// What was dead by then was dropped.
+    /// Records dead by this time were dropped.
     pub purged: Timestamp,
     /// Nothing that this mark hides is left.
     swept: Option<TruncationMark>,
@@ -107,7 +107,7 @@ impl Default for Bucket {
     }
 }
 
-/// What the buckets of one keyspace share, and the seed of the token hash.
+/// The state shared by a keyspace's buckets, and the seed of the token hash.
 pub(crate) struct Shared<'a> {
     pub records: &'a mut Slab,
     pub counts: &'a mut Counts,
@@ -115,26 +115,25 @@ pub(crate) struct Shared<'a> {
 }
 
 impl Bucket {
-    /// How many records it has.
     pub fn len(&self) -> usize {
         self.table.len()
     }
 
-    /// Merges `incoming` into what is held at `place`; with the slot that this has left unused, if any.
+    /// Merges `incoming` into the record of a key. Also returns the freed slot, if any.
     pub fn apply(
         &mut self,
-        place: Place<'_>,
+        hashed: HashedKey<'_>,
         incoming: RecordRef<'_>,
         shared: &mut Shared<'_>,
     ) -> (Merge, Option<Slot>) {
         let Shared { records, counts, seed } = shared;
-        let hash = table_hash(place.token);
-        let Some(slot) = self.table.find_mut(hash, |&slot| packed::key_of(records.get(slot)) == place.key)
+        let hash = table_hash(hashed.token);
+        let Some(slot) = self.table.find_mut(hash, |&slot| packed::key_of(records.get(slot)) == hashed.key)
         else {
-            let slot = packed::insert(records, place.key, incoming);
+            let slot = packed::insert(records, hashed.key, incoming);
             self.table.insert_unique(hash, slot, |&other| hash_of(records.get(other), *seed));
-            self.digest.add(summand(KeyDigest::of(place.key), incoming));
-            counts.add(place.key, incoming);
+            self.digest.add(summand(KeyDigest::of(hashed.key), incoming));
+            counts.add(hashed.key, incoming);
             self.due = self.due.min(incoming.dead_from().unwrap_or(due::NEVER));
             return (Merge::Changed, None);
         };
@@ -146,22 +145,22 @@ impl Bucket {
         if merge == Merge::Unchanged {
             return (Merge::Unchanged, None);
         }
-        let key_digest = KeyDigest::of(place.key);
+        let key_digest = KeyDigest::of(hashed.key);
         self.digest.subtract(summand(key_digest, held));
         self.digest.add(summand(key_digest, merged));
-        counts.subtract(place.key, held);
-        counts.add(place.key, merged);
+        counts.subtract(hashed.key, held);
+        counts.add(hashed.key, merged);
         self.due = self.due.min(merged.dead_from().unwrap_or(due::NEVER));
         let new = match overwriting(merged, incoming) {
-            Some(new) if packed::len(place.key, new) == held_len => {
-                packed::write(&mut records.get_mut(*slot), place.key, new);
+            Some(new) if packed::len(hashed.key, new) == held_len => {
+                packed::write(&mut records.get_mut(*slot), hashed.key, new);
                 slot.set_note(due::cell_of(new));
                 return (Merge::Changed, None);
             }
-            Some(new) => packed::insert(records, place.key, new),
+            Some(new) => packed::insert(records, hashed.key, new),
             None => {
                 let kept = merged.to_record();
-                packed::insert(records, place.key, kept.view())
+                packed::insert(records, hashed.key, kept.view())
             }
         };
         (Merge::Changed, Some(std::mem::replace(slot, new)))
@@ -172,7 +171,7 @@ impl Bucket {
         self.due <= through
     }
 
-    /// Takes out what is dead through `through`; the slots that this has left unused.
+    /// Removes the records that are dead at `through` and returns their slots.
     ///
     /// Looks at every slot, but only at those records that may be dead.
     pub fn purge(&mut self, through: Timestamp, shared: &mut Shared<'_>) -> Vec<Slot> {
@@ -180,10 +179,10 @@ impl Bucket {
             return Vec::new();
         }
         let Shared { records, counts, seed } = shared;
-        let (suspects, mut others) = (Cells::between(self.due, through), Cells::default());
+        let (candidates, mut others) = (Cells::between(self.due, through), Cells::default());
         let (mut due, mut dead) = (due::NEVER, Vec::new());
         self.table.retain(|slot| {
-            if !suspects.contains(slot.note()) {
+            if !candidates.contains(slot.note()) {
                 others.insert(slot.note());
                 return true;
             }
@@ -205,23 +204,23 @@ impl Bucket {
         dead
     }
 
-    /// A record of this bucket was moved within the slab.
+    /// Updates the slot of a record that was moved within the slab.
     pub fn follow(&mut self, token: Token, moved: &Moved<'_>) {
         let slot = self.table.find_mut(table_hash(token), |&slot| moved.was_at(slot));
         moved.follow(slot.expect("every record of the slab is in a table"));
     }
 
-    pub fn read<'a>(&self, place: Place<'_>, records: &'a Slab) -> Option<RecordRef<'a>> {
-        let mut candidates = self.table.iter_hash(table_hash(place.token)).map(|&slot| records.get(slot));
-        candidates.find(|packed| packed::key_of(packed) == place.key).map(packed::record_of)
+    pub fn read<'a>(&self, hashed: HashedKey<'_>, records: &'a Slab) -> Option<RecordRef<'a>> {
+        let mut candidates = self.table.iter_hash(table_hash(hashed.token)).map(|&slot| records.get(slot));
+        candidates.find(|packed| packed::key_of(packed) == hashed.key).map(packed::record_of)
     }
 
-    /// Reads what [`Self::touch_slot`] needs; the number means nothing.
+    /// Prefetches the table's header; the result is meaningless.
     pub fn touch_table(&self, _: Token, _: &Slab) -> usize {
         self.table.len()
     }
 
-    /// Reads what says where records of `token` lie.
+    /// Prefetches the slots of `token`.
     pub fn touch_slot(&self, token: Token, _: &Slab) -> usize {
         self.touch(token, Slot::index)
     }
@@ -244,8 +243,8 @@ impl Bucket {
         self.swept == Some(mark)
     }
 
-    /// Takes out what `mark` hides and counts the rest, which `shared` has not counted: how many records there were, and the
-    /// slots that this has left unused.
+    /// Removes the records that `mark` hides and adds the rest to the counts. Returns the previous number of records and
+    /// the freed slots.
     pub fn sweep(&mut self, mark: TruncationMark, shared: &mut Shared<'_>) -> (usize, Vec<Slot>) {
         let Shared { records, counts, seed } = shared;
         let (held, mut unused) = (self.table.len(), Vec::new());
@@ -276,12 +275,12 @@ impl Bucket {
     }
 
     pub fn recomputed_digest(&self, records: &Slab, mark: Option<TruncationMark>) -> BucketDigest {
-        let digests = self.shown(records, mark).map(|(key, record)| record_digest(key, record));
+        let digests = self.visible(records, mark).map(|(key, record)| record_digest(key, record));
         BucketDigest(digests.fold(0, u128::wrapping_add))
     }
 
-    /// All its records with their keys, in no order that means anything, as `mark` leaves them.
-    pub fn shown<'a>(
+    /// All records that are visible under `mark`, with their keys, unordered.
+    pub fn visible<'a>(
         &self,
         records: &'a Slab,
         mark: Option<TruncationMark>,
@@ -325,7 +324,7 @@ impl Bucket {
     }
 }
 
-/// `merged` without what it borrows from the record it replaces, if its value is the incoming one.
+/// `merged` borrowing only from `incoming`, if the incoming value won.
 fn overwriting<'a>(merged: RecordRef<'_>, incoming: RecordRef<'a>) -> Option<RecordRef<'a>> {
     let is_incoming = merged.value.map(<[u8]>::as_ptr) == incoming.value.map(<[u8]>::as_ptr);
     is_incoming.then_some(RecordRef { version: merged.version, value: incoming.value, expiry: merged.expiry })

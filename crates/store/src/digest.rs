@@ -1,4 +1,4 @@
-//! What two replicas compare to know that their copies of a partition are equal.
+//! Bucket digests, by which replicas compare their copies of a partition.
 //!
 //! Invariants:
 //! - a bucket's digest is the wrapping sum of [`record_digest`] over its records, so it does not depend on the

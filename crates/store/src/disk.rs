@@ -1,14 +1,14 @@
-//! A node's data directory: what it holds, how it is opened, how it comes back.
+//! A node's data directory: layout, opening and recovery.
 //!
 //! ```text
-//! identity               whose it is                                   written once
+//! identity               node and cluster id                           written once
 //! MANIFEST               log id, replay point, ceiling, generation     replaced as a whole
 //! topology               disk id, agreed topology, own vote            replaced as a whole
 //! lock                   held while a process has the directory
 //! wal/                   the log (quorate-wal)
 //! checkpoints/N-S.part   checkpoint N's records of shard S
 //! hints/NODE/            hints kept for another node, each a log
-//! reserve                room for when the disk is full
+//! reserve                space freed when the disk is full
 //! ```
 //!
 //! Invariants:
@@ -19,18 +19,18 @@
 //!   log with records, or a checkpoint, without a manifest is a loss, never a first start.
 
 mod checkpoints;
+mod envelope;
 mod identity;
 mod manifest;
 mod part;
 mod preamble;
 mod recovery;
 mod reserve;
-mod sealed;
 mod topology;
 
 pub use checkpoints::{CheckpointRun, Checkpoints};
 pub use identity::Identity;
-pub use manifest::{Manifest, Part};
+pub use manifest::{Manifest, PartSummary};
 pub use part::{BLOCK_BYTES_MAX, PartDone, PartWriter, SLICE_BYTES_MAX};
 pub use preamble::Preamble;
 pub use recovery::{OpenOptions, Opened, RecoveryReport, open, open_with_topology, wal_dir};
@@ -45,7 +45,7 @@ use quorate_wal::io::LockGuard;
 
 use crate::error::DiskError;
 
-/// Makes `dir` and what it lies in, durably.
+/// Creates `dir` and its parents, durably.
 pub(crate) fn ensure_dir(io: &dyn Io, dir: &Path) -> Result<(), DiskError> {
     io.ensure_dir(dir).map_err(DiskError::io("create, or sync the directory above,", dir))
 }
@@ -65,3 +65,7 @@ fn lock(io: &dyn Io, dir: &Path) -> Result<Box<dyn LockGuard>, DiskError> {
         _ => DiskError::io("lock", path)(e),
     })
 }
+
+/// The former name of [`PartSummary`].
+#[deprecated = "renamed to `PartSummary`"]
+pub type Part = PartSummary;

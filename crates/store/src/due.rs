@@ -1,22 +1,22 @@
-//! When records die, coarsely: so that a purge finds the dead without reading the living.
+//! Approximate times from which records are dead, so that a purge need not read live records.
 //!
-//! A timing wheel of 31 cells of 65.5 s. A [`Slot`](crate::slab::Slot) has five bits to spare, which name the cell in which
-//! its record dies, and a bucket keeps a time before which nothing in it does. A purge reads the records of the cells
-//! between that time and its own, and passes over the others: one that dies far ahead is read once a round, every 34 minutes.
+//! A timing wheel of 31 cells of 65.5 s. Five spare bits of a [`Slot`](crate::slab::Slot) hold its record's cell, and a
+//! bucket keeps a time before which none of its records is dead. A purge reads only the cells between that time and its
+//! own, so a record that expires much later is read once per round, every 34 minutes.
 //!
 //! Source: Varghese & Lauck, Hashed and Hierarchical Timing Wheels (SOSP 1987), scheme 6.
 
 use quorate_types::{RecordRef, Timestamp};
 
-/// Cells of a round; as many as five bits name beside "never".
+/// Cells per round: five bits, less one value for "never".
 const CELLS: u64 = 31;
 /// A cell's length: 2^16 ms, above the 16 bits that count within one.
 const CELL_BITS: u32 = 32;
 
-/// No moment at which anything is dead.
+/// The due time of records that are never dead.
 pub(crate) const NEVER: Timestamp = Timestamp(u64::MAX);
 
-/// The cell in which `record` dies, 1 to 31; 0: never.
+/// The cell in which `record` becomes dead, 1 to 31; 0: never.
 pub(crate) fn cell_of(record: RecordRef<'_>) -> u8 {
     record.dead_from().map_or(0, |at| cell(at.0 >> CELL_BITS))
 }

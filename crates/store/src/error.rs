@@ -1,6 +1,6 @@
-//! What can go wrong on disk, and what became of the data.
+//! Disk errors, each with the state of the data.
 //!
-//! Absent, corrupt, foreign and refused are four different things here; none of them changes a byte on disk.
+//! Missing, corrupt and foreign files and I/O failures are distinct errors; none of them changes the disk.
 
 use std::io;
 use std::path::{Path, PathBuf};
@@ -17,18 +17,18 @@ use crate::log::EntryInvalid;
 const START_EMPTY: &str =
     "start this node empty: it copies its keys from other replicas, and they answer reads until then";
 
-/// Everything this crate refuses or fails at on disk.
+/// An error of the data directory.
 #[derive(Clone, Debug, Error)]
 #[non_exhaustive]
 pub enum DiskError {
-    /// The file system refused. What was durable before still is.
+    /// An I/O error. Data that was already durable is unaffected.
     #[error("could not {action} {path}: {source}; data that was already durable is unaffected")]
     Io {
-        /// What was tried.
+        /// The operation.
         action: &'static str,
-        /// On what.
+        /// The file or directory.
         path: PathBuf,
-        /// Why not.
+        /// The system's error.
         source: Arc<io::Error>,
     },
     /// Another process has the directory. Nothing was changed.
@@ -50,12 +50,12 @@ pub enum DiskError {
     OtherIdentity {
         /// The data directory.
         dir: PathBuf,
-        /// Whose it is.
+        /// The directory's owner.
         found: Box<Identity>,
-        /// Who asked.
+        /// This node.
         expected: Box<Identity>,
     },
-    /// There is data but a file that says whose or from where is gone. Nothing was changed.
+    /// The directory has data, but a required file is missing. Nothing was changed.
     #[error(
         "{path} is missing, but {proof} exists, so this is not a new directory. Nothing was changed. Put the file back \
          from a backup, or move the directory aside and {START_EMPTY}"
@@ -63,7 +63,7 @@ pub enum DiskError {
     Lost {
         /// The file that must exist.
         path: PathBuf,
-        /// What shows that it once did.
+        /// The file that shows that it existed.
         proof: PathBuf,
     },
     /// Bytes that were durable do not read back as they were written. Nothing was overwritten.
@@ -74,9 +74,9 @@ pub enum DiskError {
     Corrupt {
         /// The damaged file.
         path: PathBuf,
-        /// Where what cannot be trusted begins.
+        /// The start of the corruption.
         offset: u64,
-        /// What is wrong there.
+        /// The kind of corruption.
         damage: Damage,
     },
     /// A file in a version of its format that this release does not know. Nothing was changed.
@@ -89,7 +89,7 @@ pub enum DiskError {
         path: PathBuf,
         /// Its version.
         version: u32,
-        /// What this release reads.
+        /// The version that this release reads.
         known: u32,
     },
     /// The log is not the one that the manifest was written for. Nothing was overwritten.
@@ -119,7 +119,7 @@ pub enum DiskError {
         /// Where replay was to begin.
         replay_point: Lsn,
     },
-    /// A record of a log is intact but means nothing to this release. Nothing was overwritten.
+    /// A log record is intact, but this release can't decode it. Nothing was overwritten.
     #[error(
         "record {lsn} of the log in {dir} is intact, but this release can't decode it: {source}; nothing was overwritten; use the \
          release that wrote it, or a newer one"
@@ -129,10 +129,10 @@ pub enum DiskError {
         dir: PathBuf,
         /// The record.
         lsn: Lsn,
-        /// What is wrong with it.
+        /// The decoding error.
         source: EntryInvalid,
     },
-    /// A log refused or failed; its message says what became of the data.
+    /// A log error; its message gives the state of the data.
     #[error(transparent)]
     Wal(#[from] quorate_wal::Error),
     /// The hints kept for this target reached their limit: this hint was not taken.
@@ -141,13 +141,13 @@ pub enum DiskError {
          bytes was not taken; the target gets the write by repair"
     )]
     HintsFull {
-        /// Whose hints.
+        /// The hints' target.
         target: NodeId,
         /// Bytes of hints that wait for it.
         bytes: u64,
         /// The limit.
         bytes_max: u64,
-        /// What the hint would have taken.
+        /// The hint's size.
         hint_bytes: u64,
     },
 }
@@ -174,16 +174,16 @@ impl DiskError {
     }
 }
 
-/// Whether the disk, or somebody's share of it, is full.
+/// Whether the disk is full or a quota is exceeded.
 pub(crate) fn is_full(error: &io::Error) -> bool {
     matches!(error.kind(), io::ErrorKind::StorageFull | io::ErrorKind::QuotaExceeded)
 }
 
-/// What is wrong with bytes that were durable.
+/// A kind of corruption.
 #[derive(Clone, Copy, Debug, Error, PartialEq, Eq)]
 #[non_exhaustive]
 pub enum Damage {
-    /// The first bytes are another file's.
+    /// Wrong magic bytes.
     #[error("its magic bytes are wrong")]
     Magic,
     /// The contents do not match their checksum.
@@ -195,7 +195,7 @@ pub enum Damage {
         /// Bytes missing at least.
         missing: u64,
     },
-    /// There are bytes behind the end.
+    /// Trailing bytes.
     #[error("{extra} bytes follow its end")]
     Long {
         /// How many.
@@ -210,7 +210,7 @@ pub enum Damage {
         /// The length.
         bytes: u64,
     },
-    /// A record in it is none.
+    /// An invalid record.
     #[error("it has an invalid record: {0}")]
     Entry(EntryInvalid),
     /// Its fields do not fill it.

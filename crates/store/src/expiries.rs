@@ -1,7 +1,7 @@
-//! How many values have expired, without looking at any.
+//! Counts expired values without reading them.
 //!
-//! A value is counted under the moment of its expiry, rounded up: by a second at least, and for long times to live by up to
-//! 1/64 of them. So a keyspace has a few thousand moments at most whose values live, however many these are.
+//! A value is counted under its expiry time, rounded up: to a second at least, and for long TTLs by up to 1/64 of the TTL.
+//! So a keyspace has at most a few thousand future entries, however many values it has.
 
 use std::collections::BTreeMap;
 
@@ -12,7 +12,7 @@ const STEP_BITS_MIN: u32 = 10;
 /// A step is at most 2^-6 of the time to live.
 const PRECISION_BITS: u32 = 6;
 
-/// See the module.
+/// The number of values for each rounded expiry time.
 #[derive(Clone, Debug, Default)]
 pub(crate) struct Expiries(BTreeMap<u64, u64>);
 
@@ -32,13 +32,13 @@ impl Expiries {
         }
     }
 
-    /// Values that have expired at `wall_ms`, but for those of the last step.
+    /// Values that have expired at `wall_ms`, except those of the last step.
     pub fn expired(&self, wall_ms: u64) -> u64 {
         self.0.range(..=wall_ms).map(|(_, count)| count).sum()
     }
 }
 
-/// The moment under which a value with `expiry` is counted: at or after its end.
+/// The rounded-up expiry time under which a value is counted.
 fn moment(expiry: Expiry) -> Option<u64> {
     let at_ms = expiry.at_ms?;
     let ttl_ms = at_ms.saturating_sub(expiry.version.timestamp.wall_ms());

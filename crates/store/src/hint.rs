@@ -1,4 +1,4 @@
-//! A write that a replica missed, and its place in the log kept for it.
+//! A hint: a write that a replica missed.
 
 use bytes::{BufMut, Bytes};
 use quorate_types::{KeyspaceId, Record};
@@ -13,7 +13,7 @@ pub struct Hint {
     pub keyspace: KeyspaceId,
     /// The key.
     pub key: Bytes,
-    /// What the target misses.
+    /// The missed record.
     pub record: Record,
     /// When it was taken, wall milliseconds since the Unix epoch: the hint window counts from here.
     pub created_wall_ms: u64,

@@ -1,13 +1,12 @@
 //! Hints kept on disk for replicas that did not acknowledge: one log per target.
 //!
 //! Invariants:
-//! - a log is made at the first hint for its target, and lives in `hints/NODE/` of the data directory, whatever the
+//! - a log is made at the first hint for its target, and is stored in `hints/NODE/` of the data directory, whatever the
 //!   number of shards;
 //! - a hint counts as durable after [`HintLogs::sync`] and not before;
-//! - per target at most `bytes_per_target_max`; what does not fit is refused by name, never dropped silently;
-//! - a hint leaves only by [`HintLogs::delivered`]; after a crash some may be handed out again;
-//! - a log that the disk failed is recovered from that disk and goes on: a failed sync costs the hints that it was
-//!   for, not all that come after.
+//! - at most `bytes_per_target_max` per target; further hints are refused with an error, never dropped silently;
+//! - only [`HintLogs::delivered`] removes a hint; after a crash some may be delivered again;
+//! - a log is reopened after a disk error: a failed sync loses only the hints that it covered.
 //!
 //! Source: CASSANDRA-6230 (append-only files per target), -11960 (resumable delivery), -12728 (torn tails).
 
@@ -42,7 +41,7 @@ impl Default for HintOptions {
     }
 }
 
-/// What waits for one target.
+/// The pending hints of one target.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct HintStatus {
     /// The target.
@@ -77,14 +76,14 @@ impl HintLogs {
         Ok(logs)
     }
 
-    /// Logs at whose end half a batch was cut off when they were opened last.
+    /// The number of logs that had a torn tail when last opened.
     pub fn torn(&self) -> u64 {
         self.logs.values().filter(|log| log.was_torn()).count() as u64
     }
 
-    /// Takes a hint for `target`; durable after [`HintLogs::sync`].
+    /// Appends a hint for `target`; durable after [`HintLogs::sync`].
     ///
-    /// [`DiskError::HintsFull`] and errors of the log mean that it was not taken.
+    /// [`DiskError::HintsFull`] and errors of the log mean that it was not stored.
     pub fn append(&mut self, target: NodeId, hint: &Hint) -> Result<HintNumber, DiskError> {
         let log = self.log(target)?;
         let taken = log.append(hint);
@@ -96,9 +95,9 @@ impl HintLogs {
         taken
     }
 
-    /// Makes everything taken durable: for each target that had anything to sync, up to which hint, or why not.
+    /// Syncs all hints. Returns the last durable hint, or the error, for each target that had something to sync.
     ///
-    /// After an error the hints since the last sync don't count, though some may be delivered; the log goes on.
+    /// After an error the hints since the last sync don't count, though some may be delivered; the log stays usable.
     pub fn sync(&mut self) -> Vec<(NodeId, Result<HintNumber, DiskError>)> {
         let synced = self.logs.iter_mut().filter_map(|(&target, log)| {
             let result = log.sync().transpose()?;
@@ -127,23 +126,23 @@ impl HintLogs {
         })
     }
 
-    /// `target` has all its hints up to `through`: they are forgotten, their segments recycled. Durable with the
+    /// `target` has all its hints up to `through`: they are deleted, their segments recycled. Durable with the
     /// next [`HintLogs::sync`]; until then a crash brings them back.
     pub fn delivered(&mut self, target: NodeId, through: HintNumber) -> Result<(), DiskError> {
         self.logs.get_mut(&target).map_or(Ok(()), |log| log.delivered(through))
     }
 
-    /// What waits, by target, targets for which nothing waits left out.
+    /// The status of each target with pending hints.
     pub fn status(&self) -> Vec<HintStatus> {
         self.logs.values().map(TargetLog::status).filter(|status| status.taken > 0).collect()
     }
 
-    /// The targets for which something waits.
+    /// The targets with pending hints.
     pub fn targets(&self) -> Vec<NodeId> {
         self.status().iter().map(|status| status.target).collect()
     }
 
-    /// Makes everything durable and ends all logs in good order; the first error, after all were tried.
+    /// Syncs and closes all logs; returns the first error after trying all.
     pub fn close(self) -> Result<(), DiskError> {
         let results: Vec<_> = self.logs.values().map(TargetLog::close).collect();
         results.into_iter().collect()
@@ -159,7 +158,7 @@ impl HintLogs {
     }
 }
 
-/// The node whose hints lie in a directory of this name.
+/// The target of a hint directory with this name.
 fn target_of(name: &str) -> Option<NodeId> {
     let node = NodeId(u32::from_str_radix(name, 16).ok()?);
     (node.to_string() == name).then_some(node)

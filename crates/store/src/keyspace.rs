@@ -1,20 +1,19 @@
 //! The records of one keyspace on one shard: its buckets, the slab that they share, and its truncation.
 //!
 //! Invariants:
-//! - what is shown of a key is the merge of its record with the mark's tombstone, from the moment the mark is set;
+//! - once a mark is set, a key reads as the merge of its record with the mark's tombstone;
 //! - a bucket is *swept* when nothing that the mark hides is left in it; a record is merged only into a swept one;
-//! - the counts are over the swept buckets: what outlived a truncation is counted when its bucket is swept.
+//! - the counts cover swept buckets only: records newer than a truncation are counted when their bucket is swept.
 
 use std::cmp::Reverse;
 
 use quorate_types::{Merge, PARTITIONS, RecordRef, Timestamp, Token, TruncationMark};
 
-use crate::bucket::{Bucket, Counts, Place, Shared};
+use crate::bucket::{Bucket, Counts, HashedKey, Shared};
 use crate::memory::StoreConfig;
 use crate::packed;
 use crate::slab::{Slab, Slot};
 
-/// See the module.
 #[derive(Default)]
 pub(crate) struct Keyspace {
     pub buckets: Box<[Bucket]>,
@@ -33,11 +32,11 @@ impl Keyspace {
         Keyspace { buckets, ..Keyspace::default() }
     }
 
-    /// Merges `incoming` into what the `bucket`-th bucket holds at `place`.
+    /// Merges `incoming` into a key's record in the `bucket`-th bucket.
     pub fn apply(
         &mut self,
         bucket: usize,
-        place: Place<'_>,
+        hashed: HashedKey<'_>,
         mut incoming: RecordRef<'_>,
         config: StoreConfig,
     ) -> Merge {
@@ -49,21 +48,21 @@ impl Keyspace {
         }
         let Keyspace { buckets, records, counts, .. } = self;
         let mut shared = Shared { records, counts, seed: config.hash_seed };
-        let (merge, unused) = buckets[bucket].apply(place, incoming, &mut shared);
+        let (merge, unused) = buckets[bucket].apply(hashed, incoming, &mut shared);
         if let Some(slot) = unused {
             self.remove(slot, config);
         }
         merge
     }
 
-    /// What is shown of the key at `place`.
-    pub fn read(&self, bucket: usize, place: Place<'_>) -> Option<RecordRef<'_>> {
-        let held = self.buckets[bucket].read(place, &self.records);
+    /// The visible record of a key.
+    pub fn read(&self, bucket: usize, hashed: HashedKey<'_>) -> Option<RecordRef<'_>> {
+        let held = self.buckets[bucket].read(hashed, &self.records);
         let Some(mark) = self.mark else { return held };
         Some(held.and_then(|held| mark.over(held)).unwrap_or(RecordRef::tombstone(mark.version())))
     }
 
-    /// Drops what is dead through `through` from the `bucket`-th bucket; how many records.
+    /// Drops the `bucket`-th bucket's records that are dead at `through`; returns their number.
     pub fn purge(&mut self, bucket: usize, through: Timestamp, config: StoreConfig) -> usize {
         self.sweep_bucket(bucket, config);
         let Keyspace { buckets, records, counts, .. } = self;
@@ -84,11 +83,11 @@ impl Keyspace {
         Merge::Changed
     }
 
-    /// Frees what is hidden in the next buckets, until about `records_max` records were looked at; how many were.
+    /// Frees hidden records in the next buckets, visiting about `records_max`; returns the number visited.
     pub fn sweep(&mut self, records_max: usize, config: StoreConfig) -> usize {
         let mut looked_at = 0;
         while self.is_sweeping() && looked_at < records_max {
-            // An empty bucket takes its time, too.
+            // An empty bucket has a cost, too.
             looked_at += 1 + self.sweep_bucket(self.swept, config);
             self.swept += 1;
         }
@@ -100,7 +99,7 @@ impl Keyspace {
         self.mark.is_some() && self.swept < self.buckets.len()
     }
 
-    /// Frees what is hidden in one bucket; how many records were looked at.
+    /// Frees the hidden records of one bucket; returns the number visited.
     fn sweep_bucket(&mut self, bucket: usize, config: StoreConfig) -> usize {
         let Some(mark) = self.mark.filter(|mark| !self.buckets[bucket].is_swept(*mark)) else { return 0 };
         let Keyspace { buckets, records, counts, .. } = self;
@@ -110,9 +109,9 @@ impl Keyspace {
         looked_at
     }
 
-    /// Gives back the memory of records that are in no bucket any more; how many.
+    /// Frees slots that no bucket refers to; returns their number.
     fn remove_all(&mut self, mut unused: Vec<Slot>, config: StoreConfig) -> usize {
-        // The last record of its size takes the place of a removed one: so none that is to be removed is ever moved.
+        // Removal moves the last record of a size class. In descending order, no slot in `unused` is moved.
         unused.sort_unstable_by_key(|slot| Reverse(slot.index()));
         for &slot in &unused {
             self.remove(slot, config);
@@ -120,7 +119,7 @@ impl Keyspace {
         unused.len()
     }
 
-    /// Gives back the memory of a record that is in no bucket any more.
+    /// Frees a slot that no bucket refers to.
     fn remove(&mut self, unused: Slot, config: StoreConfig) {
         if let Some(moved) = self.records.remove(unused) {
             let token = Token::of(packed::key_of(moved.bytes), config.hash_seed);

@@ -1,12 +1,11 @@
-//! Versions in memory, and everything of a node that is on disk but the log itself.
+//! The in-memory store, and all of a node's files except the log.
 //!
-//! [`Store`] holds the records of one shard: 4,096 partition buckets per keyspace, split over the shards, each bucket a
-//! hash table with an incremental digest, the records side by side in a slab, no locks: one owner. [`disk`] brings the stores
-//! back from a checkpoint and the log, takes the next checkpoint, and knows whose directory it is. [`hints`] keeps the
-//! writes that other replicas missed.
+//! [`Store`] holds the records of one shard: 4,096 partition buckets per keyspace, split over the shards. Each bucket is a
+//! hash table with an incremental digest; records are packed in a slab. It has one owner and no locks. [`disk`] recovers
+//! the stores, writes checkpoints and checks the directory's identity. [`hints`] keeps writes that other replicas missed.
 //!
 //! It is not the log (that is `quorate-wal`), it never looks at a clock or draws a random number, and starts no
-//! thread. Whoever drives it logs a write first, waits until it is durable, and only then calls [`Store::apply`].
+//! thread. The caller logs a write first, waits until it is durable, and only then calls [`Store::apply`].
 //!
 //! ```
 //! use quorate_store::{Store, StoreConfig};
@@ -54,14 +53,14 @@
 //!
 //! # Guaranteed
 //! - Applying is commutative, associative, idempotent; a digest equals the one computed again from the records.
-//! - Whatever the log held durably comes back after a power cut at any moment, around checkpoints too, with any number
+//! - Every durable log record is recovered after a power cut at any moment, around checkpoints too, with any number
 //!   of shards; the generation grows with each start, and no stamp below [`disk::Opened::clock_start`] is issued twice.
-//! - A hint that was synced comes back until it is delivered.
-//! - Corrupt, foreign, lost and older files are refused by name, with the place and what to do; nothing is overwritten.
+//! - A synced hint survives restarts until it is delivered.
+//! - Corrupt, foreign, missing and outdated files are reported with location and remedy; nothing is overwritten.
 //!
 //! # Not guaranteed
 //! - Durability of what the caller applied before its log record was durable.
-//! - That a hint is handed out once: after a crash some are handed out again.
+//! - Exactly-once delivery of hints: after a crash some are delivered again.
 //! - Order by key: a page is ordered by token, then key.
 //!
 //! Cost at a million records of 16 + 100 bytes, whole process: 38 bytes per record over key and value

@@ -1,7 +1,7 @@
-//! What the log says: mutations, clock ceilings, seals, purges and truncations, as payloads of [`quorate_wal`] records.
+//! Log entries: mutations, clock ceilings, seals, purges and truncations, as payloads of [`quorate_wal`] records.
 //!
-//! The byte layout is in docs/formats.md, "Log records"; it is frozen by golden files. A payload is complete: what
-//! is left over or missing is an error. Integrity is the log's matter (CRC per frame), meaning is checked here.
+//! The byte layout is in docs/formats.md, "Log records", and frozen by golden files. Missing or trailing bytes are an
+//! error. The log checks integrity (a CRC per frame); this module checks the contents.
 
 use bytes::BufMut;
 use quorate_types::{KeyspaceId, PARTITIONS, PartitionId, Record, RecordRef, Timestamp, TruncationMark};
@@ -21,7 +21,7 @@ pub const KIND_PURGE: u8 = 4;
 pub const KIND_TRUNCATION: u8 = 7;
 /// Kind of a record of a hint log that holds a hint.
 pub const KIND_HINT: u8 = 16;
-/// Kind of a record of a hint log that says up to where the target has them.
+/// Kind of a record of a hint log that holds the delivery progress.
 pub const KIND_HINTS_DELIVERED: u8 = 17;
 
 /// One record of the log.
@@ -33,14 +33,14 @@ pub enum LogEntry<'a> {
         keyspace: KeyspaceId,
         /// Its key.
         key: &'a [u8],
-        /// What to merge.
+        /// The record.
         record: RecordRef<'a>,
     },
     /// Stamps below this may have been issued.
     ClockCeiling(Timestamp),
     /// A partition is sealed.
     Seal(PartitionMark),
-    /// What is dead in a partition is dropped.
+    /// The dead records of a partition are dropped.
     Purge(PartitionMark),
     /// Everything of the keyspace that was stamped up to the mark is deleted, on every shard.
     Truncation {
@@ -51,18 +51,18 @@ pub enum LogEntry<'a> {
     },
 }
 
-/// A partition of a keyspace, and up to when something is done to it.
+/// The partition and timestamp of a seal or purge.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct PartitionMark {
     /// The keyspace.
     pub keyspace: KeyspaceId,
     /// The partition.
     pub partition: PartitionId,
-    /// Up to when, itself included.
+    /// The timestamp, inclusive.
     pub through: Timestamp,
 }
 
-/// Bytes that are no log entry, checkpoint record or hint. Nothing was applied from them.
+/// An invalid log entry, checkpoint record or hint. Nothing of it was applied.
 #[derive(Clone, Copy, Debug, Error, PartialEq, Eq)]
 #[non_exhaustive]
 pub enum EntryInvalid {
@@ -81,7 +81,7 @@ pub enum EntryInvalid {
         /// The flags.
         flags: u8,
     },
-    /// A key that no record can have.
+    /// An empty or too long key.
     #[error("a key of {bytes} bytes, outside 1 to {}", quorate_types::limits::KEY_BYTES_MAX)]
     KeyLength {
         /// Its length.
@@ -93,19 +93,19 @@ pub enum EntryInvalid {
         /// Its length.
         bytes: usize,
     },
-    /// A tombstone with bytes behind its key.
+    /// A tombstone with bytes after its key.
     #[error("a tombstone with {bytes} bytes of value")]
     TombstoneWithValue {
         /// How many.
         bytes: usize,
     },
     /// A partition that the ring does not have.
-    #[error("partition {partition}, though there are {PARTITIONS}")]
+    #[error("partition {partition} is out of range; there are {PARTITIONS}")]
     Partition {
         /// Its number.
         partition: PartitionId,
     },
-    /// Bytes behind an entry of fixed size.
+    /// Bytes after an entry of fixed size.
     #[error("{bytes} bytes too many")]
     TooLong {
         /// How many.
@@ -118,7 +118,7 @@ pub fn encode_mutation(out: &mut Vec<u8>, keyspace: KeyspaceId, key: &[u8], reco
     encode_mutation_view(out, keyspace, key, record.view());
 }
 
-/// [`encode_mutation`] for a record whose value lies in the caller's buffer.
+/// [`encode_mutation`] for a borrowed record.
 pub fn encode_mutation_view(out: &mut Vec<u8>, keyspace: KeyspaceId, key: &[u8], record: RecordRef<'_>) {
     out.reserve(mutation_len(key, record));
     out.put_u32_le(keyspace.0);

@@ -2,7 +2,7 @@
 //!
 //! Invariants:
 //! - a shard holds exactly the partitions p with p mod `shards` = `shard`; any other is a bug in the router and
-//!   stops the process rather than put data where nobody looks for it;
+//!   stops the process rather than misplace data;
 //! - applying is commutative, associative and idempotent ([`quorate_types::Record::merge`]); nothing here looks at a clock;
 //! - a keyspace exists from its first record on, whether the configuration names it or not.
 //!
@@ -16,13 +16,13 @@ use quorate_types::{
     TruncationMark,
 };
 
-use crate::bucket::{Bounds, Bucket, Place, Totals};
+use crate::bucket::{Bounds, Bucket, HashedKey, Totals};
 use crate::digest::BucketDigest;
 use crate::keyspace::Keyspace;
 use crate::packed;
 use crate::slab::Slab;
 
-/// What a store call gives: memory answers at once, a cold tier may not.
+/// The result of a store call: immediate from memory, possibly deferred from a cold tier.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Access<T> {
     /// The answer.
@@ -41,7 +41,7 @@ impl<T> Access<T> {
     }
 }
 
-/// Stands for an answer that is on its way.
+/// Identifies a deferred result.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub struct Ticket(pub u64);
 
@@ -56,7 +56,7 @@ pub struct StoreConfig {
     pub shards: usize,
 }
 
-/// A stretch of one partition in (token, key) order.
+/// A range of one partition in (token, key) order.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Page {
     /// Keys with their records, tombstones and expired ones included.
@@ -80,14 +80,14 @@ impl Store {
         Store { config, keyspaces: BTreeMap::new(), newest: Timestamp(0) }
     }
 
-    /// What this store holds.
+    /// Its configuration.
     pub fn config(&self) -> StoreConfig {
         self.config
     }
 
     /// Merges `incoming` into `key`'s record; `token` is the key's.
     ///
-    /// Copies the record into memory that is there already, but for one of thousands; a large one is allocated.
+    /// Copies the record into the slab. Allocates once in thousands of calls, and for each large record.
     pub fn apply(
         &mut self,
         keyspace: KeyspaceId,
@@ -98,7 +98,7 @@ impl Store {
         self.apply_view(keyspace, token, key, incoming.view())
     }
 
-    /// [`Store::apply`] for a record whose value lies in the caller's buffer.
+    /// [`Store::apply`] for a borrowed record.
     pub fn apply_view(
         &mut self,
         keyspace: KeyspaceId,
@@ -110,11 +110,11 @@ impl Store {
         debug_assert_eq!(token, Token::of(key, self.config.hash_seed), "the token of another key");
         self.newest = self.newest.max(incoming.version.timestamp).max(incoming.expiry.version.timestamp);
         let config = self.config;
-        Access::Ready(self.keyspace(keyspace).apply(slot, Place { token, key }, incoming, config))
+        Access::Ready(self.keyspace(keyspace).apply(slot, HashedKey { token, key }, incoming, config))
     }
 
-    /// Deletes everything of `keyspace` that was stamped up to `mark`, whatever comes later with such a stamp included;
-    /// unchanged if that is so already. O(1): hidden at once, freed by [`Store::sweep`].
+    /// Deletes all records of `keyspace` up to `mark`, including those that arrive later. Idempotent. O(1): records are
+    /// hidden at once and freed by [`Store::sweep`].
     ///
     /// From then on each key that holds nothing newer reads as a tombstone of the mark's version; pages leave it out.
     pub fn truncate(&mut self, keyspace: KeyspaceId, mark: TruncationMark) -> Merge {
@@ -130,8 +130,7 @@ impl Store {
     /// Frees records that a truncation has hidden, until about `records_max` were looked at (one partition at least);
     /// whether more may be left.
     ///
-    /// About 0.2 µs per record. Until all is done, [`Store::stats`] leaves out what outlived the truncation and was not
-    /// come to yet.
+    /// About 0.2 µs per record. Until it is done, [`Store::stats`] omits the surviving records of unswept buckets.
     pub fn sweep(&mut self, records_max: usize) -> bool {
         let config = self.config;
         let mut left = records_max;
@@ -160,11 +159,10 @@ impl Store {
         self.keyspaces.get(&keyspace).map_or(Timestamp(0), |keyspace| keyspace.newest)
     }
 
-    /// Brings what applies to `places` will touch into the processor's cache, if it is there at all: changes nothing.
+    /// Prefetches the records at `places` into the CPU cache; changes nothing.
     ///
-    /// A record lies three dependent cache misses away (bucket, table, record). Asked for one after the other they
-    /// cost more than the rest of an apply; asked for level by level, those of different places overlap. Worth it
-    /// from a handful of places on, for at most a few dozen.
+    /// A lookup is three dependent cache misses (bucket, table, record), which cost more than the rest of an apply. Loading
+    /// level by level overlaps the misses of different keys. Useful for a handful to a few dozen keys.
     pub fn read_ahead(&self, places: impl Iterator<Item = (KeyspaceId, Token)> + Clone) {
         let buckets = places.filter_map(|(keyspace, token)| {
             let (bucket, records) = self.bucket(keyspace, token.partition())?;
@@ -178,19 +176,19 @@ impl Store {
         }
     }
 
-    /// `key`'s record, tombstone or expired as it may be; one allocation, for the value.
+    /// `key`'s record, even if it is a tombstone or expired; one allocation, for the value.
     pub fn read(&self, keyspace: KeyspaceId, token: Token, key: &[u8]) -> Access<Option<Record>> {
         Access::Ready(self.find(keyspace, token, key).map(RecordRef::to_record))
     }
 
-    /// [`Store::read`] without a copy: for those who need the version or a digest only.
+    /// [`Store::read`] without a copy: for callers that need the version or a digest only.
     pub fn view(&self, keyspace: KeyspaceId, token: Token, key: &[u8]) -> Access<Option<RecordRef<'_>>> {
         Access::Ready(self.find(keyspace, token, key))
     }
 
     fn find(&self, keyspace: KeyspaceId, token: Token, key: &[u8]) -> Option<RecordRef<'_>> {
         let slot = self.slot(token.partition());
-        self.keyspaces.get(&keyspace)?.read(slot, Place { token, key })
+        self.keyspaces.get(&keyspace)?.read(slot, HashedKey { token, key })
     }
 
     /// At most `limit` records from `start` on, in (token, key) order, until keys and values pass
@@ -221,13 +219,13 @@ impl Store {
         self.bucket(keyspace, partition).map_or(0, |(bucket, _)| bucket.len())
     }
 
-    /// The digest of one bucket, kept up to date by every apply. O(1), but while a truncation is being swept.
+    /// The digest of one bucket, kept up to date by every apply. O(1), except while a truncation is being swept.
     pub fn digest(&self, keyspace: KeyspaceId, partition: PartitionId) -> BucketDigest {
         let (bucket, mark) = (self.bucket(keyspace, partition), self.truncation(keyspace));
         bucket.map(|(bucket, records)| bucket.digest(records, mark)).unwrap_or_default()
     }
 
-    /// The same digest, computed again from the records: what a scrub compares it with.
+    /// The same digest, recomputed from the records, for scrubbing.
     pub fn recomputed_digest(&self, keyspace: KeyspaceId, partition: PartitionId) -> BucketDigest {
         let (bucket, mark) = (self.bucket(keyspace, partition), self.truncation(keyspace));
         bucket.map(|(bucket, records)| bucket.recomputed_digest(records, mark)).unwrap_or_default()
@@ -238,12 +236,12 @@ impl Store {
         self.keyspaces.iter().map(|(&id, keyspace)| (id, keyspace.counts.totals))
     }
 
-    /// How many records with a value expire, those included that have, by keyspace as in [`Store::stats`]. O(keyspaces).
+    /// The number of values with an expiry, past or future, by keyspace as in [`Store::stats`]. O(keyspaces).
     pub fn expiring(&self) -> impl Iterator<Item = (KeyspaceId, u64)> {
         self.keyspaces.iter().map(|(&id, keyspace)| (id, keyspace.counts.expiring))
     }
 
-    /// Packed records of this shard's `slot`-th partition, without what is deleted by a truncation; `None` behind the last.
+    /// Packed records of this shard's `slot`-th partition, without truncated ones; `None` past the last partition.
     pub(crate) fn packed(
         &self,
         keyspace: KeyspaceId,
@@ -271,7 +269,7 @@ impl Store {
     }
 }
 
-/// A key with what `mark` leaves of its record, which is not all hidden.
+/// The key and the visible part of a record that `mark` does not hide completely.
 fn entry(packed: &[u8], mark: Option<TruncationMark>) -> (Bytes, Record) {
     let (key, record) = packed::unpack(packed);
     (Bytes::copy_from_slice(key), mark.and_then(|mark| mark.over(record)).unwrap_or(record).to_record())

@@ -1,7 +1,6 @@
-//! What two replicas compare when the digests of their copies of a partition differ: ranges first, then keys.
+//! Range digests and key listings, which replicas compare when their bucket digests differ.
 //!
-//! Both are computed when asked for, over the records written up to a timestamp: what is on its way to the replicas is no
-//! difference.
+//! Both are computed on demand, over the records up to a timestamp, so that writes in flight are not differences.
 
 use bytes::Bytes;
 use quorate_types::{AsOf, BucketId, Cut, ListedKey, RecordRef, Token};
@@ -35,7 +34,7 @@ impl Store {
         digests
     }
 
-    /// The next keys of a bucket's `range`, behind `after`, at most `limit` and one at least; over the same records.
+    /// The next keys of a bucket's `range`, following `after`, at most `limit` and one at least; over the same records.
     ///
     /// Reads every record of the bucket.
     pub fn listing(
@@ -67,7 +66,7 @@ impl Store {
     ) -> impl Iterator<Item = (Token, &[u8], RecordRef<'_>)> {
         let mark = self.truncation(keyspace);
         let held = self.bucket(keyspace, partition).into_iter();
-        let records = held.flat_map(move |(bucket, records)| bucket.shown(records, mark));
+        let records = held.flat_map(move |(bucket, records)| bucket.visible(records, mark));
         let included = records.filter(move |(_, record)| as_of.includes(*record));
         included.map(|(key, record)| (Token::of(key, self.config().hash_seed), key, record))
     }

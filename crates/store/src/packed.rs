@@ -1,4 +1,4 @@
-//! A record and its key in one run of bytes: what a bucket holds, and what the log, checkpoints and hints carry.
+//! The packed encoding of a key and record, used in buckets, the log, checkpoints and hints.
 //!
 //! ```text
 //! flags u8 | version 12 | [expiry version 12] | [expires at u64] | key length varint | key | value to the end
@@ -7,7 +7,7 @@
 //! Invariants:
 //! - integers are little-endian, a version is its timestamp (u64) and node (u32);
 //! - the expiry's version is written only when it differs from the value's, its time only when there is one;
-//! - parsing any bytes never panics; what [`write`] wrote, [`parse`] gives back.
+//! - parsing any bytes never panics; [`parse`] is the inverse of [`write`].
 
 use bytes::BufMut;
 use quorate_types::limits::{KEY_BYTES_MAX, VALUE_BYTES_MAX};
@@ -45,7 +45,7 @@ pub(crate) fn write(out: &mut impl BufMut, key: &[u8], record: RecordRef<'_>) {
     out.put_slice(record.value.unwrap_or_default());
 }
 
-/// Keeps `record` under `key` in `slab`; the slot's note is the cell in which it dies.
+/// Stores `record` under `key` in `slab`; the slot's note is its cell of the timing wheel.
 pub(crate) fn insert(slab: &mut Slab, key: &[u8], record: RecordRef<'_>) -> Slot {
     let mut slot = slab.insert(len(key, record), |mut out| write(&mut out, key, record));
     slot.set_note(due::cell_of(record));

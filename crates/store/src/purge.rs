@@ -1,8 +1,8 @@
-//! Purges: dropping what is dead, and not taking it back.
+//! Purges: dropping dead records without letting late writes resurrect them.
 //!
 //! Invariants:
-//! - what a purge drops depends on the records and its timestamp alone: replicas that hold the same drop the same;
-//! - a purge seals its partition first: a write that may be older than what was dropped is told from one that is not.
+//! - a purge depends only on the records and its timestamp, so equal replicas drop the same records;
+//! - a purge first seals its partition, so that writes which may be older than a dropped record can be detected.
 
 use quorate_types::{BucketId, KeyspaceId, PartitionId, Timestamp, Token, Version};
 
@@ -12,8 +12,8 @@ use crate::log::PartitionMark;
 use crate::memory::{Store, StoreConfig};
 
 impl Store {
-    /// Drops from a partition what is dead through `through` ([`quorate_types::RecordRef::dead_from`]), and gives its memory
-    /// back; how many records. Seals the partition up to `through`.
+    /// Seals a partition up to `through` and frees the records that are dead by then
+    /// ([`quorate_types::RecordRef::dead_from`]); returns their number.
     ///
     /// Passes over each record, at about 1 ns, and reads those that may be dead.
     pub fn purge(&mut self, keyspace: KeyspaceId, partition: PartitionId, through: Timestamp) -> usize {
@@ -62,13 +62,13 @@ impl Store {
         })
     }
 
-    /// Whether a value or deletion of `version` comes too late for `key`: it lies at or below the seal, and the key holds
-    /// nothing as new that is there to stay. What replaced it may have been purged, or will be.
+    /// Whether a write of `version` is too late for `key`: it is at or below the seal, and the key has no record at least
+    /// as new that survives the purge. The record that superseded it may be purged.
     ///
-    /// A newer expiry of an old value is judged by the value: `version` is [`quorate_types::Record::version`].
+    /// For a newer expiry of an old value, pass the value's [`quorate_types::Record::version`].
     pub fn is_sealed(&self, keyspace: KeyspaceId, token: Token, key: &[u8], version: Version) -> bool {
         let sealed = self.sealed(keyspace, token.partition());
-        // What a truncation deletes it deletes for good: it is taken, and changes nothing.
+        // A truncation is permanent, so a write below its mark is accepted and changes nothing.
         let is_truncated = || self.truncation(keyspace).is_some_and(|mark| version.timestamp <= mark.0);
         version.timestamp <= sealed && !is_truncated() && {
             let held = self.view(keyspace, token, key).ready().flatten();
@@ -83,8 +83,8 @@ impl Store {
         self.bucket(keyspace, partition).is_some_and(|(bucket, _)| bucket.is_due(through))
     }
 
-    /// The first partition from `from` on of which something may be dead through `through`. O(partitions passed over);
-    /// no record is read, so a partition may turn out to have nothing to purge, and is not named again before it may.
+    /// The first partition from `from` on that may have dead records at `through`. O(partitions skipped). No record is
+    /// read, so the purge may find nothing; the partition is then not returned until it is due again.
     pub fn next_due(
         &self,
         keyspace: KeyspaceId,
@@ -98,9 +98,9 @@ impl Store {
         Some(PartitionId((due * shards + shard) as u16))
     }
 
-    /// Whatever was dead before has left a keyspace; [`Timestamp`]'s largest value: nothing in it dies. O(partitions).
+    /// No record of the keyspace is dead before this time; the largest [`Timestamp`] if none ever is. O(partitions).
     ///
-    /// Coarse: it may lie a minute or more before the death of the oldest record.
+    /// Approximate: it may be early by a minute or more.
     pub fn dead_since(&self, keyspace: KeyspaceId) -> Timestamp {
         let buckets = self.keyspaces.get(&keyspace).into_iter().flat_map(|keyspace| &keyspace.buckets);
         buckets.map(|bucket| bucket.due).min().unwrap_or(NEVER)
@@ -108,7 +108,7 @@ impl Store {
 
     /// How many values of each keyspace have expired at `wall_ms` and are held still, in the order of [`Store::stats`].
     ///
-    /// One counts from 1 s after its end, or 1/32 of its time to live. O(different ends that have passed).
+    /// A value counts from 1 s, or 1/32 of its TTL, after its expiry. O(distinct past expiry times).
     pub fn expired(&self, wall_ms: u64) -> impl Iterator<Item = (KeyspaceId, u64)> {
         self.keyspaces.iter().map(move |(&id, keyspace)| (id, keyspace.counts.expiries.expired(wall_ms)))
     }

@@ -18,11 +18,11 @@ const STEP_BYTES: usize = 8;
 /// Records up to this size share chunks; a larger one has an allocation of its own.
 const SHARED_BYTES_MAX: usize = 1024;
 
-/// Where a record lies. Six bytes, for there is one per record.
+/// A record's address. Only six bytes, because there is one per record.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) struct Slot {
     index: [u8; 4],
-    /// The lower bits: its length; 0: it has an allocation of its own, which knows. The upper: see [`Self::note`].
+    /// Low bits: the length, or 0 for a separate allocation. High bits: [`Self::note`].
     len: [u8; 2],
 }
 
@@ -45,7 +45,7 @@ impl Slot {
         usize::from(u16::from_le_bytes(self.len) & ((1 << LEN_BITS) - 1))
     }
 
-    /// Five bits of the owner's; 0 at first.
+    /// Five bits for the caller's use; initially 0.
     pub fn note(self) -> u8 {
         (u16::from_le_bytes(self.len) >> LEN_BITS) as u8
     }
@@ -61,7 +61,6 @@ impl Slot {
     }
 }
 
-/// See the module.
 pub(crate) struct Slab {
     /// By size: the n-th has slots of n × [`STEP_BYTES`].
     shared: Box<[SizeClass]>,
@@ -104,7 +103,7 @@ impl Slab {
         }
     }
 
-    /// Removes the record at `slot`. If another one was moved into its place, its owner must be told.
+    /// Removes the record at `slot`. If another one was moved into its place, the caller must update its slot.
     pub fn remove(&mut self, slot: Slot) -> Option<Moved<'_>> {
         let to = slot.index();
         let (from, bytes) = match slot.class() {
@@ -123,17 +122,17 @@ impl Slab {
 pub(crate) struct Moved<'a> {
     from: Slot,
     to: [u8; 4],
-    /// The record, perhaps with a few bytes behind its end.
+    /// The record, possibly followed by padding.
     pub bytes: &'a [u8],
 }
 
 impl Moved<'_> {
-    /// Whether `slot` is where the record lay.
+    /// Whether `slot` is the record's old address.
     pub fn was_at(&self, slot: Slot) -> bool {
         slot.index == self.from.index && slot.class() == self.from.class()
     }
 
-    /// Has `slot`, where the record lay, say where it lies now.
+    /// Updates `slot` to the record's new address.
     pub fn follow(&self, slot: &mut Slot) {
         slot.index = self.to;
     }
@@ -169,26 +168,26 @@ impl SizeClass {
         index
     }
 
-    fn place(&self, index: usize) -> (usize, usize) {
+    fn locate(&self, index: usize) -> (usize, usize) {
         let chunk = ((u128::from(self.reciprocal) * index as u128) >> 64) as usize;
         (chunk, (index - chunk * self.slots_per_chunk as usize) * self.slot_bytes)
     }
 
     fn slot(&self, index: usize) -> &[u8] {
-        let (chunk, at) = self.place(index);
+        let (chunk, at) = self.locate(index);
         &self.chunks[chunk][at..at + self.slot_bytes]
     }
 
     fn slot_mut(&mut self, index: usize) -> &mut [u8] {
-        let (chunk, at) = self.place(index);
+        let (chunk, at) = self.locate(index);
         &mut self.chunks[chunk][at..at + self.slot_bytes]
     }
 
-    /// Removes a slot by moving the last one there: the last one's index, and what lies there now.
+    /// Removes a slot by moving the last one there; returns the last one's old index and its bytes.
     fn swap_remove(&mut self, index: usize) -> (usize, &[u8]) {
         self.len -= 1;
         let last = self.len;
-        let ((from_chunk, from), (to_chunk, to)) = (self.place(last), self.place(index));
+        let ((from_chunk, from), (to_chunk, to)) = (self.locate(last), self.locate(index));
         if from_chunk == to_chunk {
             self.chunks[to_chunk].copy_within(from..from + self.slot_bytes, to);
         } else {
@@ -243,7 +242,7 @@ mod tests {
             let last = u32::MAX as usize / per_chunk * per_chunk;
             for index in [0, 1, per_chunk - 1, per_chunk, per_chunk + 1, last - 1, last, u32::MAX as usize] {
                 let wanted = (index / per_chunk, index % per_chunk * class.slot_bytes);
-                assert_eq!(class.place(index), wanted, "slots of {} bytes", class.slot_bytes);
+                assert_eq!(class.locate(index), wanted, "slots of {} bytes", class.slot_bytes);
             }
         }
     }

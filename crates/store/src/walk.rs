@@ -1,7 +1,7 @@
 //! The walk of a checkpoint: all records of one shard, slice by slice, while writes go on.
 //!
 //! Fuzzy by design: a record that was there when the walk began and did not change is in exactly one slice; one
-//! that changes during the walk is in it with its old or new state, and its change is in the log behind the
+//! that changes during the walk is in it with its old or new state, and its change is in the log after the
 //! replay point. Merging the log on top gives the present state either way.
 
 use bytes::BufMut;
@@ -12,7 +12,7 @@ use crate::disk::SLICE_BYTES_MAX;
 use crate::memory::Store;
 use crate::packed;
 
-/// Where a walk stands: behind `after` in the `slot`-th partition of `keyspace`.
+/// The position of a walk: past the key `after` in the `slot`-th partition of `keyspace`.
 #[derive(Clone, Debug)]
 pub struct Walk {
     keyspace: KeyspaceId,
@@ -55,7 +55,7 @@ impl Walk {
         *self = Walk { keyspace: next.unwrap_or(self.keyspace), slot: 0, after: None, done: next.is_none() };
     }
 
-    /// Appends from the present partition and steps on.
+    /// Appends records of the current partition and advances.
     fn take(&mut self, store: &Store, out: &mut Vec<u8>, bytes_max: usize) {
         let bounds = Bounds { start: self.after.as_deref().into(), limit: usize::MAX, bytes_max };
         let Some((records, done)) = store.packed(self.keyspace, self.slot, bounds) else {

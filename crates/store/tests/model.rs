@@ -382,7 +382,7 @@ fn in_one_partition(count: usize) -> Vec<Vec<u8>> {
 }
 
 #[test]
-fn a_late_write_is_told_from_one_that_the_key_still_knows() {
+fn a_sealed_write_is_too_late_unless_the_key_still_has_it() {
     let at = |t| Version::new(Timestamp(t), NodeId(1));
     let mut stores = stores(1);
     let keys = in_one_partition(4);

@@ -1,4 +1,4 @@
-//! A connection as its owner sees it: frames come out of a source, frames go into a sink.
+//! A connection: a source of incoming frames and a sink for outgoing ones.
 //!
 //! Invariants:
 //! - a sink's queue is bounded in bytes; when it is full the frame is refused at once, never waited for;
@@ -13,33 +13,33 @@ use bytes::Bytes;
 
 use crate::{SendError, TransportError};
 
-/// A way to reach others: TCP or memory.
+/// Opens connections, over TCP or in memory.
 #[async_trait]
 pub trait Transport: Send + Sync {
-    /// A connection to `addr` (`host:port`), not yet greeted.
+    /// A connection to `addr` (`host:port`), before the handshake.
     async fn dial(&self, addr: &str) -> Result<Connection, TransportError>;
 
-    /// Takes connections to `addr`; port 0 takes any free one.
+    /// Listens on `addr`; port 0 picks a free one.
     async fn listen(&self, addr: &str) -> Result<Box<dyn Listener>, TransportError>;
 }
 
-/// Takes connections.
+/// Accepts connections.
 #[async_trait]
 pub trait Listener: Send + Sync {
-    /// Where it listens, with the port that was taken.
+    /// The bound address, with the actual port.
     fn local_addr(&self) -> String;
 
-    /// The next connection, not yet greeted. Cancel-safe.
+    /// The next connection, before the handshake. Cancel-safe.
     async fn accept(&self) -> Result<Connection, TransportError>;
 }
 
 /// Both directions to one other process.
 pub struct Connection {
-    /// What it sends.
+    /// Incoming frames.
     pub source: Box<dyn FrameSource>,
-    /// What we send.
+    /// Outgoing frames.
     pub sink: FrameSink,
-    /// Who it is, for messages.
+    /// The remote address, for messages.
     pub peer_addr: String,
 }
 
@@ -66,7 +66,7 @@ impl Connection {
     }
 }
 
-/// A connection on its way from one thread to another.
+/// A connection being moved to another thread.
 pub struct Detached(Box<dyn FnOnce() -> Result<Connection, TransportError> + Send>);
 
 impl Detached {
@@ -97,31 +97,30 @@ pub(crate) trait Sink: Send + Sync {
 
 impl FrameSink {
     /// Sends `frame`, as [`FrameWriter::finish`](quorate_wire::FrameWriter::finish) gave it: at once if the socket
-    /// takes it, from the queue otherwise. An empty frame is nothing to send.
+    /// takes it, from the queue otherwise. An empty frame is ignored.
     ///
     /// # Errors
-    /// [`SendError::Full`]: it was not taken, the connection goes on. [`SendError::Closed`]: it is over.
+    /// [`SendError::Full`]: the frame was refused, the connection stays open. [`SendError::Closed`]: it is closed.
     pub fn try_send(&self, frame: Bytes) -> Result<(), SendError> {
         if frame.is_empty() { Ok(()) } else { self.0.try_send(frame) }
     }
 
-    /// Bytes that were taken and not yet given to the system.
+    /// Bytes accepted and not yet written to the socket.
     pub fn queued_bytes(&self) -> usize {
         self.0.queued_bytes()
     }
 
-    /// Sends what is queued, then closes the connection in order. Nothing is received or taken any more.
+    /// Sends the queued frames, then closes gracefully. Nothing more is received or accepted.
     pub fn close(&self) {
         self.0.close();
     }
 
-    /// Closes the connection at once: what is queued is lost, the other side sees a reset (as soon as source and
-    /// sinks are dropped).
+    /// Closes at once and drops queued frames. The peer sees a reset when source and sinks are dropped.
     pub fn reset(&self) {
         self.0.reset();
     }
 
-    /// Waits until nothing is queued or the connection is over. Cancel-safe.
+    /// Waits until nothing is queued or the connection is closed. Cancel-safe.
     pub async fn flushed(&self) {
         self.0.flushed().await;
     }

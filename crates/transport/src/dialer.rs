@@ -12,37 +12,42 @@ use crate::{Connection, Redial, RedialOptions, Transport, TransportError};
 
 /// Keeps dialling one address.
 ///
-/// Every failure is reported at once, before the wait for the next attempt begins. What counts as success is the
-/// caller's matter, after the handshake: [`Self::succeeded`].
+/// Every failure is reported before the backoff begins. The caller calls [`Self::succeeded`] after the handshake.
 pub struct Dialer {
     transport: Arc<dyn Transport>,
     addr: String,
     redial: Redial,
-    chance: ChaCha8Rng,
-    nudge: Nudge,
+    rng: ChaCha8Rng,
+    handle: RedialHandle,
     start: Instant,
 }
 
-/// Urges a [`Dialer`] from elsewhere: the peer showed life. Cheap to clone.
+/// Ends the backoff of a [`Dialer`] from another task, when the peer is known to be up. Cheap to clone.
 #[derive(Clone, Debug, Default)]
-pub struct Nudge(Arc<Notify>);
+pub struct RedialHandle(Arc<Notify>);
 
-impl Nudge {
-    /// Dial soon, if you are waiting.
-    pub fn nudge(&self) {
+impl RedialHandle {
+    /// Ends the current backoff: see [`Redial::redial_now`].
+    pub fn redial_now(&self) {
         self.0.notify_one();
+    }
+
+    /// The former name of [`Self::redial_now`].
+    #[deprecated = "renamed to `redial_now`"]
+    pub fn nudge(&self) {
+        self.redial_now();
     }
 }
 
 impl Dialer {
-    /// A dialler of `addr`; `seed` is what its jitter is drawn from and should differ between diallers.
+    /// A dialler of `addr`; `seed` seeds its jitter and should differ between diallers.
     pub fn new(transport: Arc<dyn Transport>, addr: String, options: RedialOptions, seed: u64) -> Dialer {
         Dialer {
             transport,
             addr,
             redial: Redial::new(options),
-            chance: ChaCha8Rng::seed_from_u64(seed),
-            nudge: Nudge::default(),
+            rng: ChaCha8Rng::seed_from_u64(seed),
+            handle: RedialHandle::default(),
             start: Instant::now(),
         }
     }
@@ -52,14 +57,20 @@ impl Dialer {
         &self.addr
     }
 
-    /// What urges it.
-    pub fn nudger(&self) -> Nudge {
-        self.nudge.clone()
+    /// A handle that ends its backoff.
+    pub fn redial_handle(&self) -> RedialHandle {
+        self.handle.clone()
+    }
+
+    /// The former name of [`Self::redial_handle`].
+    #[deprecated = "renamed to `redial_handle`"]
+    pub fn nudger(&self) -> RedialHandle {
+        self.redial_handle()
     }
 
     /// Waits until a dial is due, dials, and reports. An earlier connection counts as lost.
     ///
-    /// Cancel-safe: a dial that was on counts as failed.
+    /// Cancel-safe: a cancelled dial counts as failed.
     pub async fn next(&mut self) -> Result<Connection, TransportError> {
         self.give_up_current();
         self.until_due().await;
@@ -71,15 +82,15 @@ impl Dialer {
         dialled
     }
 
-    /// The last connection was greeted and welcomed.
+    /// Reports that the last connection's handshake succeeded.
     pub fn succeeded(&mut self) {
         self.redial.succeeded(self.now());
     }
 
     fn give_up_current(&mut self) {
         if self.redial.next_at().is_none() {
-            let (now, chance) = (self.now(), self.chance.next_u64());
-            self.redial.failed(now, chance);
+            let (now, jitter) = (self.now(), self.rng.next_u64());
+            self.redial.failed(now, jitter);
         }
     }
 
@@ -88,7 +99,7 @@ impl Dialer {
             let due = self.start + at.since(Mono(0));
             tokio::select! {
                 biased;
-                () = self.nudge.0.notified() => self.redial.nudge(self.now()),
+                () = self.handle.0.notified() => self.redial.redial_now(self.now()),
                 () = tokio::time::sleep_until(due) => {}
             }
         }

@@ -9,7 +9,7 @@ use thiserror::Error;
 /// Why a connection failed.
 ///
 /// Frames that were accepted by [`FrameSink::try_send`](crate::FrameSink::try_send) before it may or may not have
-/// arrived; frames that were received before it are complete and sound.
+/// arrived; frames that were received before it are complete and valid.
 #[derive(Debug, Error)]
 #[non_exhaustive]
 pub enum TransportError {
@@ -67,7 +67,7 @@ pub enum TransportError {
         /// The system's error.
         source: io::Error,
     },
-    /// The other side closed the connection in order: everything that it sent has been received.
+    /// The other side closed the connection gracefully: everything that it sent has been received.
     #[error("the peer closed the connection")]
     Closed,
     /// This side closed it.
@@ -92,7 +92,7 @@ pub enum TransportError {
     /// The peer sent an invalid frame.
     #[error("invalid data on the connection")]
     Wire {
-        /// What is wrong.
+        /// The decoding error.
         #[from]
         source: WireError,
     },
@@ -162,7 +162,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_name_that_is_not_known_is_told_from_an_address_of_the_wrong_form() {
+    fn an_unknown_host_and_a_malformed_address_have_different_messages() {
         let said = |source| TransportError::Address { addr: "n2:7381".to_owned(), source }.to_string();
         let unknown = io::Error::other("Name or service not known");
         assert_eq!(said(unknown), "address \"n2:7381\" can't be resolved: Name or service not known");

@@ -1,7 +1,7 @@
-//! The greeting: one small frame each way, before anything else, within a deadline.
+//! The handshake: one small frame each way, before anything else, within a deadline.
 //!
-//! The dialler calls [`greet`]; the listener calls [`receive_hello`], judges
-//! (see [`Host`](quorate_wire::Host)), and answers by [`welcome`] or [`refuse`].
+//! The dialler calls [`initiate`]. The listener calls [`receive_hello`], checks it with [`Host`](quorate_wire::Host), and
+//! replies with [`welcome`] or [`refuse`].
 
 use std::time::Duration;
 
@@ -12,17 +12,16 @@ use quorate_wire::{
 
 use crate::{Connection, TransportError};
 
-/// Says `hello` and waits for the answer.
+/// Sends `hello` and waits for the reply.
 ///
 /// # Errors
-/// Refused by the other side or by us (it is not the node that was dialled), silence beyond `within`, or no peer at
-/// all. The connection is of no use then: drop it.
-pub async fn greet(
+/// The peer refused, is the wrong node, speaks another protocol, or did not reply `within` the time. Drop the connection.
+pub async fn initiate(
     connection: &mut Connection,
     hello: &Hello,
     within: Duration,
 ) -> Result<Welcome, TransportError> {
-    let (welcome, other_ring) = greet_peer(connection, hello, within).await?;
+    let (welcome, other_ring) = initiate_peer(connection, hello, within).await?;
     match (other_ring, &hello.role) {
         (Some(ring), Role::Peer { ring_hash, .. }) => {
             let refusal = HandshakeRefusal::RingMismatch { ours: ring.hash, theirs: *ring_hash };
@@ -32,8 +31,8 @@ pub async fn greet(
     }
 }
 
-/// As [`greet`], for a node that can do with a peer whose ring is another one: then it comes with the welcome.
-pub async fn greet_peer(
+/// As [`initiate`], but accepts a peer with a different ring, and returns that ring.
+pub async fn initiate_peer(
     connection: &mut Connection,
     hello: &Hello,
     within: Duration,
@@ -41,23 +40,23 @@ pub async fn greet_peer(
     send(connection, hello)?;
     let reply = match first_message(connection, within).await? {
         Message::HelloReply(reply) => reply,
-        other => return Err(unexpected(&other, "the answer to a hello")),
+        other => return Err(unexpected(&other, "a handshake reply")),
     };
-    let judged = match reply {
+    let checked = match reply {
         HelloReply::Welcome(welcome) => hello.accept(welcome).map(|welcome| (welcome, None)),
         HelloReply::OtherRing(welcome, ring) => hello.accept(welcome).map(|welcome| (welcome, Some(ring))),
         HelloReply::Refused(refusal) => Err(refusal),
     };
-    judged.map_err(|refusal| TransportError::HandshakeRefused {
+    checked.map_err(|refusal| TransportError::HandshakeRefused {
         peer_addr: connection.peer_addr.clone(),
         refusal,
     })
 }
 
-/// What the dialler says first.
+/// Receives the dialler's handshake.
 ///
 /// # Errors
-/// Garbage, another message, or silence beyond `within`. There is nobody to answer: drop the connection.
+/// Invalid data, another message, or a timeout. Drop the connection without a reply.
 pub async fn receive_hello(connection: &mut Connection, within: Duration) -> Result<Hello, TransportError> {
     match first_message(connection, within).await? {
         Message::Hello(hello) => Ok(hello),
@@ -65,12 +64,12 @@ pub async fn receive_hello(connection: &mut Connection, within: Duration) -> Res
     }
 }
 
-/// Answers that the dialler may come in.
+/// Accepts the handshake.
 pub fn welcome(connection: &Connection, welcome: Welcome) -> Result<(), TransportError> {
     send(connection, &HelloReply::Welcome(welcome))
 }
 
-/// The same; with our ring if that is not the dialler's.
+/// Accepts the handshake with the result of [`Host::check_peer_hello`](quorate_wire::Host::check_peer_hello).
 pub fn welcome_peer(
     connection: &Connection,
     (welcome, ours): (Welcome, Option<PeerRing>),
@@ -82,7 +81,7 @@ pub fn welcome_peer(
     send(connection, &reply)
 }
 
-/// Answers that it may not, and closes the connection. The refusal reaches it as far as the network allows.
+/// Refuses the handshake (best effort) and closes the connection.
 pub fn refuse(connection: &Connection, refusal: HandshakeRefusal) -> Result<(), TransportError> {
     let sent = send(connection, &HelloReply::Refused(refusal));
     connection.sink.close();
@@ -107,4 +106,24 @@ async fn first_message(connection: &mut Connection, within: Duration) -> Result<
 
 fn unexpected(message: &Message, expected: &'static str) -> TransportError {
     WireError::Unexpected { kind: message.kind(), expected }.into()
+}
+
+/// The former name of [`initiate`].
+#[deprecated = "renamed to `initiate`"]
+pub async fn greet(
+    connection: &mut Connection,
+    hello: &Hello,
+    within: Duration,
+) -> Result<Welcome, TransportError> {
+    initiate(connection, hello, within).await
+}
+
+/// The former name of [`initiate_peer`].
+#[deprecated = "renamed to `initiate_peer`"]
+pub async fn greet_peer(
+    connection: &mut Connection,
+    hello: &Hello,
+    within: Duration,
+) -> Result<(Welcome, Option<PeerRing>), TransportError> {
+    initiate_peer(connection, hello, within).await
 }

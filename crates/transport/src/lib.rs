@@ -1,6 +1,6 @@
-//! How frames get from one process to another: one trait, over TCP and over a network in memory with faults.
+//! Frame transport between processes: one trait, over TCP and over an in-memory network with faults.
 //!
-//! It moves frames as [`quorate_wire`] makes them and knows nothing of what is in them but the greeting. It does not
+//! It carries [`quorate_wire`] frames and decodes only the handshake. It does not
 //! encrypt, does not resend, and promises no order beyond what its network keeps.
 //!
 //! ```
@@ -39,13 +39,13 @@
 //! let answering = async {
 //!     let mut far = listener.accept().await?;
 //!     let hello = handshake::receive_hello(&mut far, within).await?;
-//!     match host.judge(&hello, SessionId(1)) {
+//!     match host.check_hello(&hello, SessionId(1)) {
 //!         Ok(welcome) => handshake::welcome(&far, welcome)?,
 //!         Err(refusal) => handshake::refuse(&far, refusal)?,
 //!     }
 //!     Ok::<_, quorate_transport::TransportError>(far)
 //! };
-//! let (welcome, far) = tokio::join!(handshake::greet(&mut near, &hello, within), answering);
+//! let (welcome, far) = tokio::join!(handshake::initiate(&mut near, &hello, within), answering);
 //! assert_eq!(welcome?.node, NodeId(2));
 //! // Now frames: near.sink.try_send(frame), far?.source.recv(&mut frames).
 //! # far?;
@@ -56,11 +56,11 @@
 //! # Guaranteed
 //! - Sending never waits: a frame is written, queued within a bound in bytes, or refused.
 //! - A receiver gets whole frames within the size limit, all that one read gave at once; cancelling it loses nothing.
-//! - An end says what it was: refused, silent, closed in order, broken, stalled, no frame.
+//! - Errors distinguish refusal, timeout, graceful close, connection loss, stall and invalid data.
 //! - [`memory::Network`] gives the same deliveries for the same seed and calls, and accounts for every frame.
 //!
 //! # Not guaranteed
-//! - That what was taken has arrived: only an answer says so.
+//! - Delivery of an accepted frame: only a reply proves it.
 //! - Order, exactly once, or arrival over [`memory`]: that is what it is for. The protocols above must not assume them.
 //!
 //! Sources: mini-redis and chitchat (an in-memory transport that still encodes every message); Brooker, Exponential
@@ -77,7 +77,11 @@ mod redial;
 mod tcp;
 
 pub use connection::{Connection, Detached, FrameSink, FrameSource, Listener, Transport};
-pub use dialer::{Dialer, Nudge};
+pub use dialer::{Dialer, RedialHandle};
 pub use error::{SendError, TransportError};
 pub use redial::{Redial, RedialOptions};
 pub use tcp::{Tcp, TcpOptions};
+
+/// The former name of [`RedialHandle`].
+#[deprecated = "renamed to `RedialHandle`"]
+pub type Nudge = RedialHandle;

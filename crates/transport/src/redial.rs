@@ -1,7 +1,7 @@
-//! When to dial again: a pure machine, told the time and given its chance from outside.
+//! Reconnect backoff: a state machine that gets the time and random numbers from its caller.
 //!
 //! ```text
-//!            dialling                       failed                    due, nudged
+//!            dialling                       failed                    due
 //!   Idle ----------------> Dialling -----------------------> Waiting ------------> Dialling
 //!                             | succeeded                       ^
 //!                             v               lost              |
@@ -10,10 +10,9 @@
 //!
 //! Invariants:
 //! - the wait doubles from `first` to `max`, and each one is drawn from its upper half, so that many diallers of one
-//!   restarted node do not come at once (and none comes at once again);
-//! - a connection that held for `stable_after` forgets past failures; one that broke sooner does not, so that a peer
-//!   that accepts and hangs up is not hammered;
-//! - a nudge (somebody saw life) dials at once, but never sooner than `first` after the last attempt.
+//!   restarted node do not reconnect together (and none retries immediately);
+//! - only a connection that lasted `stable_after` resets the backoff, so a peer that accepts and closes is not flooded;
+//! - [`Redial::redial_now`] ends the wait, but never sooner than `first` after the last attempt.
 //!
 //! Source: Brooker, Exponential Backoff and Jitter (AWS Architecture Blog, 2015).
 
@@ -28,7 +27,7 @@ pub struct RedialOptions {
     pub first: Duration,
     /// The longest wait.
     pub max: Duration,
-    /// A connection that lived so long is worth a fresh start.
+    /// A connection that lasted this long resets the backoff.
     pub stable_after: Duration,
 }
 
@@ -50,7 +49,7 @@ enum State {
     Waiting { until: Mono },
 }
 
-/// The state of the dialling of one address.
+/// The reconnect state of one address.
 #[derive(Clone, Debug)]
 pub struct Redial {
     options: RedialOptions,
@@ -66,7 +65,7 @@ impl Redial {
         Redial { options, state: State::Idle, failures: 0, last_attempt: None }
     }
 
-    /// When to dial next; `None` while a dial or a connection is on.
+    /// When to dial next; `None` while dialling or connected.
     pub fn next_at(&self) -> Option<Mono> {
         match self.state {
             State::Idle => Some(Mono(0)),
@@ -86,20 +85,20 @@ impl Redial {
         self.state = State::Connected { since: now };
     }
 
-    /// It failed, or the connection was lost. `chance` is any random number; the same one gives the same wait.
-    pub fn failed(&mut self, now: Mono, chance: u64) {
+    /// It failed, or the connection was lost. `jitter` is any random number; the same one gives the same wait.
+    pub fn failed(&mut self, now: Mono, jitter: u64) {
         if let State::Connected { since } = self.state
             && now.since(since) >= self.options.stable_after
         {
             self.failures = 0;
         }
-        let wait = self.wait(chance);
+        let wait = self.wait(jitter);
         self.failures = self.failures.saturating_add(1);
         self.state = State::Waiting { until: now + wait };
     }
 
-    /// The peer showed life: do not wait for long any more.
-    pub fn nudge(&mut self, now: Mono) {
+    /// The peer is known to be up: resets the backoff and dials as soon as allowed.
+    pub fn redial_now(&mut self, now: Mono) {
         if let State::Waiting { until } = self.state {
             let earliest = self.last_attempt.map_or(now, |last| (last + self.options.first).max(now));
             self.failures = 0;
@@ -107,11 +106,17 @@ impl Redial {
         }
     }
 
-    fn wait(&self, chance: u64) -> Duration {
+    /// The former name of [`Self::redial_now`].
+    #[deprecated = "renamed to `redial_now`"]
+    pub fn nudge(&mut self, now: Mono) {
+        self.redial_now(now);
+    }
+
+    fn wait(&self, jitter: u64) -> Duration {
         let RedialOptions { first, max, .. } = self.options;
         let longest = first.saturating_mul(1 << self.failures.min(20)).min(max).max(first);
         let half = u64::try_from(longest.as_nanos() / 2).unwrap_or(u64::MAX / 2);
-        Duration::from_nanos(half + chance % (half + 1))
+        Duration::from_nanos(half + jitter % (half + 1))
     }
 }
 
@@ -175,31 +180,31 @@ mod tests {
     }
 
     #[test]
-    fn a_nudge_dials_at_once_but_not_sooner_than_the_first_wait_after_the_last_attempt() {
+    fn redial_now_keeps_the_minimum_interval_between_attempts() {
         let mut redial = Redial::new(options());
         let _ = [0, 1, 2, 3, 4].map(|i| longest_wait(&mut redial, at(1000 + i)));
-        redial.nudge(at(1010));
+        redial.redial_now(at(1010));
         assert_eq!(redial.next_at(), Some(at(1054)));
-        redial.nudge(at(2000));
-        assert_eq!(redial.next_at(), Some(at(1054)), "a nudge never delays");
+        redial.redial_now(at(2000));
+        assert_eq!(redial.next_at(), Some(at(1054)), "it never delays");
     }
 
     #[test]
-    fn a_nudge_means_nothing_to_a_dial_that_is_on() {
+    fn redial_now_does_not_affect_a_running_dial() {
         let mut redial = Redial::new(options());
         redial.dialling(at(1));
-        redial.nudge(at(2));
+        redial.redial_now(at(2));
         assert_eq!(redial.next_at(), None);
     }
 
     proptest! {
         #[test]
-        fn every_wait_is_in_the_upper_half_of_its_step(failures in 0u32..40, chance in any::<u64>()) {
+        fn every_wait_is_in_the_upper_half_of_its_step(failures in 0u32..40, jitter in any::<u64>()) {
             let mut redial = Redial::new(options());
             for _ in 0..failures {
                 redial.failed(at(0), 7);
             }
-            redial.failed(at(0), chance);
+            redial.failed(at(0), jitter);
             let step = (50u64 << failures.min(3)).min(400);
             let wait = redial.next_at().unwrap().since(at(0)).as_nanos() as u64;
             prop_assert!((step * MS / 2..=step * MS).contains(&wait), "{wait}");

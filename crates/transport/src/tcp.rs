@@ -3,7 +3,7 @@
 //! Invariants:
 //! - a frame is written by the calling task if nothing is queued, so that the usual case costs one system call and
 //!   no task switch; otherwise a task writes what is queued, many frames a call, and ends when the queue is empty;
-//! - a peer that takes nothing for `write_deadline` while bytes wait is cut off;
+//! - a peer that reads nothing for `write_deadline` while bytes are queued is disconnected;
 //! - the read buffer grows as bytes arrive, never by what a header claims.
 
 mod link;
@@ -28,10 +28,9 @@ use crate::{Connection, Listener, Transport, TransportError};
 pub struct TcpOptions {
     /// How long a dial may take.
     pub dial_timeout: Duration,
-    /// How long the other side may take nothing while bytes wait for it.
+    /// How long the peer may read nothing while bytes are queued.
     pub write_deadline: Duration,
-    /// Silence after which the system asks whether the other machine is still there; six such questions, a sixth of
-    /// it apart, unanswered end the connection.
+    /// Idle time before TCP keepalive probes start. Six unanswered probes, a sixth of it apart, end the connection.
     pub keepalive: Duration,
     /// Most bytes that wait to be sent on a connection; a single frame may exceed it when nothing else waits.
     pub link_queue_bytes_max: usize,
@@ -51,7 +50,7 @@ impl Default for TcpOptions {
     }
 }
 
-/// The network.
+/// The TCP transport.
 #[derive(Clone, Copy, Debug, Default)]
 pub struct Tcp {
     options: TcpOptions,
@@ -98,7 +97,7 @@ impl Listener for TcpAcceptor {
         loop {
             match self.listener.accept().await {
                 Ok((stream, peer)) => return connection(stream, peer.to_string(), self.options),
-                // The caller hung up while it waited: not our failure.
+                // An error of one pending connection, not of the listener.
                 Err(error) if matches!(error.kind(), ConnectionAborted | ConnectionReset | Interrupted) => {}
                 Err(source) => return Err(TransportError::Accept { source }),
             }
@@ -154,7 +153,7 @@ mod tests {
     use super::*;
 
     #[tokio::test]
-    async fn a_connection_sends_at_once_and_asks_after_long_silence() {
+    async fn a_connection_has_nodelay_and_keepalive() {
         let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
         let stream = TcpStream::connect(listener.local_addr().unwrap()).await.unwrap();
         prepare(&stream, TcpOptions::default()).unwrap();

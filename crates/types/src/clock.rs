@@ -5,11 +5,11 @@
 //!   *ceiling*, which is made durable ahead of use, and a restarted clock begins at the stored ceiling;
 //! - the low three bits of the counter are the shard's number, so shards of one node never issue the same stamp;
 //! - the clock never follows a peer further than `skew_max` beyond its own wall clock;
-//! - what must be newer than a version further ahead gets its stamp from [`FutureStamps`], and the clock stays where it
-//!   is. Both never issue the same stamp: the highest bit of the counter says whose it is.
+//! - a write that must supersede a version further ahead gets its timestamp from [`FutureStamps`], and the clock does not
+//!   move. The two never collide: the counter's highest bit marks the issuer.
 //!
-//! Source: Kulkarni et al., Logical Physical Clocks (2014). Bound: CASSANDRA-11991 (one node in the future
-//! infected the others through a max that was stored back).
+//! Source: Kulkarni et al., Logical Physical Clocks (2014). Bound: CASSANDRA-11991 (one fast clock advanced all others
+//! through a stored maximum).
 
 use std::time::Duration;
 
@@ -22,13 +22,13 @@ const SHARD_MASK: u64 = (1 << SHARD_BITS) - 1;
 /// Set in the stamps of [`FutureStamps`], and in no other.
 const FUTURE_BIT: u64 = 1 << 15;
 /// Bits of the generation in such a stamp, and of its number within the millisecond.
-const LIFE_BITS: u64 = 6;
-const COUNT_BITS: u64 = 15 - LIFE_BITS - SHARD_BITS;
+const GENERATION_BITS: u64 = 6;
+const COUNT_BITS: u64 = 15 - GENERATION_BITS - SHARD_BITS;
 
-/// A peer's stamp lies further ahead than this clock may follow. The clock did not move.
+/// A peer's timestamp is too far ahead. The clock did not move.
 #[derive(Clone, Copy, Debug, Error, PartialEq, Eq)]
 #[error(
-    "the stamp's clock is {theirs_ms} ms, ours is {ours_ms} ms: {} ms ahead, more than clock_skew_max = {skew_max_ms} ms",
+    "the timestamp is {theirs_ms} ms, our clock is {ours_ms} ms: {} ms ahead, more than clock_skew_max = {skew_max_ms} ms",
     theirs_ms - ours_ms
 )]
 pub struct ClockSkew {
@@ -44,7 +44,7 @@ pub struct ClockSkew {
 #[derive(Clone, Copy, Debug, Error, PartialEq, Eq)]
 #[error("no timestamp may be issued until the clock ceiling above {ceiling:?} is durable")]
 pub struct HlcExhausted {
-    /// The ceiling in force.
+    /// The current ceiling.
     pub ceiling: Timestamp,
 }
 
@@ -92,8 +92,8 @@ impl Hlc {
         Ok(())
     }
 
-    /// The ceiling to make durable now, if the one in force ends within half of `ahead`: the larger of clock and
-    /// wall, plus `ahead`. Ask once per turn; ask again only after [`Hlc::raise_ceiling`].
+    /// The ceiling to persist now, if the current one is within half of `ahead`: the larger of clock and wall time, plus
+    /// `ahead`. Call once per tick; after `Some`, not again before [`Hlc::raise_ceiling`].
     pub fn ceiling_wanted(&self, wall_ms: u64, ahead: Duration) -> Option<Timestamp> {
         let ahead = Timestamp::from_parts(u64::try_from(ahead.as_millis()).unwrap_or(u64::MAX >> 17), 0).0;
         let base = self.last.max(Timestamp::from_parts(wall_ms, 0).0);
@@ -111,32 +111,32 @@ impl Hlc {
     }
 }
 
-/// Stamps for writes that must be newer than a version which lies further ahead than the clock may follow.
+/// Timestamps for writes that must supersede a version too far ahead for the clock to follow.
 ///
-/// Each lies in the millisecond after that version, or is the next one after the last. Within one life of the process
-/// they increase. Nothing of them is made durable (a ceiling that far ahead would take the clock there at the next
-/// start); instead they hold low bits of the process's generation. So another life can only issue one again above the
-/// same version of the same key, if no replica that answers knows the first.
+/// Each is in the millisecond after that version, or follows the last one issued. They increase within one generation. They
+/// are not persisted (such a ceiling would advance the clock at the next start), but contain the low bits of the
+/// generation. So another generation can repeat one only above the same version of the same key, and only if no responding
+/// replica has the first.
 #[derive(Clone, Debug)]
 pub struct FutureStamps {
     last: u64,
-    /// What the counter's bits hold beside the count.
+    /// The counter's constant bits: flag, generation and shard.
     mark: u64,
 }
 
 impl FutureStamps {
-    /// Whether `stamp` is one of these, of any node, shard and life, and not a clock's.
+    /// Whether `stamp` was issued by any `FutureStamps` rather than by a clock.
     pub fn issued(stamp: Timestamp) -> bool {
         stamp.0 & FUTURE_BIT != 0
     }
 
-    /// Those of `shard` in this life of the process.
+    /// The issuer for `shard` in this generation.
     pub fn new(shard: usize, generation: Generation) -> FutureStamps {
-        let life = generation.0 % (1 << LIFE_BITS);
-        FutureStamps { last: 0, mark: FUTURE_BIT | (life << (COUNT_BITS + SHARD_BITS)) | shard as u64 }
+        let generation = generation.0 % (1 << GENERATION_BITS);
+        FutureStamps { last: 0, mark: FUTURE_BIT | (generation << (COUNT_BITS + SHARD_BITS)) | shard as u64 }
     }
 
-    /// A stamp larger than `above` and than all before it; `None`: there is none, time ends there.
+    /// A timestamp larger than `above` and than all earlier ones; `None` on overflow.
     pub fn issue(&mut self, above: Timestamp) -> Option<Timestamp> {
         let count = (self.last >> SHARD_BITS) % (1 << COUNT_BITS) + 1;
         let next = if self.last > above.0 && count < 1 << COUNT_BITS {
@@ -190,9 +190,9 @@ mod tests {
         assert_eq!(clock.ceiling_wanted(10, Duration::from_secs(1)), None);
         let issued = clock.issue(1_009).unwrap();
         assert!(clock.issue(1_010).is_err());
-        let mut reborn = Hlc::new(0, ceiling, Duration::from_secs(5));
-        reborn.raise_ceiling(Timestamp::from_parts(9_999, 0));
-        assert!(reborn.issue(0).unwrap() > issued);
+        let mut restarted = Hlc::new(0, ceiling, Duration::from_secs(5));
+        restarted.raise_ceiling(Timestamp::from_parts(9_999, 0));
+        assert!(restarted.issue(0).unwrap() > issued);
     }
 
     #[test]
@@ -206,7 +206,7 @@ mod tests {
     }
 
     #[test]
-    fn a_stamp_above_a_future_version_is_larger_and_no_other_clock_shard_or_life_issues_it() {
+    fn a_stamp_above_a_future_version_is_larger_and_unique_across_shards_and_generations() {
         let far = Timestamp::from_parts(3_600_000, 77);
         let mut issued = std::collections::BTreeSet::new();
         for (shard, generation) in [(0, 1), (1, 1), (0, 2), (7, 63)] {

@@ -1,4 +1,4 @@
-//! Numbers that stand for names: nodes, clusters, keyspaces, and the incarnations of a process.
+//! Numeric ids of nodes, clusters, keyspaces, disks, sessions and process generations.
 
 use std::fmt;
 use std::str::FromStr;
@@ -7,9 +7,9 @@ use serde::{Deserialize, Serialize};
 use thiserror::Error;
 use xxhash_rust::xxh3::xxh3_64;
 
-/// A text that is not the number of a node, keyspace or cluster.
+/// An invalid node, keyspace or cluster id.
 #[derive(Clone, Debug, Error, PartialEq, Eq)]
-#[error("{text:?} is no number of {digits} hexadecimal digits")]
+#[error("{text:?} is not a number of {digits} hexadecimal digits")]
 pub struct NumberInvalid {
     /// The text.
     pub text: String,
@@ -66,8 +66,8 @@ name_hash!(
     u64
 );
 
-/// One life of a node's data directory: a random number that a node keeps on its disk. An emptied directory has another
-/// one, and so has one that came back from a backup, once that is noticed.
+/// The random id stored in a data directory. It changes when the directory is emptied, or when a restore from a backup is
+/// detected.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize)]
 pub struct DiskId(pub u128);
 
@@ -91,13 +91,12 @@ impl Generation {
     }
 }
 
-/// One client's conversation with one node incarnation; requests are numbered within it.
+/// One client's session with one generation of a node; requests are numbered within it.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize)]
 pub struct SessionId(pub u64);
 
 impl SessionId {
-    /// No session: a client that sends each request once, over a door that keeps no retries apart. Nothing is
-    /// remembered of its requests.
+    /// No session: the front end can't identify retries, so requests are not deduplicated.
     pub const NONE: SessionId = SessionId(u64::MAX);
 }
 

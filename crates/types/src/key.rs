@@ -12,7 +12,7 @@ use crate::limits::KEY_BYTES_MAX;
 #[derive(Clone, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub struct Key(Bytes);
 
-/// A key that no record can have. Nothing was read or written.
+/// An invalid key. Nothing was read or written.
 #[derive(Clone, Copy, Debug, Error, PartialEq, Eq)]
 #[non_exhaustive]
 pub enum KeyInvalid {
@@ -28,7 +28,7 @@ pub enum KeyInvalid {
 }
 
 impl Key {
-    /// The key made of `bytes`, or why it is none.
+    /// The key made of `bytes`, if its length is valid.
     pub fn new(bytes: impl Into<Bytes>) -> Result<Key, KeyInvalid> {
         let bytes = bytes.into();
         match bytes.len() {

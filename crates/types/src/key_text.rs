@@ -1,4 +1,4 @@
-//! Keys as text, for people: whatever is shown of a key names it when it is typed.
+//! Printable keys: the displayed form of any key parses back to that key.
 //!
 //! Plain text stands for itself, with its backslashes. A key with other bytes is shown escaped: `\xNN` for each byte that is
 //! not printable ASCII, and for each backslash. Text with such a `\xNN` is therefore read as escaped, and a plain key that
@@ -29,7 +29,7 @@ fn escaped(key: &[u8]) -> String {
     out
 }
 
-/// `None`: no `\xNN` in it, or a backslash that begins no escape. `\n`, `\t`, `\r`, `\\` and quotes are how others escape.
+/// `None`: no `\xNN`, or an invalid escape. Also accepts `\n`, `\t`, `\r`, `\\` and quotes, as other tools write them.
 fn unescaped(text: &str) -> Option<Vec<u8>> {
     let mut out = Vec::with_capacity(text.len());
     let mut has_hex = false;
@@ -88,7 +88,7 @@ mod tests {
 
     proptest! {
         #[test]
-        fn what_is_shown_names_the_key(key in proptest::collection::vec(any::<u8>(), 0..12), text in "[\\\\xn0-9a-f\"é\t]{0,12}") {
+        fn a_displayed_key_parses_back(key in proptest::collection::vec(any::<u8>(), 0..12), text in "[\\\\xn0-9a-f\"é\t]{0,12}") {
             for key in [&key[..], text.as_bytes()] {
                 let shown = key_to_text(key);
                 prop_assert!(!shown.chars().any(char::is_control));

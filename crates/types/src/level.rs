@@ -44,7 +44,7 @@ pub struct LevelUnmeetable {
     pub n: usize,
 }
 
-/// A text that names no level.
+/// An unknown level name.
 #[derive(Clone, Debug, Error, PartialEq, Eq)]
 #[error(
     "unknown level {0:?}; levels are one, two, three, quorum, all, linearizable, or a number from 1 to {REPLICAS_MAX}"

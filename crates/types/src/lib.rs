@@ -1,8 +1,7 @@
-//! The words of Quorate.
+//! The common types of Quorate.
 //!
-//! Every other crate speaks in these: keys, tokens and partitions, versions and records, consistency levels,
-//! outcomes and receipts, and the hybrid logical clock that stamps writes. Pure values: no I/O, no clock, no
-//! random source; what time it is comes in as [`Now`].
+//! Keys, tokens and partitions, versions and records, consistency levels, outcomes and receipts, and the hybrid logical
+//! clock. Pure values: no I/O, clock or random source; the time is passed in as [`Now`].
 //!
 //! ```
 //! use quorate_types::{Level, NodeId, Record, Timestamp, Version};
@@ -29,22 +28,22 @@
 #![forbid(unsafe_code)]
 
 mod clock;
+pub mod failpoints;
 mod ident;
 mod key;
 mod key_text;
 mod level;
 pub mod limits;
 pub mod mutants;
-mod nearly_toml;
 mod outcome;
-mod place;
-pub mod points;
+mod page_start;
 mod read_repair;
 mod record;
 mod text;
 mod time;
 mod token;
 mod token_range;
+mod toml_errors;
 mod trace;
 mod truncation;
 mod units;
@@ -55,16 +54,31 @@ pub use ident::{ClusterId, DiskId, Generation, KeyspaceId, NodeId, NumberInvalid
 pub use key::{Key, KeyInvalid};
 pub use key_text::{key_from_text, key_to_text};
 pub use level::{Level, LevelInvalid, LevelUnmeetable};
-pub use nearly_toml::{TomlFault, toml_faults, toml_text};
 pub use outcome::{DISK_SPACE, NodeTiming, ReadOutcome, ReadRepair, Receipt, Refusal, WriteOutcome};
-pub use place::PageStart;
+pub use page_start::PageStart;
 pub use read_repair::ReadRepairPolicy;
 pub use record::{Expiry, KeyedRecord, Merge, Record, RecordRef, value_hash};
-pub use text::{NotText, bare_value, decode_text, lookalike, place_in};
+pub use text::{NotText, bare_value, decode_text, line_and_column, lookalike};
 pub use time::{Mono, Now};
 pub use token::{PARTITIONS, PartitionId, Token};
 pub use token_range::{AsOf, BucketId, Cut, ListedKey};
+pub use toml_errors::{TomlFault, toml_faults, toml_text};
 pub use trace::{HexId, SpanId, Trace, TraceId};
 pub use truncation::TruncationMark;
 pub use units::number_with_unit;
 pub use version::{Timestamp, Version, VersionInvalid};
+
+/// The former name of [`failpoints`].
+#[deprecated = "renamed to `failpoints`"]
+pub mod points {
+    pub use crate::failpoints::{
+        Crash, Crashed as Died, Failpoints as Scene, Kind, Point, Seeds as Chance, fires, pass,
+        with_failpoints as in_scene,
+    };
+}
+
+/// The former name of [`line_and_column`].
+#[deprecated = "renamed to `line_and_column`"]
+pub fn place_in(text: &str, at: usize) -> (usize, usize) {
+    line_and_column(text, at)
+}

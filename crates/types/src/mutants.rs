@@ -1,9 +1,8 @@
-//! Planted bugs of the cluster: what proves that the simulator finds bugs.
+//! Planted bugs, which prove that the simulator finds bugs.
 //!
-//! Each is compiled in by the feature `mutants` and does nothing until `with` names it, for one thread and one call.
-//! Without the feature [`planted`] is `false` for good, and the compiler removes what it guards. They stand here, at the
-//! bottom, because they are planted in several crates and switched on in one place; the log's own are the log's
-//! (`quorate_wal::mutants`).
+//! They are compiled in by the feature `mutants`, and `with` enables one for one thread and one call. Without the feature,
+//! [`planted`] is always `false` and the compiler removes them. They are listed here because several crates contain them.
+//! The WAL has its own (`quorate_wal::mutants`).
 //!
 //! `cargo run --release -p quorate-sim --features mutants -- mutants` shows each found.
 //!
@@ -24,7 +23,7 @@ macro_rules! mutant {
     };
 }
 
-/// Whether this bug is in force here.
+/// Whether this bug is enabled.
 #[cfg(not(feature = "mutants"))]
 #[inline]
 pub const fn planted(_: Mutant) -> bool {
@@ -59,7 +58,7 @@ macro_rules! mutants {
 mutants! {
     AckBeforeDurable: "a replica acknowledges a peer's write once it is appended, before the log is durable",
     MemoryBeforeLog: "a replica applies a write once it is appended, before the log is durable",
-    FailedLogAcks: "what waited for a log that failed is acknowledged",
+    FailedLogAcks: "writes waiting for a failed log are acknowledged",
     RefusedIsAcked: "a write that a replica refused is acknowledged",
     DuplicateAckCounts: "an acknowledgement that comes twice counts as two replicas",
     ForeignAckCounts: "a coordinator that is no replica keeps a copy, and counts itself",
@@ -70,9 +69,9 @@ mutants! {
     ReadOneShort: "a read is answered one replica too early",
     RepairNotAwaited: "a blocking repair is sent, and not awaited",
     RepairWritesOlder: "a read repair writes the first copy that was read instead of the newest",
-    RepairRestamps: "a read repair is stamped anew",
-    ReplicaJudgesExpiry: "a replica drops what is expired by its own clock when it is asked",
-    OverwrittenUncompared: "a record (a hint, a repair) replaces what is there, whatever their versions",
+    RepairRestamps: "a read repair gets a new timestamp",
+    ReplicaJudgesExpiry: "a replica drops records that are expired by its own clock when it is read",
+    OverwrittenUncompared: "a record (a hint, a repair) replaces the stored one without comparing versions",
     NoHintForRefused: "a replica that refused a write gets no hint",
     NoHintForLost: "a replica whose link was lost gets no hint",
     NoHintForSilent: "a replica that did not answer in time gets no hint",
@@ -91,14 +90,14 @@ mutants! {
     DigestSkipsTombstones: "the digest that a bucket keeps leaves tombstones out",
     LogCutTooEarly: "a checkpoint cuts the log up to what was durable when it ended, not applied when it began",
     WalkSkipsRecords: "a checkpoint's walk leaves out the record at which a slice begins",
-    PendingLeaks: "a write whose deadline has passed is answered and never forgotten",
-    TruncationsNotTold: "a node that missed a truncation is not told of it",
+    PendingLeaks: "a write whose deadline has passed is answered and never removed",
+    TruncationsNotTold: "a node that missed a truncation is not notified",
     TruncationNotInCheckpoint: "a checkpoint leaves truncations out",
     TruncationOneShort: "a truncation is answered one replica too early",
-    PurgeUnsealed: "a purge is proven without a seal: what comes late is taken",
+    PurgeUnsealed: "a purge is proven without a seal: late writes are accepted",
     PurgeOneMissing: "a purge is proven though a replica can't be asked",
     StampWithoutAsking: "LINEARIZABLE: a write is stamped without asking for the newest version",
-    LinearizableReadAsIs: "LINEARIZABLE: a read is answered before a majority holds what it says",
+    LinearizableReadAsIs: "LINEARIZABLE: a read is answered before a majority holds its result",
     LinearizableAskOne: "LINEARIZABLE: the first answer is taken for the newest version",
 }
 
@@ -112,12 +111,12 @@ mod switched {
         static PLANTED: Cell<Option<Mutant>> = const { Cell::new(None) };
     }
 
-    /// Whether this bug is in force in this thread.
+    /// Whether this bug is enabled in this thread.
     pub fn planted(mutant: Mutant) -> bool {
         PLANTED.get() == Some(mutant)
     }
 
-    /// Puts back what was in force before, if by a panic.
+    /// Restores the previous mutant, also after a panic.
     struct Restore(Option<Mutant>);
 
     impl Drop for Restore {
@@ -126,7 +125,7 @@ mod switched {
         }
     }
 
-    /// Calls `body` with this bug in force in this thread, and with no other; none for `None`.
+    /// Calls `body` with only this bug enabled in this thread; none for `None`.
     pub fn with<R>(mutant: Option<Mutant>, body: impl FnOnce() -> R) -> R {
         let _restore = Restore(PLANTED.replace(mutant));
         body()

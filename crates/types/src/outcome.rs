@@ -1,6 +1,6 @@
-//! What became of a request: one vocabulary for every front door.
+//! The outcomes of requests, shared by all front ends.
 //!
-//! The kinds differ in what the caller may do next, and that is why they exist:
+//! They differ in what the caller may do next:
 //! - *Written*, *Found*, *Deleted*, *NotFound*: answered;
 //! - *Unavailable*, *Overloaded*: nothing was sent, nothing has changed, any retry is safe;
 //! - *Indeterminate*: it may survive; a retry is safe only with the same version;
@@ -11,7 +11,7 @@ use thiserror::Error;
 
 use crate::{LevelUnmeetable, NodeId, Record, Version};
 
-/// Why a node refused, by name. A refused write was not and will not be applied by the node that says so.
+/// Why a node refused a request. That node has not applied a refused write, and never will.
 #[derive(Clone, Debug, PartialEq, Eq, Error, Serialize, Deserialize)]
 #[non_exhaustive]
 pub enum Refusal {
@@ -24,7 +24,7 @@ pub enum Refusal {
         /// The name of the limit, or [`DISK_SPACE`].
         limit: String,
     },
-    /// The nodes compute different rings, and too few replicas have the keyspace as the one that answers.
+    /// The rings differ, and too few replicas have the same keyspace entry as the responding node.
     #[error(
         "too few replicas of the key have its keyspace as this node does (its ring is {ours:016x}, another is \
          {theirs:016x}): give all nodes the same [[node]] and [[keyspace]] entries and restart them one by one"
@@ -32,10 +32,10 @@ pub enum Refusal {
     RingMismatch {
         /// The other node's ring hash.
         theirs: u64,
-        /// The answerer's ring hash.
+        /// The responding node's ring hash.
         ours: u64,
     },
-    /// The node is no replica of the key's partition.
+    /// The node is not a replica of the key's partition.
     #[error("this node holds no copy of the key")]
     NotReplica,
     /// The configuration of the node that answers has no such keyspace.
@@ -43,7 +43,7 @@ pub enum Refusal {
         "no such keyspace at this node; a new one is served once the nodes were restarted with it one by one"
     )]
     UnknownKeyspace,
-    /// The stamp lies too far in the future.
+    /// The timestamp is too far in the future.
     #[error("the stamp is {ahead_ms} ms ahead of our clock, more than clock_skew_max = {skew_max_ms} ms")]
     ClockSkew {
         /// How far, milliseconds.
@@ -70,9 +70,9 @@ pub enum Refusal {
     /// The level asks for more replicas than the keyspace has.
     #[error("the level needs {required} replicas, but the keyspace has n = {n}")]
     LevelUnmeetable {
-        /// Asked for.
+        /// Replicas required.
         required: u8,
-        /// There are.
+        /// The replication factor.
         n: u8,
     },
     /// The node's log failed: it serves no more writes until it is restarted and recovers.
@@ -90,16 +90,16 @@ pub enum Refusal {
     /// No link to the node's shard is up: nothing was sent to it, or its answer can't come any more.
     #[error("no link to the node's shard is up")]
     Unreachable,
-    /// A LINEARIZABLE write did not get to know the newest version of its key, so it stamped and wrote nothing.
+    /// A LINEARIZABLE write could not determine the newest version of its key. Nothing was written.
     #[error("{answered} of the {required} replicas needed returned their version; nothing was written")]
     NewestUnknown {
-        /// Replicas that said it.
+        /// Replicas that returned their version.
         answered: u8,
         /// Replicas that the level needs.
         required: u8,
     },
-    /// The key holds a version that lies in the future, and the write is older. A replica says so to the coordinator,
-    /// which stamps the write again; a coordinator to a client if no stamp is larger, and nothing was written.
+    /// The key has a future version, and the write is older. From a replica: the coordinator assigns a new timestamp. From
+    /// a coordinator: no larger timestamp exists, and nothing was written.
     #[error(
         "the key's newest version is of {newest_ms} ms, the coordinator's clock says {ours_ms} ms: {} ms ahead, more \
          than clock_skew_max = {skew_max_ms} ms; nothing was written",
@@ -113,8 +113,7 @@ pub enum Refusal {
         /// The bound, milliseconds.
         skew_max_ms: u64,
     },
-    /// The coordinator would stamp the write later than most nodes' clocks allow: they would refuse it. Nothing was
-    /// sent and nothing written.
+    /// The coordinator's clock is so far ahead that most nodes would refuse the write. Nothing was sent or written.
     #[error(
         "the coordinator's clock is {ahead_ms} ms ahead of most nodes' clocks, more than clock_skew_max = \
          {skew_max_ms} ms; nothing was written"
@@ -125,13 +124,12 @@ pub enum Refusal {
         /// The bound, milliseconds.
         skew_max_ms: u64,
     },
-    /// The keyspace may be truncated only by who insists on it. Nothing was deleted.
+    /// The keyspace can be truncated only with `force`. Nothing was deleted.
     #[error(
         "the keyspace is protected (protect = true in its [[keyspace]] entry): only a forced truncation deletes it"
     )]
     Protected,
-    /// A member of the cluster runs a release that knows no truncation, and would go on showing what was deleted.
-    /// Nothing was deleted.
+    /// A member runs a release without truncation and would keep serving the deleted data. Nothing was deleted.
     #[error(
         "node {node} runs an older release, which can't truncate a keyspace: upgrade it, or delete the keys one by one"
     )]
@@ -139,7 +137,7 @@ pub enum Refusal {
         /// The member's name, or its number where only that is known.
         node: String,
     },
-    /// The replica's disk took the place of a lost one, and its copy is not complete yet: another replica answers.
+    /// The replica lost its disk and its copy is still incomplete: another replica answers.
     #[error("the replica is catching up after the loss of its disk; other replicas answer")]
     CatchingUp,
 }
@@ -156,7 +154,7 @@ pub const DISK_SPACE: &str = "disk_space";
 /// The `what` of [`Refusal::Unsupported`] for a write that comes too late.
 const TOO_LATE: &str = "repeating a write after purge_delay: it is not there, and whether it was and was deleted is forgotten; write it anew";
 
-/// The `limit` of [`Refusal::Overloaded`] for who does not know [`Refusal::CatchingUp`].
+/// The `limit` of [`Refusal::Overloaded`] for releases without [`Refusal::CatchingUp`].
 const CATCHING_UP: &str = "catching_up";
 
 impl Refusal {
@@ -165,7 +163,7 @@ impl Refusal {
         Refusal::Overloaded { limit: DISK_SPACE.to_owned() }
     }
 
-    /// The write is older than what was purged around its key, and the replica does not have it: it never will.
+    /// The write is older than the last purge of its partition; the replica does not have it and never will.
     pub fn too_late() -> Refusal {
         Refusal::Unsupported { what: TOO_LATE.to_owned() }
     }
@@ -175,7 +173,7 @@ impl Refusal {
         matches!(self, Refusal::Unsupported { what } if what == TOO_LATE)
     }
 
-    /// The same in words that every release knows: there, too, it means that another replica is asked, or later.
+    /// The equivalent refusal that older releases can decode; they, too, retry later or on another replica.
     #[must_use]
     pub fn for_older(self) -> Refusal {
         match self {
@@ -198,7 +196,7 @@ fn overloaded(limit: &str) -> String {
     }
 }
 
-/// What became of a put or a delete.
+/// The outcome of a put or a delete.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub enum WriteOutcome {
     /// `required` replicas have it on disk.
@@ -225,7 +223,7 @@ pub enum WriteOutcome {
         acked: u8,
         /// Replicas that the level needed.
         required: u8,
-        /// Send it again only with this version; `None`: the coordinator died unheard, never send it again.
+        /// Retry only with this version. `None`: the coordinator did not reply; never retry.
         version: Option<Version>,
         /// The absolute expiry to send again with it.
         expires_at_ms: Option<u64>,
@@ -237,7 +235,7 @@ pub enum WriteOutcome {
     },
 }
 
-/// What became of a get.
+/// The outcome of a get.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub enum ReadOutcome {
     /// The newest record among the replicas that answered; it has a value and is not expired.
@@ -259,7 +257,7 @@ pub enum ReadOutcome {
     Unavailable {
         /// Replicas that the level needs.
         required: u8,
-        /// Replicas believed to be.
+        /// Replicas believed alive and complete.
         alive: u8,
     },
     /// Fewer replicas than the level needs answered (or took a blocking repair) before the deadline.
@@ -281,13 +279,13 @@ pub enum ReadOutcome {
 pub struct NodeTiming {
     /// The replica.
     pub node: NodeId,
-    /// From the coordinator's sending to its hearing of it, microseconds.
+    /// The round trip as measured by the coordinator, microseconds.
     pub elapsed_us: u32,
-    /// The newest version that it told of; none for an acknowledgement.
+    /// The newest version that it returned; none for an acknowledgement.
     pub version: Option<Version>,
 }
 
-/// What a read did about replicas that were behind.
+/// The repair that a read did on stale replicas.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub enum ReadRepair {
     /// Every replica that answered agreed, or repair is off.

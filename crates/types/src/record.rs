@@ -4,8 +4,8 @@
 //! - merge is commutative, associative and idempotent, and never looks at a clock;
 //! - value and expiry merge separately, each by its highest version;
 //! - a tie (equal versions with different content, which only a broken client can make) is broken by content:
-//!   the tombstone, then the value with the larger [`value_hash`]; the earlier expiry. By the hash, so that whoever knows
-//!   only a value's hash can tell which one wins.
+//!   the tombstone, then the value with the larger [`value_hash`]; the earlier expiry. Hashes are used so that a node
+//!   with only a digest can determine the winner.
 //!
 //! Source: CASSANDRA-14592 (a tie-break that looked at the clock changed its winner as time passed).
 
@@ -19,12 +19,12 @@ use crate::{KeyspaceId, Timestamp, Token, Version};
 
 /// The hash by which nodes compare values: the low 64 bits of xxh3-128. One pass over the value.
 ///
-/// Frozen: nodes send it to each other, and releases that sent all 128 bits are compared by these.
+/// Must not change: nodes exchange it. Older releases send all 128 bits, of which these are compared.
 pub fn value_hash(value: &[u8]) -> u64 {
     xxh3_128(value) as u64
 }
 
-/// When a value expires, and the write that said so.
+/// When a value expires, and the version that set it.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash, Serialize, Deserialize)]
 pub struct Expiry {
     /// The write that set or cleared the expiry.
@@ -92,7 +92,7 @@ impl Record {
         Record { version, value: None, expiry: Expiry { version, at_ms: None } }
     }
 
-    /// Takes over whatever is newer in `other`.
+    /// Merges in the newer parts of `other`.
     pub fn merge(&mut self, other: &Record) -> Merge {
         let value_wins = other.view().value_wins_over(self.view());
         let expiry_wins = other.expiry.wins_over(self.expiry);
@@ -118,7 +118,7 @@ impl Record {
         self
     }
 
-    /// The newer of the two versions in it: a receipt, a hint or a freshness check goes by this one.
+    /// The newer of its two versions; used by receipts, hints and freshness checks.
     pub fn newest(&self) -> Version {
         self.version.max(self.expiry.version)
     }
@@ -129,7 +129,7 @@ impl Record {
     }
 }
 
-/// A [`Record`] whose value lies in somebody else's buffer: what stores and codecs compare without copying.
+/// A [`Record`] with a borrowed value, for comparing without copying.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct RecordRef<'a> {
     /// The write that set the value or deleted it.
@@ -146,7 +146,7 @@ impl<'a> RecordRef<'a> {
         RecordRef { version, value: None, expiry: Expiry { version, at_ms: None } }
     }
 
-    /// Takes over whatever is newer in `other`; the same rule as [`Record::merge`], nothing is copied.
+    /// [`Record::merge`] without copying.
     pub fn merge(&mut self, other: RecordRef<'a>) -> Merge {
         let value_wins = other.value_wins_over(*self);
         let expiry_wins = other.expiry.wins_over(self.expiry);
@@ -164,9 +164,9 @@ impl<'a> RecordRef<'a> {
         self.version.max(self.expiry.version)
     }
 
-    /// From when on it is *dead*: nothing of it is shown any more, nor was it written later. `None`: never.
+    /// The time from which it is *dead*: deleted or expired, with no later write. `None`: never.
     ///
-    /// A purge through a timestamp drops what is dead from then or earlier; replicas that hold the same drop the same.
+    /// A purge drops the records that are dead at its timestamp, so equal replicas drop the same records.
     pub fn dead_from(self) -> Option<Timestamp> {
         let newest = self.newest().timestamp;
         if self.value.is_none() {

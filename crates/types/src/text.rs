@@ -1,5 +1,4 @@
-//! Text as people's programs save it: editors and shells of Windows write byte-order marks and UTF-16, and copied text
-//! brings characters that look like others.
+//! Decoding of text files: byte-order marks and UTF-16 from Windows tools, and look-alike characters from pasted text.
 
 use std::borrow::Cow;
 
@@ -7,7 +6,7 @@ use thiserror::Error;
 
 const UTF8_MARK: &[u8] = b"\xef\xbb\xbf";
 
-/// Bytes that are no text. Lines and columns count from 1.
+/// An encoding error. Lines and columns count from 1.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Error)]
 pub enum NotText {
     /// Neither UTF-8 nor marked as anything else.
@@ -17,10 +16,10 @@ pub enum NotText {
         line: usize,
         /// Where in the line, in characters.
         column: usize,
-        /// The first byte that does not fit.
+        /// The first invalid byte.
         byte: u8,
     },
-    /// It begins as UTF-16 and does not go on so.
+    /// Truncated or invalid UTF-16.
     #[error("line {line}: the UTF-16 text is cut off or damaged: save it as UTF-8")]
     BrokenUtf16 {
         /// Where it breaks.
@@ -50,8 +49,8 @@ pub fn decode_text(bytes: &[u8]) -> Result<Cow<'_, str>, NotText> {
     }
 }
 
-/// The value of an environment variable without what files of variables bring along: a byte-order mark, a carriage return,
-/// and quotes, which `docker --env-file` keeps.
+/// An environment variable's value without a byte-order mark, carriage return, or the quotes that `docker --env-file`
+/// keeps.
 pub fn bare_value(value: &str) -> &str {
     let value = value.trim_matches(|c: char| c.is_whitespace() || c == '\u{feff}');
     let quoted = |quote: char| value.strip_prefix(quote)?.strip_suffix(quote);
@@ -59,7 +58,7 @@ pub fn bare_value(value: &str) -> &str {
 }
 
 /// Line and column of the byte `at` of `text`, both from 1; columns count characters.
-pub fn place_in(text: &str, at: usize) -> (usize, usize) {
+pub fn line_and_column(text: &str, at: usize) -> (usize, usize) {
     let before = text.get(..at).unwrap_or(text);
     let line_start = before.rfind('\n').map_or(0, |end| end + 1);
     (before.matches('\n').count() + 1, before[line_start..].chars().count() + 1)
@@ -69,7 +68,7 @@ fn utf8(bytes: &[u8]) -> Result<Cow<'_, str>, NotText> {
     std::str::from_utf8(bytes).map(Cow::Borrowed).map_err(|error| {
         let (valid, rest) = bytes.split_at(error.valid_up_to());
         let before = String::from_utf8_lossy(valid);
-        let (line, column) = place_in(&before, before.len());
+        let (line, column) = line_and_column(&before, before.len());
         NotText::NotUtf8 { line, column, byte: rest.first().copied().unwrap_or_default() }
     })
 }
@@ -84,20 +83,19 @@ fn utf16(bytes: &[u8], unit: fn([u8; 2]) -> u16) -> Result<Cow<'static, str>, No
     if rest.is_empty() { Ok(Cow::Owned(text)) } else { Err(broken(&text)) }
 }
 
-/// What `c` is called if it is easily taken for an ASCII character or for nothing: where a format expects that other
-/// character, an error that does not name this one helps nobody.
+/// The name of `c` for error messages, if it is invisible or easily mistaken for an ASCII character.
 pub fn lookalike(c: char) -> Option<&'static str> {
     Some(match c {
         '\u{a0}' | '\u{2007}' | '\u{202f}' => "a no-break space",
-        '\u{2000}'..='\u{200a}' | '\u{3000}' => "a space that is not the usual one",
+        '\u{2000}'..='\u{200a}' | '\u{3000}' => "a non-ASCII space",
         '\u{200b}'..='\u{200f}' | '\u{2060}' | '\u{ad}' => "an invisible character",
         '\u{feff}' => "a byte-order mark",
         '\u{2018}'..='\u{201f}' | '\u{ab}' | '\u{bb}' | '\u{b4}' | '\u{2032}' | '\u{2033}' => {
             "a typographic quote"
         }
-        '\u{2010}'..='\u{2015}' | '\u{2212}' => "a dash that is not the usual one",
+        '\u{2010}'..='\u{2015}' | '\u{2212}' => "a non-ASCII dash",
         '\u{ff01}'..='\u{ff5e}' => "a full-width character",
-        '\u{85}' | '\u{2028}' | '\u{2029}' => "a line end that is not the usual one",
+        '\u{85}' | '\u{2028}' | '\u{2029}' => "a non-ASCII line break",
         '\t' | '\n' | '\r' => return None,
         c if c.is_control() => "a control character",
         _ => return None,
@@ -131,7 +129,7 @@ mod tests {
     }
 
     #[test]
-    fn what_is_no_text_is_refused_with_its_place() {
+    fn an_encoding_error_is_reported_with_its_position() {
         let latin1 = decode_text(b"a = 1\nb = \"\xe4\"").unwrap_err();
         assert_eq!(latin1, NotText::NotUtf8 { line: 2, column: 6, byte: 0xe4 });
         assert!(latin1.to_string().starts_with("line 2, column 6: the byte 0xE4 is not UTF-8"));

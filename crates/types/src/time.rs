@@ -1,4 +1,4 @@
-//! What a pure machine is told about time: two clocks, read once per turn by its driver.
+//! Time as an input of state machines: two clocks, read once per tick by the driver.
 
 use std::ops::Add;
 use std::time::Duration;

@@ -1,15 +1,15 @@
-//! Where a key lives: its token on the ring, and the partition that the token falls into.
+//! A key's token on the ring, and the token's partition.
 
 use std::fmt;
 
 use serde::{Deserialize, Serialize};
 use xxhash_rust::xxh3::xxh3_64_with_seed;
 
-/// Partitions of the ring; a power of two fixed when the cluster is born.
+/// Partitions of the ring; a power of two, fixed when the cluster is created.
 pub const PARTITIONS: usize = 4096;
 const PARTITION_BITS: u32 = PARTITIONS.trailing_zeros();
 
-/// A place on the ring: the seeded xxh3 hash of a key.
+/// A position on the ring: the seeded xxh3 hash of a key.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize)]
 pub struct Token(pub u64);
 

@@ -1,4 +1,4 @@
-//! Parts of a partition, by which replicas find out where their copies differ.
+//! Token ranges within a partition, by which replicas locate their differences.
 
 use std::time::Duration;
 
@@ -27,34 +27,33 @@ pub struct ListedKey {
     pub digest: u64,
 }
 
-/// By how much the stamp of a write that is on its way may lie ahead of what was written some seconds ago.
+/// How far the timestamp of a write in flight may be ahead of one written some seconds ago.
 const CLOCKS_MAY_DIFFER: Duration = Duration::from_secs(15);
 
-/// Which records of a bucket replicas compare: what is on its way to them, and what some of them have purged already, is no
-/// difference.
+/// The records of a bucket that replicas compare. Excludes writes in flight and records that some replica has purged.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Hash, Serialize, Deserialize)]
 pub struct AsOf {
-    /// Those last written up to here,
+    /// Records last written up to this time are included.
     pub written: Timestamp,
-    /// and those stamped later than this, by clocks that were wrong;
+    /// So are records later than this, which come from wrong clocks.
     pub ahead: Timestamp,
-    /// without those that were dead by then.
+    /// Records that were dead by this time are excluded.
     pub purged: Timestamp,
 }
 
 impl AsOf {
-    /// What was written up to `written` by whatever clock: nothing that is on its way is stamped 15 s later.
+    /// All records except those of the 15 s after `written`, which may be in flight.
     pub fn settled(written: Timestamp, purged: Timestamp) -> AsOf {
         let ahead = written.wall_ms().saturating_add(CLOCKS_MAY_DIFFER.as_millis() as u64);
         AsOf { written, ahead: Timestamp::from_parts(ahead, 0), purged }
     }
 
-    /// What was stamped up to `written`, and nothing later.
+    /// Only records with timestamps up to `written`.
     pub fn stamped(written: Timestamp, purged: Timestamp) -> AsOf {
         AsOf { written, ahead: Timestamp(u64::MAX), purged }
     }
 
-    /// Whether a record that was last written at `newest` may be on its way still.
+    /// Whether a record last written at `newest` may still be in flight.
     pub fn is_later(self, newest: Timestamp) -> bool {
         newest > self.written && newest <= self.ahead
     }

@@ -1,4 +1,4 @@
-//! The trace that a request belongs to: what one participant tells the next, so that their log lines can be put together.
+//! The trace context of a request, propagated between nodes to correlate their log lines.
 //!
 //! Source: Trace Context level 1 (W3C), §3.2: a participant passes trace and flags on and names its own span as parent.
 
@@ -8,7 +8,7 @@ use std::fmt;
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub struct HexId<const N: usize>([u8; N]);
 
-/// A trace: everything that happens for one request of someone outside.
+/// A trace: all work for one external request.
 pub type TraceId = HexId<16>;
 /// One participant's part in a trace.
 pub type SpanId = HexId<8>;
@@ -54,19 +54,19 @@ impl<const N: usize> fmt::Debug for HexId<N> {
     }
 }
 
-/// What a participant is told of the trace that a request belongs to.
+/// The trace context received with a request.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Trace {
     /// The trace.
     pub id: TraceId,
-    /// The span of whoever asks.
+    /// The caller's span.
     pub parent: SpanId,
     /// Its flags; of these only [`Trace::SAMPLED`] means anything to us.
     pub flags: u8,
 }
 
 impl Trace {
-    /// The asker may have recorded the trace.
+    /// The caller may have recorded the trace.
     pub const SAMPLED: u8 = 1;
 
     /// Whether [`Trace::SAMPLED`] is set.
@@ -74,7 +74,7 @@ impl Trace {
         self.flags & Trace::SAMPLED != 0
     }
 
-    /// What the owner of `span`, who was told this, tells whom it asks. Flags without a meaning are not passed on (§3.2.2.5).
+    /// The context for outgoing requests of `span`. Unknown flags are dropped (§3.2.2.5).
     #[must_use]
     pub fn passed_on_by(self, span: SpanId) -> Trace {
         Trace { id: self.id, parent: span, flags: self.flags & Trace::SAMPLED }
@@ -107,7 +107,7 @@ mod tests {
     }
 
     #[test]
-    fn who_passes_a_trace_on_is_the_parent_and_only_the_sampled_flag_goes_along() {
+    fn a_propagated_trace_has_the_sender_as_parent_and_only_the_sampled_flag() {
         let id = |byte| SpanId::new([byte; 8]).unwrap();
         let trace = Trace { id: TraceId::new([7; 16]).unwrap(), parent: id(1), flags: 0xff };
         assert_eq!(trace.passed_on_by(id(2)), Trace { parent: id(2), flags: 1, ..trace });

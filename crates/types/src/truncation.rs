@@ -9,7 +9,7 @@ use serde::{Deserialize, Serialize};
 
 use crate::{Merge, NodeId, Record, RecordRef, Timestamp, Version};
 
-/// Everything that was stamped up to here is deleted, of every node and every key of a keyspace.
+/// All records of a keyspace with timestamps up to this one are deleted, on every node.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize)]
 pub struct TruncationMark(pub Timestamp);
 
@@ -24,7 +24,7 @@ impl TruncationMark {
         Record::tombstone(self.version())
     }
 
-    /// What is left of `record`: `None` if all of it was written up to the mark.
+    /// The visible part of `record`; `None` if the mark hides all of it.
     ///
     /// A newer value loses an older expiry, and a newer expiry its older value, as by any tombstone.
     pub fn over(self, record: RecordRef<'_>) -> Option<RecordRef<'_>> {

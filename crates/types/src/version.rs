@@ -1,4 +1,4 @@
-//! The stamp of a write: a hybrid logical timestamp, and the node that issued it.
+//! The version of a write: a hybrid logical timestamp, and the node that issued it.
 
 use std::fmt;
 use std::str::FromStr;
@@ -31,7 +31,7 @@ impl Timestamp {
     }
 }
 
-/// What orders writes: the timestamp, then the node that coordinated the write. Unique per write.
+/// Orders writes: by timestamp, then by coordinator. Unique per write.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize)]
 pub struct Version {
     /// When the coordinator stamped the write.
@@ -54,9 +54,9 @@ impl fmt::Display for Version {
     }
 }
 
-/// A text that is no version.
+/// An invalid version string.
 #[derive(Clone, Debug, Error, PartialEq, Eq)]
-#[error("{0:?} is no version; one looks like 1795160463112.0@1f2e3d4c: wall milliseconds, counter, node")]
+#[error("{0:?} is not a version; example: 1795160463112.0@1f2e3d4c (wall milliseconds, counter, node)")]
 pub struct VersionInvalid(pub String);
 
 /// The inverse of [`Version`]'s `Display`.

@@ -1,8 +1,8 @@
-//! Messages out of a frame.
+//! Decodes the messages of a frame.
 //!
 //! Invariants:
 //! - no input panics, and none takes more memory than the decoded size of as many elements as it has bytes;
-//! - after the first error nothing more is handed out.
+//! - no message is returned after the first error.
 
 mod body;
 mod checks;

@@ -1,4 +1,4 @@
-//! Bodies into a frame's buffer, with no stop in between.
+//! Encodes message bodies directly into a frame's buffer.
 
 use bytes::{BufMut, BytesMut};
 use postcard::ser_flavors::Flavor;
@@ -7,25 +7,25 @@ use serde::Serialize;
 
 use crate::{Hello, HelloReply, Kind, Message, PeerMessage, Request, Response, Traced};
 
-/// What can be pushed into a frame.
+/// A message that can be pushed into a frame.
 pub trait Encode: sealed::Body {}
 
 impl<T: sealed::Body> Encode for T {}
 
-/// Where a body goes: the frame's buffer up to a limit.
-pub struct Room<'a> {
+/// A frame's buffer with its size limit.
+pub struct BoundedBuffer<'a> {
     pub(crate) buffer: &'a mut BytesMut,
     pub(crate) bytes_max: usize,
 }
 
-impl Room<'_> {
+impl BoundedBuffer<'_> {
     fn put<T: Serialize + ?Sized>(&mut self, value: &T) -> postcard::Result<()> {
-        let storage = Room { buffer: &mut *self.buffer, bytes_max: self.bytes_max };
+        let storage = BoundedBuffer { buffer: &mut *self.buffer, bytes_max: self.bytes_max };
         postcard::serialize_with_flavor(value, storage)
     }
 }
 
-impl Flavor for Room<'_> {
+impl Flavor for BoundedBuffer<'_> {
     type Output = ();
 
     #[inline]
@@ -52,12 +52,12 @@ impl Flavor for Room<'_> {
 }
 
 pub(crate) mod sealed {
-    use super::{Kind, Room};
+    use super::{BoundedBuffer, Kind};
 
-    /// A message that knows its kind and writes its body.
+    /// A message's kind and the encoder of its body.
     pub trait Body {
         fn body_kind(&self) -> Kind;
-        fn body(&self, room: &mut Room<'_>) -> postcard::Result<()>;
+        fn body(&self, out: &mut BoundedBuffer<'_>) -> postcard::Result<()>;
     }
 }
 
@@ -68,8 +68,8 @@ macro_rules! whole {
                 Kind::$message
             }
 
-            fn body(&self, room: &mut Room<'_>) -> postcard::Result<()> {
-                room.put(self)
+            fn body(&self, out: &mut BoundedBuffer<'_>) -> postcard::Result<()> {
+                out.put(self)
             }
         }
     )*};
@@ -82,17 +82,17 @@ impl sealed::Body for PeerMessage {
         self.kind()
     }
 
-    fn body(&self, room: &mut Room<'_>) -> postcard::Result<()> {
+    fn body(&self, out: &mut BoundedBuffer<'_>) -> postcard::Result<()> {
         match self {
             PeerMessage::Ping { number, wall_ms } | PeerMessage::Pong { number, wall_ms } => {
-                room.put(&(number, wall_ms))
+                out.put(&(number, wall_ms))
             }
-            PeerMessage::Writes(batch) => room.put(batch),
-            PeerMessage::Acks(acks) => room.put(acks),
+            PeerMessage::Writes(batch) => out.put(batch),
+            PeerMessage::Acks(acks) => out.put(acks),
             PeerMessage::Read { id, ring_hash, keyspace, key, full, time_left_ms } => {
-                room.put(&(id, ring_hash, keyspace, key, full, time_left_ms))
+                out.put(&(id, ring_hash, keyspace, key, full, time_left_ms))
             }
-            PeerMessage::ReadReply { id, result } => room.put(&(id, result)),
+            PeerMessage::ReadReply { id, result } => out.put(&(id, result)),
             PeerMessage::ReadPage {
                 id,
                 ring_hash,
@@ -102,33 +102,33 @@ impl sealed::Body for PeerMessage {
                 limit,
                 bytes_max,
                 time_left_ms,
-            } => room.put(&(id, ring_hash, keyspace, partition, start, limit, bytes_max, time_left_ms)),
-            PeerMessage::PageReply { id, result } => room.put(&(id, result)),
-            PeerMessage::Traced(traced) => traced_body(traced, room),
+            } => out.put(&(id, ring_hash, keyspace, partition, start, limit, bytes_max, time_left_ms)),
+            PeerMessage::PageReply { id, result } => out.put(&(id, result)),
+            PeerMessage::Traced(traced) => traced_body(traced, out),
             PeerMessage::Truncate { keyspace, mark, time_left_ms } => {
-                room.put(&(keyspace, mark, time_left_ms))
+                out.put(&(keyspace, mark, time_left_ms))
             }
-            PeerMessage::Truncated { keyspace, mark, refused } => room.put(&(keyspace, mark, refused)),
-            PeerMessage::Compare(compare) => room.put(compare),
-            PeerMessage::Compared { id, result } => room.put(&(id, result)),
-            PeerMessage::Outline(question) => room.put(question),
-            PeerMessage::Outlined { id, result } => room.put(&(id, result)),
-            PeerMessage::Topology(news) => room.put(news),
-            PeerMessage::Vote(vote) => room.put(vote),
+            PeerMessage::Truncated { keyspace, mark, refused } => out.put(&(keyspace, mark, refused)),
+            PeerMessage::Compare(compare) => out.put(compare),
+            PeerMessage::Compared { id, result } => out.put(&(id, result)),
+            PeerMessage::Outline(question) => out.put(question),
+            PeerMessage::Outlined { id, result } => out.put(&(id, result)),
+            PeerMessage::Topology(update) => out.put(update),
+            PeerMessage::Vote(vote) => out.put(vote),
         }
     }
 }
 
-/// The traces, then the question with its type and version; it ends where the message ends.
-fn traced_body(traced: &Traced, room: &mut Room<'_>) -> postcard::Result<()> {
+/// The traces, then the inner request's type, version and body.
+fn traced_body(traced: &Traced, out: &mut BoundedBuffer<'_>) -> postcard::Result<()> {
     let Traced { traces, question } = traced;
-    room.put(&(traces.len() as u64))?;
+    out.put(&(traces.len() as u64))?;
     for (index, Trace { id, parent, flags }) in traces {
-        room.put(&(index, id.bytes(), parent.bytes(), flags))?;
+        out.put(&(index, id.bytes(), parent.bytes(), flags))?;
     }
     let kind = question.kind();
-    room.put(&(kind as u8, kind.version()))?;
-    sealed::Body::body(question, room)
+    out.put(&(kind as u8, kind.version()))?;
+    sealed::Body::body(question, out)
 }
 
 impl sealed::Body for Message {
@@ -136,13 +136,13 @@ impl sealed::Body for Message {
         self.kind()
     }
 
-    fn body(&self, room: &mut Room<'_>) -> postcard::Result<()> {
+    fn body(&self, out: &mut BoundedBuffer<'_>) -> postcard::Result<()> {
         match self {
-            Message::Hello(message) => message.body(room),
-            Message::HelloReply(message) => message.body(room),
-            Message::Peer(message) => message.body(room),
-            Message::Request(message) => message.body(room),
-            Message::Response(message) => message.body(room),
+            Message::Hello(message) => message.body(out),
+            Message::HelloReply(message) => message.body(out),
+            Message::Peer(message) => message.body(out),
+            Message::Request(message) => message.body(out),
+            Message::Response(message) => message.body(out),
         }
     }
 }

@@ -6,50 +6,49 @@ use thiserror::Error;
 
 use crate::Kind;
 
-/// What is wrong with a frame or a message, or with one that was to be encoded.
+/// An invalid frame or message, or a message that can't be encoded.
 ///
-/// Every variant but [`FrameFull`](WireError::FrameFull) and [`MessageTooLarge`](WireError::MessageTooLarge) means
-/// that the peer is broken, or no peer at all, and that the connection must be closed: what comes next on it can't
-/// be trusted. Whatever it carried was not applied.
+/// After any variant but [`FrameFull`](WireError::FrameFull) and [`MessageTooLarge`](WireError::MessageTooLarge), the
+/// connection can't be trusted and must be closed. The invalid data was not applied.
 #[derive(Clone, Debug, PartialEq, Eq, Error)]
 #[non_exhaustive]
 pub enum WireError {
     /// The connection does not begin with our magic.
     #[error("the peer does not speak the quorate protocol; its first bytes are {first}")]
     NotQuorate {
-        /// What it begins with.
+        /// The first bytes received.
         first: FirstBytes,
     },
-    /// A frame says it is larger than allowed. Nothing was allocated for it.
+    /// A frame's declared length exceeds the limit. Nothing was allocated for it.
     #[error("a frame of {bytes} bytes, more than the {bytes_max} allowed; nothing of it was read")]
     FrameTooLarge {
-        /// What it says, with its header.
+        /// The declared length, including the header.
         bytes: u64,
         /// The limit.
         bytes_max: u64,
     },
-    /// A frame ends before what it contains.
+    /// A frame is truncated.
     #[error("a frame ends {missing} bytes too early")]
     Truncated {
         /// How many bytes are missing at least.
         missing: u64,
     },
-    /// A frame's bytes are not as many as it says.
+    /// A frame's length differs from its header.
     #[error("a frame has {bytes} bytes, but its header says {announced}")]
     FrameLength {
-        /// What it says, without length and checksum.
+        /// The declared length, without length field and checksum.
         announced: u64,
-        /// What it has.
+        /// The actual length.
         bytes: u64,
     },
-    /// The frame was damaged on its way.
+    /// The frame was corrupted in transit.
     #[error(
         "a frame of {bytes} bytes has checksum {computed:08x}, but its header says {stored:08x}; it was dropped"
     )]
     Checksum {
-        /// What the frame says.
+        /// The checksum in the header.
         stored: u32,
-        /// What it has.
+        /// The checksum of the contents.
         computed: u32,
         /// The frame's size.
         bytes: u64,
@@ -57,9 +56,9 @@ pub enum WireError {
     /// A frame layout that this build does not know.
     #[error("frame version {found}; this build reads version {known}")]
     FrameVersion {
-        /// What it is.
+        /// The version received.
         found: u8,
-        /// What is known.
+        /// The version supported.
         known: u8,
     },
     /// A message type that this build does not know.
@@ -73,9 +72,9 @@ pub enum WireError {
     UnknownVersion {
         /// The message's type.
         kind: Kind,
-        /// What it is.
+        /// The version received.
         found: u8,
-        /// What is known.
+        /// The version supported.
         known: u8,
     },
     /// A message's body is invalid.
@@ -87,7 +86,7 @@ pub enum WireError {
         #[source]
         source: postcard::Error,
     },
-    /// A message's body goes on after its end.
+    /// A message's body has trailing bytes.
     #[error("the body of a {kind} message has {bytes} bytes too many")]
     TrailingBytes {
         /// The message's type.
@@ -95,7 +94,7 @@ pub enum WireError {
         /// How many.
         bytes: u64,
     },
-    /// A key that no record can have.
+    /// An empty or too long key.
     #[error("a key of {bytes} bytes in a {kind} message; a key has 1 to {bytes_max} bytes")]
     KeyLength {
         /// The message's type.
@@ -115,7 +114,7 @@ pub enum WireError {
         /// The limit.
         bytes_max: u64,
     },
-    /// A batch number or range that no sender makes.
+    /// An invalid batch number or range.
     #[error("batches {first} to {last} in a {kind} message; batches count from 1, upwards")]
     BatchNumber {
         /// The message's type.
@@ -140,28 +139,26 @@ pub enum WireError {
     TraceOfZeros {
         /// The message's type.
         kind: Kind,
-        /// Which write of the question it is of; 0 for a read.
+        /// The write's index in the batch; 0 for a read.
         index: u32,
     },
-    /// Traces that are none, out of order, or beyond what is asked.
-    #[error(
-        "the traces in a {kind} message are none, out of order, or more than the {asked} things that it asks"
-    )]
+    /// Traces are missing, out of order, or have an index out of range.
+    #[error("the traces in a {kind} message are missing, out of order, or beyond its {asked} operations")]
     TracesMisplaced {
         /// The message's type.
         kind: Kind,
-        /// How many writes or reads the question is.
+        /// Writes or reads in the message.
         asked: u64,
     },
-    /// A sound message at the wrong place.
+    /// A valid message of an unexpected type.
     #[error("a {kind} message where {expected} was expected")]
     Unexpected {
-        /// What came.
+        /// The type received.
         kind: Kind,
-        /// What should have come.
+        /// The type expected.
         expected: &'static str,
     },
-    /// The message does not fit behind those already in the frame. The frame is as before: finish it and push again.
+    /// The message does not fit into the rest of the frame, which is unchanged: finish it and push again.
     #[error("the frame has {bytes} bytes and no room for another message")]
     FrameFull {
         /// The size of the frame as it is.

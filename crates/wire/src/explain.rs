@@ -1,4 +1,4 @@
-//! Where a key lives, and what each of its replicas holds: the answer to `explain`.
+//! The response to `explain`: a key's replicas and their copies.
 
 use quorate_types::{Expiry, NodeId, PartitionId, Refusal, Token, Version};
 use serde::{Deserialize, Serialize};
@@ -6,7 +6,7 @@ use serde::{Deserialize, Serialize};
 /// One key's copies, side by side.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Explanation {
-    /// The key's place on the ring.
+    /// The key's token.
     pub token: Token,
     /// The partition that the token falls into.
     pub partition: PartitionId,
@@ -14,7 +14,7 @@ pub struct Explanation {
     pub n: u8,
     /// The replicas, nearest first on the ring.
     pub replicas: Vec<ReplicaView>,
-    /// The newest version among the copies; `None`: nobody that answered holds the key.
+    /// The newest version among the copies; `None`: no responding replica has the key.
     pub winner: Option<Version>,
 }
 
@@ -25,22 +25,22 @@ pub struct ReplicaView {
     pub node: NodeId,
     /// Whether the coordinator believes it alive.
     pub alive: bool,
-    /// From asking to hearing, microseconds; for a silent one, how long it was waited for.
+    /// The round trip, or the time waited without a response, microseconds.
     pub elapsed_us: u32,
-    /// What it holds.
+    /// Its copy.
     pub copy: CopyView,
     /// Hints for this replica that the coordinator holds, for any key.
     pub hints_here: u64,
 }
 
-/// What a replica holds of a key.
+/// A replica's copy of a key.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub enum CopyView {
     /// A value.
     Present {
         /// The value's version.
         version: Version,
-        /// When it expires, and the version that said so.
+        /// The expiry and the version that set it.
         expiry: Expiry,
         /// The value's length.
         value_bytes: u32,
@@ -52,7 +52,7 @@ pub enum CopyView {
     },
     /// Nothing.
     Absent,
-    /// It would not say.
+    /// It refused the read.
     Refused(Refusal),
     /// It did not answer in time.
     Silent,

@@ -1,4 +1,4 @@
-//! Frames: many messages behind one length and one checksum.
+//! Frames: many messages with one length and one checksum.
 //!
 //! ```text
 //! len u32 LE (bytes after the crc) | crc32 u32 LE (of everything after it) | frame version u8 | messages
@@ -7,13 +7,13 @@
 //!
 //! Invariants:
 //! - a length is checked against the limit before anything is allocated for it;
-//! - what [`FrameWriter::finish`] gives, [`FrameReader::next_frame`] gives, and [`decode`](crate::decode) takes, are
-//!   the same bytes, header included; the checksum is verified once, by `decode`.
+//! - [`FrameWriter::finish`], [`FrameReader::next_frame`] and [`decode`](crate::decode) all work on whole frames, header
+//!   included; only `decode` verifies the checksum.
 
 use bytes::{Buf, BufMut, Bytes, BytesMut};
 use quorate_types::limits::FRAME_BYTES_MAX;
 
-use crate::encode::Room;
+use crate::encode::BoundedBuffer;
 use crate::handshake::{HANDSHAKE_BYTES_MAX, MAGIC};
 use crate::{Encode, FirstBytes, WireError};
 
@@ -70,7 +70,7 @@ impl FrameWriter {
         let kind = message.body_kind();
         self.buffer.put_slice(&[kind as u8, kind.version(), 0, 0, 0, 0]);
         let body_at = self.buffer.len();
-        message.body(&mut Room { buffer: &mut self.buffer, bytes_max: self.bytes_max })?;
+        message.body(&mut BoundedBuffer { buffer: &mut self.buffer, bytes_max: self.bytes_max })?;
         let body_bytes = (self.buffer.len() - body_at) as u32;
         self.buffer[body_at - 4..body_at].copy_from_slice(&body_bytes.to_le_bytes());
         Ok(())
@@ -106,7 +106,7 @@ pub fn frame_of(message: &impl Encode) -> Result<Bytes, WireError> {
     Ok(writer.finish())
 }
 
-/// The magic and the frame of a handshake message, which is what a connection begins with.
+/// The first bytes of a connection: the magic and the frame of a handshake message.
 pub fn handshake_frame(message: &impl Encode) -> Result<Bytes, WireError> {
     let mut writer = FrameWriter::new(HANDSHAKE_BYTES_MAX);
     writer.push(message)?;
@@ -115,8 +115,7 @@ pub fn handshake_frame(message: &impl Encode) -> Result<Bytes, WireError> {
 
 /// Cuts a stream of bytes into frames, without copying them.
 ///
-/// Read into [`Self::buffer`], then take [`Self::next_frame`] until there is none. After an error it stays failed:
-/// the stream has lost its way.
+/// Read into [`Self::buffer`], then call [`Self::next_frame`] until it returns `None`. Errors are permanent.
 #[derive(Debug)]
 pub struct FrameReader {
     buffer: BytesMut,
@@ -125,7 +124,7 @@ pub struct FrameReader {
 }
 
 impl FrameReader {
-    /// A reader of a stream in the middle: frames of at most `bytes_max` bytes, header included.
+    /// A reader for a stream after its handshake: frames of at most `bytes_max` bytes, header included.
     pub fn new(bytes_max: usize) -> FrameReader {
         FrameReader { buffer: BytesMut::new(), bytes_max, awaits_magic: false }
     }
@@ -141,7 +140,7 @@ impl FrameReader {
         &mut self.buffer
     }
 
-    /// Bytes of the stream that are not yet handed out.
+    /// Buffered bytes that were not yet returned as frames.
     pub fn pending_bytes(&self) -> usize {
         self.buffer.len()
     }
@@ -167,8 +166,7 @@ impl FrameReader {
         Ok(Some(self.buffer.split_to(bytes as usize).freeze()))
     }
 
-    /// How many bytes the frame at the buffer's front still lacks, 0 if that is not known yet. Never more than the
-    /// limit of a frame: safe to reserve.
+    /// Bytes missing from the next frame, 0 if unknown. At most the frame limit, so safe to reserve.
     pub fn missing_bytes(&self) -> usize {
         let (magic, bytes_max) = self.expected();
         let bytes = self.frame_bytes(magic.len()).filter(|&bytes| bytes <= bytes_max);

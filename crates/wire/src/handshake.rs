@@ -1,9 +1,8 @@
-//! The first frame each way on a connection: who is there, and whether the two may talk.
+//! The handshake: the first frame in each direction, which identifies both sides.
 //!
 //! Invariants:
-//! - the bytes before the frame are [`MAGIC`] in both directions and in every version of the protocol, so that a
-//!   stranger is told apart at its first byte;
-//! - a handshake frame has at most [`HANDSHAKE_BYTES_MAX`] bytes: a stranger can't make us allocate;
+//! - [`MAGIC`] precedes the frame in both directions and all versions, so other protocols are detected at once;
+//! - a handshake frame has at most [`HANDSHAKE_BYTES_MAX`] bytes, which bounds allocation for unknown callers;
 //! - nothing but the handshake is sent before the other side's half has been read and accepted.
 
 mod host;
@@ -14,7 +13,7 @@ use thiserror::Error;
 
 pub use self::host::Host;
 
-/// What every connection begins with, in both directions.
+/// The first bytes of every connection, in both directions.
 pub const MAGIC: [u8; 8] = *b"QUORATE\n";
 /// The largest handshake frame, bytes, without the magic.
 pub const HANDSHAKE_BYTES_MAX: usize = 4096;
@@ -22,18 +21,17 @@ pub const HANDSHAKE_BYTES_MAX: usize = 4096;
 pub const PROTOCOL_MIN: u16 = 1;
 /// The newest protocol that this build speaks.
 pub const PROTOCOL_MAX: u16 = PROTOCOL_REPAIR;
-/// The first protocol in which a question may be a [`Traced`](crate::PeerMessage::Traced) one: whoever speaks an older
-/// one is asked without.
+/// The first protocol with [`Traced`](crate::PeerMessage::Traced); older peers get requests without traces.
 pub const PROTOCOL_TRACED: u16 = 2;
 /// The first protocol in which nodes truncate keyspaces, compare their copies and agree on a topology.
 pub const PROTOCOL_REPAIR: u16 = 3;
-/// A bit of [`Hello::protocol_max`]: the caller understands [`HelloReply::OtherRing`]. Whoever does not know the bit
-/// takes the smaller of two protocols, and so never its own.
+/// A bit of [`Hello::protocol_max`]: the caller understands [`HelloReply::OtherRing`]. Older nodes ignore it, since they
+/// take the smaller of the two protocol numbers.
 pub const TAKES_OTHER_RING: u16 = 1 << 15;
 /// Most keyspaces of a [`PeerRing`]: it has to fit into a handshake frame.
 pub const PEER_RING_KEYSPACES_MAX: usize = 512;
 
-/// What the dialling side says first.
+/// The caller's handshake message.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Hello {
     /// The oldest protocol it speaks.
@@ -44,13 +42,13 @@ pub struct Hello {
     pub cluster: Option<ClusterId>,
     /// The cluster's name, for messages only.
     pub cluster_name: String,
-    /// Whom it believes it is calling; `None`: whoever answers.
+    /// The expected node; `None`: any.
     pub dialled: Option<NodeId>,
-    /// What it is.
+    /// Peer or client.
     pub role: Role,
 }
 
-/// What the dialling side is.
+/// The kind of caller.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub enum Role {
     /// A node of the cluster: a link from one of its shards to one of ours.
@@ -74,22 +72,21 @@ pub enum Role {
     Client {},
 }
 
-/// What the answering side says.
+/// The listener's handshake message.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub enum HelloReply {
-    /// Come in.
+    /// Accepted.
     Welcome(Welcome),
-    /// Not here. The connection is closed after it.
+    /// Refused; the connection is then closed.
     Refused(HandshakeRefusal),
-    /// Come in, although our rings differ, if yours differs in the keyspaces alone. Said to peers that set
-    /// [`TAKES_OTHER_RING`].
+    /// Accepted, provided that the rings differ only in keyspaces. Sent to peers that set [`TAKES_OTHER_RING`].
     OtherRing(Welcome, PeerRing),
 }
 
 /// The ring of a node, for a peer that computes another one.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct PeerRing {
-    /// The whole ring's hash: what the node wants to see in requests.
+    /// The whole ring's hash, which the node expects in requests.
     pub hash: u64,
     /// The hash without the keyspaces.
     pub placement_hash: u64,
@@ -104,7 +101,7 @@ impl PeerRing {
     }
 }
 
-/// Who answers.
+/// The identity of a node that accepted a handshake.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Welcome {
     /// The protocol that both speak from now on.
@@ -121,7 +118,7 @@ pub struct Welcome {
     pub session: SessionId,
 }
 
-/// Why the answering side does not want the connection. Nothing was read or written.
+/// Why a handshake was refused. Nothing was read or written.
 #[derive(Clone, Debug, PartialEq, Eq, Error, Serialize, Deserialize)]
 #[non_exhaustive]
 pub enum HandshakeRefusal {
@@ -131,9 +128,9 @@ pub enum HandshakeRefusal {
          upgrade the older of the two"
     )]
     ProtocolMismatch {
-        /// The answerer's oldest.
+        /// The listener's oldest.
         ours_min: u16,
-        /// The answerer's newest.
+        /// The listener's newest.
         ours_max: u16,
         /// The caller's oldest.
         theirs_min: u16,
@@ -146,7 +143,7 @@ pub enum HandshakeRefusal {
          check addresses and [cluster] name"
     )]
     ClusterMismatch {
-        /// The answerer's cluster.
+        /// The listener's cluster.
         ours: ClusterId,
         /// Its name.
         ours_name: String,
@@ -161,29 +158,29 @@ pub enum HandshakeRefusal {
          give both the same [[node]] and [[keyspace]] entries"
     )]
     RingMismatch {
-        /// The answerer's.
+        /// The listener's.
         ours: u64,
         /// The caller's.
         theirs: u64,
     },
-    /// The answerer's config has no such node.
+    /// The caller is not in the listener's config.
     #[error("the config of node {ours} has no node {theirs}; add it there or stop the caller")]
     NodeUnknown {
-        /// The answerer.
+        /// The listener.
         ours: NodeId,
         /// The caller.
         theirs: NodeId,
     },
-    /// Somebody else was called.
-    #[error("node {dialled} was called and node {answers} answers; check addr of both in the config")]
+    /// The address belongs to another node.
+    #[error("dialled node {dialled}, reached node {answers}; check addr of both in the config")]
     WrongNode {
-        /// Whom the caller wanted.
+        /// The node dialled.
         dialled: NodeId,
-        /// Who answers.
+        /// The node reached.
         answers: NodeId,
     },
     /// The receiver has fewer shards than the sender believes.
-    #[error("shard {shard} was called and the node has {shards}; call again with this count")]
+    #[error("dialled shard {shard}, but the node has {shards}; reconnect with this count")]
     NoSuchShard {
         /// The shard that was asked for.
         shard: u16,
@@ -197,6 +194,6 @@ pub enum HandshakeRefusal {
         connections_max: u32,
     },
     /// The process is going down.
-    #[error("the node is shutting down; call another one")]
+    #[error("the node is shutting down; use another node")]
     ShuttingDown,
 }

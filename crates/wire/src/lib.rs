@@ -1,8 +1,8 @@
-//! What goes over the wire: frames of many messages, between nodes and from clients.
+//! The wire protocol: frames of many messages, between nodes and from clients.
 //!
-//! It is a codec and nothing else: no socket, no clock, no state of a conversation. It is not a self-describing
-//! format (both sides must know a message's version), it does not compress, and its checksum is against damage,
-//! not against an attacker.
+//! Internal to Quorate: the Rust API may change in any release. It is only a codec, without sockets, clocks or connection
+//! state. The format is not self-describing (both sides must know a message's version) and not compressed. The checksum
+//! detects corruption, not attacks.
 //!
 //! ```
 //! use quorate_wire::{FrameReader, FrameWriter, Message, PeerMessage, decode};
@@ -31,7 +31,7 @@
 //! message      type u8 | version u8 | body length u32 LE | body (postcard)
 //! ```
 //!
-//! The length counts what follows the checksum; the checksum covers the same bytes. All messages of a turn that go
+//! The length counts what follows the checksum; the checksum covers the same bytes. All messages of a tick that go
 //! to one receiver share a frame, a checksum and a write to the socket. `docs/formats.md` has every byte.
 //!
 //! # Guaranteed
@@ -39,7 +39,7 @@
 //!   and a frame's length is checked against the limit before anything is allocated for it.
 //! - Keys and values that were decoded are within [`quorate_types::limits`]; partitions exist; batches count from 1.
 //! - Writes, requests, reads and their replies are decoded without copying keys and values: they are slices of the
-//!   frame, and keep it in memory as long as one of them lives.
+//!   frame, and keep it in memory as long as one of them exists.
 //! - The bytes of every message are frozen by a test per type and version.
 //!
 //! # Not guaranteed
@@ -86,7 +86,7 @@ pub use message::{Kind, Message};
 pub use peer::PeerMessage;
 pub use reading::{FullIf, PageResult, ReadDigest, ReadResult};
 pub use repair::{
-    BucketSummary, Compare, Difference, DifferenceKind, Outline, OutlineQuestion, Outlined, Stage,
+    BucketSummary, Compare, Difference, DifferenceKind, Outline, OutlineRequest, Outlined, Stage,
 };
 pub use repair_view::{DifferingPartition, DifferingReplica, KeyspaceRepair, RepairView};
 pub use replication::{Acks, BatchRange, LinkEpoch, PartialBatch, Purpose, ReplicaWrite, WriteBatch};
@@ -95,6 +95,19 @@ pub use response::{PageOutcome, Response, ResponseBody};
 pub use ring_view::{Capacity, RingKeyspace, RingNode, RingView};
 pub use status::{HintStatus, KeyspaceStatus, NodeStatus, PeerStatus, WalStatus};
 pub use topology::{
-    Ballot, DiskMark, DiskReport, Phase, PlaceView, Step, TopologyMember, TopologyNews, TopologyView, Vote,
+    Ballot, DiskMark, DiskReport, Phase, PlacementView, Step, TopologyMember, TopologyUpdate, TopologyView,
+    Vote,
 };
 pub use traced::Traced;
+
+/// The former name of [`OutlineRequest`].
+#[deprecated = "renamed to `OutlineRequest`"]
+pub type OutlineQuestion = OutlineRequest;
+
+/// The former name of [`TopologyUpdate`].
+#[deprecated = "renamed to `TopologyUpdate`"]
+pub type TopologyNews = TopologyUpdate;
+
+/// The former name of [`PlacementView`].
+#[deprecated = "renamed to `PlacementView`"]
+pub type PlaceView = PlacementView;

@@ -85,9 +85,9 @@ impl fmt::Display for Kind {
 /// Any message.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Message {
-    /// The first of a dialler.
+    /// The caller's handshake.
     Hello(Hello),
-    /// The first of an answerer.
+    /// The listener's handshake.
     HelloReply(HelloReply),
     /// Between nodes.
     Peer(PeerMessage),

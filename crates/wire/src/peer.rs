@@ -1,31 +1,31 @@
-//! What nodes say to each other on a link, after the handshake.
+//! Messages between nodes, after the handshake.
 //!
 //! Invariants:
 //! - a link is directed: the node that dialled sends `Ping`, `Writes`, `Read`, `ReadPage`, the last three also as
 //!   `Traced`; the other one answers on the same connection;
-//! - `Compare`, `Outline` and `Truncate` go the way of questions, `Truncated`, `Topology` and `Vote` both ways; none to peers
+//! - `Compare`, `Outline` and `Truncate` are also sent by the dialler, `Truncated`, `Topology` and `Vote` both ways; none to peers
 //!   of a protocol before [`PROTOCOL_REPAIR`](crate::PROTOCOL_REPAIR);
-//! - `id` is chosen by the asker and only means something to it, within the life of the link.
+//! - `id` is chosen by the sender of a request, and is valid only on that link.
 
 use bytes::Bytes;
 use quorate_types::{KeyspaceId, PageStart, PartitionId, Refusal, TruncationMark};
 
 use crate::{
-    Acks, Compare, Difference, FullIf, OutlineQuestion, Outlined, PageResult, ReadResult, TopologyNews,
+    Acks, Compare, Difference, FullIf, OutlineRequest, Outlined, PageResult, ReadResult, TopologyUpdate,
     Traced, Vote, WriteBatch,
 };
 
 /// One message between two nodes.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum PeerMessage {
-    /// Are you there?
+    /// A liveness probe.
     Ping {
         /// The ping's number.
         number: u64,
         /// The sender's wall clock.
         wall_ms: u64,
     },
-    /// I am.
+    /// The reply to a `Ping`.
     Pong {
         /// The number of the ping that it answers.
         number: u64,
@@ -34,13 +34,13 @@ pub enum PeerMessage {
     },
     /// Records to log and apply.
     Writes(WriteBatch),
-    /// What became of them.
+    /// The reply to `Writes`.
     Acks(Acks),
-    /// What do you hold of this key?
+    /// Reads one key.
     Read {
-        /// The asker's name for it.
+        /// The request's id.
         id: u64,
-        /// The asker's ring.
+        /// The sender's ring hash.
         ring_hash: u64,
         /// The keyspace of the key.
         keyspace: KeyspaceId,
@@ -48,21 +48,21 @@ pub enum PeerMessage {
         key: Bytes,
         /// When to send the value itself.
         full: FullIf,
-        /// How long the asker goes on waiting, milliseconds.
+        /// Time until the deadline, milliseconds.
         time_left_ms: u32,
     },
-    /// This.
+    /// The reply to a `Read`.
     ReadReply {
         /// The `id` of the `Read`.
         id: u64,
-        /// What the replica holds.
+        /// The record, its digest, or a refusal.
         result: ReadResult,
     },
-    /// What do you hold of this partition?
+    /// Reads one page of a partition.
     ReadPage {
-        /// The asker's name for it.
+        /// The request's id.
         id: u64,
-        /// The asker's ring.
+        /// The sender's ring hash.
         ring_hash: u64,
         /// The keyspace.
         keyspace: KeyspaceId,
@@ -74,56 +74,56 @@ pub enum PeerMessage {
         limit: u32,
         /// Most bytes of keys and values; one entry is sent even if it is larger.
         bytes_max: u32,
-        /// How long the asker goes on waiting, milliseconds.
+        /// Time until the deadline, milliseconds.
         time_left_ms: u32,
     },
-    /// This.
+    /// The reply to a `ReadPage`.
     PageReply {
         /// The `id` of the `ReadPage`.
         id: u64,
-        /// What the replica holds.
+        /// The page, or a refusal.
         result: PageResult,
     },
-    /// A `Writes`, `Read` or `ReadPage` that has to do with traced requests.
+    /// A `Writes`, `Read` or `ReadPage` with trace contexts.
     Traced(Box<Traced>),
-    /// Which of these buckets do you hold as I do? From [`PROTOCOL_REPAIR`](crate::PROTOCOL_REPAIR) on, as all that follows.
+    /// Compares bucket digests. This and all later variants need [`PROTOCOL_REPAIR`](crate::PROTOCOL_REPAIR).
     Compare(Box<Compare>),
-    /// All but these.
+    /// The reply to a `Compare`.
     Compared {
         /// The `id` of the `Compare`.
         id: u64,
-        /// Those that differ, by index.
+        /// The buckets that differ.
         result: Result<Vec<Difference>, Refusal>,
     },
-    /// What do you hold in this bucket?
-    Outline(Box<OutlineQuestion>),
-    /// This.
+    /// Requests the range digests or keys of a bucket.
+    Outline(Box<OutlineRequest>),
+    /// The reply to an `Outline`.
     Outlined {
         /// The `id` of the `Outline`.
         id: u64,
-        /// What was asked for.
+        /// The digests or keys, or a refusal.
         result: Outlined,
     },
-    /// Delete everything of a keyspace that was stamped up to a mark.
+    /// Deletes all records of a keyspace up to a mark.
     Truncate {
         /// The keyspace.
         keyspace: KeyspaceId,
         /// Up to where.
         mark: TruncationMark,
-        /// How long the asker goes on waiting, milliseconds.
+        /// Time until the deadline, milliseconds.
         time_left_ms: u32,
     },
-    /// The sender's shard has done so, durably: said to everybody when it has, and first of all on each new link.
+    /// A truncation is durable on the sender's shard. Sent to all peers, and first on each new link.
     Truncated {
         /// The keyspace.
         keyspace: KeyspaceId,
         /// Up to where.
         mark: TruncationMark,
-        /// Why it has not, and will not because of that `Truncate`.
+        /// Why that `Truncate` was not applied and will not be.
         refused: Option<Refusal>,
     },
-    /// What the sender holds of the topology. From [`PROTOCOL_REPAIR`](crate::PROTOCOL_REPAIR) on, either way.
-    Topology(Box<TopologyNews>),
-    /// A message of the agreement on the next topology. From [`PROTOCOL_REPAIR`](crate::PROTOCOL_REPAIR) on, either way.
+    /// The sender's topology.
+    Topology(Box<TopologyUpdate>),
+    /// A Paxos message about the next topology.
     Vote(Box<Vote>),
 }

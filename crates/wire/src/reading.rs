@@ -1,8 +1,8 @@
-//! What a coordinator asks a replica for, and what the replica answers.
+//! Replica reads: their options and results.
 //!
 //! Invariants:
-//! - a replica returns what it holds, tombstones and expired records too: the coordinator alone judges expiry;
-//! - a [`ReadDigest`] says everything about a record but its bytes, so that equal digests mean equal records, and the
+//! - a replica also returns tombstones and expired records: only the coordinator evaluates expiry;
+//! - a [`ReadDigest`] covers every field of a record, so that equal digests mean equal records, and the
 //!   larger hash of two values under one version is that of the winner.
 
 use bytes::Bytes;
@@ -62,16 +62,16 @@ impl ReadDigest {
 /// A replica's answer to a read.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub enum ReadResult {
-    /// What it holds; `None`: it holds nothing, not even a tombstone.
+    /// The stored record; `None`: not even a tombstone.
     Record(Option<Record>),
-    /// It holds this, and the value is larger than was asked for.
+    /// The digest of a record whose value exceeds the requested size.
     Digest(ReadDigest),
-    /// It did not look.
+    /// The read was refused.
     Refused(Refusal),
 }
 
 impl ReadResult {
-    /// The answer of a replica that holds `record`, to an asker who wants `full`.
+    /// The result for a stored `record`: in full or as a digest, according to `full`.
     pub fn of(record: Option<Record>, full: FullIf) -> ReadResult {
         let FullIf::UpTo(bytes) = full else { return ReadResult::Record(record) };
         match record {
@@ -83,7 +83,7 @@ impl ReadResult {
     }
 }
 
-/// A replica's answer to the reading of a page.
+/// A replica's reply to a page read.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub enum PageResult {
     /// Records in the order of (token, key), tombstones and expired ones included.
@@ -93,7 +93,7 @@ pub enum PageResult {
         /// Whether the partition ends here.
         done: bool,
     },
-    /// It did not look.
+    /// The read was refused.
     Refused(Refusal),
 }
 

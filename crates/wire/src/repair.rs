@@ -1,4 +1,4 @@
-//! What replicas ask each other to find out where their copies of a bucket differ.
+//! Anti-entropy messages, by which replicas locate the differences in a bucket.
 //!
 //! Digests first, then ranges, then keys; the records themselves are pulled by `Read` and `ReadPage`.
 
@@ -6,25 +6,25 @@ use bytes::Bytes;
 use quorate_types::{AsOf, BucketId, Cut, ListedKey, Refusal, Timestamp};
 use serde::{Deserialize, Serialize};
 
-/// The digests of some buckets: which of them differ at the receiver?
+/// Bucket digests for the receiver to compare with its own.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Compare {
-    /// The asker's name for it.
+    /// The request's id.
     pub id: u64,
-    /// What the receiver was chosen by.
+    /// The hash of the ring by which the receiver was chosen.
     pub ring_hash: u64,
-    /// What the digests are over.
+    /// The records that the digests cover.
     pub stage: Stage,
     /// The buckets, all of the receiver's shard.
     pub buckets: Vec<BucketSummary>,
-    /// How long the asker goes on waiting, milliseconds.
+    /// Time until the deadline, milliseconds.
     pub time_left_ms: u32,
 }
 
-/// What the digests of a [`Compare`] are over, and what comes with it.
+/// The records that the digests of a [`Compare`] cover.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash, Serialize, Deserialize)]
 pub enum Stage {
-    /// Everything that is held at this moment: the digest that each bucket keeps.
+    /// All current records: each bucket's incremental digest.
     Now,
     /// The records last written up to then.
     Written(Timestamp),
@@ -37,39 +37,39 @@ pub enum Stage {
 /// One replica's copy of a bucket.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct BucketSummary {
-    /// Which.
+    /// The bucket.
     pub bucket: BucketId,
     /// Its digest.
     pub digest: u128,
-    /// Up to when all replicas are known to have been equal: what was dead by then is purged, or will be, and is not in the
-    /// digest, but for [`Stage::Now`].
+    /// All replicas were equal up to this time. Records dead by then are or will be purged, and are in the digest only for
+    /// [`Stage::Now`].
     pub purged: Timestamp,
 }
 
-/// The answer to a [`Compare`]: the buckets that are not equal; all others are.
+/// A bucket of a [`Compare`] that differs; buckets without one are equal.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Difference {
-    /// The bucket's index in the question.
+    /// The bucket's index in the request.
     pub index: u32,
-    /// What is the matter.
+    /// The reason.
     pub kind: DifferenceKind,
 }
 
 /// Why a bucket does not count as equal.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub enum DifferenceKind {
-    /// The digests differ; up to when the answerer knows all replicas to have been equal.
+    /// The digests differ.
     Digest {
-        /// As in [`BucketSummary`].
+        /// The responder's [`BucketSummary::purged`].
         purged: Timestamp,
     },
-    /// The replica has not pulled all of its copy yet, and is no source of it.
+    /// The replica's copy is still incomplete and can't be pulled from.
     CatchingUp,
     /// The replica does not compare this bucket: it holds no copy, or can't seal it.
     Refused,
 }
 
-/// What a replica wants to know of a bucket that differs.
+/// The detail requested for a bucket that differs.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub enum Outline {
     /// The digest of each range.
@@ -80,29 +80,29 @@ pub enum Outline {
         cut: Cut,
         /// The range.
         range: u8,
-        /// Those behind this one.
+        /// Start after this key.
         after: Option<Bytes>,
     },
 }
 
-/// An [`Outline`] of one bucket.
+/// A request for an [`Outline`] of one bucket.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
-pub struct OutlineQuestion {
-    /// The asker's name for it.
+pub struct OutlineRequest {
+    /// The request's id.
     pub id: u64,
-    /// What the receiver was chosen by.
+    /// The hash of the ring by which the receiver was chosen.
     pub ring_hash: u64,
     /// The bucket.
     pub bucket: BucketId,
-    /// Over which records.
+    /// The records to include.
     pub as_of: AsOf,
-    /// What is asked.
+    /// The detail requested.
     pub outline: Outline,
-    /// How long the asker goes on waiting, milliseconds.
+    /// Time until the deadline, milliseconds.
     pub time_left_ms: u32,
 }
 
-/// The answer to an [`OutlineQuestion`].
+/// The answer to an [`OutlineRequest`].
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub enum Outlined {
     /// The digest of each range.
@@ -118,9 +118,9 @@ pub enum Outlined {
         entries: Vec<ListedKey>,
         /// Whether the range ends here.
         done: bool,
-        /// Up to when the bucket was purged there: what was written by then and is not listed was deleted.
+        /// The responder's purge time: an older record that is not listed was deleted.
         purged: Timestamp,
     },
-    /// It did not look.
+    /// The request was refused.
     Refused(Refusal),
 }

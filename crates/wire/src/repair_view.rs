@@ -1,16 +1,16 @@
-//! How far a node's copies are known to be identical with those of the other replicas, for people.
+//! A node's anti-entropy status, for operators.
 
 use quorate_types::{KeyspaceId, NodeId, PartitionId};
 use serde::{Deserialize, Serialize};
 
-/// What a node knows of the partitions that it compares: those of which it is the first live replica.
+/// The status of the partitions that a node compares: those of which it is the first live replica.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct RepairView {
-    /// The node's clock: all other times here are by it.
+    /// The node's wall clock, to which all other times here refer.
     pub wall_ms: u64,
     /// Each keyspace.
     pub keyspaces: Vec<KeyspaceRepair>,
-    /// Pulls that wait or are under way.
+    /// Queued and running pulls.
     pub pulls: u64,
     /// Records that the node lacked and has pulled since its start.
     pub pulled_records: u64,
@@ -35,14 +35,14 @@ pub struct KeyspaceRepair {
     pub partitions: Vec<DifferingPartition>,
     /// Deleted and expired records in this node's copies, of all partitions.
     pub dead: u64,
-    /// Whatever was dead before has left them, wall milliseconds; `None`: nothing dead is in them.
+    /// All records dead before this time are purged, wall milliseconds; `None`: there are no dead records.
     pub dead_since_ms: Option<u64>,
 }
 
 /// A replica whose copies differ, or can't be compared.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct DifferingReplica {
-    /// Which.
+    /// The replica.
     pub node: NodeId,
     /// Of how many partitions.
     pub partitions: u32,
@@ -55,7 +55,7 @@ pub struct DifferingReplica {
 pub struct DifferingPartition {
     /// Since when, wall milliseconds.
     pub since_ms: u64,
-    /// Which.
+    /// The partition.
     pub partition: PartitionId,
 }
 
@@ -63,7 +63,7 @@ pub struct DifferingPartition {
 const PARTITIONS_MAX: usize = 100;
 
 impl RepairView {
-    /// Adds what another shard or node knows of its own partitions.
+    /// Adds the status of another shard or node.
     pub fn add(&mut self, other: RepairView) {
         self.wall_ms = self.wall_ms.max(other.wall_ms);
         self.pulls = self.pulls.saturating_add(other.pulls);
@@ -82,7 +82,7 @@ impl RepairView {
 }
 
 impl KeyspaceRepair {
-    /// That of a keyspace of which nothing is compared or dead.
+    /// An empty status.
     pub fn new(keyspace: KeyspaceId) -> KeyspaceRepair {
         KeyspaceRepair {
             keyspace,
@@ -96,7 +96,7 @@ impl KeyspaceRepair {
         }
     }
 
-    /// As of when, about, the copies of each partition that is compared were last known to be identical; `None`: none is compared.
+    /// The approximate time at which all compared partitions were last known to be identical; `None`: none is compared.
     pub fn proven_ms(&self) -> Option<u64> {
         let differing = self.partitions.iter().map(|partition| partition.since_ms);
         differing.chain(self.identical_ms).min()

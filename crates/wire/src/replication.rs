@@ -1,17 +1,17 @@
-//! Writes on their way to a replica, and the acknowledgements that come back.
+//! Replicated writes and their acknowledgements.
 //!
 //! Invariants:
 //! - batches are numbered from 1 within a [`LinkEpoch`], and an epoch is never used twice: the generation is durable
 //!   before the first frame, and the connection number grows within it; so an old acknowledgement never matches;
 //! - a batch is in a [`BatchRange`] only if *every* write in it is durable and applied; one with a refused write
-//!   is told as a [`PartialBatch`]; a batch in neither is unanswered;
+//!   is reported as a [`PartialBatch`]; a batch in neither is unanswered;
 //! - the receiver executes a batch number of one epoch at most once, in whatever order and number frames arrive.
 
 use bytes::Bytes;
 use quorate_types::{Expiry, Generation, KeyedRecord, KeyspaceId, Record, Refusal, Token, Version};
 use serde::{Deserialize, Serialize, Serializer};
 
-/// One life of one link: what its batch numbers count within.
+/// Identifies one connection of a link; batches are numbered within it.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize)]
 pub struct LinkEpoch {
     /// The sending process's incarnation.
@@ -48,7 +48,7 @@ pub struct ReplicaWrite<B = Bytes> {
     pub expiry: Expiry,
     /// Why it is sent.
     pub purpose: Purpose,
-    /// How long the sender goes on waiting, milliseconds. For hints and repairs too.
+    /// Time until the deadline, milliseconds. For hints and repairs too.
     pub time_left_ms: u32,
 }
 
@@ -59,7 +59,7 @@ struct SentWrite<B> {
     key: B,
     version: Version,
     value: Option<B>,
-    /// `None`: never, said by `version`.
+    /// `None`: no expiry, set by `version`.
     expiry: Option<Expiry>,
     purpose: Purpose,
     time_left_ms: u32,
@@ -96,13 +96,13 @@ impl ReplicaWrite {
     }
 }
 
-/// What one turn of a sending shard has for one receiving shard.
+/// The writes of one tick from one shard to another.
 ///
 /// Decoding costs one allocation, the `Vec`; keys and values are slices of the frame and keep all of it in memory
-/// as long as one of them lives: copy what is kept.
+/// as long as one of them exists: copy them to store them.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct WriteBatch<B = Bytes> {
-    /// The link's life.
+    /// The link's epoch.
     pub epoch: LinkEpoch,
     /// The batch's number in it, from 1.
     pub batch: u64,
@@ -131,15 +131,15 @@ pub struct PartialBatch {
     pub refused: Vec<(u32, Refusal)>,
 }
 
-/// What a replica says about the batches of one epoch: several messages may say it again.
+/// A replica's acknowledgements for batches of one epoch; they may be repeated.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Acks {
-    /// Whose batches.
+    /// The epoch of the batches.
     pub epoch: LinkEpoch,
     /// Batches whose every write is durable and applied.
     pub ranges: Vec<BatchRange>,
     /// Batches with refused writes.
     pub partial: Vec<PartialBatch>,
-    /// How many bytes of hints the sender may have on their way.
+    /// Bytes of hints that the sender may have in flight.
     pub credit_bytes: u32,
 }

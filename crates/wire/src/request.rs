@@ -1,4 +1,4 @@
-//! What a client asks a node.
+//! Client requests.
 //!
 //! Invariants:
 //! - requests are numbered by the client within its session, and a number is used for one request and its retries only;
@@ -12,7 +12,7 @@ use serde::{Deserialize, Serialize};
 
 use crate::Outline;
 
-/// When a value shall expire.
+/// The requested expiry of a value.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Hash, Serialize, Deserialize)]
 pub enum ExpiryRequest {
     /// Never.
@@ -23,7 +23,7 @@ pub enum ExpiryRequest {
     TtlMs(u64),
     /// At this wall time, milliseconds since the Unix epoch.
     AtMs(u64),
-    /// When the value that is there expires: the coordinator reads it first, at the keyspace's level, and the write
+    /// Keep the current expiry: the coordinator reads it first, at the keyspace's level, and the write
     /// carries the stamp of that expiry, so that a racing change of it is not lost.
     Keep,
 }
@@ -33,15 +33,15 @@ pub enum ExpiryRequest {
 pub struct Request<B = Bytes> {
     /// Its number in the session.
     pub number: u64,
-    /// How long the client goes on waiting, milliseconds.
+    /// Time until the deadline, milliseconds.
     pub time_left_ms: u32,
-    /// Whether the answer shall say who did what.
+    /// Whether the response includes a receipt.
     pub want_receipt: bool,
-    /// What is asked.
+    /// The operation.
     pub body: RequestBody<B>,
 }
 
-/// What is asked. `level: None` is the keyspace's default.
+/// The operation of a request. `level: None` is the keyspace's default.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub enum RequestBody<B = Bytes> {
     /// The value of a key.
@@ -92,14 +92,14 @@ pub enum RequestBody<B = Bytes> {
         /// How many replicas must answer.
         level: Option<Level>,
     },
-    /// Where a key lives and what each replica holds of it.
+    /// A key's replicas and their copies.
     Explain {
         /// The keyspace.
         keyspace: KeyspaceId,
         /// The key.
         key: B,
     },
-    /// How the node is.
+    /// The node's status.
     Status,
     /// The ring as the node sees it.
     Ring,
@@ -111,7 +111,7 @@ pub enum RequestBody<B = Bytes> {
         keyspace: KeyspaceId,
         /// The key.
         key: B,
-        /// When it shall expire. Not [`ExpiryRequest::Keep`].
+        /// The new expiry. Not [`ExpiryRequest::Keep`].
         expiry: ExpiryRequest,
         /// How many replicas must answer the read.
         read: Option<Level>,
@@ -132,19 +132,18 @@ pub enum RequestBody<B = Bytes> {
         /// Whether a keyspace that is protected against it is truncated, too.
         force: bool,
     },
-    /// How the node's copies compare with those of the other replicas. From
-    /// [`PROTOCOL_REPAIR`](crate::PROTOCOL_REPAIR) on, as the next one.
+    /// The node's anti-entropy status. This and `Outline` need [`PROTOCOL_REPAIR`](crate::PROTOCOL_REPAIR).
     Repair {
         /// Whether the node begins to compare them now, instead of when the next round is due.
         start: bool,
     },
-    /// What the node's own copy of a bucket holds; no other replica is asked.
+    /// The range digests or keys of the node's own copy of a bucket; no other replica is asked.
     Outline {
         /// The bucket.
         bucket: BucketId,
-        /// Over which records.
+        /// The records to include.
         as_of: AsOf,
-        /// What is asked.
+        /// The detail requested.
         outline: Outline,
     },
 }

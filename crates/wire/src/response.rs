@@ -1,4 +1,4 @@
-//! What a node answers a client.
+//! Responses to clients.
 
 use bytes::Bytes;
 use quorate_types::{ReadOutcome, Receipt, Record, Refusal, Timestamp, WriteOutcome};
@@ -13,7 +13,7 @@ pub struct Response {
     pub number: u64,
     /// The answer.
     pub body: ResponseBody,
-    /// Who did what, if it was asked for.
+    /// The receipt, if requested.
     pub receipt: Option<Box<Receipt>>,
 }
 
@@ -32,35 +32,35 @@ pub enum ResponseBody {
     Status(Box<NodeStatus>),
     /// To a ring.
     Ring(Box<RingView>),
-    /// Not even begun: nothing was sent to any replica, nothing has changed.
+    /// Refused before execution: nothing was sent to any replica, nothing has changed.
     Refused(Refusal),
     /// To a repair.
     Repair(Box<RepairView>),
     /// To an outline.
     Outlined {
-        /// Up to when the copy was purged: what was dead by then is not in it, and may be in others.
+        /// The copy's purge time: records dead by then are gone here, but may exist on other replicas.
         purged: Timestamp,
-        /// What was asked.
+        /// The digests or keys.
         outlined: Outlined,
     },
 }
 
-/// What became of the reading of a page.
+/// The outcome of a page read.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub enum PageOutcome {
-    /// What the replicas hold, merged.
+    /// The merged records of the replicas.
     Page {
         /// Live records in the order of (token, key); tombstones and expired ones are left out. May be empty
         /// although there is a next page.
         entries: Vec<(Bytes, Record)>,
-        /// Ask for what comes after this key; `None`: the partition ends here.
+        /// Continue after this key; `None`: the partition ends here.
         next: Option<Bytes>,
     },
     /// Fewer replicas than the level needs are alive and have all of their data.
     Unavailable {
         /// Replicas that the level needs.
         required: u8,
-        /// Replicas believed to be.
+        /// Replicas believed alive and complete.
         alive: u8,
     },
     /// Fewer replicas than the level needs answered before the deadline.

@@ -3,7 +3,7 @@
 use quorate_types::{ClusterId, KeyspaceId, Level, NodeId, PartitionId};
 use serde::{Deserialize, Serialize};
 
-/// The members of a cluster and their places.
+/// The members of a cluster and their vnodes.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct RingView {
     /// The cluster.
@@ -46,7 +46,7 @@ pub struct RingNode {
 pub struct Capacity(u64);
 
 impl Capacity {
-    /// The number in the config. Whatever came over the wire is possible here; the ring refuses what is no capacity.
+    /// The number in the config. Not validated here; the ring refuses invalid capacities.
     pub fn value(self) -> f64 {
         f64::from_bits(self.0)
     }

@@ -1,7 +1,6 @@
-//! How a node is, as it says itself: the answer to `status`.
+//! The response to `status`.
 //!
-//! Figures are of one moment per shard, summed over the shards one after the other: they need not fit together to
-//! the last record.
+//! The shards are sampled one after the other, so the sums may be slightly inconsistent.
 
 use quorate_types::{ClusterId, Generation, KeyspaceId, NodeId};
 use serde::{Deserialize, Serialize};
@@ -25,9 +24,9 @@ pub struct NodeStatus {
     pub ring_hash: u64,
     /// The other nodes, as it sees them.
     pub peers: Vec<PeerStatus>,
-    /// What it holds.
+    /// Its data, by keyspace.
     pub keyspaces: Vec<KeyspaceStatus>,
-    /// What it holds for others.
+    /// Its hints, by target.
     pub hints: Vec<HintStatus>,
     /// Its log.
     pub wal: WalStatus,
@@ -52,7 +51,7 @@ pub struct PeerStatus {
     pub why_down: Option<String>,
 }
 
-/// What a node holds of one keyspace.
+/// A node's data of one keyspace.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct KeyspaceStatus {
     /// Its number.
@@ -72,7 +71,7 @@ pub struct KeyspaceStatus {
 /// Hints that a node holds for one target.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct HintStatus {
-    /// Whom they are for.
+    /// The target.
     pub target: NodeId,
     /// Hints on disk and not yet delivered: these survive a crash.
     pub durable: u64,
@@ -107,6 +106,6 @@ pub struct WalStatus {
     pub checkpoint: u64,
     /// Where replay would begin.
     pub replay_lsn: u64,
-    /// Why the log failed for good, if it did.
+    /// Why the log failed permanently, if it did.
     pub failed: Option<String>,
 }

@@ -1,7 +1,7 @@
-//! The topology and the agreement on it, as nodes tell each other.
+//! Messages about the topology and the agreement on it.
 //!
 //! The agreement is single-decree Paxos for each epoch: the members of epoch e choose the one step that makes epoch
-//! e + 1. What messages mean is `quorate-membership`'s matter.
+//! e + 1. `quorate-membership` implements the protocol.
 //!
 //! Source: Lamport, Paxos Made Simple (2001).
 
@@ -21,7 +21,7 @@ pub struct Ballot {
     pub disk: DiskId,
 }
 
-/// What makes the topology of the next epoch out of the present one.
+/// The change from one epoch's topology to the next.
 #[derive(Clone, Debug, PartialEq, Eq, Hash, Serialize, Deserialize)]
 pub enum Step {
     /// The disks of all members are recorded: from then on only they vote. Needs the vote of every member.
@@ -49,7 +49,7 @@ pub struct Vote {
     pub ballot: Ballot,
     /// The sender's disk.
     pub disk: DiskId,
-    /// What it says.
+    /// The Paxos phase and its contents.
     pub phase: Phase,
 }
 
@@ -77,10 +77,10 @@ pub enum Phase {
     },
 }
 
-/// What a node says of the topology that it holds.
+/// A node's announcement of its topology.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
-pub enum TopologyNews {
-    /// This one is in force here: who holds a newer one answers with it.
+pub enum TopologyUpdate {
+    /// The sender's current topology; a node with a newer one replies with that.
     Current {
         /// Its epoch.
         epoch: u64,
@@ -98,7 +98,7 @@ pub enum TopologyNews {
     },
     /// The whole topology, for a node that missed steps.
     Whole(TopologyView),
-    /// What the sender knows of disks. The first message on each link between the shards 0 of two nodes, both ways.
+    /// The state of both disks. The first message on each link between the shards 0 of two nodes, both ways.
     Disks(DiskReport),
 }
 
@@ -107,30 +107,30 @@ pub enum TopologyNews {
 pub struct DiskMark {
     /// The disk.
     pub disk: DiskId,
-    /// The incarnation of the node that told it.
+    /// The generation of the node that reported it.
     pub generation: Generation,
     /// The last record (LSN) that survives a loss of power.
     pub durable: u64,
 }
 
-/// What a node tells a peer of both their disks.
+/// A node's view of its own disk and of a peer's.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct DiskReport {
-    /// The epoch of the topology in force at the sender.
+    /// The epoch of the sender's current topology.
     pub epoch: u64,
     /// Its hash.
     pub hash: u64,
     /// The sender's own disk.
     pub own: DiskMark,
-    /// The last that the receiver told of its disk, if the sender remembers any.
+    /// The receiver's last report of its own disk, if the sender has one.
     pub told: Option<DiskMark>,
     /// The disk that the topology names for the receiver, or a founding that may have been decided. `None`: none does.
     pub recorded: Option<DiskId>,
-    /// Whether the sender has not heard of the receiver's disk on this link, and waits for it.
+    /// Whether the sender still waits for the receiver's report on this link.
     pub asks: bool,
 }
 
-/// All that members agreed on.
+/// The whole agreed topology.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct TopologyView {
     /// Its number, from 1.
@@ -138,7 +138,7 @@ pub struct TopologyView {
     /// The members, by number.
     pub members: Vec<TopologyMember>,
     /// Partitions that are not, or not since epoch 1, where the ring places them.
-    pub places: Vec<PlaceView>,
+    pub places: Vec<PlacementView>,
 }
 
 /// One member.
@@ -158,9 +158,9 @@ pub struct TopologyMember {
     pub vnodes: Vec<PartitionId>,
 }
 
-/// The place of one partition for keyspaces of one `n`.
+/// The placement of one partition for keyspaces of one `n`.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
-pub struct PlaceView {
+pub struct PlacementView {
     /// The partition.
     pub partition: PartitionId,
     /// How many replicas keys have in these keyspaces.

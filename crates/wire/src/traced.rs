@@ -1,27 +1,27 @@
-//! The traces that a coordinator passes on, beside the question that they belong to.
+//! Trace contexts that a coordinator sends with a request to a replica.
 //!
-//! They are a message of their own kind around the question, and not fields in it: a question that no trace belongs to
-//! has the bytes that it always had, and a peer of [an older protocol](crate::PROTOCOL_TRACED) is sent just that.
+//! They wrap the request instead of being fields of it, so an untraced request has the same bytes in [older
+//! protocols](crate::PROTOCOL_TRACED).
 //!
 //! Invariants:
-//! - the question is a `Writes`, a `Read` or a `ReadPage`;
-//! - there is at least one trace; their indexes rise, and lie within the writes of the question (a read is 0).
+//! - the request is a `Writes`, a `Read` or a `ReadPage`;
+//! - there is at least one trace; indexes increase and are within the batch (0 for a read).
 
 use quorate_types::Trace;
 
 use crate::PeerMessage;
 
-/// A question, and the traces of those requests in it that belong to one.
+/// A request to a replica, with the traces of its operations.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Traced {
-    /// Of which write of the batch, by its index. Of a read: 0.
+    /// Each with the index of its write in the batch; 0 for a read.
     pub traces: Vec<(u32, Trace)>,
-    /// The question.
+    /// The request.
     pub question: PeerMessage,
 }
 
 impl Traced {
-    /// `question` with `traces`; just the question, if there are none.
+    /// `question` wrapped with `traces`; unwrapped if there are none.
     pub fn message(traces: Vec<(u32, Trace)>, question: PeerMessage) -> PeerMessage {
         if traces.is_empty() {
             return question;

@@ -1,4 +1,4 @@
-//! What damage does to each log: `damage --help`.
+//! How each log handles corruption: `damage --help`.
 
 use std::path::{Path, PathBuf};
 use std::process::{Command, ExitCode};
@@ -10,11 +10,11 @@ use clap::Parser;
 use quorate_peers::contender::Contender;
 use quorate_peers::contenders;
 use quorate_peers::damage::{
-    CASES, Column, FlipPlan, Outcome, PAYLOAD_BYTES, RECORDS, Specimen, Workshop, append_under_fault, flip,
-    flips_table, inject, keep_panics_of_probes_quiet, matrix_table,
+    CASES, Column, FilledLog, FlipPlan, Outcome, PAYLOAD_BYTES, RECORDS, ScratchDir, append_under_fault,
+    flip, flips_table, hide_probe_panics, inject, matrix_table,
 };
 
-/// Damages the files of each log in thirteen ways, opens it again, and prints as Markdown what became of the records
+/// Damages the files of each log in thirteen ways, opens it again, and prints as Markdown the outcome for the records
 /// that were acknowledged; then lets one sync fail, and flips single bits at random.
 #[derive(Parser)]
 #[command(version)]
@@ -31,13 +31,13 @@ struct Arguments {
     /// Seconds that the flips of one contender may take; the table says how many that were
     #[arg(long, default_value_t = 60, value_name = "SECONDS")]
     flip_seconds: u64,
-    /// Of the random flips
+    /// Seed of the random flips
     #[arg(long, default_value_t = 1)]
     seed: u64,
     /// Few flips: to see that everything works
     #[arg(long)]
     quick: bool,
-    /// Also print what each log said
+    /// Also print each log's error message
     #[arg(long)]
     messages: bool,
     /// Append to the log of this contender in `--dir`, and report on each append: the child of the failing sync
@@ -61,8 +61,8 @@ fn run(arguments: &Arguments) -> Result<()> {
         let contender = contenders::named(name).with_context(|| format!("no contender `{name}`"))?;
         return append_under_fault(contender, dir);
     }
-    keep_panics_of_probes_quiet();
-    let workshop = Workshop::in_dir(&dir)?;
+    hide_probe_panics();
+    let scratch = ScratchDir::in_dir(&dir)?;
     println!(
         "{RECORDS} records of {PAYLOAD_BYTES} bytes, each acknowledged as durable; one damage; opened again.\n"
     );
@@ -70,7 +70,7 @@ fn run(arguments: &Arguments) -> Result<()> {
     for contender in chosen(arguments)? {
         let name = contender.name();
         eprintln!("{name} ...");
-        columns.push(column(contender, arguments, &workshop).context(name)?);
+        columns.push(column(contender, arguments, &scratch).context(name)?);
     }
     println!("{}\n{}", matrix_table(&columns), flips_table(&columns));
     Ok(())
@@ -88,30 +88,30 @@ fn chosen(arguments: &Arguments) -> Result<Vec<Arc<dyn Contender>>> {
     Ok(field)
 }
 
-fn column(contender: Arc<dyn Contender>, arguments: &Arguments, workshop: &Workshop) -> Result<Column> {
+fn column(contender: Arc<dyn Contender>, arguments: &Arguments, scratch: &ScratchDir) -> Result<Column> {
     let name = contender.name().to_owned();
-    let specimen = Specimen::of(contender, workshop)?;
+    let filled = FilledLog::of(contender, scratch)?;
     let mut cells = Vec::new();
     for case in &CASES {
-        let (outcome, hit) = specimen.suffer(case.damage, workshop)?;
+        let (outcome, hit) = filled.damage_and_replay(case.damage, scratch)?;
         if arguments.messages
             && let Outcome::Stop { message } | Outcome::Panicked { message } = &outcome
         {
             println!("{name}: {}: {message}", case.label);
         }
-        cells.push(outcome.cell(hit, &specimen.layout().span(hit.first)));
+        cells.push(outcome.cell(hit, &filled.layout().span(hit.first)));
     }
-    let fault = inject(&child(&name, &workshop.folder()?)?)?;
+    let fault = inject(&child(&name, &scratch.folder()?)?)?;
     let plan = FlipPlan {
         flips: if arguments.quick { arguments.flips.min(200) } else { arguments.flips },
         time_max: Duration::from_secs(arguments.flip_seconds),
         seed: arguments.seed,
     };
-    let flips = if plan.flips == 0 { None } else { Some(flip(&specimen, plan, workshop)?) };
+    let flips = if plan.flips == 0 { None } else { Some(flip(&filled, plan, scratch)?) };
     Ok(Column { name, cells, fault: Some(fault), flips })
 }
 
-/// This program, told to append.
+/// This program with `--append`.
 fn child(name: &str, dir: &Path) -> Result<Command> {
     let mut command = Command::new(std::env::current_exe()?);
     command.arg("--append").arg(name).arg("--dir").arg(dir);

@@ -1,4 +1,4 @@
-//! What the loop costs without a store: a hash map behind PING, SET and GET on one thread of tokio. The yardstick for the
+//! The cost of the I/O loop alone: a hash map behind PING, SET and GET on one thread of tokio. The baseline for the
 //! front end for Redis clients; it understands what `redis-benchmark` sends and nothing else.
 //!
 //! `echo ADDRESS` serves until it is killed.
@@ -96,7 +96,7 @@ fn answer(command: &[&[u8]; 3], map: &Map, output: &mut Vec<u8>) -> Result<()> {
             None => output.extend_from_slice(b"$-1\r\n"),
         },
         b"PING" | b"ping" => output.extend_from_slice(b"+PONG\r\n"),
-        // What it asks before it begins.
+        // Sent by `redis-benchmark` at its start.
         b"CONFIG" | b"COMMAND" => output.extend_from_slice(b"*0\r\n"),
         other => bail!("{:?} is not understood", String::from_utf8_lossy(other)),
     }

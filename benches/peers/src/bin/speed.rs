@@ -8,15 +8,15 @@ use std::process::ExitCode;
 use anyhow::{Context, Result, bail};
 use clap::{Parser, ValueEnum};
 use quorate_peers::contender::Contender;
-use quorate_peers::contenders::{self, Field};
+use quorate_peers::contenders::{self, Contenders};
 use quorate_peers::speed::{
-    Appends, Board, Cooling, Plan, Replays, Workload, aims, aims_table, appends_table, describe,
+    Appends, Cooling, Plan, Replays, Results, Workload, aims, aims_table, appends_table, describe,
     exec_in_real_time, load, replay_here, replays_table, settings_table,
 };
 use serde::Serialize;
 
 /// Measures all logs in turn, round by round, and prints Markdown: durable appends of 256 B by 1, 8 and 64 threads, a
-/// thousand tasks that await, buffered appends of 128 B, replay of 1 GiB, and what of it was aimed at.
+/// thousand tasks that await, buffered appends of 128 B, replay of 1 GiB, and the targets.
 ///
 /// Ratios are taken within a round. On a machine that does other things, `--real-time` keeps a thread that was woken from
 /// waiting for the others' time slices.
@@ -107,14 +107,14 @@ fn run(arguments: &Arguments) -> Result<()> {
     check_names(&arguments.contender)?;
     println!("{}\n", describe(&dir));
     let mut journal = Journal::open(arguments.json.as_deref())?;
-    let board = append(arguments, &dir, plan, &mut journal)?;
+    let results = append(arguments, &dir, plan, &mut journal)?;
     let replays = replay(arguments, &dir, plan, &mut journal)?;
-    println!("Load afterwards: {}.\n\n{}", load(), aims_table(&aims(&board, replays.as_ref())));
+    println!("Load afterwards: {}.\n\n{}", load(), aims_table(&aims(&results, replays.as_ref())));
     Ok(())
 }
 
-fn append(arguments: &Arguments, dir: &Path, plan: Plan, journal: &mut Journal) -> Result<Board> {
-    let (mut board, appends) = (Board::default(), Appends { dir: dir.to_owned(), plan });
+fn append(arguments: &Arguments, dir: &Path, plan: Plan, journal: &mut Journal) -> Result<Results> {
+    let (mut results, appends) = (Results::default(), Appends { dir: dir.to_owned(), plan });
     let mut workloads = Workload::all(&arguments.writers);
     workloads.retain(|workload| arguments.only.contains(&Part::of(*workload)));
     for round in 0..plan.rounds {
@@ -131,7 +131,7 @@ fn append(arguments: &Arguments, dir: &Path, plan: Plan, journal: &mut Journal) 
                     p99_us: measured.percentile_us(99.0),
                     max_us: measured.percentile_us(100.0),
                 });
-                board.enter(*workload, contender, measured);
+                results.enter(*workload, contender, measured);
             })?;
         }
     }
@@ -141,9 +141,9 @@ fn append(arguments: &Arguments, dir: &Path, plan: Plan, journal: &mut Journal) 
     }
     for workload in workloads {
         let field = chosen(arguments, field(workload));
-        println!("{}", appends_table(&board, workload, &borrowed(&field)));
+        println!("{}", appends_table(&results, workload, &borrowed(&field)));
     }
-    Ok(board)
+    Ok(results)
 }
 
 fn replay(arguments: &Arguments, dir: &Path, plan: Plan, journal: &mut Journal) -> Result<Option<Replays>> {
@@ -171,26 +171,26 @@ fn cooling(cooling: Cooling) -> &'static str {
     }
 }
 
-fn field(workload: Workload) -> Field {
+fn field(workload: Workload) -> Contenders {
     if workload == Workload::Buffered { contenders::buffered() } else { contenders::durable() }
 }
 
-fn borrowed(field: &Field) -> Vec<&dyn Contender> {
+fn borrowed(field: &Contenders) -> Vec<&dyn Contender> {
     field.iter().map(|contender| &**contender).collect()
 }
 
 fn check_names(names: &[String]) -> Result<()> {
-    let field: Field = contenders::durable().into_iter().chain(contenders::replayed()).collect();
+    let field: Contenders = contenders::durable().into_iter().chain(contenders::replayed()).collect();
     for name in names {
         if !field.iter().any(|contender| contender.name() == name) {
-            let all: Vec<_> = contenders::everyone().iter().map(|contender| contender.name()).collect();
+            let all: Vec<_> = contenders::all_contenders().iter().map(|contender| contender.name()).collect();
             bail!("no contender `{name}`: there are {}", all.join("; "));
         }
     }
     Ok(())
 }
 
-fn chosen(arguments: &Arguments, mut field: Field) -> Field {
+fn chosen(arguments: &Arguments, mut field: Contenders) -> Contenders {
     if !arguments.contender.is_empty() {
         field.retain(|contender| arguments.contender.iter().any(|name| name == contender.name()));
     }

@@ -7,7 +7,7 @@ use std::sync::atomic::{AtomicU64, Ordering};
 use anyhow::{Result, ensure};
 use fjall::{Database, Keyspace, KeyspaceCreateOptions, PersistMode};
 
-use crate::contender::{Contender, Ending, Log, Numbered, Scale, SharedSink, filling};
+use crate::contender::{Contender, Ending, Log, Numbered, Scale, SharedSink, lock_sink};
 
 /// `fjall`, journal persisted by hand.
 pub struct Fjall;
@@ -35,7 +35,7 @@ impl Contender for Fjall {
 
     fn replay(&self, dir: &Path, _scale: Scale, sink: &SharedSink) -> Result<Ending> {
         let (database, records) = open(dir)?;
-        let mut sink = filling(sink);
+        let mut sink = lock_sink(sink);
         for item in records.iter() {
             let (key, payload) = item.into_inner()?;
             ensure!(key.len() == 8, "a key of {} bytes", key.len());

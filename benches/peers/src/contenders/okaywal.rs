@@ -10,7 +10,7 @@ use std::sync::Arc;
 use anyhow::Result;
 use okaywal::{Configuration, Entry, EntryId, LogManager, ReadChunkResult, SegmentReader, WriteAheadLog};
 
-use crate::contender::{Contender, Ending, Log, Numbered, Scale, SharedSink, filling};
+use crate::contender::{Contender, Ending, Log, Numbered, Scale, SharedSink, lock_sink};
 
 /// `okaywal`: one entry of one chunk per durable record, one entry of many chunks where it buffers.
 pub struct OkayWal;
@@ -108,7 +108,7 @@ impl LogManager for Deliver {
             other => other?,
         };
         if whole {
-            let mut sink = filling(&self.sink);
+            let mut sink = lock_sink(&self.sink);
             let mut at = 0;
             for end in &self.ends {
                 sink.record(entry.id().0, &self.bytes[at..*end]);

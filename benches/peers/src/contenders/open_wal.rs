@@ -1,5 +1,4 @@
-//! `open-wal`: a log of one writer. Many writers share it by a mutex, or by a queue before a thread that owns it, which
-//! is how its book wants it.
+//! `open-wal`: a single-writer log, shared through a mutex, or through a queue and an owning thread as its book recommends.
 
 use std::ops::Range;
 use std::path::Path;
@@ -10,7 +9,7 @@ use std::thread::JoinHandle;
 use anyhow::{Context, Result, anyhow};
 use open_wal::{Lsn, TailState, Wal, WalConfig, WalError};
 
-use crate::contender::{Contender, Ending, Log, Numbered, Scale, SharedSink, filling};
+use crate::contender::{Contender, Ending, Log, Numbered, Scale, SharedSink, lock_sink};
 
 /// `open-wal` under a mutex.
 pub struct OpenWal;
@@ -27,7 +26,7 @@ fn open(dir: &Path, scale: Scale) -> Result<(Wal, TailState), WalError> {
 
 fn replay(dir: &Path, scale: Scale, sink: &SharedSink) -> Result<Ending> {
     let (wal, tail) = open(dir, scale)?;
-    let mut sink = filling(sink);
+    let mut sink = lock_sink(sink);
     let mut reader = wal.reader_from(Lsn(0))?;
     while let Some(record) = reader.next() {
         let (lsn, payload) = record?;
@@ -131,7 +130,7 @@ fn serve(mut wal: Wal, queue: &Receiver<Request>) {
         }
         let outcome = outcome.and_then(|()| wal.commit().map(drop)).map_err(|error| error.to_string());
         for answer in waiting.drain(..) {
-            // A writer that went away wants no answer.
+            // The writer may have exited.
             drop(answer.send(outcome.clone()));
         }
     }

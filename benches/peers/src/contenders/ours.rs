@@ -8,13 +8,13 @@ use std::pin::Pin;
 use anyhow::Result;
 use quorate_wal::{Durability, Error, Lsn, Options, Record, Recovery, StdIo, TailState, Wal};
 
-use crate::contender::{Contender, Ending, Log, Numbered, Scale, SharedSink, filling};
+use crate::contender::{Contender, Ending, Log, Numbered, Scale, SharedSink, lock_sink};
 
 /// The name of ours.
 pub const OURS: &str = "quorate-wal";
 
 const KIND: u8 = 1;
-/// Who buffers hands over to the system after so many records: half a megabyte, which stays in the processor's cache.
+/// Buffered appends are written after this many records: half a megabyte, which fits the CPU cache.
 const WRITE_EVERY: u64 = 4096;
 
 /// How ours replays.
@@ -74,7 +74,7 @@ impl Contender for Ours {
 
     fn replay(&self, dir: &Path, scale: Scale, sink: &SharedSink) -> Result<Ending> {
         let (_wal, recovery) = open(dir, scale)?;
-        let mut sink = filling(sink);
+        let mut sink = lock_sink(sink);
         let deliver = |record: Record<'_>| {
             sink.record(record.lsn.get() << 8 | u64::from(record.kind), record.payload);
             Ok::<(), Error>(())
@@ -89,7 +89,7 @@ impl Contender for Ours {
         })
     }
 
-    fn async_way(&self) -> Option<&'static str> {
+    fn async_method(&self) -> Option<&'static str> {
         Some("future, any executor")
     }
 }

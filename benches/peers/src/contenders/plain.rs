@@ -1,4 +1,4 @@
-//! `pwrite` and `fdatasync`, with nothing around them but a mutex: what every log is measured against.
+//! `pwrite` and `fdatasync`, with nothing around them but a mutex: the baseline.
 //!
 //! A record is its length, its CRC-32 and its bytes, in a file filled with zeros beforehand; durable appends begin
 //! again at the front when the zeros are used up, as a log that recycles its space does.
@@ -12,7 +12,7 @@ use std::sync::{Mutex, PoisonError};
 
 use anyhow::{Result, ensure};
 
-use crate::contender::{Contender, Ending, Log, Numbered, Scale, SharedSink, filling};
+use crate::contender::{Contender, Ending, Log, Numbered, Scale, SharedSink, lock_sink};
 
 /// The name of the bare calls.
 pub const BARE: &str = "bare calls";
@@ -21,7 +21,7 @@ pub const NAIVE: &str = "naive (mutex)";
 
 /// Zeros that are written ahead.
 const REGION_BYTES: u64 = 64 << 20;
-/// Written at once by who buffers; read at once by who replays.
+/// The size of buffered writes and of replay reads.
 const CHUNK_BYTES: usize = 1 << 20;
 const HEAD_BYTES: usize = 8;
 
@@ -31,12 +31,12 @@ pub struct Plain {
 }
 
 impl Plain {
-    /// The yardstick of one writer.
+    /// The baseline of one writer.
     pub fn bare() -> Self {
         Self { name: BARE }
     }
 
-    /// The yardstick of many.
+    /// The baseline of many.
     pub fn naive() -> Self {
         Self { name: NAIVE }
     }
@@ -69,7 +69,7 @@ impl Contender for Plain {
 
     fn replay(&self, dir: &Path, _scale: Scale, sink: &SharedSink) -> Result<Ending> {
         let mut file = File::open(path(dir))?;
-        let mut sink = filling(sink);
+        let mut sink = lock_sink(sink);
         let (mut held, mut at, mut count) = (Vec::with_capacity(2 * CHUNK_BYTES), 0, 0);
         loop {
             held.drain(..at);

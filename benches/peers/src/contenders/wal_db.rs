@@ -9,7 +9,7 @@ use std::sync::Arc;
 use anyhow::Result;
 use wal_db::{OpenPolicy, Wal, WalConfig, WalStore};
 
-use crate::contender::{Contender, Ending, Log, Numbered, Scale, SharedSink, filling};
+use crate::contender::{Contender, Ending, Log, Numbered, Scale, SharedSink, lock_sink};
 
 /// As in the crate's README.
 const SEGMENT_BYTES: u64 = 16 << 20;
@@ -79,13 +79,13 @@ impl Contender for WalDb {
         }
     }
 
-    fn async_way(&self) -> Option<&'static str> {
+    fn async_method(&self) -> Option<&'static str> {
         Some("`spawn_blocking`, as its README says")
     }
 }
 
 fn deliver<S: WalStore>(wal: &Wal<S>, sink: &SharedSink) -> Result<Ending> {
-    let mut sink = filling(sink);
+    let mut sink = lock_sink(sink);
     for record in wal.iter()? {
         let record = record?;
         sink.record(record.lsn().get(), record.data());

@@ -7,7 +7,7 @@ use std::sync::{Mutex, MutexGuard, PoisonError};
 use anyhow::{Result, bail};
 use walogs::{Lsn, TailState, Wal};
 
-use crate::contender::{Contender, Ending, Log, Numbered, Scale, SharedSink, filling};
+use crate::contender::{Contender, Ending, Log, Numbered, Scale, SharedSink, lock_sink};
 
 /// `walogs` under a mutex.
 pub struct Walogs;
@@ -27,7 +27,7 @@ impl Contender for Walogs {
 
     fn replay(&self, dir: &Path, _scale: Scale, sink: &SharedSink) -> Result<Ending> {
         let wal = Wal::open(dir)?;
-        let mut sink = filling(sink);
+        let mut sink = lock_sink(sink);
         for record in wal.iter() {
             let (lsn, payload) = record?;
             sink.record(lsn.0, &payload);

@@ -1,4 +1,4 @@
-//! The thirteen damages.
+//! The thirteen kinds of corruption.
 
 use anyhow::Result;
 
@@ -10,13 +10,13 @@ const PAGE_BYTES: usize = 4096;
 
 /// One damage.
 pub struct Case {
-    /// For people.
+    /// Its label in the table.
     pub label: &'static str,
-    /// What is done.
+    /// The corruption.
     pub damage: Damage,
 }
 
-/// What is done to the file with the records.
+/// A change to the file with the records.
 #[derive(Clone, Copy, Debug)]
 pub enum Damage {
     /// The lowest bit of a byte of the record's payload.
@@ -40,12 +40,12 @@ pub enum Damage {
     GarbageAtEnd,
 }
 
-/// What a damage hit.
+/// The records affected by a corruption.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Hit {
     /// The first record with a changed byte in it or before it.
     pub first: usize,
-    /// No intact record lies behind: a crash could have left it so.
+    /// No intact record follows, so a crash could have caused it.
     pub at_end: bool,
 }
 

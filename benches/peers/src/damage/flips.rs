@@ -6,7 +6,7 @@ use anyhow::Result;
 use rand_chacha::ChaCha8Rng;
 use rand_chacha::rand_core::{Rng, SeedableRng};
 
-use super::{Damage, Outcome, Specimen, Workshop};
+use super::{Damage, FilledLog, Outcome, ScratchDir};
 
 /// How many flips, and for how long at most.
 #[derive(Clone, Copy, Debug)]
@@ -15,11 +15,11 @@ pub struct FlipPlan {
     pub flips: u64,
     /// Per contender.
     pub time_max: Duration,
-    /// Of the random places.
+    /// Seed of the random positions.
     pub seed: u64,
 }
 
-/// What the flips led to.
+/// The outcomes of the flips.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct FlipCount {
     /// All of them.
@@ -32,7 +32,7 @@ pub struct FlipCount {
     pub unnoticed: u64,
     /// Intact records lost without an error, but with a torn tail reported.
     pub lost_as_torn: u64,
-    /// Intact records lost without a word.
+    /// Intact records lost silently.
     pub lost_silently: u64,
     /// Altered records handed over.
     pub accepted: u64,
@@ -56,14 +56,14 @@ impl FlipCount {
 }
 
 /// Flips bits anywhere between the front of the file and the end of the last record, one at a time.
-pub fn flip(specimen: &Specimen, plan: FlipPlan, workshop: &Workshop) -> Result<FlipCount> {
+pub fn flip(filled: &FilledLog, plan: FlipPlan, scratch: &ScratchDir) -> Result<FlipCount> {
     let mut random = ChaCha8Rng::seed_from_u64(plan.seed);
     let (begun, mut count) = (Instant::now(), FlipCount::default());
-    let bits = specimen.layout().end() as u64 * 8;
+    let bits = filled.layout().end() as u64 * 8;
     while count.flips < plan.flips && begun.elapsed() < plan.time_max {
         let place = random.next_u64() % bits;
         let damage = Damage::AnyBit { offset: (place / 8) as usize, bit: (place % 8) as u8 };
-        let (outcome, _) = specimen.suffer(damage, workshop)?;
+        let (outcome, _) = filled.damage_and_replay(damage, scratch)?;
         count.add(&outcome);
     }
     Ok(count)

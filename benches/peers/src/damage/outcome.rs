@@ -1,4 +1,4 @@
-//! What became of the records.
+//! Classifies the outcome of a corruption.
 
 use std::fmt;
 
@@ -8,13 +8,13 @@ use crate::contender::Ending;
 /// A record as it was acknowledged, or as it came back.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Record {
-    /// What the log says about it.
+    /// The log's metadata for it.
     pub id: u64,
     /// Its bytes.
     pub payload: Vec<u8>,
 }
 
-/// What a log handed over, and how that ended.
+/// The records and result of a replay.
 pub struct Seen {
     /// In order.
     pub records: Vec<Record>,
@@ -22,7 +22,7 @@ pub struct Seen {
     pub result: Result<Ending, String>,
 }
 
-/// What damage led to.
+/// The outcome of a corruption.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Outcome {
     /// An error, when opening or in the course of replay.
@@ -53,15 +53,15 @@ pub enum Outcome {
     Unnoticed,
     /// It panicked.
     Panicked {
-        /// What it said.
+        /// The panic message.
         message: String,
     },
-    /// It did not come back.
+    /// It timed out.
     Hung,
 }
 
-/// Compares what was handed over with what was acknowledged (and with what the log said of itself undamaged).
-pub fn judge(acknowledged: &[Record], healthy: Ending, seen: &Seen, hit: Hit) -> Outcome {
+/// Compares the replayed records with the acknowledged ones, and the log's state with its undamaged state.
+pub fn classify(acknowledged: &[Record], healthy: Ending, seen: &Seen, hit: Hit) -> Outcome {
     let (lost, altered) = compare(acknowledged, &seen.records);
     let ending = match &seen.result {
         Err(_) if altered > 0 => return Outcome::Accepted { altered, lost: 0 },
@@ -100,7 +100,7 @@ fn compare(acknowledged: &[Record], seen: &[Record]) -> (usize, usize) {
 }
 
 impl Outcome {
-    /// As it stands in the table: `place` are the offsets at which an error could point, `hit` what was hit.
+    /// The table cell. `place`: the offsets that an error may name; `hit`: the affected records.
     pub fn cell(&self, hit: Hit, place: &std::ops::RangeInclusive<usize>) -> String {
         match self {
             Self::Stop { .. } if hit.at_end => "**refuses to open**".to_owned(),
@@ -151,7 +151,7 @@ mod tests {
 
     fn judged(ids: &[u64], result: Result<Ending, String>, hit: Hit) -> String {
         let seen = Seen { records: records(ids), result };
-        judge(&records(&[1, 2, 3, 4]), HEALTHY, &seen, hit).to_string()
+        classify(&records(&[1, 2, 3, 4]), HEALTHY, &seen, hit).to_string()
     }
 
     #[test]

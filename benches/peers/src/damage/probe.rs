@@ -1,4 +1,4 @@
-//! Opening damaged logs, at arm's length: in a thread, with a deadline.
+//! Opens damaged logs in a separate thread, with a deadline.
 
 use std::panic::{AssertUnwindSafe, catch_unwind};
 use std::path::{Path, PathBuf};
@@ -11,20 +11,20 @@ use rand_chacha::ChaCha8Rng;
 use rand_chacha::rand_core::{Rng, SeedableRng};
 use tempfile::TempDir;
 
-use super::{Damage, Hit, Image, Layout, Outcome, PAYLOAD_BYTES, RECORDS, Record, Seen, judge};
+use super::{Damage, Hit, Image, Layout, Outcome, PAYLOAD_BYTES, RECORDS, Record, Seen, classify};
 use crate::contender::{Contender, Ending, Scale, SharedSink, Sink};
 
 /// A log that has not answered after this long hangs.
 const DEADLINE: Duration = Duration::from_secs(20);
 
 /// Where damaged copies are written, one after the other.
-pub struct Workshop {
+pub struct ScratchDir {
     root: TempDir,
     made: std::cell::Cell<u64>,
 }
 
-impl Workshop {
-    /// In a folder of its own below `dir`, removed with the workshop.
+impl ScratchDir {
+    /// A new directory below `dir`, removed on drop.
     pub fn in_dir(dir: &Path) -> Result<Self> {
         let root = tempfile::Builder::new()
             .prefix("quorate-peers-")
@@ -43,7 +43,7 @@ impl Workshop {
 }
 
 /// A log with acknowledged records, ready to be damaged.
-pub struct Specimen {
+pub struct FilledLog {
     contender: Arc<dyn Contender>,
     acknowledged: Vec<Record>,
     healthy: Ending,
@@ -51,11 +51,11 @@ pub struct Specimen {
     layout: Layout,
 }
 
-impl Specimen {
+impl FilledLog {
     /// Fills a log, copies its files, and makes sure that the undamaged copy hands everything over.
-    pub fn of(contender: Arc<dyn Contender>, workshop: &Workshop) -> Result<Self> {
+    pub fn of(contender: Arc<dyn Contender>, scratch: &ScratchDir) -> Result<Self> {
         let payloads = payloads();
-        let folder = workshop.folder()?;
+        let folder = scratch.folder()?;
         let log = contender.open(&folder, Scale::Small)?;
         for payload in &payloads {
             log.append_durable(payload)?;
@@ -65,7 +65,7 @@ impl Specimen {
         std::fs::remove_dir_all(&folder)?;
         let layout = image.layout(payloads.iter().map(Vec::as_slice))?;
         let seen =
-            seen(&contender, &image, workshop)?.map_err(|outcome| anyhow!("undamaged, it {outcome}"))?;
+            seen(&contender, &image, scratch)?.map_err(|outcome| anyhow!("undamaged, it {outcome}"))?;
         let healthy = seen.result.map_err(|error| anyhow!("undamaged, it does not open: {error}"))?;
         let came = seen.records.iter().map(|record| &record.payload);
         ensure!(came.eq(&payloads), "undamaged, it does not hand over what it acknowledged");
@@ -83,11 +83,11 @@ impl Specimen {
     }
 
     /// Damages a copy and opens it.
-    pub fn suffer(&self, damage: Damage, workshop: &Workshop) -> Result<(Outcome, Hit)> {
+    pub fn damage_and_replay(&self, damage: Damage, scratch: &ScratchDir) -> Result<(Outcome, Hit)> {
         let mut image = self.image.clone();
         let hit = damage.apply(&mut image, &self.layout)?;
-        let outcome = match seen(&self.contender, &image, workshop)? {
-            Ok(seen) => judge(&self.acknowledged, self.healthy, &seen, hit),
+        let outcome = match seen(&self.contender, &image, scratch)? {
+            Ok(seen) => classify(&self.acknowledged, self.healthy, &seen, hit),
             Err(outcome) => outcome,
         };
         Ok((outcome, hit))
@@ -105,19 +105,23 @@ fn payloads() -> Vec<Vec<u8>> {
     (0..RECORDS).map(payload).collect()
 }
 
-/// What the contender hands over from this image, or that it panicked or hung.
-fn seen(contender: &Arc<dyn Contender>, image: &Image, workshop: &Workshop) -> Result<Result<Seen, Outcome>> {
-    let folder = workshop.folder()?;
+/// Replays this image; the inner error is a panic or a hang.
+fn seen(
+    contender: &Arc<dyn Contender>,
+    image: &Image,
+    scratch: &ScratchDir,
+) -> Result<Result<Seen, Outcome>> {
+    let folder = scratch.folder()?;
     image.write(&folder)?;
     let (answer, answers) = channel();
     let (contender, dir) = (Arc::clone(contender), folder.clone());
     std::thread::Builder::new().name(PROBE.to_owned()).spawn(move || {
-        // Nobody listens any more if it took too long.
+        // The receiver is gone after a timeout.
         drop(answer.send(catch_unwind(AssertUnwindSafe(|| read(&*contender, &dir)))));
     })?;
     let seen = match answers.recv_timeout(DEADLINE) {
         Ok(Ok(seen)) => Ok(seen),
-        Ok(Err(panic)) => Err(Outcome::Panicked { message: said(&*panic) }),
+        Ok(Err(panic)) => Err(Outcome::Panicked { message: panic_message(&*panic) }),
         Err(RecvTimeoutError::Timeout) => Err(Outcome::Hung),
         Err(RecvTimeoutError::Disconnected) => bail!("the probe ended without an answer"),
     };
@@ -128,7 +132,7 @@ fn seen(contender: &Arc<dyn Contender>, image: &Image, workshop: &Workshop) -> R
 /// The name of the threads in which panics are expected.
 pub(crate) const PROBE: &str = "probe";
 
-fn said(panic: &(dyn std::any::Any + Send)) -> String {
+fn panic_message(panic: &(dyn std::any::Any + Send)) -> String {
     let text = panic.downcast_ref::<String>().map(String::as_str);
     text.or_else(|| panic.downcast_ref::<&str>().copied()).unwrap_or("something").to_owned()
 }
@@ -152,8 +156,8 @@ fn read(contender: &dyn Contender, dir: &Path) -> Seen {
     Seen { records, result }
 }
 
-/// Panics of probes are outcomes, not news: they are kept off the terminal.
-pub fn keep_panics_of_probes_quiet() {
+/// Hides the panic messages of probes, which are reported as outcomes.
+pub fn hide_probe_panics() {
     let usual = std::panic::take_hook();
     std::panic::set_hook(Box::new(move |panic| {
         if std::thread::current().name() != Some(PROBE) {

@@ -2,7 +2,7 @@
 //!
 //! After a failed `fdatasync` Linux marks the lost pages clean, and the next one succeeds: it proves nothing about them.
 //! No crate but ours and `wal-db` lets a test in between itself and the disk, so the failure comes from outside: a child
-//! process appends under `strace`, which answers one `fdatasync` with EIO in the kernel's stead.
+//! process appends under `strace`, which fails one `fdatasync` with EIO.
 
 use std::path::PathBuf;
 use std::process::Command;
@@ -20,11 +20,11 @@ const APPENDS: usize = 24;
 /// A call that takes longer hangs.
 const DEADLINE: Duration = Duration::from_secs(5);
 
-/// What the child says of an append that succeeded, and of one that did not come back.
+/// The child's output for an append that succeeded, and for one that timed out.
 const DONE: &str = "ok";
 const SILENT: &str = "silent";
 
-/// What a failed sync led to.
+/// The behaviour after a failed sync.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Fault {
     /// The append got the error, and no later one succeeded.
@@ -51,7 +51,7 @@ impl std::fmt::Display for Fault {
     }
 }
 
-/// In the child: appends in one thread, and says of each append how it went.
+/// In the child: appends in one thread and prints each result.
 pub fn append_under_fault(contender: Box<dyn Contender>, dir: PathBuf) -> Result<()> {
     let (answer, answers) = channel();
     std::thread::spawn(move || {
@@ -77,7 +77,7 @@ pub fn append_under_fault(contender: Box<dyn Contender>, dir: PathBuf) -> Result
     Ok(())
 }
 
-/// Runs `child` (this program, told to call [`append_under_fault`]) with one failing sync.
+/// Runs `child` (this program, calling [`append_under_fault`]) with one failing sync.
 pub fn inject(child: &Command) -> Result<Fault> {
     let mut traced = Command::new("strace");
     traced
@@ -91,12 +91,14 @@ pub fn inject(child: &Command) -> Result<Fault> {
         }
         other => other.context("cannot start strace")?,
     };
-    let heard = String::from_utf8_lossy(&output.stdout);
-    let answers: Vec<&str> = heard.lines().collect();
-    let said = String::from_utf8_lossy(&output.stderr);
+    let stdout = String::from_utf8_lossy(&output.stdout);
+    let answers: Vec<&str> = stdout.lines().collect();
+    let stderr = String::from_utf8_lossy(&output.stderr);
     match verdict(&answers) {
-        None if answers.is_empty() => Ok(Fault::Skipped(format!("strace could not run it: {}", said.trim()))),
-        None => bail!("the child ended after {} of {APPENDS} appends: {said}", answers.len()),
+        None if answers.is_empty() => {
+            Ok(Fault::Skipped(format!("strace could not run it: {}", stderr.trim())))
+        }
+        None => bail!("the child ended after {} of {APPENDS} appends: {stderr}", answers.len()),
         Some(fault) => Ok(fault),
     }
 }

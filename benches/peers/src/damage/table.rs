@@ -4,7 +4,7 @@ use std::fmt::Write;
 
 use super::{CASES, Fault, FlipCount};
 
-/// What one contender made of everything.
+/// All results of one contender.
 pub struct Column {
     /// The contender.
     pub name: String,

@@ -9,9 +9,9 @@ use std::time::{Duration, Instant};
 use anyhow::{Context, Result};
 
 use super::measured::Waits;
-use super::{Measured, Plan, folder, in_turn};
+use super::{Measured, Plan, folder, shuffled};
 use crate::contender::{Contender, Log, Numbered, Scale};
-use crate::contenders::{BARE, Field};
+use crate::contenders::{BARE, Contenders};
 
 /// Bytes of a record that is waited for.
 const DURABLE_BYTES: usize = 256;
@@ -23,7 +23,7 @@ const TASK_THREADS: usize = 2;
 /// A writer lets the log reuse its space after so many appends.
 const TRIM_EVERY: u64 = 1024;
 
-/// What is asked of a log.
+/// An append workload.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub enum Workload {
     /// Threads that each wait for every record.
@@ -59,7 +59,7 @@ impl Workload {
     pub fn suits(self, contender: &dyn Contender) -> bool {
         match self {
             Self::Durable { writers } => writers == 1 || contender.name() != BARE,
-            Self::Async => contender.async_way().is_some(),
+            Self::Async => contender.async_method().is_some(),
             Self::Buffered => contender.buffers(),
         }
     }
@@ -78,11 +78,11 @@ impl Appends {
     pub fn round(
         &self,
         workload: Workload,
-        field: &Field,
+        field: &Contenders,
         round: usize,
         mut enter: impl FnMut(&'static str, Measured),
     ) -> Result<()> {
-        for contender in in_turn(field, round).filter(|contender| workload.suits(&***contender)) {
+        for contender in shuffled(field, round).filter(|contender| workload.suits(&***contender)) {
             let measured = self.measure(&**contender, workload).with_context(|| contender.name())?;
             enter(contender.name(), measured);
         }
@@ -138,13 +138,13 @@ impl Appends {
     }
 }
 
-/// What earlier contenders left to be written is written before the next begins.
+/// Flushes the dirty pages of earlier contenders.
 fn settle(dir: &Path) -> Result<()> {
     Ok(rustix::fs::syncfs(std::fs::File::open(dir)?)?)
 }
 
-/// Tells all writers what counts. A record counts if it became durable while the clock ran; what was still waited for
-/// when it stopped is waited for to its end, and counts as a wait, so that no starved writer goes unseen.
+/// The measurement window. A record counts if it became durable within it. An append still pending at its end is awaited
+/// and its latency recorded, so that starved writers show up.
 #[derive(Default)]
 struct Clock {
     phase: AtomicU8,
@@ -179,21 +179,21 @@ impl Clock {
     }
 }
 
-/// Record `turn` of a writer: all different.
-fn number(writer: u64, turn: u64) -> u64 {
-    writer << 40 | turn
+/// Record `sequence` of a writer: all different.
+fn number(writer: u64, sequence: u64) -> u64 {
+    writer << 40 | sequence
 }
 
 fn write(log: &dyn Log, writer: u64, clock: &Clock) -> Result<Waits> {
-    let (mut payload, mut waits) = (Numbered::new(DURABLE_BYTES), Waits::with_room(1 << 15));
-    for turn in 0.. {
+    let (mut payload, mut waits) = (Numbered::new(DURABLE_BYTES), Waits::with_capacity(1 << 15));
+    for sequence in 0.. {
         if clock.is_over() {
             break;
         }
         let begun = Instant::now();
-        log.append_durable(payload.stamp(number(writer, turn)))?;
+        log.append_durable(payload.stamp(number(writer, sequence)))?;
         clock.note(begun, &mut waits);
-        if writer == 0 && turn % TRIM_EVERY == TRIM_EVERY - 1 {
+        if writer == 0 && sequence % TRIM_EVERY == TRIM_EVERY - 1 {
             log.trim()?;
         }
     }
@@ -201,15 +201,15 @@ fn write(log: &dyn Log, writer: u64, clock: &Clock) -> Result<Waits> {
 }
 
 async fn write_awaiting(log: Arc<dyn Log>, task: u64, clock: Arc<Clock>) -> Result<Waits> {
-    let (mut payload, mut waits) = (Numbered::new(DURABLE_BYTES), Waits::with_room(1 << 10));
-    for turn in 0.. {
+    let (mut payload, mut waits) = (Numbered::new(DURABLE_BYTES), Waits::with_capacity(1 << 10));
+    for sequence in 0.. {
         if clock.is_over() {
             break;
         }
         let begun = Instant::now();
-        log.append_async(payload.stamp(number(task, turn))).await?;
+        log.append_async(payload.stamp(number(task, sequence))).await?;
         clock.note(begun, &mut waits);
-        if task == 0 && turn % TRIM_EVERY == TRIM_EVERY - 1 {
+        if task == 0 && sequence % TRIM_EVERY == TRIM_EVERY - 1 {
             log.trim()?;
         }
     }

@@ -1,4 +1,4 @@
-//! What it runs on.
+//! Describes the machine.
 
 use std::fs;
 use std::os::unix::process::CommandExt;

@@ -1,4 +1,4 @@
-//! What one contender did in one round.
+//! The result of one contender in one round.
 
 use std::time::Duration;
 
@@ -25,7 +25,7 @@ pub struct Waits {
 
 impl Waits {
     /// None yet; room for `records`.
-    pub fn with_room(records: usize) -> Self {
+    pub fn with_capacity(records: usize) -> Self {
         Self { counted: 0, nanos: Vec::with_capacity(records) }
     }
 }

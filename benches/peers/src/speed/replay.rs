@@ -13,9 +13,9 @@ use serde::{Deserialize, Serialize};
 use tempfile::TempDir;
 
 use super::appends::BULK_BYTES;
-use super::{folder, in_turn, median};
+use super::{folder, median, shuffled};
 use crate::contender::{Contender, Numbered, Scale, SharedSink, Sink};
-use crate::contenders::Field;
+use crate::contenders::Contenders;
 
 /// Records between two syncs while a log is filled.
 const FILL_RECORDS: u64 = 4096;
@@ -26,18 +26,18 @@ const SYNCED_RECORDS: u64 = 20_000;
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
 #[serde(rename_all = "lowercase")]
 pub enum Temperature {
-    /// Not.
+    /// Not cached.
     Cold,
-    /// They are.
+    /// Cached.
     Warm,
 }
 
 /// How a log's bytes are thrown out of the page cache.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, clap::ValueEnum)]
 pub enum Cooling {
-    /// `posix_fadvise(DONTNEED)` on its files: hurts nobody else.
+    /// `posix_fadvise(DONTNEED)` on its files: affects no other files.
     Fadvise,
-    /// `/proc/sys/vm/drop_caches`, as root: everybody's.
+    /// `/proc/sys/vm/drop_caches`, as root: the whole page cache.
     DropCaches,
 }
 
@@ -52,9 +52,9 @@ pub struct Replayed {
     pub opening: f64,
     /// From the first record to the last, and the return of the call; seconds, as before.
     pub replaying: f64,
-    /// Resident before, and at most: KiB.
+    /// Resident memory before the replay, KiB.
     pub resident_before_kib: u64,
-    /// As before.
+    /// Peak resident memory, KiB.
     pub resident_peak_kib: u64,
     /// Bytes that this process had read from the disk.
     pub disk_bytes: u64,
@@ -82,7 +82,7 @@ impl Replayed {
     }
 }
 
-/// Logs to replay, and what came of it.
+/// Logs to replay, and the results.
 pub struct Replays {
     folders: Vec<(Box<dyn Contender>, TempDir)>,
     scale: Scale,
@@ -92,7 +92,7 @@ pub struct Replays {
 
 impl Replays {
     /// Fills a log of about `payload_bytes` for each contender.
-    pub fn prepare(dir: &Path, field: Field, payload_bytes: u64, cooling: Cooling) -> Result<Self> {
+    pub fn prepare(dir: &Path, field: Contenders, payload_bytes: u64, cooling: Cooling) -> Result<Self> {
         let scale = Scale::Keep(payload_bytes);
         let mut folders = Vec::new();
         for contender in field {
@@ -108,23 +108,23 @@ impl Replays {
     pub fn round(
         &mut self,
         round: usize,
-        mut told: impl FnMut(Temperature, &'static str, Replayed),
+        mut on_result: impl FnMut(Temperature, &'static str, Replayed),
     ) -> Result<()> {
-        for (contender, folder) in in_turn(&self.folders, round) {
+        for (contender, folder) in shuffled(&self.folders, round) {
             for temperature in [Temperature::Cold, Temperature::Warm] {
                 if temperature == Temperature::Cold {
                     cool(folder.path(), self.cooling)?;
                 }
                 let replayed = in_a_child(contender.name(), folder.path(), self.scale)
                     .with_context(|| format!("replaying the log of {}", contender.name()))?;
-                told(temperature, contender.name(), replayed);
+                on_result(temperature, contender.name(), replayed);
                 self.results.entry((temperature, contender.name())).or_default().push(replayed);
             }
         }
         Ok(())
     }
 
-    /// In the order of the field.
+    /// In table order.
     pub fn contenders(&self) -> impl Iterator<Item = &'static str> {
         self.folders.iter().map(|(contender, _)| contender.name())
     }
@@ -180,7 +180,7 @@ fn files(dir: &Path) -> Result<Vec<PathBuf>> {
     Ok(found)
 }
 
-/// This program, told to replay.
+/// Runs this program with `--replay`.
 fn in_a_child(name: &str, dir: &Path, scale: Scale) -> Result<Replayed> {
     let Scale::Keep(bytes) = scale else { bail!("a log to replay keeps its records") };
     let output = Command::new(std::env::current_exe()?)
@@ -210,11 +210,11 @@ impl Sink for Tally {
     }
 }
 
-/// In the child: replays, and says what that took.
+/// In the child: replays and measures.
 pub fn replay_here(contender: &dyn Contender, dir: &Path, payload_bytes: u64) -> Result<Replayed> {
     let tally = Arc::new(Mutex::new(Tally { first: None, records: 0, payload_bytes: 0, misplaced: 0 }));
     let sink: SharedSink = Arc::clone(&tally) as SharedSink;
-    // 5: the peak begins anew, at what is resident now.
+    // Writing 5 resets the peak to the current resident size.
     fs::write("/proc/self/clear_refs", "5").context("the peak cannot be reset")?;
     let before = status_kib("VmRSS")?;
     let begun = Instant::now();

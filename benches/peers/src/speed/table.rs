@@ -2,7 +2,7 @@
 
 use std::fmt::Write;
 
-use super::{Board, Replays, Temperature, Workload};
+use super::{Replays, Results, Temperature, Workload};
 use crate::contender::Contender;
 use crate::contenders::{BARE, NAIVE};
 
@@ -24,16 +24,16 @@ fn cell(value: Option<f64>, digits: usize) -> String {
 }
 
 /// One workload: a row per contender.
-pub fn appends_table(board: &Board, workload: Workload, field: &[&dyn Contender]) -> String {
+pub fn appends_table(results: &Results, workload: Workload, field: &[&dyn Contender]) -> String {
     let mut table = format!(
         "### `{}`\n\n| | records/s | p50 us | p99 us | of bare calls | of naive |\n|---|---|---|---|---|---|\n",
         workload.name()
     );
     for contender in field {
         let name = contender.name();
-        let way = if workload == Workload::Async { contender.async_way() } else { None };
+        let way = if workload == Workload::Async { contender.async_method() } else { None };
         let label = way.map_or(name.to_owned(), |way| format!("{name}: {way}"));
-        let Some(rate) = board.per_second(workload, name) else {
+        let Some(rate) = results.per_second(workload, name) else {
             if workload != (Workload::Durable { writers: 1 }) && name != BARE && name != NAIVE {
                 let _ = writeln!(table, "| {label} | none | | | | |");
             }
@@ -43,10 +43,10 @@ pub fn appends_table(board: &Board, workload: Workload, field: &[&dyn Contender]
             table,
             "| {label} | {} | {} | {} | {} | {} |",
             grouped(rate),
-            cell(board.percentile_us(workload, name, 50.0), 0),
-            cell(board.percentile_us(workload, name, 99.0), 0),
-            cell(board.ratio(workload, name, BARE), 2),
-            cell(board.ratio(workload, name, NAIVE), 2),
+            cell(results.percentile_us(workload, name, 50.0), 0),
+            cell(results.percentile_us(workload, name, 99.0), 0),
+            cell(results.ratio(workload, name, BARE), 2),
+            cell(results.ratio(workload, name, NAIVE), 2),
         );
     }
     table
@@ -78,7 +78,7 @@ pub fn replays_table(replays: &Replays) -> String {
     table
 }
 
-/// Who they are: version and options.
+/// Version and options of each contender.
 pub fn settings_table(field: &[&dyn Contender]) -> String {
     let mut table = String::from("| | version | how it is called |\n|---|---|---|\n");
     for contender in field {

@@ -1,8 +1,8 @@
-//! All boundaries shared out at once, among nodes that hold none.
+//! The initial assignment of all boundaries.
 //!
 //! Each node gets its number of vnodes and each vnode a due time, evenly spaced and jittered by a hash, so that every
 //! node has many different neighbours and its load, when it fails, goes to many. Then boundary by boundary the node
-//! that is due first and may stand there takes it: earliest deadline first, with a distance to keep.
+//! that is eligible and due first takes it: earliest deadline first, with a minimum distance.
 //!
 //! Source: Pfair scheduling (Baruah et al., 1996) for due times by rate; riak_core's claim for the distance.
 
@@ -10,26 +10,26 @@ use quorate_types::{NodeId, PARTITIONS};
 use xxhash_rust::xxh3::xxh3_64_with_seed;
 
 use crate::member::Topology;
-use crate::placement::{COPIES_AIM, Vnodes};
+use crate::placement::{TARGET_COPIES, Vnodes};
 use crate::share::{fair_shares, vnode_counts, zone_bounds};
 
-/// Distance between two vnodes of a node that is kept if there are enough nodes, for `n` above [`COPIES_AIM`].
-const DISTANCE_WISHED: usize = 7;
+/// Distance between two vnodes of a node that is kept if there are enough nodes, for `n` above [`TARGET_COPIES`].
+const DISTANCE_PREFERRED: usize = 7;
 /// Fixed-point unit of due times: one boundary.
 const STEP: u64 = 1 << 20;
 
 /// A full ring: every boundary held, vnodes in proportion to the fair shares.
 pub(crate) fn arranged(nodes: &Topology) -> Vnodes {
-    let copies = COPIES_AIM.min(nodes.len());
+    let copies = TARGET_COPIES.min(nodes.len());
     let counts = vnode_counts(nodes, &fair_shares(nodes, copies));
     let zone_most = zone_bounds(&nodes.zone_sizes, copies).into_iter().map(|(_, most)| most).collect();
     let queue = nodes.ids.iter().zip(counts).map(|(&id, count)| Waiting::new(id, count)).collect();
-    let mut desk = Desk { nodes, copies, zone_most, queue, placed: Vec::with_capacity(PARTITIONS) };
-    (0..PARTITIONS).for_each(|_| desk.place_next());
-    desk.placed
+    let mut assigner = Assigner { nodes, copies, zone_most, queue, placed: Vec::with_capacity(PARTITIONS) };
+    (0..PARTITIONS).for_each(|_| assigner.place_next());
+    assigner.placed
 }
 
-/// The vnodes of one node that wait for a place.
+/// The unassigned vnodes of one node.
 struct Waiting {
     id: NodeId,
     left: usize,
@@ -48,11 +48,11 @@ impl Waiting {
         waiting
     }
 
-    /// Evenly spaced, and jittered by as much as the distance to keep leaves room for.
+    /// Evenly spaced, with as much jitter as the minimum distance allows.
     fn next_due(&self) -> u64 {
-        let room = self.gap.saturating_sub(COPIES_AIM as u64 * STEP);
-        let chance = xxh3_64_with_seed(&self.placed.to_le_bytes(), u64::from(self.id.0));
-        let jitter = (u128::from(chance) * u128::from(room)) >> 64;
+        let room = self.gap.saturating_sub(TARGET_COPIES as u64 * STEP);
+        let hash = xxh3_64_with_seed(&self.placed.to_le_bytes(), u64::from(self.id.0));
+        let jitter = (u128::from(hash) * u128::from(room)) >> 64;
         self.placed as u64 * self.gap + jitter as u64
     }
 
@@ -64,8 +64,8 @@ impl Waiting {
     }
 }
 
-/// Hands boundaries out in ring order.
-struct Desk<'a> {
+/// Assigns boundaries in ring order.
+struct Assigner<'a> {
     nodes: &'a Topology,
     copies: usize,
     zone_most: Vec<usize>,
@@ -73,15 +73,15 @@ struct Desk<'a> {
     placed: Vnodes,
 }
 
-/// How badly a node stands at a boundary; less is better.
+/// How well a node fits a boundary; less is better.
 #[derive(PartialEq, Eq, PartialOrd, Ord)]
 enum Fit {
-    Well,
+    Good,
     NearItself,
     BreaksReplicas,
 }
 
-impl Desk<'_> {
+impl Assigner<'_> {
     fn place_next(&mut self) {
         let at = self.placed.len();
         let waiting = (0..self.queue.len()).filter(|&i| self.queue[i].left > 0);
@@ -94,13 +94,13 @@ impl Desk<'_> {
     fn fit(&self, node: usize, at: usize) -> Fit {
         let waiting = &self.queue[node];
         let distance = waiting.last_at.map_or(usize::MAX, |last| at - last);
-        let wished = DISTANCE_WISHED.min((waiting.gap / STEP) as usize / 2);
+        let preferred = DISTANCE_PREFERRED.min((waiting.gap / STEP) as usize / 2);
         if distance < self.copies || self.zone_is_full(node) {
             Fit::BreaksReplicas
-        } else if distance < wished {
+        } else if distance < preferred {
             Fit::NearItself
         } else {
-            Fit::Well
+            Fit::Good
         }
     }
 

@@ -1,6 +1,6 @@
-//! A placement in the making: change one boundary and know what it costs.
+//! A placement under optimization, with the cost of each change.
 //!
-//! The cost is what balance and movement disagree about: the squared deviation of each node's copies from its fair
+//! The cost trades balance against movement: the squared deviation of each node's copies from its fair
 //! share, over that share, plus [`WASTE`] for each copy that moves to a node other than the one that joins; and, an
 //! eighth as heavy, the deviation of vnodes, which evens out the first replicas where copies leave no choice.
 //!
@@ -9,7 +9,7 @@
 use quorate_types::PARTITIONS;
 
 use crate::member::Topology;
-use crate::placement::{COPIES_AIM, NOBODY, Vnodes};
+use crate::placement::{TARGET_COPIES, UNASSIGNED, Vnodes};
 use crate::share::fair_shares;
 
 /// One unit of cost; also the unit of shares, one copy of one partition.
@@ -18,14 +18,14 @@ const UNIT: i64 = 1 << 16;
 const FILLED_MAX: i64 = 1_040;
 /// Cost of a moved copy that need not move: worth it where giver and taker are more than 4 % apart.
 const WASTE: i64 = UNIT / 12;
-/// Boundaries looked at before a plan stays as it is; a join at 200 nodes looks at 2 million.
+/// The work limit of a plan, in boundaries visited; a join at 200 nodes visits 2 million.
 const STEPS_MAX: u64 = 10_000_000;
 /// The same for the replicas of one partition, on average, at the start. Only a ring whose vnodes are out of all
 /// proportion to its zones has walks this long, and bad input must not hang a node.
 const WALK_STEPS_MAX: u64 = 64;
 
-/// The replicas of one partition, at most [`COPIES_AIM`]; the rest is [`NOBODY`].
-pub(crate) type Replicas = [u16; COPIES_AIM];
+/// The replicas of one partition, at most [`TARGET_COPIES`]; the rest is [`UNASSIGNED`].
+pub(crate) type Replicas = [u16; TARGET_COPIES];
 
 /// Which moves of copies have a cost.
 pub(crate) enum Movement {
@@ -35,7 +35,7 @@ pub(crate) enum Movement {
     Since {
         /// Replicas before anything changed.
         before: Vec<Replicas>,
-        /// The node to which copies may move for nothing.
+        /// The node to which copies move at no cost.
         to_joiner: Option<u16>,
     },
 }
@@ -56,7 +56,7 @@ pub(crate) struct Plan<'a> {
     pub(crate) vnodes: Vnodes,
     n: usize,
     /// How many zones have a first, second, third node.
-    zones_by_round: [usize; COPIES_AIM],
+    zones_by_round: [usize; TARGET_COPIES],
     copies: Tally,
     held: Tally,
     movement: Movement,
@@ -68,7 +68,7 @@ pub(crate) struct Plan<'a> {
 impl<'a> Plan<'a> {
     /// A plan that starts from `vnodes`, held by `nodes`.
     pub(crate) fn new(nodes: &'a Topology, vnodes: Vnodes, movement: Movement) -> Plan<'a> {
-        let n = COPIES_AIM.min(nodes.len());
+        let n = TARGET_COPIES.min(nodes.len());
         let shares = fair_shares(nodes, n);
         let zones_by_round =
             std::array::from_fn(|round| nodes.zone_sizes.iter().filter(|&&size| size > round).count());
@@ -107,7 +107,7 @@ impl<'a> Plan<'a> {
         self.steps > self.steps_max
     }
 
-    /// Gives `boundary` to `node`, or to [`NOBODY`]. O(partitions affected), few unless vnodes are sparse.
+    /// Gives `boundary` to `node`, or to [`UNASSIGNED`]. O(partitions affected), few unless vnodes are sparse.
     pub(crate) fn set(&mut self, boundary: usize, node: u16) {
         let old = self.vnodes[boundary];
         if old == node {
@@ -131,7 +131,7 @@ impl<'a> Plan<'a> {
         }
     }
 
-    /// What `set` would make of the cost.
+    /// The cost after `set`, without keeping the change.
     pub(crate) fn cost_with(&mut self, boundary: usize, node: u16) -> i64 {
         let old = self.vnodes[boundary];
         self.set(boundary, node);
@@ -144,7 +144,7 @@ impl<'a> Plan<'a> {
     pub(crate) fn even_out(&mut self) {
         for boundary in 0..PARTITIONS {
             let holder = self.vnodes[boundary];
-            if holder == NOBODY
+            if holder == UNASSIGNED
                 || self.is_exhausted()
                 || self.copies.filled(holder) <= FILLED_MAX
                 || self.held(holder) == 1
@@ -168,7 +168,7 @@ impl<'a> Plan<'a> {
     }
 
     fn add(&mut self, partition: usize, replicas: Replicas, sign: i64) {
-        for node in replicas.into_iter().filter(|&node| node != NOBODY) {
+        for node in replicas.into_iter().filter(|&node| node != UNASSIGNED) {
             self.copies.add(node, sign);
             if self.movement.has_cost(partition, node) {
                 self.wasted += sign;
@@ -177,9 +177,9 @@ impl<'a> Plan<'a> {
     }
 
     /// The replicas of `partition`, and the distance from it to the furthest vnode looked at. The list is the first
-    /// [`COPIES_AIM`] of [`crate::preference::table`], found by walking.
+    /// [`TARGET_COPIES`] of [`crate::preference::table`], found by walking.
     fn walk(&mut self, partition: usize) -> (Replicas, usize) {
-        let mut found = [NOBODY; COPIES_AIM];
+        let mut found = [UNASSIGNED; TARGET_COPIES];
         let (mut count, mut reach) = (0, 0);
         for round in 0..self.n {
             let wanted = self.n.min(count + self.zones_by_round[round]);
@@ -191,7 +191,7 @@ impl<'a> Plan<'a> {
                 self.steps += 1;
                 reach = reach.max(distance);
                 let node = self.vnodes[(partition + distance) % PARTITIONS];
-                if node != NOBODY && self.gives(node, &found[..count], before_round) {
+                if node != UNASSIGNED && self.is_next(node, &found[..count], before_round) {
                     found[count] = node;
                     count += 1;
                 }
@@ -201,17 +201,17 @@ impl<'a> Plan<'a> {
     }
 
     /// Whether `node` comes next: not yet found, nor another of its zone in this round.
-    fn gives(&self, node: u16, found: &[u16], before_round: usize) -> bool {
+    fn is_next(&self, node: u16, found: &[u16], before_round: usize) -> bool {
         let zone = self.nodes.zone(node);
         !found.contains(&node) && found[before_round..].iter().all(|&other| self.nodes.zone(other) != zone)
     }
 }
 
-/// How many of something each node has, and how far that is off from what it should have.
+/// A count for each node, and its deviation from the target.
 struct Tally {
     counts: Vec<i64>,
     /// Unit [`UNIT`].
-    aims: Vec<i64>,
+    targets: Vec<i64>,
     /// The sum of squared deviations, each over its aim, unit [`UNIT`].
     off: i64,
 }
@@ -219,15 +219,15 @@ struct Tally {
 impl Tally {
     /// `shares` of all partitions, over `parts`.
     fn towards(shares: &[u64], parts: u64) -> Tally {
-        let aim = |&share: &u64| ((share * PARTITIONS as u64 / parts) >> 16).cast_signed().max(UNIT);
+        let target = |&share: &u64| ((share * PARTITIONS as u64 / parts) >> 16).cast_signed().max(UNIT);
         let mut tally =
-            Tally { counts: vec![0; shares.len()], aims: shares.iter().map(aim).collect(), off: 0 };
+            Tally { counts: vec![0; shares.len()], targets: shares.iter().map(target).collect(), off: 0 };
         tally.off = (0..shares.len()).map(|i| tally.deviation(i)).sum();
         tally
     }
 
     fn add(&mut self, node: u16, count: i64) {
-        if node != NOBODY {
+        if node != UNASSIGNED {
             let i = usize::from(node);
             self.off -= self.deviation(i);
             self.counts[i] += count;
@@ -238,12 +238,12 @@ impl Tally {
     /// Thousandths of the aim.
     fn filled(&self, node: u16) -> i64 {
         let i = usize::from(node);
-        self.counts[i] * UNIT * 1_000 / self.aims[i]
+        self.counts[i] * UNIT * 1_000 / self.targets[i]
     }
 
     fn deviation(&self, i: usize) -> i64 {
-        let off = self.counts[i] * UNIT - self.aims[i];
-        off * off / self.aims[i]
+        let off = self.counts[i] * UNIT - self.targets[i];
+        off * off / self.targets[i]
     }
 }
 
@@ -269,11 +269,11 @@ mod tests {
             };
             let members: Vec<Member> = zones.iter().enumerate().map(member).collect();
             let nodes = Topology::of(&members);
-            let holder = |&i: &usize| if i < zones.len() { i as u16 } else { NOBODY };
+            let holder = |&i: &usize| if i < zones.len() { i as u16 } else { UNASSIGNED };
             let mut vnodes: Vnodes = holders.iter().map(holder).collect();
             (0..zones.len()).for_each(|i| vnodes[i * 100] = i as u16);
 
-            let width = COPIES_AIM.min(zones.len());
+            let width = TARGET_COPIES.min(zones.len());
             let table = preference::table(&nodes, &vnodes, width);
             let mut plan = Plan::new(&nodes, vnodes, Movement::Free);
             for (partition, row) in table.chunks(width).enumerate() {
@@ -291,14 +291,14 @@ mod tests {
             let vnodes: Vnodes = (0..PARTITIONS).map(|p| (p * p % 5) as u16).collect();
             let mut plan = Plan::new(&nodes, vnodes, Movement::Free);
             for (boundary, node) in changes {
-                let told = plan.cost_with(boundary, node);
+                let predicted = plan.cost_with(boundary, node);
                 plan.set(boundary, node);
-                prop_assert_eq!(plan.cost(), told);
+                prop_assert_eq!(plan.cost(), predicted);
             }
-            let anew = Plan::new(&nodes, plan.vnodes.clone(), Movement::Free);
-            prop_assert_eq!(&anew.copies.counts, &plan.copies.counts);
-            prop_assert_eq!(&anew.held.counts, &plan.held.counts);
-            prop_assert_eq!(anew.cost(), plan.cost());
+            let fresh = Plan::new(&nodes, plan.vnodes.clone(), Movement::Free);
+            prop_assert_eq!(&fresh.copies.counts, &plan.copies.counts);
+            prop_assert_eq!(&fresh.held.counts, &plan.held.counts);
+            prop_assert_eq!(fresh.cost(), plan.cost());
         }
     }
 }

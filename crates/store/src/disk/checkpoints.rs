@@ -1,11 +1,11 @@
-//! Checkpoints: all records as they are now, so that the log before them can go.
+//! Checkpoints: snapshots of all records, which allow the log to be truncated.
 //!
 //! The order that makes every crash safe:
 //! 1. each shard notes the LSN up to which it has applied everything, then its walk begins and its part is written
-//!    beside whatever serves now;
+//!    next to the current checkpoint;
 //! 2. parts are synced, then their directory; the log is synced up to the replay point, the least of those LSNs;
-//! 3. the manifest is replaced: from here on the new checkpoint serves;
-//! 4. the log is cut up to the replay point, the old parts go.
+//! 3. the manifest is replaced: the new checkpoint is now current;
+//! 4. the log is truncated up to the replay point, and the old parts are removed.
 //!
 //! A crash before 3 leaves the old checkpoint and a log that reaches back to it, one after it the new checkpoint
 //! and at worst a log longer than needed.
@@ -33,7 +33,7 @@ pub struct Checkpoints {
     _lock: Box<dyn LockGuard>,
 }
 
-/// A checkpoint in the making. Dropped without [`Checkpoints::publish`], it leaves files that the next one removes.
+/// A checkpoint in progress. Dropped without [`Checkpoints::publish`], it leaves files that the next one removes.
 pub struct CheckpointRun {
     io: Arc<dyn Io>,
     parts_dir: PathBuf,
@@ -82,12 +82,12 @@ impl Checkpoints {
         Checkpoints { io, dir: dir.into(), manifest, begun, in_doubt: None, _lock: lock }
     }
 
-    /// What serves now.
+    /// The current manifest.
     pub fn manifest(&self) -> &Manifest {
         &self.manifest
     }
 
-    /// Begins a checkpoint of `shards` shards; removes what unfinished ones left.
+    /// Begins a checkpoint of `shards` shards, and removes the files of unfinished ones.
     pub fn begin(&mut self, shards: usize) -> Result<CheckpointRun, DiskError> {
         self.sweep()?;
         crash_point!("checkpoint.begun");
@@ -96,10 +96,10 @@ impl Checkpoints {
         Ok(CheckpointRun { io, parts_dir, number: self.begun, shards })
     }
 
-    /// Makes `run` the checkpoint that serves, then cuts `wal` up to its replay point and removes the old parts.
+    /// Makes `run` the current checkpoint, then truncates `wal` up to its replay point and removes the old parts.
     ///
     /// `ceiling`: at least every clock ceiling that the log holds up to the replay point. On an error the
-    /// old checkpoint or the new one serves, either is sound, and the log still reaches back to both.
+    /// old checkpoint or the new one is current, both are valid, and the log still reaches back to both.
     pub fn publish(
         &mut self,
         run: CheckpointRun,

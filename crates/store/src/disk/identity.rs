@@ -1,4 +1,4 @@
-//! Whose directory this is: the first file that a start writes, never changed after.
+//! The identity file: the node and cluster that own the directory. Written at the first start, never changed.
 
 use std::path::{Path, PathBuf};
 
@@ -6,10 +6,10 @@ use bytes::{Buf, BufMut};
 use quorate_types::{ClusterId, NodeId};
 use quorate_wal::Io;
 
-use super::sealed::{self, Kind};
+use super::envelope::{self, Kind};
 use crate::error::DiskError;
 
-const KIND: Kind = Kind { magic: *b"QRIDENT\n", version: 1, bytes_max: sealed::SMALL };
+const KIND: Kind = Kind { magic: *b"QRIDENT\n", version: 1, bytes_max: envelope::SMALL };
 
 /// One node of one cluster.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -25,22 +25,22 @@ pub struct Identity {
 }
 
 impl Identity {
-    /// The file's place in the data directory `dir`.
+    /// The file's path in the data directory `dir`.
     pub fn path(dir: &Path) -> PathBuf {
         dir.join("identity")
     }
 
     /// The identity of `dir`; `None` if it has none.
     pub fn read(io: &dyn Io, dir: &Path) -> Result<Option<Identity>, DiskError> {
-        sealed::read(io, &Identity::path(dir), KIND, Identity::decode)
+        envelope::read(io, &Identity::path(dir), KIND, Identity::decode)
     }
 
-    /// Makes `dir` this node's.
+    /// Writes the identity file of `dir`.
     pub(crate) fn publish(&self, io: &dyn Io, dir: &Path) -> Result<(), DiskError> {
-        sealed::publish(io, &Identity::path(dir), KIND, &self.encode())
+        envelope::publish(io, &Identity::path(dir), KIND, &self.encode())
     }
 
-    /// Refuses a directory that belongs to `found` unless that is this one.
+    /// Refuses a directory of another node or cluster.
     pub(crate) fn check(&self, dir: &Path, found: &Identity) -> Result<(), DiskError> {
         if (self.cluster, self.node) == (found.cluster, found.node) {
             return Ok(());
@@ -84,7 +84,7 @@ mod tests {
             node_name: "n1".into(),
         };
         let golden = include_bytes!("../../tests/golden/identity.bin");
-        assert_eq!(sealed::seal(KIND, &identity.encode()), golden);
+        assert_eq!(envelope::wrap(KIND, &identity.encode()), golden);
         assert_eq!(Identity::decode(&identity.encode()), Some(identity));
     }
 }

@@ -1,7 +1,7 @@
-//! The one file that says what a data directory holds: which checkpoint, and from where the log is replayed.
+//! The manifest: the current checkpoint, and the log's replay point.
 //!
 //! Invariants:
-//! - it is replaced as a whole, after everything it names is durable and before anything it no longer names goes;
+//! - it is replaced as a whole, after everything it names is durable and before anything it no longer names is removed;
 //! - the log is durable up to the replay point, and the checkpoint holds all up to it;
 //! - generation and clock ceiling never fall.
 
@@ -11,17 +11,17 @@ use bytes::{Buf, BufMut};
 use quorate_types::{Generation, Timestamp};
 use quorate_wal::{Io, LogId, Lsn};
 
-use super::sealed::{self, Kind};
+use super::envelope::{self, Kind};
 use crate::error::DiskError;
 
-const KIND: Kind = Kind { magic: *b"QRMANIF\n", version: 1, bytes_max: sealed::SMALL };
+const KIND: Kind = Kind { magic: *b"QRMANIF\n", version: 1, bytes_max: envelope::SMALL };
 
-/// What a data directory holds.
+/// The contents of the manifest file.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Manifest {
     /// The log that belongs to it.
     pub log_id: LogId,
-    /// The checkpoint holds everything up to this record; replay begins behind it.
+    /// The checkpoint holds everything up to this record; replay begins after it.
     pub replay_point: Lsn,
     /// Stamps below this may have been issued when the checkpoint was taken.
     pub clock_ceiling: Timestamp,
@@ -30,12 +30,12 @@ pub struct Manifest {
     /// The checkpoint's number; 0 before the first.
     pub checkpoint: u64,
     /// Its parts, by shard; as many as the node had shards then.
-    pub parts: Vec<Part>,
+    pub parts: Vec<PartSummary>,
 }
 
-/// One file of a checkpoint, as it was written.
+/// Size and checksum of one file (part) of a checkpoint.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub struct Part {
+pub struct PartSummary {
     /// The file's length.
     pub bytes: u64,
     /// Records in it.
@@ -45,18 +45,18 @@ pub struct Part {
 }
 
 impl Manifest {
-    /// The file's place in the data directory `dir`.
+    /// The file's path in the data directory `dir`.
     pub fn path(dir: &Path) -> PathBuf {
         dir.join("MANIFEST")
     }
 
     /// The manifest of `dir`; `None` if it has none.
     pub fn read(io: &dyn Io, dir: &Path) -> Result<Option<Manifest>, DiskError> {
-        sealed::read(io, &Manifest::path(dir), KIND, Manifest::decode)
+        envelope::read(io, &Manifest::path(dir), KIND, Manifest::decode)
     }
 
     pub(crate) fn publish(&self, io: &dyn Io, dir: &Path) -> Result<(), DiskError> {
-        sealed::publish(io, &Manifest::path(dir), KIND, &self.encode())
+        envelope::publish(io, &Manifest::path(dir), KIND, &self.encode())
     }
 
     fn encode(&self) -> Vec<u8> {
@@ -87,9 +87,9 @@ impl Manifest {
     }
 }
 
-fn decode_part(rest: &mut &[u8]) -> Option<Part> {
+fn decode_part(rest: &mut &[u8]) -> Option<PartSummary> {
     let (bytes, records) = (rest.try_get_u64_le().ok()?, rest.try_get_u64_le().ok()?);
-    Some(Part { bytes, records, crc: rest.try_get_u32_le().ok()? })
+    Some(PartSummary { bytes, records, crc: rest.try_get_u32_le().ok()? })
 }
 
 #[cfg(test)]
@@ -105,12 +105,12 @@ mod tests {
             generation: Generation(9),
             checkpoint: 3,
             parts: vec![
-                Part { bytes: 100, records: 2, crc: 0xdead_beef },
-                Part { bytes: 28, records: 0, crc: 1 },
+                PartSummary { bytes: 100, records: 2, crc: 0xdead_beef },
+                PartSummary { bytes: 28, records: 0, crc: 1 },
             ],
         };
         let golden = include_bytes!("../../tests/golden/manifest.bin");
-        assert_eq!(sealed::seal(KIND, &manifest.encode()), golden);
+        assert_eq!(envelope::wrap(KIND, &manifest.encode()), golden);
         assert_eq!(Manifest::decode(&manifest.encode()), Some(manifest));
     }
 }

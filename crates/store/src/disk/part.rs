@@ -25,7 +25,7 @@ use quorate_types::{crash_point, mutant};
 use quorate_wal::io::{FileWriter, OpenMode};
 use quorate_wal::{Io, IoFile, Lsn};
 
-use super::manifest::{Manifest, Part};
+use super::manifest::{Manifest, PartSummary};
 use super::preamble::{self, Preamble};
 use crate::error::{Damage, DiskError};
 use crate::log::{self, KIND_MUTATION, LogEntry};
@@ -43,7 +43,7 @@ pub const BLOCK_BYTES_MAX: usize = 2 * (KEY_BYTES_MAX + VALUE_BYTES_MAX + 64);
 /// Largest slice that a walk gives, bytes; it may pass that by one record.
 pub const SLICE_BYTES_MAX: usize = BLOCK_BYTES_MAX / 2;
 
-/// A part's place in the checkpoint that it is of.
+/// Identifies a part.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) struct PartId {
     pub checkpoint: u64,
@@ -83,7 +83,7 @@ impl PartId {
     }
 }
 
-/// Writes one part, block by block, beside whatever serves.
+/// Writes one part, block by block.
 pub struct PartWriter {
     id: PartId,
     applied: Lsn,
@@ -93,12 +93,12 @@ pub struct PartWriter {
     records: u64,
 }
 
-/// A part that is durable but for its name.
+/// A part that is synced, except for its directory entry.
 #[derive(Clone, Copy, Debug)]
 pub struct PartDone {
     pub(crate) id: PartId,
     pub(crate) applied: Lsn,
-    pub(crate) part: Part,
+    pub(crate) part: PartSummary,
 }
 
 impl PartWriter {
@@ -124,7 +124,7 @@ impl PartWriter {
         Ok(writer)
     }
 
-    /// Writes one slice of a [`Walk`](crate::Walk) as a block; an empty one is nothing.
+    /// Writes one slice of a [`Walk`](crate::Walk) as a block; an empty one is skipped.
     pub fn write(&mut self, slice: &[u8]) -> Result<(), DiskError> {
         assert!(slice.len() <= BLOCK_BYTES_MAX, "a slice of {} bytes", slice.len());
         if slice.is_empty() {
@@ -144,7 +144,7 @@ impl PartWriter {
         let crc = self.hasher.finalize();
         let bytes = sync(self.file).map_err(DiskError::io("sync", &self.path))?;
         crash_point!("checkpoint.part_synced");
-        let part = Part { bytes, records: self.records, crc };
+        let part = PartSummary { bytes, records: self.records, crc };
         Ok(PartDone { id: self.id, applied: self.applied, part })
     }
 
@@ -169,13 +169,12 @@ fn sync(mut file: FileWriter) -> std::io::Result<u64> {
     file.finish()
 }
 
-/// Reads the part `id` in `dir`, which must be the one that the manifest calls `expected`, entry by entry: mutations, and
-/// before them what its preamble says.
+/// Reads the part `id` in `dir`, which must match `expected`: the preamble's entries, then the mutations.
 pub(crate) fn load(
     io: &dyn Io,
     dir: &Path,
     id: PartId,
-    expected: Part,
+    expected: PartSummary,
     apply: &mut dyn FnMut(LogEntry<'_>),
 ) -> Result<(), DiskError> {
     let path = id.path(dir);
@@ -260,12 +259,12 @@ impl PartReader {
         Ok(entries)
     }
 
-    fn end(self, expected: Part, records: u64) -> Result<(), DiskError> {
+    fn end(self, expected: PartSummary, records: u64) -> Result<(), DiskError> {
         let bytes = self.file.len().map_err(DiskError::io("read", &self.path))?;
         if bytes > self.offset {
             return Err(self.corrupt(self.offset, Damage::Long { extra: bytes - self.offset }));
         }
-        let found = Part { bytes, records, crc: self.hasher.clone().finalize() };
+        let found = PartSummary { bytes, records, crc: self.hasher.clone().finalize() };
         if found == expected { Ok(()) } else { Err(self.corrupt(0, Damage::NotTheOne)) }
     }
 
@@ -301,7 +300,7 @@ mod tests {
 
     const GOLDEN: &[u8] = include_bytes!("../../tests/golden/part.bin");
     const ID: PartId = PartId { checkpoint: 3, shard: 1 };
-    const PART: Part = Part { bytes: 152, records: 3, crc: 0xdb50_8944 };
+    const PART: PartSummary = PartSummary { bytes: 152, records: 3, crc: 0xdb50_8944 };
 
     fn slice(mutations: &[&[u8]]) -> Vec<u8> {
         let mut out = Vec::new();

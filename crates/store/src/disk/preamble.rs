@@ -1,7 +1,6 @@
-//! What a checkpoint's part says before its records: entries of the log that hold for more than one key.
+//! The preamble of a checkpoint part: log entries that apply to more than one key.
 //!
-//! Its blocks come first in a part of version 2, and end with an empty one. A part that has nothing to say here is of version 1,
-//! which has none.
+//! Its blocks come first in a part of version 2 and end with an empty one. A part without a preamble has version 1.
 
 use bytes::BufMut;
 use quorate_types::mutant;
@@ -12,12 +11,12 @@ use crate::memory::Store;
 /// After this a block is full.
 const BLOCK_BYTES: usize = 64 << 10;
 
-/// See the module; by blocks. Taken from a store when its walk begins ([`Store::preamble`]).
+/// The encoded truncations, purges and seals of a store, in blocks: see [`Store::preamble`].
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Preamble(pub(super) Vec<Vec<u8>>);
 
 impl Store {
-    /// What a part of a checkpoint must say beside the records of a walk that begins now.
+    /// The preamble for a walk that begins now.
     pub fn preamble(&self) -> Preamble {
         let mut preamble = Preamble::default();
         mutant!(TruncationNotInCheckpoint => return preamble);

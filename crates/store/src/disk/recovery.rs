@@ -1,4 +1,4 @@
-//! From a data directory to stores that can serve: checkpoint, then log.
+//! Recovery: loads the checkpoint, then replays the log.
 
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
@@ -19,7 +19,7 @@ use crate::memory::{Store, StoreConfig};
 /// How a data directory is opened.
 #[derive(Clone, Debug)]
 pub struct OpenOptions {
-    /// Whose it must be; a new directory becomes this node's.
+    /// The expected owner; written to a new directory.
     pub identity: Identity,
     /// Shards to spread the records over, 1 at least.
     pub shards: usize,
@@ -31,23 +31,23 @@ pub struct OpenOptions {
 
 /// A data directory in use.
 pub struct Opened {
-    /// What it holds, one store per shard.
+    /// The recovered data, one store per shard.
     pub stores: Vec<Store>,
     /// The log; everything in it is applied.
     pub wal: Wal,
     /// Takes the next checkpoint; holds the manifest and the directory's lock: keep it.
     pub checkpoints: Checkpoints,
-    /// This start of the node, durable.
+    /// The new generation, already durable.
     pub generation: Generation,
     /// No stamp at or above this was issued before: the clock's start.
     pub clock_start: Timestamp,
-    /// What the file `topology` holds, after [`open_with_topology`].
+    /// The payload of the file `topology`, after [`open_with_topology`].
     pub topology: Option<Vec<u8>>,
-    /// What recovery found.
+    /// Recovery statistics.
     pub report: RecoveryReport,
 }
 
-/// What recovery found.
+/// Statistics of one recovery.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct RecoveryReport {
     /// The checkpoint's number; 0 if there was none.
@@ -67,18 +67,15 @@ pub fn wal_dir(dir: &Path) -> PathBuf {
     dir.join("wal")
 }
 
-/// Opens the data directory `dir`, makes it if there is none, and brings back all that was durable in it.
+/// Opens or creates the data directory `dir`, and recovers all durable data.
 ///
-/// Reads the checkpoint and the log behind it: O(records). Whatever is refused ([`DiskError`] says what, where and
-/// how to go on), nothing that was there is overwritten. `wall_ms` only seeds the generation.
+/// Reads the checkpoint and the log after it: O(records). On a [`DiskError`], nothing is overwritten. `wall_ms` only seeds
+/// the generation.
 pub fn open(io: Arc<dyn Io>, dir: &Path, options: OpenOptions, wall_ms: u64) -> Result<Opened, DiskError> {
     open_files(io, dir, options, None, wall_ms)
 }
 
-/// As [`open`], and reads the file `topology`, which begins with `first`.
-///
-/// # Errors
-/// As [`open`].
+/// As [`open`], and reads the file `topology`, which is created from `first` if missing.
 pub fn open_with_topology(
     io: Arc<dyn Io>,
     dir: &Path,
@@ -99,7 +96,7 @@ fn open_files(
     assert_eq!(wal.dir(), wal_dir(dir), "the log lies in the data directory");
     ensure_dir(&*io, dir)?;
     let lock = lock(&*io, dir)?;
-    let old = survey(&*io, dir, &identity, topology.as_ref())?;
+    let old = check_directory(&*io, dir, &identity, topology.as_ref())?;
     crash_point!("start.surveyed");
     ensure_dir(&*io, &parts_dir(dir))?;
     ensure_dir(&*io, &wal_dir(dir))?;
@@ -109,7 +106,7 @@ fn open_files(
     }
     crash_point!("start.checkpoint_loaded");
     let replay_point = old.as_ref().map_or(Lsn::ZERO, |manifest| manifest.replay_point);
-    // Asked of the log before it is opened: opening begins a segment, and with it seals where the log ended.
+    // Checked before the log is opened, because opening starts a new segment and seals the old end.
     let (wal, recovery) = Wal::open(&wal.at_least(replay_point), Arc::clone(&io)).map_err(behind)?;
     crash_point!("start.log_opened");
     check_log(dir, old.as_ref(), &recovery)?;
@@ -131,8 +128,8 @@ fn open_files(
     Ok(Opened { stores, wal, checkpoints, generation, clock_start, topology, report })
 }
 
-/// Checks whose directory it is, makes a new one this node's, and reads the manifest.
-fn survey(
+/// Checks the directory's identity (or writes it, if new), and reads the manifest.
+fn check_directory(
     io: &dyn Io,
     dir: &Path,
     identity: &Identity,
@@ -189,7 +186,7 @@ fn behind(error: quorate_wal::Error) -> DiskError {
     }
 }
 
-/// Stores that fill up.
+/// The stores during recovery.
 struct Replay {
     stores: Vec<Store>,
     hash_seed: u64,
@@ -287,7 +284,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn what_open_gives_can_be_handed_to_the_threads_that_need_it() {
+    fn the_results_of_open_are_send() {
         fn send<T: Send>() {}
         send::<Opened>();
         send::<super::super::PartWriter>();

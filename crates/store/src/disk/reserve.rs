@@ -1,7 +1,7 @@
-//! Room that is kept for when the disk is full: a file that is deleted then.
+//! Reserved disk space: a file that is deleted when the disk is full.
 //!
-//! A node needs some to start (a log segment, a manifest), and, where files are copied on write, to write into segments
-//! that it has. What is deleted here is made again as soon as there is room.
+//! A node needs space to start (a log segment, a manifest) and, on copy-on-write file systems, to write into existing
+//! segments. The file is recreated as soon as there is space.
 
 use std::io;
 use std::path::{Path, PathBuf};
@@ -18,7 +18,7 @@ pub const RESERVE_BYTES: u64 = 8 << 20;
 
 const PIECE_BYTES: u64 = 1 << 20;
 
-/// See the module.
+/// A file that reserves space for when the disk is full.
 pub struct Reserve {
     io: Arc<dyn Io>,
     path: PathBuf,
@@ -26,24 +26,23 @@ pub struct Reserve {
 }
 
 impl Reserve {
-    /// That of the data directory `dir`; nothing is read or written yet.
+    /// The reserve of the data directory `dir`; nothing is read or written yet.
     pub fn of(io: Arc<dyn Io>, dir: &Path) -> Reserve {
         Reserve { io, path: dir.join("reserve"), is_spent: AtomicBool::new(false) }
     }
 
-    /// Deletes it, for the disk is full; whether that made room.
+    /// Deletes the file; returns whether that freed space.
     pub fn spend(&self) -> bool {
         self.is_spent.store(true, Ordering::Relaxed);
         self.io.remove(&self.path).is_ok()
     }
 
-    /// Whether the disk was full, and [`Reserve::refill`] has not found room since.
+    /// Whether the disk was full, and [`Reserve::refill`] has not found space since.
     pub fn is_spent(&self) -> bool {
         self.is_spent.load(Ordering::Relaxed)
     }
 
-    /// Makes it whole, if it is not; on a full disk it takes what there is, and [`Reserve::is_spent`] says so. Blocks on
-    /// the disk.
+    /// Restores the file. On a full disk it takes the remaining space and [`Reserve::is_spent`] is true. Blocking.
     pub fn refill(&self) -> Result<(), DiskError> {
         match self.fill() {
             Ok(()) => self.is_spent.store(false, Ordering::Relaxed),
@@ -64,7 +63,7 @@ impl Reserve {
         if len >= RESERVE_BYTES {
             return Ok(());
         }
-        // Zeros would take no room where files are compressed.
+        // Zeros would take no space on a compressing file system.
         let mut piece = vec![0; PIECE_BYTES as usize];
         self.io.fill_random(&mut piece)?;
         while len < RESERVE_BYTES {

@@ -1,4 +1,4 @@
-//! The file of the agreement on the topology. What its payload means is `quorate-membership`'s matter.
+//! The topology file. `quorate-membership` defines its payload.
 
 use std::io::{Error, ErrorKind};
 use std::path::{Path, PathBuf};
@@ -6,31 +6,28 @@ use std::path::{Path, PathBuf};
 use quorate_types::DiskId;
 use quorate_wal::Io;
 
-use super::sealed::{self, Kind};
+use super::envelope::{self, Kind};
 use crate::error::DiskError;
 
 const KIND: Kind = Kind { magic: *b"QRTOPOL\n", version: 1, bytes_max: 1 << 20 };
 
-/// What the file holds at first, written by the start that finds none.
+/// The initial payload of the file.
 #[derive(Clone, Debug)]
 pub struct FirstTopology {
-    /// For an empty directory; durable before anything else in it, so that no crash makes it pass for one with data.
+    /// For an empty directory; written first, so that after a crash it is not mistaken for a directory with data.
     pub in_empty: Vec<u8>,
     /// For a directory of a release that wrote no such file.
     pub beside_data: Vec<u8>,
 }
 
-/// A number for a disk that has none yet: 128 random bits.
-///
-/// # Errors
-/// The system gives no random numbers.
+/// A new disk id: 128 random bits. Fails if the system's random source does.
 pub fn new_disk_id(io: &dyn Io) -> Result<DiskId, DiskError> {
     let mut bytes = [0; 16];
     io.fill_random(&mut bytes).map_err(DiskError::io("draw random numbers for", "topology"))?;
     Ok(DiskId(u128::from_le_bytes(bytes)))
 }
 
-/// Writes the file of `dir` if there is none; what it holds.
+/// The payload of the file in `dir`, which is created with `first` if missing.
 pub(super) fn ensure_topology(io: &dyn Io, dir: &Path, first: &[u8]) -> Result<Vec<u8>, DiskError> {
     if let Some(held) = read_topology(io, dir)? {
         return Ok(held);
@@ -39,14 +36,14 @@ pub(super) fn ensure_topology(io: &dyn Io, dir: &Path, first: &[u8]) -> Result<V
     Ok(first.to_vec())
 }
 
-/// The file's place in the data directory `dir`.
+/// The file's path in the data directory `dir`.
 pub fn topology_path(dir: &Path) -> PathBuf {
     dir.join("topology")
 }
 
 /// The payload of the file in `dir`; `None` if there is none: the node has taken no part in an agreement yet.
 pub fn read_topology(io: &dyn Io, dir: &Path) -> Result<Option<Vec<u8>>, DiskError> {
-    sealed::read(io, &topology_path(dir), KIND, |payload| Some(payload.to_vec()))
+    envelope::read(io, &topology_path(dir), KIND, |payload| Some(payload.to_vec()))
 }
 
 /// Makes `payload` that of the file in `dir`, atomically and durably. Blocks on the disk.
@@ -55,8 +52,8 @@ pub fn read_topology(io: &dyn Io, dir: &Path) -> Result<Option<Vec<u8>>, DiskErr
 /// The file is as before; one that would be larger than 1 MiB is refused before anything is written.
 pub fn publish_topology(io: &dyn Io, dir: &Path, payload: &[u8]) -> Result<(), DiskError> {
     let path = topology_path(dir);
-    if sealed::seal(KIND, payload).len() as u64 > KIND.bytes_max {
+    if envelope::wrap(KIND, payload).len() as u64 > KIND.bytes_max {
         return Err(DiskError::io("publish", path)(Error::from(ErrorKind::FileTooLarge)));
     }
-    sealed::publish(io, &path, KIND, payload)
+    envelope::publish(io, &path, KIND, payload)
 }

@@ -1,8 +1,8 @@
-//! What a hint log holds that its target has not acknowledged: counts, bytes and age, without the hints.
+//! Count, size and age of the unacknowledged hints in a log.
 //!
 //! Invariants:
 //! - 4 bytes per record of the log; the hints themselves stay on disk;
-//! - `hints` and `bytes` are the sums over the lengths kept (a length of 0 is a record that is no hint).
+//! - `hints` and `bytes` are the sums over the lengths kept (a length of 0 is a record that is not a hint).
 
 use std::collections::VecDeque;
 
@@ -59,7 +59,7 @@ impl Pending {
         }
     }
 
-    /// Forgets all up to `through`.
+    /// Removes all hints up to `through`.
     pub fn delivered(&mut self, through: HintNumber) {
         while self.first <= through.0 || self.lengths.front() == Some(&0) {
             let Some(bytes) = self.lengths.pop_front() else { break };

@@ -1,4 +1,4 @@
-//! The youngest hints of a log, still in memory, so that those just taken are served without reading the disk.
+//! A cache of a log's newest hints, which are served without reading the disk.
 //!
 //! Invariant: every hint of the log that is numbered above `floor` and was not delivered is here.
 
@@ -18,7 +18,7 @@ pub(crate) struct Recent {
 }
 
 impl Recent {
-    /// Nothing yet; whatever comes is numbered above `floor`.
+    /// An empty cache for hints numbered above `floor`.
     pub fn above(floor: HintNumber) -> Recent {
         Recent { floor, hints: VecDeque::new(), bytes: 0 }
     }

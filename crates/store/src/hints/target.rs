@@ -28,7 +28,7 @@ pub(crate) struct TargetLog {
     dir: PathBuf,
     target: NodeId,
     options: HintOptions,
-    /// Why not, if it stopped or could not be opened again: [`TargetLog::recover`].
+    /// The error, if the log stopped or could not be reopened: see [`TargetLog::recover`].
     log: Result<Log, DiskError>,
     pending: Pending,
     delivered: HintNumber,
@@ -40,12 +40,12 @@ pub(crate) struct TargetLog {
 
 struct Log {
     wal: Wal,
-    /// Reads what was there when the log was opened.
+    /// Reads the records that existed when the log was opened.
     recovery: Recovery,
     cursor: Option<Cursor>,
 }
 
-/// Where the last page ended, and the reader that stands there.
+/// The end of the last page, and a reader at that position.
 struct Cursor {
     at: HintNumber,
     /// The log's oldest record then: once segments were recycled, the reader may miss one, an empty one at least.
@@ -69,7 +69,7 @@ impl TargetLog {
         Ok(TargetLog { io, dir, target, options, log: Ok(log), pending, delivered, recent, unsynced, buffer })
     }
 
-    /// Whether half a batch was cut off its end when it was opened last.
+    /// Whether it had a torn tail when last opened.
     pub fn was_torn(&self) -> bool {
         self.log.as_ref().is_ok_and(|log| matches!(log.recovery.tail(), TailState::Torn { .. }))
     }
@@ -91,9 +91,9 @@ impl TargetLog {
         Ok(number)
     }
 
-    /// Makes everything taken durable; `None` if nothing was to do.
+    /// Syncs all hints; `None` if there was nothing to sync.
     pub fn sync(&mut self) -> Result<Option<HintNumber>, DiskError> {
-        // One that stopped has refused what came since.
+        // A stopped log has refused all hints since.
         let Ok(Log { wal, .. }) = &self.log else { return Ok(None) };
         let last = wal.last_lsn();
         mutant!(HintsNotSynced => { self.unsynced = 0; return Ok(None) });
@@ -110,7 +110,7 @@ impl TargetLog {
     /// `bytes_max`.
     pub fn page(&mut self, after: HintNumber, bytes_max: usize) -> Result<HintPage, DiskError> {
         let log = self.log.as_mut().map_err(|e| e.clone())?;
-        // Behind what was delivered there may be records of progress, recycled with it.
+        // Progress records after the delivered hints may have been recycled with them.
         let recycled = HintNumber(log.wal.oldest_lsn().get() - 1);
         let mut after = after.max(self.delivered).max(recycled);
         let recovered = HintNumber(log.recovery.last_lsn().get());
@@ -122,7 +122,7 @@ impl TargetLog {
             after = recovered;
         }
         if after >= self.recent.floor() {
-            // What is not durable may have its number taken by another hint after a failed sync.
+            // After a failed sync, the number of a hint that is not durable may be reused.
             let durable = HintNumber(log.wal.durable_lsn().get());
             let mut page = self.recent.page(after, bytes_max);
             page.truncate(page.partition_point(|(number, _)| *number <= durable));
@@ -137,8 +137,8 @@ impl TargetLog {
         log.page(&self.dir, after, bytes_max)
     }
 
-    /// The target has everything up to `through`. If the log can't take that down, it is known until it can:
-    /// [`TargetLog::recover`].
+    /// Logs that the target has all hints up to `through`, and recycles their segments. If the log fails, the progress is
+    /// kept in memory for [`TargetLog::recover`].
     pub fn delivered(&mut self, through: HintNumber) -> Result<(), DiskError> {
         if through <= self.delivered {
             return Ok(());
@@ -150,7 +150,7 @@ impl TargetLog {
         let wal = &self.log.as_ref().map_err(Clone::clone)?.wal;
         let progress = wal.stage(KIND_HINTS_DELIVERED, &[&self.delivered.0.to_le_bytes()])?;
         crash_point!("hint.progress");
-        // With nothing left to deliver, the record of the progress may go as well.
+        // With nothing left to deliver, the progress record can be recycled too.
         let done_with = if self.pending.is_empty() { progress } else { Lsn::new(self.delivered.0) };
         wal.checkpoint(done_with);
         Ok(())
@@ -166,9 +166,8 @@ impl TargetLog {
         }
     }
 
-    /// Opens the log again, which stopped because of `failure`, as a restart would; what was durable is in it, and what
-    /// was delivered stays so, though the disk may not know it. If the disk fails that too, what is known of it stays,
-    /// and whoever comes next tries it again.
+    /// Reopens the log after `failure`, keeping durable hints and the delivery progress, even if that was not logged. If
+    /// reopening fails, the state in memory is kept and the next operation retries.
     pub fn recover(&mut self, failure: DiskError) {
         // Dropped first: it holds the lock.
         self.log = Err(failure);
@@ -182,12 +181,12 @@ impl TargetLog {
         }
     }
 
-    /// Whether it must be opened again before it can go on: what is read badly from a log that works stays bad.
+    /// Whether it must be reopened. Reopening does not help with a read error of a working log.
     pub fn has_stopped(&self) -> bool {
         self.log.as_ref().map_or(true, |log| log.wal.stopped().is_some())
     }
 
-    /// Makes everything durable and ends the log in good order.
+    /// Syncs and closes the log.
     pub fn close(&self) -> Result<(), DiskError> {
         Ok(self.log.as_ref().map_err(Clone::clone)?.wal.close()?)
     }

@@ -1,13 +1,13 @@
-//! The memory that slots of one size lie in.
+//! The memory chunks of a size class.
 //!
-//! Where there is much of it, it is in huge pages: a look-up among a million records finds hardly any address in the
-//! processor's TLB otherwise, which costs a tenth of a read. Where there is little, a page of 2 MiB would be mostly empty.
+//! Large classes use huge pages: with a million records, TLB misses otherwise cost a tenth of a read. In small classes a 2
+//! MiB page would be mostly empty.
 
 use memmap2::MmapMut;
 
 /// The size of a huge page.
 pub(super) const CHUNK_BYTES: usize = 2 << 20;
-/// Chunks of one size that are in small pages: what the last one leaves empty is at most a fifth then.
+/// The first chunks of a class use small pages, so that at most a fifth of its memory is unused.
 #[cfg(target_os = "linux")]
 const SMALL_PAGED: usize = 4;
 
@@ -19,7 +19,7 @@ pub(super) fn allocate(others: usize) -> MmapMut {
     {
         let advice =
             if others < SMALL_PAGED { memmap2::Advice::NoHugePage } else { memmap2::Advice::HugePage };
-        // A kernel without them is a little slower.
+        // Without huge pages it is only a little slower.
         let _ = map.advise(advice);
     }
     map

@@ -20,7 +20,7 @@ fn seeds() -> u64 {
 
 type Place = (KeyspaceId, Vec<u8>);
 
-/// One node over many lives.
+/// One node over many restarts.
 struct World {
     seed: u64,
     sim: SimIo,
@@ -68,7 +68,7 @@ impl World {
         }
     }
 
-    /// One life: start, check, work until the power goes or the work is done.
+    /// One run: start, check, work until the power goes or the work is done.
     fn live(&mut self) {
         if !self.chance.one_in(4) {
             let operations = if self.chance.one_in(3) { 40 } else { 1500 };

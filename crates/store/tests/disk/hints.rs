@@ -195,7 +195,7 @@ fn a_log_that_stopped_at_a_failed_write_takes_the_next_hint() {
 }
 
 #[test]
-fn what_was_delivered_stays_so_though_the_log_could_not_take_it_down() {
+fn delivery_progress_survives_a_failure_to_log_it() {
     let sim = SimIo::new(9);
     let disk = Disk::on(Arc::new(sim.clone()));
     let mut hints = open(&disk, OPTIONS);

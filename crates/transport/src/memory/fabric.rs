@@ -1,10 +1,9 @@
 //! [`Transport`] over the memory network, on tokio's clock (paused in tests).
 //!
-//! Nobody pumps the network in the background: whoever waits for a frame delivers what is due, also to others, and
-//! sleeps until the next arrival.
+//! There is no background task: a waiting receiver delivers all due frames, also to others, and sleeps until the next one.
 //!
 //! Invariants:
-//! - the opening and the end of a connection are subject to delay, loss and cuts, but neither doubled nor overtaken;
+//! - the opening and the end of a connection are subject to delay, loss and cuts, but neither duplicated nor reordered;
 //! - a frame to a connection that is gone resets the sender's half, as a kernel would;
 //! - the lock is held for no longer than a call into the machine, and never across a wait.
 
@@ -18,7 +17,7 @@ use tokio::sync::Notify;
 use tokio::time::Instant;
 
 use super::pipe::{self, Inbox, Pipe};
-use super::{Network, Place};
+use super::{Endpoint, Network};
 use crate::{Connection, Listener, Transport, TransportError};
 
 /// Limits of connections in memory.
@@ -46,16 +45,15 @@ pub(super) struct Shared {
     pub(super) options: FabricOptions,
 }
 
-/// What the lock guards.
 pub(super) struct State {
     pub(super) network: Network,
-    pub(super) inboxes: BTreeMap<Place, Inbox>,
-    listeners: BTreeMap<String, Waiting>,
+    pub(super) inboxes: BTreeMap<Endpoint, Inbox>,
+    listeners: BTreeMap<String, Backlog>,
     next_port: u64,
 }
 
-/// Who has dialled an address and was not yet accepted.
-struct Waiting {
+/// A listener's connections that are not yet accepted.
+struct Backlog {
     node: NodeId,
     dialled: VecDeque<Pipe>,
     arrived: Arc<Notify>,
@@ -68,7 +66,7 @@ impl Fabric {
         Fabric(Arc::new(Shared { state: Mutex::new(state), start: Instant::now(), options }))
     }
 
-    /// The network as `node` has it.
+    /// The transport of `node`.
     pub fn node(&self, node: NodeId) -> Memory {
         Memory { fabric: self.clone(), node }
     }
@@ -98,7 +96,7 @@ impl Shared {
 }
 
 impl State {
-    /// Hands out everything that has arrived by `now`.
+    /// Delivers all frames that are due at `now`.
     pub(super) fn deliver(&mut self, now: Mono) {
         while let Some(delivery) = self.network.poll(now) {
             match self.inboxes.get_mut(&delivery.to) {
@@ -113,15 +111,15 @@ impl State {
     fn open(&mut self, dialler: NodeId, listener: NodeId) -> (Pipe, Pipe) {
         let port = self.next_port;
         self.next_port += 2;
-        let near = Place { node: dialler, port };
-        let far = Place { node: listener, port: port + 1 };
+        let near = Endpoint { node: dialler, port };
+        let far = Endpoint { node: listener, port: port + 1 };
         self.inboxes.insert(near, Inbox::default());
         self.inboxes.insert(far, Inbox::default());
         (Pipe { near, far }, Pipe { near: far, far: near })
     }
 }
 
-/// A [`Fabric`] as one node has it.
+/// One node's transport over a [`Fabric`].
 #[derive(Clone)]
 pub struct Memory {
     fabric: Fabric,
@@ -131,7 +129,7 @@ pub struct Memory {
 impl Memory {
     fn try_dial(&self, addr: &str) -> Result<Pipe, TransportError> {
         let mut state = self.fabric.0.lock();
-        let Some(listener) = state.listeners.get(addr).map(|waiting| waiting.node) else {
+        let Some(listener) = state.listeners.get(addr).map(|backlog| backlog.node) else {
             let source = std::io::ErrorKind::ConnectionRefused.into();
             return Err(TransportError::Refused { addr: addr.to_owned(), source });
         };
@@ -140,9 +138,9 @@ impl Memory {
             return Err(TransportError::DialTimeout { addr: addr.to_owned(), after });
         }
         let (near, far) = state.open(self.node, listener);
-        if let Some(waiting) = state.listeners.get_mut(addr) {
-            waiting.dialled.push_back(far);
-            waiting.arrived.notify_one();
+        if let Some(backlog) = state.listeners.get_mut(addr) {
+            backlog.dialled.push_back(far);
+            backlog.arrived.notify_one();
         }
         Ok(near)
     }
@@ -172,8 +170,8 @@ impl Transport for Memory {
             return Err(TransportError::AddressInUse { addr, source });
         }
         let arrived = Arc::new(Notify::new());
-        let waiting = Waiting { node: self.node, dialled: VecDeque::new(), arrived: Arc::clone(&arrived) };
-        state.listeners.insert(addr.clone(), waiting);
+        let backlog = Backlog { node: self.node, dialled: VecDeque::new(), arrived: Arc::clone(&arrived) };
+        state.listeners.insert(addr.clone(), backlog);
         Ok(Box::new(MemoryListener { shared: Arc::clone(&self.fabric.0), addr, arrived }))
     }
 }
@@ -210,8 +208,8 @@ impl Drop for MemoryListener {
     fn drop(&mut self) {
         let now = self.shared.now();
         let mut state = self.shared.lock();
-        let waiting = state.listeners.remove(&self.addr);
-        for pipe in waiting.into_iter().flat_map(|waiting| waiting.dialled) {
+        let backlog = state.listeners.remove(&self.addr);
+        for pipe in backlog.into_iter().flat_map(|backlog| backlog.dialled) {
             state.inboxes.remove(&pipe.near);
             state.network.send_in_order(now, pipe.near, pipe.far, pipe::RESET);
         }

@@ -1,25 +1,25 @@
-//! What a link does to frames, as data.
+//! The fault settings of a link.
 
 use std::time::Duration;
 
 /// A probability in millionths.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord)]
-pub struct Chance(u32);
+pub struct Probability(u32);
 
-impl Chance {
+impl Probability {
     /// It never happens.
-    pub const NEVER: Chance = Chance(0);
+    pub const NEVER: Probability = Probability(0);
     /// It always happens.
-    pub const ALWAYS: Chance = Chance(1_000_000);
+    pub const ALWAYS: Probability = Probability(1_000_000);
 
     /// `millionths` of 1,000,000; more is always.
-    pub fn per_million(millionths: u32) -> Chance {
-        Chance(millionths.min(1_000_000))
+    pub fn per_million(millionths: u32) -> Probability {
+        Probability(millionths.min(1_000_000))
     }
 
     /// `percent` of 100; more is always.
-    pub fn percent(percent: u32) -> Chance {
-        Chance::per_million(percent.saturating_mul(10_000))
+    pub fn percent(percent: u32) -> Probability {
+        Probability::per_million(percent.saturating_mul(10_000))
     }
 
     /// Whether it happens for the random number `drawn`.
@@ -28,7 +28,7 @@ impl Chance {
     }
 }
 
-/// How long a frame is on its way.
+/// The distribution of a frame's delay.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Delay {
     /// Always the same.
@@ -45,7 +45,7 @@ pub enum Delay {
     Tailed {
         /// The shortest.
         least: Duration,
-        /// What comes on top, on average.
+        /// The mean additional delay.
         mean: Duration,
     },
 }
@@ -55,47 +55,47 @@ impl Delay {
     pub(super) fn of(self, drawn: u64) -> Duration {
         match self {
             Delay::Fixed(delay) => delay,
-            Delay::Uniform { least, most } => least + part(most.saturating_sub(least), drawn),
+            Delay::Uniform { least, most } => least + uniform(most.saturating_sub(least), drawn),
             // Geometric steps of even spread: an exponential distribution without floating point. The mean of
             // steps 0, 1, 2… (1 on average) and of the spread within one (a half) is one and a half steps.
             Delay::Tailed { least, mean } => {
                 let step = mean * 2 / 3;
                 let steps = drawn.leading_zeros();
-                least + step * steps + part(step, drawn.wrapping_mul(0x9e37_79b9_7f4a_7c15))
+                least + step * steps + uniform(step, drawn.wrapping_mul(0x9e37_79b9_7f4a_7c15))
             }
         }
     }
 }
 
 /// Up to `whole`, evenly by `drawn`.
-pub(super) fn part(whole: Duration, drawn: u64) -> Duration {
+pub(super) fn uniform(whole: Duration, drawn: u64) -> Duration {
     let nanos = u64::try_from(whole.as_nanos()).unwrap_or(u64::MAX);
     Duration::from_nanos(drawn % nanos.saturating_add(1).max(1))
 }
 
-/// What a directed link does to each frame, apart from cuts and clogs.
+/// The faults of a directed link, apart from cuts and clogs.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct LinkFaults {
-    /// How long a frame is on its way.
+    /// The delay of each frame.
     pub delay: Delay,
     /// It is lost.
-    pub loss: Chance,
+    pub loss: Probability,
     /// A second copy is made, with a delay of its own.
-    pub duplication: Chance,
-    /// It is held back and may be overtaken; other frames between the same two places arrive in order.
-    pub reordering: Chance,
+    pub duplication: Probability,
+    /// It is held back and may be overtaken; other frames between the same two endpoints arrive in order.
+    pub reordering: Probability,
     /// How long it is held back at most.
     pub reorder_by: Duration,
 }
 
 impl Default for LinkFaults {
-    /// A sound link: 100 µs.
+    /// A link without faults: 100 µs.
     fn default() -> Self {
         LinkFaults {
             delay: Delay::Fixed(Duration::from_micros(100)),
-            loss: Chance::NEVER,
-            duplication: Chance::NEVER,
-            reordering: Chance::NEVER,
+            loss: Probability::NEVER,
+            duplication: Probability::NEVER,
+            reordering: Probability::NEVER,
             reorder_by: Duration::from_millis(10),
         }
     }
@@ -106,11 +106,11 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_chance_happens_as_often_as_it_says() {
-        let happened = (0..1_000_000).filter(|drawn| Chance::percent(3).happens(*drawn)).count();
+    fn events_happen_with_the_given_probability() {
+        let happened = (0..1_000_000).filter(|drawn| Probability::percent(3).happens(*drawn)).count();
         assert_eq!(happened, 30_000);
-        assert!(!Chance::NEVER.happens(0));
-        assert!(Chance::ALWAYS.happens(999_999));
+        assert!(!Probability::NEVER.happens(0));
+        assert!(Probability::ALWAYS.happens(999_999));
     }
 
     #[test]

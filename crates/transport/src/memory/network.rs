@@ -1,4 +1,4 @@
-//! The network as a machine: frames in, deliveries out, time told from outside.
+//! The network as a state machine: frames and the time in, deliveries out.
 
 use std::collections::{BTreeMap, VecDeque};
 use std::time::Duration;
@@ -10,41 +10,41 @@ use rand_chacha::rand_core::{Rng, SeedableRng};
 
 use super::{LinkFaults, NetworkStatistics};
 
-/// One end of a way through the network: a node, and a number that it gave to the end (a link, a connection, a shard).
+/// A network address: a node, and a port that stands for one of its links, connections or shards.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
-pub struct Place {
+pub struct Endpoint {
     /// The node.
     pub node: NodeId,
-    /// Which of its ends.
+    /// The port.
     pub port: u64,
 }
 
 /// A frame that has arrived.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Delivery {
-    /// Where it was sent.
-    pub from: Place,
-    /// Where it has arrived.
-    pub to: Place,
+    /// The sender.
+    pub from: Endpoint,
+    /// The receiver.
+    pub to: Endpoint,
     /// The frame.
     pub frame: Bytes,
 }
 
-/// A network of nodes, sound until it is told otherwise.
+/// A simulated network with configurable faults.
 ///
-/// Cost of a frame: O(log of the frames on their way), and no copy of it.
+/// Cost of a frame: O(log of the frames in flight), without a copy.
 pub struct Network {
     seed: u64,
     faults: LinkFaults,
     links: BTreeMap<(NodeId, NodeId), Link>,
-    /// By time of arrival, then by chance.
-    flights: BTreeMap<(Mono, u64, u64), Flight>,
-    flown: u64,
+    /// By time of arrival, then in random order.
+    queue: BTreeMap<(Mono, u64, u64), InFlight>,
+    scheduled: u64,
 }
 
-struct Flight {
+struct InFlight {
     delivery: Delivery,
-    /// Its number on its way, from 1; `None` for a copy.
+    /// Its sequence number in its flow, from 1; `None` for a duplicate.
     number: Option<u64>,
 }
 
@@ -52,22 +52,22 @@ struct Link {
     faults: LinkFaults,
     cut: bool,
     clogged: bool,
-    held: VecDeque<Flight>,
-    chance: ChaCha8Rng,
-    ways: BTreeMap<(u64, u64), Way>,
+    held: VecDeque<InFlight>,
+    rng: ChaCha8Rng,
+    flows: BTreeMap<(u64, u64), Flow>,
     statistics: NetworkStatistics,
 }
 
-/// What is between two places, in one direction.
+/// The frames from one endpoint to another.
 #[derive(Default)]
-struct Way {
+struct Flow {
     sent: u64,
     newest_delivered: u64,
     /// When the last frame in order arrives.
     last_at: Mono,
 }
 
-/// What a frame draws, always all of it.
+/// A frame's random numbers; all are always drawn.
 struct Drawn {
     delay: u64,
     loss: u64,
@@ -80,33 +80,33 @@ struct Drawn {
 }
 
 impl Network {
-    /// A network whose chances are drawn from `seed` and whose links all have `faults`.
+    /// A network seeded with `seed` whose links all have `faults`.
     pub fn new(seed: u64, faults: LinkFaults) -> Network {
-        Network { seed, faults, links: BTreeMap::new(), flights: BTreeMap::new(), flown: 0 }
+        Network { seed, faults, links: BTreeMap::new(), queue: BTreeMap::new(), scheduled: 0 }
     }
 
-    /// Takes `frame` at `now`; what becomes of it shows later.
-    pub fn send(&mut self, now: Mono, from: Place, to: Place, frame: Bytes) {
+    /// Sends `frame` at `now`; [`Self::poll`] delivers it unless it is lost.
+    pub fn send(&mut self, now: Mono, from: Endpoint, to: Endpoint, frame: Bytes) {
         let faults = self.link(from.node, to.node).faults;
         self.send_with(now, Delivery { from, to, frame }, faults);
     }
 
-    /// As [`Self::send`], but neither doubled nor overtaken: what opens and closes a connection.
-    pub(super) fn send_in_order(&mut self, now: Mono, from: Place, to: Place, frame: Bytes) {
+    /// As [`Self::send`], without duplication or reordering: for opening and closing connections.
+    pub(super) fn send_in_order(&mut self, now: Mono, from: Endpoint, to: Endpoint, frame: Bytes) {
         let faults = self.link(from.node, to.node).faults;
-        let (duplication, reordering) = (super::Chance::NEVER, super::Chance::NEVER);
+        let (duplication, reordering) = (super::Probability::NEVER, super::Probability::NEVER);
         self.send_with(now, Delivery { from, to, frame }, LinkFaults { duplication, reordering, ..faults });
     }
 
     /// When something arrives next.
     pub fn next_at(&self) -> Option<Mono> {
-        self.flights.first_key_value().map(|((at, ..), _)| *at)
+        self.queue.first_key_value().map(|((at, ..), _)| *at)
     }
 
     /// The next frame that has arrived by `now`, if any. Call until there is none.
     pub fn poll(&mut self, now: Mono) -> Option<Delivery> {
         while self.next_at().is_some_and(|at| at <= now) {
-            let (_, flight) = self.flights.pop_first()?;
+            let (_, flight) = self.queue.pop_first()?;
             let (from, to) = (flight.delivery.from.node, flight.delivery.to.node);
             if let Some(delivery) = self.link(from, to).arrive(flight) {
                 return Some(delivery);
@@ -115,23 +115,23 @@ impl Network {
         None
     }
 
-    /// Sets what the link from `from` to `to` does to frames sent from now on.
+    /// Sets the faults of the link from `from` to `to`, for frames sent from now on.
     pub fn set_faults(&mut self, from: NodeId, to: NodeId, faults: LinkFaults) {
         self.link(from, to).faults = faults;
     }
 
-    /// Sets what all links do to frames sent from now on.
+    /// Sets the faults of all links, for frames sent from now on.
     pub fn set_all_faults(&mut self, faults: LinkFaults) {
         self.faults = faults;
         self.links.values_mut().for_each(|link| link.faults = faults);
     }
 
-    /// Nothing gets from `from` to `to` any more, not even what is on its way; the other direction stays.
+    /// Drops all frames from `from` to `to`, including those in flight. The other direction is unaffected.
     pub fn cut(&mut self, from: NodeId, to: NodeId) {
         self.link(from, to).cut = true;
     }
 
-    /// Nothing gets from one side to the other any more, in both directions.
+    /// Cuts all links between the two sides, in both directions.
     pub fn partition(&mut self, side: &[NodeId], other: &[NodeId]) {
         for (a, b) in side.iter().flat_map(|a| other.iter().map(move |b| (*a, *b))) {
             self.cut(a, b);
@@ -154,53 +154,54 @@ impl Network {
         self.links.get(&(from, to)).is_some_and(|link| link.cut)
     }
 
-    /// What arrives from `from` at `to` waits, until [`Self::unclog`].
+    /// Holds back frames from `from` to `to` until [`Self::unclog`].
     pub fn clog(&mut self, from: NodeId, to: NodeId) {
         self.link(from, to).clogged = true;
     }
 
-    /// What has waited arrives at `now`, in the order in which it waited.
+    /// Delivers the held frames at `now`, in order.
     pub fn unclog(&mut self, now: Mono, from: NodeId, to: NodeId) {
         let link = self.link(from, to);
         link.clogged = false;
         for (i, flight) in (0..).zip(std::mem::take(&mut link.held)) {
-            self.fly(now + Duration::from_nanos(i), 0, flight);
+            self.schedule(now + Duration::from_nanos(i), 0, flight);
         }
     }
 
-    /// Drops what is on its way from and to `node`: its process is gone.
+    /// Drops the frames in flight from and to `node`, whose process has ended.
     pub fn forget(&mut self, node: NodeId) {
-        let concerns = |flight: &Flight| flight.delivery.from.node == node || flight.delivery.to.node == node;
-        for (_, flight) in self.flights.extract_if(.., |_, flight| concerns(flight)).collect::<Vec<_>>() {
+        let concerns =
+            |flight: &InFlight| flight.delivery.from.node == node || flight.delivery.to.node == node;
+        for (_, flight) in self.queue.extract_if(.., |_, flight| concerns(flight)).collect::<Vec<_>>() {
             let (from, to) = (flight.delivery.from.node, flight.delivery.to.node);
             self.link(from, to).statistics.dropped += 1;
         }
         for (_, link) in self.links.iter_mut().filter(|((from, to), _)| *from == node || *to == node) {
             link.statistics.dropped += link.held.len() as u64;
             link.held.clear();
-            link.ways.clear();
+            link.flows.clear();
         }
     }
 
-    /// Forgets the order of frames between two places that are used no more.
-    pub(super) fn forget_way(&mut self, from: Place, to: Place) {
-        self.link(from.node, to.node).ways.remove(&(from.port, to.port));
+    /// Removes the ordering state of a closed connection.
+    pub(super) fn forget_flow(&mut self, from: Endpoint, to: Endpoint) {
+        self.link(from.node, to.node).flows.remove(&(from.port, to.port));
     }
 
-    /// Frames on their way, clogged ones included.
+    /// Frames in flight, clogged ones included.
     pub fn in_flight(&self) -> u64 {
         let held: usize = self.links.values().map(|link| link.held.len()).sum();
-        (self.flights.len() + held) as u64
+        (self.queue.len() + held) as u64
     }
 
-    /// What became of all frames.
+    /// The counters of all links together.
     pub fn statistics(&self) -> NetworkStatistics {
         let mut total = NetworkStatistics::default();
         self.links.values().for_each(|link| total += link.statistics);
         total
     }
 
-    /// What became of the frames from `from` to `to`.
+    /// The counters of the link from `from` to `to`.
     pub fn link_statistics(&self, from: NodeId, to: NodeId) -> NetworkStatistics {
         self.links.get(&(from, to)).map_or_else(NetworkStatistics::default, |link| link.statistics)
     }
@@ -211,8 +212,8 @@ impl Network {
             cut: false,
             clogged: false,
             held: VecDeque::new(),
-            chance: stream(self.seed, from, to),
-            ways: BTreeMap::new(),
+            rng: stream(self.seed, from, to),
+            flows: BTreeMap::new(),
             statistics: NetworkStatistics::default(),
         })
     }
@@ -222,28 +223,28 @@ impl Network {
         let drawn = link.draw();
         link.statistics.sent += 1;
         link.statistics.sent_bytes += delivery.frame.len() as u64;
-        let (number, at) = link.way(&delivery).next(now, &faults, &drawn);
+        let (number, at) = link.flow(&delivery).next(now, &faults, &drawn);
         if link.cut || faults.loss.happens(drawn.loss) {
             link.statistics.dropped += 1;
             return;
         }
         if faults.duplication.happens(drawn.duplication) {
             link.statistics.duplicated += 1;
-            let copy = Flight { delivery: delivery.clone(), number: None };
-            self.fly(now + faults.delay.of(drawn.copy_delay), drawn.copy_tie, copy);
+            let copy = InFlight { delivery: delivery.clone(), number: None };
+            self.schedule(now + faults.delay.of(drawn.copy_delay), drawn.copy_tie, copy);
         }
-        self.fly(at, drawn.tie, Flight { delivery, number: Some(number) });
+        self.schedule(at, drawn.tie, InFlight { delivery, number: Some(number) });
     }
 
-    fn fly(&mut self, at: Mono, tie: u64, flight: Flight) {
-        self.flown += 1;
-        self.flights.insert((at, tie, self.flown), flight);
+    fn schedule(&mut self, at: Mono, tie: u64, flight: InFlight) {
+        self.scheduled += 1;
+        self.queue.insert((at, tie, self.scheduled), flight);
     }
 }
 
 impl Link {
     fn draw(&mut self) -> Drawn {
-        let mut next = || self.chance.next_u64();
+        let mut next = || self.rng.next_u64();
         Drawn {
             delay: next(),
             loss: next(),
@@ -256,11 +257,11 @@ impl Link {
         }
     }
 
-    fn way(&mut self, delivery: &Delivery) -> &mut Way {
-        self.ways.entry((delivery.from.port, delivery.to.port)).or_default()
+    fn flow(&mut self, delivery: &Delivery) -> &mut Flow {
+        self.flows.entry((delivery.from.port, delivery.to.port)).or_default()
     }
 
-    fn arrive(&mut self, flight: Flight) -> Option<Delivery> {
+    fn arrive(&mut self, flight: InFlight) -> Option<Delivery> {
         if self.cut {
             self.statistics.dropped += 1;
             return None;
@@ -271,29 +272,29 @@ impl Link {
         }
         self.statistics.delivered += 1;
         if let Some(number) = flight.number {
-            let way = self.way(&flight.delivery);
-            let overtaken = number < way.newest_delivered;
-            way.newest_delivered = way.newest_delivered.max(number);
+            let flow = self.flow(&flight.delivery);
+            let overtaken = number < flow.newest_delivered;
+            flow.newest_delivered = flow.newest_delivered.max(number);
             self.statistics.reordered += u64::from(overtaken);
         }
         Some(flight.delivery)
     }
 }
 
-impl Way {
+impl Flow {
     /// The next frame's number and its time of arrival.
     fn next(&mut self, now: Mono, faults: &LinkFaults, drawn: &Drawn) -> (u64, Mono) {
         self.sent += 1;
         let earliest = now + faults.delay.of(drawn.delay);
         if faults.reordering.happens(drawn.reordering) {
-            return (self.sent, earliest + super::faults::part(faults.reorder_by, drawn.held_back));
+            return (self.sent, earliest + super::faults::uniform(faults.reorder_by, drawn.held_back));
         }
         self.last_at = earliest.max(self.last_at + Duration::from_nanos(1));
         (self.sent, self.last_at)
     }
 }
 
-/// The stream of chances of one directed link.
+/// The random stream of one directed link.
 fn stream(seed: u64, from: NodeId, to: NodeId) -> ChaCha8Rng {
     let mut key = *b"--------fromto--quorate network.";
     key[..8].copy_from_slice(&seed.to_le_bytes());

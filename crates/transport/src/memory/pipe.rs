@@ -11,49 +11,49 @@ use quorate_types::limits::FRAME_BYTES_MAX;
 use quorate_wire::FrameReader;
 use tokio::sync::Notify;
 
-use super::Place;
+use super::Endpoint;
 use super::fabric::Shared;
 use crate::connection::Sink;
 use crate::{Connection, Detached, FrameSink, FrameSource, SendError, TransportError};
 
-/// What ends a connection in order. No frame is empty.
+/// Marks a graceful close. No real frame is empty.
 const END: Bytes = Bytes::new();
-/// What breaks one. No frame is so short.
+/// Marks a reset. No real frame is so short.
 pub(super) const RESET: Bytes = Bytes::from_static(b"!");
 
-/// The two places of a connection, as one of them sees it.
+/// The local and remote endpoint of a connection.
 #[derive(Clone, Copy, Debug)]
 pub(super) struct Pipe {
-    pub(super) near: Place,
-    pub(super) far: Place,
+    pub(super) near: Endpoint,
+    pub(super) far: Endpoint,
 }
 
-/// What has arrived at a place and was not received.
+/// Frames that have arrived at an endpoint and were not yet read.
 #[derive(Default)]
 pub(super) struct Inbox {
     frames: VecDeque<Bytes>,
     bytes: usize,
-    over: Option<Over>,
-    /// Rings when something was put in, and when the network changed.
+    closed: Option<CloseKind>,
+    /// Notified when a frame arrives or the network changes.
     pub(super) changed: Arc<Notify>,
 }
 
 #[derive(Clone, Copy, Debug)]
-enum Over {
+enum CloseKind {
     Closed,
     Reset,
 }
 
 impl Inbox {
     pub(super) fn put(&mut self, frame: Bytes) {
-        if self.over.is_some() {
+        if self.closed.is_some() {
             return;
         }
         match frame {
-            frame if frame == END => self.over = Some(Over::Closed),
+            frame if frame == END => self.closed = Some(CloseKind::Closed),
             frame if frame == RESET => {
                 self.frames.clear();
-                self.over = Some(Over::Reset);
+                self.closed = Some(CloseKind::Reset);
             }
             frame => {
                 self.bytes += frame.len();
@@ -72,46 +72,46 @@ impl Inbox {
 
 /// The half of a connection that `pipe` names.
 pub(super) fn connection(shared: &Arc<Shared>, pipe: Pipe) -> Connection {
-    let end = End { shared: Arc::clone(shared), pipe };
+    let end = Half { shared: Arc::clone(shared), pipe };
     let sink = FrameSink(Arc::new(end.clone()));
     let changed = shared.lock().inboxes.get(&pipe.near).map(|inbox| Arc::clone(&inbox.changed));
-    let source = PipeSource { end, changed: changed.unwrap_or_default(), greeted: false };
+    let source = PipeSource { end, changed: changed.unwrap_or_default(), handshake_done: false };
     let peer_addr = format!("memory:{}/{}", pipe.far.node, pipe.far.port);
     Connection { source: Box::new(source), sink, peer_addr }
 }
 
 #[derive(Clone)]
-struct End {
+struct Half {
     shared: Arc<Shared>,
     pipe: Pipe,
 }
 
-impl End {
-    /// Ends this half, telling the other one by `last`.
+impl Half {
+    /// Closes this half and sends `last` to the other.
     fn finish(&self, last: Bytes) {
         let now = self.shared.now();
         let mut state = self.shared.lock();
         let Some(inbox) = state.inboxes.remove(&self.pipe.near) else { return };
         inbox.changed.notify_waiters();
-        if inbox.over.is_none() {
+        if inbox.closed.is_none() {
             state.network.send_in_order(now, self.pipe.near, self.pipe.far, last);
         }
-        state.network.forget_way(self.pipe.far, self.pipe.near);
+        state.network.forget_flow(self.pipe.far, self.pipe.near);
         wake(&state.inboxes, self.pipe.far);
     }
 }
 
-fn wake(inboxes: &BTreeMap<Place, Inbox>, place: Place) {
-    if let Some(inbox) = inboxes.get(&place) {
+fn wake(inboxes: &BTreeMap<Endpoint, Inbox>, endpoint: Endpoint) {
+    if let Some(inbox) = inboxes.get(&endpoint) {
         inbox.changed.notify_waiters();
     }
 }
 
 struct PipeSource {
-    end: End,
-    /// The inbox's bell.
+    end: Half,
+    /// The inbox's notifier.
     changed: Arc<Notify>,
-    greeted: bool,
+    handshake_done: bool,
 }
 
 impl Drop for PipeSource {
@@ -120,17 +120,17 @@ impl Drop for PipeSource {
     }
 }
 
-/// What a source finds when it looks.
-enum Found {
+/// The result of polling a source.
+enum Polled {
     Frames,
-    /// Something arrives somewhere at that time.
+    /// No frame yet; the network's next delivery is at that time.
     Nothing {
         next_at: Option<Mono>,
     },
 }
 
 impl PipeSource {
-    fn look(&mut self, out: &mut Vec<Bytes>) -> Result<Found, TransportError> {
+    fn poll(&mut self, out: &mut Vec<Bytes>) -> Result<Polled, TransportError> {
         let mut state = self.end.shared.lock();
         state.deliver(self.end.shared.now());
         let next_at = state.network.next_at();
@@ -138,20 +138,20 @@ impl PipeSource {
             return Err(TransportError::ClosedHere);
         };
         if inbox.frames.is_empty() {
-            return match inbox.over {
-                None => Ok(Found::Nothing { next_at }),
-                Some(Over::Closed) => Err(TransportError::Closed),
-                Some(Over::Reset) => {
+            return match inbox.closed {
+                None => Ok(Polled::Nothing { next_at }),
+                Some(CloseKind::Closed) => Err(TransportError::Closed),
+                Some(CloseKind::Reset) => {
                     Err(TransportError::Lost { source: io::ErrorKind::ConnectionReset.into() })
                 }
             };
         }
-        inbox.take(if self.greeted { usize::MAX } else { 1 }, out);
+        inbox.take(if self.handshake_done { usize::MAX } else { 1 }, out);
         drop(state);
-        if !std::mem::replace(&mut self.greeted, true) {
+        if !std::mem::replace(&mut self.handshake_done, true) {
             strip_magic(out)?;
         }
-        Ok(Found::Frames)
+        Ok(Polled::Frames)
     }
 }
 
@@ -168,7 +168,7 @@ impl FrameSource for PipeSource {
     async fn recv(&mut self, out: &mut Vec<Bytes>) -> Result<(), TransportError> {
         loop {
             let changed = Arc::clone(&self.changed).notified_owned();
-            let Found::Nothing { next_at } = self.look(out)? else { return Ok(()) };
+            let Polled::Nothing { next_at } = self.poll(out)? else { return Ok(()) };
             match next_at {
                 None => changed.await,
                 Some(at) => tokio::select! {
@@ -190,12 +190,12 @@ impl FrameSource for PipeSource {
 }
 
 #[async_trait]
-impl Sink for End {
+impl Sink for Half {
     fn try_send(&self, frame: Bytes) -> Result<(), SendError> {
-        let End { shared, pipe } = self;
+        let Half { shared, pipe } = self;
         let (now, queue_bytes_max) = (shared.now(), shared.options.link_queue_bytes_max);
         let mut state = shared.lock();
-        if state.inboxes.get(&pipe.near).is_none_or(|inbox| inbox.over.is_some()) {
+        if state.inboxes.get(&pipe.near).is_none_or(|inbox| inbox.closed.is_some()) {
             return Err(SendError::Closed);
         }
         let queued_bytes = state.inboxes.get(&pipe.far).map_or(0, |inbox| inbox.bytes);

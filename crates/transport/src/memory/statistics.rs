@@ -1,4 +1,4 @@
-//! What became of the frames.
+//! Frame counters.
 
 use std::ops::AddAssign;
 
@@ -9,13 +9,13 @@ pub struct NetworkStatistics {
     pub sent: u64,
     /// Bytes of them.
     pub sent_bytes: u64,
-    /// Handed out at the other end, copies included.
+    /// Delivered, duplicates included.
     pub delivered: u64,
-    /// Lost by chance, by a cut, or with their node, copies included.
+    /// Lost at random, by a cut, or with their node, duplicates included.
     pub dropped: u64,
     /// Copies that the network made.
     pub duplicated: u64,
-    /// Handed out after a frame that was sent later on the same way.
+    /// Delivered after a later frame between the same endpoints.
     pub reordered: u64,
 }
 

@@ -1,9 +1,9 @@
 //! The sending half of a TCP connection, and the state that both halves share.
 //!
 //! ```text
-//! Open --close, queue not empty--> Closing --queue empty--> Over(Here)
+//! Open --close, queue not empty--> Closing --queue empty--> Closed(Local)
 //!   |--close, queue empty--------------------------------^     ^
-//!   |--reset, source dropped, error, write deadline------------+ (with what ended it)
+//!   |--reset, source dropped, error, write deadline------------+ (with the cause)
 //! ```
 
 use std::io;
@@ -28,7 +28,7 @@ pub(super) struct Link {
     pub(super) stream: TcpStream,
     pub(super) options: TcpOptions,
     out: Mutex<Out>,
-    /// Rings when the connection is over, and when the queue has run empty.
+    /// Notified when the connection closes or the queue becomes empty.
     changed: Notify,
     runtime: Handle,
 }
@@ -36,7 +36,7 @@ pub(super) struct Link {
 struct Out {
     queue: OutQueue,
     state: State,
-    /// Whether a task is writing what is queued.
+    /// Whether a task is draining the queue.
     writing: bool,
 }
 
@@ -44,13 +44,13 @@ struct Out {
 enum State {
     Open,
     Closing,
-    Over(End),
+    Closed(CloseReason),
 }
 
-/// What ended a connection, until the source has reported it.
+/// Why a connection closed; kept until the source has reported it.
 #[derive(Debug)]
-enum End {
-    Here,
+enum CloseReason {
+    Local,
     Error(io::Error),
     Stalled { after: Duration, queued_bytes: usize },
 }
@@ -74,25 +74,27 @@ impl Link {
         (matches!(out.state, State::Open) && out.queue.is_empty()).then_some(self.stream)
     }
 
-    /// Waits until the connection is over on this side. Cancel-safe.
-    pub(super) async fn over(&self) {
-        self.until(|out| matches!(out.state, State::Closing | State::Over(_))).await;
+    /// Waits until the connection is closed on this side. Cancel-safe.
+    pub(super) async fn closed(&self) {
+        self.until(|out| matches!(out.state, State::Closing | State::Closed(_))).await;
     }
 
-    /// Why the connection is over on this side, if it is.
+    /// Why the connection is closed on this side, if it is.
     pub(super) fn end(&self) -> Option<TransportError> {
         let mut out = self.lock();
-        let State::Over(end) = &mut out.state else {
+        let State::Closed(end) = &mut out.state else {
             return matches!(out.state, State::Closing).then_some(TransportError::ClosedHere);
         };
-        Some(match std::mem::replace(end, End::Here) {
-            End::Here => TransportError::ClosedHere,
-            End::Error(source) => TransportError::Lost { source },
-            End::Stalled { after, queued_bytes } => TransportError::WriteStalled { after, queued_bytes },
+        Some(match std::mem::replace(end, CloseReason::Local) {
+            CloseReason::Local => TransportError::ClosedHere,
+            CloseReason::Error(source) => TransportError::Lost { source },
+            CloseReason::Stalled { after, queued_bytes } => {
+                TransportError::WriteStalled { after, queued_bytes }
+            }
         })
     }
 
-    /// Sends what is queued, then ends the connection in order.
+    /// Sends the queued frames, then closes gracefully.
     pub(super) fn close(&self) {
         let mut out = self.lock();
         match out.state {
@@ -100,8 +102,8 @@ impl Link {
                 out.state = State::Closing;
                 self.changed.notify_waiters();
             }
-            State::Open => self.finish(&mut out, End::Here),
-            State::Closing | State::Over(_) => {}
+            State::Open => self.finish(&mut out, CloseReason::Local),
+            State::Closing | State::Closed(_) => {}
         }
     }
 
@@ -109,18 +111,18 @@ impl Link {
         self.out.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
-    fn finish(&self, out: &mut Out, end: End) {
-        if matches!(out.state, State::Over(_)) {
+    fn finish(&self, out: &mut Out, end: CloseReason) {
+        if matches!(out.state, State::Closed(_)) {
             return;
         }
-        // The other side may be gone already; then there is nobody to tell.
+        // Fails if the peer is already gone.
         let _ = SockRef::from(&self.stream).shutdown(Shutdown::Write);
         self.end_with(out, end);
     }
 
-    fn end_with(&self, out: &mut Out, end: End) {
+    fn end_with(&self, out: &mut Out, end: CloseReason) {
         out.queue.clear();
-        out.state = State::Over(end);
+        out.state = State::Closed(end);
         self.changed.notify_waiters();
     }
 
@@ -131,13 +133,13 @@ impl Link {
             Ok(written) => frame.advance(written),
             Err(error) if error.kind() == io::ErrorKind::WouldBlock => {}
             Err(error) => {
-                self.finish(out, End::Error(error));
+                self.finish(out, CloseReason::Error(error));
                 return Err(SendError::Closed);
             }
         }
         out.queue.push(frame)?;
         out.writing = true;
-        // It ends when the queue is empty, at the write deadline, or when the connection is over.
+        // It ends when the queue is empty, at the write deadline, or when the connection is closed.
         self.runtime.spawn(Arc::clone(self).write_queued());
         Ok(())
     }
@@ -147,14 +149,14 @@ impl Link {
             let after = self.options.write_deadline;
             let ready = tokio::select! {
                 biased;
-                () = self.until(|out| matches!(out.state, State::Over(_))) => return,
+                () = self.until(|out| matches!(out.state, State::Closed(_))) => return,
                 ready = tokio::time::timeout(after, self.stream.writable()) => ready,
             };
             let mut out = self.lock();
             let end = match ready {
-                Ok(Ok(())) => self.write_some(&mut out).err().map(End::Error),
-                Ok(Err(error)) => Some(End::Error(error)),
-                Err(_) => Some(End::Stalled { after, queued_bytes: out.queue.bytes() }),
+                Ok(Ok(())) => self.write_some(&mut out).err().map(CloseReason::Error),
+                Ok(Err(error)) => Some(CloseReason::Error(error)),
+                Err(_) => Some(CloseReason::Stalled { after, queued_bytes: out.queue.bytes() }),
             };
             if let Some(end) = end {
                 self.finish(&mut out, end);
@@ -176,7 +178,7 @@ impl Link {
     fn written(&self, out: &mut Out) {
         out.writing = false;
         if matches!(out.state, State::Closing) {
-            self.finish(out, End::Here);
+            self.finish(out, CloseReason::Local);
         }
         self.changed.notify_waiters();
     }
@@ -203,7 +205,7 @@ impl Sink for LinkSink {
         match (&out.state, out.writing) {
             (State::Open, false) => self.0.write_now(&mut out, frame),
             (State::Open, true) => out.queue.push(frame),
-            (State::Closing | State::Over(_), _) => Err(SendError::Closed),
+            (State::Closing | State::Closed(_), _) => Err(SendError::Closed),
         }
     }
 
@@ -218,10 +220,10 @@ impl Sink for LinkSink {
     fn reset(&self) {
         // Should it fail, the other side sees an orderly end instead of a reset.
         let _ = SockRef::from(&self.0.stream).set_linger(Some(Duration::ZERO));
-        self.0.end_with(&mut self.0.lock(), End::Here);
+        self.0.end_with(&mut self.0.lock(), CloseReason::Local);
     }
 
     async fn flushed(&self) {
-        self.0.until(|out| out.queue.is_empty() || matches!(out.state, State::Over(_))).await;
+        self.0.until(|out| out.queue.is_empty() || matches!(out.state, State::Closed(_))).await;
     }
 }

@@ -1,4 +1,4 @@
-//! Names of hosts, looked up in threads of their own.
+//! Host name lookups, in dedicated threads.
 //!
 //! Invariants:
 //! - there is one lookup of a name at a time, however many links want it. A resolver that does not answer keeps its thread
@@ -12,14 +12,13 @@ use std::sync::{Mutex, MutexGuard, PoisonError};
 
 use tokio::sync::oneshot;
 
-/// What a lookup has found; an error in its words, for all who wait.
+/// A lookup's result, with the error in a form that can be cloned for all waiters.
 type Found = Result<Vec<SocketAddr>, (io::ErrorKind, String)>;
 
-/// The lookups that are under way, each with those who wait for it.
+/// The running lookups and their waiters.
 #[derive(Debug)]
 pub(super) struct Lookups(Mutex<BTreeMap<String, Vec<oneshot::Sender<Found>>>>);
 
-/// Those of this process.
 static LOOKUPS: Lookups = Lookups::new();
 
 /// The addresses that `addr`, host:port, stands for.
@@ -45,8 +44,8 @@ impl Lookups {
         waiter: oneshot::Sender<Found>,
         resolve: fn(&str) -> io::Result<Vec<SocketAddr>>,
     ) -> io::Result<()> {
-        let mut under_way = self.lock();
-        if let Some(waiters) = under_way.get_mut(name) {
+        let mut running = self.lock();
+        if let Some(waiters) = running.get_mut(name) {
             waiters.retain(|waiter| !waiter.is_closed());
             waiters.push(waiter);
             return Ok(());
@@ -55,13 +54,13 @@ impl Lookups {
         let look = move || {
             let found = resolve(&wanted).map_err(|error| (error.kind(), error.to_string()));
             for waiter in self.lock().remove(&wanted).unwrap_or_default() {
-                // Whoever asked may have given up.
+                // The waiter may have timed out.
                 let _ = waiter.send(found.clone());
             }
         };
-        // It finds its waiters: the lock is held until they are there.
+        // The lock is held until the waiter is inserted, so the thread always finds it.
         std::thread::Builder::new().name("resolver".to_owned()).spawn(look)?;
-        under_way.insert(name.to_owned(), vec![waiter]);
+        running.insert(name.to_owned(), vec![waiter]);
         Ok(())
     }
 

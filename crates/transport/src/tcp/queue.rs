@@ -10,7 +10,6 @@ use crate::SendError;
 /// Most frames of one vectored write.
 const SLICES_MAX: usize = 64;
 
-/// What waits.
 #[derive(Debug)]
 pub(super) struct OutQueue {
     frames: VecDeque<Bytes>,
@@ -31,7 +30,7 @@ impl OutQueue {
         self.frames.is_empty()
     }
 
-    /// Takes `frame` if it fits, or if nothing waits: then it may be of any size.
+    /// Adds `frame` if it fits; an empty queue accepts any size.
     pub(super) fn push(&mut self, frame: Bytes) -> Result<(), SendError> {
         if !self.is_empty() && self.bytes + frame.len() > self.bytes_max {
             return Err(SendError::Full { queued_bytes: self.bytes, queue_bytes_max: self.bytes_max });
@@ -41,7 +40,7 @@ impl OutQueue {
         Ok(())
     }
 
-    /// Offers what waits to `write`, which says how many bytes it took.
+    /// Passes queued frames to `write`, which returns the number of bytes written.
     pub(super) fn write_with<E>(
         &mut self,
         write: impl FnOnce(&[IoSlice<'_>]) -> Result<usize, E>,

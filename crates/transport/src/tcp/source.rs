@@ -13,9 +13,9 @@ use super::TcpOptions;
 use super::link::{Link, LinkSink};
 use crate::{Connection, Detached, FrameSink, FrameSource, TransportError};
 
-/// What the first read asks for, bytes; doubled while reads fill it.
+/// The size of the first read, bytes; doubled while reads fill it.
 const READ_BYTES_MIN: usize = 16 << 10;
-/// What a read asks for at most, unless a frame is larger.
+/// The largest read, unless a frame is larger.
 const READ_BYTES_MAX: usize = 256 << 10;
 
 /// A connection over `stream`, on the runtime of the calling task.
@@ -59,7 +59,7 @@ impl FrameSource for LinkSource {
             }
             tokio::select! {
                 biased;
-                () = self.link.over() => {}
+                () = self.link.closed() => {}
                 ready = self.link.stream.readable() => {
                     ready.map_err(lost)?;
                     self.incoming.read_from(&self.link.stream)?;
@@ -84,32 +84,32 @@ impl FrameSource for LinkSource {
     }
 }
 
-/// What has been read and not yet handed out.
+/// The read buffer.
 struct Incoming {
     reader: FrameReader,
     read_bytes: usize,
-    greeted: bool,
+    handshake_done: bool,
 }
 
 impl Incoming {
     fn new(options: TcpOptions) -> Incoming {
         let reader = FrameReader::from_handshake(options.frame_bytes_max);
-        Incoming { reader, read_bytes: READ_BYTES_MIN, greeted: false }
+        Incoming { reader, read_bytes: READ_BYTES_MIN, handshake_done: false }
     }
 
-    /// Hands out the complete frames, the handshake alone; whether there was one.
+    /// Appends the complete frames to `out` (the handshake alone); returns whether there were any.
     fn take_frames(&mut self, out: &mut Vec<Bytes>) -> Result<bool, TransportError> {
         let before = out.len();
         while let Some(frame) = self.reader.next_frame()? {
             out.push(frame);
-            if !std::mem::replace(&mut self.greeted, true) {
+            if !std::mem::replace(&mut self.handshake_done, true) {
                 break;
             }
         }
         Ok(out.len() > before)
     }
 
-    /// One read of what the socket has.
+    /// One read from the socket.
     fn read_from(&mut self, stream: &TcpStream) -> Result<(), TransportError> {
         self.make_room();
         let buffer = self.reader.buffer();
@@ -118,7 +118,7 @@ impl Incoming {
         let tried = stream.try_io(Interest::READABLE, || {
             let bytes = stream.try_read_buf(buffer)?;
             read = Some(bytes);
-            // A short read has emptied the socket: saying so saves the read that would only find that out.
+            // A short read has emptied the socket: `WouldBlock` clears the readiness and saves a system call.
             if bytes > 0 && bytes < room { Err(io::ErrorKind::WouldBlock.into()) } else { Ok(()) }
         });
         match (read, tried) {
@@ -135,7 +135,7 @@ impl Incoming {
         }
     }
 
-    /// Room for what is likely to come: a frame's announced size counts only as far as that much has arrived of it.
+    /// Reserves buffer space. A frame's declared size is trusted only up to the number of bytes already received.
     fn make_room(&mut self) {
         let (missing, pending) = (self.reader.missing_bytes(), self.reader.pending_bytes());
         let wanted = missing.min(pending).max(self.read_bytes);

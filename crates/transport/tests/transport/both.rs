@@ -7,7 +7,7 @@ use quorate_transport::{SendError, Tcp, Transport, TransportError, handshake};
 use quorate_types::NodeId;
 use quorate_wire::{HandshakeRefusal, PeerMessage, WireError, handshake_frame};
 
-use crate::common::{SOON, end_of, greeted, hello, numbers, ping, receive, soon, welcome};
+use crate::common::{SOON, connected_pair, end_of, hello, numbers, ping, receive, soon, welcome};
 
 /// Runs a claim over TCP on loopback and over memory on the paused clock.
 macro_rules! on_both {
@@ -39,7 +39,7 @@ on_both! {
     frames_right_behind_the_welcome_are_not_lost
     a_silent_dialler_is_given_up
     a_first_frame_that_is_no_hello_is_refused
-    a_stranger_is_refused
+    another_protocol_is_refused
     a_receive_that_is_cancelled_loses_nothing
     a_connection_moves_to_another_task_with_what_was_not_yet_read
     a_connection_whose_sink_is_shared_does_not_move
@@ -53,7 +53,7 @@ fn memory() -> impl Transport {
 
 async fn frames_arrive_whole_and_in_order_both_ways(transport: &dyn Transport, addr: &str) {
     let listener = transport.listen(addr).await.unwrap();
-    let (mut near, mut far) = greeted(transport, &*listener).await;
+    let (mut near, mut far) = connected_pair(transport, &*listener).await;
     (0..1000).for_each(|n| near.sink.try_send(ping(n)).unwrap());
     assert_eq!(numbers(&receive(&mut far, 1000).await), (0..1000).collect::<Vec<_>>());
     far.sink.try_send(ping(7)).unwrap();
@@ -62,7 +62,7 @@ async fn frames_arrive_whole_and_in_order_both_ways(transport: &dyn Transport, a
 
 async fn what_was_sent_before_a_close_arrives_and_then_the_end(transport: &dyn Transport, addr: &str) {
     let listener = transport.listen(addr).await.unwrap();
-    let (near, mut far) = greeted(transport, &*listener).await;
+    let (near, mut far) = connected_pair(transport, &*listener).await;
     near.sink.try_send(ping(1)).unwrap();
     near.sink.close();
     assert_eq!(near.sink.try_send(ping(2)), Err(SendError::Closed));
@@ -72,7 +72,7 @@ async fn what_was_sent_before_a_close_arrives_and_then_the_end(transport: &dyn T
 
 async fn a_dropped_source_ends_the_connection(transport: &dyn Transport, addr: &str) {
     let listener = transport.listen(addr).await.unwrap();
-    let (near, mut far) = greeted(transport, &*listener).await;
+    let (near, mut far) = connected_pair(transport, &*listener).await;
     drop(near.source);
     assert!(matches!(end_of(&mut far).await, TransportError::Closed));
     assert_eq!(near.sink.try_send(ping(2)), Err(SendError::Closed));
@@ -80,7 +80,7 @@ async fn a_dropped_source_ends_the_connection(transport: &dyn Transport, addr: &
 
 async fn a_reset_breaks_the_connection_at_once(transport: &dyn Transport, addr: &str) {
     let listener = transport.listen(addr).await.unwrap();
-    let (mut near, mut far) = greeted(transport, &*listener).await;
+    let (mut near, mut far) = connected_pair(transport, &*listener).await;
     near.sink.reset();
     assert!(matches!(end_of(&mut near).await, TransportError::ClosedHere));
     drop(near);
@@ -112,31 +112,31 @@ async fn a_refused_handshake_says_why(transport: &dyn Transport, addr: &str) {
     let listener = transport.listen(addr).await.unwrap();
     let mut near = transport.dial(&listener.local_addr()).await.unwrap();
     let hello = hello();
-    let greeting = handshake::greet(&mut near, &hello, Duration::from_secs(5));
+    let dialling = handshake::initiate(&mut near, &hello, Duration::from_secs(5));
     let answering = async {
         let mut far = listener.accept().await.unwrap();
         handshake::receive_hello(&mut far, Duration::from_secs(5)).await.unwrap();
         handshake::refuse(&far, HandshakeRefusal::ShuttingDown).unwrap();
     };
-    let (greeted, ()) = soon(async { tokio::join!(greeting, answering) }).await;
-    let refused = greeted.unwrap_err().to_string();
-    assert!(refused.ends_with("was refused: the node is shutting down; call another one"), "{refused}");
+    let (reply, ()) = soon(async { tokio::join!(dialling, answering) }).await;
+    let refused = reply.unwrap_err().to_string();
+    assert!(refused.ends_with("was refused: the node is shutting down; use another node"), "{refused}");
 }
 
 async fn a_welcome_from_another_node_is_refused_by_the_dialler(transport: &dyn Transport, addr: &str) {
     let listener = transport.listen(addr).await.unwrap();
     let mut near = transport.dial(&listener.local_addr()).await.unwrap();
     let hello = quorate_wire::Hello { dialled: Some(NodeId(3)), ..hello() };
-    let greeting = handshake::greet(&mut near, &hello, Duration::from_secs(5));
+    let dialling = handshake::initiate(&mut near, &hello, Duration::from_secs(5));
     let answering = async {
         let mut far = listener.accept().await.unwrap();
         handshake::receive_hello(&mut far, Duration::from_secs(5)).await.unwrap();
         handshake::welcome(&far, welcome()).unwrap();
         far
     };
-    let (greeted, _far) = soon(async { tokio::join!(greeting, answering) }).await;
+    let (reply, _far) = soon(async { tokio::join!(dialling, answering) }).await;
     let wrong = HandshakeRefusal::WrongNode { dialled: NodeId(3), answers: NodeId(2) };
-    assert!(matches!(greeted, Err(TransportError::HandshakeRefused { refusal, .. }) if refusal == wrong));
+    assert!(matches!(reply, Err(TransportError::HandshakeRefused { refusal, .. }) if refusal == wrong));
 }
 
 async fn frames_right_behind_the_welcome_are_not_lost(transport: &dyn Transport, addr: &str) {
@@ -145,7 +145,7 @@ async fn frames_right_behind_the_welcome_are_not_lost(transport: &dyn Transport,
     let far = listener.accept().await.unwrap();
     handshake::welcome(&far, welcome()).unwrap();
     (1..=2).for_each(|n| far.sink.try_send(ping(n)).unwrap());
-    assert_eq!(soon(handshake::greet(&mut near, &hello(), SOON)).await.unwrap(), welcome());
+    assert_eq!(soon(handshake::initiate(&mut near, &hello(), SOON)).await.unwrap(), welcome());
     assert_eq!(numbers(&receive(&mut near, 2).await), [1, 2]);
 }
 
@@ -169,7 +169,7 @@ async fn a_first_frame_that_is_no_hello_is_refused(transport: &dyn Transport, ad
     assert_eq!(source.to_string(), "a Ping message where a hello was expected");
 }
 
-async fn a_stranger_is_refused(transport: &dyn Transport, addr: &str) {
+async fn another_protocol_is_refused(transport: &dyn Transport, addr: &str) {
     let listener = transport.listen(addr).await.unwrap();
     let near = transport.dial(&listener.local_addr()).await.unwrap();
     near.sink.try_send("GET / HTTP/1.1\r\n".into()).unwrap();
@@ -183,7 +183,7 @@ async fn a_stranger_is_refused(transport: &dyn Transport, addr: &str) {
 
 async fn a_receive_that_is_cancelled_loses_nothing(transport: &dyn Transport, addr: &str) {
     let listener = transport.listen(addr).await.unwrap();
-    let (near, mut far) = greeted(transport, &*listener).await;
+    let (near, mut far) = connected_pair(transport, &*listener).await;
     let mut frames = Vec::new();
     for n in 0..50 {
         near.sink.try_send(ping(n)).unwrap();
@@ -201,7 +201,7 @@ async fn a_connection_moves_to_another_task_with_what_was_not_yet_read(
     addr: &str,
 ) {
     let listener = transport.listen(addr).await.unwrap();
-    let (near, far) = greeted(transport, &*listener).await;
+    let (near, far) = connected_pair(transport, &*listener).await;
     (0..3).for_each(|n| near.sink.try_send(ping(n)).unwrap());
     let detached = far.detach().unwrap();
     let moved = tokio::spawn(async move {
@@ -218,7 +218,7 @@ async fn a_connection_moves_to_another_task_with_what_was_not_yet_read(
 
 async fn a_connection_whose_sink_is_shared_does_not_move(transport: &dyn Transport, addr: &str) {
     let listener = transport.listen(addr).await.unwrap();
-    let (near, _far) = greeted(transport, &*listener).await;
+    let (near, _far) = connected_pair(transport, &*listener).await;
     let _shared = near.sink.clone();
     let refused = near.detach().err().expect("it is in use");
     assert!(matches!(refused, TransportError::InUse));
@@ -226,7 +226,7 @@ async fn a_connection_whose_sink_is_shared_does_not_move(transport: &dyn Transpo
 
 async fn an_empty_frame_is_nothing_to_send(transport: &dyn Transport, addr: &str) {
     let listener = transport.listen(addr).await.unwrap();
-    let (near, mut far) = greeted(transport, &*listener).await;
+    let (near, mut far) = connected_pair(transport, &*listener).await;
     near.sink.try_send(bytes::Bytes::new()).unwrap();
     near.sink.try_send(ping(1)).unwrap();
     assert_eq!(numbers(&receive(&mut far, 1).await), [1]);

@@ -54,12 +54,12 @@ pub async fn soon<T>(future: impl Future<Output = T>) -> T {
     tokio::time::timeout(SOON, future).await.expect("it hangs")
 }
 
-/// Two ends of a greeted connection: the dialler's and the listener's.
-pub async fn greeted(transport: &dyn Transport, listener: &dyn Listener) -> (Connection, Connection) {
+/// Two ends of a connection after its handshake: the dialler's and the listener's.
+pub async fn connected_pair(transport: &dyn Transport, listener: &dyn Listener) -> (Connection, Connection) {
     let addr = listener.local_addr();
     let dial = async {
         let mut near = transport.dial(&addr).await.expect("somebody listens");
-        assert_eq!(handshake::greet(&mut near, &hello(), SOON).await.expect("welcome"), welcome());
+        assert_eq!(handshake::initiate(&mut near, &hello(), SOON).await.expect("welcome"), welcome());
         near
     };
     let answer = async {

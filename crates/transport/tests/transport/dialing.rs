@@ -50,18 +50,18 @@ async fn a_refusal_is_reported_at_once_and_the_waits_grow() {
 }
 
 #[tokio::test(start_paused = true)]
-async fn a_nudge_ends_a_long_wait() {
+async fn redial_now_ends_a_long_wait() {
     let fabric = fabric();
     let mut dialer = dialer(&fabric);
     fail_often(&mut dialer).await;
     let _listener = fabric.node(NodeId(2)).listen("n2:1").await.unwrap();
-    let nudger = dialer.nudger();
+    let redial_handle = dialer.redial_handle();
     let started = Instant::now();
-    let nudge = async {
+    let handle = async {
         tokio::time::sleep(Duration::from_millis(200)).await;
-        nudger.nudge();
+        redial_handle.redial_now();
     };
-    let (dialled, ()) = soon(async { tokio::join!(dialer.next(), nudge) }).await;
+    let (dialled, ()) = soon(async { tokio::join!(dialer.next(), handle) }).await;
     assert!(dialled.is_ok());
     assert_eq!(started.elapsed(), Duration::from_millis(200));
 }

@@ -2,12 +2,12 @@
 
 use std::time::Duration;
 
-use quorate_transport::memory::{Chance, Delay, Fabric, FabricOptions, LinkFaults, Network};
+use quorate_transport::memory::{Delay, Fabric, FabricOptions, LinkFaults, Network, Probability};
 use quorate_transport::{SendError, Transport, TransportError, handshake};
 use quorate_types::NodeId;
 use tokio::time::Instant;
 
-use crate::common::{end_of, greeted, hello, numbers, ping, receive, soon};
+use crate::common::{connected_pair, end_of, hello, numbers, ping, receive, soon};
 
 const N1: NodeId = NodeId(1);
 const N2: NodeId = NodeId(2);
@@ -21,7 +21,7 @@ async fn a_frame_takes_the_links_delay_and_no_wall_clock_time() {
     let delay = Delay::Fixed(Duration::from_hours(1));
     let fabric = fabric(LinkFaults::default());
     let listener = fabric.node(N2).listen("n2:1").await.unwrap();
-    let (near, mut far) = greeted(&fabric.node(N1), &*listener).await;
+    let (near, mut far) = connected_pair(&fabric.node(N1), &*listener).await;
     fabric.with_network(|network, _| {
         network.set_all_faults(LinkFaults { delay, ..LinkFaults::default() });
     });
@@ -36,12 +36,12 @@ async fn a_frame_takes_the_links_delay_and_no_wall_clock_time() {
 async fn the_handshake_survives_doubling_and_reordering_and_frames_suffer_both() {
     let fabric = fabric(LinkFaults {
         delay: Delay::Uniform { least: Duration::ZERO, most: Duration::from_millis(5) },
-        duplication: Chance::percent(50),
-        reordering: Chance::percent(50),
+        duplication: Probability::percent(50),
+        reordering: Probability::percent(50),
         ..LinkFaults::default()
     });
     let listener = fabric.node(N2).listen("n2:1").await.unwrap();
-    let (near, mut far) = greeted(&fabric.node(N1), &*listener).await;
+    let (near, mut far) = connected_pair(&fabric.node(N1), &*listener).await;
     (0..100).for_each(|n| near.sink.try_send(ping(n)).unwrap());
     let doubled = fabric.with_network(|network, _| network.statistics().duplicated as usize);
     let mut received = numbers(&receive(&mut far, 100 + doubled).await);
@@ -68,7 +68,7 @@ async fn a_dial_across_a_cut_in_either_direction_is_silence_until_its_timeout() 
 async fn a_cut_is_silence_not_an_end_and_what_is_sent_after_it_arrives() {
     let fabric = fabric(LinkFaults::default());
     let listener = fabric.node(N2).listen("n2:1").await.unwrap();
-    let (near, mut far) = greeted(&fabric.node(N1), &*listener).await;
+    let (near, mut far) = connected_pair(&fabric.node(N1), &*listener).await;
     fabric.with_network(|network, _| network.cut(N1, N2));
     near.sink.try_send(ping(1)).unwrap();
     let mut frames = Vec::new();
@@ -83,7 +83,7 @@ async fn a_cut_is_silence_not_an_end_and_what_is_sent_after_it_arrives() {
 async fn an_end_that_is_lost_in_a_cut_is_found_out_by_sending() {
     let fabric = fabric(LinkFaults::default());
     let listener = fabric.node(N2).listen("n2:1").await.unwrap();
-    let (near, mut far) = greeted(&fabric.node(N1), &*listener).await;
+    let (near, mut far) = connected_pair(&fabric.node(N1), &*listener).await;
     fabric.with_network(|network, _| network.cut(N1, N2));
     drop(near);
     let mut frames = Vec::new();
@@ -98,7 +98,7 @@ async fn an_end_that_is_lost_in_a_cut_is_found_out_by_sending() {
 async fn a_clogged_link_delivers_when_it_is_unclogged_to_a_reader_that_already_waits() {
     let fabric = fabric(LinkFaults::default());
     let listener = fabric.node(N2).listen("n2:1").await.unwrap();
-    let (near, mut far) = greeted(&fabric.node(N1), &*listener).await;
+    let (near, mut far) = connected_pair(&fabric.node(N1), &*listener).await;
     fabric.with_network(|network, _| network.clog(N1, N2));
     near.sink.try_send(ping(1)).unwrap();
     let unclog = async {
@@ -114,7 +114,7 @@ async fn a_reader_that_does_not_read_fills_its_inbox_and_the_sender_is_refused()
     let options = FabricOptions { link_queue_bytes_max: 100, ..FabricOptions::default() };
     let fabric = Fabric::new(Network::new(1, LinkFaults::default()), options);
     let listener = fabric.node(N2).listen("n2:1").await.unwrap();
-    let (near, mut far) = greeted(&fabric.node(N1), &*listener).await;
+    let (near, mut far) = connected_pair(&fabric.node(N1), &*listener).await;
     let frame = ping(1);
     for _ in 0..100 / frame.len() {
         near.sink.try_send(frame.clone()).unwrap();
@@ -133,15 +133,15 @@ async fn a_reader_that_does_not_read_fills_its_inbox_and_the_sender_is_refused()
 
 #[tokio::test(start_paused = true)]
 async fn a_lost_hello_is_a_handshake_that_times_out() {
-    let fabric = fabric(LinkFaults { loss: Chance::ALWAYS, ..LinkFaults::default() });
+    let fabric = fabric(LinkFaults { loss: Probability::ALWAYS, ..LinkFaults::default() });
     let _listener = fabric.node(N2).listen("n2:1").await.unwrap();
     let mut near = fabric.node(N1).dial("n2:1").await.unwrap();
-    let lost = handshake::greet(&mut near, &hello(), Duration::from_secs(1)).await.unwrap_err();
+    let lost = handshake::initiate(&mut near, &hello(), Duration::from_secs(1)).await.unwrap_err();
     assert!(matches!(lost, TransportError::HandshakeTimeout { .. }));
 }
 
 #[tokio::test(start_paused = true)]
-async fn who_dialled_a_listener_that_goes_is_reset() {
+async fn pending_connections_are_reset_when_the_listener_is_dropped() {
     let fabric = fabric(LinkFaults::default());
     let listener = fabric.node(N2).listen("n2:1").await.unwrap();
     let mut near = fabric.node(N1).dial("n2:1").await.unwrap();
@@ -154,11 +154,11 @@ async fn the_same_seed_gives_the_same_run() {
     let run = || async {
         let fabric = fabric(LinkFaults {
             delay: Delay::Tailed { least: Duration::from_millis(1), mean: Duration::from_millis(5) },
-            reordering: Chance::percent(30),
+            reordering: Probability::percent(30),
             ..LinkFaults::default()
         });
         let listener = fabric.node(N2).listen("n2:1").await.unwrap();
-        let (near, mut far) = greeted(&fabric.node(N1), &*listener).await;
+        let (near, mut far) = connected_pair(&fabric.node(N1), &*listener).await;
         (0..100).for_each(|n| near.sink.try_send(ping(n)).unwrap());
         numbers(&receive(&mut far, 100).await)
     };

@@ -9,7 +9,7 @@ use quorate_wire::{ExpiryRequest, Request, RequestBody, WireError, frame_of};
 use tokio::io::{AsyncReadExt, AsyncWriteExt};
 use tokio::net::{TcpListener, TcpStream};
 
-use crate::common::{end_of, greeted, numbers, ping, receive, soon};
+use crate::common::{connected_pair, end_of, numbers, ping, receive, soon};
 
 fn large(bytes: usize) -> Bytes {
     let (level, expiry, version) = (None, ExpiryRequest::Never, None);
@@ -26,7 +26,7 @@ fn tcp(options: TcpOptions) -> Tcp {
 async fn frames_of_many_mebibytes_pass_whatever_the_socket_takes_at_a_time() {
     let transport = tcp(TcpOptions::default());
     let listener = transport.listen("127.0.0.1:0").await.unwrap();
-    let (near, mut far) = greeted(&transport, &*listener).await;
+    let (near, mut far) = connected_pair(&transport, &*listener).await;
     let frames: Vec<Bytes> = (1..=5).map(|n| large(n << 20)).chain([ping(1)]).collect();
     for frame in &frames {
         near.sink.try_send(frame.clone()).unwrap();
@@ -42,7 +42,7 @@ async fn a_reader_that_is_too_slow_fills_the_queue_and_the_next_frame_is_refused
     let queue_bytes_max = 4 << 20;
     let transport = tcp(TcpOptions { link_queue_bytes_max: queue_bytes_max, ..TcpOptions::default() });
     let listener = transport.listen("127.0.0.1:0").await.unwrap();
-    let (near, mut far) = greeted(&transport, &*listener).await;
+    let (near, mut far) = connected_pair(&transport, &*listener).await;
     let frame = large(1 << 20);
     let mut sent = 0;
     let refused = loop {
@@ -66,7 +66,7 @@ async fn a_reader_that_reads_nothing_is_cut_off_at_the_write_deadline() {
     let after = Duration::from_millis(50);
     let transport = tcp(TcpOptions { write_deadline: after, ..TcpOptions::default() });
     let listener = transport.listen("127.0.0.1:0").await.unwrap();
-    let (mut near, _far) = greeted(&transport, &*listener).await;
+    let (mut near, _far) = connected_pair(&transport, &*listener).await;
     let started = Instant::now();
     (0..16).for_each(|_| near.sink.try_send(large(1 << 20)).unwrap());
     let TransportError::WriteStalled { after: waited, queued_bytes } = end_of(&mut near).await else {
@@ -81,7 +81,7 @@ async fn a_reader_that_reads_nothing_is_cut_off_at_the_write_deadline() {
 async fn what_is_queued_at_a_close_is_still_sent() {
     let transport = tcp(TcpOptions::default());
     let listener = transport.listen("127.0.0.1:0").await.unwrap();
-    let (near, mut far) = greeted(&transport, &*listener).await;
+    let (near, mut far) = connected_pair(&transport, &*listener).await;
     (0..8).for_each(|_| near.sink.try_send(large(1 << 20)).unwrap());
     assert!(near.sink.queued_bytes() > 0);
     drop(near);
@@ -93,7 +93,7 @@ async fn what_is_queued_at_a_close_is_still_sent() {
 async fn a_frame_above_the_limit_ends_the_connection_before_it_is_read() {
     let transport = tcp(TcpOptions { frame_bytes_max: 1000, ..TcpOptions::default() });
     let listener = transport.listen("127.0.0.1:0").await.unwrap();
-    let (near, mut far) = greeted(&transport, &*listener).await;
+    let (near, mut far) = connected_pair(&transport, &*listener).await;
     near.sink.try_send(large(1000)).unwrap();
     let end = end_of(&mut far).await;
     let TransportError::Wire { source: WireError::FrameTooLarge { bytes_max, .. } } = end else {
@@ -106,10 +106,10 @@ async fn a_frame_above_the_limit_ends_the_connection_before_it_is_read() {
 async fn a_connection_that_ends_within_a_frame_is_lost_not_closed() {
     let transport = Tcp::default();
     let listener = transport.listen("127.0.0.1:0").await.unwrap();
-    let mut stranger = TcpStream::connect(listener.local_addr()).await.unwrap();
+    let mut raw = TcpStream::connect(listener.local_addr()).await.unwrap();
     let mut far = listener.accept().await.unwrap();
-    stranger.write_all(b"QUORATE\n\x10").await.unwrap();
-    drop(stranger);
+    raw.write_all(b"QUORATE\n\x10").await.unwrap();
+    drop(raw);
     let end = end_of(&mut far).await;
     assert!(
         matches!(&end, TransportError::Lost { source } if source.kind() == std::io::ErrorKind::UnexpectedEof),
@@ -120,9 +120,9 @@ async fn a_connection_that_ends_within_a_frame_is_lost_not_closed() {
 #[tokio::test]
 async fn a_reset_is_a_reset_on_the_wire() {
     let transport = Tcp::default();
-    let stranger = TcpListener::bind("127.0.0.1:0").await.unwrap();
-    let near = transport.dial(&stranger.local_addr().unwrap().to_string()).await.unwrap();
-    let (mut accepted, _) = stranger.accept().await.unwrap();
+    let raw = TcpListener::bind("127.0.0.1:0").await.unwrap();
+    let near = transport.dial(&raw.local_addr().unwrap().to_string()).await.unwrap();
+    let (mut accepted, _) = raw.accept().await.unwrap();
     near.sink.reset();
     drop(near);
     let read = soon(accepted.read_u8()).await.unwrap_err();
@@ -142,7 +142,7 @@ fn a_connection_moves_to_the_runtime_of_another_thread() {
     let accepting = runtime();
     let (near, detached) = accepting.block_on(async {
         let listener = transport.listen("127.0.0.1:0").await.unwrap();
-        let (near, far) = greeted(&transport, &*listener).await;
+        let (near, far) = connected_pair(&transport, &*listener).await;
         near.sink.try_send(ping(1)).unwrap();
         (near, far.detach().unwrap())
     });

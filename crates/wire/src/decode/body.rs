@@ -10,8 +10,8 @@ use serde::Deserialize;
 use serde_bytes::Bytes as Slice;
 
 use crate::{
-    Acks, BatchRange, Compare, FullIf, Kind, LinkEpoch, Message, OutlineQuestion, PageOutcome, PageResult,
-    PeerMessage, ReadResult, ReplicaWrite, Request, RequestBody, Response, ResponseBody, TopologyNews,
+    Acks, BatchRange, Compare, FullIf, Kind, LinkEpoch, Message, OutlineRequest, PageOutcome, PageResult,
+    PeerMessage, ReadResult, ReplicaWrite, Request, RequestBody, Response, ResponseBody, TopologyUpdate,
     WireError, WriteBatch,
 };
 
@@ -23,7 +23,7 @@ const RECORD_SOME: [u8; 2] = [0, 1];
 /// How `ResponseBody::Read(ReadOutcome::Found { .. })` begins: the variants' numbers.
 const READ_FOUND: [u8; 2] = [1, 0];
 
-/// What is left of one message's body.
+/// The undecoded rest of one message's body.
 pub(super) struct Body<'a> {
     pub(super) kind: Kind,
     pub(super) frame: &'a Bytes,
@@ -86,7 +86,7 @@ impl<'a> Body<'a> {
         Ok(value)
     }
 
-    /// Whether the body goes on with `prefix`, which is then taken.
+    /// Consumes `prefix`, if the body continues with it.
     fn skip(&mut self, prefix: [u8; 2]) -> bool {
         let rest = self.rest.strip_prefix(&prefix);
         self.rest = rest.unwrap_or(self.rest);
@@ -163,19 +163,19 @@ impl<'a> Body<'a> {
     }
 
     fn outline(&mut self) -> Result<PeerMessage, WireError> {
-        let question: OutlineQuestion = self.take()?;
-        self.partition(question.bucket.partition)?;
-        Ok(PeerMessage::Outline(Box::new(question)))
+        let request: OutlineRequest = self.take()?;
+        self.partition(request.bucket.partition)?;
+        Ok(PeerMessage::Outline(Box::new(request)))
     }
 
     fn topology(&mut self) -> Result<PeerMessage, WireError> {
-        let news: TopologyNews = self.take()?;
-        if let TopologyNews::Whole(view) = &news {
+        let update: TopologyUpdate = self.take()?;
+        if let TopologyUpdate::Whole(view) = &update {
             let vnodes = view.members.iter().flat_map(|member| &member.vnodes);
             let places = view.places.iter().map(|place| &place.partition);
             vnodes.chain(places).try_for_each(|partition| self.partition(*partition).map(drop))?;
         }
-        Ok(PeerMessage::Topology(Box::new(news)))
+        Ok(PeerMessage::Topology(Box::new(update)))
     }
 
     fn request(&mut self) -> Result<Request, WireError> {

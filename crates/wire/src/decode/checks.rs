@@ -1,4 +1,4 @@
-//! What a decoded field must be: one limit, one place.
+//! Validation of decoded fields.
 
 use bytes::Bytes;
 use quorate_types::limits::{KEY_BYTES_MAX, VALUE_BYTES_MAX};
@@ -23,7 +23,7 @@ impl<'a> Body<'a> {
         Ok(self.frame.slice_ref(value))
     }
 
-    /// A place in a partition whose key, if it has one, is a slice of the frame.
+    /// A page start whose key, if any, is a slice of the frame.
     pub(super) fn start(&self, start: PageStart<&'a Slice>) -> Result<PageStart, WireError> {
         Ok(match start {
             PageStart::First => PageStart::First,

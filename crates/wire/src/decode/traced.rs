@@ -1,4 +1,4 @@
-//! A question with its traces.
+//! Decodes a request with its traces.
 
 use quorate_types::{SpanId, Trace, TraceId};
 
@@ -38,12 +38,12 @@ impl Body<'_> {
         Ok(traces)
     }
 
-    /// The question itself, which is not traced once more.
+    /// The inner request, which must not be `Traced` itself.
     fn question(&mut self) -> Result<PeerMessage, WireError> {
         let (byte, version): (u8, u8) = self.take()?;
         let kind = super::known_kind(byte, version)?;
         if !matches!(kind, Kind::Writes | Kind::Read | Kind::ReadPage) {
-            return Err(WireError::Unexpected { kind, expected: "a question that may be traced" });
+            return Err(WireError::Unexpected { kind, expected: "a traceable request" });
         }
         self.kind = kind;
         self.peer_message()

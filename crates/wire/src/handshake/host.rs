@@ -1,4 +1,4 @@
-//! Who may come in: the judgement of both sides over the other's greeting.
+//! Validation of the handshake, on both sides.
 
 use quorate_types::{ClusterId, Generation, NodeId, SessionId};
 
@@ -7,10 +7,10 @@ use super::{
     TAKES_OTHER_RING, Welcome,
 };
 
-/// The answering node, as far as a greeting is judged by it.
+/// The listening node's settings that a [`Hello`] is checked against.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Host {
-    /// Itself.
+    /// Its id.
     pub node: NodeId,
     /// The incarnation of its process.
     pub generation: Generation,
@@ -27,12 +27,12 @@ pub struct Host {
 }
 
 impl Host {
-    /// The answer to `hello`, with `session` if it may come in.
+    /// Checks `hello` and accepts it with `session`.
     ///
     /// # Errors
     /// The first of: no common protocol, another cluster, another node called, a caller that is not in the config,
     /// another ring, a shard that does not exist.
-    pub fn judge(&self, hello: &Hello, session: SessionId) -> Result<Welcome, HandshakeRefusal> {
+    pub fn check_hello(&self, hello: &Hello, session: SessionId) -> Result<Welcome, HandshakeRefusal> {
         let protocol = hello.common_protocol(PROTOCOL_MIN, PROTOCOL_MAX)?;
         if let Some(theirs) = hello.cluster.filter(|theirs| *theirs != self.cluster) {
             let (ours_name, theirs_name) = (self.cluster_name.clone(), hello.cluster_name.clone());
@@ -51,9 +51,9 @@ impl Host {
         Ok(Welcome { protocol, node, generation, shards, ring_hash, session })
     }
 
-    /// As [`Host::judge`], but a peer that computes another ring and sets [`TAKES_OTHER_RING`] may come in and is
-    /// shown `ours`: it decides whether the rings differ in the keyspaces alone.
-    pub fn judge_peer(
+    /// As [`Host::check_hello`], but accepts a peer with a different ring if it sets [`TAKES_OTHER_RING`]. The peer gets `ours`
+    /// and checks that the rings differ only in keyspaces.
+    pub fn check_peer_hello(
         &self,
         hello: &Hello,
         session: SessionId,
@@ -69,7 +69,24 @@ impl Host {
             // Everything else is checked as if the caller had our ring.
             (*ring_hash, ring) = (self.ring_hash, Some(ours.clone()));
         }
-        Ok((self.judge(&hello, session)?, ring))
+        Ok((self.check_hello(&hello, session)?, ring))
+    }
+
+    /// The former name of [`Self::check_hello`].
+    #[deprecated = "renamed to `check_hello`"]
+    pub fn judge(&self, hello: &Hello, session: SessionId) -> Result<Welcome, HandshakeRefusal> {
+        self.check_hello(hello, session)
+    }
+
+    /// The former name of [`Self::check_peer_hello`].
+    #[deprecated = "renamed to `check_peer_hello`"]
+    pub fn judge_peer(
+        &self,
+        hello: &Hello,
+        session: SessionId,
+        ours: &PeerRing,
+    ) -> Result<(Welcome, Option<PeerRing>), HandshakeRefusal> {
+        self.check_peer_hello(hello, session, ours)
     }
 
     fn check_peer(&self, peer: NodeId, ring_hash: u64, to_shard: u16) -> Result<(), HandshakeRefusal> {
@@ -87,7 +104,7 @@ impl Host {
 }
 
 impl Hello {
-    /// The welcome, if it comes from whom was called, in a protocol that was offered.
+    /// Checks that `welcome` is from the dialled node and uses an offered protocol.
     pub fn accept(&self, welcome: Welcome) -> Result<Welcome, HandshakeRefusal> {
         self.check_dialled(welcome.node)?;
         self.common_protocol(welcome.protocol, welcome.protocol)?;
@@ -150,7 +167,7 @@ mod tests {
     }
 
     fn refusal(hello: &Hello) -> String {
-        host().judge(hello, SessionId(1)).unwrap_err().to_string()
+        host().check_hello(hello, SessionId(1)).unwrap_err().to_string()
     }
 
     #[test]
@@ -163,32 +180,32 @@ mod tests {
             ring_hash: 77,
             session: SessionId(3),
         };
-        assert_eq!(host().judge(&peer(N1, 1, 77), SessionId(3)), Ok(welcome));
+        assert_eq!(host().check_hello(&peer(N1, 1, 77), SessionId(3)), Ok(welcome));
     }
 
     #[test]
     fn a_peer_of_the_protocol_before_is_welcome_in_its_own() {
         let older = Hello { protocol_max: 1, ..peer(N1, 1, 77) };
-        assert_eq!(host().judge(&older, SessionId(3)).map(|welcome| welcome.protocol), Ok(1));
+        assert_eq!(host().check_hello(&older, SessionId(3)).map(|welcome| welcome.protocol), Ok(1));
     }
 
     #[test]
     fn a_peer_with_another_ring_is_shown_ours_if_it_can_compare_them() {
         let ours = PeerRing { hash: 77, placement_hash: 5, keyspaces: vec![(KeyspaceId(1), 3)] };
-        let judged = |hello: &Hello| host().judge_peer(hello, SessionId(3), &ours);
-        let (welcome, shown) = judged(&peer(N1, 1, 78)).unwrap();
+        let checked = |hello: &Hello| host().check_peer_hello(hello, SessionId(3), &ours);
+        let (welcome, shown) = checked(&peer(N1, 1, 78)).unwrap();
         assert_eq!((welcome.ring_hash, shown), (77, Some(ours.clone())));
-        assert_eq!(judged(&peer(N1, 1, 77)).unwrap(), (welcome, None));
+        assert_eq!(checked(&peer(N1, 1, 77)).unwrap(), (welcome, None));
         let mismatch = HandshakeRefusal::RingMismatch { ours: 77, theirs: 78 };
-        assert_eq!(judged(&Hello { protocol_max: 2, ..peer(N1, 1, 78) }), Err(mismatch));
+        assert_eq!(checked(&Hello { protocol_max: 2, ..peer(N1, 1, 78) }), Err(mismatch));
         let no_shard = HandshakeRefusal::NoSuchShard { shard: 2, shards: 2 };
-        assert_eq!(judged(&peer(N1, 2, 78)), Err(no_shard));
+        assert_eq!(checked(&peer(N1, 2, 78)), Err(no_shard));
     }
 
     #[test]
     fn a_client_needs_no_ring_and_may_take_any_cluster() {
         let client = Hello { cluster: None, dialled: None, ..hello(Role::Client {}) };
-        assert_eq!(host().judge(&client, SessionId(3)).map(|welcome| welcome.node), Ok(N2));
+        assert_eq!(host().check_hello(&client, SessionId(3)).map(|welcome| welcome.node), Ok(N2));
     }
 
     #[test]
@@ -208,7 +225,7 @@ mod tests {
         );
         assert_eq!(
             refusal(&Hello { dialled: Some(N1), ..peer(N1, 0, 77) }),
-            "node 00000001 was called and node 00000002 answers; check addr of both in the config"
+            "dialled node 00000001, reached node 00000002; check addr of both in the config"
         );
         assert_eq!(
             refusal(&peer(NodeId(3), 0, 77)),
@@ -221,20 +238,20 @@ mod tests {
         );
         assert_eq!(
             refusal(&peer(N1, 2, 77)),
-            "shard 2 was called and the node has 2; call again with this count"
+            "dialled shard 2, but the node has 2; reconnect with this count"
         );
     }
 
     #[test]
     fn a_node_that_calls_itself_is_refused() {
         let refused = HandshakeRefusal::NodeUnknown { ours: N2, theirs: N2 };
-        assert_eq!(host().judge(&peer(N2, 0, 77), SessionId(1)), Err(refused));
+        assert_eq!(host().check_hello(&peer(N2, 0, 77), SessionId(1)), Err(refused));
     }
 
     #[test]
     fn a_welcome_from_somebody_else_is_not_accepted() {
         let hello = peer(N1, 0, 77);
-        let welcome = host().judge(&hello, SessionId(1)).unwrap();
+        let welcome = host().check_hello(&hello, SessionId(1)).unwrap();
         assert_eq!(hello.accept(welcome.clone()), Ok(welcome.clone()));
         let wrong = Welcome { node: NodeId(3), ..welcome.clone() };
         assert_eq!(hello.accept(wrong), Err(HandshakeRefusal::WrongNode { dialled: N2, answers: NodeId(3) }));

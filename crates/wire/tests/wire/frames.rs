@@ -1,4 +1,4 @@
-//! Frames: limits before allocation, any chunking, damage told apart.
+//! Frames: limits before allocation, any chunking, distinct errors for corruption.
 
 use bytes::{BufMut, Bytes, BytesMut};
 use quorate_types::limits::{FRAME_BYTES_MAX, KEY_BYTES_MAX, VALUE_BYTES_MAX};
@@ -75,7 +75,7 @@ fn a_reader_says_how_much_it_waits_for() {
 }
 
 #[test]
-fn a_stranger_is_told_apart_at_its_first_byte_with_what_it_said() {
+fn another_protocol_is_detected_at_its_first_byte() {
     let mut reader = FrameReader::from_handshake(1024);
     reader.buffer().put_slice(b"G");
     assert_eq!(
@@ -129,7 +129,7 @@ fn a_message_larger_than_a_frame_is_refused_and_leaves_nothing_behind() {
 }
 
 #[test]
-fn damage_is_told_apart() {
+fn each_kind_of_corruption_has_its_own_error() {
     let frame = frame_of(&get("k")).unwrap();
     let flipped = |at: usize| {
         let mut bytes = frame.to_vec();

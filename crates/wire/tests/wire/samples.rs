@@ -9,9 +9,9 @@ use quorate_types::{
 use quorate_wire::{
     Acks, Ballot, BatchRange, Capacity, CopyView, DiskMark, DiskReport, ExpiryRequest, Explanation, FullIf,
     HandshakeRefusal, Hello, HelloReply, HintStatus, KeyspaceStatus, LinkEpoch, Message, NodeStatus,
-    PageOutcome, PageResult, PartialBatch, PeerMessage, PeerRing, PeerStatus, Phase, PlaceView, Purpose,
+    PageOutcome, PageResult, PartialBatch, PeerMessage, PeerRing, PeerStatus, Phase, PlacementView, Purpose,
     ReadDigest, ReadResult, ReplicaView, ReplicaWrite, Request, RequestBody, Response, ResponseBody,
-    RingKeyspace, RingNode, RingView, Role, Step, TopologyMember, TopologyNews, TopologyView, Traced, Vote,
+    RingKeyspace, RingNode, RingView, Role, Step, TopologyMember, TopologyUpdate, TopologyView, Traced, Vote,
     WalStatus, Welcome, WriteBatch,
 };
 
@@ -266,7 +266,7 @@ fn admit() -> Step {
     Step::Admit { node: N2, disk: DiskId(7) }
 }
 
-fn topologies() -> Vec<TopologyNews> {
+fn topologies() -> Vec<TopologyUpdate> {
     let member = TopologyMember {
         node: N1,
         disk: Some(DISK),
@@ -276,18 +276,18 @@ fn topologies() -> Vec<TopologyNews> {
         vnodes: vec![PartitionId(0), PartitionId(4095)],
     };
     let unfounded = TopologyMember { node: N2, disk: None, zone: None, vnodes: Vec::new(), ..member.clone() };
-    let settled = PlaceView { partition: PartitionId(9), n: 1, since: 8, replicas: vec![N1], next: None };
-    let joint = PlaceView { partition: PartitionId(10), next: Some(vec![N2]), ..settled.clone() };
+    let settled = PlacementView { partition: PartitionId(9), n: 1, since: 8, replicas: vec![N1], next: None };
+    let joint = PlacementView { partition: PartitionId(10), next: Some(vec![N2]), ..settled.clone() };
     vec![
-        TopologyNews::Current { epoch: 8, hash: 0x77 },
-        TopologyNews::Decided { epoch: 2, parent: 0x77, step: Step::Found { disks: vec![(N1, DISK)] } },
-        TopologyNews::Decided { epoch: 9, parent: 0x77, step: admit() },
-        TopologyNews::Whole(TopologyView {
+        TopologyUpdate::Current { epoch: 8, hash: 0x77 },
+        TopologyUpdate::Decided { epoch: 2, parent: 0x77, step: Step::Found { disks: vec![(N1, DISK)] } },
+        TopologyUpdate::Decided { epoch: 9, parent: 0x77, step: admit() },
+        TopologyUpdate::Whole(TopologyView {
             epoch: 8,
             members: vec![member, unfounded],
             places: vec![settled, joint],
         }),
-        TopologyNews::Disks(DiskReport {
+        TopologyUpdate::Disks(DiskReport {
             epoch: 8,
             hash: 0x77,
             own: DiskMark { disk: DISK, generation: Generation(5), durable: 900 },

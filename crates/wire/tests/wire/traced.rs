@@ -23,7 +23,7 @@ fn refused(traces: &[u32], question: PeerMessage) -> WireError {
 }
 
 #[test]
-fn a_question_of_no_traced_request_is_the_message_that_it_always_was() {
+fn an_untraced_request_is_not_wrapped() {
     for name in ["writes.0", "read.0", "read_page.0"] {
         assert_eq!(Traced::message(Vec::new(), question(name)), question(name));
         let plain = frame_of(&question(name)).unwrap().len();
@@ -55,7 +55,7 @@ fn a_trace_or_a_span_of_zeros_is_refused() {
 }
 
 #[test]
-fn only_questions_of_a_known_version_are_traced_and_each_once() {
+fn only_requests_of_a_known_version_are_traced_and_each_once() {
     let once = PeerMessage::Traced(Box::new(Traced {
         traces: vec![(0, samples::trace(1))],
         question: question("read.0"),
@@ -63,7 +63,7 @@ fn only_questions_of_a_known_version_are_traced_and_each_once() {
     for (kind, answer) in
         [(Kind::Traced, once), (Kind::Ping, question("ping.0")), (Kind::Acks, question("acks.0"))]
     {
-        let unexpected = WireError::Unexpected { kind, expected: "a question that may be traced" };
+        let unexpected = WireError::Unexpected { kind, expected: "a traceable request" };
         assert_eq!(refused(&[0], answer), unexpected);
     }
     let mut newer = body(vec![(0, samples::trace(1))], question("read.0")).to_vec();

@@ -2,14 +2,14 @@ use proptest::collection::vec;
 use proptest::prelude::*;
 
 use super::*;
-use crate::memory::{Chance, Delay};
+use crate::memory::{Delay, Probability};
 
 const A: NodeId = NodeId(1);
 const B: NodeId = NodeId(2);
 const C: NodeId = NodeId(3);
 
-fn place(node: NodeId) -> Place {
-    Place { node, port: 0 }
+fn endpoint(node: NodeId) -> Endpoint {
+    Endpoint { node, port: 0 }
 }
 
 fn number(n: u32) -> Bytes {
@@ -22,10 +22,10 @@ fn ms(n: u64) -> Mono {
 
 /// Sends the numbers below `count` from A to B, one a millisecond.
 fn send_numbers(network: &mut Network, count: u32) {
-    (0..count).for_each(|n| network.send(ms(u64::from(n)), place(A), place(B), number(n)));
+    (0..count).for_each(|n| network.send(ms(u64::from(n)), endpoint(A), endpoint(B), number(n)));
 }
 
-/// What arrives until nothing is on its way, with its time.
+/// All deliveries with their times, until nothing is in flight.
 fn drain(network: &mut Network) -> Vec<(Mono, u32)> {
     let mut arrived = Vec::new();
     while let Some(at) = network.next_at() {
@@ -43,9 +43,9 @@ fn numbers(arrived: &[(Mono, u32)]) -> Vec<u32> {
 fn faulty() -> LinkFaults {
     LinkFaults {
         delay: Delay::Tailed { least: Duration::from_millis(1), mean: Duration::from_millis(5) },
-        loss: Chance::percent(10),
-        duplication: Chance::percent(10),
-        reordering: Chance::percent(10),
+        loss: Probability::percent(10),
+        duplication: Probability::percent(10),
+        reordering: Probability::percent(10),
         reorder_by: Duration::from_millis(30),
     }
 }
@@ -63,9 +63,9 @@ fn a_sound_network_delivers_everything_once_in_order_after_the_delay() {
 #[test]
 fn nothing_arrives_before_its_time() {
     let mut network = Network::new(1, LinkFaults::default());
-    network.send(ms(0), place(A), place(B), number(7));
+    network.send(ms(0), endpoint(A), endpoint(B), number(7));
     assert_eq!(network.poll(Mono(99_999)), None);
-    let delivery = Delivery { from: place(A), to: place(B), frame: number(7) };
+    let delivery = Delivery { from: endpoint(A), to: endpoint(B), frame: number(7) };
     assert_eq!(network.poll(Mono(100_000)), Some(delivery));
 }
 
@@ -76,7 +76,7 @@ fn frames_with_random_delays_stay_in_order_unless_reordering_is_asked_for() {
     send_numbers(&mut network, 200);
     assert_eq!(numbers(&drain(&mut network)), (0..200).collect::<Vec<_>>());
 
-    let reordering = Chance::percent(20);
+    let reordering = Probability::percent(20);
     let mut network = Network::new(1, LinkFaults { reordering, ..LinkFaults::default() });
     send_numbers(&mut network, 200);
     let mut arrived = numbers(&drain(&mut network));
@@ -92,10 +92,10 @@ fn two_connections_between_the_same_nodes_do_not_wait_for_each_other() {
     let mut network = Network::new(1, LinkFaults { delay, ..LinkFaults::default() });
     for n in 0..20 {
         let port = u64::from(n);
-        network.send(ms(0), Place { node: A, port }, Place { node: B, port }, number(n));
+        network.send(ms(0), Endpoint { node: A, port }, Endpoint { node: B, port }, number(n));
     }
     assert!(!numbers(&drain(&mut network)).is_sorted());
-    assert_eq!(network.statistics().reordered, 0, "order is a matter of one way");
+    assert_eq!(network.statistics().reordered, 0, "order holds only within a flow");
 }
 
 #[test]
@@ -109,16 +109,16 @@ fn loss_and_duplication_happen_about_as_often_as_they_should() {
 }
 
 #[test]
-fn a_cut_is_one_way_takes_what_is_on_its_way_and_heals() {
+fn a_cut_is_one_way_drops_frames_in_flight_and_heals() {
     let mut network = Network::new(1, LinkFaults::default());
-    network.send(ms(0), place(A), place(B), number(1));
+    network.send(ms(0), endpoint(A), endpoint(B), number(1));
     network.cut(A, B);
-    network.send(ms(0), place(A), place(B), number(2));
-    network.send(ms(0), place(B), place(A), number(3));
+    network.send(ms(0), endpoint(A), endpoint(B), number(2));
+    network.send(ms(0), endpoint(B), endpoint(A), number(3));
     assert_eq!(numbers(&drain(&mut network)), [3]);
     assert_eq!((network.is_cut(A, B), network.is_cut(B, A)), (true, false));
     network.heal(A, B);
-    network.send(ms(1), place(A), place(B), number(4));
+    network.send(ms(1), endpoint(A), endpoint(B), number(4));
     assert_eq!(numbers(&drain(&mut network)), [4]);
     assert_eq!(network.link_statistics(A, B).dropped, 2);
 }
@@ -127,12 +127,12 @@ fn a_cut_is_one_way_takes_what_is_on_its_way_and_heals() {
 fn a_partition_separates_the_sides_and_nobody_else() {
     let mut network = Network::new(1, LinkFaults::default());
     network.partition(&[A], &[B, C]);
-    network.send(ms(0), place(A), place(B), number(1));
-    network.send(ms(0), place(C), place(A), number(2));
-    network.send(ms(0), place(B), place(C), number(3));
+    network.send(ms(0), endpoint(A), endpoint(B), number(1));
+    network.send(ms(0), endpoint(C), endpoint(A), number(2));
+    network.send(ms(0), endpoint(B), endpoint(C), number(3));
     assert_eq!(numbers(&drain(&mut network)), [3]);
     network.heal_all();
-    network.send(ms(1), place(C), place(A), number(4));
+    network.send(ms(1), endpoint(C), endpoint(A), number(4));
     assert_eq!(numbers(&drain(&mut network)), [4]);
 }
 
@@ -147,11 +147,11 @@ fn a_clogged_link_loses_nothing_and_releases_in_order() {
 }
 
 #[test]
-fn what_is_on_its_way_goes_with_its_node() {
+fn frames_in_flight_are_dropped_with_their_node() {
     let mut network = Network::new(1, LinkFaults::default());
-    network.send(ms(0), place(A), place(B), number(1));
-    network.send(ms(0), place(B), place(A), number(2));
-    network.send(ms(0), place(B), place(C), number(3));
+    network.send(ms(0), endpoint(A), endpoint(B), number(1));
+    network.send(ms(0), endpoint(B), endpoint(A), number(2));
+    network.send(ms(0), endpoint(B), endpoint(C), number(3));
     network.forget(A);
     assert_eq!(numbers(&drain(&mut network)), [3]);
     assert_eq!(network.statistics().dropped, 2);
@@ -176,9 +176,9 @@ fn taking_one_fault_away_does_not_reshuffle_the_others() {
         drain(&mut network)
     };
     let delay = Delay::Uniform { least: Duration::ZERO, most: Duration::from_micros(900) };
-    let base = LinkFaults { delay, loss: Chance::percent(20), ..LinkFaults::default() };
+    let base = LinkFaults { delay, loss: Probability::percent(20), ..LinkFaults::default() };
     let lossy = run(base);
-    let sound = run(LinkFaults { loss: Chance::NEVER, ..base });
+    let sound = run(LinkFaults { loss: Probability::NEVER, ..base });
     assert!(lossy.len() < sound.len());
     assert!(lossy.iter().all(|arrival| sound.contains(arrival)), "what arrives, arrives at the same time");
 }
@@ -187,8 +187,8 @@ fn taking_one_fault_away_does_not_reshuffle_the_others() {
 fn frames_that_arrive_at_once_on_different_links_come_in_an_order_of_chance() {
     let first = |seed| {
         let mut network = Network::new(seed, LinkFaults::default());
-        network.send(ms(0), place(A), place(C), number(1));
-        network.send(ms(0), place(B), place(C), number(2));
+        network.send(ms(0), endpoint(A), endpoint(C), number(1));
+        network.send(ms(0), endpoint(B), endpoint(C), number(2));
         drain(&mut network)[0].1
     };
     let firsts: Vec<u32> = (0..20).map(first).collect();
@@ -227,7 +227,7 @@ proptest! {
         let node = |n: u8| NodeId(u32::from(n) + 1);
         for step in steps {
             match step {
-                Step::Send(a, b) => network.send(now, place(node(a)), place(node(b)), number(0)),
+                Step::Send(a, b) => network.send(now, endpoint(node(a)), endpoint(node(b)), number(0)),
                 Step::Cut(a, b) => network.cut(node(a), node(b)),
                 Step::Heal(a, b) => network.heal(node(a), node(b)),
                 Step::Clog(a, b) => network.clog(node(a), node(b)),

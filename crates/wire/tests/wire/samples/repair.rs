@@ -3,8 +3,8 @@
 use quorate_types::{AsOf, BucketId, Cut, ListedKey, PartitionId, Refusal, Timestamp};
 use quorate_wire::{
     BucketSummary, Compare, Difference, DifferenceKind, DifferingPartition, DifferingReplica, KeyspaceRepair,
-    Outline, OutlineQuestion, Outlined, PeerMessage, RepairView, Request, RequestBody, Response,
-    ResponseBody, Stage,
+    Outline, OutlineRequest, Outlined, PeerMessage, RepairView, Request, RequestBody, Response, ResponseBody,
+    Stage,
 };
 
 use super::{KS, N2};
@@ -19,7 +19,7 @@ pub fn repairs() -> Vec<PeerMessage> {
     let at = Timestamp::from_parts(1000, 0);
     let outline = |outline| {
         let as_of = AsOf::settled(at, purged);
-        let question = OutlineQuestion { id: 8, ring_hash: 0x77, bucket, as_of, outline, time_left_ms: 900 };
+        let question = OutlineRequest { id: 8, ring_hash: 0x77, bucket, as_of, outline, time_left_ms: 900 };
         PeerMessage::Outline(Box::new(question))
     };
     let kinds = [DifferenceKind::Digest { purged }, DifferenceKind::CatchingUp, DifferenceKind::Refused];

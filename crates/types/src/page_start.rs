@@ -7,15 +7,15 @@ use crate::Token;
 
 /// Where the reading of a partition begins, in the order of (token, key).
 ///
-/// On the wire it is the option of a key that it was once, with a third case behind: never reorder.
+/// Encoded like `Option<key>`, with a third variant: never reorder.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Hash, Serialize, Deserialize)]
 pub enum PageStart<B = Bytes> {
     /// With the partition's first key.
     #[default]
     First,
-    /// Behind this key.
+    /// After this key.
     After(B),
-    /// With the first key whose token is at least this: a place that fits into a number, as cursors of Redis are.
+    /// With the first key whose token is at least this: a position that fits into a Redis cursor.
     At(Token),
 }
 
@@ -26,7 +26,7 @@ impl<B> From<Option<B>> for PageStart<B> {
 }
 
 impl<B: AsRef<[u8]>> PageStart<B> {
-    /// The same place, borrowed.
+    /// The same position, borrowed.
     pub fn as_deref(&self) -> PageStart<&[u8]> {
         match self {
             PageStart::First => PageStart::First,

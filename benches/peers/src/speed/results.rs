@@ -7,11 +7,11 @@ use super::{Measured, Workload, median};
 
 /// One [`Measured`] per round.
 #[derive(Default)]
-pub struct Board {
+pub struct Results {
     rounds: BTreeMap<(Workload, &'static str), Vec<Measured>>,
 }
 
-impl Board {
+impl Results {
     /// Enters the next round's result.
     pub fn enter(&mut self, workload: Workload, contender: &'static str, measured: Measured) {
         self.rounds.entry((workload, contender)).or_default().push(measured);
@@ -22,7 +22,7 @@ impl Board {
         self.rounds.get(&(workload, contender)).map_or(&[], Vec::as_slice)
     }
 
-    /// Who took part.
+    /// The contenders with results.
     pub fn contenders(&self, workload: Workload) -> impl Iterator<Item = &'static str> {
         self.rounds.keys().filter(move |(taken, _)| *taken == workload).map(|(_, contender)| *contender)
     }
@@ -47,7 +47,7 @@ impl Board {
         self.ratio_across((workload, contender), (workload, other), |measured| Some(measured.per_second()))
     }
 
-    /// As [`Board::ratio`], of any value of any two workloads.
+    /// As [`Results::ratio`], of any value of any two workloads.
     pub fn ratio_across(
         &self,
         one: (Workload, &'static str),
@@ -69,13 +69,13 @@ mod tests {
 
     #[test]
     fn a_ratio_is_taken_within_each_round_so_that_a_slow_round_hits_both() {
-        let mut board = Board::default();
+        let mut results = Results::default();
         for (ours, theirs) in [(100, 100), (20, 40), (300, 100)] {
-            board.enter(ONE, "ours", Measured::bulk(ours, Duration::from_secs(1)));
-            board.enter(ONE, "theirs", Measured::bulk(theirs, Duration::from_secs(1)));
+            results.enter(ONE, "ours", Measured::bulk(ours, Duration::from_secs(1)));
+            results.enter(ONE, "theirs", Measured::bulk(theirs, Duration::from_secs(1)));
         }
-        assert_eq!(board.ratio(ONE, "ours", "theirs"), Some(1.0));
-        assert_eq!(board.per_second(ONE, "ours"), Some(100.0));
-        assert_eq!(board.ratio(ONE, "ours", "nobody"), None);
+        assert_eq!(results.ratio(ONE, "ours", "theirs"), Some(1.0));
+        assert_eq!(results.per_second(ONE, "ours"), Some(100.0));
+        assert_eq!(results.ratio(ONE, "ours", "nobody"), None);
     }
 }

@@ -1,10 +1,10 @@
-//! What people write where TOML is expected, and what to write instead.
+//! Common mistakes in TOML files, with suggested corrections.
 
 use std::borrow::Cow;
 
-use crate::text::{NotText, decode_text, lookalike, place_in};
+use crate::text::{NotText, decode_text, line_and_column, lookalike};
 
-/// The text of a TOML file, with line ends as TOML has them: a carriage return alone is none there, in other programs it is.
+/// The text of a TOML file. A lone carriage return, which TOML does not accept, becomes a newline.
 pub fn toml_text(bytes: &[u8]) -> Result<Cow<'_, str>, NotText> {
     let text = decode_text(bytes)?;
     if text.replace("\r\n", "").contains('\r') {
@@ -13,10 +13,10 @@ pub fn toml_text(bytes: &[u8]) -> Result<Cow<'_, str>, NotText> {
     Ok(text)
 }
 
-/// Faults that are told of one text.
+/// Most errors reported for one file.
 const FAULTS_MAX: usize = 10;
 
-/// One thing that is wrong with a text that should be TOML.
+/// One syntax error in a TOML file.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct TomlFault {
     /// Where, from 1.
@@ -27,9 +27,8 @@ pub struct TomlFault {
     pub what: String,
 }
 
-/// What is wrong with `text`, which a parser refused with `errors`: the byte of each and the parser's words. At most one for
-/// each line, as what follows a mistake is often only its consequence, and ten in all: a file with more is something else.
-/// `lists`: the names that stand in double brackets.
+/// Explains the parser's `errors` (byte offset and message) in `text`. At most one per line, since later ones are often
+/// consequences, and ten in all. `lists`: the names of arrays of tables, `[[NAME]]`.
 pub fn toml_faults<'a>(
     text: &str,
     errors: impl IntoIterator<Item = (usize, &'a str)>,
@@ -38,17 +37,17 @@ pub fn toml_faults<'a>(
     let mut faults: Vec<TomlFault> = Vec::new();
     let mut is_after_single = false;
     for (at, message) in errors {
-        let at = at_mistake(text, at);
+        let at = error_offset(text, at);
         let begin = text[..at].rfind('\n').map_or(0, |end| end + 1);
         let line = text[begin..].lines().next().unwrap_or_default();
-        let (within, what) = match odd_character(line) {
-            Some((within, c)) => (begin + within, odd(c)),
-            None => (at, meant(line, message, lists)),
+        let (within, what) = match find_lookalike(line) {
+            Some((within, c)) => (begin + within, describe_lookalike(c)),
+            None => (at, explain(line, message, lists)),
         };
-        let (line_number, column) = place_in(text, within);
+        let (line_number, column) = line_and_column(text, within);
         let is_repeated = message.contains("duplicate key");
         let is_section = line.trim_start().starts_with('[');
-        // The keys below a [node] that is not taken as one more fall to the one before.
+        // Keys below a repeated [node] are duplicates only because of that mistake.
         let follows = is_repeated && !is_section && is_after_single;
         is_after_single |= is_repeated && is_section && lists.contains(&section_name(line));
         if !follows && faults.iter().all(|fault| fault.line != line_number) {
@@ -61,20 +60,20 @@ pub fn toml_faults<'a>(
     faults
 }
 
-/// How lines begin that come from elsewhere.
+/// Line prefixes of other formats, each with its advice.
 const FOREIGN: [(&str, &str); 8] = [
     (";", "a comment begins with #"),
     ("//", "a comment begins with #"),
     ("- ", "this is YAML; a list of sections has [[NAME]] above each"),
     ("{", "this is JSON; write sections, [NAME], and lines KEY = VALUE"),
     ("```", "remove the line"),
-    ("<<<<<<<", "remove what a merge has left"),
-    ("=======", "remove what a merge has left"),
-    (">>>>>>>", "remove what a merge has left"),
+    ("<<<<<<<", "remove the merge conflict marker"),
+    ("=======", "remove the merge conflict marker"),
+    (">>>>>>>", "remove the merge conflict marker"),
 ];
 
-/// A parser that misses something may say so behind the line, and in the middle of a character.
-fn at_mistake(text: &str, at: usize) -> usize {
+/// The parser may report a missing token after the end of the line, or within a character.
+fn error_offset(text: &str, at: usize) -> usize {
     let mut at = at.min(text.len());
     while at > 0 && (!text.is_char_boundary(at) || text[..at].ends_with('\n') && text[at..].trim().is_empty())
     {
@@ -83,14 +82,14 @@ fn at_mistake(text: &str, at: usize) -> usize {
     at
 }
 
-/// Enough of `line` to find it.
-fn begin_of(line: &str) -> &str {
+/// The start of `line`, enough to recognize it.
+fn excerpt(line: &str) -> &str {
     const CHARACTERS: usize = 60;
     line.char_indices().nth(CHARACTERS).map_or(line, |(end, _)| &line[..end])
 }
 
-fn odd(c: char) -> String {
-    let what = lookalike(c).unwrap_or("an odd character");
+fn describe_lookalike(c: char) -> String {
+    let what = lookalike(c).unwrap_or("an unexpected character");
     format!("there is {what} (U+{:04X}); remove it or type the plain character", u32::from(c))
 }
 
@@ -98,32 +97,29 @@ fn section_name(line: &str) -> &str {
     without_comment(line).trim().trim_matches(['[', ']']).trim()
 }
 
-fn meant(line: &str, message: &str, lists: &[&str]) -> String {
+fn explain(line: &str, message: &str, lists: &[&str]) -> String {
     let bare = without_comment(line).trim();
     if let Some((_, hint)) = FOREIGN.iter().find(|(begin, _)| bare.starts_with(begin)) {
-        return format!("{}; {hint}", begin_of(bare));
+        return format!("{}; {hint}", excerpt(bare));
     }
     if !message.contains("duplicate key") {
-        return instead(bare)
-            .map_or_else(|| message.to_owned(), |instead| format!("{}; {instead}", begin_of(bare)));
+        return correction(bare)
+            .map_or_else(|| message.to_owned(), |correction| format!("{}; {correction}", excerpt(bare)));
     }
     let name = section_name(line);
     match bare.starts_with('[') {
         true if lists.contains(&name) => format!("a second [{name}]; write [[{name}]], once for each"),
-        true => format!("[{name}] is here for the second time; make one of both"),
+        true => format!("[{name}] appears twice; merge the two sections"),
         false => {
             let key = bare.split('=').next().unwrap_or_default().trim();
             let lists: Vec<String> = lists.iter().map(|name| format!("[[{name}]]")).collect();
-            format!(
-                "{key} is here for the second time; remove one, or begin a new {} before it",
-                lists.join(" or ")
-            )
+            format!("{key} appears twice; remove one, or begin a new {} before it", lists.join(" or "))
         }
     }
 }
 
 /// A character that looks like one that TOML has, outside strings and comments, or where a string should end.
-fn odd_character(line: &str) -> Option<(usize, char)> {
+fn find_lookalike(line: &str) -> Option<(usize, char)> {
     let mut open: Option<(usize, char)> = None;
     for (at, c) in line.char_indices() {
         match open {
@@ -152,8 +148,8 @@ fn without_comment(line: &str) -> &str {
     line.char_indices().find(is_comment).map_or(line, |(at, _)| &line[..at])
 }
 
-/// What to do with a line that was meant to be `key = value`.
-fn instead(line: &str) -> Option<String> {
+/// The correction of a line that was meant to be `key = value`.
+fn correction(line: &str) -> Option<String> {
     let is_key = |key: &&str| {
         !key.is_empty() && key.chars().all(|c| c.is_ascii_alphanumeric() || matches!(c, '_' | '-' | '.'))
     };
@@ -167,11 +163,11 @@ fn instead(line: &str) -> Option<String> {
         _ if value.starts_with(['[', '{']) => return None,
         _ => number(value).or_else(|| string(value))?,
     };
-    let is_so_already = line.split_once('=').is_some_and(|(_, written)| written.trim() == value);
-    (!is_so_already).then(|| format!("write {key} = {value}"))
+    let is_unchanged = line.split_once('=').is_some_and(|(_, written)| written.trim() == value);
+    (!is_unchanged).then(|| format!("write {key} = {value}"))
 }
 
-/// `1,5` and `16,384` as TOML has them.
+/// Converts `1,5` and `16,384` to TOML numbers.
 fn number(value: &str) -> Option<String> {
     let mut groups = value.split([',', ' ', '\'']);
     let is_digits = |text: &str| !text.is_empty() && text.bytes().all(|byte| byte.is_ascii_digit());
@@ -187,12 +183,12 @@ fn number(value: &str) -> Option<String> {
     }
 }
 
-/// `None`: with quotes in the middle it is something else.
+/// Quotes `value`; `None` if it has quotes inside.
 fn string(value: &str) -> Option<String> {
     let bare = value.trim_matches(['"', '\'']);
     match bare.contains(['"', '\'']) {
         true => None,
-        // Between single quotes a backslash is one: a path of Windows.
+        // Single quotes keep the backslashes of a Windows path.
         false if bare.contains('\\') => Some(format!("'{bare}'")),
         false => Some(format!("\"{bare}\"")),
     }
@@ -209,8 +205,8 @@ mod tests {
     }
 
     #[test]
-    fn a_line_that_is_nearly_toml_is_told_with_what_to_write() {
-        for (line, instead) in [
+    fn an_invalid_line_is_reported_with_its_correction() {
+        for (line, correction) in [
             ("id = n2", "write id = \"n2\""),
             ("id: \"n1\"", "write id = \"n1\""),
             ("id n1", "write id = \"n1\""),
@@ -229,7 +225,7 @@ mod tests {
             ("- id: n1", "this is YAML; a list of sections has [[NAME]] above each"),
         ] {
             let line_alone = without_comment(line).trim();
-            assert_eq!(what(line), format!("{line_alone}; {instead}"));
+            assert_eq!(what(line), format!("{line_alone}; {correction}"));
         }
         for other in ["NAME \"a\" b", "[node", "do = { id = n2 }", "id = \"n1\"", "node:", "word"] {
             assert_eq!(what(other), "as the parser says", "{other}");
@@ -237,7 +233,7 @@ mod tests {
     }
 
     #[test]
-    fn a_character_that_looks_like_another_is_told_with_its_place() {
+    fn a_lookalike_character_is_reported_with_its_position() {
         let text = "# Größe\nid\u{a0}= \"n1\"\n";
         let faults = toml_faults(text, [(text.len(), "")], &[]);
         let what = "there is a no-break space (U+00A0); remove it or type the plain character".to_owned();

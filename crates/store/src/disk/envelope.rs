@@ -1,4 +1,4 @@
-//! A small file that is whole or refused: the envelope of identity, manifest and topology.
+//! The checksummed envelope of small files: identity, manifest and topology.
 //!
 //! ```text
 //! magic 8 | format version u32 | payload length u32 | payload | crc32 of all before u32
@@ -15,7 +15,7 @@ use quorate_wal::Io;
 use crate::error::{Damage, DiskError};
 use crate::packed::read_u32;
 
-/// Longest of most such files, bytes.
+/// The size limit of most such files, bytes.
 pub(crate) const SMALL: u64 = 64 << 10;
 const HEAD_BYTES: usize = 16;
 const CRC_BYTES: usize = 4;
@@ -30,7 +30,7 @@ pub(crate) struct Kind {
 }
 
 /// The bytes of a file of `kind` that holds `payload`.
-pub(crate) fn seal(kind: Kind, payload: &[u8]) -> Vec<u8> {
+pub(crate) fn wrap(kind: Kind, payload: &[u8]) -> Vec<u8> {
     let mut bytes = Vec::with_capacity(HEAD_BYTES + payload.len() + CRC_BYTES);
     bytes.put_slice(&kind.magic);
     bytes.put_u32_le(kind.version);
@@ -42,7 +42,7 @@ pub(crate) fn seal(kind: Kind, payload: &[u8]) -> Vec<u8> {
 
 /// Makes `payload` the contents of `path`, atomically and durably.
 pub(crate) fn publish(io: &dyn Io, path: &Path, kind: Kind, payload: &[u8]) -> Result<(), DiskError> {
-    io.replace(path, &seal(kind, payload)).map_err(DiskError::io("publish", path))
+    io.replace(path, &wrap(kind, payload)).map_err(DiskError::io("publish", path))
 }
 
 /// The decoded payload of the file `path`; `None` if there is no such file.

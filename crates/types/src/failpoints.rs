@@ -1,15 +1,14 @@
-//! Named points: places in production code at which the simulator lets a replica die, and rare paths that it makes it
-//! take.
+//! Failpoints: named places in production code where the simulator crashes a replica or forces a rare branch.
 //!
 //! ```text
-//! crash_point!("checkpoint.manifest_published");       nothing behind this line is carried out
+//! crash_point!("checkpoint.manifest_published");       nothing after this line runs
 //! if rarely!("checkpoint.small_slice") { … }           a path that is allowed, and rare
 //! ```
 //!
 //! Invariants:
-//! - outside [`in_scene`], which only the simulator calls, a point does nothing: one load of a thread's flag;
-//! - every point is in the one table below, and a name that is not does not compile;
-//! - a rare branch is a choice that is right either way: taking it never breaks a promise.
+//! - outside [`with_failpoints`], which only the simulator calls, a failpoint costs one load of a thread-local flag;
+//! - every failpoint is in the table below; an unknown name does not compile;
+//! - both sides of a rare branch are correct: taking it never violates a guarantee.
 //!
 //! A site of a rare branch is active in a quarter of the seeds, and then fires a quarter of the time.
 //! Source: FoundationDB's BUGGIFY (Zhou et al., SIGMOD 2021).
@@ -18,70 +17,70 @@ use std::cell::{Cell, RefCell};
 use std::fmt;
 use std::panic::{AssertUnwindSafe, catch_unwind, resume_unwind};
 
-/// A point of the table.
+/// A failpoint: an index into the table.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub struct Point(u8);
 
-/// What may happen at a point.
+/// The effect of a failpoint.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Kind {
-    /// The replica dies.
+    /// The replica crashes.
     Crash,
-    /// It goes another way.
+    /// The replica takes a rare branch.
     Rare,
 }
 
 use Kind::{Crash as C, Rare as R};
 
-/// All points: name, kind, what has just happened there, or what is done instead.
+/// All failpoints: name, kind, and the state at a crash or the effect of a rare branch.
 const TABLE: &[(&str, Kind, &str)] = &[
-    ("write.stamped", C, "a write has its stamp, and nobody has heard of it"),
-    ("write.sent", C, "a write is on its way to its replicas, our own copy is not in the log"),
+    ("write.stamped", C, "a write has its timestamp, and is not sent"),
+    ("write.sent", C, "a write is sent to its replicas, our own copy is not in the log"),
     ("write.queued", C, "our own copy of a write is about to be logged"),
     ("write.applied", C, "a write is durable and applied, and not acknowledged"),
     ("write.acked", C, "an acknowledgement came, its client is not answered"),
-    ("write.given_up", C, "the deadline of a write passed, its hints are not taken"),
+    ("write.given_up", C, "the deadline of a write passed, its hints are not stored"),
     ("peer.queued", C, "a peer's write is about to be logged"),
-    ("peer.acks_sent", C, "acknowledgements leave"),
-    ("peer.read", C, "a peer's question is answered"),
-    ("log.durable", C, "the log said that records are durable, and they are not applied"),
+    ("peer.acks_sent", C, "acknowledgements are sent"),
+    ("peer.read", C, "a peer's read is answered"),
+    ("log.durable", C, "records are durable, and not applied"),
     ("clock.ceiling_logged", C, "a ceiling of the clock is about to be logged"),
     ("clock.ceiling_durable", C, "a ceiling is durable, the writes that wait for it are not stamped"),
     ("clock.followed", C, "the clock followed a peer's stamp"),
     ("read.repair_sent", C, "a read has sent its repairs"),
-    ("read.winner_asked", C, "a read asks for the value that a digest told of"),
+    ("read.winner_asked", C, "a read asks for the value after a newer digest"),
     ("linearizable.asked", C, "the first phase of a LINEARIZABLE write has asked"),
-    ("linearizable.known", C, "a majority said which version is the newest, and nothing is stamped"),
+    ("linearizable.known", C, "a majority returned their versions, and nothing is stamped"),
     ("linearizable.second", C, "the second phase begins"),
     ("link.up", C, "a link to a peer is up"),
-    ("link.lost", C, "a link was lost, with what was on it"),
+    ("link.lost", C, "a link was lost, with its messages in flight"),
     ("hint.taken", C, "a hint was taken, and is not in its log"),
     ("hint.staged", C, "a hint is in its log, and not synced"),
     ("hint.synced", C, "hints are synced, and do not count yet"),
-    ("hint.progress", C, "that hints were delivered is in their log, which is not cut"),
+    ("hint.progress", C, "delivery progress is in the hint log, which is not truncated"),
     ("handoff.page_read", C, "a page of hints was read, nothing of it is sent"),
-    ("handoff.page_sent", C, "a page of hints is on its way"),
-    ("handoff.hint_settled", C, "a hint's fate is known"),
-    ("handoff.page_done", C, "a page was delivered, its hints are not forgotten"),
-    ("checkpoint.begun", C, "a checkpoint begins, what older ones left is gone"),
+    ("handoff.page_sent", C, "a page of hints is in flight"),
+    ("handoff.hint_settled", C, "a hint was acknowledged or failed"),
+    ("handoff.page_done", C, "a page was delivered, its hints are not deleted"),
+    ("checkpoint.begun", C, "a checkpoint begins, leftover files are removed"),
     ("checkpoint.part_begun", C, "a part has its header"),
     ("checkpoint.slice", C, "a slice of a part is written"),
     ("checkpoint.part_synced", C, "a part is synced"),
     ("checkpoint.log_synced", C, "the log is synced up to the replay point"),
     ("checkpoint.parts_named", C, "the parts' names are synced, no manifest names them"),
-    ("checkpoint.published", C, "the manifest is replaced, the log is not cut"),
-    ("checkpoint.log_cut", C, "the log is cut, the old parts are there"),
+    ("checkpoint.published", C, "the manifest is replaced, the log is not truncated"),
+    ("checkpoint.log_cut", C, "the log is truncated, the old parts still exist"),
     ("checkpoint.swept", C, "the old parts are gone"),
-    ("start.surveyed", C, "a start has read what the directory says of itself"),
+    ("start.surveyed", C, "a start has read identity and manifest"),
     ("start.checkpoint_loaded", C, "the checkpoint is loaded, the log is not open"),
     ("start.log_opened", C, "the log is open, and not replayed"),
     ("start.log_replayed", C, "the log is replayed, the new generation is not durable"),
-    ("start.published", C, "the new generation is durable, the node serves nobody"),
+    ("start.published", C, "the new generation is durable, the node does not serve yet"),
     ("handoff.small_page", R, "a page of hints has one hint"),
     ("handoff.repeats", R, "a hint that was delivered is sent again"),
-    ("hint.read_from_disk", R, "young hints are not kept in memory, and read from their log"),
+    ("hint.read_from_disk", R, "recent hints are not kept in memory, and read from their log"),
     ("link.batch_of_one", R, "a batch of writes is closed at its first"),
-    ("link.closed", R, "a link is closed behind a batch"),
+    ("link.closed", R, "a link is closed after a batch"),
     ("peer.overloaded", R, "a peer's write is refused as if too many waited"),
     ("write.overloaded", R, "a client's write is refused as if too many hints waited"),
     ("read.digests_only", R, "one replica more is asked for a digest, however small the value"),
@@ -89,7 +88,7 @@ const TABLE: &[(&str, Kind, &str)] = &[
     ("linearizable.late", R, "the stamp of a LINEARIZABLE write comes too late"),
     ("checkpoint.small_slice", R, "a slice has one record"),
     ("truncation.queued", C, "a truncation is about to be logged"),
-    ("truncation.applied", C, "a truncation is durable and applied, and nobody has heard of it"),
+    ("truncation.applied", C, "a truncation is durable and applied, and not announced"),
     ("topology.promised", C, "a promise for the next topology is in memory, not on the disk"),
     ("topology.accepted", C, "a step to the next topology is accepted in memory, not on the disk"),
     ("topology.adopted", C, "the next topology is decided, and nothing of it is on the disk"),
@@ -129,12 +128,12 @@ impl Point {
         TABLE[usize::from(self.0)].0
     }
 
-    /// What may happen there.
+    /// Its kind.
     pub fn kind(self) -> Kind {
         TABLE[usize::from(self.0)].1
     }
 
-    /// What has just happened there, or what is done instead.
+    /// The state at a crash, or the effect of a rare branch.
     pub fn description(self) -> &'static str {
         TABLE[usize::from(self.0)].2
     }
@@ -147,30 +146,30 @@ const fn same(a: &[u8], b: &[u8]) -> bool {
     }
 }
 
-/// A place where a simulated replica may die. Does nothing in production.
+/// A place where a simulated replica may crash. Does nothing in production.
 #[macro_export]
 macro_rules! crash_point {
     ($name:literal) => {{
-        const POINT: $crate::points::Point = $crate::points::Point::named($name);
-        $crate::points::pass(POINT);
+        const POINT: $crate::failpoints::Point = $crate::failpoints::Point::named($name);
+        $crate::failpoints::pass(POINT);
     }};
 }
 
-/// Whether to go the rare way here, though there is no need. False in production.
+/// Whether the simulator forces this rare branch. False in production.
 #[macro_export]
 macro_rules! rarely {
     ($name:literal) => {{
-        const POINT: $crate::points::Point = $crate::points::Point::named($name);
-        $crate::points::fires(POINT)
+        const POINT: $crate::failpoints::Point = $crate::failpoints::Point::named($name);
+        $crate::failpoints::fires(POINT)
     }};
 }
 
 thread_local! {
     static ON: Cell<bool> = const { Cell::new(false) };
-    static SCENE: RefCell<Scene> = RefCell::default();
+    static ACTIVE: RefCell<Failpoints> = RefCell::default();
 }
 
-/// Behind [`crash_point!`].
+/// Implements [`crash_point!`].
 #[inline]
 pub fn pass(at: Point) {
     if ON.get() {
@@ -178,37 +177,37 @@ pub fn pass(at: Point) {
     }
 }
 
-/// Behind [`rarely!`].
+/// Implements [`rarely!`].
 #[inline]
 pub fn fires(at: Point) -> bool {
-    ON.get() && SCENE.with_borrow_mut(|scene| scene.fires(at))
+    ON.get() && ACTIVE.with_borrow_mut(|failpoints| failpoints.fires(at))
 }
 
 #[cold]
 fn reached(at: Point) {
-    if let Some(crash) = SCENE.with_borrow_mut(|scene| scene.reach(at)) {
-        // The world first: what is torn down on the way out reaches it no more.
+    if let Some(crash) = ACTIVE.with_borrow_mut(|failpoints| failpoints.reach(at)) {
+        // Stop first, so that destructors have no visible effects during unwinding.
         (crash.stop)();
-        resume_unwind(Box::new(Died { at }));
+        resume_unwind(Box::new(Crashed { at }));
     }
 }
 
-/// A replica died at this point; nothing behind it was carried out.
+/// A replica crashed at a failpoint; nothing after it ran.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub struct Died {
+pub struct Crashed {
     /// Where.
     pub at: Point,
 }
 
-/// A death that is planned.
+/// A planned crash.
 pub struct Crash {
     /// Where.
     pub at: Point,
-    /// At which passing from now, from 1.
+    /// At which hit from now, counted from 1.
     pub nth: u64,
-    /// There and then; else it is only noted ([`Scene::take_noted`]), and who carries effects out lets it die later.
+    /// Crash immediately. Otherwise it is recorded ([`Failpoints::take_noted`]) and the driver crashes later.
     pub at_once: bool,
-    /// What makes the world stop listening to the replica, at the point itself.
+    /// Disconnects the replica from the simulation; called at the failpoint.
     pub stop: Box<dyn Fn()>,
 }
 
@@ -218,44 +217,50 @@ impl fmt::Debug for Crash {
     }
 }
 
-/// What points do to one replica, and how often it came by each.
+/// The failpoint settings and hit counts of one replica.
 #[derive(Debug, Default)]
-pub struct Scene {
+pub struct Failpoints {
     passed: Vec<u64>,
     fired: Vec<u64>,
-    /// What rare branches are drawn from; `None`: none is taken.
-    chance: Option<Chance>,
+    /// `None`: rare branches are disabled.
+    seeds: Option<Seeds>,
     crash: Option<Crash>,
     noted: Option<Point>,
 }
 
-/// From where rare branches are drawn.
+/// The random seeds of rare branches.
 #[derive(Clone, Copy, Debug)]
-pub struct Chance {
+pub struct Seeds {
     /// Which sites are active: the same for all replicas of a run.
     pub sites: u64,
-    /// When they fire: one's own.
+    /// When they fire: different for each replica.
     pub times: u64,
 }
 
-impl Scene {
-    /// A scene in which rare branches are taken if there is a `chance`, and nobody dies yet.
-    pub fn new(chance: Option<Chance>) -> Scene {
+impl Failpoints {
+    /// No crash is planned yet; rare branches are enabled if there are `seeds`.
+    pub fn new(seeds: Option<Seeds>) -> Failpoints {
         let counts = || vec![0; Point::COUNT];
-        Scene { passed: counts(), fired: counts(), chance, ..Scene::default() }
+        Failpoints { passed: counts(), fired: counts(), seeds, ..Failpoints::default() }
     }
 
-    /// Plans a death, in place of one that was planned before.
+    /// Plans a crash, replacing an earlier plan.
     pub fn plan(&mut self, crash: Crash) {
         self.crash = Some(crash);
     }
 
-    /// Nobody dies and no rare branch is taken from now on.
-    pub fn be_plain(&mut self) {
-        (self.crash, self.chance, self.noted) = (None, None, None);
+    /// Disables crashes and rare branches.
+    pub fn disable(&mut self) {
+        (self.crash, self.seeds, self.noted) = (None, None, None);
     }
 
-    /// The point of a death that was noted and not carried out, once.
+    /// The former name of [`Self::disable`].
+    #[deprecated = "renamed to `disable`"]
+    pub fn be_plain(&mut self) {
+        self.disable();
+    }
+
+    /// Takes the failpoint of a deferred crash.
     pub fn take_noted(&mut self) -> Option<Point> {
         self.noted.take()
     }
@@ -266,7 +271,7 @@ impl Scene {
         counts[usize::from(point.0)]
     }
 
-    /// Passes a point: the death that is due there at once.
+    /// Counts a hit and returns the crash, if one is due immediately.
     fn reach(&mut self, at: Point) -> Option<Crash> {
         self.passed[usize::from(at.0)] += 1;
         let crash = self.crash.take_if(|crash| {
@@ -279,11 +284,11 @@ impl Scene {
         crash.at_once.then_some(crash)
     }
 
-    /// Each draw depends on the site and on how often it was come by, and on nothing else that happened.
+    /// Each draw depends only on the site and its hit count.
     fn fires(&mut self, at: Point) -> bool {
         let site = usize::from(at.0);
         self.passed[site] += 1;
-        let Some(Chance { sites, times }) = self.chance else { return false };
+        let Some(Seeds { sites, times }) = self.seeds else { return false };
         let active = mix(sites, site as u64).is_multiple_of(4);
         let fires = active && mix(mix(times, site as u64), self.passed[site]).is_multiple_of(4);
         self.fired[site] += u64::from(fires);
@@ -299,18 +304,18 @@ fn mix(seed: u64, number: u64) -> u64 {
     (bits ^ (bits >> 31)) >> 7
 }
 
-/// Calls `body` with the points of this scene in force in this thread.
+/// Calls `body` with `failpoints` active in this thread.
 ///
 /// # Errors
-/// It died at a point. Other panics go on.
-pub fn in_scene<R>(scene: &mut Scene, body: impl FnOnce() -> R) -> Result<R, Died> {
-    let outer = SCENE.replace(std::mem::take(scene));
+/// It crashed at a failpoint. Other panics propagate.
+pub fn with_failpoints<R>(failpoints: &mut Failpoints, body: impl FnOnce() -> R) -> Result<R, Crashed> {
+    let outer = ACTIVE.replace(std::mem::take(failpoints));
     let was_on = ON.replace(true);
     let ended = catch_unwind(AssertUnwindSafe(body));
     ON.set(was_on);
-    *scene = SCENE.replace(outer);
-    ended.map_err(|panic| match panic.downcast::<Died>() {
-        Ok(died) => *died,
+    *failpoints = ACTIVE.replace(outer);
+    ended.map_err(|panic| match panic.downcast::<Crashed>() {
+        Ok(crashed) => *crashed,
         Err(other) => resume_unwind(other),
     })
 }
@@ -321,7 +326,7 @@ mod tests {
 
     const SENT: Point = Point::named("write.sent");
 
-    /// A death there, at once.
+    /// An immediate crash at `SENT`.
     fn crash(nth: u64) -> Crash {
         Crash { at: SENT, nth, at_once: true, stop: Box::new(|| {}) }
     }
@@ -335,52 +340,55 @@ mod tests {
     }
 
     #[test]
-    fn outside_a_scene_nothing_happens() {
+    fn inactive_failpoints_do_nothing() {
         crash_point!("write.sent");
         assert!(!rarely!("handoff.small_page"));
     }
 
     #[test]
-    fn nothing_behind_the_nth_passing_is_carried_out_and_the_world_stops_first() {
-        let mut scene = Scene::new(None);
+    fn the_nth_hit_calls_stop_and_nothing_after_it_runs() {
+        let mut failpoints = Failpoints::new(None);
         let stopped = std::rc::Rc::new(Cell::new(false));
         let seen = std::rc::Rc::clone(&stopped);
-        scene.plan(Crash { stop: Box::new(move || seen.set(true)), ..crash(3) });
+        failpoints.plan(Crash { stop: Box::new(move || seen.set(true)), ..crash(3) });
         let mut done = 0;
-        let ended = in_scene(&mut scene, || {
+        let ended = with_failpoints(&mut failpoints, || {
             for _ in 0..9 {
                 crash_point!("write.sent");
                 done += 1;
             }
         });
-        assert_eq!((ended, done, stopped.get()), (Err(Died { at: SENT }), 2, true));
-        assert_eq!(in_scene(&mut scene, || crash_point!("write.sent")), Ok(()), "once");
-        assert_eq!(scene.count(SENT), 4);
+        assert_eq!((ended, done, stopped.get()), (Err(Crashed { at: SENT }), 2, true));
+        assert_eq!(with_failpoints(&mut failpoints, || crash_point!("write.sent")), Ok(()), "once");
+        assert_eq!(failpoints.count(SENT), 4);
     }
 
     #[test]
-    fn a_death_that_is_not_at_once_is_noted() {
-        let mut scene = Scene::new(None);
-        scene.plan(Crash { at_once: false, ..crash(1) });
-        assert_eq!(in_scene(&mut scene, || crash_point!("write.sent")), Ok(()));
-        assert_eq!((scene.take_noted(), scene.take_noted()), (Some(SENT), None));
+    fn a_deferred_crash_is_recorded() {
+        let mut failpoints = Failpoints::new(None);
+        failpoints.plan(Crash { at_once: false, ..crash(1) });
+        assert_eq!(with_failpoints(&mut failpoints, || crash_point!("write.sent")), Ok(()));
+        assert_eq!((failpoints.take_noted(), failpoints.take_noted()), (Some(SENT), None));
     }
 
     #[test]
-    fn another_panic_goes_on_and_the_scene_is_put_back() {
-        let mut scene = Scene::new(None);
-        let panicked = catch_unwind(AssertUnwindSafe(|| in_scene(&mut scene, || panic!("a bug"))));
+    fn other_panics_propagate_and_deactivate_the_failpoints() {
+        let mut failpoints = Failpoints::new(None);
+        let panicked =
+            catch_unwind(AssertUnwindSafe(|| with_failpoints(&mut failpoints, || panic!("a bug"))));
         assert!(panicked.is_err());
         crash_point!("write.sent");
-        assert_eq!(scene.count(SENT), 0, "it was not in the scene any more");
+        assert_eq!(failpoints.count(SENT), 0, "they were no longer active");
     }
 
     #[test]
     fn a_site_is_active_in_a_quarter_of_the_seeds_and_fires_a_quarter_of_the_time() {
         let (mut active, mut fired, of) = (0, 0, 400);
         for seed in 0..of {
-            let mut scene = Scene::new(Some(Chance { sites: seed, times: !seed }));
-            let times = in_scene(&mut scene, || (0..100).filter(|_| rarely!("link.closed")).count()).unwrap();
+            let mut failpoints = Failpoints::new(Some(Seeds { sites: seed, times: !seed }));
+            let times =
+                with_failpoints(&mut failpoints, || (0..100).filter(|_| rarely!("link.closed")).count())
+                    .unwrap();
             active += usize::from(times > 0);
             fired += times;
         }
