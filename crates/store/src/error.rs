@@ -1,9 +1,9 @@
-//! What can go wrong on disk, and what became of the data.
+//! Disk errors, each with the state of the data.
 //!
-//! Absent, corrupt, foreign and refused are four different things here; none of them changes a byte on disk.
+//! Missing, corrupt and foreign files and I/O failures are distinct errors; none of them changes the disk.
 
 use std::io;
-use std::path::PathBuf;
+use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
 use quorate_types::NodeId;
@@ -13,25 +13,28 @@ use thiserror::Error;
 use crate::disk::Identity;
 use crate::log::EntryInvalid;
 
-/// Everything this crate refuses or fails at on disk.
+/// The last resort for a damaged data directory.
+const START_EMPTY: &str =
+    "start this node empty: it copies its keys from other replicas, and they answer reads until then";
+
+/// An error of the data directory.
 #[derive(Clone, Debug, Error)]
 #[non_exhaustive]
 pub enum DiskError {
-    /// The file system refused. What was durable before still is.
-    #[error("could not {action} {path}: {source}; what was durable before still is", path = path.display())]
+    /// An I/O error. Data that was already durable is unaffected.
+    #[error("could not {action} {path}: {source}; data that was already durable is unaffected")]
     Io {
-        /// What was tried.
+        /// The operation.
         action: &'static str,
-        /// On what.
+        /// The file or directory.
         path: PathBuf,
-        /// Why not.
+        /// The system's error.
         source: Arc<io::Error>,
     },
     /// Another process has the directory. Nothing was changed.
     #[error(
         "the data directory {dir} is in use by another process: stop it first, or give this node a directory of its \
-         own; nothing was changed",
-        dir = dir.display()
+         own; nothing was changed"
     )]
     Locked {
         /// The data directory.
@@ -41,66 +44,58 @@ pub enum DiskError {
     #[error(
         "the data directory {dir} belongs to node {found_node} of cluster {found_cluster}, this is node {node} of \
          cluster {cluster}: start that node, or give this one a directory of its own; nothing was changed",
-        dir = dir.display(), found_node = found.node_name, found_cluster = found.cluster_name,
+        found_node = found.node_name, found_cluster = found.cluster_name,
         node = expected.node_name, cluster = expected.cluster_name
     )]
     OtherIdentity {
         /// The data directory.
         dir: PathBuf,
-        /// Whose it is.
+        /// The directory's owner.
         found: Box<Identity>,
-        /// Who asked.
+        /// This node.
         expected: Box<Identity>,
     },
-    /// There is data but a file that says whose or from where is gone. Nothing was changed.
+    /// The directory has data, but a required file is missing. Nothing was changed.
     #[error(
         "{path} is missing, but {proof} exists, so this is not a new directory. Nothing was changed. Put the file back \
-         from a backup, or \
-         move the directory aside and start this node empty: it copies its keys from other replicas, and they \
-         answer reads until then",
-        path = path.display(), proof = proof.display()
+         from a backup, or move the directory aside and {START_EMPTY}"
     )]
     Lost {
         /// The file that must exist.
         path: PathBuf,
-        /// What shows that it once did.
+        /// The file that shows that it existed.
         proof: PathBuf,
     },
     /// Bytes that were durable do not read back as they were written. Nothing was overwritten.
     #[error(
         "{path} is corrupt at byte {offset}: {damage}. Nothing was overwritten. Put the file back from a backup, or \
-         move the directory aside and start this node empty: it copies its keys from other replicas, and they \
-         answer reads until then",
-        path = path.display()
+         move the directory aside and {START_EMPTY}"
     )]
     Corrupt {
         /// The damaged file.
         path: PathBuf,
-        /// Where what cannot be trusted begins.
+        /// The start of the corruption.
         offset: u64,
-        /// What is wrong there.
+        /// The kind of corruption.
         damage: Damage,
     },
     /// A file in a version of its format that this release does not know. Nothing was changed.
     #[error(
         "{path} has format version {version}, this release reads {known}: use the release that wrote it, or a newer \
-         one; nothing was changed",
-        path = path.display()
+         one; nothing was changed"
     )]
     UnknownVersion {
         /// The file.
         path: PathBuf,
         /// Its version.
         version: u32,
-        /// What this release reads.
+        /// The version that this release reads.
         known: u32,
     },
     /// The log is not the one that the manifest was written for. Nothing was overwritten.
     #[error(
         "the log in {dir} has id {found}, the manifest belongs to log {expected}: put back the log that belongs to \
-         it, or move the data directory aside and start this node empty: it copies its keys from other replicas, \
-         and they answer reads until then; nothing was overwritten",
-        dir = dir.display()
+         it, or move the data directory aside and {START_EMPTY}; nothing was overwritten"
     )]
     OtherLog {
         /// The log's directory.
@@ -113,10 +108,8 @@ pub enum DiskError {
     /// The log ends before the point that the checkpoint was taken at. Nothing was overwritten.
     #[error(
         "the log in {dir} ends at LSN {last}, below the checkpoint's replay point {replay_point}: it lost its end or \
-         is an older copy. Nothing was changed. If that was a read error of the disk, the next start succeeds; else put back the log that belongs to the checkpoint, or move the data \
-         directory aside and start this node empty: it copies its keys from other replicas, and they answer \
-         reads until then",
-        dir = dir.display()
+         is an older copy. Nothing was changed. If that was a read error of the disk, the next start succeeds; else put \
+         back the log that belongs to the checkpoint, or move the data directory aside and {START_EMPTY}"
     )]
     LogBehind {
         /// The log's directory.
@@ -126,21 +119,20 @@ pub enum DiskError {
         /// Where replay was to begin.
         replay_point: Lsn,
     },
-    /// A record of a log is intact but means nothing to this release. Nothing was overwritten.
+    /// A log record is intact, but this release can't decode it. Nothing was overwritten.
     #[error(
         "record {lsn} of the log in {dir} is intact, but this release can't decode it: {source}; nothing was overwritten; use the \
-         release that wrote it, or a newer one",
-        dir = dir.display()
+         release that wrote it, or a newer one"
     )]
     Entry {
         /// The log's directory.
         dir: PathBuf,
         /// The record.
         lsn: Lsn,
-        /// What is wrong with it.
+        /// The decoding error.
         source: EntryInvalid,
     },
-    /// A log refused or failed; its message says what became of the data.
+    /// A log error; its message gives the state of the data.
     #[error(transparent)]
     Wal(#[from] quorate_wal::Error),
     /// The hints kept for this target reached their limit: this hint was not taken.
@@ -149,13 +141,13 @@ pub enum DiskError {
          bytes was not taken; the target gets the write by repair"
     )]
     HintsFull {
-        /// Whose hints.
+        /// The hints' target.
         target: NodeId,
         /// Bytes of hints that wait for it.
         bytes: u64,
         /// The limit.
         bytes_max: u64,
-        /// What the hint would have taken.
+        /// The hint's size.
         hint_bytes: u64,
     },
 }
@@ -164,6 +156,10 @@ impl DiskError {
     pub(crate) fn io(action: &'static str, path: impl Into<PathBuf>) -> impl FnOnce(io::Error) -> DiskError {
         let path = path.into();
         move |source| DiskError::Io { action, path, source: Arc::new(source) }
+    }
+
+    pub(crate) fn entry(dir: &Path, lsn: Lsn) -> impl FnOnce(EntryInvalid) -> DiskError {
+        move |source| DiskError::Entry { dir: dir.into(), lsn, source }
     }
 
     /// Whether it failed only because the disk is full.
@@ -178,16 +174,16 @@ impl DiskError {
     }
 }
 
-/// Whether the disk, or somebody's share of it, is full.
+/// Whether the disk is full or a quota is exceeded.
 pub(crate) fn is_full(error: &io::Error) -> bool {
     matches!(error.kind(), io::ErrorKind::StorageFull | io::ErrorKind::QuotaExceeded)
 }
 
-/// What is wrong with bytes that were durable.
+/// A kind of corruption.
 #[derive(Clone, Copy, Debug, Error, PartialEq, Eq)]
 #[non_exhaustive]
 pub enum Damage {
-    /// The first bytes are another file's.
+    /// Wrong magic bytes.
     #[error("its magic bytes are wrong")]
     Magic,
     /// The contents do not match their checksum.
@@ -199,7 +195,7 @@ pub enum Damage {
         /// Bytes missing at least.
         missing: u64,
     },
-    /// There are bytes behind the end.
+    /// Trailing bytes.
     #[error("{extra} bytes follow its end")]
     Long {
         /// How many.
@@ -214,7 +210,7 @@ pub enum Damage {
         /// The length.
         bytes: u64,
     },
-    /// A record in it is none.
+    /// An invalid record.
     #[error("it has an invalid record: {0}")]
     Entry(EntryInvalid),
     /// Its fields do not fill it.

@@ -1,9 +1,9 @@
-//! A write that a replica missed, and its place in the log kept for it.
+//! A hint: a write that a replica missed.
 
 use bytes::{BufMut, Bytes};
 use quorate_types::{KeyspaceId, Record};
 
-use crate::log::{self, EntryInvalid, KIND_MUTATION, LogEntry};
+use crate::log::{self, EntryInvalid};
 use crate::packed;
 
 /// A write that its target has not acknowledged.
@@ -13,7 +13,7 @@ pub struct Hint {
     pub keyspace: KeyspaceId,
     /// The key.
     pub key: Bytes,
-    /// What the target misses.
+    /// The missed record.
     pub record: Record,
     /// When it was taken, wall milliseconds since the Unix epoch: the hint window counts from here.
     pub created_wall_ms: u64,
@@ -36,15 +36,9 @@ impl Hint {
 
     pub(crate) fn decode(payload: &[u8]) -> Result<Hint, EntryInvalid> {
         let (created, mutation) = payload.split_at_checked(8).ok_or(EntryInvalid::TooShort)?;
-        match log::decode(KIND_MUTATION, mutation)? {
-            LogEntry::Mutation { keyspace, key, record } => Ok(Hint {
-                keyspace,
-                key: Bytes::copy_from_slice(key),
-                record: record.to_record(),
-                created_wall_ms: packed::read_u64(created),
-            }),
-            _ => Err(EntryInvalid::UnknownKind { kind: KIND_MUTATION }),
-        }
+        let (keyspace, key, record) = log::decode_mutation(mutation)?;
+        let (key, record) = (Bytes::copy_from_slice(key), record.to_record());
+        Ok(Hint { keyspace, key, record, created_wall_ms: packed::read_u64(created) })
     }
 }
 

@@ -1,19 +1,18 @@
 //! The walk of a checkpoint: all records of one shard, slice by slice, while writes go on.
 //!
 //! Fuzzy by design: a record that was there when the walk began and did not change is in exactly one slice; one
-//! that changes during the walk is in it with its old or new state, and its change is in the log behind the
+//! that changes during the walk is in it with its old or new state, and its change is in the log after the
 //! replay point. Merging the log on top gives the present state either way.
 
 use bytes::BufMut;
-use quorate_types::mutants::{Mutant, planted};
-use quorate_types::{KeyspaceId, rarely};
+use quorate_types::{KeyspaceId, mutant, rarely};
 
 use crate::bucket::Bounds;
 use crate::disk::SLICE_BYTES_MAX;
 use crate::memory::Store;
 use crate::packed;
 
-/// Where a walk stands: behind `after` in the `slot`-th partition of `keyspace`.
+/// The position of a walk: past the key `after` in the `slot`-th partition of `keyspace`.
 #[derive(Clone, Debug)]
 pub struct Walk {
     keyspace: KeyspaceId,
@@ -36,7 +35,9 @@ impl Walk {
     pub fn next_slice(&mut self, store: &Store, out: &mut Vec<u8>, bytes_max: usize) -> bool {
         let bytes_max = if rarely!("checkpoint.small_slice") { 1 } else { bytes_max };
         let (start, bytes_max) = (out.len(), bytes_max.min(SLICE_BYTES_MAX));
-        while let Some(keyspace) = self.keyspace(store) {
+        while !self.done
+            && let Some((&keyspace, _)) = store.keyspaces.range(self.keyspace..).next()
+        {
             if keyspace != self.keyspace {
                 *self = Walk { keyspace, slot: 0, after: None, done: false };
             }
@@ -49,24 +50,21 @@ impl Walk {
         false
     }
 
-    fn keyspace(&self, store: &Store) -> Option<KeyspaceId> {
-        if self.done { None } else { store.keyspace_from(self.keyspace) }
-    }
-
     fn next_keyspace(&mut self) {
         let next = self.keyspace.0.checked_add(1).map(KeyspaceId);
         *self = Walk { keyspace: next.unwrap_or(self.keyspace), slot: 0, after: None, done: next.is_none() };
     }
 
-    /// Appends from the present partition and steps on.
+    /// Appends records of the current partition and advances.
     fn take(&mut self, store: &Store, out: &mut Vec<u8>, bytes_max: usize) {
         let bounds = Bounds { start: self.after.as_deref().into(), limit: usize::MAX, bytes_max };
         let Some((records, done)) = store.packed(self.keyspace, self.slot, bounds) else {
             self.next_keyspace();
             return;
         };
-        let left_out = planted(Mutant::WalkSkipsRecords) && self.after.is_some();
-        for packed in records.iter().skip(usize::from(left_out)) {
+        let mut slice = records.iter();
+        mutant!(WalkSkipsRecords if self.after.is_some() => slice.next());
+        for packed in slice {
             out.put_u32_le(4 + packed.len() as u32);
             out.put_u32_le(self.keyspace.0);
             out.put_slice(packed);

@@ -1,4 +1,4 @@
-//! Frames: many messages behind one length and one checksum.
+//! Frames: many messages with one length and one checksum.
 //!
 //! ```text
 //! len u32 LE (bytes after the crc) | crc32 u32 LE (of everything after it) | frame version u8 | messages
@@ -7,13 +7,13 @@
 //!
 //! Invariants:
 //! - a length is checked against the limit before anything is allocated for it;
-//! - what [`FrameWriter::finish`] gives, [`FrameReader::next_frame`] gives, and [`decode`](crate::decode) takes, are
-//!   the same bytes, header included; the checksum is verified once, by `decode`.
+//! - [`FrameWriter::finish`], [`FrameReader::next_frame`] and [`decode`](crate::decode) all work on whole frames, header
+//!   included; only `decode` verifies the checksum.
 
 use bytes::{Buf, BufMut, Bytes, BytesMut};
 use quorate_types::limits::FRAME_BYTES_MAX;
 
-use crate::encode::Room;
+use crate::encode::BoundedBuffer;
 use crate::handshake::{HANDSHAKE_BYTES_MAX, MAGIC};
 use crate::{Encode, FirstBytes, WireError};
 
@@ -70,7 +70,7 @@ impl FrameWriter {
         let kind = message.body_kind();
         self.buffer.put_slice(&[kind as u8, kind.version(), 0, 0, 0, 0]);
         let body_at = self.buffer.len();
-        message.body(&mut Room::new(&mut self.buffer, self.bytes_max))?;
+        message.body(&mut BoundedBuffer { buffer: &mut self.buffer, bytes_max: self.bytes_max })?;
         let body_bytes = (self.buffer.len() - body_at) as u32;
         self.buffer[body_at - 4..body_at].copy_from_slice(&body_bytes.to_le_bytes());
         Ok(())
@@ -106,21 +106,16 @@ pub fn frame_of(message: &impl Encode) -> Result<Bytes, WireError> {
     Ok(writer.finish())
 }
 
-/// The magic and the frame of a handshake message, which is what a connection begins with.
+/// The first bytes of a connection: the magic and the frame of a handshake message.
 pub fn handshake_frame(message: &impl Encode) -> Result<Bytes, WireError> {
     let mut writer = FrameWriter::new(HANDSHAKE_BYTES_MAX);
     writer.push(message)?;
-    let frame = writer.finish();
-    let mut bytes = BytesMut::with_capacity(MAGIC.len() + frame.len());
-    bytes.put_slice(&MAGIC);
-    bytes.put_slice(&frame);
-    Ok(bytes.freeze())
+    Ok([&MAGIC[..], &writer.finish()].concat().into())
 }
 
 /// Cuts a stream of bytes into frames, without copying them.
 ///
-/// Read into [`Self::buffer`], then take [`Self::next_frame`] until there is none. After an error it stays failed:
-/// the stream has lost its way.
+/// Read into [`Self::buffer`], then call [`Self::next_frame`] until it returns `None`. Errors are permanent.
 #[derive(Debug)]
 pub struct FrameReader {
     buffer: BytesMut,
@@ -129,7 +124,7 @@ pub struct FrameReader {
 }
 
 impl FrameReader {
-    /// A reader of a stream in the middle: frames of at most `bytes_max` bytes, header included.
+    /// A reader for a stream after its handshake: frames of at most `bytes_max` bytes, header included.
     pub fn new(bytes_max: usize) -> FrameReader {
         FrameReader { buffer: BytesMut::new(), bytes_max, awaits_magic: false }
     }
@@ -145,66 +140,47 @@ impl FrameReader {
         &mut self.buffer
     }
 
-    /// Bytes of the stream that are not yet handed out.
+    /// Buffered bytes that were not yet returned as frames.
     pub fn pending_bytes(&self) -> usize {
         self.buffer.len()
     }
 
     /// The next complete frame, `None` if more bytes are needed. Its header is not checked beyond its length.
     pub fn next_frame(&mut self) -> Result<Option<Bytes>, WireError> {
-        if self.awaits_magic {
-            return self.handshake_frame();
-        }
-        self.frame(0, self.bytes_max)
-    }
-
-    /// How many bytes the frame at the buffer's front still lacks, 0 if that is not known yet. Never more than the
-    /// limit of a frame: safe to reserve.
-    pub fn missing_bytes(&self) -> usize {
-        let start = if self.awaits_magic { MAGIC.len() } else { 0 };
-        match frame_bytes(self.buffer.get(start..).unwrap_or_default()) {
-            Some(bytes) if bytes <= self.limit() as u64 => {
-                (start + bytes as usize).saturating_sub(self.buffer.len())
-            }
-            _ => 0,
-        }
-    }
-
-    fn limit(&self) -> usize {
-        if self.awaits_magic { HANDSHAKE_BYTES_MAX } else { self.bytes_max }
-    }
-
-    fn handshake_frame(&mut self) -> Result<Option<Bytes>, WireError> {
-        let seen = self.buffer.len().min(MAGIC.len());
-        if self.buffer[..seen] != MAGIC[..seen] {
+        let (magic, bytes_max) = self.expected();
+        if self.buffer.iter().zip(magic).any(|(found, wanted)| found != wanted) {
             return Err(WireError::NotQuorate { first: FirstBytes::of(&self.buffer) });
         }
-        let frame = self.frame(MAGIC.len(), HANDSHAKE_BYTES_MAX)?;
-        self.awaits_magic = frame.is_none();
-        Ok(frame)
-    }
-
-    fn frame(&mut self, start: usize, bytes_max: usize) -> Result<Option<Bytes>, WireError> {
-        let Some(bytes) = frame_bytes(self.buffer.get(start..).unwrap_or_default()) else {
-            return Ok(None);
-        };
-        if bytes > bytes_max as u64 {
-            return Err(WireError::FrameTooLarge { bytes, bytes_max: bytes_max as u64 });
+        let Some(bytes) = self.frame_bytes(magic.len()) else { return Ok(None) };
+        if bytes > bytes_max {
+            return Err(WireError::FrameTooLarge { bytes, bytes_max });
         }
         if bytes < FRAME_HEADER_BYTES as u64 {
             return Err(WireError::Truncated { missing: FRAME_HEADER_BYTES as u64 - bytes });
         }
-        let bytes = bytes as usize;
-        if self.buffer.len() < start + bytes {
+        if self.buffer.len() < magic.len() + bytes as usize {
             return Ok(None);
         }
-        self.buffer.advance(start);
-        Ok(Some(self.buffer.split_to(bytes).freeze()))
+        self.awaits_magic = false;
+        self.buffer.advance(magic.len());
+        Ok(Some(self.buffer.split_to(bytes as usize).freeze()))
     }
-}
 
-/// The size that a frame's header announces, if the header is there.
-fn frame_bytes(input: &[u8]) -> Option<u64> {
-    let len = u32::from_le_bytes(*input.first_chunk()?);
-    Some(u64::from(len) + PREFIX_BYTES as u64)
+    /// Bytes missing from the next frame, 0 if unknown. At most the frame limit, so safe to reserve.
+    pub fn missing_bytes(&self) -> usize {
+        let (magic, bytes_max) = self.expected();
+        let bytes = self.frame_bytes(magic.len()).filter(|&bytes| bytes <= bytes_max);
+        bytes.map_or(0, |bytes| (magic.len() + bytes as usize).saturating_sub(self.buffer.len()))
+    }
+
+    /// The magic before the next frame (empty after the handshake), and the frame's size limit.
+    fn expected(&self) -> (&'static [u8], u64) {
+        if self.awaits_magic { (&MAGIC, HANDSHAKE_BYTES_MAX as u64) } else { (&[], self.bytes_max as u64) }
+    }
+
+    /// The size of the frame at `start`, if its length field has arrived.
+    fn frame_bytes(&self, start: usize) -> Option<u64> {
+        let len = u32::from_le_bytes(*self.buffer.get(start..)?.first_chunk()?);
+        Some(u64::from(len) + PREFIX_BYTES as u64)
+    }
 }

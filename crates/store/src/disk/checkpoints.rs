@@ -1,21 +1,19 @@
-//! Checkpoints: all records as they are now, so that the log before them can go.
+//! Checkpoints: snapshots of all records, which allow the log to be truncated.
 //!
 //! The order that makes every crash safe:
 //! 1. each shard notes the LSN up to which it has applied everything, then its walk begins and its part is written
-//!    beside whatever serves now;
+//!    next to the current checkpoint;
 //! 2. parts are synced, then their directory; the log is synced up to the replay point, the least of those LSNs;
-//! 3. the manifest is replaced: from here on the new checkpoint serves;
-//! 4. the log is cut up to the replay point, the old parts go.
+//! 3. the manifest is replaced: the new checkpoint is now current;
+//! 4. the log is truncated up to the replay point, and the old parts are removed.
 //!
 //! A crash before 3 leaves the old checkpoint and a log that reaches back to it, one after it the new checkpoint
 //! and at worst a log longer than needed.
 
-use std::io::ErrorKind;
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
-use quorate_types::mutants::{Mutant, planted};
-use quorate_types::{Timestamp, crash_point};
+use quorate_types::{Timestamp, crash_point, mutant};
 use quorate_wal::io::LockGuard;
 use quorate_wal::{Io, Lsn, Wal};
 
@@ -35,7 +33,7 @@ pub struct Checkpoints {
     _lock: Box<dyn LockGuard>,
 }
 
-/// A checkpoint in the making. Dropped without [`Checkpoints::publish`], it leaves files that the next one removes.
+/// A checkpoint in progress. Dropped without [`Checkpoints::publish`], it leaves files that the next one removes.
 pub struct CheckpointRun {
     io: Arc<dyn Io>,
     parts_dir: PathBuf,
@@ -64,7 +62,7 @@ impl CheckpointRun {
     ) -> Result<PartWriter, DiskError> {
         assert!(shard < self.shards, "shard {shard} of {}", self.shards);
         let id = PartId { checkpoint: self.number, shard: shard as u16 };
-        PartWriter::create(&*self.io, &self.parts_dir, (id, applied), preamble)
+        PartWriter::create(&*self.io, &self.parts_dir, id, applied, preamble)
     }
 
     /// The checkpoint's number.
@@ -84,12 +82,12 @@ impl Checkpoints {
         Checkpoints { io, dir: dir.into(), manifest, begun, in_doubt: None, _lock: lock }
     }
 
-    /// What serves now.
+    /// The current manifest.
     pub fn manifest(&self) -> &Manifest {
         &self.manifest
     }
 
-    /// Begins a checkpoint of `shards` shards; removes what unfinished ones left.
+    /// Begins a checkpoint of `shards` shards, and removes the files of unfinished ones.
     pub fn begin(&mut self, shards: usize) -> Result<CheckpointRun, DiskError> {
         self.sweep()?;
         crash_point!("checkpoint.begun");
@@ -98,10 +96,10 @@ impl Checkpoints {
         Ok(CheckpointRun { io, parts_dir, number: self.begun, shards })
     }
 
-    /// Makes `run` the checkpoint that serves, then cuts `wal` up to its replay point and removes the old parts.
+    /// Makes `run` the current checkpoint, then truncates `wal` up to its replay point and removes the old parts.
     ///
     /// `ceiling`: at least every clock ceiling that the log holds up to the replay point. On an error the
-    /// old checkpoint or the new one serves, either is sound, and the log still reaches back to both.
+    /// old checkpoint or the new one is current, both are valid, and the log still reaches back to both.
     pub fn publish(
         &mut self,
         run: CheckpointRun,
@@ -112,14 +110,10 @@ impl Checkpoints {
         let CheckpointRun { parts_dir, number, shards, .. } = run;
         check_parts(&mut parts, number, shards);
         let mut manifest = self.next_manifest(number, &parts, ceiling);
-        if planted(Mutant::LogCutTooEarly) {
-            manifest.replay_point = wal.durable_lsn();
-        }
+        mutant!(LogCutTooEarly => manifest.replay_point = wal.durable_lsn());
         wal.sync_to(manifest.replay_point)?;
         crash_point!("checkpoint.log_synced");
-        if !planted(Mutant::PartNameNotSynced) {
-            self.io.sync_dir(&parts_dir).map_err(DiskError::io("sync", &parts_dir))?;
-        }
+        self.sync_names(&parts_dir)?;
         crash_point!("checkpoint.parts_named");
         self.in_doubt = Some(number);
         manifest.publish(&*self.io, &self.dir)?;
@@ -131,6 +125,11 @@ impl Checkpoints {
         self.sweep()?;
         crash_point!("checkpoint.swept");
         Ok(&self.manifest)
+    }
+
+    fn sync_names(&self, parts_dir: &Path) -> Result<(), DiskError> {
+        mutant!(PartNameNotSynced => return Ok(()));
+        self.io.sync_dir(parts_dir).map_err(DiskError::io("sync", parts_dir))
     }
 
     fn next_manifest(&self, checkpoint: u64, parts: &[PartDone], ceiling: Timestamp) -> Manifest {
@@ -149,12 +148,7 @@ impl Checkpoints {
     /// Removes the parts that no manifest on disk can name.
     pub fn sweep(&self) -> Result<(), DiskError> {
         let dir = parts_dir(&self.dir);
-        let names = match self.io.list(&dir) {
-            Ok(names) => names,
-            Err(e) if e.kind() == ErrorKind::NotFound => return Ok(()),
-            Err(e) => return Err(DiskError::io("list", &dir)(e)),
-        };
-        for name in names {
+        for name in super::names(&*self.io, &dir)? {
             let number = PartId::checkpoint_of(&name);
             if number.is_some() && number != Some(self.manifest.checkpoint) && number != self.in_doubt {
                 let path = dir.join(&name);

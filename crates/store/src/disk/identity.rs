@@ -1,15 +1,15 @@
-//! Whose directory this is: the first file that a start writes, never changed after.
+//! The identity file: the node and cluster that own the directory. Written at the first start, never changed.
 
 use std::path::{Path, PathBuf};
 
-use bytes::BufMut;
+use bytes::{Buf, BufMut};
 use quorate_types::{ClusterId, NodeId};
 use quorate_wal::Io;
 
-use super::sealed::{self, Fields, Kind};
-use crate::error::{Damage, DiskError};
+use super::envelope::{self, Kind};
+use crate::error::DiskError;
 
-const KIND: Kind = Kind { magic: *b"QRIDENT\n", version: 1, bytes_max: sealed::SMALL };
+const KIND: Kind = Kind { magic: *b"QRIDENT\n", version: 1, bytes_max: envelope::SMALL };
 
 /// One node of one cluster.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -25,25 +25,22 @@ pub struct Identity {
 }
 
 impl Identity {
-    /// The file's place in the data directory `dir`.
+    /// The file's path in the data directory `dir`.
     pub fn path(dir: &Path) -> PathBuf {
         dir.join("identity")
     }
 
     /// The identity of `dir`; `None` if it has none.
     pub fn read(io: &dyn Io, dir: &Path) -> Result<Option<Identity>, DiskError> {
-        let path = Identity::path(dir);
-        let Some(payload) = sealed::read(io, &path, KIND)? else { return Ok(None) };
-        let identity = Identity::decode(&payload);
-        identity.map(Some).ok_or(DiskError::Corrupt { path, offset: 16, damage: Damage::Fields })
+        envelope::read(io, &Identity::path(dir), KIND, Identity::decode)
     }
 
-    /// Makes `dir` this node's.
+    /// Writes the identity file of `dir`.
     pub(crate) fn publish(&self, io: &dyn Io, dir: &Path) -> Result<(), DiskError> {
-        sealed::publish(io, &Identity::path(dir), KIND, &self.encode())
+        envelope::publish(io, &Identity::path(dir), KIND, &self.encode())
     }
 
-    /// Refuses a directory that belongs to `found` unless that is this one.
+    /// Refuses a directory of another node or cluster.
     pub(crate) fn check(&self, dir: &Path, found: &Identity) -> Result<(), DiskError> {
         if (self.cluster, self.node) == (found.cluster, found.node) {
             return Ok(());
@@ -63,11 +60,14 @@ impl Identity {
         out
     }
 
-    fn decode(payload: &[u8]) -> Option<Identity> {
-        let mut fields = Fields(payload);
-        let (cluster, node) = (ClusterId(fields.u64()?), NodeId(fields.u32()?));
-        let (cluster_name, node_name) = (fields.text()?, fields.text()?);
-        fields.end(Identity { cluster, cluster_name, node, node_name })
+    fn decode(mut rest: &[u8]) -> Option<Identity> {
+        let (cluster, node) = (ClusterId(rest.try_get_u64_le().ok()?), NodeId(rest.try_get_u32_le().ok()?));
+        let mut text = || {
+            let len = usize::from(rest.try_get_u16_le().ok()?);
+            String::from_utf8(rest.split_off(..len)?.to_vec()).ok()
+        };
+        let (cluster_name, node_name) = (text()?, text()?);
+        rest.is_empty().then_some(Identity { cluster, cluster_name, node, node_name })
     }
 }
 
@@ -84,7 +84,7 @@ mod tests {
             node_name: "n1".into(),
         };
         let golden = include_bytes!("../../tests/golden/identity.bin");
-        assert_eq!(sealed::seal(KIND, &identity.encode()), golden);
+        assert_eq!(envelope::wrap(KIND, &identity.encode()), golden);
         assert_eq!(Identity::decode(&identity.encode()), Some(identity));
     }
 }

@@ -1,4 +1,4 @@
-//! Names of hosts, looked up in threads of their own.
+//! Host name lookups, in dedicated threads.
 //!
 //! Invariants:
 //! - there is one lookup of a name at a time, however many links want it. A resolver that does not answer keeps its thread
@@ -12,22 +12,24 @@ use std::sync::{Mutex, MutexGuard, PoisonError};
 
 use tokio::sync::oneshot;
 
-/// What a lookup has found; an error in its words, for all who wait.
+/// A lookup's result, with the error in a form that can be cloned for all waiters.
 type Found = Result<Vec<SocketAddr>, (io::ErrorKind, String)>;
 
-/// The lookups that are under way, each with those who wait for it.
+/// The running lookups and their waiters.
 #[derive(Debug)]
 pub(super) struct Lookups(Mutex<BTreeMap<String, Vec<oneshot::Sender<Found>>>>);
 
-/// Those of this process.
 static LOOKUPS: Lookups = Lookups::new();
 
 /// The addresses that `addr`, host:port, stands for.
 pub(super) async fn look_up(addr: &str) -> io::Result<Vec<SocketAddr>> {
-    match addr.parse() {
-        Ok(addr) => Ok(vec![addr]),
-        Err(_) => LOOKUPS.found(addr, |name| name.to_socket_addrs().map(Iterator::collect)).await,
+    if let Ok(addr) = addr.parse() {
+        return Ok(vec![addr]);
     }
+    let (waiter, answer) = oneshot::channel();
+    LOOKUPS.join(addr, waiter, |name| name.to_socket_addrs().map(Iterator::collect))?;
+    let found = answer.await.map_err(|_| io::Error::from(io::ErrorKind::Interrupted))?;
+    found.map_err(|(kind, why)| io::Error::new(kind, why))
 }
 
 impl Lookups {
@@ -35,26 +37,15 @@ impl Lookups {
         Lookups(Mutex::new(BTreeMap::new()))
     }
 
-    /// What `resolve` finds for `name`, or has found for whoever asked before and still waits.
-    async fn found(
-        &'static self,
-        name: &str,
-        resolve: fn(&str) -> io::Result<Vec<SocketAddr>>,
-    ) -> io::Result<Vec<SocketAddr>> {
-        let (waiter, answer) = oneshot::channel();
-        self.join(name, waiter, resolve)?;
-        let found = answer.await.map_err(|_| io::Error::from(io::ErrorKind::Interrupted))?;
-        found.map_err(|(kind, why)| io::Error::new(kind, why))
-    }
-
+    /// Adds `waiter` to the running lookup of `name`, or starts one.
     fn join(
         &'static self,
         name: &str,
         waiter: oneshot::Sender<Found>,
         resolve: fn(&str) -> io::Result<Vec<SocketAddr>>,
     ) -> io::Result<()> {
-        let mut under_way = self.lock();
-        if let Some(waiters) = under_way.get_mut(name) {
+        let mut running = self.lock();
+        if let Some(waiters) = running.get_mut(name) {
             waiters.retain(|waiter| !waiter.is_closed());
             waiters.push(waiter);
             return Ok(());
@@ -63,13 +54,13 @@ impl Lookups {
         let look = move || {
             let found = resolve(&wanted).map_err(|error| (error.kind(), error.to_string()));
             for waiter in self.lock().remove(&wanted).unwrap_or_default() {
-                // Whoever asked may have given up.
+                // The waiter may have timed out.
                 let _ = waiter.send(found.clone());
             }
         };
-        // It finds its waiters: the lock is held until they are there.
+        // The lock is held until the waiter is inserted, so the thread always finds it.
         std::thread::Builder::new().name("resolver".to_owned()).spawn(look)?;
-        under_way.insert(name.to_owned(), vec![waiter]);
+        running.insert(name.to_owned(), vec![waiter]);
         Ok(())
     }
 

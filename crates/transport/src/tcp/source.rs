@@ -13,18 +13,14 @@ use super::TcpOptions;
 use super::link::{Link, LinkSink};
 use crate::{Connection, Detached, FrameSink, FrameSource, TransportError};
 
-/// What the first read asks for, bytes; doubled while reads fill it.
+/// The size of the first read, bytes; doubled while reads fill it.
 const READ_BYTES_MIN: usize = 16 << 10;
-/// What a read asks for at most, unless a frame is larger.
+/// The largest read, unless a frame is larger.
 const READ_BYTES_MAX: usize = 256 << 10;
 
 /// A connection over `stream`, on the runtime of the calling task.
 pub(super) fn connection(stream: TcpStream, peer_addr: String, options: TcpOptions) -> Connection {
-    let incoming = Incoming {
-        reader: FrameReader::from_handshake(options.frame_bytes_max),
-        read_bytes: READ_BYTES_MIN,
-        greeted: false,
-    };
+    let incoming = Incoming::new(options);
     over_link(Link::new(stream, options), incoming, peer_addr)
 }
 
@@ -63,7 +59,7 @@ impl FrameSource for LinkSource {
             }
             tokio::select! {
                 biased;
-                () = self.link.over() => {}
+                () = self.link.closed() => {}
                 ready = self.link.stream.readable() => {
                     ready.map_err(lost)?;
                     self.incoming.read_from(&self.link.stream)?;
@@ -76,7 +72,7 @@ impl FrameSource for LinkSource {
         drop(sink);
         self.closes = false;
         let (link, options) = (Arc::clone(&self.link), self.link.options);
-        let incoming = std::mem::take(&mut self.incoming);
+        let incoming = std::mem::replace(&mut self.incoming, Incoming::new(options));
         let peer_addr = std::mem::take(&mut self.peer_addr);
         drop(self);
         let stream = Arc::into_inner(link).and_then(Link::into_idle_stream).ok_or(TransportError::InUse)?;
@@ -88,33 +84,32 @@ impl FrameSource for LinkSource {
     }
 }
 
-/// What has been read and not yet handed out.
+/// The read buffer.
 struct Incoming {
     reader: FrameReader,
     read_bytes: usize,
-    greeted: bool,
-}
-
-impl Default for Incoming {
-    fn default() -> Self {
-        Incoming { reader: FrameReader::new(0), read_bytes: READ_BYTES_MIN, greeted: false }
-    }
+    handshake_done: bool,
 }
 
 impl Incoming {
-    /// Hands out the complete frames, the handshake alone; whether there was one.
+    fn new(options: TcpOptions) -> Incoming {
+        let reader = FrameReader::from_handshake(options.frame_bytes_max);
+        Incoming { reader, read_bytes: READ_BYTES_MIN, handshake_done: false }
+    }
+
+    /// Appends the complete frames to `out` (the handshake alone); returns whether there were any.
     fn take_frames(&mut self, out: &mut Vec<Bytes>) -> Result<bool, TransportError> {
         let before = out.len();
         while let Some(frame) = self.reader.next_frame()? {
             out.push(frame);
-            if !std::mem::replace(&mut self.greeted, true) {
+            if !std::mem::replace(&mut self.handshake_done, true) {
                 break;
             }
         }
         Ok(out.len() > before)
     }
 
-    /// One read of what the socket has.
+    /// One read from the socket.
     fn read_from(&mut self, stream: &TcpStream) -> Result<(), TransportError> {
         self.make_room();
         let buffer = self.reader.buffer();
@@ -123,11 +118,12 @@ impl Incoming {
         let tried = stream.try_io(Interest::READABLE, || {
             let bytes = stream.try_read_buf(buffer)?;
             read = Some(bytes);
-            // A short read has emptied the socket: saying so saves the read that would only find that out.
+            // A short read has emptied the socket: `WouldBlock` clears the readiness and saves a system call.
             if bytes > 0 && bytes < room { Err(io::ErrorKind::WouldBlock.into()) } else { Ok(()) }
         });
         match (read, tried) {
-            (Some(0), _) => Err(self.end_of_stream()),
+            (Some(0), _) if self.reader.pending_bytes() == 0 => Err(TransportError::Closed),
+            (Some(0), _) => Err(lost(io::ErrorKind::UnexpectedEof.into())),
             (Some(bytes), _) => {
                 if bytes == room {
                     self.read_bytes = (self.read_bytes * 2).min(READ_BYTES_MAX);
@@ -139,7 +135,7 @@ impl Incoming {
         }
     }
 
-    /// Room for what is likely to come: a frame's announced size counts only as far as that much has arrived of it.
+    /// Reserves buffer space. A frame's declared size is trusted only up to the number of bytes already received.
     fn make_room(&mut self) {
         let (missing, pending) = (self.reader.missing_bytes(), self.reader.pending_bytes());
         let wanted = missing.min(pending).max(self.read_bytes);
@@ -147,14 +143,6 @@ impl Incoming {
         let room = buffer.capacity() - buffer.len();
         if room < wanted / 4 {
             buffer.reserve(wanted);
-        }
-    }
-
-    /// In order, or in the middle of a frame.
-    fn end_of_stream(&self) -> TransportError {
-        match self.reader.pending_bytes() {
-            0 => TransportError::Closed,
-            _ => lost(io::ErrorKind::UnexpectedEof.into()),
         }
     }
 }

@@ -10,8 +10,8 @@ use serde::Deserialize;
 use serde_bytes::Bytes as Slice;
 
 use crate::{
-    Acks, BatchRange, Compare, FullIf, Kind, LinkEpoch, Message, OutlineQuestion, PageOutcome, PageResult,
-    PeerMessage, ReadResult, ReplicaWrite, Request, RequestBody, Response, ResponseBody, TopologyNews,
+    Acks, BatchRange, Compare, FullIf, Kind, LinkEpoch, Message, OutlineRequest, PageOutcome, PageResult,
+    PeerMessage, ReadResult, ReplicaWrite, Request, RequestBody, Response, ResponseBody, TopologyUpdate,
     WireError, WriteBatch,
 };
 
@@ -23,19 +23,14 @@ const RECORD_SOME: [u8; 2] = [0, 1];
 /// How `ResponseBody::Read(ReadOutcome::Found { .. })` begins: the variants' numbers.
 const READ_FOUND: [u8; 2] = [1, 0];
 
-/// What is left of one message's body.
+/// The undecoded rest of one message's body.
 pub(super) struct Body<'a> {
     pub(super) kind: Kind,
     pub(super) frame: &'a Bytes,
-    rest: &'a [u8],
+    pub(super) rest: &'a [u8],
 }
 
 impl<'a> Body<'a> {
-    /// The body `rest` of a message of `kind` in `frame`.
-    pub(super) fn new(kind: Kind, frame: &'a Bytes, rest: &'a [u8]) -> Body<'a> {
-        Body { kind, frame, rest }
-    }
-
     pub(super) fn message(mut self) -> Result<Message, WireError> {
         let message = match self.kind {
             Kind::Hello => Message::Hello(self.take()?),
@@ -61,15 +56,15 @@ impl<'a> Body<'a> {
             Kind::ReadPage => self.read_page(),
             Kind::PageReply => self.page_reply(),
             Kind::Traced => self.traced(),
-            Kind::Truncate => self.take().map(|(keyspace, mark, time_left_ms)| PeerMessage::Truncate {
-                keyspace,
-                mark,
-                time_left_ms,
+            Kind::Truncate => Ok(PeerMessage::Truncate {
+                keyspace: self.take()?,
+                mark: self.take()?,
+                time_left_ms: self.take()?,
             }),
-            Kind::Truncated => self.take().map(|(keyspace, mark, refused)| PeerMessage::Truncated {
-                keyspace,
-                mark,
-                refused,
+            Kind::Truncated => Ok(PeerMessage::Truncated {
+                keyspace: self.take()?,
+                mark: self.take()?,
+                refused: self.take()?,
             }),
             Kind::Compare => self.compare(),
             Kind::Compared => self.take().map(|(id, result)| PeerMessage::Compared { id, result }),
@@ -91,12 +86,7 @@ impl<'a> Body<'a> {
         Ok(value)
     }
 
-    /// Bytes that are left.
-    pub(super) fn left(&self) -> usize {
-        self.rest.len()
-    }
-
-    /// Whether the body goes on with `prefix`, which is then taken.
+    /// Consumes `prefix`, if the body continues with it.
     fn skip(&mut self, prefix: [u8; 2]) -> bool {
         let rest = self.rest.strip_prefix(&prefix);
         self.rest = rest.unwrap_or(self.rest);
@@ -115,16 +105,9 @@ impl<'a> Body<'a> {
 
     #[inline]
     fn write(&mut self) -> Result<ReplicaWrite, WireError> {
-        let write: ReplicaWrite<&'a Slice> = self.take()?;
-        Ok(ReplicaWrite {
-            keyspace: write.keyspace,
-            key: self.key(write.key)?,
-            version: write.version,
-            value: write.value.map(|value| self.value(value)).transpose()?,
-            expiry: write.expiry,
-            purpose: write.purpose,
-            time_left_ms: write.time_left_ms,
-        })
+        let ReplicaWrite { keyspace, key, version, value, expiry, purpose, time_left_ms } = self.take()?;
+        let (key, value) = (self.key(key)?, value.map(|value| self.value(value)).transpose()?);
+        Ok(ReplicaWrite { keyspace, key, version, value, expiry, purpose, time_left_ms })
     }
 
     fn acks(&mut self) -> Result<Acks, WireError> {
@@ -180,19 +163,19 @@ impl<'a> Body<'a> {
     }
 
     fn outline(&mut self) -> Result<PeerMessage, WireError> {
-        let question: OutlineQuestion = self.take()?;
-        self.partition(question.bucket.partition)?;
-        Ok(PeerMessage::Outline(Box::new(question)))
+        let request: OutlineRequest = self.take()?;
+        self.partition(request.bucket.partition)?;
+        Ok(PeerMessage::Outline(Box::new(request)))
     }
 
     fn topology(&mut self) -> Result<PeerMessage, WireError> {
-        let news: TopologyNews = self.take()?;
-        if let TopologyNews::Whole(view) = &news {
+        let update: TopologyUpdate = self.take()?;
+        if let TopologyUpdate::Whole(view) = &update {
             let vnodes = view.members.iter().flat_map(|member| &member.vnodes);
             let places = view.places.iter().map(|place| &place.partition);
             vnodes.chain(places).try_for_each(|partition| self.partition(*partition).map(drop))?;
         }
-        Ok(PeerMessage::Topology(Box::new(news)))
+        Ok(PeerMessage::Topology(Box::new(update)))
     }
 
     fn request(&mut self) -> Result<Request, WireError> {

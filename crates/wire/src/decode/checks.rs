@@ -1,4 +1,4 @@
-//! What a decoded field must be: one limit, one place.
+//! Validation of decoded fields.
 
 use bytes::Bytes;
 use quorate_types::limits::{KEY_BYTES_MAX, VALUE_BYTES_MAX};
@@ -23,7 +23,7 @@ impl<'a> Body<'a> {
         Ok(self.frame.slice_ref(value))
     }
 
-    /// A place in a partition whose key, if it has one, is a slice of the frame.
+    /// A page start whose key, if any, is a slice of the frame.
     pub(super) fn start(&self, start: PageStart<&'a Slice>) -> Result<PageStart, WireError> {
         Ok(match start {
             PageStart::First => PageStart::First,
@@ -57,24 +57,18 @@ impl<'a> Body<'a> {
     }
 
     fn check_key(&self, key: &[u8]) -> Result<(), WireError> {
-        match key.len() {
-            1..=KEY_BYTES_MAX => Ok(()),
-            bytes => Err(WireError::KeyLength {
-                kind: self.kind,
-                bytes: bytes as u64,
-                bytes_max: KEY_BYTES_MAX as u64,
-            }),
+        let (bytes, bytes_max) = (key.len() as u64, KEY_BYTES_MAX as u64);
+        if bytes == 0 || bytes > bytes_max {
+            return Err(WireError::KeyLength { kind: self.kind, bytes, bytes_max });
         }
+        Ok(())
     }
 
     fn check_value(&self, value: &[u8]) -> Result<(), WireError> {
-        match value.len() {
-            0..=VALUE_BYTES_MAX => Ok(()),
-            bytes => Err(WireError::ValueLength {
-                kind: self.kind,
-                bytes: bytes as u64,
-                bytes_max: VALUE_BYTES_MAX as u64,
-            }),
+        let (bytes, bytes_max) = (value.len() as u64, VALUE_BYTES_MAX as u64);
+        if bytes > bytes_max {
+            return Err(WireError::ValueLength { kind: self.kind, bytes, bytes_max });
         }
+        Ok(())
     }
 }

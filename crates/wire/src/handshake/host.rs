@@ -1,4 +1,4 @@
-//! Who may come in: the judgement of both sides over the other's greeting.
+//! Validation of the handshake, on both sides.
 
 use quorate_types::{ClusterId, Generation, NodeId, SessionId};
 
@@ -7,10 +7,10 @@ use super::{
     TAKES_OTHER_RING, Welcome,
 };
 
-/// The answering node, as far as a greeting is judged by it.
+/// The listening node's settings that a [`Hello`] is checked against.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Host {
-    /// Itself.
+    /// Its id.
     pub node: NodeId,
     /// The incarnation of its process.
     pub generation: Generation,
@@ -27,15 +27,23 @@ pub struct Host {
 }
 
 impl Host {
-    /// The answer to `hello`, with `session` if it may come in.
+    /// Checks `hello` and accepts it with `session`.
     ///
     /// # Errors
     /// The first of: no common protocol, another cluster, another node called, a caller that is not in the config,
     /// another ring, a shard that does not exist.
-    pub fn judge(&self, hello: &Hello, session: SessionId) -> Result<Welcome, HandshakeRefusal> {
-        let protocol = common_protocol(hello)?;
-        self.check_cluster(hello)?;
-        self.check_called(hello)?;
+    pub fn check_hello(&self, hello: &Hello, session: SessionId) -> Result<Welcome, HandshakeRefusal> {
+        let protocol = hello.common_protocol(PROTOCOL_MIN, PROTOCOL_MAX)?;
+        if let Some(theirs) = hello.cluster.filter(|theirs| *theirs != self.cluster) {
+            let (ours_name, theirs_name) = (self.cluster_name.clone(), hello.cluster_name.clone());
+            return Err(HandshakeRefusal::ClusterMismatch {
+                ours: self.cluster,
+                ours_name,
+                theirs,
+                theirs_name,
+            });
+        }
+        hello.check_dialled(self.node)?;
         if let Role::Peer { node, ring_hash, to_shard, .. } = hello.role {
             self.check_peer(node, ring_hash, to_shard)?;
         }
@@ -43,49 +51,42 @@ impl Host {
         Ok(Welcome { protocol, node, generation, shards, ring_hash, session })
     }
 
-    /// As [`Host::judge`], but a peer that computes another ring and sets [`TAKES_OTHER_RING`] may come in and is
-    /// shown `ours`: it decides whether the rings differ in the keyspaces alone.
+    /// As [`Host::check_hello`], but accepts a peer with a different ring if it sets [`TAKES_OTHER_RING`]. The peer gets `ours`
+    /// and checks that the rings differ only in keyspaces.
+    pub fn check_peer_hello(
+        &self,
+        hello: &Hello,
+        session: SessionId,
+        ours: &PeerRing,
+    ) -> Result<(Welcome, Option<PeerRing>), HandshakeRefusal> {
+        let may_differ =
+            ours.keyspaces.len() <= PEER_RING_KEYSPACES_MAX && hello.protocol_max & TAKES_OTHER_RING != 0;
+        let (mut hello, mut ring) = (hello.clone(), None);
+        if let Role::Peer { ring_hash, .. } = &mut hello.role
+            && may_differ
+            && *ring_hash != self.ring_hash
+        {
+            // Everything else is checked as if the caller had our ring.
+            (*ring_hash, ring) = (self.ring_hash, Some(ours.clone()));
+        }
+        Ok((self.check_hello(&hello, session)?, ring))
+    }
+
+    /// The former name of [`Self::check_hello`].
+    #[deprecated = "renamed to `check_hello`"]
+    pub fn judge(&self, hello: &Hello, session: SessionId) -> Result<Welcome, HandshakeRefusal> {
+        self.check_hello(hello, session)
+    }
+
+    /// The former name of [`Self::check_peer_hello`].
+    #[deprecated = "renamed to `check_peer_hello`"]
     pub fn judge_peer(
         &self,
         hello: &Hello,
         session: SessionId,
         ours: &PeerRing,
     ) -> Result<(Welcome, Option<PeerRing>), HandshakeRefusal> {
-        let judged = self.judge(hello, session);
-        let may_differ =
-            ours.keyspaces.len() <= PEER_RING_KEYSPACES_MAX && hello.protocol_max & TAKES_OTHER_RING != 0;
-        match judged {
-            Err(HandshakeRefusal::RingMismatch { .. }) if may_differ => {
-                // All else is judged as if the caller had our ring.
-                let mut alike = hello.clone();
-                if let Role::Peer { ring_hash, .. } = &mut alike.role {
-                    *ring_hash = self.ring_hash;
-                }
-                self.judge(&alike, session).map(|welcome| (welcome, Some(ours.clone())))
-            }
-            judged => judged.map(|welcome| (welcome, None)),
-        }
-    }
-
-    fn check_cluster(&self, hello: &Hello) -> Result<(), HandshakeRefusal> {
-        match hello.cluster {
-            Some(theirs) if theirs != self.cluster => Err(HandshakeRefusal::ClusterMismatch {
-                ours: self.cluster,
-                ours_name: self.cluster_name.clone(),
-                theirs,
-                theirs_name: hello.cluster_name.clone(),
-            }),
-            _ => Ok(()),
-        }
-    }
-
-    fn check_called(&self, hello: &Hello) -> Result<(), HandshakeRefusal> {
-        match hello.dialled {
-            Some(dialled) if dialled != self.node => {
-                Err(HandshakeRefusal::WrongNode { dialled, answers: self.node })
-            }
-            _ => Ok(()),
-        }
+        self.check_peer_hello(hello, session, ours)
     }
 
     fn check_peer(&self, peer: NodeId, ring_hash: u64, to_shard: u16) -> Result<(), HandshakeRefusal> {
@@ -103,40 +104,29 @@ impl Host {
 }
 
 impl Hello {
-    /// The welcome, if it comes from whom was called, in a protocol that was offered.
+    /// Checks that `welcome` is from the dialled node and uses an offered protocol.
     pub fn accept(&self, welcome: Welcome) -> Result<Welcome, HandshakeRefusal> {
-        if let Some(dialled) = self.dialled.filter(|dialled| *dialled != welcome.node) {
-            return Err(HandshakeRefusal::WrongNode { dialled, answers: welcome.node });
-        }
-        if !(self.protocol_min..=self.newest_protocol()).contains(&welcome.protocol) {
-            return Err(HandshakeRefusal::ProtocolMismatch {
-                ours_min: welcome.protocol,
-                ours_max: welcome.protocol,
-                theirs_min: self.protocol_min,
-                theirs_max: self.newest_protocol(),
-            });
-        }
+        self.check_dialled(welcome.node)?;
+        self.common_protocol(welcome.protocol, welcome.protocol)?;
         Ok(welcome)
     }
 
-    fn newest_protocol(&self) -> u16 {
-        self.protocol_max & !TAKES_OTHER_RING
+    fn check_dialled(&self, answers: NodeId) -> Result<(), HandshakeRefusal> {
+        match self.dialled {
+            Some(dialled) if dialled != answers => Err(HandshakeRefusal::WrongNode { dialled, answers }),
+            _ => Ok(()),
+        }
     }
-}
 
-/// The newest protocol that both speak.
-fn common_protocol(hello: &Hello) -> Result<u16, HandshakeRefusal> {
-    let theirs_max = hello.newest_protocol();
-    let newest = theirs_max.min(PROTOCOL_MAX);
-    if newest >= hello.protocol_min.max(PROTOCOL_MIN) {
-        return Ok(newest);
+    /// The newest protocol in both the caller's range and the listener's.
+    fn common_protocol(&self, ours_min: u16, ours_max: u16) -> Result<u16, HandshakeRefusal> {
+        let (theirs_min, theirs_max) = (self.protocol_min, self.protocol_max & !TAKES_OTHER_RING);
+        let newest = theirs_max.min(ours_max);
+        if newest < theirs_min.max(ours_min) {
+            return Err(HandshakeRefusal::ProtocolMismatch { ours_min, ours_max, theirs_min, theirs_max });
+        }
+        Ok(newest)
     }
-    Err(HandshakeRefusal::ProtocolMismatch {
-        ours_min: PROTOCOL_MIN,
-        ours_max: PROTOCOL_MAX,
-        theirs_min: hello.protocol_min,
-        theirs_max,
-    })
 }
 
 #[cfg(test)]
@@ -177,7 +167,7 @@ mod tests {
     }
 
     fn refusal(hello: &Hello) -> String {
-        host().judge(hello, SessionId(1)).unwrap_err().to_string()
+        host().check_hello(hello, SessionId(1)).unwrap_err().to_string()
     }
 
     #[test]
@@ -190,32 +180,32 @@ mod tests {
             ring_hash: 77,
             session: SessionId(3),
         };
-        assert_eq!(host().judge(&peer(N1, 1, 77), SessionId(3)), Ok(welcome));
+        assert_eq!(host().check_hello(&peer(N1, 1, 77), SessionId(3)), Ok(welcome));
     }
 
     #[test]
     fn a_peer_of_the_protocol_before_is_welcome_in_its_own() {
         let older = Hello { protocol_max: 1, ..peer(N1, 1, 77) };
-        assert_eq!(host().judge(&older, SessionId(3)).map(|welcome| welcome.protocol), Ok(1));
+        assert_eq!(host().check_hello(&older, SessionId(3)).map(|welcome| welcome.protocol), Ok(1));
     }
 
     #[test]
     fn a_peer_with_another_ring_is_shown_ours_if_it_can_compare_them() {
         let ours = PeerRing { hash: 77, placement_hash: 5, keyspaces: vec![(KeyspaceId(1), 3)] };
-        let judged = |hello: &Hello| host().judge_peer(hello, SessionId(3), &ours);
-        let (welcome, shown) = judged(&peer(N1, 1, 78)).unwrap();
+        let checked = |hello: &Hello| host().check_peer_hello(hello, SessionId(3), &ours);
+        let (welcome, shown) = checked(&peer(N1, 1, 78)).unwrap();
         assert_eq!((welcome.ring_hash, shown), (77, Some(ours.clone())));
-        assert_eq!(judged(&peer(N1, 1, 77)).unwrap(), (welcome, None));
+        assert_eq!(checked(&peer(N1, 1, 77)).unwrap(), (welcome, None));
         let mismatch = HandshakeRefusal::RingMismatch { ours: 77, theirs: 78 };
-        assert_eq!(judged(&Hello { protocol_max: 2, ..peer(N1, 1, 78) }), Err(mismatch));
+        assert_eq!(checked(&Hello { protocol_max: 2, ..peer(N1, 1, 78) }), Err(mismatch));
         let no_shard = HandshakeRefusal::NoSuchShard { shard: 2, shards: 2 };
-        assert_eq!(judged(&peer(N1, 2, 78)), Err(no_shard));
+        assert_eq!(checked(&peer(N1, 2, 78)), Err(no_shard));
     }
 
     #[test]
     fn a_client_needs_no_ring_and_may_take_any_cluster() {
         let client = Hello { cluster: None, dialled: None, ..hello(Role::Client {}) };
-        assert_eq!(host().judge(&client, SessionId(3)).map(|welcome| welcome.node), Ok(N2));
+        assert_eq!(host().check_hello(&client, SessionId(3)).map(|welcome| welcome.node), Ok(N2));
     }
 
     #[test]
@@ -235,7 +225,7 @@ mod tests {
         );
         assert_eq!(
             refusal(&Hello { dialled: Some(N1), ..peer(N1, 0, 77) }),
-            "node 00000001 was called and node 00000002 answers; check addr of both in the config"
+            "dialled node 00000001, reached node 00000002; check addr of both in the config"
         );
         assert_eq!(
             refusal(&peer(NodeId(3), 0, 77)),
@@ -248,20 +238,20 @@ mod tests {
         );
         assert_eq!(
             refusal(&peer(N1, 2, 77)),
-            "shard 2 was called and the node has 2; call again with this count"
+            "dialled shard 2, but the node has 2; reconnect with this count"
         );
     }
 
     #[test]
     fn a_node_that_calls_itself_is_refused() {
         let refused = HandshakeRefusal::NodeUnknown { ours: N2, theirs: N2 };
-        assert_eq!(host().judge(&peer(N2, 0, 77), SessionId(1)), Err(refused));
+        assert_eq!(host().check_hello(&peer(N2, 0, 77), SessionId(1)), Err(refused));
     }
 
     #[test]
     fn a_welcome_from_somebody_else_is_not_accepted() {
         let hello = peer(N1, 0, 77);
-        let welcome = host().judge(&hello, SessionId(1)).unwrap();
+        let welcome = host().check_hello(&hello, SessionId(1)).unwrap();
         assert_eq!(hello.accept(welcome.clone()), Ok(welcome.clone()));
         let wrong = Welcome { node: NodeId(3), ..welcome.clone() };
         assert_eq!(hello.accept(wrong), Err(HandshakeRefusal::WrongNode { dialled: N2, answers: NodeId(3) }));
