@@ -1,6 +1,6 @@
 //! Every message and request is accounted for.
 //!
-//! Network: sent + duplicated = delivered + dropped + under way. One life of a node: requests taken = answered + under
+//! Network: sent + duplicated = delivered + dropped + under way. One incarnation of a node: requests taken = answered + under
 //! way. A difference is a bug of the node or of the simulator, and may hide others.
 
 use super::verdict::{Findings, Invariant, Verdict};

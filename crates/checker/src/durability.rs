@@ -7,7 +7,7 @@
 //! - the last reads that overlap with it return it, or something newer. Only disks that were lost before a read ended
 //!   count for that read.
 //!
-//! Each acknowledged write has a [`Fate`], as Jepsen's set-full checker has for elements; the report counts them.
+//! Each acknowledged write has a [`Survival`], as Jepsen's set-full checker has for elements; the report counts them.
 //!
 //! Source: Jepsen checker/set-full.
 
@@ -29,9 +29,9 @@ pub(super) fn check(findings: &mut Findings, register: &Register<'_>) {
         let (Some(version), Some(ack)) = (write.version(), write.first_ack()) else { continue };
         let lost_disks = register.losses.count_between(write.begun, Mono(u64::MAX));
         let needed = ack.required.saturating_sub(lost_disks);
-        let fate = reads.fate(register, write);
+        let survival = reads.survival(register, write);
         let check_copies = needed > 0 && !copies.is_empty();
-        if fate == Fate::NeverRead && !check_copies {
+        if survival == Survival::NeverRead && !check_copies {
             continue;
         }
         findings.checked(1);
@@ -43,7 +43,7 @@ pub(super) fn check(findings: &mut Findings, register: &Register<'_>) {
             });
             break;
         }
-        if let Fate::Lost { by } = fate {
+        if let Survival::Lost { by } = survival {
             findings.violation(Some(register.key), &[write.op, by], || {
                 let (id, by) = (register.id(write.op), register.id(by));
                 format!(
@@ -64,7 +64,7 @@ pub(super) fn newest_first<'a, 'b>(register: &'b Register<'a>) -> Vec<&'b Write<
 
 /// What became of an acknowledged write, as far as reads show it. *It* is the write or a newer one.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(super) enum Fate {
+pub(super) enum Survival {
     /// All reads that must return it do.
     Kept,
     /// The last read that must return it does not.
@@ -112,9 +112,9 @@ impl ReadIndex {
         ReadIndex { by_losses: by_losses.into_iter().map(by_required).collect() }
     }
 
-    pub(super) fn fate(&self, register: &Register<'_>, write: &Write<'_>) -> Fate {
+    pub(super) fn survival(&self, register: &Register<'_>, write: &Write<'_>) -> Survival {
         let (Some(version), Some(Ack { at, required })) = (write.version(), write.first_ack()) else {
-            return Fate::NeverRead;
+            return Survival::NeverRead;
         };
         let after = |read: Option<(Mono, usize)>| read.filter(|(begun, _)| *begun > at);
         let (mut missed, mut returned) = (None, None);
@@ -128,12 +128,12 @@ impl ReadIndex {
             returned = returned.max(after(reads.last_from[index]));
         }
         match (missed, returned) {
-            (None, None) => Fate::NeverRead,
-            (None, Some(_)) => Fate::Kept,
+            (None, None) => Survival::NeverRead,
+            (None, Some(_)) => Survival::Kept,
             (Some((missed, by)), returned) if returned.is_none_or(|(returned, _)| returned <= missed) => {
-                Fate::Lost { by }
+                Survival::Lost { by }
             }
-            (Some((missed, _)), _) => Fate::Stale { for_ns: missed.0 - at.0 },
+            (Some((missed, _)), _) => Survival::Stale { for_ns: missed.0 - at.0 },
         }
     }
 }

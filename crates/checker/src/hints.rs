@@ -1,7 +1,7 @@
 //! No hint disappears.
 //!
-//! For each life of a node: hints found at its start and taken since = delivered + expired + dropped + left. The next
-//! life finds at least the hints that were durable at the end of this one, unless the disk was lost in between. It may
+//! For each incarnation of a node: hints found at its start and taken since = delivered + expired + dropped + left. The next
+//! incarnation finds at least the hints that were durable at the end of this one, unless the disk was lost in between. It may
 //! find more: hints that were written but not synced, and hints whose delivery was not recorded durably.
 //!
 //! Source: CASSANDRA-14309, scylla 77a934e5b9 (hints deleted before they could be replayed).
@@ -30,9 +30,10 @@ pub(super) fn check(history: &History, losses: &DiskLosses) -> Verdict {
             findings.violation(None, &[], || format!("{node}: {durable} hints durable, but {left} left"));
         }
         let before = last.insert(counts.node, counts);
-        let Some(before) = before.filter(|before| is_next_life(before.life, counts.life)) else { continue };
-        let between = (Mono(before.at_ns), Mono(counts.at_ns));
-        if *found < before.durable && !losses.of_node(counts.node, between) {
+        let Some(before) = before.filter(|before| is_next_incarnation(before.life, counts.life)) else {
+            continue;
+        };
+        if *found < before.durable && !losses.of_node(counts.node, Mono(before.at_ns), Mono(counts.at_ns)) {
             findings.violation(None, &[], || {
                 format!(
                     "{node}: {} hints were durable when it stopped, {found} after its start",
@@ -44,6 +45,6 @@ pub(super) fn check(history: &History, losses: &DiskLosses) -> Verdict {
     findings.verdict()
 }
 
-fn is_next_life(before: Option<u64>, life: Option<u64>) -> bool {
-    before.zip(life).is_none_or(|(before, life)| before + 1 == life)
+fn is_next_incarnation(before: Option<u64>, next: Option<u64>) -> bool {
+    before.zip(next).is_none_or(|(before, next)| before + 1 == next)
 }

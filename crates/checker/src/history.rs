@@ -31,7 +31,8 @@ pub use event::{
 };
 pub use memory::{Answer, History, KeyName, KeyNumber, Observed, Op, OpKind, ReplicaCopy};
 pub use outcome::{Entry, Outcome, StoredRecord};
-pub use promise::{Promise, ReadRepairPolicy, Sessions, Sync};
+pub use promise::{Promise, Sessions, Sync};
+pub use quorate_types::ReadRepairPolicy;
 pub use reader::{Limits, Reader, read};
 pub use value::Value;
 pub use writer::Writer;

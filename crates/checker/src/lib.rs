@@ -23,6 +23,8 @@
 //! Each invariant has a module with its definition and source. Most are checked key by key, the others on the whole
 //! history.
 //!
+//! This crate is internal to Quorate: its API may change in any release. The format of histories is stable.
+//!
 //! # Guaranteed
 //! - No false positives: a violation follows from the history and the promise alone. A write that was not refused may
 //!   take effect at any later time or never; a lost disk takes its copies with it.

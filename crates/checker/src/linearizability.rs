@@ -76,7 +76,7 @@ pub(super) fn check(findings: &mut Findings, register: &Register<'_>, budget: &m
     let is_small = ops.all.len() <= budget.cross_check_ops_max;
     let needs_values = ops.is_ambiguous || (ops.has_unknown_reads && is_small);
     if needs_values && found.is_none() && register.history.header().initial != Initial::Unknown {
-        search_values(findings, register, (budget, until));
+        search_values(findings, register, budget, until);
     }
     if is_small && !ops.is_ambiguous {
         let expected = if found.is_none() { Decision::Linearizable } else { Decision::NotLinearizable };
@@ -87,11 +87,7 @@ pub(super) fn check(findings: &mut Findings, register: &Register<'_>, budget: &m
     }
 }
 
-fn search_values(
-    findings: &mut Findings,
-    register: &Register<'_>,
-    (budget, until): (&mut SearchBudget, Mono),
-) {
+fn search_values(findings: &mut Findings, register: &Register<'_>, budget: &mut SearchBudget, until: Mono) {
     match budget.search(&ops_by_value(register, until)) {
         Decision::Linearizable => {}
         Decision::NotLinearizable => findings.violation(Some(register.key), &[], || {
@@ -134,7 +130,7 @@ impl Ops {
             let is_known = versions.contains(read.version);
             let number = versions.number(read.version);
             if !is_known {
-                ops.add_unversioned_write(register, &unversioned, (read, number));
+                ops.add_unversioned_write(register, &unversioned, read, number);
             }
             let (begun, ended) = (read.begun.0, Some(read.ended.0));
             ops.push(read.op, RegisterOp { begun, ended, action: Action::Read(number) });
@@ -153,7 +149,8 @@ impl Ops {
         &mut self,
         register: &Register<'_>,
         unversioned: &[&Write<'_>],
-        (read, number): (&Read<'_>, u32),
+        read: &Read<'_>,
+        number: u32,
     ) {
         let is_hidden = read.record.is_none() && read.kind != ReadKind::Tombstone;
         let begun_by_then = &unversioned[..unversioned.partition_point(|write| write.begun <= read.ended)];

@@ -48,7 +48,7 @@ impl DiskLosses {
     }
 
     /// Whether `node` lost its disk from `begun` to `end`, both included.
-    pub(super) fn of_node(&self, node: NodeId, (begun, end): (Mono, Mono)) -> bool {
+    pub(super) fn of_node(&self, node: NodeId, begun: Mono, end: Mono) -> bool {
         self.0.iter().any(|(at, lost)| *lost == node && (begun..=end).contains(at))
     }
 

@@ -196,7 +196,7 @@ impl<'a> Register<'a> {
                 Location::Op(at) => register.add_op(at as usize, &history.ops()[at as usize]),
                 Location::Entry(at, answer, entry) => {
                     let op = &history.ops()[at as usize];
-                    register.add_entry((at as usize, op), &op.answers[answer as usize], entry as usize);
+                    register.add_entry(at as usize, &op.answers[answer as usize], entry as usize);
                 }
                 Location::Copy(at) => register.copies.push(&history.copies()[at as usize]),
             }
@@ -266,22 +266,25 @@ impl<'a> Register<'a> {
                 Outcome::NotFound { expired } => (*expired, None, ReadKind::Get),
                 _ => continue,
             };
-            self.add_read((at, op), answer, (version, record, kind));
+            self.add_read(at, answer, version, record, kind);
         }
     }
 
-    fn add_entry(&mut self, op: (usize, &'a Op), answer: &'a Answer, entry: usize) {
+    fn add_entry(&mut self, at: usize, answer: &'a Answer, entry: usize) {
         let Outcome::Scanned { entries } = &answer.outcome else { return };
         let record = &entries[entry].record;
-        self.add_read(op, answer, (Some(record.version), Some(record), ReadKind::Scan));
+        self.add_read(at, answer, Some(record.version), Some(record), ReadKind::Scan);
     }
 
     fn add_read(
         &mut self,
-        (at, op): (usize, &Op),
+        at: usize,
         answer: &Answer,
-        (version, record, kind): (Option<Version>, Option<&'a StoredRecord>, ReadKind),
+        version: Option<Version>,
+        record: Option<&'a StoredRecord>,
+        kind: ReadKind,
     ) {
+        let op = &self.history.ops()[at];
         let Some(required) = self.promise.required(op.level) else { return };
         let (begun, ended, level) = (op.begun, answer.at, op.level);
         self.reads.push(Read { op: at, begun, ended, level, required, version, purged: None, record, kind });

@@ -20,7 +20,7 @@ pub(super) fn check(findings: &mut Findings, register: &Register<'_>) {
         findings.checked(1);
         let Some(before) = last.insert(copy.node, copy) else { continue };
         let Some(record) = &before.record else { continue };
-        if register.losses.of_node(copy.node, (before.at, copy.at)) || register.may_be_purged(record, copy) {
+        if register.losses.of_node(copy.node, before.at, copy.at) || register.may_be_purged(record, copy) {
             continue;
         }
         if let Some(what) = regression(record, copy.record.as_ref()) {

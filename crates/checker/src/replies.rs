@@ -70,12 +70,12 @@ fn fits(op: &Op, outcome: &Outcome) -> bool {
 
 fn must_be_answered(history: &History, op: &Op) -> bool {
     let (Some(drained), Some(node)) = (history.observed().drained, op.coordinator) else { return false };
-    op.begun < drained && !has_stopped(history, node, (op.begun, drained))
+    op.begun < drained && !has_stopped(history, node, op.begun, drained)
 }
 
 /// Whether requests to `node` may have been lost from `from` on and before `to`. The end is excluded: a simulated node
 /// may be stopped after the *drained* event at the same virtual time.
-fn has_stopped(history: &History, node: NodeId, (from, to): (Mono, Mono)) -> bool {
+fn has_stopped(history: &History, node: NodeId, from: Mono, to: Mono) -> bool {
     let mut events = history.observed().nodes.iter().filter(|event| event.node == node);
     events.any(|event| event.what.loses_requests() && (from..to).contains(&Mono(event.at_ns)))
 }

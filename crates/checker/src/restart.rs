@@ -17,7 +17,7 @@ pub(super) fn check(history: &History, losses: &DiskLosses) -> Verdict {
     for state in &history.observed().states {
         let before = last.insert(state.node, state);
         let (Some(before), StateTime::AfterStart) = (before, state.moment) else { continue };
-        if losses.of_node(state.node, (Mono(before.at_ns), Mono(state.at_ns))) {
+        if losses.of_node(state.node, Mono(before.at_ns), Mono(state.at_ns)) {
             continue;
         }
         findings.checked(1);

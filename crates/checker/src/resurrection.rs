@@ -49,7 +49,7 @@ fn check_copies(findings: &mut Findings, register: &Register<'_>) {
             }
         } else if let Some((at, version)) = before
             && record.version < version
-            && !register.losses.of_node(copy.node, (at, copy.at))
+            && !register.losses.of_node(copy.node, at, copy.at)
         {
             findings.violation(Some(register.key), &[], || {
                 let node = register.history.node_name(copy.node);

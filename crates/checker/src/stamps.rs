@@ -44,7 +44,7 @@ impl Stamps {
             }
         }
         for (node, stamps) in by_node {
-            if register.all_losses.of_node(node, (Mono(0), Mono(u64::MAX))) {
+            if register.all_losses.of_node(node, Mono(0), Mono(u64::MAX)) {
                 findings.note("versions of nodes that lost their disk are not checked");
             } else {
                 check_key(findings, register, &stamps);

@@ -5,7 +5,7 @@ use std::collections::BTreeMap;
 use quorate_types::Version;
 use serde::Serialize;
 
-use super::durability::{Fate, ReadIndex, newest_first};
+use super::durability::{ReadIndex, Survival, newest_first};
 use super::freshness::acknowledged;
 use super::register::Register;
 use crate::history::{History, OpKind};
@@ -87,18 +87,18 @@ impl Statistics {
         for write in newest_first(register).into_iter().filter(|write| write.first_ack().is_some()) {
             let writes = &mut self.writes;
             writes.acknowledged += 1;
-            match reads.fate(register, write) {
-                Fate::Kept => writes.kept += 1,
-                Fate::Lost { .. } if is_lost => writes.overshadowed += 1,
-                Fate::Lost { .. } => {
+            match reads.survival(register, write) {
+                Survival::Kept => writes.kept += 1,
+                Survival::Lost { .. } if is_lost => writes.overshadowed += 1,
+                Survival::Lost { .. } => {
                     writes.lost += 1;
                     is_lost = true;
                 }
-                Fate::Stale { for_ns } => {
+                Survival::Stale { for_ns } => {
                     writes.stale += 1;
                     writes.stale_for_max_ns = writes.stale_for_max_ns.max(for_ns);
                 }
-                Fate::NeverRead => writes.never_read += 1,
+                Survival::NeverRead => writes.never_read += 1,
             }
         }
     }

@@ -27,13 +27,13 @@ pub(super) fn table(history: &History, key: KeyNumber, marked: &[usize]) -> Stri
     }
     rows.extend(history.copies().iter().filter(|copy| copy.key == key).map(|copy| {
         let what = if copy.time == CopyTime::Final { "copy at the end" } else { "copy" };
-        node_row(history, (copy.at.0, copy.node), what, record_text(copy.record.as_ref()))
+        node_row(history, copy.at.0, copy.node, what, record_text(copy.record.as_ref()))
     }));
     let times = || rows.iter().map(|(at, _)| *at);
     let span = times().min().unwrap_or(0)..=times().max().unwrap_or(0);
     let events = history.observed().nodes.iter().filter(|event| span.contains(&event.at_ns));
     rows.extend(
-        events.map(|event| node_row(history, (event.at_ns, event.node), event.what.name(), String::new())),
+        events.map(|event| node_row(history, event.at_ns, event.node, event.what.name(), String::new())),
     );
     rows.sort_by_key(|(at, _)| *at);
     shorten(&rows)
@@ -121,7 +121,7 @@ fn record_text(record: Option<&StoredRecord>) -> String {
 }
 
 /// Something at a node that is no operation.
-fn node_row(history: &History, (at, node): (u64, NodeId), what: &str, result: String) -> Row {
+fn node_row(history: &History, at: u64, node: NodeId, what: &str, result: String) -> Row {
     let none = String::new;
     (at, [none(), ms(at), none(), none(), none(), history.node_name(node), what.to_owned(), result])
 }

@@ -52,7 +52,6 @@ pub enum Initial {
 pub struct NodeName {
     #[serde(with = "text")]
     pub node: NodeId,
-    /// Its name.
     pub name: String,
 }
 
@@ -74,13 +73,13 @@ pub enum Event {
     Bucket(BucketDigests),
     /// Everything that a node holds, at a stop or start.
     State(NodeState),
-    /// The hints of one life of a node.
+    /// The hints of one incarnation of a node.
     Hints(HintCounts),
     /// The largest depth of a queue.
     Queue(QueueDepth),
     /// The messages of the network.
     Network(NetworkCounts),
-    /// The requests of one life of a node.
+    /// The requests of one incarnation of a node.
     Requests(RequestCounts),
     /// How often a rare event happened.
     Sometimes(Counter),
@@ -105,7 +104,6 @@ pub struct Invoke {
     pub session: Option<u64>,
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub keyspace: Option<String>,
-    /// The consistency level.
     #[serde(with = "text")]
     pub level: Level,
     /// The node that received the request.
@@ -114,7 +112,6 @@ pub struct Invoke {
     /// The operation that this one retries with the same version: both are one write.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub retry_of: Option<u64>,
-    /// The request.
     pub ask: Request,
 }
 
@@ -158,7 +155,6 @@ pub struct Complete {
     /// The coordinator, if it is not the node that received the request.
     #[serde(default, with = "text::option", skip_serializing_if = "Option::is_none")]
     pub coordinator: Option<NodeId>,
-    /// The answer.
     pub outcome: Outcome,
 }
 
@@ -301,20 +297,20 @@ pub enum StateTime {
     AfterStart,
 }
 
-/// The hints of one life of a node: found + taken = delivered + expired + dropped + left.
+/// The hints of one incarnation of a node: found + taken = delivered + expired + dropped + left.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(deny_unknown_fields)]
 pub struct HintCounts {
-    /// The end of this life, or of the run.
+    /// The end of this incarnation, or of the run.
     pub at_ns: u64,
     /// The node that stores the hints.
     #[serde(with = "text")]
     pub node: NodeId,
-    /// The number of this life: the next one finds the hints that were durable in this one. `None`: each follows the
+    /// The number of this incarnation: the next one finds the hints that were durable in this one. `None`: each follows the
     /// one before it in the history.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub life: Option<u64>,
-    /// Hints on disk when this life began.
+    /// Hints on disk when this incarnation began.
     pub found: u64,
     /// Hints stored since.
     pub taken: u64,
@@ -351,11 +347,9 @@ pub struct QueueDepth {
 #[serde(deny_unknown_fields)]
 pub struct NetworkCounts {
     pub at_ns: u64,
-    /// Messages sent.
     pub sent: u64,
     /// Copies that the network made.
     pub duplicated: u64,
-    /// Messages delivered.
     pub delivered: u64,
     /// Messages lost.
     pub dropped: u64,
@@ -365,7 +359,7 @@ pub struct NetworkCounts {
     pub reordered: u64,
 }
 
-/// The requests of one life of a node: taken = answered + under way.
+/// The requests of one incarnation of a node: taken = answered + under way.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(deny_unknown_fields)]
 pub struct RequestCounts {

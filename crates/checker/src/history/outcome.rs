@@ -153,37 +153,28 @@ impl Outcome {
 
 impl From<&WriteOutcome> for Outcome {
     fn from(outcome: &WriteOutcome) -> Outcome {
-        match outcome {
-            WriteOutcome::Written { version, expires_at_ms, acked, required } => Outcome::Written {
-                version: *version,
-                expires_at_ms: *expires_at_ms,
-                acked: *acked,
-                required: *required,
-            },
-            WriteOutcome::Unavailable { required, alive } => {
-                Outcome::Unavailable { required: *required, alive: *alive }
+        match *outcome {
+            WriteOutcome::Written { version, expires_at_ms, acked, required } => {
+                Outcome::Written { version, expires_at_ms, acked, required }
             }
+            WriteOutcome::Unavailable { required, alive } => Outcome::Unavailable { required, alive },
             WriteOutcome::Indeterminate { acked, required, version, .. } => {
-                Outcome::Indeterminate { acked: *acked, required: *required, version: *version }
+                Outcome::Indeterminate { acked, required, version }
             }
-            WriteOutcome::Rejected { reason } => Outcome::Rejected { reason: reason.to_string() },
+            WriteOutcome::Rejected { ref reason } => Outcome::Rejected { reason: reason.to_string() },
         }
     }
 }
 
 impl From<&ReadOutcome> for Outcome {
     fn from(outcome: &ReadOutcome) -> Outcome {
-        match outcome {
-            ReadOutcome::Found { record } => Outcome::Found(record.into()),
-            ReadOutcome::Deleted { version } => Outcome::Deleted { version: *version },
-            ReadOutcome::NotFound { expired } => Outcome::NotFound { expired: *expired },
-            ReadOutcome::Unavailable { required, alive } => {
-                Outcome::Unavailable { required: *required, alive: *alive }
-            }
-            ReadOutcome::TimedOut { answered, required } => {
-                Outcome::TimedOut { answered: *answered, required: *required }
-            }
-            ReadOutcome::Rejected { reason } => Outcome::Rejected { reason: reason.to_string() },
+        match *outcome {
+            ReadOutcome::Found { ref record } => Outcome::Found(record.into()),
+            ReadOutcome::Deleted { version } => Outcome::Deleted { version },
+            ReadOutcome::NotFound { expired } => Outcome::NotFound { expired },
+            ReadOutcome::Unavailable { required, alive } => Outcome::Unavailable { required, alive },
+            ReadOutcome::TimedOut { answered, required } => Outcome::TimedOut { answered, required },
+            ReadOutcome::Rejected { ref reason } => Outcome::Rejected { reason: reason.to_string() },
         }
     }
 }

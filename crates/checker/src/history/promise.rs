@@ -1,6 +1,6 @@
 //! What a keyspace promises: what a history is checked against.
 
-use quorate_types::Level;
+use quorate_types::{Level, ReadRepairPolicy};
 use serde::{Deserialize, Serialize};
 
 use super::text;
@@ -25,18 +25,6 @@ pub struct Promise {
     /// Whether acknowledged writes are on disk.
     #[serde(default, skip_serializing_if = "text::is_default")]
     pub sync: Sync,
-}
-
-/// What a read does about stale replicas.
-#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
-#[serde(rename_all = "snake_case")]
-pub enum ReadRepairPolicy {
-    /// It updates them before it answers.
-    Blocking,
-    /// It updates them after it has answered.
-    Background,
-    /// Nothing.
-    Off,
 }
 
 /// What sessions are promised.

@@ -37,11 +37,8 @@ pub(super) struct FirstLine<H> {
 /// Reads a history event by event. Memory: one line.
 #[derive(Debug)]
 pub struct Reader<R> {
-    from: R,
-    limits: Limits,
+    lines: Lines<R>,
     header: Header,
-    line: u64,
-    buffer: Vec<u8>,
     torn: bool,
 }
 
@@ -59,19 +56,14 @@ impl<R: BufRead> Reader<R> {
         let first: FirstLine<serde_json::Value> =
             serde_json::from_slice(&lines.buffer).map_err(|error| HistoryError::NotAHistory(error.into()))?;
         // Check the version first, because another version may have other fields.
-        match first.history.get("version").and_then(serde_json::Value::as_u64) {
-            Some(version) if version != u64::from(FORMAT_VERSION) => {
-                return Err(HistoryError::VersionUnknown {
-                    found: u32::try_from(version).unwrap_or(u32::MAX),
-                });
-            }
-            _ => {}
+        let version = first.history.get("version").and_then(serde_json::Value::as_u64);
+        if let Some(other) = version.filter(|version| *version != u64::from(FORMAT_VERSION)) {
+            return Err(HistoryError::VersionUnknown { found: u32::try_from(other).unwrap_or(u32::MAX) });
         }
         let header: Header =
             serde_json::from_value(first.history).map_err(|error| HistoryError::NotAHistory(error.into()))?;
         check_promises(&header)?;
-        let Lines { from, line, buffer, .. } = lines;
-        Ok(Reader { from, limits, header, line, buffer, torn: false })
+        Ok(Reader { lines, header, torn: false })
     }
 
     /// The first line.
@@ -81,7 +73,7 @@ impl<R: BufRead> Reader<R> {
 
     /// The number of the last line that was read, from 1.
     pub fn line(&self) -> u64 {
-        self.line
+        self.lines.line
     }
 
     /// Whether the last line is incomplete and was ignored: its recorder was stopped.
@@ -92,24 +84,22 @@ impl<R: BufRead> Reader<R> {
     /// The next event; `None` at the end. Empty lines are skipped.
     pub fn next_event(&mut self) -> Result<Option<Event>, HistoryError> {
         loop {
-            let bytes_max = self.limits.line_bytes_max;
-            let buffer = std::mem::take(&mut self.buffer);
-            let mut lines = Lines { from: &mut self.from, line: self.line, buffer, bytes_max };
-            let ended = lines.next()?;
-            (self.line, self.buffer) = (lines.line, lines.buffer);
-            if self.buffer.is_empty() {
+            let ended = self.lines.next()?;
+            if self.lines.buffer.is_empty() {
                 return Ok(None);
             }
-            if self.buffer.trim_ascii().is_empty() {
+            if self.lines.buffer.trim_ascii().is_empty() {
                 continue;
             }
-            return match (serde_json::from_slice(&self.buffer), ended) {
+            return match (serde_json::from_slice(&self.lines.buffer), ended) {
                 (Ok(event), _) => Ok(Some(event)),
                 (Err(error), false) if error.is_eof() => {
                     self.torn = true;
                     Ok(None)
                 }
-                (Err(error), _) => Err(HistoryError::Malformed { line: self.line, source: error.into() }),
+                (Err(error), _) => {
+                    Err(HistoryError::Malformed { line: self.lines.line, source: error.into() })
+                }
             };
         }
     }
@@ -137,6 +127,7 @@ fn check_promises(header: &Header) -> Result<(), HistoryError> {
     bad.map_or(Ok(()), |promise| Err(refused(&promise.name, promise.n)))
 }
 
+#[derive(Debug)]
 struct Lines<R> {
     from: R,
     line: u64,

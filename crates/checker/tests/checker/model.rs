@@ -217,10 +217,10 @@ impl Model {
             1 | 2 => Level::Quorum,
             _ => Level::All,
         };
-        self.launch((id, client), ask, level, None);
+        self.launch(id, client, ask, level, None);
     }
 
-    fn launch(&mut self, (id, client): (u64, u64), ask: Request, level: Level, retry: Option<(u64, &Task)>) {
+    fn launch(&mut self, id: u64, client: u64, ask: Request, level: Level, retry: Option<(u64, &Task)>) {
         let coordinator = self.below(N as u64) as usize;
         let expires = matches!(ask, Request::Put { expires: true, .. });
         let fresh = expires.then(|| self.now / MS + self.below(80));
@@ -436,7 +436,7 @@ impl Model {
             self.now += 1;
             self.next_op += 1;
             let first = self.tasks[&op].clone();
-            self.launch((self.next_op, client), ask, level, Some((op, &first)));
+            self.launch(self.next_op, client, ask, level, Some((op, &first)));
             return;
         }
         self.later(self.delay_max, Step::Next(client));
