@@ -203,11 +203,11 @@ impl Cluster {
     pub fn converged(&self) -> bool {
         self.replicas.iter().all(SimReplica::is_up)
             && self.spec.keyspaces.iter().all(|space| {
-                (0..PARTITIONS as u16).map(PartitionId).all(|at| self.agrees((space.id(), space.n), at))
+                (0..PARTITIONS as u16).map(PartitionId).all(|at| self.agrees(space.id(), space.n, at))
             })
     }
 
-    fn agrees(&self, (keyspace, n): (KeyspaceId, usize), partition: PartitionId) -> bool {
+    fn agrees(&self, keyspace: KeyspaceId, n: usize, partition: PartitionId) -> bool {
         let owners = self.ring.replicas(partition, n);
         let mut digests =
             owners.iter().flat_map(|id| self.replicas[self.number_of(*id) - 1].digests(keyspace, partition));
@@ -304,24 +304,24 @@ impl Cluster {
             .flat_map(|k| self.replicas[k - 1].shards_due(now).map(move |shard| (k, shard)))
             .collect();
         let (k, shard) = due[self.kernel.choose(due.len())];
-        self.run_tick(k, self.replicas[k - 1].life, shard);
+        self.run_tick(k, self.replicas[k - 1].incarnation, shard);
     }
 
     fn run_task(&mut self, action: Task) {
         match action {
             Task::Nothing => {}
-            Task::Tick { k, life, shard } => self.run_tick(k, life, shard),
+            Task::Tick { k, incarnation, shard } => self.run_tick(k, incarnation, shard),
             Task::Dial { from, to } => self.dial(from, to),
-            Task::Synced { k, life } => self.log_synced(k, life),
-            Task::Checkpoint { k, life } => self.continue_checkpoint(k, life),
-            Task::SaveTopology { k, life } => self.save_topology(k, life),
-            Task::HintsSynced { k, life, target } => self.sync_hints(k, life, target),
+            Task::Synced { k, incarnation } => self.log_synced(k, incarnation),
+            Task::Checkpoint { k, incarnation } => self.continue_checkpoint(k, incarnation),
+            Task::SaveTopology { k, incarnation } => self.save_topology(k, incarnation),
+            Task::HintsSynced { k, incarnation, target } => self.sync_hints(k, incarnation, target),
             Task::CloseHalfOpen { link } => self.close_half_open(link),
         }
     }
 
     /// Adds an event to the trace.
-    fn record(&mut self, (node, shard): (usize, usize), what: &'static str, detail: [u64; 2]) {
+    fn record(&mut self, node: usize, shard: usize, what: &'static str, detail: [u64; 2]) {
         let at = self.kernel.now();
         self.kernel.trace.add(TraceEvent { at, node, shard, what, detail });
     }

@@ -7,36 +7,18 @@ use serde::{Deserialize, Serialize};
 /// A set of cut links between nodes, which are numbered from 1.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "snake_case", deny_unknown_fields)]
+#[allow(missing_docs, reason = "all fields are node numbers")]
 pub enum Cut {
-    /// Everything that one node sends to another is lost, but not in the other direction.
-    OneWay {
-        /// The sender.
-        from: usize,
-        /// The receiver.
-        to: usize,
-    },
+    /// Everything that `from` sends to `to` is lost, but not in the other direction.
+    OneWay { from: usize, to: usize },
     /// Two nodes can't reach each other, but all others reach both.
-    Partial {
-        /// A node.
-        a: usize,
-        /// The other node.
-        b: usize,
-    },
-    /// Some nodes are cut off from the others.
-    Sides {
-        /// These nodes.
-        side: Vec<usize>,
-    },
-    /// Everything that some nodes send to the others is lost, but not in the other direction.
-    Mute {
-        /// These nodes.
-        side: Vec<usize>,
-    },
-    /// The nodes are in two halves, and only one node reaches both.
-    Bridge {
-        /// That node.
-        over: usize,
-    },
+    Partial { a: usize, b: usize },
+    /// The nodes of `side` are cut off from the others.
+    Sides { side: Vec<usize> },
+    /// Everything that the nodes of `side` send to the others is lost, but not in the other direction.
+    Mute { side: Vec<usize> },
+    /// The nodes are in two halves, and only `over` reaches both.
+    Bridge { over: usize },
     /// Each node reaches only its neighbours on a ring: a majority, but each another one.
     Ring,
 }

@@ -38,16 +38,9 @@ impl<W: Write> EventWriter<W> {
     /// # Errors
     /// The first error since the beginning. The file is then incomplete.
     pub fn finish(mut self, report: &Report) -> io::Result<()> {
-        let violations: Vec<Value> = report
-            .violations
-            .iter()
-            .map(
-                |violation| json!({ "about": violation.about, "key": violation.key, "what": violation.what }),
-            )
-            .collect();
         let hash = format!("{:016x}", report.trace.hash());
         self.line(&json!({ "end": {
-            "simulated_ns": report.simulated.as_nanos() as u64, "trace_hash": hash, "violations": violations,
+            "simulated_ns": report.simulated.as_nanos() as u64, "trace_hash": hash, "violations": report.violations,
         } }));
         match self.failed {
             Some(error) => Err(error),
@@ -98,7 +91,7 @@ mod tests {
     use crate::run::run_observed;
 
     /// The lines of a run with these faults, that say something of faults: their one field beside the time.
-    fn told(faults: &str) -> Vec<String> {
+    fn fault_lines(faults: &str) -> Vec<String> {
         let plan = Plan::parse(&format!("seed = 1\nrun_ms = 1000\n{faults}")).unwrap();
         let mut bytes = Vec::new();
         let mut writer = EventWriter::new(&mut bytes, &plan);
@@ -118,7 +111,7 @@ mod tests {
     }
 
     #[test]
-    fn whatever_lasts_has_an_end_and_peace_a_beginning() {
+    fn the_end_of_each_lasting_fault_and_the_start_of_quiescence_are_written() {
         let faults = [
             "{ cut = { ways = { one_way = { from = 1, to = 2 } }, ms = 100 } }",
             "{ clog = { from = 2, to = 3, ms = 200 } }",
@@ -131,7 +124,7 @@ mod tests {
         let steps =
             faults.map(|fault| format!("[[step]]\nat_ms = 10\ndo = {{ fault = {fault} }}\n")).concat();
         assert_eq!(
-            told(&steps),
+            fault_lines(&steps),
             [
                 r#"10 ways {"cut":true,"ways":[[1,2]]}"#,
                 r#"110 ways {"cut":false,"ways":[[1,2]]}"#,
@@ -150,7 +143,7 @@ mod tests {
     fn a_cut_that_flaps_says_each_time_which_ways_are_cut_and_which_healed() {
         let flap = "{ cut = { ways = { one_way = { from = 1, to = 2 } }, ms = 250, flap_ms = 100 } }";
         let (cut, healed) = (r#"ways {"cut":true,"ways":[[1,2]]}"#, r#"ways {"cut":false,"ways":[[1,2]]}"#);
-        let lines = told(&format!("[[step]]\nat_ms = 0\ndo = {{ fault = {flap} }}\n"));
+        let lines = fault_lines(&format!("[[step]]\nat_ms = 0\ndo = {{ fault = {flap} }}\n"));
         let over = r#"over {"name":"flapping cut","nodes":[1,2]}"#;
         let all = [(0, cut), (100, healed), (200, cut), (300, healed), (300, over), (1000, "peace true")];
         assert_eq!(lines, all.map(|(ms, what)| format!("{ms} {what}")));

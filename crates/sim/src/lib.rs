@@ -24,6 +24,9 @@
 //! What the clients of a run saw is a [`history`] (re-exported from `quorate-checker`), which [`check`] searches for
 //! violations. `kvctl check` does the same for a history from a real cluster.
 //!
+//! Only [`cluster`] and the formats of plans, events and histories are stable. All other modules are internal to Quorate
+//! and may change in any release.
+//!
 //! # Guaranteed
 //! - The same plan gives the same [`kernel::Trace::hash`], in one process and across processes, in debug and release.
 //! - A run uses no real clock, random source, file, socket or thread.

@@ -47,12 +47,6 @@ fn parse(mut words: impl Iterator<Item = String>) -> Result<Args, String> {
 /// The line of one mutant, and whether it was found in every range.
 fn line(mutant: Mutant, args: &Args) -> (String, bool) {
     let searches: Vec<Search> = (0..args.ranges).map(|range| search(mutant, range, args.seeds_max)).collect();
-    let real_bug = searches
-        .iter()
-        .find_map(|search| if let Search::RealBug(seed) = search { Some(*seed) } else { None });
-    if let Some(seed) = real_bug {
-        return (format!("{mutant:<26} seed {seed} fails without any planted bug"), false);
-    }
     let mut seeds: Vec<u64> = Vec::new();
     let mut by = "-";
     for search in &searches {
@@ -61,7 +55,10 @@ fn line(mutant: Mutant, args: &Args) -> (String, bool) {
                 seeds.push(found.seeds);
                 by = &found.by;
             }
-            _ => seeds.push(u64::MAX),
+            Search::Missed => seeds.push(u64::MAX),
+            Search::RealBug(seed) => {
+                return (format!("{mutant:<26} seed {seed} fails without any planted bug"), false);
+            }
         }
     }
     seeds.sort_unstable();

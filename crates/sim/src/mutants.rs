@@ -49,14 +49,6 @@ impl Mutant {
         of_the_cluster.chain(OF_THE_LOG.iter().copied().map(Mutant::Log)).collect()
     }
 
-    /// What it does wrong, in one line.
-    pub fn description(self) -> &'static str {
-        match self {
-            Mutant::Cluster(mutant) => mutant.description(),
-            Mutant::Log(mutant) => mutant.description(),
-        }
-    }
-
     /// Runs `plan` with only this bug.
     pub fn run(self, plan: &Plan) -> Report {
         match self {
@@ -103,19 +95,11 @@ pub fn search(mutant: Mutant, range: u64, seeds_max: u64) -> Search {
         let seed = (range + 1) * RANGE + i;
         let plan = Plan::draw(seed, Shape::default());
         let report = mutant.run(&plan);
-        if report.violations.is_empty() {
-            continue;
-        }
+        let Some(first) = report.violations.first() else { continue };
         if !run(&plan).is_well() {
             return Search::RealBug(seed);
         }
-        return Search::Found(Found { seeds: i + 1, seed, by: describe(&report) });
+        return Search::Found(Found { seeds: i + 1, seed, by: format!("{}: {}", first.about, first.what) });
     }
     Search::Missed
-}
-
-/// The first violation, with its invariant.
-fn describe(report: &Report) -> String {
-    let first = &report.violations[0];
-    format!("{}: {}", first.about, first.what)
 }

@@ -279,8 +279,8 @@ impl Plan {
 /// What is wrong with `text`, for which the parser returned `error`.
 fn syntax_error(text: &str, error: &toml::de::Error) -> String {
     let (_, errors) = DeTable::parse_recoverable(text);
-    let told = errors.iter().map(|error| (error.span().map_or(0, |span| span.start), error.message()));
-    match toml_faults(text, told, &LISTS).first() {
+    let errors = errors.iter().map(|error| (error.span().map_or(0, |span| span.start), error.message()));
+    match toml_faults(text, errors, &LISTS).first() {
         Some(TomlFault { line, column, what }) => format!("line {line}, column {column}: {what}"),
         None => error.to_string(),
     }

@@ -130,7 +130,7 @@ impl<'a> Run<'a> {
         let mut recorder = Recorder::new(&plan, begin);
         if observer.is_some() {
             cluster.record_events();
-            recorder.keep_events();
+            recorder.events = Some(Vec::new());
         }
         Run {
             begin,

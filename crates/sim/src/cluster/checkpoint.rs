@@ -7,7 +7,7 @@ use quorate_store::disk::{CheckpointRun, PartDone, PartWriter};
 use quorate_store::{DiskError, Walk};
 use quorate_types::Timestamp;
 
-use super::replica::{Running, SimReplica};
+use super::replica::Running;
 use super::{Cluster, Task};
 
 /// A checkpoint that is being written.
@@ -55,12 +55,6 @@ impl Running {
     }
 }
 
-impl SimReplica {
-    fn checkpoint_step<R>(&mut self, step: impl FnOnce(&mut Running) -> R) -> R {
-        step(self.running.as_mut().expect("it runs"))
-    }
-}
-
 impl Cluster {
     /// Writes a whole checkpoint of replica `k`, which must run, at once.
     ///
@@ -68,7 +62,7 @@ impl Cluster {
     /// If the disk fails.
     pub fn checkpoint(&mut self, k: usize) {
         let slice_bytes = self.spec.tuning.slice_bytes;
-        let running = self.replicas[k - 1].running.as_mut().expect("it runs");
+        let running = self.replicas[k - 1].running_mut();
         running.begin_checkpoint().expect("a checkpoint begins");
         while !running.write_slice(slice_bytes).expect("a checkpoint is written") {}
     }
@@ -76,38 +70,36 @@ impl Cluster {
     /// Begins a checkpoint of replica `k`, unless one is being written.
     pub fn begin_checkpoint(&mut self, k: usize) {
         let replica = &mut self.replicas[k - 1];
-        let life = replica.life;
+        let incarnation = replica.incarnation;
         if replica.running.as_ref().is_none_or(|running| running.checkpoint.is_some()) {
             return;
         }
-        let begun =
-            replica.with_points(|this| this.checkpoint_step(super::replica::Running::begin_checkpoint));
+        let begun = replica.with_points(|this| this.running_mut().begin_checkpoint());
         replica.crash_now();
         match begun {
-            Some(Ok(())) => self.kernel.at(self.kernel.now(), Task::Checkpoint { k, life }),
+            Some(Ok(())) => self.kernel.at(self.kernel.now(), Task::Checkpoint { k, incarnation }),
             _ => drop(self.detect_power_loss(k)),
         }
     }
 
     /// Writes the next slice. If that fails, the previous checkpoint and the whole log stay.
-    pub(super) fn continue_checkpoint(&mut self, k: usize, life: u64) {
+    pub(super) fn continue_checkpoint(&mut self, k: usize, incarnation: u64) {
         let replica = &mut self.replicas[k - 1];
-        if replica.is_paused() {
+        if replica.paused {
             let at = self.kernel.now() + super::links::REDIAL;
-            return self.kernel.at(at, Task::Checkpoint { k, life });
+            return self.kernel.at(at, Task::Checkpoint { k, incarnation });
         }
-        if !replica.is_up() || replica.life != life {
+        if !replica.is_up() || replica.incarnation != incarnation {
             return;
         }
         let slice_bytes = self.spec.tuning.slice_bytes;
-        let written =
-            replica.with_points(|this| this.checkpoint_step(|running| running.write_slice(slice_bytes)));
+        let written = replica.with_points(|this| this.running_mut().write_slice(slice_bytes));
         replica.crash_now();
         match written {
             Some(Ok(true)) => {}
             Some(Ok(false)) => {
                 let at = self.kernel.now() + Duration::from_micros(self.spec.tuning.slice_us);
-                self.kernel.at(at, Task::Checkpoint { k, life });
+                self.kernel.at(at, Task::Checkpoint { k, incarnation });
             }
             _ => drop(self.detect_power_loss(k)),
         }

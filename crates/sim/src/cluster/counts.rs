@@ -1,4 +1,4 @@
-//! Counts of hints and requests in each life of a replica, and other data for the history.
+//! Counts of hints and requests in each incarnation of a replica, and other data for the history.
 //!
 //! Hints and requests are counted here when they enter and leave the shards. The shards count what they did with them.
 //! The checker compares both, so neither can lose one unnoticed.
@@ -16,7 +16,7 @@ use crate::history::{
     BucketDigests, HintCounts, NetworkCounts, NodeState, QueueDepth, RequestCounts, StateTime,
 };
 
-/// The counts of one life.
+/// The counts of one incarnation.
 #[derive(Clone, Debug, Default)]
 pub(super) struct Counts {
     /// Hints on disk at its start.
@@ -49,7 +49,7 @@ impl Counts {
 }
 
 impl Cluster {
-    /// The hint counts of the present life of replica `k`, which runs. `None` if they are unknown: after a failure of a
+    /// The hint counts of the present incarnation of replica `k`, which runs. `None` if they are unknown: after a failure of a
     /// hint log, during a power cut, and if the disk had stale reads or misdirected writes.
     pub fn hint_counts(&self, k: usize, at_ns: u64) -> Option<HintCounts> {
         let running = self.running(k);
@@ -63,7 +63,7 @@ impl Cluster {
         is_known.then(|| HintCounts {
             at_ns,
             node: node_id(k),
-            life: Some(self.life(k)),
+            life: Some(self.incarnation(k)),
             found,
             taken,
             delivered: count("hints_replayed"),
@@ -74,13 +74,13 @@ impl Cluster {
         })
     }
 
-    /// The request counts of the present life of replica `k`, which runs and has nothing in flight.
+    /// The request counts of the present incarnation of replica `k`, which runs and has nothing in flight.
     pub fn request_counts(&self, k: usize, at_ns: u64) -> RequestCounts {
         let Counts { requests: taken, answered, .. } = self.running(k).counts;
         RequestCounts { at_ns, node: node_id(k), taken, answered, under_way: 0 }
     }
 
-    /// The largest depths of the queues of replica `k` in this life.
+    /// The largest depths of the queues of replica `k` in this incarnation.
     pub fn queue_depths(&self, k: usize, at_ns: u64) -> Vec<QueueDepth> {
         let queues = self.running(k).counts.queues.values();
         let seen = queues.map(|&Queue { limit, depth, bound }| QueueDepth {

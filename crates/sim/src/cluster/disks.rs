@@ -4,7 +4,7 @@
 //!
 //! Invariants:
 //! - a shard learns that a record is durable only after a successful sync;
-//! - after a failed write or sync, the log accepts nothing more, and its shards are told once;
+//! - after a failed write or sync, the log accepts nothing more, and its shards are notified once;
 //! - a process without power has no effects.
 
 use std::time::Duration;
@@ -48,9 +48,9 @@ impl Running {
     fn newly_durable(&mut self, shard: usize) -> Option<u64> {
         let durable = self.wal.durable_lsn();
         let safe = self.outstanding[shard].iter().take_while(|appended| appended.last <= durable).last()?;
-        let news = safe.through > self.reported[shard];
+        let is_new = safe.through > self.reported[shard];
         self.reported[shard] = safe.through;
-        news.then_some(safe.through)
+        is_new.then_some(safe.through)
     }
 
     /// The shard has applied its records up to `through`.
@@ -224,7 +224,7 @@ impl Cluster {
 
     /// Appends the records of a tick. A full log counts as a failed one.
     pub(super) fn append_log(&mut self, k: usize, shard: usize, out: &Effects) {
-        let running = self.replica(k).running.as_mut().expect("it has just had a tick");
+        let running = self.replica(k).running_mut();
         if running.failed || out.log.is_empty() {
             return;
         }
@@ -242,34 +242,36 @@ impl Cluster {
         match running.write_batch() {
             Ok(false) => {}
             Ok(true) => {
-                let (at, life) = (self.sync_ends(k), self.replicas[k - 1].life);
-                self.kernel.at(at, Task::Synced { k, life });
+                let (at, incarnation) = (self.sync_ends(k), self.replicas[k - 1].incarnation);
+                self.kernel.at(at, Task::Synced { k, incarnation });
             }
             Err(_) => self.log_failed(k),
         }
     }
 
-    pub(super) fn log_synced(&mut self, k: usize, life: u64) {
+    pub(super) fn log_synced(&mut self, k: usize, incarnation: u64) {
         let replica = self.replica(k);
-        let Some(running) = replica.running.as_mut().filter(|r| replica.life == life && !r.failed) else {
+        let Some(running) =
+            replica.running.as_mut().filter(|r| replica.incarnation == incarnation && !r.failed)
+        else {
             return;
         };
         let Some(batch) = running.batch.take() else { return };
         let synced = batch.complete();
         let durable = running.wal.durable_lsn();
-        let news: Vec<_> = (0..running.shards.len())
+        let logged: Vec<_> = (0..running.shards.len())
             .filter_map(|shard| Some((shard, running.newly_durable(shard)?)))
             .collect();
-        self.record((k, 0), "synced", [durable.get(), u64::from(synced.is_ok())]);
+        self.record(k, 0, "synced", [durable.get(), u64::from(synced.is_ok())]);
         if self.detect_power_loss(k) {
             return;
         }
-        for (shard, through) in news {
+        for (shard, through) in logged {
             self.feed(k, shard, Event::Logged { through });
         }
         if synced.is_err() {
             self.log_failed(k);
-        } else if !self.replicas[k - 1].is_paused() {
+        } else if !self.replicas[k - 1].paused {
             self.begin_batch(k);
         }
     }
@@ -286,12 +288,12 @@ impl Cluster {
         }
     }
 
-    pub(super) fn sync_hints(&mut self, k: usize, life: u64, target: NodeId) {
+    pub(super) fn sync_hints(&mut self, k: usize, incarnation: u64, target: NodeId) {
         let replica = &mut self.replicas[k - 1];
-        if !replica.is_up() || replica.life != life {
+        if !replica.is_up() || replica.incarnation != incarnation {
             return;
         }
-        let synced = replica.with_points(|this| this.hint_logs().sync());
+        let synced = replica.with_points(|this| this.running_mut().hints.sync());
         replica.crash_now();
         let Some((synced, running)) = synced.zip(replica.running.as_mut()) else {
             self.detect_power_loss(k);
@@ -303,10 +305,7 @@ impl Cluster {
         for append in running.unsynced_hints.iter_mut().filter(|append| failed.contains(&append.target)) {
             append.refused = true;
         }
-        let settled = std::mem::take(&mut running.unsynced_hints);
-        let (of_target, others): (Vec<_>, _) =
-            settled.into_iter().partition(|append| append.target == target);
-        running.unsynced_hints = others;
+        let of_target: Vec<_> = running.unsynced_hints.extract_if(.., |hint| hint.target == target).collect();
         let (backlog, shards) = (running.backlog(target), replica.shards);
         if self.detect_power_loss(k) {
             return;

@@ -27,12 +27,12 @@ impl Cluster {
 
     /// Whether replica `k` is paused.
     pub fn is_paused(&self, k: usize) -> bool {
-        self.replicas[k - 1].is_paused()
+        self.replicas[k - 1].paused
     }
 
     /// The number of starts of replica `k`.
-    pub fn life(&self, k: usize) -> u64 {
-        self.replicas[k - 1].life
+    pub fn incarnation(&self, k: usize) -> u64 {
+        self.replicas[k - 1].incarnation
     }
 
     /// The number of shards of replica `k`, now or at its next start.

@@ -1,7 +1,7 @@
 //! Links between shards of different nodes, one for each pair of dialling and answering shard.
 //!
 //! If a node stops, the other end learns it at once, but after the messages that were sent before. While these are held
-//! back, the link is *half open*, and messages from an earlier life may arrive after the node has started again.
+//! back, the link is *half open*, and messages from an earlier incarnation may arrive after the node has started again.
 
 use std::collections::BTreeMap;
 use std::time::Duration;
@@ -9,7 +9,7 @@ use std::time::Duration;
 use bytes::Bytes;
 use quorate_node::{DialFailure, Direction, Event, LinkId, LinkLoss, LinkPeer};
 use quorate_types::NodeId;
-use quorate_wire::{LinkEpoch, Message, PeerMessage, decode};
+use quorate_wire::{LinkEpoch, Message, decode};
 
 use quorate_transport::memory;
 
@@ -72,8 +72,9 @@ impl Cluster {
         if gone(self, to) {
             return; // it has started with fewer shards
         }
-        let stands = self.replica(from.0).is_paused() || self.replica(to.0).is_paused();
-        if stands || self.unseen.contains(&to.0) || self.is_cut(from.0, to.0) || self.is_cut(to.0, from.0) {
+        let is_paused = self.replica(from.0).paused || self.replica(to.0).paused;
+        if is_paused || self.unseen.contains(&to.0) || self.is_cut(from.0, to.0) || self.is_cut(to.0, from.0)
+        {
             return self.redial(from, to);
         }
         self.links.dialled += 1;
@@ -114,16 +115,9 @@ impl Cluster {
 
     /// Resets all links of a replica that has stopped.
     pub(super) fn reset_links(&mut self, k: usize) {
-        let gone: Vec<_> = self
-            .links
-            .up
-            .iter()
-            .filter(|(_, (from, to))| from.0 == k || to.0 == k)
-            .map(|(l, e)| (*l, *e))
-            .collect();
+        let gone: Vec<_> = self.links.up.extract_if(.., |_, (from, to)| from.0 == k || to.0 == k).collect();
         self.links.half_open.retain(|_, (_, end)| end.0 != k);
         for (link, (from, to)) in gone {
-            self.links.up.remove(&link);
             let other = if from.0 == k { to } else { from };
             if self.is_clogged(k, other.0) {
                 self.links.half_open.insert(link, (k, other));
@@ -178,20 +172,18 @@ impl Cluster {
         let (link, frame) = with_link.split_first_chunk::<8>().expect("every frame has its link's id");
         let link = LinkId(u64::from_be_bytes(*link));
         let (k, shard) = (self.number_of(to.node), to.port as usize);
-        self.record((k, shard), "frame", [link.0, xxhash_rust::xxh3::xxh3_64(frame)]);
+        self.record(k, shard, "frame", [link.0, xxhash_rust::xxh3::xxh3_64(frame)]);
         for message in decode(with_link.slice_ref(frame)) {
             self.record_arrival(link, (k, shard), &message);
             let is_late = self.links.is_half_open(link, (k, shard));
             if is_late || self.links.up.contains_key(&link) {
-                let message = peer_message(message.expect("the simulated network corrupts nothing"));
+                let Ok(Message::Peer(message)) = message else { panic!("{message:?} between nodes") };
                 self.replica(k).late_messages += u64::from(is_late);
                 self.feed(k, shard, Event::Peer { link, message });
             }
         }
     }
-}
 
-impl Cluster {
     fn record_arrival<E>(&mut self, link: LinkId, to: ShardId, message: &Result<Message, E>) {
         let at = self.kernel.now();
         if let (Some(messages), Ok(message)) = (&mut self.messages, message)
@@ -200,12 +192,5 @@ impl Cluster {
             let kind = message.kind();
             messages.push(MessageEvent { at, from, to: to.0, kind, bytes: 0, arrived: true });
         }
-    }
-}
-
-fn peer_message(message: Message) -> PeerMessage {
-    match message {
-        Message::Peer(message) => message,
-        other => panic!("{other:?} between nodes"),
     }
 }

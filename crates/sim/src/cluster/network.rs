@@ -58,7 +58,8 @@ impl Cluster {
     pub fn heal_all(&mut self) {
         self.cut.clear();
         self.network.heal_all();
-        for (from, to) in self.all_links() {
+        let nodes: Vec<usize> = (1..=self.spec.nodes).collect();
+        for (from, to) in pairs(&nodes, &nodes).filter(|(a, b)| a != b) {
             self.unclog(from, to);
         }
     }
@@ -90,11 +91,6 @@ impl Cluster {
             self.heal(a, b);
             self.heal(b, a);
         }
-    }
-
-    fn all_links(&self) -> Vec<(usize, usize)> {
-        let nodes: Vec<usize> = (1..=self.spec.nodes).collect();
-        pairs(&nodes, &nodes).filter(|(a, b)| a != b).collect()
     }
 }
 

@@ -3,7 +3,6 @@
 use std::collections::VecDeque;
 use std::path::Path;
 use std::sync::Arc;
-use std::time::Duration;
 
 use quorate_node::{AgreementStart, Effects, Event, HintBacklog, Shard, TopologyState};
 use quorate_ring::Ring;
@@ -28,7 +27,7 @@ pub(super) struct SimReplica {
     pub id: NodeId,
     pub generation: Generation,
     /// The number of its starts.
-    pub life: u64,
+    pub incarnation: u64,
     /// Shards now, or at its next start.
     pub shards: usize,
     pub wall: WallClock,
@@ -38,15 +37,16 @@ pub(super) struct SimReplica {
     /// The last durable LSN when it last stopped.
     pub durable_at_stop: Lsn,
     pub points: Points,
-    /// Messages in this life that were sent in an earlier life of their sender.
+    /// Messages in this incarnation that were sent in an earlier incarnation of their sender.
     pub late_messages: u64,
     /// Hint logs that had a torn tail at its last start.
     pub torn_hint_logs: u64,
     /// The recovery report of its last start.
     pub report: Option<RecoveryReport>,
-    paused: bool,
+    pub paused: bool,
     inboxes: Vec<Inbox>,
-    random: Stream,
+    /// For the durations of syncs.
+    pub random: Stream,
     pub running: Option<Running>,
 }
 
@@ -105,7 +105,7 @@ impl SimReplica {
         SimReplica {
             id: node_id(k),
             generation: Generation(0),
-            life: 0,
+            incarnation: 0,
             shards: spec.shards,
             wall: WallClock::default(),
             disk: SimIo::new(streams.number("disk", &[k as u64])),
@@ -120,10 +120,6 @@ impl SimReplica {
             random: streams.stream("sync", &[k as u64]),
             running: None,
         }
-    }
-
-    pub fn is_paused(&self) -> bool {
-        self.paused
     }
 
     pub fn is_up(&self) -> bool {
@@ -154,12 +150,6 @@ impl SimReplica {
         }
     }
 
-    /// The end of a sync that begins at `now`. It takes a random time within the bounds, in microseconds.
-    pub fn sync_ends(&mut self, now: Mono, (least, most): (u64, u64)) -> Mono {
-        let takes = Duration::from_micros(least + self.random.below(most - least + 1));
-        (now + takes).max(self.stalled_until)
-    }
-
     /// The next timer of all shards without a scheduled tick.
     pub fn next_timer(&self) -> Option<Mono> {
         if self.paused || self.running.is_none() {
@@ -170,18 +160,13 @@ impl SimReplica {
 
     /// The shards whose timers are due and that have no scheduled tick.
     pub fn shards_due(&self, now: Mono) -> impl Iterator<Item = usize> {
-        let lives = !self.paused && self.running.is_some();
+        let runs = !self.paused && self.running.is_some();
         let due = move |inbox: &Inbox| !inbox.scheduled && inbox.timer.is_some_and(|at| at <= now);
-        self.inboxes.iter().enumerate().filter(move |(_, inbox)| lives && due(inbox)).map(|(shard, _)| shard)
+        self.inboxes.iter().enumerate().filter(move |(_, inbox)| runs && due(inbox)).map(|(shard, _)| shard)
     }
 
-    /// Runs one tick: handles all events, the timer if it is due, and the end of the tick. False if it is paused or
-    /// down, or has crashed.
-    pub fn turn(&mut self, shard: usize, now: Now, out: &mut Effects) -> bool {
-        self.with_points(|this| this.run_tick(shard, now, out)).unwrap_or(false)
-    }
-
-    fn run_tick(&mut self, shard: usize, now: Now, out: &mut Effects) -> bool {
+    /// Runs one tick: handles all events, the timer if it is due, and the end of the tick. False if it is paused or down.
+    pub fn run_tick(&mut self, shard: usize, now: Now, out: &mut Effects) -> bool {
         let Some(running) = self.running.as_mut() else { return false };
         let inbox = &mut self.inboxes[shard];
         inbox.scheduled = false;
@@ -206,9 +191,9 @@ impl SimReplica {
         true
     }
 
-    /// Its hint logs; it must run.
-    pub fn hint_logs(&mut self) -> &mut HintLogs {
-        &mut self.running.as_mut().expect("it runs").hints
+    /// Its process, which must run.
+    pub fn running_mut(&mut self) -> &mut Running {
+        self.running.as_mut().expect("the replica runs")
     }
 
     /// The digest of a bucket that the store maintains, and the one computed from its records.
@@ -246,12 +231,12 @@ impl SimReplica {
         self.report = Some(opened.report);
         (self.late_messages, self.torn_hint_logs) = (0, hints.torn());
         self.generation = opened.generation;
-        self.life += 1;
+        self.incarnation += 1;
         let topology = opened.topology.expect("the options have one for an empty disk");
         let agreement = AgreementStart::new(&topology, opened.report.last_lsn.get(), spare, ring);
         let agreement = agreement.expect("its checksum is right, so a node wrote it");
         let shard = |(shard, store)| {
-            let config = spec.shard_config(self.id, opened.generation, (shard, self.shards));
+            let config = spec.shard_config(self.id, opened.generation, shard, self.shards);
             Shard::new(config, Arc::clone(ring), store, opened.clock_start).with_agreement(&agreement)
         };
         let shards: Vec<Shard> = opened.stores.into_iter().enumerate().map(shard).collect();
@@ -302,12 +287,17 @@ impl Cluster {
     /// If its disk fails or is corrupt.
     pub fn try_restart(&mut self, k: usize) -> Result<(), DiskError> {
         let (spec, ring, now) = (self.spec.clone(), Arc::clone(&self.ring), self.now_at(k));
-        self.record((k, 0), "start", [self.replicas[k - 1].life, self.replicas[k - 1].disk.operations()]);
+        self.record(
+            k,
+            0,
+            "start",
+            [self.replicas[k - 1].incarnation, self.replicas[k - 1].disk.operations()],
+        );
         self.replica(k).start(&spec, &ring, now)?;
         let replica = &self.replicas[k - 1];
         let running = replica.running.as_ref().expect("just started");
         let found: Vec<_> = running.hints.targets().into_iter().map(|t| (t, running.backlog(t))).collect();
-        self.record((k, 0), "started", [replica.generation.0, running.wal.durable_lsn().get()]);
+        self.record(k, 0, "started", [replica.generation.0, running.wal.durable_lsn().get()]);
         for (target, backlog) in found {
             self.feed_all(k, &Event::HintsFound { target, backlog });
         }
@@ -328,13 +318,13 @@ impl Cluster {
 
     /// SIGKILL: the process ends, but the data that it has written stays.
     pub fn kill(&mut self, k: usize) {
-        self.record((k, 0), "kill", [0, 0]);
+        self.record(k, 0, "kill", [0, 0]);
         self.stop(k, SimIo::kill);
     }
 
     /// The machine loses power: unsynced data is lost, kept or torn.
     pub fn cut_power(&mut self, k: usize) {
-        self.record((k, 0), "power cut", [0, 0]);
+        self.record(k, 0, "power cut", [0, 0]);
         self.stop(k, SimIo::cut_power);
     }
 
@@ -352,20 +342,20 @@ impl Cluster {
 
     /// SIGSTOP: it handles no events, but its links stay.
     pub fn pause(&mut self, k: usize) {
-        self.record((k, 0), "pause", [0, 0]);
+        self.record(k, 0, "pause", [0, 0]);
         self.replica(k).paused = true;
     }
 
     /// SIGCONT: it handles the events that have arrived meanwhile.
     pub fn resume(&mut self, k: usize) {
-        self.record((k, 0), "resume", [0, 0]);
+        self.record(k, 0, "resume", [0, 0]);
         let now = self.kernel.now();
         let replica = &mut self.replicas[k - 1];
         replica.paused = false;
-        let life = replica.life;
+        let incarnation = replica.incarnation;
         for (shard, inbox) in replica.inboxes.iter_mut().enumerate() {
             if !inbox.events.is_empty() && !std::mem::replace(&mut inbox.scheduled, true) {
-                self.kernel.at(now, super::Task::Tick { k, life, shard });
+                self.kernel.at(now, super::Task::Tick { k, incarnation, shard });
             }
         }
         self.begin_batch(k);

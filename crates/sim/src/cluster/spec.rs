@@ -5,14 +5,13 @@
 
 use std::time::Duration;
 
-use quorate_coordinator::{self as coordinator, CoordinatorConfig, KeyspacePolicy};
+use quorate_coordinator::{CoordinatorConfig, KeyspacePolicy};
 use quorate_node::ShardConfig;
 use quorate_store::hints::HintOptions;
-use quorate_types::{Generation, KeyspaceId, Level, NodeId};
+use quorate_types::{Generation, KeyspaceId, Level, NodeId, ReadRepairPolicy};
 use quorate_wire::PROTOCOL_MAX;
 use serde::{Deserialize, Serialize};
 
-use crate::history::ReadRepairPolicy;
 use crate::kernel::Order;
 
 /// Longer than any plan.
@@ -186,11 +185,7 @@ impl KeyspaceSpec {
             n: self.n,
             read_level: Level::Quorum,
             write_level: Level::Quorum,
-            read_repair: match self.read_repair {
-                ReadRepairPolicy::Blocking => coordinator::ReadRepairPolicy::Blocking,
-                ReadRepairPolicy::Background => coordinator::ReadRepairPolicy::Background,
-                ReadRepairPolicy::Off => coordinator::ReadRepairPolicy::Off,
-            },
+            read_repair: self.read_repair,
             hinted_handoff: self.hinted_handoff,
             protect: false,
         }
@@ -236,7 +231,8 @@ impl ClusterSpec {
         &self,
         node: NodeId,
         generation: Generation,
-        (shard, shards): (usize, usize),
+        shard: usize,
+        shards: usize,
     ) -> ShardConfig {
         let tuning = &self.tuning;
         let mut coordinator = CoordinatorConfig::new(node);

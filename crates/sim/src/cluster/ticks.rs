@@ -25,15 +25,15 @@ impl Cluster {
     /// Passes an event to a shard, unless its replica is down.
     pub(super) fn feed(&mut self, k: usize, shard: usize, event: Event) {
         let (what, detail) = describe(&event);
-        self.record((k, shard), what, detail);
+        self.record(k, shard, what, detail);
         let tick_at = self.kernel.now() + Duration::from_micros(self.spec.tuning.turn_us);
         let replica = self.replica(k);
         if let (Event::Request { .. }, Some(running)) = (&event, &mut replica.running) {
             running.counts.requests += 1;
         }
         if replica.enqueue(shard, event) {
-            let life = replica.life;
-            self.kernel.at(tick_at, Task::Tick { k, life, shard });
+            let incarnation = replica.incarnation;
+            self.kernel.at(tick_at, Task::Tick { k, incarnation, shard });
         }
     }
 
@@ -44,19 +44,19 @@ impl Cluster {
     }
 
     /// Runs a tick of a shard, if its replica runs and is not paused.
-    pub(super) fn run_tick(&mut self, k: usize, life: u64, shard: usize) {
-        if self.replicas[k - 1].life != life || self.detect_power_loss(k) {
+    pub(super) fn run_tick(&mut self, k: usize, incarnation: u64, shard: usize) {
+        if self.replicas[k - 1].incarnation != incarnation || self.detect_power_loss(k) {
             return;
         }
         let now = self.now_at(k);
         let mut out = Effects::new();
-        if self.replica(k).turn(shard, now, &mut out) {
+        if self.replica(k).with_points(|this| this.run_tick(shard, now, &mut out)) == Some(true) {
             self.carry_out(k, shard, &mut out);
             self.replica(k).crash_now();
             if self.replica(k).disk.is_dark() {
                 // The crash is handled a little later, so that its last frames arrive, as in a real network.
                 self.replica(k).stop_ticks();
-                self.kernel.at(now.mono + DETECTION_DELAY, Task::Tick { k, life, shard });
+                self.kernel.at(now.mono + DETECTION_DELAY, Task::Tick { k, incarnation, shard });
             }
         } else {
             self.detect_power_loss(k);
@@ -73,15 +73,15 @@ impl Cluster {
         if !self.replicas[k - 1].is_up() {
             return;
         }
-        let running = self.replicas[k - 1].running.as_mut().expect("it is up");
+        let running = self.replicas[k - 1].running_mut();
         check_slow_requests(self.kernel.now(), out);
         running.counts.answered += (out.answers.len() + out.unanswered.len()) as u64;
         for (origin, response) in out.answers.drain(..) {
-            self.hear(origin, Some(response.clone()));
+            self.respond(origin, Some(response.clone()));
             self.answers.insert((origin.session.0, origin.number), response);
         }
         for origin in out.unanswered.drain(..) {
-            self.hear(origin, None);
+            self.respond(origin, None);
         }
         for command in out.hints.drain(..) {
             self.run_hint_command(k, shard, command);
@@ -97,7 +97,7 @@ impl Cluster {
                 self.feed(k, sibling, Event::Sibling { shard, message: Box::new(message.clone()) });
             }
         }
-        self.carry_out_agreement((k, shard), out);
+        self.carry_out_agreement(k, shard, out);
         for link in out.close.drain(..) {
             self.close(link, (k, shard));
         }
@@ -107,7 +107,7 @@ impl Cluster {
         let now = self.kernel.now();
         for (link, message) in out.sends.drain(..) {
             let Some((to, to_shard)) = self.links.other_end(link, (k, shard)) else { continue };
-            self.check_message(link, (k, to), &message);
+            self.check_message(link, k, to, &message);
             let frame = quorate_wire::frame_of(&message).expect("within the frame's limit");
             if let Some(messages) = &mut self.messages {
                 let (kind, bytes) = (message.kind(), frame.len());
@@ -118,30 +118,31 @@ impl Cluster {
         }
     }
 
-    fn hear(&mut self, origin: Origin, response: Option<Response>) {
+    fn respond(&mut self, origin: Origin, response: Option<Response>) {
         let (session, number) = (origin.session.0, origin.number);
-        self.record((0, 0), "answer", [session, number]);
+        self.record(0, 0, "answer", [session, number]);
         self.responses.push(ClientResponse { at: self.kernel.now(), session, number, response });
     }
 
     fn run_hint_command(&mut self, k: usize, shard: usize, command: HintCommand) {
         let synced_at = self.sync_ends(k);
         let replica = &mut self.replicas[k - 1];
-        let life = replica.life;
+        let incarnation = replica.incarnation;
         match command {
             HintCommand::Append { target, hint } => {
-                let appended = replica.with_points(|this| this.hint_logs().append(target, &hint));
+                let appended = replica.with_points(|this| this.running_mut().hints.append(target, &hint));
                 let Some(appended) = appended else { return };
-                let running = replica.running.as_mut().expect("it has just had a tick");
+                let running = replica.running_mut();
                 let taken = appended.is_ok();
                 running.counts.hints_taken += u64::from(taken);
                 running.counts.hint_log_failed |=
                     matches!(appended, Err(why) if !matches!(why, DiskError::HintsFull { .. }));
                 running.unsynced_hints.push(HintAppend { target, shard, refused: !taken });
-                self.kernel.at(synced_at, Task::HintsSynced { k, life, target });
+                self.kernel.at(synced_at, Task::HintsSynced { k, incarnation, target });
             }
             HintCommand::ReadPage { target, after, bytes_max } => {
-                let page = |this: &mut SimReplica| this.hint_logs().page(target, after, bytes_max as usize);
+                let page =
+                    |this: &mut SimReplica| this.running_mut().hints.page(target, after, bytes_max as usize);
                 let Some(page) = replica.with_points(page) else { return };
                 let answer =
                     page.map_or(Event::HintPageFailed { target }, |hints| Event::HintPage { target, hints });
@@ -149,9 +150,10 @@ impl Cluster {
             }
             HintCommand::Delivered { target, through } => {
                 // If the disk fails, the hints are delivered again.
-                let forgotten = replica.with_points(|this| this.hint_logs().delivered(target, through));
+                let forgotten =
+                    replica.with_points(|this| this.running_mut().hints.delivered(target, through));
                 let Some(forgotten) = forgotten else { return };
-                let running = replica.running.as_mut().expect("it has just had a tick");
+                let running = replica.running_mut();
                 running.counts.hint_log_failed |= forgotten.is_err();
                 let backlog = running.backlog(target);
                 self.feed_all(k, &Event::HintsStored { target, settled: 0, refused: 0, backlog });
@@ -163,16 +165,17 @@ impl Cluster {
     pub(super) fn sync_ends(&mut self, k: usize) -> Mono {
         let now = self.kernel.now();
         let (least, most) = (self.spec.tuning.sync_us_least, self.spec.tuning.sync_us_most);
-        self.replica(k).sync_ends(now, (least, most))
+        let takes = Duration::from_micros(least + self.replica(k).random.below(most - least + 1));
+        (now + takes).max(self.replica(k).stalled_until)
     }
 }
 
 /// Checks that each slow response, and no other, has a record of what it waited for, in the same order.
 fn check_slow_requests(now: Mono, out: &mut Effects) {
-    let mut describe = out.slow.drain(..).peekable();
+    let mut records = out.slow.drain(..).peekable();
     for (origin, response) in &out.answers {
         let elapsed = origin.tag.elapsed(now);
-        let slow = describe.next_if(|slow| slow.origin == *origin);
+        let slow = records.next_if(|slow| slow.origin == *origin);
         assert_eq!(
             slow.is_some(),
             elapsed >= SLOW_AFTER,
@@ -183,7 +186,7 @@ fn check_slow_requests(now: Mono, out: &mut Effects) {
             assert_eq!(waited, elapsed, "all the time of {slow:?} is accounted for");
         }
     }
-    assert!(describe.peek().is_none(), "a slow request without a response: {:?}", describe.next());
+    assert!(records.peek().is_none(), "a slow request without a response: {:?}", records.next());
 }
 
 /// The kind and the details of an event for the trace. The content of messages is in the trace as the hash of their

@@ -21,7 +21,7 @@ impl Cluster {
         self.running(k).shards[0].active_topology()
     }
 
-    pub(super) fn carry_out_agreement(&mut self, (k, shard): (usize, usize), out: &mut Effects) {
+    pub(super) fn carry_out_agreement(&mut self, k: usize, shard: usize, out: &mut Effects) {
         for update in out.topology_updates.drain(..) {
             if let TopologyUpdate::Active(active) = &update {
                 self.check_topology(k, active);
@@ -36,17 +36,19 @@ impl Cluster {
         let Some(state) = out.topology.take() else { return };
         let at = self.sync_ends(k);
         let replica = self.replica(k);
-        let life = replica.life;
-        let running = replica.running.as_mut().expect("it has just had a tick");
+        let incarnation = replica.incarnation;
+        let running = replica.running_mut();
         if running.topology.replace(state).is_none() {
-            self.kernel.at(at, Task::SaveTopology { k, life });
+            self.kernel.at(at, Task::SaveTopology { k, incarnation });
         }
     }
 
-    pub(super) fn save_topology(&mut self, k: usize, life: u64) {
+    pub(super) fn save_topology(&mut self, k: usize, incarnation: u64) {
         let replica = &mut self.replicas[k - 1];
         let io = replica.disk.clone();
-        let Some(running) = replica.running.as_mut().filter(|_| replica.life == life) else { return };
+        let Some(running) = replica.running.as_mut().filter(|_| replica.incarnation == incarnation) else {
+            return;
+        };
         let Some(state) = running.topology.take() else { return };
         let saved = publish_topology(&io, Path::new(DIR), &state.payload);
         if self.detect_power_loss(k) {
@@ -55,7 +57,7 @@ impl Cluster {
         if saved.is_ok() {
             return self.feed(k, 0, Event::TopologySaved { number: state.number });
         }
-        self.replica(k).running.as_mut().expect("it runs").topology = Some(state);
-        self.kernel.at(self.kernel.now() + RETRY_AFTER, Task::SaveTopology { k, life });
+        self.replica(k).running_mut().topology = Some(state);
+        self.kernel.at(self.kernel.now() + RETRY_AFTER, Task::SaveTopology { k, incarnation });
     }
 }

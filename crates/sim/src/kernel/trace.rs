@@ -31,18 +31,10 @@ pub struct TraceEvent {
 impl TraceEvent {
     /// The event as text, with its time since `begin`.
     pub fn since(self, begin: Mono) -> impl fmt::Display {
-        Since(self, begin)
-    }
-}
-
-struct Since(TraceEvent, Mono);
-
-impl fmt::Display for Since {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        let Since(TraceEvent { at, node, shard, what, detail: [a, b] }, begin) = self;
+        let TraceEvent { at, node, shard, what, detail: [a, b] } = self;
         let ns = at.0.saturating_sub(begin.0);
         let (ms, ns) = (ns / 1_000_000, ns % 1_000_000);
-        write!(f, "{ms:>8}.{ns:06} ms  n{node}/{shard}  {what:<16} {a:x} {b:x}")
+        fmt::from_fn(move |f| write!(f, "{ms:>8}.{ns:06} ms  n{node}/{shard}  {what:<16} {a:x} {b:x}"))
     }
 }
 
@@ -51,6 +43,7 @@ impl fmt::Display for Since {
 pub struct Trace {
     hash: u64,
     events: u64,
+    /// The hash after each [`CHECKPOINT_EVERY`] events.
     checkpoints: Vec<u64>,
     last: VecDeque<TraceEvent>,
     /// All events since the last [`Trace::take`], if they are kept.
@@ -99,11 +92,6 @@ impl Trace {
     /// The number of events so far.
     pub fn events(&self) -> u64 {
         self.events
-    }
-
-    /// The hash after each [`CHECKPOINT_EVERY`] events.
-    pub fn checkpoints(&self) -> &[u64] {
-        &self.checkpoints
     }
 
     /// The last events, oldest first.

@@ -4,15 +4,15 @@
 use quorate_types::points::{Kind, Point};
 use serde::{Deserialize, Deserializer, Serializer, de};
 
-use super::{Action, Fault, Restart, Step};
-use crate::cluster::{Cluster, ClusterSpec, Moment};
+use super::{Fault, Plan, Restart};
+use crate::cluster::{Cluster, Moment};
 use crate::random::{Stream, pick};
 
 /// Adds crashes at a few points to two thirds of the plans that have other crashes. Plans without any stay so, because
-/// only there must hints alone make all copies equal.
-pub(super) fn crashes(draw: &mut Stream, (cluster, run_ms): (&ClusterSpec, u64), steps: &mut Vec<Step>) {
-    let may_lose_state =
-        steps.iter().any(|step| matches!(&step.action, Action::Fault(fault) if fault.may_lose_state()));
+/// only there must hints alone make all copies equal. Turns on rare branches in three quarters of all plans.
+pub(super) fn crashes(draw: &mut Stream, plan: &mut Plan) {
+    plan.cluster.tuning.rare_branches = !draw.one_in(4);
+    let may_lose_state = plan.faults().any(|(_, fault)| fault.may_lose_state());
     if !may_lose_state || draw.one_in(3) {
         return;
     }
@@ -20,18 +20,18 @@ pub(super) fn crashes(draw: &mut Stream, (cluster, run_ms): (&ClusterSpec, u64),
     let points: Vec<Point> = (0..=draw.below(6)).map(|_| pick(draw, &all)).collect();
     let between = pick(draw, &[300, 900, 2_500]);
     let mut at_ms = draw.below(between);
-    while at_ms < run_ms {
+    while at_ms < plan.run_ms {
         let most = pick(draw, &[1, 4, 40]);
         let (after_ms, shards) = (50 + draw.below(2_500), 1 + draw.below(2) as usize);
         let back = Restart { after_ms, shards, ..Restart::default() };
         let fault = Fault::CrashAt {
-            node: 1 + draw.below(cluster.nodes as u64) as usize,
+            node: plan.random_node(draw),
             point: pick(draw, &points),
             nth: 1 + draw.below(most),
             moment: pick(draw, &[Moment::There, Moment::Frames, Moment::Turn]),
             back,
         };
-        steps.push(Step { at_ms, action: Action::Fault(fault) });
+        plan.add_fault(at_ms, fault);
         at_ms += 1 + draw.below(2 * between);
     }
 }

@@ -4,8 +4,7 @@
 //! Source: the disk model of Prabhakaran et al., IRON File Systems (SOSP 2005), and TigerBeetle's: failed and stale
 //! reads, misdirected writes, rot; a stalled disk may take half a minute.
 
-use super::{Action, Fault, Restart, Step};
-use crate::cluster::ClusterSpec;
+use super::{Fault, Plan, Restart};
 use crate::random::{Stream, pick};
 
 /// The number of kinds of [`disk_fault`].
@@ -17,26 +16,25 @@ const WAIT_MS_LEAST: u64 = 4_000;
 
 /// Adds disk faults to a third of the plans in which replicas may lose data. Other plans stay without, because only
 /// there must hints alone make all copies equal.
-pub(super) fn disk_faults(draw: &mut Stream, (cluster, run_ms): (&ClusterSpec, u64), steps: &mut Vec<Step>) {
-    let may_lose_state =
-        steps.iter().any(|step| matches!(&step.action, Action::Fault(fault) if fault.may_lose_state()));
+pub(super) fn disk_faults(draw: &mut Stream, plan: &mut Plan) {
+    let may_lose_state = plan.faults().any(|(_, fault)| fault.may_lose_state());
     if !may_lose_state || !draw.one_in(3) {
         return;
     }
     let kinds: Vec<u64> = (0..KINDS).filter(|_| draw.one_in(2)).collect();
     let most = pick(draw, &[2, 4, 10]);
     for _ in 0..=draw.below(most) {
-        let node = 1 + draw.below(cluster.nodes as u64) as usize;
+        let node = plan.random_node(draw);
         let kind = if kinds.is_empty() { draw.below(KINDS) } else { pick(draw, &kinds) };
-        let at_ms = draw.below(run_ms);
-        steps.push(Step { at_ms, action: Action::Fault(disk_fault(draw, node, kind)) });
+        let at_ms = draw.below(plan.run_ms);
+        plan.add_fault(at_ms, disk_fault(draw, node, kind));
         // Most reads of a disk are at a start.
         if !draw.one_in(3) {
             let (after_ms, shards) = (20 + draw.below(1_500), 1 + draw.below(2) as usize);
             let back = Restart { after_ms, shards, ..Restart::default() };
             let fault =
                 if draw.one_in(2) { Fault::Kill { node, back } } else { Fault::CutPower { node, back } };
-            steps.push(Step { at_ms: at_ms + 1 + draw.below(800), action: Action::Fault(fault) });
+            plan.add_fault(at_ms + 1 + draw.below(800), fault);
         }
     }
 }
@@ -60,14 +58,14 @@ fn disk_fault(draw: &mut Stream, node: usize, kind: u64) -> Fault {
 
 /// In an eighth of the seeds, a process is paused or a disk stalls for up to half a minute, or until the end of all
 /// faults.
-pub(super) fn long_stalls(draw: &mut Stream, (cluster, run_ms): (&ClusterSpec, u64), steps: &mut Vec<Step>) {
+pub(super) fn long_stalls(draw: &mut Stream, plan: &mut Plan) {
     if !draw.one_in(8) {
         return;
     }
     for _ in 0..=draw.below(2) {
-        let node = 1 + draw.below(cluster.nodes as u64) as usize;
+        let node = plan.random_node(draw);
         let ms = WAIT_MS_LEAST + draw.below(WAIT_MS_MAX - WAIT_MS_LEAST + 1);
         let fault = if draw.one_in(2) { Fault::Pause { node, ms } } else { Fault::Stall { node, ms } };
-        steps.push(Step { at_ms: draw.below(run_ms), action: Action::Fault(fault) });
+        plan.add_fault(draw.below(plan.run_ms), fault);
     }
 }

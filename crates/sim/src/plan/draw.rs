@@ -15,11 +15,11 @@ use crate::kernel::Order;
 use crate::random::{Stream, Streams, pick};
 
 /// Keys that many clients write.
-const HOT_KEYS: u64 = 6;
+pub(super) const HOT_KEYS: u64 = 6;
 /// Kinds of fault that [`one_fault`] knows.
 const KINDS: u64 = 18;
 
-/// What of a plan is given, and not drawn.
+/// The fixed parameters of a random plan.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Shape {
     /// How long clients ask and faults happen, virtual milliseconds.
@@ -34,58 +34,46 @@ impl Default for Shape {
     }
 }
 
+/// Adds steps or settings to a plan.
+type Stage = fn(&mut Stream, &mut Plan);
+
+/// The stages in their order, each with the name of its random stream. Another name would change the plans of all seeds.
+const STAGES: &[(&str, Stage)] = &[
+    ("plan: linearizable", linearizable),
+    ("plan: lost disks", lost_disks),
+    ("plan: faults", faults),
+    ("plan: points", crash_points::crashes),
+    ("plan: traps", combinations::combinations),
+    ("plan: clients", asks),
+    ("plan: checkpoints", checkpoints),
+    ("plan: duplicates", again),
+    ("plan: disks that lie", disks::disk_faults),
+    ("plan: long waits", disks::long_stalls),
+    ("plan: looks", inspections::inspections),
+    ("plan: truncations", inspections::truncations),
+    ("plan: two phases", combinations::two_phases),
+    ("plan: repair", repair),
+];
+
 impl Plan {
     /// The plan of a seed.
     pub fn draw(seed: u64, shape: Shape) -> Plan {
         let streams = Streams::new(seed);
-        let mut cluster = cluster(&mut streams.stream("plan: cluster", &[]), shape);
-        let mut draw_points = streams.stream("plan: points", &[]);
-        cluster.tuning.rare_branches = !draw_points.one_in(4);
-        let mut steps = Vec::new();
-        linearizable(
-            &mut streams.stream("plan: linearizable", &[]),
-            (&mut cluster, shape.run_ms),
-            &mut steps,
-        );
-        lost_disks(&mut streams.stream("plan: lost disks", &[]), (&cluster, shape.run_ms), &mut steps);
-        faults(&mut streams.stream("plan: faults", &[]), (&cluster, shape.run_ms), &mut steps);
-        crash_points::crashes(&mut draw_points, (&cluster, shape.run_ms), &mut steps);
-        combinations::combinations(
-            &mut streams.stream("plan: traps", &[]),
-            (&cluster, shape.run_ms),
-            &mut steps,
-        );
-        asks(&mut streams.stream("plan: clients", &[]), (&cluster, shape.run_ms), &mut steps);
-        checkpoints(&mut streams.stream("plan: checkpoints", &[]), (&cluster, shape.run_ms), &mut steps);
-        again(&mut streams.stream("plan: duplicates", &[]), &mut steps);
-        disks::disk_faults(
-            &mut streams.stream("plan: disks that lie", &[]),
-            (&cluster, shape.run_ms),
-            &mut steps,
-        );
-        disks::long_stalls(
-            &mut streams.stream("plan: long waits", &[]),
-            (&cluster, shape.run_ms),
-            &mut steps,
-        );
-        inspections::inspections(
-            &mut streams.stream("plan: looks", &[]),
-            (&cluster, shape.run_ms),
-            (&mut steps, HOT_KEYS),
-        );
-        inspections::truncations(
-            &mut streams.stream("plan: truncations", &[]),
-            (&cluster, shape.run_ms),
-            (&mut steps, HOT_KEYS),
-        );
-        combinations::two_phases(
-            &mut streams.stream("plan: two phases", &[]),
-            (&cluster, shape.run_ms),
-            &mut steps,
-        );
-        repair(&mut streams.stream("plan: repair", &[]), shape.run_ms, (&mut cluster, &mut steps));
-        steps.sort_by_key(|step| step.at_ms);
-        Plan { seed, run_ms: shape.run_ms, cluster, steps, ..Plan::default() }
+        let cluster = cluster(&mut streams.stream("plan: cluster", &[]), shape);
+        let mut plan = Plan { seed, run_ms: shape.run_ms, cluster, ..Plan::default() };
+        for (name, stage) in STAGES {
+            stage(&mut streams.stream(name, &[]), &mut plan);
+        }
+        plan.steps.sort_by_key(|step| step.at_ms);
+        plan
+    }
+
+    pub(super) fn add_fault(&mut self, at_ms: u64, fault: Fault) {
+        self.steps.push(Step { at_ms, action: Action::Fault(fault) });
+    }
+
+    pub(super) fn random_node(&self, draw: &mut Stream) -> usize {
+        1 + draw.below(self.cluster.nodes as u64) as usize
     }
 }
 
@@ -142,9 +130,9 @@ const SHORT_DEADLINE_MS: u32 = 400;
 /// Draws how often replicas are compared: at most some twenty times in a run, because that takes time. In half of the seeds
 /// purges happen within the run. `purge_delay` must be longer than requests take and clocks differ, so these have small limits
 /// then.
-fn repair(draw: &mut Stream, run_ms: u64, (cluster, steps): (&mut ClusterSpec, &mut Vec<Step>)) {
-    let tuning = &mut cluster.tuning;
-    tuning.repair_interval_ms = pick(draw, &[1_000, 2_000, 3_000]).max(run_ms / 20);
+fn repair(draw: &mut Stream, plan: &mut Plan) {
+    let tuning = &mut plan.cluster.tuning;
+    tuning.repair_interval_ms = pick(draw, &[1_000, 2_000, 3_000]).max(plan.run_ms / 20);
     let mut deadline_ms = 2_000_u32;
     if draw.one_in(2) && tuning.clock_skew_max_ms == Tuning::default().clock_skew_max_ms {
         let is_quick = draw.one_in(2);
@@ -153,17 +141,17 @@ fn repair(draw: &mut Stream, run_ms: u64, (cluster, steps): (&mut ClusterSpec, &
     }
     tuning.purge_delay_ms = 2 * (u64::from(deadline_ms) + tuning.clock_skew_max_ms);
     if tuning.clock_skew_max_ms <= 500 {
-        cluster.keyspaces.iter_mut().for_each(|space| space.hinted_handoff &= draw.one_in(2));
-        combinations::deletions(draw, (cluster, run_ms), (steps, u64::from(deadline_ms)));
+        plan.cluster.keyspaces.iter_mut().for_each(|space| space.hinted_handoff &= draw.one_in(2));
+        combinations::deletions(draw, plan, u64::from(deadline_ms));
     }
-    for step in steps {
+    for step in &mut plan.steps {
         if let Action::Ask(ask) = &mut step.action {
             ask.time_left_ms = ask.time_left_ms.min(deadline_ms);
         }
     }
 }
 
-fn faults(draw: &mut Stream, (cluster, run_ms): (&ClusterSpec, u64), steps: &mut Vec<Step>) {
+fn faults(draw: &mut Stream, plan: &mut Plan) {
     let kinds: Vec<u64> = (0..KINDS).filter(|_| !draw.one_in(3)).collect();
     let gentle = draw.one_in(4);
     let clocks: &[u64] = if draw.one_in(3) { &[1_000, 4_500, 20_000, 4 * 3_600_000] } else { &[1_000] };
@@ -172,11 +160,11 @@ fn faults(draw: &mut Stream, (cluster, run_ms): (&ClusterSpec, u64), steps: &mut
     }
     let between = pick(draw, &[150, 400, 900]);
     let mut at_ms = draw.below(500);
-    while at_ms < run_ms {
+    while at_ms < plan.run_ms {
         let kind = kinds[draw.below(kinds.len() as u64) as usize];
-        let fault = one_fault(draw, cluster, kind, clocks);
+        let fault = one_fault(draw, &plan.cluster, kind, clocks);
         if !(gentle && fault.may_lose_state()) {
-            steps.push(Step { at_ms, action: Action::Fault(fault) });
+            plan.add_fault(at_ms, fault);
         }
         at_ms += 1 + draw.below(2 * between);
     }
@@ -198,7 +186,7 @@ fn one_fault(draw: &mut Stream, cluster: &ClusterSpec, kind: u64, clocks: &[u64]
         4 => Fault::Pause { node, ms },
         5 | 6 => {
             let flap_ms = if draw.one_in(4) { 20 + draw.below(600) } else { 0 };
-            Fault::Cut { ways: cut(draw, nodes, (node, to)), ms, flap_ms }
+            Fault::Cut { ways: cut(draw, nodes, node, to), ms, flap_ms }
         }
         7 => Fault::Clog { from: node, to, ms },
         8 | 9 if draw.one_in(3) => Fault::Link { from: node, to, weather: weather(draw) },
@@ -213,7 +201,7 @@ fn one_fault(draw: &mut Stream, cluster: &ClusterSpec, kind: u64, clocks: &[u64]
     }
 }
 
-fn cut(draw: &mut Stream, nodes: usize, (node, to): (usize, usize)) -> Cut {
+fn cut(draw: &mut Stream, nodes: usize, node: usize, to: usize) -> Cut {
     let mask = 1 + draw.below((1 << nodes) - 1);
     let side = (1..=nodes).filter(|k| mask >> (k - 1) & 1 == 1).collect();
     match draw.below(8) {
@@ -254,13 +242,13 @@ fn clock(draw: &mut Stream, clocks: &[u64]) -> ClockError {
     }
 }
 
-fn asks(draw: &mut Stream, (cluster, run_ms): (&ClusterSpec, u64), steps: &mut Vec<Step>) {
+fn asks(draw: &mut Stream, plan: &mut Plan) {
     let per_second = pick(draw, &[13, 28, 45]);
-    let count = run_ms * per_second / 1_000;
+    let count = plan.run_ms * per_second / 1_000;
     let mix = draw.below(3);
     let (ttls, larges, impatient) = (draw.one_in(2), draw.one_in(2), draw.one_in(3));
     for id in 0..count {
-        let space = draw.below(cluster.keyspaces.len() as u64) as usize;
+        let space = draw.below(plan.cluster.keyspaces.len() as u64) as usize;
         let key = match draw.below(3) {
             0 => format!("unique-{id}"),
             _ => format!("hot-{}", draw.below(HOT_KEYS)),
@@ -271,20 +259,19 @@ fn asks(draw: &mut Stream, (cluster, run_ms): (&ClusterSpec, u64), steps: &mut V
             4 => RequestKind::Delete,
             _ => RequestKind::Get,
         };
-        let node = |draw: &mut Stream| 1 + draw.below(cluster.nodes as u64) as usize;
         let ask = ClientRequest {
             id,
             client: draw.below(4),
-            by: node(draw),
+            by: plan.random_node(draw),
             space,
             key,
-            level: level(draw, mix, cluster.keyspaces[space].n),
+            level: level(draw, mix, plan.cluster.keyspaces[space].n),
             time_left_ms: if impatient && draw.one_in(3) { pick(draw, &[5, 60, 400]) } else { 2_000 },
             what,
-            retry_by: (!draw.one_in(3)).then(|| node(draw)),
+            retry_by: (!draw.one_in(3)).then(|| plan.random_node(draw)),
             expect: None,
         };
-        steps.push(Step { at_ms: draw.below(run_ms), action: Action::Ask(ask) });
+        plan.steps.push(Step { at_ms: draw.below(plan.run_ms), action: Action::Ask(ask) });
     }
 }
 
@@ -299,15 +286,15 @@ fn level(draw: &mut Stream, mix: u64, n: usize) -> Level {
 
 /// In half of the seeds every replica takes checkpoints all the time, so that crashes find every stage of one; in long runs
 /// less often, or checkpoints would be most of what they do.
-fn checkpoints(draw: &mut Stream, (cluster, run_ms): (&ClusterSpec, u64), steps: &mut Vec<Step>) {
+fn checkpoints(draw: &mut Stream, plan: &mut Plan) {
     if draw.one_in(2) {
         return;
     }
-    let every = pick(draw, &[60, 200, 600]).max(run_ms / 200);
-    for node in 1..=cluster.nodes {
+    let every = pick(draw, &[60, 200, 600]).max(plan.run_ms / 200);
+    for node in 1..=plan.cluster.nodes {
         let mut at_ms = draw.below(every);
-        while at_ms < run_ms {
-            steps.push(Step { at_ms, action: Action::Fault(Fault::Checkpoint { node }) });
+        while at_ms < plan.run_ms {
+            plan.add_fault(at_ms, Fault::Checkpoint { node });
             at_ms += 1 + draw.below(2 * every);
         }
     }
@@ -316,67 +303,63 @@ fn checkpoints(draw: &mut Stream, (cluster, run_ms): (&ClusterSpec, u64), steps:
 /// Ids of requests at LINEARIZABLE begin here.
 const LINEARIZABLE_IDS: u64 = 500_000;
 
-/// In a third of the seeds some keys are written and read at LINEARIZABLE alone, often with clocks that are 10 s wrong and
-/// may be.
-fn linearizable(draw: &mut Stream, (cluster, run_ms): (&mut ClusterSpec, u64), steps: &mut Vec<Step>) {
+/// In a third of the seeds some keys are written and read at LINEARIZABLE alone, often with clocks that are 10 s wrong, within
+/// the allowed skew.
+fn linearizable(draw: &mut Stream, plan: &mut Plan) {
     if !draw.one_in(3) {
         return;
     }
     if draw.one_in(2) {
-        cluster.tuning.clock_skew_max_ms = 60_000;
-        for node in 1..=cluster.nodes {
+        plan.cluster.tuning.clock_skew_max_ms = 60_000;
+        for node in 1..=plan.cluster.nodes {
             let ms = draw.below(20_000).cast_signed() - 10_000;
             let error = ClockError::Step { ms };
-            steps.push(Step { at_ms: 0, action: Action::Fault(Fault::Clock { node, error }) });
+            plan.add_fault(0, Fault::Clock { node, error });
         }
     }
     let (per_second, keys) = (pick(draw, &[6, 12, 20]), pick(draw, &[1, 2, 3]));
-    for id in 0..run_ms * per_second / 1_000 {
+    for id in 0..plan.run_ms * per_second / 1_000 {
         let what = match draw.below(8) {
             0..3 => RequestKind::Put { ttl_ms: None, bytes: 0 },
             3 => RequestKind::Delete,
             _ => RequestKind::Get,
         };
-        let node = |draw: &mut Stream| 1 + draw.below(cluster.nodes as u64) as usize;
-        let (client, by) = (4 + draw.below(3), node(draw));
+        let (client, by) = (4 + draw.below(3), plan.random_node(draw));
         let key = format!("register-{}", draw.below(keys));
-        let retry_by = draw.one_in(2).then(|| node(draw));
-        let ask = ClientRequest {
-            client,
-            retry_by,
-            ..ClientRequest::new(LINEARIZABLE_IDS + id, by, key, Level::Linearizable, what)
-        };
-        steps.push(Step { at_ms: draw.below(run_ms), action: Action::Ask(ask) });
+        let retry_by = draw.one_in(2).then(|| plan.random_node(draw));
+        let ask = ClientRequest::new(LINEARIZABLE_IDS + id, by, key, Level::Linearizable, what);
+        let ask = ClientRequest { client, retry_by, ..ask };
+        plan.steps.push(Step { at_ms: draw.below(plan.run_ms), action: Action::Ask(ask) });
     }
 }
 
 /// In a sixth of the seeds disks are lost: emptied, put back to an older state, rotten.
-fn lost_disks(draw: &mut Stream, (cluster, run_ms): (&ClusterSpec, u64), steps: &mut Vec<Step>) {
+fn lost_disks(draw: &mut Stream, plan: &mut Plan) {
     if !draw.one_in(6) {
         return;
     }
     for _ in 0..=draw.below(3) {
-        let node = 1 + draw.below(cluster.nodes as u64) as usize;
+        let node = plan.random_node(draw);
         let (after_ms, shards) = (50 + draw.below(3_500), 1 + draw.below(2) as usize);
         let back = Restart { after_ms, shards, ..Restart::default() };
-        let at_ms = draw.below(run_ms);
+        let at_ms = draw.below(plan.run_ms);
         let fault = match draw.below(4) {
             0 | 1 => Fault::Wipe { node, back },
             2 => {
                 let kept_at = draw.below(at_ms.max(1));
-                steps.push(Step { at_ms: kept_at, action: Action::Fault(Fault::SaveDisk { node }) });
+                plan.add_fault(kept_at, Fault::SaveDisk { node });
                 Fault::OldDisk { node, back }
             }
             _ => Fault::Rot { node, bits: 1 + draw.below(3), back },
         };
-        steps.push(Step { at_ms, action: Action::Fault(fault) });
+        plan.add_fault(at_ms, fault);
     }
 }
 
 /// Some requests are sent again, soon or late.
-fn again(draw: &mut Stream, steps: &mut Vec<Step>) {
+fn again(draw: &mut Stream, plan: &mut Plan) {
     let mut more = Vec::new();
-    for step in steps.iter() {
+    for step in &plan.steps {
         if let Action::Ask(ask) = &step.action
             && draw.one_in(8)
         {
@@ -384,5 +367,5 @@ fn again(draw: &mut Stream, steps: &mut Vec<Step>) {
             more.push(Step { at_ms: step.at_ms + draw.below(within_ms), action: Action::Again(ask.id) });
         }
     }
-    steps.extend(more);
+    plan.steps.extend(more);
 }

@@ -34,7 +34,8 @@ impl Default for Restart {
 }
 
 /// A fault: at the node with the number `node`, for `ms` milliseconds. `back` is how a stopped replica starts again.
-#[allow(missing_docs, reason = "these three fields are the same everywhere")]
+/// `operations`, `syncs`, `writes` and `nth` select which one from now on, counted from 1. `from` sends and `to` receives.
+#[allow(missing_docs, reason = "fields that several faults share are explained above")]
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "snake_case", deny_unknown_fields)]
 pub enum Fault {
@@ -43,19 +44,12 @@ pub enum Fault {
     /// A machine loses power.
     CutPower { node: usize, back: Restart },
     /// A machine loses power at some operation of its disk.
-    CutPowerAfter {
-        node: usize,
-        /// Which operation from now on, counted from 1.
-        operations: u64,
-        back: Restart,
-    },
+    CutPowerAfter { node: usize, operations: u64, back: Restart },
     /// A machine loses power when its replica reaches a named point.
     CrashAt {
         node: usize,
-        /// The point.
         #[serde(serialize_with = "serialize_point", deserialize_with = "deserialize_point")]
         point: Point,
-        /// Which time from now on, counted from 1.
         nth: u64,
         /// How many effects of the tick are still carried out.
         #[serde(default)]
@@ -68,7 +62,6 @@ pub enum Fault {
     Pause { node: usize, ms: u64 },
     /// Links are cut.
     Cut {
-        /// The links.
         ways: Cut,
         ms: u64,
         /// They are healed and cut again in turn, each time after this long; 0: they stay cut.
@@ -76,46 +69,19 @@ pub enum Fault {
         flap_ms: u64,
     },
     /// Messages from one node to another are held back and delivered later.
-    Clog {
-        /// The sender.
-        from: usize,
-        /// The receiver.
-        to: usize,
-        ms: u64,
-    },
+    Clog { from: usize, to: usize, ms: u64 },
     /// The conditions of all links change.
     Weather(Weather),
     /// The conditions of one directed link change, until those of all links do.
-    Link {
-        /// The sender.
-        from: usize,
-        /// The receiver.
-        to: usize,
-        /// The new conditions.
-        weather: Weather,
-    },
+    Link { from: usize, to: usize, weather: Weather },
     /// A checkpoint begins.
     Checkpoint { node: usize },
     /// A wall clock becomes wrong or right.
-    Clock {
-        node: usize,
-        /// Its error.
-        error: ClockError,
-    },
+    Clock { node: usize, error: ClockError },
     /// A sync fails, and the unsynced pages are lost.
-    FailSync {
-        node: usize,
-        /// Which one from now on, counted from 1.
-        syncs: u64,
-        back: Restart,
-    },
+    FailSync { node: usize, syncs: u64, back: Restart },
     /// A write fails.
-    FailWrite {
-        node: usize,
-        /// Which one from now on, counted from 1.
-        writes: u64,
-        back: Restart,
-    },
+    FailWrite { node: usize, writes: u64, back: Restart },
     /// Writes are short or interrupted.
     ShortWrites {
         node: usize,
@@ -136,13 +102,8 @@ pub enum Fault {
     SaveDisk { node: usize },
     /// A replica stops and starts again with the saved data of its disk, if there is any.
     OldDisk { node: usize, back: Restart },
-    /// Bits of a disk flip while the replica is down. If it refuses to start because of that, its disk is wiped.
-    Rot {
-        node: usize,
-        /// The number of bits.
-        bits: u64,
-        back: Restart,
-    },
+    /// `bits` bits of a disk flip while the replica is down. If it refuses to start because of that, its disk is wiped.
+    Rot { node: usize, bits: u64, back: Restart },
     /// The syncs of a disk do not finish for some time.
     Stall { node: usize, ms: u64 },
     /// A sector of a disk can't be read for some time.
@@ -152,37 +113,23 @@ pub enum Fault {
         sector: u64,
         ms: u64,
     },
-    /// Reads of some sectors return the data before the last write, for some time.
+    /// The next `reads` reads of some sectors return the data before the last write, for some time.
     StaleReads {
         node: usize,
         /// The index of the first among the sectors that are not empty, modulo their number.
         sector: u64,
         /// The number of sectors, up to the end of the file.
         sectors: u64,
-        /// The number of reads.
         reads: u64,
         ms: u64,
     },
     /// A write goes to the wrong place on the disk, but reports success. The page cache hides it until the next power
     /// cut. If the replica refuses to start because of that, its disk is wiped.
-    MisdirectWrite {
-        node: usize,
-        /// Which one from now on, counted from 1.
-        writes: u64,
-    },
+    MisdirectWrite { node: usize, writes: u64 },
     /// A sync of a directory fails.
-    FailDirSync {
-        node: usize,
-        /// Which one from now on, counted from 1.
-        syncs: u64,
-        back: Restart,
-    },
-    /// Bits of a disk flip while the replica runs. If its next start fails because of that, its disk is wiped.
-    RotAlive {
-        node: usize,
-        /// The number of bits.
-        bits: u64,
-    },
+    FailDirSync { node: usize, syncs: u64, back: Restart },
+    /// `bits` bits of a disk flip while the replica runs. If its next start fails because of that, its disk is wiped.
+    RotAlive { node: usize, bits: u64 },
 }
 
 impl Fault {

@@ -113,7 +113,9 @@ impl Plan {
             ("the bytes of all values", bytes, VALUE_BYTES_MAX),
         ];
         match sums.into_iter().find(|(_, sum, most)| sum > most) {
-            Some((what, sum, most)) => Err(outside(what.to_owned(), i128::from(sum), (0, i128::from(most)))),
+            Some((what, sum, most)) => {
+                Err(PlanInvalid::Limit { what: what.to_owned(), is: sum.into(), least: 0, most: most.into() })
+            }
             None => Ok(()),
         }
     }
@@ -130,14 +132,8 @@ impl Load {
 fn check_numbers(to: &str, value: &Value) -> Result<(), PlanInvalid> {
     match value {
         Value::Object(fields) => {
-            let joined = |name: &str| {
-                if to.is_empty() || to.ends_with(' ') {
-                    format!("{to}{name}")
-                } else {
-                    format!("{to}.{name}")
-                }
-            };
-            fields.iter().try_for_each(|(name, value)| check_numbers(&joined(name), value))
+            let dot = if to.is_empty() || to.ends_with(' ') { "" } else { "." };
+            fields.iter().try_for_each(|(name, value)| check_numbers(&format!("{to}{dot}{name}"), value))
         }
         Value::Array(values) => {
             (1..).zip(values).try_for_each(|(at, value)| check_numbers(&format!("{to} {at}"), value))
@@ -145,18 +141,14 @@ fn check_numbers(to: &str, value: &Value) -> Result<(), PlanInvalid> {
         Value::Number(number) => {
             let is = number.as_i64().map(i128::from).or_else(|| number.as_u64().map(i128::from));
             match is.zip(limit_of(to)) {
-                Some((is, (_, least, most))) if !(*least..=*most).contains(&is) => {
-                    Err(outside(to.replacen("do.", "", 1), is, (*least, *most)))
+                Some((is, &(_, least, most))) if !(least..=most).contains(&is) => {
+                    Err(PlanInvalid::Limit { what: to.replacen("do.", "", 1), is, least, most })
                 }
                 _ => Ok(()),
             }
         }
         _ => Ok(()),
     }
-}
-
-fn outside(what: String, is: i128, (least, most): (i128, i128)) -> PlanInvalid {
-    PlanInvalid::Limit { what, is, least, most }
 }
 
 /// The bounds of the number with this path: the first that match.

@@ -67,14 +67,9 @@ impl EarlierRequests {
             }
             Action::Again(_) | Action::Say(_) => Vec::new(),
         };
-        if let Some(what) = self.missing(action) {
-            return Err(what);
-        }
+        self.missing(action).map_or(Ok(()), Err)?;
         self.add(action);
-        match nodes.iter().find(|node| !(1..=cluster.nodes).contains(*node)) {
-            Some(node) => Err(format!("there is no node {node}")),
-            None => Ok(()),
-        }
+        check_nodes(&nodes, cluster.nodes)
     }
 
     fn check_ask(&self, ask: &ClientRequest, cluster: &ClusterSpec) -> Result<(), String> {
@@ -124,15 +119,17 @@ impl EarlierRequests {
     }
 }
 
+fn check_nodes(named: &[usize], nodes: usize) -> Result<(), String> {
+    let unknown = named.iter().find(|node| !(1..=nodes).contains(*node));
+    unknown.map_or(Ok(()), |node| Err(format!("there is no node {node}")))
+}
+
 impl Load {
     fn check(&self, nodes: usize) -> Result<(), String> {
         if self.to_ms < self.from_ms {
             return Err(format!("to_ms = {} is before from_ms = {}", self.to_ms, self.from_ms));
         }
-        match self.by.iter().find(|node| !(1..=nodes).contains(*node)) {
-            Some(node) => Err(format!("by: there is no node {node}")),
-            None => Ok(()),
-        }
+        check_nodes(&self.by, nodes).map_err(|why| format!("by: {why}"))
     }
 }
 
@@ -141,7 +138,7 @@ impl PlacedKey {
         let PlacedKey { name, replicas } = self;
         let n = cluster.keyspaces[0].n;
         let distinct: BTreeSet<_> = replicas.iter().collect();
-        let are_nodes = replicas.iter().all(|node| (1..=cluster.nodes).contains(node));
+        let are_nodes = check_nodes(replicas, cluster.nodes).is_ok();
         if distinct.len() < replicas.len() || replicas.len() > n || !are_nodes {
             return Err(format!("the key {name} can't have the replicas {replicas:?} with n = {n}"));
         }

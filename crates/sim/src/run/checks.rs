@@ -80,7 +80,8 @@ impl Run<'_> {
         self.wait_for_repair();
         let spaces = &self.plan.cluster.keyspaces;
         let are_all = spaces.iter().all(&those);
-        let keys: Vec<Key> = self.recorder.keys().filter(|key| those(&spaces[key.space])).cloned().collect();
+        let keys: Vec<Key> =
+            self.recorder.keys.iter().filter(|key| those(&spaces[key.space])).cloned().collect();
         for key in keys {
             let name = key.name.as_bytes();
             let replicas = self.cluster.replicas_in(key.space, name).into_iter();
@@ -165,7 +166,7 @@ impl Run<'_> {
     }
 
     fn check_history(&mut self) {
-        let history = self.recorder.history();
+        let history = &self.recorder.history;
         let report = check(history);
         let name = |key: u32| {
             let key = &history.keys()[key as usize];

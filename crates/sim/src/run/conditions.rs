@@ -26,10 +26,9 @@ impl Run<'_> {
     pub(super) fn wait_until(&mut self, wanted: &Condition, within_ms: u64) -> Duration {
         let begun = self.cluster.now().mono;
         let until = begun + Duration::from_millis(within_ms);
-        while !self.holds(wanted) {
+        while let Some(actual) = self.unmet(wanted) {
             let now = self.cluster.now().mono;
             if now >= until {
-                let actual = self.actual(wanted);
                 self.violation(None, format!("expected within {within_ms} ms: {wanted}; {actual}"));
                 return now.since(begun);
             }
@@ -45,8 +44,8 @@ impl Run<'_> {
         let until = begun + Duration::from_millis(for_ms);
         loop {
             let now = self.cluster.now().mono;
-            if !self.holds(wanted) {
-                let (actual, held_for) = (self.actual(wanted), now.since(begun));
+            if let Some(actual) = self.unmet(wanted) {
+                let held_for = now.since(begun);
                 let what = format!("expected for {for_ms} ms: {wanted}; after {held_for:?}: {actual}");
                 self.violation(None, what);
             } else if now < until {
@@ -57,32 +56,21 @@ impl Run<'_> {
         }
     }
 
-    fn holds(&self, wanted: &Condition) -> bool {
-        match wanted {
-            Condition::Hints(count) => self.hints() == *count,
-            Condition::HintsAt { node, target, count } => self.hints_at(*node, *target) == *count,
-            Condition::Counter { node, name, least, most } => {
-                (*least..=*most).contains(&self.counter(*node, name))
+    /// The actual state as text, unless `wanted` holds.
+    fn unmet(&self, wanted: &Condition) -> Option<String> {
+        let exactly = |is: u64, count: u64| (is != count).then(|| format!("there are {is}"));
+        let within = |is: u64, least, most| (is < least || is > most).then(|| format!("it is {is}"));
+        match *wanted {
+            Condition::Hints(count) => exactly(self.hints(), count),
+            Condition::HintsAt { node, target, count } => exactly(self.hints_at(node, target), count),
+            Condition::Counter { node, ref name, least, most } => {
+                within(self.counter(node, name), least, most)
             }
-            Condition::Happened { name, least } => self.happened(name) >= *least,
-            Condition::Copies { key, of, count } => self.copies_of(key, *of) == *count,
-            Condition::Tombstones { key, count } => self.tombstones(key) == *count,
-            Condition::Equal => self.cluster.converged(),
-            Condition::Up(node) => self.cluster.is_up(*node),
-        }
-    }
-
-    /// The actual state of what `wanted` is about, as text.
-    fn actual(&self, wanted: &Condition) -> String {
-        match wanted {
-            Condition::Hints(_) => format!("there are {}", self.hints()),
-            Condition::HintsAt { node, target, .. } => format!("there are {}", self.hints_at(*node, *target)),
-            Condition::Counter { node, name, .. } => format!("it is {}", self.counter(*node, name)),
-            Condition::Happened { name, .. } => format!("it is {}", self.happened(name)),
-            Condition::Copies { key, of, .. } => format!("there are {}", self.copies_of(key, *of)),
-            Condition::Tombstones { key, .. } => format!("there are {}", self.tombstones(key)),
-            Condition::Equal => "they are not".to_owned(),
-            Condition::Up(_) => "it is not".to_owned(),
+            Condition::Happened { ref name, least } => within(self.happened(name), least, u64::MAX),
+            Condition::Copies { ref key, of, count } => exactly(self.copies_of(key, of) as u64, count as u64),
+            Condition::Tombstones { ref key, count } => exactly(self.tombstones(key) as u64, count as u64),
+            Condition::Equal => (!self.cluster.converged()).then(|| "they are not".to_owned()),
+            Condition::Up(node) => (!self.cluster.is_up(node)).then(|| "it is not".to_owned()),
         }
     }
 
@@ -132,7 +120,7 @@ impl Run<'_> {
 
     /// The value that a request of the plan wrote.
     fn value_of(&self, request: u64) -> Option<&str> {
-        match &self.recorder.ops()[*self.op_of_request.get(&request)?].intent {
+        match &self.recorder.ops[*self.op_of_request.get(&request)?].intent {
             Intent::Put { value, .. } => Some(value),
             _ => None,
         }

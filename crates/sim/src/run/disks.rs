@@ -91,13 +91,13 @@ impl Run<'_> {
                 self.cluster.stall_disk(*node, Duration::from_millis(*ms));
                 (ms, FaultEnd::Stall(*node))
             }
-            _ => return,
+            _ => return self.change_disk(fault),
         };
         self.fault_ends.push((self.after(*ms), end));
     }
 
     /// Faults after which a disk has other data, most of them with a crash.
-    pub(super) fn change_disk(&mut self, fault: &Fault) {
+    fn change_disk(&mut self, fault: &Fault) {
         match fault {
             Fault::SaveDisk { node } => {
                 let image = self.cluster.disk_image(*node);
@@ -124,7 +124,7 @@ impl Run<'_> {
 
     fn flip_bits(&mut self, k: usize, bits: u64) {
         self.cluster.flip_bits(k, bits);
-        // The last batch of a hint log may be lost too: it can't be told from a torn tail.
+        // The last batch of a hint log may be lost too: it can't be distinguished from a torn tail.
         self.stopped[k] = None;
         self.corrupt_disks.insert(k, Corruption::Visible);
     }
@@ -191,7 +191,7 @@ impl Run<'_> {
         }
         let is_short = self.cluster.has_lost_records(k);
         if (was_corrupt || had_stale_reads) && (matches!(tail, TailState::Torn { .. }) || is_short) {
-            // Corruption of the last batch can't be told from a torn tail.
+            // Corruption of the last batch can't be distinguished from a torn tail.
             self.count("tail lost with a bad disk");
             self.disk_lost(k, NodeEventKind::OldDisk);
         } else if is_short {

@@ -19,7 +19,7 @@ const RETRY_START_AFTER: Duration = Duration::from_millis(100);
 #[derive(Clone, Debug)]
 pub(super) struct Stopped {
     shards: usize,
-    life: u64,
+    incarnation: u64,
     /// Its durable hints by target.
     hints: BTreeMap<NodeId, u64>,
 }
@@ -27,11 +27,10 @@ pub(super) struct Stopped {
 /// The end of a fault.
 #[derive(Clone, Debug)]
 pub(super) enum FaultEnd {
-    /// Of a node, in this life.
+    /// Of a node, in this incarnation.
     Pause(usize, u64),
-    Cuts(&'static str, Vec<(usize, usize)>),
-    /// The next change of links that are cut and healed in turn.
-    Flap {
+    /// The next change of cut links: they are healed, and if they flap, cut again until `until`.
+    Cut {
         name: &'static str,
         links: Vec<(usize, usize)>,
         is_cut: bool,
@@ -74,11 +73,6 @@ impl Run<'_> {
             Fault::CutPowerOfAll { back } => {
                 (1..=self.plan.cluster.nodes).for_each(|node| self.cut_power(node, *back));
             }
-            Fault::Wipe { .. }
-            | Fault::SaveDisk { .. }
-            | Fault::OldDisk { .. }
-            | Fault::Rot { .. }
-            | Fault::RotAlive { .. } => self.change_disk(fault),
             Fault::Pause { node, ms } => self.pause(*node, *ms),
             Fault::Checkpoint { node } => self.cluster.begin_checkpoint(*node),
             Fault::Clock { node, error } => {
@@ -92,11 +86,8 @@ impl Run<'_> {
                 }
                 self.report(RunEvent::Links { links: &links, is_cut: true });
                 let (name, every) = (fault.name(), Duration::from_millis(*flap_ms));
-                self.fault_ends.push(if every.is_zero() {
-                    (until, FaultEnd::Cuts(name, links))
-                } else {
-                    (self.after(*flap_ms), FaultEnd::Flap { name, links, is_cut: true, every, until })
-                });
+                let next = if every.is_zero() { until } else { self.after(*flap_ms) };
+                self.fault_ends.push((next, FaultEnd::Cut { name, links, is_cut: true, every, until }));
             }
             Fault::Clog { from, to, ms } => {
                 self.cluster.clog(*from, *to);
@@ -116,7 +107,7 @@ impl Run<'_> {
         if !self.cluster.is_paused(k) {
             self.cluster.pause(k);
             self.record_node(k, NodeEventKind::Pause);
-            self.fault_ends.push((self.after(ms), FaultEnd::Pause(k, self.cluster.life(k))));
+            self.fault_ends.push((self.after(ms), FaultEnd::Pause(k, self.cluster.incarnation(k))));
         }
     }
 
@@ -163,9 +154,7 @@ impl Run<'_> {
     /// Ends the faults whose time is over, in the order in which they began.
     pub(super) fn end_faults(&mut self) {
         let now = self.cluster.now().mono;
-        let (over, rest): (Vec<_>, _) =
-            std::mem::take(&mut self.fault_ends).into_iter().partition(|(at, _)| *at <= now);
-        self.fault_ends = rest;
+        let over: Vec<_> = self.fault_ends.extract_if(.., |(at, _)| *at <= now).collect();
         for (_, end) in over {
             self.end_fault(end);
         }
@@ -173,21 +162,14 @@ impl Run<'_> {
 
     pub(super) fn end_fault(&mut self, end: FaultEnd) {
         match end {
-            FaultEnd::Pause(k, life) => {
-                if self.cluster.life(k) == life && self.cluster.is_paused(k) {
+            FaultEnd::Pause(k, incarnation) => {
+                if self.cluster.incarnation(k) == incarnation && self.cluster.is_paused(k) {
                     self.cluster.resume(k);
                     self.record_node(k, NodeEventKind::Resume);
                     self.report(RunEvent::FaultEnd("paused", &[k]));
                 }
             }
-            FaultEnd::Cuts(name, links) => {
-                for (from, to) in &links {
-                    self.cluster.heal(*from, *to);
-                }
-                self.report(RunEvent::Links { links: &links, is_cut: false });
-                self.report(RunEvent::FaultEnd(name, &nodes_of(&links)));
-            }
-            FaultEnd::Flap { name, links, is_cut, every, until } => {
+            FaultEnd::Cut { name, links, is_cut, every, until } => {
                 let now = self.cluster.now().mono;
                 let is_over = self.is_quiescent || now >= until;
                 for (from, to) in &links {
@@ -203,7 +185,7 @@ impl Run<'_> {
                 if is_over {
                     self.report(RunEvent::FaultEnd(name, &nodes_of(&links)));
                 } else {
-                    let next = FaultEnd::Flap { name, links, is_cut: !is_cut, every, until };
+                    let next = FaultEnd::Cut { name, links, is_cut: !is_cut, every, until };
                     self.fault_ends.push((now + every, next));
                 }
             }
@@ -306,12 +288,12 @@ impl Run<'_> {
     fn before_stop(&mut self, k: usize) {
         self.add_counters(k);
         self.recorder.record_copies(&self.cluster, k);
-        let (shards, life) = (self.cluster.shards(k), self.cluster.life(k));
-        self.stopped[k] = Some(Stopped { shards, life, hints: self.cluster.durable_hints(k) });
+        let (shards, incarnation) = (self.cluster.shards(k), self.cluster.incarnation(k));
+        self.stopped[k] = Some(Stopped { shards, incarnation, hints: self.cluster.durable_hints(k) });
         self.note_disk_faults(k);
     }
 
-    /// Adds the counters of this life of a replica to the tally.
+    /// Adds the counters of this incarnation of a replica to the tally.
     pub(super) fn add_counters(&mut self, k: usize) {
         for (name, count) in self.cluster.counters(k) {
             self.add(name, count);
@@ -320,9 +302,9 @@ impl Run<'_> {
 
     /// Checks that hints which were durable before a stop are there after the start.
     fn check_hints(&mut self, k: usize) {
-        let Some(Stopped { life, hints, .. }) = self.stopped[k].clone() else { return };
-        if life + 1 != self.cluster.life(k) || self.had_wrong_data(k) {
-            return; // it had another life in between, or its disk returned wrong data
+        let Some(Stopped { incarnation, hints, .. }) = self.stopped[k].clone() else { return };
+        if incarnation + 1 != self.cluster.incarnation(k) || self.had_wrong_data(k) {
+            return; // it had another incarnation in between, or its disk returned wrong data
         }
         let found = self.cluster.durable_hints(k);
         for (target, before) in hints {

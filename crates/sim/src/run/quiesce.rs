@@ -63,12 +63,12 @@ impl Run<'_> {
     /// Reads every key at ALL, so that read repair makes the copies equal. Failed reads are tried twice more and
     /// slower, because they may have hit a limit. Returns the keys whose reads still failed.
     pub(super) fn read_all(&mut self) -> Vec<Key> {
-        let mut keys: Vec<Key> = self.recorder.keys().cloned().collect();
+        let mut keys: Vec<Key> = self.recorder.keys.iter().cloned().collect();
         // A background repair may be skipped at a limit without an error, so these are done one at a time.
         let mut spaces = self.plan.cluster.keyspaces.iter();
         let is_background = spaces.any(|space| space.read_repair == ReadRepairPolicy::Background);
         for at_a_time in [if is_background { 1 } else { 16 }, 1, 1] {
-            let begin = self.recorder.ops().len();
+            let begin = self.recorder.ops.len();
             for (i, key) in keys.iter().enumerate() {
                 let read = Op::new(key.clone(), Level::All, Intent::Get);
                 self.send_extra(read, READER, 1 + i % self.plan.cluster.nodes);
@@ -77,7 +77,7 @@ impl Run<'_> {
                 }
             }
             self.run_for(Duration::from_secs(4));
-            let ops = (begin..).zip(&self.recorder.ops()[begin..]);
+            let ops = (begin..).zip(&self.recorder.ops[begin..]);
             let failed = ops.filter(|(at, op)| !op.writes() && !self.recorder.succeeded(*at));
             keys = failed.map(|(_, op)| op.key.clone()).collect();
             if keys.is_empty() {

@@ -16,7 +16,7 @@ use crate::history::{
 };
 use crate::plan::Plan;
 
-/// The copies of recent requests are recorded at every how manieth call.
+/// Calls between two samples of the copies of recent requests.
 const SAMPLE_EVERY: u64 = 16;
 /// How many requests count as recent.
 const RECENT: usize = 64;
@@ -47,14 +47,15 @@ impl fmt::Display for Key {
 
 /// See the module.
 pub(crate) struct Recorder {
-    history: History,
+    pub history: History,
     /// Events for [`Recorder::take_events`], if they are kept.
-    events: Option<Vec<Event>>,
+    pub events: Option<Vec<Event>>,
     begin: Mono,
     last_ns: u64,
     spaces: Vec<String>,
-    ops: Vec<Op>,
-    keys: BTreeSet<Key>,
+    pub ops: Vec<Op>,
+    /// The keys of all requests.
+    pub keys: BTreeSet<Key>,
     /// The operation of each request, by session and number.
     sent: BTreeMap<(u64, u64), usize>,
     /// The version of each copy when it was last recorded, by node.
@@ -84,21 +85,8 @@ impl Recorder {
         }
     }
 
-    /// Keeps all later events for [`Recorder::take_events`].
-    pub fn keep_events(&mut self) {
-        self.events = Some(Vec::new());
-    }
-
     pub fn take_events(&mut self) -> Vec<Event> {
         self.events.as_mut().map(std::mem::take).unwrap_or_default()
-    }
-
-    pub fn history(&self) -> &History {
-        &self.history
-    }
-
-    pub fn ops(&self) -> &[Op] {
-        &self.ops
     }
 
     /// The first answer to an operation.
@@ -111,11 +99,6 @@ impl Recorder {
         use Outcome::{Deleted, Found, NotFound, Scanned, Written};
         let outcome = self.outcome(op);
         matches!(outcome, Some(Written { .. } | Found(_) | Deleted { .. } | NotFound { .. } | Scanned { .. }))
-    }
-
-    /// The keys of all requests.
-    pub fn keys(&self) -> impl Iterator<Item = &Key> {
-        self.keys.iter()
     }
 
     /// Nanoseconds since the start of the cluster, but never less than the time of the last event.
@@ -137,7 +120,7 @@ impl Recorder {
     }
 
     /// Records an operation that is sent now, as request `number` of `session`. Returns its id.
-    pub fn begin(&mut self, at: Mono, op: Op, (session, number): (u64, u64)) -> usize {
+    pub fn begin(&mut self, at: Mono, op: Op, session: u64, number: u64) -> usize {
         let id = self.ops.len();
         let invoke = Invoke {
             at_ns: self.ns(at),
@@ -220,7 +203,7 @@ impl Recorder {
             Some(version) => self.copies[k].insert(key.clone(), version),
             None => self.copies[k].remove(key),
         };
-        self.push_copy(cluster, (k, key), record.as_ref(), CopyTime::Underway);
+        self.push_copy(cluster, k, key, record.as_ref(), CopyTime::Underway);
     }
 
     /// Records the copies of all keys at all their replicas, as the final ones.
@@ -229,19 +212,13 @@ impl Recorder {
         for key in &keys {
             for k in cluster.replicas_in(key.space, key.name.as_bytes()) {
                 let record = cluster.copy_in(key.space, k, key.name.as_bytes());
-                self.push_copy(cluster, (k, key), record.as_ref(), CopyTime::Final);
+                self.push_copy(cluster, k, key, record.as_ref(), CopyTime::Final);
             }
         }
         self.keys = keys;
     }
 
-    fn push_copy(
-        &mut self,
-        cluster: &Cluster,
-        (k, key): (usize, &Key),
-        record: Option<&Record>,
-        time: CopyTime,
-    ) {
+    fn push_copy(&mut self, cluster: &Cluster, k: usize, key: &Key, record: Option<&Record>, time: CopyTime) {
         let (node, keyspace, record) = (node_id(k), self.keyspace(key), record.map(StoredRecord::from));
         let key = key.bytes();
         self.record(cluster.now().mono, |at_ns| {
@@ -304,21 +281,17 @@ fn outcome(response: &Response) -> Outcome {
 }
 
 fn page_outcome(outcome: &PageOutcome) -> Outcome {
-    match outcome {
-        PageOutcome::Page { entries, .. } => {
+    match *outcome {
+        PageOutcome::Page { ref entries, .. } => {
             let entry = |(key, record): &(Bytes, Record)| Entry {
                 key: quorate_types::Key::new(key.clone()).expect("a store holds only valid keys"),
                 record: record.into(),
             };
             Outcome::Scanned { entries: entries.iter().map(entry).collect() }
         }
-        PageOutcome::Unavailable { required, alive } => {
-            Outcome::Unavailable { required: *required, alive: *alive }
-        }
-        PageOutcome::TimedOut { answered, required } => {
-            Outcome::TimedOut { answered: *answered, required: *required }
-        }
-        PageOutcome::Rejected { reason } => Outcome::Rejected { reason: reason.to_string() },
+        PageOutcome::Unavailable { required, alive } => Outcome::Unavailable { required, alive },
+        PageOutcome::TimedOut { answered, required } => Outcome::TimedOut { answered, required },
+        PageOutcome::Rejected { ref reason } => Outcome::Rejected { reason: reason.to_string() },
     }
 }
 

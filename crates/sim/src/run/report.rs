@@ -20,7 +20,7 @@ const EVENTS_PRINTED: usize = 20;
 pub type Tally = BTreeMap<&'static str, u64>;
 
 /// A violation of an invariant.
-#[derive(Clone, Debug, PartialEq, Eq)]
+#[derive(Clone, Debug, PartialEq, Eq, serde::Serialize)]
 pub struct Violation {
     /// The invariant, or "the run" for checks that are not of the checker.
     pub about: &'static str,
@@ -42,7 +42,7 @@ pub enum Ending {
 }
 
 /// See the module.
-#[derive(Clone, Debug)]
+#[derive(Clone, Debug, Default)]
 pub struct Report {
     /// The seed.
     pub seed: u64,
@@ -90,15 +90,9 @@ impl Report {
         let what = format!("panicked while the cluster started: {}", panic_message(panic));
         Report {
             seed: plan.seed,
-            operations: Tally::new(),
-            network: NetworkStatistics::default(),
-            simulated: Duration::ZERO,
-            trace: Trace::default(),
-            checked: None,
             text: format!("seed {}: {what}\n", plan.seed),
             violations: vec![Violation { about: "the run", key: None, what }],
-            undecided: Vec::new(),
-            tally: Tally::new(),
+            ..Report::default()
         }
     }
 
@@ -141,7 +135,7 @@ fn describe(run: &Run<'_>, undecided: &[String]) -> String {
         let _ = writeln!(text, "- undecided, {what}");
     }
     write_plan(&run.plan, &mut text);
-    let history = run.recorder.history();
+    let history = &run.recorder.history;
     let ruled = run.checked.as_ref().filter(|checked| checked.ruling() == check::Ruling::Violated);
     if let Some(checked) = ruled {
         let _ = writeln!(text, "{}", checked.text(history));
@@ -175,7 +169,7 @@ fn write_plan(plan: &Plan, text: &mut String) {
 
 fn operations(run: &Run<'_>) -> Tally {
     let mut tally = Tally::new();
-    for outcome in (0..run.recorder.ops().len()).filter_map(|op| run.recorder.outcome(op)) {
+    for outcome in (0..run.recorder.ops.len()).filter_map(|op| run.recorder.outcome(op)) {
         *tally.entry(outcome.kind()).or_default() += 1;
     }
     tally

@@ -75,7 +75,7 @@ impl Op {
 #[derive(Clone, Debug)]
 pub(super) struct Sent {
     by: usize,
-    life: u64,
+    incarnation: u64,
     session: u64,
     request: Request,
 }
@@ -99,7 +99,7 @@ impl Run<'_> {
         };
         let op = Op::new(self.key(request.space, &request.key), request.level, intent);
         let op = Op { client: request.client, by: request.by, ..op };
-        let (op, sent) = self.send(op, (expiry, None), request.time_left_ms);
+        let (op, sent) = self.send(op, expiry, None, request.time_left_ms);
         if let Some(by) = request.retry_by {
             self.retries.insert(op, by);
         }
@@ -112,14 +112,15 @@ impl Run<'_> {
     fn send(
         &mut self,
         op: Op,
-        (expiry, version): (ExpiryRequest, Option<Version>),
+        expiry: ExpiryRequest,
+        version: Option<Version>,
         time_left_ms: u32,
     ) -> (usize, Sent) {
         let (by, body) = (op.by, self.body(&op, expiry, version));
         // A coordinator whose log has failed must not write any more.
         let must_fail = op.writes() && self.cluster.refuses_writes(by) && !self.cluster.is_paused(by);
-        let sent = self.next_request((op.client, by), time_left_ms, body);
-        let op = self.recorder.begin(self.cluster.now().mono, op, (sent.session, sent.request.number));
+        let sent = self.next_request(op.client, by, time_left_ms, body);
+        let op = self.recorder.begin(self.cluster.now().mono, op, sent.session, sent.request.number);
         if must_fail {
             self.must_fail.insert(op);
         }
@@ -127,11 +128,11 @@ impl Run<'_> {
         (op, sent)
     }
 
-    fn next_request(&mut self, (client, by): (u64, usize), time_left_ms: u32, body: RequestBody) -> Sent {
+    fn next_request(&mut self, client: u64, by: usize, time_left_ms: u32, body: RequestBody) -> Sent {
         self.requests_sent += 1;
         let request = Request { number: self.requests_sent, time_left_ms, want_receipt: false, body };
-        let life = self.cluster.life(by);
-        Sent { by, life, session: client << 32 | (by as u64) << 24 | life, request }
+        let incarnation = self.cluster.incarnation(by);
+        Sent { by, incarnation, session: client << 32 | (by as u64) << 24 | incarnation, request }
     }
 
     fn body(&self, op: &Op, expiry: ExpiryRequest, version: Option<Version>) -> RequestBody {
@@ -157,7 +158,7 @@ impl Run<'_> {
         let key = self.key(request.space, &request.key);
         let keyspace = self.plan.cluster.keyspaces[request.space].id();
         let body = RequestBody::Explain { keyspace, key: Bytes::copy_from_slice(key.name.as_bytes()) };
-        let sent = self.next_request((request.client, request.by), request.time_left_ms, body);
+        let sent = self.next_request(request.client, request.by, request.time_left_ms, body);
         self.explains.insert((sent.session, sent.request.number), key);
         self.cluster.send_in(sent.session, request.by, sent.request);
     }
@@ -182,9 +183,9 @@ impl Run<'_> {
 
     /// Sends the request with this id of the plan a second time, if its coordinator has not restarted.
     pub(super) fn duplicate(&mut self, id: u64) {
-        let Some(Sent { by, life, session, request }) = self.sent.get(&id).cloned() else { return };
+        let Some(Sent { by, incarnation, session, request }) = self.sent.get(&id).cloned() else { return };
         let op = self.op_of_request[&id];
-        if self.cluster.is_up(by) && self.cluster.life(by) == life {
+        if self.cluster.is_up(by) && self.cluster.incarnation(by) == incarnation {
             self.count("request sent twice");
             self.recorder.duplicate(self.cluster.now().mono, op);
             self.must_fail.remove(&op);
@@ -205,7 +206,7 @@ impl Run<'_> {
             if self.expected.get(&op).is_some_and(|expect| !self.is_expected(*expect, outcome)) {
                 self.keep_last_events(); // the answer is checked at the end, when these events are gone
             }
-            let request = self.recorder.ops()[op].clone();
+            let request = self.recorder.ops[op].clone();
             if is_written && self.must_fail.contains(&op) {
                 self.violation(
                     Some(&request.key),
@@ -219,7 +220,7 @@ impl Run<'_> {
                 self.count("sent again with its version");
                 let expiry = expires_at_ms.map_or(ExpiryRequest::Never, ExpiryRequest::AtMs);
                 let retry = Op { client: RETRIER, by, retry_of: Some(op), ..request };
-                self.send(retry, (expiry, Some(version)), TIMEOUT_MS);
+                self.send(retry, expiry, Some(version), TIMEOUT_MS);
             } else if request.retry_of.is_none() && op % 2 == 0 && is_written {
                 self.probe(op);
             }
@@ -231,14 +232,14 @@ impl Run<'_> {
     fn probe(&mut self, op: usize) {
         let by = 1 + op / 2 % self.plan.cluster.nodes;
         if !self.is_quiescent && !self.plan.is_scenario() && self.cluster.is_up(by) {
-            let key = self.recorder.ops()[op].key.clone();
+            let key = self.recorder.ops[op].key.clone();
             self.send_extra(Op::new(key, Level::Quorum, Intent::Get), PROBER, by);
         }
     }
 
     /// Sends an operation that is not in the plan.
     pub(super) fn send_extra(&mut self, op: Op, client: u64, by: usize) -> usize {
-        self.send(Op { client, by, ..op }, (ExpiryRequest::Never, None), TIMEOUT_MS).0
+        self.send(Op { client, by, ..op }, ExpiryRequest::Never, None, TIMEOUT_MS).0
     }
 }
 

@@ -137,7 +137,7 @@ impl Story {
         self.run_for_ms(PEACE_MS);
         self.clients.clear();
         for (place, key) in (0..).zip(KEYS) {
-            self.send(100, (key, What::Get), 1 + place % NODES);
+            self.send(100, key, What::Get, 1 + place % NODES);
         }
         self.run_for_ms(3_000);
         self.count_all();
@@ -185,7 +185,7 @@ impl Story {
             return;
         }
         let number = client.number;
-        let (op, request, session) = self.send(number, (key, what), by);
+        let (op, request, session) = self.send(number, key, what, by);
         self.clients[at].waits_for = Some((op, now));
         if twice {
             self.count("request sent twice");
@@ -194,7 +194,7 @@ impl Story {
         }
     }
 
-    fn send(&mut self, client: u64, (key, what): (&'static str, What), by: usize) -> (usize, Request, u64) {
+    fn send(&mut self, client: u64, key: &'static str, what: What, by: usize) -> (usize, Request, u64) {
         let (op, begin) = (self.ops.len(), self.cluster.now().mono);
         self.ops.push(Op {
             key,
@@ -207,14 +207,14 @@ impl Story {
             unanswered: 0,
             in_doubt: false,
         });
-        let (request, session) = self.attempt(op, (client, by), None);
+        let (request, session) = self.attempt(op, client, by, None);
         (op, request, session)
     }
 
     /// Sends an operation to a node, for the first time or again with its version.
-    fn attempt(&mut self, op: usize, (client, by): (u64, usize), version: Option<Version>) -> (Request, u64) {
+    fn attempt(&mut self, op: usize, client: u64, by: usize, version: Option<Version>) -> (Request, u64) {
         self.numbers += 1;
-        let session = client << 32 | (by as u64) << 24 | self.cluster.life(by);
+        let session = client << 32 | (by as u64) << 24 | self.cluster.incarnation(by);
         let body = self.body(op, version);
         let request = Request { number: self.numbers, time_left_ms: 2_000, want_receipt: false, body };
         self.ops[op].sent += 1;
@@ -277,7 +277,7 @@ impl Story {
             return;
         }
         self.count("sent again with its version");
-        self.attempt(op, (99, by), Some(version));
+        self.attempt(op, 99, by, Some(version));
     }
 
     fn count(&mut self, what: &'static str) {
