@@ -7,7 +7,7 @@
 
 use std::io::{self, Write};
 
-use serde_json::{Map, Value, json};
+use serde_json::{Value, json};
 
 use crate::cli::Format;
 use crate::exit::Exit;
@@ -34,11 +34,17 @@ pub struct Answer {
 }
 
 impl Answer {
-    /// An answer that only has these `lines`, and `fields` for programs.
-    pub fn new(exit: Exit, text: impl Into<String>, fields: Value) -> Answer {
+    /// An answer that only has this `text`, and `fields` for programs.
+    pub fn new(exit: Exit, text: impl Into<String>, mut fields: Value) -> Answer {
+        fields["schema"] = json!(SCHEMA);
         let text = text.into();
         let raw = text.clone().into_bytes().into();
-        Answer { exit, text, note: String::new(), json: with_schema(fields), rows: None, raw }
+        Answer { exit, text, note: String::new(), json: fields, rows: None, raw }
+    }
+
+    /// An answer with `note` on standard error and no text.
+    pub fn failure(exit: Exit, fields: Value, note: impl Into<String>) -> Answer {
+        Answer::new(exit, "", fields).with_note(note)
     }
 
     /// The same with `note` on standard error.
@@ -63,13 +69,27 @@ impl Answer {
     }
 }
 
-fn with_schema(fields: Value) -> Value {
-    let mut object = Map::new();
-    object.insert("schema".to_owned(), json!(SCHEMA));
-    if let Value::Object(fields) = fields {
-        object.extend(fields);
+/// The exit of a verb that has printed its output, or why it ended early.
+pub type Ended = Result<Exit, Abort>;
+
+/// Why a verb ended early.
+#[derive(Debug)]
+pub enum Abort {
+    /// The answer is not printed yet.
+    Failed(Answer),
+    Io(io::Error),
+}
+
+impl<T: Into<Answer>> From<T> for Abort {
+    fn from(failure: T) -> Abort {
+        Abort::Failed(failure.into())
     }
-    Value::Object(object)
+}
+
+impl From<io::Error> for Abort {
+    fn from(error: io::Error) -> Abort {
+        Abort::Io(error)
+    }
 }
 
 /// Where answers go.
@@ -100,7 +120,25 @@ impl Screen<'_> {
         }
     }
 
-    /// Prints `answer`; its exit.
+    /// Prints `question`, and reads one line of standard input, without surrounding blanks.
+    pub fn prompt(&mut self, question: &str) -> io::Result<String> {
+        self.err.write_all(question.as_bytes())?;
+        self.err.flush()?;
+        let mut line = String::new();
+        io::stdin().read_line(&mut line)?;
+        Ok(line.trim().to_owned())
+    }
+
+    /// Prints the answer of a verb that ended early, if there is one.
+    pub fn finish(&mut self, ended: Ended) -> io::Result<Exit> {
+        match ended {
+            Ok(exit) => Ok(exit),
+            Err(Abort::Failed(answer)) => self.show(&answer),
+            Err(Abort::Io(error)) => Err(error),
+        }
+    }
+
+    /// Prints `answer` and returns its exit.
     pub fn show(&mut self, answer: &Answer) -> io::Result<Exit> {
         self.err.write_all(answer.note.as_bytes())?;
         match self.format {

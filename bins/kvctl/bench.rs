@@ -18,17 +18,15 @@ use quorate_client::{Client, ClientConfig, Options};
 use quorate_server::config::Config;
 use tokio::task::JoinSet;
 
-use crate::answer::{Answer, Screen};
+use crate::answer::{Answer, Ended, Screen};
 use crate::bench::events::Events;
 use crate::bench::load::{Plan, Work, WorkerGroup};
 use crate::bench::pace::Pace;
 use crate::bench::record::{Recorder, UNIQUE_BYTES};
-use crate::bench::report::{LeftoverKeys, ReadBack, Run, cpu_time};
+use crate::bench::report::{ReadBack, Run, cpu_time};
 use crate::bench::tally::Tally;
 use crate::cli::{Bench, Global, Preset};
-use crate::config_verbs::refused;
 use crate::endpoints::{self, Endpoints};
-use crate::exit::Exit;
 use crate::progress::Bar;
 use crate::session::Session;
 use crate::text::count;
@@ -43,25 +41,14 @@ const READ_BACK_MAX: Duration = Duration::from_mins(1);
 const LAST_ANSWERS_MAX: Duration = Duration::from_secs(1);
 
 /// Runs the bench and prints its report.
-pub fn run(args: &Bench, global: &Global, here: &Path, screen: &mut Screen<'_>) -> io::Result<Exit> {
-    let found = match endpoints::find(global, here) {
-        Ok(found) => found,
-        Err(error) => return screen.show(&refused(&error)),
-    };
+pub fn run(args: &Bench, global: &Global, here: &Path, screen: &mut Screen<'_>) -> Ended {
+    let found = endpoints::find(global, here)?;
     // Nodes don't send all settings of a keyspace; the configuration has the others.
     let config = found.cluster.is_some().then(|| endpoints::config_file(global, here)).flatten();
     let config = config.and_then(|file| Config::load(&file).ok());
-    let bench = Settings { args, global, config };
-    let measured = runtime()?.block_on(measure(&bench, found));
-    match measured {
-        Ok((run, remain)) => {
-            let mut answer = run.map_or_else(|answer| answer, |run| report::render(args, &run));
-            answer.note += &remain.map_or_else(String::new, |remain| report::remain(args, &remain));
-            answer.text = screen.wrapped(answer.text, 2);
-            screen.show(&answer)
-        }
-        Err(answer) => screen.show(&answer),
-    }
+    let mut answer = runtime()?.block_on(measure(args, global, config.as_ref(), found))?;
+    answer.text = screen.wrapped(answer.text, 2);
+    Ok(screen.show(&answer)?)
 }
 
 /// The progress line.
@@ -77,37 +64,32 @@ fn progress(what: &str, elapsed: Duration, tally: &Tally) -> String {
     )
 }
 
-/// The settings of a run.
-struct Settings<'a> {
-    args: &'a Bench,
-    global: &'a Global,
-    config: Option<Config>,
-}
-
-/// The run, or why nothing was measured; and the keys that could not be deleted.
+/// The report, or why nothing was measured, with a note about keys that could not be deleted.
 async fn measure(
-    settings: &Settings<'_>,
+    args: &Bench,
+    global: &Global,
+    config: Option<&Config>,
     found: Endpoints,
-) -> Result<(Result<Run, Answer>, Option<LeftoverKeys>), Answer> {
-    let Settings { args, global, .. } = settings;
+) -> Result<Answer, Answer> {
     let first = Session::open(found.clone(), global.timeout).await?;
-    let recorder = recorder(settings, &first)?;
-    let groups = groups(args, global, (first, found)).await?;
-    let recorder = recorder.map(Arc::new);
+    let recorder = recorder(args, config, &first)?.map(Arc::new);
+    let groups = groups(args, global, first, found).await?;
     let input = || io::BufReader::new(io::stdin());
     let events = recorder.as_ref().filter(|_| args.events).map(|recorder| Events::read(recorder, input()));
     let plan = Arc::new(Plan::new(args, recorder, events));
     let run = load_and_run(args, &groups, &plan).await;
+    let mut answer = run.map_or_else(|answer| answer, |run| report::render(args, &run));
     // With --events, the caller reads the keys after the run.
-    let keeps = args.keep || args.no_load || args.events;
-    let remain = if keeps { None } else { clean_up(&groups, &plan).await };
-    Ok((run, remain))
+    if !(args.keep || args.no_load || args.events) {
+        answer.note.extend(clean_up(args, &groups, &plan).await);
+    }
+    Ok(answer)
 }
 
 async fn load_and_run(args: &Bench, groups: &[WorkerGroup], plan: &Arc<Plan>) -> Result<Run, Answer> {
     if !args.no_load && !matches!(args.preset, Preset::Write | Preset::Mixed) {
         let work = Work::Load { keys: args.keys };
-        let (tally, ..) = drive(groups, plan, work, ("loading", None)).await;
+        let (tally, ..) = drive(groups, plan, work, "loading", None).await;
         if tally.failed() > 0 {
             return Err(report::load_failed(&tally));
         }
@@ -118,52 +100,51 @@ async fn load_and_run(args: &Bench, groups: &[WorkerGroup], plan: &Arc<Plan>) ->
     let pace = args.rate.map(Pace::start);
     let work = Work::Preset { preset: args.preset, pace: pace.clone() };
     let cpu = cpu_time();
-    let (tally, elapsed) = drive(groups, plan, work, ("running", Some(args.duration))).await;
+    let (tally, elapsed) = drive(groups, plan, work, "running", Some(args.duration)).await;
     if let Some(pace) = pace {
         pace.end();
     }
     let workers = groups.iter().map(|group| group.workers).sum();
     let cpu = cpu_time().zip(cpu).map(|(after, before)| after.saturating_sub(before));
     let read_back = read_back(args, groups, plan).await;
-    let history = plan.recorder().map(Recorder::finish).transpose();
-    if let Some(why) = plan.events().and_then(Events::wrong) {
+    let history = plan.recorder.as_deref().map(Recorder::finish).transpose();
+    if let Some(why) = plan.events.as_ref().and_then(Events::error) {
         return Err(report::not_an_event(&why));
     }
     let history = history.map_err(|error| report::not_recorded(args, &error))?;
     Ok(Run { tally, elapsed, cpu, clients: groups.len(), workers, history, read_back })
 }
 
-/// Deletes the keys of the run. Returns those that could not be deleted.
-async fn clean_up(groups: &[WorkerGroup], plan: &Arc<Plan>) -> Option<LeftoverKeys> {
+/// Deletes the keys of the run. Returns a note if some could not be deleted.
+async fn clean_up(args: &Bench, groups: &[WorkerGroup], plan: &Arc<Plan>) -> Option<String> {
     let keys = plan.written();
     let all = keys.len() as u64;
-    let (tally, _) = drive(groups, plan, Work::CleanUp { keys }, ("deleting the keys", None)).await;
-    let why = tally.last_failure().unwrap_or("interrupted").to_owned();
-    (tally.ops() < all).then(|| LeftoverKeys { keys: all - tally.ops(), why })
+    let (tally, _) = drive(groups, plan, Work::CleanUp { keys }, "deleting the keys", None).await;
+    let why = tally.last_failure.as_deref().unwrap_or("interrupted");
+    (tally.ops() < all).then(|| report::leftover_keys(args, all - tally.ops(), why))
 }
 
 /// Reads every written key once, so that the history has its last state. `None` without a history.
 async fn read_back(args: &Bench, groups: &[WorkerGroup], plan: &Arc<Plan>) -> Option<ReadBack> {
-    plan.recorder()?;
+    plan.recorder.as_deref()?;
     if args.events {
         return Some(ReadBack::LeftOut);
     }
     let keys = plan.written();
     let all = keys.len() as u64;
     let work = Work::ReadBack { keys };
-    let (tally, _) = drive(groups, plan, work, ("reading back", Some(READ_BACK_MAX))).await;
-    let why = tally.last_failure().map(str::to_owned);
+    let (tally, _) = drive(groups, plan, work, "reading back", Some(READ_BACK_MAX)).await;
+    let why = tally.last_failure.clone();
     Some(ReadBack::Done { keys: all, unread: all - tally.ops(), why })
 }
 
 /// The recorder of `--history`, if that is given.
-fn recorder(settings: &Settings<'_>, session: &Session) -> Result<Option<Recorder>, Answer> {
-    let Settings { args, config, .. } = settings;
+fn recorder(args: &Bench, config: Option<&Config>, session: &Session) -> Result<Option<Recorder>, Answer> {
     let Some(file) = &args.history else { return Ok(None) };
     if (args.value_size as usize) < UNIQUE_BYTES {
         return Err(report::too_small(UNIQUE_BYTES));
     }
-    let header = session.view.as_ref().and_then(|view| record::header(args, view, config.as_ref()));
+    let header = session.view.as_ref().and_then(|view| record::header(args, view, config));
     let Some((header, levels)) = header else { return Err(report::no_ring()) };
     Recorder::create(file, &header, levels).map(Some).map_err(|error| report::not_recorded(args, &error))
 }
@@ -173,7 +154,8 @@ fn recorder(settings: &Settings<'_>, session: &Session) -> Result<Option<Recorde
 async fn groups(
     args: &Bench,
     global: &Global,
-    (first, found): (Session, Endpoints),
+    first: Session,
+    found: Endpoints,
 ) -> Result<Vec<WorkerGroup>, Answer> {
     let options = |level| first.options(&args.request, level);
     let (read, write) = (options(args.request.read_level())?, options(args.request.write_level())?);
@@ -184,9 +166,7 @@ async fn groups(
     for at in 0..clients {
         let client = client(&found, global, args).await?;
         let node = nodes[at % nodes.len()].0.filter(|_| connections < nodes.len());
-        let pinned = |options: &Options| {
-            node.map_or_else(|| options.clone(), |node| options.clone().coordinator(node))
-        };
+        let pinned = |options: &Options| node.into_iter().fold(options.clone(), Options::coordinator);
         let width = if node.is_some() { 1 } else { nodes.len() };
         let workers = args.in_flight as usize * width;
         groups.push(WorkerGroup { client, read: pinned(&read), write: pinned(&write), workers });
@@ -211,20 +191,17 @@ async fn drive(
     groups: &[WorkerGroup],
     plan: &Arc<Plan>,
     work: Work,
-    (what, duration): (&str, Option<Duration>),
+    what: &str,
+    duration: Option<Duration>,
 ) -> (Tally, Duration) {
     let (work, bar) = (Arc::new(work), Bar::new());
-    let shared = Arc::new(load::Shared::new());
+    let shared = Arc::new(load::Shared::default());
     let started = Instant::now();
     let mut workers = JoinSet::new();
     let all: usize = groups.iter().map(|group| group.workers).sum();
-    let mut number = 0;
-    for group in groups {
-        for _ in 0..group.workers {
-            let worker = load::Worker::new(group, plan, &shared, (number, all));
-            workers.spawn(worker.run(Arc::clone(&work)));
-            number += 1;
-        }
+    let members = groups.iter().flat_map(|group| std::iter::repeat_n(group, group.workers));
+    for (number, group) in members.enumerate() {
+        workers.spawn(load::Worker::new(group, plan, &shared, number, all).run(Arc::clone(&work)));
     }
     let end = tokio::time::Instant::now() + duration.unwrap_or(Duration::from_hours(24));
     let mut ticks = tokio::time::interval(PROGRESS_INTERVAL);
@@ -240,7 +217,7 @@ async fn drive(
                 let of_time = || elapsed.as_secs_f64() / duration.unwrap_or(Duration::MAX).as_secs_f64();
                 bar.show(work.operations().map_or_else(of_time, of_all), &progress(what, elapsed, &tally));
                 drop(tally);
-                if plan.recorder().is_some_and(Recorder::has_failed) {
+                if plan.recorder.as_deref().is_some_and(Recorder::has_failed) {
                     shared.stop();
                 }
             }
@@ -252,7 +229,7 @@ async fn drive(
     }
     // Requests in flight at the end don't count, nor does the wait for them.
     let elapsed = started.elapsed();
-    let tally = shared.take();
+    let tally = std::mem::take(&mut *shared.tally());
     // A write in flight could arrive after the deletion of its key.
     let last_answers = async { while workers.join_next().await.is_some() {} };
     let _ = tokio::time::timeout(LAST_ANSWERS_MAX, last_answers).await;
@@ -262,7 +239,7 @@ async fn drive(
 
 /// Returns at the end of the node events; never without `--events`.
 async fn events_over(plan: &Plan) {
-    match plan.events() {
+    match plan.events.as_ref() {
         Some(events) => events.over().await,
         None => std::future::pending().await,
     }

@@ -4,49 +4,38 @@ use std::fs::File;
 use std::io::{self, BufReader};
 use std::path::Path;
 
-use quorate_checker::history::{History, HistoryError, Limits, ReadRepairPolicy, read};
+use quorate_checker::history::{History, HistoryError, Limits, read};
 use quorate_checker::{Report, Ruling, check};
 use serde_json::json;
 
 use crate::answer::Answer;
-use crate::cli::{Check, Repair};
+use crate::cli::Check;
 use crate::exit::Exit;
 use crate::progress::{Bar, Reading};
 
+const BUFFER_BYTES: usize = 1 << 20;
+
 /// Checks the history that `args` names.
-pub fn run(args: &Check) -> Answer {
-    match read_file(&args.file) {
-        Err(ReadError::Open(error)) => refused(
-            &args.file,
-            &error.to_string(),
-            "a history file that you may read, or - for standard input",
-        ),
-        Err(ReadError::History(error)) => refused(&args.file, &error.to_string(), advice(&error)),
-        Ok(mut history) => {
-            override_promises(args, &mut history);
-            answer(&args.file, &history, &check(&history))
-        }
-    }
+pub fn run(args: &Check) -> Result<Answer, Answer> {
+    let file = &args.file;
+    let readable = "a history file that you may read, or - for standard input";
+    let input = open(file).map_err(|error| refused(file, &error.to_string(), readable))?;
+    let history = read(BufReader::with_capacity(BUFFER_BYTES, input), Limits::default());
+    let mut history = history.map_err(|error| refused(file, &error.to_string(), advice(&error)))?;
+    override_promises(args, &mut history);
+    Ok(answer(file, &history, &check(&history)))
 }
 
-/// Why a history could not be read.
-enum ReadError {
-    Open(io::Error),
-    History(HistoryError),
-}
-
-fn read_file(file: &Path) -> Result<History, ReadError> {
-    const BUFFER_BYTES: usize = 1 << 20;
+fn open(file: &Path) -> io::Result<Box<dyn io::Read>> {
     if file == Path::new("-") {
-        return read(BufReader::new(io::stdin()), Limits::default()).map_err(ReadError::History);
+        return Ok(Box::new(io::stdin()));
     }
-    let open = File::open(file).map_err(ReadError::Open)?;
+    let open = File::open(file)?;
     if open.metadata().is_ok_and(|is| is.is_dir()) {
-        return Err(ReadError::Open(io::ErrorKind::IsADirectory.into()));
+        return Err(io::ErrorKind::IsADirectory.into());
     }
     let bytes = open.metadata().map_or(0, |is| is.len());
-    let open = Reading { of: open, bytes, read: 0, bar: Bar::new() };
-    read(BufReader::with_capacity(BUFFER_BYTES, open), Limits::default()).map_err(ReadError::History)
+    Ok(Box::new(Reading { of: open, bytes, read: 0, bar: Bar::new() }))
 }
 
 /// Replaces the promises in the history by those in `args`.
@@ -55,13 +44,7 @@ fn override_promises(args: &Check, history: &mut History) {
         history.assume_unknown_initial();
     }
     for promise in history.promises_mut() {
-        if let Some(repair) = args.read_repair {
-            promise.read_repair = Some(match repair {
-                Repair::Blocking => ReadRepairPolicy::Blocking,
-                Repair::Background => ReadRepairPolicy::Background,
-                Repair::Off => ReadRepairPolicy::Off,
-            });
-        }
+        promise.read_repair = args.read_repair.or(promise.read_repair);
         if !args.linearizable.is_empty() {
             promise.linearizable.clone_from(&args.linearizable);
         }
@@ -77,10 +60,9 @@ fn answer(file: &Path, history: &History, report: &Report) -> Answer {
         }
         Ruling::NotJudged => (Exit::Undecided, "undecided: the history has nothing that could be checked"),
     };
-    let mut fields = json!({ "verb": "check", "file": file.display().to_string() });
-    if let (Some(fields), Some(more)) = (fields.as_object_mut(), report.fields(history).as_object()) {
-        fields.extend(more.clone());
-    }
+    let mut fields = report.fields(history);
+    fields["verb"] = json!("check");
+    fields["file"] = json!(file.display().to_string());
     let weakness = match report.weakness() {
         weak if !weak.is_empty() && matches!(report.ruling(), Ruling::Holds | Ruling::Undecided) => {
             format!("; {weak}")
@@ -107,5 +89,5 @@ fn refused(file: &Path, error: &str, advice: &str) -> Answer {
     let file = file.display().to_string();
     let note = format!("error: {file}: {error}\n  state: nothing was checked\n  try:   {advice}\n");
     let fields = json!({ "verb": "check", "file": file, "result": "unreadable", "error": error });
-    Answer::new(Exit::Usage, "", fields).with_note(note)
+    Answer::failure(Exit::Usage, fields, note)
 }

@@ -4,12 +4,14 @@ use std::ffi::{OsStr, OsString};
 use std::path::PathBuf;
 use std::time::Duration;
 
-use clap::builder::{EnumValueParser, PathBufValueParser, PossibleValue, Resettable, TypedValueParser};
+use clap::builder::{
+    EnumValueParser, PathBufValueParser, PossibleValue, PossibleValuesParser, Resettable, TypedValueParser,
+};
 use clap::error::ErrorKind;
 use clap::parser::ValueSource;
 use clap::{Arg, ArgMatches, Args, Command, CommandFactory, FromArgMatches, Parser, Subcommand, ValueEnum};
 use quorate_server::config::duration_from_text;
-use quorate_types::{Level, bare_value};
+use quorate_types::{Level, ReadRepairPolicy, bare_value};
 
 use crate::exit::Exit;
 use crate::key::Key;
@@ -191,10 +193,10 @@ pub enum Request {
     /// Lists the keys that differ between two nodes
     Diff(Diff),
     /// Shows the replicas of a key and their copies
-    Explain(Explain),
+    Explain(Get),
 }
 
-/// `get`
+/// `get` and `explain`
 #[derive(Args, Debug)]
 pub struct Get {
     /// The key, as text or as kvctl prints it: '\xac\xed', '{"base64":"rO0="}'
@@ -311,15 +313,6 @@ pub struct Diff {
     pub keyspace: Option<String>,
 }
 
-/// `explain`
-#[derive(Args, Debug)]
-pub struct Explain {
-    /// The key, as text or as kvctl prints it: '\xac\xed', '{"base64":"rO0="}'
-    pub key: Key,
-    #[command(flatten)]
-    pub request: RequestArgs,
-}
-
 /// `demo`
 #[derive(Args, Debug)]
 pub struct Demo {
@@ -399,25 +392,14 @@ pub struct Check {
     /// The history (JSON Lines); - reads standard input
     pub file: PathBuf,
     /// Assume this read repair instead of that in the history
-    #[arg(long, value_enum, ignore_case = true, value_name = "POLICY")]
-    pub read_repair: Option<Repair>,
+    #[arg(long, value_parser = read_repair(), ignore_case = true, value_name = "POLICY")]
+    pub read_repair: Option<ReadRepairPolicy>,
     /// Assume that these levels are linearizable instead of those in the history
     #[arg(long, value_parser = level, value_delimiter = ',', value_name = "LEVEL")]
     pub linearizable: Vec<Level>,
     /// Allow values from before the history
     #[arg(long)]
     pub initial_unknown: bool,
-}
-
-/// How reads repair stale replicas.
-#[derive(ValueEnum, Clone, Copy, Debug, PartialEq, Eq)]
-pub enum Repair {
-    /// Update them before the answer
-    Blocking,
-    /// Update them after the answer
-    Background,
-    /// Nothing
-    Off,
 }
 
 /// `sim`
@@ -552,6 +534,15 @@ impl<P: TypedValueParser> TypedValueParser for Unquoted<P> {
 
 fn level(text: &str) -> Result<Level, String> {
     text.parse::<Level>().map_err(|error| error.to_string())
+}
+
+fn read_repair() -> impl TypedValueParser<Value = ReadRepairPolicy> {
+    let names = PossibleValuesParser::new([
+        PossibleValue::new("blocking").help("Update stale replicas before the answer"),
+        PossibleValue::new("background").help("Update them after the answer"),
+        PossibleValue::new("off").help("No repair"),
+    ]);
+    names.try_map(|name| serde_json::from_value(name.to_lowercase().into()))
 }
 
 fn positive_duration(text: &str) -> Result<Duration, String> {

@@ -2,16 +2,16 @@
 
 use std::time::Duration;
 
-use quorate_client::{Options, ring_of};
+use quorate_client::{Client, Options, ring_of};
 use quorate_types::{NodeId, PARTITIONS, PartitionId};
-use quorate_wire::{NodeStatus, RingKeyspace, RingNode, RingView};
+use quorate_wire::{NodeStatus, PeerStatus, RingKeyspace, RingNode, RingView};
 
 use crate::answer::Answer;
 use crate::failure::RequestInfo;
 use crate::session::Session;
 
 /// Timeout of a node's status.
-pub const NODE_TIMEOUT: Duration = Duration::from_secs(1);
+const NODE_TIMEOUT: Duration = Duration::from_secs(1);
 
 /// The ring and the status of each node.
 pub struct ClusterStatus {
@@ -25,7 +25,7 @@ pub struct NodeSummary<'a> {
     pub node: &'a RingNode,
     pub status: Option<&'a NodeStatus>,
     pub health: NodeHealth,
-    /// Hints for it on other nodes.
+    /// Durable hints for it on other nodes.
     pub hints: u64,
     /// How long it has been down, in milliseconds, and why, according to its peers.
     pub down: Option<(u64, String)>,
@@ -65,73 +65,39 @@ impl ClusterStatus {
     pub async fn gather(session: &Session, verb: &'static str) -> Result<ClusterStatus, Answer> {
         let options = Options::default().deadline(session.timeout);
         let request = RequestInfo { verb, key: None, level: None };
-        let view = match session.client.ring(&options).await {
-            Ok(reply) => reply.value,
-            Err(error) => return Err(session.failed(request, &error).await),
-        };
-        let mut asking = Vec::new();
-        for node in &view.nodes {
-            let (client, number) = (session.client.clone(), node.node);
-            let options = Options::default()
-                .coordinator(number)
-                .deadline(NODE_TIMEOUT.min(session.timeout))
-                .without_retries();
-            asking.push(tokio::spawn(
-                async move { client.status(&options).await.ok().map(|reply| reply.value) },
-            ));
-        }
-        let mut statuses = Vec::new();
-        for answer in asking {
-            statuses.push(answer.await.ok().flatten());
-        }
+        let view = session.call(request, session.client.ring(&options)).await?.value;
+        let ask = |client: Client, options| async move { Some(client.status(&options).await.ok()?.value) };
+        let statuses = ask_each(session, &view, ask).await;
         Ok(ClusterStatus { view, statuses })
     }
 
     /// The nodes in the order of their names.
     pub fn lines(&self) -> Vec<NodeSummary<'_>> {
-        let mut lines: Vec<_> = self
-            .view
-            .nodes
-            .iter()
-            .zip(&self.statuses)
-            .map(|(node, status)| {
-                let seen = self.seen(node.node);
-                let alive = seen.iter().filter(|(alive, ..)| *alive).count();
-                let health = match (status.is_some(), alive == seen.len(), alive) {
-                    (true, true, _) => NodeHealth::Up,
-                    (false, _, 0) => NodeHealth::Down,
-                    _ => NodeHealth::Suspect,
-                };
-                let down = seen
-                    .iter()
-                    .filter(|(alive, ..)| !alive)
-                    .map(|(_, since_ms, why)| (*since_ms, why.clone()))
-                    .max();
-                NodeSummary { node, status: status.as_ref(), health, hints: self.hints_for(node.node), down }
-            })
-            .collect();
+        let mut lines = Vec::new();
+        for (node, status) in self.view.nodes.iter().zip(&self.statuses) {
+            let dead = self.seen(node.node).filter(|peer| !peer.alive);
+            let down = dead.map(|peer| (peer.since_ms, peer.why_down.clone().unwrap_or_default())).max();
+            let health = match status {
+                Some(_) if down.is_none() => NodeHealth::Up,
+                None if self.seen(node.node).all(|peer| !peer.alive) => NodeHealth::Down,
+                _ => NodeHealth::Suspect,
+            };
+            let hints = self.statuses.iter().flatten().flat_map(|status| &status.hints);
+            let hints = hints.filter(|hint| hint.target == node.node).map(|hint| hint.durable).sum();
+            lines.push(NodeSummary { node, status: status.as_ref(), health, hints, down });
+        }
         lines.sort_by(|a, b| a.node.name.cmp(&b.node.name));
         lines
     }
 
     /// `node` according to its peers: alive, since when, why not.
-    fn seen(&self, node: NodeId) -> Vec<(bool, u64, String)> {
-        let peers = self.statuses.iter().flatten().flat_map(|status| &status.peers);
-        let about = peers.filter(|peer| peer.node == node);
-        about.map(|peer| (peer.alive, peer.since_ms, peer.why_down.clone().unwrap_or_default())).collect()
-    }
-
-    /// Durable hints for `node` on all nodes.
-    pub fn hints_for(&self, node: NodeId) -> u64 {
-        let hints = self.statuses.iter().flatten().flat_map(|status| &status.hints);
-        hints.filter(|hint| hint.target == node).map(|hint| hint.durable).sum()
+    pub fn seen(&self, node: NodeId) -> impl Iterator<Item = &PeerStatus> {
+        self.statuses.iter().flatten().flat_map(|status| &status.peers).filter(move |peer| peer.node == node)
     }
 
     /// The nodes that started without data, and how many milliseconds ago.
     pub fn started_empty(&self) -> Vec<(&str, u64)> {
-        let is_set = |status: &&NodeStatus| {
-            status.counters.iter().any(|(name, value)| name == "started_empty" && *value > 0)
-        };
+        let is_set = |status: &&NodeStatus| counter(status, "started_empty") > Some(0);
         let empty = self.statuses.iter().flatten().filter(is_set);
         let mut empty: Vec<_> = empty.map(|status| (&*status.name, status.uptime_ms)).collect();
         empty.sort_unstable();
@@ -204,7 +170,22 @@ impl ClusterStatus {
     }
 }
 
-fn counter(status: &NodeStatus, name: &str) -> Option<u64> {
+/// Sends a request to each node in parallel, without retries. `None`: no answer.
+pub async fn ask_each<T: Send + 'static, F: Future<Output = Option<T>> + Send + 'static>(
+    session: &Session,
+    view: &RingView,
+    ask: impl Fn(Client, Options) -> F,
+) -> Vec<Option<T>> {
+    let options = Options::default().deadline(NODE_TIMEOUT.min(session.timeout)).without_retries();
+    let ask = |node: &RingNode| ask(session.client.clone(), options.clone().coordinator(node.node));
+    let mut replies = Vec::new();
+    for task in view.nodes.iter().map(ask).map(tokio::spawn).collect::<Vec<_>>() {
+        replies.push(task.await.ok().flatten());
+    }
+    replies
+}
+
+pub fn counter(status: &NodeStatus, name: &str) -> Option<u64> {
     status.counters.iter().find(|(known, _)| known == name).map(|(_, value)| *value)
 }
 
@@ -258,7 +239,7 @@ impl NodeHealth {
 pub mod tests {
     use quorate_ring::{Member, Ring};
     use quorate_types::{ClusterId, Generation, KeyspaceId, Level};
-    use quorate_wire::{HintStatus, KeyspaceStatus, PeerStatus, WalStatus};
+    use quorate_wire::{HintStatus, KeyspaceStatus, WalStatus};
 
     use super::*;
 

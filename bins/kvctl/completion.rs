@@ -23,7 +23,7 @@ use crate::verbs::runtime;
 
 /// Set by the scripts of [`script`] when they ask for completions; its value is the name of the shell.
 const ENV: &str = "KVCTL_COMPLETE";
-/// How long a cluster may take to say its names: somebody waits with a finger on Tab.
+/// Timeout for fetching names from the cluster; short, because the user waits.
 const NAMES_TIMEOUT: Duration = Duration::from_millis(300);
 const LEVELS: [&str; 6] = ["one", "two", "three", "quorum", "all", "linearizable"];
 
@@ -122,7 +122,7 @@ pub fn of_line(grammar: &Command, line: &str) -> (usize, Vec<String>) {
     let found = complete(&mut grammar.clone(), words, index, std::env::current_dir().ok().as_deref());
     let found = found.unwrap_or_default();
     let found = found.iter().filter_map(|candidate| candidate.get_value().to_str());
-    // Flags are many; whoever wants one types its dash.
+    // Flags are many; they are only completed after a dash.
     let found = found.filter(|word| last.starts_with('-') || !word.starts_with('-'));
     (start, found.filter_map(typed).collect())
 }

@@ -22,7 +22,7 @@ pub fn run(verb: &ConfigVerb, global: &Global, here: &Path) -> Answer {
         }
         ConfigVerb::Check { file: named } => with_file(file(named), checked),
         ConfigVerb::Show { file: named, origin } => {
-            with_file(file(named), if *origin { shown_with_origin } else { shown })
+            with_file(file(named), |config| shown(config, if *origin { 3 } else { 2 }))
         }
     }
 }
@@ -31,8 +31,7 @@ fn with_file(file: Option<PathBuf>, then: impl FnOnce(&Config) -> Answer) -> Ans
     let Some(file) = file else {
         let note = "error: no configuration: there is no ./cluster.toml\n  \
                     try:   name one, or `kvctl config print-default > cluster.toml`\n";
-        return Answer::new(Exit::Usage, "", json!({ "verb": "config", "result": "no_file" }))
-            .with_note(note);
+        return Answer::failure(Exit::Usage, json!({ "verb": "config", "result": "no_file" }), note);
     };
     match Config::load(&file) {
         Ok(config) => then(&config),
@@ -40,8 +39,13 @@ fn with_file(file: Option<PathBuf>, then: impl FnOnce(&Config) -> Answer) -> Ans
     }
 }
 
-/// A configuration that can't be used, in words.
-pub fn refused(error: &ConfigError) -> Answer {
+impl From<ConfigError> for Answer {
+    fn from(error: ConfigError) -> Answer {
+        refused(&error)
+    }
+}
+
+fn refused(error: &ConfigError) -> Answer {
     let mut note = format!("error: {}", error.to_string().replace('\n', "\nerror: "));
     note.push_str("\n  state: nothing was started, no data was touched\n");
     if let ConfigError::Unreadable { .. } = error {
@@ -54,21 +58,17 @@ pub fn refused(error: &ConfigError) -> Answer {
         other => vec![json!({ "problem": other.to_string() })],
     };
     let fields = json!({ "verb": "config", "result": "invalid", "problems": problems });
-    Answer::new(Exit::Usage, "", fields).with_note(note)
+    Answer::failure(Exit::Usage, fields, note)
 }
 
 fn problem_json(origin: &Origin, wrong: &Wrong) -> Value {
-    let mut fields = json!({ "problem": wrong.to_string() });
+    let problem = wrong.to_string();
     match origin {
-        Origin::File { line, column } => {
-            fields["line"] = json!(line);
-            fields["column"] = json!(column);
-        }
-        Origin::Env(name) => fields["env"] = json!(name),
-        Origin::Flag(flag) => fields["flag"] = json!(flag),
-        Origin::Default => {}
+        Origin::File { line, column } => json!({ "problem": problem, "line": line, "column": column }),
+        Origin::Env(name) => json!({ "problem": problem, "env": name }),
+        Origin::Flag(flag) => json!({ "problem": problem, "flag": flag }),
+        Origin::Default => json!({ "problem": problem }),
     }
-    fields
 }
 
 fn checked(config: &Config) -> Answer {
@@ -97,28 +97,15 @@ fn checked(config: &Config) -> Answer {
     Answer::new(Exit::Ok, text, fields)
 }
 
-fn shown(config: &Config) -> Answer {
-    let mut table = Table::new(&[("KEY", Side::Left), ("VALUE", Side::Left)]);
-    let row = |value: Shown| {
-        table.row([value.path.clone(), value.value.clone()]);
-        json!({ "key": value.path, "value": value.value })
-    };
-    let rows = config.shown().into_iter().map(row).collect();
-    render_values(rows, &table)
-}
-
-fn shown_with_origin(config: &Config) -> Answer {
-    let mut table = Table::new(&[("KEY", Side::Left), ("VALUE", Side::Left), ("ORIGIN", Side::Left)]);
-    let row = |value: Shown| {
-        let origin = value.origin.to_string();
-        table.row([value.path.clone(), value.value.clone(), origin.clone()]);
-        json!({ "key": value.path, "value": value.value, "origin": origin })
-    };
-    let rows = config.shown().into_iter().map(row).collect();
-    render_values(rows, &table)
-}
-
-fn render_values(rows: Vec<Value>, table: &Table) -> Answer {
+/// The values in use, with the first `columns` of key, value and origin.
+fn shown(config: &Config, columns: usize) -> Answer {
+    let mut table = Table::new(&["KEY", "VALUE", "ORIGIN"].map(|name| (name, Side::Left))[..columns]);
+    let mut rows: Vec<Value> = Vec::new();
+    for Shown { path, value, origin, .. } in config.shown() {
+        let cells = [path, value, origin.to_string()].into_iter().take(columns);
+        rows.push(["key", "value", "origin"].into_iter().zip(cells.clone()).collect());
+        table.row(cells);
+    }
     Answer::new(Exit::Ok, table.render(), json!({ "verb": "config show", "values": rows })).with_rows(rows)
 }
 

@@ -10,38 +10,37 @@ use serde_json::{Value, json};
 use crate::answer::Answer;
 use crate::cli::{Del, Get, Put};
 use crate::exit::Exit;
-use crate::failure::{RequestInfo, receipt_json, timings_text};
-use crate::key::quoted_key;
+use crate::failure::RequestInfo;
+use crate::key::{Key, quoted_key};
+use crate::receipt;
 use crate::session::Session;
 use crate::text::{Names, bytes, elapsed, json_bytes, micros, plain, time};
 
 /// Prints the value of a key.
-pub async fn get(session: &Session, args: &Get) -> Answer {
-    let options = match session.options(&args.request, args.request.read_level()) {
-        Ok(options) => options.with_receipt(),
-        Err(answer) => return answer,
-    };
+pub async fn get(session: &Session, args: &Get) -> Result<Answer, Answer> {
+    let (key, level) = (&args.key.0, args.request.read_level());
+    let options = session.options(&args.request, level)?.with_receipt();
+    let request = RequestInfo { verb: "get", key: Some(key), level };
     let started = Instant::now();
-    let key = args.key.0.clone();
-    match session.client.get(key.clone(), &options).await {
-        Ok(reply) => got(&key, &reply, &session.names, micros(started.elapsed())),
-        Err(error) => {
-            let request = RequestInfo { verb: "get", key: Some(&key), level: args.request.read_level() };
-            session.failed(request, &error).await
-        }
-    }
+    let reply = session.call(request, session.client.get(key.clone(), &options)).await?;
+    Ok(got(key, &reply, &session.names, micros(started.elapsed())))
 }
 
-/// The answer to a get: four different results, and failures are a fifth.
-fn got(key: &[u8], reply: &Reply<Read>, names: &Names, us: u64) -> Answer {
-    let mut fields = json!({
-        "verb": "get",
+/// The JSON fields that all replies have.
+fn reply_json<T>(verb: &str, key: &[u8], reply: &Reply<T>, names: &Names, us: u64) -> Value {
+    json!({
+        "verb": verb,
         "key": json_bytes(key),
         "coordinator": names.name(reply.coordinator),
         "attempts": reply.attempts,
         "elapsed_us": us,
-        "receipt": reply.receipt.as_deref().map_or(Value::Null, |receipt| receipt_json(receipt, names)),
-    });
+        "receipt": reply.receipt.as_deref().map(|receipt| receipt::json(receipt, names)),
+    })
+}
+
+/// The answer to a get: four different results, and failures are a fifth.
+fn got(key: &[u8], reply: &Reply<Read>, names: &Names, us: u64) -> Answer {
+    let mut fields = reply_json("get", key, reply, names, us);
     match &reply.value {
         Read::Found(record) => {
             fields["result"] = json!("found");
@@ -52,13 +51,13 @@ fn got(key: &[u8], reply: &Reply<Read>, names: &Names, us: u64) -> Answer {
             fields["version"] = names.version_json(*version);
             let note =
                 format!("kvctl: key {} was deleted, version {}\n", quoted_key(key), names.version(*version));
-            Answer::new(Exit::Deleted, "", fields).with_note(note)
+            Answer::failure(Exit::Deleted, fields, note)
         }
         Read::NotFound { expired } => {
             fields["result"] = json!("not_found");
             fields["expired"] = json!(expired.is_some());
             let note = not_found(key, *expired, reply.receipt.as_deref(), names);
-            Answer::new(Exit::No, "", fields).with_note(note)
+            Answer::failure(Exit::No, fields, note)
         }
     }
 }
@@ -68,22 +67,17 @@ fn found(key: &[u8], record: &Record, names: &Names, mut fields: Value) -> Answe
     fields["value"] = json_bytes(value);
     fields["value_bytes"] = json!(value.len());
     fields["version"] = names.version_json(record.version);
-    fields["expires_at"] = record.expiry.at_ms.map_or(Value::Null, |at_ms| json!(time(at_ms)));
-    let note = match value {
-        [] => format!("kvctl: the value of key {} is empty (0 bytes)\n", quoted_key(key)),
-        value if plain(value).as_bytes() != value => {
-            format!("kvctl: the value is shown escaped; -o raw prints its {}\n", bytes(value.len() as u64))
+    fields["expires_at"] = record.expiry.at_ms.map(time).into();
+    let is_printable = |c: char| !c.is_control() || matches!(c, '\n' | '\t');
+    let (text, note) = match std::str::from_utf8(value) {
+        Ok("") => {
+            (String::new(), format!("kvctl: the value of key {} is empty (0 bytes)\n", quoted_key(key)))
         }
-        _ => String::new(),
-    };
-    // A text of several lines is a text all the same.
-    let text = match std::str::from_utf8(value) {
-        Ok(text) if !text.chars().any(|c| c.is_control() && !matches!(c, '\n' | '\t')) => {
-            return Answer::new(Exit::Ok, format!("{text}\n"), fields)
-                .with_raw(value)
-                .with_note(if value.is_empty() { note } else { String::new() });
+        Ok(text) if text.chars().all(is_printable) => (text.to_owned(), String::new()),
+        _ => {
+            let size = bytes(value.len() as u64);
+            (plain(value), format!("kvctl: the value is shown escaped; -o raw prints its {size}\n"))
         }
-        _ => plain(value),
     };
     Answer::new(Exit::Ok, format!("{text}\n"), fields).with_raw(value).with_note(note)
 }
@@ -104,27 +98,15 @@ fn not_found(key: &[u8], expired: Option<Version>, receipt: Option<&Receipt>, na
 }
 
 /// Sets the value of a key.
-pub async fn put(session: &Session, args: &Put) -> Answer {
-    let mut options = match session.options(&args.request, args.request.write_level()) {
-        Ok(options) => options.with_receipt(),
-        Err(answer) => return answer,
-    };
-    if let Some(ttl) = args.ttl {
-        options = options.ttl(ttl);
-    }
-    let value = match value_of(&args.value) {
-        Ok(value) => value,
-        Err(answer) => return answer,
-    };
-    let key = args.key.0.clone();
+pub async fn put(session: &Session, args: &Put) -> Result<Answer, Answer> {
+    let (key, level) = (&args.key.0, args.request.write_level());
+    let options = session.options(&args.request, level)?.with_receipt();
+    let options = args.ttl.into_iter().fold(options, Options::ttl);
+    let value = value_of(&args.value)?;
+    let request = RequestInfo { verb: "put", key: Some(key), level };
     let started = Instant::now();
-    match session.client.put(key.clone(), value, &options).await {
-        Ok(reply) => written("put", &key, &reply, &session.names, micros(started.elapsed())),
-        Err(error) => {
-            let request = RequestInfo { verb: "put", key: Some(&key), level: args.request.write_level() };
-            session.failed(request, &error).await
-        }
-    }
+    let reply = session.call(request, session.client.put(key.clone(), value, &options)).await?;
+    Ok(written("put", key, &reply, &session.names, micros(started.elapsed())))
 }
 
 /// What a value argument means: text, `-` standard input, `@file`, `@@text` a text that begins with @.
@@ -132,14 +114,11 @@ fn value_of(argument: &str) -> Result<Vec<u8>, Answer> {
     let unreadable = |what: &str, error: std::io::Error| {
         let note = format!("error: can't read the value from {what}: {error}\n  state: nothing was sent\n");
         let fields = json!({ "verb": "put", "result": "rejected", "error": note.lines().next(), "state": "nothing_sent" });
-        Answer::new(Exit::Usage, "", fields).with_note(note)
+        Answer::failure(Exit::Usage, fields, note)
     };
     if argument == "-" {
         let mut value = Vec::new();
-        std::io::stdin()
-            .lock()
-            .read_to_end(&mut value)
-            .map_err(|error| unreadable("standard input", error))?;
+        std::io::stdin().read_to_end(&mut value).map_err(|error| unreadable("standard input", error))?;
         return Ok(value);
     }
     match argument.strip_prefix('@') {
@@ -151,19 +130,12 @@ fn value_of(argument: &str) -> Result<Vec<u8>, Answer> {
 
 fn written(verb: &'static str, key: &[u8], reply: &Reply<Written>, names: &Names, us: u64) -> Answer {
     let Written { version, expires_at_ms, acked, required } = reply.value;
-    let fields = json!({
-        "verb": verb,
-        "key": json_bytes(key),
-        "result": "written",
-        "version": names.version_json(version),
-        "expires_at": expires_at_ms.map_or(Value::Null, |at_ms| json!(time(at_ms))),
-        "acked": acked,
-        "required": required,
-        "coordinator": names.name(reply.coordinator),
-        "attempts": reply.attempts,
-        "elapsed_us": us,
-        "receipt": reply.receipt.as_deref().map_or(Value::Null, |receipt| receipt_json(receipt, names)),
-    });
+    let mut fields = reply_json(verb, key, reply, names, us);
+    fields["result"] = json!("written");
+    fields["version"] = names.version_json(version);
+    fields["expires_at"] = expires_at_ms.map(time).into();
+    fields["acked"] = json!(acked);
+    fields["required"] = json!(required);
     Answer::new(Exit::Ok, written_text(reply, names, us), fields).with_raw("")
 }
 
@@ -174,41 +146,26 @@ fn written_text(reply: &Reply<Written>, names: &Names, us: u64) -> String {
     let Some(receipt) = reply.receipt.as_deref() else {
         return format!("ok  {acked} acks ({required} needed) in {}\n", elapsed(us));
     };
-    let queried = timings_text(&receipt.queried, names);
+    let receipt::Text { queried, answered, hinted } = receipt::text(receipt, names);
     let asked = if queried.is_empty() { String::new() } else { format!("asked {queried}; ") };
-    let hinted = names.list(receipt.hinted.iter().copied());
     let hints = if hinted.is_empty() { String::new() } else { format!("; hint for {hinted}") };
-    format!(
-        "ok  {acked}/{} acks in {} by {} ({asked}{}{hints})\n",
-        receipt.replicas.len(),
-        elapsed(us),
-        names.name(reply.coordinator),
-        timings_text(&receipt.answered, names),
-    )
+    let (replicas, by) = (receipt.replicas.len(), names.name(reply.coordinator));
+    format!("ok  {acked}/{replicas} acks in {} by {by} ({asked}{answered}{hints})\n", elapsed(us))
 }
 
 /// Deletes keys, one after the other.
-pub async fn del(session: &Session, args: &Del) -> Answer {
-    let options = match session.options(&args.request, args.request.write_level()) {
-        Ok(options) => options.with_receipt(),
-        Err(answer) => return answer,
-    };
+pub async fn del(session: &Session, args: &Del) -> Result<Answer, Answer> {
+    let options = session.options(&args.request, args.request.write_level())?.with_receipt();
     let mut answers = Vec::new();
-    for key in &args.keys {
-        answers.push(del_one(session, &key.0, args, &options).await);
+    for Key(key) in &args.keys {
+        let request = RequestInfo { verb: "del", key: Some(key), level: args.request.write_level() };
+        let started = Instant::now();
+        answers.push(match session.client.delete(key.clone(), &options).await {
+            Ok(reply) => written("del", key, &reply, &session.names, micros(started.elapsed())),
+            Err(error) => session.failed(request, &error).await,
+        });
     }
-    merge_answers(answers)
-}
-
-async fn del_one(session: &Session, key: &[u8], args: &Del, options: &Options) -> Answer {
-    let started = Instant::now();
-    match session.client.delete(key.to_vec(), options).await {
-        Ok(reply) => written("del", key, &reply, &session.names, micros(started.elapsed())),
-        Err(error) => {
-            let request = RequestInfo { verb: "del", key: Some(key), level: args.request.write_level() };
-            session.failed(request, &error).await
-        }
-    }
+    Ok(merge_answers(answers))
 }
 
 /// Merges the answers for several keys. If only some failed, the exit is `Partial`.

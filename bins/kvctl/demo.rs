@@ -13,7 +13,7 @@ use std::time::{Duration, Instant};
 
 use quorate_client::{Client, ClientConfig};
 
-use crate::answer::{Answer, Screen};
+use crate::answer::{Answer, Ended, Screen};
 use crate::cli::{Demo, Global};
 use crate::demo::cluster::Cluster;
 use crate::demo::faults::{Liveness, seen_as};
@@ -27,58 +27,47 @@ use crate::session::Session;
 const CONVERGE_TIMEOUT: Duration = Duration::from_secs(10);
 
 /// Starts the cluster, runs the shell, stops the cluster.
-pub fn run(args: &Demo, global: &Global, screen: &mut Screen<'_>) -> io::Result<Exit> {
-    let folder = match Folder::open(args.dir.as_deref()) {
-        Ok(folder) => folder,
-        Err(error) => return screen.show(&failed(&format!("can't make a folder for the data: {error}"))),
-    };
-    let where_to = if folder.is_kept() {
-        folder.path().display().to_string()
+pub fn run(args: &Demo, global: &Global, screen: &mut Screen<'_>) -> Ended {
+    let folder = Folder::open(args.dir.as_deref())
+        .map_err(|error| failed(&format!("can't make a folder for the data: {error}")))?;
+    let where_to = if folder.kept {
+        folder.path.display().to_string()
     } else {
         "a temporary folder; --dir D keeps it".to_owned()
     };
     writeln!(screen.out, "starting {} replicas in this process (data: {where_to})", args.nodes)?;
     screen.out.flush()?;
     let background = Background::start(&folder)?;
-    let exit = match Cluster::start(folder.path(), args.nodes) {
+    let exit = match Cluster::start(&folder.path, args.nodes) {
         Ok(mut cluster) => {
             let exit = serve(&mut cluster, &background, global, screen);
             cluster.end();
             exit
         }
-        Err(why) => screen.show(&failed(&why)),
+        Err(why) => Ok(screen.show(&failed(&why))?),
     };
     background.end();
     exit
 }
 
 /// Runs the shell, once the nodes see each other.
-fn serve(
-    cluster: &mut Cluster,
-    background: &Background,
-    global: &Global,
-    screen: &mut Screen<'_>,
-) -> io::Result<Exit> {
-    match background.handle.block_on(connect(cluster, global)) {
-        Ok((session, took)) => {
-            print_banner(cluster, took, screen)?;
-            Shell::open(cluster, session, background)?.run(screen)
-        }
-        Err(answer) => screen.show(&answer),
-    }
+fn serve(cluster: &mut Cluster, background: &Background, global: &Global, screen: &mut Screen<'_>) -> Ended {
+    let (session, took) = background.handle.block_on(connect(cluster, global))?;
+    print_banner(cluster, took, screen)?;
+    Shell::open(cluster, session, background)?.run(screen)
 }
 
 fn failed(why: &str) -> Answer {
     let note = format!("error: {why}\n  state: nothing was started\n");
     let fields = serde_json::json!({ "verb": "demo", "result": "failed", "error": why });
-    Answer::new(Exit::Usage, "", fields).with_note(note)
+    Answer::failure(Exit::Usage, fields, note)
 }
 
 /// A session after all nodes see each other, and how long that took.
 async fn connect(cluster: &Cluster, global: &Global) -> Result<(Session, Duration), Answer> {
     let started = Instant::now();
     let not_connected = |why: String| failed(&format!("the cluster does not answer: {why}"));
-    let mut config = ClientConfig::new(cluster.addrs());
+    let mut config = ClientConfig::new(cluster.config.nodes.iter().map(|node| &node.addr));
     config.deadline = global.timeout;
     let client = Client::connect(config).await.map_err(|error| not_connected(error.to_string()))?;
     let restart = Some("`fault restart n1` starts a killed node again");
@@ -94,17 +83,20 @@ async fn connect(cluster: &Cluster, global: &Global) -> Result<(Session, Duratio
 fn print_banner(cluster: &Cluster, took: Duration, screen: &mut Screen<'_>) -> io::Result<()> {
     let started: Vec<String> =
         cluster.started().map(|(name, took)| format!("{name} ok {}ms", took.as_millis())).collect();
-    let met = format!("all see each other after {}ms, n = {}", took.as_millis(), cluster.n());
+    let met =
+        format!("all see each other after {}ms, n = {}", took.as_millis(), cluster.config.keyspaces[0].n);
     let met = format!("  {}   {met}\n", started.join("   "));
     let met = screen.wrapped(met, 2);
     write!(screen.out, "{met}")?;
-    if let Some((host, port)) = cluster.resp_addr().and_then(|addr| addr.rsplit_once(':')) {
+    let first = &cluster.config.nodes[0];
+    if let Some((host, port)) = first.resp_addr.0.first().and_then(|listener| listener.addr.rsplit_once(':'))
+    {
         writeln!(screen.out, "Redis clients   redis-cli -h {host} -p {port}")?;
     }
-    if let Some(addr) = cluster.http_addr() {
+    if let Some(addr) = Some(&first.http_addr).filter(|addr| !addr.is_empty()) {
         writeln!(screen.out, "HTTP            curl -X PUT -d hi http://{addr}/api/v1/store/hello")?;
     }
-    writeln!(screen.out, "another shell   kvctl --config {} status", cluster.config_file().display())?;
+    writeln!(screen.out, "another shell   kvctl --config {} status", cluster.file.display())?;
     // Commands to paste. With fewer than three nodes none may fail.
     let fault = cluster.names().get(2).map(|name| format!("                fault kill {name}\n"));
     writeln!(screen.out, "try             put hello world")?;

@@ -1,13 +1,13 @@
 //! `diff`: the keys that differ between two nodes.
 //!
-//! Digests of whole partitions first, then the keys of those that differ, then what each replica says of such a key: what was
-//! on its way meanwhile is no difference.
+//! Digests of whole partitions first, then the keys of those that differ, then the current copies of each such key, so that
+//! writes in flight do not count as differences.
 
 use std::collections::BTreeMap;
 use std::fmt::Write;
 
 use bytes::Bytes;
-use quorate_client::{Client, ClientError, Options, ring_of};
+use quorate_client::{Client, ClientError, CopyOutline, Options, ring_of};
 use quorate_types::{AsOf, BucketId, Cut, NodeId, PartitionId, Timestamp};
 use quorate_wire::{CopyView, Outline, Outlined, RingView};
 use serde_json::{Value, json};
@@ -53,13 +53,7 @@ struct Found {
 }
 
 /// Compares two nodes.
-pub async fn diff(session: &Session, args: &Diff) -> Answer {
-    match compare(session, args).await {
-        Ok(answer) | Err(answer) => answer,
-    }
-}
-
-async fn compare(session: &Session, args: &Diff) -> Result<Answer, Answer> {
+pub async fn diff(session: &Session, args: &Diff) -> Result<Answer, Answer> {
     let nodes = [session.node(&args.first)?, session.node(&args.second)?];
     if nodes[0] == nodes[1] {
         return Err(rejected("name two different nodes"));
@@ -70,19 +64,13 @@ async fn compare(session: &Session, args: &Diff) -> Result<Answer, Answer> {
     let options = Options::default().deadline(session.timeout);
     let pair = Pair { client: session.client.clone(), nodes, options };
     let request = RequestInfo { verb: "diff", key: None, level: None };
-    let view = match pair.client.ring(&pair.options).await {
-        Ok(reply) => reply.value,
-        Err(error) => return Err(session.failed(request, &error).await),
-    };
+    let view = session.call(request, pair.client.ring(&pair.options)).await?.value;
     let common = common(&view, nodes, args.keyspace.as_deref());
     if common.is_empty() {
         return Err(rejected("the two nodes have no partition in common, so there is nothing to compare"));
     }
     let names = Names::of(&view);
-    match pair.find(common, &names).await {
-        Ok(found) => Ok(render(args, &names, &found)),
-        Err(error) => Err(session.failed(request, &error).await),
-    }
+    Ok(render(args, &names, &session.call(request, pair.find(common, &names)).await?))
 }
 
 /// The buckets of which both nodes are replicas.
@@ -138,20 +126,22 @@ impl Pair {
 
     async fn differs(&self, bucket: BucketId) -> Result<Option<(BucketId, Timestamp)>, ClientError> {
         let whole = || Outline::Ranges(Cut::WHOLE);
-        let first = self.outline(0, (bucket, as_of(Timestamp(0))), whole()).await?;
-        let second = self.outline(1, (bucket, as_of(Timestamp(0))), whole()).await?;
-        Ok((first.1 != second.1).then(|| (bucket, first.0.max(second.0))))
+        let first = self.outline(0, bucket, Timestamp(0), whole()).await?;
+        let second = self.outline(1, bucket, Timestamp(0), whole()).await?;
+        Ok((first.outlined != second.outlined).then(|| (bucket, first.purged.max(second.purged))))
     }
 
+    /// The outline of a node's copy, without the records that were dead by `purged`.
     async fn outline(
         &self,
         node: usize,
-        of: (BucketId, AsOf),
+        bucket: BucketId,
+        purged: Timestamp,
         outline: Outline,
-    ) -> Result<(Timestamp, Outlined), ClientError> {
+    ) -> Result<CopyOutline, ClientError> {
         let options = self.options.clone().coordinator(self.nodes[node]);
-        let copy = self.client.outline(of, outline, &options).await?.value;
-        Ok((copy.purged, copy.outlined))
+        let as_of = AsOf::stamped(Timestamp(u64::MAX), purged);
+        Ok(self.client.outline(bucket, as_of, outline, &options).await?.value)
     }
 
     /// The keys of a bucket whose records differ.
@@ -177,7 +167,7 @@ impl Pair {
         let (mut held, mut after) = (BTreeMap::new(), None);
         loop {
             let outline = Outline::Keys { cut: Cut::WHOLE, range: 0, after: after.take() };
-            let (_, outlined) = self.outline(node, (bucket, as_of(purged)), outline).await?;
+            let CopyOutline { outlined, .. } = self.outline(node, bucket, purged, outline).await?;
             let Outlined::Keys { entries, done, .. } = outlined else { return Ok(held) };
             after = entries.last().filter(|_| !done).map(|listed| listed.key.clone());
             held.extend(entries.into_iter().map(|listed| (listed.key, listed.digest)));
@@ -202,11 +192,6 @@ impl Pair {
         let copies = self.nodes.map(copy);
         Ok((copies[0] != copies[1]).then_some(Differing { bucket, key, copies }))
     }
-}
-
-/// All records but those that were dead by `purged`.
-fn as_of(purged: Timestamp) -> AsOf {
-    AsOf::stamped(Timestamp(u64::MAX), purged)
 }
 
 fn render(args: &Diff, names: &Names, found: &Found) -> Answer {

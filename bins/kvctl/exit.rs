@@ -1,38 +1,23 @@
 //! The exit codes.
 
-use std::fmt;
 use std::process::ExitCode;
 
-/// How a command ended.
+/// How a command ended. [`TABLE`] has the code and the meaning of each.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub enum Exit {
-    /// Done; for a get, the key has a value (which may be empty).
     Ok,
-    /// Not found, or copies differ.
     No,
-    /// Invalid request or configuration.
     Usage,
-    /// No node could be reached.
     NotConnected,
-    /// Too few replicas, or too busy.
     Unavailable,
-    /// No sufficient answer in time.
     Unknown,
-    /// Some keys of a command failed.
     Partial,
-    /// The cluster is not healthy.
     Unhealthy,
-    /// The key was deleted.
     Deleted,
-    /// The log is corrupt.
     Corrupt,
-    /// A consistency guarantee was violated.
     Violated,
-    /// Not everything could be decided.
     Undecided,
-    /// A bug in kvctl.
     Bug,
-    /// Ctrl-C.
     Interrupted,
 }
 
@@ -73,12 +58,6 @@ impl Exit {
 impl From<Exit> for ExitCode {
     fn from(exit: Exit) -> ExitCode {
         ExitCode::from(exit.code())
-    }
-}
-
-impl fmt::Display for Exit {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        write!(f, "{}", self.code())
     }
 }
 

@@ -7,28 +7,18 @@ use quorate_wire::{CopyView, Explanation, ReplicaView};
 use serde_json::{Value, json};
 
 use crate::answer::Answer;
-use crate::cli::Explain;
+use crate::cli::Get;
 use crate::exit::Exit;
 use crate::failure::RequestInfo;
 use crate::session::Session;
-use crate::text::{Names, bytes, count, elapsed, json_bytes, time};
+use crate::text::{Names, bytes, counted, elapsed, json_bytes, time};
 
 /// Explains a key.
-pub async fn explain(session: &Session, args: &Explain) -> Answer {
-    let options = match session.options(&args.request, None) {
-        Ok(options) => options,
-        Err(answer) => return answer,
-    };
-    let key = args.key.0.clone();
-    match session.client.explain(key.clone(), &options).await {
-        Ok(reply) => {
-            let coordinator = session.names.name(reply.coordinator);
-            render(&key, &reply.value, &coordinator, &session.names)
-        }
-        Err(error) => {
-            session.failed(RequestInfo { verb: "explain", key: Some(&key), level: None }, &error).await
-        }
-    }
+pub async fn explain(session: &Session, args: &Get) -> Result<Answer, Answer> {
+    let options = session.options(&args.request, None)?;
+    let request = RequestInfo { verb: "explain", key: Some(&args.key.0), level: None };
+    let reply = session.call(request, session.client.explain(args.key.0.clone(), &options)).await?;
+    Ok(render(&args.key.0, &reply.value, &session.names.name(reply.coordinator), &session.names))
 }
 
 fn render(key: &[u8], explanation: &Explanation, coordinator: &str, names: &Names) -> Answer {
@@ -89,8 +79,7 @@ fn replica_text(replica: &ReplicaView, explanation: &Explanation, names: &Names,
     let alive = if replica.alive { "" } else { "  (down)" };
     let hints = match replica.hints_here {
         0 => String::new(),
-        1 => "  1 hint at the coordinator".to_owned(),
-        hints => format!("  {} hints at the coordinator", count(hints)),
+        hints => format!("  {} at the coordinator", counted(hints, "hint")),
     };
     format!(
         "{:width$}  {copy}{stale}  {}{alive}{hints}",
@@ -160,26 +149,20 @@ fn replica_json(replica: &ReplicaView, explanation: &Explanation, names: &Names)
 
 /// A replica's copy, as JSON.
 pub fn copy_json(copy: &CopyView, names: &Names) -> Value {
-    let mut fields = json!({});
     match copy {
-        CopyView::Present { version, expiry, value_bytes } => {
-            fields["copy"] = json!("present");
-            fields["version"] = names.version_json(*version);
-            fields["value_bytes"] = json!(value_bytes);
-            fields["expires_at"] = expiry.at_ms.map_or(Value::Null, |at_ms| json!(time(at_ms)));
-        }
+        CopyView::Present { version, expiry, value_bytes } => json!({
+            "copy": "present",
+            "version": names.version_json(*version),
+            "value_bytes": value_bytes,
+            "expires_at": expiry.at_ms.map(time),
+        }),
         CopyView::Tombstone { version } => {
-            fields["copy"] = json!("deleted");
-            fields["version"] = names.version_json(*version);
+            json!({ "copy": "deleted", "version": names.version_json(*version) })
         }
-        CopyView::Absent => fields["copy"] = json!("absent"),
-        CopyView::Refused(why) => {
-            fields["copy"] = json!("refused");
-            fields["reason"] = json!(why.to_string());
-        }
-        CopyView::Silent => fields["copy"] = json!("silent"),
+        CopyView::Absent => json!({ "copy": "absent" }),
+        CopyView::Refused(why) => json!({ "copy": "refused", "reason": why.to_string() }),
+        CopyView::Silent => json!({ "copy": "silent" }),
     }
-    fields
 }
 
 #[cfg(test)]

@@ -3,13 +3,14 @@
 use std::fmt::Write;
 
 use quorate_client::{Attempt, ClientError, DataState, Failure, Trail};
-use quorate_types::{Level, NodeId, NodeTiming, Receipt, Refusal};
+use quorate_types::{Level, NodeId, Refusal};
 use serde_json::{Value, json};
 
 use crate::answer::Answer;
 use crate::exit::Exit;
 use crate::key::quoted_key;
-use crate::text::{Names, counted, elapsed, json_bytes};
+use crate::receipt;
+use crate::text::{Names, counted, json_bytes, with_causes};
 
 /// The failed request, for error texts.
 #[derive(Clone, Copy, Debug)]
@@ -27,14 +28,15 @@ pub type Down = Vec<String>;
 
 /// The answer for a failed `request`.
 pub fn answer(request: RequestInfo<'_>, error: &ClientError, names: &Names, down: &Down) -> Answer {
-    with_advice(request, error, (names, down), &advice(request, error))
+    with_advice(request, error, names, down, &advice(request, error))
 }
 
 /// The same with this advice.
 pub fn with_advice(
     request: RequestInfo<'_>,
     error: &ClientError,
-    (names, down): (&Names, &Down),
+    names: &Names,
+    down: &Down,
     advice: &str,
 ) -> Answer {
     let mut note = format!("error: {}\n", headline(request, error, names, down));
@@ -43,7 +45,7 @@ pub fn with_advice(
     }
     let _ = writeln!(note, "  state: {}", state(error, names));
     let _ = writeln!(note, "  try:   {advice}");
-    Answer::new(exit(error), "", fields(request, error, names)).with_note(note)
+    Answer::failure(exit(error), fields(request, error, names), note)
 }
 
 /// The exit code of `error`.
@@ -128,24 +130,15 @@ fn write_attempts(trail: &Trail, names: &Names, note: &mut String) {
         let _ = writeln!(note, "  tried: {attempt}{often}");
     }
     let Some(receipt) = &trail.receipt else { return };
-    let line = |label: &str, what: String, note: &mut String| {
-        if !what.is_empty() {
-            let _ = writeln!(note, "  {label}: {what}");
+    let receipt::Text { queried, answered, hinted } = receipt::text(receipt, names);
+    for (label, nodes) in [("asked", queried), ("answered", answered), ("hinted", hinted)] {
+        if !nodes.is_empty() {
+            let _ = writeln!(note, "  {label}: {nodes}");
         }
-    };
-    line("asked", timings_text(&receipt.queried, names), note);
-    line("answered", timings_text(&receipt.answered, names), note);
-    line("hinted", names.list(receipt.hinted.iter().copied()), note);
+    }
     for (node, refusal) in &receipt.refused {
         let _ = writeln!(note, "  refused: {}: {refusal}", names.name(*node));
     }
-}
-
-/// `n1 0.4ms, n4 1.1ms`
-pub fn timings_text(timings: &[NodeTiming], names: &Names) -> String {
-    let one =
-        |timing: &NodeTiming| format!("{} {}", names.name(timing.node), elapsed(timing.elapsed_us.into()));
-    timings.iter().map(one).collect::<Vec<_>>().join(", ")
 }
 
 fn attempt_text(attempt: &Attempt, names: &Names) -> String {
@@ -154,15 +147,8 @@ fn attempt_text(attempt: &Attempt, names: &Names) -> String {
 }
 
 /// The error with its causes.
-fn outcome_text(fate: &Failure) -> String {
-    let Failure::NotReached(error) = fate else { return fate.to_string() };
-    let mut text = error.to_string();
-    let mut source = std::error::Error::source(&**error);
-    while let Some(cause) = source {
-        let _ = write!(text, ": {cause}");
-        source = cause.source();
-    }
-    text
+fn outcome_text(failure: &Failure) -> String {
+    if let Failure::NotReached(error) = failure { with_causes(&**error) } else { failure.to_string() }
 }
 
 fn state(error: &ClientError, names: &Names) -> String {
@@ -297,35 +283,9 @@ fn fields(request: RequestInfo<'_>, error: &ClientError, names: &Names) -> Value
         let attempts =
             attempts.map(|attempt| json!({ "addr": attempt.addr, "outcome": outcome_text(&attempt.fate) }));
         fields["attempts"] = attempts.collect();
-        fields["receipt"] =
-            trail.receipt.as_deref().map_or(Value::Null, |receipt| receipt_json(receipt, names));
+        fields["receipt"] = trail.receipt.as_deref().map(|receipt| receipt::json(receipt, names)).into();
     }
     fields
-}
-
-/// The receipt as JSON.
-pub fn receipt_json(receipt: &Receipt, names: &Names) -> Value {
-    let name = |node: &NodeId| json!(names.name(*node));
-    let timing = |timing: &NodeTiming| {
-        json!({
-            "node": names.name(timing.node),
-            "elapsed_us": timing.elapsed_us,
-            "version": timing.version.map_or(Value::Null, |version| names.version_json(version)),
-        })
-    };
-    let repaired: Vec<Value> = match &receipt.repair {
-        quorate_types::ReadRepair::Blocking(nodes) => nodes.iter().map(name).collect(),
-        quorate_types::ReadRepair::None => Vec::new(),
-    };
-    json!({
-        "coordinator": names.name(receipt.coordinator),
-        "replicas": receipt.replicas.iter().map(name).collect::<Vec<_>>(),
-        "queried": receipt.queried.iter().map(timing).collect::<Vec<_>>(),
-        "answered": receipt.answered.iter().map(timing).collect::<Vec<_>>(),
-        "hinted": receipt.hinted.iter().map(name).collect::<Vec<_>>(),
-        "refused": receipt.refused.iter().map(|(node, why)| json!({ "node": names.name(*node), "reason": why.to_string() })).collect::<Vec<_>>(),
-        "repaired": repaired,
-    })
 }
 
 #[cfg(test)]

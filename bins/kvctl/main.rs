@@ -17,6 +17,7 @@ mod failure;
 mod key;
 mod nodes;
 mod progress;
+mod receipt;
 mod repair;
 mod repair_status;
 mod scan;
@@ -34,7 +35,7 @@ use std::io::{self, Write};
 use std::path::Path;
 use std::process::ExitCode;
 
-use crate::answer::Screen;
+use crate::answer::{Ended, Screen};
 use crate::cli::{Cli, Verb};
 use crate::exit::Exit;
 use crate::terminal::Terminal;
@@ -46,10 +47,10 @@ fn main() -> ExitCode {
     let look = Terminal::of_output;
     let mut screen = Screen { format: cli.global.output, look, out: &mut out, err: &mut err };
     let ended = run(&cli, &mut screen);
-    let ended = ended.and_then(|exit| screen.out.flush().map(|()| exit));
+    let ended = screen.finish(ended).and_then(|exit| screen.out.flush().map(|()| exit));
     match ended {
         Ok(exit) => exit.into(),
-        // Whoever read our output has gone: `kvctl scan | head`.
+        // The reader closed the pipe: `kvctl scan | head`.
         Err(error) if error.kind() == io::ErrorKind::BrokenPipe => Exit::Ok.into(),
         Err(error) => {
             let _ = writeln!(io::stderr(), "error: {error}");
@@ -58,18 +59,18 @@ fn main() -> ExitCode {
     }
 }
 
-fn run(cli: &Cli, screen: &mut Screen<'_>) -> io::Result<Exit> {
+fn run(cli: &Cli, screen: &mut Screen<'_>) -> Ended {
     let here = Path::new("");
     match &cli.verb {
         Verb::Completions { shell } => {
             screen.out.write_all(&completion::script(*shell)?)?;
             Ok(Exit::Ok)
         }
-        Verb::Config(verb) => screen.show(&config_verbs::run(verb, &cli.global, here)),
+        Verb::Config(verb) => Ok(screen.show(&config_verbs::run(verb, &cli.global, here))?),
         Verb::Wal(verb) => wal_verbs::run(verb, screen),
         Verb::Sim(verb) => sim_verbs::run(verb, screen),
         Verb::Demo(args) => demo::run(args, &cli.global, screen),
-        Verb::Check(args) => screen.show(&check::run(args)),
+        Verb::Check(args) => Ok(screen.show(&check::run(args)?)?),
         Verb::Bench(args) => bench::run(args, &cli.global, here, screen),
         Verb::Request(request) => verbs::run(request, &cli.global, here, screen),
     }

@@ -10,7 +10,7 @@ use serde_json::{Value, json};
 
 use crate::answer::Answer;
 use crate::cli::Ring;
-use crate::cluster_status::{ClusterStatus, NodeSummary};
+use crate::cluster_status::{ClusterStatus, NodeSummary, counter};
 use crate::exit::Exit;
 use crate::session::Session;
 use crate::table::{Side, Table};
@@ -20,11 +20,8 @@ use crate::text::{Names, age, bytes, count, elapsed, time};
 const DASH: &str = "-";
 
 /// Shows each node.
-pub async fn nodes(session: &Session, terminal: Option<Terminal>) -> Answer {
-    match ClusterStatus::gather(session, "nodes").await {
-        Ok(cluster) => render_nodes(&cluster, terminal),
-        Err(answer) => answer,
-    }
+pub async fn nodes(session: &Session, terminal: Option<Terminal>) -> Result<Answer, Answer> {
+    Ok(render_nodes(&ClusterStatus::gather(session, "nodes").await?, terminal))
 }
 
 /// Columns of `nodes` that a narrow terminal leaves out, in this order.
@@ -97,8 +94,7 @@ fn keys(status: &NodeStatus) -> u64 {
 
 /// The median of its peers' last round-trip times to it.
 fn rtt(line: &NodeSummary<'_>, cluster: &ClusterStatus) -> Option<u32> {
-    let peers = cluster.statuses.iter().flatten().flat_map(|status| &status.peers);
-    let about = peers.filter(|peer| peer.node == line.node.node && peer.alive && peer.rtt_us > 0);
+    let about = cluster.seen(line.node.node).filter(|peer| peer.alive && peer.rtt_us > 0);
     let mut rtts: Vec<u32> = about.map(|peer| peer.rtt_us).collect();
     rtts.sort_unstable();
     rtts.get(rtts.len() / 2).copied()
@@ -128,8 +124,7 @@ pub fn node_json(line: &NodeSummary<'_>) -> Value {
             json!(status.keyspaces.iter().map(|keyspace| keyspace.tombstones).sum::<u64>());
         fields["bytes"] = json!(status.keyspaces.iter().map(|keyspace| keyspace.bytes).sum::<u64>());
         for name in ["topology_epoch", "partitions_behind"] {
-            let counted = status.counters.iter().find(|(known, _)| known == name);
-            fields[name] = json!(counted.map_or(0, |(_, value)| *value));
+            fields[name] = json!(counter(status, name).unwrap_or(0));
         }
         fields["wal"] = wal_json(status);
         let counters = status.counters.iter().map(|(name, value)| (name.clone(), json!(value)));
@@ -157,14 +152,9 @@ fn wal_json(status: &NodeStatus) -> Value {
 }
 
 /// Shows each node's share of the ring.
-pub async fn ring(session: &Session, args: &Ring, terminal: Option<Terminal>) -> Answer {
-    if let Some(Err(answer)) = args.node.as_deref().map(|name| session.node(name)) {
-        return answer;
-    }
-    match ClusterStatus::gather(session, "ring").await {
-        Ok(cluster) => render_ring(&cluster.view, args, terminal),
-        Err(answer) => answer,
-    }
+pub async fn ring(session: &Session, args: &Ring, terminal: Option<Terminal>) -> Result<Answer, Answer> {
+    args.node.as_deref().map(|name| session.node(name)).transpose()?;
+    Ok(render_ring(&ClusterStatus::gather(session, "ring").await?.view, args, terminal))
 }
 
 fn render_ring(view: &RingView, args: &Ring, terminal: Option<Terminal>) -> Answer {
@@ -229,19 +219,17 @@ fn render_ring(view: &RingView, args: &Ring, terminal: Option<Terminal>) -> Answ
 }
 
 /// Shows the hints on each node.
-pub async fn hints(session: &Session) -> Answer {
-    match ClusterStatus::gather(session, "hints").await {
-        Ok(cluster) => render_hints(&cluster),
-        Err(answer) => answer,
-    }
+pub async fn hints(session: &Session) -> Result<Answer, Answer> {
+    Ok(render_hints(&ClusterStatus::gather(session, "hints").await?))
 }
 
 fn render_hints(cluster: &ClusterStatus) -> Answer {
     let (l, r) = (Side::Left, Side::Right);
     let mut table = Table::new(&[("HOLDER", l), ("FOR", l), ("DURABLE", r), ("BYTES", r), ("OLDEST", l)]);
     let names = Names::of(&cluster.view);
-    let mut rows = Vec::new();
+    let (mut rows, mut unreachable) = (Vec::new(), Vec::new());
     for line in cluster.lines() {
+        unreachable.extend(line.status.is_none().then_some(&*line.node.name));
         for hint in line.status.iter().flat_map(|status| &status.hints).filter(|hint| hint.durable > 0) {
             let oldest = hint.oldest_wall_ms.map(time);
             table.row([
@@ -260,12 +248,6 @@ fn render_hints(cluster: &ClusterStatus) -> Answer {
             }));
         }
     }
-    let unreachable: Vec<String> = cluster
-        .lines()
-        .iter()
-        .filter(|line| line.status.is_none())
-        .map(|line| line.node.name.clone())
-        .collect();
     let note = if unreachable.is_empty() {
         String::new()
     } else {

@@ -26,17 +26,14 @@ const POLLS_PER_ROUND: usize = 4;
 const LISTED_MAX: usize = 8;
 
 /// Shows how the copies compare; with `--now`, compares them first.
-pub async fn repair(session: &Session, args: &RepairCopies) -> Answer {
-    if let Some(Err(answer)) = args.keyspace.as_ref().map(|name| session.check_keyspace(name)) {
-        return answer;
-    }
+pub async fn repair(session: &Session, args: &RepairCopies) -> Result<Answer, Answer> {
     let only = args.keyspace.as_deref();
-    let answer = if args.now {
+    only.map(|name| session.check_keyspace(name)).transpose()?;
+    if args.now {
         compare_now(session, only).await
     } else {
         RepairStatus::gather(session, Round::AsDue).await.map(|copies| render(&copies, &session.names, only))
-    };
-    answer.unwrap_or_else(|answer| answer)
+    }
 }
 
 /// Lets all nodes compare their copies until they are identical or the timeout ends.
@@ -51,12 +48,8 @@ async fn compare_now(session: &Session, only: Option<&str>) -> Result<Answer, An
         let copies = RepairStatus::gather(session, round).await?;
         if copies.are_identical_since(&since, only) || started.elapsed() >= wait {
             drop(bar);
-            return Ok(with_pulled(
-                &begun,
-                render(&copies, &session.names, only),
-                &copies,
-                started.elapsed(),
-            ));
+            let answer = render(&copies, &session.names, only);
+            return Ok(with_pulled(&begun, answer, &copies, started.elapsed()));
         }
         // A node that did not answer at first counts from now on.
         since = since.into_iter().zip(copies.clocks()).map(|(since, now)| since.or(now)).collect();
@@ -100,7 +93,7 @@ fn render(copies: &RepairStatus, names: &Names, only: Option<&str>) -> Answer {
     let keyspaces = copies.keyspaces(only);
     let mut text = String::new();
     for (keyspace, repair) in &keyspaces {
-        keyspace_text(copies, names, (keyspace, repair), &mut text);
+        keyspace_text(copies, names, keyspace, repair, &mut text);
     }
     for (name, why) in without_status(copies) {
         let _ = writeln!(text, "{name} {why}");
@@ -117,7 +110,7 @@ fn render(copies: &RepairStatus, names: &Names, only: Option<&str>) -> Answer {
     let fields = json!({
         "verb": "repair",
         "result": if is_identical { "identical" } else { "different" },
-        "keyspaces": keyspaces.iter().map(|known| keyspace_json(copies, names, known)).collect::<Vec<_>>(),
+        "keyspaces": keyspaces.iter().map(|(keyspace, repair)| keyspace_json(copies, names, keyspace, repair)).collect::<Vec<_>>(),
         "not_compared": without_status(copies).map(|(node, why)| json!({ "node": node, "why": why })).collect::<Vec<_>>(),
         "pulls": pulls,
         "pulled_records": pulled_records,
@@ -139,7 +132,8 @@ fn without_status(copies: &RepairStatus) -> impl Iterator<Item = (&str, &'static
 fn keyspace_text(
     copies: &RepairStatus,
     names: &Names,
-    (keyspace, repair): (&RingKeyspace, &KeyspaceRepair),
+    keyspace: &RingKeyspace,
+    repair: &KeyspaceRepair,
     text: &mut String,
 ) {
     let (name, n, now) = (&keyspace.name, keyspace.n, copies.total.wall_ms);
@@ -204,7 +198,8 @@ fn replica_text(copies: &RepairStatus, names: &Names, replica: DifferingReplica)
 fn keyspace_json(
     copies: &RepairStatus,
     names: &Names,
-    (keyspace, repair): &(&RingKeyspace, KeyspaceRepair),
+    keyspace: &RingKeyspace,
+    repair: &KeyspaceRepair,
 ) -> Value {
     let replicas = repair.differing.iter().map(|replica| {
         json!({

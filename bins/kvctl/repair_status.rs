@@ -1,11 +1,11 @@
 //! The repair status of all nodes: which copies are identical.
 
-use quorate_client::{ClientError, Options, Round};
+use quorate_client::{Client, ClientError, Round};
 use quorate_types::{NodeId, PARTITIONS, Refusal};
 use quorate_wire::{KeyspaceRepair, RepairView, RingKeyspace};
 
 use crate::answer::Answer;
-use crate::cluster_status::{ClusterStatus, NODE_TIMEOUT, NodeHealth};
+use crate::cluster_status::{ClusterStatus, NodeHealth, ask_each};
 use crate::session::Session;
 
 /// A node's answer about its copies.
@@ -32,27 +32,20 @@ impl RepairStatus {
     /// Asks all nodes. With [`Round::Now`] they start to compare their copies.
     pub async fn gather(session: &Session, round: Round) -> Result<RepairStatus, Answer> {
         let cluster = ClusterStatus::gather(session, "repair").await?;
-        let mut asking = Vec::new();
-        for node in &cluster.view.nodes {
-            let client = session.client.clone();
-            let options = Options::default().coordinator(node.node).without_retries();
-            let options = options.deadline(NODE_TIMEOUT.min(session.timeout));
-            asking.push(tokio::spawn(async move { client.repair(round, &options).await }));
-        }
-        let mut replies = Vec::new();
-        for answer in asking {
-            replies.push(match answer.await {
-                Ok(Ok(reply)) => RepairReply::View(reply.value),
-                Ok(Err(ClientError::Rejected { reason: Refusal::PeerTooOld { .. }, .. })) => {
-                    RepairReply::TooOld
+        let ask = |client: Client, options| async move {
+            match client.repair(round, &options).await {
+                Ok(reply) => Some(RepairReply::View(reply.value)),
+                Err(ClientError::Rejected { reason: Refusal::PeerTooOld { .. }, .. }) => {
+                    Some(RepairReply::TooOld)
                 }
-                _ => RepairReply::NoAnswer,
-            });
-        }
-        Ok(RepairStatus::of(cluster, replies))
+                Err(_) => None,
+            }
+        };
+        let replies = ask_each(session, &cluster.view, ask).await.into_iter();
+        Ok(RepairStatus::of(cluster, replies.map(|reply| reply.unwrap_or(RepairReply::NoAnswer)).collect()))
     }
 
-    /// What follows from all was replied.
+    /// Sums up the replies.
     pub fn of(cluster: ClusterStatus, replies: Vec<RepairReply>) -> RepairStatus {
         let mut total = RepairView::default();
         for reply in &replies {

@@ -6,7 +6,7 @@ use quorate_client::{Cursor, ScanOptions};
 use quorate_types::{PARTITIONS, PartitionId, Record};
 use serde_json::{Value, json};
 
-use crate::answer::{Answer, SCHEMA, Screen};
+use crate::answer::{Answer, Ended, SCHEMA, Screen};
 use crate::cli::{Format, Scan};
 use crate::exit::Exit;
 use crate::failure::RequestInfo;
@@ -16,15 +16,9 @@ use crate::terminal::{Terminal, begin, width};
 use crate::text::{Names, bytes, json_bytes, plain, time};
 
 /// Lists what `args` asks for.
-pub async fn scan(session: &Session, args: &Scan, screen: &mut Screen<'_>) -> io::Result<Exit> {
-    let options = match session.options(&args.request, args.request.read_level()) {
-        Ok(options) => options,
-        Err(answer) => return screen.show(&answer),
-    };
-    let from = match args.cursor.as_deref().map(read_cursor).transpose() {
-        Ok(from) => from,
-        Err(answer) => return screen.show(&answer),
-    };
+pub async fn scan(session: &Session, args: &Scan, screen: &mut Screen<'_>) -> Ended {
+    let options = session.options(&args.request, args.request.read_level())?;
+    let from = args.cursor.as_deref().map(read_cursor).transpose()?;
     let page_limit = u32::try_from(args.limit.clamp(1, 1000)).unwrap_or(1000);
     let mut walk = session
         .client
@@ -39,7 +33,7 @@ pub async fn scan(session: &Session, args: &Scan, screen: &mut Screen<'_>) -> io
                 let mut answer = session.failed(request, &error).await;
                 answer.note.push_str(&listing.go_on_text());
                 listing.end(screen)?;
-                return screen.show(&answer);
+                return Ok(screen.show(&answer)?);
             }
         }
     }
@@ -120,7 +114,7 @@ impl<'a> Listing<'a> {
         let mut entry = json!({
             "key": json_bytes(key),
             "version": self.names.version_json(record.version),
-            "expires_at": record.expiry.at_ms.map_or(Value::Null, |at_ms| json!(time(at_ms))),
+            "expires_at": record.expiry.at_ms.map(time),
         });
         if !self.args.keys_only {
             entry["value"] = json_bytes(record.value.as_deref().unwrap_or_default());
@@ -184,7 +178,7 @@ fn read_cursor(text: &str) -> Result<Cursor, Answer> {
     let note = format!("error: {text:?} is not a cursor; use one that an earlier scan printed\n");
     let fields =
         json!({ "verb": "scan", "result": "rejected", "error": note.trim_end(), "state": "nothing_sent" });
-    Err(Answer::new(Exit::Usage, "", fields).with_note(note))
+    Err(Answer::failure(Exit::Usage, fields, note))
 }
 
 #[cfg(test)]

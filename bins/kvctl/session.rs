@@ -91,7 +91,19 @@ impl Session {
         Err(rejected(&format!("no keyspace {name:?}; the keyspaces are {}", known.join(", "))))
     }
 
-    /// The answer for a failed `request`, with the nodes that are down if that is the reason.
+    /// Awaits `call`. The answer for a failure names the nodes that are down, if that is the reason.
+    pub async fn call<T>(
+        &self,
+        request: RequestInfo<'_>,
+        call: impl Future<Output = Result<T, ClientError>>,
+    ) -> Result<T, Answer> {
+        match call.await {
+            Ok(reply) => Ok(reply),
+            Err(error) => Err(self.failed(request, &error).await),
+        }
+    }
+
+    /// The answer for a failed `request`.
     pub async fn failed(&self, request: RequestInfo<'_>, error: &ClientError) -> Answer {
         let concerns_nodes = matches!(
             error,
@@ -102,7 +114,7 @@ impl Session {
         let down = if concerns_nodes { self.down().await } else { Vec::new() };
         match (error, self.restart) {
             (ClientError::NotConnected { .. }, Some(restart)) => {
-                failure::with_advice(request, error, (&self.names, &down), restart)
+                failure::with_advice(request, error, &self.names, &down, restart)
             }
             _ => failure::answer(request, error, &self.names, &down),
         }
@@ -120,5 +132,5 @@ impl Session {
 /// A request that kvctl refuses to send.
 pub fn rejected(why: &str) -> Answer {
     let fields = serde_json::json!({ "result": "rejected", "error": why, "state": "nothing_sent" });
-    Answer::new(Exit::Usage, "", fields).with_note(format!("error: {why}\n  state: nothing was sent\n"))
+    Answer::failure(Exit::Usage, fields, format!("error: {why}\n  state: nothing was sent\n"))
 }

@@ -7,10 +7,7 @@ mod observers;
 mod refusal;
 mod summary;
 
-use std::fs::File;
-use std::io::{self, BufWriter, Write as _};
-use std::path::Path;
-use std::sync::atomic::{AtomicU64, Ordering};
+use std::io::{self, Write as _};
 use std::sync::{Mutex, PoisonError, mpsc};
 use std::thread;
 use std::time::{Duration, Instant};
@@ -22,7 +19,7 @@ use quorate_sim::shrink::shrink;
 use quorate_sim::sweep::Sweep;
 use serde_json::json;
 
-use crate::answer::{Answer, Screen};
+use crate::answer::{Abort, Answer, Ended, Screen};
 use crate::cli::{Format, SimReplay, SimRun, SimShape, SimShrink, SimVerb};
 use crate::exit::Exit;
 use crate::progress::Bar;
@@ -35,16 +32,13 @@ use refusal::Refusal;
 const REPORTS_PRINTED_MAX: usize = 3;
 
 /// Runs `verb`.
-pub fn run(verb: &SimVerb, screen: &mut Screen<'_>) -> io::Result<Exit> {
+pub fn run(verb: &SimVerb, screen: &mut Screen<'_>) -> Ended {
     silence_panics();
     match verb {
-        SimVerb::Run(args) => match Job::of(args) {
-            Ok(job) => job.run(args, screen),
-            Err(refusal) => screen.show(&refusal.answer()),
-        },
+        SimVerb::Run(args) => Job::of(args)?.run(args, screen),
         SimVerb::Replay(args) => replay(args, screen),
         SimVerb::Shrink(args) => shrink_one(args, screen),
-        SimVerb::List => screen.show(&list()),
+        SimVerb::List => Ok(screen.show(&list())?),
     }
 }
 
@@ -83,23 +77,20 @@ impl Job {
     fn plans(&self) -> impl Iterator<Item = (&str, Plan)> {
         let random =
             self.plans.is_empty().then(|| self.seeds.clone().map(|seed| ("", Plan::draw(seed, self.shape))));
-        let find_scenario = self.plans.iter().flat_map(|(name, plan)| {
+        let variants = self.plans.iter().flat_map(|(name, plan)| {
             self.seeds.clone().map(|seed| (name.as_str(), Plan { seed, ..plan.clone() }))
         });
-        random.into_iter().flatten().chain(find_scenario)
+        random.into_iter().flatten().chain(variants)
     }
 
     fn runs(&self) -> u64 {
         (self.seeds.end - self.seeds.start) * self.plans.len().max(1) as u64
     }
 
-    fn run(&self, args: &SimRun, screen: &mut Screen<'_>) -> io::Result<Exit> {
+    fn run(&self, args: &SimRun, screen: &mut Screen<'_>) -> Ended {
         let begun = Instant::now();
         let (mut results, incomplete) = if self.runs() == 1 {
-            match Outputs::create(args) {
-                Ok(outputs) => self.run_one(outputs, screen)?,
-                Err(refusal) => return screen.show(&refusal.answer()),
-            }
+            self.run_one(args, screen)?
         } else {
             (self.run_many(args.jobs, screen)?, Vec::new())
         };
@@ -109,24 +100,20 @@ impl Job {
         let is_printed = self.plans.iter().all(|(_, plan)| plan.is_scenario()) && self.runs() == 1;
         let summary =
             if is_printed && screen.terminal().is_some() { summary::after_printed_run } else { summary::of };
-        screen.show(&observers::with_incomplete_files(summary(&results, name, again), &incomplete))
+        Ok(screen.show(&observers::with_incomplete_files(summary(&results, name, again), &incomplete))?)
     }
 
     /// Runs a single plan with observers.
     fn run_one(
         &self,
-        outputs: Outputs<'_>,
+        args: &SimRun,
         screen: &mut Screen<'_>,
-    ) -> io::Result<(Results, Vec<IncompleteFile>)> {
+    ) -> Result<(Results, Vec<IncompleteFile>), Abort> {
+        let [events, history] =
+            files::create([("--events", args.events.as_deref()), ("--history", args.history.as_deref())])?;
         let (_, plan) = self.plans().next().expect("one seed");
         let is_printed = plan.is_scenario() && screen.format == Format::Table;
-        let mut observers = Observers::new(&plan, is_printed.then_some(&mut *screen.out));
-        if let Some((path, file)) = outputs.events {
-            observers.write_events((path, BufWriter::new(file)), &plan);
-        }
-        if let Some((path, file)) = outputs.history {
-            observers.write_history((path, BufWriter::new(file)), &plan);
-        }
+        let mut observers = Observers::new(&plan, is_printed.then_some(&mut *screen.out), events, history);
         let report = run_observed(&plan, &mut observers);
         let incomplete = observers.finish(&report)?;
         let mut results = Results::default();
@@ -138,26 +125,21 @@ impl Job {
         let cores = thread::available_parallelism().map_or(1, std::num::NonZero::get);
         let jobs = jobs.map_or(cores, |jobs| jobs as usize);
         let plans = Mutex::new(self.plans());
-        let total = self.runs();
-        let finished = AtomicU64::new(0);
         let (sender, reports) = mpsc::channel();
         thread::scope(|scope| {
             for _ in 0..jobs {
-                let (plans, sender, finished) = (&plans, sender.clone(), &finished);
+                let (plans, sender) = (&plans, sender.clone());
                 scope.spawn(move || {
-                    loop {
-                        let next = plans.lock().unwrap_or_else(PoisonError::into_inner).next();
-                        let Some((name, plan)) = next else { return };
-                        let report = run_plan(&plan);
-                        finished.fetch_add(1, Ordering::Relaxed);
-                        if sender.send((name.to_owned(), report)).is_err() {
+                    let next = || plans.lock().unwrap_or_else(PoisonError::into_inner).next();
+                    while let Some((name, plan)) = next() {
+                        if sender.send((name.to_owned(), run_plan(&plan))).is_err() {
                             return;
                         }
                     }
                 });
             }
             drop(sender);
-            collect_reports(&reports, (total, &finished), screen)
+            collect_reports(&reports, self.runs(), screen)
         })
     }
 
@@ -170,26 +152,6 @@ impl Job {
             let nodes = self.shape.nodes.map_or(String::new(), |nodes| format!(" --nodes {nodes}"));
             format!("kvctl sim replay {seed} --until {}ms{nodes}", self.shape.run_ms)
         })
-    }
-}
-
-/// The files that one run is written to.
-struct Outputs<'a> {
-    events: Option<(&'a Path, File)>,
-    history: Option<(&'a Path, File)>,
-}
-
-impl Outputs<'_> {
-    fn create(args: &SimRun) -> Result<Outputs<'_>, Refusal> {
-        let wanted: Vec<(&str, &Path)> =
-            [("--events", args.events.as_deref()), ("--history", args.history.as_deref())]
-                .into_iter()
-                .filter_map(|(flag, path)| Some((flag, path?)))
-                .collect();
-        let mut made = files::create(&wanted)?.into_iter();
-        let events = args.events.as_deref().and_then(|path| Some((path, made.next()?)));
-        let history = args.history.as_deref().and_then(|path| Some((path, made.next()?)));
-        Ok(Outputs { events, history })
     }
 }
 
@@ -224,19 +186,19 @@ impl Results {
 /// Collects the reports, and prints the progress every second.
 fn collect_reports(
     reports: &mpsc::Receiver<(String, Report)>,
-    (total, finished): (u64, &AtomicU64),
+    total: u64,
     screen: &mut Screen<'_>,
 ) -> io::Result<Results> {
     let (mut results, begun, mut simulated) = (Results::default(), Instant::now(), Duration::ZERO);
     let mut next = Duration::from_secs(1);
     let bar = Bar::new();
-    for (variant, report) in reports {
+    for (runs, (variant, report)) in (1_u64..).zip(reports) {
         simulated += report.simulated;
         results.add(variant, report);
         let took = begun.elapsed();
         if took >= next {
             next = took + Duration::from_secs(1);
-            let (runs, seconds) = (finished.load(Ordering::Relaxed), took.as_secs_f64());
+            let seconds = took.as_secs_f64();
             let bad: usize =
                 results.sweeps.iter().map(|(_, sweep)| sweep.bad.len() + sweep.undecided.len()).sum();
             let line = format!(
@@ -294,41 +256,31 @@ fn find_plan(what: &str, shape: SimShape) -> Result<Plan, Refusal> {
     }
 }
 
-fn replay(args: &SimReplay, screen: &mut Screen<'_>) -> io::Result<Exit> {
-    let plan = match find_plan(&args.what, args.shape) {
-        Ok(plan) => plan,
-        Err(refusal) => return screen.show(&refusal.answer()),
-    };
+fn replay(args: &SimReplay, screen: &mut Screen<'_>) -> Ended {
+    let plan = find_plan(&args.what, args.shape)?;
     let report = if args.trace {
-        let mut trace = observers::TracePrinter::new(&mut *screen.out);
+        let mut trace = observers::TracePrinter { out: &mut *screen.out, printed: Ok(()) };
         let report = run_observed(&plan, &mut trace);
-        trace.finish()?;
+        trace.printed?;
         report
     } else {
         run_plan(&plan)
     };
     let mut results = Results::default();
     results.add(String::new(), report);
-    screen.show(&summary::of(&results, Some(&args.what), None))
+    Ok(screen.show(&summary::of(&results, Some(&args.what), None))?)
 }
 
-fn shrink_one(args: &SimShrink, screen: &mut Screen<'_>) -> io::Result<Exit> {
-    let plan = match find_plan(&args.what, args.shape) {
-        Ok(plan) => plan.with_loads_drawn(),
-        Err(refusal) => return screen.show(&refusal.answer()),
-    };
-    let into: Vec<(&str, &Path)> = args.into.iter().map(|path| ("--into", path.as_path())).collect();
-    let mut into = match files::create(&into) {
-        Ok(made) => args.into.as_deref().zip(made.into_iter().next()),
-        Err(refusal) => return screen.show(&refusal.answer()),
-    };
+fn shrink_one(args: &SimShrink, screen: &mut Screen<'_>) -> Ended {
+    let plan = find_plan(&args.what, args.shape)?.with_loads_drawn();
+    let [mut into] = files::create([("--into", args.into.as_deref())])?;
     let first = run_plan(&plan);
     let Some(about) = first.violations.first().map(|violation| violation.about) else {
         drop(into.map(|(path, _)| std::fs::remove_file(path)));
         let nothing = Refusal::new(format!("{} has no violation, so there is nothing to shrink", args.what))
             .state("it was run once, no file was written")
             .try_this("a seed that `kvctl sim run --seeds COUNT` prints as VIOLATED");
-        return screen.show(&nothing.answer());
+        return Err(nothing.into());
     };
     // The violated invariant must stay the same, or the search could end at another bug.
     let (bar, mut runs) = (Bar::new(), 0_u64);
@@ -356,13 +308,13 @@ fn shrink_one(args: &SimShrink, screen: &mut Screen<'_>) -> io::Result<Exit> {
                 let lost = Refusal::new(format!("--into {}: {error}", path.display()))
                     .state("the plan was reduced, but the file is incomplete")
                     .try_this("a file on a disk with more free space");
-                return screen.show(&lost.answer());
+                return Err(lost.into());
             }
             format!("the plan is in {0}; again: kvctl sim replay {0}\n", path.display())
         }
         None => text,
     };
-    screen.show(&Answer::new(Exit::Ok, shown, fields).with_note(note))
+    Ok(screen.show(&Answer::new(Exit::Ok, shown, fields).with_note(note))?)
 }
 
 fn list() -> Answer {

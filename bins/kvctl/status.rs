@@ -1,15 +1,14 @@
 //! `status`: the health of the cluster on one screen.
 
 use std::fmt::Write;
-use std::io;
 use std::time::{Duration, SystemTime, UNIX_EPOCH};
 
 use quorate_types::PARTITIONS;
 use serde_json::{Value, json};
 
-use crate::answer::{Answer, Screen};
+use crate::answer::{Answer, Ended, Screen};
 use crate::cli::Status;
-use crate::cluster_status::{ClusterHealth, ClusterStatus, NodeHealth};
+use crate::cluster_status::{ClusterHealth, ClusterStatus, NodeHealth, counter};
 use crate::exit::Exit;
 use crate::session::Session;
 use crate::terminal::{BAD, GOOD, Terminal, WARNING};
@@ -19,10 +18,10 @@ use crate::text::{age, count, counted, time};
 const WATCH_INTERVAL: Duration = Duration::from_secs(1);
 
 /// Shows the health of the cluster, once or until Ctrl-C.
-pub async fn status(session: &Session, args: &Status, screen: &mut Screen<'_>) -> io::Result<Exit> {
+pub async fn status(session: &Session, args: &Status, screen: &mut Screen<'_>) -> Ended {
     if !args.watch {
         let answer = current(session, args, screen.terminal()).await;
-        return screen.show(&answer);
+        return Ok(screen.show(&answer)?);
     }
     tokio::select! {
         // Listen for Ctrl-C before anything is shown.
@@ -37,7 +36,7 @@ pub async fn status(session: &Session, args: &Status, screen: &mut Screen<'_>) -
     Ok(Exit::Interrupted)
 }
 
-async fn watch(session: &Session, args: &Status, screen: &mut Screen<'_>) -> io::Result<Exit> {
+async fn watch(session: &Session, args: &Status, screen: &mut Screen<'_>) -> Ended {
     loop {
         let answer = current(session, args, screen.terminal()).await;
         if let Some(terminal) = screen.terminal() {
@@ -190,11 +189,7 @@ fn totals_text(cluster: &ClusterStatus) -> String {
     let statuses = || cluster.statuses.iter().flatten();
     let copies: u64 = statuses().flat_map(|status| &status.keyspaces).map(|keyspace| keyspace.keys).sum();
     let hints: u64 = statuses().flat_map(|status| &status.hints).map(|hint| hint.durable).sum();
-    let sum = |name: &str| -> u64 {
-        let counters = statuses().flat_map(|status| &status.counters);
-        counters.filter(|(known, _)| known == name).map(|(_, value)| *value).sum()
-    };
-    let clients = match sum("resp_connections") {
+    let clients = match statuses().filter_map(|status| counter(status, "resp_connections")).sum() {
         0 => String::new(),
         clients => format!(", {}", counted(clients, "Redis client")),
     };

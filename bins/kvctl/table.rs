@@ -2,7 +2,7 @@
 
 use crate::terminal::{Terminal, width};
 
-/// Which side of a column its cells keep to.
+/// The alignment of a column.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Side {
     /// Words.
@@ -11,7 +11,7 @@ pub enum Side {
     Right,
 }
 
-/// Rows under a head.
+/// Rows under a header.
 #[derive(Clone, Debug)]
 pub struct Table {
     columns: Vec<(&'static str, Side)>,

@@ -18,7 +18,7 @@ pub const BAD: Style = AnsiColor::Red.on_default().bold();
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Terminal {
     pub columns: usize,
-    /// Whether it takes colours and whoever reads wants them (`NO_COLOR`, `TERM=dumb`).
+    /// Whether it takes colours and the user wants them (`NO_COLOR`, `TERM=dumb`).
     pub colours: bool,
     /// Whether it has a cursor that can be moved.
     pub moves: bool,

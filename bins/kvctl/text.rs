@@ -1,6 +1,7 @@
 //! Formats numbers, times, keys and versions as text and JSON.
 
 use std::collections::BTreeMap;
+use std::error::Error;
 use std::time::Duration;
 
 use base64::prelude::{BASE64_STANDARD, Engine as _};
@@ -77,6 +78,11 @@ pub fn time(wall_ms: u64) -> String {
     let year = year_of_era + era * 400 + u64::from(month <= 2);
     let (h, m, s) = (ms / 3_600_000, ms / 60_000 % 60, ms / 1_000 % 60);
     format!("{year:04}-{month:02}-{day:02}T{h:02}:{m:02}:{s:02}.{:03}Z", ms % 1_000)
+}
+
+/// An error and its causes, separated by colons.
+pub fn with_causes(error: &dyn Error) -> String {
+    error.source().map_or_else(|| error.to_string(), |cause| format!("{error}: {}", with_causes(cause)))
 }
 
 /// Bytes in a line of text: quoted, with what is not printable escaped.

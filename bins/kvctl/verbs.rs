@@ -3,25 +3,16 @@
 use std::io;
 use std::path::Path;
 
-use crate::answer::{Answer, Screen};
+use crate::answer::{Ended, Screen};
 use crate::cli::{Global, Request};
-use crate::config_verbs::refused;
-use crate::exit::Exit;
 use crate::session::Session;
 use crate::{data, diff, endpoints, explain, nodes, repair, scan, status, truncate};
 
 /// Connects to the cluster of `global` and runs `request`.
-pub fn run(request: &Request, global: &Global, here: &Path, screen: &mut Screen<'_>) -> io::Result<Exit> {
-    let found = match endpoints::find(global, here) {
-        Ok(found) => found,
-        Err(error) => return screen.show(&refused(&error)),
-    };
-    runtime()?.block_on(async {
-        match Session::open(found, global.timeout).await {
-            Ok(session) => perform(&session, request, screen).await,
-            Err(answer) => screen.show(&answer),
-        }
-    })
+pub fn run(request: &Request, global: &Global, here: &Path, screen: &mut Screen<'_>) -> Ended {
+    let found = endpoints::find(global, here)?;
+    runtime()?
+        .block_on(async { perform(&Session::open(found, global.timeout).await?, request, screen).await })
 }
 
 /// A runtime on the calling thread.
@@ -30,13 +21,13 @@ pub fn runtime() -> io::Result<tokio::runtime::Runtime> {
 }
 
 /// Runs `request`.
-pub async fn perform(session: &Session, request: &Request, screen: &mut Screen<'_>) -> io::Result<Exit> {
+pub async fn perform(session: &Session, request: &Request, screen: &mut Screen<'_>) -> Ended {
     let terminal = screen.terminal();
-    let answer: Answer = match request {
+    let answer = match request {
         Request::Get(args) => data::get(session, args).await,
         Request::Put(args) => data::put(session, args).await,
         Request::Del(args) => data::del(session, args).await,
-        Request::Truncate(args) => truncate::truncate(session, args, screen).await?,
+        Request::Truncate(args) => return truncate::truncate(session, args, screen).await,
         Request::Scan(args) => return scan::scan(session, args, screen).await,
         Request::Status(args) => return status::status(session, args, screen).await,
         Request::Ring(args) => nodes::ring(session, args, terminal).await,
@@ -46,5 +37,5 @@ pub async fn perform(session: &Session, request: &Request, screen: &mut Screen<'
         Request::Diff(args) => diff::diff(session, args).await,
         Request::Explain(args) => explain::explain(session, args).await,
     };
-    screen.show(&answer)
+    Ok(screen.show(&answer?)?)
 }

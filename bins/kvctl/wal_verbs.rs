@@ -13,7 +13,7 @@ pub mod args;
 mod record;
 mod repair;
 
-use crate::answer::{Answer, Screen};
+use crate::answer::{Answer, Ended, Screen};
 use crate::exit::Exit;
 use crate::table::{Side, Table};
 use crate::text::{Names, bytes, count, time};
@@ -21,10 +21,10 @@ use args::{Payloads, Reading, WalDir, WalVerb};
 use record::{View, print_record};
 
 /// Does what `verb` asks for.
-pub fn run(verb: &WalVerb, screen: &mut Screen<'_>) -> io::Result<Exit> {
+pub fn run(verb: &WalVerb, screen: &mut Screen<'_>) -> Ended {
     match verb {
-        WalVerb::Ls(dir) => screen.show(&listed(&log_dir(dir))),
-        WalVerb::Verify(dir) => screen.show(&verified(&log_dir(dir))),
+        WalVerb::Ls(dir) => Ok(screen.show(&listed(&log_dir(dir)))?),
+        WalVerb::Verify(dir) => Ok(screen.show(&verified(&log_dir(dir)))?),
         WalVerb::Dump { dir, from, limit, reading } => {
             let dir = log_dir(dir);
             let pick = Pick { from: Lsn::new(*from), limit: *limit, view: view(reading, &dir) };
@@ -32,11 +32,11 @@ pub fn run(verb: &WalVerb, screen: &mut Screen<'_>) -> io::Result<Exit> {
         }
         WalVerb::Salvage { dir, into, reading } => {
             let dir = log_dir(dir);
-            repair::salvaged(&dir, (into.as_deref(), &view(reading, &dir)), screen)
+            repair::salvaged(&dir, into.as_deref(), &view(reading, &dir), screen)
         }
         WalVerb::Truncate { dir, at, yes_i_typed } => {
             let consent = yes_i_typed.map(Lsn::new);
-            repair::truncated(&log_dir(dir), (Lsn::new(*at), consent), screen)
+            repair::truncated(&log_dir(dir), Lsn::new(*at), consent, screen)
         }
     }
 }
@@ -54,26 +54,15 @@ struct Pick {
     view: View,
 }
 
-/// As asked for; else a node's if the log lies where a node keeps its own or a target's hints: beside, or two above, is
-/// its manifest.
-fn payloads(reading: &Reading, dir: &Path) -> Payloads {
-    let is_of_a_node = || {
-        let whole = dir.canonicalize().unwrap_or_else(|_| dir.to_owned());
-        whole.ancestors().skip(1).take(2).any(|folder| folder.join("MANIFEST").is_file())
-    };
-    let guess = || if is_of_a_node() { Payloads::Node } else { Payloads::Bytes };
-    reading.payloads.unwrap_or_else(guess)
-}
-
-/// How the records of `dir` are shown. Names stand in the `cluster.toml` of one of the folders above, or of this one.
+/// How the records of `dir` are shown. Names come from the nearest `cluster.toml` above it, or the current one. Payloads are
+/// a node's by default if there is a manifest one folder above (its log) or two (its hints).
 fn view(reading: &Reading, dir: &Path) -> View {
     let whole = dir.canonicalize().unwrap_or_else(|_| dir.to_owned());
     let mut files = whole.ancestors().chain([Path::new("")]).map(|folder| folder.join("cluster.toml"));
     let config = files.find(|file| file.is_file()).and_then(|file| Config::load(&file).ok());
-    View {
-        payloads: payloads(reading, dir),
-        names: config.as_ref().map(Names::of_config).unwrap_or_default(),
-    }
+    let is_of_a_node = whole.ancestors().skip(1).take(2).any(|folder| folder.join("MANIFEST").is_file());
+    let payloads = reading.payloads.unwrap_or(if is_of_a_node { Payloads::Node } else { Payloads::Bytes });
+    View { payloads, names: config.as_ref().map(Names::of_config).unwrap_or_default() }
 }
 
 fn listed(dir: &Path) -> Answer {
@@ -143,7 +132,7 @@ fn sound(dir: &Path, verdict: &Verdict) -> Answer {
         TailState::Open => "open: the process that wrote it did not close it".to_owned(),
         TailState::Closed => "closed in good order".to_owned(),
         TailState::Created => "just made".to_owned(),
-        other => format!("{other:?}: this kvctl has no words for it"),
+        other => format!("{other:?}: unknown to this kvctl"),
     };
     let text = format!(
         "ok  {} records in {} frames, segments: {}, LSN {} to {}; proved durable up to {}; the end is {tail}\n",
@@ -174,7 +163,13 @@ fn no_log(dir: &Path) -> Answer {
         "error: no log in {}\n  try:   the folder of a node (data/n1) or of a log (data/n1/wal)\n",
         dir.display()
     );
-    Answer::new(Exit::Usage, "", json!({ "verb": "wal", "result": "no_log" })).with_note(note)
+    Answer::failure(Exit::Usage, json!({ "verb": "wal", "result": "no_log" }), note)
+}
+
+impl From<Error> for Answer {
+    fn from(error: Error) -> Answer {
+        failed(&error)
+    }
 }
 
 fn failed(error: &Error) -> Answer {
@@ -188,21 +183,21 @@ fn failed(error: &Error) -> Answer {
         fields["offset"] = json!(corruption.offset);
         fields["after_lsn"] = json!(corruption.after_lsn.get());
     }
-    Answer::new(exit, "", fields).with_note(format!("error: {error}\n"))
+    Answer::failure(exit, fields, format!("error: {error}\n"))
 }
 
 /// Prints records as they are read.
-fn dump(dir: &Path, pick: &Pick, screen: &mut Screen<'_>) -> io::Result<Exit> {
+fn dump(dir: &Path, pick: &Pick, screen: &mut Screen<'_>) -> Ended {
     let io: Arc<dyn Io> = StdIo::shared();
     let mut replay = match records(&io, dir, pick.from) {
         Ok(Some(replay)) => replay,
-        Ok(None) => return screen.show(&no_log(dir)),
+        Ok(None) => return Err(no_log(dir).into()),
         // What can be read of a damaged log is shown all the same, then the damage.
         Err(error @ (Error::Corrupt(_) | Error::Missing { .. })) => {
             dump_intact(dir, pick, screen)?;
-            return screen.show(&failed(&error));
+            return Err(error.into());
         }
-        Err(error) => return screen.show(&failed(&error)),
+        Err(error) => return Err(error.into()),
     };
     let (mut left, mut next, mut read_again) = (pick.limit, pick.from, None);
     while left > 0 {
@@ -214,7 +209,7 @@ fn dump(dir: &Path, pick: &Pick, screen: &mut Screen<'_>) -> io::Result<Exit> {
             Ok(None) => break,
             Err(error) => match again(&io, dir, next, screen)?.filter(|_| read_again != Some(next)) {
                 Some(from_here) => (replay, read_again) = (from_here, Some(next)),
-                None => return screen.show(&failed(&error)),
+                None => return Err(error.into()),
             },
         }
     }
@@ -261,7 +256,7 @@ fn dump_intact(dir: &Path, pick: &Pick, screen: &mut Screen<'_>) -> io::Result<(
     Ok(())
 }
 
-/// Where the frames of a segment end that count, by the word of the one after it.
+/// The end of a segment's valid frames, according to the header of the next one.
 fn counted_end(segment: &Frames, next: Option<&SegmentFile>) -> u64 {
     let this = segment.header();
     match next.map(|next| &next.state) {
@@ -281,7 +276,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_folder_without_a_log_is_told_from_a_damaged_log() {
+    fn a_folder_without_a_log_is_distinguished_from_a_damaged_log() {
         let dir = tempfile::tempdir().unwrap();
         assert_eq!(listed(dir.path()).exit, Exit::Usage);
         assert!(verified(dir.path()).note.starts_with("error: no log in "));

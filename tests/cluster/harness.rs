@@ -128,7 +128,7 @@ impl Cluster {
 
     /// Writes a shipped config, with addresses of its own; no process runs yet.
     pub fn prepare_shipped(config: &str, nodes: usize) -> Cluster {
-        let mut cluster = Cluster::prepare_config((nodes, None), |subnet| {
+        let mut cluster = Cluster::prepare_config(nodes, None, |subnet| {
             config.replace("127.0.0.1", &format!("{subnet}.1"))
         });
         cluster.addrs = config
@@ -162,13 +162,10 @@ impl Cluster {
 
     /// Writes the config; no process runs yet.
     pub fn prepare(spec: &Spec) -> Cluster {
-        Cluster::prepare_config((spec.nodes, spec.subnet.clone()), |subnet| spec.config(subnet))
+        Cluster::prepare_config(spec.nodes, spec.subnet.clone(), |subnet| spec.config(subnet))
     }
 
-    fn prepare_config(
-        (nodes, subnet): (usize, Option<String>),
-        config: impl FnOnce(&str) -> String,
-    ) -> Cluster {
+    fn prepare_config(nodes: usize, subnet: Option<String>, config: impl FnOnce(&str) -> String) -> Cluster {
         static NEXT: AtomicU8 = AtomicU8::new(1);
         let folder = tempfile::tempdir().expect("a temporary folder");
         let process = 1 + std::process::id() % 250;

@@ -154,7 +154,7 @@ impl Load {
     }
 
     /// Writes a key that nobody else writes: a value, one that expires soon or late, or a deletion.
-    async fn write(&self, client: &Client, (key, by): (usize, usize), step: usize, level: Level) {
+    async fn write(&self, client: &Client, key: usize, by: usize, step: usize, level: Level) {
         let options = Options::default().level(level).coordinator(node_id(by)).without_retries();
         let (name, text) = (format!("key-{key}"), format!("value-{step}"));
         let value = (step % 5 != 4).then_some(text);
@@ -179,7 +179,7 @@ impl Load {
     }
 
     /// Reads a key and compares what is found with what was acknowledged before.
-    async fn read(&self, client: &Client, (key, by): (usize, usize)) {
+    async fn read(&self, client: &Client, key: usize, by: usize) {
         let Some(acked) = lock(&self.keys[key]).clone() else { return };
         // What all replicas acknowledged, each of them has.
         let level = if key < CLIENTS * KEYS_EACH { Level::Quorum } else { Level::One };
@@ -194,7 +194,7 @@ impl Load {
 
     async fn read_through_all(&self, client: &Client, key: usize) {
         for by in 1..=NODES {
-            self.read(client, (key, by)).await;
+            self.read(client, key, by).await;
         }
     }
 
@@ -206,7 +206,7 @@ impl Load {
                 return;
             }
             let own = number * KEYS_EACH + step % KEYS_EACH;
-            self.write(&client, (own, 1 + step % NODES), step, Level::Quorum).await;
+            self.write(&client, own, 1 + step % NODES, step, Level::Quorum).await;
             let any = step * 7 % self.keys.len();
             self.read_through_all(&client, if step % 2 == 0 { own } else { any }).await;
         }
@@ -246,7 +246,7 @@ fn start_released(spec: &Spec) -> (Cluster, Load) {
     block_on(async {
         let client = load.client().await;
         for key in CLIENTS * KEYS_EACH..load.keys.len() {
-            load.write(&client, (key, 1 + key % NODES), key, Level::All).await;
+            load.write(&client, key, 1 + key % NODES, key, Level::All).await;
         }
     });
     (cluster, load)

@@ -3,59 +3,34 @@
 //! The end of the input ends the run, so that faults and load end together however long the faults take.
 
 use std::io::BufRead;
-use std::sync::atomic::{AtomicBool, Ordering};
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::sync::Arc;
 use std::thread;
 
 use quorate_checker::history::NodeEventKind;
-use tokio::sync::Notify;
+use tokio::sync::watch;
 
 use crate::bench::record::Recorder;
 
-/// Cheap to clone.
-#[derive(Clone, Default)]
-pub struct Events(Arc<Inner>);
-
-#[derive(Default)]
-struct Inner {
-    over: AtomicBool,
-    told: Notify,
-    /// The invalid line.
-    wrong: Mutex<Option<String>>,
-}
+/// The result of reading the input; `None` until its end.
+pub struct Events(watch::Receiver<Option<Result<(), String>>>);
 
 impl Events {
     /// Records all of `input` from now on, in a thread of its own.
     pub fn read(recorder: &Arc<Recorder>, input: impl BufRead + Send + 'static) -> Events {
-        let events = Events::default();
-        let (reader, recorder) = (events.clone(), Arc::clone(recorder));
-        thread::spawn(move || {
-            let wrong = record_all(&recorder, input).err();
-            *reader.wrong_line() = wrong;
-            reader.0.over.store(true, Ordering::Release);
-            reader.0.told.notify_waiters();
-        });
-        events
+        let (sender, result) = watch::channel(None);
+        let recorder = Arc::clone(recorder);
+        thread::spawn(move || sender.send_replace(Some(record_all(&recorder, input))));
+        Events(result)
     }
 
     /// Returns at the end of the input or at an invalid line.
     pub async fn over(&self) {
-        loop {
-            let told = self.0.told.notified();
-            if self.0.over.load(Ordering::Acquire) {
-                return;
-            }
-            told.await;
-        }
+        let _ = self.0.clone().wait_for(Option::is_some).await;
     }
 
     /// The error in the input, if there was one.
-    pub fn wrong(&self) -> Option<String> {
-        self.wrong_line().clone()
-    }
-
-    fn wrong_line(&self) -> MutexGuard<'_, Option<String>> {
-        self.0.wrong.lock().unwrap_or_else(PoisonError::into_inner)
+    pub fn error(&self) -> Option<String> {
+        self.0.borrow().clone()?.err()
     }
 }
 
@@ -65,7 +40,7 @@ fn record_all(recorder: &Recorder, input: impl BufRead) -> Result<(), String> {
         if !line.trim().is_empty() {
             let wrong = |why: String| format!("line {number}, {line:?}: {why}");
             let (node, what) = parse(&line).map_err(wrong)?;
-            recorder.node(node, what).map_err(|why| format!("line {number}, {line:?}: {why}"))?;
+            recorder.node(node, what).map_err(wrong)?;
         }
     }
     Ok(())

@@ -20,6 +20,7 @@ use crate::cli::{Bench, Preset};
 const VALUE_OFFSETS: u64 = 4096;
 
 /// Workers that share one client.
+#[derive(Clone)]
 pub struct WorkerGroup {
     pub client: Client,
     pub read: Options,
@@ -36,8 +37,10 @@ pub struct Plan {
     mixed: Mixed,
     /// Levels that were asked for: (of reads, of writes). The mix draws the others.
     given: (Option<Level>, Option<Level>),
-    recorder: Option<Arc<Recorder>>,
-    events: Option<Events>,
+    /// Of `--history`.
+    pub recorder: Option<Arc<Recorder>>,
+    /// Of `--events`.
+    pub events: Option<Events>,
     /// The keys that were written: a bit for each.
     written: Mutex<Vec<u64>>,
 }
@@ -61,16 +64,6 @@ impl Plan {
             events,
             written: Mutex::new(Vec::new()),
         }
-    }
-
-    /// The recorder of `--history`.
-    pub fn recorder(&self) -> Option<&Recorder> {
-        self.recorder.as_deref()
-    }
-
-    /// The node events of `--events`.
-    pub fn events(&self) -> Option<&Events> {
-        self.events.as_ref()
     }
 
     /// The keys that were written so far, in order.
@@ -125,7 +118,7 @@ pub enum Work {
     /// Put each key once.
     Load { keys: u64 },
     /// Draw operations until the time is over.
-    Preset { preset: Preset, pace: Option<Pace> },
+    Preset { preset: Preset, pace: Option<Arc<Pace>> },
     /// Read each of these keys once, at ALL.
     ReadBack { keys: Vec<u64> },
     /// Delete each of these keys.
@@ -144,22 +137,15 @@ impl Work {
 }
 
 /// The results of the workers.
+#[derive(Default)]
 pub struct Shared {
     tally: Mutex<Tally>,
     stopped: AtomicBool,
 }
 
 impl Shared {
-    pub fn new() -> Shared {
-        Shared { tally: Mutex::new(Tally::new()), stopped: AtomicBool::new(false) }
-    }
-
     pub fn tally(&self) -> MutexGuard<'_, Tally> {
         self.tally.lock().unwrap_or_else(PoisonError::into_inner)
-    }
-
-    pub fn take(&self) -> Tally {
-        std::mem::replace(&mut self.tally(), Tally::new())
     }
 
     pub fn stop(&self) {
@@ -173,9 +159,7 @@ impl Shared {
 
 /// One worker.
 pub struct Worker {
-    client: Client,
-    read: Options,
-    write: Options,
+    group: WorkerGroup,
     plan: Arc<Plan>,
     shared: Arc<Shared>,
     random: Random,
@@ -188,12 +172,11 @@ impl Worker {
         group: &WorkerGroup,
         plan: &Arc<Plan>,
         shared: &Arc<Shared>,
-        (number, all): (usize, usize),
+        number: usize,
+        all: usize,
     ) -> Worker {
         Worker {
-            client: group.client.clone(),
-            read: group.read.clone(),
-            write: group.write.clone(),
+            group: group.clone(),
             plan: Arc::clone(plan),
             shared: Arc::clone(shared),
             random: Random::new(plan.seed, number as u64),
@@ -201,111 +184,56 @@ impl Worker {
         }
     }
 
+    /// Keys are divided among the workers round-robin.
     pub async fn run(mut self, work: Arc<Work>) {
-        match &*work {
-            Work::Load { keys } => self.load(*keys).await,
-            Work::Preset { preset, pace } => self.operate(*preset, pace.as_ref()).await,
-            Work::ReadBack { keys } => self.read_back(keys).await,
-            Work::CleanUp { keys } => self.clean_up(keys).await,
-        }
-    }
-
-    /// Keys are divided among the workers in turn.
-    async fn load(&mut self, keys: u64) {
-        let (mut number, step) = self.place;
-        while number < keys && !self.shared.is_stopped() {
-            let started = Instant::now();
-            self.plan.note_written(number);
-            let outcome = self.put(self.plan.key(number), Overrides::default()).await;
-            self.note(Op::Put, started, outcome);
-            number += step;
-        }
-    }
-
-    /// `keys` are divided among the workers in turn.
-    async fn read_back(&mut self, keys: &[u64]) {
-        let (number, step) = self.place;
-        let at_all = Overrides { level: Some(Level::All), ttl: None };
-        for key in keys.iter().skip(number as usize).step_by(step as usize) {
+        let (first, step) = self.place;
+        for at in (first..work.operations().unwrap_or(u64::MAX)).step_by(step as usize) {
             if self.shared.is_stopped() {
                 return;
             }
-            let started = Instant::now();
-            let outcome = self.get(self.plan.key(*key), at_all).await;
-            self.note(Op::Get, started, outcome);
-        }
-    }
-
-    /// `keys` are divided among the workers in turn. This is not in the history.
-    async fn clean_up(&mut self, keys: &[u64]) {
-        let (number, step) = self.place;
-        for key in keys.iter().skip(number as usize).step_by(step as usize) {
-            if self.shared.is_stopped() {
-                return;
-            }
-            let started = Instant::now();
-            let outcome = self.client.delete(self.plan.key(*key), &self.write).await;
-            self.note(Op::Delete, started, outcome.map(|_| "removed"));
-        }
-    }
-
-    async fn operate(&mut self, preset: Preset, pace: Option<&Pace>) {
-        while !self.shared.is_stopped() {
-            let due = match pace {
-                None => Instant::now(),
-                Some(pace) => match pace.next_due().await {
-                    Some(due) => due,
-                    None => return,
-                },
+            let mut started = Instant::now();
+            let (op, outcome) = match &*work {
+                Work::Load { .. } => (Op::Put, self.perform(Op::Put, at, Overrides::default()).await),
+                Work::ReadBack { keys } => {
+                    let at_all = Overrides { level: Some(Level::All), ttl: None };
+                    (Op::Get, self.perform(Op::Get, keys[at as usize], at_all).await)
+                }
+                // Not in the history.
+                Work::CleanUp { keys } => {
+                    let key = self.plan.key(keys[at as usize]);
+                    (Op::Delete, self.group.client.delete(key, &self.group.write).await.map(|_| "removed"))
+                }
+                Work::Preset { preset, pace } => {
+                    if let Some(pace) = pace {
+                        let Some(due) = pace.next_due().await else { return };
+                        started = due;
+                    }
+                    let Operation { op, key, overrides } = self.draw(*preset);
+                    (op, self.perform(op, key, overrides).await)
+                }
             };
-            let drawn = self.draw(preset);
-            let outcome = self.perform(drawn).await;
-            self.note(drawn.op, due, outcome);
+            let latency = started.elapsed();
+            match outcome {
+                Ok(outcome) => self.shared.tally().done(op, latency, outcome),
+                Err(error) => self.shared.tally().failed_with(&error),
+            }
         }
     }
 
     fn draw(&mut self, preset: Preset) -> Operation {
-        if preset == Preset::Mixed {
-            return self.plan.draw_mixed(&mut self.random);
-        }
-        let op = self.op(preset);
+        let (gets_percent, other) = match preset {
+            Preset::Write => (0, Op::Put),
+            Preset::Read | Preset::C => (100, Op::Put),
+            Preset::A => (50, Op::Put),
+            Preset::B => (95, Op::Put),
+            Preset::F => (50, Op::Modify),
+            Preset::Mixed => return self.plan.draw_mixed(&mut self.random),
+        };
+        let op = if self.random.below(100) < gets_percent { Op::Get } else { other };
         Operation { op, key: self.plan.keys.draw(&mut self.random), overrides: Overrides::default() }
     }
 
-    fn op(&mut self, preset: Preset) -> Op {
-        let percent = self.random.below(100);
-        match preset {
-            Preset::Write => Op::Put,
-            Preset::Read | Preset::C => Op::Get,
-            // The mix draws operations with their keys.
-            Preset::A | Preset::Mixed => {
-                if percent < 50 {
-                    Op::Get
-                } else {
-                    Op::Put
-                }
-            }
-            Preset::B => {
-                if percent < 95 {
-                    Op::Get
-                } else {
-                    Op::Put
-                }
-            }
-            Preset::F => {
-                if percent < 50 {
-                    Op::Get
-                } else {
-                    Op::Modify
-                }
-            }
-        }
-    }
-
-    async fn perform(
-        &mut self,
-        Operation { op, key, overrides }: Operation,
-    ) -> Result<&'static str, ClientError> {
+    async fn perform(&mut self, op: Op, key: u64, overrides: Overrides) -> Result<&'static str, ClientError> {
         if op != Op::Get {
             self.plan.note_written(key);
         }
@@ -322,10 +250,10 @@ impl Worker {
     }
 
     async fn get(&self, key: Bytes, overrides: Overrides) -> Result<&'static str, ClientError> {
-        let recorded =
-            self.plan.recorder().map(|recorder| (recorder, recorder.get(self.place.0, &key, overrides)));
-        let reply = self.client.get(key, &with_overrides(&self.read, overrides)).await;
-        if let Some((recorder, id)) = recorded {
+        let recorder = self.plan.recorder.as_deref();
+        let id = recorder.map(|recorder| recorder.get(self.place.0, &key, overrides));
+        let reply = self.group.client.get(key, &with_overrides(&self.group.read, overrides)).await;
+        if let Some((recorder, id)) = recorder.zip(id) {
             recorder.got(id, &reply);
         }
         Ok(match reply?.value {
@@ -337,33 +265,24 @@ impl Worker {
 
     async fn put(&mut self, key: Bytes, overrides: Overrides) -> Result<&'static str, ClientError> {
         let value = self.plan.value(&mut self.random);
-        let options = with_overrides(&self.write, overrides);
-        let Some(recorder) = self.plan.recorder() else {
-            return self.client.put(key, value, &options).await.map(|_| "written");
+        let options = with_overrides(&self.group.write, overrides);
+        let Some(recorder) = self.plan.recorder.as_deref() else {
+            return self.group.client.put(key, value, &options).await.map(|_| "written");
         };
         let (id, value) = recorder.put(self.place.0, &key, &value, overrides);
-        let reply = self.client.put(key, value, &options).await;
+        let reply = self.group.client.put(key, value, &options).await;
         recorder.write_done(id, &reply);
         reply.map(|_| "written")
     }
 
     async fn delete(&self, key: Bytes, overrides: Overrides) -> Result<&'static str, ClientError> {
-        let recorded =
-            self.plan.recorder().map(|recorder| (recorder, recorder.delete(self.place.0, &key, overrides)));
-        let reply = self.client.delete(key, &with_overrides(&self.write, overrides)).await;
-        if let Some((recorder, id)) = recorded {
+        let recorder = self.plan.recorder.as_deref();
+        let id = recorder.map(|recorder| recorder.delete(self.place.0, &key, overrides));
+        let reply = self.group.client.delete(key, &with_overrides(&self.group.write, overrides)).await;
+        if let Some((recorder, id)) = recorder.zip(id) {
             recorder.write_done(id, &reply);
         }
         reply.map(|_| "removed")
-    }
-
-    fn note(&self, op: Op, since: Instant, outcome: Result<&'static str, ClientError>) {
-        let latency = since.elapsed();
-        let mut tally = self.shared.tally();
-        match outcome {
-            Ok(outcome) => tally.done(op, latency, outcome),
-            Err(error) => tally.failed_with(&error),
-        }
     }
 }
 

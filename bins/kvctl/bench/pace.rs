@@ -5,7 +5,7 @@
 //! (coordinated omission: Tene, How NOT to Measure Latency, 2013).
 
 use std::sync::Arc;
-use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
+use std::sync::atomic::{AtomicU64, Ordering};
 use std::thread;
 use std::time::{Duration, Instant};
 
@@ -14,47 +14,39 @@ use tokio::sync::Semaphore;
 /// The least sleep: what is due meanwhile becomes due together.
 const SLEEP_MIN: Duration = Duration::from_micros(100);
 
-/// Hands out due times. Cheap to clone.
-#[derive(Clone)]
-pub struct Pace(Arc<Inner>);
-
-struct Inner {
+/// Hands out due times.
+pub struct Pace {
     rate: u64,
     started: Instant,
     due: Semaphore,
     taken: AtomicU64,
-    ended: AtomicBool,
 }
 
 impl Pace {
     /// `rate` requests a second from now on.
-    pub fn start(rate: u64) -> Pace {
-        let inner = Arc::new(Inner {
+    pub fn start(rate: u64) -> Arc<Pace> {
+        let pace = Arc::new(Pace {
             rate: rate.max(1),
             started: Instant::now(),
             due: Semaphore::new(0),
             taken: AtomicU64::new(0),
-            ended: AtomicBool::new(false),
         });
-        let keeper = Arc::clone(&inner);
+        let keeper = Arc::clone(&pace);
         thread::spawn(move || keeper.keep_time());
-        Pace(inner)
+        pace
     }
 
     /// Waits for the next request's time; what it was. `None` when the pace has ended.
     pub async fn next_due(&self) -> Option<Instant> {
-        self.0.due.acquire().await.ok()?.forget();
-        Some(self.0.due_at(self.0.taken.fetch_add(1, Ordering::Relaxed)))
+        self.due.acquire().await.ok()?.forget();
+        Some(self.due_at(self.taken.fetch_add(1, Ordering::Relaxed)))
     }
 
     /// Nothing is due any more.
     pub fn end(&self) {
-        self.0.ended.store(true, Ordering::Relaxed);
-        self.0.due.close();
+        self.due.close();
     }
-}
 
-impl Inner {
     fn due_at(&self, number: u64) -> Instant {
         let nanos = u128::from(number) * 1_000_000_000 / u128::from(self.rate);
         self.started + Duration::from_nanos(u64::try_from(nanos).unwrap_or(u64::MAX))
@@ -68,7 +60,7 @@ impl Inner {
 
     fn keep_time(&self) {
         let mut released = 0;
-        while !self.ended.load(Ordering::Relaxed) {
+        while !self.due.is_closed() {
             let due = self.due_by(Instant::now());
             self.due.add_permits((due - released) as usize);
             released = due;

@@ -1,8 +1,8 @@
 //! Records the history of a bench for `kvctl check`.
 //!
 //! Invariants:
-//! - an operation stands in the file before it is sent, an answer after it was heard, and lines are in the order of
-//!   their times: whoever writes holds the lock from taking the time to handing the line over;
+//! - an operation is in the file before it is sent, an answer after it was received, and lines are in the order of
+//!   their times: a writer holds the lock from taking the time to handing the line over;
 //! - memory: one buffer; if the disk is slow, the bench waits for it;
 //! - after a failed write nothing more is written: the file has no gap, it ends.
 
@@ -19,7 +19,7 @@ use quorate_checker::history::{
 };
 use quorate_client::{ClientError, DataState, Read, Reply, Written};
 use quorate_server::config::{self, Config};
-use quorate_types::{Level, NodeId};
+use quorate_types::{Key, Level};
 use quorate_wire::RingView;
 
 use crate::bench::mixed::Overrides;
@@ -77,8 +77,8 @@ impl Recorder {
 
     /// A read begins; its number.
     pub fn get(&self, worker: u64, key: &Bytes, overrides: Overrides) -> u64 {
-        self.begin(worker, overrides.level.unwrap_or(self.levels.read), |_| {
-            ask(key, |key| Request::Get { key })
+        self.begin(worker, overrides.level.unwrap_or(self.levels.read), |_| Request::Get {
+            key: checked(key),
         })
     }
 
@@ -89,15 +89,15 @@ impl Recorder {
         let id = self.begin(worker, overrides.level.unwrap_or(self.levels.write), |id| {
             value[..UNIQUE_BYTES].copy_from_slice(format!("{id:016x}").as_bytes());
             let value = quorate_checker::history::Value::of(&value);
-            ask(key, |key| Request::Put { key, value, expires })
+            Request::Put { key: checked(key), value, expires }
         });
         (id, value.into())
     }
 
     /// A deletion begins; its number.
     pub fn delete(&self, worker: u64, key: &Bytes, overrides: Overrides) -> u64 {
-        self.begin(worker, overrides.level.unwrap_or(self.levels.write), |_| {
-            ask(key, |key| Request::Delete { key })
+        self.begin(worker, overrides.level.unwrap_or(self.levels.write), |_| Request::Delete {
+            key: checked(key),
         })
     }
 
@@ -136,28 +136,14 @@ impl Recorder {
         let id = state.operations;
         let (session, keyspace, coordinator, retry_of) = (Some(client), None, None, None);
         let (at_ns, ask) = (self.now(), ask(id));
-        state.write(&Event::Invoke(Invoke {
-            at_ns,
-            id,
-            client,
-            session,
-            keyspace,
-            level,
-            coordinator,
-            retry_of,
-            ask,
-        }));
+        let invoke = Invoke { at_ns, id, client, session, keyspace, level, coordinator, retry_of, ask };
+        state.write(&Event::Invoke(invoke));
         id
     }
 
-    fn end<T>(
-        &self,
-        id: u64,
-        reply: &Result<Reply<T>, ClientError>,
-        told: impl FnOnce(&Reply<T>) -> Outcome,
-    ) {
-        let (coordinator, outcome): (Option<NodeId>, Outcome) = match reply {
-            Ok(reply) => (Some(reply.coordinator), told(reply)),
+    fn end<T>(&self, id: u64, reply: &Result<Reply<T>, ClientError>, ok: impl FnOnce(&Reply<T>) -> Outcome) {
+        let (coordinator, outcome) = match reply {
+            Ok(reply) => (Some(reply.coordinator), ok(reply)),
             Err(error) => (None, failed(error)),
         };
         let mut state = self.state();
@@ -173,7 +159,7 @@ impl Recorder {
         self.state.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
-    /// Whether the disk has failed it: what is recorded ends there.
+    /// Whether a write has failed; the history ends there.
     pub fn has_failed(&self) -> bool {
         self.state().failed.is_some()
     }
@@ -196,11 +182,11 @@ impl State {
     }
 }
 
-fn ask(key: &Bytes, make: impl FnOnce(quorate_types::Key) -> Request) -> Request {
-    make(quorate_types::Key::new(key.clone()).expect("a bench's keys are neither empty nor long"))
+fn checked(key: &Bytes) -> Key {
+    Key::new(key.clone()).expect("a bench's keys are neither empty nor long")
 }
 
-/// What a history says of a request that failed: by what the cluster holds after it.
+/// The outcome of a failed request, by the state of the data after it.
 fn failed(error: &ClientError) -> Outcome {
     match error {
         ClientError::Unavailable { required, alive, .. } => {
@@ -220,7 +206,7 @@ fn failed(error: &ClientError) -> Outcome {
     }
 }
 
-/// The header of a bench on the cluster of `view`; what clients are not told comes from `config`, if there is one.
+/// The header of a bench on the cluster of `view`; settings that nodes do not send come from `config`, if there is one.
 pub fn header(args: &Bench, view: &RingView, config: Option<&Config>) -> Option<(Header, Levels)> {
     let name = args.request.keyspace.as_deref().unwrap_or("default");
     let keyspace = view.keyspaces.iter().find(|keyspace| keyspace.name == name)?;

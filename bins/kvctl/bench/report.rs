@@ -28,13 +28,13 @@ pub struct Run {
     pub workers: usize,
     /// The file with its history, and how many operations are in it.
     pub history: Option<(PathBuf, u64)>,
-    /// What it says of the end, if there is a history.
+    /// The final read of all keys, if there is a history.
     pub read_back: Option<ReadBack>,
 }
 
 /// Whether all written keys were read at the end.
 pub enum ReadBack {
-    /// Not by kvctl: whoever tells of the nodes heals them, and knows when it is time to read.
+    /// No: with `--events` the caller heals the nodes and then reads the keys.
     LeftOut,
     Done {
         /// Keys that were written.
@@ -79,8 +79,8 @@ pub fn render(args: &Bench, run: &Run) -> Answer {
     let mut table = Table::new(&columns);
     let mut ops = Vec::new();
     let mut all = vec![("all", run.tally.all())];
-    let single = run.tally.latencies().len() < 2;
-    let each = run.tally.latencies().iter().map(|(op, latencies)| (op.name(), latencies.clone()));
+    let single = run.tally.latencies.len() < 2;
+    let each = run.tally.latencies.iter().map(|(op, latencies)| (op.name(), latencies.clone()));
     all.splice(0..usize::from(single), each);
     for (name, measured) in &all {
         let fixed = fixed(args, run, measured);
@@ -134,10 +134,11 @@ fn head(args: &Bench, run: &Run) -> String {
 
 fn foot(args: &Bench, run: &Run) -> String {
     let outcomes: Vec<String> =
-        run.tally.outcomes().iter().map(|(name, times)| format!("{name} {}", count(*times))).collect();
+        run.tally.outcomes.iter().map(|(name, times)| format!("{name} {}", count(*times))).collect();
     let cpu = cpu_us_per_op(run)
         .map_or_else(String::new, |us| format!("; kvctl itself {us:.2} us CPU per operation"));
-    let failure = run.tally.last_failure().map_or_else(String::new, |last| format!("last failure: {last}\n"));
+    let failure =
+        run.tally.last_failure.as_deref().map_or_else(String::new, |last| format!("last failure: {last}\n"));
     let how = if args.rate.is_some() {
         "latencies from the time at which each request was due"
     } else {
@@ -161,13 +162,8 @@ fn cpu_us_per_op(run: &Run) -> Option<f64> {
 
 fn op_json(name: &str, measured: &Histogram<u64>, fixed: &Histogram<u64>, rate: f64) -> Value {
     let quantiles = |histogram: &Histogram<u64>| {
-        let of = |(name, quantile): (&str, f64)| {
-            (
-                format!("{}_us", name.to_lowercase().replace('.', "_")),
-                json!(histogram.value_at_quantile(quantile)),
-            )
-        };
-        Value::Object(QUANTILES.into_iter().map(of).collect())
+        let field = |name: &str| format!("{}_us", name.to_lowercase().replace('.', "_"));
+        Value::from_iter(QUANTILES.map(|(name, at)| (field(name), histogram.value_at_quantile(at))))
     };
     json!({
         "op": name,
@@ -180,7 +176,6 @@ fn op_json(name: &str, measured: &Histogram<u64>, fixed: &Histogram<u64>, rate: 
 }
 
 fn fields(args: &Bench, run: &Run, ops: &[Value]) -> Value {
-    let outcomes = run.tally.outcomes().iter().map(|(name, times)| ((*name).to_owned(), json!(times)));
     json!({
         "verb": "bench",
         "preset": preset(args.preset),
@@ -197,7 +192,7 @@ fn fields(args: &Bench, run: &Run, ops: &[Value]) -> Value {
         "elapsed_us": micros(run.elapsed),
         "ops": ops,
         "failed": run.tally.failed(),
-        "outcomes": Value::Object(outcomes.collect()),
+        "outcomes": run.tally.outcomes,
         "client_cpu_us_per_op": cpu_us_per_op(run),
         "history": run.history.as_ref().map(|(file, operations)| {
             json!({ "file": file.display().to_string(), "operations": operations })
@@ -206,27 +201,19 @@ fn fields(args: &Bench, run: &Run, ops: &[Value]) -> Value {
     })
 }
 
-/// Keys of a run that could not be deleted.
-pub struct LeftoverKeys {
-    pub keys: u64,
-    pub why: String,
-}
-
 /// The note about keys that could not be deleted.
-pub fn remain(args: &Bench, remain: &LeftoverKeys) -> String {
+pub fn leftover_keys(args: &Bench, keys: u64, why: &str) -> String {
     let keyspace = args.request.keyspace.as_ref().map_or_else(String::new, |name| format!(" -k {name}"));
     format!(
-        "kvctl: {} keys of this run remain in the cluster: {}\n  try:   `kvctl scan{keyspace} --prefix bench- --keys-only --limit {} | xargs kvctl del{keyspace}`\n",
-        count(remain.keys),
-        remain.why,
-        remain.keys,
+        "kvctl: {} keys of this run remain in the cluster: {why}\n  try:   `kvctl scan{keyspace} --prefix bench- --keys-only --limit {keys} | xargs kvctl del{keyspace}`\n",
+        count(keys),
     )
 }
 
 /// Ctrl-C before anything was measured.
 pub fn interrupted() -> Answer {
     let note = "interrupted while the keys were written: nothing was measured\n";
-    Answer::new(Exit::Interrupted, "", json!({ "verb": "bench", "result": "interrupted" })).with_note(note)
+    Answer::failure(Exit::Interrupted, json!({ "verb": "bench", "result": "interrupted" }), note)
 }
 
 /// The keys could not all be written: nothing was measured.
@@ -235,14 +222,14 @@ pub fn load_failed(tally: &Tally) -> Answer {
         "error: {} of {} keys could not be written: {}\n  state: nothing was measured\n  try:   `kvctl status`, or --no-load if the keys are there\n",
         count(tally.failed()),
         count(tally.failed() + tally.ops()),
-        tally.last_failure().unwrap_or("no failure")
+        tally.last_failure.as_deref().unwrap_or("no failure")
     );
     let exit = if tally.ops() == 0 { tally.exit() } else { Exit::Partial };
     let fields = json!({ "verb": "bench", "result": "load_failed", "failed": tally.failed() });
-    Answer::new(exit, "", fields).with_note(note)
+    Answer::failure(exit, fields, note)
 }
 
-/// The history could not be written: what was measured is not told, as the disk slowed it down.
+/// The history could not be written: no results are printed, because the disk slowed the run down.
 pub fn not_recorded(args: &Bench, error: &io::Error) -> Answer {
     let file = args.history.as_ref().map_or_else(String::new, |file| file.display().to_string());
     let note = format!(
@@ -250,16 +237,16 @@ pub fn not_recorded(args: &Bench, error: &io::Error) -> Answer {
     );
     let fields =
         json!({ "verb": "bench", "result": "not_recorded", "file": file, "error": error.to_string() });
-    Answer::new(Exit::Usage, "", fields).with_note(note)
+    Answer::failure(Exit::Usage, fields, note)
 }
 
-/// What was said of the nodes could not be recorded, so the history would not tell what happened.
+/// A node event could not be recorded, so the history would be incomplete.
 pub fn not_an_event(why: &str) -> Answer {
     let note = format!(
         "error: standard input: {why}\n  state: the run ended there; the history holds what was asked and answered up to then\n  try:   lines `NODE EVENT`; docs/formats.md lists what happens to nodes (crash, start, pause, resume...)\n"
     );
     let fields = json!({ "verb": "bench", "result": "not_an_event", "error": why });
-    Answer::new(Exit::Usage, "", fields).with_note(note)
+    Answer::failure(Exit::Usage, fields, note)
 }
 
 /// Values that can't all differ.
@@ -269,14 +256,14 @@ pub fn too_small(bytes: usize) -> Answer {
     );
     let fields =
         json!({ "verb": "bench", "result": "rejected", "error": "value_size", "state": "nothing_sent" });
-    Answer::new(Exit::Usage, "", fields).with_note(note)
+    Answer::failure(Exit::Usage, fields, note)
 }
 
 /// A history without the ring could not say what was promised.
 pub fn no_ring() -> Answer {
     let note = "error: no node described the ring or the keyspace, so the history could not say what was promised\n  state: nothing was sent\n  try:   again, or `kvctl ring`\n";
     let fields = json!({ "verb": "bench", "result": "no_ring", "state": "nothing_sent" });
-    Answer::new(Exit::NotConnected, "", fields).with_note(note)
+    Answer::failure(Exit::NotConnected, fields, note)
 }
 
 /// CPU time of the calling thread so far, on Linux.
@@ -301,7 +288,7 @@ mod tests {
 
     #[test]
     fn the_report_has_a_line_per_operation_the_outcomes_and_how_latencies_were_taken() {
-        let mut tally = Tally::new();
+        let mut tally = Tally::default();
         for k in 1..=100 {
             tally.done(Op::Get, Duration::from_micros(k * 10), "found");
             tally.done(Op::Put, Duration::from_micros(k * 20), "written");

@@ -9,7 +9,7 @@ use quorate_client::ClientError;
 use crate::exit::Exit;
 use crate::failure;
 
-/// The longest latency that is told apart, microseconds; longer ones count as this.
+/// The longest latency that is recorded, microseconds; longer ones count as this.
 const LATENCY_US_MAX: u64 = 600_000_000;
 
 /// A kind of operation.
@@ -35,26 +35,18 @@ impl Op {
 }
 
 /// See the module's head.
+#[derive(Default)]
 pub struct Tally {
-    latencies: BTreeMap<Op, Histogram<u64>>,
+    pub latencies: BTreeMap<Op, Histogram<u64>>,
     /// Outcomes by name.
-    outcomes: BTreeMap<&'static str, u64>,
+    pub outcomes: BTreeMap<&'static str, u64>,
     /// How often it failed with this exit.
     failures: BTreeMap<Exit, u64>,
     /// The last failure, in words.
-    last_failure: Option<String>,
+    pub last_failure: Option<String>,
 }
 
 impl Tally {
-    pub fn new() -> Tally {
-        Tally {
-            latencies: BTreeMap::new(),
-            outcomes: BTreeMap::new(),
-            failures: BTreeMap::new(),
-            last_failure: None,
-        }
-    }
-
     /// An operation that took `latency` and ended as `outcome`.
     pub fn done(&mut self, op: Op, latency: Duration, outcome: &'static str) {
         *self.outcomes.entry(outcome).or_default() += 1;
@@ -69,7 +61,7 @@ impl Tally {
         self.last_failure = Some(error.to_string());
     }
 
-    /// Operations that went well.
+    /// Operations that succeeded.
     pub fn ops(&self) -> u64 {
         self.latencies.values().map(Histogram::len).sum()
     }
@@ -94,22 +86,7 @@ impl Tally {
         all
     }
 
-    /// Latencies by operation.
-    pub fn latencies(&self) -> &BTreeMap<Op, Histogram<u64>> {
-        &self.latencies
-    }
-
-    /// Outcomes by name.
-    pub fn outcomes(&self) -> &BTreeMap<&'static str, u64> {
-        &self.outcomes
-    }
-
-    /// The last failure, in words.
-    pub fn last_failure(&self) -> Option<&str> {
-        self.last_failure.as_deref()
-    }
-
-    /// The most frequent failure's exit, if nothing went well.
+    /// The most frequent failure's exit, if nothing succeeded.
     pub fn exit(&self) -> Exit {
         let worst = self.failures.iter().max_by_key(|(_, count)| **count).map(|(exit, _)| *exit);
         if self.ops() > 0 { Exit::Ok } else { worst.unwrap_or(Exit::Ok) }
@@ -137,7 +114,7 @@ mod tests {
 
     #[test]
     fn a_stall_counts_for_all_that_would_have_been_sent_during_it() {
-        let mut tally = Tally::new();
+        let mut tally = Tally::default();
         // One worker, 1 ms each, and one stall of a second: 100 operations in 1.099 s.
         for _ in 0..99 {
             tally.done(Op::Put, Duration::from_millis(1), "written");
@@ -151,9 +128,9 @@ mod tests {
 
     #[test]
     fn if_nothing_went_well_the_exit_is_that_of_the_failures() {
-        let mut tally = Tally::new();
+        let mut tally = Tally::default();
         tally.failed_with(&ClientError::Unavailable { required: 2, alive: 1, trail: Box::default() });
-        assert_eq!((tally.exit(), tally.outcomes().get("unavailable")), (Exit::Unavailable, Some(&1)));
+        assert_eq!((tally.exit(), tally.outcomes.get("unavailable")), (Exit::Unavailable, Some(&1)));
         tally.done(Op::Get, Duration::ZERO, "found");
         assert_eq!(tally.exit(), Exit::Ok);
     }

@@ -5,21 +5,24 @@ use std::path::{Path, PathBuf};
 use std::time::{Duration, Instant};
 
 use quorate_server::config::Config;
-use quorate_server::{Replica, StartError, StartOptions, raise_descriptor_limit};
+use quorate_server::{Replica, StartOptions, raise_descriptor_limit};
 
 use crate::demo::resources::{Addrs, free_addrs};
+use crate::text::with_causes;
 
 /// A cluster inside this process.
 pub struct Cluster {
-    config: Config,
-    file: PathBuf,
-    nodes: BTreeMap<String, Node>,
+    pub config: Config,
+    pub file: PathBuf,
+    /// `None`: killed.
+    nodes: BTreeMap<String, Option<Node>>,
 }
 
-enum Node {
-    Running { replica: Box<Replica>, took: Duration },
-    Paused { replica: Box<Replica> },
-    Killed,
+struct Node {
+    replica: Replica,
+    /// How long its start took.
+    took: Duration,
+    is_paused: bool,
 }
 
 impl Cluster {
@@ -48,80 +51,55 @@ impl Cluster {
             starting.into_iter().map(join).collect()
         });
         for (node, started) in config.nodes.iter().zip(started) {
-            self.nodes.insert(node.id.clone(), started?);
+            self.nodes.insert(node.id.clone(), Some(started?));
         }
         Ok(())
     }
 
-    /// Kills a node as SIGKILL does. Says what happened, or why nothing did.
+    /// Kills a node as SIGKILL does.  
     pub fn kill(&mut self, name: &str) -> Result<(), String> {
-        let node = self.node(name)?;
-        match std::mem::replace(node, Node::Killed) {
-            Node::Running { replica, .. } | Node::Paused { replica } => {
-                replica.kill();
-                Ok(())
-            }
-            Node::Killed => Err(format!("{name} is down already; `fault restart {name}` brings it back")),
-        }
+        let down = || format!("{name} is down already; `fault restart {name}` brings it back");
+        self.node(name)?.take().ok_or_else(down)?.replica.kill();
+        Ok(())
     }
 
     /// Starts a killed node from its disk; how long that took.
     pub fn restart(&mut self, name: &str) -> Result<Duration, String> {
-        if !matches!(self.node(name)?, Node::Killed) {
+        if self.node(name)?.is_some() {
             return Err(format!("{name} is running; `fault kill {name}` first"));
         }
         let node = start(&self.config, name)?;
-        let took = if let Node::Running { took, .. } = &node { *took } else { Duration::ZERO };
-        self.nodes.insert(name.to_owned(), node);
-        Ok(took)
+        Ok(self.node(name)?.insert(node).took)
     }
 
     /// Stops a node's threads; its sockets stay open.
     pub fn pause(&mut self, name: &str) -> Result<(), String> {
-        let node = self.node(name)?;
-        match std::mem::replace(node, Node::Killed) {
-            Node::Running { replica, .. } => {
-                replica.pause();
-                *node = Node::Paused { replica };
-                Ok(())
-            }
-            other => {
-                *node = other;
-                Err(format!("{name} is not running"))
-            }
-        }
+        let node = self.node(name)?.as_mut().filter(|node| !node.is_paused);
+        let node = node.ok_or_else(|| format!("{name} is not running"))?;
+        node.replica.pause();
+        node.is_paused = true;
+        Ok(())
     }
 
     /// Continues a paused node.
     pub fn resume(&mut self, name: &str) -> Result<(), String> {
-        let node = self.node(name)?;
-        match std::mem::replace(node, Node::Killed) {
-            Node::Paused { replica } => {
-                replica.resume();
-                *node = Node::Running { replica, took: Duration::ZERO };
-                Ok(())
-            }
-            other => {
-                *node = other;
-                Err(format!("{name} is not paused"))
-            }
-        }
+        let node = self.node(name)?.as_mut().filter(|node| node.is_paused);
+        let node = node.ok_or_else(|| format!("{name} is not paused"))?;
+        node.replica.resume();
+        node.is_paused = false;
+        Ok(())
     }
 
-    fn node(&mut self, name: &str) -> Result<&mut Node, String> {
-        let known: Vec<String> = self.nodes.keys().cloned().collect();
-        self.nodes
-            .get_mut(name)
-            .ok_or_else(|| format!("no node {name:?}; the nodes are {}", known.join(", ")))
+    fn node(&mut self, name: &str) -> Result<&mut Option<Node>, String> {
+        let known = self.names().join(", ");
+        self.nodes.get_mut(name).ok_or_else(|| format!("no node {name:?}; the nodes are {known}"))
     }
 
     /// Shuts all nodes down.
     pub fn end(self) {
         std::thread::scope(|scope| {
-            for node in self.nodes.into_values() {
-                if let Node::Running { replica, .. } | Node::Paused { replica } = node {
-                    scope.spawn(|| replica.shut_down());
-                }
+            for node in self.nodes.into_values().flatten() {
+                scope.spawn(|| node.replica.shut_down());
             }
         });
     }
@@ -131,66 +109,18 @@ impl Cluster {
         self.nodes.keys().cloned().collect()
     }
 
-    /// The addresses of all nodes.
-    pub fn addrs(&self) -> Vec<String> {
-        self.config.nodes.iter().map(|node| node.addr.clone()).collect()
-    }
-
-    /// Where the first node listens for Redis clients.
-    pub fn resp_addr(&self) -> Option<&str> {
-        let listeners = &self.config.nodes.first()?.resp_addr.0;
-        listeners.first().map(|listener| listener.addr.as_str())
-    }
-
-    /// Where the first node listens for HTTP clients.
-    pub fn http_addr(&self) -> Option<&str> {
-        self.config.nodes.first().map(|node| node.http_addr.as_str()).filter(|addr| !addr.is_empty())
-    }
-
     /// The nodes that run, and how long each took to start.
     pub fn started(&self) -> impl Iterator<Item = (&str, Duration)> {
-        self.nodes.iter().filter_map(|(name, node)| match node {
-            Node::Running { took, .. } => Some((name.as_str(), *took)),
-            _ => None,
-        })
-    }
-
-    /// The nodes that run.
-    pub fn running(&self) -> impl Iterator<Item = &str> {
-        self.started().map(|(name, _)| name)
-    }
-
-    /// Replicas of each key.
-    pub fn n(&self) -> usize {
-        self.config.keyspaces.first().map_or(1, |keyspace| keyspace.n)
-    }
-
-    /// The configuration of this cluster.
-    pub fn config(&self) -> &Config {
-        &self.config
-    }
-
-    /// The file that it stands in.
-    pub fn config_file(&self) -> &Path {
-        &self.file
+        let alive = self.nodes.iter().filter_map(|(name, node)| Some((name.as_str(), node.as_ref()?)));
+        alive.filter(|(_, node)| !node.is_paused).map(|(name, node)| (name, node.took))
     }
 }
 
 fn start(config: &Config, name: &str) -> Result<Node, String> {
     let started = Instant::now();
-    let replica =
-        Replica::start(config, name, &StartOptions::default()).map_err(|error| causes(name, &error))?;
-    Ok(Node::Running { replica: Box::new(replica), took: started.elapsed() })
-}
-
-fn causes(name: &str, error: &StartError) -> String {
-    let mut text = format!("{name} does not start: {error}");
-    let mut source = std::error::Error::source(error);
-    while let Some(cause) = source {
-        text = format!("{text}: {cause}");
-        source = cause.source();
-    }
-    text
+    let replica = Replica::start(config, name, &StartOptions::default())
+        .map_err(|error| format!("{name} does not start: {}", with_causes(&error)))?;
+    Ok(Node { replica, took: started.elapsed(), is_paused: false })
 }
 
 /// The configuration of `count` nodes on addresses that are free now; refused if `file` describes another cluster.
@@ -206,11 +136,9 @@ fn config_text(file: &Path, count: u8) -> Result<String, String> {
         }
     }
     let addrs = free_addrs(count).map_err(|error| format!("no free addresses: {error}"))?;
-    let nodes: Vec<String> = addrs
-        .iter()
-        .enumerate()
-        .map(|(at, Addrs { addr, resp, http })| {
-            let k = at + 1;
+    let nodes: Vec<String> = (1..)
+        .zip(&addrs)
+        .map(|(k, Addrs { addr, resp, http })| {
             format!(
                 "\n[[node]]\nid = \"n{k}\"\naddr = \"{addr}\"\nresp_addr = \"{resp}\"\nhttp_addr = \"{http}\"\ndata_dir = \"n{k}\"\n"
             )

@@ -63,19 +63,15 @@ impl Fault {
                 (node, "resumed".to_owned(), Liveness::Up)
             }
         };
-        if cluster.running().all(|running| running == name) {
+        if cluster.started().all(|(running, _)| running == name) {
             return Ok(format!("{name} {said}; no other node is up"));
         }
         let noticed = background.unless_interrupted(seen_as(session, name, wanted, DETECTION_TIMEOUT));
         let word = if wanted == Liveness::Up { "up" } else { "down" };
-        Ok(match noticed {
-            Some(Some(())) => {
-                format!(
-                    "{name} {said}; the others see it {word} after {}",
-                    elapsed(micros(started.elapsed()))
-                )
-            }
-            _ => format!("{name} {said}; the others have not detected it yet"),
+        let after = elapsed(micros(started.elapsed()));
+        Ok(match noticed.flatten() {
+            Some(()) => format!("{name} {said}; the others see it {word} after {after}"),
+            None => format!("{name} {said}; the others have not detected it yet"),
         })
     }
 }

@@ -12,8 +12,8 @@ const SUBNETS_TRIED: u32 = 64;
 
 /// The folder of the data: kept, or removed when dropped.
 pub struct Folder {
-    path: PathBuf,
-    kept: bool,
+    pub path: PathBuf,
+    pub kept: bool,
 }
 
 impl Folder {
@@ -33,14 +33,6 @@ impl Folder {
             }
         }
         unreachable!("some name is free")
-    }
-
-    pub fn path(&self) -> &Path {
-        &self.path
-    }
-
-    pub fn is_kept(&self) -> bool {
-        self.kept
     }
 }
 
@@ -100,8 +92,8 @@ mod tests {
     #[test]
     fn a_temporary_folder_goes_and_a_named_one_stays() {
         let temporary = Folder::open(None).unwrap();
-        let path = temporary.path().to_owned();
-        assert!(path.is_dir() && !temporary.is_kept());
+        let path = temporary.path.clone();
+        assert!(path.is_dir() && !temporary.kept);
         drop(temporary);
         assert!(!path.exists());
 

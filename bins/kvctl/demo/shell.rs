@@ -12,7 +12,7 @@ use clap::error::ErrorKind;
 use clap::parser::ValueSource;
 use clap::{ArgMatches, FromArgMatches as _, Subcommand as _, ValueEnum as _};
 
-use crate::answer::Screen;
+use crate::answer::{Ended, Screen};
 use crate::cli::{self, Cli, Request, Verb};
 use crate::completion::{Known, with_names};
 use crate::demo::cluster::Cluster;
@@ -67,14 +67,14 @@ impl<'a> Shell<'a> {
         session: Session,
         background: &'a Background,
     ) -> io::Result<Shell<'a>> {
-        let known = Known::of(cluster.config());
+        let known = Known::of(&cluster.config);
         let lines = Lines::open(with_names(grammar(), &(Arc::new(move || known.clone()) as _)))?;
         Ok(Shell { cluster, timeout: session.timeout, session, background, lines })
     }
 
     /// Runs lines until `quit` or the end of input.
-    pub fn run(mut self, screen: &mut Screen<'_>) -> io::Result<Exit> {
-        loop {
+    pub fn run(mut self, screen: &mut Screen<'_>) -> Ended {
+        'input: loop {
             // Ctrl-C after a line is sent ends its command; earlier ones are ignored.
             self.background.forget_interrupts();
             self.on_ctrl_c(if is_dumb() { CtrlC::Advises } else { CtrlC::EndsCommand });
@@ -92,8 +92,7 @@ impl<'a> Shell<'a> {
                 let next = self.run_line(line.strip_prefix(PROMPT).unwrap_or(line), screen)?;
                 screen.out.flush()?;
                 if next == Next::Quit {
-                    self.on_ctrl_c(CtrlC::EndsDemo);
-                    return Ok(Exit::Ok);
+                    break 'input;
                 }
             }
         }
@@ -169,7 +168,7 @@ impl<'a> Shell<'a> {
             }
             verb => {
                 let config = (!is_elsewhere && matches!(verb, Verb::Bench(_) | Verb::Config(_)))
-                    .then(|| self.cluster.config_file());
+                    .then_some(&*self.cluster.file);
                 self.process(words, config, screen)?;
             }
         }
@@ -185,7 +184,7 @@ impl<'a> Shell<'a> {
             put.value = if text.starts_with('@') { format!("@{text}") } else { text };
         }
         let ended = self.background.unless_interrupted(perform(&self.session, &request, screen));
-        match ended.transpose()? {
+        match ended.map(|ended| screen.finish(ended)).transpose()? {
             Some(_) => Ok(()),
             None if matches!(request, Request::Put(_) | Request::Del(_)) => {
                 writeln!(screen.err, "\ninterrupted: the write may survive; `explain KEY` shows who has it")

@@ -5,14 +5,13 @@ use std::future::Future;
 use std::io::{self, Write as _};
 use std::os::fd::AsFd as _;
 use std::path::PathBuf;
-use std::sync::Arc;
-use std::sync::atomic::{AtomicU8, AtomicU64, Ordering};
+use std::sync::atomic::{AtomicU64, Ordering};
 use std::thread::JoinHandle;
 
 use rustix::process::getpgrp;
 use rustix::termios::{OptionalActions, Termios, tcgetattr, tcgetpgrp, tcsetattr};
 use tokio::runtime::Handle;
-use tokio::signal::unix::{Signal, SignalKind, signal};
+use tokio::signal::unix::{SignalKind, signal};
 use tokio::sync::{oneshot, watch};
 
 use crate::demo::lines::PROMPT;
@@ -24,7 +23,6 @@ pub const EXIT_HINT: &str = "`quit` or Ctrl-D ends the demo";
 
 /// What Ctrl-C does.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-#[repr(u8)]
 pub enum CtrlC {
     /// Ends the demo: no person types commands, or not yet.
     EndsDemo,
@@ -38,7 +36,7 @@ pub enum CtrlC {
 /// that listens to signals.
 pub struct Background {
     pub handle: Handle,
-    ctrl_c: Arc<AtomicU8>,
+    ctrl_c: watch::Sender<CtrlC>,
     /// Number of interrupts.
     interrupts: watch::Receiver<u64>,
     /// Number of handled interrupts.
@@ -51,17 +49,28 @@ impl Background {
     pub fn start(folder: &Folder) -> io::Result<Background> {
         let runtime = runtime()?;
         let handle = runtime.handle().clone();
-        let (stop, stopped) = oneshot::channel();
-        let mut signals = runtime.block_on(async { Signals::listen() })?;
-        let ctrl_c = Arc::new(AtomicU8::new(CtrlC::EndsDemo as u8));
-        let now = Arc::clone(&ctrl_c);
+        let (stop, mut stopped) = oneshot::channel();
+        let listen = |kind| runtime.block_on(async { signal(kind) });
+        let (mut sigint, mut sigterm) = (listen(SignalKind::interrupt())?, listen(SignalKind::terminate())?);
+        let mut sighup = listen(SignalKind::hangup())?;
+        let (ctrl_c, action) = watch::channel(CtrlC::EndsDemo);
         let left = Cleanup::of(folder)?;
         let (interrupt, interrupts) = watch::channel(0);
         let thread = std::thread::Builder::new().name("client".to_owned()).spawn(move || {
             let signal = runtime.block_on(async {
-                tokio::select! {
-                    _ = stopped => None,
-                    signal = signals.ending(&now, &interrupt, &left) => Some(signal),
+                loop {
+                    tokio::select! {
+                        _ = &mut stopped => return None,
+                        _ = sigterm.recv() => return Some(SignalKind::terminate()),
+                        _ = sighup.recv() => return Some(SignalKind::hangup()),
+                        _ = sigint.recv() => {}
+                    }
+                    let action = *action.borrow();
+                    match action {
+                        CtrlC::EndsDemo => return Some(SignalKind::interrupt()),
+                        CtrlC::Advises => drop(write!(&left.err, "\n{EXIT_HINT}\n{PROMPT}")),
+                        CtrlC::EndsCommand => interrupt.send_modify(|count| *count += 1),
+                    }
                 }
             });
             if let Some(signal) = signal {
@@ -74,10 +83,10 @@ impl Background {
 
     /// Says what Ctrl-C does from now on.
     pub fn on_ctrl_c(&self, then: CtrlC) {
-        self.ctrl_c.store(then as u8, Ordering::Relaxed);
+        self.ctrl_c.send_replace(then);
     }
 
-    /// From now on, commands are ended by what is pressed from now on.
+    /// Ignores all interrupts so far.
     pub fn forget_interrupts(&self) {
         self.forgotten.store(*self.interrupts.borrow(), Ordering::Relaxed);
     }
@@ -113,7 +122,7 @@ struct Cleanup {
 impl Cleanup {
     fn of(folder: &Folder) -> io::Result<Cleanup> {
         Ok(Cleanup {
-            temporary: (!folder.is_kept()).then(|| folder.path().to_owned()),
+            temporary: (!folder.kept).then(|| folder.path.clone()),
             terminal: tcgetattr(io::stdin()).ok(),
             err: io::stderr().as_fd().try_clone_to_owned()?.into(),
         })
@@ -131,46 +140,6 @@ impl Cleanup {
             && tcgetpgrp(io::stdin()).is_ok_and(|group| group == getpgrp())
         {
             let _ = tcsetattr(io::stdin(), OptionalActions::Now, terminal);
-        }
-    }
-}
-
-/// The signals that ask a process to end.
-struct Signals {
-    interrupt: Signal,
-    terminate: Signal,
-    hang_up: Signal,
-}
-
-impl Signals {
-    fn listen() -> io::Result<Signals> {
-        Ok(Signals {
-            interrupt: signal(SignalKind::interrupt())?,
-            terminate: signal(SignalKind::terminate())?,
-            hang_up: signal(SignalKind::hangup())?,
-        })
-    }
-
-    /// The next of them that ends the demo.
-    async fn ending(
-        &mut self,
-        ctrl_c: &AtomicU8,
-        interrupt: &watch::Sender<u64>,
-        left: &Cleanup,
-    ) -> SignalKind {
-        loop {
-            tokio::select! {
-                _ = self.terminate.recv() => return SignalKind::terminate(),
-                _ = self.hang_up.recv() => return SignalKind::hangup(),
-                _ = self.interrupt.recv() => {}
-            }
-            match ctrl_c.load(Ordering::Relaxed) {
-                now if now == CtrlC::EndsDemo as u8 => return SignalKind::interrupt(),
-                now if now == CtrlC::Advises as u8 => {
-                    let _ = write!(&left.err, "\n{EXIT_HINT}\n{PROMPT}");
-                }
-                _ => interrupt.send_modify(|count| *count += 1),
-            }
         }
     }
 }

@@ -14,10 +14,14 @@ use super::refusal::Refusal;
 /// The largest plan file.
 const PLAN_BYTES_MAX: u64 = 64 << 20;
 
-/// Creates the file of each flag.
-pub fn create(wanted: &[(&str, &Path)]) -> Result<Vec<File>, Refusal> {
+/// A new file with its path, if its flag was given.
+pub type Output<'a> = Option<(&'a Path, File)>;
+
+/// Creates the file of each flag that was given.
+pub fn create<'a, const N: usize>(flags: [(&str, Option<&'a Path>); N]) -> Result<[Output<'a>; N], Refusal> {
+    let wanted: Vec<_> = flags.into_iter().filter_map(|(flag, path)| Some((flag, path?))).collect();
     let mut made = Vec::new();
-    for (flag, path) in wanted {
+    for (flag, path) in &wanted {
         if let Some((other, _)) = wanted.iter().find(|(other, same)| other != flag && same == path) {
             return Err(Refusal::new(format!("{other} and {flag} name the same file, {}", path.display()))
                 .try_this("two different files"));
@@ -32,7 +36,7 @@ pub fn create(wanted: &[(&str, &Path)]) -> Result<Vec<File>, Refusal> {
             }
         }
     }
-    Ok(made)
+    Ok(flags.map(|(_, path)| Some((path?, made.remove(0)))))
 }
 
 fn create_error(flag: &str, path: &Path, error: &io::Error) -> Refusal {
@@ -62,6 +66,7 @@ pub fn plan_text(name: &str) -> Result<String, Refusal> {
 #[cfg(test)]
 mod tests {
     use super::*;
+    use crate::answer::Answer;
 
     #[test]
     fn all_files_are_created_or_none_and_nothing_is_overwritten() {
@@ -69,18 +74,20 @@ mod tests {
         let path = |name: &str| dir.path().join(name);
         fs::write(path("there"), "precious").unwrap();
         let (new, there) = (path("new"), path("there"));
-        let refused = create(&[("--events", &new), ("--history", &there)]).unwrap_err().answer().note;
+        let refused =
+            Answer::from(create([("--events", Some(&new)), ("--history", Some(&there))]).unwrap_err()).note;
         assert!(refused.contains("--history") && refused.contains("there: File exists"), "{refused}");
         assert!(refused.contains("state: nothing was run") && refused.contains("another name"), "{refused}");
         assert!(!new.exists());
         assert_eq!(fs::read_to_string(there).unwrap(), "precious");
-        assert_eq!(create(&[("--events", &new)]).unwrap().len(), 1);
+        assert!(create([("--events", Some(&new))]).unwrap()[0].is_some());
     }
 
     #[test]
     fn one_file_for_two_flags_is_refused() {
         let same = Path::new("same.jsonl");
-        let refused = create(&[("--events", same), ("--history", same)]).unwrap_err().answer().note;
+        let refused =
+            Answer::from(create([("--events", Some(same)), ("--history", Some(same))]).unwrap_err()).note;
         assert!(
             refused.starts_with("error: --history and --events name the same file, same.jsonl\n"),
             "{refused}"

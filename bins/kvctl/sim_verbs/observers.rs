@@ -1,7 +1,7 @@
 //! Observers of a run: print it, and write its events, history and trace.
 
 use std::collections::BTreeMap;
-use std::fmt::Write as FmtWrite;
+use std::fmt::Write as _;
 use std::fs::File;
 use std::io::{self, BufWriter, Write};
 use std::path::Path;
@@ -13,6 +13,7 @@ use quorate_sim::plan::Plan;
 use quorate_sim::run::{Report, history_header};
 use quorate_types::Mono;
 
+use super::files::Output;
 use crate::answer::Answer;
 use crate::exit::Exit;
 
@@ -36,10 +37,7 @@ pub fn with_incomplete_files(mut answer: Answer, incomplete: &[IncompleteFile]) 
     for IncompleteFile { flag, file, error } in incomplete {
         let state = "the run is complete, the file is not";
         let advice = "a file on a disk with more free space";
-        let _ = FmtWrite::write_fmt(
-            &mut answer.note,
-            format_args!("error: {flag} {file}: {error}\n  state: {state}\n  try:   {advice}\n"),
-        );
+        let _ = writeln!(answer.note, "error: {flag} {file}: {error}\n  state: {state}\n  try:   {advice}");
         if answer.exit == Exit::Ok {
             answer.exit = Exit::Usage;
         }
@@ -49,18 +47,18 @@ pub fn with_incomplete_files(mut answer: Answer, incomplete: &[IncompleteFile]) 
 
 impl<'a> Observers<'a> {
     /// Prints to `out`, if there is one.
-    pub fn new(plan: &Plan, out: Option<&'a mut dyn Write>) -> Observers<'a> {
+    pub fn new(
+        plan: &Plan,
+        out: Option<&'a mut dyn Write>,
+        events: Output<'a>,
+        history: Output<'a>,
+    ) -> Observers<'a> {
         let printer =
             out.map(|out| Printer { out, asked: BTreeMap::new(), failed: None, about: plan.about.clone() });
-        Observers { printer, events: None, history: None }
-    }
-
-    pub fn write_events(&mut self, (path, to): (&'a Path, BufWriter<File>), plan: &Plan) {
-        self.events = Some((path, EventWriter::new(to, plan)));
-    }
-
-    pub fn write_history(&mut self, (path, to): (&'a Path, BufWriter<File>), plan: &Plan) {
-        self.history = Some((path, Writer::new(to, &history_header(plan))));
+        let events = events.map(|(path, to)| (path, EventWriter::new(BufWriter::new(to), plan)));
+        let history =
+            history.map(|(path, to)| (path, Writer::new(BufWriter::new(to), &history_header(plan))));
+        Observers { printer, events, history }
     }
 
     /// Finishes all files. Returns the incomplete ones.
@@ -209,27 +207,17 @@ fn node_event(what: NodeEventKind) -> &'static str {
 
 /// Prints the trace of a run.
 pub struct TracePrinter<'a> {
-    out: &'a mut dyn Write,
-    failed: Option<io::Error>,
-}
-
-impl<'a> TracePrinter<'a> {
-    pub fn new(out: &'a mut dyn Write) -> TracePrinter<'a> {
-        TracePrinter { out, failed: None }
-    }
-
-    pub fn finish(self) -> io::Result<()> {
-        self.failed.map_or(Ok(()), Err)
-    }
+    pub out: &'a mut dyn Write,
+    pub printed: io::Result<()>,
 }
 
 impl Observer for TracePrinter<'_> {
     fn on_event(&mut self, at_ns: u64, event: RunEvent<'_>) {
         if let RunEvent::Trace(event) = event
-            && self.failed.is_none()
+            && self.printed.is_ok()
         {
             let begin = Mono(event.at.0 - at_ns);
-            self.failed = writeln!(self.out, "{}", event.since(begin)).err();
+            self.printed = writeln!(self.out, "{}", event.since(begin));
         }
     }
 }
@@ -245,10 +233,8 @@ mod tests {
     #[test]
     fn a_run_without_disk_space_for_its_files_is_completed_and_names_the_incomplete_files() {
         let plan = Plan::draw(1, Shape { run_ms: 50, nodes: None });
-        let full = || BufWriter::new(File::options().write(true).open("/dev/full").unwrap());
-        let mut observers = Observers::new(&plan, None);
-        observers.write_events((Path::new("e.jsonl"), full()), &plan);
-        observers.write_history((Path::new("h.jsonl"), full()), &plan);
+        let full = |name| Some((Path::new(name), File::options().write(true).open("/dev/full").unwrap()));
+        let mut observers = Observers::new(&plan, None, full("e.jsonl"), full("h.jsonl"));
         let report = run_observed(&plan, &mut observers);
         assert!(report.is_well(), "{}", report.text);
         let answer =

@@ -30,13 +30,13 @@ impl Refusal {
     pub fn try_this(self, advice: impl Into<String>) -> Refusal {
         Refusal { advice: advice.into(), ..self }
     }
+}
 
-    /// As text and JSON.
-    pub fn answer(&self) -> Answer {
-        let Refusal { why, state, advice } = self;
+impl From<Refusal> for Answer {
+    fn from(Refusal { why, state, advice }: Refusal) -> Answer {
         let note = format!("error: {why}\n  state: {state}\n  try:   {advice}\n");
         let fields =
             json!({ "verb": "sim", "result": "refused", "error": why, "state": state, "try": advice });
-        Answer::new(Exit::Usage, "", fields).with_note(note)
+        Answer::failure(Exit::Usage, fields, note)
     }
 }

@@ -3,7 +3,7 @@
 use std::collections::BTreeMap;
 use std::fmt::Write as _;
 
-use quorate_sim::run::Ending;
+use quorate_sim::run::{Ending, Violation};
 use quorate_sim::sweep::Sweep;
 use serde_json::{Value, json};
 
@@ -76,7 +76,7 @@ pub fn of(results: &Results, name: Option<&str>, again: Option<String>) -> Answe
         Ending::Violated => Exit::Violated,
     };
     write_ending(&total, again, &mut text);
-    Answer::new(exit, text, fields(results, (&total, hash), name))
+    Answer::new(exit, text, fields(results, &total, hash.as_deref(), name))
 }
 
 fn write_ending(total: &Sweep, again: Option<String>, text: &mut String) {
@@ -149,21 +149,14 @@ fn client_reads(name: &str, sweep: &Sweep) -> (u64, u64) {
     sweep.reads.get(level).copied().unwrap_or_default()
 }
 
-fn fields(results: &Results, (total, hash): (&Sweep, Option<String>), name: Option<&str>) -> Value {
-    let violations: Vec<Value> = results
-        .reports
-        .iter()
-        .flat_map(|report| {
-            report.violations.iter().map(|violation| {
-                json!({ "seed": report.seed, "about": violation.about, "key": violation.key, "what": violation.what })
-            })
-        })
-        .collect();
-    let undecided: Vec<Value> = results
-        .reports
-        .iter()
-        .flat_map(|report| report.undecided.iter().map(|what| json!({ "seed": report.seed, "what": what })))
-        .collect();
+fn fields(results: &Results, total: &Sweep, hash: Option<&str>, name: Option<&str>) -> Value {
+    let (mut violations, mut undecided) = (Vec::new(), Vec::new());
+    for report in &results.reports {
+        for Violation { about, key, what } in &report.violations {
+            violations.push(json!({ "seed": report.seed, "about": about, "key": key, "what": what }));
+        }
+        undecided.extend(report.undecided.iter().map(|what| json!({ "seed": report.seed, "what": what })));
+    }
     let reads: BTreeMap<&String, Value> = total
         .reads
         .iter()

@@ -96,7 +96,7 @@ fn add_entry(fields: &mut Value, record: &Record<'_>) {
             fields["key"] = json_bytes(key);
             fields["version"] = names.version_json(record.version);
             fields["value"] = record.value.map_or(Value::Null, json_bytes);
-            fields["expires_at"] = record.expiry.at_ms.map_or(Value::Null, |at_ms| json!(time(at_ms)));
+            fields["expires_at"] = record.expiry.at_ms.map(time).into();
         }
         Ok(LogEntry::ClockCeiling(ceiling)) => {
             fields["entry"] = json!("clock_ceiling");

@@ -2,7 +2,7 @@
 //!
 //! Invariant: a log is cut only after a person typed the LSN, or a command line says that one did; both name it twice.
 
-use std::io::{self, BufRead, IsTerminal};
+use std::io::{self, IsTerminal};
 use std::path::Path;
 
 use quorate_wal::inspect::segments;
@@ -10,25 +10,18 @@ use quorate_wal::repair::{Cut, Salvage, Salvaged, plan, salvage, truncate};
 use quorate_wal::{Error, Io, Lsn, Options, STAGED_BYTES_MAX, StdIo, SyncPolicy, Wal};
 use serde_json::json;
 
+use super::no_log;
 use super::record::{View, print_record};
-use super::{failed, no_log};
-use crate::answer::{Answer, Screen};
+use crate::answer::{Answer, Ended, Screen};
 use crate::exit::Exit;
 use crate::text::count;
 
 /// `wal salvage`
-pub fn salvaged(
-    dir: &Path,
-    (into, view): (Option<&Path>, &View),
-    screen: &mut Screen<'_>,
-) -> io::Result<Exit> {
+pub fn salvaged(dir: &Path, into: Option<&Path>, view: &View, screen: &mut Screen<'_>) -> Ended {
     if !has_log(dir) {
-        return screen.show(&no_log(dir));
+        return Err(no_log(dir).into());
     }
-    let found = match salvage(StdIo::shared(), dir) {
-        Ok(found) => found,
-        Err(error) => return screen.show(&failed(&error)),
-    };
+    let found = salvage(StdIo::shared(), dir)?;
     match into {
         None => printed(found, view, screen),
         Some(into) => written(found, into, screen),
@@ -39,30 +32,23 @@ fn has_log(dir: &Path) -> bool {
     segments(&StdIo, dir).is_ok_and(|files| !files.is_empty())
 }
 
-/// Whether what is no record is damage: what a log in use gave back while it was read is none.
-fn is_damage(gap: &Salvaged<'_>) -> bool {
-    !matches!(gap, Salvaged::Gap(Error::Recycled { .. }))
-}
-
-fn told(gap: &Salvaged<'_>) -> String {
+/// Prints a gap, and sets `exit` unless a log in use only recycled the records while it was read.
+fn print_gap(gap: &Salvaged<'_>, exit: &mut Exit, screen: &mut Screen<'_>) -> io::Result<()> {
+    if !matches!(gap, Salvaged::Gap(Error::Recycled { .. })) {
+        *exit = Exit::Corrupt;
+    }
     match gap {
-        Salvaged::Gap(error) => error.to_string(),
-        // Not passed over: a salvage that is silent about something is no salvage.
-        other => format!("found what this kvctl does not know: {other:?}"),
+        Salvaged::Gap(error) => writeln!(screen.err, "gap: {error}"),
+        other => writeln!(screen.err, "gap: item unknown to this kvctl: {other:?}"),
     }
 }
 
-fn printed(mut found: Salvage, view: &View, screen: &mut Screen<'_>) -> io::Result<Exit> {
+fn printed(mut found: Salvage, view: &View, screen: &mut Screen<'_>) -> Ended {
     let mut exit = Exit::Ok;
     while let Some(item) = found.next_item() {
         match &item {
             Salvaged::Record(record) => print_record(record, view, screen)?,
-            gap => {
-                if is_damage(gap) {
-                    exit = Exit::Corrupt;
-                }
-                writeln!(screen.err, "gap: {}", told(gap))?;
-            }
+            gap => print_gap(gap, &mut exit, screen)?,
         }
     }
     screen.out.flush()?;
@@ -70,30 +56,24 @@ fn printed(mut found: Salvage, view: &View, screen: &mut Screen<'_>) -> io::Resu
 }
 
 /// Into a new log; it is synced as a whole, at the end.
-fn written(mut found: Salvage, into: &Path, screen: &mut Screen<'_>) -> io::Result<Exit> {
+fn written(mut found: Salvage, into: &Path, screen: &mut Screen<'_>) -> Ended {
     if StdIo.list(into).is_ok_and(|names| !names.is_empty()) {
         let note = format!(
             "error: {} is not empty\n  state: nothing was written\n  try:   name a new folder\n",
             into.display()
         );
         let fields = json!({ "verb": "wal salvage", "result": "not_empty" });
-        return screen.show(&Answer::new(Exit::Usage, "", fields).with_note(note));
+        return Err(Answer::failure(Exit::Usage, fields, note).into());
     }
     let (mut records, mut gaps, mut exit) = (0_u64, 0_u64, Exit::Ok);
-    let outcome = copy(&mut found, into, |item| match item {
+    copy(&mut found, into, |item| match item {
         Salvaged::Record(_) => records += 1,
         gap => {
             gaps += 1;
-            if is_damage(gap) {
-                exit = Exit::Corrupt;
-            }
             // A note that cannot be written must not end the salvage.
-            writeln!(screen.err, "gap: {}", told(gap)).unwrap_or_default();
+            print_gap(gap, &mut exit, screen).unwrap_or_default();
         }
-    });
-    if let Err(error) = outcome {
-        return screen.show(&failed(&error));
-    }
+    })?;
     let text =
         format!("{} records written to {}, numbered anew; gaps: {gaps}\n", count(records), into.display());
     let fields = json!({
@@ -102,7 +82,7 @@ fn written(mut found: Salvage, into: &Path, screen: &mut Screen<'_>) -> io::Resu
         "records": records,
         "gaps": gaps,
     });
-    screen.show(&Answer::new(exit, text, fields))
+    Ok(screen.show(&Answer::new(exit, text, fields))?)
 }
 
 fn copy(found: &mut Salvage, into: &Path, mut count: impl FnMut(&Salvaged<'_>)) -> Result<(), Error> {
@@ -123,35 +103,23 @@ fn copy(found: &mut Salvage, into: &Path, mut count: impl FnMut(&Salvaged<'_>)) 
 }
 
 /// `wal truncate`
-pub fn truncated(dir: &Path, (at, consent): (Lsn, Option<Lsn>), screen: &mut Screen<'_>) -> io::Result<Exit> {
+pub fn truncated(dir: &Path, at: Lsn, consent: Option<Lsn>, screen: &mut Screen<'_>) -> Ended {
     if !has_log(dir) {
-        return screen.show(&no_log(dir));
+        return Err(no_log(dir).into());
     }
-    let planned = match plan(&StdIo, dir, at) {
-        Ok(planned) => planned,
-        Err(error) => return screen.show(&failed(&error)),
-    };
+    let planned = plan(&StdIo, dir, at)?;
     screen.err.write_all(intent(dir, &planned).as_bytes())?;
     let typed = match consent {
         Some(lsn) => Some(lsn),
-        None if io::stdin().is_terminal() => typed(screen)?,
-        None => return screen.show(&refused("standard input is no terminal: add --yes-i-typed LSN")),
+        None if io::stdin().is_terminal() => {
+            screen.prompt("Type the LSN to go on: ")?.parse().ok().map(Lsn::new)
+        }
+        None => return Err(refused("standard input is no terminal: add --yes-i-typed LSN").into()),
     };
     if typed != Some(at) {
-        return screen.show(&refused("that is not the LSN"));
+        return Err(refused("that is not the LSN").into());
     }
-    match truncate(&StdIo, dir, at) {
-        Ok(cut) => screen.show(&done(dir, &cut)),
-        Err(error) => screen.show(&failed(&error)),
-    }
-}
-
-fn typed(screen: &mut Screen<'_>) -> io::Result<Option<Lsn>> {
-    write!(screen.err, "Type the LSN to go on: ")?;
-    screen.err.flush()?;
-    let mut line = String::new();
-    io::stdin().lock().read_line(&mut line)?;
-    Ok(line.trim().parse().ok().map(Lsn::new))
+    Ok(screen.show(&done(dir, &truncate(&StdIo, dir, at)?))?)
 }
 
 fn intent(dir: &Path, cut: &Cut) -> String {
@@ -169,7 +137,7 @@ fn intent(dir: &Path, cut: &Cut) -> String {
 
 fn refused(why: &str) -> Answer {
     let note = format!("error: not confirmed: {why}\n  state: nothing was changed\n");
-    Answer::new(Exit::Usage, "", json!({ "verb": "wal truncate", "result": "not_confirmed" })).with_note(note)
+    Answer::failure(Exit::Usage, json!({ "verb": "wal truncate", "result": "not_confirmed" }), note)
 }
 
 fn done(dir: &Path, cut: &Cut) -> Answer {

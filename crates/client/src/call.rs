@@ -8,9 +8,10 @@
 use std::time::Duration;
 
 use quorate_types::{NodeId, Refusal, Version};
-use quorate_wire::{ExpiryRequest, PROTOCOL_REPAIR, Request, RequestBody, Response};
+use quorate_wire::{ExpiryRequest, PROTOCOL_REPAIR, Request, RequestBody, Response, ResponseBody};
 use tokio::time::{Instant, sleep_until};
 
+use crate::Reply;
 use crate::connection::CallError;
 use crate::error::{Attempt, ClientError, Failure, Trail};
 use crate::inner::Inner;
@@ -43,16 +44,9 @@ struct LastVersion {
     required: u8,
 }
 
-/// A response, its coordinator, and the number of attempts.
-pub(crate) struct CallReply {
-    pub(crate) response: Response,
-    pub(crate) coordinator: NodeId,
-    pub(crate) attempts: u32,
-}
-
 /// The result of one attempt.
 enum Step {
-    Done(CallReply),
+    Done(Reply<ResponseBody>),
     Retry(RetryMode),
     Failed(ClientError),
 }
@@ -80,7 +74,7 @@ impl<'a> Call<'a> {
     }
 
     /// Runs attempts until one succeeds or no retry is allowed.
-    pub(crate) async fn run(mut self) -> Result<CallReply, ClientError> {
+    pub(crate) async fn run(mut self) -> Result<Reply<ResponseBody>, ClientError> {
         loop {
             let mode = match self.attempt().await {
                 Step::Done(reply) => return Ok(reply),
@@ -112,7 +106,7 @@ impl<'a> Call<'a> {
         let left = attempt_until.saturating_duration_since(Instant::now());
         self.request.time_left_ms = u32::try_from(left.as_millis()).unwrap_or(u32::MAX).max(1);
         match connection.call(&mut self.request, attempt_until).await {
-            Ok(response) => self.judge(&node, connection.node, response),
+            Ok(response) => self.on_response(&node, connection.node, response),
             Err(CallError::Unencodable(error)) => Step::Failed(ClientError::Unencodable(error)),
             Err(CallError::Lost(lost)) => {
                 node.note_failure();
@@ -125,11 +119,11 @@ impl<'a> Call<'a> {
         }
     }
 
-    fn judge(&mut self, node: &Node, coordinator: NodeId, mut response: Response) -> Step {
+    fn on_response(&mut self, node: &Node, coordinator: NodeId, mut response: Response) -> Step {
         match after_response(&response.body) {
             Decision::Done => {
                 let attempts = self.trail.attempts.len() as u32 + 1;
-                Step::Done(CallReply { response, coordinator, attempts })
+                Step::Done(Reply { value: response.body, receipt: response.receipt, coordinator, attempts })
             }
             Decision::Retry(mode, failure) => {
                 self.trail.receipt = response.receipt.take();
@@ -198,12 +192,13 @@ impl<'a> Call<'a> {
             return routing.node(number).cloned();
         }
         let now = Instant::now();
-        let turn = self.client.turn();
+        let rotation = self.client.next_rotation();
         let untried = |node: &Node| !self.tried.contains(&node.index);
         let good = |node: &Node| untried(node) && !node.is_in_backoff(now);
-        let picked =
-            routing.pick(self.target, turn, good).or_else(|| routing.pick(self.target, turn, untried));
-        picked.or_else(|| routing.pick(self.target, turn, |_| true)).cloned()
+        let picked = routing
+            .pick(self.target, rotation, good)
+            .or_else(|| routing.pick(self.target, rotation, untried));
+        picked.or_else(|| routing.pick(self.target, rotation, |_| true)).cloned()
     }
 
     /// The deadline of this attempt. A read that can use another node leaves half of the time for it.

@@ -7,9 +7,9 @@ use quorate_transport::{Tcp, Transport};
 use quorate_types::{
     Key, KeyspaceId, NodeId, PartitionId, ReadOutcome, Receipt, Record, Version, WriteOutcome,
 };
-use quorate_wire::{Explanation, NodeStatus, PageOutcome, RequestBody, Response, ResponseBody, RingView};
+use quorate_wire::{Explanation, NodeStatus, PageOutcome, RequestBody, ResponseBody, RingView};
 
-use crate::call::{Call, CallReply};
+use crate::call::Call;
 use crate::error::ClientError;
 use crate::inner::Inner;
 use crate::options::Options;
@@ -125,13 +125,13 @@ impl Client {
         let (keyspace, key) = (keyspace(options), Key::new(key)?.into_bytes());
         let target = self.inner.routing().target_of(keyspace, &key);
         let body = RequestBody::Get { keyspace, key, level: options.level };
-        let answered = Call::new(&self.inner, target, body, options).run().await?;
-        self.reply(answered, |body| match body {
+        let value = |body| match body {
             ResponseBody::Read(ReadOutcome::Found { record }) => Some(Read::Found(record)),
             ResponseBody::Read(ReadOutcome::Deleted { version }) => Some(Read::Deleted { version }),
             ResponseBody::Read(ReadOutcome::NotFound { expired }) => Some(Read::NotFound { expired }),
             _ => None,
-        })
+        };
+        self.call(target, body, options, value).await
     }
 
     /// Sets the value of `key`, and its expiry.
@@ -177,13 +177,13 @@ impl Client {
         body: RequestBody,
         options: &Options,
     ) -> Result<Reply<Written>, ClientError> {
-        let answered = Call::new(&self.inner, target, body, options).run().await?;
-        self.reply(answered, |body| match body {
+        let value = |body| match body {
             ResponseBody::Write(WriteOutcome::Written { version, expires_at_ms, acked, required }) => {
                 Some(Written { version, expires_at_ms, acked, required })
             }
             _ => None,
-        })
+        };
+        self.call(target, body, options, value).await
     }
 
     /// One page of one partition.
@@ -192,11 +192,11 @@ impl Client {
         let target = Target::Partition(keyspace, partition);
         let body =
             RequestBody::Page { keyspace, partition, start: after.into(), limit, level: options.level };
-        let answered = Call::new(&self.inner, target, body, options).run().await?;
-        self.reply(answered, |body| match body {
+        let value = |body| match body {
             ResponseBody::Page(PageOutcome::Page { entries, next }) => Some(Page { entries, next }),
             _ => None,
-        })
+        };
+        self.call(target, body, options, value).await
     }
 
     /// All live records, in the order of (token, key), page by page.
@@ -213,23 +213,20 @@ impl Client {
         let (keyspace, key) = (keyspace(options), Key::new(key)?.into_bytes());
         let target = self.inner.routing().target_of(keyspace, &key);
         let body = RequestBody::Explain { keyspace, key };
-        let answered = Call::new(&self.inner, target, body, options).run().await?;
-        self.reply(answered, |body| if let ResponseBody::Explain(told) = body { Some(*told) } else { None })
+        let value = |body| if let ResponseBody::Explain(found) = body { Some(*found) } else { None };
+        self.call(target, body, options, value).await
     }
 
     /// The status of the node that `options` names, or of any.
     pub async fn status(&self, options: &Options) -> Result<Reply<NodeStatus>, ClientError> {
-        let answered = Call::new(&self.inner, Target::Anywhere, RequestBody::Status, options).run().await?;
-        self.reply(
-            answered,
-            |body| if let ResponseBody::Status(status) = body { Some(*status) } else { None },
-        )
+        let value = |body| if let ResponseBody::Status(status) = body { Some(*status) } else { None };
+        self.call(Target::Anywhere, RequestBody::Status, options, value).await
     }
 
     /// The ring as a node sees it: the one that `options` names, or any.
     pub async fn ring(&self, options: &Options) -> Result<Reply<RingView>, ClientError> {
-        let answered = Call::new(&self.inner, Target::Anywhere, RequestBody::Ring, options).run().await?;
-        self.reply(answered, |body| if let ResponseBody::Ring(view) = body { Some(*view) } else { None })
+        let value = |body| if let ResponseBody::Ring(view) = body { Some(*view) } else { None };
+        self.call(Target::Anywhere, RequestBody::Ring, options, value).await
     }
 
     /// The known nodes: number, if known, and address.
@@ -247,22 +244,21 @@ impl Client {
         while drivers.join_next().await.is_some() {}
     }
 
-    pub(crate) fn reply<T>(
+    /// Runs a request. `value` returns `None` for an unexpected response type.
+    pub(crate) async fn call<T>(
         &self,
-        answered: CallReply,
+        target: Target,
+        body: RequestBody,
+        options: &Options,
         value: impl FnOnce(ResponseBody) -> Option<T>,
     ) -> Result<Reply<T>, ClientError> {
-        let CallReply { response: Response { body, receipt, .. }, coordinator, attempts } = answered;
-        match value(body) {
-            Some(value) => Ok(Reply { value, receipt, coordinator, attempts }),
-            None => Err(self.unexpected_response(coordinator)),
-        }
-    }
-
-    fn unexpected_response(&self, coordinator: NodeId) -> ClientError {
-        let routing = self.inner.routing();
-        let addr = routing.node(coordinator).map_or_else(String::new, |node| node.addr().to_owned());
-        ClientError::Nonsense { addr }
+        let Reply { value: body, receipt, coordinator, attempts } =
+            Call::new(&self.inner, target, body, options).run().await?;
+        let Some(value) = value(body) else {
+            let addr = self.inner.routing().node(coordinator).map(|node| node.addr().to_owned());
+            return Err(ClientError::Nonsense { addr: addr.unwrap_or_default() });
+        };
+        Ok(Reply { value, receipt, coordinator, attempts })
     }
 }
 

@@ -23,7 +23,7 @@ pub(crate) struct Inner {
     pub(crate) dialler: Dialler,
     routing: RwLock<Arc<Routing>>,
     node_count: AtomicUsize,
-    turns: AtomicUsize,
+    rotation: AtomicUsize,
     jitter: AtomicU64,
 }
 
@@ -49,7 +49,7 @@ impl Inner {
             node_count: AtomicUsize::new(nodes.len()),
             routing: RwLock::new(Arc::new(Routing::of_endpoints(nodes))),
             dialler: Dialler { transport, hello, config, drivers: Mutex::new(JoinSet::new()) },
-            turns: AtomicUsize::new(seed as usize),
+            rotation: AtomicUsize::new(seed as usize),
             jitter: AtomicU64::new(seed),
         }
     }
@@ -63,8 +63,8 @@ impl Inner {
     }
 
     /// A counter, to distribute requests that any node can take.
-    pub(crate) fn turn(&self) -> usize {
-        self.turns.fetch_add(1, Ordering::Relaxed)
+    pub(crate) fn next_rotation(&self) -> usize {
+        self.rotation.fetch_add(1, Ordering::Relaxed)
     }
 
     /// The pause before the next attempt, after `attempts`: full jitter over a doubling bound.

@@ -35,7 +35,7 @@ pub(crate) struct Node {
     pub(crate) index: usize,
     number: OnceLock<NodeId>,
     slots: Vec<Slot>,
-    turn: AtomicUsize,
+    next_slot: AtomicUsize,
     backoff: Mutex<Backoff>,
 }
 
@@ -59,7 +59,7 @@ impl Node {
             index,
             number: number.map_or_else(OnceLock::new, OnceLock::from),
             slots: (0..connections.max(1)).map(slot).collect(),
-            turn: AtomicUsize::new(0),
+            next_slot: AtomicUsize::new(0),
             backoff: Mutex::default(),
         }
     }
@@ -91,7 +91,7 @@ impl Node {
     ) -> Result<Arc<Connection>, Failure> {
         let slot = match self.slots.len() {
             1 => &self.slots[0],
-            count => &self.slots[self.turn.fetch_add(1, Ordering::Relaxed) % count],
+            count => &self.slots[self.next_slot.fetch_add(1, Ordering::Relaxed) % count],
         };
         if let Some(connection) = slot.open() {
             return Ok(connection);
@@ -102,14 +102,14 @@ impl Node {
             Err(_) => Err(Failure::DialTimedOut),
         };
         match &dialled {
-            Ok(_) => self.note_reached(),
+            Ok(_) => *self.backoff() = Backoff::default(),
             Err(_) => self.note_failure(),
         }
         dialled
     }
 
     async fn dialled(&self, slot: &Slot, dialler: &Dialler) -> Result<Arc<Connection>, TransportError> {
-        let _turn = slot.dial.acquire().await;
+        let _permit = slot.dial.acquire().await;
         if let Some(connection) = slot.open() {
             return Ok(connection);
         }
@@ -126,11 +126,6 @@ impl Node {
 
     fn backoff(&self) -> std::sync::MutexGuard<'_, Backoff> {
         self.backoff.lock().unwrap_or_else(PoisonError::into_inner)
-    }
-
-    /// It was reached.
-    fn note_reached(&self) {
-        *self.backoff() = Backoff::default();
     }
 
     /// It could not be reached, or did not respond.

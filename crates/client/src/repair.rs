@@ -3,7 +3,6 @@
 use quorate_types::{AsOf, BucketId, Timestamp};
 use quorate_wire::{Outline, Outlined, RepairView, RequestBody, ResponseBody};
 
-use crate::call::Call;
 use crate::routing::Target;
 use crate::{Client, ClientError, Options, Reply};
 
@@ -31,23 +30,24 @@ impl Client {
     /// A node of release 0.1.0 is not asked: [`Refusal::PeerTooOld`](quorate_types::Refusal::PeerTooOld).
     pub async fn repair(&self, round: Round, options: &Options) -> Result<Reply<RepairView>, ClientError> {
         let body = RequestBody::Repair { start: round == Round::Now };
-        let answered = Call::new(&self.inner, Target::Anywhere, body, options).run().await?;
-        self.reply(answered, |body| if let ResponseBody::Repair(view) = body { Some(*view) } else { None })
+        let value = |body| if let ResponseBody::Repair(view) = body { Some(*view) } else { None };
+        self.call(Target::Anywhere, body, options, value).await
     }
 
     /// The content of a node's own copy of a bucket. `options` must name a replica of it, not one of release 0.1.0.
     pub async fn outline(
         &self,
-        (bucket, as_of): (BucketId, AsOf),
+        bucket: BucketId,
+        as_of: AsOf,
         outline: Outline,
         options: &Options,
     ) -> Result<Reply<CopyOutline>, ClientError> {
         let target = Target::Partition(bucket.keyspace, bucket.partition);
         let body = RequestBody::Outline { bucket, as_of, outline };
-        let answered = Call::new(&self.inner, target, body, options).run().await?;
-        self.reply(answered, |body| match body {
+        let value = |body| match body {
             ResponseBody::Outlined { purged, outlined } => Some(CopyOutline { purged, outlined }),
             _ => None,
-        })
+        };
+        self.call(target, body, options, value).await
     }
 }

@@ -93,17 +93,17 @@ impl Routing {
         &self.nodes
     }
 
-    /// The first replica for `target` that `fits`; else any node that does, starting with number `turn`.
+    /// The first replica for `target` that `fits`; else any node that does, starting with number `rotation`.
     pub(crate) fn pick(
         &self,
         target: Target,
-        turn: usize,
+        rotation: usize,
         fits: impl Fn(&Node) -> bool,
     ) -> Option<&Arc<Node>> {
         let mut replicas = self.replicas(target).iter().filter_map(|number| self.node(*number));
         replicas.find(|node| fits(node)).or_else(|| {
             let count = self.nodes.len();
-            (0..count).map(|step| &self.nodes[(turn + step) % count]).find(|node| fits(node))
+            (0..count).map(|step| &self.nodes[(rotation + step) % count]).find(|node| fits(node))
         })
     }
 
