@@ -1,4 +1,4 @@
-//! The log stands alone: who uses nothing else of ours can build it.
+//! The log builds without any other crate of Quorate.
 
 // clippy's `allow-unwrap-in-tests` does not cover the plain functions of a test crate.
 #![allow(clippy::unwrap_used)]

@@ -1,4 +1,4 @@
-//! The README's transcript is what happens.
+//! The README's transcript matches the real output.
 
 use std::io::Write as _;
 use std::process::{Command, Stdio};
@@ -62,8 +62,7 @@ fn four_processes() -> Vec<&'static str> {
     block.lines().filter(|line| !line.is_empty() && !line.starts_with("cargo build")).collect()
 }
 
-/// A line of shell as a person types it: after a start the next one waits for the cluster, and who explains has waited
-/// for the hint.
+/// A shell line with the waits of a user: for the cluster after a start, and for the hint before `explain`.
 fn patiently(line: &str) -> String {
     let until = |done: &str| format!("tries=0; until {done}; do ((++tries < 600)) || exit 99; done\n");
     if line.contains("replica ") {

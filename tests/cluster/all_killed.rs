@@ -12,14 +12,14 @@ const ROUNDS: usize = 20;
 const WRITERS: usize = 16;
 const ACKED_PER_ROUND: usize = 200;
 
-/// What was sent, and what of it was acknowledged.
+/// The writes that were sent, and those acknowledged.
 #[derive(Default)]
 struct Ledger {
     sent: BTreeMap<String, String>,
     acked: BTreeSet<String>,
 }
 
-/// Unique keys from 16 writers at once, until enough are acknowledged; what is then under way is cut off.
+/// Unique keys from 16 concurrent writers, until enough are acknowledged; writes in flight are then aborted.
 async fn write_some(client: &Client, round: usize, ledger: &RefCell<Ledger>) {
     let goal = ledger.borrow().acked.len() + ACKED_PER_ROUND;
     let mut writers = Vec::new();

@@ -11,7 +11,7 @@ use quorate_types::{Level, Refusal};
 
 use crate::harness::{Cluster, Spec};
 
-/// Runs a replica that is expected to refuse: its exit code and what it said.
+/// Runs a replica that must refuse to start. Returns its exit code and message.
 fn refused(cluster: &Cluster, k: usize, args: &[&str]) -> (i32, String) {
     let mut command = cluster.command(k);
     let Output { status, stderr, .. } =
@@ -27,7 +27,7 @@ fn with_config(change: impl FnOnce(String) -> String) -> (i32, String) {
 }
 
 #[test]
-fn a_config_that_cannot_be_meant_is_refused_with_place_and_remedy() {
+fn an_invalid_config_is_refused_with_location_and_remedy() {
     let cases: [(&str, &str, &[&str]); 9] = [
         ("shards = 1", "shard = 1", &["cluster.toml", "shards"]),
         ("shards = 1", "shards = 9", &["shards", "8"]),
@@ -107,7 +107,7 @@ fn refuses_to_start_and_touches_nothing(cluster: &Cluster, file: &Path, rotten: 
 }
 
 #[test]
-fn rotten_acknowledged_data_in_the_log_stops_the_start_with_file_and_offset() {
+fn corrupt_acknowledged_data_in_the_log_stops_the_start_with_file_and_offset() {
     let mut cluster = Cluster::start(&Spec { nodes: 1, n: 1, ..Spec::default() });
     for i in 0..50 {
         cluster.put(1, &format!("key-{i}"), "value", Level::One).expect("written");
@@ -125,7 +125,7 @@ fn rotten_acknowledged_data_in_the_log_stops_the_start_with_file_and_offset() {
 }
 
 #[test]
-fn a_rotten_checkpoint_stops_the_start_with_its_name() {
+fn a_corrupt_checkpoint_stops_the_start_with_its_name() {
     let mut cluster = Cluster::start(&Spec { nodes: 1, n: 1, ..Spec::default() });
     for i in 0..50 {
         cluster.put(1, &format!("key-{i}"), "value", Level::One).expect("written");

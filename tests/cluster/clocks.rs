@@ -45,7 +45,7 @@ impl Clocks {
         Clocks { cluster }
     }
 
-    /// Replaced as a whole, so that nobody reads half a number.
+    /// Replaced atomically, so that no process reads half a number.
     fn shift(&self, seconds: i64) {
         for k in 1..=self.cluster.nodes() {
             let (file, new) = (shift_file(&self.cluster, k), self.cluster.folder().join("shift.new"));
@@ -81,7 +81,7 @@ fn after_an_hour_ahead_and_set_right_each_acknowledged_write_is_read_over_restar
     clocks.cluster.start_all();
     clocks.write_and_read("ahead");
     clocks.shift(0);
-    // Until the nodes have told each other what their clocks show now.
+    // Until the nodes have exchanged their new clock readings.
     clocks.cluster.await_that("all nodes take writes", || {
         (1..=4).all(|k| clocks.cluster.put(k, "other", "v", Level::All).is_ok())
     });

@@ -1,4 +1,4 @@
-//! Nodes that lose their data directory: they say so, and pull what they held.
+//! Nodes that lose their data directory report it, and pull their data from other replicas.
 
 use quorate_types::Level;
 
@@ -59,7 +59,7 @@ fn a_key_that_an_emptied_node_had_deleted_stays_deleted_after_kvctl_repair() {
         let spec = Spec { nodes: 3, read_repair, hinted_handoff: false, ..Spec::default() };
         let mut cluster = Cluster::start(&spec);
         cluster.put(1, "gone", "old", Level::All).expect("written");
-        // n3 misses the deletion, n1 loses it: n2 alone knows of it.
+        // n3 misses the deletion, n1 loses it: only n2 has it.
         cluster.kill(3);
         assert_eq!(cluster.kvctl(&["del", "gone"]).code, 0);
         cluster.start_all();
@@ -72,7 +72,7 @@ fn a_key_that_an_emptied_node_had_deleted_stays_deleted_after_kvctl_repair() {
         cluster.await_peers_up(1, 1);
         let found = cluster.get(1, "gone", Level::Quorum).expect("two of three answer");
         assert_eq!(found, None, "read_repair = {read_repair}");
-        // Whoever answers from now on knows of it.
+        // From now on every answer includes it.
         let explanation = cluster.explain(1, "gone");
         for k in [1, 3] {
             assert!(explanation.winner.is_some() && copy_at(&explanation, k) == explanation.winner, "n{k}");

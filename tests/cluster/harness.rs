@@ -23,13 +23,13 @@ use tokio::runtime::Runtime;
 /// How long a condition may take to become true before the test fails.
 pub const PATIENCE: Duration = Duration::from_mins(1);
 
-/// The pause between two looks at a condition.
+/// Time between two polls of a condition.
 const PACE: Duration = Duration::from_millis(5);
 
 /// [`Spec::more`] of a cluster whose nodes compare their copies when they start, before they are connected, and not again.
 pub const NO_COMPARISONS: &str = "[repair]\nrepair_interval = \"1h\"\n";
 
-/// What a cluster looks like.
+/// The specification of a cluster.
 pub struct Spec {
     pub nodes: usize,
     pub n: usize,
@@ -93,14 +93,14 @@ impl Spec {
 pub struct Launch {
     /// The replica's program; `None`: the one that was built with the tests.
     pub program: Option<PathBuf>,
-    /// A command that becomes the replica when it has prepared its world.
+    /// A wrapper command that prepares the environment and then executes the replica.
     pub before: Vec<OsString>,
     /// Further arguments.
     pub arguments: Vec<OsString>,
     pub environment: Vec<(OsString, OsString)>,
 }
 
-/// The processes; dropped, they are killed and the folder goes.
+/// The processes. Dropping it kills them and removes the folder.
 pub struct Cluster {
     folder: TempDir,
     subnet: String,
@@ -213,15 +213,15 @@ impl Cluster {
     pub fn spawn(&mut self, k: usize) {
         let mut child = self.command(k).stdout(Stdio::piped()).spawn().expect("replica starts");
         let mut stdout = BufReader::new(child.stdout.take().expect("stdout is piped"));
-        let (said, heard) = mpsc::channel();
+        let (said, ready_line) = mpsc::channel();
         std::thread::spawn(move || {
             let mut line = String::new();
             let _ = stdout.read_line(&mut line).map(|_| said.send(line));
             std::io::copy(&mut stdout, &mut std::io::sink())
         });
-        let line = heard.recv_timeout(PATIENCE).unwrap_or_default();
+        let line = ready_line.recv_timeout(PATIENCE).unwrap_or_default();
         if !line.contains("ready") {
-            // It may live on, deaf: nobody else would end it.
+            // It may still run without serving, and nothing else would stop it.
             let _ = child.kill().and_then(|()| child.wait());
             panic!("n{k} said {line:?} instead of being ready\n{}", self.logs());
         }
@@ -241,7 +241,7 @@ impl Cluster {
         command
     }
 
-    /// What replica `k` logs, over all its lives.
+    /// The log output of replica `k`, across restarts.
     pub fn log(&self, k: usize) -> PathBuf {
         self.folder.path().join(format!("n{k}.log"))
     }
@@ -286,7 +286,7 @@ impl Cluster {
 
     /// Runs `kvctl` with this cluster's config; `stdin` is given to it.
     pub fn kvctl_in(&self, args: &[&str], stdin: &[u8]) -> Output {
-        // What needs no cluster takes no configuration.
+        // Offline verbs take no configuration.
         let is_offline = ["check", "wal"].contains(&args[0]);
         let config =
             if is_offline { Vec::new() } else { vec![OsString::from("--config"), self.config().into()] };
@@ -320,7 +320,7 @@ impl Cluster {
         });
     }
 
-    /// How replica `k` says that it is; `None` if it does not answer.
+    /// The status of replica `k`; `None` if it does not answer.
     pub fn status(&self, k: usize) -> Option<NodeStatus> {
         let client = self.client_of(&[k])?;
         let options = Options::default().coordinator(node_id(k)).without_retries();
@@ -364,7 +364,7 @@ impl Cluster {
         })
     }
 
-    /// What replica `k` says of every copy of `key`.
+    /// The copies of `key`, as replica `k` reports them.
     pub fn explain(&self, k: usize, key: &str) -> Explanation {
         let options = Options::default().coordinator(node_id(k));
         self.runtime.block_on(self.client().explain(key.to_owned(), &options)).expect("explained").value
@@ -408,7 +408,7 @@ impl Drop for Cluster {
     }
 }
 
-/// What a `kvctl` said.
+/// The output of `kvctl`.
 #[derive(Debug)]
 pub struct Ran {
     pub code: i32,
@@ -437,7 +437,7 @@ pub fn copy_at(explanation: &Explanation, k: usize) -> Option<Version> {
     }
 }
 
-/// Whether replica `k` said what it holds.
+/// Whether replica `k` reported its copy.
 pub fn answers(explanation: &Explanation, k: usize) -> bool {
     let of_k = explanation.replicas.iter().find(|view| view.node == node_id(k));
     of_k.is_some_and(|view| !matches!(view.copy, CopyView::Refused(_) | CopyView::Silent))

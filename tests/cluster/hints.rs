@@ -1,11 +1,11 @@
-//! Hints are on disk when they are counted, and a frozen replica is a dead one until it thaws.
+//! Hints are on disk when they are counted, and a paused replica counts as down until it resumes.
 
 use quorate_types::Level;
 
 use crate::harness::{Cluster, Spec, answers, copy_at};
 
 #[test]
-fn hints_that_are_counted_as_durable_survive_the_death_of_their_holder() {
+fn hints_that_are_counted_as_durable_survive_a_crash_of_their_holder() {
     for shards in [1, 2] {
         let mut cluster = Cluster::start(&Spec { n: 4, shards, read_repair: "off", ..Spec::default() });
         cluster.kill(2);
@@ -30,7 +30,7 @@ fn hints_that_are_counted_as_durable_survive_the_death_of_their_holder() {
 }
 
 #[test]
-fn a_frozen_replica_counts_as_down_and_catches_up_when_it_thaws() {
+fn a_paused_replica_counts_as_down_and_catches_up_when_it_resumes() {
     for shards in [1, 2] {
         let mut spec = Spec { n: 4, shards, read_repair: "off", ..Spec::default() };
         spec.more = "[liveness]\nping_every = \"100ms\"\nsilent_after = \"1s\"\n";

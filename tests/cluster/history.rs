@@ -1,5 +1,4 @@
-//! Histories of real processes before the same judge as simulated ones: what they did is fine, and a single
-//! acknowledged write that is taken out of sight is convicted.
+//! The simulator's checker on histories of real processes: they pass, and fail if one acknowledged write is hidden.
 
 use std::path::{Path, PathBuf};
 use std::process::{Command, Stdio};
@@ -29,11 +28,11 @@ fn recorded(cluster: &mut Cluster, level: &str) -> PathBuf {
     cluster.await_peers_up(1, 2);
     cluster.spawn(2);
     let ended = bench.wait_with_output().expect("kvctl ends");
-    let told: Value = serde_json::from_slice(&ended.stdout).expect("JSON");
-    assert_eq!(ended.status.code(), Some(0), "{told}");
+    let summary: Value = serde_json::from_slice(&ended.stdout).expect("JSON");
+    assert_eq!(ended.status.code(), Some(0), "{summary}");
     let lines = std::fs::read_to_string(&file).expect("a history");
     let invoked = lines.lines().filter(|line| line.starts_with("{\"invoke\"")).count();
-    assert_eq!(told["history"]["operations"], invoked, "{told}");
+    assert_eq!(summary["history"]["operations"], invoked, "{summary}");
     file
 }
 
@@ -49,7 +48,7 @@ fn ruling<'a>(json: &'a Value, invariant: &str) -> &'a Value {
 /// The lines of a history that can be changed.
 struct Lines(Vec<Value>);
 
-/// An operation on a key: where its answer stands.
+/// An operation on a key, with the index of its answer.
 struct Done {
     key: String,
     writes: bool,
@@ -82,8 +81,8 @@ impl Lines {
             let (asked, outcome) = (begun[&complete["id"].as_u64()], &complete["outcome"]);
             let writes = asked["ask"].get("put").is_some();
             let of = if writes { &asked["ask"]["put"] } else { &asked["ask"]["get"] };
-            let told = outcome.get("written").or(outcome.get("found"));
-            let Some(version) = told.and_then(|told| told["version"].as_str()) else { continue };
+            let result = outcome.get("written").or(outcome.get("found"));
+            let Some(version) = result.and_then(|result| result["version"].as_str()) else { continue };
             let time = |of: &Value| of["at_ns"].as_u64().expect("a time");
             let key = of["key"].as_str().expect("a key").to_owned();
             let (begun, ended) = (time(asked), time(complete));
@@ -94,7 +93,7 @@ impl Lines {
 }
 
 #[test]
-fn the_history_of_real_replicas_one_of_which_dies_is_fine_and_one_dropped_acknowledged_write_is_convicted() {
+fn a_history_with_a_killed_replica_passes_and_one_dropped_acknowledged_write_is_detected() {
     let mut cluster = Cluster::start(&Spec::default());
     let file = recorded(&mut cluster, "quorum");
     let fine = check(&cluster, &file);
@@ -124,9 +123,9 @@ fn the_history_of_real_replicas_one_of_which_dies_is_fine_and_one_dropped_acknow
         (lines.0[read.at]["complete"]["id"].clone(), lines.0[dropped.at]["complete"]["id"].clone());
     lines.0[read.at]["complete"]["outcome"] = shown;
     lines.write(&file);
-    let convicted = check(&cluster, &file);
-    assert_eq!(convicted.code, 13, "{convicted:?}");
-    let json = convicted.json();
+    let violated = check(&cluster, &file);
+    assert_eq!(violated.code, 13, "{violated:?}");
+    let json = violated.json();
     assert_eq!(
         (ruling(&json, "freshness"), ruling(&json, "durability")),
         (&"violated".into(), &"violated".into())
@@ -142,8 +141,7 @@ fn the_history_of_real_replicas_one_of_which_dies_is_fine_and_one_dropped_acknow
 }
 
 #[test]
-fn real_replicas_keep_what_linearizable_promises_and_a_write_that_was_read_and_is_said_to_be_refused_is_convicted()
- {
+fn real_replicas_are_linearizable_and_a_read_of_a_refused_write_is_detected() {
     let mut cluster = Cluster::start(&Spec { shards: 2, ..Spec::default() });
     let file = recorded(&mut cluster, "linearizable");
     let fine = check(&cluster, &file);
@@ -156,35 +154,35 @@ fn real_replicas_keep_what_linearizable_promises_and_a_write_that_was_read_and_i
     let put = done.iter().find(was_read).expect("some write was read");
     lines.0[put.at]["complete"]["outcome"] = serde_json::json!({ "rejected": { "reason": "planted" } });
     lines.write(&file);
-    let convicted = check(&cluster, &file);
+    let violated = check(&cluster, &file);
     assert_eq!(
-        (convicted.code, ruling(&convicted.json(), "phantoms")),
+        (violated.code, ruling(&violated.json(), "phantoms")),
         (13, &"violated".into()),
-        "{convicted:?}"
+        "{violated:?}"
     );
 }
 
 #[test]
-fn what_is_told_of_nodes_stands_in_the_history_and_the_end_of_it_ends_the_bench() {
+fn node_events_are_recorded_in_the_history_and_their_end_ends_the_bench() {
     let cluster = Cluster::start(&Spec { nodes: 1, n: 1, ..Spec::default() });
-    let bench = |file: &Path, told: &[u8]| {
+    let bench = |file: &Path, events: &[u8]| {
         let file = file.to_str().expect("text");
         let args = ["bench", "--preset", "mixed", "--duration", "24h", "--keys", "4", "--connections", "1"];
-        cluster.kvctl_in(&[&args[..], &["--history", file, "--events"]].concat(), told)
+        cluster.kvctl_in(&[&args[..], &["--history", file, "--events"]].concat(), events)
     };
-    let file = cluster.folder().join("told.jsonl");
+    let file = cluster.folder().join("events.jsonl");
     let ended = bench(&file, b"n1 pause\n\nn1 resume\n");
     assert_eq!(ended.status.code(), Some(0), "{}", String::from_utf8_lossy(&ended.stderr));
     let happened: Vec<Value> =
         Lines::of(&file).0.iter().filter_map(|line| Some(line.get("node")?["what"].clone())).collect();
     assert_eq!(happened, ["pause", "resume"]);
 
-    for (told, wrong) in [
+    for (events, wrong) in [
         ("n1 sneezes", "line 2, \"n1 sneezes\": unknown event \"sneezes\""),
         ("n9 crash", "line 2, \"n9 crash\": the cluster has no node \"n9\""),
         ("n1", "line 2, \"n1\": it is not `NODE EVENT`"),
     ] {
-        let ended = bench(&cluster.folder().join(told), format!("n1 pause\n{told}\n").as_bytes());
+        let ended = bench(&cluster.folder().join(events), format!("n1 pause\n{events}\n").as_bytes());
         let said = String::from_utf8_lossy(&ended.stderr);
         assert_eq!(ended.status.code(), Some(2), "{said}");
         assert!(said.contains(wrong) && said.contains("the run ended there"), "{said}");

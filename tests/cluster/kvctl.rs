@@ -19,7 +19,7 @@ fn with_n2_dead() -> (Cluster, String) {
 }
 
 /// Exit code, `result` in JSON, and standard error, of a `get`.
-fn told(cluster: &Cluster, key: &str, level: &str) -> (i32, Value, String) {
+fn get_result(cluster: &Cluster, key: &str, level: &str) -> (i32, Value, String) {
     let ran = cluster.kvctl(&["get", key, "-r", level, "-o", "json"]);
     let plain = cluster.kvctl(&["get", key, "-r", level]);
     assert_eq!((plain.code, &plain.stderr), (ran.code, &ran.stderr), "{key}");
@@ -27,25 +27,25 @@ fn told(cluster: &Cluster, key: &str, level: &str) -> (i32, Value, String) {
 }
 
 #[test]
-fn missing_empty_deleted_and_too_few_replicas_are_told_apart_in_text_json_and_exit_code() {
+fn missing_empty_deleted_and_too_few_replicas_differ_in_text_json_and_exit_code() {
     let (cluster, of_n2) = with_n2_dead();
     assert_eq!(cluster.kvctl(&["put", "empty", ""]).code, 0);
     assert_eq!(cluster.kvctl(&["put", "gone", "v"]).code, 0);
     assert_eq!(cluster.kvctl(&["del", "gone"]).code, 0);
 
-    let (code, result, said) = told(&cluster, "nobody", "quorum");
+    let (code, result, said) = get_result(&cluster, "nobody", "quorum");
     assert_eq!((code, result), (1, json!("not_found")));
     assert_eq!(said, "kvctl: key \"nobody\" not found (2 of 3 replicas answered, none has it)\n");
 
-    let (code, result, said) = told(&cluster, "empty", "quorum");
+    let (code, result, said) = get_result(&cluster, "empty", "quorum");
     assert_eq!((code, result), (0, json!("found")));
     assert_eq!(said, "kvctl: the value of key \"empty\" is empty (0 bytes)\n");
 
-    let (code, result, said) = told(&cluster, "gone", "quorum");
+    let (code, result, said) = get_result(&cluster, "gone", "quorum");
     assert_eq!((code, result), (10, json!("deleted")));
     assert!(said.starts_with("kvctl: key \"gone\" was deleted, version "), "{said}");
 
-    let (code, result, said) = told(&cluster, &of_n2, "all");
+    let (code, result, said) = get_result(&cluster, &of_n2, "all");
     assert_eq!((code, result), (4, json!("unavailable")));
     assert!(said.starts_with("error: ALL needs 3 replicas, 2 are alive (n2 down "), "{said}");
 }
@@ -56,8 +56,8 @@ fn a_write_that_too_few_replicas_can_take_exits_with_4_and_nothing_was_sent() {
     let ran = cluster.kvctl(&["put", &key, "v", "-w", "all", "-o", "json"]);
     assert_eq!(ran.code, 4, "{ran:?}");
     let json = ran.json();
-    let told = ["result", "state", "required", "alive"].map(|field| json[field].clone());
-    assert_eq!(told, [json!("unavailable"), json!("nothing_sent"), json!(3), json!(2)]);
+    let fields = ["result", "state", "required", "alive"].map(|field| json[field].clone());
+    assert_eq!(fields, [json!("unavailable"), json!("nothing_sent"), json!(3), json!(2)]);
     assert!(ran.stderr.contains("\n  state: nothing was sent, nothing has changed\n"), "{}", ran.stderr);
     assert_eq!(cluster.kvctl(&["get", &key]).code, 1, "it was sent all the same");
 }
@@ -179,7 +179,7 @@ fn a_scan_lists_each_key_of_its_prefix_once_page_by_page_and_no_other() {
 }
 
 #[test]
-fn what_is_refused_by_name_exits_with_2_and_was_not_applied() {
+fn a_rejected_request_exits_with_2_and_was_not_applied() {
     let cluster = one_node();
     let big = "v".repeat(1_048_577);
     std::fs::write(cluster.folder().join("big"), &big).expect("written");

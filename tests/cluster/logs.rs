@@ -12,7 +12,7 @@ use crate::harness::{Cluster, Spec, is_replica};
 const TRACE: &str = "4bf92f3577b34da6a3ce929d0e0e4736";
 const PARENT: &str = "00f067aa0ba902b7";
 
-/// A cluster whose first node has an HTTP door, and with this section `[log]`.
+/// A cluster whose first node has an HTTP listener, with this section `[log]`.
 fn cluster(more: &'static str) -> (Cluster, String) {
     let mut cluster = Cluster::prepare(&Spec { more, ..Spec::default() });
     let http = format!("{}.1:8380", cluster.subnet());
@@ -32,7 +32,7 @@ fn slow_requests(cluster: &Cluster) -> Vec<Value> {
 #[test]
 fn a_slow_request_is_logged_with_its_key_escaped_its_receipt_and_its_trace() {
     let (cluster, http) = cluster("[log]\nformat = \"json\"\nslow_request = \"1us\"\n");
-    let mut stream = TcpStream::connect(http).expect("the door is open");
+    let mut stream = TcpStream::connect(http).expect("the listener accepts");
     let request = format!(
         "PUT /api/v1/store/a%0ab%1b%22?level=all HTTP/1.1\r\nhost: localhost\r\nconnection: close\r\n\
          traceparent: 00-{TRACE}-{PARENT}-01\r\ncontent-length: 1\r\n\r\nv"
@@ -62,7 +62,7 @@ fn a_slow_request_is_logged_with_its_key_escaped_its_receipt_and_its_trace() {
 
 /// Sends one request to n1 and takes its answer.
 fn send(http: &str, line: &str, body: &str) {
-    let mut stream = TcpStream::connect(http).expect("an open door");
+    let mut stream = TcpStream::connect(http).expect("the listener accepts");
     let head = format!(
         "{line} HTTP/1.1\r\nhost: localhost\r\nconnection: close\r\ncontent-length: {}\r\n\r\n",
         body.len()
@@ -135,7 +135,7 @@ fn a_request_that_waited_for_another_shard_only_says_so_and_which_key_it_was_abo
 }
 
 #[test]
-fn a_filter_that_is_none_is_refused_before_anything_is_started() {
+fn an_invalid_filter_is_refused_before_anything_is_started() {
     let more = "[log]\nfilter = \"inof\"\n";
     let cluster = Cluster::prepare(&Spec { more, ..Spec::default() });
     let output = cluster.command(1).stderr(std::process::Stdio::piped()).output().unwrap();
@@ -144,7 +144,7 @@ fn a_filter_that_is_none_is_refused_before_anything_is_started() {
     assert!(said.contains("\"inof\" is not a level") && said.contains("nothing was started"), "{said}");
 }
 
-/// What replica `k` logged of its parts in traced requests.
+/// The spans that replica `k` logged for traced requests.
 fn parts(cluster: &Cluster, k: usize) -> Vec<Value> {
     let text = std::fs::read_to_string(cluster.log(k)).expect("text");
     let lines = text.lines().filter_map(|line| serde_json::from_str::<Value>(line).ok());
@@ -159,7 +159,7 @@ fn span_of(cluster: &Cluster, http: &str, line: &str, body: &str) -> String {
         lines.filter(|line| line["fields"]["message"] == "traced request answered").collect::<Vec<_>>()
     };
     let before = answered(cluster).len();
-    let mut stream = TcpStream::connect(http).expect("an open door");
+    let mut stream = TcpStream::connect(http).expect("the listener accepts");
     let request = format!(
         "{line} HTTP/1.1\r\nhost: localhost\r\nconnection: close\r\ntraceparent: 00-{TRACE}-{PARENT}-01\r\n\
          content-length: {}\r\n\r\n{body}",

@@ -1,4 +1,4 @@
-//! A replica as the process that it is: file descriptors, signals, standard error that nobody reads.
+//! A replica as a process: file descriptors, signals, standard error that is not read.
 
 use std::io::{BufRead as _, BufReader, Read as _, Write as _};
 use std::net::TcpStream;
@@ -36,12 +36,12 @@ fn http(cluster: &Cluster) -> String {
     format!("{}.1:8380", cluster.subnet())
 }
 
-/// A client that has said `command`, and the first line of what it hears.
+/// A client that has sent `command`, and the first line of the reply.
 fn say(addr: &str, command: &str) -> (TcpStream, String) {
     let mut stream = TcpStream::connect(addr).expect("somebody listens");
     stream.set_read_timeout(Some(Duration::from_secs(20))).expect("a timeout");
     let mut line = String::new();
-    // Who is refused may be closed before it has spoken.
+    // A refused connection may be closed before the command is sent.
     let _ = stream.write_all(command.as_bytes());
     let _ = BufReader::new(&stream).read_line(&mut line);
     (stream, line)
@@ -142,7 +142,7 @@ struct Own(Child);
 
 impl Drop for Own {
     fn drop(&mut self) {
-        // It has ended already where the test went well.
+        // It has ended already if the test passed.
         let _ = self.0.kill().and_then(|()| self.0.wait());
     }
 }

@@ -1,4 +1,4 @@
-//! What every release left on disk is opened by this one, with the configuration that it had: `tests/released`.
+//! This release opens the data of every earlier one, with its configuration: `tests/released`.
 
 use std::collections::BTreeMap;
 

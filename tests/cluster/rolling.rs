@@ -71,7 +71,7 @@ fn a_rolling_restart_with_one_more_keyspace_refuses_no_write_of_the_others() {
     (1..=4).for_each(|by| put_order(&cluster, by).expect("all nodes have the keyspace"));
 }
 
-/// What the first Redis client of a node hears that came before the node served.
+/// The reply to a Redis client that connected before the node was ready.
 fn first_reply(addr: &str, started: &AtomicBool) -> String {
     let mut stream = loop {
         match TcpStream::connect(addr) {

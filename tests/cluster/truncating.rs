@@ -1,4 +1,4 @@
-//! A keyspace truncated while a node is down: nothing of it comes back, whoever restarts.
+//! A keyspace is truncated while a node is down: no key comes back, whichever node restarts.
 
 use quorate_types::Level;
 
@@ -20,7 +20,7 @@ fn restart_all(cluster: &mut Cluster) {
 #[test]
 fn what_was_truncated_while_a_node_was_down_stays_deleted_when_it_comes_back_and_after_restarts() {
     for shards in [1, 2] {
-        // Every node is a replica of every key; no read mends anything.
+        // Every node is a replica of every key; read repair is off.
         let spec = Spec { nodes: 3, shards, read_repair: "off", ..Spec::default() };
         let mut cluster = Cluster::start(&spec);
         for i in 0..KEYS {

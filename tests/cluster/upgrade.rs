@@ -10,7 +10,7 @@ use std::time::{Duration, SystemTime, UNIX_EPOCH};
 use quorate_client::{Client, ClientConfig, ClientError, Options, Read, Written};
 use quorate_types::{Level, Record, Refusal};
 
-use crate::founding::told;
+use crate::founding::status_field;
 use crate::harness::{Cluster, Spec, node_id};
 
 const NODES: usize = 4;
@@ -19,12 +19,12 @@ const CLIENTS: usize = 4;
 const KEYS_EACH: usize = 50;
 /// Keys that were written at ALL before the upgrade, and not since.
 const KEYS_AT_ALL: usize = 50;
-/// What is acknowledged, at least, between two restarts.
+/// The least number of acknowledged writes between two restarts.
 const WRITES_BETWEEN: usize = 400;
 /// How far the clocks by which nodes judge an expiry may be from the test's.
 const CLOCK_ERROR_MS: u64 = 500;
 
-/// The program of the release, which nobody but the caller can name.
+/// The released binary; the caller must provide its path.
 fn released() -> PathBuf {
     let path = std::env::var_os("RELEASED_REPLICA");
     path.expect("RELEASED_REPLICA names the `replica` of the release, as .ci/nightly builds it").into()
@@ -73,7 +73,7 @@ impl Acked {
     }
 }
 
-/// What the clients do and know.
+/// The state of the clients.
 struct Load {
     addrs: Vec<String>,
     keys: Vec<Mutex<Option<Acked>>>,
@@ -99,7 +99,7 @@ fn lock<T>(mutex: &Mutex<T>) -> MutexGuard<'_, T> {
     mutex.lock().unwrap_or_else(PoisonError::into_inner)
 }
 
-/// Whether the connection ended, or the node said that it ends.
+/// Whether the connection closed, or the node is shutting down.
 fn is_of_connection(error: &ClientError) -> bool {
     matches!(
         error,
@@ -128,7 +128,7 @@ impl Load {
         Client::connect(config).await.expect("some replica answers")
     }
 
-    /// What a node answered, if it did; other errors than those of its restart are faults.
+    /// A node's answer, if any. Errors not caused by its restart fail the test.
     async fn ask<T>(
         &self,
         by: usize,
@@ -181,7 +181,7 @@ impl Load {
     /// Reads a key and compares what is found with what was acknowledged before.
     async fn read(&self, client: &Client, key: usize, by: usize) {
         let Some(acked) = lock(&self.keys[key]).clone() else { return };
-        // What all replicas acknowledged, each of them has.
+        // Each replica has the writes that were acknowledged at ALL.
         let level = if key < CLIENTS * KEYS_EACH { Level::Quorum } else { Level::One };
         let options = Options::default().level(level).coordinator(node_id(by)).without_retries();
         let begun_ms = now_ms();
@@ -266,11 +266,12 @@ fn a_released_cluster_is_upgraded_under_load_without_a_stale_read_and_founds_its
         load.restart(&mut cluster, 1, None);
         load.restart(&mut cluster, 2, None);
         load.restart(&mut cluster, 2, Some(released()));
-        assert_eq!(told(&cluster, "topology_epoch")[0], 1, "two nodes know of no topology");
+        assert_eq!(status_field(&cluster, "topology_epoch")[0], 1, "two nodes know of no topology");
         for k in 2..=NODES {
             load.restart(&mut cluster, k, None);
         }
-        cluster.await_that("the cluster is founded", || told(&cluster, "topology_epoch") == [2; NODES]);
+        cluster
+            .await_that("the cluster is founded", || status_field(&cluster, "topology_epoch") == [2; NODES]);
         load.await_writes(&cluster);
         drop(over);
     });
@@ -305,7 +306,7 @@ fn files(folder: &Path) -> BTreeMap<PathBuf, Vec<u8>> {
     files
 }
 
-/// What the release says of the directory of n1, which it refuses.
+/// The error with which the release refuses the directory of n1.
 fn refused_by_release(cluster: &mut Cluster) -> String {
     cluster.launch(1).program = Some(released());
     let ended = cluster.command(1).stderr(Stdio::piped()).output().expect("it starts");

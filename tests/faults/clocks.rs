@@ -1,6 +1,6 @@
 //! Wall clocks that jump, by libfaketime: an hour back, an hour ahead, and back to the right time.
 //!
-//! The monotonic clock stays as it is. What is an hour wrong is one replica of four; writes that it would stamp too far
+//! The monotonic clock stays as it is. One replica of four is an hour off; writes that it would stamp too far
 //! ahead, or that nobody could tell from older ones, must be refused rather than break a promise.
 
 use std::path::{Path, PathBuf};
@@ -13,15 +13,15 @@ use quorate_checker::history::NodeEventKind;
 use crate::cases::{Outcome, passed, skipped};
 use crate::folder::Folder;
 use crate::harness::Cluster;
+use crate::nemesis::{Nemesis, rounds, spec};
 use crate::settings::Settings;
-use crate::storm::{Storm, rounds, spec};
 use crate::tools::tool;
 
 const OFFSETS: &[&str] = &["-3600", AHEAD, "-2", "+2", RIGHT];
 const AHEAD: &str = "+3600";
 const RIGHT: &str = "+0";
 const PAUSE_MS: u64 = 800;
-/// What a coordinator counts when it refuses to stamp, because its clock is too far ahead of the others'.
+/// The counter of writes that a coordinator refuses because its clock is too far ahead of the others'.
 const REFUSED: &str = "clock_ahead_refused";
 
 /// One replica's clock is set to another offset now and then.
@@ -39,30 +39,30 @@ pub fn clocks_that_jump_an_hour_break_no_promise(settings: &Settings) -> Result<
         set(&clock, RIGHT)?;
         cluster.launch(k).environment = faked(&library, &clock);
         cluster.start_all();
-        let mut storm = Storm::begin("clocks", seed, settings, cluster)?;
-        let mut next = storm.chance.below(2) as usize;
+        let mut nemesis = Nemesis::begin("clocks", seed, settings, cluster)?;
+        let mut next = nemesis.chance.below(2) as usize;
         let mut moved = 0;
-        while moved < OFFSETS.len() || storm.rages() {
-            storm.pause(PAUSE_MS);
+        while moved < OFFSETS.len() || nemesis.rages() {
+            nemesis.pause(PAUSE_MS);
             set(&clock, OFFSETS[next])?;
-            storm.happened(k, NodeEventKind::ClockMoved);
+            nemesis.happened(k, NodeEventKind::ClockMoved);
             if OFFSETS[next] == AHEAD {
-                storm.cluster.await_that("a clock that is an hour ahead stamps nothing", || {
-                    storm.counted(REFUSED) > 0
+                nemesis.cluster.await_that("a clock that is an hour ahead stamps nothing", || {
+                    nemesis.counted(REFUSED) > 0
                 });
             }
             next = (next + 1) % OFFSETS.len();
             moved += 1;
         }
         set(&clock, RIGHT)?;
-        storm.happened(k, NodeEventKind::ClockMoved);
-        refused += storm.counted(REFUSED);
-        storm.end()
+        nemesis.happened(k, NodeEventKind::ClockMoved);
+        refused += nemesis.counted(REFUSED);
+        nemesis.end()
     })?;
     passed(format!("{judged}; {refused} writes refused by a clock too far ahead"))
 }
 
-/// The file is replaced as a whole: nobody ever reads half an offset.
+/// Replaced atomically, so that no process reads half an offset.
 fn set(clock: &Path, offset: &str) -> std::io::Result<()> {
     let new = clock.with_extension("new");
     std::fs::write(&new, format!("{offset}\n"))?;
@@ -85,11 +85,11 @@ fn probe() -> Result<PathBuf, String> {
     let folder = Folder::make().map_err(|error| error.to_string())?;
     let clock = folder.path().join("clock");
     set(&clock, OFFSETS[0]).map_err(|error| error.to_string())?;
-    let told = tool(Command::new("date").arg("+%s").envs(faked(&library, &clock)));
+    let faked_now = tool(Command::new("date").arg("+%s").envs(faked(&library, &clock)));
     folder.done().map_err(|error| error.to_string())?;
-    let told: u64 = told?.trim().parse().map_err(|error| format!("date: {error}"))?;
+    let faked_now: u64 = faked_now?.trim().parse().map_err(|error| format!("date: {error}"))?;
     let now = SystemTime::now().duration_since(UNIX_EPOCH).map_err(|error| error.to_string())?.as_secs();
-    match now.saturating_sub(told) {
+    match now.saturating_sub(faked_now) {
         3590..3700 => Ok(library),
         off => Err(format!("libfaketime moved a clock by {off} s instead of 3600")),
     }

@@ -1,4 +1,4 @@
-//! Disks that are full, that fail a sync, and whose power goes.
+//! Disks that are full, that fail a sync, and that lose power.
 //!
 //! What is expected of a replica whose log failed: it acknowledges nothing more and ends by itself, with exit code 12;
 //! the others serve; once the disk works again, a start repairs it. One whose disk is full goes on reading, refuses writes
@@ -18,8 +18,8 @@ use crate::cases::{Outcome, passed, skipped};
 use crate::disk::{Ext4, Mount, probe_power, probe_tmpfs};
 use crate::folder::Folder;
 use crate::harness::{Cluster, PATIENCE, Spec};
+use crate::nemesis::{Nemesis, rounds, spec};
 use crate::settings::Settings;
-use crate::storm::{Storm, rounds, spec};
 use crate::tools::{poll, tool};
 
 /// The replica whose disk fails.
@@ -30,7 +30,7 @@ const DISK_BYTES: u64 = 48 << 20;
 const FILLER_BYTES: usize = 200 << 10;
 /// So many keys that checkpoints stay small.
 const FILLERS: usize = 8;
-/// What a replica ends with whose log failed.
+/// The exit code of a replica whose log failed.
 const LOG_FAILED: Option<i32> = Some(12);
 const PAUSE_MS: u64 = 600;
 /// Values on all replicas together, of which none is on disk.
@@ -41,15 +41,15 @@ fn small_log() -> Spec {
     Spec { wal: "segment_bytes = \"3MiB\"\nwal_bytes_max = \"6MiB\"\n", ..spec() }
 }
 
-/// Replicas that go on writing the files that they have. One whose header was lost is no loss that goes unnoticed: the
-/// replica refuses to start, and says which file is damaged.
+/// Replicas keep writing their current files. A lost header would be detected: the replica refuses to start and names the
+/// damaged file.
 fn no_new_files() -> Spec {
     let more = "[liveness]\nping_every = \"100ms\"\nsilent_after = \"1s\"\n\n\
                 [checkpoint]\ncheckpoint_interval = \"1h\"\n";
     Spec { hinted_handoff: false, more, ..spec() }
 }
 
-/// Until the last byte; then there is room again.
+/// The disk is filled completely; then space is freed.
 pub fn a_replica_whose_disk_is_full_reads_and_starts_and_writes_when_there_is_room(
     settings: &Settings,
 ) -> Result<Outcome, Failed> {
@@ -63,21 +63,21 @@ pub fn a_replica_whose_disk_is_full_reads_and_starts_and_writes_when_there_is_ro
         let mount = Mount::tmpfs(&disk, DISK_BYTES)?;
         cluster.launch(K).arguments = vec!["--data-dir".into(), disk.join("data").into()];
         cluster.start_all();
-        let mut storm = Storm::begin("full", seed, settings, cluster)?;
-        while storm.rages() {
-            storm.pause(PAUSE_MS);
+        let mut nemesis = Nemesis::begin("full", seed, settings, cluster)?;
+        while nemesis.rages() {
+            nemesis.pause(PAUSE_MS);
             fill(&disk.join("ballast"))?;
-            storm.count("disk full");
-            write_until(&mut storm, "n2 finds its disk full", |cluster| says_full(cluster))?;
-            others_serve(&storm);
-            if storm.chance.one_in(2) {
-                storm.kill(K);
-                storm.start(K);
+            nemesis.count("disk full");
+            write_until(&mut nemesis, "n2 finds its disk full", |cluster| says_full(cluster))?;
+            others_serve(&nemesis);
+            if nemesis.chance.one_in(2) {
+                nemesis.kill(K);
+                nemesis.start(K);
             }
             std::fs::remove_file(disk.join("ballast"))?;
-            storm.cluster.await_that("n2 finds room", || !says_full(&storm.cluster));
+            nemesis.cluster.await_that("n2 finds room", || !says_full(&nemesis.cluster));
         }
-        let judged = storm.end()?;
+        let judged = nemesis.end()?;
         drop(mount);
         folder.done()?;
         Ok(judged)
@@ -104,18 +104,18 @@ pub fn a_failed_sync_stops_one_replica_and_a_restart_brings_it_back(
         return skipped(why);
     }
     let judged = rounds(settings, |seed| {
-        let mut storm = Storm::begin("eio", seed, settings, Cluster::start(&spec()))?;
-        while storm.rages() {
-            storm.pause(PAUSE_MS);
-            let pid = storm.cluster.pid(K).ok_or("n2 does not run")?;
+        let mut nemesis = Nemesis::begin("eio", seed, settings, Cluster::start(&spec()))?;
+        while nemesis.rages() {
+            nemesis.pause(PAUSE_MS);
+            let pid = nemesis.cluster.pid(K).ok_or("n2 does not run")?;
             let strace = Strace::attach(pid, "error=EIO")?;
-            storm.count("sync fails");
-            write_until_it_ends(&mut storm)?;
-            others_serve(&storm);
+            nemesis.count("sync fails");
+            write_until_it_ends(&mut nemesis)?;
+            others_serve(&nemesis);
             drop(strace);
-            storm.start(K);
+            nemesis.start(K);
         }
-        storm.end()
+        nemesis.end()
     })?;
     passed(judged.to_string())
 }
@@ -125,14 +125,14 @@ fn says_full(cluster: &Cluster) -> bool {
     why.is_some_and(|why| why.contains("is full: writes are refused"))
 }
 
-fn write_until_it_ends(storm: &mut Storm) -> Result<(), Failed> {
+fn write_until_it_ends(nemesis: &mut Nemesis) -> Result<(), Failed> {
     let mut ended = None;
-    write_until(storm, "n2 ends, for its disk fails", |cluster| {
+    write_until(nemesis, "n2 ends, for its disk fails", |cluster| {
         ended = cluster.ended(K);
         ended.is_some()
     })?;
-    storm.happened(K, NodeEventKind::DiskFailed);
-    storm.happened(K, NodeEventKind::Crash);
+    nemesis.happened(K, NodeEventKind::DiskFailed);
+    nemesis.happened(K, NodeEventKind::Crash);
     match ended {
         Some(status) if status.code() == LOG_FAILED => Ok(()),
         other => Err(format!("n2 ended with {other:?} instead of {LOG_FAILED:?}").into()),
@@ -141,31 +141,31 @@ fn write_until_it_ends(storm: &mut Storm) -> Result<(), Failed> {
 
 /// The load may be too slow to fill a segment: large values beside it, which are not in the history.
 fn write_until(
-    storm: &mut Storm,
+    nemesis: &mut Nemesis,
     what: &str,
     mut holds: impl FnMut(&mut Cluster) -> bool,
 ) -> Result<(), Failed> {
     let (filler, deadline) = ("x".repeat(FILLER_BYTES), Instant::now() + PATIENCE);
     for number in 0.. {
-        if holds(&mut storm.cluster) {
+        if holds(&mut nemesis.cluster) {
             return Ok(());
         }
         if Instant::now() > deadline {
             break;
         }
-        // Whether it is written matters to nobody.
-        let _ = storm.cluster.put(1, &format!("filler-{}", number % FILLERS), &filler, Level::Two);
+        // Its outcome does not matter.
+        let _ = nemesis.cluster.put(1, &format!("filler-{}", number % FILLERS), &filler, Level::Two);
     }
     Err(format!("not within {PATIENCE:?}: {what}").into())
 }
 
-fn others_serve(storm: &Storm) {
-    storm.cluster.await_that("the others serve", || {
-        (0..8).all(|number| storm.cluster.put(1, &format!("served-{number}"), "v", Level::Two).is_ok())
+fn others_serve(nemesis: &Nemesis) {
+    nemesis.cluster.await_that("the others serve", || {
+        (0..8).all(|number| nemesis.cluster.put(1, &format!("served-{number}"), "v", Level::Two).is_ok())
     });
 }
 
-/// A running process, to each sync of which `what` happens from now on instead; dropped, they work again.
+/// Replaces each sync of a running process by `what`, until it is dropped.
 struct Strace(Child);
 
 impl Strace {
@@ -190,7 +190,7 @@ impl Strace {
 
 impl Drop for Strace {
     fn drop(&mut self) {
-        // Told to end, it lets go of the process first.
+        // On this signal it detaches from the process first.
         let _ = tool(Command::new("kill").args(["-TERM", &self.0.id().to_string()]));
         if !poll(|| self.0.try_wait().is_ok_and(|status| status.is_some())) {
             let _ = self.0.kill().and_then(|()| self.0.wait());
@@ -217,7 +217,7 @@ fn probe_strace() -> Result<(), String> {
     attached.map_err(|why| why.message().unwrap_or("strace").to_owned())
 }
 
-/// What was not synced is gone; the process goes with the power, or some time after its disk.
+/// Unsynced data is lost; the process ends at the power cut, or some time after it.
 pub fn acknowledged_writes_survive_a_power_cut_of_one_replica(
     settings: &Settings,
 ) -> Result<Outcome, Failed> {
@@ -239,12 +239,12 @@ fn power_cuts(case: &str, settings: &Settings, whose: &[usize]) -> Result<Outcom
         let (mut cluster, mut disks) = (Cluster::prepare(&spec()), Disks::make(whose)?);
         disks.lend(&mut cluster);
         cluster.start_all();
-        let mut storm = Storm::begin(case, seed, settings, cluster)?;
-        while storm.rages() {
-            storm.pause(2 * PAUSE_MS);
-            disks.cut_and_return(&mut storm)?;
+        let mut nemesis = Nemesis::begin(case, seed, settings, cluster)?;
+        while nemesis.rages() {
+            nemesis.pause(2 * PAUSE_MS);
+            disks.cut_and_return(&mut nemesis)?;
         }
-        let judged = storm.end()?;
+        let judged = nemesis.end()?;
         disks.release()?;
         Ok(judged)
     })?;
@@ -252,25 +252,23 @@ fn power_cuts(case: &str, settings: &Settings, whose: &[usize]) -> Result<Outcom
 }
 
 /// These cases would notice replicas that acknowledge before the sync: here the kernel pretends that it synced.
-pub fn replicas_that_do_not_sync_are_convicted_when_the_power_goes(
-    settings: &Settings,
-) -> Result<Outcome, Failed> {
+pub fn replicas_that_do_not_sync_are_detected_by_a_power_cut(settings: &Settings) -> Result<Outcome, Failed> {
     if let Err(why) = probe_strace().and_then(|()| probe_power()) {
         return skipped(why);
     }
     let (mut cluster, mut disks) = (Cluster::prepare(&no_new_files()), Disks::make(&[1, 2, 3, 4])?);
     disks.lend(&mut cluster);
     cluster.start_all();
-    let mut storm = Storm::begin("no-sync", settings.seed, settings, cluster)?;
-    let pids = (1..=storm.cluster.nodes()).filter_map(|k| storm.cluster.pid(k));
+    let mut nemesis = Nemesis::begin("no-sync", settings.seed, settings, cluster)?;
+    let pids = (1..=nemesis.cluster.nodes()).filter_map(|k| nemesis.cluster.pid(k));
     let lies = pids.map(|pid| Strace::attach(pid, "retval=0")).collect::<Result<Vec<_>, _>>()?;
-    let before = storm.keys();
-    storm.cluster.await_that("there is something to lose", || storm.keys() > before + SOMETHING);
-    disks.cut_and_return(&mut storm)?;
+    let before = nemesis.keys();
+    nemesis.cluster.await_that("there is something to lose", || nemesis.keys() > before + SOMETHING);
+    disks.cut_and_return(&mut nemesis)?;
     drop(lies);
-    let convicted = storm.end_convicted()?;
+    let violation = nemesis.end_with_violation()?;
     disks.release()?;
-    passed(convicted)
+    passed(violation)
 }
 
 /// Disks of replicas, whose power can be cut.
@@ -298,23 +296,23 @@ impl Disks {
         }
     }
 
-    fn cut_and_return(&mut self, storm: &mut Storm) -> Result<(), Failed> {
-        let first = storm.chance.below(self.each.len() as u64) as usize;
+    fn cut_and_return(&mut self, nemesis: &mut Nemesis) -> Result<(), Failed> {
+        let first = nemesis.chance.below(self.each.len() as u64) as usize;
         self.each.rotate_left(first);
         for (_, disk) in &self.each {
             disk.cut_power()?;
         }
-        if storm.chance.one_in(2) {
-            // Nothing that they say in this time can be true of the disk.
-            storm.pause(PAUSE_MS);
+        if nemesis.chance.one_in(2) {
+            // Nothing that they acknowledge in this time can be on disk.
+            nemesis.pause(PAUSE_MS);
         }
         for (k, _) in &self.each {
-            storm.cluster.kill(*k);
-            storm.happened(*k, NodeEventKind::PowerCut);
+            nemesis.cluster.kill(*k);
+            nemesis.happened(*k, NodeEventKind::PowerCut);
         }
         for (k, disk) in &mut self.each {
             disk.power_on()?;
-            storm.start(*k);
+            nemesis.start(*k);
         }
         Ok(())
     }

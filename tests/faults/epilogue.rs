@@ -1,7 +1,7 @@
-//! The end of a history: every key read at ALL once all is healed, and every copy looked at.
+//! The end of a history: after all faults, every key is read at ALL and every copy is recorded.
 //!
-//! The reads show what was lost; they repair, too, so that afterwards all copies must be equal: until they are, they are
-//! looked at again, with a limit. Then they are written down as the replicas' last word.
+//! The reads show lost writes. They also repair, so all copies must become equal: they are polled until they are, with a
+//! timeout, and then recorded as final.
 
 use std::collections::BTreeSet;
 use std::fs::OpenOptions;
@@ -22,7 +22,7 @@ use tokio::task::JoinSet;
 
 use crate::harness::{Cluster, PATIENCE};
 
-/// Keys that are looked at at one time.
+/// Keys that are read concurrently.
 const AT_ONCE: usize = 16;
 /// The number of the client that reads.
 const READER: u64 = u64::MAX;
@@ -45,7 +45,7 @@ pub fn append(cluster: &Cluster, file: &Path) -> Result<(), Failed> {
     Ok(())
 }
 
-/// What is appended, in the order of time.
+/// The appended events, in the order of time.
 struct Lines {
     events: Vec<Event>,
     began: Instant,
@@ -108,7 +108,7 @@ async fn look_at_all(client: &Client, history: &History, lines: &Shared) -> Resu
         looks.spawn(async move {
             let read = read_at_all(&client, &key, &lines).await?;
             let explained = equal_copies(&client, &key).await?;
-            // What has expired may be there with its value, without it, or no more.
+            // An expired record may have its value, have none, or be purged.
             if !expires {
                 note_copies(&lines, &key, &read, &explained)?;
             }
@@ -178,7 +178,7 @@ fn failed(error: &ClientError) -> Outcome {
     }
 }
 
-/// Looks until all copies are the same one.
+/// Polls until all copies are equal.
 async fn equal_copies(client: &Client, key: &Key) -> Result<Explanation, String> {
     let began = Instant::now();
     loop {
@@ -204,7 +204,7 @@ fn all_equal(explained: &Explanation) -> bool {
     copies.iter().all(|view| known(&view.copy)) && copies.windows(2).all(|two| two[0].copy == two[1].copy)
 }
 
-/// Writes down what each replica has; `read` is the value that goes with the version.
+/// Records each replica's copy; `read` is the value of that version.
 fn note_copies(lines: &Shared, key: &Key, read: &Read, explained: &Explanation) -> Result<(), String> {
     let seen = match read {
         Read::Found(record) => Some(record.version),
@@ -227,7 +227,7 @@ fn note_copies(lines: &Shared, key: &Key, read: &Read, explained: &Explanation) 
             (CopyView::Present { version, .. }, _) if Some(*version) < seen => {
                 return Err(format!("{key} was read as {seen:?}, and later {} has {version}", view.node));
             }
-            // Something newer than was read: the hint or the request of a write that nobody was told of.
+            // Newer than what was read: a hint or a late request of an unanswered write.
             _ => continue,
         };
         let (at_ns, key) = (lines.now(), key.clone());

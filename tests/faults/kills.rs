@@ -8,13 +8,12 @@ use quorate_checker::history::NodeEventKind;
 
 use crate::cases::{Outcome, passed};
 use crate::harness::Cluster;
+use crate::nemesis::{Nemesis, rounds, spec};
 use crate::settings::Settings;
-use crate::storm::{Storm, rounds, spec};
 
 /// The longest time between two faults, and for which a replica stays dead, milliseconds.
 const PAUSE_MS: u64 = 400;
-/// The longest time for which a replica stands still: longer than it takes the others to call it dead, and than
-/// clients wait.
+/// The longest pause of a replica: longer than failure detection and than the clients' timeout.
 const FROZEN_MS: u64 = 2_500;
 
 /// One is killed, stays dead for a while, comes back; then the next.
@@ -22,15 +21,15 @@ pub fn acknowledged_writes_survive_sigkill_of_one_replica_after_the_other(
     settings: &Settings,
 ) -> Result<Outcome, Failed> {
     let judged = rounds(settings, |seed| {
-        let mut storm = Storm::begin("kills", seed, settings, Cluster::start(&spec()))?;
-        while storm.rages() {
-            storm.pause(PAUSE_MS);
-            let k = storm.anyone();
-            storm.kill(k);
-            storm.pause(PAUSE_MS);
-            storm.start(k);
+        let mut nemesis = Nemesis::begin("kills", seed, settings, Cluster::start(&spec()))?;
+        while nemesis.rages() {
+            nemesis.pause(PAUSE_MS);
+            let k = nemesis.anyone();
+            nemesis.kill(k);
+            nemesis.pause(PAUSE_MS);
+            nemesis.start(k);
         }
-        storm.end()
+        nemesis.end()
     })?;
     passed(judged.to_string())
 }
@@ -40,38 +39,38 @@ pub fn acknowledged_writes_survive_sigkill_of_all_replicas_at_once(
     settings: &Settings,
 ) -> Result<Outcome, Failed> {
     let judged = rounds(settings, |seed| {
-        let mut storm = Storm::begin("kills-all", seed, settings, Cluster::start(&spec()))?;
-        while storm.rages() {
-            storm.pause(2 * PAUSE_MS);
-            storm.cluster.kill_all();
-            for k in 1..=storm.cluster.nodes() {
-                storm.happened(k, NodeEventKind::Crash);
+        let mut nemesis = Nemesis::begin("kills-all", seed, settings, Cluster::start(&spec()))?;
+        while nemesis.rages() {
+            nemesis.pause(2 * PAUSE_MS);
+            nemesis.cluster.kill_all();
+            for k in 1..=nemesis.cluster.nodes() {
+                nemesis.happened(k, NodeEventKind::Crash);
             }
-            for k in 1..=storm.cluster.nodes() {
-                storm.start(k);
+            for k in 1..=nemesis.cluster.nodes() {
+                nemesis.start(k);
             }
         }
-        storm.end()
+        nemesis.end()
     })?;
     passed(judged.to_string())
 }
 
-/// It stands still with writes under way, and finishes them when the others have long gone on without it.
+/// It is paused with writes in flight, and finishes them long after the others have marked it down.
 pub fn a_coordinator_frozen_in_the_middle_of_its_writes_breaks_no_promise(
     settings: &Settings,
 ) -> Result<Outcome, Failed> {
     let judged = rounds(settings, |seed| {
-        let mut storm = Storm::begin("frozen", seed, settings, Cluster::start(&spec()))?;
-        while storm.rages() {
-            storm.pause(PAUSE_MS);
-            let k = storm.anyone();
-            storm.cluster.signal(k, "STOP");
-            storm.happened(k, NodeEventKind::Pause);
-            storm.pause(FROZEN_MS);
-            storm.cluster.signal(k, "CONT");
-            storm.happened(k, NodeEventKind::Resume);
+        let mut nemesis = Nemesis::begin("frozen", seed, settings, Cluster::start(&spec()))?;
+        while nemesis.rages() {
+            nemesis.pause(PAUSE_MS);
+            let k = nemesis.anyone();
+            nemesis.cluster.signal(k, "STOP");
+            nemesis.happened(k, NodeEventKind::Pause);
+            nemesis.pause(FROZEN_MS);
+            nemesis.cluster.signal(k, "CONT");
+            nemesis.happened(k, NodeEventKind::Resume);
         }
-        storm.end()
+        nemesis.end()
     })?;
     passed(judged.to_string())
 }

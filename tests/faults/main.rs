@@ -1,6 +1,6 @@
-//! Real `replica` processes under load with faults, and the same judge as in the simulator.
+//! Real `replica` processes under load with faults, and the same checker as in the simulator.
 //!
-//! Each case starts a cluster, lets `kvctl bench` record what it asks and is answered, plants its faults meanwhile,
+//! Each case starts a cluster, lets `kvctl bench` record what it asks and is answered, injects its faults meanwhile,
 //! heals everything, reads every key at ALL, looks at every copy, and hands the history to `quorate_checker`. What a
 //! machine does not allow (namespaces, nft, strace, mounts, loop devices, libfaketime) is tried first; a case that cannot
 //! run is *ignored*, with the reason, and never counts as passed. The last line says how many did what.
@@ -11,7 +11,7 @@
 //! ```text
 //! cargo test --test faults                                      # small: every technique once, some seconds each
 //! FAULTS_SECONDS=60 FAULTS_ROUNDS=10 cargo test --release --test faults
-//! FAULTS_SEED=7 cargo test --test faults kills::                # what is drawn is drawn from the seed
+//! FAULTS_SEED=7 cargo test --test faults kills::                # random choices follow the seed
 //! ```
 
 // clippy's `allow-unwrap-in-tests` does not cover the plain functions of a test crate.
@@ -21,11 +21,11 @@ mod clocks;
 mod disks;
 mod epilogue;
 mod kills;
+mod nemesis;
 mod network;
 mod proxied;
 mod proxy;
 mod settings;
-mod storm;
 mod verdict;
 
 #[allow(dead_code, reason = "shared: not every test uses all of it")]
@@ -65,11 +65,11 @@ const CASES: &[(&str, Case<Settings>)] = cases![
     disks::a_failed_sync_stops_one_replica_and_a_restart_brings_it_back,
     disks::acknowledged_writes_survive_a_power_cut_of_one_replica,
     disks::acknowledged_writes_survive_a_power_cut_of_all_replicas,
-    disks::replicas_that_do_not_sync_are_convicted_when_the_power_goes,
+    disks::replicas_that_do_not_sync_are_detected_by_a_power_cut,
     clocks::clocks_that_jump_an_hour_break_no_promise,
 ];
 
-/// Networks of its own, and the end of every process with this one; where that is not to be had, mounts alone.
+/// Network and PID namespaces, so that all processes end with this one; if not permitted, only a mount namespace.
 const WISHES: &[Wish] = &[
     Wish {
         flags: &[

@@ -11,17 +11,17 @@ use libtest_mimic::Failed;
 use crate::cases::{Outcome, passed, skipped};
 use crate::harness::{Cluster, Spec};
 use crate::namespace;
+use crate::nemesis::{Nemesis, rounds, spec};
 use crate::settings::Settings;
-use crate::storm::{Storm, rounds, spec};
 use crate::tools::{poll, tool};
 
 const PAUSE_MS: u64 = 300;
-/// The longest time for which something is cut: longer than a replica takes to call another dead.
+/// The longest cut: longer than failure detection.
 const CUT_MS: u64 = 2_200;
 /// The number of the bridge in its subnet, far from those of replicas.
 const HUB: usize = 254;
 
-/// One direction between two replicas, groups that don't hear each other, or nobody hears anybody, for a while.
+/// Cuts one direction between two replicas, the links between two groups, or all links, for a while.
 pub fn one_way_cuts_and_partitions_break_no_promise(settings: &Settings) -> Result<Outcome, Failed> {
     if let Err(why) = probe() {
         return skipped(why);
@@ -33,53 +33,53 @@ pub fn one_way_cuts_and_partitions_break_no_promise(settings: &Settings) -> Resu
             cluster.launch(k).before = nets.enter(k).into_iter().map(Into::into).collect();
         }
         cluster.start_all();
-        let mut storm = Storm::begin("network", seed, settings, cluster)?;
-        let first = storm.chance.below(CUTS.len() as u64) as usize;
+        let mut nemesis = Nemesis::begin("network", seed, settings, cluster)?;
+        let first = nemesis.chance.below(CUTS.len() as u64) as usize;
         for (planted, cut) in CUTS.iter().cycle().skip(first).enumerate() {
-            if planted >= CUTS.len() && !storm.rages() {
+            if planted >= CUTS.len() && !nemesis.rages() {
                 break;
             }
-            storm.pause(PAUSE_MS);
-            cut(&mut storm, &nets)?;
-            storm.pause(CUT_MS);
+            nemesis.pause(PAUSE_MS);
+            cut(&mut nemesis, &nets)?;
+            nemesis.pause(CUT_MS);
             nets.heal()?;
         }
-        storm.end()
+        nemesis.end()
     })?;
     passed(judged.to_string())
 }
 
-type Cut = fn(&mut Storm, &Nets) -> Result<(), Failed>;
+type Cut = fn(&mut Nemesis, &Nets) -> Result<(), Failed>;
 
 const CUTS: &[Cut] = &[one_way, one_off, two_against_two, each_by_itself];
 
-fn one_way(storm: &mut Storm, nets: &Nets) -> Result<(), Failed> {
-    let (k, nodes) = (storm.anyone(), storm.cluster.nodes());
-    let to = 1 + (k + storm.chance.below(nodes as u64 - 1) as usize) % nodes;
-    storm.count("one way cut");
+fn one_way(nemesis: &mut Nemesis, nets: &Nets) -> Result<(), Failed> {
+    let (k, nodes) = (nemesis.anyone(), nemesis.cluster.nodes());
+    let to = 1 + (k + nemesis.chance.below(nodes as u64 - 1) as usize) % nodes;
+    nemesis.count("one way cut");
     nets.drop_from(to, k)
 }
 
-fn one_off(storm: &mut Storm, nets: &Nets) -> Result<(), Failed> {
-    let k = storm.anyone();
-    storm.count("one replica cut off");
-    part(storm, nets, &[k])
+fn one_off(nemesis: &mut Nemesis, nets: &Nets) -> Result<(), Failed> {
+    let k = nemesis.anyone();
+    nemesis.count("one replica cut off");
+    part(nemesis, nets, &[k])
 }
 
-fn two_against_two(storm: &mut Storm, nets: &Nets) -> Result<(), Failed> {
-    let k = storm.anyone();
-    storm.count("two against two");
-    part(storm, nets, &[k, 1 + k % storm.cluster.nodes()])
+fn two_against_two(nemesis: &mut Nemesis, nets: &Nets) -> Result<(), Failed> {
+    let k = nemesis.anyone();
+    nemesis.count("two against two");
+    part(nemesis, nets, &[k, 1 + k % nemesis.cluster.nodes()])
 }
 
-fn each_by_itself(storm: &mut Storm, nets: &Nets) -> Result<(), Failed> {
-    storm.count("each by itself");
-    (1..=storm.cluster.nodes()).try_for_each(|k| part(storm, nets, &[k]))
+fn each_by_itself(nemesis: &mut Nemesis, nets: &Nets) -> Result<(), Failed> {
+    nemesis.count("each by itself");
+    (1..=nemesis.cluster.nodes()).try_for_each(|k| part(nemesis, nets, &[k]))
 }
 
-/// These and the others don't hear each other.
-fn part(storm: &Storm, nets: &Nets, these: &[usize]) -> Result<(), Failed> {
-    for other in (1..=storm.cluster.nodes()).filter(|other| !these.contains(other)) {
+/// Partitions these replicas from the others.
+fn part(nemesis: &Nemesis, nets: &Nets, these: &[usize]) -> Result<(), Failed> {
+    for other in (1..=nemesis.cluster.nodes()).filter(|other| !these.contains(other)) {
         for one in these {
             nets.drop_from(other, *one)?;
             nets.drop_from(*one, other)?;
@@ -95,7 +95,7 @@ fn probe() -> Result<(), String> {
     let nets = Nets::make(2)?;
     let reached = |nets: &Nets| {
         let to = format!("/dev/tcp/{}.2/9", nets.subnet);
-        // Nobody listens: refused at once if a packet comes through, and silence if none does.
+        // No listener: refused at once if a packet arrives, a timeout if none does.
         let said = tool(Command::new("timeout").args(["0.5", "bash", "-c", &format!("exec 3<>{to}")]));
         said.is_err_and(|why| why.contains("refused"))
     };
@@ -155,7 +155,7 @@ impl Nets {
         self.within(k, &["nft", "add", "chain", "ip", "cuts", "in", chain])
     }
 
-    /// What to put before a command that shall run in the network of replica `k`.
+    /// The prefix of a command that runs in the network of replica `k`.
     fn enter(&self, k: usize) -> Vec<String> {
         vec!["nsenter".to_owned(), format!("--net=/proc/{}/ns/net", self.holders[k - 1].id())]
     }
@@ -165,13 +165,13 @@ impl Nets {
         tool(Command::new(&enter[0]).args(&enter[1..]).args(command)).map(drop)
     }
 
-    /// Replica `k` hears no more from `from`.
+    /// Drops packets from `from` to replica `k`.
     fn drop_from(&self, k: usize, from: usize) -> Result<(), Failed> {
         let from = format!("{}.{from}", self.subnet);
         Ok(self.within(k, &["nft", "add", "rule", "ip", "cuts", "in", "ip", "saddr", &from, "drop"])?)
     }
 
-    /// All hear each other again.
+    /// Heals all cuts.
     fn heal(&self) -> Result<(), Failed> {
         for k in 1..=self.holders.len() {
             self.within(k, &["nft", "flush", "chain", "ip", "cuts", "in"])?;

@@ -18,56 +18,56 @@ use tokio::sync::{Notify, mpsc, watch};
 use tokio::task::JoinSet;
 use tokio::time::Instant;
 
-/// Bytes that are taken at one time.
+/// Bytes per read.
 const PIECE_BYTES: usize = 4096;
-/// Pieces on their way in one direction of a connection; then it takes no more.
+/// Chunks in flight in one direction of a connection; above, it stops reading.
 const PIECES_MAX: usize = 256;
 
-/// What befalls bytes and connections; all calm at first.
+/// Fault settings and counters; no faults at first.
 #[derive(Default)]
-pub struct Weather {
+pub struct Conditions {
     /// The longest delay of a piece, milliseconds.
     pub delay_ms_max: AtomicU64,
     /// One piece in so many has a bit flipped; 0: none.
     pub flip_one_in: AtomicU64,
     /// Bits that were flipped.
     pub flipped: AtomicU64,
-    /// Connections that were taken.
+    /// Accepted connections.
     pub connections: AtomicU64,
 }
 
 /// See the module's head.
 pub struct Proxy {
-    pub weather: Arc<Weather>,
-    /// Its changes end all connections that there are.
+    pub conditions: Arc<Conditions>,
+    /// A change closes all connections.
     cuts: watch::Sender<u64>,
     stop: Arc<Notify>,
     thread: Option<JoinHandle<()>>,
 }
 
 impl Proxy {
-    /// Listens on the first address of each way and dials the second for each connection.
+    /// Listens on the first address of each pair and dials the second for each connection.
     pub fn start(ways: &[(String, String)], seed: u64) -> std::io::Result<Proxy> {
         let (cuts, cut) = watch::channel(0);
-        let (weather, stop) = (Arc::new(Weather::default()), Arc::new(Notify::new()));
+        let (conditions, stop) = (Arc::new(Conditions::default()), Arc::new(Notify::new()));
         let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build()?;
         let mut listeners = Vec::new();
         for (from, to) in ways {
             let to: SocketAddr = to.parse().map_err(std::io::Error::other)?;
             listeners.push((runtime.block_on(TcpListener::bind(from))?, to));
         }
-        let carrier = Carrier { weather: Arc::clone(&weather), cut, seed };
+        let carrier = Carrier { conditions: Arc::clone(&conditions), cut, seed };
         let stopped = Arc::clone(&stop);
         let thread = std::thread::spawn(move || {
             runtime.block_on(async {
-                let mut doors = JoinSet::new();
+                let mut accepting = JoinSet::new();
                 for (listener, to) in listeners {
-                    doors.spawn(carrier.clone().serve(listener, to));
+                    accepting.spawn(carrier.clone().serve(listener, to));
                 }
                 stopped.notified().await;
             });
         });
-        Ok(Proxy { weather, cuts, stop, thread: Some(thread) })
+        Ok(Proxy { conditions, cuts, stop, thread: Some(thread) })
     }
 
     /// Ends all connections; new ones may be made at once.
@@ -75,10 +75,10 @@ impl Proxy {
         self.cuts.send_modify(|cuts| *cuts += 1);
     }
 
-    /// From now on nothing befalls anyone.
+    /// Ends all faults.
     pub fn calm(&self) {
-        self.weather.delay_ms_max.store(0, Ordering::Relaxed);
-        self.weather.flip_one_in.store(0, Ordering::Relaxed);
+        self.conditions.delay_ms_max.store(0, Ordering::Relaxed);
+        self.conditions.flip_one_in.store(0, Ordering::Relaxed);
     }
 }
 
@@ -89,10 +89,10 @@ impl Drop for Proxy {
     }
 }
 
-/// What every connection needs.
+/// The state that all connections share.
 #[derive(Clone)]
 struct Carrier {
-    weather: Arc<Weather>,
+    conditions: Arc<Conditions>,
     cut: watch::Receiver<u64>,
     seed: u64,
 }
@@ -104,7 +104,7 @@ impl Carrier {
         loop {
             while connections.try_join_next().is_some() {}
             if let Ok((near, _)) = listener.accept().await {
-                let number = self.weather.connections.fetch_add(1, Ordering::Relaxed);
+                let number = self.conditions.connections.fetch_add(1, Ordering::Relaxed);
                 connections.spawn(self.clone().carry(near, to, number));
             }
         }
@@ -141,7 +141,7 @@ impl Carrier {
         let mut bytes = vec![0; PIECE_BYTES];
         while let Ok(count @ 1..) = from.read(&mut bytes).await {
             let mut piece = bytes[..count].to_vec();
-            let delay_ms = chance.below(self.weather.delay_ms_max.load(Ordering::Relaxed) + 1);
+            let delay_ms = chance.below(self.conditions.delay_ms_max.load(Ordering::Relaxed) + 1);
             // Never before the piece that came before.
             due = due.max(Instant::now() + Duration::from_millis(delay_ms));
             self.flip(&mut piece, &mut chance);
@@ -152,11 +152,11 @@ impl Carrier {
     }
 
     fn flip(&self, piece: &mut [u8], chance: &mut SplitMix) {
-        let one_in = self.weather.flip_one_in.load(Ordering::Relaxed);
+        let one_in = self.conditions.flip_one_in.load(Ordering::Relaxed);
         if one_in > 0 && chance.one_in(one_in) {
             let at = chance.below(piece.len() as u64) as usize;
             piece[at] ^= 1 << chance.below(8);
-            self.weather.flipped.fetch_add(1, Ordering::Relaxed);
+            self.conditions.flipped.fetch_add(1, Ordering::Relaxed);
         }
     }
 }

@@ -7,10 +7,10 @@ use std::time::Duration;
 /// See the module's head.
 #[derive(Clone, Copy, Debug)]
 pub struct Settings {
-    /// Of what is left to chance; what processes and networks make of it is not.
+    /// Seeds the random choices; the timing of processes and networks is not repeatable.
     pub seed: u64,
     /// For how long faults are planted in one round.
-    pub storm: Duration,
+    pub nemesis: Duration,
     /// How often each case is run, with the next seed each time.
     pub rounds: u64,
     /// Requests per second.
@@ -22,7 +22,7 @@ impl Settings {
     pub fn read() -> Result<Settings, String> {
         Ok(Settings {
             seed: number("FAULTS_SEED", 1)?,
-            storm: Duration::from_secs(number("FAULTS_SECONDS", 3)?),
+            nemesis: Duration::from_secs(number("FAULTS_SECONDS", 3)?),
             rounds: number("FAULTS_ROUNDS", 1)?,
             rate: number("FAULTS_RATE", 300)?,
         })
@@ -37,8 +37,8 @@ impl Settings {
 
 impl fmt::Display for Settings {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        let Settings { seed, storm, rounds, rate } = self;
-        let seconds = storm.as_secs();
+        let Settings { seed, nemesis, rounds, rate } = self;
+        let seconds = nemesis.as_secs();
         write!(f, "FAULTS_SEED={seed} FAULTS_SECONDS={seconds} FAULTS_ROUNDS={rounds} FAULTS_RATE={rate}")
     }
 }

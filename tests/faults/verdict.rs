@@ -1,4 +1,4 @@
-//! What is said of a round: the checker's verdict, and in a line what it was a verdict on.
+//! The result of a round: the checker's verdict, and a one-line summary of the history.
 
 use std::collections::BTreeMap;
 use std::fmt;
@@ -27,7 +27,7 @@ const MUST_HOLD: &[Invariant] = &[
 /// Acknowledged writes without which a round proves nothing, however slow the machine.
 const ACKNOWLEDGED_MIN: u64 = 20;
 
-/// A round that is fine.
+/// A round that passed.
 pub struct Judged {
     figures: Statistics,
     faults: BTreeMap<&'static str, u64>,
@@ -35,12 +35,12 @@ pub struct Judged {
     rounds: u64,
 }
 
-/// Judges the history in `file`, during which `faults` were planted.
+/// Checks the history in `file`, during which `faults` were injected.
 pub fn judge(file: &Path, faults: &BTreeMap<&'static str, u64>) -> Result<Judged, Failed> {
     let history = read(BufReader::new(File::open(file)?), Limits::default())?;
     let report = check(&history);
     if report.ruling() == Ruling::Violated {
-        return Err(convicted(&report, &history).into());
+        return Err(violations_text(&report, &history).into());
     }
     let unseen: Vec<&str> = rulings(&report, Ruling::NotJudged)
         .filter(|invariant| MUST_HOLD.contains(invariant))
@@ -58,26 +58,26 @@ pub fn judge(file: &Path, faults: &BTreeMap<&'static str, u64>) -> Result<Judged
     Ok(Judged { figures: report.statistics, faults: faults.clone(), undecided, rounds: 1 })
 }
 
-/// The same history, but for one acknowledged write that its last read does not show, must be convicted: a judge that
-/// would not see it here could not have seen a real one.
+/// The same history must fail if the last read misses one acknowledged write: otherwise the checker could not have found a
+/// real loss either.
 fn must_convict(file: &Path) -> Result<(), Failed> {
     let planted = without_one_write(&std::fs::read_to_string(file)?)?;
     convicted_of_loss(planted.as_bytes()).map(drop)
 }
 
-/// What the history in `file` is convicted of, which must be the loss of an acknowledged write.
-pub fn convict(file: &Path) -> Result<String, Failed> {
+/// The violation in the history in `file`, which must be the loss of an acknowledged write.
+pub fn expect_lost_write(file: &Path) -> Result<String, Failed> {
     convicted_of_loss(BufReader::new(File::open(file)?))
 }
 
 fn convicted_of_loss(history: impl BufRead) -> Result<String, Failed> {
     let report = check(&read(history, Limits::default())?);
     let durability = report.verdicts.iter().find(|verdict| verdict.invariant == Invariant::Durability);
-    let told = durability.filter(|verdict| verdict.ruling == Ruling::Violated).map(|verdict| {
+    let described = durability.filter(|verdict| verdict.ruling == Ruling::Violated).map(|verdict| {
         let first = verdict.violations.first().map_or("", |violation| &violation.what);
         format!("acknowledged writes of {} keys are lost; the first: {first}", verdict.violated)
     });
-    told.ok_or_else(|| "not convicted of losing what was acknowledged".into())
+    described.ok_or_else(|| "no loss of an acknowledged write was detected".into())
 }
 
 /// The lines of a history, with the last answer that shows an acknowledged write changed to *not found*.
@@ -97,13 +97,13 @@ fn rulings(report: &Report, ruling: Ruling) -> impl Iterator<Item = Invariant> +
     report.verdicts.iter().filter(move |verdict| verdict.ruling == ruling).map(|verdict| verdict.invariant)
 }
 
-/// What is violated; the table of each key is `kvctl check`'s, from the history that is kept.
-fn convicted(report: &Report, history: &History) -> String {
-    let told = report.violations().map(|(verdict, violation)| {
+/// The violations. `kvctl check` prints the table of each key from the saved history.
+fn violations_text(report: &Report, history: &History) -> String {
+    let described = report.violations().map(|(verdict, violation)| {
         let key = violation.key.map(|key| history.keys()[key as usize].key.to_string()).unwrap_or_default();
         format!("\n- {} ({key}): {}", verdict.invariant.name(), violation.what)
     });
-    format!("VIOLATED{}", told.collect::<String>())
+    format!("VIOLATED{}", described.collect::<String>())
 }
 
 impl Judged {

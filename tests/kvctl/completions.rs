@@ -1,4 +1,4 @@
-//! What shells complete, and readers that go away.
+//! Shell completion, and closed pipes.
 
 use std::io::Read as _;
 use std::path::Path;

@@ -2,10 +2,10 @@
 
 use crate::kvctl;
 
-/// The lines of the demo's output behind its greeting.
+/// The lines of the demo's output after its banner.
 fn answers(out: &str) -> Vec<&str> {
-    let greeting = out.lines().position(|line| line == "                help").unwrap();
-    out.lines().skip(greeting + 1).collect()
+    let banner_end = out.lines().position(|line| line == "                help").unwrap();
+    out.lines().skip(banner_end + 1).collect()
 }
 
 #[test]
@@ -21,11 +21,11 @@ fn lines_are_run_without_a_prompt_to_the_end_of_input_and_the_temporary_folder_g
     assert_eq!(answers[3], "");
     assert!(answers[4].starts_with("ok  "));
     assert_eq!(answers.len(), 5);
-    let told: Vec<&str> = ran.err.lines().collect();
-    assert_eq!(told[0], "kvctl: the value of key \"empty\" is empty (0 bytes)");
-    assert_eq!(told[1], "kvctl: key \"nope\" not found (2 of 3 replicas answered, none has it)");
-    assert!(told[2].starts_with("kvctl: key \"hello\" was deleted, version "), "{}", ran.err);
-    assert_eq!(told[3], "error: unrecognized subcommand 'bogus'");
+    let notes: Vec<&str> = ran.err.lines().collect();
+    assert_eq!(notes[0], "kvctl: the value of key \"empty\" is empty (0 bytes)");
+    assert_eq!(notes[1], "kvctl: key \"nope\" not found (2 of 3 replicas answered, none has it)");
+    assert!(notes[2].starts_with("kvctl: key \"hello\" was deleted, version "), "{}", ran.err);
+    assert_eq!(notes[3], "error: unrecognized subcommand 'bogus'");
     let left: Vec<_> = std::fs::read_dir(dir.path()).unwrap().collect();
     assert!(left.is_empty(), "{left:?}");
 }

@@ -1,4 +1,4 @@
-//! What needs no cluster, and what is said when there is none.
+//! Offline verbs, and errors without a cluster.
 
 use std::path::Path;
 
@@ -116,7 +116,7 @@ fn a_history_that_can_t_be_read_is_a_usage_error_that_names_the_line_and_nothing
     let missing = kvctl(dir.path(), &["check", "nope.jsonl"], "");
     assert!(missing.code == 2 && missing.err.contains("nope.jsonl: No such file"), "{}", missing.err);
 
-    // Nothing to judge is not fine.
+    // A history with nothing to check does not pass.
     let empty = kvctl(dir.path(), &["check", "-"], header);
     assert_eq!(empty.code, 14, "{}", empty.err);
     assert!(
@@ -136,7 +136,7 @@ fn a_history_that_can_t_be_read_is_a_usage_error_that_names_the_line_and_nothing
 }
 
 #[test]
-fn what_a_history_is_judged_by_can_be_given_on_the_command_line() {
+fn the_promises_of_a_history_can_be_given_on_the_command_line() {
     let dir = tempfile::tempdir().unwrap();
     let op = |id: u64, ask: &str, outcome: &str| {
         format!(

@@ -1,4 +1,4 @@
-//! `kvctl` at a terminal, with a person's hands.
+//! `kvctl` on a pseudo-terminal, with typed input.
 
 use std::fs::File;
 use std::io::{Read, Write};
@@ -11,14 +11,14 @@ use std::time::{Duration, Instant};
 use rustix::pty::{OpenptFlags, grantpt, openpt, ptsname, unlockpt};
 use rustix::termios::{LocalModes, Winsize, tcgetattr, tcsetwinsize};
 
-/// How long anything may take that is waited for.
+/// The timeout of every wait.
 const PATIENCE: Duration = Duration::from_mins(1);
 
 /// A terminal in which `kvctl` runs.
 pub struct Pty {
     typed: File,
     shown: mpsc::Receiver<Vec<u8>>,
-    /// What was shown and has not been waited for.
+    /// Output that no wait has consumed yet.
     text: String,
     terminal: File,
     child: Child,
@@ -35,7 +35,7 @@ impl Pty {
         let name = ptsname(&controller, Vec::new()).unwrap();
         let terminal = File::options().read(true).write(true).open(name.to_str().unwrap()).unwrap();
         let side = || Stdio::from(OwnedFd::from(terminal.try_clone().unwrap()));
-        // It makes the terminal the one that sends signals, as a window does.
+        // Makes it the controlling terminal, so that it sends signals.
         let mut command = Command::new("setsid");
         command.args(["--ctty", env!("CARGO_BIN_EXE_kvctl")]).args(args).current_dir(dir);
         for (name, _) in std::env::vars_os().filter(|(name, _)| name.to_string_lossy().starts_with("KV_")) {

@@ -26,7 +26,7 @@ fn every_scenario_is_listed_with_one_line_and_one_of_them_runs_and_ends_well() {
 }
 
 #[test]
-fn a_seed_runs_twice_alike_and_its_history_is_what_check_judges() {
+fn a_seed_runs_twice_alike_and_check_accepts_its_history() {
     let dir = tempfile::tempdir().unwrap();
     let args = ["sim", "run", "--seed", "5", "--until", "3s", "-o", "json"];
     let files = ["--history", "h.jsonl", "--events", "e.jsonl"];
@@ -55,7 +55,7 @@ fn a_seed_runs_twice_alike_and_its_history_is_what_check_judges() {
     assert_eq!(checked.code, 0, "{}{}", checked.out, checked.err);
 }
 
-/// A plan that expects what is not so.
+/// A plan with a wrong expectation.
 const WRONG: &str = r#"
 about = "a missing key is found"
 seed = 1
@@ -75,7 +75,7 @@ do = { ask = { id = 2, by = 2, key = "b", level = "QUORUM", what = "get", expect
 "#;
 
 #[test]
-fn what_does_not_end_as_it_says_exits_with_13_names_the_command_and_shrinks_to_what_matters() {
+fn a_failed_expectation_exits_with_13_names_the_command_and_can_be_shrunk() {
     let dir = tempfile::tempdir().unwrap();
     std::fs::write(dir.path().join("wrong.toml"), WRONG).unwrap();
     let ran = kvctl(dir.path(), &["sim", "run", "wrong.toml"], "");
@@ -92,7 +92,7 @@ fn what_does_not_end_as_it_says_exits_with_13_names_the_command_and_shrinks_to_w
 }
 
 #[test]
-fn what_is_no_scenario_and_no_plan_is_refused_with_the_place() {
+fn an_unknown_scenario_or_invalid_plan_is_refused_with_the_location() {
     let dir = tempfile::tempdir().unwrap();
     std::fs::write(dir.path().join("bad.toml"), "seed = 1\nrun_ms = 10\nnodse = 3\n").unwrap();
     for (what, words) in [
@@ -138,7 +138,7 @@ fn a_file_that_can_not_be_made_is_refused_before_anything_is_run_with_its_path_a
 }
 
 #[test]
-fn what_a_scenario_would_ignore_is_refused_and_so_are_runs_without_an_end() {
+fn flags_that_a_scenario_would_ignore_and_endless_runs_are_refused() {
     let dir = tempfile::tempdir().unwrap();
     let cases: [(&[&str], &str); 5] = [
         (&["run", "tour", "--nodes", "5"], "error: --nodes applies to random plans only, not to tour"),
@@ -155,7 +155,7 @@ fn what_a_scenario_would_ignore_is_refused_and_so_are_runs_without_an_end() {
 }
 
 #[test]
-fn what_breaks_no_promise_is_not_shrunk_and_leaves_no_file() {
+fn a_plan_without_a_violation_is_not_shrunk_and_leaves_no_file() {
     let dir = tempfile::tempdir().unwrap();
     let ran = kvctl(dir.path(), &["sim", "shrink", "1", "--until", "200ms", "--into", "small.toml"], "");
     assert_eq!(ran.code, 2);

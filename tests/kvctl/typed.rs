@@ -1,4 +1,4 @@
-//! The demo's shell under a person's hands.
+//! The demo's shell with typed input.
 
 use std::os::unix::process::ExitStatusExt as _;
 use std::path::Path;
@@ -15,7 +15,7 @@ fn demo(dir: &Path, env: &[(&str, &str)]) -> Pty {
     demo
 }
 
-/// What `line` is answered.
+/// The output for `line`.
 fn asked(demo: &mut Pty, line: &str) -> String {
     demo.press(&format!("{line}\r"));
     demo.wait_for("\x1b[?2004l");
@@ -45,7 +45,7 @@ fn ctrl_c_ends_what_runs_and_never_the_cluster_and_the_terminal_is_left_as_it_wa
         demo.wait_for(PROMPT);
     }
     assert!(asked(&mut demo, "scan --keys-only").contains("\r\nhello\r\n\x1b"), "the bench left keys");
-    // Two of three stand still: a read at ALL waits for them.
+    // Two of three are paused: a read at ALL waits for them.
     asked(&mut demo, "fault pause n1");
     asked(&mut demo, "fault pause n2");
     demo.press("get hello -r all --coordinator n1 --timeout 1h\r");
@@ -79,7 +79,7 @@ fn a_signal_that_ends_the_demo_leaves_neither_its_data_nor_a_terminal_without_ec
 #[test]
 fn several_lines_that_are_pasted_with_their_prompts_are_run_one_by_one() {
     let dir = tempfile::tempdir().unwrap();
-    // Without a home no lines are kept, and nothing is said of it.
+    // Without a home directory no history is saved, and there is no warning.
     let mut demo = demo(dir.path(), &[("HOME", "/proc/nowhere")]);
     demo.press("\x1b[200~demo> put a 'x\ny'\ndemo> get a\nput b 2\nget b\x1b[201~\r");
     demo.wait_for("\x1b[?2004l");
@@ -175,7 +175,7 @@ fn tab_completes_verbs_and_names_and_lines_are_there_again_in_the_next_demo() {
 }
 
 #[test]
-fn what_kvctl_takes_the_demos_shell_takes_with_and_without_its_name() {
+fn the_demos_shell_accepts_kvctl_commands_with_and_without_its_name() {
     let dir = tempfile::tempdir().unwrap();
     std::fs::write(dir.path().join("value"), "of a file").unwrap();
     let lines = [

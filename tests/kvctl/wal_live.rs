@@ -14,7 +14,7 @@ use serde_json::Value;
 
 use crate::kvctl;
 
-/// So many are there before anybody looks; then they come as fast as the disk takes them, up to a bound.
+/// Records written before the first read; more follow as fast as the disk allows, up to a limit.
 const RECORDS_MIN: u64 = 2_000;
 const RECORDS_MAX: u64 = 60_000;
 
@@ -79,7 +79,7 @@ fn records_of_another_program_are_dumped_as_bytes_unless_a_nodes_are_asked_for()
     assert_eq!(serde_json::from_str::<Value>(&dumped.out).unwrap()["payload"]["utf8"], "a line\n");
     let dumped = kvctl(dir.path(), &["wal", "dump", "wal", "--as", "node"], "");
     assert!(dumped.out.contains("no record of a node"), "{}", dumped.out);
-    // What lies beside a node's manifest is a node's.
+    // A log beside a manifest is read as a node's.
     fs::write(dir.path().join("MANIFEST"), b"").unwrap();
     let dumped = kvctl(dir.path(), &["wal", "dump", "."], "");
     assert!(dumped.out.contains("no record of a node"), "{}", dumped.out);

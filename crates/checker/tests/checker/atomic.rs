@@ -9,7 +9,7 @@ use quorate_types::{Key, Level, NodeId, Timestamp, Version};
 use rand_chacha::ChaCha8Rng;
 use rand_chacha::rand_core::{Rng, SeedableRng};
 
-/// How much of it.
+/// The size of the history.
 #[derive(Clone, Copy, Debug)]
 pub struct Size {
     pub clients: u64,
@@ -24,7 +24,7 @@ enum Phase {
     End,
 }
 
-/// A client: what it is doing, with what outcome.
+/// A client's current operation and its outcome.
 #[derive(Clone)]
 struct Client {
     id: u64,

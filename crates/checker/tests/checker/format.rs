@@ -227,7 +227,7 @@ fn a_whole_run_is_read_back_as_it_was_written() {
     }
 }
 
-/// What is said of `text`.
+/// The error text for `text`.
 fn refused(text: &str, limits: Limits) -> String {
     read(text.as_bytes(), limits).unwrap_err().to_string()
 }
@@ -322,7 +322,7 @@ fn every_limit_is_held_and_named() {
 }
 
 #[test]
-fn a_last_line_that_was_cut_short_is_left_out_and_said() {
+fn a_truncated_last_line_is_ignored_and_reported() {
     let whole = GOLDEN.trim_end().rsplit_once('\n').unwrap().0.to_owned() + "\n";
     let history = read(whole.as_bytes(), Limits::default()).unwrap();
     assert_eq!(history.torn_line(), None);
@@ -332,13 +332,13 @@ fn a_last_line_that_was_cut_short_is_left_out_and_said() {
         assert_eq!(history.torn_line(), Some(31), "{cut}");
         assert_eq!(history.observed().drained, None);
     }
-    // Without its end of line, and whole: it counts.
+    // A complete line without a line feed counts.
     let history = read(&GOLDEN.as_bytes()[..GOLDEN.len() - 1], Limits::default()).unwrap();
     assert!(history.torn_line().is_none() && history.observed().drained.is_some());
 }
 
 #[test]
-fn no_bytes_whatever_make_the_reader_panic() {
+fn no_input_makes_the_reader_panic() {
     use rand_chacha::ChaCha8Rng;
     use rand_chacha::rand_core::{Rng, SeedableRng};
     let mut chance = ChaCha8Rng::seed_from_u64(5);

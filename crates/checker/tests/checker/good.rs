@@ -17,13 +17,13 @@ fn assert_fine(seeds: std::ops::Range<u64>, shape: Shape) {
 }
 
 #[test]
-fn a_cluster_that_does_everything_right_raises_no_alarm() {
+fn a_correct_cluster_has_no_violation() {
     assert_fine(0..SEEDS, Shape::default());
     assert_fine(0..SEEDS / 4, Shape { clients: 12, ops: 250, keys: 2, ..Shape::default() });
 }
 
 #[test]
-fn disks_that_were_lost_excuse_what_was_on_them_and_raise_no_alarm() {
+fn data_on_lost_disks_is_no_violation() {
     assert_fine(0..SEEDS, Shape { wipes: true, ..Shape::default() });
 }
 
@@ -57,7 +57,7 @@ fn the_models_histories_show_every_invariant_about_keys() {
 }
 
 #[test]
-fn what_nothing_shows_is_not_judged_and_not_called_fine() {
+fn an_invariant_without_evidence_is_reported_as_not_checked() {
     let run = run(1, Shape::default());
     let report = check(&history(&run.header, &[]));
     assert_eq!(report.ruling(), Ruling::NotJudged);

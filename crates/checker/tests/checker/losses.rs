@@ -33,7 +33,7 @@ fn asked(at_ns: u64, id: u64, level: Level, ask: Request) -> Event {
     Event::Invoke(Invoke { at_ns, id, client, session, keyspace, level, coordinator, retry_of, ask })
 }
 
-fn told(at_ns: u64, id: u64, outcome: Outcome) -> Event {
+fn answered(at_ns: u64, id: u64, outcome: Outcome) -> Event {
     Event::Complete(Complete { at_ns, id, coordinator: None, outcome })
 }
 
@@ -43,19 +43,19 @@ fn put(at: u64, id: u64, level: Level) -> [Event; 2] {
     let required = level.required(N).unwrap() as u8;
     let written = Outcome::Written { version: version(id), expires_at_ms: None, acked: required, required };
     let ask = Request::Put { key: key(), value, expires: false };
-    [asked(at, id, level, ask), told(at + 1, id, written)]
+    [asked(at, id, level, ask), answered(at + 1, id, written)]
 }
 
 /// A get from `at` to `at + 1` that finds what put number `shows` wrote.
 fn get(at: u64, id: u64, level: Level, shows: u64) -> [Event; 2] {
-    [asked(at, id, level, Request::Get { key: key() }), told(at + 1, id, Outcome::Found(held(shows)))]
+    [asked(at, id, level, Request::Get { key: key() }), answered(at + 1, id, Outcome::Found(held(shows)))]
 }
 
 fn wiped(at_ns: u64, k: usize) -> [Event; 1] {
     [Event::Node(NodeEvent { at_ns, node: node(k), what: NodeEventKind::Wipe })]
 }
 
-/// The last words of the key's replicas: nodes 0 up to `N`, and no other.
+/// The final copies of the key, on nodes 0 up to `N` only.
 fn finals(at_ns: u64, number: u64) -> Vec<Event> {
     let copy = |node: NodeId| {
         let (keyspace, record, time) = (None, Some(held(number)), CopyTime::Final);
@@ -69,15 +69,15 @@ fn ruling(invariant: Invariant, events: &[&[Event]]) -> Ruling {
 }
 
 #[test]
-fn a_disk_of_a_node_that_was_no_replica_excuses_nothing_if_the_history_tells_whose_replicas_are_whose() {
+fn a_lost_disk_of_a_node_that_is_known_not_to_be_a_replica_excuses_nothing() {
     let two = Level::Two;
     let (first, second, stale) = (put(1, 1, two), put(3, 2, two), get(7, 3, two, 1));
-    let story = |k| -> [Vec<Event>; 5] {
+    let phases = |k| -> [Vec<Event>; 5] {
         [first.to_vec(), second.to_vec(), wiped(5, k).to_vec(), stale.to_vec(), finals(9, 2)]
     };
     let judged = |k, parts: usize| {
-        let story = story(k);
-        let events: Vec<&[Event]> = story[..parts].iter().map(Vec::as_slice).collect();
+        let phases = phases(k);
+        let events: Vec<&[Event]> = phases[..parts].iter().map(Vec::as_slice).collect();
         (ruling(Invariant::Linearizability, &events), ruling(Invariant::Freshness, &events))
     };
     assert_eq!(judged(N, 5), (Ruling::Violated, Ruling::Violated), "it was no replica");
@@ -100,7 +100,7 @@ fn a_key_is_judged_as_a_register_up_to_the_first_loss() {
 /// A get that was under way when a disk was lost.
 fn asked_and_lost() -> Vec<Event> {
     let [asked, _] = get(5, 3, Level::Two, 1);
-    [&[asked][..], &wiped(6, 0), &[told(7, 3, Outcome::Found(held(1)))]].concat()
+    [&[asked][..], &wiped(6, 0), &[answered(7, 3, Outcome::Found(held(1)))]].concat()
 }
 
 #[test]

@@ -29,7 +29,7 @@ fn verdict(report: &Report, invariant: Invariant) -> &Verdict {
 }
 
 /// Fails with the report unless `invariant` is violated.
-fn assert_convicted(header: &Header, events: &[Event], invariant: Invariant, of: &str) {
+fn assert_violated(header: &Header, events: &[Event], invariant: Invariant, of: &str) {
     let history = history(header, events);
     let report = check(&history);
     let ruling = verdict(&report, invariant).ruling;

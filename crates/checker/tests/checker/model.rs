@@ -324,7 +324,7 @@ impl Model {
         }
     }
 
-    /// Somebody looks at the copies of a replica.
+    /// A replica's copies are recorded.
     fn look_at(&mut self, replica: usize) {
         for (key, held) in self.replicas[replica].clone() {
             self.copy_seen(replica, key, Some(held), CopyTime::Underway);
@@ -358,7 +358,7 @@ impl Model {
         let task = &self.tasks[&op];
         let (acked, required) = (task.acks.len() as u8, task.required as u8);
         if matches!(task.ask, Request::Get { .. }) {
-            // A repair: those that had answered must hold it, and nobody else counts.
+            // A repair: only the replicas that answered the read count.
             if task.replies.keys().all(|replica| task.acks.contains(replica)) {
                 let winner = task.writing.clone();
                 self.answer_read(op, winner);
@@ -415,7 +415,7 @@ impl Model {
         self.answer(op, &outcome);
     }
 
-    /// The client hears of it, perhaps twice, and begins something else or the same again.
+    /// The client gets the answer, perhaps twice, and then retries or starts another operation.
     fn answer(&mut self, op: u64, outcome: &Outcome) {
         let task = self.tasks.get_mut(&op).unwrap();
         task.done = true;
@@ -452,7 +452,7 @@ impl Model {
         if matches!(task.ask, Request::Get { .. } | Request::Scan {}) {
             self.answer(op, &Outcome::TimedOut { answered, required });
         } else {
-            // A coordinator that died took the version with it.
+            // The version is lost with a crashed coordinator.
             let version = task.version.filter(|_| !task.dead);
             let acked = if task.dead { 0 } else { acked };
             self.answer(op, &Outcome::Indeterminate { acked, required, version });

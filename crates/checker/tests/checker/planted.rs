@@ -8,7 +8,7 @@ use quorate_checker::history::{
 };
 use quorate_types::{Key, Level, NodeId, Timestamp, Version};
 
-use crate::assert_convicted;
+use crate::assert_violated;
 use crate::atomic::{Size, atomic};
 use crate::model::{N, Run, Shape, header, run};
 
@@ -24,7 +24,7 @@ struct Done {
     level: Level,
     ask: Request,
     outcome: Outcome,
-    /// Where its answer stands in the events.
+    /// The index of its answer in the events.
     at: usize,
     id: u64,
 }
@@ -84,15 +84,15 @@ fn done(events: &[Event]) -> Vec<Done> {
     answered.filter(|done| !doubled.contains(&done.id) && done.is_told()).collect()
 }
 
-/// Plants something in the run of each seed, where it can be planted, and sees it found.
-fn each_is_convicted(invariant: Invariant, at_least: usize, plant: impl Fn(&mut Run, &[Done]) -> bool) {
+/// Plants a violation in the run of each seed where that is possible, and checks that it is found.
+fn each_is_detected(invariant: Invariant, at_least: usize, plant: impl Fn(&mut Run, &[Done]) -> bool) {
     let mut planted = 0;
     for seed in 0..SEEDS {
         let mut run = run(seed, Shape::default());
         let done = done(&run.events);
         if plant(&mut run, &done) {
             planted += 1;
-            assert_convicted(&run.header, &run.events, invariant, &format!("seed {seed}"));
+            assert_violated(&run.header, &run.events, invariant, &format!("seed {seed}"));
         }
     }
     assert!(planted >= at_least, "planted in {planted} runs only");
@@ -121,7 +121,7 @@ fn writes(done: &[Done]) -> impl Iterator<Item = &Done> {
 
 #[test]
 fn a_value_that_nobody_wrote_is_found() {
-    each_is_convicted(Invariant::Phantoms, 140, |run, done| {
+    each_is_detected(Invariant::Phantoms, 140, |run, done| {
         let Some(read) = reads(done).find(|read| matches!(read.outcome, Outcome::Found(_))) else {
             return false;
         };
@@ -132,7 +132,7 @@ fn a_value_that_nobody_wrote_is_found() {
 
 #[test]
 fn a_version_under_which_nobody_wrote_the_value_is_found() {
-    each_is_convicted(Invariant::Phantoms, 100, |run, done| {
+    each_is_detected(Invariant::Phantoms, 100, |run, done| {
         let written = |read: &Done| {
             let Outcome::Found(found) = &read.outcome else { return None };
             writes(done).any(|write| write.version() == read.version()).then(|| found.clone())
@@ -148,7 +148,7 @@ fn a_version_under_which_nobody_wrote_the_value_is_found() {
 
 #[test]
 fn a_value_whose_write_was_refused_is_found() {
-    each_is_convicted(Invariant::Phantoms, 100, |run, done| {
+    each_is_detected(Invariant::Phantoms, 100, |run, done| {
         // A put: of several deletions without an answer another could be the one that was seen.
         let seen = |write: &&Done| {
             value_of(&write.ask).is_some() && reads(done).any(|read| read.version() == write.version())
@@ -161,8 +161,8 @@ fn a_value_whose_write_was_refused_is_found() {
 
 #[test]
 fn a_retry_that_was_stamped_anew_is_found() {
-    each_is_convicted(Invariant::Phantoms, 60, |run, done| {
-        // The write hears nothing; two reads see it under the versions of two coordinators.
+    each_is_detected(Invariant::Phantoms, 60, |run, done| {
+        // The write gets no answer; two reads see it with the versions of two coordinators.
         let seen = |write: &Done| {
             let found =
                 |read: &&Done| matches!(read.outcome, Outcome::Found(_)) && read.version() == write.version();
@@ -182,7 +182,7 @@ fn a_retry_that_was_stamped_anew_is_found() {
 
 #[test]
 fn a_stamp_of_a_clock_that_ran_back_is_found() {
-    each_is_convicted(Invariant::Stamps, 100, |run, done| {
+    each_is_detected(Invariant::Stamps, 100, |run, done| {
         let same = |a: &Done, b: &Done| a.version().map(|v| v.node) == b.version().map(|v| v.node);
         let follows = |later: &&Done| {
             writes(done)
@@ -202,7 +202,7 @@ fn a_stamp_of_a_clock_that_ran_back_is_found() {
 #[test]
 fn a_copy_that_went_back_or_disappeared_is_found() {
     for gone in [true, false] {
-        each_is_convicted(Invariant::ReplicaVersions, 100, |run, done| {
+        each_is_detected(Invariant::ReplicaVersions, 100, |run, done| {
             let copies = run.events.iter().enumerate().filter_map(|(at, event)| match event {
                 Event::Copy(copy @ CopyEvent { time: CopyTime::Underway, .. }) => Some((at, copy)),
                 _ => None,
@@ -225,7 +225,7 @@ fn a_copy_that_went_back_or_disappeared_is_found() {
 
 #[test]
 fn an_acknowledged_write_that_is_on_too_few_copies_in_the_end_is_found() {
-    each_is_convicted(Invariant::Durability, 140, |run, done| {
+    each_is_detected(Invariant::Durability, 140, |run, done| {
         let Some(last) = writes(done).filter(|write| write.required > 1).max_by_key(|write| write.version())
         else {
             return false;
@@ -259,8 +259,8 @@ fn drop_from_reads(run: &mut Run, done: &[Done], write: &Done) -> usize {
 }
 
 #[test]
-fn an_acknowledged_write_that_no_later_read_shows_is_lost_even_if_nobody_looked_at_the_replicas() {
-    each_is_convicted(Invariant::Durability, 120, |run, done| {
+fn an_acknowledged_write_that_no_later_read_shows_is_lost_even_without_recorded_copies() {
+    each_is_detected(Invariant::Durability, 120, |run, done| {
         let read_later = |write: &&Done| reads(done).any(|read| read.overlaps_after(write));
         let Some(write) = writes(done).find(read_later).cloned() else { return false };
         drop_from_reads(run, done, &write);
@@ -277,7 +277,7 @@ fn an_acknowledged_write_that_no_later_read_shows_is_lost_even_if_nobody_looked_
 
 #[test]
 fn a_stale_read_is_found() {
-    each_is_convicted(Invariant::Freshness, 140, |run, done| {
+    each_is_detected(Invariant::Freshness, 140, |run, done| {
         let newest =
             |read: &Done| writes(done).filter(|w| read.overlaps_after(w)).max_by_key(|w| w.version());
         let Some((read, write)) = reads(done).find_map(|read| Some((read, newest(read)?))) else {
@@ -299,7 +299,7 @@ fn a_stale_read_is_found() {
 
 #[test]
 fn a_read_that_is_older_than_a_read_before_it_is_found() {
-    each_is_convicted(Invariant::MonotonicReads, 120, |run, done| {
+    each_is_detected(Invariant::MonotonicReads, 120, |run, done| {
         let newer =
             |read: &&Done| reads(done).any(|first| read.overlaps_after(first) && first.version().is_some());
         let Some(read) = reads(done).find(newer) else { return false };
@@ -310,7 +310,7 @@ fn a_read_that_is_older_than_a_read_before_it_is_found() {
 
 #[test]
 fn an_order_that_no_register_has_is_found() {
-    each_is_convicted(Invariant::Linearizability, 100, |run, done| {
+    each_is_detected(Invariant::Linearizability, 100, |run, done| {
         // A write, a later write, and a still later read: it shows the first.
         let two_phase = |one: &&Done| one.level == Level::Two;
         let chain = reads(done).filter(two_phase).find_map(|read| {
@@ -333,7 +333,7 @@ fn an_order_that_no_register_has_is_found() {
 
 #[test]
 fn a_deleted_value_that_comes_back_is_found() {
-    each_is_convicted(Invariant::Resurrection, 60, |run, done| {
+    each_is_detected(Invariant::Resurrection, 60, |run, done| {
         let deletes = writes(done).filter(|write| matches!(write.ask, Request::Delete { .. }));
         let older = |delete: &Done| {
             writes(done)
@@ -351,7 +351,7 @@ fn a_deleted_value_that_comes_back_is_found() {
 
 #[test]
 fn a_tombstone_that_all_replicas_forgot_is_found() {
-    each_is_convicted(Invariant::Resurrection, 20, |run, done| {
+    each_is_detected(Invariant::Resurrection, 20, |run, done| {
         let newest = |key: &Key| writes(done).filter(|w| w.key == *key).max_by_key(|w| w.version());
         let deletes = writes(done).filter(|w| matches!(w.ask, Request::Delete { .. }));
         let last = deletes.filter(|delete| newest(&delete.key).map(|w| w.id) == Some(delete.id));
@@ -373,7 +373,7 @@ fn a_tombstone_that_all_replicas_forgot_is_found() {
 
 #[test]
 fn a_copy_that_differs_in_the_end_is_found() {
-    each_is_convicted(Invariant::Convergence, 140, |run, _| {
+    each_is_detected(Invariant::Convergence, 140, |run, _| {
         let mut last = run.events.iter_mut().rev().filter_map(|event| match event {
             Event::Copy(copy @ CopyEvent { time: CopyTime::Final, .. }) => Some(copy),
             _ => None,
@@ -387,18 +387,18 @@ fn a_copy_that_differs_in_the_end_is_found() {
 
 #[test]
 fn a_second_answer_and_an_answer_to_nothing_and_a_missing_answer_are_found() {
-    each_is_convicted(Invariant::Replies, SEEDS as usize, |run, done| {
+    each_is_detected(Invariant::Replies, SEEDS as usize, |run, done| {
         let second = run.events[done[0].at].clone();
         run.events.insert(done[0].at, second);
         true
     });
-    each_is_convicted(Invariant::Replies, SEEDS as usize, |run, done| {
+    each_is_detected(Invariant::Replies, SEEDS as usize, |run, done| {
         let Event::Complete(mut stray) = run.events[done[0].at].clone() else { panic!("an answer") };
         stray.id = 1_000_000;
         run.events.insert(done[0].at, Event::Complete(stray));
         true
     });
-    each_is_convicted(Invariant::Replies, 100, |run, done| {
+    each_is_detected(Invariant::Replies, 100, |run, done| {
         let crashed = run.events.iter().any(|event| matches!(event, Event::Node(_)));
         if crashed {
             run.events.retain(|event| !matches!(event, Event::Node(_)));
@@ -412,7 +412,7 @@ fn a_second_answer_and_an_answer_to_nothing_and_a_missing_answer_are_found() {
 
 #[test]
 fn an_acknowledgement_that_counts_too_few_is_found() {
-    each_is_convicted(Invariant::Replies, SEEDS as usize, |run, done| {
+    each_is_detected(Invariant::Replies, SEEDS as usize, |run, done| {
         let Some(write) = writes(done).find(|write| write.required > 1) else { return false };
         let (version, required) = (write.version().unwrap(), write.required as u8);
         set(run, write, Outcome::Written { version, expires_at_ms: None, acked: required - 1, required });
@@ -427,7 +427,7 @@ fn a_session_that_does_not_read_its_own_write_is_found() {
     promised.keyspaces[0].sessions = Sessions::Tokens;
     let mut planted = 0;
     for seed in 0..SEEDS {
-        // At ONE, nothing but the session says that it must.
+        // At ONE, only the session guarantee requires it.
         let mut events = Vec::new();
         atomic(seed, size, Level::Quorum, |event| events.push(event));
         let fine = quorate_checker::check(&crate::history(&promised, &events));
@@ -455,7 +455,7 @@ fn a_session_that_does_not_read_its_own_write_is_found() {
         let Event::Complete(complete) = &mut events[at] else { panic!("an answer") };
         complete.outcome = Outcome::NotFound { expired: None };
         planted += 1;
-        assert_convicted(&promised, &events, Invariant::Sessions, &format!("seed {seed}"));
+        assert_violated(&promised, &events, Invariant::Sessions, &format!("seed {seed}"));
     }
     assert!(planted > 100, "{planted}");
 }

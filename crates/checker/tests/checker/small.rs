@@ -14,12 +14,12 @@ use crate::{history, verdict};
 
 const SEEDS: u64 = 200;
 
-/// Judges `events`.
+/// Checks `events`.
 fn ruling(invariant: Invariant, events: &[Event]) -> Ruling {
     verdict(&check(&history(&header(), events)), invariant).ruling
 }
 
-/// For each seed a fine history, and the same with one number wrong by one.
+/// For each seed a correct history, and the same with one number off by one.
 fn off_by_one(
     invariant: Invariant,
     fine: impl Fn(&mut dyn FnMut() -> u64) -> Event,
@@ -139,9 +139,9 @@ fn hints_that_a_restart_forgot_are_found_unless_the_disk_was_lost() {
             durable: 0,
             ..first.clone()
         };
-        let lives = |found| vec![Event::Hints(first.clone()), Event::Hints(next(found))];
-        assert_eq!(ruling(Invariant::Hints, &lives(5 + draw() % 3)), Ruling::Holds);
-        let forgot = lives(draw() % 5);
+        let incarnations = |found| vec![Event::Hints(first.clone()), Event::Hints(next(found))];
+        assert_eq!(ruling(Invariant::Hints, &incarnations(5 + draw() % 3)), Ruling::Holds);
+        let forgot = incarnations(draw() % 5);
         assert_eq!(ruling(Invariant::Hints, &forgot), Ruling::Violated);
         let of_lives = |(a, b)| {
             let mut events = forgot.clone();
@@ -154,7 +154,7 @@ fn hints_that_a_restart_forgot_are_found_unless_the_disk_was_lost() {
         assert_eq!(
             (of_lives((3, 4)), of_lives((3, 5))),
             (Ruling::Violated, Ruling::Holds),
-            "a life between them"
+            "an incarnation between them"
         );
         let mut wiped = forgot.clone();
         wiped.insert(1, Event::Node(NodeEvent { at_ns: 5, node: node(0), what: NodeEventKind::Wipe }));
@@ -189,7 +189,7 @@ fn a_request_without_an_answer_is_found_though_its_node_stops_right_behind_the_d
 #[test]
 fn a_history_that_shows_little_says_what_it_does_not_show() {
     let lines = [put(1, "QUORUM", (10, 20)), put(2, "QUORUM", (30, 40))].concat();
-    let (_, report) = told(3, &lines);
+    let (_, report) = check_lines(3, &lines);
     let weakness = report.weakness();
     assert!(weakness.starts_with("nothing was judged for phantoms, "), "{weakness}");
     assert!(weakness.contains("durability"), "{weakness}");
@@ -256,7 +256,7 @@ fn a_digest_that_is_not_that_of_its_records_is_found_and_one_that_differs_only_o
 }
 
 /// A history of one key at n = 3, from lines `invoke ID LEVEL ASK @BEGUN` without their JSON.
-fn told(n: u8, lines: &[String]) -> (History, Report) {
+fn check_lines(n: u8, lines: &[String]) -> (History, Report) {
     let header = format!(
         "{{\"history\":{{\"version\":1,\"made_by\":\"a test\",\"seed\":17,\"plan\":\"n2 crashes\",\"replay\":\"kvctl sim run --seed 17\",\
          \"keyspaces\":[{{\"name\":\"default\",\"n\":{n},\"read_repair\":\"blocking\",\"linearizable\":[\"2\"]}}]}}}}\n"
@@ -297,7 +297,7 @@ fn levels_that_do_not_overlap_promise_nothing_and_stale_reads_are_only_counted()
         (4, "2", "2", Ruling::NotJudged),
     ] {
         let lines = [put(1, write, (10, 20)), get_nothing(2, read, (21, 30))].concat();
-        let (_, report) = told(n, &lines);
+        let (_, report) = check_lines(n, &lines);
         assert_eq!(verdict(&report, Invariant::Freshness).ruling, expected, "{write} then {read} of {n}");
         let level = if read == "2" { "2" } else { read };
         assert_eq!((report.statistics.reads[level].answered, report.statistics.reads[level].stale), (1, 1));
@@ -308,7 +308,7 @@ fn levels_that_do_not_overlap_promise_nothing_and_stale_reads_are_only_counted()
 fn a_read_that_touches_the_write_is_concurrent_with_it() {
     for (begun, expected) in [(20, Ruling::Holds), (21, Ruling::Violated)] {
         let lines = [put(1, "QUORUM", (10, 20)), get_nothing(2, "QUORUM", (begun, 30))].concat();
-        let (_, report) = told(3, &lines);
+        let (_, report) = check_lines(3, &lines);
         assert_eq!(verdict(&report, Invariant::Freshness).ruling, expected, "begun at {begun}");
     }
 }
@@ -317,7 +317,7 @@ fn a_read_that_touches_the_write_is_concurrent_with_it() {
 fn a_violation_comes_with_the_table_of_its_key_the_seed_the_plan_and_the_command() {
     let lines =
         [put(1, "QUORUM", (10_000_000, 20_000_000)), get_nothing(2, "QUORUM", (21_000_000, 30_000_000))];
-    let (history, report) = told(3, &lines.concat());
+    let (history, report) = check_lines(3, &lines.concat());
     let text = report.text(&history);
     let expected = "\
 freshness: 1 violations
@@ -345,7 +345,7 @@ fn of_a_long_history_the_table_shows_what_lies_around_the_violation() {
         lines.extend(put(id, "QUORUM", (id * 1_000, id * 1_000 + 10)));
     }
     lines.extend(get_nothing(501, "QUORUM", (501_000, 501_010)));
-    let (history, report) = told(3, &lines);
+    let (history, report) = check_lines(3, &lines);
     let text = report.text(&history);
     let text = text.split_once("\nfreshness: ").unwrap().1;
     let rows = text.lines().filter(|line| line.contains("put \"v")).count();
@@ -356,10 +356,10 @@ fn of_a_long_history_the_table_shows_what_lies_around_the_violation() {
 #[test]
 fn a_level_named_by_number_is_linearizable_if_the_promise_says_so_and_mixed_keys_are_left_out() {
     let lines = [put(1, "2", (10, 20)), put(2, "2", (30, 40)), get_nothing(3, "2", (50, 60))].concat();
-    let (_, report) = told(3, &lines);
+    let (_, report) = check_lines(3, &lines);
     assert_eq!(verdict(&report, Invariant::Linearizability).ruling, Ruling::Violated);
     let mixed = [put(1, "2", (10, 20)), put(2, "QUORUM", (30, 40)), get_nothing(3, "2", (50, 60))].concat();
-    let (_, report) = told(3, &mixed);
+    let (_, report) = check_lines(3, &mixed);
     let verdict = verdict(&report, Invariant::Linearizability);
     assert_eq!(verdict.ruling, Ruling::NotJudged);
     assert!(verdict.notes[0].contains("are not checked"), "{:?}", verdict.notes);
@@ -380,8 +380,9 @@ fn finding_nothing_is_before_or_after_a_deletion_but_not_after_a_later_value() {
         )
     };
     let nothing = |id: u64, at: u64| get_nothing(id, "2", (at, at + 10)).to_vec();
-    let ruling =
-        |lines: &[Vec<String>]| verdict(&told(3, &lines.concat()).1, Invariant::Linearizability).ruling;
+    let ruling = |lines: &[Vec<String>]| {
+        verdict(&check_lines(3, &lines.concat()).1, Invariant::Linearizability).ruling
+    };
 
     let before = [vec![moved.clone(), delete(1, 10)], nothing(2, 20), vec![delete(3, 35)], nothing(4, 40)];
     assert_eq!(ruling(&[before.concat(), vec![answer(70, "indeterminate")]]), Ruling::Holds);
@@ -393,7 +394,7 @@ fn finding_nothing_is_before_or_after_a_deletion_but_not_after_a_later_value() {
 /// Many unanswered deletions, any of which may be the one that is seen after a put: only the search by values could
 /// tell.
 #[test]
-fn what_the_budget_does_not_allow_to_decide_is_undecided() {
+fn a_search_that_exceeds_its_budget_is_undecided() {
     let mut lines = Vec::new();
     for id in 1..=30 {
         lines.push(format!("{{\"invoke\":{{\"at_ns\":{id},\"id\":{id},\"client\":{id},\"level\":\"2\",\"ask\":{{\"delete\":{{\"key\":\"k\"}}}}}}}}"));
@@ -404,7 +405,7 @@ fn what_the_budget_does_not_allow_to_decide_is_undecided() {
         "{\"complete\":{\"at_ns\":50,\"id\":40,\"outcome\":{\"deleted\":{\"version\":\"99.0@00000001\"}}}}"
             .to_owned(),
     );
-    let (history, report) = told(3, &lines);
+    let (history, report) = check_lines(3, &lines);
     assert_eq!(verdict(&report, Invariant::Linearizability).ruling, Ruling::Holds, "the budget is enough");
     let effort = quorate_checker::SearchBudget { steps: 0, ..quorate_checker::SearchBudget::default() };
     let starved = quorate_checker::check_within(&history, effort);
@@ -435,7 +436,7 @@ fn a_deletion_of_before_the_recording_is_no_phantom_although_others_delete_the_k
         "{\"invoke\":{\"at_ns\":5,\"id\":3,\"client\":1,\"level\":\"2\",\"ask\":{\"get\":{\"key\":\"k\"}}}}",
         "{\"complete\":{\"at_ns\":6,\"id\":3,\"outcome\":{\"deleted\":{\"version\":\"9.0@00000001\"}}}}",
     ];
-    let (mut history, report) = told(3, &lines.map(str::to_owned));
+    let (mut history, report) = check_lines(3, &lines.map(str::to_owned));
     assert_eq!(report.ruling(), Ruling::Violated, "nothing was there before");
     history.assume_unknown_initial();
     assert_eq!(check(&history).ruling(), Ruling::Holds);
@@ -444,7 +445,7 @@ fn a_deletion_of_before_the_recording_is_no_phantom_although_others_delete_the_k
 #[test]
 fn promises_can_be_replaced_by_others_than_were_recorded() {
     let lines = [put(1, "QUORUM", (10, 20)), get_nothing(2, "QUORUM", (21, 30))].concat();
-    let (mut history, _) = told(3, &lines);
+    let (mut history, _) = check_lines(3, &lines);
     history.promises_mut()[0].n = 5;
     let report = check(&history);
     assert_ne!(verdict(&report, Invariant::Freshness).ruling, Ruling::NotJudged);

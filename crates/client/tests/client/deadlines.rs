@@ -1,4 +1,4 @@
-//! Nobody waits for ever.
+//! Every request ends at its deadline.
 
 use std::time::Duration;
 

@@ -1,4 +1,4 @@
-//! Nodes that greet like real ones, count what they get and answer as they are told.
+//! Mock nodes with a real handshake, which count requests and give scripted answers.
 
 use std::sync::{Arc, Mutex};
 
@@ -16,10 +16,10 @@ use quorate_wire::{
 };
 use tokio::task::JoinSet;
 
-/// What a node does about a request.
+/// A node's reaction to a request.
 pub enum Act {
     Answer(ResponseBody),
-    /// Nothing, for ever.
+    /// Never answers.
     Silence,
     /// Closes the connection.
     HangUp,
@@ -27,7 +27,7 @@ pub enum Act {
 
 type Script = dyn Fn(&Request) -> Act + Send + Sync;
 
-/// A cluster of nodes that are told what to say.
+/// A cluster of nodes with scripted answers.
 pub struct Fakes {
     pub nodes: Vec<Fake>,
     fabric: Fabric,
@@ -95,7 +95,7 @@ impl Fakes {
         Fakes::with_down(count, "none of them").await
     }
 
-    /// The same, but the cluster believes the node called `down` to be so.
+    /// The same, but the ring reports the node `down` as down.
     pub async fn with_down(count: usize, down: &str) -> Fakes {
         let fabric = Fabric::new(Network::new(1, LinkFaults::default()), FabricOptions::default());
         let mut tasks = JoinSet::new();
@@ -230,7 +230,7 @@ async fn converse(fake: Fake, mut connection: Connection, view: RingView) {
     }
 }
 
-/// Answers what a frame asks; `false`: hang up.
+/// Answers the requests of a frame; `false`: close the connection.
 fn answer_frame(fake: &Fake, connection: &Connection, view: &RingView, frame: Bytes) -> bool {
     let mut writer = FrameWriter::default();
     let mut count = 0;

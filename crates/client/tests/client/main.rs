@@ -1,4 +1,4 @@
-//! The client against nodes that say what a test tells them to.
+//! The client against mock nodes.
 
 // A failure here is a failed test, wherever it happens.
 #![allow(clippy::unwrap_used)]

@@ -1,4 +1,4 @@
-//! What is sent again, and how.
+//! Retries.
 
 use quorate_client::{ClientError, DataState, Options};
 use quorate_types::{ReadOutcome, Refusal, WriteOutcome};
@@ -11,7 +11,7 @@ fn unavailable() -> Act {
 }
 
 #[tokio::test(start_paused = true)]
-async fn a_write_that_was_not_sent_gets_one_second_opinion() {
+async fn an_unavailable_write_is_retried_once_at_another_node() {
     let fakes = Fakes::new(3).await;
     let client = fakes.client().await;
     fakes.primary("k").says(|_| unavailable());
@@ -81,7 +81,7 @@ async fn a_write_that_stays_indeterminate_ends_with_the_version_to_send_it_again
 }
 
 #[tokio::test(start_paused = true)]
-async fn a_write_whose_coordinator_died_unheard_is_never_sent_again() {
+async fn a_write_whose_coordinator_died_without_a_response_is_never_retried() {
     let fakes = Fakes::new(3).await;
     let client = fakes.client().await;
     fakes.nodes.iter().for_each(|node| node.says(|_| Act::HangUp));
@@ -107,7 +107,7 @@ async fn a_read_goes_elsewhere_when_its_coordinator_dies() {
 }
 
 #[tokio::test(start_paused = true)]
-async fn what_the_request_is_wrong_about_is_not_tried_twice_and_an_overload_is() {
+async fn an_overload_is_retried_and_an_invalid_request_is_not() {
     let fakes = Fakes::new(2).await;
     let client = fakes.client().await;
     let refuse = |refusal: Refusal| move |_: &_| Act::Answer(ResponseBody::Refused(refusal.clone()));

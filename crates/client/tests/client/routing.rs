@@ -1,4 +1,4 @@
-//! Who is asked, and in how many frames.
+//! Routing and batching of requests.
 
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
@@ -48,7 +48,7 @@ async fn requests_that_are_submitted_together_leave_in_one_frame() {
 }
 
 #[tokio::test(start_paused = true)]
-async fn no_more_requests_are_under_way_on_a_connection_than_may_be() {
+async fn requests_in_flight_on_a_connection_are_limited() {
     let fakes = Fakes::new(1).await;
     let mut config = fakes.config();
     config.in_flight_max = 2;
@@ -61,7 +61,7 @@ async fn no_more_requests_are_under_way_on_a_connection_than_may_be() {
     let (a, b, c) =
         tokio::join!(client.get("a", &options), client.get("b", &options), client.get("c", &options),);
     assert!(a.is_err() && b.is_err());
-    // The third found no room before its deadline: nothing of it was sent.
+    // The third got no permit before its deadline, and was not sent.
     assert!(matches!(c, Err(ClientError::NotConnected { .. })), "{c:?}");
     assert_eq!(fakes.total_requests(), 2);
     open.store(true, Ordering::Relaxed);
@@ -104,7 +104,7 @@ async fn a_node_that_the_cluster_believes_down_is_asked_last() {
         assert_ne!(reply.coordinator, NodeId::of_name("n2"));
     }
     assert_eq!(fakes.total_requests(), 20);
-    // It may be up all the same: who asks for it gets it.
+    // It may be up anyway, so a request that names it is sent there.
     let options = Options::default().coordinator(NodeId::of_name("n2"));
     assert!(client.get("k", &options).await.is_ok());
 }
@@ -117,6 +117,6 @@ async fn the_requests_of_a_session_are_numbered_one_after_the_other() {
         client.put("k", "v", &Options::default()).await.unwrap();
     }
     let numbers: Vec<u64> = fakes.nodes[0].requests().iter().map(|request| request.number).collect();
-    // The first was the question for the ring.
+    // The first request fetched the ring.
     assert_eq!(numbers, (2..=101).collect::<Vec<_>>());
 }

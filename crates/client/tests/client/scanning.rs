@@ -1,4 +1,4 @@
-//! The walk over all records.
+//! Scans of all records.
 
 use std::collections::BTreeMap;
 use std::sync::{Arc, Mutex};

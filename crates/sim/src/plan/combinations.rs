@@ -88,7 +88,7 @@ impl Combinations<'_> {
     /// again with the right clock. Finds versions above a clock ceiling that was not durable, which are assigned twice
     /// or followed by smaller ones.
     fn clock(&mut self, draw: &mut Stream, at_ms: u64) {
-        let node = 1 + draw.below(self.plan.cluster.nodes as u64) as usize;
+        let node = self.plan.random_node(draw);
         let back = Restart { after_ms: 100 + draw.below(400), ..Restart::default() };
         let leap = ClockError::Step { ms: 1_200 + draw.below(700).cast_signed() };
         self.plan.add_fault(at_ms, Fault::Stall { node, ms: 1_000 });
@@ -111,8 +111,8 @@ impl Combinations<'_> {
         let apart = 1 + (ahead as u64 + draw.below(nodes - 1)) as usize % nodes as usize;
         let leap = ClockError::Step { ms: 500 + draw.below(1_000).cast_signed() };
         self.plan.add_fault(at_ms, Fault::Clock { node: ahead, error: leap });
-        self.plan
-            .add_fault(at_ms, Fault::Cut { ways: Cut::Sides { side: vec![apart] }, ms: 150, flap_ms: 0 });
+        let ways = Cut::Sides { side: vec![apart] };
+        self.plan.add_fault(at_ms, Fault::Cut { ways, ms: 150, flap_ms: 0 });
         for key in 0..6 {
             let key = format!("apart-{at_ms}-{key}");
             self.linearizable(at_ms + 5 + draw.below(60), ahead, &key, PUT);

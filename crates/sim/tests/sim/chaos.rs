@@ -9,7 +9,7 @@ use quorate_sim::plan::{Plan, Shape};
 use quorate_sim::run::run;
 use quorate_sim::sweep::Sweep;
 
-/// Seeds that every test run looks at.
+/// Seeds of every test run.
 const SEEDS: u64 = 40;
 
 fn number(name: &str) -> Option<u64> {
@@ -44,8 +44,7 @@ fn whatever_fails_nothing_acknowledged_is_lost_and_every_promise_of_the_levels_h
     }
 }
 
-/// What so few seeds need not show, and what no plan reaches today: `kvctl sim run --seeds` says of each whether it
-/// did.
+/// Events that so few seeds may miss, or that no plan reaches. `kvctl sim run --seeds` reports each.
 const RARE: &[&str] = &[
     "disk rotten under a running replica",
     "hints_dropped",

@@ -6,8 +6,8 @@ use quorate_sim::mutants::Mutant;
 use quorate_sim::run::run;
 use quorate_sim::scenarios::Scenario;
 
-/// A regression, and the planted bug that is like the one it is kept for.
-const CONVICTED: &[(&str, &str)] = &[
+/// A regression, and the planted bug that resembles its original one.
+const BUGS: &[(&str, &str)] = &[
     ("clock-back-over-a-restart", "ClockGoesBack"),
     ("expiry-races-repair", "ReplicaJudgesExpiry"),
     ("fsync-eio-retry", "wal::RetryAfterSyncError"),
@@ -29,9 +29,9 @@ const CONVICTED: &[(&str, &str)] = &[
 ];
 
 #[test]
-fn each_convicts_the_bug_that_it_is_kept_for_and_nobody_else() {
+fn each_regression_fails_with_its_planted_bug_and_passes_without() {
     let mut missed = Vec::new();
-    for (name, bug) in CONVICTED {
+    for (name, bug) in BUGS {
         let plan = Scenario::named(name).expect("it is shipped").plan().unwrap();
         let mutant =
             Mutant::all().into_iter().find(|mutant| mutant.to_string() == *bug).expect("it is planted");
@@ -40,5 +40,5 @@ fn each_convicts_the_bug_that_it_is_kept_for_and_nobody_else() {
             missed.push((name, bug));
         }
     }
-    assert!(missed.is_empty(), "not convicted: {missed:?}");
+    assert!(missed.is_empty(), "not detected: {missed:?}");
 }

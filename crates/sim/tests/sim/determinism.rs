@@ -7,7 +7,7 @@ use quorate_sim::plan::{Plan, Shape};
 use quorate_sim::run::run;
 use quorate_types::Level;
 
-/// Four nodes, a partition, writes on both sides, heal, quiet.
+/// Four nodes, a partition, writes on both sides, healing, quiescence.
 fn partitioned_run(seed: u64, shards: usize) -> Cluster {
     let mut cluster = Cluster::start(seed, ClusterSpec::default().with_shards(shards));
     cluster.partition(&[1, 2], &[3, 4]);
@@ -54,7 +54,7 @@ fn a_hundred_runs_of_a_seed_in_one_process_are_the_same() {
     assert_ne!(hashes(4).split_once(':').unwrap().1, first.split_once(':').unwrap().1);
 }
 
-/// What [`a_run_in_another_process_is_the_same`] starts: prints the hashes of the seed that it is told.
+/// The child process of [`a_run_in_another_process_is_the_same`]: prints the hashes of the given seed.
 #[test]
 fn prints_its_hashes_if_it_is_told_a_seed() {
     if let Ok(seed) = std::env::var("HASHES_OF_SEED") {

@@ -14,17 +14,17 @@ use quorate_types::Level;
 use quorate_sim::check::Decision;
 use story::{Levels, Story, Tally};
 
-/// Seeds that every test run looks at.
+/// Seeds of every test run.
 const SEEDS: u64 = 15;
 
-/// What the level promises something for. Keyspaces' read repair is off: reads at this level repair all the same.
+/// The levels with the guarantee. The keyspaces' read repair is off: reads at this level repair anyway.
 const PROMISED: Levels = Levels { read: Level::Linearizable, write: Level::Linearizable };
 /// Writes are stamped by the coordinator's clock alone.
 const WITHOUT_FIRST_PHASE: Levels = Levels { read: Level::Linearizable, write: Level::Quorum };
-/// Reads answer the newest of a majority, whoever else has it.
+/// Reads return the newest version of a majority, without writing it back.
 const WITHOUT_WRITE_BACK: Levels = Levels { read: Level::Quorum, write: Level::Linearizable };
 
-/// Runs one seed: what went wrong, as text, and what happened.
+/// Runs one seed. Returns its violations as text, and its counts.
 fn run(seed: u64, levels: Levels) -> (Option<String>, Tally) {
     let mut story = Story::new(seed, levels);
     let bad = story.go().into_iter().find(|(_, decision)| *decision != Decision::Linearizable);
@@ -111,19 +111,18 @@ const MUST_HAPPEN: &[&str] = &[
     "hints_replayed",
 ];
 
-/// The first seed with a violation, of 200 from `from` on: not far before the first that was found to have one, for
-/// each costs seconds.
-fn convicted(levels: Levels, from: u64) -> u64 {
+/// The first seed with a violation, of 200 from `from` on. Choose `from` near a known one, because each takes seconds.
+fn first_violating_seed(levels: Levels, from: u64) -> u64 {
     let is_bad = |seed: &u64| run(*seed, levels).0.is_some_and(|text| text.contains("NotLinearizable"));
     (from..from + 200).find(is_bad).expect("the test finds nothing: it could not fail")
 }
 
 #[test]
 fn without_the_first_phase_of_writes_a_violation_is_found() {
-    eprintln!("seed {}", convicted(WITHOUT_FIRST_PHASE, 1));
+    eprintln!("seed {}", first_violating_seed(WITHOUT_FIRST_PHASE, 1));
 }
 
 #[test]
 fn without_the_write_back_of_reads_a_violation_is_found() {
-    eprintln!("seed {}", convicted(WITHOUT_WRITE_BACK, 15));
+    eprintln!("seed {}", first_violating_seed(WITHOUT_WRITE_BACK, 15));
 }

@@ -25,7 +25,7 @@ fn three() -> Cluster {
 
 /// How many of the other replicas hold `key` after node 1 died when it had sent a write of it, at this moment; and
 /// whether node 1 itself holds it after its return.
-fn after_a_death_at_its_sending(moment: Moment) -> (usize, bool) {
+fn after_a_crash_while_sending(moment: Moment) -> (usize, bool) {
     let mut cluster = three();
     cluster.crash_at(1, point("write.sent"), 1, moment);
     let request = cluster.put_request("key", "value", Level::Quorum);
@@ -39,13 +39,13 @@ fn after_a_death_at_its_sending(moment: Moment) -> (usize, bool) {
 }
 
 #[test]
-fn of_a_turn_that_dies_there_nothing_leaves_and_of_one_that_dies_behind_its_frames_only_these() {
-    assert_eq!(after_a_death_at_its_sending(Moment::There), (0, false));
-    assert_eq!(after_a_death_at_its_sending(Moment::Frames), (2, false));
+fn a_tick_that_crashes_at_the_point_has_no_effects_and_after_its_frames_only_these() {
+    assert_eq!(after_a_crash_while_sending(Moment::There), (0, false));
+    assert_eq!(after_a_crash_while_sending(Moment::Frames), (2, false));
 }
 
 #[test]
-fn a_death_behind_the_nth_passing_lets_those_before_it_go_by() {
+fn a_crash_at_the_nth_pass_does_not_affect_earlier_ones() {
     let mut cluster = three();
     cluster.crash_at(1, point("write.sent"), 3, Moment::There);
     assert!(cluster.put(1, "a", "1", Level::All).is_written());
@@ -72,7 +72,7 @@ fn checkpoint_after_a_death_at(name: &str) -> u64 {
 }
 
 #[test]
-fn a_checkpoint_that_dies_before_its_manifest_is_published_serves_no_more_and_one_behind_it_does() {
+fn a_checkpoint_is_recovered_only_if_its_manifest_was_published_before_the_crash() {
     for before in ["begun", "part_begun", "slice", "part_synced", "log_synced", "parts_named"] {
         assert_eq!(checkpoint_after_a_death_at(&format!("checkpoint.{before}")), 1, "{before}");
     }

@@ -29,7 +29,7 @@ fn put_while_n2_is_down(cluster: &mut Cluster) {
     cluster.run_for(Duration::from_secs(3));
 }
 
-/// The value that stands for nothing having been found.
+/// The value that means "not found".
 const NONE: Option<String> = None;
 
 #[expect(clippy::unnecessary_wraps, reason = "what a read is compared with")]

@@ -21,7 +21,7 @@ fn ends_well(scenario: &Scenario) {
 }
 
 #[test]
-fn every_named_scenario_ends_as_it_says() {
+fn every_named_scenario_has_its_expected_result() {
     NAMED.iter().for_each(ends_well);
 }
 

@@ -65,7 +65,7 @@ fn assert_never_stale(cluster: &mut Cluster, round: usize) {
 }
 
 #[test]
-fn a_cluster_founds_itself_and_nothing_is_behind() {
+fn a_new_cluster_agrees_on_its_topology_and_nothing_is_behind() {
     each(|seed, spec| {
         let cluster = Cluster::start(seed, spec);
         assert_eq!(epochs(&cluster), [2; 4], "seed {seed}");
@@ -75,7 +75,7 @@ fn a_cluster_founds_itself_and_nothing_is_behind() {
 }
 
 #[test]
-fn nodes_of_an_older_protocol_found_nothing_and_serve_as_ever() {
+fn nodes_of_an_older_protocol_serve_without_agreeing_on_a_topology() {
     each(|seed, mut spec| {
         spec.tuning.protocol = PROTOCOL_REPAIR - 1;
         let mut cluster = Cluster::start(seed, spec);
@@ -139,7 +139,7 @@ fn catch_up(cluster: &mut Cluster) {
 /// Something happens to the disk of a node that is down.
 type Loss<'a> = &'a dyn Fn(&mut Cluster, usize);
 
-/// Writes; n3 misses more writes, which n2 acknowledges and then loses: a read at QUORUM must not believe these two.
+/// Writes; n3 misses more writes, which n2 acknowledges and then loses: these two must not form a read quorum.
 fn lose_disk_of_n2(cluster: &mut Cluster, lose: Loss<'_>) {
     cluster.kill(3);
     cluster.run_for(Duration::from_secs(1));
@@ -147,7 +147,7 @@ fn lose_disk_of_n2(cluster: &mut Cluster, lose: Loss<'_>) {
     cluster.run_for(Duration::from_secs(1));
     cluster.kill(2);
     lose(cluster, 2);
-    // Nobody hands n3 what it missed before the reads.
+    // n3 does not get the missed writes before the reads.
     cluster.restart(2);
     cluster.restart(3);
 }

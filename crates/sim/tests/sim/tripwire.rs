@@ -82,7 +82,7 @@ unsafe extern "C" fn socket(domain: c_int, kind: c_int, protocol: c_int) -> c_in
     clippy::disallowed_types,
     reason = "what must be found out is done here"
 )]
-fn the_wire_trips_when_the_world_is_asked() {
+fn real_system_calls_are_counted() {
     let clock = calls_of(|| {
         std::hint::black_box(std::time::Instant::now());
     });
@@ -98,7 +98,7 @@ fn the_wire_trips_when_the_world_is_asked() {
 }
 
 #[test]
-fn no_run_asks_clock_chance_files_or_sockets() {
+fn no_run_uses_clock_randomness_files_or_sockets() {
     for seed in 20..26 {
         let plan = Plan::draw(seed, Shape { run_ms: 3_000, nodes: None });
         let calls = calls_of(|| assert!(run(&plan).is_well(), "seed {seed}"));

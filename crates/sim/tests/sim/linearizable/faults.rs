@@ -18,7 +18,7 @@ const SKEW_MS: u64 = 10_000;
 pub enum Fault {
     Kill(usize),
     CutPower(usize),
-    /// The power goes in the middle of something, so many disk operations from now.
+    /// A power cut, this many disk operations from now.
     CutPowerAfter(usize, u64),
     CutPowerOfAll,
     Return(usize),
@@ -32,18 +32,18 @@ pub enum Fault {
     Network(LinkFaults),
     Clock(usize, i64),
     Drift(usize, i64),
-    /// So many milliseconds to and fro.
+    /// Jumps back and forth by this many milliseconds.
     Strobe(usize, i64),
     Clog(usize, usize),
     Unclog(usize, usize),
     FailSync(usize, u64),
     FailWrite(usize, u64),
     Stall(usize, Duration),
-    /// So many bytes still fit.
+    /// This many bytes are free.
     Full(usize, u64),
     Room(usize),
     CrashAt(usize, Point, u64, Moment),
-    /// It died at a point.
+    /// It crashed at a crash point.
     Fell,
     /// It takes no writes until it is started again.
     LogFailed,
@@ -79,7 +79,7 @@ impl Fault {
     }
 }
 
-/// What is still to happen, by time.
+/// Pending faults, by time.
 pub struct FaultPlan {
     steps: Vec<(Mono, Fault)>,
     back: SplitMix,
@@ -122,8 +122,7 @@ impl FaultPlan {
         FaultPlan { steps, back: SplitMix::new(seed ^ 0xbacc) }
     }
 
-    /// What is due; whoever lost its power in the middle of something, or whose log failed, is to come back, and
-    /// whoever did not start tries it again.
+    /// The faults that are due. Schedules restarts of nodes that lost power, whose log failed, or that did not start.
     pub fn due(&mut self, cluster: &mut Cluster) -> Vec<Fault> {
         let now = cluster.now().mono;
         for k in cluster.take_power_losses() {
@@ -149,8 +148,8 @@ impl FaultPlan {
         due.into_iter().map(|(_, fault)| fault).collect()
     }
 
-    /// Everything heals and comes back; clocks stay wrong.
-    pub fn peace(&mut self, cluster: &mut Cluster) -> Vec<Fault> {
+    /// Ends all faults and restarts all nodes; clocks stay wrong.
+    pub fn quiesce(&mut self, cluster: &mut Cluster) -> Vec<Fault> {
         self.steps.clear();
         (1..=NODES).for_each(|k| cluster.clear_disk_faults(k));
         cluster.heal_all();
@@ -167,7 +166,7 @@ impl FaultPlan {
     }
 }
 
-/// What the other draws leave out, from a stream of its own.
+/// Further kinds of fault, from a random stream of their own.
 fn more(seed: u64, begin: Mono) -> Vec<(Mono, Fault)> {
     let mut draw = SplitMix::new(seed ^ 0xd15c);
     let kinds: Vec<u64> = (0..8).filter(|_| !draw.one_in(3)).collect();
@@ -217,7 +216,7 @@ fn network(draw: &mut SplitMix) -> LinkFaults {
     }
 }
 
-/// Starts it, if its disk lets it.
+/// Starts it, unless its disk fails.
 fn try_to_return(cluster: &mut Cluster, k: usize) {
     if cluster.try_restart(k).is_err() {
         let _ = cluster.take_crash_point(k);
@@ -225,7 +224,7 @@ fn try_to_return(cluster: &mut Cluster, k: usize) {
     }
 }
 
-/// Does it, as far as it makes sense now.
+/// Applies the fault, if the state of the node allows it.
 pub fn apply(cluster: &mut Cluster, fault: Fault) {
     let sides = |mask: u32| (1..=NODES).partition(|k| mask >> (k - 1) & 1 == 1);
     match fault {

@@ -19,8 +19,8 @@ use quorate_sim::cluster::{ClientResponse, Cluster, ClusterSpec, ReadRepairPolic
 pub const RUN_MS: u64 = 12_000;
 /// Most steps of a search, for one key.
 const STEPS_MAX: u64 = 1_000_000;
-/// How long they go on in peace.
-const PEACE_MS: u64 = 4_000;
+/// How long they continue without faults.
+const QUIESCENCE_MS: u64 = 4_000;
 const CLIENTS: u64 = 6;
 /// After this long a client goes on without an answer.
 const PATIENCE: Duration = Duration::from_secs(3);
@@ -42,7 +42,7 @@ enum What {
     Delete,
 }
 
-/// One operation with all its sendings.
+/// One operation with all its attempts.
 #[derive(Debug)]
 struct Op {
     key: &'static str,
@@ -52,11 +52,11 @@ struct Op {
     /// When it was settled, and the value that a read found: that of the write with this number.
     end: Option<(Mono, u32)>,
     sent: usize,
-    /// Sendings that were answered by a plain no.
+    /// Attempts that were refused.
     refused: usize,
-    /// Duplicates of which nothing more will be said.
+    /// Duplicates that get no response.
     unanswered: usize,
-    /// An answer said that it may survive.
+    /// An answer was indeterminate.
     in_doubt: bool,
 }
 
@@ -65,7 +65,7 @@ impl Op {
         !matches!(self.what, What::Get)
     }
 
-    /// Nobody will ever see it: every sending was answered by a no.
+    /// Whether every attempt was refused, so that it never takes effect.
     fn never_happened(&self) -> bool {
         !self.in_doubt && self.refused > 0 && self.refused + self.unanswered == self.sent
     }
@@ -128,13 +128,13 @@ impl Story {
         }
     }
 
-    /// The whole run; what became of each key.
+    /// The whole run; the result for each key.
     pub fn go(&mut self) -> Vec<(&'static str, Decision)> {
         self.run_for_ms(RUN_MS);
-        for fault in self.plan.peace(&mut self.cluster) {
+        for fault in self.plan.quiesce(&mut self.cluster) {
             faults::apply(&mut self.cluster, fault);
         }
-        self.run_for_ms(PEACE_MS);
+        self.run_for_ms(QUIESCENCE_MS);
         self.clients.clear();
         for (place, key) in (0..).zip(KEYS) {
             self.send(100, key, What::Get, 1 + place % NODES);
@@ -159,7 +159,7 @@ impl Story {
         }
     }
 
-    /// Lets a client ask its next question, if it waits for nothing.
+    /// Sends a client's next request, unless it waits for an answer.
     fn drive(&mut self, at: usize) {
         let now = self.cluster.now().mono;
         let client = &mut self.clients[at];
@@ -238,20 +238,20 @@ impl Story {
     }
 
     fn hear(&mut self) {
-        for heard in self.cluster.take_responses() {
-            let op = self.sent[&(heard.session, heard.number)];
-            self.answered(op, &heard);
+        for reply in self.cluster.take_responses() {
+            let op = self.sent[&(reply.session, reply.number)];
+            self.answered(op, &reply);
         }
     }
 
-    fn answered(&mut self, id: usize, heard: &ClientResponse) {
+    fn answered(&mut self, id: usize, reply: &ClientResponse) {
         let op = &mut self.ops[id];
-        let Some(response) = &heard.response else {
+        let Some(response) = &reply.response else {
             op.unanswered += 1;
             return;
         };
         match &response.body {
-            ResponseBody::Write(WriteOutcome::Written { .. }) => settle(op, heard.at, 0),
+            ResponseBody::Write(WriteOutcome::Written { .. }) => settle(op, reply.at, 0),
             ResponseBody::Write(WriteOutcome::Indeterminate { version, .. }) => {
                 op.in_doubt = true;
                 if let Some(version) = version.filter(|_| op.sent < 4) {
@@ -260,17 +260,17 @@ impl Story {
             }
             ResponseBody::Read(ReadOutcome::Found { record }) => {
                 let text = record.value.as_deref().map(String::from_utf8_lossy).expect("found has a value");
-                settle(op, heard.at, text.parse().expect("values are numbers"));
+                settle(op, reply.at, text.parse().expect("values are numbers"));
             }
             ResponseBody::Read(ReadOutcome::Deleted { .. } | ReadOutcome::NotFound { .. }) => {
-                settle(op, heard.at, 0);
+                settle(op, reply.at, 0);
             }
             ResponseBody::Write(_) | ResponseBody::Read(_) | ResponseBody::Refused(_) => op.refused += 1,
             other => panic!("{other:?} to a get or a write"),
         }
     }
 
-    /// Sends a write again, with its version, through whichever node; sometimes.
+    /// Sometimes retries a write with its version, through any node.
     fn retry(&mut self, op: usize, version: Version) {
         let by = 1 + self.retries.below(NODES as u64) as usize;
         if self.retries.one_in(3) || !self.cluster.is_up(by) {
@@ -306,10 +306,10 @@ impl Story {
         }
     }
 
-    /// What happened to `key`, as to a register.
+    /// The register operations on `key`.
     fn register(&self, key: &str) -> Vec<RegisterOp> {
         let of_key = self.ops.iter().enumerate().filter(|(_, op)| op.key == key && !op.never_happened());
-        let told = of_key.filter_map(|(id, op)| {
+        let register_ops = of_key.filter_map(|(id, op)| {
             let action = match op.what {
                 // A read that was not answered says nothing.
                 What::Get => Action::Read(op.end?.1),
@@ -318,10 +318,10 @@ impl Story {
             };
             Some(RegisterOp { begun: op.begin.0, ended: op.end.map(|(at, _)| at.0), action })
         });
-        told.collect()
+        register_ops.collect()
     }
 
-    /// The history of `key` for people.
+    /// The history of `key` as text.
     pub fn table(&self, key: &str) -> String {
         use std::fmt::Write as _;
         let mut text = String::new();

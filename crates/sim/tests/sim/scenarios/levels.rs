@@ -12,7 +12,7 @@ mod classic_four_two {
     use super::*;
 
     #[test]
-    fn a_put_at_two_of_four_is_answered_at_two_acks_and_is_everywhere_after_quiet() {
+    fn a_put_at_two_of_four_is_answered_at_two_acks_and_is_everywhere_after_quiescence() {
         each(|seed, spec| {
             let mut cluster = Cluster::start(seed, spec.with_n(4));
             for i in 0..256 {

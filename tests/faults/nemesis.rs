@@ -1,9 +1,9 @@
 //! One round of a case: a cluster under recorded load, the faults that are planted, and how it ends.
 //!
 //! Invariants:
-//! - whatever ends a storm, its load and its replicas end with it;
-//! - a fault that touches a node is told to the recorder when it has happened, so that it stands in the history;
-//! - a storm that was not judged to be fine leaves its history and the replicas' logs behind, and says where.
+//! - whatever ends a round, its load and its replicas end with it;
+//! - a fault that touches a node is passed to the recorder after it has happened, so that it is in the history;
+//! - a round that did not pass keeps its history and the replicas' logs, and prints their location.
 
 use std::collections::BTreeMap;
 use std::fs::File;
@@ -24,21 +24,21 @@ use crate::verdict::{self, Judged};
 
 /// Keys that are used again and again.
 const HOT_KEYS: &str = "24";
-/// The pause between two looks at the load.
+/// Time between two polls of the load.
 const PACE: Duration = Duration::from_millis(20);
 /// Values on all replicas together, without which a round proves little.
 const KEYS_MIN: u64 = 150;
-/// Longer than any storm: the load ends when it is told to.
+/// Longer than any round: the load is stopped explicitly.
 const LOAD_TIME_MAX: &str = "24h";
 
-/// Replicas that notice soon that another is silent.
+/// Replicas with fast failure detection.
 pub fn spec() -> Spec {
     let more = "[liveness]\nping_every = \"100ms\"\nsilent_after = \"1s\"\n";
     Spec { shards: 2, more, ..Spec::default() }
 }
 
 /// See the module's head.
-pub struct Storm {
+pub struct Nemesis {
     pub cluster: Cluster,
     pub chance: SplitMix,
     name: String,
@@ -49,12 +49,12 @@ pub struct Storm {
     fine: bool,
 }
 
-impl Storm {
+impl Nemesis {
     /// Puts `cluster`, which runs, under load.
-    pub fn begin(case: &str, seed: u64, settings: &Settings, cluster: Cluster) -> Result<Storm, Failed> {
+    pub fn begin(case: &str, seed: u64, settings: &Settings, cluster: Cluster) -> Result<Nemesis, Failed> {
         let history = cluster.folder().join("history.jsonl");
         let load = load(&cluster, &history, seed, settings)?;
-        let mut storm = Storm {
+        let mut nemesis = Nemesis {
             cluster,
             chance: SplitMix::new(seed),
             name: format!("{case}-{seed}"),
@@ -64,20 +64,20 @@ impl Storm {
             faults: BTreeMap::new(),
             fine: false,
         };
-        storm.await_load(seed, settings)?;
-        storm.until = Instant::now() + settings.storm;
-        Ok(storm)
+        nemesis.await_load(seed, settings)?;
+        nemesis.until = Instant::now() + settings.nemesis;
+        Ok(nemesis)
     }
 
-    /// Waits until something is written. On a busy machine it may take the load more than one attempt to learn whom it
-    /// is to ask; it has asked nothing then, and made no history.
+    /// Waits until something is written. On a busy machine the load may need several starts to fetch the ring; a failed one
+    /// has sent no request and created no history.
     fn await_load(&mut self, seed: u64, settings: &Settings) -> Result<(), Failed> {
         let deadline = Instant::now() + PATIENCE;
         while self.keys() == 0 {
             if let Some(status) = self.load.try_wait()? {
-                let told = std::fs::read_to_string(said(&self.cluster)).unwrap_or_default();
+                let output = std::fs::read_to_string(said(&self.cluster)).unwrap_or_default();
                 if self.history.exists() || Instant::now() > deadline {
-                    return Err(format!("kvctl bench ended with {status} before any fault: {told}").into());
+                    return Err(format!("kvctl bench ended with {status} before any fault: {output}").into());
                 }
                 self.load = load(&self.cluster, &self.history, seed, settings)?;
             }
@@ -102,19 +102,19 @@ impl Storm {
         }
     }
 
-    /// A replica by chance.
+    /// A random replica.
     pub fn anyone(&mut self) -> usize {
         1 + self.chance.below(self.cluster.nodes() as u64) as usize
     }
 
     /// Records that something happened to replica `k`.
     pub fn happened(&mut self, k: usize, what: NodeEventKind) {
-        // A load that has ended is noticed at the end of the storm.
+        // A load that has ended is noticed at the end of the round.
         let _ = self.load.stdin.as_mut().map(|stdin| writeln!(stdin, "n{k} {}", what.name()));
         self.count(what.name());
     }
 
-    /// Counts a fault that is none of a node.
+    /// Counts a fault that is not a node event.
     pub fn count(&mut self, fault: &'static str) {
         *self.faults.entry(fault).or_default() += 1;
     }
@@ -130,7 +130,7 @@ impl Storm {
         self.happened(k, NodeEventKind::Start);
     }
 
-    /// What replicas have counted under this name since they were started, in all.
+    /// The sum of this counter over all replicas, since their starts.
     pub fn counted(&self, name: &str) -> u64 {
         let status = (1..=self.cluster.nodes()).filter_map(|k| self.cluster.status(k));
         let counters = status.flat_map(|status| status.counters);
@@ -143,7 +143,7 @@ impl Storm {
         status.flat_map(|status| status.keyspaces).map(|keyspace| keyspace.keys).sum()
     }
 
-    /// Waits until the cluster is whole, ends the load, reads everything and has it judged. Everything must be healed.
+    /// Waits until all nodes are up, ends the load, reads all keys and checks the history. All faults must be healed.
     pub fn end(mut self) -> Result<Judged, Failed> {
         self.settle()?;
         let judged = verdict::judge(&self.history, &self.faults)?;
@@ -151,17 +151,17 @@ impl Storm {
         Ok(judged)
     }
 
-    /// The same for replicas that are known to break their promise of durability: what they are convicted of.
-    pub fn end_convicted(mut self) -> Result<String, Failed> {
+    /// The same for replicas that are known to violate durability. Returns the violation.
+    pub fn end_with_violation(mut self) -> Result<String, Failed> {
         self.settle()?;
-        let convicted = verdict::convict(&self.history)?;
+        let violation = verdict::expect_lost_write(&self.history)?;
         self.fine = true;
-        Ok(convicted)
+        Ok(violation)
     }
 
     fn settle(&mut self) -> Result<(), Failed> {
         self.cluster.await_whole();
-        // On a slow machine the load goes on until there is something to judge.
+        // On a slow machine the load continues until there is enough to check.
         self.cluster.await_that("the load has written enough", || self.keys() >= KEYS_MIN);
         self.end_load()?;
         epilogue::append(&self.cluster, &self.history)
@@ -197,7 +197,7 @@ impl Storm {
     }
 }
 
-impl Drop for Storm {
+impl Drop for Nemesis {
     fn drop(&mut self) {
         let _ = self.load.kill().and_then(|()| self.load.wait());
         if !self.fine {
@@ -213,7 +213,7 @@ impl Drop for Storm {
     }
 }
 
-/// Where the load says how it went.
+/// The output file of the load.
 fn said(cluster: &Cluster) -> PathBuf {
     cluster.folder().join("bench.log")
 }
