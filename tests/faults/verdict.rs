@@ -53,24 +53,24 @@ pub fn judge(file: &Path, faults: &BTreeMap<&'static str, u64>) -> Result<Judged
     if faults.is_empty() {
         return Err("nothing was done to the cluster".into());
     }
-    must_convict(file)?;
+    must_detect_planted_loss(file)?;
     let undecided = rulings(&report, Ruling::Undecided).map(Invariant::name).collect();
     Ok(Judged { figures: report.statistics, faults: faults.clone(), undecided, rounds: 1 })
 }
 
 /// The same history must fail if the last read misses one acknowledged write: otherwise the checker could not have found a
 /// real loss either.
-fn must_convict(file: &Path) -> Result<(), Failed> {
+fn must_detect_planted_loss(file: &Path) -> Result<(), Failed> {
     let planted = without_one_write(&std::fs::read_to_string(file)?)?;
-    convicted_of_loss(planted.as_bytes()).map(drop)
+    lost_write(planted.as_bytes()).map(drop)
 }
 
 /// The violation in the history in `file`, which must be the loss of an acknowledged write.
 pub fn expect_lost_write(file: &Path) -> Result<String, Failed> {
-    convicted_of_loss(BufReader::new(File::open(file)?))
+    lost_write(BufReader::new(File::open(file)?))
 }
 
-fn convicted_of_loss(history: impl BufRead) -> Result<String, Failed> {
+fn lost_write(history: impl BufRead) -> Result<String, Failed> {
     let report = check(&read(history, Limits::default())?);
     let durability = report.verdicts.iter().find(|verdict| verdict.invariant == Invariant::Durability);
     let described = durability.filter(|verdict| verdict.ruling == Ruling::Violated).map(|verdict| {
