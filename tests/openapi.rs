@@ -1,17 +1,17 @@
-//! The description of the HTTP interface (crates/http/openapi.json), judged by others: `openapi-spec-validator` reads it, and
-//! `schemathesis` sends a running node what it describes and what it does not, at both of its HTTP doors.
+//! Checks the OpenAPI document (crates/http/openapi.json) with external tools: `openapi-spec-validator` validates it, and
+//! `schemathesis` sends valid and invalid requests to both HTTP listeners of a running node.
 //!
 //! The tools are installed from the package registry into the build folder, once. Where that fails, the tests are shown as
-//! ignored, with the reason. `OPENAPI_EXAMPLES=100` waits longer for them and makes up that many requests per operation from
-//! more seeds; else it is six of each seed, and a few scans, for a scan walks all partitions.
+//! ignored, with the reason. `OPENAPI_EXAMPLES=100` waits longer for them and generates that many requests per operation from
+//! more seeds. The default is six for each seed, and few scans, as a scan reads all partitions.
 //!
-//! A run that is refused everything finds nothing, so each operation must have served its share of the requests that were made
-//! to be valid ([`shares`]). 503 and 504 are no failures: they are described, and a deadline of 1 ms asks for them.
+//! A run in which everything is refused finds nothing, so each operation must serve a share of its valid requests
+//! ([`shares`]). 503 and 504 are not failures: they are documented, and a deadline of 1 ms causes them.
 //!
-//! Of schemathesis' checks one is left out, `positive_data_acceptance`: that a key stands in one place only, and that a
-//! cursor or context is one that the cluster gave out, OpenAPI has no words for; requests without that are refused (400).
-//! And for `/api/v1/batch` another, `negative_data_rejection`: its body is text, which nothing violates. And two operations:
-//! `/api/v1/events` has no end, and a node that was drained serves nobody (both have tests of their own in crates/server).
+//! The check `positive_data_acceptance` is off: OpenAPI can't express that a key is given in one place only, or that a
+//! cursor or context must come from the cluster, and other requests are refused (400).
+//! `negative_data_rejection` is off for `/api/v1/batch`, whose body may be any text. Two operations are left out:
+//! `/api/v1/events` never ends, and a drained node serves no requests (both are tested in crates/server).
 
 use std::collections::BTreeMap;
 use std::path::{Path, PathBuf};
@@ -26,13 +26,13 @@ mod one_node;
 use one_node::{OneNode, shipped};
 
 const TOOLS: [&str; 2] = ["schemathesis==4.32.5", "openapi-spec-validator==0.9.0"];
-/// How long an installation may take, where nobody asked for the long run.
+/// The timeout of an installation, except in the long run.
 const INSTALL_TIMEOUT: Duration = Duration::from_mins(1);
-/// What requests are made up from; of more than one, for what is found depends on it.
+/// Several seeds, as the findings depend on the seed.
 const SEEDS: [&str; 2] = ["1", "77"];
 const SEEDS_OF_THE_LONG_RUN: [&str; 4] = ["1", "5", "77", "123"];
-/// How many in a hundred of an operation's valid requests are served at least. The rest ask for levels that one node can't
-/// meet, for filters that are none, or for deadlines that pass.
+/// The least share of an operation's valid requests that is served. The rest have levels that one node can't
+/// meet, invalid filters, or deadlines that pass.
 const SERVED_PERCENT_MIN: usize = 50;
 const ALL_PHASES: &str = "examples,coverage,fuzzing";
 const RUN_TIMEOUT: Duration = Duration::from_hours(1);
@@ -60,11 +60,11 @@ fn main() -> ExitCode {
         Trial::test(name(NAMES[2]), move || operators(&three)),
     ];
     let trials = trials.into_iter().map(|trial| trial.with_ignored_flag(missing.is_some()));
-    let own = Trial::test("an_operation_that_refuses_most_valid_requests_fails_its_run", judged);
+    let own = Trial::test("an_operation_that_refuses_most_valid_requests_fails_its_run", low_shares_fail);
     libtest_mimic::run(&arguments, trials.chain([own]).collect()).exit_code()
 }
 
-/// Where the tools are, or why they are not.
+/// The folder of the tools, or why they are missing.
 fn installed() -> Result<PathBuf, String> {
     let folder = Path::new(env!("CARGO_TARGET_TMPDIR")).join("openapi-tools");
     let mark = folder.join(TOOLS.join("_"));
@@ -120,47 +120,47 @@ fn validate(tools: &Path) -> Result<(), Failed> {
     Ok(finished(validator.arg(DESCRIPTION), RUN_TIMEOUT)?)
 }
 
-/// What is asked, and how much.
+/// The operations and the size of a run.
 struct Run<'a> {
     url: String,
     examples: &'a str,
-    /// What schemathesis does with the first seed.
+    /// The phases of schemathesis for the first seed.
     phases: &'a str,
-    /// Which operations, as schemathesis is told.
+    /// The operations, as arguments of schemathesis.
     selection: &'a [&'a str],
-    /// Which operations, as the tally is judged: method and path.
-    asks: fn(&str, &str) -> bool,
+    /// The operations whose shares are checked, by method and path.
+    covers: fn(&str, &str) -> bool,
 }
 
 fn clients(tools: &Path) -> Result<(), Failed> {
-    let node = OneNode::start((247, 1), shipped);
+    let node = OneNode::start(247, 1, shipped);
     let long = examples();
     let run = Run {
         url: format!("http://{}:7380", node.host),
         examples: long.as_deref().unwrap_or("6"),
         phases: ALL_PHASES,
         selection: &["--exclude-path-regex", "^/api/v1/(admin/|events$|scan$)"],
-        asks: |_, path| !path.contains("/admin/") && !["/api/v1/events", "/api/v1/scan"].contains(&path),
+        covers: |_, path| !path.contains("/admin/") && !["/api/v1/events", "/api/v1/scan"].contains(&path),
     };
     fuzz(tools, &run)?;
     let scan = Run {
         examples: long.as_deref().unwrap_or("3"),
         phases: "fuzzing",
         selection: &["--include-path", "/api/v1/scan"],
-        asks: |_, path| path == "/api/v1/scan",
+        covers: |_, path| path == "/api/v1/scan",
         ..run
     };
     fuzz(tools, &scan)
 }
 
 fn operators(tools: &Path) -> Result<(), Failed> {
-    let node = OneNode::start((247, 2), shipped);
+    let node = OneNode::start(247, 2, shipped);
     let run = Run {
         url: format!("http://{}:7382", node.host),
         examples: &examples().unwrap_or_else(|| "10".to_owned()),
         phases: ALL_PHASES,
         selection: &["--include-path-regex", "^/api/v1/admin/", "--exclude-operation-id", "drain"],
-        asks: |method, path| path.contains("/admin/") && (method, path) != ("post", "/api/v1/admin/drain"),
+        covers: |method, path| path.contains("/admin/") && (method, path) != ("post", "/api/v1/admin/drain"),
     };
     fuzz(tools, &run)
 }
@@ -169,7 +169,7 @@ fn fuzz(tools: &Path, run: &Run) -> Result<(), Failed> {
     let seeds = if examples().is_some() { &SEEDS_OF_THE_LONG_RUN[..] } else { &SEEDS };
     let tally = tempfile::NamedTempFile::new()?;
     for (index, seed) in seeds.iter().enumerate() {
-        // What the other phases send does not depend on the seed.
+        // The requests of the other phases do not depend on the seed.
         let phases = if index == 0 { run.phases } else { "fuzzing" };
         let mut schemathesis = Command::new(tools.join("bin/schemathesis"));
         schemathesis
@@ -179,10 +179,12 @@ fn fuzz(tools: &Path, run: &Run) -> Result<(), Failed> {
             .args(run.selection)
             .env("SCHEMATHESIS_HOOKS", HOOKS)
             .env("OPENAPI_TALLY", tally.path());
-        finished(&mut schemathesis, RUN_TIMEOUT).map_err(|said| format!("seed {seed}: {said}"))?;
+        finished(&mut schemathesis, RUN_TIMEOUT).map_err(|output| format!("seed {seed}: {output}"))?;
     }
     let shares = shares(&std::fs::read_to_string(tally.path())?);
-    Ok(described(run.asks).iter().try_for_each(|operation| fair(operation, shares.get(operation)))?)
+    Ok(described(run.covers)
+        .iter()
+        .try_for_each(|operation| check_share(operation, shares.get(operation)))?)
 }
 
 /// How many requests of an operation were made to be valid, and how many of them were served.
@@ -192,7 +194,7 @@ struct Share {
     served: usize,
 }
 
-/// The shares of operations (`GET /path`) in what tests/openapi_hooks.py has noted: `valid|other STATUS METHOD PATH` lines.
+/// The shares of operations (`GET /path`) in the log of tests/openapi_hooks.py: `valid|other STATUS METHOD PATH` lines.
 fn shares(tally: &str) -> BTreeMap<String, Share> {
     let mut shares: BTreeMap<String, Share> = BTreeMap::new();
     for line in tally.lines() {
@@ -208,23 +210,24 @@ fn shares(tally: &str) -> BTreeMap<String, Share> {
     shares
 }
 
-fn fair(operation: &str, share: Option<&Share>) -> Result<(), String> {
+fn check_share(operation: &str, share: Option<&Share>) -> Result<(), String> {
     match share {
         Some(Share { made, served }) if served * 100 >= made * SERVED_PERCENT_MIN => Ok(()),
         share => Err(format!("{operation}: too few valid requests were served: {share:?}")),
     }
 }
 
-fn judged() -> Result<(), Failed> {
+fn low_shares_fail() -> Result<(), Failed> {
     let shares = shares(
         "valid 200 GET /a\nvalid 400 GET /a\nother 400 GET /a\nvalid absent GET /b\nvalid 400 GET /c\n",
     );
-    let fair = ["GET /a", "GET /b", "GET /c", "GET /d"].map(|name| fair(name, shares.get(name)).is_ok());
+    let fair =
+        ["GET /a", "GET /b", "GET /c", "GET /d"].map(|name| check_share(name, shares.get(name)).is_ok());
     if fair == [true, true, false, false] { Ok(()) } else { Err(format!("{fair:?} of {shares:?}").into()) }
 }
 
-/// The operations that are described and asked.
-fn described(asks: fn(&str, &str) -> bool) -> Vec<String> {
+/// The documented operations that the run covers.
+fn described(covers: fn(&str, &str) -> bool) -> Vec<String> {
     let text = std::fs::read_to_string(DESCRIPTION).expect("the description is there");
     let document: serde_json::Value = serde_json::from_str(&text).expect("it is JSON");
     let paths = document["paths"].as_object().expect("it has paths");
@@ -232,6 +235,6 @@ fn described(asks: fn(&str, &str) -> bool) -> Vec<String> {
         let methods = item.as_object().expect("a path has methods").keys();
         methods.map(move |method| (method, path))
     });
-    let asked = operations.filter(|(method, path)| asks(method, path));
+    let asked = operations.filter(|(method, path)| covers(method, path));
     asked.map(|(method, path)| format!("{} {path}", method.to_uppercase())).collect()
 }

@@ -1,9 +1,9 @@
-"""What schemathesis must be told: lines of JSON are sent as they are; and what OpenAPI has no words for.
+"""Hooks for schemathesis: JSON lines are sent unchanged, and constraints that OpenAPI can't express are applied.
 
-A request that shall be valid names its key once, has one expiry, and hands back no version, cursor or context, which only a
-node can make, and most of its filters for log lines are filters (a grammar of their own); without that most requests would be
-refused before a node looks at the rest. Requests that shall be refused
-stay as they were made up. Each answer is a line in the file OPENAPI_TALLY: mode, status, operation.
+A valid request names its key once, has one expiry, and has no version, cursor or context, which only a
+node can make, and most of its log filters are valid (they have their own grammar); without that most requests would be
+refused before a node looks at the rest. Invalid requests
+are not changed. Each answer is a line in the file OPENAPI_TALLY: mode, status, operation.
 """
 
 import os

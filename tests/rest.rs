@@ -1,5 +1,5 @@
-//! The transcript of docs/http.md is what a real node answers to a real `curl` (the scenario *rest-shapes*), and the README's
-//! lines for HTTP and Redis clients are what its four nodes answer. Where a client is missing the test is shown as ignored.
+//! Checks the transcript in docs/http.md with a real node and `curl` (the scenario *rest-shapes*), and the README's commands
+//! for HTTP and Redis clients with its four nodes. If a client is missing, the test is shown as ignored.
 
 use std::process::{Command, ExitCode};
 
@@ -13,8 +13,9 @@ use one_node::{OneNode, shipped};
 const PROMPT: &str = "$ ";
 
 fn main() -> ExitCode {
-    let there =
-        |client: &str| Command::new(client).arg("--version").output().is_ok_and(|said| said.status.success());
+    let there = |client: &str| {
+        Command::new(client).arg("--version").output().is_ok_and(|output| output.status.success())
+    };
     let curl = there("curl");
     let redis = there("redis-cli") && there("redis-benchmark");
     let redis_name = "the_redis_lines_of_the_readme_are_what_its_four_nodes_answer";
@@ -24,7 +25,7 @@ fn main() -> ExitCode {
     let trials = vec![
         Trial::test(name("rest_shapes_the_transcript_is_what_a_node_answers"), transcript)
             .with_ignored_flag(!curl),
-        Trial::test(name("a_node_that_is_terminated_ends_in_order_and_nobody_answers_any_more"), terminated)
+        Trial::test(name("a_terminated_node_shuts_down_and_closes_its_listener"), terminated)
             .with_ignored_flag(!curl),
         Trial::test(name("the_http_lines_of_the_readme_are_what_its_four_nodes_answer"), readme_http)
             .with_ignored_flag(!curl),
@@ -33,7 +34,7 @@ fn main() -> ExitCode {
     libtest_mimic::run(&Arguments::from_args(), trials).exit_code()
 }
 
-/// One line of the transcript, and what is answered.
+/// One command of the transcript, and its output.
 struct Exchange {
     typed: String,
     expected: Vec<String>,
@@ -47,7 +48,7 @@ fn exchanges(text: &str) -> Vec<Exchange> {
         match (line.strip_prefix(PROMPT), exchanges.last_mut()) {
             (Some(typed), _) => exchanges.push(Exchange { typed: typed.to_owned(), expected: Vec::new() }),
             (None, Some(last)) => last.expected.push(line.to_owned()),
-            (None, None) => panic!("an answer before any question: {line}"),
+            (None, None) => panic!("output before any command: {line}"),
         }
     }
     exchanges
@@ -66,34 +67,34 @@ fn matches(line: &str, pattern: &str) -> bool {
     rest.is_empty()
 }
 
-fn says(node: &OneNode, typed: &str) -> String {
+fn output_of(node: &OneNode, typed: &str) -> String {
     let line = typed.replace("127.0.0.1", &node.host);
     let output = Command::new("sh").args(["-c", &line]).output().expect("sh runs");
     String::from_utf8_lossy(&output.stdout).into_owned()
 }
 
 fn transcript() -> Result<(), Failed> {
-    let node = OneNode::start((249, 1), shipped);
+    let node = OneNode::start(249, 1, shipped);
     let exchanges = exchanges(include_str!("../docs/http.md"));
     if exchanges.len() < 15 {
         return Err(format!("only {} exchanges are in the transcript", exchanges.len()).into());
     }
     for Exchange { typed, expected } in exchanges {
-        let said = says(&node, &typed);
-        let lines: Vec<&str> = said.lines().collect();
+        let output = output_of(&node, &typed);
+        let lines: Vec<&str> = output.lines().collect();
         let fits = lines.len() == expected.len()
             && lines.iter().zip(&expected).all(|(line, pattern)| matches(line, pattern));
         if !fits {
-            return Err(format!("{typed}\nexpected {expected:?}\nsaid     {lines:?}").into());
+            return Err(format!("{typed}\nexpected {expected:?}\ngot      {lines:?}").into());
         }
     }
     Ok(())
 }
 
 fn terminated() -> Result<(), Failed> {
-    let mut node = OneNode::start((249, 2), shipped);
+    let mut node = OneNode::start(249, 2, shipped);
     let put = "curl -s -o /dev/null -w '%{http_code}' -X PUT -d v http://127.0.0.1:7380/api/v1/store/k";
-    if says(&node, put) != "201" {
+    if output_of(&node, put) != "201" {
         return Err("the put was not answered".into());
     }
     let signalled = Command::new("kill").args(["-TERM", &node.child.id().to_string()]).status();
@@ -102,13 +103,13 @@ fn terminated() -> Result<(), Failed> {
     if !ended.success() {
         return Err(format!("it ended with {ended}").into());
     }
-    match says(&node, put).as_str() {
+    match output_of(&node, put).as_str() {
         "000" => Ok(()),
-        other => Err(format!("somebody still answers: {other}").into()),
+        other => Err(format!("the port still answers: {other}").into()),
     }
 }
 
-/// The lines of the README's block behind `heading`.
+/// The lines of the README's block after `heading`.
 fn readme_lines(heading: &str) -> Vec<&'static str> {
     let (_, part) = include_str!("../README.md").split_once(heading).expect("the README has that part");
     let block =
@@ -116,14 +117,14 @@ fn readme_lines(heading: &str) -> Vec<&'static str> {
     block.lines().filter(|line| !line.is_empty()).collect()
 }
 
-/// What bash says to `lines`, with the README's four nodes at `addr`; a line `--` is between what is said to each.
-fn said_by_four(addr: &str, lines: &[String]) -> Result<Vec<String>, Failed> {
+/// The output of each of `lines` in bash, with the README's four nodes at `addr`; a line `--` separates the outputs.
+fn run_on_four_nodes(addr: &str, lines: &[String]) -> Result<Vec<String>, Failed> {
     let folder = tempfile::tempdir()?;
     std::fs::write(
         folder.path().join("cluster.toml"),
         include_str!("../cluster.toml").replace("127.0.0.1", addr),
     )?;
-    // Whatever line is typed, curl says the status behind its answer.
+    // Makes curl print the status after each response.
     std::fs::write(folder.path().join(".curlrc"), "silent\nwrite-out = \" %{http_code}\\n\"\n")?;
     let (replica, kvctl) = (env!("CARGO_BIN_EXE_replica"), env!("CARGO_BIN_EXE_kvctl"));
     let script = format!(
@@ -135,41 +136,41 @@ fn said_by_four(addr: &str, lines: &[String]) -> Result<Vec<String>, Failed> {
     let mut bash = Command::new("bash");
     let run =
         bash.args(["-c", &script]).current_dir(folder.path()).env("CURL_HOME", folder.path()).output()?;
-    let said = String::from_utf8(run.stdout)?;
+    let output = String::from_utf8(run.stdout)?;
     if !run.status.success() {
-        return Err(format!("{}: {said}{}", run.status, String::from_utf8_lossy(&run.stderr)).into());
+        return Err(format!("{}: {output}{}", run.status, String::from_utf8_lossy(&run.stderr)).into());
     }
-    Ok(said.split("--\n").map(str::to_owned).collect())
+    Ok(output.split("--\n").map(str::to_owned).collect())
 }
 
 fn addr(host: u8) -> String {
     format!("127.{}.249.{host}", 1 + std::process::id() % 250)
 }
 
-/// Each line is answered with what its comment says, or else with any success.
+/// Each command gets the response in its comment, or else any success.
 fn readme_http() -> Result<(), Failed> {
     let addr = addr(3);
     let lines = readme_lines("\n## HTTP\n");
     let typed: Vec<String> = lines.iter().map(|line| line.replace("127.0.0.1", &addr)).collect();
-    let said = said_by_four(&addr, &typed)?;
-    let mut told = 0;
-    for (line, said) in lines.iter().zip(&said) {
-        let (body, status) = said.trim_end().rsplit_once(' ').ok_or("no status")?;
+    let output = run_on_four_nodes(&addr, &typed)?;
+    let mut compared = 0;
+    for (line, output) in lines.iter().zip(&output) {
+        let (body, status) = output.trim_end().rsplit_once(' ').ok_or("no status")?;
         let fits = match line.split_once("    # ").and_then(|(_, comment)| comment.trim().split_once(' ')) {
             Some(expected) => {
-                told += 1;
+                compared += 1;
                 expected == (status, body.trim_end())
             }
             None => status.starts_with('2'),
         };
         if !fits {
-            return Err(format!("{line}\nsaid {said}").into());
+            return Err(format!("{line}\ngot {output}").into());
         }
     }
-    if (lines.len(), said.len(), told) == (4, 4, 2) {
+    if (lines.len(), output.len(), compared) == (4, 4, 2) {
         Ok(())
     } else {
-        Err(format!("{told} of {said:?}").into())
+        Err(format!("{compared} of {output:?}").into())
     }
 }
 
@@ -177,15 +178,15 @@ fn readme_redis() -> Result<(), Failed> {
     let addr = addr(4);
     let at = |line: &&str| {
         let (client, rest) = line.split_once(' ').unwrap_or((line, ""));
-        // As many requests as show that it works; the rest of a benchmark is none of a test.
+        // Only enough requests to show that it works.
         let few = if client == "redis-benchmark" { "-n 200" } else { "" };
         format!("{client} -h {addr} {rest} {few}")
     };
     let typed: Vec<String> = readme_lines("\n## Redis clients\n").iter().map(at).collect();
-    let said = said_by_four(&addr, &typed)?;
-    let [set, get, bench] = &said[..] else { return Err(format!("three lines: {said:?}").into()) };
+    let output = run_on_four_nodes(&addr, &typed)?;
+    let [set, get, bench] = &output[..] else { return Err(format!("three lines: {output:?}").into()) };
     let benched =
         ["PING_INLINE: ", "SET: ", "GET: ", "MSET (10 keys): "].iter().all(|name| bench.contains(name));
     let fits = set.trim() == "OK" && get.trim() == "world" && benched && !bench.contains("Error");
-    if fits { Ok(()) } else { Err(format!("{said:?}").into()) }
+    if fits { Ok(()) } else { Err(format!("{output:?}").into()) }
 }

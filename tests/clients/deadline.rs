@@ -1,4 +1,4 @@
-//! Other people's programs, which end in time or are ended, with everything that they have started.
+//! Runs external programs with a timeout, after which they are killed with their children.
 
 use std::fs::File;
 use std::io::{self, Read, Seek};
@@ -6,33 +6,33 @@ use std::os::unix::process::CommandExt;
 use std::process::{Child, Command};
 use std::time::{Duration, Instant};
 
-/// The pause between two looks at whether it has ended.
-const PACE: Duration = Duration::from_millis(5);
+/// The interval of checks whether it has ended.
+const POLL_EVERY: Duration = Duration::from_millis(5);
 
-/// What a program said.
+/// The output and exit code of a program.
 #[derive(Clone, Debug)]
-pub struct Ran {
-    /// `None`: it was ended, by us or by somebody else.
+pub struct Finished {
+    /// `None`: it was killed.
     pub code: Option<i32>,
     pub stdout: String,
     pub stderr: String,
 }
 
-/// Runs `command`, for `patience` at most.
-pub fn run(command: &mut Command, patience: Duration) -> io::Result<Ran> {
+/// Runs `command`, for `timeout` at most.
+pub fn run(command: &mut Command, timeout: Duration) -> io::Result<Finished> {
     let (mut stdout, mut stderr) = (tempfile::tempfile()?, tempfile::tempfile()?);
     command.stdout(stdout.try_clone()?).stderr(stderr.try_clone()?).process_group(0);
-    let code = ended(&mut command.spawn()?, patience)?;
-    Ok(Ran { code, stdout: text(&mut stdout)?, stderr: text(&mut stderr)? })
+    let code = ended(&mut command.spawn()?, timeout)?;
+    Ok(Finished { code, stdout: text(&mut stdout)?, stderr: text(&mut stderr)? })
 }
 
-fn ended(child: &mut Child, patience: Duration) -> io::Result<Option<i32>> {
+fn ended(child: &mut Child, timeout: Duration) -> io::Result<Option<i32>> {
     let start = Instant::now();
-    while start.elapsed() < patience {
+    while start.elapsed() < timeout {
         if let Some(status) = child.try_wait()? {
             return Ok(status.code());
         }
-        std::thread::park_timeout(PACE);
+        std::thread::park_timeout(POLL_EVERY);
     }
     let group = format!("kill -KILL -- -{}", child.id());
     Command::new("sh").args(["-c", &group]).status()?;

@@ -1,4 +1,4 @@
-//! The same commands to a door and to a real Redis.
+//! Sends the same commands to Quorate and to a real Redis.
 
 mod alike;
 mod connection;
@@ -17,13 +17,13 @@ use self::connection::{Command, Connection};
 use self::differences::{
     AS_IN_7_2, DIFFERENCES, Difference, LONG_NAME, REFUSED, REFUSED_OF, is_our_own, is_refused, reason,
 };
-use self::generator::{KEYS, Sequence, Step, drawn, sequence};
+use self::generator::{KEYS, Sequence, Step, generated, sequence};
 use self::peer::{NOT_INSTALLED, Peer};
 use crate::reply::Reply;
 use crate::settings::Settings;
 
-/// The servers, in what is said of them.
-const DOOR: &str = "the door";
+/// The names of the servers in messages.
+const QUORATE: &str = "Quorate";
 const REDIS: &str = "Redis";
 
 /// How many replies were the same, and how many differed for which reason.
@@ -34,7 +34,7 @@ struct Tally {
 }
 
 /// Random sequences to both; `Ok(Some)`: there is no Redis here, and why.
-pub fn sequences(door: &str, settings: &Settings) -> Result<Option<String>, Failed> {
+pub fn sequences(endpoint: &str, settings: &Settings) -> Result<Option<String>, Failed> {
     let Some(peer) = Peer::start(1, &[])? else { return Ok(Some(NOT_INSTALLED.to_owned())) };
     let tally = RefCell::new(Tally::default());
     let mut seed = [0; 32];
@@ -42,7 +42,7 @@ pub fn sequences(door: &str, settings: &Settings) -> Result<Option<String>, Fail
     let config = Config { cases: settings.sequences, failure_persistence: None, ..Config::default() };
     let mut runner = TestRunner::new_with_rng(config, TestRng::from_seed(RngAlgorithm::ChaCha, &seed));
     let ran = runner.run(&sequence(), |sequence| {
-        let both = Both { door, peer: &peer, tally: &tally };
+        let both = Both { endpoint, peer: &peer, tally: &tally };
         both.agree_on(&sequence).map_err(TestCaseError::fail)
     });
     ran.map_err(|why| format!("CLIENTS_SEED={}: {why}", settings.seed))?;
@@ -54,22 +54,23 @@ pub fn sequences(door: &str, settings: &Settings) -> Result<Option<String>, Fail
     Ok(None)
 }
 
-fn broke(whose: &str) -> impl Fn(io::Error) -> String {
+fn connection_error(whose: &str) -> impl Fn(io::Error) -> String {
     move |why| format!("the connection to {whose} broke: {why}")
 }
 
-/// Both servers, and what they have said.
+/// Both servers, and the counts of their replies.
 struct Both<'a> {
-    door: &'a str,
+    endpoint: &'a str,
     peer: &'a Peer,
     tally: &'a RefCell<Tally>,
 }
 
 impl Both<'_> {
     fn agree_on(&self, sequence: &Sequence) -> Result<(), String> {
-        let mut ours = emptied(self.door).map_err(broke(DOOR))?;
-        let mut theirs = emptied(&self.peer.addr).map_err(broke(REDIS))?;
-        let our_replies = asked(&mut ours, &sequence.steps, sequence.pipelined).map_err(broke(DOOR))?;
+        let mut ours = emptied(self.endpoint).map_err(connection_error(QUORATE))?;
+        let mut theirs = emptied(&self.peer.addr).map_err(connection_error(REDIS))?;
+        let our_replies =
+            replies_to(&mut ours, &sequence.steps, sequence.pipelined).map_err(connection_error(QUORATE))?;
         let (mut steps, mut replies) = (Vec::new(), Vec::new());
         for (step, reply) in sequence.steps.iter().zip(our_replies) {
             let command = step.commands.last().expect("a step has commands");
@@ -80,11 +81,12 @@ impl Both<'_> {
                 replies.push(reply);
             }
         }
-        let their_replies = asked(&mut theirs, &steps, sequence.pipelined).map_err(broke(REDIS))?;
+        let their_replies =
+            replies_to(&mut theirs, &steps, sequence.pipelined).map_err(connection_error(REDIS))?;
         for ((step, ours), theirs) in steps.iter().zip(&replies).zip(&their_replies) {
             self.compare(step.commands.last().expect("a step has commands"), ours, theirs)?;
         }
-        self.compare_what_is_left([&mut ours, &mut theirs], sequence)
+        self.compare_remaining_keys([&mut ours, &mut theirs], sequence)
     }
 
     fn compare(&self, command: &Command, ours: &Reply, theirs: &Reply) -> Result<(), String> {
@@ -101,24 +103,28 @@ impl Both<'_> {
         }
     }
 
-    /// All keys that are there, and their values and expiries; then, perhaps, a farewell.
-    fn compare_what_is_left(
+    /// Compares all remaining keys with their values and expiries; then sends `QUIT` if the sequence has it.
+    fn compare_remaining_keys(
         &self,
         [ours, theirs]: [&mut Connection; 2],
         sequence: &Sequence,
     ) -> Result<(), String> {
         if let Some(options) = &sequence.scan {
-            let (our_keys, their_keys) =
-                (ours.scan(options).map_err(broke(DOOR))?, theirs.scan(options).map_err(broke(REDIS))?);
+            let (our_keys, their_keys) = (
+                ours.scan(options).map_err(connection_error(QUORATE))?,
+                theirs.scan(options).map_err(connection_error(REDIS))?,
+            );
             if our_keys != their_keys {
                 return Err(format!("SCAN {options:?}\n  ours   {our_keys:?}\n  theirs {their_keys:?}"));
             }
         }
-        let looks = KEYS.iter().flat_map(|key| ["GET", "PEXPIRETIME"].map(|name| looked(name, key)));
+        let looks = KEYS.iter().flat_map(|key| ["GET", "PEXPIRETIME"].map(|name| on_key(name, key)));
         let farewell = sequence.quits.then(|| Command::of(&["QUIT"]));
         for command in looks.chain(farewell) {
-            let (ours, theirs) =
-                (ours.ask(&command).map_err(broke(DOOR))?, theirs.ask(&command).map_err(broke(REDIS))?);
+            let (ours, theirs) = (
+                ours.ask(&command).map_err(connection_error(QUORATE))?,
+                theirs.ask(&command).map_err(connection_error(REDIS))?,
+            );
             self.compare(&command, &ours, &theirs)?;
         }
         let end = |connection: &mut Connection| connection.receive().map_err(|why| why.kind());
@@ -141,7 +147,7 @@ fn emptied(addr: &str) -> io::Result<Connection> {
     }
 }
 
-fn looked(name: &str, key: &[u8]) -> Command {
+fn on_key(name: &str, key: &[u8]) -> Command {
     Command(vec![name.as_bytes().to_vec(), key.to_vec()])
 }
 
@@ -151,8 +157,8 @@ fn del() -> Command {
 }
 
 /// The replies to `steps`, one each.
-#[allow(clippy::fn_params_excessive_bools, reason = "it is what a sequence says of itself")]
-fn asked(connection: &mut Connection, steps: &[Step], pipelined: bool) -> io::Result<Vec<Reply>> {
+#[allow(clippy::fn_params_excessive_bools, reason = "it is a field of the sequence")]
+fn replies_to(connection: &mut Connection, steps: &[Step], pipelined: bool) -> io::Result<Vec<Reply>> {
     let batches: Vec<&[Step]> = if pipelined { vec![steps] } else { steps.chunks(1).collect() };
     let mut replies = Vec::new();
     for batch in batches {
@@ -161,7 +167,7 @@ fn asked(connection: &mut Connection, steps: &[Step], pipelined: bool) -> io::Re
         for _ in 0..batch.iter().map(|step| step.replies).sum() {
             let come = replies.len();
             let broken =
-                |why: io::Error| io::Error::new(why.kind(), format!("{why}; {come} replies had come"));
+                |why: io::Error| io::Error::new(why.kind(), format!("{why}; {come} replies were received"));
             replies.push(connection.receive().map_err(broken)?);
         }
     }
@@ -172,16 +178,16 @@ fn clipped(reply: &Reply) -> String {
     reply.to_string().chars().take(300).collect()
 }
 
-/// Every command that is offered is drawn, or is our own.
-pub fn every_offered_command_is_drawn(door: &str) -> Result<(), Failed> {
-    let drawn = drawn();
-    let mut connection = Connection::new(door)?;
+/// Every supported command is generated, unless Redis does not have it.
+pub fn every_supported_command_is_generated(endpoint: &str) -> Result<(), Failed> {
+    let generated = generated();
+    let mut connection = Connection::new(endpoint)?;
     let Reply::Array(commands) = connection.ask(&Command::of(&["COMMAND"]))? else {
         return Err("COMMAND was not answered by a list".into());
     };
     for name in commands.iter().flat_map(names) {
-        if !is_our_own(&name) && !drawn.contains(&name) {
-            return Err(format!("{name} is offered and never drawn").into());
+        if !is_our_own(&name) && !generated.contains(&name) {
+            return Err(format!("{name} is supported but never generated").into());
         }
     }
     if commands.len() < 40 {
@@ -191,7 +197,7 @@ pub fn every_offered_command_is_drawn(door: &str) -> Result<(), Failed> {
     }
 }
 
-/// The names of what `COMMAND` says of one command and its subcommands.
+/// The names in the entry of `COMMAND` for one command and its subcommands.
 fn names(about: &Reply) -> Vec<String> {
     let Reply::Array(parts) = about else { return Vec::new() };
     match parts.get(9) {
@@ -230,7 +236,7 @@ fn named(commands: &[&str]) -> Vec<String> {
     names
 }
 
-/// The commands of a row, with each of its reasons; all commands are none.
+/// The commands of a row, with each of its reasons; an empty list means all commands.
 fn row(line: &str) -> Vec<(Vec<String>, String)> {
     let mut cells = line.trim_matches('|').split('|').map(str::trim);
     let (commands, reasons) = (cells.next().unwrap_or_default(), cells.next().unwrap_or_default());
@@ -241,16 +247,16 @@ fn row(line: &str) -> Vec<(Vec<String>, String)> {
     reasons.split("; ").map(|reason| (named(&commands), reason.to_owned())).collect()
 }
 
-/// A row whose difference is gone is to go, too.
+/// Fails if a documented difference no longer exists.
 pub fn every_difference_is_still_there() -> Result<Option<String>, Failed> {
     let Some(peer) = Peer::start(2, &[])? else { return Ok(Some(NOT_INSTALLED.to_owned())) };
-    let (_cluster, door) = crate::doors::start(1, "");
+    let (_cluster, endpoint) = crate::endpoints::start(1, "");
     let is_shown = |difference: &&Difference| {
         !difference.shown_by.is_empty() && (difference.reason != AS_IN_7_2 || peer.is_before(7, 2))
     };
     for Difference { reason: wanted, shown_by, .. } in DIFFERENCES.iter().filter(is_shown) {
-        let (mut ours, mut theirs) = (Connection::new(&door)?, Connection::new(&peer.addr)?);
-        let mut shown = Err("nothing was asked".to_owned());
+        let (mut ours, mut theirs) = (Connection::new(&endpoint)?, Connection::new(&peer.addr)?);
+        let mut shown = Err("no command was sent".to_owned());
         for line in *shown_by {
             let line = line.replace(LONG_NAME, &"n".repeat(257));
             let command = Command::of(&line.split(' ').collect::<Vec<_>>());
@@ -263,12 +269,12 @@ pub fn every_difference_is_still_there() -> Result<Option<String>, Failed> {
     Ok(None)
 }
 
-/// The slot of a key is what a real Redis cluster says.
+/// Keys have the same slots as in a real Redis cluster.
 pub fn slots_are_those_of_redis() -> Result<Option<String>, Failed> {
     let cluster = [("--cluster-enabled", "yes"), ("--cluster-config-file", "nodes.conf")];
     let Some(peer) = Peer::start(3, &cluster)? else { return Ok(Some(NOT_INSTALLED.to_owned())) };
-    let (_cluster, door) = crate::doors::start(1, "cluster = true");
-    let (mut ours, mut theirs) = (Connection::new(&door)?, Connection::new(&peer.addr)?);
+    let (_cluster, endpoint) = crate::endpoints::start(1, "cluster = true");
+    let (mut ours, mut theirs) = (Connection::new(&endpoint)?, Connection::new(&peer.addr)?);
     let (before, after) =
         (["", "k", "user:{", "{", "{}", "}{", "\u{e9}"], ["", "}", "}x", "{a}", "}}", "}{b}"]);
     for (first, last) in before.iter().flat_map(|first| after.map(|last| (first, last))) {

@@ -1,13 +1,13 @@
-//! What clients send when they come, recorded from the real ones and played to a door without them.
+//! Handshakes recorded from real clients, and replayed to a node without them.
 //!
 //! ```text
 //! # redis-py-8 8.1.0
 //! connection
 //! > *2\r\n$5\r\nHELLO\r\n$1\r\n3\r\n           the bytes of one command
-//! < %{"server": "redis", …, "id": …}          its reply, in which `…` stands for what differs from time to time
+//! < %{"server": "redis", …, "id": …}          its reply, in which `…` stands for values that vary
 //! ```
 //!
-//! A fixture is the bytes of the client; only keys are ours. `CLIENTS_RECORD=1` writes them anew.
+//! A fixture has the exact bytes of the client, except for keys. `CLIENTS_RECORD=1` records them again.
 
 use std::fmt::Write as _;
 use std::fs;
@@ -23,14 +23,14 @@ use crate::recorder::{Conversation, Recorder};
 use crate::reply::{Reply, arguments, commands};
 use crate::runs::Runs;
 
-/// Nothing here takes longer unless it is broken.
+/// Reached only if something hangs.
 const DEADLINE: Duration = Duration::from_secs(30);
 
-/// What stands for what differs from time to time.
+/// The placeholder for values that vary between runs.
 const ANY: &str = "…";
 
 /// Fields of `INFO` that clients look at and that never differ.
-const FIRM_FIELDS: [&str; 5] = ["redis_version", "redis_mode", "role", "loading", "cluster_enabled"];
+const STABLE_FIELDS: [&str; 5] = ["redis_version", "redis_mode", "role", "loading", "cluster_enabled"];
 
 fn folder() -> PathBuf {
     Path::new(env!("CARGO_MANIFEST_DIR")).join("tests/clients/handshakes")
@@ -51,45 +51,45 @@ fn read(name: &str) -> Result<String, Failed> {
     Ok(text.map_err(|why| format!("its fixture: {why} (CLIENTS_RECORD=1 writes it)"))?)
 }
 
-/// Plays the fixture `name` to `door`: each command must be answered as it was when it was recorded.
-pub fn replay(name: &str, door: &str) -> Result<(), Failed> {
+/// Replays the fixture `name` to `endpoint`: each command must get the recorded reply.
+pub fn replay(name: &str, endpoint: &str) -> Result<(), Failed> {
     let fixture = read(name)?;
     let mut exchanges = 0;
     let mut stream = None;
     let mut lines = fixture.lines().filter(|line| !line.starts_with('#'));
     while let Some(line) = lines.next() {
         let Some(command) = line.strip_prefix("> ") else {
-            stream = Some(connected(door)?);
+            stream = Some(connected(endpoint)?);
             continue;
         };
-        let command = unescaped(command).ok_or_else(|| format!("no bytes are written so: {command}"))?;
+        let command = unescaped(command).ok_or_else(|| format!("invalid escape: {command}"))?;
         let expected =
             lines.next().and_then(|line| line.strip_prefix("< ")).ok_or("a command without its reply")?;
         let stream = stream.as_mut().ok_or("a command without a connection")?;
         stream.get_mut().write_all(&command)?;
-        let found = firm(&command, &Reply::read(stream)?).to_string();
+        let found = stable(&command, &Reply::read(stream)?).to_string();
         if found != expected {
             return Err(format!("{}\nexpected {expected}\nfound    {found}", command.escape_ascii()).into());
         }
         exchanges += 1;
     }
-    if exchanges < 2 { Err("the fixture says nothing".into()) } else { Ok(()) }
+    if exchanges < 2 { Err("the fixture has fewer than two commands".into()) } else { Ok(()) }
 }
 
-fn connected(door: &str) -> std::io::Result<BufReader<TcpStream>> {
-    let stream = TcpStream::connect(door)?;
+fn connected(endpoint: &str) -> std::io::Result<BufReader<TcpStream>> {
+    let stream = TcpStream::connect(endpoint)?;
     stream.set_read_timeout(Some(DEADLINE))?;
     Ok(BufReader::new(stream))
 }
 
-/// Lets the real client say hello: it must say what its fixture says. `Ok(Some)`: it could not be tried, and why.
+/// Compares the handshake of the real client with its fixture. `Ok(Some)`: skipped, with the reason.
 #[allow(clippy::fn_params_excessive_bools, reason = "it is a setting, passed on")]
-pub fn live(runs: &Runs, door: &str, records: bool) -> Result<Option<String>, Failed> {
-    let recorder = Recorder::before(door)?;
-    let said = runs.hello(&recorder.addr);
+pub fn live(runs: &Runs, endpoint: &str, records: bool) -> Result<Option<String>, Failed> {
+    let recorder = Recorder::before(endpoint)?;
+    let actual = runs.hello(&recorder.addr);
     let conversations = recorder.conversations();
-    let version = match said {
-        Ok(said) => said?,
+    let version = match actual {
+        Ok(actual) => actual?,
         Err(Missing::Skipped(why)) => return Ok(Some(why)),
         Err(Missing::Broken(why)) => return Err(why.into()),
     };
@@ -99,20 +99,20 @@ pub fn live(runs: &Runs, door: &str, records: bool) -> Result<Option<String>, Fa
         fs::write(folder().join(format!("{name}.txt")), &found)?;
         return Ok(None);
     }
-    let (said, recorded) = (shape(&found), shape(&read(name)?));
-    if said == recorded {
+    let (actual, recorded) = (shape(&found), shape(&read(name)?));
+    if actual == recorded {
         Ok(None)
     } else {
-        let [recorded, said] = [recorded, said].map(|shape| shape.join("\n  "));
+        let [recorded, actual] = [recorded, actual].map(|shape| shape.join("\n  "));
         Err(format!(
-            "its fixture is out of date (CLIENTS_RECORD=1 writes it anew)\n  {recorded}\nit says\n  {said}"
+            "its fixture is out of date (CLIENTS_RECORD=1 records it again)\n  {recorded}\nit sends\n  {actual}"
         )
         .into())
     }
 }
 
-/// The commands of a fixture without what depends on the machine that a client runs on, connection by connection;
-/// sorted, because connections of one client are opened side by side.
+/// The commands of a fixture by connection, without machine-dependent parts;
+/// sorted, because a client opens its connections concurrently.
 fn shape(fixture: &str) -> Vec<String> {
     let mut connections: Vec<String> = Vec::new();
     for line in fixture.lines().filter(|line| !line.starts_with('#')) {
@@ -132,7 +132,7 @@ fn shape(fixture: &str) -> Vec<String> {
     connections
 }
 
-/// The fixture of what was said.
+/// The fixture for the recorded traffic.
 fn written(title: &str, conversations: &[Conversation]) -> Result<String, Failed> {
     let mut text = format!("# {title}\n");
     for Conversation { sent, answered } in conversations {
@@ -141,14 +141,14 @@ fn written(title: &str, conversations: &[Conversation]) -> Result<String, Failed
         for command in commands(sent) {
             let reply =
                 Reply::read(&mut answered).map_err(|why| format!("{}: {why}", command.escape_ascii()))?;
-            let _ = writeln!(text, "> {}\n< {}", command.escape_ascii(), firm(&command, &reply));
+            let _ = writeln!(text, "> {}\n< {}", command.escape_ascii(), stable(&command, &reply));
         }
     }
     Ok(text)
 }
 
-/// `reply` to `command` without what differs from time to time.
-fn firm(command: &[u8], reply: &Reply) -> Reply {
+/// `reply` to `command` without the values that vary between runs.
+fn stable(command: &[u8], reply: &Reply) -> Reply {
     let words: Vec<String> =
         arguments(command).iter().map(|word| String::from_utf8_lossy(word).to_uppercase()).collect();
     let words: Vec<&str> = words.iter().map(String::as_str).collect();
@@ -163,22 +163,22 @@ fn firm(command: &[u8], reply: &Reply) -> Reply {
         }
         (["CLIENT", "ID" | "INFO" | "LIST"] | ["TIME"], _) => any(),
         (["INFO", ..], Reply::Bulk(text)) => {
-            Reply::Bulk(firm_info(&String::from_utf8_lossy(text)).into_bytes())
+            Reply::Bulk(stable_info(&String::from_utf8_lossy(text)).into_bytes())
         }
-        (["INFO", ..], Reply::Verbatim(text)) => Reply::Verbatim(firm_info(text)),
+        (["INFO", ..], Reply::Verbatim(text)) => Reply::Verbatim(stable_info(text)),
         _ => reply.clone(),
     }
 }
 
-fn firm_info(text: &str) -> String {
+fn stable_info(text: &str) -> String {
     let line = |line: &str| match line.split_once(':') {
-        Some((field, _)) if !FIRM_FIELDS.contains(&field) => format!("{field}:*"),
+        Some((field, _)) if !STABLE_FIELDS.contains(&field) => format!("{field}:*"),
         _ => line.to_owned(),
     };
     text.lines().map(line).collect::<Vec<_>>().join("\r\n")
 }
 
-/// What `escape_ascii` made of bytes, undone.
+/// The inverse of `escape_ascii`.
 fn unescaped(text: &str) -> Option<Vec<u8>> {
     let mut bytes = Vec::new();
     let mut rest = text.as_bytes();

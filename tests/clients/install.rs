@@ -1,7 +1,7 @@
-//! Clients from their registries, into folders under `target/tmp/clients` that are kept.
+//! Installs clients from their registries into `target/tmp/clients`, where they are kept.
 //!
-//! A registry that can't be reached is a reason to leave the client out; a version that it does not have, or what was
-//! fetched and does not build, is a failure.
+//! If a registry is unreachable, the client is skipped. A missing version or a failed build
+//! is a failure.
 
 use std::collections::BTreeMap;
 use std::fs;
@@ -15,22 +15,22 @@ use libtest_mimic::Failed;
 use crate::deadline;
 use crate::roster::{Client, Language};
 
-/// The longest that one step may take: a registry that does not answer shall not hold up the tests.
+/// The timeout of one step, so that an unresponsive registry does not block the tests.
 const FETCH_MAX: Duration = Duration::from_mins(4);
 const BUILD_MAX: Duration = Duration::from_mins(10);
 
 /// Why there is no client to be run.
 #[derive(Clone, Debug)]
 pub enum Missing {
-    /// It can't be had on this machine.
+    /// It can't be installed on this machine.
     Skipped(String),
-    /// It is there, and our program for it does not build.
+    /// It is installed, but its test program does not build.
     Broken(String),
 }
 
 type Installed = Arc<OnceLock<Result<(), Missing>>>;
 
-/// What was installed in this run, each once, however many clients share it.
+/// The installations of this run; each is made once, also if clients share it.
 #[derive(Clone, Debug, Default)]
 pub struct Installations(Arc<Mutex<BTreeMap<PathBuf, Installed>>>);
 
@@ -56,7 +56,7 @@ fn sources(language: Language) -> PathBuf {
     Path::new(env!("CARGO_MANIFEST_DIR")).join("tests/clients").join(format!("{language:?}").to_lowercase())
 }
 
-/// Where it is installed: those of one manifest share a place.
+/// Where it is installed; clients of one manifest share a folder.
 fn folder(client: &Client) -> PathBuf {
     let name = match client.language {
         Language::Python | Language::Shell => client.name.to_owned(),
@@ -65,7 +65,7 @@ fn folder(client: &Client) -> PathBuf {
     Path::new(env!("CARGO_TARGET_TMPDIR")).join("clients").join(name)
 }
 
-/// What the installation was made from; other words, and it is made anew.
+/// The inputs of the installation; if they change, it is made again.
 fn wanted(client: &Client) -> String {
     let manifest = match client.language {
         Language::Python | Language::Shell => return client.requires.to_owned(),
@@ -121,7 +121,7 @@ fn fetch(client: &Client, folder: &Path) -> Result<(), Missing> {
     }
 }
 
-/// What is fast if it was done before.
+/// Builds the test program; fast if it was built before.
 fn build(language: Language, folder: &Path) -> Result<(), Missing> {
     let from = sources(language);
     match language {
@@ -192,11 +192,11 @@ fn copied(from: &Path, to: &Path) -> Result<(), Missing> {
     Ok(())
 }
 
-/// That a program is not installed or a registry is out of reach is a reason to go without the client; that the registry
-/// has no such version (any more) is a failure: nobody would ever notice.
+/// A missing tool or an unreachable registry skips the client. A version that the registry
+/// does not have is a failure, as it would otherwise go unnoticed.
 fn fetched(command: &mut Command) -> Result<(), Missing> {
     done(command, FETCH_MAX).map_err(|ended| {
-        if ended.is_out_of_reach() { Missing::Skipped(ended.why) } else { Missing::Broken(ended.why) }
+        if ended.is_unreachable() { Missing::Skipped(ended.why) } else { Missing::Broken(ended.why) }
     })
 }
 
@@ -204,15 +204,15 @@ fn built(command: &mut Command) -> Result<(), Missing> {
     done(command, BUILD_MAX).map_err(|ended| Missing::Broken(ended.why))
 }
 
-/// A program that did not end well.
+/// A program that failed.
 struct Ended {
     why: String,
-    /// All that it said; nothing: it was not there, or did not end in time.
-    said: String,
+    /// Its output; empty if it is not installed or timed out.
+    output: String,
 }
 
-/// What pip, npm, go, cargo and mvn say when they reach no registry, and python3 when it has no pip for a new folder.
-const OUT_OF_REACH: [&str; 16] = [
+/// Messages of pip, npm, go, cargo and mvn for an unreachable registry, and of python3 without pip for a new environment.
+const UNREACHABLE: [&str; 16] = [
     "NewConnectionError",
     "ConnectTimeoutError",
     "NameResolutionError",
@@ -232,13 +232,13 @@ const OUT_OF_REACH: [&str; 16] = [
 ];
 
 impl Ended {
-    fn is_out_of_reach(&self) -> bool {
-        self.said.is_empty() || OUT_OF_REACH.iter().any(|words| self.said.contains(words))
+    fn is_unreachable(&self) -> bool {
+        self.output.is_empty() || UNREACHABLE.iter().any(|words| self.output.contains(words))
     }
 }
 
-/// What the tools said in both cases is told apart.
-pub fn only_what_is_out_of_reach_is_skipped() -> Result<(), Failed> {
+/// Distinguishes the tools' messages for a missing version from those for an unreachable registry.
+pub fn only_unreachable_registries_are_skipped() -> Result<(), Failed> {
     let gone = [
         "ERROR: Could not find a version that satisfies the requirement redis==99.0 (from versions: 5.0.0, 8.1.0)\n\
          ERROR: No matching distribution found for redis==99.0",
@@ -257,35 +257,35 @@ pub fn only_what_is_out_of_reach_is_skipped() -> Result<(), Failed> {
         "[ERROR] Could not transfer artifact redis.clients:jedis:pom:7.1.0 from/to central: Connection refused",
     ];
     for (texts, skipped) in [(&gone[..], false), (&unreachable[..], true)] {
-        for said in texts {
-            let ended = Ended { why: String::new(), said: (*said).to_owned() };
-            if ended.is_out_of_reach() != skipped {
-                return Err(format!("{said}: is it out of reach? {}", !skipped).into());
+        for output in texts {
+            let ended = Ended { why: String::new(), output: (*output).to_owned() };
+            if ended.is_unreachable() != skipped {
+                return Err(format!("{output}: unreachable: {}", !skipped).into());
             }
         }
     }
     Ok(())
 }
 
-/// Runs `command` to its end; what it said last if that was not a good one.
-fn done(command: &mut Command, patience: Duration) -> Result<(), Ended> {
+/// Runs `command`; the error has its last output.
+fn done(command: &mut Command, timeout: Duration) -> Result<(), Ended> {
     let name = command.get_program().to_string_lossy().into_owned();
     let name = Path::new(&name).file_name().map_or(name.clone(), |name| name.to_string_lossy().into_owned());
-    let ran = deadline::run(command.stdin(Stdio::null()), patience).map_err(|why| match why.kind() {
+    let ran = deadline::run(command.stdin(Stdio::null()), timeout).map_err(|why| match why.kind() {
         std::io::ErrorKind::NotFound => {
-            Ended { why: format!("{name} is not installed"), said: String::new() }
+            Ended { why: format!("{name} is not installed"), output: String::new() }
         }
-        _ => Ended { why: format!("{name}: {why}"), said: why.to_string() },
+        _ => Ended { why: format!("{name}: {why}"), output: why.to_string() },
     })?;
-    let said = if ran.stderr.trim().is_empty() { &ran.stdout } else { &ran.stderr };
+    let output = if ran.stderr.trim().is_empty() { &ran.stdout } else { &ran.stderr };
     match ran.code {
         Some(0) => Ok(()),
         Some(code) => {
-            let last = said.trim().lines().last().unwrap_or_default();
+            let last = output.trim().lines().last().unwrap_or_default();
             let why = format!("{name} ended with {code}: {last}");
-            // What says nothing has failed all the same.
-            Err(Ended { said: format!("{why}\n{}\n{}", ran.stdout, ran.stderr), why })
+            // A failure without output is still a failure.
+            Err(Ended { output: format!("{why}\n{}\n{}", ran.stdout, ran.stderr), why })
         }
-        None => Err(Ended { why: format!("{name} did not end within {patience:?}"), said: String::new() }),
+        None => Err(Ended { why: format!("{name} did not end within {timeout:?}"), output: String::new() }),
     }
 }

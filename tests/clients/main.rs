@@ -1,19 +1,19 @@
-//! Real Redis clients at a real door, their handshakes without them, and a real Redis beside it.
+//! Tests with real Redis clients, with their recorded handshakes, and against a real Redis.
 //!
-//! - **clients**: each of [`roster::CLIENTS`] is installed from its registry, and a small program in its language says
-//!   how each case went;
-//! - **handshakes**: what the clients sent when they came is played to the door, and answered as it was;
-//! - **spreading**: cluster clients at four doors, of which one dies;
-//! - **differential**: random commands to the door and to a `redis-server`; the replies must be the same.
+//! - **clients**: each of [`roster::CLIENTS`] is installed from its registry, and a small program in its language reports
+//!   the result of each case;
+//! - **handshakes**: the recorded handshakes are replayed, and must get the same replies;
+//! - **spreading**: cluster clients on four nodes, of which one is killed;
+//! - **differential**: random commands to a node and to a `redis-server`; the replies must be the same.
 //!
-//! A client or server that can't be had on the machine is *ignored* with the reason, never counted as passed. Plain
-//! `cargo test` tries the clients that are installed already or are quickly; the last lines say who was tried.
+//! A client or server that is not available is *ignored* with the reason, never counted as passed. Plain
+//! `cargo test` runs the clients that are installed or quick to install; its last lines list them.
 //!
 //! ```text
 //! cargo test --test clients                                # small
 //! CLIENTS=all cargo test --test clients                    # every client; the first time, some minutes to install
 //! CLIENTS=jedis,ioredis cargo test --test clients
-//! CLIENTS_RECORD=1 CLIENTS=all cargo test --test clients handshake_of   # writes the fixtures anew
+//! CLIENTS_RECORD=1 CLIENTS=all cargo test --test clients handshake_of   # records the fixtures again
 //! CLIENTS_SEQUENCES=5000 CLIENTS_SEED=7 cargo test --test clients differential
 //! ```
 
@@ -22,7 +22,7 @@
 
 mod deadline;
 mod differential;
-mod doors;
+mod endpoints;
 mod handshakes;
 mod install;
 mod recorder;
@@ -42,7 +42,7 @@ use std::time::Instant;
 
 use libtest_mimic::{Arguments, Completion, Conclusion, Failed, Trial};
 
-use crate::doors::Doors;
+use crate::endpoints::Endpoints;
 use crate::install::Installations;
 use crate::roster::CLIENTS;
 use crate::runs::Runs;
@@ -58,13 +58,13 @@ fn main() -> ExitCode {
         }
     };
     let start = Instant::now();
-    let (doors, processes) = if arguments.list {
-        (Doors::nowhere(), None)
+    let (endpoints, processes) = if arguments.list {
+        (Endpoints::none(), None)
     } else {
-        let (doors, processes) = doors::open();
-        (doors, Some(processes))
+        let (endpoints, processes) = endpoints::open();
+        (endpoints, Some(processes))
     };
-    let mut suite = Suite { settings, doors, ledger: Ledger::default(), runs: Vec::new() };
+    let mut suite = Suite { settings, endpoints, skip_list: SkipList::default(), runs: Vec::new() };
     let mut trials = suite.of_clients();
     trials.extend(suite.of_handshakes());
     trials.extend(suite.of_redis());
@@ -76,13 +76,13 @@ fn main() -> ExitCode {
     conclusion.exit_code()
 }
 
-/// What could not be tried, and why.
-type Ledger = Arc<Mutex<Vec<(&'static str, String)>>>;
+/// The skipped tests, with reasons.
+type SkipList = Arc<Mutex<Vec<(&'static str, String)>>>;
 
 struct Suite {
     settings: Settings,
-    doors: Doors,
-    ledger: Ledger,
+    endpoints: Endpoints,
+    skip_list: SkipList,
     runs: Vec<Runs>,
 }
 
@@ -97,41 +97,41 @@ impl Suite {
                 trials.push(Trial::test(title, || Ok(())).with_ignored_flag(true));
                 continue;
             }
-            let runs = Runs::new(client, &self.doors, &installations);
+            let runs = Runs::new(client, &self.endpoints, &installations);
             self.runs.push(runs.clone());
             for case in client.cases {
                 let runs = runs.clone();
-                trials.push(self.trial(name, format!("{name}::{case}"), move || runs.verdict(case)));
+                trials.push(self.trial(name, format!("{name}::{case}"), move || runs.result_of(case)));
             }
             if client.spreads {
                 let runs = runs.clone();
                 let title = format!("{name}::a_cluster_client_spreads_and_outlives_a_node");
                 trials.push(self.trial(name, title, move || spreading::live(&runs)));
             }
-            let (door, records) = (self.doors.open.clone(), self.settings.records);
+            let (endpoint, records) = (self.endpoints.open.clone(), self.settings.records);
             let title = format!("{name}::handshake_of_{}", client.program);
-            trials.push(self.trial(name, title, move || handshakes::live(&runs, &door, records)));
+            trials.push(self.trial(name, title, move || handshakes::live(&runs, &endpoint, records)));
         }
         trials
     }
 
     fn of_handshakes(&self) -> Vec<Trial> {
         let trial = |name: String| {
-            let door = self.doors.open.clone();
-            Trial::test(format!("handshakes::{name}"), move || handshakes::replay(&name, &door))
+            let endpoint = self.endpoints.open.clone();
+            Trial::test(format!("handshakes::{name}"), move || handshakes::replay(&name, &endpoint))
         };
         handshakes::names().into_iter().map(trial).collect()
     }
 
     fn of_redis(&self) -> Vec<Trial> {
-        let (door, settings) = (self.doors.own.clone(), self.settings.clone());
-        let sequences = move || differential::sequences(&door, &settings);
-        let door = self.doors.own.clone();
+        let (endpoint, settings) = (self.endpoints.own.clone(), self.settings.clone());
+        let sequences = move || differential::sequences(&endpoint, &settings);
+        let endpoint = self.endpoints.own.clone();
         let name = |case: &str| format!("differential::{case}");
         vec![
             self.trial("redis-server", name("random_commands_are_replied_to_as_by_redis"), sequences),
-            Trial::test(name("every_offered_command_is_drawn"), move || {
-                differential::every_offered_command_is_drawn(&door)
+            Trial::test(name("every_supported_command_is_generated"), move || {
+                differential::every_supported_command_is_generated(&endpoint)
             }),
             Trial::test(
                 name("every_difference_is_a_row_of_the_docs_and_every_row_a_difference"),
@@ -148,8 +148,8 @@ impl Suite {
                 differential::slots_are_those_of_redis,
             ),
             Trial::test(
-                "install::a_pin_that_is_gone_fails_and_a_registry_out_of_reach_does_not",
-                install::only_what_is_out_of_reach_is_skipped,
+                "install::a_missing_version_fails_and_an_unreachable_registry_does_not",
+                install::only_unreachable_registries_are_skipped,
             ),
         ]
     }
@@ -160,11 +160,11 @@ impl Suite {
         title: String,
         case: impl FnOnce() -> Result<Option<String>, Failed> + Send + 'static,
     ) -> Trial {
-        let ledger = Arc::clone(&self.ledger);
+        let skip_list = Arc::clone(&self.skip_list);
         Trial::ignorable_test(title, move || match case()? {
             None => Ok(Completion::Completed),
             Some(why) => {
-                ledger.lock().unwrap_or_else(PoisonError::into_inner).push((client, why.clone()));
+                skip_list.lock().unwrap_or_else(PoisonError::into_inner).push((client, why.clone()));
                 Ok(Completion::ignored_with(why))
             }
         })
@@ -175,7 +175,7 @@ impl Suite {
             self.runs.iter().filter_map(|runs| Some(format!("{} {}", runs.client.name, runs.version()?)));
         let versions: Vec<String> = versions.collect();
         println!("{} clients were tried: {}", versions.len(), versions.join(", "));
-        let mut skipped = self.ledger.lock().unwrap_or_else(PoisonError::into_inner).clone();
+        let mut skipped = self.skip_list.lock().unwrap_or_else(PoisonError::into_inner).clone();
         skipped.sort_unstable();
         skipped.dedup();
         for (client, why) in skipped {

@@ -1,4 +1,4 @@
-//! A door before the door: passes everything on, and keeps what was said.
+//! A proxy that records the traffic between clients and a node.
 
 use std::io::{self, Read, Write};
 use std::net::{Shutdown, TcpListener, TcpStream};
@@ -6,7 +6,7 @@ use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::thread::{self, JoinHandle};
 
-/// What one connection sent and was answered.
+/// The bytes of one connection, in both directions.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Conversation {
     pub sent: Vec<u8>,
@@ -24,27 +24,27 @@ pub struct Recorder {
 }
 
 impl Recorder {
-    /// Listens on a port of `door`'s host and passes on to `door`.
-    pub fn before(door: &str) -> io::Result<Recorder> {
-        let host = door.rsplit_once(':').map_or(door, |(host, _)| host);
+    /// Listens on a port of `endpoint`'s host and forwards to `endpoint`.
+    pub fn before(endpoint: &str) -> io::Result<Recorder> {
+        let host = endpoint.rsplit_once(':').map_or(endpoint, |(host, _)| host);
         let listener = TcpListener::bind((host, 0))?;
         let addr = listener.local_addr()?.to_string();
         let (kept, over) = (Kept::default(), Arc::new(AtomicBool::new(false)));
         let listening = {
-            let (door, kept, over) = (door.to_owned(), Arc::clone(&kept), Arc::clone(&over));
-            thread::spawn(move || listen(&listener, &door, &kept, &over))
+            let (endpoint, kept, over) = (endpoint.to_owned(), Arc::clone(&kept), Arc::clone(&over));
+            thread::spawn(move || listen(&listener, &endpoint, &kept, &over))
         };
         Ok(Recorder { addr, kept, over, listening })
     }
 
-    /// What was said; its clients are gone, or lose their connections now.
+    /// The recorded traffic. Closes the remaining connections.
     pub fn conversations(self) -> Vec<Conversation> {
         self.over.store(true, Ordering::SeqCst);
-        // It waits for a client: this is its last.
+        // Wakes the listener, which then ends.
         drop(TcpStream::connect(&self.addr));
         self.listening.join().expect("the listener does not panic");
         let kept = std::mem::take(&mut *lock(&self.kept));
-        kept.into_iter().filter(|said| !said.sent.is_empty()).collect()
+        kept.into_iter().filter(|traffic| !traffic.sent.is_empty()).collect()
     }
 }
 
@@ -52,10 +52,10 @@ fn lock(kept: &Kept) -> MutexGuard<'_, Vec<Conversation>> {
     kept.lock().unwrap_or_else(PoisonError::into_inner)
 }
 
-fn listen(listener: &TcpListener, door: &str, kept: &Kept, over: &AtomicBool) {
+fn listen(listener: &TcpListener, endpoint: &str, kept: &Kept, over: &AtomicBool) {
     thread::scope(|scope| {
         for client in listener.incoming().take_while(|_| !over.load(Ordering::SeqCst)).flatten() {
-            let Ok(server) = TcpStream::connect(door) else { continue };
+            let Ok(server) = TcpStream::connect(endpoint) else { continue };
             let at = lock(kept).len();
             lock(kept).push(Conversation::default());
             let (mut from, mut to) =
@@ -67,7 +67,7 @@ fn listen(listener: &TcpListener, door: &str, kept: &Kept, over: &AtomicBool) {
     });
 }
 
-/// Passes on what comes until no more does.
+/// Forwards bytes until the end of the stream.
 fn pass(from: &mut TcpStream, to: &mut TcpStream, keep: impl Fn(&[u8])) {
     let mut bytes = [0; 4096];
     while let Ok(read @ 1..) = from.read(&mut bytes) {

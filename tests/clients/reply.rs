@@ -1,4 +1,4 @@
-//! Replies as a client reads them: every type of RESP2 and RESP3 that a server of strings sends, told apart.
+//! Parses replies: every type of RESP2 and RESP3 that commands on strings return.
 
 use std::fmt;
 use std::io::{self, BufRead};
@@ -65,7 +65,7 @@ impl Reply {
                 let flat = Reply::read_many(input, 2 * length()?)?;
                 Reply::Map(flat.chunks_exact(2).map(|pair| (pair[0].clone(), pair[1].clone())).collect())
             }
-            _ => return Err(garbled(format!("no reply begins so: {line}"))),
+            _ => return Err(garbled(format!("unknown reply type: {line}"))),
         })
     }
 
@@ -82,7 +82,7 @@ impl Reply {
         }
     }
 
-    /// What a map has under `key`, in either version of the protocol.
+    /// The value of `key` in a map, in either version of the protocol.
     pub fn value_of(&mut self, key: &str) -> Option<&mut Reply> {
         match self {
             Reply::Map(pairs) => {

@@ -1,6 +1,6 @@
-//! The clients that are tried, and what each is asked.
+//! The tested clients and their test cases.
 
-/// What a client is written in, hence how it is installed and run.
+/// The language of a client, which determines how it is installed and run.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub enum Language {
     Go,
@@ -19,16 +19,16 @@ pub struct Client {
     pub language: Language,
     /// The program under `tests/clients/<language>` that drives it, without its ending.
     pub program: &'static str,
-    /// What its program needs: a requirement for pip, a program of the system. Others have it in their manifest.
+    /// The dependency of its program: a requirement for pip, or a system program. Others have it in their manifest.
     pub requires: &'static str,
-    /// Whether it is tried without being asked for: it is installed, or quickly is.
+    /// Whether it runs by default: it is installed, or quick to install.
     pub cheap: bool,
     pub cases: &'static [&'static str],
     /// Whether its program has the cases of a cluster client, too.
     pub spreads: bool,
 }
 
-/// What every client is asked.
+/// The cases for every client.
 const CASES: &[&str] = &[
     "connect",
     "set",

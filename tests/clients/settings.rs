@@ -1,4 +1,4 @@
-//! What a run is asked for, by its environment.
+//! The settings of a run, from the environment.
 
 use std::env::{self, VarError};
 
@@ -8,13 +8,13 @@ use crate::roster::{CLIENTS, Client};
 /// See the module.
 #[derive(Clone, Debug)]
 pub struct Settings {
-    /// The clients of `CLIENTS`; `None`: those that cost little.
+    /// The clients of `CLIENTS`; `None`: those that are quick to install.
     wanted: Option<Vec<String>>,
     /// `CLIENTS_RECORD`: whether handshakes are written instead of compared.
     pub records: bool,
     /// `CLIENTS_SEQUENCES`: how many sequences of commands go to both servers.
     pub sequences: u32,
-    /// `CLIENTS_SEED`: what they are drawn from.
+    /// `CLIENTS_SEED`: the seed of the sequences.
     pub seed: u64,
 }
 
@@ -31,7 +31,7 @@ impl Settings {
         })
     }
 
-    /// Whether `client` shall be tried.
+    /// Whether to test `client`.
     pub fn wants(&self, client: &Client) -> bool {
         match &self.wanted {
             None => client.cheap || install::is_there(client),

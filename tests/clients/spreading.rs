@@ -2,7 +2,7 @@
 
 use libtest_mimic::Failed;
 
-use crate::doors;
+use crate::endpoints;
 use crate::harness::Cluster;
 use crate::install::Missing;
 use crate::runs::Runs;
@@ -13,11 +13,11 @@ const KEYS: u64 = 400;
 
 /// `Ok(Some)`: there is no client, and why.
 pub fn live(runs: &Runs) -> Result<Option<String>, Failed> {
-    let (cluster, door) = doors::start(NODES, "cluster = true");
+    let (cluster, endpoint) = endpoints::start(NODES, "cluster = true");
     for case in ["spread", "outlive"] {
         let before = commands(&cluster);
         let victim = cluster.pid(NODES).ok_or("no victim")?;
-        match runs.spread(&door, case, victim) {
+        match runs.spread(&endpoint, case, victim) {
             Ok(ran) => ran?,
             Err(Missing::Skipped(why)) => return Ok(Some(why)),
             Err(Missing::Broken(why)) => return Err(why.into()),
@@ -29,7 +29,7 @@ pub fn live(runs: &Runs) -> Result<Option<String>, Failed> {
     Ok(None)
 }
 
-/// The commands that each node has counted, as its metrics say; of one that is dead nobody knows.
+/// The commands that each node has counted, from its metrics; unknown for a killed node.
 fn commands(cluster: &Cluster) -> Vec<u64> {
     let counted = |k| {
         let status = cluster.status(k)?;

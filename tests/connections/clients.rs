@@ -1,4 +1,4 @@
-//! Clients that behave, and ask nothing more.
+//! Valid clients that stay idle.
 
 use std::net::{Ipv4Addr, SocketAddr};
 
@@ -9,27 +9,27 @@ use tokio::time::timeout;
 use crate::DEADLINE;
 use crate::node::Node;
 
-/// The doors that need no handshake of ours.
+/// The protocols that need no native handshake.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum Door {
+pub enum Protocol {
     Resp,
     Http,
 }
 
-/// Connections that were answered once and then say nothing.
+/// Connections that are idle after one response.
 pub struct Idle {
     _open: Vec<TcpStream>,
 }
 
 impl Idle {
-    /// `many` of them.
-    pub async fn open(node: &Node, door: Door, many: usize) -> Idle {
+    /// Opens `many` connections.
+    pub async fn open(node: &Node, protocol: Protocol, many: usize) -> Idle {
         let mut open = Vec::with_capacity(many);
         for k in 0..many {
-            let mut stream = connect(node.addr(door), k).await;
-            let (ask, end): (&[u8], &[u8]) = match door {
-                Door::Resp => (b"PING\r\n", b"+PONG\r\n"),
-                Door::Http => {
+            let mut stream = connect(node.addr(protocol), k).await;
+            let (ask, end): (&[u8], &[u8]) = match protocol {
+                Protocol::Resp => (b"PING\r\n", b"+PONG\r\n"),
+                Protocol::Http => {
                     (b"GET /health/live HTTP/1.1\r\nhost: localhost\r\n\r\n", b"{\"status\":\"live\"}\n")
                 }
             };
@@ -50,9 +50,9 @@ pub async fn connect(to: SocketAddr, k: usize) -> TcpStream {
 }
 
 async fn read_until(stream: &mut TcpStream, end: &[u8]) {
-    let mut said = Vec::new();
-    while !said.ends_with(end) {
-        let read = stream.read_buf(&mut said).await.expect("it answers");
-        assert_ne!(read, 0, "closed after {:?}", String::from_utf8_lossy(&said));
+    let mut received = Vec::new();
+    while !received.ends_with(end) {
+        let read = stream.read_buf(&mut received).await.expect("it answers");
+        assert_ne!(read, 0, "closed after {:?}", String::from_utf8_lossy(&received));
     }
 }

@@ -1,4 +1,4 @@
-//! Clients that misbehave: each kind at each door.
+//! Clients that send invalid or incomplete requests, in each protocol.
 
 use std::cell::Cell;
 use std::rc::Rc;
@@ -14,20 +14,20 @@ use tokio::task::LocalSet;
 use tokio::time::{sleep, timeout};
 
 use crate::DEADLINE;
-use crate::clients::{Door, connect};
+use crate::clients::{Protocol, connect};
 use crate::node::Node;
 
-/// The most that the node held at one time.
+/// The peak resource usage of the node.
 #[derive(Clone, Copy, Debug, Default)]
 pub struct Peak {
     pub sockets: usize,
     pub resident_kib: u64,
 }
 
-/// How often the node is looked at.
-const LOOK_EVERY: usize = 250;
+/// Clients between two measurements.
+const MEASURE_EVERY: usize = 250;
 
-/// Sends `many` clients that misbehave, at most `at_once` at one time, to both doors.
+/// Runs `many` invalid clients of both protocols, at most `at_once` at one time.
 pub async fn send(node: &Node, many: usize, at_once: usize) -> Peak {
     let places = Arc::new(Semaphore::new(at_once));
     let held = Duration::from_millis(at_once as u64 / 5);
@@ -37,44 +37,44 @@ pub async fn send(node: &Node, many: usize, at_once: usize) -> Peak {
     tasks
         .run_until(async {
             for k in 0..many {
-                let place = Arc::clone(&places).acquire_owned().await.expect("nobody closes it");
-                let door = if k % 2 == 0 { Door::Resp } else { Door::Http };
-                let (addr, unfinished) = (node.addr(door), Rc::clone(&unfinished));
+                let place = Arc::clone(&places).acquire_owned().await.expect("it is never closed");
+                let protocol = if k % 2 == 0 { Protocol::Resp } else { Protocol::Http };
+                let (addr, unfinished) = (node.addr(protocol), Rc::clone(&unfinished));
                 unfinished.set(unfinished.get() + 1);
                 tokio::task::spawn_local(async move {
-                    misbehave(connect(addr, k).await, door, k, held).await;
+                    misbehave(connect(addr, k).await, protocol, k, held).await;
                     unfinished.set(unfinished.get() - 1);
                     drop(place);
                 });
-                if k % LOOK_EVERY == LOOK_EVERY - 1 {
+                if k % MEASURE_EVERY == MEASURE_EVERY - 1 {
                     peak.sockets = peak.sockets.max(node.sockets());
                     peak.resident_kib = peak.resident_kib.max(node.resident_kib());
                 }
             }
             let all = u32::try_from(at_once).expect("a size");
             let free = timeout(DEADLINE, places.acquire_many(all)).await.expect("they end in time");
-            drop(free.expect("nobody closes it"));
+            drop(free.expect("it is never closed"));
         })
         .await;
     assert_eq!(unfinished.get(), 0, "clients that did not get as far as they should");
     peak
 }
 
-/// One client; whatever the node does about it is right, as long as it lets it go.
-async fn misbehave(mut stream: TcpStream, door: Door, k: usize, held: Duration) {
-    let begun: &[u8] = match door {
-        Door::Resp => b"*3\r\n$3\r\nSET\r\n$5\r\nhalf-",
-        Door::Http => b"PUT /api/v1/store/half HTTP/1.1\r\nhost: localhost\r\ncontent-le",
+/// One client. Any reaction of the node is valid if it releases the connection.
+async fn misbehave(mut stream: TcpStream, protocol: Protocol, k: usize, held: Duration) {
+    let begun: &[u8] = match protocol {
+        Protocol::Resp => b"*3\r\n$3\r\nSET\r\n$5\r\nhalf-",
+        Protocol::Http => b"PUT /api/v1/store/half HTTP/1.1\r\nhost: localhost\r\ncontent-le",
     };
     match k / 2 % 4 {
-        // Bytes that mean nothing, to their end.
+        // Random bytes, then the end of the stream.
         0 => {
             let mut bytes = vec![0; 16 + k % 2_000];
             ChaCha8Rng::seed_from_u64(k as u64).fill_bytes(&mut bytes);
-            // It may have hung up already.
+            // The node may have closed the connection already.
             let _ = stream.write_all(&bytes).await;
             let _ = stream.shutdown().await;
-            let _ = timeout(DEADLINE, stream.read_to_end(&mut bytes)).await.expect("it hangs up in time");
+            let _ = timeout(DEADLINE, stream.read_to_end(&mut bytes)).await.expect("it closes in time");
         }
         // A request that stops in its middle, and is reset later.
         1 => {

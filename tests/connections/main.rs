@@ -1,8 +1,8 @@
-//! Thousands of clients that say nothing, or nothing that makes sense, against a real node at both of its doors.
+//! Thousands of idle or invalid Redis and HTTP clients against a real node.
 //!
-//! What is asserted is what must hold on any machine: the node answers, what a limit refuses it refuses by name, every
-//! connection is let go, an idle one costs 20,000 bytes at most, garbage that comes again does with the memory that it had
-//! the first time, and what it took is given back when it is over. Latency is printed, for it is the machine's (benches/RESULTS.md has figures):
+//! The assertions hold on any machine: the node answers, refusals name their limit, every connection is released, an idle
+//! one costs 20,000 bytes at most, a second wave of garbage needs no more memory than the first, and that memory is
+//! released afterwards. Latency depends on the machine and is only printed (benches/RESULTS.md has figures):
 //!
 //! ```text
 //! CONNECTIONS_IDLE=10000 CONNECTIONS_GARBAGE=100000 CONNECTIONS_AT_ONCE=5000 \
@@ -21,16 +21,16 @@ mod node;
 #[path = "../harness/one_node.rs"]
 mod one_node;
 
-use clients::{Door, Idle};
+use clients::{Idle, Protocol};
 use node::Node;
 
-/// What an idle connection may cost: 200 MB for ten thousand.
+/// The memory of an idle connection: 200 MB for ten thousand.
 const IDLE_BYTES_MAX: usize = 20_000;
-/// What a process may take beside what is asked about: pages that an allocator gets ahead, counters, logs.
+/// The allowance for unrelated memory: pages that the allocator reserves, counters, logs.
 const UNRELATED_KIB: usize = 8 << 10;
-/// What may be resident more than before, when garbage is over and the node has nothing to do: a tenth, and this much.
+/// The allowed growth of resident memory once the node is idle after the garbage: a tenth, and this much.
 const GARBAGE_LEAVES_KIB: u64 = 4 << 10;
-/// Nothing here takes longer unless it is broken.
+/// Reached only if something hangs.
 const DEADLINE: Duration = Duration::from_mins(1);
 
 fn size(name: &str, small: usize) -> usize {
@@ -48,21 +48,21 @@ fn idle_connections_are_held_and_cost_little() {
         "[resp]\nconnections_max = 20000\n[http]\nconnections_max = 20000\nhead_timeout = \"10m\"\n",
     );
     let many = size("CONNECTIONS_IDLE", 1_000);
-    for door in [Door::Resp, Door::Http] {
+    for protocol in [Protocol::Resp, Protocol::Http] {
         let (sockets, before) = (node.sockets(), node.resident_kib());
-        let idle = runtime().block_on(Idle::open(&node, door, many));
+        let idle = runtime().block_on(Idle::open(&node, protocol, many));
         let held = node.sockets() - sockets;
         let cost = node.resident_kib().saturating_sub(before);
         println!(
-            "{many} idle connections, {door:?}: {:.1} MiB, {:.1} KiB each",
+            "{many} idle connections, {protocol:?}: {:.1} MiB, {:.1} KiB each",
             cost as f64 / 1024.0,
             cost as f64 / many as f64
         );
-        assert_eq!(held, many, "{door:?}");
+        assert_eq!(held, many, "{protocol:?}");
         let most = many * IDLE_BYTES_MAX / 1024 + UNRELATED_KIB;
         assert!(
             cost as usize <= most,
-            "{many} idle connections, {door:?}: {cost} KiB, {most} were expected at most"
+            "{many} idle connections, {protocol:?}: {cost} KiB, {most} were expected at most"
         );
         node.must_serve();
         drop(idle);
@@ -80,7 +80,7 @@ fn garbage_leaves_a_node_as_it_was() {
     node.must_serve();
     println!("before: {}, {} KiB resident", node.latencies(), node.resident_kib());
     let (sockets, before) = (node.sockets(), node.resident_kib());
-    // Two waves: the second does with what the first one took; a leak would come on top.
+    // The second wave reuses the memory of the first; a leak would add to it.
     let mut peaks = Vec::new();
     for wave in 1..=2 {
         let peak = runtime().block_on(garbage::send(&node, many, at_once));
@@ -93,11 +93,11 @@ fn garbage_leaves_a_node_as_it_was() {
             node.latencies(),
             node.resident_kib()
         );
-        // What other allocators keep is their affair.
+        // Other allocators may keep free memory.
         #[cfg(feature = "mimalloc")]
         {
             let taken = node.wait_for_resident_kib(before + before / 10 + GARBAGE_LEAVES_KIB);
-            println!("given back within {taken:.1?}: {} KiB resident", node.resident_kib());
+            println!("released within {taken:.1?}: {} KiB resident", node.resident_kib());
         }
         peaks.push(peak.resident_kib as usize);
     }
@@ -106,18 +106,18 @@ fn garbage_leaves_a_node_as_it_was() {
 }
 
 #[test]
-fn a_client_too_many_is_told_so_by_the_name_of_the_limit_and_counted() {
+fn a_client_above_the_limit_is_refused_with_its_name_and_counted() {
     const MAX: usize = 20;
     let node = Node::start(3, "[resp]\nconnections_max = 20\n[http]\nconnections_max = 20\n");
-    for (door, refusal, counter) in [
-        (Door::Resp, "-ERR max number of clients reached", "resp_connections_max_hit"),
-        (Door::Http, "\"limit\":\"http.connections_max\"", "http_connections_max_hit"),
+    for (protocol, refusal, counter) in [
+        (Protocol::Resp, "-ERR max number of clients reached", "resp_connections_max_hit"),
+        (Protocol::Http, "\"limit\":\"http.connections_max\"", "http_connections_max_hit"),
     ] {
         let sockets = node.sockets();
-        let idle = runtime().block_on(Idle::open(&node, door, MAX));
+        let idle = runtime().block_on(Idle::open(&node, protocol, MAX));
         for _ in 0..10 {
-            let told = node.first_words(door);
-            assert!(told.contains(refusal), "{door:?}: {told:?}");
+            let received = node.first_bytes(protocol);
+            assert!(received.contains(refusal), "{protocol:?}: {received:?}");
         }
         assert_eq!(node.counter(counter), 10);
         drop(idle);

@@ -8,7 +8,7 @@ use std::time::{Duration, Instant};
 use hdrhistogram::Histogram;
 
 use crate::DEADLINE;
-use crate::clients::Door;
+use crate::clients::Protocol;
 use crate::one_node::OneNode;
 
 /// See the module; killed when dropped.
@@ -17,7 +17,7 @@ pub struct Node(OneNode);
 impl Node {
     /// Starts a node on an address of its own; `extra` is appended to its configuration.
     pub fn start(host: u8, extra: &str) -> Node {
-        Node(OneNode::start((248, host), |host| {
+        Node(OneNode::start(248, host, |host| {
             format!(
                 "[cluster]\nname = \"connections\"\n[[node]]\nid = \"n1\"\naddr = \"{host}:7381\"\n\
                  resp_addr = \"{host}:7379\"\nhttp_addr = \"{host}:7380\"\n\
@@ -26,17 +26,17 @@ impl Node {
         }))
     }
 
-    /// Where `door` is.
-    pub fn addr(&self, door: Door) -> SocketAddr {
-        let port = match door {
-            Door::Resp => 7379,
-            Door::Http => 7380,
+    /// The address for `protocol`.
+    pub fn addr(&self, protocol: Protocol) -> SocketAddr {
+        let port = match protocol {
+            Protocol::Resp => 7379,
+            Protocol::Http => 7380,
         };
         format!("{}:{port}", self.0.host).parse().expect("an address")
     }
 
-    fn connect(&self, door: Door) -> TcpStream {
-        let stream = TcpStream::connect(self.addr(door)).expect("it listens");
+    fn connect(&self, protocol: Protocol) -> TcpStream {
+        let stream = TcpStream::connect(self.addr(protocol)).expect("it listens");
         stream.set_read_timeout(Some(DEADLINE)).expect("a timeout is set");
         stream
     }
@@ -44,7 +44,7 @@ impl Node {
     /// How many sockets it has open.
     pub fn sockets(&self) -> usize {
         let open = std::fs::read_dir(format!("/proc/{}/fd", self.0.child.id())).expect("it runs").flatten();
-        // One that was closed since is no link any more.
+        // A descriptor that was closed meanwhile has no link.
         let targets = open.filter_map(|entry| std::fs::read_link(entry.path()).ok());
         targets.filter(|target| target.to_string_lossy().starts_with("socket:")).count()
     }
@@ -52,11 +52,11 @@ impl Node {
     /// Its resident memory.
     pub fn resident_kib(&self) -> u64 {
         let status = std::fs::read_to_string(format!("/proc/{}/status", self.0.child.id())).expect("it runs");
-        let line = status.lines().find_map(|line| line.strip_prefix("VmRSS:")).expect("Linux says it");
+        let line = status.lines().find_map(|line| line.strip_prefix("VmRSS:")).expect("Linux reports it");
         line.trim().trim_end_matches(" kB").parse().expect("a number")
     }
 
-    /// Until it has no more sockets open than `before`.
+    /// Waits until it has no more sockets open than `before`.
     pub fn wait_for_sockets(&self, before: usize) {
         let deadline = Instant::now() + DEADLINE;
         while self.sockets() > before {
@@ -65,7 +65,7 @@ impl Node {
         }
     }
 
-    /// Until no more than `most` is resident; how long that took.
+    /// Waits until at most `most` KiB are resident. Returns how long that took.
     pub fn wait_for_resident_kib(&self, most: u64) -> Duration {
         let begun = Instant::now();
         while self.resident_kib() > most {
@@ -79,21 +79,21 @@ impl Node {
         begun.elapsed()
     }
 
-    /// What one of its doors says to a client that comes and asks nothing.
-    pub fn first_words(&self, door: Door) -> String {
+    /// The bytes that a client receives without sending anything.
+    pub fn first_bytes(&self, protocol: Protocol) -> String {
         let mut words = String::new();
-        self.connect(door).read_to_string(&mut words).expect("it speaks and closes");
+        self.connect(protocol).read_to_string(&mut words).expect("it replies and closes");
         words
     }
 
-    /// A write at one door is read at the other.
+    /// Writes by RESP and reads the value by HTTP.
     pub fn must_serve(&self) {
-        let mut resp = self.connect(Door::Resp);
+        let mut resp = self.connect(Protocol::Resp);
         resp.write_all(b"SET probe served\r\n").expect("it takes a command");
         let mut reply = [0; 5];
         resp.read_exact(&mut reply).expect("it replies");
         assert_eq!(&reply, b"+OK\r\n");
-        let mut http = self.connect(Door::Http);
+        let mut http = self.connect(Protocol::Http);
         let ask = b"GET /api/v1/store/probe HTTP/1.1\r\nhost: localhost\r\nconnection: close\r\n\r\n";
         http.write_all(ask).expect("it takes a request");
         let mut answer = String::new();
@@ -101,9 +101,9 @@ impl Node {
         assert!(answer.starts_with("HTTP/1.1 200") && answer.trim_end().ends_with("\"served\"}"), "{answer}");
     }
 
-    /// How long a write takes at the RESP door, one after the other.
+    /// The latency of sequential RESP writes.
     pub fn latencies(&self) -> String {
-        let mut resp = self.connect(Door::Resp);
+        let mut resp = self.connect(Protocol::Resp);
         let mut taken = Histogram::<u64>::new_with_max(DEADLINE.as_micros() as u64, 3).expect("three digits");
         let mut reply = [0; 5];
         for _ in 0..500 {
@@ -122,9 +122,9 @@ impl Node {
             .args(["--endpoints", &format!("{}:7381", self.0.host), "-o", "json", "status"])
             .output()
             .expect("kvctl runs");
-        let said = String::from_utf8_lossy(&output.stdout);
+        let received = String::from_utf8_lossy(&output.stdout);
         let (_, behind) =
-            said.split_once(&format!("\"{name}\":")).unwrap_or_else(|| panic!("no {name} in {said}"));
+            received.split_once(&format!("\"{name}\":")).unwrap_or_else(|| panic!("no {name} in {received}"));
         let digits: String = behind.trim_start().chars().take_while(char::is_ascii_digit).collect();
         digits.parse().expect("a number")
     }

@@ -1,4 +1,4 @@
-//! A cluster of one `replica` process, for tests of a door.
+//! A cluster of one `replica` process, for tests of a front end.
 
 use std::io::{BufRead as _, BufReader};
 use std::process::{Child, Command, Stdio};
@@ -13,8 +13,8 @@ pub struct OneNode {
 }
 
 impl OneNode {
-    /// Starts it at the last two bytes of the address, with what `config` says for that address; it serves by then.
-    pub fn start((subnet, host): (u8, u8), config: impl FnOnce(&str) -> String) -> OneNode {
+    /// Starts it at an address that ends with `subnet.host`, with the result of `config` for it. Returns when it serves.
+    pub fn start(subnet: u8, host: u8, config: impl FnOnce(&str) -> String) -> OneNode {
         let host = format!("127.{}.{subnet}.{host}", 1 + std::process::id() % 250);
         let folder = tempfile::tempdir().expect("a temporary folder");
         let file = folder.path().join("cluster.toml");

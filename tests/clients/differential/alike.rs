@@ -1,4 +1,4 @@
-//! Replies that differ and yet say the same kind of thing.
+//! Comparisons of replies that differ but are equivalent.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -19,7 +19,7 @@ pub fn same_shape(ours: &Reply, theirs: &Reply) -> bool {
     parts(ours) && parts(theirs)
 }
 
-/// Some memory; Redis also counts what has expired until somebody reads it.
+/// Any memory usage; Redis also counts expired keys until they are read.
 pub fn same_memory(_: &Command, ours: &Reply, theirs: &Reply) -> bool {
     match (ours, theirs) {
         (Reply::Integer(ours), Reply::Integer(theirs)) => *ours > 0 && *theirs > 0,
@@ -52,11 +52,11 @@ pub fn same_client_info(_: &Command, ours: &Reply, theirs: &Reply) -> bool {
 
 /// The same commands, with the same arity and the same positions of keys; of all commands, any.
 pub fn same_commands(command: &Command, ours: &Reply, theirs: &Reply) -> bool {
-    const FIRM: [usize; 5] = [0, 1, 3, 4, 5];
+    const STABLE: [usize; 5] = [0, 1, 3, 4, 5];
     let (Reply::Array(ours), Reply::Array(theirs)) = (ours, theirs) else { return false };
     let alike = |(ours, theirs): (&Reply, &Reply)| match (ours, theirs) {
         (Reply::Array(ours), Reply::Array(theirs)) => {
-            FIRM.iter().all(|at| ours.get(*at).is_some() && ours.get(*at) == theirs.get(*at))
+            STABLE.iter().all(|at| ours.get(*at).is_some() && ours.get(*at) == theirs.get(*at))
         }
         (ours, theirs) => ours == theirs,
     };

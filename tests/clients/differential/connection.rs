@@ -7,7 +7,7 @@ use std::time::Duration;
 
 use crate::reply::Reply;
 
-/// Nothing here takes longer unless it is broken.
+/// Reached only if something hangs.
 const DEADLINE: Duration = Duration::from_mins(1);
 
 /// Commands that have subcommands.
@@ -34,7 +34,7 @@ impl Command {
         self.0.get(at).map_or_else(String::new, |word| String::from_utf8_lossy(word).to_uppercase())
     }
 
-    /// Its name in capitals, a subcommand behind a blank.
+    /// Its name in capitals, with the subcommand after a space.
     pub fn name(&self) -> String {
         let (name, sub) = (self.word(0), self.word(1));
         if FAMILIES.contains(&name.as_str()) && !sub.is_empty() { format!("{name} {sub}") } else { name }
@@ -84,7 +84,7 @@ impl Connection {
         self.receive()
     }
 
-    /// All keys that fit, by as many calls of `SCAN` as it takes.
+    /// All matching keys, from a complete `SCAN`.
     pub fn scan(&mut self, options: &[String]) -> io::Result<Vec<Vec<u8>>> {
         let (mut cursor, mut found) = (b"0".to_vec(), Vec::new());
         loop {

@@ -1,5 +1,5 @@
-//! Where a reply honestly differs from that of Redis. docs/redis.md has a row for each, and each row is one of these;
-//! where it can be done at will, a command shows that the difference is still there.
+//! The known differences to the replies of Redis. They match the rows in docs/redis.md.
+//! Each reproducible one has commands that show that it still exists.
 
 use crate::reply::Reply;
 
@@ -8,16 +8,16 @@ use super::alike::{
 };
 use super::connection::Command;
 
-/// Both replies to one command, and whether what differs is no more than `reason` says.
+/// Whether `reason` explains the difference between both replies to a command.
 type Explains = fn(&Command, &Reply, &Reply) -> bool;
 
 /// See the module.
 pub struct Difference {
-    /// The commands, in capitals, subcommands behind a blank; none: any.
+    /// The commands, in capitals, with subcommands after a space; empty: all.
     pub commands: &'static [&'static str],
     /// As docs/redis.md has it.
     pub reason: &'static str,
-    /// Commands, of which the last is replied to differently every time; none: it is a matter of time or chance.
+    /// Commands whose last reply always differs; empty: the difference depends on time or chance.
     pub shown_by: &'static [&'static str],
     pub explains: Explains,
 }
@@ -31,18 +31,23 @@ const fn difference(
     Difference { commands, reason, shown_by, explains }
 }
 
-/// What is refused is not sent to Redis at all: see [`is_refused`].
+/// Refused commands are not sent to Redis: see [`is_refused`].
 pub const REFUSED: &str = "options that need compare-and-set are refused";
 pub const REFUSED_OF: &[&str] = &["SET", "EXPIRE", "PEXPIRE", "EXPIREAT", "PEXPIREAT"];
 
-/// A reason that there is only beside a Redis before 7.2.
-pub const AS_IN_7_2: &str = "as in Redis 7.2, also beside an older one";
+/// Applies only in a comparison with a Redis before 7.2.
+pub const AS_IN_7_2: &str = "as in Redis 7.2, unlike older versions";
 
 /// In `shown_by`: a name that is too long.
 pub const LONG_NAME: &str = "LONG-NAME";
 
 pub const DIFFERENCES: &[Difference] = &[
-    difference(&["TTL", "PTTL", "EXPIRETIME", "PEXPIRETIME"], "time goes on between two servers", &[], near),
+    difference(
+        &["TTL", "PTTL", "EXPIRETIME", "PEXPIRETIME"],
+        "time passes between the two replies",
+        &[],
+        near,
+    ),
     difference(
         &["UNLINK"],
         "the number of keys that were named: nothing is read",
@@ -56,7 +61,7 @@ pub const DIFFERENCES: &[Difference] = &[
         &["HELLO"],
         "the version that is emulated, and the number of the connection",
         &["HELLO 2"],
-        |_, ours, theirs| greeting(ours) == greeting(theirs),
+        |_, ours, theirs| stable_hello(ours) == stable_hello(theirs),
     ),
     difference(
         &["SCAN"],
@@ -67,7 +72,7 @@ pub const DIFFERENCES: &[Difference] = &[
     difference(&[], "a key has at least one byte", &["GET "], |_, ours, _| {
         is_error(ours, "the key has 0 bytes")
     }),
-    difference(&[], "an error repeats no bytes that are no text", &["EXPIRE a 100 \x01"], repeats_no_text),
+    difference(&[], "errors do not quote unprintable bytes", &["EXPIRE a 100 \x01"], repeats_no_text),
     difference(
         &["GETEX"],
         "a wrong expiry is an error also if the key does not exist",
@@ -79,13 +84,13 @@ pub const DIFFERENCES: &[Difference] = &[
     ),
     difference(
         &["SCAN"],
-        "what is no number below 2^63 is an invalid cursor",
+        "a cursor must be a number below 2^63",
         &["SCAN 9223372036854775808"],
         |_, ours, _| is_error(ours, "invalid cursor"),
     ),
     difference(
         &["READONLY", "READWRITE"],
-        "taken and without effect: every node takes reads and writes",
+        "accepted without effect: every node takes reads and writes",
         &["READONLY"],
         |_, ours, theirs| {
             *ours == Reply::Status("OK".to_owned()) && is_error(theirs, "cluster support disabled")
@@ -140,7 +145,7 @@ pub fn is_our_own(name: &str) -> bool {
     name.starts_with("KV.")
 }
 
-/// Whether the reply says that the command was refused where refusing is right.
+/// Whether the command was refused, as expected.
 pub fn is_refused(command: &Command, ours: &Reply) -> bool {
     let options: &[&str] = match command.word(0).as_str() {
         "SET" => &["NX", "XX", "GET"],
@@ -164,7 +169,7 @@ fn is_error(reply: &Reply, words: &str) -> bool {
     matches!(reply, Reply::Error(text) if text.contains(words))
 }
 
-/// Whether both are the same error up to an argument that they repeat, which has bytes that are no text.
+/// Whether both are the same error, except for a quoted argument with unprintable bytes.
 fn repeats_no_text(command: &Command, ours: &Reply, theirs: &Reply) -> bool {
     const COMMON_MIN: usize = "ERR Unsupported option ".len();
     let (Reply::Error(ours), Reply::Error(theirs)) = (ours, theirs) else { return false };
@@ -180,7 +185,7 @@ fn near(_: &Command, ours: &Reply, theirs: &Reply) -> bool {
     *ours > 0 && *theirs > 0 && ours.abs_diff(*theirs) < FAR
 }
 
-fn greeting(reply: &Reply) -> Reply {
+fn stable_hello(reply: &Reply) -> Reply {
     let mut greeting = reply.clone();
     for varying in ["version", "id"] {
         if let Some(value) = greeting.value_of(varying) {

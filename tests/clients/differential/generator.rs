@@ -1,6 +1,6 @@
-//! Random sequences of the offered commands, right and wrong.
+//! Random sequences of the supported commands, valid and invalid.
 //!
-//! No expiry that is drawn comes while a sequence runs: it is at least 1,000 s away, or in the past.
+//! No key expires while a sequence runs: each expiry is at least 1,000 s away, or in the past.
 
 use proptest::collection::vec;
 use proptest::prelude::*;
@@ -8,10 +8,10 @@ use proptest::sample::{Index, select};
 
 use super::connection::Command;
 
-/// Keys; few, so that commands meet.
+/// Few keys, so that commands use the same ones.
 pub const KEYS: [&[u8]; 6] = [b"a", b"b", b"key:1", b"key:2", b"k\x00\xff\r\n", b"KEY:1"];
 
-/// Numbers, and what looks like one. As an expiry each is far away, in the past, or none.
+/// Valid and invalid numbers. As an expiry each is far away, in the past, or invalid.
 const NUMBERS: &[&str] = &[
     "0",
     "-1",
@@ -72,22 +72,22 @@ pub struct Step {
     pub replies: usize,
 }
 
-/// What both servers are asked in one go.
+/// The commands of one test case, for both servers.
 #[derive(Clone, Debug)]
 pub struct Sequence {
     pub steps: Vec<Step>,
     /// Whether all is sent before a reply is read.
     pub pipelined: bool,
-    /// The options of a `SCAN` that looks at what is left.
+    /// The options of the `SCAN` for the remaining keys.
     pub scan: Option<Vec<String>>,
-    /// Whether the client says that it goes.
+    /// Whether the client ends with `QUIT`.
     pub quits: bool,
 }
 
 type Words = Vec<Vec<u8>>;
 
-/// Names of commands that are drawn, in capitals, subcommands behind a blank.
-pub fn drawn() -> Vec<String> {
+/// Names of the generated commands, in capitals, with subcommands after a space.
+pub fn generated() -> Vec<String> {
     let fixed = fixed().into_iter().map(|command| command.name());
     let data = DATA.iter().map(|(_, line)| line.split(' ').next().unwrap_or_default().to_owned());
     fixed.chain(data).chain(["QUIT".to_owned()]).collect()
@@ -100,7 +100,7 @@ fn fixed() -> Vec<Command> {
     FIXED.split('|').map(words).map(command).collect()
 }
 
-/// Commands on data by how often each is drawn: `K` a key, `V` a value, `N` a number, `I` a small one, `T` an expiry.
+/// Commands on data by how often each is generated: `K` a key, `V` a value, `N` a number, `I` a small one, `T` an expiry.
 const DATA: &[(u32, &str)] = &[
     (12, "SET K V"),
     (2, "SET K V EX N"),
@@ -216,7 +216,7 @@ fn step() -> impl Strategy<Value = Step> {
         commands.prop_map(|words| Step { commands: vec![Command(words)], replies: 1 })
     };
     let fixed = select(fixed()).prop_map(|command| command.0).boxed();
-    // What is not replied to is done all the same.
+    // Commands without a reply are still executed.
     let plain = || select(vec!["SET K V", "GET K", "DEL K", "NOSUCH K"]).prop_flat_map(words);
     let silent = (select(vec!["OFF", "SKIP"]), plain(), plain()).prop_map(|(mode, first, second)| {
         let begin = Command::of(&["CLIENT", "REPLY", mode]);

@@ -1,5 +1,5 @@
-//! A real `redis-server` for the time of a test, in memory only. That it is not installed is a reason to go without it;
-//! that it does not run is a failure.
+//! A real `redis-server` for one test, in memory only. If it is not installed, the test is skipped;
+//! if it does not start, the test fails.
 
 use std::fs::{self, File};
 use std::io;
@@ -11,13 +11,13 @@ use libtest_mimic::Failed;
 use tempfile::TempDir;
 
 /// How long it may take to listen.
-const PATIENCE: Duration = Duration::from_secs(30);
-const PACE: Duration = Duration::from_millis(5);
+const TIMEOUT: Duration = Duration::from_secs(30);
+const POLL_EVERY: Duration = Duration::from_millis(5);
 const PORT: u16 = 6379;
-/// Why there is none.
+/// The reason for skipping.
 pub const NOT_INSTALLED: &str = "redis-server is not installed";
 
-/// The process; dropped, it is gone.
+/// The process; killed when dropped.
 pub struct Peer {
     child: Child,
     pub addr: String,
@@ -29,13 +29,13 @@ impl Peer {
     /// Starts it on a loopback address of its own, the `at`-th of this process, with further settings; `None`: it is not
     /// installed.
     pub fn start(at: u8, more: &[(&str, &str)]) -> Result<Option<Peer>, Failed> {
-        let said = match Command::new("redis-server").arg("--version").output() {
+        let output = match Command::new("redis-server").arg("--version").output() {
             Err(why) if why.kind() == io::ErrorKind::NotFound => return Ok(None),
-            said => said.map_err(|why| format!("redis-server: {why}"))?,
+            output => output.map_err(|why| format!("redis-server: {why}"))?,
         };
-        let said = String::from_utf8_lossy(&said.stdout).into_owned();
+        let output = String::from_utf8_lossy(&output.stdout).into_owned();
         let version =
-            said.split_once("v=").and_then(|(_, rest)| rest.split(' ').next()).unwrap_or("?").to_owned();
+            output.split_once("v=").and_then(|(_, rest)| rest.split(' ').next()).unwrap_or("?").to_owned();
         let host = format!("127.{}.248.{at}", 1 + std::process::id() % 250);
         let settings = [
             ("--bind", host.as_str()),
@@ -57,13 +57,13 @@ impl Peer {
         let start = Instant::now();
         while TcpStream::connect(&self.addr).is_err() {
             let ended = self.child.try_wait()?;
-            if ended.is_some() || start.elapsed() > PATIENCE {
+            if ended.is_some() || start.elapsed() > TIMEOUT {
                 let log = fs::read_to_string(self.folder.path().join("log")).unwrap_or_default();
                 let how =
-                    ended.map_or(format!("did not listen within {PATIENCE:?}"), |status| status.to_string());
+                    ended.map_or(format!("did not listen within {TIMEOUT:?}"), |status| status.to_string());
                 return Err(format!("redis-server at {}: {how}\n{log}", self.addr).into());
             }
-            std::thread::park_timeout(PACE);
+            std::thread::park_timeout(POLL_EVERY);
         }
         Ok(self)
     }

@@ -9,7 +9,7 @@ import (
 )
 
 func goRedis(body func(c *redis.Client) error) func() error {
-	return func() error { return goRedisAt(door, "", body) }
+	return func() error { return goRedisAt(endpoint, "", body) }
 }
 
 func goRedisAt(addr, secret string, body func(c *redis.Client) error) error {
@@ -19,7 +19,7 @@ func goRedisAt(addr, secret string, body func(c *redis.Client) error) error {
 }
 
 func goRedisHello() error {
-	return goRedisAt(door, "", func(c *redis.Client) error {
+	return goRedisAt(endpoint, "", func(c *redis.Client) error {
 		if err := c.Set(ctx, prefix+"greeting", "hello", 0).Err(); err != nil {
 			return err
 		}

@@ -1,4 +1,4 @@
-// What every client for Go is asked: named cases, one line of output for each. See ../main.rs.
+// The test cases for Go clients, with one line of output for each. See ../main.rs.
 package main
 
 import (
@@ -13,7 +13,7 @@ import (
 )
 
 var (
-	door, locked = os.Getenv("DOOR"), os.Getenv("LOCKED")
+	endpoint, locked = os.Getenv("ENDPOINT"), os.Getenv("LOCKED")
 	password     = os.Getenv("PASSWORD")
 	prefix       = os.Getenv("PREFIX")
 	k            = prefix + "k"

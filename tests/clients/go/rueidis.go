@@ -20,11 +20,11 @@ func rueidisAt(addr, secret string, body func(c rueidis.Client) error) error {
 }
 
 func rueidisDo(body func(c rueidis.Client) error) func() error {
-	return func() error { return rueidisAt(door, "", body) }
+	return func() error { return rueidisAt(endpoint, "", body) }
 }
 
 func rueidisHello() error {
-	return rueidisAt(door, "", func(c rueidis.Client) error {
+	return rueidisAt(endpoint, "", func(c rueidis.Client) error {
 		if err := c.Do(ctx, c.B().Set().Key(prefix+"greeting").Value("hello").Build()).Error(); err != nil {
 			return err
 		}

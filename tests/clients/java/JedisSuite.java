@@ -18,16 +18,16 @@ final class JedisSuite {
         void of(Jedis c) throws Exception;
     }
 
-    static void at(Suite.Address door, String secret, Use use) throws Exception {
+    static void at(Suite.Address endpoint, String secret, Use use) throws Exception {
         DefaultJedisClientConfig config =
                 DefaultJedisClientConfig.builder().timeoutMillis(30_000).password(secret).build();
-        try (Jedis c = new Jedis(new HostAndPort(door.host(), door.port()), config)) {
+        try (Jedis c = new Jedis(new HostAndPort(endpoint.host(), endpoint.port()), config)) {
             use.of(c);
         }
     }
 
     static Suite.Body with(Use use) {
-        return () -> at(Suite.DOOR, null, use);
+        return () -> at(Suite.ENDPOINT, null, use);
     }
 
     static void scan(Jedis c) {

@@ -24,9 +24,9 @@ final class LettuceSuite {
         void of(RedisCommands<String, String> c) throws Exception;
     }
 
-    static void at(Suite.Address door, String secret, Use use) throws Exception {
+    static void at(Suite.Address endpoint, String secret, Use use) throws Exception {
         RedisURI.Builder where =
-                RedisURI.builder().withHost(door.host()).withPort(door.port()).withTimeout(Duration.ofSeconds(30));
+                RedisURI.builder().withHost(endpoint.host()).withPort(endpoint.port()).withTimeout(Duration.ofSeconds(30));
         if (secret != null) {
             where.withPassword(secret.toCharArray());
         }
@@ -39,7 +39,7 @@ final class LettuceSuite {
     }
 
     static Suite.Body with(Use use) {
-        return () -> at(Suite.DOOR, null, use);
+        return () -> at(Suite.ENDPOINT, null, use);
     }
 
     static void scan(RedisCommands<String, String> c) {

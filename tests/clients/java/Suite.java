@@ -4,7 +4,7 @@ import java.util.Map;
 import java.util.Objects;
 import java.util.TreeSet;
 
-/** What every client for Java is asked: named cases, one line of output for each. See ../main.rs. */
+/** The test cases for Java clients, with one line of output for each. See ../main.rs. */
 final class Suite {
     interface Body {
         void run() throws Exception;
@@ -17,7 +17,7 @@ final class Suite {
         }
     }
 
-    static final Address DOOR = Address.of(System.getenv("DOOR"));
+    static final Address ENDPOINT = Address.of(System.getenv("ENDPOINT"));
     static final Address LOCKED = Address.of(System.getenv("LOCKED"));
     static final String PASSWORD = System.getenv("PASSWORD");
     static final String WRONG = "not-the-password";

@@ -1,10 +1,10 @@
 // ioredis, and iovalkey, which was forked from it.
-import { ALL_BYTES, DOOR, K, LOCKED, PASSWORD, PREFIX, SCAN_KEYS, WRONG, expect, expectBetween, expectError, run } from "./suite.mjs";
+import { ALL_BYTES, ENDPOINT, K, LOCKED, PASSWORD, PREFIX, SCAN_KEYS, WRONG, expect, expectBetween, expectError, run } from "./suite.mjs";
 
 export async function suite(name, Redis) {
-  // A client that can't connect tries for ever unless it is told not to.
+  // By default, the client retries a failed connection forever.
   const client = (options = {}) => {
-    const c = new Redis({ ...DOOR, retryStrategy: () => null, ...options });
+    const c = new Redis({ ...ENDPOINT, retryStrategy: () => null, ...options });
     c.on("error", () => {});
     return c;
   };
@@ -17,7 +17,7 @@ export async function suite(name, Redis) {
     }
   };
   const cluster = async (body) => {
-    const c = new Redis.Cluster([DOOR]);
+    const c = new Redis.Cluster([ENDPOINT]);
     c.on("error", () => {});
     try {
       return await body(c);

@@ -1,10 +1,10 @@
 // node-redis.
 import { RESP_TYPES, createClient } from "redis";
 
-import { ALL_BYTES, DOOR, K, LOCKED, PASSWORD, PREFIX, SCAN_KEYS, WRONG, expect, expectBetween, expectError, run } from "./suite.mjs";
+import { ALL_BYTES, ENDPOINT, K, LOCKED, PASSWORD, PREFIX, SCAN_KEYS, WRONG, expect, expectBetween, expectError, run } from "./suite.mjs";
 
-async function within(body, door = DOOR, password = undefined) {
-  const c = createClient({ socket: { ...door, reconnectStrategy: false }, password });
+async function within(body, endpoint = ENDPOINT, password = undefined) {
+  const c = createClient({ socket: { ...endpoint, reconnectStrategy: false }, password });
   c.on("error", () => {});
   try {
     await c.connect();

@@ -1,10 +1,10 @@
-// What every client for Node is asked: named cases, one line of output for each. See ../main.rs.
+// The test cases for Node clients, with one line of output for each. See ../main.rs.
 import assert from "node:assert/strict";
 import { readFileSync } from "node:fs";
 
 const address = (text) => ({ host: text.slice(0, text.lastIndexOf(":")), port: Number(text.slice(text.lastIndexOf(":") + 1)) });
 
-export const DOOR = address(process.env.DOOR);
+export const ENDPOINT = address(process.env.ENDPOINT);
 export const LOCKED = address(process.env.LOCKED);
 export const PASSWORD = process.env.PASSWORD;
 export const WRONG = "not-the-password";

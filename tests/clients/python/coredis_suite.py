@@ -5,14 +5,14 @@ import importlib.metadata
 import coredis
 from coredis.exceptions import RedisError, ResponseError
 from suite import (
-    ALL_BYTES, DOOR, LOCKED, PASSWORD, PREFIX, WRONG, expect, expect_between, expect_error, run, scan_keys,
+    ALL_BYTES, ENDPOINT, LOCKED, PASSWORD, PREFIX, WRONG, expect, expect_between, expect_error, run, scan_keys,
 )
 
 K = PREFIX + "k"
 
 
-def client(door=DOOR, **more):
-    return coredis.Redis(host=door[0], port=int(door[1]), **more)
+def client(endpoint=ENDPOINT, **more):
+    return coredis.Redis(host=endpoint[0], port=int(endpoint[1]), **more)
 
 
 async def hello():
@@ -111,7 +111,7 @@ async def refused_counter():
 
 
 async def refused_transaction():
-    # It does not pass on what was refused: to a command between MULTI and EXEC it knows no answer but QUEUED.
+    # It hides the refusal: between MULTI and EXEC it accepts no reply but QUEUED.
     try:
         async with client() as c, c.pipeline(transaction=True) as batch:
             batch.set(K, "v")

@@ -6,13 +6,13 @@ import time
 
 import redis
 
-from suite import ALL_BYTES, DOOR, LOCKED, PASSWORD, PREFIX, WRONG, expect, expect_between, run, scan_keys
+from suite import ALL_BYTES, ENDPOINT, LOCKED, PASSWORD, PREFIX, WRONG, expect, expect_between, run, scan_keys
 
 K = PREFIX + "k"
 
 
-def client(door=DOOR, **more):
-    return redis.Redis(host=door[0], port=int(door[1]), socket_timeout=30, **more)
+def client(endpoint=ENDPOINT, **more):
+    return redis.Redis(host=endpoint[0], port=int(endpoint[1]), socket_timeout=30, **more)
 
 
 def refused(function, words):
@@ -125,7 +125,7 @@ def at_all_keys(function):
 
 
 def cluster():
-    return redis.RedisCluster(host=DOOR[0], port=int(DOOR[1]), socket_timeout=30)
+    return redis.RedisCluster(host=ENDPOINT[0], port=int(ENDPOINT[1]), socket_timeout=30)
 
 
 def spread():

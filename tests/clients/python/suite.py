@@ -1,6 +1,6 @@
-"""What every client in Python is asked: named cases, one line of output for each.
+"""The test cases for Python clients, with one line of output for each.
 
-The door without a password is at DOOR, that with one at LOCKED; keys begin with PREFIX. `hello` as the only argument:
+The endpoint without a password is at ENDPOINT, that with one at LOCKED; keys begin with PREFIX. `hello` as the only argument:
 connect, set, get and leave, for the fixtures of handshakes.
 """
 
@@ -9,7 +9,7 @@ import inspect
 import os
 import sys
 
-DOOR = os.environ["DOOR"].rsplit(":", 1)
+ENDPOINT = os.environ["ENDPOINT"].rsplit(":", 1)
 LOCKED = os.environ["LOCKED"].rsplit(":", 1)
 PASSWORD = os.environ["PASSWORD"]
 WRONG = "not-the-password"
@@ -59,5 +59,5 @@ def run(version, hello, cases, only_if_asked=()):
         try:
             call(case)
             print(f"ok {case.__name__}", flush=True)
-        except Exception as error:  # whatever the client throws is what the suite wants to see
+        except Exception as error:  # any exception of the client is a result
             print(f"FAILED {case.__name__}: {type(error).__name__}: {error}", flush=True)

@@ -8,16 +8,16 @@ from glide import (
     RequestError, ServerCredentials,
 )
 from suite import (
-    ALL_BYTES, DOOR, LOCKED, PASSWORD, PREFIX, WRONG, expect, expect_between, expect_error, run, scan_keys,
+    ALL_BYTES, ENDPOINT, LOCKED, PASSWORD, PREFIX, WRONG, expect, expect_between, expect_error, run, scan_keys,
 )
 
 K = PREFIX + "k"
 
 
 @contextlib.asynccontextmanager
-async def client(door=DOOR, secret=None):
+async def client(endpoint=ENDPOINT, secret=None):
     credentials = ServerCredentials(secret) if secret else None
-    addresses = [NodeAddress(door[0], int(door[1]))]
+    addresses = [NodeAddress(endpoint[0], int(endpoint[1]))]
     config = GlideClientConfiguration(addresses, credentials=credentials, request_timeout=30_000)
     c = await GlideClient.create(config)
     try:

@@ -1,4 +1,4 @@
-//! What a client does, which each says in words of its own.
+//! A common interface for the Rust clients.
 
 use std::error::Error;
 
@@ -6,13 +6,13 @@ pub type Outcome<T> = Result<T, Box<dyn Error>>;
 
 /// See the module.
 pub trait Client: Sized {
-    /// The package that it comes in.
+    /// The name of its package.
     const PACKAGE: &str;
 
-    /// What it makes of `WRONGPASS`.
+    /// Its error text for `WRONGPASS`.
     const WRONG_PASSWORD: &str = "WRONGPASS";
 
-    async fn connect(door: &str, password: Option<&str>) -> Outcome<Self>;
+    async fn connect(endpoint: &str, password: Option<&str>) -> Outcome<Self>;
 
     async fn ping(&mut self) -> Outcome<String>;
 
@@ -38,7 +38,7 @@ pub trait Client: Sized {
     /// How many of `keys` there were.
     async fn del(&mut self, keys: Vec<String>) -> Outcome<u64>;
 
-    /// One pipeline: `key` is set to each of `values` and read; what was read.
+    /// One pipeline: `key` is set to each of `values` and read. Returns the values read.
     async fn set_and_get_at_once(&mut self, key: &str, values: &[String]) -> Outcome<Vec<String>>;
 
     async fn quit(&mut self) -> Outcome<()>;
@@ -52,7 +52,7 @@ pub trait Client: Sized {
 }
 
 /// Host and port.
-pub fn address(door: &str) -> Outcome<(String, u16)> {
-    let (host, port) = door.rsplit_once(':').ok_or_else(|| format!("{door} has no port"))?;
+pub fn address(endpoint: &str) -> Outcome<(String, u16)> {
+    let (host, port) = endpoint.rsplit_once(':').ok_or_else(|| format!("{endpoint} has no port"))?;
     Ok((host.to_owned(), port.parse()?))
 }

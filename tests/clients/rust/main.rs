@@ -1,4 +1,4 @@
-//! What every client for Rust is asked: named cases, one line of output for each. See ../main.rs.
+//! The test cases for Rust clients, with one line of output for each. See ../main.rs.
 
 mod client;
 mod with_fred;
@@ -31,19 +31,19 @@ const CASES: [&str; 13] = [
 
 const WRONG: &str = "not-the-password";
 
-/// What our caller says by the environment.
-struct Asked {
-    door: String,
+/// The settings from the environment.
+struct Settings {
+    endpoint: String,
     locked: String,
     password: String,
     prefix: String,
 }
 
-impl Asked {
-    fn read() -> Outcome<Asked> {
-        let [door, locked, password, prefix] = ["DOOR", "LOCKED", "PASSWORD", "PREFIX"]
+impl Settings {
+    fn read() -> Outcome<Settings> {
+        let [endpoint, locked, password, prefix] = ["ENDPOINT", "LOCKED", "PASSWORD", "PREFIX"]
             .map(|name| env::var(name).map_err(|why| format!("{name}: {why}")));
-        Ok(Asked { door: door?, locked: locked?, password: password?, prefix: prefix? })
+        Ok(Settings { endpoint: endpoint?, locked: locked?, password: password?, prefix: prefix? })
     }
 
     fn key(&self, name: &str) -> String {
@@ -71,13 +71,13 @@ async fn main() -> ExitCode {
 }
 
 async fn run<C: Client>(hello: bool) -> Outcome<()> {
-    let asked = Asked::read()?;
+    let settings = Settings::read()?;
     println!("version {}", version(C::PACKAGE));
     if hello {
-        return greet::<C>(&asked).await;
+        return handshake::<C>(&settings).await;
     }
     for case in CASES {
-        match attempt::<C>(case, &asked).await {
+        match attempt::<C>(case, &settings).await {
             Ok(()) => println!("ok {case}"),
             Err(why) => println!("FAILED {case}: {}", why.to_string().replace('\n', " ")),
         }
@@ -93,31 +93,31 @@ fn version(package: &str) -> &'static str {
     lines.next().and_then(|line| line.strip_prefix("version = \"")?.strip_suffix('"')).unwrap_or("?")
 }
 
-async fn greet<C: Client>(asked: &Asked) -> Outcome<()> {
-    let mut c = C::connect(&asked.door, None).await?;
-    let greeting = asked.key("greeting");
+async fn handshake<C: Client>(settings: &Settings) -> Outcome<()> {
+    let mut c = C::connect(&settings.endpoint, None).await?;
+    let greeting = settings.key("greeting");
     c.set(&greeting, b"hello").await?;
     expect(c.get(&greeting).await?, Some(b"hello".to_vec()))
 }
 
-async fn attempt<C: Client>(case: &str, asked: &Asked) -> Outcome<()> {
+async fn attempt<C: Client>(case: &str, settings: &Settings) -> Outcome<()> {
     match case {
-        "password" => return with_password::<C>(asked).await,
-        "wrong_password" => return with_wrong_password::<C>(asked).await,
+        "password" => return with_password::<C>(settings).await,
+        "wrong_password" => return with_wrong_password::<C>(settings).await,
         _ => {}
     }
-    let mut c = C::connect(&asked.door, None).await?;
-    let k = asked.key("k");
+    let mut c = C::connect(&settings.endpoint, None).await?;
+    let k = settings.key("k");
     match case {
         "connect" => expect(c.ping().await?, "PONG".to_owned()),
         "set" => c.set(&k, &all_bytes()).await,
         "get" => {
             expect(c.get(&k).await?, Some(all_bytes()))?;
-            expect(c.get(&asked.key("nobody")).await?, None)
+            expect(c.get(&settings.key("nobody")).await?, None)
         }
-        "mget" => mget(&mut c, asked).await,
+        "mget" => mget(&mut c, settings).await,
         "expire" => expire(&mut c, &k).await,
-        "scan" => scan(&mut c, asked).await,
+        "scan" => scan(&mut c, settings).await,
         "pipeline" => {
             let numbers: Vec<String> = (0..100).map(|number: u8| number.to_string()).collect();
             expect(c.set_and_get_at_once(&k, &numbers).await?, numbers)
@@ -128,20 +128,20 @@ async fn attempt<C: Client>(case: &str, asked: &Asked) -> Outcome<()> {
         "refused_transaction" => {
             expect_error("is not offered: commands on several keys", c.set_in_transaction(&k).await)
         }
-        _ => Err("it is asked nothing".into()),
+        _ => Err("unknown case".into()),
     }
 }
 
-async fn with_password<C: Client>(asked: &Asked) -> Outcome<()> {
-    let mut c = C::connect(&asked.locked, Some(&asked.password)).await?;
-    c.set(&asked.key("k"), b"v").await
+async fn with_password<C: Client>(settings: &Settings) -> Outcome<()> {
+    let mut c = C::connect(&settings.locked, Some(&settings.password)).await?;
+    c.set(&settings.key("k"), b"v").await
 }
 
-async fn with_wrong_password<C: Client>(asked: &Asked) -> Outcome<()> {
-    let k = asked.key("k");
+async fn with_wrong_password<C: Client>(settings: &Settings) -> Outcome<()> {
+    let k = settings.key("k");
     for (password, words) in [(Some(WRONG), C::WRONG_PASSWORD), (None, "NOAUTH")] {
         // Some authenticate at once, some when they are used.
-        let found = match C::connect(&asked.locked, password).await {
+        let found = match C::connect(&settings.locked, password).await {
             Ok(mut c) => c.get(&k).await,
             Err(why) => Err(why),
         };
@@ -150,8 +150,8 @@ async fn with_wrong_password<C: Client>(asked: &Asked) -> Outcome<()> {
     Ok(())
 }
 
-async fn mget<C: Client>(c: &mut C, asked: &Asked) -> Outcome<()> {
-    let [a, b, nobody] = ["a", "b", "nobody"].map(|name| asked.key(name));
+async fn mget<C: Client>(c: &mut C, settings: &Settings) -> Outcome<()> {
+    let [a, b, nobody] = ["a", "b", "nobody"].map(|name| settings.key(name));
     c.mset(&[(&a, "1"), (&b, "2")]).await?;
     expect(c.mget(&[&a, &nobody, &b]).await?, vec![Some("1".to_owned()), None, Some("2".to_owned())])
 }
@@ -165,12 +165,12 @@ async fn expire<C: Client>(c: &mut C, k: &str) -> Outcome<()> {
     expect(c.ttl(k).await?, -1)
 }
 
-async fn scan<C: Client>(c: &mut C, asked: &Asked) -> Outcome<()> {
-    let keys: BTreeSet<String> = (0..25).map(|number| asked.key(&format!("scan:{number}"))).collect();
+async fn scan<C: Client>(c: &mut C, settings: &Settings) -> Outcome<()> {
+    let keys: BTreeSet<String> = (0..25).map(|number| settings.key(&format!("scan:{number}"))).collect();
     for key in &keys {
         c.set(key, b"v").await?;
     }
-    let found = c.scan(&asked.key("scan:*"), 10).await?;
+    let found = c.scan(&settings.key("scan:*"), 10).await?;
     expect(found.into_iter().collect(), keys.clone())?;
     expect(c.del(keys.into_iter().collect()).await?, 25)
 }

@@ -10,8 +10,8 @@ pub struct Fred(fred::clients::Client);
 impl Client for Fred {
     const PACKAGE: &str = "fred";
 
-    async fn connect(door: &str, password: Option<&str>) -> Outcome<Self> {
-        let (host, port) = address(door)?;
+    async fn connect(endpoint: &str, password: Option<&str>) -> Outcome<Self> {
+        let (host, port) = address(endpoint)?;
         let server = ServerConfig::new_centralized(host, port);
         let config = Config { server, password: password.map(str::to_owned), ..Config::default() };
         let client = fred::clients::Client::new(config, None, None, None);

@@ -9,8 +9,8 @@ use redis::{
 
 use crate::client::{Client, Outcome, address};
 
-/// Nothing takes so long unless it is broken; its own half a second is short for a machine that compiles meanwhile.
-const PATIENCE: Duration = Duration::from_secs(30);
+/// Reached only if something hangs; the default of half a second is too short on a busy machine.
+const TIMEOUT: Duration = Duration::from_secs(30);
 
 pub struct RedisRs(MultiplexedConnection);
 
@@ -18,18 +18,18 @@ impl Client for RedisRs {
     const PACKAGE: &str = "redis";
     const WRONG_PASSWORD: &str = "Password authentication failed";
 
-    async fn connect(door: &str, password: Option<&str>) -> Outcome<Self> {
-        let (host, port) = address(door)?;
+    async fn connect(endpoint: &str, password: Option<&str>) -> Outcome<Self> {
+        let (host, port) = address(endpoint)?;
         let mut settings = RedisConnectionInfo::default();
         if let Some(password) = password {
             settings = settings.set_password(password);
         }
         let place = ConnectionAddr::Tcp(host, port).into_connection_info()?.set_redis_settings(settings);
-        let patience = AsyncConnectionConfig::new()
-            .set_connection_timeout(Some(PATIENCE))
-            .set_response_timeout(Some(PATIENCE));
+        let timeout = AsyncConnectionConfig::new()
+            .set_connection_timeout(Some(TIMEOUT))
+            .set_response_timeout(Some(TIMEOUT));
         let client = redis::Client::open(place)?;
-        Ok(RedisRs(client.get_multiplexed_async_connection_with_config(&patience).await?))
+        Ok(RedisRs(client.get_multiplexed_async_connection_with_config(&timeout).await?))
     }
 
     async fn ping(&mut self) -> Outcome<String> {

@@ -11,8 +11,8 @@ pub struct Rustis(rustis::client::Client);
 impl Client for Rustis {
     const PACKAGE: &str = "rustis";
 
-    async fn connect(door: &str, password: Option<&str>) -> Outcome<Self> {
-        let (host, port) = address(door)?;
+    async fn connect(endpoint: &str, password: Option<&str>) -> Outcome<Self> {
+        let (host, port) = address(endpoint)?;
         let mut config = Config::default();
         config.server = ServerConfig::Standalone { host, port };
         config.password = password.map(str::to_owned);

@@ -3,16 +3,16 @@
 set -u
 redis-benchmark --version | sed 's/redis-benchmark \([^ ]*\).*/version \1/'
 run() { # NAME ARGUMENTS...
-    local name=$1 said
+    local name=$1 output
     shift
-    if said=$(redis-benchmark -h "${DOOR%:*}" -p "${DOOR##*:}" -n 2000 -c 20 --csv "$@" 2>&1) && ! grep -q '^WARN' <<<"$said"; then
+    if output=$(redis-benchmark -h "${ENDPOINT%:*}" -p "${ENDPOINT##*:}" -n 2000 -c 20 --csv "$@" 2>&1) && ! grep -q '^WARN' <<<"$output"; then
         echo "ok $name"
     else
-        echo "FAILED $name: $(tail -n 2 <<<"$said" | tr '\n' ' ')"
+        echo "FAILED $name: $(tail -n 2 <<<"$output" | tr '\n' ' ')"
     fi
 }
 if [ "${1:-}" = hello ]; then
-    exec redis-benchmark -h "${DOOR%:*}" -p "${DOOR##*:}" -n 1 -c 1 -t set,get -q >/dev/null
+    exec redis-benchmark -h "${ENDPOINT%:*}" -p "${ENDPOINT##*:}" -n 1 -c 1 -t set,get -q >/dev/null
 fi
 run unpipelined -t ping,set,get,mset
 run pipelined -t ping,set,get,mset -P 16 -r 1000

@@ -1,10 +1,10 @@
 #!/usr/bin/env bash
-# redis-cli: what every client is asked, see ../main.rs. DOOR, LOCKED, PASSWORD and PREFIX come from the environment.
+# The test cases for redis-cli, see ../main.rs. ENDPOINT, LOCKED, PASSWORD and PREFIX come from the environment.
 set -u
 unset REDISCLI_AUTH
 
 at() { printf '%s\n' -h "${1%:*}" -p "${1##*:}"; }
-mapfile -t open < <(at "$DOOR")
+mapfile -t open < <(at "$ENDPOINT")
 mapfile -t locked < <(at "$LOCKED")
 cli() { redis-cli "${open[@]}" "$@"; }
 k=${PREFIX}k
@@ -12,7 +12,7 @@ k=${PREFIX}k
 expect() { # FOUND WANTED
     [ "$1" = "$2" ] || { why="'$1' instead of '$2'"; return 1; }
 }
-expect_says() { # FOUND WORDS
+expect_contains() { # FOUND WORDS
     [[ $1 == *"$2"* ]] || { why="'$1' does not say '$2'"; return 1; }
 }
 expect_between() { # FOUND LOW HIGH
@@ -36,28 +36,28 @@ scan() {
     local name
     for name in {1..25}; do echo "set ${PREFIX}scan:$name v"; done | cli >/dev/null
     expect "$(cli --scan --pattern "${PREFIX}scan:*" | sort -u | wc -l)" 25 &&
-        expect_says "$(cli --bigkeys 2>&1)" 'Biggest string found' && expect_says "$(cli --memkeys 2>&1)" 'Biggest string'
+        expect_contains "$(cli --bigkeys 2>&1)" 'Biggest string found' && expect_contains "$(cli --memkeys 2>&1)" 'Biggest string'
 }
 pipeline() {
     local line
-    local said
-    said=$(for line in {1..100}; do printf 'SET %s %d\r\n' "$k" "$line"; done | cli --pipe 2>&1)
-    expect_says "$said" 'errors: 0, replies: 100' && expect "$(cli get "$k")" 100
+    local output
+    output=$(for line in {1..100}; do printf 'SET %s %d\r\n' "$k" "$line"; done | cli --pipe 2>&1)
+    expect_contains "$output" 'errors: 0, replies: 100' && expect "$(cli get "$k")" 100
 }
 password() {
     expect "$(redis-cli "${locked[@]}" -a "$PASSWORD" --no-auth-warning set "$k" v)" OK &&
         expect "$(redis-cli -3 "${locked[@]}" --user default --pass "$PASSWORD" --no-auth-warning get "$k")" v
 }
 wrong_password() {
-    expect_says "$(redis-cli "${locked[@]}" -a wrong get "$k" 2>&1)" WRONGPASS &&
-        expect_says "$(redis-cli "${locked[@]}" get "$k" 2>&1)" NOAUTH
+    expect_contains "$(redis-cli "${locked[@]}" -a wrong get "$k" 2>&1)" WRONGPASS &&
+        expect_contains "$(redis-cli "${locked[@]}" get "$k" 2>&1)" NOAUTH
 }
 quit() { expect "$(cli quit)" OK; }
-refused_lock() { expect_says "$(cli set "$k" v nx)" 'ERR SET NX is not offered'; }
+refused_lock() { expect_contains "$(cli set "$k" v nx)" 'ERR SET NX is not offered'; }
 refused_counter() {
-    expect_says "$(cli incr "$k")" 'ERR INCR is not offered' && ! cli -e incr "$k" >/dev/null 2>&1
+    expect_contains "$(cli incr "$k")" 'ERR INCR is not offered' && ! cli -e incr "$k" >/dev/null 2>&1
 }
-refused_transaction() { expect_says "$(cli multi)" 'ERR MULTI is not offered'; }
+refused_transaction() { expect_contains "$(cli multi)" 'ERR MULTI is not offered'; }
 
 redis-cli --version | sed 's/redis-cli \([^ ]*\).*/version \1/'
 if [ "${1:-}" = hello ]; then

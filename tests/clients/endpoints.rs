@@ -1,38 +1,38 @@
-//! The doors that clients are sent to: real replicas on loopback addresses of their own.
+//! The endpoints for the clients: real replicas on loopback addresses of their own.
 
 use std::fmt::Write as _;
 
 use crate::harness::Cluster;
 
-/// What the door with a password wants to hear.
+/// The password of the endpoint that needs one.
 pub const PASSWORD: &str = "open, sesame";
 
-/// Where the doors are, `host:port`.
+/// The addresses, `host:port`.
 #[derive(Clone, Debug)]
-pub struct Doors {
-    /// Three replicas, every key on all of them; the first one's door.
+pub struct Endpoints {
+    /// The first of three replicas that have all keys.
     pub open: String,
     /// One replica with a password.
     pub locked: String,
-    /// One replica for those who want the keyspace for themselves.
+    /// One replica for tests that need the keyspace for themselves.
     pub own: String,
 }
 
-impl Doors {
-    /// Where nobody opens: for those who want to know the names of the cases only.
-    pub fn nowhere() -> Doors {
-        Doors { open: String::new(), locked: String::new(), own: String::new() }
+impl Endpoints {
+    /// Without servers, for listing the names of the tests.
+    pub fn none() -> Endpoints {
+        Endpoints { open: String::new(), locked: String::new(), own: String::new() }
     }
 }
 
-/// The replicas; dropped, they are gone.
+/// The replicas; killed when dropped.
 pub struct Processes {
     _clusters: [Cluster; 3],
     _folder: tempfile::TempDir,
 }
 
 /// Starts them all.
-pub fn open() -> (Doors, Processes) {
+pub fn open() -> (Endpoints, Processes) {
     let folder = tempfile::tempdir().expect("a temporary folder");
     let password = folder.path().join("password");
     std::fs::write(&password, format!("{PASSWORD}\n")).expect("the password is written");
@@ -40,13 +40,13 @@ pub fn open() -> (Doors, Processes) {
     let (open, at_open) = start(3, "");
     let (locked, at_locked) = start(1, &locked);
     let (own, at_own) = start(1, "");
-    let doors = Doors { open: at_open, locked: at_locked, own: at_own };
-    (doors, Processes { _clusters: [open, locked, own], _folder: folder })
+    let endpoints = Endpoints { open: at_open, locked: at_locked, own: at_own };
+    (endpoints, Processes { _clusters: [open, locked, own], _folder: folder })
 }
 
 /// A cluster of `nodes`, each key on all of them or on three, with the lines `resp` in its section of that name, and
-/// the door of the first. Its deadline is no shorter than what the differential test waits: a machine that is busy
-/// elsewhere makes no reply differ.
+/// the address of the first. Its deadline is at least the timeout of the differential test, so that a busy machine
+/// changes no reply.
 pub fn start(nodes: usize, resp: &str) -> (Cluster, String) {
     let mut config = format!(
         "[cluster]\nname = \"clients\"\n\n[[keyspace]]\nname = \"default\"\nn = {}\nread = \"quorum\"\n\
@@ -63,6 +63,6 @@ pub fn start(nodes: usize, resp: &str) -> (Cluster, String) {
         );
     }
     let cluster = Cluster::start_config(&config, nodes);
-    let door = format!("{}.1:7501", cluster.subnet());
-    (cluster, door)
+    let endpoint = format!("{}.1:7501", cluster.subnet());
+    (cluster, endpoint)
 }
