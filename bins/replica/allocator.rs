@@ -7,13 +7,13 @@
 //! part of it is used. If the system uses them for all memory (`always` in `/sys/kernel/mm/transparent_hugepage/enabled`), they are
 //! switched off until the node is so large that this does not matter.
 
-use quorate_server::GiveBack;
+use quorate_server::ReleaseMemory;
 
 /// Releases free memory of a thread. `None`: with the system's allocator.
 #[cfg(not(feature = "mimalloc"))]
-pub(crate) const GIVE_BACK: Option<GiveBack> = None;
+pub(crate) const RELEASE_MEMORY: Option<ReleaseMemory> = None;
 #[cfg(feature = "mimalloc")]
-pub(crate) const GIVE_BACK: Option<GiveBack> = Some(mimalloc::give_back);
+pub(crate) const RELEASE_MEMORY: Option<ReleaseMemory> = Some(mimalloc::release_memory);
 
 /// Must be called first.
 pub(crate) fn begin() {
@@ -29,7 +29,7 @@ mod mimalloc {
     static ALLOCATOR: ::mimalloc::MiMalloc = ::mimalloc::MiMalloc;
 
     /// A busy thread releases what was free for a second. A quiet one releases everything, and its next burst causes page faults.
-    pub(super) fn give_back(pace: Pace) {
+    pub(super) fn release_memory(pace: Pace) {
         // SAFETY: takes no pointer, frees no memory in use, and may be called by any thread at any time.
         unsafe { libmimalloc_sys::mi_collect(pace == Pace::Quiet) }
         #[cfg(target_os = "linux")]

@@ -23,6 +23,7 @@ const DAMAGED: u8 = 12;
 const BUG: u8 = 70;
 
 const NOTHING_STARTED: &str = "nothing was started, no data was touched";
+const UNCHANGED: &str = "nothing was started, the data directory is unchanged";
 
 impl fmt::Display for Failure {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
@@ -56,16 +57,12 @@ impl Failure {
     pub(crate) fn start(error: &StartError) -> Failure {
         let (code, state, remedy) = match error {
             StartError::NoSuchNode { .. } => (CONFIG, NOTHING_STARTED, "choose one of those with --node"),
-            StartError::AddressTaken { .. } => (
-                ADDRESS,
-                "nothing was started, the data directory is unchanged",
-                "stop the other process, or change addr (or --listen)",
-            ),
-            StartError::Listen { .. } => (
-                ADDRESS,
-                "nothing was started, the data directory is unchanged",
-                "use an address of this machine in addr (or --listen)",
-            ),
+            StartError::AddressTaken { .. } => {
+                (ADDRESS, UNCHANGED, "stop the other process, or change addr (or --listen)")
+            }
+            StartError::Listen { .. } => {
+                (ADDRESS, UNCHANGED, "use an address of this machine in addr (or --listen)")
+            }
             StartError::PasswordFile { .. } => (
                 CONFIG,
                 NOTHING_STARTED,
@@ -74,7 +71,7 @@ impl Failure {
             StartError::Disk(error) => return Failure::disk(error),
             StartError::Topology { .. } => (
                 DAMAGED,
-                "nothing was started, the data directory is unchanged",
+                UNCHANGED,
                 "start a release at least as new as the last one; if it is, empty this directory: the node copies its keys from the others",
             ),
             StartError::Thread(error) if error.kind() == io::ErrorKind::WouldBlock => (

@@ -115,7 +115,7 @@ fn run(process: Process, args: &Args) -> Result<ExitCode, Failure> {
     let options = StartOptions {
         data_dir: args.data_dir.clone(),
         listen: args.listen.clone(),
-        give_back: allocator::GIVE_BACK,
+        give_back: allocator::RELEASE_MEMORY,
         ..StartOptions::default()
     };
     let starting = config.clone();

@@ -9,20 +9,10 @@ use axum::response::Response;
 use serde_json::json;
 
 use crate::frontend::{Frontend, Shared};
-use crate::node::{Admin, Draining};
+use crate::node::Admin;
 use crate::params::{self, Params};
 use crate::problem::Problem;
 use crate::reply;
-
-impl Draining {
-    fn name(self) -> &'static str {
-        match self {
-            Draining::No => "serving",
-            Draining::UnderWay => "draining",
-            Draining::Done => "drained",
-        }
-    }
-}
 
 /// `POST /api/v1/admin/checkpoint`.
 pub(crate) async fn checkpoint(State(frontend): Shared, request: Request) -> Result<Response, Problem> {
@@ -42,7 +32,7 @@ pub(crate) async fn checkpoint(State(frontend): Shared, request: Request) -> Res
 pub(crate) async fn drain(State(frontend): Shared, request: Request) -> Result<Response, Problem> {
     let params = Params::parse(request.uri().query(), params::DRAIN)?;
     refuse_web_page(&request)?;
-    let node = &frontend.about().node;
+    let node = &frontend.info.node;
     if params.text("confirm")? != Some(node) {
         let detail =
             format!("draining lasts until a restart: send ?confirm={node} to drain {node}; nothing was done");
@@ -50,14 +40,14 @@ pub(crate) async fn drain(State(frontend): Shared, request: Request) -> Result<R
     }
     let admin = frontend.admin()?;
     admin.drain();
-    Ok(reply::json(StatusCode::ACCEPTED, &json!({ "node": node, "state": admin.draining().name() })))
+    Ok(reply::json(StatusCode::ACCEPTED, &json!({ "node": node, "state": admin.draining() })))
 }
 
 /// `GET /api/v1/admin/drain`.
 pub(crate) async fn draining(State(frontend): Shared, request: Request) -> Result<Response, Problem> {
     Params::parse(request.uri().query(), params::ADMIN)?;
-    let state = frontend.admin()?.draining().name();
-    Ok(reply::json(StatusCode::OK, &json!({ "node": frontend.about().node, "state": state })))
+    let state = frontend.admin()?.draining();
+    Ok(reply::json(StatusCode::OK, &json!({ "node": frontend.info.node, "state": state })))
 }
 
 /// `GET /api/v1/admin/log`.
@@ -83,7 +73,7 @@ pub(crate) async fn set_log(State(frontend): Shared, request: Request) -> Result
 }
 
 fn log_filter(frontend: &Frontend, admin: &dyn Admin) -> Response {
-    reply::json(StatusCode::OK, &json!({ "node": frontend.about().node, "filter": admin.log_filter() }))
+    reply::json(StatusCode::OK, &json!({ "node": frontend.info.node, "filter": admin.log_filter() }))
 }
 
 /// Browsers send `Origin` with every POST. No web page may administer a node, not even one whose host name resolves to this

@@ -15,7 +15,7 @@ use axum::response::Response;
 use bytes::Bytes;
 use quorate_types::{KeyspaceId, Level, decode_text};
 use quorate_wire::{ExpiryRequest, RequestBody};
-use serde_json::{Map, Value, json};
+use serde_json::{Value, json};
 
 use crate::body;
 use crate::frontend::{PendingRequest, RequestOptions, Shared};
@@ -23,7 +23,7 @@ use crate::json_request::{self, JsonRequest, Op};
 use crate::outcome::{self, Read};
 use crate::params::{self, Params};
 use crate::problem::Problem;
-use crate::reply::Text;
+use crate::reply::{ReadBody, Text};
 use crate::scan::{ndjson, push_line};
 use crate::store::refuse_conditions;
 
@@ -57,7 +57,7 @@ pub(crate) async fn batch(State(frontend): Shared, request: Request) -> Result<R
     let (parts, body) = request.into_parts();
     let params = Params::parse(parts.uri.query(), params::BATCH)?;
     let options = BatchOptions {
-        keyspace: params.keyspace(frontend.about())?,
+        keyspace: params.keyspace(&frontend.info)?,
         level: params.level()?,
         deadline_ms: params.deadline_ms()?,
     };
@@ -135,15 +135,11 @@ async fn answered(Operation { op, attempt, pending, .. }: Operation<'_>) -> Resu
     }
     match outcome::read(body)? {
         Read::Found(record) => {
-            let value = serde_json::to_value(Text::of(record.value.as_deref().unwrap_or_default()));
-            let mut line = Map::new();
-            line.insert("status".to_owned(), 200.into());
-            line.insert("message".to_owned(), "found".into());
-            if let Ok(Value::Object(value)) = value {
-                line.extend(value);
-            }
-            line.insert("version".to_owned(), record.version.to_string().into());
-            Ok(Value::Object(line))
+            let value = Text::of(record.value.as_deref().unwrap_or_default());
+            let mut line = json!(ReadBody { message: "found", value });
+            line["status"] = 200.into();
+            line["version"] = record.version.to_string().into();
+            Ok(line)
         }
         _ => Ok(json!({ "status": 404, "message": "not found", "value": "" })),
     }
@@ -155,6 +151,7 @@ fn to_request(operation: JsonRequest, options: &BatchOptions) -> Result<(Op, Byt
     let named = operation.key()?.ok_or_else(missing)?;
     let JsonRequest { op, value, encoding, ttl_ms, .. } = operation;
     let op = op.ok_or_else(|| json_request::bad(EXPECTED, "op is missing"))?;
+    let invalid = |why| Err(Problem::bad("bad-json", format!("{why}: {EXPECTED}")));
     let (keyspace, key, level) = (options.keyspace, named.clone(), options.level);
     let request = match (op, value, ttl_ms) {
         (Op::Get, None, None) => RequestBody::Get { keyspace, key, level },
@@ -164,19 +161,9 @@ fn to_request(operation: JsonRequest, options: &BatchOptions) -> Result<(Op, Byt
             let expiry = ttl_ms.map_or(ExpiryRequest::Never, ExpiryRequest::TtlMs);
             RequestBody::Put { keyspace, key, value, level, expiry, version: None }
         }
-        (Op::Put, Some(_), _) => {
-            let detail = format!("ttl_ms must be above 0; omit it, or delete the key: {EXPECTED}");
-            return Err(Problem::bad("bad-json", detail));
-        }
-        _ => return Err(Problem::bad("bad-json", format!("{}: {EXPECTED}", mismatch(op)))),
+        (Op::Put, Some(_), _) => return invalid("ttl_ms must be above 0; omit it, or delete the key"),
+        (Op::Put, None, _) => return invalid("a put needs a value"),
+        _ => return invalid("a get or delete takes neither value nor ttl_ms"),
     };
     Ok((op, named, request))
-}
-
-/// Why the members of a line do not fit its operation.
-fn mismatch(op: Op) -> &'static str {
-    match op {
-        Op::Put => "a put needs a value",
-        Op::Get | Op::Delete => "a get or delete takes neither value nor ttl_ms",
-    }
 }

@@ -18,13 +18,13 @@ pub(crate) struct BufferedBody {
 
 /// Reads `body`. One of unknown length reserves `body_bytes_max`.
 pub(crate) async fn read(frontend: &Frontend, body: Body) -> Result<BufferedBody, Problem> {
-    let limit = frontend.limits().body_bytes_max;
+    let limit = frontend.limits.body_bytes_max;
     let length = body.size_hint().exact();
     if length.is_some_and(|length| length > limit as u64) {
         return Err(too_long(frontend));
     }
     let permit = frontend.reserve_body(length.map_or(limit, |length| length as usize))?;
-    let collected = tokio::time::timeout(frontend.limits().body_timeout, Limited::new(body, limit).collect());
+    let collected = tokio::time::timeout(frontend.limits.body_timeout, Limited::new(body, limit).collect());
     match collected.await {
         Ok(Ok(collected)) => Ok(BufferedBody { bytes: collected.to_bytes(), _permit: permit }),
         Ok(Err(failure)) if failure.is::<LengthLimitError>() => Err(too_long(frontend)),
@@ -40,7 +40,7 @@ pub(crate) async fn read(frontend: &Frontend, body: Body) -> Result<BufferedBody
 
 fn too_long(frontend: &Frontend) -> Problem {
     frontend.count(Counter::BodyBytesMax);
-    let limit = frontend.limits().body_bytes_max;
+    let limit = frontend.limits.body_bytes_max;
     let detail = format!("bodies are limited to http.body_bytes_max = {limit} bytes; nothing was done");
     Problem::rejected(StatusCode::PAYLOAD_TOO_LARGE, "body-too-large", detail)
         .with("limit", "http.body_bytes_max")

@@ -22,7 +22,6 @@ use crate::error_rewriter::{ErrorRewriter, GuardedBody, ResponseState};
 use crate::frontend::Frontend;
 use crate::limits::HEADERS_MAX;
 use crate::node::Counter;
-use crate::write_timeout::WriteTimeout;
 
 /// How long open connections accept one more request after a drain began. It is answered with `connection: close`. Closing
 /// at once would lose requests that clients have already sent.
@@ -49,10 +48,9 @@ pub(crate) async fn serve<S>(stream: S, frontend: &Frontend, router: Router, mut
 where
     S: AsyncRead + AsyncWrite + Unpin + Send + 'static,
 {
-    let limits = frontend.limits();
+    let limits = &frontend.limits;
     let state = Arc::new(ResponseState::default());
-    let stream =
-        ErrorRewriter::new(WriteTimeout::new(stream, limits.write_timeout), Arc::clone(&state), limits);
+    let stream = ErrorRewriter::new(stream, Arc::clone(&state), limits);
     let router = TowerToHyperService::new(router);
     let is_last = AtomicBool::new(false);
     let last = &is_last;

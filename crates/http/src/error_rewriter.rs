@@ -28,6 +28,7 @@ use tracing::Span;
 use crate::head;
 use crate::limits::Limits;
 use crate::problem::Problem;
+use crate::write_timeout::WriteTimeout;
 
 const IDLE: u8 = 0;
 const RESPONDING: u8 = 1;
@@ -100,17 +101,18 @@ impl HttpBody for GuardedBody {
     }
 }
 
-/// See the module.
+/// The stream of a connection; see the module. Its writes have a timeout.
 pub(crate) struct ErrorRewriter<S> {
-    stream: S,
+    stream: WriteTimeout<S>,
     state: Arc<ResponseState>,
     head_bytes_max: usize,
     /// What is left to send of the response that replaces hyper's.
     replacement: Option<Bytes>,
 }
 
-impl<S> ErrorRewriter<S> {
+impl<S: AsyncWrite + Unpin> ErrorRewriter<S> {
     pub(crate) fn new(stream: S, state: Arc<ResponseState>, limits: &Limits) -> ErrorRewriter<S> {
+        let stream = WriteTimeout::new(stream, limits.write_timeout);
         ErrorRewriter { stream, state, head_bytes_max: limits.head_bytes_max, replacement: None }
     }
 
@@ -121,12 +123,10 @@ impl<S> ErrorRewriter<S> {
         }
         self.replacement.is_some()
     }
-}
 
-impl<S: AsyncWrite + Unpin> ErrorRewriter<S> {
     fn poll_replacement(&mut self, context: &mut Context<'_>) -> Poll<io::Result<()>> {
         while let Some(rest) = self.replacement.as_mut().filter(|rest| !rest.is_empty()) {
-            match ready!(Pin::new(&mut self.stream).poll_write(context, rest))? {
+            match ready!(self.stream.poll(context, |stream, context| stream.poll_write(context, rest)))? {
                 0 => return Poll::Ready(Err(io::ErrorKind::WriteZero.into())),
                 written => drop(rest.split_to(written)),
             }
@@ -168,7 +168,7 @@ impl<S: AsyncRead + Unpin> AsyncRead for ErrorRewriter<S> {
         context: &mut Context<'_>,
         buffer: &mut ReadBuf<'_>,
     ) -> Poll<io::Result<()>> {
-        Pin::new(&mut self.stream).poll_read(context, buffer)
+        Pin::new(&mut self.stream.inner).poll_read(context, buffer)
     }
 }
 
@@ -181,7 +181,7 @@ impl<S: AsyncWrite + Unpin> AsyncWrite for ErrorRewriter<S> {
         if self.is_replaced(bytes) {
             return Poll::Ready(Ok(bytes.len()));
         }
-        Pin::new(&mut self.stream).poll_write(context, bytes)
+        self.stream.poll(context, |stream, context| stream.poll_write(context, bytes))
     }
 
     fn poll_write_vectored(
@@ -194,21 +194,21 @@ impl<S: AsyncWrite + Unpin> AsyncWrite for ErrorRewriter<S> {
         if self.is_replaced(first) {
             return Poll::Ready(Ok(slices.iter().map(|slice| slice.len()).sum()));
         }
-        Pin::new(&mut self.stream).poll_write_vectored(context, slices)
+        self.stream.poll(context, |stream, context| stream.poll_write_vectored(context, slices))
     }
 
     fn is_write_vectored(&self) -> bool {
-        self.stream.is_write_vectored()
+        self.stream.inner.is_write_vectored()
     }
 
     fn poll_flush(mut self: Pin<&mut Self>, context: &mut Context<'_>) -> Poll<io::Result<()>> {
         ready!(self.poll_replacement(context))?;
         self.state.flushed();
-        Pin::new(&mut self.stream).poll_flush(context)
+        self.stream.poll(context, S::poll_flush)
     }
 
     fn poll_shutdown(mut self: Pin<&mut Self>, context: &mut Context<'_>) -> Poll<io::Result<()>> {
         ready!(self.poll_replacement(context))?;
-        Pin::new(&mut self.stream).poll_shutdown(context)
+        self.stream.poll(context, S::poll_shutdown)
     }
 }

@@ -102,7 +102,7 @@ impl Subscriber {
         let permit = frontend.reserve_subscriber()?;
         let (newest, changes) = feed.watch();
         let (first, after) = first_message(frontend, &feed, last_id, newest)?;
-        let every = frontend.limits().heartbeat_every;
+        let every = frontend.limits.heartbeat_every;
         let mut heartbeat = interval_at(tokio::time::Instant::now() + every, every);
         heartbeat.set_missed_tick_behavior(MissedTickBehavior::Delay);
         let frontend = Arc::clone(frontend);
@@ -150,12 +150,12 @@ fn first_message(
     last_id: Option<&HeaderValue>,
     newest: u64,
 ) -> Result<(Option<Bytes>, u64), Problem> {
-    let about = frontend.about();
+    let info = &frontend.info;
     let Some(last_id) = last_id else {
         let body = json!({
             "schema": SCHEMA,
-            "node": about.node,
-            "generation": about.generation,
+            "node": info.node,
+            "generation": info.generation,
             "at_ms": frontend.node.wall_ms(),
         });
         return Ok((Some(message("hello", &feed.id(newest), &body)), newest));
@@ -164,7 +164,7 @@ fn first_message(
     match feed.resume(text) {
         Some(Resume::Complete { after }) => Ok((None, after)),
         Some(Resume::Gap { after, why }) => {
-            let body = json!({ "schema": SCHEMA, "node": about.node, "last": text, "why": why });
+            let body = json!({ "schema": SCHEMA, "node": info.node, "last": text, "why": why });
             Ok((Some(message("gap", &feed.id(after), &body)), after))
         }
         None => {

@@ -18,7 +18,8 @@ use serde_json::{Value, json};
 use tokio::sync::watch;
 
 /// An event for operators.
-#[derive(Clone, Debug, PartialEq, Eq)]
+#[derive(Clone, Debug, PartialEq, Eq, serde::Serialize)]
+#[serde(tag = "type", rename_all = "kebab-case")]
 #[non_exhaustive]
 pub enum NodeEvent {
     /// The node serves.
@@ -53,7 +54,7 @@ pub enum NodeEvent {
         /// How often since the start.
         total: u64,
     },
-    /// A checkpoint is in force; the log before it is deleted.
+    /// A checkpoint is published; the log before it is deleted.
     CheckpointPublished {
         /// Its number.
         checkpoint: u64,
@@ -66,6 +67,7 @@ pub enum NodeEvent {
         why: String,
     },
     /// The log or a thread failed: the node takes no more writes.
+    #[serde(rename = "node-failed")]
     Failed {
         /// Why.
         why: String,
@@ -88,27 +90,6 @@ impl NodeEvent {
         "node-failed",
         "drain-begun",
     ];
-
-    /// Its name and JSON members.
-    fn to_json(&self) -> (&'static str, Value) {
-        match self {
-            NodeEvent::Started => ("started", json!({})),
-            NodeEvent::PeerUp { peer } => ("peer-up", json!({ "peer": peer })),
-            NodeEvent::PeerDown { peer, why } => ("peer-down", json!({ "peer": peer, "why": why })),
-            NodeEvent::HintBacklog { target, durable, bytes } => {
-                ("hint-backlog", json!({ "target": target, "durable": durable, "bytes": bytes }))
-            }
-            NodeEvent::LimitHit { limit, hits, total } => {
-                ("limit-hit", json!({ "limit": limit, "hits": hits, "total": total }))
-            }
-            NodeEvent::CheckpointPublished { checkpoint, took_ms } => {
-                ("checkpoint-published", json!({ "checkpoint": checkpoint, "took_ms": took_ms }))
-            }
-            NodeEvent::CheckpointFailed { why } => ("checkpoint-failed", json!({ "why": why })),
-            NodeEvent::Failed { why } => ("node-failed", json!({ "why": why })),
-            NodeEvent::DrainBegun => ("drain-begun", json!({})),
-        }
-    }
 }
 
 /// See the module.
@@ -166,8 +147,8 @@ impl Feed {
     }
 
     /// Publishes `event`, which happened at `at_ms`, wall milliseconds.
-    pub fn announce(&self, at_ms: u64, event: &NodeEvent) {
-        let (kind, mut body) = event.to_json();
+    pub fn publish(&self, at_ms: u64, event: &NodeEvent) {
+        let mut body = json!(event);
         body["at_ms"] = at_ms.into();
         let mut kept = self.lock();
         if kept.closed {
@@ -176,7 +157,7 @@ impl Feed {
         kept.closed = *event == NodeEvent::DrainBegun;
         kept.newest += 1;
         let number = kept.newest;
-        kept.events.push_back(message(kind, &self.id(number), &body));
+        kept.events.push_back(message(body["type"].as_str().unwrap_or_default(), &self.id(number), &body));
         if kept.events.len() > self.kept_max {
             kept.events.pop_front();
         }
@@ -240,13 +221,9 @@ impl Feed {
 pub(crate) fn message(kind: &str, id: &str, body: &Value) -> Bytes {
     let mut body = body.clone();
     body["type"] = kind.into();
-    let mut text = String::new();
-    if !id.is_empty() {
-        writeln!(text, "id: {id}").expect("writing to a string never fails");
-    }
+    let id = if id.is_empty() { String::new() } else { format!("id: {id}\n") };
     // JSON has no line feed outside of strings, and writes those in them as `\n`.
-    write!(text, "event: {kind}\ndata: {body}\n\n").expect("writing to a string never fails");
-    text.into()
+    format!("{id}event: {kind}\ndata: {body}\n\n").into()
 }
 
 #[cfg(test)]
@@ -259,14 +236,14 @@ mod tests {
 
     fn full() -> Feed {
         let feed = Feed::new(3, 4);
-        (1..=6).for_each(|n| feed.announce(1_000 + n, &numbered(n)));
+        (1..=6).for_each(|n| feed.publish(1_000 + n, &numbered(n)));
         feed
     }
 
     #[test]
     fn an_event_is_one_message_with_any_content() {
         let feed = Feed::new(3, 4);
-        feed.announce(7, &NodeEvent::PeerDown { peer: "n2".into(), why: "a\nb\r\n\n".into() });
+        feed.publish(7, &NodeEvent::PeerDown { peer: "n2".into(), why: "a\nb\r\n\n".into() });
         let NextEvents::Events { text, through: 1, more: true } = feed.after(0) else { panic!("none") };
         let text = std::str::from_utf8(&text).unwrap();
         let expected = "id: 3-1\nevent: peer-down\n\
@@ -300,8 +277,8 @@ mod tests {
     #[test]
     fn there_are_no_events_after_drain_begun() {
         let feed = full();
-        feed.announce(9, &NodeEvent::DrainBegun);
-        feed.announce(10, &numbered(7));
+        feed.publish(9, &NodeEvent::DrainBegun);
+        feed.publish(10, &numbered(7));
         let NextEvents::Events { through: 7, more: false, .. } = feed.after(5) else { panic!("not the end") };
         assert!(feed.is_closed());
     }

@@ -7,12 +7,11 @@ use std::sync::Arc;
 
 use axum::extract::State;
 use axum::http::StatusCode;
-use quorate_types::Receipt;
-use quorate_wire::{Request, RequestBody, Response, ResponseBody};
+use quorate_wire::{Request, RequestBody, Response};
 use tokio::sync::{OwnedSemaphorePermit, Semaphore, SemaphorePermit, oneshot};
 
 use crate::limits::Limits;
-use crate::node::{About, Admin, Counter, InFlight, MetricsError, Node};
+use crate::node::{Admin, Counter, InFlight, MetricsError, Node, ServerInfo};
 use crate::problem::Problem;
 use crate::{outcome, trace};
 
@@ -21,8 +20,8 @@ pub struct Frontend {
     pub(crate) node: Arc<dyn Node>,
     /// `None`: serves clients, not operators.
     admin: Option<Arc<dyn Admin>>,
-    about: About,
-    limits: Limits,
+    pub(crate) info: ServerInfo,
+    pub(crate) limits: Limits,
     pub(crate) connections: Arc<Semaphore>,
     requests: Semaphore,
     bodies: Arc<Semaphore>,
@@ -50,12 +49,6 @@ impl RequestOptions {
     }
 }
 
-/// A response of the node, without its request number.
-pub(crate) struct NodeReply {
-    pub(crate) body: ResponseBody,
-    pub(crate) receipt: Option<Box<Receipt>>,
-}
-
 /// A request that was sent to the node.
 pub(crate) struct PendingRequest<'a> {
     response: oneshot::Receiver<Response>,
@@ -66,19 +59,18 @@ pub(crate) struct PendingRequest<'a> {
 
 impl PendingRequest<'_> {
     /// Waits for the response.
-    pub(crate) async fn reply(self) -> Result<NodeReply, Problem> {
-        let Response { body, receipt, .. } = self.response.await.map_err(|_| (self.lost)())?;
-        Ok(NodeReply { body, receipt })
+    pub(crate) async fn reply(self) -> Result<Response, Problem> {
+        self.response.await.map_err(|_| (self.lost)())
     }
 }
 
 impl Frontend {
     /// A front end for clients of `node`.
-    pub fn new(node: Arc<dyn Node>, about: About, limits: Limits) -> Frontend {
+    pub fn new(node: Arc<dyn Node>, info: ServerInfo, limits: Limits) -> Frontend {
         Frontend {
             node,
             admin: None,
-            about,
+            info,
             connections: Arc::new(Semaphore::new(limits.connections_max)),
             requests: Semaphore::new(limits.requests_max),
             bodies: Arc::new(Semaphore::new(limits.bodies_bytes_max)),
@@ -88,8 +80,13 @@ impl Frontend {
     }
 
     /// A front end for operators.
-    pub fn for_admin(node: Arc<dyn Node>, admin: Arc<dyn Admin>, about: About, limits: Limits) -> Frontend {
-        Frontend { admin: Some(admin), ..Frontend::new(node, about, limits) }
+    pub fn for_admin(
+        node: Arc<dyn Node>,
+        admin: Arc<dyn Admin>,
+        info: ServerInfo,
+        limits: Limits,
+    ) -> Frontend {
+        Frontend { admin: Some(admin), ..Frontend::new(node, info, limits) }
     }
 
     pub(crate) fn is_for_admin(&self) -> bool {
@@ -100,14 +97,6 @@ impl Frontend {
         let detail = "admin requests are served at admin_addr only";
         let not_here = || Problem::rejected(StatusCode::NOT_FOUND, "no-such-route", detail);
         self.admin.as_deref().ok_or_else(not_here)
-    }
-
-    pub(crate) fn about(&self) -> &About {
-        &self.about
-    }
-
-    pub(crate) fn limits(&self) -> &Limits {
-        &self.limits
     }
 
     pub(crate) fn count(&self, counter: Counter) {
@@ -126,11 +115,7 @@ impl Frontend {
     }
 
     /// Sends a request to the node and waits for the response.
-    pub(crate) async fn call(
-        &self,
-        body: RequestBody,
-        options: RequestOptions,
-    ) -> Result<NodeReply, Problem> {
+    pub(crate) async fn call(&self, body: RequestBody, options: RequestOptions) -> Result<Response, Problem> {
         self.submit(body, options)?.reply().await
     }
 
@@ -151,7 +136,7 @@ impl Frontend {
         let lost = if is_write { outcome::write_lost } else { outcome::read_lost };
         let RequestOptions { deadline_ms, want_receipt } = options;
         let request = Request { number: 0, time_left_ms: deadline_ms, want_receipt, body };
-        Ok(PendingRequest { response: self.node.ask(request, trace::current()), lost, _permit: permit })
+        Ok(PendingRequest { response: self.node.submit(request, trace::current()), lost, _permit: permit })
     }
 
     /// Reserves memory for a body of `bytes`.

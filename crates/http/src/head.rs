@@ -20,7 +20,7 @@ pub(crate) fn checked(frontend: &Frontend, request: Request) -> Result<Request, 
     let (parts, body) = request.into_parts();
     check_size(frontend, &parts)?;
     check_host(&parts)?;
-    frontend.about().hosts.check(&parts)?;
+    frontend.info.hosts.check(&parts)?;
     check_encoding(&parts)?;
     check_headers(&parts)?;
     check_origin(&parts)?;
@@ -30,7 +30,7 @@ pub(crate) fn checked(frontend: &Frontend, request: Request) -> Result<Request, 
 /// hyper checks the length of incomplete heads only, and grows its reads: a head that arrives in one piece can exceed the
 /// limit.
 fn check_size(frontend: &Frontend, parts: &request::Parts) -> Result<(), Problem> {
-    let bytes_max = frontend.limits().head_bytes_max;
+    let bytes_max = frontend.limits.head_bytes_max;
     if bytes(parts) <= bytes_max {
         return Ok(());
     }

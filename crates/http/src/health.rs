@@ -49,12 +49,12 @@ pub(crate) async fn metrics(State(frontend): Shared, headers: HeaderMap) -> Resu
 
 /// `GET /version`.
 pub(crate) async fn version(State(frontend): Shared) -> Response {
-    let about = frontend.about();
+    let info = &frontend.info;
     let body = json!({
-        "version": about.version,
-        "node": about.node,
-        "cluster": about.cluster,
-        "generation": about.generation,
+        "version": info.version,
+        "node": info.node,
+        "cluster": info.cluster,
+        "generation": info.generation,
     });
     reply::json(StatusCode::OK, &body)
 }

@@ -1,6 +1,5 @@
 //! Decodes keys in requests. A key is any bytes.
 
-use axum::http::StatusCode;
 use base64::Engine as _;
 use base64::engine::DecodePaddingMode;
 use base64::engine::general_purpose::{GeneralPurpose, GeneralPurposeConfig};
@@ -40,7 +39,7 @@ pub(crate) fn one_of(plain: Option<&[u8]>, base64: Option<&[u8]>) -> Result<Opti
 }
 
 /// Decodes a key from base64url.
-pub(crate) fn from_base64(text: &[u8]) -> Result<Bytes, Problem> {
+fn from_base64(text: &[u8]) -> Result<Bytes, Problem> {
     key(decoded(text, "key64")?)
 }
 
@@ -85,16 +84,14 @@ fn hex_byte([high, low]: [u8; 2]) -> Option<u8> {
 }
 
 fn bad_percent() -> Problem {
-    Problem::rejected(
-        StatusCode::BAD_REQUEST,
-        "bad-percent-encoding",
-        "% must be followed by two hexadecimal digits; encode % itself as %25",
-    )
+    let detail = "% must be followed by two hexadecimal digits; encode % itself as %25";
+    Problem::bad("bad-percent-encoding", detail)
 }
 
 #[cfg(test)]
 mod tests {
     use super::*;
+    use axum::http::StatusCode;
 
     #[test]
     fn a_path_is_decoded_once_and_to_any_bytes() {

@@ -1,5 +1,7 @@
 //! The HTTP/1.1 front end. It translates HTTP requests to the requests of [`quorate_wire`].
 //!
+//! This crate is internal to Quorate: its API may change in any release.
+//!
 //! ```text
 //! socket ─► hyper (limits and timeouts of heads) ─► router ─► parameters, key, body ─► Request ─► shard of the key
 //!                                                                                              │
@@ -70,7 +72,7 @@ pub use hosts::Hosts;
 pub use limits::Limits;
 pub use listener::accept_backlog;
 pub use node::{
-    About, Admin, Checkpointed, Counter, Draining, InFlight, MetricsError, MetricsFuture, Node,
+    Admin, Checkpointed, Counter, Draining, InFlight, MetricsError, MetricsFuture, Node, ServerInfo,
     TopologyStatus,
 };
 pub use recovering::recovering;

@@ -22,7 +22,7 @@ impl LimitHits {
             let hits = total.saturating_sub(*reported);
             if hits > 0 {
                 *reported = total;
-                node.feed().announce(node.wall_ms(), &NodeEvent::LimitHit { limit, hits, total });
+                node.feed().publish(node.wall_ms(), &NodeEvent::LimitHit { limit, hits, total });
             }
         }
     }

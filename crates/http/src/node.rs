@@ -15,7 +15,7 @@ use crate::hosts::Hosts;
 pub trait Node: Send + Sync + 'static {
     /// Starts `request`; the node assigns its number. If the sender is dropped, the node ended before it responded, and
     /// a write may be applied. `trace` is passed on to replicas.
-    fn ask(&self, request: Request, trace: Option<Trace>) -> oneshot::Receiver<Response>;
+    fn submit(&self, request: Request, trace: Option<Trace>) -> oneshot::Receiver<Response>;
 
     /// A span id that is unique among all nodes.
     fn new_span(&self) -> SpanId;
@@ -30,7 +30,7 @@ pub trait Node: Send + Sync + 'static {
     /// Why the node should get no new requests; empty if it is ready.
     fn unready(&self) -> Vec<String>;
 
-    /// The topology in force, and the node's progress towards it.
+    /// The active topology, and the node's progress towards it.
     fn topology(&self) -> TopologyStatus;
 
     /// The wall clock, milliseconds since the Unix epoch.
@@ -64,14 +64,14 @@ pub trait Admin: Send + Sync + 'static {
     /// How far the drain is.
     fn draining(&self) -> Draining;
 
-    /// The log filter in force; `None` if another program in this process writes the log.
+    /// The current log filter; `None` if another program in this process writes the log.
     fn log_filter(&self) -> Option<String>;
 
     /// Sets the log filter of the whole process. On error it is unchanged.
     fn set_log_filter(&self, filter: &str) -> Result<(), String>;
 }
 
-/// The checkpoint in force.
+/// The current checkpoint.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Checkpointed {
     /// Its number.
@@ -81,13 +81,16 @@ pub struct Checkpointed {
 }
 
 /// The progress of a drain.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+#[derive(Clone, Copy, Debug, PartialEq, Eq, serde::Serialize)]
 pub enum Draining {
     /// Not requested.
+    #[serde(rename = "serving")]
     No,
     /// Some requests are in progress.
-    UnderWay,
+    #[serde(rename = "draining")]
+    InProgress,
     /// All requests are answered.
+    #[serde(rename = "drained")]
     Done,
 }
 
@@ -158,7 +161,7 @@ pub enum Counter {
 
 /// The node and its cluster, for answers and checks.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
-pub struct About {
+pub struct ServerInfo {
     /// The node's id in the configuration.
     pub node: String,
     /// The cluster's name.
@@ -177,7 +180,7 @@ pub struct About {
     pub hosts: Hosts,
 }
 
-impl About {
+impl ServerInfo {
     /// The id of `node`, or its number if it is unknown.
     pub(crate) fn name(&self, node: NodeId) -> String {
         self.names.get(&node).cloned().unwrap_or_else(|| node.to_string())

@@ -2,10 +2,10 @@
 
 use bytes::Bytes;
 use quorate_types::{KeyspaceId, Level};
-use quorate_wire::ExpiryRequest;
+use quorate_wire::{ExpiryRequest, RequestBody};
 
 use crate::key::{self, Plus, percent_decoded};
-use crate::node::About;
+use crate::node::ServerInfo;
 use crate::problem::Problem;
 use crate::retry::Retry;
 
@@ -69,13 +69,13 @@ impl Params {
         self.text("level")?.map(level).transpose()
     }
 
-    /// The keyspace, `about`'s default if none is named.
-    pub(crate) fn keyspace(&self, about: &About) -> Result<KeyspaceId, Problem> {
-        let name = self.text("keyspace")?.unwrap_or(&about.keyspace);
-        if about.keyspaces.iter().any(|known| known == name) {
+    /// The keyspace, `info`'s default if none is named.
+    pub(crate) fn keyspace(&self, info: &ServerInfo) -> Result<KeyspaceId, Problem> {
+        let name = self.text("keyspace")?.unwrap_or(&info.keyspace);
+        if info.keyspaces.iter().any(|known| known == name) {
             return Ok(KeyspaceId::of_name(name));
         }
-        let detail = format!("unknown keyspace {name:?}; the keyspaces are {}", about.keyspaces.join(", "));
+        let detail = format!("unknown keyspace {name:?}; the keyspaces are {}", info.keyspaces.join(", "));
         Err(Problem::bad("unknown-keyspace", detail))
     }
 
@@ -97,9 +97,10 @@ impl Params {
         }
     }
 
-    /// The version of the first attempt, if the request repeats a write.
-    pub(crate) fn retry(&self) -> Result<Option<Retry>, Problem> {
-        self.text("version")?.map(Retry::from_text).transpose()
+    /// `write`, with the version of the first attempt if the request repeats it.
+    pub(crate) fn with_version(&self, write: RequestBody) -> Result<RequestBody, Problem> {
+        let Some(text) = self.text("version")? else { return Ok(write) };
+        Retry::from_text(text)?.apply(write)
     }
 
     /// `true` or `false`; `false` if absent.
@@ -124,7 +125,8 @@ impl Params {
     }
 }
 
-fn bad(name: &str, why: &str) -> Problem {
+/// The error for an invalid value of the parameter `name`.
+pub(crate) fn bad(name: &str, why: &str) -> Problem {
     Problem::bad("bad-parameter", format!("{name}: {why}")).with("parameter", name)
 }
 

@@ -1,12 +1,14 @@
 //! Problem documents (RFC 9457), the bodies of all errors.
 
-use axum::body::Body;
 use axum::http::{HeaderName, HeaderValue, StatusCode, header};
 use axum::response::{IntoResponse, Response};
 use serde_json::{Map, Value, json};
 
+use crate::reply;
+
 /// The state of the data after an error.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+#[derive(Clone, Copy, Debug, PartialEq, Eq, serde::Serialize)]
+#[serde(rename_all = "lowercase")]
 pub(crate) enum Outcome {
     /// Nothing was done; the same request will be refused again.
     Rejected,
@@ -14,16 +16,6 @@ pub(crate) enum Outcome {
     Failed,
     /// The write may be applied.
     Unknown,
-}
-
-impl Outcome {
-    fn name(self) -> &'static str {
-        match self {
-            Outcome::Rejected => "rejected",
-            Outcome::Failed => "failed",
-            Outcome::Unknown => "unknown",
-        }
-    }
 }
 
 /// One problem; boxed to keep every `Result` small.
@@ -104,7 +96,7 @@ impl Problem {
             "type": format!("urn:quorate:problem:{kind}"),
             "title": kind.replace('-', " "),
             "status": status.as_u16(),
-            "outcome": outcome.name(),
+            "outcome": outcome,
             "detail": detail,
         });
         if let Value::Object(map) = &mut document {
@@ -116,13 +108,9 @@ impl Problem {
 
 impl IntoResponse for Problem {
     fn into_response(self) -> Response {
-        let body = Body::from(self.text());
-        let mut response = Response::new(body);
-        *response.status_mut() = self.0.status;
-        let headers = response.headers_mut();
-        headers.insert(header::CONTENT_TYPE, HeaderValue::from_static("application/problem+json"));
+        let mut response = reply::with_type(self.0.status, self.text().into(), "application/problem+json");
         for (name, value) in self.0.headers {
-            headers.insert(name, value);
+            response.headers_mut().insert(name, value);
         }
         response
     }

@@ -4,7 +4,7 @@ use std::convert::Infallible;
 use std::time::Duration;
 
 use axum::body::Body;
-use axum::http::{HeaderValue, Request, Response, StatusCode, header};
+use axum::http::{Request, Response, StatusCode};
 use axum::response::IntoResponse;
 use hyper::body::Incoming;
 use hyper::server::conn::http1;
@@ -37,5 +37,5 @@ async fn answer(request: Request<Incoming>) -> Result<Response<Body>, Infallible
     if request.uri().path() == "/api/v1/events" {
         return Ok(events::retry_stream(&problem));
     }
-    Ok(problem.header(header::RETRY_AFTER, HeaderValue::from_static("1")).into_response())
+    Ok(problem.retry_soon().into_response())
 }

@@ -11,7 +11,7 @@ use serde::Serialize;
 
 use crate::context::Context;
 use crate::key::BASE64URL;
-use crate::node::About;
+use crate::node::ServerInfo;
 
 pub(crate) const CONTEXT: HeaderName = HeaderName::from_static("x-kv-context");
 pub(crate) const COORDINATOR: HeaderName = HeaderName::from_static("x-kv-coordinator");
@@ -125,7 +125,7 @@ pub(crate) fn is_unmatched(headers: &HeaderMap) -> bool {
 }
 
 /// Adds the headers for the version and the context of a key.
-pub(crate) fn add_version(headers: &mut HeaderMap, (keyspace, key): (KeyspaceId, &[u8]), version: Version) {
+pub(crate) fn add_version(headers: &mut HeaderMap, keyspace: KeyspaceId, key: &[u8], version: Version) {
     add(headers, header::ETAG, &etag(version));
     add(headers, TIMESTAMP, &version.timestamp.wall_ms().to_string());
     add(headers, CONTEXT, &Context::new(keyspace, key, version).to_text());
@@ -139,17 +139,17 @@ pub(crate) fn add_expiry(headers: &mut HeaderMap, at_ms: Option<u64>) {
 }
 
 /// Adds the receipt: how many replicas answered, how long each took, and which have hints.
-pub(crate) fn add_receipt(headers: &mut HeaderMap, about: &About, receipt: &Receipt) {
+pub(crate) fn add_receipt(headers: &mut HeaderMap, info: &ServerInfo, receipt: &Receipt) {
     add(headers, REPLICAS, &format!("{}/{}", receipt.answered.len(), receipt.replicas.len()));
     let timings = receipt.queried.iter().map(|timing| ("-query", timing));
     let timings = timings.chain(receipt.answered.iter().map(|timing| ("", timing)));
     let entry = |(suffix, timing): (&str, &quorate_types::NodeTiming)| {
         let ms = f64::from(timing.elapsed_us) / 1e3;
-        format!("{}{suffix};dur={ms:.3}", metric_name(&about.name(timing.node)))
+        format!("{}{suffix};dur={ms:.3}", metric_name(&info.name(timing.node)))
     };
     let mut entries: Vec<String> = timings.map(entry).collect();
     entries.extend(
-        receipt.hinted.iter().map(|node| format!("{};desc=\"hint\"", metric_name(&about.name(*node)))),
+        receipt.hinted.iter().map(|node| format!("{};desc=\"hint\"", metric_name(&info.name(*node)))),
     );
     add(headers, SERVER_TIMING, &entries.join(", "));
 }

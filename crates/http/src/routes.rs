@@ -103,7 +103,7 @@ async fn around(State(frontend): Shared, request: Request, next: Next) -> Respon
         frontend.count(Counter::ClientError);
     }
     let headers = response.headers_mut();
-    reply::add(headers, reply::COORDINATOR, &frontend.about().node);
+    reply::add(headers, reply::COORDINATOR, &frontend.info.node);
     headers.insert(header::X_CONTENT_TYPE_OPTIONS, HeaderValue::from_static("nosniff"));
     headers.insert(header::CACHE_CONTROL, HeaderValue::from_static("no-cache"));
     let Some(RequestTrace { trace, .. }) = traced else { return response };

@@ -8,9 +8,8 @@
 use std::collections::VecDeque;
 use std::time::Duration;
 
-use axum::body::Body;
 use axum::extract::{Request, State};
-use axum::http::{HeaderValue, StatusCode, header};
+use axum::http::StatusCode;
 use axum::response::Response;
 use base64::Engine as _;
 use bytes::Bytes;
@@ -24,7 +23,7 @@ use crate::key::{self, BASE64URL};
 use crate::outcome;
 use crate::params::{self, Params};
 use crate::problem::Problem;
-use crate::reply::{KeyText, Text};
+use crate::reply::{self, KeyText, Text};
 
 /// Records of an answer by default.
 const LIMIT_DEFAULT: u64 = 1_000;
@@ -66,14 +65,6 @@ struct Scan<'a> {
     next: usize,
 }
 
-/// Where a page ended.
-enum PageEnd {
-    /// At the end of the partition.
-    Partition,
-    /// Within the partition, which continues here.
-    Within(Cursor),
-}
-
 #[derive(Serialize)]
 struct Line<'a> {
     #[serde(flatten)]
@@ -103,8 +94,7 @@ pub(crate) async fn scan(State(frontend): Shared, request: Request) -> Result<Re
 fn level(params: &Params) -> Result<Option<Level>, Problem> {
     match params.level()? {
         Some(Level::Linearizable) => {
-            let detail = "level: linearizable is not supported for scans; use quorum";
-            Err(Problem::bad("bad-parameter", detail).with("parameter", "level"))
+            Err(params::bad("level", "linearizable is not supported for scans; use quorum"))
         }
         level => Ok(level),
     }
@@ -115,12 +105,11 @@ impl<'a> Scan<'a> {
     fn new(frontend: &'a Frontend, params: &Params) -> Result<Scan<'a>, Problem> {
         let limit = params.number("limit")?.unwrap_or(LIMIT_DEFAULT);
         if !(1..=LIMIT_MAX).contains(&limit) {
-            let detail = format!("limit: {limit} must be from 1 to {LIMIT_MAX}");
-            return Err(Problem::bad("bad-parameter", detail).with("parameter", "limit"));
+            return Err(params::bad("limit", &format!("{limit} must be from 1 to {LIMIT_MAX}")));
         }
         let first = params.bytes("cursor").map_or(Ok(Cursor::before(0)), Cursor::from_text)?;
         let selection = Selection {
-            keyspace: params.keyspace(frontend.about())?,
+            keyspace: params.keyspace(&frontend.info)?,
             level: level(params)?,
             deadline_ms: params.deadline_ms()?,
             prefix: params.bytes("prefix").unwrap_or_default().to_vec(),
@@ -158,16 +147,16 @@ impl<'a> Scan<'a> {
     async fn page(&mut self) -> Result<Option<Cursor>, Problem> {
         self.request_ahead();
         let Some((at, page)) = self.pending.pop_front() else { return Ok(None) };
-        let (entries, after) = entries(page.reply().await?.body)?;
-        match self.take(&at, &entries, after) {
-            PageEnd::Partition => self.following(),
-            PageEnd::Within(next) if self.left == 0 => Ok(Some(next)),
-            PageEnd::Within(next) => {
-                let page = self.request(&next)?;
-                self.pending.push_front((next.clone(), page));
-                Ok(Some(next))
-            }
+        let (entries, after) = match page.reply().await?.body {
+            ResponseBody::Page(PageOutcome::Page { entries, next }) => (entries, next),
+            other => return Err(outcome::failure(&other)),
+        };
+        let Some(next) = self.take(&at, &entries, after) else { return self.following() };
+        if self.left > 0 {
+            let page = self.request(&next)?;
+            self.pending.push_front((next.clone(), page));
         }
+        Ok(Some(next))
     }
 
     /// The start of the next partition; it is requested if no other page is.
@@ -187,18 +176,18 @@ impl<'a> Scan<'a> {
         Ok(Some(next))
     }
 
-    /// Adds `entries`, as far as the limit allows.
-    fn take(&mut self, at: &Cursor, entries: &[(Bytes, Record)], after: Option<Bytes>) -> PageEnd {
-        let within = |after| PageEnd::Within(Cursor { partition: at.partition, after });
+    /// Adds `entries`, as far as the limit allows. Returns where the partition continues, if it does.
+    fn take(&mut self, at: &Cursor, entries: &[(Bytes, Record)], after: Option<Bytes>) -> Option<Cursor> {
+        let within = |after| Cursor { partition: at.partition, after };
         let mut last = at.after.clone();
         for (key, record) in entries {
             if self.left == 0 {
-                return within(last);
+                return Some(within(last));
             }
             self.line(key, record);
             last = Some(key.clone());
         }
-        after.map_or(PageEnd::Partition, |after| within(Some(after)))
+        after.map(|after| within(Some(after)))
     }
 
     fn line(&mut self, key: &[u8], record: &Record) {
@@ -216,16 +205,6 @@ impl<'a> Scan<'a> {
     }
 }
 
-/// Records, and the key after which the partition continues.
-type Page = (Vec<(Bytes, Record)>, Option<Bytes>);
-
-fn entries(body: ResponseBody) -> Result<Page, Problem> {
-    match body {
-        ResponseBody::Page(PageOutcome::Page { entries, next }) => Ok((entries, next)),
-        other => Err(outcome::failure(&other)),
-    }
-}
-
 /// Appends `line` with a newline.
 pub(crate) fn push_line(lines: &mut Vec<u8>, line: &impl Serialize) {
     let text = serde_json::to_vec(line).expect("texts, numbers and maps with text keys are JSON");
@@ -235,10 +214,7 @@ pub(crate) fn push_line(lines: &mut Vec<u8>, line: &impl Serialize) {
 
 /// An answer of JSON lines.
 pub(crate) fn ndjson(lines: Vec<u8>) -> Response {
-    let mut response = Response::new(Body::from(lines));
-    *response.status_mut() = StatusCode::OK;
-    response.headers_mut().insert(header::CONTENT_TYPE, HeaderValue::from_static("application/x-ndjson"));
-    response
+    reply::with_type(StatusCode::OK, lines.into(), "application/x-ndjson")
 }
 
 impl Cursor {

@@ -13,7 +13,7 @@ use quorate_wire::RequestBody;
 use crate::accept::{self, Format};
 use crate::body::{self, BufferedBody, Media};
 use crate::context::Context;
-use crate::frontend::{Frontend, NodeReply, RequestOptions, Shared};
+use crate::frontend::{Frontend, RequestOptions, Shared};
 use crate::json_request::{self, JsonRequest};
 use crate::key;
 use crate::outcome::{self, Read, Written};
@@ -32,21 +32,10 @@ struct KeyRef {
     key: Bytes,
 }
 
-impl KeyRef {
-    fn pair(&self) -> (KeyspaceId, &[u8]) {
-        (self.keyspace, &self.key)
-    }
-}
-
-/// The key in the path.
-fn path_key(parts: &request::Parts) -> Result<Option<Bytes>, Problem> {
-    let path = parts.uri.path();
-    path.starts_with(PREFIX).then(|| key::in_path(path, PREFIX)).transpose()
-}
-
 /// The key in path or query.
 fn named_key(parts: &request::Parts, params: &Params) -> Result<Option<Bytes>, Problem> {
-    one_key(path_key(parts)?, params.key()?)
+    let path = parts.uri.path();
+    one_key(path.starts_with(PREFIX).then(|| key::in_path(path, PREFIX)).transpose()?, params.key()?)
 }
 
 fn one_key(first: Option<Bytes>, second: Option<Bytes>) -> Result<Option<Bytes>, Problem> {
@@ -72,20 +61,19 @@ pub(crate) async fn get(State(frontend): Shared, request: Request) -> Result<Res
     let key = named_key(&parts, &params)?.ok_or_else(no_key)?;
     let format = accept::format(&parts.headers)?;
     let context = context(&parts.headers)?;
-    let target = KeyRef { keyspace: params.keyspace(frontend.about())?, key };
+    let target = KeyRef { keyspace: params.keyspace(&frontend.info)?, key };
     let (keyspace, key) = (target.keyspace, target.key.clone());
     let body = RequestBody::Get { keyspace, key, level: params.level()? };
     let reply = frontend.call(body, RequestOptions::with_receipt(params.deadline_ms()?)).await?;
-    let NodeReply { body, receipt } = reply;
-    let read = outcome::read(body)?;
+    let read = outcome::read(reply.body)?;
     check_not_stale(&target, &read, context)?;
     check_if_match(&read, &parts.headers)?;
     let mut response = read_response(&read, format, &parts.headers);
     if let Some(version) = read.version() {
-        reply::add_version(response.headers_mut(), target.pair(), version);
+        reply::add_version(response.headers_mut(), target.keyspace, &target.key, version);
     }
-    if let Some(receipt) = receipt {
-        reply::add_receipt(response.headers_mut(), frontend.about(), &receipt);
+    if let Some(receipt) = reply.receipt {
+        reply::add_receipt(response.headers_mut(), &frontend.info, &receipt);
     }
     Ok(response)
 }
@@ -151,11 +139,11 @@ pub(crate) async fn put(State(frontend): Shared, request: Request) -> Result<Res
     let params = Params::parse(parts.uri.query(), params::WRITE)?;
     let named = named_key(&parts, &params)?;
     let media = put_media(&parts.headers, named.as_ref())?;
-    let wanted = returning(&parts.headers, &params)?;
+    let wanted = requested_return(&parts.headers, &params)?;
     refuse_conditions(&parts.headers)?;
     let body = body::read(&frontend, body).await?;
     let (key, value) = put_parts(&body, named, media)?;
-    let target = KeyRef { keyspace: params.keyspace(frontend.about())?, key };
+    let target = KeyRef { keyspace: params.keyspace(&frontend.info)?, key };
     let write_body = RequestBody::Put {
         keyspace: target.keyspace,
         key: target.key.clone(),
@@ -164,8 +152,8 @@ pub(crate) async fn put(State(frontend): Shared, request: Request) -> Result<Res
         expiry: params.expiry()?,
         version: None,
     };
-    let mut response = write(&frontend, &parts, &params, (&target, write_body)).await?;
-    if wanted == Returning::Representation {
+    let mut response = write(&frontend, &parts, &params, &target, write_body).await?;
+    if wanted != Some(Returning::Minimal) {
         let body = WriteBody { message: "key store", key: KeyText::of(&target.key), value: Text::of(&value) };
         response = with_headers_of(reply::json(StatusCode::CREATED, &body), response);
     }
@@ -202,14 +190,14 @@ pub(crate) async fn delete(State(frontend): Shared, request: Request) -> Result<
     let named = named_key(&parts, &params)?;
     refuse_conditions(&parts.headers)?;
     let key = one_key(named, body_key(&frontend, body).await?)?.ok_or_else(no_key)?;
-    let target = KeyRef { keyspace: params.keyspace(frontend.about())?, key };
+    let target = KeyRef { keyspace: params.keyspace(&frontend.info)?, key };
     let write_body = RequestBody::Delete {
         keyspace: target.keyspace,
         key: target.key.clone(),
         level: params.level()?,
         version: None,
     };
-    let mut response = write(&frontend, &parts, &params, (&target, write_body)).await?;
+    let mut response = write(&frontend, &parts, &params, &target, write_body).await?;
     if requested_return(&parts.headers, &params)? == Some(Returning::Representation) {
         let value = Text::Plain { value: "" };
         let body = WriteBody { message: "key store", key: KeyText::of(&target.key), value };
@@ -232,13 +220,11 @@ async fn write(
     frontend: &Frontend,
     parts: &request::Parts,
     params: &Params,
-    (target, body): (&KeyRef, RequestBody),
+    target: &KeyRef,
+    body: RequestBody,
 ) -> Result<Response, Problem> {
     let deadline_ms = params.deadline_ms()?;
-    let body = match params.retry()? {
-        Some(retry) => retry.apply(body)?,
-        None => body,
-    };
+    let body = params.with_version(body)?;
     let attempt = body.clone();
     let context = context(&parts.headers)?;
     if let Some(context) = context {
@@ -248,10 +234,10 @@ async fn write(
     let Written { version, expires_at_ms } = outcome::written(&attempt, reply.body)?;
     check_newer(target, version, context)?;
     let mut response = reply::empty(StatusCode::NO_CONTENT);
-    reply::add_version(response.headers_mut(), target.pair(), version);
+    reply::add_version(response.headers_mut(), target.keyspace, &target.key, version);
     reply::add_expiry(response.headers_mut(), expires_at_ms);
     if let Some(receipt) = reply.receipt {
-        reply::add_receipt(response.headers_mut(), frontend.about(), &receipt);
+        reply::add_receipt(response.headers_mut(), &frontend.info, &receipt);
     }
     Ok(response)
 }
@@ -304,10 +290,6 @@ pub(crate) fn refuse_conditions(headers: &HeaderMap) -> Result<(), Problem> {
 enum Returning {
     Minimal,
     Representation,
-}
-
-fn returning(headers: &HeaderMap, params: &Params) -> Result<Returning, Problem> {
-    Ok(requested_return(headers, params)?.unwrap_or(Returning::Representation))
 }
 
 /// `?return=`, else `Prefer: return=`, of which unknown values are ignored (RFC 7240).

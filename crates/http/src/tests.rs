@@ -25,7 +25,7 @@ use crate::connection::Stop;
 use crate::frontend::Frontend;
 use crate::limits::Limits;
 use crate::{connection, routes};
-use node::{FakeNode, about};
+use node::{FakeNode, info};
 
 /// A front end with a fake node.
 pub(crate) struct TestServer {
@@ -49,7 +49,7 @@ impl TestServer {
 
     pub(crate) fn with(limits: Limits) -> TestServer {
         let node = Arc::new(FakeNode::default());
-        let frontend = Arc::new(Frontend::new(Arc::clone(&node) as _, about(), limits));
+        let frontend = Arc::new(Frontend::new(Arc::clone(&node) as _, info(), limits));
         TestServer { frontend, node, stop: watch::Sender::new(Stop::No) }
     }
 

@@ -23,13 +23,9 @@ pub(crate) async fn truncate(State(frontend): Shared, request: Request) -> Resul
             "missing parameter: ?keyspace=NAME, the keyspace to delete all keys of; nothing was changed";
         return Err(Problem::bad("keyspace-missing", detail));
     };
-    let keyspace = params.keyspace(frontend.about())?;
+    let keyspace = params.keyspace(&frontend.info)?;
     let (level, force) = (params.level()?, params.flag("force")?);
-    let body = RequestBody::Truncate { keyspace, level, version: None, force };
-    let body = match params.retry()? {
-        Some(retry) => retry.apply(body)?,
-        None => body,
-    };
+    let body = params.with_version(RequestBody::Truncate { keyspace, level, version: None, force })?;
     let options = RequestOptions::with_receipt(params.deadline_ms()?);
     let reply = frontend.call(body.clone(), options).await?;
     let version = outcome::written(&body, reply.body)?.version.to_string();

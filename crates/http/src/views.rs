@@ -8,7 +8,7 @@ use quorate_wire::{CopyView, Explanation, NodeStatus, RequestBody, ResponseBody,
 use serde_json::{Value, json};
 
 use crate::frontend::{Frontend, RequestOptions, Shared};
-use crate::node::{About, TopologyStatus};
+use crate::node::{ServerInfo, TopologyStatus};
 use crate::outcome;
 use crate::params::{self, Params};
 use crate::problem::Problem;
@@ -21,7 +21,7 @@ pub(crate) async fn cluster(State(frontend): Shared, request: Request) -> Result
     Ok(ok(&json!({
         "cluster": ring.cluster_name,
         "id": ring.cluster.to_string(),
-        "seen_by": frontend.about().node,
+        "seen_by": frontend.info.node,
         "ring_hash": hex(ring.ring_hash),
         "nodes": ring.nodes.len(),
         "alive": alive,
@@ -41,7 +41,7 @@ pub(crate) async fn nodes(State(frontend): Shared, request: Request) -> Result<R
     let nodes: Vec<Value> = ring.nodes.iter().map(node).collect();
     let TopologyStatus { epoch, partitions_behind, catch_up_seconds_left } = frontend.node.topology();
     Ok(ok(&json!({
-        "seen_by": frontend.about().node,
+        "seen_by": frontend.info.node,
         "topology_epoch": epoch,
         "partitions_behind": partitions_behind,
         "catch_up_seconds_left": catch_up_seconds_left,
@@ -66,7 +66,7 @@ pub(crate) async fn hints(State(frontend): Shared, request: Request) -> Result<R
     let status = status_of(&frontend, request.uri()).await?;
     let hint = |hint: &quorate_wire::HintStatus| {
         json!({
-            "target": frontend.about().name(hint.target),
+            "target": frontend.info.name(hint.target),
             "durable": hint.durable,
             "bytes": hint.bytes,
             "oldest_wall_ms": hint.oldest_wall_ms,
@@ -81,9 +81,9 @@ pub(crate) async fn explain(State(frontend): Shared, request: Request) -> Result
     let params = Params::parse(request.uri().query(), params::EXPLAIN)?;
     let key =
         params.key()?.ok_or_else(|| Problem::bad("key-missing", "missing parameter: ?key= or ?key64="))?;
-    let body = RequestBody::Explain { keyspace: params.keyspace(frontend.about())?, key };
+    let body = RequestBody::Explain { keyspace: params.keyspace(&frontend.info)?, key };
     match frontend.call(body, RequestOptions::without_receipt(params.deadline_ms()?)).await?.body {
-        ResponseBody::Explain(explanation) => Ok(ok(&explained(&explanation, frontend.about()))),
+        ResponseBody::Explain(explanation) => Ok(ok(&explained(&explanation, &frontend.info))),
         other => Err(outcome::failure(&other)),
     }
 }
@@ -141,10 +141,10 @@ fn keyspaces_of(ring: &RingView) -> Vec<Value> {
     ring.keyspaces.iter().map(keyspace).collect()
 }
 
-fn explained(explanation: &Explanation, about: &About) -> Value {
+fn explained(explanation: &Explanation, info: &ServerInfo) -> Value {
     let replica = |view: &quorate_wire::ReplicaView| {
         json!({
-            "node": about.name(view.node),
+            "node": info.name(view.node),
             "alive": view.alive,
             "elapsed_us": view.elapsed_us,
             "hints_here": view.hints_here,

@@ -154,18 +154,12 @@ impl ClusterMap {
     fn reply_shard_node(&self, endpoint: &ClusterEndpoint, down: &[NodeId], w: &mut Writer<'_>) {
         let health = if down.contains(&endpoint.node) { "fail" } else { "online" };
         w.map(6);
-        w.bulk(b"port");
-        w.count(u64::from(endpoint.port));
-        for (name, text) in [
-            ("id", self.id(endpoint.node).as_str()),
-            ("ip", &endpoint.host),
-            ("endpoint", &endpoint.host),
-            ("role", "master"),
-            ("health", health),
-        ] {
-            w.bulk(name.as_bytes());
-            w.bulk(text.as_bytes());
-        }
+        w.count_field("port", endpoint.port);
+        w.field("id", self.id(endpoint.node));
+        w.field("ip", &endpoint.host);
+        w.field("endpoint", &endpoint.host);
+        w.field("role", "master");
+        w.field("health", health);
     }
 
     fn nodes(&self, down: &[NodeId]) -> String {

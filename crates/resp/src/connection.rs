@@ -36,9 +36,9 @@ use std::sync::Arc;
 
 use bytes::{Bytes, BytesMut};
 use quorate_types::{Now, Token};
-use quorate_wire::{RequestBody, Response};
+use quorate_wire::{Request, RequestBody, Response};
 
-use crate::effects::{Ask, DriverReply, DriverRequest, Effects};
+use crate::effects::{DriverReply, DriverRequest, Effects};
 use crate::encode::Writer;
 use crate::flow_control::FlowControl;
 use crate::input::{Input, Parsed};
@@ -124,8 +124,8 @@ impl Connection {
     /// A response of the node.
     pub fn on_response(&mut self, now: Now, response: Response, effects: &mut Effects) {
         self.now = now;
-        let Response { number: asked, body, receipt } = response;
-        let (position, request) = command_and_request(asked);
+        let Response { number: id, body, receipt } = response;
+        let (position, request) = command_and_request(id);
         if receipt.is_some() {
             self.last.receipt = receipt;
         }
@@ -133,7 +133,7 @@ impl Connection {
         match &mut entry.work {
             Work::One(one) => {
                 if let Some(body) = one.on_response(body) {
-                    self.ask(asked, body, effects);
+                    self.submit(id, body, effects);
                 } else {
                     self.flow.finish(one, &self.settings.limits);
                     self.last.writes.record(one, self.settings.about.replicas);
@@ -148,7 +148,7 @@ impl Connection {
                         self.flow.buffer(scan.found_bytes());
                         self.flow.remove_barrier();
                     }
-                    self.ask_pages(position, pages, effects);
+                    self.request_pages(position, pages, effects);
                 }
             }
             Work::Status { answer, .. } => {
@@ -169,17 +169,17 @@ impl Connection {
     }
 
     /// A reply of the driver.
-    pub fn on_driver_reply(&mut self, now: Now, asked: u64, reply: &DriverReply, effects: &mut Effects) {
+    pub fn on_driver_reply(&mut self, now: Now, id: u64, reply: &DriverReply, effects: &mut Effects) {
         self.now = now;
         let wall_ms = now.wall_ms;
         if let (DriverReply::Down(down), Some(map)) = (reply, &self.settings.cluster) {
             let taken_over = map.taken_over(down);
-            if self.continue_ring_command(asked, taken_over, effects) {
+            if self.continue_ring_command(id, taken_over, effects) {
                 return;
             }
         }
         let Some(PendingCommand { proto, work: Work::Driver(format, answer), .. }) =
-            self.pending.at(command_and_request(asked).0)
+            self.pending.at(command_and_request(id).0)
         else {
             return;
         };
@@ -373,7 +373,7 @@ impl Connection {
                 Ok(Some(Parsed::Array { base })) => {
                     let (frame, spans) = self.input.lend();
                     self.command(&Args::new(&frame, base, &spans), effects);
-                    self.input.take_back((frame, spans));
+                    self.input.take_back(frame, spans);
                 }
                 Ok(Some(Parsed::Line(line))) => {
                     self.command(&Args::new(&line.frame, 0, &line.spans), effects);
@@ -469,22 +469,22 @@ impl Connection {
         let kept = if is_needed { key.clone() } else { Bytes::new() };
         let token = self.token(&key);
         let body = body(key);
-        let request = KeyRequest::new(operation, token, (kept, &body), options);
+        let request = KeyRequest::new(operation, token, kept, &body, options);
         let mode = request.mode;
         self.push(Work::One(request));
         let want_receipt = self.session.receipts;
-        let ask = Ask { number: number(position, 0), want_receipt, time_left_ms: 0, body };
-        effects.asks.extend(self.order.admit(token, mode, ask));
+        let first = Request { number: number(position, 0), want_receipt, time_left_ms: 0, body };
+        effects.asks.extend(self.order.admit(token, mode, first));
     }
 
-    fn ask_pages(&mut self, position: u64, pages: Vec<RequestBody>, effects: &mut Effects) {
+    fn request_pages(&mut self, position: u64, pages: Vec<RequestBody>, effects: &mut Effects) {
         for (at, body) in pages.into_iter().enumerate() {
-            self.ask(number(position, at), body, effects);
+            self.submit(number(position, at), body, effects);
         }
     }
 
-    fn ask(&mut self, number: u64, body: RequestBody, effects: &mut Effects) {
-        effects.asks.push(Ask { number, want_receipt: self.session.receipts, time_left_ms: 0, body });
+    fn submit(&mut self, number: u64, body: RequestBody, effects: &mut Effects) {
+        effects.asks.push(Request { number, want_receipt: self.session.receipts, time_left_ms: 0, body });
     }
 
     fn request_from_driver(&mut self, request: DriverRequest, format: ReplyFormat, effects: &mut Effects) {

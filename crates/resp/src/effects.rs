@@ -1,22 +1,9 @@
 //! Effects of a connection: requests to the node and to the driver, and counters.
 
 use quorate_types::NodeId;
-use quorate_wire::RequestBody;
+use quorate_wire::Request;
 
 use crate::settings::ClientInfo;
-
-/// A request to the node. Pass its response to [`Connection::on_response`](crate::Connection::on_response).
-#[derive(Clone, Debug, PartialEq, Eq)]
-pub struct Ask {
-    /// The number of the response.
-    pub number: u64,
-    /// Whether the response has a receipt.
-    pub want_receipt: bool,
-    /// The deadline, milliseconds; 0 for the default.
-    pub time_left_ms: u32,
-    /// The request.
-    pub body: RequestBody,
-}
 
 /// A request to the driver, for connections or peers of this node. Pass its reply to [`Connection::on_driver_reply`](crate::Connection::on_driver_reply).
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -67,8 +54,9 @@ pub enum DriverReply {
 /// The effects of an event.
 #[derive(Debug, Default)]
 pub struct Effects {
-    /// Requests to the node, in order.
-    pub asks: Vec<Ask>,
+    /// Requests to the node, in order; a deadline of 0 is the default. Pass their responses to
+    /// [`Connection::on_response`](crate::Connection::on_response).
+    pub asks: Vec<Request>,
     /// Requests to the driver, with their numbers.
     pub driver_requests: Vec<(u64, DriverRequest)>,
     /// Whether [`Connection::client_info`](crate::Connection::client_info) has changed.

@@ -56,6 +56,24 @@ impl<'a> Writer<'a> {
         self.out.put_slice(b"\r\n");
     }
 
+    /// An array of bulk strings.
+    pub(crate) fn bulks(&mut self, items: impl ExactSizeIterator<Item: AsRef<[u8]>>) {
+        self.array(items.len());
+        items.for_each(|item| self.bulk(item.as_ref()));
+    }
+
+    /// A pair of a map whose value is a bulk string.
+    pub(crate) fn field(&mut self, name: &str, value: impl AsRef<[u8]>) {
+        self.bulk(name.as_bytes());
+        self.bulk(value.as_ref());
+    }
+
+    /// A pair of a map whose value is an unsigned integer.
+    pub(crate) fn count_field(&mut self, name: &str, count: impl Into<u64>) {
+        self.bulk(name.as_bytes());
+        self.count(count.into());
+    }
+
     /// A bulk string or null.
     pub fn bulk_or_null(&mut self, bytes: Option<&[u8]>) {
         match bytes {

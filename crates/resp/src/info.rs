@@ -5,7 +5,7 @@ use std::fmt::Write;
 
 use quorate_wire::NodeStatus;
 
-use crate::settings::{About, REDIS_VERSION};
+use crate::settings::{REDIS_VERSION, ServerInfo};
 
 /// The requested sections.
 #[derive(Clone, Debug)]
@@ -25,7 +25,7 @@ impl Sections {
 
 /// The data of the reply.
 pub(crate) struct View<'a> {
-    pub(crate) about: &'a About,
+    pub(crate) about: &'a ServerInfo,
     /// `standalone` or `cluster`.
     pub(crate) mode: &'static str,
     pub(crate) status: &'a NodeStatus,

@@ -143,7 +143,7 @@ impl Input {
     }
 
     /// Takes back the result of [`Input::lend`].
-    pub(crate) fn take_back(&mut self, (chunk, spans): (Bytes, Vec<Span>)) {
+    pub(crate) fn take_back(&mut self, chunk: Bytes, spans: Vec<Span>) {
         self.chunk = chunk;
         self.parser.reuse(spans);
     }

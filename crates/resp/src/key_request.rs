@@ -10,7 +10,7 @@ use quorate_wire::{CopyView, ExpiryRequest, Explanation, RequestBody, ResponseBo
 use crate::encode::Writer;
 use crate::order::Mode;
 use crate::outcome;
-use crate::settings::About;
+use crate::settings::ServerInfo;
 use crate::table::TimeUnit;
 
 /// The operation, and with it the format of the reply.
@@ -125,7 +125,8 @@ impl KeyRequest {
     pub(crate) fn new(
         operation: Operation,
         token: u64,
-        (key, body): (Bytes, &RequestBody),
+        key: Bytes,
+        body: &RequestBody,
         options: RequestOptions,
     ) -> KeyRequest {
         let mode = match operation {
@@ -269,7 +270,7 @@ impl KeyRequest {
     }
 
     /// Writes the reply at time `wall_ms`.
-    pub(crate) fn reply(&self, about: &About, wall_ms: u64, w: &mut Writer<'_>) {
+    pub(crate) fn reply(&self, about: &ServerInfo, wall_ms: u64, w: &mut Writer<'_>) {
         if let Some(error) = self.error() {
             return w.error(&error);
         }
@@ -282,7 +283,7 @@ impl KeyRequest {
             }
             Operation::Type => w.status(if record.is_some() { "string" } else { "none" }),
             Operation::Ttl(unit) => w.integer(record.map_or(-2, |record| ttl(record, *unit, wall_ms))),
-            Operation::ExpireTime(unit) => w.integer(record.map_or(-2, |record| expire_time(record, *unit))),
+            Operation::ExpireTime(unit) => w.integer(record.map_or(-2, |record| ttl(record, *unit, 0))),
             Operation::Exists | Operation::Del { .. } | Operation::Unlink => w.integer(self.count()),
             Operation::Usage { key_bytes } => match value {
                 Some(value) => w.count(usage(*key_bytes, value.len())),
@@ -295,7 +296,7 @@ impl KeyRequest {
         }
     }
 
-    fn reply_kv(&self, about: &About, w: &mut Writer<'_>) {
+    fn reply_kv(&self, about: &ServerInfo, w: &mut Writer<'_>) {
         match &self.answer {
             Some(ResponseBody::Write(outcome)) => crate::kv_replies::written(outcome, w),
             Some(ResponseBody::Read(outcome)) => crate::kv_replies::read(outcome, w),
@@ -329,6 +330,7 @@ fn range(value: &[u8], start: i64, end: i64) -> &[u8] {
     if start > end || len == 0 { &[] } else { &value[start as usize..=end as usize] }
 }
 
+/// The time from `wall_ms` to the expiry; -1 if there is none.
 fn ttl(record: &Record, unit: TimeUnit, wall_ms: u64) -> i64 {
     let Some(at) = record.expiry.at_ms else { return -1 };
     let left = at.saturating_sub(wall_ms);
@@ -336,14 +338,6 @@ fn ttl(record: &Record, unit: TimeUnit, wall_ms: u64) -> i64 {
         // Rounded as in Redis.
         TimeUnit::Seconds => left.saturating_add(500) / 1_000,
         TimeUnit::Milliseconds => left,
-    })
-}
-
-fn expire_time(record: &Record, unit: TimeUnit) -> i64 {
-    let Some(at) = record.expiry.at_ms else { return -1 };
-    signed(match unit {
-        TimeUnit::Seconds => at.saturating_add(500) / 1_000,
-        TimeUnit::Milliseconds => at,
     })
 }
 

@@ -4,15 +4,15 @@ use quorate_types::{NodeId, ReadOutcome, ReadRepair, Receipt, WriteOutcome};
 use quorate_wire::{CopyView, Explanation};
 
 use crate::encode::Writer;
-use crate::settings::About;
+use crate::settings::ServerInfo;
 
 /// `KV.PUT … META`, `KV.DEL … META`.
 pub(crate) fn written(outcome: &WriteOutcome, w: &mut Writer<'_>) {
     let WriteOutcome::Written { version, expires_at_ms, acked, required } = outcome else { return w.null() };
     w.map(4);
-    text(w, "version", &version.to_string());
-    number(w, "acked", i64::from(*acked));
-    number(w, "required", i64::from(*required));
+    w.field("version", version.to_string());
+    w.count_field("acked", *acked);
+    w.count_field("required", *required);
     optional(w, "expires_at_ms", *expires_at_ms);
 }
 
@@ -21,50 +21,45 @@ pub(crate) fn read(outcome: &ReadOutcome, w: &mut Writer<'_>) {
     match outcome {
         ReadOutcome::Found { record } => {
             w.map(4);
-            text(w, "result", "found");
-            w.bulk(b"value");
-            w.bulk(record.value.as_deref().unwrap_or_default());
-            text(w, "version", &record.version.to_string());
+            w.field("result", "found");
+            w.field("value", record.value.as_deref().unwrap_or_default());
+            w.field("version", record.version.to_string());
             optional(w, "expires_at_ms", record.expiry.at_ms);
         }
         ReadOutcome::Deleted { version } => {
             w.map(2);
-            text(w, "result", "deleted");
-            text(w, "version", &version.to_string());
+            w.field("result", "deleted");
+            w.field("version", version.to_string());
         }
         ReadOutcome::NotFound { expired: Some(version) } => {
             w.map(2);
-            text(w, "result", "expired");
-            text(w, "version", &version.to_string());
+            w.field("result", "expired");
+            w.field("version", version.to_string());
         }
         _ => {
             w.map(1);
-            text(w, "result", "not found");
+            w.field("result", "not found");
         }
     }
 }
 
 /// `KV.EXPLAIN`.
-pub(crate) fn explained(explanation: &Explanation, about: &About, w: &mut Writer<'_>) {
+pub(crate) fn explained(explanation: &Explanation, about: &ServerInfo, w: &mut Writer<'_>) {
     w.map(5);
-    text(w, "token", &format!("{:016x}", explanation.token.0));
-    number(w, "partition", i64::from(explanation.partition.0));
-    number(w, "n", i64::from(explanation.n));
+    w.field("token", format!("{:016x}", explanation.token.0));
+    w.count_field("partition", explanation.partition.0);
+    w.count_field("n", explanation.n);
     w.bulk(b"newest");
-    match explanation.winner {
-        Some(version) => w.bulk(version.to_string().as_bytes()),
-        None => w.null(),
-    }
+    w.bulk_or_null(explanation.winner.map(|version| version.to_string().into_bytes()).as_deref());
     w.bulk(b"replicas");
     w.array(explanation.replicas.len());
     for replica in &explanation.replicas {
         w.map(5);
-        text(w, "node", &about.named(replica.node));
-        text(w, "alive", if replica.alive { "yes" } else { "no" });
-        text(w, "copy", &copy(&replica.copy));
-        number(w, "elapsed_us", i64::from(replica.elapsed_us));
-        w.bulk(b"hints_here");
-        w.count(replica.hints_here);
+        w.field("node", about.named(replica.node));
+        w.field("alive", if replica.alive { "yes" } else { "no" });
+        w.field("copy", copy(&replica.copy));
+        w.count_field("elapsed_us", replica.elapsed_us);
+        w.count_field("hints_here", replica.hints_here);
     }
 }
 
@@ -83,14 +78,14 @@ fn copy(copy: &CopyView) -> String {
 }
 
 /// `KV.RECEIPT`.
-pub(crate) fn receipt(receipt: &Receipt, about: &About, w: &mut Writer<'_>) {
+pub(crate) fn receipt(receipt: &Receipt, about: &ServerInfo, w: &mut Writer<'_>) {
     let names = |nodes: &[NodeId]| nodes.iter().map(|node| about.named(*node)).collect::<Vec<_>>();
     let answered = receipt.answered.iter();
     let answered = answered.map(|timing| format!("{} {}us", about.named(timing.node), timing.elapsed_us));
     let refused = receipt.refused.iter().map(|(node, why)| format!("{} {why}", about.named(*node)));
     let repaired = if let ReadRepair::Blocking(nodes) = &receipt.repair { &nodes[..] } else { &[] };
     w.map(6);
-    text(w, "coordinator", &about.named(receipt.coordinator));
+    w.field("coordinator", about.named(receipt.coordinator));
     list(w, "replicas", &names(&receipt.replicas));
     list(w, "answered", &answered.collect::<Vec<_>>());
     list(w, "hinted", &names(&receipt.hinted));
@@ -100,20 +95,7 @@ pub(crate) fn receipt(receipt: &Receipt, about: &About, w: &mut Writer<'_>) {
 
 fn list(w: &mut Writer<'_>, name: &str, items: &[String]) {
     w.bulk(name.as_bytes());
-    w.array(items.len());
-    for item in items {
-        w.bulk(item.as_bytes());
-    }
-}
-
-fn text(w: &mut Writer<'_>, name: &str, value: &str) {
-    w.bulk(name.as_bytes());
-    w.bulk(value.as_bytes());
-}
-
-fn number(w: &mut Writer<'_>, name: &str, value: i64) {
-    w.bulk(name.as_bytes());
-    w.integer(value);
+    w.bulks(items.iter());
 }
 
 fn optional(w: &mut Writer<'_>, name: &str, value: Option<u64>) {
@@ -134,7 +116,7 @@ mod tests {
     #[test]
     fn nodes_are_named_as_the_configuration_names_them() {
         let names = [(NodeId(1), "n1".to_owned()), (NodeId(2), "n2".to_owned())].into();
-        let about = About { names, ..About::default() };
+        let about = ServerInfo { names, ..ServerInfo::default() };
         let sample = Receipt {
             coordinator: NodeId(1),
             replicas: vec![NodeId(1), NodeId(2), NodeId(3)],

@@ -1,6 +1,8 @@
 //! The connection of a Redis client as a state machine: commands become requests to the node, and responses become replies,
 //! in order.
 //!
+//! This crate is internal to Quorate: its API may change in any release.
+//!
 //! Values are strings with an expiry. Commands that an eventually consistent store can't execute correctly are refused with
 //! the reason (docs/redis.md, rendered from the table of commands). There are no sockets here: `quorate-server` reads, writes
 //! and forwards requests.
@@ -8,7 +10,7 @@
 //! ```
 //! use std::sync::Arc;
 //!
-//! use quorate_resp::{About, Connection, Effects, Limits, Peer, Settings};
+//! use quorate_resp::{Connection, Effects, Limits, Peer, ServerInfo, Settings};
 //! use quorate_types::{KeyspaceId, Now};
 //! use quorate_wire::RequestBody;
 //!
@@ -20,13 +22,13 @@
 //!     write: None,
 //!     password: None,
 //!     cluster: None,
-//!     about: About::default(),
+//!     about: ServerInfo::default(),
 //! };
 //! let mut connection = Connection::new(Arc::new(settings), Peer::default(), Now::default());
 //! let mut effects = Effects::default();
 //! connection.on_bytes(Now::default(), "PING\r\nGET k\r\n".into(), &mut effects);
 //! assert_eq!(&connection.output()[..], b"+PONG\r\n");
-//! assert!(matches!(&effects.asks[..], [ask] if matches!(&ask.body, RequestBody::Get { key, .. } if key == "k")));
+//! assert!(matches!(&effects.asks[..], [request] if matches!(&request.body, RequestBody::Get { key, .. } if key == "k")));
 //! ```
 //!
 //! # Guaranteed
@@ -73,9 +75,13 @@ mod wait;
 
 pub use cluster::{ClusterEndpoint, ClusterMap};
 pub use connection::Connection;
-pub use effects::{Ask, ClientFilter, Counts, DriverReply, DriverRequest, Effects};
+pub use effects::{ClientFilter, Counts, DriverReply, DriverRequest, Effects};
 pub use encode::{Proto, Writer};
 pub use info::{expired_counter, expiring_counter};
 pub use limits::Limits;
 pub use parse::ProtocolError;
-pub use settings::{About, ClientInfo, Peer, REDIS_VERSION, Settings};
+pub use settings::{ClientInfo, Peer, REDIS_VERSION, ServerInfo, Settings};
+
+/// The former name of [`ServerInfo`].
+#[deprecated(note = "renamed to `ServerInfo`")]
+pub type About = ServerInfo;

@@ -123,7 +123,7 @@ impl MultiKey {
             ForEach::Set => options.put(key.clone(), self.args.bytes(first + 1), ExpiryRequest::Never),
         };
         let token = Token::of(&key, hash_seed).0;
-        let request = KeyRequest::new(self.each.operation(), token, (key, &body), options);
+        let request = KeyRequest::new(self.each.operation(), token, key, &body, options);
         self.started += 1;
         let number = self.free.pop().unwrap_or_else(|| {
             self.requests.push(None);

@@ -9,8 +9,7 @@
 use std::collections::VecDeque;
 
 use hashbrown::HashTable;
-
-use crate::effects::Ask;
+use quorate_wire::Request;
 
 /// Whether a request reads or writes its key.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -54,7 +53,7 @@ impl Busy {
 struct Queued {
     token: u64,
     mode: Mode,
-    ask: Ask,
+    request: Request,
 }
 
 /// The tokens with requests in progress, and the queue.
@@ -65,25 +64,25 @@ pub(crate) struct KeyOrder {
 }
 
 impl KeyOrder {
-    /// Returns `ask` if it can be sent now; else queues it until [`KeyOrder::release`] returns it.
-    pub(crate) fn admit(&mut self, token: u64, mode: Mode, ask: Ask) -> Option<Ask> {
+    /// Returns `request` if it can be sent now; else queues it until [`KeyOrder::release`] returns it.
+    pub(crate) fn admit(&mut self, token: u64, mode: Mode, request: Request) -> Option<Request> {
         let Some(busy) = self.busy.find_mut(token, |busy| busy.token == token) else {
             let mut busy = Busy { token, readers: 0, writing: false, queued: 0 };
             busy.begin(mode);
             self.busy.insert_unique(token, busy, |other| other.token);
-            return Some(ask);
+            return Some(request);
         };
         if busy.queued == 0 && busy.takes(mode) {
             busy.begin(mode);
-            return Some(ask);
+            return Some(request);
         }
         busy.queued += 1;
-        self.queued.push_back(Queued { token, mode, ask });
+        self.queued.push_back(Queued { token, mode, request });
         None
     }
 
-    /// A request has finished. Appends the queued ones that can be sent now to `asks`.
-    pub(crate) fn release(&mut self, token: u64, mode: Mode, asks: &mut Vec<Ask>) {
+    /// A request has finished. Appends the queued ones that can be sent now to `requests`.
+    pub(crate) fn release(&mut self, token: u64, mode: Mode, requests: &mut Vec<Request>) {
         let Ok(mut entry) = self.busy.find_entry(token, |busy| busy.token == token) else { return };
         let busy = entry.get_mut();
         busy.end(mode);
@@ -93,7 +92,7 @@ impl KeyOrder {
             if let Some(queued) = self.queued.remove(at) {
                 busy.begin(queued.mode);
                 busy.queued -= 1;
-                asks.push(queued.ask);
+                requests.push(queued.request);
             }
         }
         if busy.readers == 0 && !busy.writing {
@@ -108,22 +107,22 @@ mod tests {
 
     use super::*;
 
-    fn ask(number: u64) -> Ask {
-        Ask { number, want_receipt: false, time_left_ms: 0, body: RequestBody::Ring }
+    fn request(number: u64) -> Request {
+        Request { number, want_receipt: false, time_left_ms: 0, body: RequestBody::Ring }
     }
 
     fn released(order: &mut KeyOrder, token: u64, mode: Mode) -> Vec<u64> {
-        let mut asks = Vec::new();
-        order.release(token, mode, &mut asks);
-        asks.into_iter().map(|ask| ask.number).collect()
+        let mut requests = Vec::new();
+        order.release(token, mode, &mut requests);
+        requests.into_iter().map(|request| request.number).collect()
     }
 
     #[test]
     fn a_read_behind_a_write_waits_for_it_and_other_keys_go_on() {
         let mut order = KeyOrder::default();
-        assert!(order.admit(1, Mode::Write, ask(1)).is_some());
-        assert!(order.admit(1, Mode::Read, ask(2)).is_none());
-        assert!(order.admit(2, Mode::Write, ask(3)).is_some());
+        assert!(order.admit(1, Mode::Write, request(1)).is_some());
+        assert!(order.admit(1, Mode::Read, request(2)).is_none());
+        assert!(order.admit(2, Mode::Write, request(3)).is_some());
         assert_eq!(released(&mut order, 1, Mode::Write), [2]);
         assert_eq!(released(&mut order, 1, Mode::Read), []);
         assert_eq!(released(&mut order, 2, Mode::Write), []);
@@ -133,11 +132,11 @@ mod tests {
     #[test]
     fn reads_go_together_and_nothing_overtakes_a_write_that_waits() {
         let mut order = KeyOrder::default();
-        assert!(order.admit(1, Mode::Read, ask(1)).is_some());
-        assert!(order.admit(1, Mode::Read, ask(2)).is_some());
-        assert!(order.admit(1, Mode::Write, ask(3)).is_none());
-        assert!(order.admit(1, Mode::Read, ask(4)).is_none(), "it would overtake the write");
-        assert!(order.admit(1, Mode::Read, ask(5)).is_none());
+        assert!(order.admit(1, Mode::Read, request(1)).is_some());
+        assert!(order.admit(1, Mode::Read, request(2)).is_some());
+        assert!(order.admit(1, Mode::Write, request(3)).is_none());
+        assert!(order.admit(1, Mode::Read, request(4)).is_none(), "it would overtake the write");
+        assert!(order.admit(1, Mode::Read, request(5)).is_none());
         assert_eq!(released(&mut order, 1, Mode::Read), []);
         assert_eq!(released(&mut order, 1, Mode::Read), [3]);
         assert_eq!(released(&mut order, 1, Mode::Write), [4, 5]);

@@ -1,6 +1,6 @@
 //! Commands without a reply, in order.
 //!
-//! Invariant: replies are sent in that order, each in the protocol version in force when its command was received.
+//! Invariant: replies are sent in that order, each in the protocol version that was set when its command was received.
 //!
 //! The number of a request has the position of its command on the connection and its index in the command, so responses are
 //! assigned without a search.
@@ -71,7 +71,7 @@ pub(crate) enum Work {
 pub(crate) enum Flush {
     /// Waits for earlier commands.
     Waiting,
-    Asked,
+    Sent,
     Answered(Box<quorate_wire::ResponseBody>),
 }
 

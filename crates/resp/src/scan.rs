@@ -64,7 +64,8 @@ pub(crate) struct ScanOptions {
 impl Scan {
     /// A scan of this node's section; [`Scan::begin`] starts it.
     pub(crate) fn new(
-        (keyspace, hash_seed): (KeyspaceId, u64),
+        keyspace: KeyspaceId,
+        hash_seed: u64,
         level: Option<Level>,
         wanted: ScanOptions,
         sections: RingSections,
@@ -240,10 +241,7 @@ impl Scan {
             Some(Ok(cursor)) => {
                 w.array(2);
                 w.bulk(cursor.to_string().as_bytes());
-                w.array(self.found.len());
-                for key in &self.found {
-                    w.bulk(key);
-                }
+                w.bulks(self.found.iter());
             }
             Some(Err(error)) => w.error(error),
             None => w.error("ERR the scan is not finished"),

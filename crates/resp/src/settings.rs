@@ -29,7 +29,7 @@ pub struct Settings {
     /// The nodes for cluster clients; `None`: cluster support is disabled.
     pub cluster: Option<ClusterMap>,
     /// The node, for replies.
-    pub about: About,
+    pub about: ServerInfo,
 }
 
 impl Settings {
@@ -46,7 +46,7 @@ impl Settings {
 
 /// The node and its keyspace, for replies.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
-pub struct About {
+pub struct ServerInfo {
     /// The node's name in the configuration.
     pub node: String,
     /// The cluster's name.
@@ -67,7 +67,7 @@ pub struct About {
     pub names: BTreeMap<NodeId, String>,
 }
 
-impl About {
+impl ServerInfo {
     /// The name and number of `node`.
     pub(crate) fn named(&self, node: NodeId) -> String {
         self.names.get(&node).map_or_else(|| node.to_string(), |name| format!("{name} {node}"))

@@ -38,21 +38,29 @@ mod table;
 mod unsupported;
 
 pub use address::is_listenable;
-pub use error::{ConfigError, Origin, Problem, Wrong};
+pub use error::{ConfigError, Origin, Problem, ProblemKind};
 pub use hosts::HostNames;
 pub use listeners::{RespListener, RespListeners};
 pub use overlay::{Flag, Overlay};
-pub use render::{Shown, reference, render_default};
+pub use quorate_types::ReadRepairPolicy;
+pub use render::{EffectiveValue, reference, render_default};
 pub use section::{KeyInfo, Section};
 pub use setting::{ByteSize, Setting, Written, duration_from_text, duration_to_text};
 pub use table::{
     AdminConfig, CheckpointConfig, ClockConfig, ClusterConfig, ConflictRule, HintsConfig, HttpConfig,
-    KeyspaceConfig, LimitsConfig, LivenessConfig, LogConfig, LogFormat, NodeConfig, ReadRepairPolicy,
-    ReadsConfig, RepairConfig, RespConfig, ServerConfig, SyncPolicy, WalConfig,
+    KeyspaceConfig, LimitsConfig, LivenessConfig, LogConfig, LogFormat, NodeConfig, ReadsConfig,
+    RepairConfig, RespConfig, ServerConfig, SyncPolicy, WalConfig,
 };
 
 use address::{Address, Host};
-use section::{Found, Unfit};
+use section::{Found, InvalidValue};
+
+/// The former name of [`ProblemKind`].
+#[deprecated(note = "renamed to `ProblemKind`")]
+pub type Wrong = ProblemKind;
+/// The former name of [`EffectiveValue`].
+#[deprecated(note = "renamed to `EffectiveValue`")]
+pub type Shown = EffectiveValue;
 
 /// A checked configuration of a cluster.
 #[derive(Clone, Debug, PartialEq)]
@@ -98,7 +106,7 @@ trait AnySection {
     fn name(&self) -> &'static str;
     fn doc(&self) -> &'static [&'static str];
     fn keys(&self) -> Vec<KeyInfo>;
-    fn set(&mut self, key: &str, found: &Found<'_>) -> Result<(), Unfit>;
+    fn set(&mut self, key: &str, found: &Found<'_>) -> Result<(), InvalidValue>;
     fn shown(&self, key: &str) -> Option<String>;
 }
 
@@ -141,10 +149,10 @@ impl Config {
             config.keyspaces.push(KeyspaceConfig::default());
         }
         // After a syntax error there are no nodes, and variables for them would seem to be unknown.
-        if !problems.iter().any(|problem| matches!(problem.wrong, Wrong::Syntax { .. })) {
+        if !problems.iter().any(|problem| matches!(problem.wrong, ProblemKind::Syntax { .. })) {
             problems.extend(overlay.apply(&mut config));
         }
-        config.settle(base_dir);
+        config.resolve_paths(base_dir);
         // Values with errors would be reported twice.
         if problems.is_empty() {
             problems = check::problems(&config);
@@ -214,31 +222,8 @@ impl Config {
         self.origins.get(path).cloned().unwrap_or(Origin::Default)
     }
 
-    fn empty(file: Option<&Path>) -> Config {
-        Config {
-            cluster: ClusterConfig::default(),
-            nodes: Vec::new(),
-            keyspaces: Vec::new(),
-            server: ServerConfig::default(),
-            limits: LimitsConfig::default(),
-            resp: RespConfig::default(),
-            http: HttpConfig::default(),
-            admin: AdminConfig::default(),
-            reads: ReadsConfig::default(),
-            liveness: LivenessConfig::default(),
-            clock: ClockConfig::default(),
-            wal: WalConfig::default(),
-            checkpoint: CheckpointConfig::default(),
-            hints: HintsConfig::default(),
-            repair: RepairConfig::default(),
-            log: LogConfig::default(),
-            file: file.map(Path::to_owned),
-            origins: BTreeMap::new(),
-        }
-    }
-
     /// Sets default directories, and resolves relative paths against that of the file.
-    fn settle(&mut self, base_dir: &Path) {
+    fn resolve_paths(&mut self, base_dir: &Path) {
         for node in &mut self.nodes {
             let is_named = !node.data_dir.as_os_str().is_empty();
             if !is_named && !node.id.is_empty() {
@@ -259,28 +244,13 @@ impl Config {
         }
     }
 
-    fn section_names() -> impl Iterator<Item = &'static str> {
-        SINGLES.into_iter()
-    }
-
-    fn single(&mut self, name: &str) -> Option<&mut dyn AnySection> {
-        Some(match name {
-            ClusterConfig::NAME => &mut self.cluster,
-            ServerConfig::NAME => &mut self.server,
-            LimitsConfig::NAME => &mut self.limits,
-            RespConfig::NAME => &mut self.resp,
-            HttpConfig::NAME => &mut self.http,
-            AdminConfig::NAME => &mut self.admin,
-            ReadsConfig::NAME => &mut self.reads,
-            LivenessConfig::NAME => &mut self.liveness,
-            ClockConfig::NAME => &mut self.clock,
-            WalConfig::NAME => &mut self.wal,
-            CheckpointConfig::NAME => &mut self.checkpoint,
-            HintsConfig::NAME => &mut self.hints,
-            RepairConfig::NAME => &mut self.repair,
-            LogConfig::NAME => &mut self.log,
-            _ => return None,
-        })
+    /// Every table with its path (`limits`, `node.n1`), in the order of the sample file.
+    fn tables(&self) -> Vec<(String, &dyn AnySection)> {
+        let mut tables: Vec<_> = self.singles().map(|table| (table.name().to_owned(), table)).collect();
+        let nodes = self.nodes.iter().map(|node| (format!("node.{}", node.id), node as _));
+        let keyspaces = self.keyspaces.iter().map(|one| (format!("keyspace.{}", one.name), one as _));
+        tables.splice(1..1, nodes.chain(keyspaces));
+        tables
     }
 
     /// Adds an empty table to the list `name`. Returns its index.
@@ -302,30 +272,35 @@ impl Config {
         }
     }
 
-    fn problem_at(&self, path: &str, wrong: Wrong) -> Problem {
+    fn problem_at(&self, path: &str, wrong: ProblemKind) -> Problem {
         let table = path.rsplit_once('.').map_or("", |(table, _)| table);
         let origin = self.origins.get(path).or_else(|| self.origins.get(table)).cloned();
         Problem { file: self.file.clone(), origin: origin.unwrap_or(Origin::Default), wrong }
     }
 }
 
-/// The sections that a file has once, in the order in which they are shown.
-const SINGLES: [&str; 14] = [
-    ClusterConfig::NAME,
-    ServerConfig::NAME,
-    LimitsConfig::NAME,
-    RespConfig::NAME,
-    HttpConfig::NAME,
-    AdminConfig::NAME,
-    ReadsConfig::NAME,
-    LivenessConfig::NAME,
-    ClockConfig::NAME,
-    WalConfig::NAME,
-    CheckpointConfig::NAME,
-    HintsConfig::NAME,
-    RepairConfig::NAME,
-    LogConfig::NAME,
-];
+/// Declares the sections that a file has once, in the order in which they are shown.
+macro_rules! singles {
+    ($($field:ident),*) => {
+        impl Config {
+            fn empty(file: Option<&Path>) -> Config {
+                let (file, origins) = (file.map(Path::to_owned), BTreeMap::new());
+                Config { $($field: Default::default(),)* nodes: Vec::new(), keyspaces: Vec::new(), file, origins }
+            }
+
+            fn singles(&self) -> impl Iterator<Item = &dyn AnySection> {
+                [$(&self.$field as &dyn AnySection),*].into_iter()
+            }
+
+            fn single(&mut self, name: &str) -> Option<&mut dyn AnySection> {
+                [$(&mut self.$field as &mut dyn AnySection),*].into_iter().find(|section| section.name() == name)
+            }
+        }
+    };
+}
+singles!(
+    cluster, server, limits, resp, http, admin, reads, liveness, clock, wal, checkpoint, hints, repair, log
+);
 
 fn shards_on(cores: usize) -> usize {
     cores.div_ceil(2).min(SHARDS_MAX)

@@ -64,10 +64,10 @@
 pub mod config;
 mod disk;
 mod error;
-mod give_back;
 mod inbox;
 mod listen;
 pub mod logs;
+mod release_memory;
 mod report;
 mod shard;
 mod start;
@@ -76,8 +76,12 @@ mod state;
 mod tests;
 
 pub use error::StartError;
-pub use give_back::{GiveBack, Pace};
 pub use quorate_store::DiskError;
+pub use release_memory::{Pace, ReleaseMemory};
 pub use start::process::{Ended, Process};
 pub use start::replica::{Replica, ShutDown, StartOptions};
 pub use state::descriptors::raise_descriptor_limit;
+
+/// The former name of [`ReleaseMemory`].
+#[deprecated(note = "renamed to `ReleaseMemory`")]
+pub type GiveBack = ReleaseMemory;

@@ -8,10 +8,10 @@
 //! | `admin` | the commands of operators |
 //! | `recovering` | all of them while the node starts |
 
-mod admin;
+pub(crate) mod admin;
 pub(crate) mod bound;
 pub(crate) mod http;
-mod http_node;
+pub(crate) mod http_node;
 pub(crate) mod native;
 pub(crate) mod recovering;
 pub(crate) mod redis;

@@ -12,57 +12,37 @@ pub(crate) mod shard_thread;
 
 use std::net::SocketAddr;
 use std::sync::Arc;
-use std::sync::atomic::AtomicUsize;
 use std::sync::mpsc;
-use std::thread::JoinHandle;
 
+use quorate_http::Frontend;
 use quorate_http::NodeEvent;
-use quorate_node::{AgreementStart, Shard, peer_ring};
+use quorate_node::{AgreementStart, Shard};
 use quorate_ring::Ring;
 use quorate_store::disk::{self, Checkpoints, OpenOptions, Opened, Reserve};
 use quorate_store::hints::{HintLogs, HintOptions};
 use quorate_store::{DiskError, Store};
-use quorate_types::Timestamp;
-use quorate_wal::{Io, Wal};
-use quorate_wire::Host;
-use tokio::sync::Semaphore;
+use quorate_wal::Io;
 use tracing::{info, warn};
 
+use crate::config::Config;
 use crate::config::address::is_hidden;
-use crate::config::{Config, NodeConfig};
-use crate::disk::checkpoints::{CheckpointThread, Triggers};
-use crate::disk::hints::{HintQueue, HintThread};
-use crate::disk::topology::{TopologyQueue, TopologyThread, agreement_of, warn_if_others_are_listed};
+use crate::disk::checkpoints::CheckpointThread;
+use crate::disk::hints::HintThread;
+use crate::disk::topology::{self, agreement_of, warn_if_others_are_listed};
 use crate::error::StartError;
-use crate::inbox::{Inbox, InboxLimits};
+use crate::listen::admin::AdminCommands;
 use crate::listen::bound::Bound;
-use crate::listen::http::HttpListener;
-use crate::listen::native::NativeListener;
+use crate::listen::http::HttpThread;
+use crate::listen::http_node::HttpNode;
 use crate::listen::recovering::Recovering;
-use crate::listen::redis::RedisListenerShared;
-use crate::shard::admission::Admission;
-use crate::start::replica::StartOptions;
+use crate::start::replica::{Replica, StartOptions, Threads};
 use crate::start::retry::StartRetry;
 use crate::start::setup::NodeSetup;
-use crate::start::shard_thread::{ListenAddrs, ListenerSetup, ShardThread};
-use crate::state::clock::{Clock, wall_ms};
+use crate::start::shard_thread::{ListenerSetup, ShardThread};
+use crate::state::clock::wall_ms;
 use crate::state::disk_space::DiskSpace;
 use crate::state::node_info::NodeInfo;
 use crate::state::{NodeIdentity, NodeState};
-
-/// The parts of a node that has started.
-pub(crate) struct StartedNode {
-    pub(crate) state: Arc<NodeState>,
-    pub(crate) addrs: ListenAddrs,
-    /// Not served yet: clients that connect wait until the whole node is ready.
-    pub(crate) http: Option<HttpListener>,
-    pub(crate) admin: Option<HttpListener>,
-    pub(crate) shards: Vec<JoinHandle<()>>,
-    pub(crate) hints: JoinHandle<()>,
-    pub(crate) topology: JoinHandle<()>,
-    pub(crate) checkpoints: CheckpointThread,
-    pub(crate) wal: Wal,
-}
 
 /// Listeners that are bound before the data is recovered: an address that is in use is found early, and clients that connect
 /// meanwhile get a reply.
@@ -87,14 +67,6 @@ impl BoundListeners {
     }
 }
 
-/// What was recovered from the disk, for the shards.
-struct Recovered {
-    stores: Vec<Store>,
-    wal: Wal,
-    clock_start: Timestamp,
-    agreement: AgreementStart,
-}
-
 /// What all steps of a start need.
 struct Starter<'a> {
     config: &'a Config,
@@ -105,55 +77,59 @@ struct Starter<'a> {
     reserve: Arc<Reserve>,
 }
 
-pub(crate) fn start(
-    config: &Config,
-    node: &str,
-    options: &StartOptions,
-    io: &Arc<dyn Io>,
-) -> Result<StartedNode, StartError> {
-    let setup = NodeSetup::new(config, node, options)?;
-    let mut attempts = StartRetry::new();
-    let listeners = attempts.retry(|| BoundListeners::bind(&setup));
-    let recovering =
-        listeners.as_ref().ok().map(|listeners| listeners.recovering(&setup.name)).transpose()?;
-    let reserve = Arc::new(Reserve::of(Arc::clone(io), &setup.data_dir));
-    let starter = Starter { config, setup, io, ring: config.ring(), reserve };
-    let (opened, agreement) = attempts.retry(|| starter.open())?;
-    let hint_logs = starter.on_full_disk(|| starter.hint_logs())?;
-    // Checked only now: if this node runs already, "data directory locked" explains more than "address in use".
-    let BoundListeners { native, resp, http, admin } = listeners?;
-    starter.warn_if_hidden(native);
-    let state = Arc::new(starter.state(&opened, options));
-    state.descriptors.warn_if_fewer_than(config.resp.connections_max);
-    let Opened { stores, wal, checkpoints, clock_start, .. } = opened;
-    let (hints, hint_queue) = HintThread::new(Arc::clone(&state), hint_logs);
-    let (topology, topology_queue) =
-        TopologyThread::new(Arc::clone(&state), Arc::clone(io), starter.setup.data_dir.clone());
-    let recovered = Recovered { stores, wal: wal.clone(), clock_start, agreement };
-    // The shards own the queues: when the last shard ends, so do these two threads.
-    let shards = starter.shards(&state, recovered, &hint_queue, &topology_queue);
-    drop((hint_queue, topology_queue));
-    let hints = state.spawn("hints", move || hints.run())?;
-    let topology = state.spawn("topology", move || topology.run())?;
-    drop(recovering);
-    let started = starter.start_shards(&state, resp, shards).and_then(|(shards, addrs)| {
-        match starter.start_checkpoints(&state, &wal, checkpoints) {
-            Ok(checkpoints) => Ok((shards, addrs, checkpoints)),
-            Err(failure) => Err(abort_shards(&state, shards, failure)),
+impl Replica {
+    /// [`Replica::start`] on another disk.
+    pub(crate) fn start_on(
+        config: &Config,
+        node: &str,
+        options: &StartOptions,
+        io: &Arc<dyn Io>,
+    ) -> Result<Replica, StartError> {
+        let setup = NodeSetup::new(config, node, options)?;
+        let mut attempts = StartRetry::new();
+        let listeners = attempts.retry(|| BoundListeners::bind(&setup));
+        let recovering =
+            listeners.as_ref().ok().map(|listeners| listeners.recovering(&setup.name)).transpose()?;
+        let reserve = Arc::new(Reserve::of(Arc::clone(io), &setup.data_dir));
+        let starter = Starter { config, setup, io, ring: config.ring(), reserve };
+        let (opened, agreement) = attempts.retry(|| starter.open())?;
+        let hint_logs = starter.on_full_disk(|| starter.hint_logs())?;
+        // Checked only now: if this node runs already, "data directory locked" explains more than "address in use".
+        let BoundListeners { native, resp, http, admin } = listeners?;
+        starter.warn_if_hidden(native);
+        let state = Arc::new(starter.state(&opened, options));
+        state.descriptors.warn_if_fewer_than(config.resp.connections_max);
+        let shard = |(index, store)| {
+            let config = settings::shard_config(&state, index);
+            Shard::new(config, Arc::clone(&starter.ring), store, opened.clock_start)
+                .with_agreement(&agreement)
+        };
+        let shards: Vec<Shard> = opened.stores.into_iter().enumerate().map(shard).collect();
+        state.set_topology(shards[0].active_topology());
+        warn_if_others_are_listed(shards[0].active_topology(), &starter.ring);
+        drop(recovering);
+        let resp_addrs = resp.iter().map(|bound| bound.local_addr).collect();
+        let listeners = starter.listeners(&state, resp)?;
+        // If a later step fails, dropping `replica` ends its threads, which hold the lock of the data directory.
+        let mut replica = Replica { state, addr: native, resp_addrs, threads: Threads::default() };
+        let commands =
+            starter.start_threads(&mut replica, shards, opened.checkpoints, hint_logs, listeners)?;
+        let Replica { state, threads, .. } = &mut replica;
+        state.events.publish(&NodeEvent::Started);
+        let node = || Arc::new(HttpNode(Arc::clone(state)));
+        if let Some(bound) = http {
+            let (info, limits) = settings::http(config, &state.identity, &bound);
+            let frontend = Frontend::new(node(), info, limits);
+            threads.http = Some(HttpThread::start("http", state, bound, frontend)?);
         }
-    });
-    let (shards, addrs, checkpoints) = match started {
-        Ok(started) => started,
-        Err(failure) => {
-            // They hold the log, which holds the lock of the data directory.
-            drop((hints.join(), topology.join()));
-            return Err(failure);
+        if let Some(bound) = admin {
+            let (info, mut limits) = settings::http(config, &state.identity, &bound);
+            limits.connections_max = config.admin.connections_max;
+            let frontend = Frontend::for_admin(node(), Arc::new(commands), info, limits);
+            threads.admin = Some(HttpThread::start("admin", state, bound, frontend)?);
         }
-    };
-    state.events.publish(&NodeEvent::Started);
-    let http = http.map(|bound| settings::http(config, &state.identity, bound));
-    let admin = admin.map(|bound| settings::admin(config, &state.identity, bound));
-    Ok(StartedNode { state, addrs, http, admin, shards, hints, topology, checkpoints, wal })
+        Ok(replica)
+    }
 }
 
 impl Starter<'_> {
@@ -237,156 +213,55 @@ impl Starter<'_> {
             generation: opened.generation,
         };
         let disk_space = DiskSpace { wal: opened.wal.clone(), reserve: Arc::clone(reserve) };
-        let mut info = NodeInfo::new(config, ring, disk_space);
+        let mut info = NodeInfo::new(config, disk_space);
         info.started_empty = has_no_keys(&opened.stores);
         info.checkpointed(opened.checkpoints.manifest());
-        let limits = InboxLimits {
-            frame_bytes_max: config.limits.link_queue_bytes_max.0 as usize,
-            batches_max: config.limits.shard_queue_max,
-        };
-        let inboxes = opened.stores.iter().map(|_| Arc::new(Inbox::new(limits))).collect();
-        let mut state = NodeState::new(identity, Clock::start(), Arc::clone(ring), inboxes, info);
-        state.give_back = options.give_back;
-        state
+        NodeState::new(identity, ring, opened.stores.len(), info, options.give_back)
     }
 
-    fn shards(
-        &self,
-        state: &Arc<NodeState>,
-        recovered: Recovered,
-        hints: &HintQueue,
-        topology: &TopologyQueue,
-    ) -> Vec<ShardThread> {
-        let config = self.config;
-        let Recovered { stores, wal, clock_start, agreement } = recovered;
-        let count = stores.len();
-        let thread = |(index, store): (usize, Store)| {
-            let shard = settings::shard_config(config, &state.identity, index, count);
-            ShardThread {
-                index,
-                state: Arc::clone(state),
-                shard: Shard::new(shard, Arc::clone(&self.ring), store, clock_start)
-                    .with_agreement(&agreement),
-                wal: wal.clone(),
-                wal_config: config.wal.clone(),
-                slice_bytes: config.checkpoint.checkpoint_slice_bytes.0 as usize,
-                outstanding_max: config.limits.requests_max,
-                admission: Admission::new(config),
-                hints: hints.clone(),
-                topology: topology.clone(),
-                transport: settings::transport(config),
-                peers: settings::peers(config, self.setup.node),
-                listeners: None,
-            }
-        };
-        let shards: Vec<ShardThread> = stores.into_iter().enumerate().map(thread).collect();
-        let active = shards[0].shard.active_topology();
-        state.peer_health.on_topology(state.clock.mono(), active);
-        warn_if_others_are_listed(active, &self.ring);
-        shards
-    }
-
-    /// Starts the threads of the shards; shard 0 has the listeners.
-    fn start_shards(
-        &self,
-        state: &Arc<NodeState>,
-        resp: Vec<Bound>,
-        mut shards: Vec<ShardThread>,
-    ) -> Result<(Vec<JoinHandle<()>>, ListenAddrs), StartError> {
-        shards[0].listeners = Some(self.listeners(state, resp)?);
-        let (report, reports) = mpsc::channel();
-        let mut threads = Vec::with_capacity(shards.len());
-        let mut started = Ok(());
-        for shard in shards {
-            let report = report.clone();
-            match state.spawn(&format!("shard-{}", shard.index), move || shard.run(&report)) {
-                Ok(thread) => threads.push(thread),
-                Err(failure) => started = Err(failure),
-            }
+    fn listeners(&self, state: &NodeState, resp: Vec<Bound>) -> Result<ListenerSetup, StartError> {
+        let mut redis = Vec::new();
+        for (listener, bound) in self.setup.resp.iter().zip(resp) {
+            let settings = settings::resp(state, listener, bound.local_addr.port())?;
+            redis.push((bound, settings));
         }
-        drop(report);
-        match started.and_then(|()| all_ready(&reports, threads.len())) {
-            Ok(addrs) => Ok((threads, addrs)),
-            Err(failure) => Err(abort_shards(state, threads, failure)),
-        }
+        Ok(ListenerSetup { addr: self.setup.addr.clone(), redis })
     }
 
-    fn listeners(&self, state: &Arc<NodeState>, resp: Vec<Bound>) -> Result<ListenerSetup, StartError> {
-        let config = self.config;
-        let redis = self.setup.resp.iter().zip(resp);
-        let redis = redis
-            .map(|(listener, bound)| settings::resp(config, &state.identity, &self.ring, listener, bound));
-        Ok(ListenerSetup {
-            addr: self.setup.addr.clone(),
-            native: self.native_listener(state),
-            redis: redis.collect::<Result<_, _>>()?,
-            redis_shared: RedisListenerShared {
-                state: Arc::clone(state),
-                clients: Arc::new(Semaphore::new(config.resp.connections_max)),
-                next: Arc::default(),
-            },
-        })
-    }
-
-    fn native_listener(&self, state: &Arc<NodeState>) -> NativeListener {
-        let identity = &state.identity;
-        let connections_max = self.config.limits.connections_max;
-        NativeListener {
-            state: Arc::clone(state),
-            host: Host {
-                node: identity.node,
-                generation: identity.generation,
-                shards: state.inboxes.len() as u16,
-                cluster: identity.cluster,
-                cluster_name: identity.cluster_name.clone(),
-                ring_hash: self.ring.hash(),
-                nodes: self.config.nodes.iter().map(NodeConfig::number).collect(),
-            },
-            ring: peer_ring(&self.ring),
-            clients: Arc::new(Semaphore::new(connections_max)),
-            connections_max,
-            next_client: AtomicUsize::new(0),
-            last_refusals: std::sync::Mutex::default(),
-        }
-    }
-
-    fn start_checkpoints(
+    /// Starts the threads of the disk and of the shards; shard 0 has the listeners.
+    fn start_threads(
         &self,
-        state: &Arc<NodeState>,
-        wal: &Wal,
+        replica: &mut Replica,
+        shards: Vec<Shard>,
         checkpoints: Checkpoints,
-    ) -> Result<CheckpointThread, StartError> {
-        let triggers = Triggers {
-            interval: self.config.checkpoint.checkpoint_interval,
-            wal_bytes_max: self.config.wal.wal_bytes_max.0,
-        };
-        CheckpointThread::start(Arc::clone(state), wal.clone(), checkpoints, triggers)
+        hint_logs: HintLogs,
+        listeners: ListenerSetup,
+    ) -> Result<AdminCommands, StartError> {
+        let Replica { state, threads, addr, .. } = replica;
+        // The shards own the queues: when the last shard ends, so do these two threads.
+        let (hint_thread, hints) = HintThread::new(Arc::clone(state), hint_logs);
+        threads.others.push(("the hint thread", state.spawn("hints", move || hint_thread.run())?));
+        let (topology, states) = mpsc::channel();
+        let (node, io, dir) = (Arc::clone(state), Arc::clone(self.io), self.setup.data_dir.clone());
+        let save = move || topology::save_all(&node, &*io, &dir, &states);
+        threads.others.push(("the topology thread", state.spawn("topology", save)?));
+        let mut listeners = Some(listeners);
+        for (index, shard) in shards.into_iter().enumerate() {
+            let (hints, topology, listeners) = (hints.clone(), topology.clone(), listeners.take());
+            let thread = ShardThread { index, state: Arc::clone(state), shard, hints, topology };
+            let (report, started) = mpsc::channel();
+            let run = move || thread.run(listeners, &report);
+            threads.others.push(("a shard", state.spawn(&format!("shard-{index}"), run)?));
+            let panicked = |_| StartError::Thread(std::io::ErrorKind::BrokenPipe.into());
+            *addr = started.recv().map_err(panicked)??.unwrap_or(*addr);
+        }
+        let thread = CheckpointThread::start(Arc::clone(state), checkpoints)?;
+        let checkpoints = threads.checkpoints.insert(thread).requests.clone();
+        Ok(AdminCommands { state: Arc::clone(state), checkpoints })
     }
 }
 
 /// Whether there is not one record: the data directory is new, emptied, or the wrong one.
 fn has_no_keys(stores: &[Store]) -> bool {
     stores.iter().flat_map(Store::stats).all(|(_, totals)| totals.keys + totals.tombstones == 0)
-}
-
-/// Ends the shards of a start that failed, and returns `failure`.
-fn abort_shards(state: &NodeState, threads: Vec<JoinHandle<()>>, failure: StartError) -> StartError {
-    state.kill();
-    for thread in threads {
-        drop(thread.join());
-    }
-    failure
-}
-
-/// Where shard 0 listens, once every shard has reported.
-fn all_ready(
-    reports: &mpsc::Receiver<Result<Option<ListenAddrs>, StartError>>,
-    shards: usize,
-) -> Result<ListenAddrs, StartError> {
-    let mut addrs = None;
-    for _ in 0..shards {
-        let report = reports.recv().map_err(|_| StartError::Thread(std::io::ErrorKind::BrokenPipe.into()))?;
-        addrs = report?.or(addrs);
-    }
-    addrs.ok_or_else(|| StartError::Thread(std::io::ErrorKind::NotConnected.into()))
 }

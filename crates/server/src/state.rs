@@ -23,19 +23,20 @@ use std::time::{Duration, Instant};
 
 use quorate_coordinator::Origin;
 use quorate_http::NodeEvent;
-use quorate_node::{Drain, Event, PeerChange};
+use quorate_membership::Topology;
+use quorate_node::{ActiveTopology, Drain, Event, PeerChange};
 use quorate_ring::Ring;
 use quorate_types::{ClusterId, Generation, NodeId, SessionId};
 use tokio::sync::{Semaphore, oneshot, watch};
 use tracing::{info, warn};
 
-use crate::give_back::GiveBack;
-use crate::inbox::Inbox;
 use crate::inbox::connection_id::ConnectionId;
 use crate::inbox::message::ShardMessage;
 use crate::inbox::scatter_gather::{
     RepairRequester, SCRAPES_MAX, ScatterGather, ScrapeReply, ShardMetrics, StatusQueue, StatusQueueFull,
 };
+use crate::inbox::{Inbox, InboxLimits};
+use crate::release_memory::ReleaseMemory;
 use clock::Clock;
 use counters::Counters;
 use descriptors::Descriptors;
@@ -62,7 +63,8 @@ pub(crate) struct NodeIdentity {
 pub(crate) struct NodeState {
     pub(crate) identity: NodeIdentity,
     pub(crate) clock: Clock,
-    pub(crate) ring: Arc<Ring>,
+    /// The snapshot for handshakes and reports. Reads and writes never lock it.
+    topology: Mutex<Arc<Topology>>,
     pub(crate) run_state: RunState,
     pub(crate) counters: Arc<Counters>,
     pub(crate) inboxes: Vec<Arc<Inbox>>,
@@ -74,7 +76,7 @@ pub(crate) struct NodeState {
     pub(crate) heartbeats: Heartbeats,
     pub(crate) redis_clients: RedisClients,
     pub(crate) span_ids: SpanIds,
-    pub(crate) give_back: Option<GiveBack>,
+    pub(crate) release_memory: Option<ReleaseMemory>,
     /// For new connections of Redis clients; a reload may change it.
     pub(crate) redis_password: watch::Sender<Option<Vec<u8>>>,
     appends: AtomicU64,
@@ -95,30 +97,34 @@ pub(crate) struct NodeState {
 impl NodeState {
     pub(crate) fn new(
         identity: NodeIdentity,
-        clock: Clock,
-        ring: Arc<Ring>,
-        inboxes: Vec<Arc<Inbox>>,
+        ring: &Arc<Ring>,
+        shards: usize,
         info: NodeInfo,
+        release_memory: Option<ReleaseMemory>,
     ) -> NodeState {
         let peers = ring.members().iter().map(|member| member.id).filter(|&node| node != identity.node);
-        let (shards, peers_count) = (inboxes.len(), ring.members().len() - 1);
+        let peers_count = ring.members().len() - 1;
+        let limits = InboxLimits {
+            frame_bytes_max: info.config.limits.link_queue_bytes_max.0 as usize,
+            batches_max: info.config.limits.shard_queue_max,
+        };
         NodeState {
             peer_health: PeerHealth::new(peers, shards),
             first_dials: FirstDials::new(shards * peers_count),
-            events: Events::new(identity.generation.0, info.events_kept_max),
+            events: Events::new(identity.generation.0, info.config.http.events_kept_max),
             descriptors: Descriptors::new(shards, peers_count),
             heartbeats: Heartbeats::new(shards),
             span_ids: SpanIds::new(&identity),
             drained: Mutex::new(vec![None; shards]),
             identity,
-            clock,
-            ring,
-            inboxes,
+            clock: Clock::start(),
+            topology: Mutex::new(Arc::new(Topology::of_ring(Arc::clone(ring)))),
+            inboxes: (0..shards).map(|_| Arc::new(Inbox::new(limits))).collect(),
             info,
             run_state: RunState::default(),
             counters: Arc::default(),
             redis_clients: RedisClients::default(),
-            give_back: None,
+            release_memory,
             redis_password: watch::Sender::default(),
             appends: AtomicU64::new(0),
             statuses: StatusQueue::default(),
@@ -129,6 +135,21 @@ impl NodeState {
             refused: watch::Sender::new(None),
             drained_changed: Condvar::new(),
             failure: watch::Sender::new(None),
+        }
+    }
+
+    /// The ring of the current topology. Takes a lock; do not keep the result.
+    pub(crate) fn ring(&self) -> Arc<Ring> {
+        Arc::clone(self.topology.lock().unwrap_or_else(PoisonError::into_inner).ring())
+    }
+
+    /// Replaces the topology, unless it has another ring than the configuration: the agreement keeps the members of the
+    /// founding, but keys are placed by the `[[node]]` entries.
+    pub(crate) fn set_topology(&self, active: &ActiveTopology) {
+        self.peer_health.on_topology(self.clock.mono(), active);
+        let mut topology = self.topology.lock().unwrap_or_else(PoisonError::into_inner);
+        if active.topology.ring().hash() == topology.ring().hash() {
+            *topology = Arc::clone(&active.topology);
         }
     }
 

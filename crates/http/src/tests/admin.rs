@@ -28,7 +28,7 @@ impl Admin for FakeAdmin {
 
     fn drain(&self) {
         self.requests.lock().unwrap().push("drain");
-        *self.draining.lock().unwrap() = Draining::UnderWay;
+        *self.draining.lock().unwrap() = Draining::InProgress;
     }
 
     fn draining(&self) -> Draining {
@@ -57,9 +57,9 @@ pub(super) fn server(checkpoint: Result<Checkpointed, String>) -> (TestServer, A
         filter: Mutex::new("info".to_owned()),
     });
     let mut server = TestServer::new();
-    let about = server.frontend.about().clone();
+    let info = server.frontend.info.clone();
     let frontend =
-        Frontend::for_admin(Arc::clone(&server.node) as _, Arc::clone(&admin) as _, about, Limits::default());
+        Frontend::for_admin(Arc::clone(&server.node) as _, Arc::clone(&admin) as _, info, Limits::default());
     server.frontend = Arc::new(frontend);
     (server, admin)
 }

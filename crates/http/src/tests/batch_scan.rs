@@ -74,16 +74,16 @@ async fn the_answer_to_an_invalid_batch_is_bounded() {
     }
 }
 
-/// Says `entries` to the next page, and how it goes on.
+/// Sets the entries of the next page, and its continuation.
 fn says_page(server: &TestServer, keys: &[&'static str], next: Option<&'static str>) {
     let version = Version::new(Timestamp::from_parts(5, 1), NodeId(9));
     let entry = |key: &&'static str| (Bytes::from(*key), Record::put(version, "v", None));
     let entries = keys.iter().map(entry).collect();
-    server.node.says(ResponseBody::Page(PageOutcome::Page { entries, next: next.map(Bytes::from) }));
+    server.node.respond_with(ResponseBody::Page(PageOutcome::Page { entries, next: next.map(Bytes::from) }));
 }
 
 #[tokio::test(start_paused = true)]
-async fn a_scan_says_where_it_goes_on_and_goes_on_there() {
+async fn a_scan_returns_a_cursor_and_continues_from_it() {
     let server = TestServer::new();
     says_page(&server, &["a", "b"], Some("b"));
     let first = server.send("GET /api/v1/scan?limit=2", "", "").await;
@@ -106,7 +106,7 @@ async fn a_scan_says_where_it_goes_on_and_goes_on_there() {
 }
 
 #[tokio::test(start_paused = true)]
-async fn a_scan_that_ends_within_a_page_that_was_asked_for_ahead_goes_on_behind_what_it_gave() {
+async fn a_scan_that_ends_within_a_prefetched_page_continues_after_its_last_record() {
     let server = TestServer::new();
     says_page(&server, &["a", "b"], None);
     says_page(&server, &["c", "d"], None);
@@ -124,7 +124,7 @@ async fn a_scan_that_ends_within_a_page_that_was_asked_for_ahead_goes_on_behind_
 }
 
 #[tokio::test(start_paused = true)]
-async fn a_scan_whose_limit_ends_with_a_partition_goes_on_with_the_next() {
+async fn a_scan_whose_limit_ends_with_a_partition_continues_with_the_next() {
     let server = TestServer::new();
     says_page(&server, &["a"], None);
     let first = lines(server.send("GET /api/v1/scan?limit=1", "", "").await.text());
@@ -139,7 +139,7 @@ async fn a_scan_whose_limit_ends_with_a_partition_goes_on_with_the_next() {
 #[tokio::test(start_paused = true)]
 async fn a_scan_that_can_not_be_answered_says_why() {
     let server = TestServer::new();
-    server.node.says(ResponseBody::Page(PageOutcome::Unavailable { required: 2, alive: 1 }));
+    server.node.respond_with(ResponseBody::Page(PageOutcome::Unavailable { required: 2, alive: 1 }));
     let reply = server.send("GET /api/v1/scan", "", "").await;
     assert_eq!((reply.status, reply.problem()), (503, ("unavailable".into(), "failed".into())));
     for bad in ["limit=0", "limit=10001", "limit=x", "cursor=*", "cursor=EAA"] {

@@ -10,7 +10,7 @@ use crate::limits::Limits;
 const JSON: &str = "content-type: application/json";
 
 #[tokio::test(start_paused = true)]
-async fn every_outcome_has_its_status_and_says_what_became_of_the_data() {
+async fn every_outcome_has_its_status_and_the_state_of_the_data() {
     let server = TestServer::new();
     let version = Version::new(Timestamp::from_parts(5, 1), NodeId(9));
     let rejected = |reason| ResponseBody::Write(WriteOutcome::Rejected { reason });
@@ -36,22 +36,22 @@ async fn every_outcome_has_its_status_and_says_what_became_of_the_data() {
         (ResponseBody::Refused(Refusal::DeadlinePassed), 503, "deadline-passed", "failed"),
         (ResponseBody::Refused(Refusal::Unsupported { what: "x".into() }), 501, "unsupported", "rejected"),
     ] {
-        server.node.says(said);
+        server.node.respond_with(said);
         let reply = server.send("PUT /api/v1/store/k", "", "v").await;
         assert_eq!((reply.status, reply.problem()), (status, (kind.to_owned(), outcome.to_owned())));
         assert_eq!(reply.header("retry-after").is_some(), matches!(status, 429 | 503 | 507), "{kind}");
     }
     let unknown =
         WriteOutcome::Indeterminate { acked: 1, required: 2, version: Some(version), expires_at_ms: Some(7) };
-    server.node.says(ResponseBody::Write(unknown));
+    server.node.respond_with(ResponseBody::Write(unknown));
     let reply = server.send("PUT /api/v1/store/k", "", "v").await;
     assert_eq!((reply.status, reply.problem()), (504, ("write-unacknowledged".into(), "unknown".into())));
     let document: serde_json::Value = serde_json::from_slice(&reply.body).unwrap();
     assert!(document["version"].as_str().unwrap().starts_with("5.1@00000009~"));
     assert_eq!([&document["acks"], &document["needed"], &document["expires_at_ms"]], [1, 2, 7]);
-    assert_eq!(reply.header("retry-after"), None, "nobody may retry it blindly");
+    assert_eq!(reply.header("retry-after"), None, "it must not be retried automatically");
 
-    server.node.says(ResponseBody::Read(ReadOutcome::TimedOut { answered: 1, required: 2 }));
+    server.node.respond_with(ResponseBody::Read(ReadOutcome::TimedOut { answered: 1, required: 2 }));
     let reply = server.send("GET /api/v1/store/k", "", "").await;
     assert_eq!((reply.status, reply.problem()), (504, ("read-timeout".into(), "failed".into())));
     server.node.ends();
@@ -63,7 +63,7 @@ async fn every_outcome_has_its_status_and_says_what_became_of_the_data() {
 }
 
 #[tokio::test(start_paused = true)]
-async fn what_can_not_be_served_is_refused_before_the_node_is_asked() {
+async fn invalid_requests_do_not_reach_the_node() {
     let server = TestServer::new();
     for (line, headers, body, status, kind) in [
         ("GET /api/v1/store/", "", "", 400, "key-length"),
@@ -134,7 +134,7 @@ async fn what_can_not_be_served_is_refused_before_the_node_is_asked() {
     assert!(server.node.asked.lock().unwrap().is_empty());
 }
 
-/// What hyper does not let in, and how it says so.
+/// Heads that hyper refuses, and their errors.
 const BROKEN: [(&str, u16, &str); 7] = [
     ("GARBAGE\r\n\r\n", 400, "bad-head"),
     ("GET / HTTP/9.9\r\n\r\n", 400, "bad-head"),

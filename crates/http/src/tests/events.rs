@@ -46,7 +46,7 @@ impl Watcher {
 }
 
 fn up(server: &TestServer, peer: &str) {
-    server.node.feed.announce(WALL_MS, &NodeEvent::PeerUp { peer: peer.to_owned() });
+    server.node.feed.publish(WALL_MS, &NodeEvent::PeerUp { peer: peer.to_owned() });
 }
 
 #[tokio::test(start_paused = true)]
@@ -124,11 +124,11 @@ async fn the_stream_ends_with_the_node() {
     let mut watcher = Watcher::begin(&server, 64 << 10, "").await;
     watcher.reads("hello").await;
     server.stop.send_replace(Stop::Drain);
-    server.node.feed.announce(WALL_MS, &NodeEvent::DrainBegun);
+    server.node.feed.publish(WALL_MS, &NodeEvent::DrainBegun);
     let said = watcher.ends().await;
     assert!(said.contains("event: drain-begun\n"), "{said}");
     let server = TestServer::new();
-    server.node.feed.announce(WALL_MS, &NodeEvent::DrainBegun);
+    server.node.feed.publish(WALL_MS, &NodeEvent::DrainBegun);
 }
 
 /// What an `EventSource` needs to connect again (HTML §9.2.3): 200, its media type, and an end.
@@ -143,7 +143,7 @@ async fn an_event_source_that_can_not_be_served_now_comes_back() {
     let server = TestServer::with(Limits { subscribers_max: 0, ..Limits::default() });
     comes_back(&server.send("GET /api/v1/events", event_source, "").await);
     let server = TestServer::new();
-    server.node.feed.announce(WALL_MS, &NodeEvent::DrainBegun);
+    server.node.feed.publish(WALL_MS, &NodeEvent::DrainBegun);
     for headers in [event_source, "", "last-event-id: 3-1"] {
         comes_back(&server.send("GET /api/v1/events", headers, "").await);
     }

@@ -27,7 +27,7 @@ fn lines(reply: &Reply) -> Vec<Value> {
     reply.text().lines().map(|line| serde_json::from_str(line).unwrap()).collect()
 }
 
-/// What the node was last asked to write.
+/// The last write that the node received.
 fn written(server: &TestServer) -> (Vec<u8>, Vec<u8>) {
     match server.node.last().body {
         RequestBody::Put { key, value, .. } => (key.into(), value.into()),
@@ -109,9 +109,10 @@ async fn an_error_of_a_batch_names_its_line_and_affects_no_other() {
         good,
     ];
     let answers = lines(&server.send("POST /api/v1/batch", "", batch.join(&b'\n')).await);
-    let told: Vec<_> = answers.iter().map(|line| (line["status"].as_u64(), line["line"].as_u64())).collect();
+    let statuses: Vec<_> =
+        answers.iter().map(|line| (line["status"].as_u64(), line["line"].as_u64())).collect();
     let (found, bad) = ((Some(404), None), |line| (Some(400), Some(line)));
-    assert_eq!(told, [found, bad(2), found, bad(4), found, bad(5), bad(6), bad(7), found]);
+    assert_eq!(statuses, [found, bad(2), found, bad(4), found, bad(5), bad(6), bad(7), found]);
     let detail = |at: usize| answers[at]["detail"].as_str().unwrap();
     assert!(detail(1).contains("use get, put or delete at line 2 column"), "{}", detail(1));
     assert!(detail(3).contains("line 4, column 20: the byte 0xE4 is not UTF-8"), "{}", detail(3));

@@ -41,7 +41,7 @@ async fn a_body_is_refused_by_its_length_before_it_is_read_and_by_its_bytes_if_i
 }
 
 #[tokio::test(start_paused = true)]
-async fn bodies_have_bounded_room_and_a_slow_one_gives_it_back() {
+async fn memory_for_bodies_is_bounded_and_released_after_a_timeout() {
     let server = TestServer::with(small());
     let mut slow = server.connect(64 << 10);
     let head = "PUT /api/v1/store/k HTTP/1.1\r\nhost: h\r\ncontent-length: 1000\r\n\r\nx";

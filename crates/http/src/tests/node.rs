@@ -13,7 +13,7 @@ use tokio::sync::oneshot;
 
 use crate::feed::Feed;
 use crate::hosts::Hosts;
-use crate::node::{About, Counter, InFlight, MetricsError, MetricsFuture, Node, TopologyStatus};
+use crate::node::{Counter, InFlight, MetricsError, MetricsFuture, Node, ServerInfo, TopologyStatus};
 
 /// The fake's wall clock when nothing has been written.
 pub(crate) const WALL_MS: u64 = 1_795_160_463_000;
@@ -55,17 +55,17 @@ impl Default for FakeNode {
             hung: Mutex::default(),
             unmeasured: Mutex::default(),
             held: Mutex::default(),
-            feed: Arc::new(Feed::new(about().generation, EVENTS_KEPT)),
+            feed: Arc::new(Feed::new(info().generation, EVENTS_KEPT)),
             reached: Mutex::default(),
         }
     }
 }
 
-/// A request, and whoever waits for its answer.
+/// A request, and the sender of its response.
 pub(crate) type Held = (Request, oneshot::Sender<Response>);
 
-pub(crate) fn about() -> About {
-    About {
+pub(crate) fn info() -> ServerInfo {
+    ServerInfo {
         node: "n1".to_owned(),
         cluster: "demo".to_owned(),
         version: "0.1.0".to_owned(),
@@ -78,7 +78,7 @@ pub(crate) fn about() -> About {
 }
 
 impl FakeNode {
-    pub(crate) fn says(&self, body: ResponseBody) {
+    pub(crate) fn respond_with(&self, body: ResponseBody) {
         self.instead.lock().unwrap().push_back(Some(body));
     }
 
@@ -175,7 +175,7 @@ impl Node for FakeNode {
         SpanId::new(spans.to_be_bytes()).unwrap()
     }
 
-    fn ask(&self, request: Request, trace: Option<Trace>) -> oneshot::Receiver<Response> {
+    fn submit(&self, request: Request, trace: Option<Trace>) -> oneshot::Receiver<Response> {
         let (answer, answered) = oneshot::channel();
         self.traces.lock().unwrap().push(trace);
         self.asked.lock().unwrap().push(request.clone());

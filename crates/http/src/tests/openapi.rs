@@ -1,4 +1,4 @@
-//! The file that describes the interface, held against the routes.
+//! Compares the OpenAPI document with the routes.
 
 use std::collections::BTreeSet;
 

@@ -34,7 +34,7 @@ fn view() -> ResponseBody {
 async fn get_says_which_copies_differ_and_post_begins_to_compare_them() {
     let server = TestServer::new();
     for (method, status, start) in [("GET", 200, false), ("POST", 202, true)] {
-        server.node.says(view());
+        server.node.respond_with(view());
         let reply = server.send(&format!("{method} /api/v1/repair"), "", "").await;
         assert_eq!(reply.status, status);
         assert_eq!(server.node.last().body, RequestBody::Repair { start });

@@ -12,7 +12,7 @@ fn version() -> Version {
 /// The next write has an unknown outcome.
 fn unknown(server: &TestServer, expires_at_ms: Option<u64>) {
     let version = Some(version());
-    server.node.says(ResponseBody::Write(WriteOutcome::Indeterminate {
+    server.node.respond_with(ResponseBody::Write(WriteOutcome::Indeterminate {
         acked: 1,
         required: 2,
         version,

@@ -155,7 +155,7 @@ async fn if_match_on_a_get_is_met_by_a_star_and_never_by_a_weak_tag() {
 }
 
 #[tokio::test(start_paused = true)]
-async fn the_node_is_told_the_trace_with_a_new_span_as_parent_and_nothing_without_a_valid_header() {
+async fn the_node_gets_the_trace_with_a_new_span_as_parent_and_nothing_without_a_valid_header() {
     let server = TestServer::new();
     let traced = "traceparent: 00-0af7651916cd43dd8448eb211c80319c-b7ad6b7169203331-ff";
     let trace = |span: u64| Trace {
@@ -169,12 +169,12 @@ async fn the_node_is_told_the_trace_with_a_new_span_as_parent_and_nothing_withou
     let lines = "{\"op\":\"get\",\"key\":\"a\"}\n{\"op\":\"get\",\"key\":\"b\"}\n";
     server.send("POST /api/v1/batch", traced, lines).await;
     server.send("DELETE /api/v1/store/k", traced, "").await;
-    let told = std::mem::take(&mut *server.node.traces.lock().unwrap());
-    assert_eq!(told[..5], [Some(trace(1)), None, None, Some(trace(2)), Some(trace(2))]);
-    assert_eq!(told[5..], [Some(trace(3))]);
+    let passed_on = std::mem::take(&mut *server.node.traces.lock().unwrap());
+    assert_eq!(passed_on[..5], [Some(trace(1)), None, None, Some(trace(2)), Some(trace(2))]);
+    assert_eq!(passed_on[5..], [Some(trace(3))]);
     server.send("GET /api/v1/scan", traced, "").await;
     let pages = std::mem::take(&mut *server.node.traces.lock().unwrap());
-    assert!(!pages.is_empty() && pages.iter().all(|told| *told == Some(trace(4))), "{pages:?}");
+    assert!(!pages.is_empty() && pages.iter().all(|passed_on| *passed_on == Some(trace(4))), "{pages:?}");
 }
 
 #[tokio::test(start_paused = true)]
@@ -188,13 +188,13 @@ async fn a_read_older_than_its_context_is_no_answer_and_a_write_waits_until_it_i
     };
     let stale = server.send("GET /api/v1/store/k", &seen(b"k", 40), "").await;
     assert_eq!((stale.status, stale.problem()), (503, ("stale-read".into(), "failed".into())));
-    // What was seen of another key says nothing about this one.
+    // The context of another key does not apply.
     assert_eq!(server.send("GET /api/v1/store/k", &seen(b"other", 40), "").await.status, 200);
 
     let before = tokio::time::Instant::now();
     assert_eq!(server.send("PUT /api/v1/store/k", &seen(b"other", 40), "w").await.status, 201);
     assert_eq!(before.elapsed().as_millis(), 41);
-    // What is too far ahead to wait for is left to the replicas, which stamp above it if they hold it.
+    // No wait for a version that is far ahead: replicas that have it cause a newer one.
     let far = server.send("PUT /api/v1/store/k?deadline=1s", &seen(b"k", 3_600_000), "w").await;
     assert_eq!((far.status, far.problem()), (504, ("clock-behind".into(), "unknown".into())));
     assert_eq!(server.send("PUT /api/v1/store/k", &seen(b"other", 3_600_000), "w").await.status, 201);
@@ -233,7 +233,7 @@ async fn health_and_version_describe_the_node() {
 }
 
 #[tokio::test(start_paused = true)]
-async fn metrics_come_as_they_are_asked_for_and_a_node_that_has_none_says_why() {
+async fn metrics_have_the_requested_format_or_an_error_with_the_reason() {
     let server = TestServer::new();
     let openmetrics = "application/openmetrics-text; version=1.0.0; charset=utf-8";
     for (accept, text, media) in [

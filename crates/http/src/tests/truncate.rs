@@ -24,13 +24,13 @@ async fn a_keyspace_is_emptied_when_it_is_named_and_no_other_is_touched() {
 #[tokio::test(start_paused = true)]
 async fn a_protected_keyspace_is_refused_unless_forced_and_an_unknown_outcome_can_be_sent_again() {
     let server = TestServer::new();
-    server.node.says(ResponseBody::Write(WriteOutcome::Rejected { reason: Refusal::Protected }));
+    server.node.respond_with(ResponseBody::Write(WriteOutcome::Rejected { reason: Refusal::Protected }));
     let reply = server.send("POST /api/v1/truncate?keyspace=default", "", "").await;
     assert_eq!((reply.status, reply.problem()), (403, ("protected".to_owned(), "rejected".to_owned())));
 
     let version = Some(Version::new(Timestamp::from_parts(5, 1), NodeId(9)));
     let unknown = WriteOutcome::Indeterminate { acked: 1, required: 2, version, expires_at_ms: None };
-    server.node.says(ResponseBody::Write(unknown));
+    server.node.respond_with(ResponseBody::Write(unknown));
     let reply = server.send("POST /api/v1/truncate?keyspace=default&force=true", "", "").await;
     assert_eq!((reply.status, reply.problem().1), (504, "unknown".to_owned()));
     let document: serde_json::Value = serde_json::from_slice(&reply.body).unwrap();

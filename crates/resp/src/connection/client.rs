@@ -118,10 +118,10 @@ impl Connection {
 
     fn kill(&mut self, args: &Args<'_>, effects: &mut Effects) {
         if args.len() == 3 {
-            let whom = ClientFilter { addr: Some(args.text(2)), ..ClientFilter::default() };
-            return self.request_from_driver(DriverRequest::Kill(whom), ReplyFormat::OneClient, effects);
+            let filter = ClientFilter { addr: Some(args.text(2)), ..ClientFilter::default() };
+            return self.request_from_driver(DriverRequest::Kill(filter), ReplyFormat::OneClient, effects);
         }
-        let mut whom = ClientFilter { except: Some(self.peer.id), ..ClientFilter::default() };
+        let mut filter = ClientFilter { except: Some(self.peer.id), ..ClientFilter::default() };
         for at in (2..args.len()).step_by(2) {
             if at + 1 == args.len() {
                 return self.syntax_error(effects);
@@ -132,18 +132,18 @@ impl Connection {
                 else {
                     return self.error("ERR client-id should be greater than 0", effects);
                 };
-                whom.id = Some(id);
+                filter.id = Some(id);
             } else if args.is(at, "ADDR") {
-                whom.addr = Some(args.text(at + 1));
+                filter.addr = Some(args.text(at + 1));
             } else if args.is(at, "LADDR") {
-                whom.local_addr = Some(args.text(at + 1));
+                filter.local_addr = Some(args.text(at + 1));
             } else if args.is(at, "SKIPME") && args.is(at + 1, "no") {
-                whom.except = None;
+                filter.except = None;
             } else if !(args.is(at, "SKIPME") && args.is(at + 1, "yes")) {
                 return self.syntax_error(effects);
             }
         }
-        self.request_from_driver(DriverRequest::Kill(whom), ReplyFormat::AsIs, effects);
+        self.request_from_driver(DriverRequest::Kill(filter), ReplyFormat::AsIs, effects);
     }
 
     fn reset(&mut self, effects: &mut Effects) {
@@ -230,18 +230,12 @@ impl Connection {
         let (id, proto, mode) = (self.peer.id, self.session.proto as u64 + 2, self.settings.mode());
         self.reply(|w| {
             w.map(7);
-            for (name, text) in [("server", "redis"), ("version", REDIS_VERSION)] {
-                w.bulk(name.as_bytes());
-                w.bulk(text.as_bytes());
-            }
-            for (name, number) in [("proto", proto), ("id", id)] {
-                w.bulk(name.as_bytes());
-                w.count(number);
-            }
-            for (name, text) in [("mode", mode), ("role", "master")] {
-                w.bulk(name.as_bytes());
-                w.bulk(text.as_bytes());
-            }
+            w.field("server", "redis");
+            w.field("version", REDIS_VERSION);
+            w.count_field("proto", proto);
+            w.count_field("id", id);
+            w.field("mode", mode);
+            w.field("role", "master");
             w.bulk(b"modules");
             w.array(0);
         });

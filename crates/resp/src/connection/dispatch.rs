@@ -6,7 +6,9 @@ use quorate_types::Mono;
 
 use super::{Closing, Connection};
 use crate::effects::Effects;
+use crate::key_request::Operation;
 use crate::limits::AuthState;
+use crate::multi_key::ForEach;
 use crate::parse::Args;
 use crate::table::{self, Command, Verb};
 
@@ -47,20 +49,20 @@ impl Connection {
 
     fn run(&mut self, command: &Command, args: &Args<'_>, effects: &mut Effects) {
         match command.verb {
-            Verb::Get => self.get(args, effects),
+            Verb::Get => self.read(Operation::Get, args.bytes(1), effects),
             Verb::Set => self.set(args, effects),
             Verb::SetEx(unit) => self.set_ex(unit, args, effects),
-            Verb::MGet => self.mget(args, effects),
+            Verb::MGet => self.begin_multi_key(ForEach::Get, args, effects),
             Verb::MSet => self.mset(args, effects),
-            Verb::Del => self.del(args, effects),
-            Verb::Unlink => self.unlink(args, effects),
-            Verb::Exists => self.exists(args, effects),
+            Verb::Del => self.on_each(ForEach::Del, args, effects),
+            Verb::Unlink => self.on_each(ForEach::Unlink, args, effects),
+            Verb::Exists => self.on_each(ForEach::Exists, args, effects),
             Verb::Strlen | Verb::Type | Verb::Ttl(_) | Verb::ExpireTime(_) | Verb::MemoryUsage => {
                 self.read_property(command, args, effects);
             }
             Verb::GetRange => self.get_range(args, effects),
             Verb::Expire(unit) => self.expire(unit, args, effects),
-            Verb::Persist => self.persist(args, effects),
+            Verb::Persist => self.read(Operation::Persist { expires: false }, args.bytes(1), effects),
             Verb::GetEx => self.get_ex(args, effects),
             Verb::Scan => self.scan(args, effects),
             Verb::KvGet => self.kv_get(args, effects),
@@ -74,7 +76,7 @@ impl Connection {
             | Verb::CommandDocs
             | Verb::CommandGetKeys
             | Verb::CommandInfo
-            | Verb::CommandList => self.command_about(command.verb, args, effects),
+            | Verb::CommandList => self.describe_commands(command.verb, args, effects),
             Verb::Info | Verb::DbSize | Verb::ConfigGet | Verb::Config | Verb::Memory | Verb::Time => {
                 self.server(command.verb, args, effects);
             }

@@ -138,15 +138,9 @@ impl Connection {
         self.error(&format!("ERR {words} is not offered: {why}."), effects);
     }
 
-    pub(super) fn persist(&mut self, args: &Args<'_>, effects: &mut Effects) {
-        let (key, options) = (args.bytes(1), self.request_options());
-        self.begin(Operation::Persist { expires: false }, key, options, |key| options.get(key), effects);
-    }
-
     pub(super) fn get_ex(&mut self, args: &Args<'_>, effects: &mut Effects) {
         let Ok(expiry) = self.expiry_options(args, 2, "getex", effects) else { return };
-        let Some(expiry) = expiry else { return self.get(args, effects) };
-        let (key, options) = (args.bytes(1), self.request_options());
-        self.begin(Operation::GetEx { expiry, found: None }, key, options, |key| options.get(key), effects);
+        let operation = expiry.map_or(Operation::Get, |expiry| Operation::GetEx { expiry, found: None });
+        self.read(operation, args.bytes(1), effects);
     }
 }

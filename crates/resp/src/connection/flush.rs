@@ -23,10 +23,10 @@ impl Connection {
     pub(super) fn begin_flush(&mut self, effects: &mut Effects) {
         let Some((position, Work::Flush(Flush::Waiting))) = self.pending.oldest() else { return };
         if let Some(entry) = self.pending.at(position) {
-            entry.work = Work::Flush(Flush::Asked);
+            entry.work = Work::Flush(Flush::Sent);
         }
         let (keyspace, level) = (self.settings.keyspace, self.request_options().write);
         let body = RequestBody::Truncate { keyspace, level, version: None, force: false };
-        self.ask(number(position, 0), body, effects);
+        self.submit(number(position, 0), body, effects);
     }
 }

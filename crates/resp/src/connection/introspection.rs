@@ -10,7 +10,7 @@ use crate::pending::{StatusReply, Work};
 use crate::table::{self, Access, COMMANDS, Command, Verb};
 
 impl Connection {
-    pub(super) fn command_about(&mut self, verb: Verb, args: &Args<'_>, effects: &mut Effects) {
+    pub(super) fn describe_commands(&mut self, verb: Verb, args: &Args<'_>, effects: &mut Effects) {
         match verb {
             Verb::CommandCount => self.reply(|w| w.count(COMMANDS.len() as u64)),
             Verb::Command | Verb::CommandInfo if args.len() <= 2 => self.reply(|w| {
@@ -29,12 +29,7 @@ impl Connection {
                 }
             }),
             Verb::CommandDocs => self.docs(args),
-            Verb::CommandList if args.len() == 2 => self.reply(|w| {
-                w.array(COMMANDS.len());
-                for command in COMMANDS {
-                    w.bulk(command.name.as_bytes());
-                }
-            }),
+            Verb::CommandList if args.len() == 2 => self.reply(|w| w.bulks(COMMANDS.iter().map(|c| c.name))),
             Verb::CommandGetKeys => self.get_keys(args, effects),
             _ => self.syntax_error(effects),
         }
@@ -90,36 +85,27 @@ impl Connection {
         if keys.is_empty() {
             return self.error("ERR The command has no key arguments", effects);
         }
-        self.reply(|w| {
-            w.array(keys.len());
-            for at in keys {
-                w.bulk(args.at(at + 2));
-            }
-        });
+        self.reply(|w| w.bulks(keys.iter().map(|at| args.at(at + 2))));
     }
 
     pub(super) fn server(&mut self, verb: Verb, args: &Args<'_>, effects: &mut Effects) {
         match verb {
             Verb::Info => {
                 let names = (1..args.len()).map(|at| args.text(at).to_lowercase()).collect();
-                self.ask_status(StatusReply::Info(Sections::new(names)), effects);
+                self.request_status(StatusReply::Info(Sections::new(names)), effects);
             }
-            Verb::DbSize => self.ask_status(StatusReply::DbSize, effects),
+            Verb::DbSize => self.request_status(StatusReply::DbSize, effects),
             Verb::ConfigGet => self.config_get(args),
             Verb::Time => {
                 let ms = self.now.wall_ms;
-                self.reply(|w| {
-                    w.array(2);
-                    w.bulk((ms / 1_000).to_string().as_bytes());
-                    w.bulk((ms % 1_000 * 1_000).to_string().as_bytes());
-                });
+                self.reply(|w| w.bulks([ms / 1_000, ms % 1_000 * 1_000].iter().map(u64::to_string)));
             }
             Verb::Config => self.wrong_arity("config", effects),
             _ => self.wrong_arity("memory", effects),
         }
     }
 
-    fn ask_status(&mut self, reply: StatusReply, effects: &mut Effects) {
+    fn request_status(&mut self, reply: StatusReply, effects: &mut Effects) {
         self.begin_ring_command(Work::Status { reply, taken_over: 0, answer: None }, effects);
     }
 
@@ -144,8 +130,7 @@ impl Connection {
         self.reply(|w| {
             w.map(found.len());
             for (name, value) in found {
-                w.bulk(name.as_bytes());
-                w.bulk(value.as_bytes());
+                w.field(name, value);
             }
         });
     }
@@ -195,10 +180,7 @@ fn write_info(command: &Command, name: &str, w: &mut Writer<'_>) {
 /// Writes the entry of `COMMAND DOCS`.
 fn write_docs(command: &Command, w: &mut Writer<'_>) {
     w.map(3);
-    for (name, text) in
-        [("summary", command.summary), ("since", command.since), ("group", command.group.word())]
-    {
-        w.bulk(name.as_bytes());
-        w.bulk(text.as_bytes());
-    }
+    w.field("summary", command.summary);
+    w.field("since", command.since);
+    w.field("group", command.group.word());
 }

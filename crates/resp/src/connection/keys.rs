@@ -21,37 +21,27 @@ const SCAN_COUNT_DEFAULT: usize = 10;
 pub(crate) const SCAN_COUNT_MAX: i64 = 100_000;
 
 impl Connection {
-    pub(super) fn get(&mut self, args: &Args<'_>, effects: &mut Effects) {
-        self.read(Operation::Get, args.bytes(1), effects);
-    }
-
-    fn read(&mut self, operation: Operation, key: Bytes, effects: &mut Effects) {
+    /// Starts an operation whose first request is a read.
+    pub(super) fn read(&mut self, operation: Operation, key: Bytes, effects: &mut Effects) {
         let options = self.request_options();
         self.begin(operation, key, options, |key| options.get(key), effects);
     }
 
-    pub(super) fn put(
-        &mut self,
-        operation: Operation,
-        args: (Bytes, Bytes),
-        expiry: ExpiryRequest,
-        effects: &mut Effects,
-    ) {
-        let ((key, value), options) = (args, self.request_options());
-        self.begin(operation, key, options, |key| options.put(key, value, expiry), effects);
+    fn put(&mut self, key: Bytes, value: Bytes, expiry: ExpiryRequest, effects: &mut Effects) {
+        let options = self.request_options();
+        self.begin(Operation::Set, key, options, |key| options.put(key, value, expiry), effects);
     }
 
     pub(super) fn set(&mut self, args: &Args<'_>, effects: &mut Effects) {
         if args.len() == 3 {
-            return self.put(Operation::Set, (args.bytes(1), args.bytes(2)), ExpiryRequest::Never, effects);
+            return self.put(args.bytes(1), args.bytes(2), ExpiryRequest::Never, effects);
         }
         let conditions = conditions(args);
         if !conditions.is_empty() {
             return self.conditional_set(&conditions, args, effects);
         }
         let Ok(expiry) = self.expiry_options(args, 3, "set", effects) else { return };
-        let expiry = expiry.unwrap_or(ExpiryRequest::Never);
-        self.put(Operation::Set, (args.bytes(1), args.bytes(2)), expiry, effects);
+        self.put(args.bytes(1), args.bytes(2), expiry.unwrap_or(ExpiryRequest::Never), effects);
     }
 
     /// Refuses a conditional `SET`. Other errors take precedence, as in Redis.
@@ -73,35 +63,17 @@ impl Connection {
         let Some(ttl) = super::expiry::ttl(time, unit, self.now.wall_ms) else {
             return self.invalid_expire_time(name, effects);
         };
-        self.put(Operation::Set, (args.bytes(1), args.bytes(3)), ttl, effects);
-    }
-
-    pub(super) fn mget(&mut self, args: &Args<'_>, effects: &mut Effects) {
-        self.begin_multi_key(ForEach::Get, args, effects);
-    }
-
-    pub(super) fn exists(&mut self, args: &Args<'_>, effects: &mut Effects) {
-        self.on_each(ForEach::Exists, args, effects);
-    }
-
-    pub(super) fn del(&mut self, args: &Args<'_>, effects: &mut Effects) {
-        self.on_each(ForEach::Del, args, effects);
-    }
-
-    pub(super) fn unlink(&mut self, args: &Args<'_>, effects: &mut Effects) {
-        self.on_each(ForEach::Unlink, args, effects);
+        self.put(args.bytes(1), args.bytes(3), ttl, effects);
     }
 
     /// One request for each key.
-    fn on_each(&mut self, each: ForEach, args: &Args<'_>, effects: &mut Effects) {
+    pub(super) fn on_each(&mut self, each: ForEach, args: &Args<'_>, effects: &mut Effects) {
         if args.len() > 2 {
             return self.begin_multi_key(each, args, effects);
         }
-        let (options, ask) = (
-            self.request_options(),
-            if each == ForEach::Unlink { RequestOptions::delete } else { RequestOptions::get },
-        );
-        self.begin(each.operation(), args.bytes(1), options, |key| ask(options, key), effects);
+        let options = self.request_options();
+        let body = |key| if each == ForEach::Unlink { options.delete(key) } else { options.get(key) };
+        self.begin(each.operation(), args.bytes(1), options, body, effects);
     }
 
     pub(super) fn mset(&mut self, args: &Args<'_>, effects: &mut Effects) {
@@ -176,9 +148,9 @@ impl Connection {
             }
             at += 2;
         }
-        let place = (self.settings.keyspace, self.settings.hash_seed);
         let sections = self.settings.cluster.as_ref().map_or(RingSections::WHOLE, ClusterMap::sections);
-        let scan = Scan::new(place, self.request_options().read, wanted, sections);
+        let RequestOptions { keyspace, read, .. } = self.request_options();
+        let scan = Scan::new(keyspace, self.settings.hash_seed, read, wanted, sections);
         self.begin_ring_command(Work::Scan(Box::new(scan)), effects);
     }
 }

@@ -1,6 +1,9 @@
 //! The `KV.` commands: consistency levels, versions, receipts.
 
-use quorate_types::{Level, LevelInvalid, Version};
+use std::fmt::Display;
+use std::str::FromStr;
+
+use quorate_types::{Level, Version};
 use quorate_wire::ExpiryRequest;
 
 use super::Connection;
@@ -40,10 +43,10 @@ impl Connection {
                 options.meta = true;
                 at += 1;
             } else if args.is(at, "LEVEL") && has_more {
-                options.level = Some(self.level(args, at + 1, effects)?);
+                options.level = Some(self.parse(&args.text(at + 1), effects)?);
                 at += 2;
             } else if args.is(at, "VERSION") && has_more && access != Access::Read {
-                options.version = Some(self.version(args, at + 1, effects)?);
+                options.version = Some(self.parse(&args.text(at + 1), effects)?);
                 at += 2;
             } else if access == Access::Write && options.expiry.is_none() {
                 let len = if args.is(at, "KEEPTTL") { 1 } else { 2 };
@@ -58,15 +61,8 @@ impl Connection {
         Ok(options)
     }
 
-    fn level(&mut self, args: &Args<'_>, at: usize, effects: &mut Effects) -> Result<Level, Replied> {
-        args.text(at).parse().map_err(|invalid: LevelInvalid| {
-            self.error(&format!("ERR {invalid}"), effects);
-            Replied
-        })
-    }
-
-    fn version(&mut self, args: &Args<'_>, at: usize, effects: &mut Effects) -> Result<Version, Replied> {
-        args.text(at).parse().map_err(|invalid| {
+    fn parse<T: FromStr<Err: Display>>(&mut self, text: &str, effects: &mut Effects) -> Result<T, Replied> {
+        text.parse().map_err(|invalid| {
             self.error(&format!("ERR {invalid}"), effects);
             Replied
         })
@@ -112,7 +108,7 @@ impl Connection {
             if at + 1 == args.len() || !(args.is(at, "READ") || args.is(at, "WRITE")) {
                 return self.syntax_error(effects);
             }
-            let Ok(level) = self.level(args, at + 1, effects) else { return };
+            let Ok(level) = self.parse(&args.text(at + 1), effects) else { return };
             if args.is(at, "READ") { read = Some(level) } else { write = Some(level) }
         }
         (self.session.read, self.session.write) = (read, write);
@@ -124,10 +120,8 @@ impl Connection {
             |level: Option<Level>| level.map_or("the keyspace's".to_owned(), |level| level.to_string());
         self.reply(|w| {
             w.map(2);
-            for (name, level) in [("read", options.read), ("write", options.write)] {
-                w.bulk(name.as_bytes());
-                w.bulk(word(level).as_bytes());
-            }
+            w.field("read", word(options.read));
+            w.field("write", word(options.write));
         });
     }
 

@@ -1,9 +1,9 @@
 //! Commands of several requests, which are started as flow control allows.
 
-use quorate_wire::{RequestBody, ResponseBody};
+use quorate_wire::{Request, RequestBody, ResponseBody};
 
 use super::Connection;
-use crate::effects::{Ask, DriverRequest, Effects};
+use crate::effects::{DriverRequest, Effects};
 use crate::multi_key::{ForEach, MultiKey};
 use crate::parse::Args;
 use crate::pending::{PendingCommand, Work, command_and_request, number};
@@ -29,8 +29,8 @@ impl Connection {
         while let Some((at, body)) = command.next(&self.flow, seed) {
             let Some(request) = command.request(at) else { return };
             self.flow.start(request);
-            let ask = Ask { number: number(position, at), want_receipt, time_left_ms, body };
-            effects.asks.extend(self.order.admit(request.token, request.mode, ask));
+            let first = Request { number: number(position, at), want_receipt, time_left_ms, body };
+            effects.asks.extend(self.order.admit(request.token, request.mode, first));
         }
         if !command.is_barrier() {
             self.flow.remove_barrier();
@@ -52,7 +52,12 @@ impl Connection {
         let (token, mode) = (request.token, request.mode);
         if let Some(body) = request.on_response(body) {
             let (want_receipt, time_left_ms) = (self.session.receipts, command.time_left_ms());
-            return effects.asks.push(Ask { number: number(position, at), want_receipt, time_left_ms, body });
+            return effects.asks.push(Request {
+                number: number(position, at),
+                want_receipt,
+                time_left_ms,
+                body,
+            });
         }
         self.flow.finish(request, limits);
         self.last.writes.record(request, self.settings.about.replicas);
@@ -61,37 +66,37 @@ impl Connection {
         self.flow.release_bytes(command.finish(at, limits.output_bytes_max));
         if was_barrier && !command.is_barrier() {
             self.flow.remove_barrier();
-            self.wait_on(position);
+            self.continue_wait(position);
         }
     }
 
     /// Starts a command on all keys of this node's part of the ring. For cluster clients that depends on which nodes are down.
     pub(super) fn begin_ring_command(&mut self, work: Work, effects: &mut Effects) {
-        let asked = number(self.pending.next_position(), 0);
+        let id = number(self.pending.next_position(), 0);
         self.push(work);
         if self.settings.cluster.is_some() {
-            effects.driver_requests.push((asked, DriverRequest::Down));
+            effects.driver_requests.push((id, DriverRequest::Down));
         } else {
-            self.continue_ring_command(asked, 0, effects);
+            self.continue_ring_command(id, 0, effects);
         }
     }
 
-    /// Continues such a command, if `asked` is one, on a node that replaces `taken_over` others.
+    /// Continues such a command, if `id` is one, on a node that replaces `taken_over` others.
     pub(super) fn continue_ring_command(
         &mut self,
-        asked: u64,
+        id: u64,
         taken_over: usize,
         effects: &mut Effects,
     ) -> bool {
-        let position = command_and_request(asked).0;
+        let position = command_and_request(id).0;
         match self.pending.at(position).map(|entry| &mut entry.work) {
             Some(Work::Scan(scan)) => {
                 let pages = scan.begin(self.now.mono, taken_over);
-                self.ask_pages(position, pages, effects);
+                self.request_pages(position, pages, effects);
             }
             Some(Work::Status { taken_over: known, .. }) => {
                 *known = taken_over;
-                self.ask(asked, RequestBody::Status, effects);
+                self.submit(id, RequestBody::Status, effects);
             }
             _ => return false,
         }

@@ -11,11 +11,11 @@ use crate::encode::Writer;
 use crate::info;
 use crate::key_request::KeyRequest;
 use crate::kv_replies;
+use crate::outcome;
 use crate::pending::{Flush, PendingCommand, StatusReply, Work};
 use crate::sections::RingSections;
 use crate::session::LastResults;
 use crate::settings::Settings;
-use crate::{Proto, outcome};
 
 impl Connection {
     /// Writes replies up to `output_pause_bytes`, then starts a `WAIT` or flush that has become the oldest command.
@@ -29,12 +29,12 @@ impl Connection {
 
     fn write_replies(&mut self, effects: &mut Effects) {
         let Connection { settings, last, pending, flow, output, now, .. } = self;
-        let mut replies = Replies { settings, last, output, now: *now };
-        while replies.output.len() < settings.limits.output_pause_bytes {
+        let mut replies = Replies { settings, last, now: *now };
+        while output.len() < settings.limits.output_pause_bytes {
             let Some(entry) = pending.oldest_done() else { return };
             effects.counts.add(&entry.work);
             if !entry.muted {
-                replies.write(entry);
+                replies.write(entry, output);
             }
             flow.release_bytes(entry.work.buffered_bytes());
             pending.pop();
@@ -46,63 +46,41 @@ impl Connection {
 struct Replies<'a> {
     settings: &'a Settings,
     last: &'a mut LastResults,
-    output: &'a mut BytesMut,
     now: Now,
 }
 
 impl Replies<'_> {
-    fn write(&mut self, entry: &PendingCommand) {
+    fn write(&mut self, entry: &PendingCommand, output: &mut BytesMut) {
+        let w = &mut Writer::new(output, entry.proto);
         match &entry.work {
-            Work::Ready(reply) | Work::Driver(_, Some(reply)) => self.output.extend_from_slice(reply),
-            Work::One(request) => {
-                request.reply(&self.settings.about, self.now.wall_ms, &mut writer(self.output, entry.proto));
-            }
-            Work::MultiKey(command) => {
-                command.reply(self.settings.limits.output_bytes_max, &mut writer(self.output, entry.proto));
-            }
-            Work::Scan(scan) => scan.reply(&mut writer(self.output, entry.proto)),
-            Work::Count(count) => writer(self.output, entry.proto).count(*count),
-            Work::Flush(Flush::Answered(answer)) => {
-                let mut w = writer(self.output, entry.proto);
-                match outcome::error(answer) {
-                    Some(error) => w.error(&error),
-                    None => w.status("OK"),
-                }
-            }
-            Work::Receipt => {
-                let mut w = writer(self.output, entry.proto);
-                match &self.last.receipt {
-                    Some(receipt) => kv_replies::receipt(receipt, &self.settings.about, &mut w),
-                    None => w.null(),
-                }
-            }
-            Work::Status { reply, taken_over, answer: Some(answer) } => {
-                self.write_status((reply, *taken_over), answer, entry.proto);
-            }
+            Work::Ready(reply) | Work::Driver(_, Some(reply)) => output.extend_from_slice(reply),
+            Work::One(request) => request.reply(&self.settings.about, self.now.wall_ms, w),
+            Work::MultiKey(command) => command.reply(self.settings.limits.output_bytes_max, w),
+            Work::Scan(scan) => scan.reply(w),
+            Work::Count(count) => w.count(*count),
+            Work::Flush(Flush::Answered(answer)) => match outcome::error(answer) {
+                Some(error) => w.error(&error),
+                None => w.status("OK"),
+            },
+            Work::Receipt => match &self.last.receipt {
+                Some(receipt) => kv_replies::receipt(receipt, &self.settings.about, w),
+                None => w.null(),
+            },
+            Work::Status { reply, taken_over, answer: Some(answer) } => match &**answer {
+                ResponseBody::Status(status) => self.status(reply, *taken_over, status, w),
+                other => w.error(outcome::error(other).as_deref().unwrap_or("ERR unexpected response type")),
+            },
             Work::Driver(_, None) | Work::Status { answer: None, .. } | Work::Wait(_) | Work::Flush(_) => {}
         }
     }
 
-    fn write_status(
-        &mut self,
-        (reply, taken_over): (&StatusReply, usize),
-        answer: &ResponseBody,
-        proto: Proto,
-    ) {
-        let ResponseBody::Status(status) = answer else {
-            let error = outcome::error(answer);
-            let error = error.unwrap_or_else(|| "ERR unexpected response type".to_owned());
-            return writer(self.output, proto).error(&error);
-        };
+    fn status(&mut self, reply: &StatusReply, taken_over: usize, status: &NodeStatus, w: &mut Writer<'_>) {
+        let (keys, expires) = self.estimated_keys(status, taken_over);
         match reply {
-            StatusReply::DbSize => {
-                let (keys, _) = self.estimated_keys(status, taken_over);
-                writer(self.output, proto).count(keys);
-            }
+            StatusReply::DbSize => w.count(keys),
             StatusReply::Info(sections) => {
                 let last_info = self.last.info.replace((info::commands(status), self.now.wall_ms));
                 let since = last_info.unwrap_or((0, self.now.wall_ms.saturating_sub(status.uptime_ms)));
-                let (keys, expires) = self.estimated_keys(status, taken_over);
                 let view = info::View {
                     about: &self.settings.about,
                     mode: self.settings.mode(),
@@ -112,8 +90,7 @@ impl Replies<'_> {
                     keys,
                     expires,
                 };
-                let text = view.text(sections);
-                writer(self.output, proto).verbatim(&text);
+                w.verbatim(&view.text(sections));
             }
         }
     }
@@ -131,10 +108,6 @@ impl Replies<'_> {
         let expired = info::counter(status, &info::expired_counter(&about.keyspace));
         (estimate(held.saturating_sub(expired)), estimate(expiring.saturating_sub(expired)))
     }
-}
-
-fn writer(output: &mut BytesMut, proto: Proto) -> Writer<'_> {
-    Writer::new(output, proto)
 }
 
 impl Counts {

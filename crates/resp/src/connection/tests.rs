@@ -130,7 +130,7 @@ fn commands_that_need_compare_and_set_are_refused_with_a_reason() {
 }
 
 #[test]
-fn outcomes_that_may_have_been_applied_are_told_apart_from_those_that_were_not() {
+fn outcomes_that_may_have_been_applied_differ_from_those_that_were_not() {
     let mut client = TestClient::new();
     client.fail_writes(node::Failure::Indeterminate);
     let unknown = client.call("SET k v");
@@ -194,7 +194,7 @@ fn a_scan_passes_deleted_keys_within_one_call() {
 }
 
 #[test]
-fn a_pipeline_of_commands_on_many_keys_has_no_more_requests_under_way_than_one_of_single_keys() {
+fn a_pipeline_of_commands_on_many_keys_has_no_more_requests_in_flight_than_one_of_single_keys() {
     let mut client = TestClient::new();
     let unlink = |command| {
         let keys: Vec<String> = (0..100).map(|key| format!("k{command}-{key}")).collect();
@@ -305,7 +305,7 @@ fn info_and_dbsize_come_from_the_status_of_the_node() {
     for field in ["used_memory:4096", "used_memory_rss:4096", "used_memory_dataset:10"] {
         assert!(info.contains(&format!("\r\n{field}\r\n")), "{field} in {info}");
     }
-    assert!(!info.contains("bgsave"), "what nobody counts is not told: {info}");
+    assert!(!info.contains("bgsave"), "fields without data are left out: {info}");
     let some = client.call("INFO replication");
     assert!(some.contains("role:master") && !some.contains("redis_version"), "{some}");
 }

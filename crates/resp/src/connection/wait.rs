@@ -55,8 +55,8 @@ impl Connection {
         self.continue_multi_key(effects);
     }
 
-    /// All requests of the command at `place` are answered. Pauses it if it is a `WAIT` with too few replicas.
-    pub(super) fn wait_on(&mut self, position: u64) {
+    /// All requests of the command at `position` are answered. Pauses it if it is a `WAIT` with too few replicas.
+    pub(super) fn continue_wait(&mut self, position: u64) {
         let now = self.now.mono;
         let Some(entry) = self.pending.at(position) else { return };
         let Work::MultiKey(command) = &entry.work else { return };

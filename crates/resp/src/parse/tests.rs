@@ -105,7 +105,7 @@ proptest! {
     }
 
     #[test]
-    fn what_was_encoded_is_parsed_and_another_parser_agrees(sent in commands()) {
+    fn encoded_commands_are_parsed_and_another_parser_agrees(sent in commands()) {
         let bytes = encoded(&sent);
         prop_assert_eq!(by_the_oracle(&bytes), sent.clone());
         prop_assert_eq!(whole(&bytes), (sent, None));

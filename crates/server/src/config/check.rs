@@ -1,13 +1,13 @@
 //! Checks values against each other.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 
 use quorate_ring::MEMBERS_MAX;
 use quorate_types::limits::KEY_BYTES_MAX;
 
 use super::address::{Address, Host};
-use super::error::{Origin, Problem, Wrong};
-use super::setting::{ByteSize, Setting};
+use super::error::{Origin, Problem, ProblemKind};
+use super::setting::Setting;
 use super::{Config, KeyspaceConfig, NodeConfig, log_filter};
 
 const NAME_BYTES_MAX: usize = 64;
@@ -27,12 +27,12 @@ pub(super) fn problems(config: &Config) -> Vec<Problem> {
     }
     contradictions(config, &mut found);
     if let Err(failure) = log_filter::parsed(&config.log.filter) {
-        found.push(("log.filter".into(), Wrong::NotAFilter { why: failure.to_string() }));
+        found.push(("log.filter".into(), ProblemKind::NotAFilter { why: failure.to_string() }));
     }
     found.into_iter().map(|(path, wrong)| config.problem_at(&path, wrong)).collect()
 }
 
-type Located = (String, Wrong);
+type Located = (String, ProblemKind);
 
 fn is_name(text: &str) -> bool {
     let valid = |c: char| c.is_ascii_alphanumeric() || matches!(c, '.' | '-' | '_');
@@ -40,14 +40,14 @@ fn is_name(text: &str) -> bool {
 }
 
 fn names(config: &Config, found: &mut Vec<Located>) {
-    let not_a_name = |key, text: &String| Wrong::NotAName { key, found: text.clone() };
+    let not_a_name = |key, text: &String| ProblemKind::NotAName { key, found: text.clone() };
     if !is_name(&config.cluster.name) {
         found.push(("cluster.name".into(), not_a_name("name", &config.cluster.name)));
     }
     for node in &config.nodes {
         if node.id.is_empty() {
             let missing =
-                Wrong::Missing { section: "[[node]]".into(), key: "id", example: "id = \"n1\"".into() };
+                ProblemKind::Missing { section: "[[node]]".into(), key: "id", example: "id = \"n1\"".into() };
             found.push(("node.?".into(), missing));
         } else if !is_name(&node.id) {
             found.push((format!("node.{}.id", node.id), not_a_name("id", &node.id)));
@@ -57,15 +57,15 @@ fn names(config: &Config, found: &mut Vec<Located>) {
         found.push((format!("keyspace.{}.name", keyspace.name), not_a_name("name", &keyspace.name)));
     }
     match config.nodes.len() {
-        0 => found.push((String::new(), Wrong::NoNodes)),
-        nodes if nodes > MEMBERS_MAX => found.push((String::new(), Wrong::TooManyNodes { nodes })),
+        0 => found.push((String::new(), ProblemKind::NoNodes)),
+        nodes if nodes > MEMBERS_MAX => found.push((String::new(), ProblemKind::TooManyNodes { nodes })),
         _ => {}
     }
 }
 
 fn addresses(config: &Config, found: &mut Vec<Located>) {
     if !config.server.listen_host.is_empty() && Host::of(&config.server.listen_host).is_none() {
-        let wrong = Wrong::NotAHost { found: config.server.listen_host.clone() };
+        let wrong = ProblemKind::NotAHost { found: config.server.listen_host.clone() };
         found.push(("server.listen_host".into(), wrong));
     }
     for node in &config.nodes {
@@ -73,18 +73,20 @@ fn addresses(config: &Config, found: &mut Vec<Located>) {
         if node.addr.is_empty() {
             let example = "addr = \"127.0.0.1:7381\"".to_owned();
             let section = format!("[[node]] {:?}", node.id);
-            let wrong = Wrong::Missing { section, key: "addr", example };
+            let wrong = ProblemKind::Missing { section, key: "addr", example };
             found.push((path("").trim_end_matches('.').to_owned(), wrong));
         }
         for (key, addr) in node.addresses() {
             match Address::of(addr).map(|addr| addr.host) {
-                None if key == "addr" => found.push((path(key), Wrong::NotAnAddress { found: addr.into() })),
-                None => found.push((path(key), Wrong::NotAnAddressIn { key, found: addr.into() })),
+                None if key == "addr" => {
+                    found.push((path(key), ProblemKind::NotAnAddress { found: addr.into() }));
+                }
+                None => found.push((path(key), ProblemKind::NotAnAddressIn { key, found: addr.into() })),
                 Some(host) if key == "admin_addr" && !config.admin.allow_remote && !host.is_loopback() => {
-                    found.push((path(key), Wrong::AdminNotLoopback { found: addr.into() }));
+                    found.push((path(key), ProblemKind::AdminNotLoopback { found: addr.into() }));
                 }
                 Some(host) if host.is_unspecified() && is_advertised(config, node, key) => {
-                    found.push((path(key), Wrong::NotReachable { key, found: addr.into() }));
+                    found.push((path(key), ProblemKind::NotReachable { key, found: addr.into() }));
                 }
                 Some(_) => {}
             }
@@ -106,12 +108,10 @@ fn is_advertised(config: &Config, node: &NodeConfig, key: &str) -> bool {
 
 /// Ids, names, and the directories and addresses on one machine must be unique.
 fn distinct(config: &Config, found: &mut Vec<Located>) {
-    let ids = config.nodes.iter().map(|node| (node.id.clone(), node.id.clone()));
-    unique(config, ("[[node]]", "id"), ids, found);
+    unique("[[node]]", "id", config.nodes.iter().map(|node| &node.id), found);
     listeners(config, found);
     folders(config, found);
-    let names = config.keyspaces.iter().map(|keyspace| (keyspace.name.clone(), keyspace.name.clone()));
-    unique(config, ("[[keyspace]]", "name"), names, found);
+    unique("[[keyspace]]", "name", config.keyspaces.iter().map(|keyspace| &keyspace.name), found);
 }
 
 /// One address that a node listens on.
@@ -138,7 +138,8 @@ impl Listener<'_> {
 fn listener<'a>(
     config: &Config,
     node: &'a NodeConfig,
-    (key, addr): (&'static str, &'a str),
+    key: &'static str,
+    addr: &'a str,
 ) -> Option<Listener<'a>> {
     let advertised = Address::of(addr)?;
     let bound =
@@ -149,7 +150,8 @@ fn listener<'a>(
 fn listeners(config: &Config, found: &mut Vec<Located>) {
     let mut by_port: BTreeMap<u16, Vec<Listener<'_>>> = BTreeMap::new();
     for node in &config.nodes {
-        for later in node.addresses().into_iter().filter_map(|at| listener(config, node, at)) {
+        for later in node.addresses().into_iter().filter_map(|(key, addr)| listener(config, node, key, addr))
+        {
             let before = by_port.entry(later.advertised.port).or_default();
             if let Some(first) = before.iter().find(|first| first.clashes(&later)) {
                 found.push((format!("node.{}.{}", node.id, later.key), clash(config, first, &later)));
@@ -159,13 +161,13 @@ fn listeners(config: &Config, found: &mut Vec<Located>) {
     }
 }
 
-fn clash(config: &Config, first: &Listener<'_>, later: &Listener<'_>) -> Wrong {
+fn clash(config: &Config, first: &Listener<'_>, later: &Listener<'_>) -> ProblemKind {
     let first_line = line(config, &format!("node.{}.{}", first.node.id, first.key));
     let (key, value) = (later.key, later.addr.to_owned());
     if key == first.key && value == first.addr && first.node.id != later.node.id {
-        return Wrong::Twice { section: "[[node]]", key, value, first_line };
+        return ProblemKind::Twice { section: "[[node]]", key, value, first_line };
     }
-    Wrong::AddressShared {
+    ProblemKind::AddressShared {
         key,
         found: value,
         other: first.key,
@@ -184,7 +186,7 @@ fn folders(config: &Config, found: &mut Vec<Located>) {
         if let Some(first) = config.nodes[..at].iter().find(has_it) {
             let first_line = line(config, &format!("node.{}.data_dir", first.id));
             let value = node.data_dir.display().to_string();
-            let wrong = Wrong::Twice { section: "[[node]]", key: "data_dir", value, first_line };
+            let wrong = ProblemKind::Twice { section: "[[node]]", key: "data_dir", value, first_line };
             found.push((format!("node.{}.data_dir", node.id), wrong));
         }
     }
@@ -198,21 +200,17 @@ fn line(config: &Config, path: &str) -> Option<usize> {
     }
 }
 
-fn unique(
-    config: &Config,
-    (section, key): (&'static str, &'static str),
-    values: impl Iterator<Item = (String, String)>,
+fn unique<'a>(
+    section: &'static str,
+    key: &'static str,
+    values: impl Iterator<Item = &'a String>,
     found: &mut Vec<Located>,
 ) {
-    let bare = section.trim_matches(['[', ']']);
-    let mut seen: BTreeMap<String, String> = BTreeMap::new();
-    for (label, value) in values.filter(|(_, value)| !value.is_empty()) {
-        let path = format!("{bare}.{label}.{key}");
-        if let Some(first) = seen.insert(value.clone(), path.clone()) {
-            // Two tables with one id share a path, which has the line of the later one.
-            let first_line = line(config, &first).filter(|_| first != path);
-            found.push((path, Wrong::Twice { section, key, value, first_line }));
-        }
+    let mut seen = BTreeSet::new();
+    for value in values.filter(|value| !value.is_empty() && !seen.insert(*value)) {
+        // Two tables with one id share a path, which has the line of the later one.
+        let path = format!("{}.{value}.{key}", section.trim_matches(['[', ']']));
+        found.push((path, ProblemKind::Twice { section, key, value: value.clone(), first_line: None }));
     }
 }
 
@@ -229,14 +227,9 @@ fn collisions(config: &Config, found: &mut Vec<Located>) {
 fn one_number_each<'a>(named: impl Iterator<Item = (String, &'a String, String)>, found: &mut Vec<Located>) {
     let mut seen: BTreeMap<String, &String> = BTreeMap::new();
     for (path, name, number) in named {
-        match seen.insert(number.clone(), name) {
-            Some(first) if first != name => {
-                found.push((
-                    path,
-                    Wrong::NumberCollision { first: first.clone(), second: name.clone(), number },
-                ));
-            }
-            _ => {}
+        if let Some(first) = seen.insert(number.clone(), name).filter(|first| *first != name) {
+            let (first, second) = (first.clone(), name.clone());
+            found.push((path, ProblemKind::NumberCollision { first, second, number }));
         }
     }
 }
@@ -246,7 +239,7 @@ fn zones(config: &Config, found: &mut Vec<Located>) {
     let with = config.nodes.iter().find(|node| !node.zone.is_empty());
     let without = config.nodes.iter().find(|node| node.zone.is_empty());
     if let (Some(with), Some(without)) = (with, without) {
-        let wrong = Wrong::ZonesMixed { with: with.id.clone(), without: without.id.clone() };
+        let wrong = ProblemKind::ZonesMixed { with: with.id.clone(), without: without.id.clone() };
         found.push((format!("node.{}.zone", without.id), wrong));
     }
 }
@@ -255,93 +248,50 @@ fn replication(config: &Config, keyspace: &KeyspaceConfig, found: &mut Vec<Locat
     let path = |key: &str| format!("keyspace.{}.{key}", keyspace.name);
     let (nodes, n) = (config.nodes.len(), keyspace.n);
     if nodes != 0 && n > nodes {
-        found.push((path("n"), Wrong::ReplicasAboveNodes { keyspace: keyspace.name.clone(), n, nodes }));
+        found
+            .push((path("n"), ProblemKind::ReplicasAboveNodes { keyspace: keyspace.name.clone(), n, nodes }));
     }
     for (key, level) in [("read", keyspace.read), ("write", keyspace.write)] {
         if let Err(unmeetable) = level.required(n) {
             let (keyspace, required) = (keyspace.name.clone(), unmeetable.required);
-            found.push((path(key), Wrong::LevelUnmeetable { keyspace, key, level, required, n }));
+            found.push((path(key), ProblemKind::LevelUnmeetable { keyspace, key, level, required, n }));
         }
     }
 }
 
-type Sized = (&'static str, ByteSize);
-
-/// Limits of one item, and the limits of all that must not be smaller.
-fn largest(config: &Config) -> [(Sized, Sized, &'static str); 2] {
-    let (limits, resp, http) = (&config.limits, &config.resp, &config.http);
-    [
-        (
-            ("value_bytes_max", limits.value_bytes_max),
-            ("resp.output_bytes_max", resp.output_bytes_max),
-            "the largest value must fit a reply",
-        ),
-        (
-            ("body_bytes_max", http.body_bytes_max),
-            ("http.bodies_bytes_max", http.bodies_bytes_max),
-            "the largest body must fit",
-        ),
-    ]
-}
-
 fn contradictions(config: &Config, found: &mut Vec<Located>) {
-    let (wal, limits, liveness, clock) = (&config.wal, &config.limits, &config.liveness, &config.clock);
-    let record = ByteSize(limits.value_bytes_max.0 + KEY_BYTES_MAX as u64 + RECORD_OVERHEAD_BYTES);
-    let mut rule =
-        |holds: bool, (path, found_value): (&'static str, String), other: (&'static str, String), rule| {
-            if !holds {
-                let key = path.rsplit_once('.').map_or(path, |(_, key)| key);
-                let (other, other_value) = other;
-                found.push((
-                    path.to_owned(),
-                    Wrong::Contradiction { key, found: found_value, other, other_value, rule },
-                ));
-            }
-        };
-    rule(
-        record.0 * 2 <= wal.segment_bytes.0,
-        ("wal.segment_bytes", wal.segment_bytes.to_toml()),
-        ("value_bytes_max", limits.value_bytes_max.to_toml()),
-        "a record must fit into half a segment",
-    );
-    rule(
-        record.0 * 2 <= config.hints.hint_segment_bytes.0,
-        ("hints.hint_segment_bytes", config.hints.hint_segment_bytes.to_toml()),
-        ("value_bytes_max", limits.value_bytes_max.to_toml()),
-        "a hint must fit into half a segment",
-    );
-    rule(
-        wal.segment_bytes.0 * 2 <= wal.wal_bytes_max.0,
-        ("wal.wal_bytes_max", wal.wal_bytes_max.to_toml()),
-        ("segment_bytes", wal.segment_bytes.to_toml()),
-        "the log needs space for two segments",
-    );
-    rule(
-        liveness.ping_every.saturating_mul(2) <= liveness.silent_after,
-        ("liveness.silent_after", liveness.silent_after.to_toml()),
-        ("ping_every", liveness.ping_every.to_toml()),
-        "it must cover two pings",
-    );
+    let Config { wal, limits, liveness, clock, hints, resp, http, .. } = config;
+    // Reports `key` unless the rule holds. The other key is given in the same way, or as its name and value.
+    macro_rules! rule {
+    ($holds:expr, $section:ident.$key:ident, $of:ident.$other:ident, $rule:literal) => {
+        rule!($holds, $section.$key, stringify!($other) => $of.$other.to_toml(), $rule)
+    };
+    ($holds:expr, $section:ident.$key:ident, $other:expr => $value:expr, $rule:literal) => {
+        if !$holds {
+            let (key, value) = (stringify!($key), $section.$key.to_toml());
+            let kind = ProblemKind::Contradiction { key, found: value, other: $other, other_value: $value, rule: $rule };
+            found.push((format!("{}.{key}", stringify!($section)), kind));
+        }
+    };
+}
+    let record = limits.value_bytes_max.0 + KEY_BYTES_MAX as u64 + RECORD_OVERHEAD_BYTES;
+    let fits = record * 2 <= wal.segment_bytes.0;
+    rule!(fits, wal.segment_bytes, limits.value_bytes_max, "a record must fit into half a segment");
+    let fits = record * 2 <= hints.hint_segment_bytes.0;
+    rule!(fits, hints.hint_segment_bytes, limits.value_bytes_max, "a hint must fit into half a segment");
+    let fits = wal.segment_bytes.0 * 2 <= wal.wal_bytes_max.0;
+    rule!(fits, wal.wal_bytes_max, wal.segment_bytes, "the log needs space for two segments");
+    let covers = liveness.ping_every.saturating_mul(2) <= liveness.silent_after;
+    rule!(covers, liveness.silent_after, liveness.ping_every, "it must cover two pings");
     let names: Vec<String> = config.keyspaces.iter().map(|keyspace| keyspace.name.clone()).collect();
-    let resp = config.nodes.iter().any(|node| !node.resp_addr.0.is_empty());
-    let http = config.nodes.iter().any(|node| !node.http_addr.is_empty());
-    for (is_used, key, keyspace) in
-        [(resp, "resp.keyspace", &config.resp.keyspace), (http, "http.keyspace", &config.http.keyspace)]
-    {
-        rule(
-            !is_used || names.contains(keyspace),
-            (key, keyspace.to_toml()),
-            ("[[keyspace]] name", names.join(", ")),
-            "the keyspace must exist",
-        );
-    }
-    for ((one, one_bytes), (all, all_bytes), why) in largest(config) {
-        rule(one_bytes <= all_bytes, (all, all_bytes.to_toml()), (one, one_bytes.to_toml()), why);
-    }
-    rule(
-        clock.clock_skew_warn <= clock.clock_skew_max,
-        ("clock.clock_skew_warn", clock.clock_skew_warn.to_toml()),
-        ("clock_skew_max", clock.clock_skew_max.to_toml()),
-        "the warning must come first",
-    );
+    let valid = names.contains(&resp.keyspace) || config.nodes.iter().all(|node| node.resp_addr.0.is_empty());
+    rule!(valid, resp.keyspace, "[[keyspace]] name" => names.join(", "), "the keyspace must exist");
+    let valid = names.contains(&http.keyspace) || config.nodes.iter().all(|node| node.http_addr.is_empty());
+    rule!(valid, http.keyspace, "[[keyspace]] name" => names.join(", "), "the keyspace must exist");
+    let fits = limits.value_bytes_max <= resp.output_bytes_max;
+    rule!(fits, resp.output_bytes_max, limits.value_bytes_max, "the largest value must fit a reply");
+    let fits = http.body_bytes_max <= http.bodies_bytes_max;
+    rule!(fits, http.bodies_bytes_max, http.body_bytes_max, "the largest body must fit");
+    let is_first = clock.clock_skew_warn <= clock.clock_skew_max;
+    rule!(is_first, clock.clock_skew_warn, clock.clock_skew_max, "the warning must come first");
 }

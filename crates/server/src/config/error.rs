@@ -47,7 +47,7 @@ pub struct Problem {
     /// Where.
     pub origin: Origin,
     /// What.
-    pub wrong: Wrong,
+    pub wrong: ProblemKind,
 }
 
 impl fmt::Display for Problem {
@@ -65,7 +65,7 @@ impl fmt::Display for Problem {
 /// What is wrong. The configuration is not used.
 #[derive(Clone, Debug, Error, PartialEq, Eq)]
 #[non_exhaustive]
-pub enum Wrong {
+pub enum ProblemKind {
     /// Not TOML.
     #[error("not TOML: {message}")]
     Syntax {
@@ -360,7 +360,7 @@ impl ConfigError {
             NotText::BrokenUtf16 { line } => (line, 1, "the UTF-16 text is cut off or damaged".to_owned()),
         };
         let origin = Origin::File { line, column };
-        let problem = Problem { file: Some(path.to_owned()), origin, wrong: Wrong::NotText { why } };
+        let problem = Problem { file: Some(path.to_owned()), origin, wrong: ProblemKind::NotText { why } };
         ConfigError::Invalid { problems: vec![problem] }
     }
 

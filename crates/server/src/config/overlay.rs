@@ -2,11 +2,11 @@
 
 use quorate_types::bare_value;
 
-use super::error::{Origin, Problem, Wrong};
+use super::error::{Origin, Problem, ProblemKind};
 use super::reader::{LISTS, set};
 use super::section::Found;
 use super::suggest::nearest;
-use super::{AnySection, Config, KeyspaceConfig, NodeConfig, Section};
+use super::{AnySection, Config, EffectiveValue, NodeConfig, Section};
 
 const PREFIX: &str = "KV__";
 
@@ -58,25 +58,21 @@ impl Overlay {
         let from_flags = self.flags.iter().map(|flag| {
             (flag.path.clone(), flag.value.as_str(), Origin::Flag(format!("{} {}", flag.flag, flag.value)))
         });
-        let all: Vec<_> = from_env.chain(from_flags).collect();
-        all.into_iter()
-            .filter_map(|(path, value, origin)| override_one(config, &path, value, origin))
-            .collect()
+        let all = from_env.chain(from_flags);
+        all.filter_map(|(path, value, origin)| override_one(config, &path, value, origin)).collect()
     }
 }
 
 /// The path that a variable sets; `None`: it is not for Quorate, such as `KV_PORT`, which Kubernetes sets.
 /// `KV_LIMITS_REQUEST_DEADLINE`, with single underscores, is a mistake: its path is returned too, and reported as unknown.
-fn path_of(name: &str, config: &mut Config) -> Option<String> {
+fn path_of(name: &str, config: &Config) -> Option<String> {
     let name = name.to_ascii_uppercase();
     if let Some(path) = name.strip_prefix(PREFIX) {
         return Some(path.replace("__", ".").to_ascii_lowercase());
     }
     let path = name.strip_prefix("KV_")?.to_ascii_lowercase();
-    paths(config)
-        .iter()
-        .any(|known| known.replace(['.', '-'], "_").eq_ignore_ascii_case(&path))
-        .then_some(path)
+    let is_meant = |known: &EffectiveValue| known.path.replace(['.', '-'], "_").eq_ignore_ascii_case(&path);
+    config.shown().iter().any(is_meant).then_some(path)
 }
 
 /// Sets one value, or returns its error.
@@ -85,14 +81,14 @@ fn override_one(config: &mut Config, path: &str, value: &str, origin: Origin) ->
     let found = match find(config, path) {
         // Invalid UTF-8 was replaced: a path would be wrong.
         Some(_) if value.contains(char::REPLACEMENT_CHARACTER) => {
-            Err(Wrong::NotText { why: format!("{value:?} is not UTF-8") })
+            Err(ProblemKind::NotText { why: format!("{value:?} is not UTF-8") })
         }
         Some((exact, section, key)) => set(section, &key, &Found::Text(value)).map(|()| exact),
-        None => Err(Wrong::UnknownPath { meant: None }),
+        None => Err(ProblemKind::UnknownPath { meant: None }),
     };
     let outcome = found.map_err(|wrong| match wrong {
-        Wrong::UnknownKey { .. } | Wrong::UnknownPath { .. } => {
-            Wrong::UnknownPath { meant: nearest_path(config, path, &origin) }
+        ProblemKind::UnknownKey { .. } | ProblemKind::UnknownPath { .. } => {
+            ProblemKind::UnknownPath { meant: nearest_path(config, path, &origin) }
         }
         wrong => wrong,
     });
@@ -130,32 +126,10 @@ fn labelled(config: &Config, list: &str, label: &str) -> Option<(usize, String)>
 }
 
 /// The nearest existing path, in the notation of `origin`.
-fn nearest_path(config: &mut Config, path: &str, origin: &Origin) -> Option<String> {
-    let meant = nearest(path, paths(config).iter().map(String::as_str))?;
+fn nearest_path(config: &Config, path: &str, origin: &Origin) -> Option<String> {
+    let meant = nearest(path, config.shown().iter().map(|known| known.path.as_str()))?;
     Some(match origin {
         Origin::Env(_) => format!("{PREFIX}{}", meant.replace('.', "__").to_ascii_uppercase()),
         _ => meant,
     })
-}
-
-/// The paths of all keys.
-fn paths(config: &mut Config) -> Vec<String> {
-    let mut paths = Vec::new();
-    for name in Config::section_names() {
-        let keys = config.single(name).map(|section| section.keys()).unwrap_or_default();
-        paths.extend(keys.iter().map(|info| format!("{name}.{}", info.name)));
-    }
-    for node in &config.nodes {
-        paths.extend(
-            <NodeConfig as Section>::keys().iter().map(|info| format!("node.{}.{}", node.id, info.name)),
-        );
-    }
-    for keyspace in &config.keyspaces {
-        paths.extend(
-            <KeyspaceConfig as Section>::keys()
-                .iter()
-                .map(|info| format!("keyspace.{}.{}", keyspace.name, info.name)),
-        );
-    }
-    paths
 }

@@ -9,9 +9,9 @@ use quorate_types::{TomlFault, place_in, toml_faults};
 use toml::Spanned;
 use toml::de::{DeString, DeTable, DeValue};
 
-use super::error::{Origin, Problem, Wrong};
+use super::error::{Origin, Problem, ProblemKind};
 use super::render::reference;
-use super::section::{Found, KeyInfo, Kind, Section, Unfit};
+use super::section::{Found, InvalidValue, KeyInfo, Kind, Section};
 use super::suggest::nearest;
 use super::unsupported;
 use super::{AnySection, Config};
@@ -26,8 +26,6 @@ pub(super) struct Reader<'a> {
     pub(super) problems: Vec<Problem>,
 }
 
-type Entry<'a, 'i> = (&'a Spanned<DeString<'i>>, &'a Spanned<DeValue<'i>>);
-
 impl<'a> Reader<'a> {
     pub(super) fn new(text: &'a str, file: Option<&'a Path>) -> Reader<'a> {
         Reader { text, file, problems: Vec::new() }
@@ -38,12 +36,12 @@ impl<'a> Reader<'a> {
         let (document, errors) = DeTable::parse_recoverable(self.text);
         let faults = errors.iter().map(|error| (error.span().map_or(0, |span| span.start), error.message()));
         for TomlFault { line, column, what } in toml_faults(self.text, faults, &LISTS) {
-            let (file, wrong) = (self.file.map(Path::to_owned), Wrong::Syntax { message: what });
+            let (file, wrong) = (self.file.map(Path::to_owned), ProblemKind::Syntax { message: what });
             self.problems.push(Problem { file, origin: Origin::File { line, column }, wrong });
         }
         if errors.is_empty() {
             for (name, value) in document.get_ref() {
-                self.read_section((name, value), config);
+                self.read_section(name, value.get_ref(), config);
             }
         }
         self.problems.sort_by_key(|problem| match problem.origin {
@@ -52,33 +50,36 @@ impl<'a> Reader<'a> {
         });
     }
 
-    fn read_section(&mut self, (name, value): Entry<'_, '_>, config: &mut Config) {
+    fn read_section(&mut self, name: &Spanned<DeString<'_>>, value: &DeValue<'_>, config: &mut Config) {
         let section = name.get_ref().as_ref();
         if let Some(wrong) = unsupported::section(section) {
             return self.problem(&name.span(), wrong);
         }
         if LISTS.contains(&section) {
-            return self.read_list((name, value), config);
+            return self.read_list(name, value, config);
         }
         if config.single(section).is_none() {
-            let meant = nearest(section, Config::section_names().chain(LISTS));
-            return self.problem(&name.span(), Wrong::UnknownSection { name: section.to_owned(), meant });
+            let meant = nearest(section, config.singles().map(AnySection::name).chain(LISTS));
+            return self
+                .problem(&name.span(), ProblemKind::UnknownSection { name: section.to_owned(), meant });
         }
-        let Some(table) = value.get_ref().as_table() else {
+        let Some(table) = value.as_table() else {
             let expected = format!("as a section, [{section}]");
-            return self.problem(&name.span(), Wrong::NotASection { name: section.to_owned(), expected });
+            return self
+                .problem(&name.span(), ProblemKind::NotASection { name: section.to_owned(), expected });
         };
         self.read_table(table, section, &mut |config| config.single(section), config);
     }
 
-    fn read_list(&mut self, (name, value): Entry<'_, '_>, config: &mut Config) {
+    fn read_list(&mut self, name: &Spanned<DeString<'_>>, value: &DeValue<'_>, config: &mut Config) {
         let section = name.get_ref().as_ref();
-        let tables: Option<Vec<_>> = value.get_ref().as_array().and_then(|list| {
+        let tables: Option<Vec<_>> = value.as_array().and_then(|list| {
             list.iter().map(|item| Some((item.span(), item.get_ref().as_table()?))).collect()
         });
         let Some(tables) = tables else {
             let expected = format!("as [[{section}]], once for each");
-            return self.problem(&name.span(), Wrong::NotASection { name: section.to_owned(), expected });
+            return self
+                .problem(&name.span(), ProblemKind::NotASection { name: section.to_owned(), expected });
         };
         for (span, table) in tables {
             let (named, unnamed) = if section == "node" { ("id", "?") } else { ("name", "default") };
@@ -106,14 +107,14 @@ impl<'a> Reader<'a> {
                 Ok(()) => {
                     config.origins.insert(format!("{path}.{name}"), self.origin(&value.span()));
                 }
-                Err(Wrong::UnknownKey { section, key: unknown, meant: None }) => {
+                Err(ProblemKind::UnknownKey { section, key: unknown, meant: None }) => {
                     let wrong = match home_of(&unknown) {
-                        Some(home) => Wrong::Misplaced { section, key: unknown, home },
-                        None => Wrong::UnknownKey { section, key: unknown, meant: None },
+                        Some(home) => ProblemKind::Misplaced { section, key: unknown, home },
+                        None => ProblemKind::UnknownKey { section, key: unknown, meant: None },
                     };
                     self.problem(&key.span(), wrong);
                 }
-                Err(wrong @ (Wrong::UnknownKey { .. } | Wrong::NotYet { .. })) => {
+                Err(wrong @ (ProblemKind::UnknownKey { .. } | ProblemKind::NotYet { .. })) => {
                     self.problem(&key.span(), wrong);
                 }
                 Err(wrong) => self.problem(&value.span(), wrong),
@@ -121,7 +122,7 @@ impl<'a> Reader<'a> {
         }
     }
 
-    fn problem(&mut self, span: &Range<usize>, wrong: Wrong) {
+    fn problem(&mut self, span: &Range<usize>, wrong: ProblemKind) {
         let origin = self.origin(span);
         self.problems.push(Problem { file: self.file.map(Path::to_owned), origin, wrong });
     }
@@ -140,7 +141,7 @@ fn home_of(key: &str) -> Option<String> {
 }
 
 /// Sets `key` of `section`, or returns the error.
-pub(super) fn set(section: &mut dyn AnySection, key: &str, found: &Found<'_>) -> Result<(), Wrong> {
+pub(super) fn set(section: &mut dyn AnySection, key: &str, found: &Found<'_>) -> Result<(), ProblemKind> {
     let (kind, text) = match found {
         Found::File(kind, text) => (*kind, *text),
         Found::Text(text) => (Kind::String, *text),
@@ -149,21 +150,23 @@ pub(super) fn set(section: &mut dyn AnySection, key: &str, found: &Found<'_>) ->
         return Err(wrong);
     }
     let shown = if kind == Kind::String { format!("{text:?}") } else { text.to_owned() };
-    section.set(key, found).map_err(|unfit| match unfit {
-        Unfit::NoSuchKey => Wrong::UnknownKey {
+    section.set(key, found).map_err(|invalid| match invalid {
+        InvalidValue::NoSuchKey => ProblemKind::UnknownKey {
             section: bracketed(section.name()),
             key: key.to_owned(),
             meant: nearest(key, section.keys().iter().map(|info| info.name)),
         },
-        Unfit::NotOfType { expected } => {
+        InvalidValue::NotOfType { expected } => {
             let found = if matches!(kind, Kind::Other(_)) {
                 format!("{} {kind}", if kind == Kind::Other("array") { "an" } else { "a" })
             } else {
                 format!("the {kind} {shown}")
             };
-            Wrong::NotOfType { key: key.to_owned(), expected, found }
+            ProblemKind::NotOfType { key: key.to_owned(), expected, found }
         }
-        Unfit::OutOfRange { min, max } => Wrong::OutOfRange { key: key.to_owned(), found: shown, min, max },
+        InvalidValue::OutOfRange { min, max } => {
+            ProblemKind::OutOfRange { key: key.to_owned(), found: shown, min, max }
+        }
     })
 }
 
@@ -203,7 +206,7 @@ impl<S: Section> AnySection for S {
         S::DOC
     }
 
-    fn set(&mut self, key: &str, found: &Found<'_>) -> Result<(), Unfit> {
+    fn set(&mut self, key: &str, found: &Found<'_>) -> Result<(), InvalidValue> {
         Section::set(self, key, found)
     }
 

@@ -1,11 +1,11 @@
 //! Renders the sample file, the reference, and the current values with their origin.
 
 use super::section::KeyInfo;
-use super::{AnySection, Config, KeyspaceConfig, NodeConfig, Origin, SINGLES};
+use super::{Config, KeyspaceConfig, NodeConfig, Origin};
 
 /// One current value.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub struct Shown {
+pub struct EffectiveValue {
     /// `limits.request_deadline`, `node.n1.addr`.
     pub path: String,
     /// The value, as TOML.
@@ -16,68 +16,32 @@ pub struct Shown {
 
 impl Config {
     /// All current values, in the order of the sample file.
-    pub fn shown(&self) -> Vec<Shown> {
-        let mut copy = self.clone();
+    pub fn shown(&self) -> Vec<EffectiveValue> {
         let mut out = Vec::new();
-        if let Some(cluster) = copy.single("cluster") {
-            self.show_section(cluster, "cluster", &mut out);
-        }
-        for node in &mut copy.nodes {
-            let path = format!("node.{}", node.id);
-            self.show_section(node, &path, &mut out);
-        }
-        for keyspace in &mut copy.keyspaces {
-            let path = format!("keyspace.{}", keyspace.name);
-            self.show_section(keyspace, &path, &mut out);
-        }
-        for name in SINGLES.into_iter().filter(|name| *name != "cluster") {
-            if let Some(section) = copy.single(name) {
-                self.show_section(section, name, &mut out);
+        for (path, table) in self.tables() {
+            for info in table.keys() {
+                let path = format!("{path}.{}", info.name);
+                let value = table.shown(info.name).unwrap_or_default();
+                out.push(EffectiveValue { origin: self.origin(&path), path, value });
             }
         }
         out
-    }
-
-    fn show_section(&self, section: &dyn AnySection, path: &str, out: &mut Vec<Shown>) {
-        for info in section.keys() {
-            let path = format!("{path}.{}", info.name);
-            let value = section.shown(info.name).unwrap_or_default();
-            out.push(Shown { origin: self.origin(&path), path, value });
-        }
     }
 }
 
 /// Every section with its documentation and keys, in the order of the sample file.
 pub fn reference() -> Vec<(&'static str, &'static [&'static str], Vec<KeyInfo>)> {
-    let mut config = Config::empty(None);
-    let mut out = Vec::new();
-    for name in SINGLES {
-        if let Some(section) = config.single(name) {
-            out.push((section.name(), section.doc(), section.keys()));
-        }
-    }
-    let lists: [&dyn AnySection; 2] = [&NodeConfig::default(), &KeyspaceConfig::default()];
-    out.splice(1..1, lists.map(|section| (section.name(), section.doc(), section.keys())));
-    out
+    let (nodes, keyspaces) = (vec![NodeConfig::default()], vec![KeyspaceConfig::default()]);
+    let config = Config { nodes, keyspaces, ..Config::empty(None) };
+    config.tables().iter().map(|(_, table)| (table.name(), table.doc(), table.keys())).collect()
 }
-
-const HEAD: &str = "\
-# A cluster of four nodes on one machine; every key is on three of them.
-#
-#   replica --config cluster.toml --node n1        (and n2, n3, n4: one process each)
-#   kvctl --config cluster.toml status
-#
-# All keys are listed. Those behind a `#` show their default.
-# Environment variables (KV__LIMITS__REQUEST_DEADLINE=5s, KV__NODE__N1__ADDR=...) and flags override this file.";
 
 /// The sample `cluster.toml`: four nodes, n = 3, and every key with its documentation.
 pub fn render_default() -> String {
-    let mut out = vec![HEAD.to_owned()];
+    let mut out = vec![include_str!("sample_head.toml").trim_end().to_owned()];
     for (name, doc, keys) in reference() {
         out.push(String::new());
-        for line in doc {
-            out.push(format!("#{line}"));
-        }
+        out.extend(doc.iter().map(|line| format!("#{line}")));
         match name {
             "node" => render_nodes(&keys, &mut out),
             "keyspace" => render_table("[[keyspace]]", &keys, &["name", "n", "read", "write"], &mut out),
@@ -100,9 +64,7 @@ fn render_table(header: &str, keys: &[KeyInfo], set: &[&str], out: &mut Vec<Stri
 }
 
 fn render_doc(info: &KeyInfo, out: &mut Vec<String>) {
-    for line in info.doc {
-        out.push(format!("#{line}"));
-    }
+    out.extend(info.doc.iter().map(|line| format!("#{line}")));
     let expected = info.expected;
     match &info.range {
         Some((min, max)) => out.push(format!("# ({expected}; {min} to {max})")),

@@ -57,7 +57,7 @@ impl fmt::Display for Kind {
 
 /// Why a value does not fit its key. The old value stays.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub enum Unfit {
+pub enum InvalidValue {
     /// The section has no such key.
     NoSuchKey,
     /// The value is not of the key's type.
@@ -84,14 +84,14 @@ pub trait Section: Default {
     /// The keys, in the order of the struct.
     fn keys() -> Vec<KeyInfo>;
     /// Sets `key` to `found`. On an error nothing has changed.
-    fn set(&mut self, key: &str, found: &Found<'_>) -> Result<(), Unfit>;
+    fn set(&mut self, key: &str, found: &Found<'_>) -> Result<(), InvalidValue>;
     /// The value of `key`, as TOML.
     fn shown(&self, key: &str) -> Option<String>;
 }
 
 /// `found` as a `T`.
-pub(super) fn typed<T: Setting>(found: &Found<'_>) -> Result<T, Unfit> {
-    let unfit = Unfit::NotOfType { expected: T::EXPECTED };
+pub(super) fn typed<T: Setting>(found: &Found<'_>) -> Result<T, InvalidValue> {
+    let invalid = InvalidValue::NotOfType { expected: T::EXPECTED };
     let text = match (found, T::WRITTEN) {
         // Every value may be quoted.
         (Found::Text(text) | Found::File(Kind::String, text), _)
@@ -101,15 +101,15 @@ pub(super) fn typed<T: Setting>(found: &Found<'_>) -> Result<T, Unfit> {
         _ => None,
     };
     // Blanks at the ends are never meant, and hard to see.
-    text.and_then(|text| T::from_text(text.trim())).ok_or(unfit)
+    text.and_then(|text| T::from_text(text.trim())).ok_or(invalid)
 }
 
 /// `value` if it lies between `min` and `max`.
-pub(super) fn within<T: Setting + PartialOrd>(value: T, min: &T, max: &T) -> Result<T, Unfit> {
+pub(super) fn within<T: Setting + PartialOrd>(value: T, min: &T, max: &T) -> Result<T, InvalidValue> {
     if (min..=max).contains(&&value) {
         Ok(value)
     } else {
-        Err(Unfit::OutOfRange { min: min.to_toml(), max: max.to_toml() })
+        Err(InvalidValue::OutOfRange { min: min.to_toml(), max: max.to_toml() })
     }
 }
 
@@ -153,14 +153,14 @@ macro_rules! section {
                 &mut self,
                 key: &str,
                 found: &$crate::config::section::Found<'_>,
-            ) -> Result<(), $crate::config::section::Unfit> {
+            ) -> Result<(), $crate::config::section::InvalidValue> {
                 match key {
                     $(stringify!($key) => {
                         let value: $ty = $crate::config::section::typed(found)?;
                         $(let value = $crate::config::section::within(value, &$min, &$max)?;)?
                         self.$key = value;
                     })*
-                    _ => return Err($crate::config::section::Unfit::NoSuchKey),
+                    _ => return Err($crate::config::section::InvalidValue::NoSuchKey),
                 }
                 Ok(())
             }

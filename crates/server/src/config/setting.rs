@@ -4,9 +4,10 @@
 //! - what [`Setting::to_toml`] writes, [`Setting::from_text`] and the file reader take back, unchanged;
 //! - durations and sizes are strings with a unit (`"2s"`, `"64MiB"`), so that no reader has to guess one.
 
+use std::path::PathBuf;
 use std::time::Duration;
 
-use quorate_types::{Level, number_with_unit};
+use quorate_types::{Level, ReadRepairPolicy, number_with_unit};
 
 /// Which TOML types a setting may be written as.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -89,121 +90,59 @@ pub fn duration_to_text(duration: Duration) -> String {
     in_largest_unit(nanos, &DURATION_UNITS, "0s")
 }
 
-impl Setting for ByteSize {
-    const EXPECTED: &'static str = "a size like \"64MiB\" (units B, KiB, MiB, GiB)";
-    const WRITTEN: Written = Written::Text;
+/// Implements [`Setting`] from rows of: type, TOML type, description; parser; formatter.
+macro_rules! settings {
+    ($($($ty:ty),+: $written:ident $expected:literal, |$text:ident| $parse:expr, |$value:ident| $show:expr;)*) => {$($(
+        impl Setting for $ty {
+            const EXPECTED: &'static str = $expected;
+            const WRITTEN: Written = Written::$written;
 
-    fn from_text(text: &str) -> Option<Self> {
-        ByteSize::from_text(text)
-    }
-
-    fn to_toml(&self) -> String {
-        format!("\"{self}\"")
-    }
-}
-
-impl Setting for Duration {
-    const EXPECTED: &'static str = "a duration like \"2s\" (units us, ms, s, m, h)";
-    const WRITTEN: Written = Written::Text;
-
-    fn from_text(text: &str) -> Option<Self> {
-        duration_from_text(text)
-    }
-
-    fn to_toml(&self) -> String {
-        format!("\"{}\"", duration_to_text(*self))
-    }
-}
-
-impl Setting for Level {
-    const EXPECTED: &'static str =
-        "a level: \"ONE\", \"TWO\", \"THREE\", \"QUORUM\", \"ALL\", \"LINEARIZABLE\" or a number";
-    const WRITTEN: Written = Written::TextOrInteger;
-
-    fn from_text(text: &str) -> Option<Self> {
-        text.parse().ok()
-    }
-
-    fn to_toml(&self) -> String {
-        if let Level::Exactly(k) = self { k.to_string() } else { format!("\"{self}\"") }
-    }
-}
-
-impl Setting for bool {
-    const EXPECTED: &'static str = "true or false";
-    const WRITTEN: Written = Written::Boolean;
-
-    fn from_text(text: &str) -> Option<Self> {
-        match text.to_ascii_lowercase().as_str() {
-            "true" | "yes" | "on" | "1" => Some(true),
-            "false" | "no" | "off" | "0" => Some(false),
-            _ => None,
-        }
-    }
-
-    fn to_toml(&self) -> String {
-        self.to_string()
-    }
-}
-
-macro_rules! integer_setting {
-    ($($number:ty),*) => {$(
-        impl Setting for $number {
-            const EXPECTED: &'static str = "a whole number";
-            const WRITTEN: Written = Written::Integer;
-
-            fn from_text(text: &str) -> Option<Self> {
-                text.parse().ok()
+            fn from_text($text: &str) -> Option<Self> {
+                $parse
             }
 
             fn to_toml(&self) -> String {
-                self.to_string()
+                let $value = self;
+                $show
             }
         }
-    )*};
-}
-integer_setting!(u16, u32, u64, usize);
-
-impl Setting for f64 {
-    const EXPECTED: &'static str = "a number";
-    const WRITTEN: Written = Written::Number;
-
-    fn from_text(text: &str) -> Option<Self> {
-        text.parse().ok().filter(|number: &f64| number.is_finite())
-    }
-
-    fn to_toml(&self) -> String {
-        format!("{self:?}")
-    }
+    )+)*};
 }
 
-impl Setting for String {
-    const EXPECTED: &'static str = "a string";
-    const WRITTEN: Written = Written::Text;
-
-    fn from_text(text: &str) -> Option<Self> {
-        Some(text.to_owned())
-    }
-
-    fn to_toml(&self) -> String {
-        quoted(self)
-    }
-}
-
-/// A path as it is written; relative ones are resolved against the config file's folder when the file is read.
-impl Setting for std::path::PathBuf {
-    const EXPECTED: &'static str = "a path written out, without ~, $NAME, quotes or control characters";
-    const WRITTEN: Written = Written::Text;
-
-    fn from_text(text: &str) -> Option<Self> {
+settings! {
+    ByteSize: Text "a size like \"64MiB\" (units B, KiB, MiB, GiB)",
+        |text| ByteSize::from_text(text),
+        |size| format!("\"{size}\"");
+    Duration: Text "a duration like \"2s\" (units us, ms, s, m, h)",
+        |text| duration_from_text(text),
+        |duration| quoted(&duration_to_text(*duration));
+    Level: TextOrInteger "a level: \"ONE\", \"TWO\", \"THREE\", \"QUORUM\", \"ALL\", \"LINEARIZABLE\" or a number",
+        |text| text.parse().ok(),
+        |level| if let Level::Exactly(k) = level { k.to_string() } else { format!("\"{level}\"") };
+    ReadRepairPolicy: Text "\"blocking\", \"background\" or \"off\"",
+        |text| toml::Value::from(text.to_ascii_lowercase()).try_into().ok(),
+        |policy| toml::Value::try_from(policy).expect("it is a word").to_string();
+    bool: Boolean "true or false",
+        |text| match text.to_ascii_lowercase().as_str() {
+            "true" | "yes" | "on" | "1" => Some(true),
+            "false" | "no" | "off" | "0" => Some(false),
+            _ => None,
+        },
+        |value| value.to_string();
+    u16, u32, u64, usize: Integer "a whole number",
+        |text| text.parse().ok(),
+        |number| number.to_string();
+    f64: Number "a number",
+        |text| text.parse().ok().filter(|number: &f64| number.is_finite()),
+        |number| format!("{number:?}");
+    String: Text "a string",
+        |text| Some(text.to_owned()),
+        |text| quoted(text);
+    // Relative paths are resolved against the folder of the file when it is read.
+    PathBuf: Text "a path written out, without ~, $NAME, quotes or control characters",
         // A shell would replace these; here they would be names of directories.
-        let is_written_out = !text.starts_with(['~', '$', '"', '\'']) && !text.chars().any(char::is_control);
-        is_written_out.then(|| text.into())
-    }
-
-    fn to_toml(&self) -> String {
-        quoted(&self.display().to_string())
-    }
+        |text| (!text.starts_with(['~', '$', '"', '\'']) && !text.chars().any(char::is_control)).then(|| text.into()),
+        |path| quoted(&path.display().to_string());
 }
 
 /// `text` as a TOML basic string.

@@ -1,5 +1,7 @@
 //! The nearest known name to a misspelt one.
 
+use strsim::osa_distance as distance;
+
 /// The nearest of `known` to `written`, if it is near enough to be meant.
 ///
 /// Near: at most a third of the longer name's letters have to be changed, added, dropped or swapped.
@@ -11,26 +13,6 @@ pub(super) fn nearest<'a>(written: &str, known: impl IntoIterator<Item = &'a str
         .filter(|(edits, name)| *edits * 3 <= written.chars().count().max(name.chars().count()))
         .min()
         .map(|(_, name)| name.to_owned())
-}
-
-/// Edits (change, add, drop, swap of neighbours) from `a` to `b`. O(a × b).
-fn distance(a: &str, b: &str) -> usize {
-    let (a, b): (Vec<char>, Vec<char>) = (a.chars().collect(), b.chars().collect());
-    let mut before: Vec<usize> = vec![0; b.len() + 1];
-    let mut last: Vec<usize> = (0..=b.len()).collect();
-    for i in 1..=a.len() {
-        let mut row = vec![i];
-        for j in 1..=b.len() {
-            let change = last[j - 1] + usize::from(a[i - 1] != b[j - 1]);
-            let mut least = change.min(last[j] + 1).min(row[j - 1] + 1);
-            if i > 1 && j > 1 && a[i - 1] == b[j - 2] && a[i - 2] == b[j - 1] {
-                least = least.min(before[j - 2] + 1);
-            }
-            row.push(least);
-        }
-        before = std::mem::replace(&mut last, row);
-    }
-    last[b.len()]
 }
 
 #[cfg(test)]

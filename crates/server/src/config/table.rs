@@ -6,7 +6,7 @@ use std::path::PathBuf;
 use std::time::Duration;
 
 use quorate_types::limits::{REPLICAS_MAX, SHARDS_MAX, VALUE_BYTES_DEFAULT, VALUE_BYTES_MAX};
-use quorate_types::{KeyspaceId, Level, NodeId};
+use quorate_types::{KeyspaceId, Level, NodeId, ReadRepairPolicy};
 
 use super::hosts::HostNames;
 use super::listeners::RespListeners;
@@ -16,6 +16,11 @@ use super::setting::{ByteSize, word_setting};
 /// The defaults of the Redis front end.
 fn redis() -> quorate_resp::Limits {
     quorate_resp::Limits::default()
+}
+
+/// The defaults of the HTTP front end.
+fn http() -> quorate_http::Limits {
+    quorate_http::Limits::default()
 }
 
 const fn secs(n: u64) -> Duration {
@@ -45,19 +50,6 @@ word_setting! {
         Os = "os",
     }
     "\"always\", \"interval\" or \"os\""
-}
-
-word_setting! {
-    /// How a read updates stale replicas.
-    pub enum ReadRepairPolicy {
-        /// Before the answer, the stale replicas among those asked are updated.
-        Blocking = "blocking",
-        /// After the answer, all replicas are compared and updated.
-        Background = "background",
-        /// Not at all.
-        Off = "off",
-    }
-    "\"blocking\", \"background\" or \"off\""
 }
 
 word_setting! {
@@ -212,27 +204,27 @@ section! {
         /// Host names of the nodes beside those in the addresses, separated by commas. Web pages of other hosts are refused.
         hosts: HostNames = HostNames::default();
         /// Connections of HTTP clients.
-        connections_max: usize = 4_096, 1 => 1_000_000;
+        connections_max: usize = http().connections_max, 1 => 1_000_000;
         /// Requests in progress.
-        requests_max: usize = 4_096, 1 => 1_048_576;
+        requests_max: usize = http().requests_max, 1 => 1_048_576;
         /// Bytes of the request line and headers.
-        head_bytes_max: ByteSize = kib(64), kib(8) => mib(1);
+        head_bytes_max: ByteSize = ByteSize(http().head_bytes_max as u64), kib(8) => mib(1);
         /// Bytes of a request body.
-        body_bytes_max: ByteSize = mib(8), kib(64) => mib(256);
+        body_bytes_max: ByteSize = ByteSize(http().body_bytes_max as u64), kib(64) => mib(256);
         /// Bytes of all request bodies in progress.
-        bodies_bytes_max: ByteSize = mib(256), mib(1) => ByteSize(4 << 30);
+        bodies_bytes_max: ByteSize = ByteSize(http().bodies_bytes_max as u64), mib(1) => ByteSize(4 << 30);
         /// Longest time for the request line and headers, and between two requests.
-        head_timeout: Duration = secs(30), millis(10) => secs(3600);
+        head_timeout: Duration = http().head_timeout, millis(10) => secs(3600);
         /// Longest time for a request body.
-        body_timeout: Duration = secs(30), millis(10) => secs(3600);
+        body_timeout: Duration = http().body_timeout, millis(10) => secs(3600);
         /// Longest time in which a client reads nothing of its response.
-        write_timeout: Duration = secs(30), millis(10) => secs(3600);
+        write_timeout: Duration = http().write_timeout, millis(10) => secs(3600);
         /// Open event streams.
-        subscribers_max: usize = 64, 1 => 65_536;
+        subscribers_max: usize = http().subscribers_max, 1 => 65_536;
         /// Events kept for clients that reconnect. A client that is further behind is disconnected.
         events_kept_max: usize = 1_024, 16 => 65_536;
         /// Time between two heartbeats on an idle event stream.
-        heartbeat_every: Duration = secs(10), millis(100) => secs(600);
+        heartbeat_every: Duration = http().heartbeat_every, millis(100) => secs(600);
     }
 }
 

@@ -60,7 +60,7 @@ fn a_misspelt_key_is_named_with_line_and_column_and_the_key_that_was_meant() {
 }
 
 #[test]
-fn what_this_version_lacks_is_refused_by_name() {
+fn unsupported_features_are_refused_by_name() {
     let cases = [
         (
             "conflict = \"siblings\"",
@@ -234,7 +234,7 @@ fn all_errors_are_reported_at_once_in_the_order_of_the_file() {
 }
 
 #[test]
-fn what_is_not_toml_is_refused_with_its_place() {
+fn invalid_toml_is_refused_with_its_position() {
     let text = refused("[limits\nx = 1\n");
     assert!(text.starts_with("cluster.toml:1:8: not TOML: "), "{text}");
 }

@@ -17,7 +17,6 @@ use quorate_http::{Checkpointed, NodeEvent};
 use quorate_store::DiskError;
 use quorate_store::disk::{CheckpointRun, Checkpoints, PartDone};
 use quorate_types::Timestamp;
-use quorate_wal::Wal;
 use thiserror::Error;
 use tokio::sync::oneshot;
 use tracing::{error, info, warn};
@@ -39,15 +38,6 @@ const SIZE_TRIGGER_EVERY: Duration = Duration::from_secs(1);
 const AFTER_FAILURE: Duration = Duration::from_secs(10);
 const AFTER_FAILURES: Duration = Duration::from_mins(5);
 
-/// When to write a checkpoint.
-#[derive(Clone, Copy, Debug)]
-pub(crate) struct Triggers {
-    /// `checkpoint_interval`.
-    pub(crate) interval: Duration,
-    /// `wal_bytes_max`.
-    pub(crate) wal_bytes_max: u64,
-}
-
 /// Why there is no new checkpoint. The last one and the log are unchanged.
 #[derive(Debug, Error)]
 pub(crate) enum CheckpointFailure {
@@ -59,25 +49,8 @@ pub(crate) enum CheckpointFailure {
 
 /// The running thread.
 pub(crate) struct CheckpointThread {
-    requests: CheckpointRequests,
+    pub(crate) requests: CheckpointRequests,
     thread: JoinHandle<()>,
-}
-
-/// The checkpoint at the shutdown of a node.
-pub(crate) enum FinalCheckpoint {
-    /// `true`: it was written.
-    Ended(bool),
-    Running(mpsc::Receiver<bool>),
-}
-
-impl FinalCheckpoint {
-    /// Waits for the end of the checkpoint. Returns whether it was written.
-    pub(crate) fn wait(self) -> bool {
-        match self {
-            FinalCheckpoint::Ended(is_written) => is_written,
-            FinalCheckpoint::Running(written) => written.recv().unwrap_or(false),
-        }
-    }
 }
 
 /// The new checkpoint, or why there is none.
@@ -102,16 +75,12 @@ impl CheckpointRequests {
 impl CheckpointThread {
     pub(crate) fn start(
         state: Arc<NodeState>,
-        wal: Wal,
         checkpoints: Checkpoints,
-        triggers: Triggers,
     ) -> Result<CheckpointThread, StartError> {
         let (requests, received) = mpsc::channel();
         let writer = Writer {
             state,
-            wal,
             checkpoints,
-            triggers,
             last: Instant::now(),
             size_trigger_after: SIZE_TRIGGER_EVERY,
             appends_covered: None,
@@ -121,22 +90,16 @@ impl CheckpointThread {
         Ok(CheckpointThread { requests: CheckpointRequests(requests), thread })
     }
 
-    /// Begins the final checkpoint and waits until it is written, `timeout` at most.
-    pub(crate) fn write_within(&self, timeout: Duration) -> FinalCheckpoint {
+    /// Begins the final checkpoint and waits until it is written, `timeout` at most. The returned function waits for its end,
+    /// and returns whether it was written.
+    pub(crate) fn write_within(&self, timeout: Duration) -> impl FnOnce() -> bool + use<> {
         let (done, written) = mpsc::channel();
         // If the thread has ended, `done` is dropped.
         let _ = self.requests.0.send(Box::new(move |checkpoint| {
             let _ = done.send(checkpoint.is_ok());
         }));
-        match written.recv_timeout(timeout) {
-            Ok(is_written) => FinalCheckpoint::Ended(is_written),
-            Err(_) => FinalCheckpoint::Running(written),
-        }
-    }
-
-    /// For others who request checkpoints.
-    pub(crate) fn requests(&self) -> CheckpointRequests {
-        self.requests.clone()
+        let in_time = written.recv_timeout(timeout);
+        move || in_time.or_else(|_| written.recv()).unwrap_or(false)
     }
 
     /// Ends the thread and waits for it.
@@ -150,9 +113,7 @@ impl CheckpointThread {
 
 struct Writer {
     state: Arc<NodeState>,
-    wal: Wal,
     checkpoints: Checkpoints,
-    triggers: Triggers,
     last: Instant,
     /// How long after the last checkpoint the log's size may trigger the next.
     size_trigger_after: Duration,
@@ -186,9 +147,10 @@ impl Writer {
     }
 
     fn is_due(&self) -> bool {
-        let since = self.last.elapsed();
-        let needs_space = || self.wal_is_large() || self.state.info.disk_space.is_low();
-        since >= self.triggers.interval || since >= self.size_trigger_after && needs_space()
+        let (since, info) = (self.last.elapsed(), &self.state.info);
+        let is_large = || info.wal.stats().retained_bytes > info.config.wal.wal_bytes_max.0;
+        since >= info.config.checkpoint.checkpoint_interval
+            || since >= self.size_trigger_after && (is_large() || info.disk_space.is_low())
     }
 
     fn write(&mut self) -> Result<(), CheckpointFailure> {
@@ -227,10 +189,6 @@ impl Writer {
         written
     }
 
-    fn wal_is_large(&self) -> bool {
-        self.wal.stats().retained_bytes > self.triggers.wal_bytes_max
-    }
-
     fn write_all(&mut self) -> Result<(), CheckpointFailure> {
         let shards = self.state.inboxes.len();
         let run = self.checkpoints.begin(shards)?;
@@ -241,7 +199,7 @@ impl Writer {
             parts.push(part);
             ceiling = ceiling.max(seen);
         }
-        self.checkpoints.publish(run, parts, &self.wal, ceiling)?;
+        self.checkpoints.publish(run, parts, &self.state.info.wal, ceiling)?;
         Ok(())
     }
 

@@ -22,22 +22,13 @@ use crate::inbox::message::ShardMessage;
 use crate::state::NodeState;
 
 /// Sends commands to the thread, which ends when the last of these is dropped.
-#[derive(Clone, Debug)]
-pub(crate) struct HintQueue {
-    batches: mpsc::Sender<Commands>,
-}
+pub(crate) type HintQueue = mpsc::Sender<Commands>;
 
+/// The commands of one tick of a shard.
 #[derive(Debug)]
-struct Commands {
-    shard: usize,
-    commands: Vec<HintCommand>,
-}
-
-impl HintQueue {
-    /// Sends commands of `shard`. They are dropped if the node is ending.
-    pub(crate) fn send(&self, shard: usize, commands: Vec<HintCommand>) {
-        let _ = self.batches.send(Commands { shard, commands });
-    }
+pub(crate) struct Commands {
+    pub(crate) shard: usize,
+    pub(crate) commands: Vec<HintCommand>,
 }
 
 /// The state of the thread.
@@ -80,8 +71,7 @@ impl HintThread {
         let (sender, batches) = mpsc::channel();
         let (changed, pages, full, published) =
             (BTreeMap::new(), Vec::new(), BTreeSet::new(), BTreeMap::new());
-        let thread = HintThread { state, logs, batches, changed, pages, full, published };
-        (thread, HintQueue { batches: sender })
+        (HintThread { state, logs, batches, changed, pages, full, published }, sender)
     }
 
     /// Runs until every shard has dropped its queue. If the node is killed, the logs are not flushed.

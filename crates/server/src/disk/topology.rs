@@ -3,7 +3,7 @@
 //! Invariant: a state is reported to shard 0 only when it is durable. While the disk fails, the agreement waits, and the node
 //! serves.
 
-use std::path::{Path, PathBuf};
+use std::path::Path;
 use std::sync::Arc;
 use std::sync::mpsc::{self, RecvTimeoutError};
 use std::time::Duration;
@@ -46,59 +46,27 @@ pub(crate) fn warn_if_others_are_listed(active: &ActiveTopology, ring: &Ring) {
 }
 
 /// Sends states to the thread, which ends when the last of these is dropped.
-#[derive(Clone, Debug)]
-pub(crate) struct TopologyQueue(mpsc::Sender<TopologyState>);
+pub(crate) type TopologyQueue = mpsc::Sender<TopologyState>;
 
-impl TopologyQueue {
-    /// Saves `state`. It is dropped if the node is ending.
-    pub(crate) fn save(&self, state: TopologyState) {
-        let _ = self.0.send(state);
-    }
-}
-
-/// The state of the thread.
-pub(crate) struct TopologyThread {
-    state: Arc<NodeState>,
-    io: Arc<dyn Io>,
-    data_dir: PathBuf,
-    states: mpsc::Receiver<TopologyState>,
-}
-
-impl TopologyThread {
-    pub(crate) fn new(
-        state: Arc<NodeState>,
-        io: Arc<dyn Io>,
-        data_dir: PathBuf,
-    ) -> (TopologyThread, TopologyQueue) {
-        let (sender, states) = mpsc::channel();
-        (TopologyThread { state, io, data_dir, states }, TopologyQueue(sender))
-    }
-
-    /// Runs until every shard has dropped its queue.
-    pub(crate) fn run(self) {
-        while let Ok(first) = self.states.recv() {
-            let newest = self.states.try_iter().last().unwrap_or(first);
-            if self.state.is_killed() || !self.write(newest) {
-                return;
-            }
+/// Saves `states` until every shard has dropped its queue. While that fails, tries again with the newest one.
+pub(crate) fn save_all(node: &NodeState, io: &dyn Io, dir: &Path, states: &mpsc::Receiver<TopologyState>) {
+    for first in states {
+        let mut state = states.try_iter().last().unwrap_or(first);
+        if node.is_killed() {
+            return;
         }
-    }
-
-    /// Writes `state`; while that fails, tries again with the newest one. `false`: the node is ending.
-    fn write(&self, mut state: TopologyState) -> bool {
         let mut is_logged = false;
-        while let Err(failure) = publish_topology(&*self.io, &self.data_dir, &state.payload) {
+        while let Err(failure) = publish_topology(io, dir, &state.payload) {
             if !std::mem::replace(&mut is_logged, true) {
                 error!(%failure, "can't save the topology: until that works, this node does not vote on the next one");
             }
-            match self.states.recv_timeout(AGAIN_AFTER) {
+            match states.recv_timeout(AGAIN_AFTER) {
                 Ok(newer) => state = newer,
                 Err(RecvTimeoutError::Timeout) => {}
-                Err(RecvTimeoutError::Disconnected) => return false,
+                Err(RecvTimeoutError::Disconnected) => return,
             }
         }
         let saved = Event::TopologySaved { number: state.number };
-        self.state.inboxes[0].push(ShardMessage::Event(Box::new(saved)));
-        true
+        node.inboxes[0].push(ShardMessage::Event(Box::new(saved)));
     }
 }

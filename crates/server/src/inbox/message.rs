@@ -10,11 +10,11 @@ use quorate_wire::{Request, Response};
 use tokio::sync::oneshot;
 use tracing::Span;
 
-use crate::give_back::Pace;
 use crate::inbox::checkpoint_slice::SliceRequest;
 use crate::inbox::connection_id::ConnectionId;
 use crate::inbox::new_connection::{NewConnection, NewRedisClient};
 use crate::inbox::scatter_gather::{RepairRequest, ScrapeRequest, StatusRequest};
+use crate::release_memory::Pace;
 
 /// One message for a shard.
 #[derive(Debug)]
@@ -42,7 +42,7 @@ pub(crate) enum ShardMessage {
     /// Another client asked to close this connection.
     RedisKill(ConnectionId),
     /// A request of an HTTP client; counted in `http.requests_max`.
-    HttpRequest(Box<HttpRequest>, HttpReply),
+    HttpRequest(Box<Request>, Option<Trace>, HttpReply),
     Closed {
         connection: ConnectionId,
         why: LinkLoss,
@@ -72,14 +72,6 @@ pub(crate) enum ShardMessage {
     DrainTimeout(Drain),
     /// How busy the thread was; free memory can go back to the system.
     ReleaseMemory(Pace),
-}
-
-/// A request of an HTTP client.
-#[derive(Debug)]
-pub(crate) struct HttpRequest {
-    pub(crate) request: Request,
-    /// Passed on to the replicas.
-    pub(crate) trace: Option<Trace>,
 }
 
 /// Where the response to an HTTP client goes.

@@ -116,19 +116,16 @@ impl Meter {
 
     /// The tag of a request that arrived at `now`.
     pub(crate) fn tag(&self, now: Mono, body: &RequestBody) -> Tag {
-        let (verb, level) = match body {
-            RequestBody::Get { keyspace, level, .. } => (Verb::Get, self.read_level(*keyspace, *level)),
-            RequestBody::Page { keyspace, level, .. } => (Verb::Page, self.read_level(*keyspace, *level)),
-            RequestBody::Put { keyspace, level, .. } => (Verb::Put, self.write_level(*keyspace, *level)),
-            RequestBody::Delete { keyspace, level, .. } => {
-                (Verb::Delete, self.write_level(*keyspace, *level))
-            }
-            RequestBody::Expire { keyspace, write, .. } => {
-                (Verb::Expire, self.write_level(*keyspace, *write))
-            }
-            RequestBody::Truncate { keyspace, level, .. } => {
-                (Verb::Truncate, self.write_level(*keyspace, *level))
-            }
+        let of = |id| self.keyspaces.iter().find(|(known, ..)| *known == id);
+        let read = |id, named: Option<Level>| named.or_else(|| of(id).map(|(_, read, _)| *read));
+        let write = |id, named: Option<Level>| named.or_else(|| of(id).map(|(_, _, write)| *write));
+        let (verb, level) = match *body {
+            RequestBody::Get { keyspace, level, .. } => (Verb::Get, read(keyspace, level)),
+            RequestBody::Page { keyspace, level, .. } => (Verb::Page, read(keyspace, level)),
+            RequestBody::Put { keyspace, level, .. } => (Verb::Put, write(keyspace, level)),
+            RequestBody::Delete { keyspace, level, .. } => (Verb::Delete, write(keyspace, level)),
+            RequestBody::Expire { keyspace, write: level, .. } => (Verb::Expire, write(keyspace, level)),
+            RequestBody::Truncate { keyspace, level, .. } => (Verb::Truncate, write(keyspace, level)),
             RequestBody::Explain { .. } => (Verb::Explain, None),
             RequestBody::Status => (Verb::Status, None),
             RequestBody::Ring => (Verb::Ring, None),
@@ -136,18 +133,6 @@ impl Meter {
             RequestBody::Outline { .. } => (Verb::Outline, None),
         };
         Tag::new(now, Labels::new(verb, level).0)
-    }
-
-    fn read_level(&self, keyspace: KeyspaceId, named: Option<Level>) -> Option<Level> {
-        named.or_else(|| self.levels(keyspace).map(|(_, read, _)| *read))
-    }
-
-    fn write_level(&self, keyspace: KeyspaceId, named: Option<Level>) -> Option<Level> {
-        named.or_else(|| self.levels(keyspace).map(|(_, _, write)| *write))
-    }
-
-    fn levels(&self, keyspace: KeyspaceId) -> Option<&(KeyspaceId, Level, Level)> {
-        self.keyspaces.iter().find(|(known, ..)| *known == keyspace)
     }
 
     /// Counts a response, and returns its latency in nanoseconds.

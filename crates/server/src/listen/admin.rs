@@ -11,9 +11,9 @@ use crate::logs;
 use crate::state::NodeState;
 
 /// See the module.
-pub(super) struct AdminCommands {
-    pub(super) state: Arc<NodeState>,
-    pub(super) checkpoints: CheckpointRequests,
+pub(crate) struct AdminCommands {
+    pub(crate) state: Arc<NodeState>,
+    pub(crate) checkpoints: CheckpointRequests,
 }
 
 impl Admin for AdminCommands {
@@ -28,7 +28,7 @@ impl Admin for AdminCommands {
     fn draining(&self) -> Draining {
         match (self.state.is_draining(), self.state.is_drained()) {
             (false, _) => Draining::No,
-            (true, false) => Draining::UnderWay,
+            (true, false) => Draining::InProgress,
             (true, true) => Draining::Done,
         }
     }

@@ -2,33 +2,23 @@
 //!
 //! They are threads of their own, since JSON, headers and a task for each connection would slow down the shards.
 
-use std::net::{SocketAddr, TcpListener};
+use std::net::SocketAddr;
 use std::sync::{Arc, mpsc};
 use std::thread::JoinHandle;
 use std::time::Duration;
 
 use quorate_http::{Frontend, Stop};
-use tokio::runtime::{Builder, Runtime};
 use tokio::sync::watch;
 use tracing::{error, warn};
 
-use super::admin::AdminCommands;
-use super::http_node::HttpNode;
-use crate::disk::checkpoints::CheckpointRequests;
 use crate::error::StartError;
-use crate::give_back::report_pace;
 use crate::listen::bound::Bound;
+use crate::release_memory::report_pace;
 use crate::state::NodeState;
+use crate::state::thread::runtime;
 
 /// How long the last responses may take to be sent.
 const CLOSING_TIMEOUT: Duration = Duration::from_secs(1);
-
-/// A bound listener that does not serve yet: clients that connect wait.
-pub(crate) struct HttpListener {
-    pub(crate) bound: Bound,
-    pub(crate) about: quorate_http::About,
-    pub(crate) limits: quorate_http::Limits,
-}
 
 /// A thread that serves one listener.
 pub(crate) struct HttpThread {
@@ -38,67 +28,39 @@ pub(crate) struct HttpThread {
     thread: JoinHandle<()>,
 }
 
-impl HttpListener {
-    /// Starts to serve clients.
-    pub(crate) fn serve(self, state: &Arc<NodeState>) -> Result<HttpThread, StartError> {
-        let node = Arc::new(HttpNode(Arc::clone(state)));
-        self.start("http", state, |about, limits| Frontend::new(node, about, limits))
-    }
-
-    /// Starts to serve operators.
-    pub(crate) fn serve_admin(
-        self,
-        state: &Arc<NodeState>,
-        checkpoints: CheckpointRequests,
-    ) -> Result<HttpThread, StartError> {
-        let node = Arc::new(HttpNode(Arc::clone(state)));
-        let commands = Arc::new(AdminCommands { state: Arc::clone(state), checkpoints });
-        self.start("admin", state, |about, limits| Frontend::for_admin(node, commands, about, limits))
-    }
-
-    fn start(
-        self,
+impl HttpThread {
+    /// Serves `bound` in the node's thread `name`.
+    pub(crate) fn start(
         name: &str,
         state: &Arc<NodeState>,
-        server: impl FnOnce(quorate_http::About, quorate_http::Limits) -> Frontend,
+        bound: Bound,
+        server: Frontend,
     ) -> Result<HttpThread, StartError> {
-        let HttpListener { bound: Bound { listener, local_addr }, about, limits } = self;
+        let Bound { listener, local_addr } = bound;
         if !local_addr.ip().is_loopback() {
             warn!(%local_addr, "HTTP from other machines needs no password: keep the node on a trusted network");
         }
-        let runtime = Builder::new_current_thread().enable_all().build().map_err(StartError::Thread)?;
+        let runtime = runtime()?;
         let (stop, stopped) = watch::channel(Stop::No);
         let (end, ended) = mpsc::channel();
-        let (node, server) = (Arc::clone(state), Arc::new(server(about, limits)));
+        let node = Arc::clone(state);
         let thread = state.spawn(name, move || {
-            serve(&runtime, listener, server, stopped, &node);
+            runtime.block_on(async {
+                if let Some(release) = node.release_memory {
+                    tokio::spawn(report_pace(release));
+                }
+                node.first_dials.done().await;
+                match tokio::net::TcpListener::from_std(listener) {
+                    Ok(listener) => Arc::new(server).serve(listener, stopped).await,
+                    Err(failure) => error!(%failure, "can't serve HTTP"),
+                }
+            });
             // A killed node does not wait for it.
             let _ = end.send(());
         })?;
         Ok(HttpThread { local_addr, stop, ended, thread })
     }
-}
 
-fn serve(
-    runtime: &Runtime,
-    listener: TcpListener,
-    server: Arc<Frontend>,
-    stop: watch::Receiver<Stop>,
-    state: &NodeState,
-) {
-    runtime.block_on(async {
-        if let Some(give_back) = state.give_back {
-            tokio::spawn(report_pace(give_back));
-        }
-        state.first_dials.done().await;
-        match tokio::net::TcpListener::from_std(listener) {
-            Ok(listener) => server.serve(listener, stop).await,
-            Err(failure) => error!(%failure, "can't serve HTTP"),
-        }
-    });
-}
-
-impl HttpThread {
     /// Refuses new requests; those in progress are answered.
     pub(crate) fn drain(&self) {
         self.stop.send_replace(Stop::Drain);

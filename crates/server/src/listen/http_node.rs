@@ -8,7 +8,7 @@ use quorate_wire::{Request, Response};
 use tokio::sync::oneshot;
 use tracing::Span;
 
-use crate::inbox::message::{HttpReply, HttpRequest, ShardMessage};
+use crate::inbox::message::{HttpReply, ShardMessage};
 use crate::report::{Snapshot, exposition, readiness};
 use crate::shard::event_loop::shard_for;
 use crate::state::NodeState;
@@ -16,15 +16,14 @@ use crate::state::clock::wall_ms;
 use crate::state::heartbeats::HUNG_AFTER;
 
 /// See the module.
-pub(super) struct HttpNode(pub(super) Arc<NodeState>);
+pub(crate) struct HttpNode(pub(crate) Arc<NodeState>);
 
 impl Node for HttpNode {
-    fn ask(&self, request: Request, trace: Option<Trace>) -> oneshot::Receiver<Response> {
+    fn submit(&self, request: Request, trace: Option<Trace>) -> oneshot::Receiver<Response> {
         let (response, received) = oneshot::channel();
         let shard = shard_for(&request.body, &self.0);
         let reply = HttpReply { response, span: Span::current() };
-        let request = Box::new(HttpRequest { request, trace });
-        self.0.inboxes[shard].push(ShardMessage::HttpRequest(request, reply));
+        self.0.inboxes[shard].push(ShardMessage::HttpRequest(Box::new(request), trace, reply));
         received
     }
 

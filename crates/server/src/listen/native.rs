@@ -11,7 +11,7 @@ use std::sync::atomic::{AtomicUsize, Ordering};
 use std::sync::{Arc, Mutex, PoisonError};
 use std::time::Duration;
 
-use quorate_node::{Direction, LinkPeer};
+use quorate_node::{Direction, LinkPeer, peer_ring};
 use quorate_transport::{Connection, Listener, TransportError, handshake};
 use quorate_types::SessionId;
 use quorate_wire::{HandshakeRefusal, Hello, Host, PeerRing, Role, Welcome};
@@ -33,15 +33,11 @@ const LAST_REFUSALS_MAX: usize = 256;
 
 /// See the module.
 pub(crate) struct NativeListener {
-    pub(crate) state: Arc<NodeState>,
-    pub(crate) host: Host,
-    /// Sent to peers whose ring differs.
-    pub(crate) ring: PeerRing,
-    pub(crate) clients: Arc<Semaphore>,
-    pub(crate) connections_max: usize,
-    pub(crate) next_client: AtomicUsize,
+    state: Arc<NodeState>,
+    clients: Arc<Semaphore>,
+    next_client: AtomicUsize,
     /// The last refusal of each host: a host that tries again is logged only if the reason changed.
-    pub(crate) last_refusals: Mutex<BTreeMap<String, HandshakeRefusal>>,
+    last_refusals: Mutex<BTreeMap<String, HandshakeRefusal>>,
 }
 
 /// A connection after its handshake.
@@ -58,6 +54,11 @@ enum HandshakeError {
 }
 
 impl NativeListener {
+    pub(crate) fn new(state: Arc<NodeState>) -> NativeListener {
+        let clients = Arc::new(Semaphore::new(state.info.config.limits.connections_max));
+        NativeListener { state, clients, next_client: AtomicUsize::new(0), last_refusals: Mutex::default() }
+    }
+
     /// Runs until its task is dropped, on the runtime of shard 0.
     pub(crate) async fn run(self: Arc<Self>, listener: Box<dyn Listener>) {
         let mut handshakes = JoinSet::new();
@@ -123,12 +124,13 @@ impl NativeListener {
     }
 
     async fn handshake(&self, connection: &mut Connection) -> Result<Accepted, HandshakeError> {
-        let hello = handshake::receive_hello(connection, HANDSHAKE_TIMEOUT).await?;
+        use HandshakeError::{Failed, Refused};
+        let hello = handshake::receive_hello(connection, HANDSHAKE_TIMEOUT).await.map_err(Failed)?;
         let shard = self.shard_for(&hello);
         let id = self.state.new_connection(shard);
-        let welcome = self.check(&hello, SessionId(id.0))?;
-        let remote = self.remote(&hello, welcome.0.protocol)?;
-        handshake::welcome_peer(connection, welcome)?;
+        let welcome = self.check(&hello, SessionId(id.0)).map_err(Refused)?;
+        let remote = self.remote(&hello, welcome.0.protocol).map_err(Refused)?;
+        handshake::welcome_peer(connection, welcome).map_err(Failed)?;
         Ok(Accepted { id, shard, remote })
     }
 
@@ -144,7 +146,17 @@ impl NativeListener {
         if is_refused {
             return Err(HandshakeRefusal::ShuttingDown);
         }
-        self.host.judge_peer(hello, session, &self.ring)
+        let (identity, ring) = (&self.state.identity, self.state.ring());
+        let host = Host {
+            node: identity.node,
+            generation: identity.generation,
+            shards: self.state.inboxes.len() as u16,
+            cluster: identity.cluster,
+            cluster_name: identity.cluster_name.clone(),
+            ring_hash: ring.hash(),
+            nodes: ring.members().iter().map(|member| member.id).collect(),
+        };
+        host.judge_peer(hello, session, &peer_ring(&ring))
     }
 
     /// Peers name their shard, which is checked later. Clients are distributed round robin.
@@ -161,7 +173,7 @@ impl NativeListener {
             let peer = LinkPeer { node, generation, shard: from_shard, shards };
             return Ok(Remote::Peer { peer, direction: Direction::InboundSpeaking { protocol } });
         }
-        let connections_max = self.connections_max as u32;
+        let connections_max = self.state.info.config.limits.connections_max as u32;
         if !self.state.has_descriptor_for_client() {
             // The limit is the number of clients that are connected now.
             let connections_max = connections_max - self.clients.available_permits() as u32;
@@ -185,17 +197,5 @@ impl NativeListener {
         }
         let connection = NewConnection { id, socket, remote, ended: None };
         self.state.inboxes[shard].push(ShardMessage::Connected(Box::new(connection)));
-    }
-}
-
-impl From<HandshakeRefusal> for HandshakeError {
-    fn from(refusal: HandshakeRefusal) -> HandshakeError {
-        HandshakeError::Refused(refusal)
-    }
-}
-
-impl From<TransportError> for HandshakeError {
-    fn from(failure: TransportError) -> HandshakeError {
-        HandshakeError::Failed(failure)
     }
 }

@@ -15,14 +15,13 @@ use std::time::Duration;
 use quorate_http::recovering;
 use tokio::io::{AsyncReadExt, AsyncWriteExt};
 use tokio::net::TcpStream;
-use tokio::runtime::Builder;
 use tokio::sync::{Semaphore, oneshot};
 use tracing::error;
 
 use crate::error::StartError;
 use crate::listen::bound::{ACCEPT_PAUSE, Bound};
 use crate::shard::redis::last_reply::send_last;
-use crate::state::thread::spawn;
+use crate::state::thread::{runtime, spawn};
 
 /// The reply to a Redis client, whatever its command.
 const LOADING: &[u8] = b"-LOADING the node recovers its data: nothing was done; try again\r\n";
@@ -49,16 +48,16 @@ impl Recovering {
         let clone = |bound: &Bound| bound.listener.try_clone().map_err(StartError::Thread);
         let resp: Vec<TcpListener> = resp.map(clone).collect::<Result<_, _>>()?;
         let http: Vec<TcpListener> = http.map(clone).collect::<Result<_, _>>()?;
-        let runtime = Builder::new_current_thread().enable_all().build().map_err(StartError::Thread)?;
+        let runtime = runtime()?;
         let (end, ended) = oneshot::channel();
         let thread = spawn(format!("{name}-recovering"), move || {
             runtime.block_on(async {
                 let permits = Arc::new(Semaphore::new(CONNECTIONS_MAX));
                 for listener in resp {
-                    listen(listener, &permits, reply_loading);
+                    tokio::spawn(accept_all(listener, Arc::clone(&permits), reply_loading));
                 }
                 for listener in http {
-                    listen(listener, &permits, recovering);
+                    tokio::spawn(accept_all(listener, Arc::clone(&permits), recovering));
                 }
                 // Nothing is ever sent: the sender is dropped.
                 let _ = ended.await;
@@ -77,25 +76,14 @@ impl Drop for Recovering {
     }
 }
 
-fn listen<F, E>(listener: TcpListener, permits: &Arc<Semaphore>, serve: fn(TcpStream) -> F)
+async fn accept_all<F>(listener: TcpListener, permits: Arc<Semaphore>, serve: fn(TcpStream) -> F)
 where
-    F: Future<Output = Result<(), E>> + Send + 'static,
-    E: Send + 'static,
+    F: Future + Send + 'static,
 {
-    match tokio::net::TcpListener::from_std(listener) {
-        Ok(listener) => drop(tokio::spawn(accept_all(listener, Arc::clone(permits), serve))),
-        Err(failure) => error!(%failure, "can't reply to clients during recovery"),
-    }
-}
-
-async fn accept_all<F, E>(
-    listener: tokio::net::TcpListener,
-    permits: Arc<Semaphore>,
-    serve: fn(TcpStream) -> F,
-) where
-    F: Future<Output = Result<(), E>> + Send + 'static,
-    E: Send + 'static,
-{
+    let listener = match tokio::net::TcpListener::from_std(listener) {
+        Ok(listener) => listener,
+        Err(failure) => return error!(%failure, "can't reply to clients during recovery"),
+    };
     tokio::time::sleep(SILENT_FOR).await;
     loop {
         let Ok((stream, _)) = listener.accept().await else {

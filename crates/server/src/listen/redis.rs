@@ -29,12 +29,6 @@ const KEEPALIVE: Duration = Duration::from_mins(5);
 /// The reply to a client above the limit.
 const TOO_MANY: &[u8] = b"-ERR max number of clients reached\r\n";
 
-/// A bound listener with its settings.
-pub(crate) struct RedisListenerSetup {
-    pub(crate) bound: Bound,
-    pub(crate) settings: Settings,
-}
-
 /// What all Redis listeners of a node share.
 #[derive(Clone)]
 pub(crate) struct RedisListenerShared {
@@ -49,14 +43,14 @@ pub(crate) struct RedisListener {
     listener: TcpListener,
     settings: Arc<Settings>,
     password: watch::Receiver<Option<Vec<u8>>>,
-    pub(crate) local_addr: SocketAddr,
+    local_addr: SocketAddr,
     refusals: LogLimiter,
 }
 
-impl RedisListenerSetup {
+impl RedisListener {
     /// Must be called on the runtime that will run it.
-    pub(crate) fn open(self, shared: RedisListenerShared) -> io::Result<RedisListener> {
-        let RedisListenerSetup { bound: Bound { listener, local_addr }, settings } = self;
+    pub(crate) fn open(bound: Bound, settings: Settings, shared: RedisListenerShared) -> io::Result<Self> {
+        let Bound { listener, local_addr } = bound;
         if settings.password.is_none() && !local_addr.ip().is_loopback() {
             warn!(%local_addr, "Redis clients from other machines need no password: set resp.password_file");
         }
@@ -66,12 +60,11 @@ impl RedisListenerSetup {
         let refusals = LogLimiter::default();
         Ok(RedisListener { shared, listener, settings, password, local_addr, refusals })
     }
-}
 
-impl RedisListener {
     /// Runs until the node drains, on the runtime of shard 0.
     pub(crate) async fn run(mut self) {
         let state = Arc::clone(&self.shared.state);
+        state.first_dials.done().await;
         let mut draining = pin!(state.draining());
         loop {
             let accepted = tokio::select! {

@@ -21,7 +21,8 @@ impl Write for Kept {
 
 /// What `log` writes under `filter`; `log` may change the filter.
 fn lines(
-    (filter, format): (&str, LineFormat),
+    filter: &str,
+    format: LineFormat,
     log: impl FnOnce(&reload::Handle<EnvFilter, Registry>),
 ) -> Vec<String> {
     let kept = Kept::default();
@@ -36,7 +37,7 @@ fn lines(
 fn a_control_character_in_any_field_is_escaped_and_a_line_stays_one_line() {
     let hostile = "k\n2026-01-01T00:00:00Z  INFO forged\r\x1b[31m\0\x7f";
     for format in [LineFormat::Plain, LineFormat::Json] {
-        let lines = lines(("info", format), |_| {
+        let lines = lines("info", format, |_| {
             info!(key = hostile, "quoted");
             info!(key = %hostile, "displayed");
             info!(key = ?hostile, "debugged");
@@ -58,7 +59,7 @@ fn a_control_character_in_any_field_is_escaped_and_a_line_stays_one_line() {
 
 #[test]
 fn the_filter_can_be_changed_while_lines_are_written() {
-    let lines = lines(("warn", LineFormat::Plain), |handle| {
+    let lines = lines("warn", LineFormat::Plain, |handle| {
         info!("before");
         handle.reload(parsed("info").unwrap()).unwrap();
         info!("between");

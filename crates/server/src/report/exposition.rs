@@ -4,11 +4,10 @@ use std::fmt;
 
 use prometheus_client::collector::Collector;
 use prometheus_client::encoding::{DescriptorEncoder, MetricEncoder, NoLabelSet, text};
-use prometheus_client::metrics::MetricType;
-use prometheus_client::registry::{Registry, Unit as OpenMetricsUnit};
+use prometheus_client::registry::Registry;
 
 use super::snapshot::{Sample, Snapshot, Value};
-use super::table::{Kind, Metric, Unit, table};
+use super::table::{Kind, Metric, table};
 
 /// All metrics of `snapshot` that have samples.
 pub(crate) fn exposition(snapshot: Snapshot) -> String {
@@ -35,23 +34,14 @@ impl Collector for Exposed {
 }
 
 fn encode(metric: &Metric, samples: Vec<Sample>, encoder: &mut DescriptorEncoder<'_>) -> fmt::Result {
-    let unit = match metric.unit() {
-        Unit::None => None,
-        Unit::Seconds => Some(OpenMetricsUnit::Seconds),
-        Unit::Bytes => Some(OpenMetricsUnit::Bytes),
-    };
+    let unit = metric.unit();
     // The encoder appends the unit to the name.
-    let name = metric.name.strip_suffix(metric.unit().word()).unwrap_or(&metric.name).trim_end_matches('_');
-    let kind = match metric.kind {
-        Kind::Counter => MetricType::Counter,
-        Kind::Gauge => MetricType::Gauge,
-        Kind::Histogram => MetricType::Histogram,
-        Kind::Info => MetricType::Info,
-    };
-    let mut family = encoder.encode_descriptor(name, metric.help, unit.as_ref(), kind)?;
+    let name = unit.as_ref().and_then(|unit| metric.name.strip_suffix(unit.as_str()));
+    let name = name.unwrap_or(&metric.name).trim_end_matches('_');
+    let mut family = encoder.encode_descriptor(name, metric.help, unit.as_ref(), metric.kind)?;
     for Sample { labels, value } in samples {
         let labels: Vec<(&str, String)> = metric.labels.iter().copied().zip(labels).collect();
-        if metric.kind == Kind::Info {
+        if matches!(metric.kind, Kind::Info) {
             family.encode_info(&labels)?;
         } else if labels.is_empty() {
             encode_value(metric.kind, &value, &mut family)?;

@@ -2,10 +2,11 @@
 
 use std::fmt::Write;
 
+use prometheus_client::registry::Unit;
 use serde_json::{Value, json};
 
-use super::alerts::ALERTS;
-use super::table::{Group, Kind, Metric, Source, Unit, table};
+use super::alerts::{self, Alert, alerts};
+use super::table::{Group, Kind, Metric, Source, table};
 use crate::inbox::request_labels::{LEVELS, Outcome, Protocol, Verb};
 use crate::state::limits::LIMITS;
 
@@ -14,16 +15,7 @@ pub(super) fn sample_name(metric: &Metric) -> String {
     match metric.kind {
         Kind::Counter => format!("{}_total", metric.name),
         Kind::Info => format!("{}_info", metric.name),
-        Kind::Gauge | Kind::Histogram => metric.name.to_string(),
-    }
-}
-
-fn kind(kind: Kind) -> &'static str {
-    match kind {
-        Kind::Counter => "counter",
-        Kind::Gauge => "gauge",
-        Kind::Histogram => "histogram",
-        Kind::Info => "info",
+        _ => metric.name.to_string(),
     }
 }
 
@@ -50,17 +42,17 @@ pub(super) fn page() -> String {
     include_str!("metrics.md")
         .replace("{{metrics}}", &metrics())
         .replace("{{labels}}", &labels())
-        .replace("{{alerts}}", &alerts())
+        .replace("{{alerts}}", alerts::TEMPLATE)
 }
 
 fn metrics() -> String {
     let (rows, mut text) = (table(), String::new());
-    for group in Group::ALL {
+    for of_group in rows.chunk_by(|a, b| a.group == b.group) {
         let columns = "| metric | kind | labels | description |\n|---|---|---|---|";
-        let _ = writeln!(text, "\n## {}\n\n{columns}", heading(group));
-        for metric in rows.iter().filter(|metric| metric.group == group) {
+        let _ = writeln!(text, "\n## {}\n\n{columns}", heading(of_group[0].group));
+        for metric in of_group {
             let labels: Vec<String> = metric.labels.iter().map(|label| format!("`{label}`")).collect();
-            let (name, kind) = (sample_name(metric), kind(metric.kind));
+            let (name, kind) = (sample_name(metric), metric.kind.as_str());
             let _ = writeln!(text, "| `{name}` | {kind} | {} | {} |", labels.join(", "), metric.help);
         }
     }
@@ -79,31 +71,16 @@ fn labels() -> String {
     labels.map(|(label, values)| format!("| `{label}` | {} |\n", values.join(", "))).concat()
 }
 
-fn alerts() -> String {
-    let mut text = String::new();
-    for alert in ALERTS {
-        let (name, severity) = (alert.name, alert.severity.word());
-        let _ = write!(text, "\n**{name}** ({severity}). {}\n{}\n\n", alert.meaning, alert.action);
-        let _ = writeln!(text, "    {}\n    for {}", alert.expr, alert.held);
-    }
-    text
-}
-
 /// The alert rules, as Prometheus reads them. A JSON text is a YAML text too.
 pub(super) fn rules() -> String {
     let mut text = String::from(RULES_HEAD);
-    for alert in ALERTS {
-        let quoted = |text: &str| Value::from(text).to_string();
+    for Alert { name, severity, meaning, action, expr, duration } in alerts() {
+        let summary = format!("{{{{ $labels.instance }}}}: {meaning}");
+        let [expr, summary, action] = [expr, &summary, action].map(Value::from);
         let _ = write!(
             text,
-            "      - alert: {}\n        expr: {}\n        for: {}\n        labels:\n          severity: {}\n        \
-             annotations:\n          summary: {}\n          action: {}\n",
-            alert.name,
-            quoted(alert.expr),
-            alert.held,
-            alert.severity.word(),
-            quoted(&format!("{{{{ $labels.instance }}}}: {}", alert.meaning)),
-            quoted(alert.action),
+            "      - alert: {name}\n        expr: {expr}\n        for: {duration}\n        labels:\n          \
+             severity: {severity}\n        annotations:\n          summary: {summary}\n          action: {action}\n",
         );
     }
     text
@@ -115,16 +92,13 @@ const PANEL_HEIGHT: u64 = 7;
 /// The dashboard, as Grafana imports it: a row per group, a panel per metric, one for all plain counters of a group.
 pub(super) fn dashboard() -> String {
     let (mut panels, mut y) = (Vec::new(), 0);
-    let rows = table();
-    for group in Group::ALL {
-        let of_group: Vec<&Metric> = rows.iter().filter(|metric| metric.group == group).collect();
+    for of_group in table().chunk_by(|a, b| a.group == b.group) {
         panels.push(json!({
-            "type": "row", "title": heading(group), "collapsed": false, "panels": [],
+            "type": "row", "title": heading(of_group[0].group), "collapsed": false, "panels": [],
             "gridPos": { "x": 0, "y": y, "w": 24, "h": 1 },
         }));
         y += 1;
-        let own = panels_of(&of_group);
-        for (at, mut panel) in own.into_iter().enumerate() {
+        for (at, mut panel) in panels_of(of_group).into_iter().enumerate() {
             let x = at as u64 % 3 * PANEL_WIDTH;
             if at > 0 && x == 0 {
                 y += PANEL_HEIGHT;
@@ -137,21 +111,17 @@ pub(super) fn dashboard() -> String {
     for (at, panel) in panels.iter_mut().enumerate() {
         panel["id"] = json!(at + 1);
     }
-    let variable = |name: &str, rest: Value| {
-        let mut variable = json!({ "name": name, "label": name });
-        variable.as_object_mut().expect("it is one").extend(rest.as_object().expect("so is this").clone());
-        variable
-    };
     let board = json!({
         "title": "Quorate", "uid": "quorate", "tags": ["quorate"], "schemaVersion": 39, "version": 1,
         "editable": true, "refresh": "10s", "time": { "from": "now-1h", "to": "now" },
         "templating": { "list": [
-            variable("datasource", json!({ "type": "datasource", "query": "prometheus" })),
-            variable("instance", json!({
+            { "name": "datasource", "label": "datasource", "type": "datasource", "query": "prometheus" },
+            {
+                "name": "instance", "label": "instance",
                 "type": "query", "datasource": datasource(), "query": "label_values(quorate_uptime_seconds, instance)",
                 "refresh": 2, "multi": true, "includeAll": true, "allValue": ".*",
                 "current": { "text": "All", "value": "$__all" },
-            })),
+            },
         ] },
         "panels": panels,
     });
@@ -162,12 +132,12 @@ fn datasource() -> Value {
     json!({ "type": "prometheus", "uid": "${datasource}" })
 }
 
-fn panels_of(metrics: &[&Metric]) -> Vec<Value> {
-    let is_plain = |metric: &&&Metric| matches!(metric.source, Source::Counter(_));
-    let own = metrics.iter().filter(|metric| !is_plain(metric) && metric.kind != Kind::Info);
+fn panels_of(metrics: &[Metric]) -> Vec<Value> {
+    let is_plain = |metric: &&Metric| matches!(metric.source, Source::Counter(_));
+    let own = metrics.iter().filter(|metric| !is_plain(metric) && !matches!(metric.kind, Kind::Info));
     let mut panels: Vec<Value> =
         own.map(|metric| panel(&metric.name, metric.help, unit(metric), targets(metric))).collect();
-    let plain: Vec<Value> = metrics.iter().filter(is_plain).flat_map(|metric| targets(metric)).collect();
+    let plain: Vec<Value> = metrics.iter().filter(is_plain).flat_map(targets).collect();
     if !plain.is_empty() {
         panels.push(panel("counters", "Per second; see docs/metrics.md.", "cps", plain));
     }
@@ -189,13 +159,13 @@ fn panel(title: &str, description: &str, unit: &str, mut targets: Vec<Value>) ->
 
 fn unit(metric: &Metric) -> &'static str {
     match (metric.unit(), metric.kind) {
-        (Unit::Seconds, Kind::Counter) => "percentunit",
-        (Unit::Seconds, _) if metric.name.ends_with("start_time_seconds") => "dateTimeAsIso",
-        (Unit::Seconds, _) => "s",
-        (Unit::Bytes, Kind::Counter) => "Bps",
-        (Unit::Bytes, _) => "bytes",
-        (Unit::None, Kind::Counter) => "cps",
-        (Unit::None, _) => "short",
+        (Some(Unit::Seconds), Kind::Counter) => "percentunit",
+        (Some(Unit::Seconds), _) if metric.name.ends_with("start_time_seconds") => "dateTimeAsIso",
+        (Some(Unit::Seconds), _) => "s",
+        (Some(Unit::Bytes), Kind::Counter) => "Bps",
+        (Some(Unit::Bytes), _) => "bytes",
+        (_, Kind::Counter) => "cps",
+        _ => "short",
     }
 }
 
@@ -219,9 +189,7 @@ fn targets(metric: &Metric) -> Vec<Value> {
             let expr = format!("sum by ({}) (rate({name}{here}[$__rate_interval]))", by("instance"));
             vec![target(expr, format!("{{{{instance}}}}{what}"))]
         }
-        Kind::Gauge | Kind::Info => {
-            vec![target(format!("{name}{here}"), format!("{{{{instance}}}}{legend}"))]
-        }
+        _ => vec![target(format!("{name}{here}"), format!("{{{{instance}}}}{legend}"))],
     }
 }
 

@@ -53,8 +53,8 @@ fn too_few(state: &NodeState) -> Vec<String> {
         return Vec::new();
     }
     let names: Vec<String> = down.iter().map(|node| state.info.name_of(*node)).collect();
-    let keyspaces = state.info.keyspaces().iter();
-    keyspaces.flat_map(|keyspace| shortages(&state.ring, keyspace, &down, &names.join(", "))).collect()
+    let (keyspaces, ring) = (state.info.keyspaces().iter(), state.ring());
+    keyspaces.flat_map(|keyspace| shortages(&ring, keyspace, &down, &names.join(", "))).collect()
 }
 
 fn shortages(ring: &Ring, keyspace: &RingKeyspace, down: &[NodeId], names: &str) -> Vec<String> {

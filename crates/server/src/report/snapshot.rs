@@ -101,7 +101,7 @@ impl Snapshot {
             repairs.push(part.repair);
         }
         let mut status = merged(state, &statuses);
-        let name = |node: NodeId| state.info.name(node).map_or_else(|| node.to_string(), str::to_owned);
+        let name = |node| state.info.name_of(node);
         Snapshot {
             counters: std::mem::take(&mut status.counters).into_iter().collect(),
             cluster_name: state.identity.cluster_name.clone(),
@@ -112,7 +112,7 @@ impl Snapshot {
             clients: [connections, state.redis_clients.len() as u64, http.connections],
             partial_commands_bytes: state.redis_clients.partial_commands.bytes() as u64,
             http,
-            wal: state.info.wal_counts(),
+            wal: (state.info.wal.stats(), state.info.wal.marks()),
             wall_ms: wall_ms(),
             process: Process::read(),
             status,

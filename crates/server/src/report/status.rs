@@ -18,7 +18,7 @@ pub(crate) fn merged(state: &NodeState, parts: &[ShardStatus]) -> NodeStatus {
         generation: state.identity.generation,
         uptime_ms: now.0 / 1_000_000,
         shards: parts.len() as u16,
-        ring_hash: state.ring.hash(),
+        ring_hash: state.ring().hash(),
         peers: peers(state, parts, now),
         keyspaces: keyspaces(state, parts),
         hints: hints(parts),
@@ -82,7 +82,7 @@ fn hints(parts: &[ShardStatus]) -> Vec<HintStatus> {
 fn counters(state: &NodeState, parts: &[ShardStatus]) -> Vec<(String, u64)> {
     let mut sums: BTreeMap<String, u64> = state.counters.list().into_iter().collect();
     sums.insert("resp_connections".to_owned(), state.redis_clients.len() as u64);
-    sums.insert("resp_connections_max".to_owned(), state.info.resp_connections_max);
+    sums.insert("resp_connections_max".to_owned(), state.info.config.resp.connections_max as u64);
     sums.insert("started_empty".to_owned(), state.info.started_empty.into());
     sums.insert("topology_epoch".to_owned(), state.peer_health.epoch());
     sums.insert("partitions_behind".to_owned(), state.peer_health.partitions_behind());

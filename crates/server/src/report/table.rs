@@ -5,6 +5,8 @@
 
 use std::borrow::Cow;
 
+pub(crate) use prometheus_client::metrics::MetricType as Kind;
+use prometheus_client::registry::Unit;
 use quorate_coordinator::Counters as CoordinatorCounters;
 use quorate_node::NodeCounters;
 
@@ -15,26 +17,8 @@ use crate::state::counters::Counters;
 /// The prefix of all names but those of the process.
 pub(crate) const PREFIX: &str = "quorate_";
 
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(crate) enum Kind {
-    /// Never decreases; the sample is NAME_total.
-    Counter,
-    Gauge,
-    Histogram,
-    /// Texts as labels of the value 1; the sample is NAME_info.
-    Info,
-}
-
-/// The unit, which is the suffix of the name.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(crate) enum Unit {
-    None,
-    Seconds,
-    Bytes,
-}
-
-/// A section of the page and of the dashboard.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+/// A section of the page and of the dashboard, in their order.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub(crate) enum Group {
     Requests,
     Limits,
@@ -65,7 +49,7 @@ pub(crate) enum Source {
 /// One metric.
 #[derive(Clone, Debug)]
 pub(crate) struct Metric {
-    /// With prefix and unit, without `_total` or `_info`.
+    /// With prefix and unit. The sample of a counter is NAME_total; that of an info is NAME_info, with the value 1.
     pub(crate) name: Cow<'static, str>,
     pub(crate) group: Group,
     pub(crate) kind: Kind,
@@ -75,10 +59,10 @@ pub(crate) struct Metric {
 }
 
 impl Metric {
-    pub(crate) fn unit(&self) -> Unit {
-        let units = [Unit::Seconds, Unit::Bytes].into_iter();
-        let mut units = units.filter(|unit| self.name.ends_with(&format!("_{}", unit.word())));
-        units.next().unwrap_or(Unit::None)
+    /// The unit, which is the suffix of the name.
+    pub(crate) fn unit(&self) -> Option<Unit> {
+        let suffix = self.name.rsplit('_').next()?;
+        [Unit::Seconds, Unit::Bytes].into_iter().find(|unit| unit.as_str() == suffix)
     }
 
     /// Its samples in `snapshot`.
@@ -93,33 +77,7 @@ impl Metric {
     }
 }
 
-impl Unit {
-    pub(crate) fn word(self) -> &'static str {
-        match self {
-            Unit::None => "",
-            Unit::Seconds => "seconds",
-            Unit::Bytes => "bytes",
-        }
-    }
-}
-
 impl Group {
-    pub(crate) const ALL: [Group; 13] = [
-        Group::Requests,
-        Group::Limits,
-        Group::Coordinator,
-        Group::Replica,
-        Group::Peers,
-        Group::Clocks,
-        Group::Log,
-        Group::Store,
-        Group::Hints,
-        Group::Repair,
-        Group::RedisClients,
-        Group::HttpClients,
-        Group::Node,
-    ];
-
     /// The group of a plain counter, by the prefix of its name.
     fn of_counter(name: &str, otherwise: Group) -> Group {
         const PREFIXES: &[(&str, Group)] = &[
@@ -163,7 +121,7 @@ pub(crate) fn table() -> Vec<Metric> {
         source: Source::Counter(name),
     });
     let mut rows: Vec<Metric> = ROWS.iter().cloned().chain(plain).collect();
-    rows.sort_by_key(|row| Group::ALL.iter().position(|group| *group == row.group));
+    rows.sort_by_key(|row| row.group);
     rows
 }
 

@@ -5,7 +5,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use quorate_coordinator::Counters as CoordinatorCounters;
 use quorate_node::{LimitsReached, NodeCounters};
 
-use super::alerts::ALERTS;
+use super::alerts::alerts;
 use super::pages::{self, sample_name};
 use super::table::{Kind, Source, table};
 use crate::state::counters::Counters;
@@ -93,13 +93,13 @@ fn alert_rules_ask_for_metrics_and_label_values_that_exist() {
     let mut samples: BTreeMap<String, Vec<&str>> = BTreeMap::new();
     for metric in table() {
         let endings: &[&str] =
-            if metric.kind == Kind::Histogram { &["_bucket", "_sum", "_count"] } else { &[""] };
+            if matches!(metric.kind, Kind::Histogram) { &["_bucket", "_sum", "_count"] } else { &[""] };
         for ending in endings {
             samples.insert(format!("{}{ending}", sample_name(&metric)), metric.labels.to_vec());
         }
     }
     let mut names = BTreeSet::new();
-    for alert in ALERTS {
+    for alert in alerts() {
         assert!(names.insert(alert.name), "{} is there twice", alert.name);
         assert!(alert.meaning.ends_with('.') && alert.action.ends_with('.'), "{}", alert.name);
         for name in named(alert.expr) {
@@ -138,9 +138,9 @@ fn every_metric_is_on_the_dashboard_and_panels_do_not_overlap() {
     let panels = board["panels"].as_array().unwrap();
     let exprs: String = panels.iter().map(|panel| panel["targets"].to_string()).collect();
     let shown: BTreeSet<&str> = named(&exprs).into_iter().collect();
-    for metric in table().into_iter().filter(|metric| metric.kind != Kind::Info) {
+    for metric in table().into_iter().filter(|metric| !matches!(metric.kind, Kind::Info)) {
         let name = sample_name(&metric);
-        let name = if metric.kind == Kind::Histogram { format!("{name}_bucket") } else { name };
+        let name = if matches!(metric.kind, Kind::Histogram) { format!("{name}_bucket") } else { name };
         assert!(shown.contains(name.as_str()), "{name} is on no panel");
     }
     let places: BTreeSet<(u64, u64)> = panels

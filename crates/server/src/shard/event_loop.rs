@@ -31,7 +31,7 @@ use crate::shard::checkpoint_walk::CheckpointWalk;
 use crate::shard::connections::ConnectionTable;
 use crate::shard::cross_shard::CrossShard;
 use crate::shard::http_requests::HttpRequests;
-use crate::shard::log::{LogFailure, ShardLog};
+use crate::shard::log::ShardLog;
 use crate::shard::peer_links::PeerLinks;
 use crate::shard::redis::connections::RedisConnections;
 use crate::shard::slow_log::SlowLog;
@@ -173,7 +173,7 @@ impl ShardLoop {
         }
     }
 
-    fn log_failed(&mut self, now: Now, failure: &LogFailure) {
+    fn log_failed(&mut self, now: Now, failure: &quorate_wal::Error) {
         if self.log.set_failed() {
             error!(%failure, "the log failed: this node refuses writes until it is restarted");
             self.state.fail(&failure.to_string());

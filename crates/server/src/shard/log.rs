@@ -23,12 +23,7 @@ use crate::state::counters::Counters;
 /// would wait for the shard (benches/RESULTS.md).
 const INLINE_RECORDS_MAX: u64 = 128;
 
-/// The log takes no records any more. What was acknowledged is durable.
-#[derive(Clone, Debug, thiserror::Error)]
-#[error(transparent)]
-pub(crate) struct LogFailure(#[from] Error);
-
-/// See the module.
+/// See the module. After an error the log takes no more records; acknowledged ones are durable.
 pub(crate) struct ShardLog {
     wal: Wal,
     config: WalConfig,
@@ -52,7 +47,8 @@ struct Appended {
 
 impl ShardLog {
     /// For shard `index`.
-    pub(crate) fn new(wal: Wal, state: &Arc<NodeState>, index: usize, config: WalConfig) -> ShardLog {
+    pub(crate) fn new(state: &NodeState, index: usize) -> ShardLog {
+        let (wal, config) = (state.info.wal.clone(), state.info.config.wal.clone());
         let must_wake = Arc::new(AtomicBool::new(false));
         let (is_waiting, inbox) = (Arc::clone(&must_wake), Arc::clone(&state.inboxes[index]));
         wal.on_durable(Arc::new(move |_| {
@@ -65,7 +61,7 @@ impl ShardLog {
     }
 
     /// Appends the records of a tick. They are not on disk yet.
-    pub(crate) fn append(&mut self, records: &LogBuffer) -> Result<(), LogFailure> {
+    pub(crate) fn append(&mut self, records: &LogBuffer) -> Result<(), Error> {
         let Some(through) = records.last_sequence() else { return Ok(()) };
         if self.failed {
             return Ok(());
@@ -131,14 +127,14 @@ impl ShardLog {
     }
 
     /// The last sequence number that became durable since the last call.
-    pub(crate) fn newly_durable(&mut self) -> Result<Option<u64>, LogFailure> {
+    pub(crate) fn newly_durable(&mut self) -> Result<Option<u64>, Error> {
         let mut through = None;
         while let Some(oldest) = self.outstanding.front().filter(|oldest| self.is_committed(oldest)) {
             through = Some(oldest.through);
             self.outstanding.pop_front();
         }
         match self.wal_stopped() {
-            Some(error) if through.is_none() => Err(error.into()),
+            Some(error) if through.is_none() => Err(error),
             _ => Ok(through),
         }
     }

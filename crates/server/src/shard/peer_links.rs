@@ -10,7 +10,7 @@ use std::sync::{Arc, Mutex, PoisonError};
 use std::time::Duration;
 
 use quorate_node::{DialFailure, Direction, LinkPeer};
-use quorate_transport::{Connection, Dialer, Nudge, RedialOptions, Transport, TransportError, handshake};
+use quorate_transport::{Dialer, Nudge, RedialOptions, Transport, TransportError, handshake};
 use quorate_types::NodeId;
 use quorate_wire::{
     HandshakeRefusal, Hello, LinkEpoch, PROTOCOL_MAX, PROTOCOL_MIN, PeerRing, Role, TAKES_OTHER_RING, Welcome,
@@ -33,9 +33,6 @@ const REDIAL: RedialOptions = RedialOptions {
     stable_after: Duration::from_secs(10),
 };
 
-/// A successful handshake, and the peer's ring if it differs.
-type PeerWelcome = (Welcome, Option<PeerRing>);
-
 /// The outgoing links of one shard. Dropping it ends them.
 pub(crate) struct PeerLinks {
     peers: BTreeMap<NodeId, Arc<Peer>>,
@@ -52,19 +49,14 @@ struct Peer {
 }
 
 impl PeerLinks {
-    /// Dials `peers` from shard `shard`. Must be called on the shard's runtime.
-    pub(crate) fn start(
-        state: &Arc<NodeState>,
-        transport: &Arc<dyn Transport>,
-        peers: &[(NodeId, String)],
-        shard: usize,
-    ) -> PeerLinks {
+    /// Dials all peers from shard `shard`. Must be called on the shard's runtime.
+    pub(crate) fn start(state: &Arc<NodeState>, transport: &Arc<dyn Transport>, shard: usize) -> PeerLinks {
         let mut links = PeerLinks { peers: BTreeMap::new(), tasks: JoinSet::new() };
-        for (node, addr) in peers {
+        for node in state.info.config.nodes.iter().filter(|node| node.number() != state.identity.node) {
             let (shards, redials) = (watch::Sender::new(1), Mutex::default());
-            let peer = Arc::new(Peer { node: *node, addr: addr.clone(), shards, redials });
+            let peer = Arc::new(Peer { node: node.number(), addr: node.addr.clone(), shards, redials });
             let local = LocalShard { state: Arc::clone(state), transport: Arc::clone(transport), shard };
-            links.peers.insert(*node, Arc::clone(&peer));
+            links.peers.insert(peer.node, Arc::clone(&peer));
             links.tasks.spawn(keep_links(local, peer));
         }
         links
@@ -111,17 +103,8 @@ impl LocalShard {
             if shards.wait_for(|shards| to_shard < *shards).await.is_err() {
                 return;
             }
-            let id = self.state.new_connection(self.shard);
-            let closed = match self.dial(&mut dialer, &peer, to_shard, id).await {
-                Ok((connection, welcome)) => {
-                    dialer.succeeded();
-                    Some(self.use_link(connection, welcome, &peer, to_shard, id))
-                }
-                Err(failure) => {
-                    self.dial_failed(&peer, &failure);
-                    None
-                }
-            };
+            let dialled = self.dial(&mut dialer, &peer, to_shard).await;
+            let closed = dialled.map_err(|failure| self.dial_failed(&peer, &failure)).ok();
             if std::mem::take(&mut is_first) {
                 self.state.first_dials.one_done();
             }
@@ -139,24 +122,6 @@ impl LocalShard {
         nodes ^ identity.generation.0 << 16 ^ (self.shard as u64) << 8 ^ u64::from(to_shard)
     }
 
-    async fn dial(
-        &self,
-        dialer: &mut Dialer,
-        peer: &Peer,
-        to_shard: u16,
-        id: ConnectionId,
-    ) -> Result<(Connection, PeerWelcome), TransportError> {
-        let mut connection = dialer.next().await?;
-        let hello = self.hello(peer, to_shard, id);
-        let (welcome, ring) = handshake::greet_peer(&mut connection, &hello, HANDSHAKE_TIMEOUT).await?;
-        let ours = &self.state.ring;
-        if let Some(theirs) = ring.as_ref().filter(|ring| ring.placement_hash != ours.placement_hash()) {
-            let refusal = HandshakeRefusal::RingMismatch { ours: theirs.hash, theirs: ours.hash() };
-            return Err(TransportError::HandshakeRefused { peer_addr: connection.peer_addr, refusal });
-        }
-        Ok((connection, (welcome, ring)))
-    }
-
     fn hello(&self, peer: &Peer, to_shard: u16, id: ConnectionId) -> Hello {
         let identity = &self.state.identity;
         Hello {
@@ -172,38 +137,42 @@ impl LocalShard {
                 from_shard: self.shard as u16,
                 to_shard,
                 shards: self.state.inboxes.len() as u16,
-                ring_hash: self.state.ring.hash(),
+                ring_hash: self.state.ring().hash(),
             },
         }
     }
 
-    /// Passes the link to the shard's event loop. The result resolves when the link closes.
-    fn use_link(
+    /// Dials the link and passes it to the shard's event loop. The result resolves when the link closes.
+    async fn dial(
         &self,
-        connection: Connection,
-        (welcome, ring): PeerWelcome,
+        dialer: &mut Dialer,
         peer: &Peer,
         to_shard: u16,
-        id: ConnectionId,
-    ) -> oneshot::Receiver<()> {
+    ) -> Result<oneshot::Receiver<()>, TransportError> {
+        let id = self.state.new_connection(self.shard);
+        let mut connection = dialer.next().await?;
+        let hello = self.hello(peer, to_shard, id);
+        let (welcome, ring) = handshake::greet_peer(&mut connection, &hello, HANDSHAKE_TIMEOUT).await?;
+        let ours = self.state.ring();
+        if let Some(theirs) = ring.as_ref().filter(|ring| ring.placement_hash != ours.placement_hash()) {
+            let refusal = HandshakeRefusal::RingMismatch { ours: theirs.hash, theirs: ours.hash() };
+            return Err(TransportError::HandshakeRefused { peer_addr: connection.peer_addr, refusal });
+        }
+        dialer.succeeded();
         self.state.counters.links_dialled.increment();
         self.state.info.dialled(peer.node);
         self.compare_keyspaces(peer.node, ring.as_ref());
         self.state.first_dials.more(peer.set_shards(welcome.shards));
         let epoch = LinkEpoch { generation: self.state.identity.generation, connection: id.0 };
-        let link_peer = LinkPeer {
-            node: peer.node,
-            generation: welcome.generation,
-            shard: to_shard,
-            shards: welcome.shards,
-        };
+        let Welcome { generation, shards, .. } = welcome;
+        let link_peer = LinkPeer { node: peer.node, generation, shard: to_shard, shards };
         let direction = Direction::outbound(epoch, welcome.protocol, ring);
         let remote = Remote::Peer { peer: link_peer, direction };
         let (ended, end) = oneshot::channel();
         let connection =
             NewConnection { id, socket: Socket::Attached(connection), remote, ended: Some(ended) };
         self.state.inboxes[self.shard].push(ShardMessage::Connected(Box::new(connection)));
-        end
+        Ok(end)
     }
 
     /// Logs, once for each ring of the peer, which of its keyspaces differ from this node's.

@@ -16,7 +16,7 @@ use crate::start::reload::reload;
 use crate::start::replica::{Replica, ShutDown};
 use crate::state::NodeState;
 use crate::state::heartbeats::HUNG_AFTER;
-use crate::state::thread::spawn;
+use crate::state::thread::{runtime, spawn};
 
 /// How the node ended.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -105,8 +105,7 @@ impl Process {
     /// [`StartError::Thread`] if the handlers can't be installed.
     pub fn new() -> Result<Process, StartError> {
         unblock_signals().map_err(StartError::Thread)?;
-        let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build();
-        let runtime = runtime.map_err(StartError::Thread)?;
+        let runtime = runtime()?;
         let signals = runtime.block_on(async { Signals::new() }).map_err(StartError::Thread)?;
         Ok(Process { runtime, signals })
     }

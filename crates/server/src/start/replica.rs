@@ -11,21 +11,18 @@ use std::net::SocketAddr;
 use std::path::PathBuf;
 use std::sync::Arc;
 use std::thread::JoinHandle;
-use std::time::Duration;
 
 use quorate_node::Drain;
 use quorate_types::{Generation, NodeId};
-use quorate_wal::{Io, StdIo, Wal};
+use quorate_wal::StdIo;
 use tokio::sync::watch;
 use tracing::{error, info, warn};
 
 use crate::config::Config;
-use crate::disk::checkpoints::{CheckpointThread, FinalCheckpoint};
+use crate::disk::checkpoints::CheckpointThread;
 use crate::error::StartError;
-use crate::give_back::GiveBack;
-use crate::listen::http::{HttpListener, HttpThread};
-use crate::start::shard_thread::ListenAddrs;
-use crate::start::{self, StartedNode};
+use crate::listen::http::HttpThread;
+use crate::release_memory::ReleaseMemory;
 use crate::state::NodeState;
 
 /// Options of a start that override the configuration.
@@ -42,7 +39,7 @@ pub struct StartOptions {
     /// Where to listen for operators, instead of the node's `admin_addr`.
     pub admin_listen: Option<String>,
     /// Returns free memory to the system; called by each thread that serves connections.
-    pub give_back: Option<GiveBack>,
+    pub give_back: Option<ReleaseMemory>,
 }
 
 /// The result of a graceful shutdown. Acknowledged writes are on disk in any case.
@@ -59,19 +56,19 @@ pub struct ShutDown {
 /// Dropping it without [`Replica::shut_down`] kills it.
 pub struct Replica {
     pub(crate) state: Arc<NodeState>,
-    addrs: ListenAddrs,
-    drain_timeout: Duration,
-    threads: Option<Threads>,
+    pub(super) addr: SocketAddr,
+    pub(super) resp_addrs: Vec<SocketAddr>,
+    pub(super) threads: Threads,
 }
 
-struct Threads {
-    http: Option<HttpThread>,
-    admin: Option<HttpThread>,
-    shards: Vec<JoinHandle<()>>,
-    hints: JoinHandle<()>,
-    topology: JoinHandle<()>,
-    checkpoints: CheckpointThread,
-    wal: Wal,
+/// The threads that were started and have not ended.
+#[derive(Default)]
+pub(super) struct Threads {
+    pub(super) http: Option<HttpThread>,
+    pub(super) admin: Option<HttpThread>,
+    pub(super) checkpoints: Option<CheckpointThread>,
+    /// Shards, hints and topology, each with its name in log lines.
+    pub(super) others: Vec<(&'static str, JoinHandle<()>)>,
 }
 
 impl Replica {
@@ -82,41 +79,24 @@ impl Replica {
         Replica::start_on(config, node, options, &StdIo::shared())
     }
 
-    /// [`Replica::start`] on another disk.
-    pub(crate) fn start_on(
-        config: &Config,
-        node: &str,
-        options: &StartOptions,
-        io: &Arc<dyn Io>,
-    ) -> Result<Replica, StartError> {
-        let StartedNode { state, addrs, http, admin, shards, hints, topology, checkpoints, wal } =
-            start::start(config, node, options, io)?;
-        let mut threads = Threads { http: None, admin: None, shards, hints, topology, checkpoints, wal };
-        let opened = threads.start_http(&state, http, admin);
-        let replica =
-            Replica { state, addrs, drain_timeout: config.server.drain_timeout, threads: Some(threads) };
-        // If that failed, dropping `replica` kills the node.
-        opened.map(|()| replica)
-    }
-
     /// The address of the listener for peers and native clients.
     pub fn local_addr(&self) -> SocketAddr {
-        self.addrs.addr
+        self.addr
     }
 
     /// The addresses of the listeners for Redis clients.
     pub fn resp_addrs(&self) -> &[SocketAddr] {
-        &self.addrs.redis
+        &self.resp_addrs
     }
 
     /// The address of the listener for HTTP clients.
     pub fn http_addr(&self) -> Option<SocketAddr> {
-        self.threads.as_ref()?.http.as_ref().map(|http| http.local_addr)
+        self.threads.http.as_ref().map(|http| http.local_addr)
     }
 
     /// The address of the listener for operators.
     pub fn admin_addr(&self) -> Option<SocketAddr> {
-        self.threads.as_ref()?.admin.as_ref().map(|admin| admin.local_addr)
+        self.threads.admin.as_ref().map(|admin| admin.local_addr)
     }
 
     /// Its id in the configuration.
@@ -160,90 +140,59 @@ impl Replica {
     pub fn shut_down(mut self) -> ShutDown {
         self.resume();
         self.state.set_ends_soon();
-        let last =
-            self.threads.as_ref().map(|threads| threads.checkpoints.write_within(self.drain_timeout / 2));
-        if let Some(http) = self.threads.as_ref().and_then(|threads| threads.http.as_ref()) {
+        let timeout = self.state.info.config.server.drain_timeout;
+        let last = self.threads.checkpoints.as_ref().map(|thread| thread.write_within(timeout / 2));
+        if let Some(http) = &self.threads.http {
             http.drain();
         }
         self.state.drain(Drain::All);
-        let drained = self.state.wait_drained(self.drain_timeout);
+        let drained = self.state.wait_drained(timeout);
         if !drained {
             warn!(
                 node = self.name(),
                 "requests were still in progress after drain_timeout: their clients get no response"
             );
         }
-        let Some(mut threads) = self.threads.take() else { return ShutDown { drained, checkpointed: false } };
-        threads.take_http().for_each(HttpThread::close);
-        let checkpointed = last.is_some_and(FinalCheckpoint::wait);
+        self.threads.take_http().for_each(HttpThread::close);
+        let checkpointed = last.is_some_and(|wait| wait());
         self.state.stop();
-        threads.join().close(self.name());
+        self.threads.join();
+        if let Err(failure) = self.state.info.wal.close() {
+            error!(node = self.name(), %failure, "can't close the log; the next start recovers from it");
+        }
         info!(node = self.name(), drained, checkpointed, "node ended");
         ShutDown { drained, checkpointed }
     }
 
     /// Ends at once, as SIGKILL does: nothing is flushed or answered, sockets are reset, the lock of the data directory is
     /// released.
-    pub fn kill(mut self) {
-        self.kill_now();
-    }
-
-    fn kill_now(&mut self) {
-        self.state.kill();
-        if let Some(mut threads) = self.threads.take() {
-            threads.take_http().for_each(HttpThread::end);
-            // Dropping the log releases its lock without a flush.
-            drop(threads.join());
-        }
+    pub fn kill(self) {
+        drop(self);
     }
 }
 
+/// Dropping the state then releases the lock of the log without a flush.
 impl Drop for Replica {
     fn drop(&mut self) {
-        self.kill_now();
+        self.state.kill();
+        self.threads.take_http().for_each(HttpThread::end);
+        self.threads.join();
     }
 }
 
-/// The log after all threads that append have ended.
-struct Log(Wal);
-
 impl Threads {
-    fn start_http(
-        &mut self,
-        state: &Arc<NodeState>,
-        http: Option<HttpListener>,
-        admin: Option<HttpListener>,
-    ) -> Result<(), StartError> {
-        self.http = http.map(|listener| listener.serve(state)).transpose()?;
-        self.admin =
-            admin.map(|listener| listener.serve_admin(state, self.checkpoints.requests())).transpose()?;
-        Ok(())
-    }
-
     fn take_http(&mut self) -> impl Iterator<Item = HttpThread> {
         [self.http.take(), self.admin.take()].into_iter().flatten()
     }
 
-    fn join(self) -> Log {
-        let shards = self.shards.into_iter().map(|shard| ("a shard", shard.join()));
-        let mut ended: Vec<_> = shards.collect();
-        // These threads end when the shards have dropped their queues.
-        ended.push(("the hint thread", self.hints.join()));
-        ended.push(("the topology thread", self.topology.join()));
-        for (what, result) in ended {
-            if result.is_err() {
+    fn join(&mut self) {
+        for (what, thread) in self.others.drain(..) {
+            if thread.join().is_err() {
                 error!("{what} panicked; acknowledged writes are on disk");
             }
         }
-        self.checkpoints.join();
-        Log(self.wal)
-    }
-}
-
-impl Log {
-    fn close(self, node: &str) {
-        if let Err(failure) = self.0.close() {
-            error!(node, %failure, "can't close the log; the next start recovers from it");
+        if let Some(checkpoints) = self.checkpoints.take() {
+            checkpoints.join();
         }
     }
 }

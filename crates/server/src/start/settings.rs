@@ -3,14 +3,10 @@
 use std::io;
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
-use std::time::Duration;
 
-use quorate_coordinator as coordinator;
-use quorate_coordinator::{CoordinatorConfig, HedgePolicy, KeyspacePolicy};
-use quorate_node as node;
-use quorate_node::{HandoffConfig, RepairConfig, ShardConfig, ShardLimits};
+use quorate_coordinator::{CoordinatorConfig, KeyspacePolicy};
+use quorate_node::ShardConfig;
 use quorate_resp::{ClusterEndpoint, ClusterMap, Settings};
-use quorate_ring::Ring;
 use quorate_store::disk::Identity;
 use quorate_transport::{Tcp, TcpOptions, Transport};
 use quorate_types::limits::{KEY_BYTES_MAX, VALUE_BYTES_MAX};
@@ -18,50 +14,39 @@ use quorate_types::{KeyspaceId, NodeId, PartitionId, decode_text};
 use quorate_wal as wal;
 
 use crate::config::address::Address;
-use crate::config::{Config, KeyspaceConfig, NodeConfig, ReadRepairPolicy, RespListener, SyncPolicy};
+use crate::config::{Config, KeyspaceConfig, NodeConfig, RespListener, SyncPolicy};
 use crate::error::StartError;
 use crate::listen::bound::Bound;
-use crate::listen::http::HttpListener;
-use crate::listen::redis::RedisListenerSetup;
-use crate::state::NodeIdentity;
+use crate::state::{NodeIdentity, NodeState};
 
-/// The settings of shard `shard` of `shards`.
-pub(crate) fn shard_config(
-    config: &Config,
-    identity: &NodeIdentity,
-    shard: usize,
-    shards: usize,
-) -> ShardConfig {
-    ShardConfig {
-        clock: clock(config),
-        limits: limits(config, shards),
-        liveness: liveness(config),
-        handoff: handoff(config),
-        repair: repair(config, shards),
-        ..ShardConfig::new(
-            coordinator_config(config, identity.node, shards),
-            identity.generation,
-            shard,
-            shards,
-        )
-    }
-}
+/// The settings of shard `shard`.
+pub(crate) fn shard_config(state: &NodeState, shard: usize) -> ShardConfig {
+    let Config { keyspaces, limits, reads, liveness, clock, hints, repair, log, .. } = &state.info.config;
+    let shards = state.inboxes.len();
+    let mut coordinator = CoordinatorConfig::new(state.identity.node);
+    coordinator.keyspaces = keyspaces.iter().map(|keyspace| (keyspace.number(), policy(keyspace))).collect();
+    coordinator.digest_above_bytes = reads.digest_above.0 as u32;
+    coordinator.hedge.extra_percent_max = reads.hedge_percent_max;
+    coordinator.requests_max = limits.requests_max.div_ceil(shards);
+    coordinator.request_bytes_max = limits.request_bytes_max.0 / shards as u64;
+    coordinator.slow_after = Some(log.slow_request).filter(|after| !after.is_zero());
 
-fn coordinator_config(config: &Config, node: NodeId, shards: usize) -> CoordinatorConfig {
-    CoordinatorConfig {
-        keyspaces: config.keyspaces.iter().map(|k| (k.number(), policy(k))).collect(),
-        digest_above_bytes: config.reads.digest_above.0 as u32,
-        hedge: HedgePolicy { extra_percent_max: config.reads.hedge_percent_max, ..HedgePolicy::default() },
-        requests_max: share(config.limits.requests_max, shards),
-        request_bytes_max: config.limits.request_bytes_max.0 / shards as u64,
-        slow_after: slow_after(config),
-        ..CoordinatorConfig::new(node)
-    }
-}
-
-/// `None`: slow requests are not reported.
-fn slow_after(config: &Config) -> Option<Duration> {
-    Some(config.log.slow_request).filter(|after| !after.is_zero())
+    let mut config = ShardConfig::new(coordinator, state.identity.generation, shard, shards);
+    config.clock.skew_max = clock.clock_skew_max;
+    config.clock.skew_warn = clock.clock_skew_warn;
+    config.clock.ahead = clock.clock_ahead;
+    config.limits.value_bytes_max = limits.value_bytes_max.0 as u32;
+    config.limits.peer_requests_max = limits.peer_requests_max.div_ceil(shards);
+    config.limits.hints_pending_max = hints.hints_pending_max.div_ceil(shards) as u64;
+    config.liveness.ping_every = liveness.ping_every;
+    config.liveness.silent_after = liveness.silent_after;
+    config.handoff.window = hints.hint_window;
+    config.handoff.page_bytes_max = hints.hint_credit_bytes.0 as u32;
+    config.repair.interval = repair.repair_interval;
+    // At least twice the longest time that a write can be in transit, by the clock of any node.
+    config.repair.purge_delay = repair.purge_delay.max(2 * (limits.request_deadline + clock.clock_skew_max));
+    config.repair.bytes_per_second = repair.background_bytes_per_second.0.div_ceil(shards as u64);
+    config
 }
 
 fn policy(keyspace: &KeyspaceConfig) -> KeyspacePolicy {
@@ -69,68 +54,10 @@ fn policy(keyspace: &KeyspaceConfig) -> KeyspacePolicy {
         n: keyspace.n,
         read_level: keyspace.read,
         write_level: keyspace.write,
-        read_repair: match keyspace.read_repair {
-            ReadRepairPolicy::Blocking => coordinator::ReadRepairPolicy::Blocking,
-            ReadRepairPolicy::Background => coordinator::ReadRepairPolicy::Background,
-            ReadRepairPolicy::Off => coordinator::ReadRepairPolicy::Off,
-        },
+        read_repair: keyspace.read_repair,
         hinted_handoff: keyspace.hinted_handoff,
         protect: keyspace.protect,
     }
-}
-
-fn clock(config: &Config) -> node::ClockConfig {
-    node::ClockConfig {
-        skew_max: config.clock.clock_skew_max,
-        skew_warn: config.clock.clock_skew_warn,
-        ahead: config.clock.clock_ahead,
-        ..node::ClockConfig::default()
-    }
-}
-
-fn limits(config: &Config, shards: usize) -> ShardLimits {
-    ShardLimits {
-        value_bytes_max: config.limits.value_bytes_max.0 as u32,
-        peer_requests_max: share(config.limits.peer_requests_max, shards),
-        hints_pending_max: share(config.hints.hints_pending_max, shards) as u64,
-        ..ShardLimits::default()
-    }
-}
-
-fn liveness(config: &Config) -> node::LivenessConfig {
-    node::LivenessConfig {
-        ping_every: config.liveness.ping_every,
-        silent_after: config.liveness.silent_after,
-        ..node::LivenessConfig::default()
-    }
-}
-
-fn handoff(config: &Config) -> HandoffConfig {
-    HandoffConfig {
-        window: config.hints.hint_window,
-        page_bytes_max: config.hints.hint_credit_bytes.0 as u32,
-        ..HandoffConfig::default()
-    }
-}
-
-fn repair(config: &Config, shards: usize) -> RepairConfig {
-    RepairConfig {
-        interval: config.repair.repair_interval,
-        purge_delay: purge_delay(config),
-        bytes_per_second: config.repair.background_bytes_per_second.0.div_ceil(shards as u64),
-        ..RepairConfig::default()
-    }
-}
-
-/// At least twice the longest time that a write can be in transit, by the clock of any node.
-fn purge_delay(config: &Config) -> Duration {
-    let in_transit = config.limits.request_deadline + config.clock.clock_skew_max;
-    config.repair.purge_delay.max(2 * in_transit)
-}
-
-/// A shard's share of a limit of the node, at least 1.
-fn share(limit: usize, shards: usize) -> usize {
-    limit.div_ceil(shards)
 }
 
 /// The owner that the data directory must have.
@@ -169,34 +96,26 @@ pub(crate) fn transport(config: &Config) -> Arc<dyn Transport> {
 /// stays open.
 const ARGUMENT_SLACK_BYTES: u64 = 64 << 10;
 
-/// The listener for Redis clients at `bound`.
-pub(crate) fn resp(
-    config: &Config,
-    identity: &NodeIdentity,
-    ring: &Ring,
-    listener: &RespListener,
-    bound: Bound,
-) -> Result<RedisListenerSetup, StartError> {
+/// The settings of the listener for Redis clients at `port`.
+pub(crate) fn resp(state: &NodeState, listener: &RespListener, port: u16) -> Result<Settings, StartError> {
+    let (config, identity, ring) = (&state.info.config, &state.identity, state.ring());
     let keyspace = config.keyspace(&config.resp.keyspace);
     let (name, replicas) =
         keyspace.map_or((String::new(), 1), |keyspace| (keyspace.name.clone(), keyspace.n));
     let held = PartitionId::all().filter(|&at| ring.replicas(at, replicas).contains(&identity.node)).count();
-    let settings = Settings {
+    Ok(Settings {
         limits: resp_limits(config),
         keyspace: KeyspaceId::of_name(&config.resp.keyspace),
         hash_seed: ring.seed(),
         read: listener.read,
         write: listener.write,
         password: password(&config.resp.password_file)?,
-        cluster: config
-            .resp
-            .cluster
-            .then(|| cluster_map(config, identity, listener, bound.local_addr.port())),
-        about: quorate_resp::About {
+        cluster: config.resp.cluster.then(|| cluster_map(config, identity, listener, port)),
+        about: quorate_resp::ServerInfo {
             node: identity.name.clone(),
             cluster: identity.cluster_name.clone(),
             version: env!("CARGO_PKG_VERSION").to_owned(),
-            port: bound.local_addr.port(),
+            port,
             keyspace: name,
             replicas,
             partitions_held: held,
@@ -207,8 +126,7 @@ pub(crate) fn resp(
             },
             names: config.nodes.iter().map(|node| (node.number(), node.id.clone())).collect(),
         },
-    };
-    Ok(RedisListenerSetup { bound, settings })
+    })
 }
 
 /// For each node, its listener with the same levels as `listener`, which is this node's at `port`.
@@ -249,17 +167,20 @@ fn resp_limits(config: &Config) -> quorate_resp::Limits {
 
 /// The host names that HTTP clients may use: all of the configuration.
 fn hosts(config: &Config, bound: &Bound) -> quorate_http::Hosts {
-    let clients = config.nodes.iter().flat_map(|node| &node.resp_addr.0).map(|listener| &listener.addr);
-    let others = config.nodes.iter().flat_map(|node| [&node.addr, &node.http_addr, &node.admin_addr]);
-    let named = clients.chain(others).filter_map(|addr| addr.rsplit_once(':')).map(|(host, _)| host);
+    let addresses = config.nodes.iter().flat_map(NodeConfig::addresses);
+    let named = addresses.filter_map(|(_, addr)| addr.rsplit_once(':')).map(|(host, _)| host);
     let added = config.http.hosts.0.iter().map(String::as_str);
     quorate_http::Hosts::new(bound.local_addr.ip(), named.chain(added))
 }
 
-/// The listener for HTTP clients.
-pub(crate) fn http(config: &Config, identity: &NodeIdentity, bound: Bound) -> HttpListener {
+/// The settings of the HTTP listener at `bound`.
+pub(crate) fn http(
+    config: &Config,
+    identity: &NodeIdentity,
+    bound: &Bound,
+) -> (quorate_http::ServerInfo, quorate_http::Limits) {
     let http = &config.http;
-    let about = quorate_http::About {
+    let about = quorate_http::ServerInfo {
         node: identity.name.clone(),
         cluster: identity.cluster_name.clone(),
         version: env!("CARGO_PKG_VERSION").to_owned(),
@@ -267,7 +188,7 @@ pub(crate) fn http(config: &Config, identity: &NodeIdentity, bound: Bound) -> Ht
         names: config.nodes.iter().map(|node| (node.number(), node.id.clone())).collect(),
         keyspaces: config.keyspaces.iter().map(|keyspace| keyspace.name.clone()).collect(),
         keyspace: http.keyspace.clone(),
-        hosts: hosts(config, &bound),
+        hosts: hosts(config, bound),
     };
     let limits = quorate_http::Limits {
         connections_max: http.connections_max,
@@ -281,14 +202,7 @@ pub(crate) fn http(config: &Config, identity: &NodeIdentity, bound: Bound) -> Ht
         subscribers_max: http.subscribers_max,
         heartbeat_every: http.heartbeat_every,
     };
-    HttpListener { bound, about, limits }
-}
-
-/// The listener for operators.
-pub(crate) fn admin(config: &Config, identity: &NodeIdentity, bound: Bound) -> HttpListener {
-    let clients = http(config, identity, bound);
-    let limits = quorate_http::Limits { connections_max: config.admin.connections_max, ..clients.limits };
-    HttpListener { limits, ..clients }
+    (about, limits)
 }
 
 /// The first line of the file at `path`. An empty path: no password.
@@ -305,12 +219,6 @@ pub(crate) fn password(path: &Path) -> Result<Option<Vec<u8>>, StartError> {
         return Err(unreadable(io::Error::new(io::ErrorKind::UnexpectedEof, "its first line is empty")));
     }
     Ok(Some(line.to_vec()))
-}
-
-/// The other nodes and their addresses.
-pub(crate) fn peers(config: &Config, node: NodeId) -> Vec<(NodeId, String)> {
-    let others = config.nodes.iter().filter(|other| other.number() != node);
-    others.map(|other| (other.number(), other.addr.clone())).collect()
 }
 
 #[cfg(test)]

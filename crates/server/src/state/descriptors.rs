@@ -1,6 +1,6 @@
 //! Reserves file descriptors for the log, checkpoints, hints and peers: clients can't use up all of them.
 //!
-//! The system always assigns the lowest free descriptor. Its number shows how many are in use, whoever uses them, and nothing
+//! The system always assigns the lowest free descriptor. Its number shows how many are in use in the whole process, and nothing
 //! has to be counted.
 
 use std::io;

@@ -29,7 +29,7 @@ impl Events {
 
     /// Publishes an event of this moment.
     pub(crate) fn publish(&self, event: &NodeEvent) {
-        self.feed.announce(wall_ms(), event);
+        self.feed.publish(wall_ms(), event);
     }
 
     /// Adds hits of the limit that the shards count as `counter`.

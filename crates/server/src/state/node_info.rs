@@ -1,5 +1,4 @@
-//! What a status or a view of the ring shows beside the data of the shards: names and addresses, the log, the checkpoint,
-//! failed dials.
+//! The configuration, and the data of a status beside that of the shards: the log, the checkpoint, failed dials.
 
 use std::collections::BTreeMap;
 use std::sync::atomic::{AtomicU64, Ordering};
@@ -7,23 +6,20 @@ use std::sync::{Mutex, PoisonError};
 
 use quorate_ring::Ring;
 use quorate_store::disk::Manifest;
-use quorate_types::{KeyspaceId, Level, NodeId, PartitionId};
-use quorate_wal::{Marks, Stats, Wal};
+use quorate_types::{KeyspaceId, NodeId, PartitionId};
+use quorate_wal::Wal;
 use quorate_wire::{PeerRing, PeerStatus, RingKeyspace, RingNode, RingView, WalStatus};
 
-use crate::config::{Config, KeyspaceConfig, NodeConfig, SyncPolicy, WalConfig};
+use crate::config::{Config, KeyspaceConfig, NodeConfig, SyncPolicy};
 use crate::state::disk_space::{DISK_FULL, DiskSpace};
 
 /// See the module.
 pub(crate) struct NodeInfo {
-    ring: RingView,
-    wal: Wal,
+    /// As it was at the start.
+    pub(crate) config: Config,
+    keyspaces: Vec<RingKeyspace>,
+    pub(crate) wal: Wal,
     pub(crate) disk_space: DiskSpace,
-    wal_config: WalConfig,
-    /// The levels of each listener for Redis clients, for reads and writes; `None`: as in the keyspace.
-    pub(crate) listener_levels: Vec<(Option<Level>, Option<Level>)>,
-    pub(crate) resp_connections_max: u64,
-    pub(crate) events_kept_max: usize,
     /// Whether the data directory held no keys when the node started.
     pub(crate) started_empty: bool,
     checkpoint: AtomicU64,
@@ -35,16 +31,12 @@ pub(crate) struct NodeInfo {
 }
 
 impl NodeInfo {
-    pub(crate) fn new(config: &Config, ring: &Ring, disk_space: DiskSpace) -> NodeInfo {
-        let listeners = config.nodes.iter().flat_map(|node| &node.resp_addr.0);
+    pub(crate) fn new(config: &Config, disk_space: DiskSpace) -> NodeInfo {
         NodeInfo {
-            listener_levels: listeners.map(|listener| (listener.read, listener.write)).collect(),
-            ring: ring_view(config, ring),
+            config: config.clone(),
+            keyspaces: config.keyspaces.iter().map(keyspace).collect(),
             wal: disk_space.wal.clone(),
             disk_space,
-            wal_config: config.wal.clone(),
-            resp_connections_max: config.resp.connections_max as u64,
-            events_kept_max: config.http.events_kept_max,
             started_empty: false,
             checkpoint: AtomicU64::new(0),
             replay_lsn: AtomicU64::new(0),
@@ -62,11 +54,7 @@ impl NodeInfo {
     /// Records a failed dial to `peer`. Returns whether the reason is new.
     pub(crate) fn is_new_dial_failure(&self, peer: NodeId, why: &str) -> bool {
         let mut dials = self.dials.lock().unwrap_or_else(PoisonError::into_inner);
-        let known = dials.get(&peer).is_some_and(|known| known == why);
-        if !known {
-            dials.insert(peer, why.to_owned());
-        }
-        !known
+        dials.insert(peer, why.to_owned()).is_none_or(|known| known != why)
     }
 
     /// Records a successful dial to `peer`.
@@ -102,7 +90,7 @@ impl NodeInfo {
 
     /// The name of `node` in the configuration.
     pub(crate) fn name(&self, node: NodeId) -> Option<&str> {
-        self.ring.nodes.iter().find(|member| member.node == node).map(|member| member.name.as_str())
+        self.config.node_by_number(node).map(|node| node.id.as_str())
     }
 
     /// The name of `node`, or its number.
@@ -118,16 +106,27 @@ impl NodeInfo {
 
     /// The keyspaces.
     pub(crate) fn keyspaces(&self) -> &[RingKeyspace] {
-        &self.ring.keyspaces
+        &self.keyspaces
     }
 
-    /// The ring, with the members of `down` marked.
-    pub(crate) fn ring(&self, down: &[NodeId]) -> RingView {
-        let mut ring = self.ring.clone();
-        for member in &mut ring.nodes {
-            member.alive = !down.contains(&member.node);
+    /// `ring` with names and addresses, and with the members of `down` marked.
+    pub(crate) fn ring_view(&self, ring: &Ring, down: &[NodeId]) -> RingView {
+        let nodes = self.config.nodes.iter().map(|node| (node.number(), member(node, down)));
+        let mut nodes: BTreeMap<NodeId, RingNode> = nodes.collect();
+        for (at, holder) in ring.vnodes() {
+            nodes.entry(holder).and_modify(|node| node.vnodes.push(at));
         }
-        ring
+        for partition in PartitionId::all() {
+            nodes.entry(ring.replicas(partition, 1)[0]).and_modify(|node| node.owned_partitions += 1);
+        }
+        RingView {
+            cluster: self.config.cluster_id(),
+            cluster_name: self.config.cluster.name.clone(),
+            ring_hash: ring.hash(),
+            hash_seed: ring.seed(),
+            nodes: nodes.into_values().collect(),
+            keyspaces: self.keyspaces.clone(),
+        }
     }
 
     /// Adds the reason of the last failed dial to a peer that is down.
@@ -136,11 +135,6 @@ impl NodeInfo {
         if let (false, Some(why)) = (peer.alive, dials.get(&peer.node)) {
             peer.why_down = Some(why.clone());
         }
-    }
-
-    /// The counters and positions of the log.
-    pub(crate) fn wal_counts(&self) -> (Stats, Marks) {
-        (self.wal.stats(), self.wal.marks())
     }
 
     /// Why the log takes no records, if it does not: it failed, or the disk is full.
@@ -152,10 +146,10 @@ impl NodeInfo {
     /// The status of the log.
     pub(crate) fn wal(&self) -> WalStatus {
         let (stats, marks) = (self.wal.stats(), self.wal.marks());
-        let (sync, recent) = (self.wal_config.sync, self.wal.recent_sync());
+        let (sync, recent) = (self.config.wal.sync, self.wal.recent_sync());
         WalStatus {
             sync: sync.to_string(),
-            inline_sync: sync != SyncPolicy::Always || recent < self.wal_config.inline_sync_below,
+            inline_sync: sync != SyncPolicy::Always || recent < self.config.wal.inline_sync_below,
             appended_lsn: marks.staged.get(),
             durable_lsn: marks.durable.get(),
             segments: stats.segments as u32,
@@ -170,34 +164,16 @@ impl NodeInfo {
     }
 }
 
-fn ring_view(config: &Config, ring: &Ring) -> RingView {
-    let mut owned: BTreeMap<NodeId, u32> = BTreeMap::new();
-    for partition in PartitionId::all() {
-        *owned.entry(ring.replicas(partition, 1)[0]).or_default() += 1;
-    }
-    let mut nodes: Vec<RingNode> = config.nodes.iter().map(|node| member(node, ring, &owned)).collect();
-    nodes.sort_by_key(|member| member.node);
-    RingView {
-        cluster: config.cluster_id(),
-        cluster_name: config.cluster.name.clone(),
-        ring_hash: ring.hash(),
-        hash_seed: ring.seed(),
-        nodes,
-        keyspaces: config.keyspaces.iter().map(keyspace).collect(),
-    }
-}
-
-fn member(node: &NodeConfig, ring: &Ring, owned: &BTreeMap<NodeId, u32>) -> RingNode {
-    let number = node.number();
+fn member(node: &NodeConfig, down: &[NodeId]) -> RingNode {
     RingNode {
-        node: number,
+        node: node.number(),
         name: node.id.clone(),
         addr: node.addr.clone(),
         capacity: node.capacity.into(),
         zone: (!node.zone.is_empty()).then(|| node.zone.clone()),
-        alive: true,
-        vnodes: ring.vnodes().filter(|(_, holder)| *holder == number).map(|(at, _)| at).collect(),
-        owned_partitions: owned.get(&number).copied().unwrap_or(0),
+        alive: !down.contains(&node.number()),
+        vnodes: Vec::new(),
+        owned_partitions: 0,
     }
 }
 

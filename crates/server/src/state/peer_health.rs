@@ -14,7 +14,7 @@ use tracing::{info, warn};
 #[derive(Debug)]
 pub(crate) struct PeerHealth {
     peers: Mutex<BTreeMap<NodeId, PeerState>>,
-    /// The epoch of the topology in force.
+    /// The epoch of the active topology.
     epoch: AtomicU64,
     /// Partitions whose copies here are incomplete.
     behind: AtomicU64,
@@ -87,11 +87,11 @@ impl PeerHealth {
         down.map(|(peer, _)| *peer).collect()
     }
 
-    /// Records the topology in force, with the partitions whose copies here are incomplete.
+    /// Records the active topology, with the partitions whose copies here are incomplete.
     pub(crate) fn on_topology(&self, now: Mono, active: &ActiveTopology) {
         let (epoch, behind) = (active.topology.epoch(), active.behind.len() as u64);
         if self.epoch.swap(epoch, Ordering::Relaxed) != epoch {
-            info!(epoch, "topology in force");
+            info!(epoch, "topology activated");
         }
         let before = self.behind.swap(behind, Ordering::Relaxed);
         if behind > before {
@@ -106,7 +106,7 @@ impl PeerHealth {
         }
     }
 
-    /// The epoch of the topology in force.
+    /// The epoch of the active topology.
     pub(crate) fn epoch(&self) -> u64 {
         self.epoch.load(Ordering::Relaxed)
     }

@@ -6,6 +6,11 @@ use std::thread::JoinHandle;
 use crate::error::StartError;
 use crate::state::NodeState;
 
+/// A runtime for one thread.
+pub(crate) fn runtime() -> Result<tokio::runtime::Runtime, StartError> {
+    tokio::runtime::Builder::new_current_thread().enable_all().build().map_err(StartError::Thread)
+}
+
 /// Starts a thread.
 pub(crate) fn spawn<T: Send + 'static>(
     name: String,

@@ -25,7 +25,7 @@ fn a_checkpoint_on_demand_holds_what_was_written_and_is_not_written_twice() {
 }
 
 #[test]
-fn a_drained_node_goes_on_as_a_replica_and_lets_peers_connect() {
+fn a_drained_node_continues_as_a_replica_and_lets_peers_connect() {
     let mut cluster = Cluster::start(3, "[server]\nshards = 2\n");
     cluster.wait_for_links();
     let operators = cluster.admin_addr("n1");

@@ -185,12 +185,12 @@ pub(super) struct Raw {
     writer: FrameWriter,
     number: u64,
     received: Vec<Response>,
-    /// Answers up to this number are passed over.
+    /// Answers up to this number are ignored.
     forgotten: u64,
 }
 
 impl Raw {
-    /// Greets the node at `addr`.
+    /// Connects to the node at `addr`.
     pub(super) fn connect(addr: &str, cluster: Option<ClusterId>) -> Result<Raw, HandshakeRefusal> {
         let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build().unwrap();
         let hello = Hello {
@@ -233,7 +233,7 @@ impl Raw {
         self.writer.push(&request).unwrap();
     }
 
-    /// Passes over later answers to `number`.
+    /// Ignores later answers to `number`.
     pub(super) fn forget(&mut self, number: u64) {
         self.forgotten = number;
     }

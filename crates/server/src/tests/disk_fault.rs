@@ -10,7 +10,7 @@ use quorate_wal::io::{LockGuard, OpenMode};
 use quorate_wal::{Io, IoFile, StdIo};
 
 /// Every sync fails once [`Faulty::breaks`] was called; no file is opened or synced between [`Faulty::hold`] and
-/// [`Faulty::let_go`].
+/// [`Faulty::release`].
 pub(super) struct Faulty {
     disk: Arc<dyn Io>,
     faults: Arc<Faults>,
@@ -19,9 +19,9 @@ pub(super) struct Faulty {
 #[derive(Default)]
 struct Faults {
     broken: AtomicBool,
-    room: DiskSpace,
+    space: DiskSpace,
     held: Mutex<bool>,
-    let_go: Condvar,
+    release: Condvar,
     lock_refusals: AtomicUsize,
 }
 
@@ -42,7 +42,7 @@ impl DiskSpace {
         Ok(())
     }
 
-    fn give_back(&self, bytes: u64) {
+    fn free(&self, bytes: u64) {
         if let Some(free) = &mut *self.0.lock().unwrap() {
             *free += bytes;
         }
@@ -52,7 +52,7 @@ impl DiskSpace {
 impl Faults {
     /// Waits while the disk is held.
     fn wait(&self) {
-        drop(self.let_go.wait_while(self.held.lock().unwrap(), |held| *held).unwrap());
+        drop(self.release.wait_while(self.held.lock().unwrap(), |held| *held).unwrap());
     }
 }
 
@@ -65,9 +65,9 @@ impl Faulty {
         *self.faults.held.lock().unwrap() = true;
     }
 
-    pub(super) fn let_go(&self) {
+    pub(super) fn release(&self) {
         *self.faults.held.lock().unwrap() = false;
-        self.faults.let_go.notify_all();
+        self.faults.release.notify_all();
     }
 
     /// The next `times` locks are held by another process.
@@ -82,7 +82,7 @@ impl Faulty {
 
     /// From now on files may grow by `bytes`, and by what is deleted; `None`: without end.
     pub(super) fn set_free(&self, bytes: Option<u64>) {
-        *self.faults.room.0.lock().unwrap() = bytes;
+        *self.faults.space.0.lock().unwrap() = bytes;
     }
 
     fn len_of(&self, path: &Path) -> u64 {
@@ -98,19 +98,19 @@ impl Io for Faulty {
     fn open(&self, path: &Path, mode: OpenMode) -> io::Result<Arc<dyn IoFile>> {
         self.faults.wait();
         if mode == OpenMode::Create {
-            self.faults.room.give_back(self.len_of(path));
+            self.faults.space.free(self.len_of(path));
         }
         let file = self.disk.open(path, mode)?;
         Ok(Arc::new(FaultyFile { file, faults: Arc::clone(&self.faults) }))
     }
 
     fn rename(&self, from: &Path, to: &Path) -> io::Result<()> {
-        self.faults.room.give_back(self.len_of(to));
+        self.faults.space.free(self.len_of(to));
         self.disk.rename(from, to)
     }
 
     fn remove(&self, path: &Path) -> io::Result<()> {
-        self.faults.room.give_back(self.len_of(path));
+        self.faults.space.free(self.len_of(path));
         self.disk.remove(path)
     }
 
@@ -139,7 +139,7 @@ impl Io for Faulty {
     }
 
     fn check_room(&self, _dir: &Path, bytes: u64) -> io::Result<()> {
-        match *self.faults.room.0.lock().unwrap() {
+        match *self.faults.space.0.lock().unwrap() {
             Some(free) if free < bytes => Err(io::ErrorKind::StorageFull.into()),
             _ => Ok(()),
         }
@@ -160,7 +160,7 @@ impl IoFile for FaultyFile {
     }
 
     fn pwrite(&self, buf: &[u8], offset: u64) -> io::Result<usize> {
-        self.faults.room.take((offset + buf.len() as u64).saturating_sub(self.file.len()?))?;
+        self.faults.space.take((offset + buf.len() as u64).saturating_sub(self.file.len()?))?;
         self.file.pwrite(buf, offset)
     }
 

@@ -69,7 +69,7 @@ fn on_a_full_disk_reads_are_answered_and_writes_refused_by_name_until_there_is_r
         assert!(client.status().wal.failed.is_some());
         assert!(send(http, "GET /metrics", "").1.contains("\nquorate_wal_failed 1\n"), "its alert fires");
         let mut redis = Client::new(cluster.resp_addr("n1"));
-        redis.says(
+        redis.assert_reply(
             "SET k v",
             "-MISCONF the node's disk is full; it takes writes again when there is room: nothing was written\r\n",
         );

@@ -38,7 +38,7 @@ fn answer(stream: &mut TcpStream) -> (u16, String) {
 }
 
 #[test]
-fn what_is_written_through_one_node_is_read_through_another_with_any_number_of_shards() {
+fn a_write_through_one_node_is_read_through_another_with_any_number_of_shards() {
     for shards in [1, 2] {
         let cluster = Cluster::start(3, &format!("[server]\nshards = {shards}\n"));
         cluster.wait_for_links();
@@ -94,7 +94,7 @@ fn a_shutdown_closes_idle_connections_and_the_listener() {
     assert!(cluster.shut_down("n1").drained);
     let mut rest = Vec::new();
     idle.read_to_end(&mut rest).unwrap();
-    assert!(TcpStream::connect(n1).is_err(), "nobody listens any more");
+    assert!(TcpStream::connect(n1).is_err(), "the listener is closed");
     cluster.restart("n1");
     let found = (200, r#"{"message":"found","value":"v"}"#.to_owned());
     assert_eq!(send(n1, "GET /api/v1/store/k", ""), found);

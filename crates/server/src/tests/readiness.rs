@@ -81,7 +81,7 @@ fn a_node_with_a_shard_that_hangs_is_not_ready_and_then_not_alive_until_the_shar
         why.starts_with("shard 0 has done nothing for "),
         "a process that ends does not wait for it: {why}"
     );
-    disk.let_go();
+    disk.release();
     poll("it is alive again", || send(n1, "GET /health/live", "").0 == 200);
     assert_eq!(written.join().unwrap(), 503, "its deadline has passed: it may or may not be written");
     assert!(replica.shut_down().drained);

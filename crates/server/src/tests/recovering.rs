@@ -31,17 +31,17 @@ fn clients_get_loading_while_a_node_recovers_and_are_served_afterwards() {
     let start = move || Replica::start_on(&config, "n1", &StartOptions::default(), &io).unwrap();
     let starting = std::thread::spawn(start);
     let (redis, http, admin) = (cluster.resp_addr("n1"), cluster.http_addr("n1"), cluster.admin_addr("n1"));
-    poll("somebody answers", || !ping(redis).is_empty());
+    poll("the port answers", || !ping(redis).is_empty());
     assert!(ping(redis).starts_with("-LOADING the node recovers"), "{}", ping(redis));
-    for door in [http, admin] {
-        assert_eq!(send(door, "GET /health/live", "").0, 200);
-        let (status, why) = send(door, "GET /health/ready", "");
+    for addr in [http, admin] {
+        assert_eq!(send(addr, "GET /health/live", "").0, 200);
+        let (status, why) = send(addr, "GET /health/ready", "");
         assert!(status == 503 && why.contains("urn:quorate:problem:recovering"), "{status} {why}");
     }
     let (status, why) = send(http, "PUT /api/v1/store/k", "v");
     assert!(status == 503 && why.contains("nothing was done"), "{status} {why}");
 
-    disk.let_go();
+    disk.release();
     let replica = starting.join().unwrap();
     assert!(ping(redis).starts_with("+PONG"), "{}", ping(redis));
     assert_eq!(send(http, "GET /api/v1/store/k", "").0, 404);

@@ -45,12 +45,12 @@ impl Client {
         self.rest().lines().nth(1).unwrap_or_default().to_owned()
     }
 
-    pub(super) fn says(&mut self, line: &str, reply: &str) {
+    pub(super) fn assert_reply(&mut self, line: &str, reply: &str) {
         self.send(format!("{line}\r\n").as_bytes());
         self.expect(reply);
     }
 
-    /// What comes up to `end`.
+    /// Reads up to `end`.
     fn until(&mut self, end: &str) -> String {
         let (mut found, mut part) = (Vec::new(), [0; 16 << 10]);
         while !found.ends_with(end.as_bytes()) {
@@ -61,7 +61,7 @@ impl Client {
         String::from_utf8(found).unwrap()
     }
 
-    /// What comes until the other side closes.
+    /// Reads until the other side closes.
     fn rest(&mut self) -> String {
         let mut rest = Vec::new();
         let _ = self.0.read_to_end(&mut rest);
@@ -72,21 +72,21 @@ impl Client {
 const ONE: &str = "[[keyspace]]\nn = 1\n";
 
 #[test]
-fn what_is_written_through_one_node_is_read_through_another_with_any_number_of_shards() {
+fn a_write_through_one_node_is_read_through_another_with_any_number_of_shards() {
     for shards in [1, 2] {
         let cluster = Cluster::start(3, &format!("[server]\nshards = {shards}\n"));
         cluster.wait_for_links();
         let mut n1 = Client::new(cluster.resp_addr("n1"));
         let mut n2 = Client::new(cluster.resp_addr("n2"));
         for k in 0..20 {
-            n1.says(&format!("SET key:{k} {k}"), "+OK\r\n");
-            n2.says(&format!("STRLEN key:{k}"), if k < 10 { ":1\r\n" } else { ":2\r\n" });
+            n1.assert_reply(&format!("SET key:{k} {k}"), "+OK\r\n");
+            n2.assert_reply(&format!("STRLEN key:{k}"), if k < 10 { ":1\r\n" } else { ":2\r\n" });
         }
-        n2.says("EXPIRE key:1 100", ":1\r\n");
-        n1.says("TTL key:1", ":100\r\n");
-        n1.says("MGET key:1 key:2 nobody", "*3\r\n$1\r\n1\r\n$1\r\n2\r\n$-1\r\n");
-        n2.says("DEL key:1 key:2 nobody", ":2\r\n");
-        n1.says("EXISTS key:1 key:2 key:3", ":1\r\n");
+        n2.assert_reply("EXPIRE key:1 100", ":1\r\n");
+        n1.assert_reply("TTL key:1", ":100\r\n");
+        n1.assert_reply("MGET key:1 key:2 nobody", "*3\r\n$1\r\n1\r\n$1\r\n2\r\n$-1\r\n");
+        n2.assert_reply("DEL key:1 key:2 nobody", ":2\r\n");
+        n1.assert_reply("EXISTS key:1 key:2 key:3", ":1\r\n");
     }
 }
 
@@ -99,14 +99,14 @@ fn flushall_empties_the_keyspace_on_all_nodes_and_dbsize_is_0_right_after() {
         let mut n2 = Client::new(cluster.resp_addr("n2"));
         for round in 0..3 {
             for k in 0..50 {
-                n1.says(&format!("SET key:{k} {round}"), "+OK\r\n");
+                n1.assert_reply(&format!("SET key:{k} {round}"), "+OK\r\n");
             }
             let flush = ["FLUSHALL", "FLUSHDB ASYNC", "FLUSHALL SYNC"][round];
-            n2.says(&format!("{flush}\r\nDBSIZE\r\nGET key:1"), "+OK\r\n:0\r\n$-1\r\n");
-            n1.says("EXISTS key:2 key:3", ":0\r\n");
+            n2.assert_reply(&format!("{flush}\r\nDBSIZE\r\nGET key:1"), "+OK\r\n:0\r\n$-1\r\n");
+            n1.assert_reply("EXISTS key:2 key:3", ":0\r\n");
         }
-        n1.says("SET key:1 again", "+OK\r\n");
-        n2.says("GET key:1", "$5\r\nagain\r\n");
+        n1.assert_reply("SET key:1 again", "+OK\r\n");
+        n2.assert_reply("GET key:1", "$5\r\nagain\r\n");
     }
 }
 
@@ -150,7 +150,7 @@ fn a_value_of_a_megabyte_comes_and_goes_in_pieces_and_a_larger_one_is_refused_by
     let value = "v".repeat(1 << 20);
     client.send(format!("*3\r\n$3\r\nSET\r\n$1\r\nk\r\n${}\r\n{value}\r\n", value.len()).as_bytes());
     client.expect("+OK\r\n");
-    client.says("GET k", &format!("${}\r\n{value}\r\n", value.len()));
+    client.assert_reply("GET k", &format!("${}\r\n{value}\r\n", value.len()));
     client.send(format!("*3\r\n$3\r\nSET\r\n$1\r\nk\r\n${}\r\n{value}v\r\n", value.len() + 1).as_bytes());
     client.expect("-ERR value is too large (limit 1048576)");
 }
@@ -162,10 +162,10 @@ fn a_client_that_reads_slowly_gets_all_its_replies() {
     let value = "v".repeat(100_000);
     client.send(format!("*3\r\n$3\r\nSET\r\n$1\r\nk\r\n$100000\r\n{value}\r\n").as_bytes());
     client.expect("+OK\r\n");
-    // Far more than the sockets and the door hold: the rest waits until this side reads.
+    // Far more than the sockets and the front end buffer: the rest waits until this side reads.
     client.send("GET k\r\n".repeat(400).as_bytes());
     client.expect(&format!("$100000\r\n{value}\r\n").repeat(400));
-    client.says("PING", "+PONG\r\n");
+    client.assert_reply("PING", "+PONG\r\n");
 }
 
 #[test]
@@ -173,8 +173,8 @@ fn a_client_that_shuts_its_sending_side_gets_all_its_replies_and_then_the_end() 
     let cluster = Cluster::start(1, &format!("{ONE}[server]\nshards = 2\n[resp]\nconnections_max = 2\n"));
     let addr = cluster.resp_addr("n1");
     let (mut sent, mut expected) = (String::new(), String::new());
-    // Two places: whoever asked whether one is free may leave its own a moment after it has heard so. Two that stayed
-    // taken would be all there are.
+    // Two permits: a probing client may release its own a moment after its reply. Two leaked permits
+    // would block all clients.
     // More than may be under way at one time, and all behind each other's keys.
     for k in 0..3_000 {
         let key = k % 3;
@@ -201,7 +201,7 @@ fn a_client_above_the_limit_is_refused_until_another_disconnects() {
     let cluster = Cluster::start(1, &format!("{ONE}[resp]\nconnections_max = 1\n"));
     let addr = cluster.resp_addr("n1");
     let mut first = Client::new(addr);
-    first.says("PING", "+PONG\r\n");
+    first.assert_reply("PING", "+PONG\r\n");
     assert_eq!(Client::new(addr).rest(), "-ERR max number of clients reached\r\n");
     drop(first);
     poll("the place is free", || {
@@ -219,11 +219,11 @@ fn a_configured_password_is_required_and_a_client_can_kill_another() {
     let cluster = Cluster::start(1, &format!("{ONE}[resp]\npassword_file = \"{}\"\n", file.display()));
     let addr = cluster.resp_addr("n1");
     let mut client = Client::new(addr);
-    client.says("GET k", "-NOAUTH Authentication required.\r\n");
-    client.says("AUTH secret", "+OK\r\n");
-    client.says("GET k", "$-1\r\n");
+    client.assert_reply("GET k", "-NOAUTH Authentication required.\r\n");
+    client.assert_reply("AUTH secret", "+OK\r\n");
+    client.assert_reply("GET k", "$-1\r\n");
     let mut other = Client::new(addr);
-    other.says("AUTH secret", "+OK\r\n");
+    other.assert_reply("AUTH secret", "+OK\r\n");
     let mut own = String::new();
     other.send(b"CLIENT ID\r\n");
     while !own.ends_with('\n') {
@@ -231,7 +231,7 @@ fn a_configured_password_is_required_and_a_client_can_kill_another() {
         other.0.read_exact(&mut byte).unwrap();
         own.push(char::from(byte[0]));
     }
-    client.says(&format!("CLIENT KILL ID {}", own.trim_start_matches(':').trim()), ":1\r\n");
+    client.assert_reply(&format!("CLIENT KILL ID {}", own.trim_start_matches(':').trim()), ":1\r\n");
     assert_eq!(other.rest(), "");
 }
 
@@ -239,11 +239,11 @@ fn a_configured_password_is_required_and_a_client_can_kill_another() {
 fn a_shutdown_replies_to_commands_in_progress() {
     let mut cluster = Cluster::start(1, ONE);
     let mut client = Client::new(cluster.resp_addr("n1"));
-    client.says("SET k v", "+OK\r\n");
+    client.assert_reply("SET k v", "+OK\r\n");
     assert!(cluster.shut_down("n1").drained);
     assert_eq!(client.rest(), "");
     cluster.restart("n1");
-    Client::new(cluster.resp_addr("n1")).says("GET k", "$1\r\nv\r\n");
+    Client::new(cluster.resp_addr("n1")).assert_reply("GET k", "$1\r\nv\r\n");
 }
 
 #[test]
@@ -252,6 +252,6 @@ fn http_on_the_redis_port_is_closed_and_counted_and_nothing_is_executed() {
     let mut page = Client::new(cluster.resp_addr("n1"));
     page.send(b"POST / HTTP/1.1\r\nHost: 127.0.0.1\r\n\r\nSET hacked 1\r\n");
     assert_eq!(page.rest(), "", "no reply, and the end");
-    Client::new(cluster.resp_addr("n1")).says("GET hacked", "$-1\r\n");
+    Client::new(cluster.resp_addr("n1")).assert_reply("GET hacked", "$-1\r\n");
     assert_eq!(cluster.client("n1").counter("resp_cross_protocol"), 1);
 }

@@ -73,7 +73,7 @@ fn a_quorum_write_through_one_node_is_read_through_another_at_each_level() {
 }
 
 #[test]
-fn writes_go_on_without_a_killed_node_and_it_gets_them_when_it_is_back() {
+fn writes_continue_without_a_killed_node_and_it_gets_them_when_it_is_back() {
     let mut cluster = Cluster::start(4, "[server]\nshards = 2\n");
     cluster.wait_for_links();
     let mut n1 = cluster.client("n1");
@@ -301,7 +301,7 @@ fn a_peer_with_another_ring_is_down_and_the_status_says_why() {
 }
 
 #[test]
-fn a_checkpoint_is_taken_while_writes_go_on_and_a_kill_after_it_loses_nothing() {
+fn a_checkpoint_is_taken_while_writes_continue_and_a_kill_after_it_loses_nothing() {
     let extra = "[[keyspace]]\nn = 1\n[server]\nshards = 2\n[checkpoint]\ncheckpoint_interval = \"100ms\"\n";
     let mut cluster = Cluster::start(1, extra);
     let mut client = cluster.client("n1");

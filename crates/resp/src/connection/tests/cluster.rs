@@ -94,7 +94,7 @@ fn without_cluster_support_errors_are_those_of_redis() {
     );
 }
 
-/// What a cluster client gets that asks each of `nodes` for all keys and puts the answers together.
+/// The keys from a scan of each of `nodes`, combined as by a cluster client.
 fn scanned(client: &mut TestClient, nodes: &[u32]) -> Vec<String> {
     let mut found = Vec::new();
     for node in nodes {

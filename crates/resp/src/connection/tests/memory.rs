@@ -82,7 +82,7 @@ fn answers_that_wait_behind_a_slow_one_count_as_those_that_wait_for_the_client()
 }
 
 #[test]
-fn many_keys_are_asked_for_as_far_as_reads_and_writes_may_be_under_way() {
+fn commands_on_many_keys_keep_the_limits_of_reads_and_writes_in_flight() {
     let mut client = TestClient::with(limits(), None);
     let keys: Vec<String> = (0..1_000).map(|k| format!("k{k}")).collect();
     client.sends(format!("MGET {}\r\nGET behind\r\n", keys.join(" ")).into());

@@ -10,13 +10,13 @@ use quorate_types::{
     Token, Version, WriteOutcome,
 };
 use quorate_wire::{
-    CopyView, ExpiryRequest, Explanation, KeyspaceStatus, NodeStatus, PageOutcome, ReplicaView, RequestBody,
-    Response, ResponseBody, WalStatus,
+    CopyView, ExpiryRequest, Explanation, KeyspaceStatus, NodeStatus, PageOutcome, ReplicaView, Request,
+    RequestBody, Response, ResponseBody, WalStatus,
 };
 
 use crate::{
-    About, Ask, ClusterEndpoint, ClusterMap, Connection, Counts, DriverReply, DriverRequest, Effects, Limits,
-    Peer, Settings,
+    ClusterEndpoint, ClusterMap, Connection, Counts, DriverReply, DriverRequest, Effects, Limits, Peer,
+    ServerInfo, Settings,
 };
 
 pub const SEED: u64 = 7;
@@ -30,11 +30,11 @@ pub enum Failure {
     Indeterminate,
 }
 
-/// A connection and its node. Asks wait until [`TestClient::answer`] or are answered at once by [`TestClient::says`].
+/// A connection and its node. Requests wait until [`TestClient::answer`] or are answered at once by [`TestClient::call`].
 pub struct TestClient {
     pub connection: Connection,
     settings: Arc<Settings>,
-    pub waiting: VecDeque<Ask>,
+    pub waiting: VecDeque<Request>,
     pub asked: u64,
     pub counts: Counts,
     records: BTreeMap<Bytes, Record>,
@@ -68,7 +68,12 @@ impl TestClient {
             write: None,
             password: password.map(|password| password.as_bytes().to_vec()),
             cluster: None,
-            about: About { node: "n1".into(), partitions_held: 4096, replicas: 3, ..About::default() },
+            about: ServerInfo {
+                node: "n1".into(),
+                partitions_held: 4096,
+                replicas: 3,
+                ..ServerInfo::default()
+            },
         })
     }
 
@@ -145,7 +150,7 @@ impl TestClient {
         }
     }
 
-    /// Sends a line and answers everything that it brings about; the reply.
+    /// Sends a line and answers all its requests. Returns the reply.
     pub fn call(&mut self, line: &str) -> String {
         self.sends(Bytes::from(format!("{line}\r\n")));
         self.answer_all();
@@ -162,7 +167,7 @@ impl TestClient {
         Now { mono: now().mono + self.passed, ..now() }
     }
 
-    /// Time goes on, and the driver looks at the connection.
+    /// Advances the time and ticks the connection.
     pub fn passes(&mut self, ms: u64) {
         self.passed += Duration::from_millis(ms);
         let mut effects = Effects::default();
@@ -212,12 +217,12 @@ impl TestClient {
         for (number, request) in effects.driver_requests {
             let mut more = Effects::default();
             let facts = self.connection.client_info();
-            let told = match request {
+            let reply = match request {
                 DriverRequest::Clients => DriverReply::Clients(vec![facts]),
                 DriverRequest::Down => DriverReply::Down(self.down.clone()),
-                DriverRequest::Kill(whom) => DriverReply::Killed(u64::from(whom.matches(&facts))),
+                DriverRequest::Kill(filter) => DriverReply::Killed(u64::from(filter.matches(&facts))),
             };
-            self.connection.on_driver_reply(self.then(), number, &told, &mut more);
+            self.connection.on_driver_reply(self.then(), number, &reply, &mut more);
             self.take(more);
         }
     }

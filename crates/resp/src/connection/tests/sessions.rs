@@ -6,7 +6,7 @@ use super::node::TestClient;
 use crate::Limits;
 
 #[test]
-fn hello_chooses_the_protocol_and_says_what_this_is() {
+fn hello_chooses_the_protocol_and_describes_the_server() {
     let mut client = TestClient::new();
     assert_eq!(
         client.call("HELLO 3"),
@@ -78,13 +78,13 @@ fn handshakes_of_client_libraries_are_accepted() {
 }
 
 #[test]
-fn a_connection_given_back_after_a_refused_multi_is_closed_by_the_first_command_a_second_later() {
+fn a_connection_pooled_after_a_refused_multi_is_closed_by_the_first_command_a_second_later() {
     let mut client = TestClient::new();
     assert!(client.call("MULTI").starts_with("-ERR MULTI is not offered"));
     assert!(client.call("SET k v").contains("End the transaction with EXEC, DISCARD or RESET"));
     assert!(
         client.call("MULTI").starts_with("-ERR MULTI is not offered"),
-        "which does not begin the second anew"
+        "which does not restart the timeout"
     );
     client.passed = Duration::from_secs(1);
     let said = client.call("SET k v\r\nSET k w");
@@ -96,7 +96,7 @@ fn a_connection_given_back_after_a_refused_multi_is_closed_by_the_first_command_
 }
 
 #[test]
-fn what_follows_a_refused_multi_is_not_executed_until_it_ends() {
+fn commands_after_a_refused_multi_are_not_executed_until_it_ends() {
     let mut client = TestClient::new();
     let said = client.call("MULTI\r\nSET k v\r\nNOSUCH\r\nPING\r\nEXEC\r\nGET k");
     let replies: Vec<&str> = said.lines().collect();

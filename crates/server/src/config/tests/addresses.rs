@@ -82,7 +82,7 @@ fn an_unspecified_address_is_refused_where_others_connect_to_it() {
             text.ends_with("and listen_host = \"0.0.0.0\" in [server] to listen on all addresses"),
             "{text}"
         );
-        // Nobody dials the only node by it, unless cluster clients are sent there.
+        // The only node is never dialled, unless cluster clients are sent there.
         let alone = format!(
             "[[node]]\nid = \"n1\"\naddr = \"{all}\"\nresp_addr = \"0.0.0.0:1\"\n[[keyspace]]\nn = 1\n"
         );

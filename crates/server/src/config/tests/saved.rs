@@ -36,7 +36,7 @@ fn the_same_file_in_every_marked_encoding_and_with_every_line_end_is_the_same() 
 }
 
 #[test]
-fn what_is_nearly_toml_is_refused_with_what_to_write() {
+fn common_toml_mistakes_are_refused_with_a_correction() {
     let node = "[[node]]\nid = \"n1\"\naddr = \"h:1\"\n";
     let cases = [
         ("[[node]]\nid = n2\n".to_owned(), "2", "id = n2; write id = \"n2\""),
@@ -83,7 +83,7 @@ fn values_are_read_in_every_spelling_that_has_one_meaning() {
 }
 
 #[test]
-fn the_sample_is_the_same_with_all_its_defaults_in_force() {
+fn the_sample_is_the_same_with_all_its_defaults_uncommented() {
     let sample = render_default();
     let is_default = |line: &str| {
         line.strip_prefix("# ")

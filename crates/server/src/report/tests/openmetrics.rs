@@ -19,8 +19,8 @@ pub(crate) fn parse(text: &str) -> Samples {
     let body = text.strip_suffix("# EOF\n").expect("the text ends with # EOF");
     let (mut family, mut seen, mut samples) = (Family::default(), BTreeSet::new(), Samples::new());
     for line in body.lines() {
-        if let Some(told) = line.strip_prefix("# ") {
-            let mut words = told.splitn(3, ' ');
+        if let Some(comment) = line.strip_prefix("# ") {
+            let mut words = comment.splitn(3, ' ');
             let mut word = || words.next().expect("a keyword, a name and a text").to_owned();
             let (keyword, name, rest) = (word(), word(), word());
             if name != family.name {

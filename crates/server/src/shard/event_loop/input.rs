@@ -6,17 +6,17 @@ use std::time::Duration;
 use bytes::Bytes;
 use quorate_coordinator::{Origin, Tag};
 use quorate_node::{Drain, Event, LinkId, LinkLoss, TracedRequest};
-use quorate_types::{Now, PartitionId, Refusal, SessionId, Trace};
+use quorate_types::{Now, PartitionId, Refusal, SessionId, Token, Trace};
 use quorate_wire::{PeerMessage, Request, RequestBody, Response, ResponseBody, WireError, decode};
 use tracing::{debug, info};
 
-use crate::give_back::Pace;
 use crate::inbox::connection_id::ConnectionId;
-use crate::inbox::message::{CrossShardResponses, HttpRequest, ShardMessage};
+use crate::inbox::message::{CrossShardResponses, ShardMessage};
 use crate::inbox::new_connection::{NewConnection, Remote};
 use crate::inbox::scatter_gather::{
     RepairRequest, RepairRequester, ScrapeRequest, ShardMetrics, StatusRequest,
 };
+use crate::release_memory::Pace;
 use crate::report::{repair, status};
 use crate::shard::connections::ConnectionKind;
 use crate::shard::event_loop::{
@@ -72,11 +72,10 @@ impl ShardLoop {
                 self.redis.on_bytes(connection, bytes);
                 taken.messages += self.take_redis_requests(now);
             }
-            ShardMessage::HttpRequest(request, reply) => {
+            ShardMessage::HttpRequest(request, trace, reply) => {
                 taken.messages += 1;
                 let origin = self.http_requests.add(self.index, reply);
-                let HttpRequest { request, trace } = *request;
-                self.on_request(now, origin, request, trace);
+                self.on_request(now, origin, *request, trace);
             }
             ShardMessage::RedisReadClosed(connection) => {
                 self.redis.on_read_closed(connection);
@@ -146,8 +145,8 @@ impl ShardLoop {
             self.connections.shrink();
             self.http_requests.shrink();
         }
-        if let Some(give_back) = self.state.give_back {
-            give_back(pace);
+        if let Some(release) = self.state.release_memory {
+            release(pace);
         }
     }
 
@@ -239,29 +238,23 @@ impl ShardLoop {
                 self.respond_with(origin, ResponseBody::Refused(Refusal::ShuttingDown));
             }
             Owner::Shard(shard) if shard == self.index => {
-                self.event(
-                    now,
-                    match trace {
-                        None => Event::Request { origin, request },
-                        Some(trace) => {
-                            Event::TracedRequest(Box::new(TracedRequest { origin, request, trace }))
-                        }
-                    },
-                );
+                let event = match trace {
+                    None => Event::Request { origin, request },
+                    Some(trace) => Event::TracedRequest(Box::new(TracedRequest { origin, request, trace })),
+                };
+                self.event(now, event);
             }
             Owner::Shard(shard) => {
                 if let Err(refused) = self.cross_shard.request(shard, origin, request) {
                     self.refuse(refused, SHARD_QUEUE_MAX);
                 }
             }
-            Owner::Driver(DriverRequest::Ring) => {
-                let ring = self.state.info.ring(&self.state.peer_health.down());
+            Owner::Ring => {
+                let ring = self.state.info.ring_view(&self.state.ring(), &self.state.peer_health.down());
                 self.respond_with(origin, ResponseBody::Ring(Box::new(ring)));
             }
-            Owner::Driver(DriverRequest::Repair { start }) => {
-                self.state.request_repair_view(RepairRequester { origin, start });
-            }
-            Owner::Driver(DriverRequest::Status) => {
+            Owner::Repair { start } => self.state.request_repair_view(RepairRequester { origin, start }),
+            Owner::Status => {
                 if self.state.request_status(origin).is_err() {
                     self.refuse(origin, STATUS_REQUESTS_MAX);
                 }
@@ -352,20 +345,12 @@ impl ShardLoop {
 
 /// The shard that handles a request from a thread that is not a shard.
 pub(crate) fn shard_for(body: &RequestBody, state: &NodeState) -> usize {
-    match owner(body, state) {
-        Owner::Shard(shard) => shard,
-        Owner::Driver(_) => 0,
-    }
+    if let Owner::Shard(shard) = owner(body, state) { shard } else { 0 }
 }
 
-/// Where a request is answered.
+/// Where a request is answered: by one shard, or by the driver if no single shard can.
 enum Owner {
     Shard(usize),
-    Driver(DriverRequest),
-}
-
-/// Requests that no single shard can answer.
-enum DriverRequest {
     Ring,
     Status,
     Repair { start: bool },
@@ -373,18 +358,20 @@ enum DriverRequest {
 
 fn owner(body: &RequestBody, state: &NodeState) -> Owner {
     let of_partition = |partition: PartitionId| Owner::Shard(partition.shard(state.inboxes.len()));
+    // The cluster's id is the seed of the token hash in every topology, so requests need no snapshot.
+    let seed = state.identity.cluster.0;
     match body {
         RequestBody::Get { key, .. }
         | RequestBody::Put { key, .. }
         | RequestBody::Delete { key, .. }
         | RequestBody::Expire { key, .. }
-        | RequestBody::Explain { key, .. } => of_partition(state.ring.token(key).partition()),
+        | RequestBody::Explain { key, .. } => of_partition(Token::of(key, seed).partition()),
         RequestBody::Page { partition, .. } => of_partition(*partition),
         RequestBody::Outline { bucket, .. } => of_partition(bucket.partition),
-        RequestBody::Repair { start } => Owner::Driver(DriverRequest::Repair { start: *start }),
+        RequestBody::Repair { start } => Owner::Repair { start: *start },
         // Shard 0 coordinates, all take part.
         RequestBody::Truncate { .. } => Owner::Shard(0),
-        RequestBody::Status => Owner::Driver(DriverRequest::Status),
-        RequestBody::Ring => Owner::Driver(DriverRequest::Ring),
+        RequestBody::Status => Owner::Status,
+        RequestBody::Ring => Owner::Ring,
     }
 }

@@ -6,6 +6,7 @@ use quorate_types::{Refusal, WriteOutcome};
 use quorate_wire::{PeerMessage, Response, ResponseBody};
 use tracing::{Span, error, info};
 
+use crate::disk::hints::Commands;
 use crate::inbox::connection_id::ConnectionId;
 use crate::inbox::message::ShardMessage;
 use crate::shard::event_loop::{SHARD_QUEUE_MAX, STATUS_REQUESTS_MAX, ShardLoop};
@@ -28,7 +29,9 @@ impl ShardLoop {
         self.connections.flush();
         self.redis.flush();
         if !self.effects.hints.is_empty() {
-            self.hints.send(self.index, std::mem::take(&mut self.effects.hints));
+            let commands = std::mem::take(&mut self.effects.hints);
+            // Fails only if the node is ending.
+            let _ = self.hints.send(Commands { shard: self.index, commands });
         }
         for node in self.effects.redial.drain(..) {
             self.links.redial_now(node);
@@ -61,11 +64,12 @@ impl ShardLoop {
 
     fn carry_out_topology(&mut self) {
         if let Some(state) = self.effects.topology.take() {
-            self.topology.save(state);
+            // Fails only if the node is ending.
+            let _ = self.topology.send(state);
         }
         for update in std::mem::take(&mut self.effects.topology_updates) {
             if let TopologyUpdate::Active(active) = &update {
-                self.state.peer_health.on_topology(self.state.clock.mono(), active);
+                self.state.set_topology(active);
             }
             self.push_to_other_shards(&Event::TopologyUpdate(update));
         }

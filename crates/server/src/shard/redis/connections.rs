@@ -115,7 +115,7 @@ impl RedisConnections {
         let machine = Connection::new(settings, peer, self.now);
         let clients = &self.state.redis_clients;
         clients.set(id, machine.client_info());
-        let read_control = Arc::new(ReadControl::new());
+        let read_control = Arc::new(ReadControl::default());
         let inbox = Arc::clone(&self.state.inboxes[self.shard]);
         let reader = Reader { id, inbox, control: Arc::clone(&read_control) };
         let client = RedisClient {
@@ -172,20 +172,14 @@ impl RedisConnections {
 
     /// Carries out the effects of the machine of `id`.
     fn carry_out(&mut self, id: ConnectionId) {
-        while let Some((number, question)) = self.effects.driver_requests.pop() {
-            let answer = self.answer(question);
+        while let Some((number, request)) = self.effects.driver_requests.pop() {
+            let answer = self.answer(request);
             let Some(client) = self.open.get_mut(&id.0) else { return };
             client.machine.on_driver_reply(self.now, number, &answer, &mut self.effects);
         }
-        for ask in self.effects.asks.drain(..) {
+        for request in self.effects.asks.drain(..) {
             let (session, tag) = (SessionId::NONE, Tag::default());
-            let origin = Origin { connection: id.0, session, number: ask.number, tag };
-            let request = Request {
-                number: ask.number,
-                time_left_ms: ask.time_left_ms,
-                want_receipt: ask.want_receipt,
-                body: ask.body,
-            };
+            let origin = Origin { connection: id.0, session, number: request.number, tag };
             self.requests.push((origin, request));
         }
         let Some(client) = self.open.get_mut(&id.0) else { return };
@@ -217,8 +211,8 @@ impl RedisConnections {
     }
 
     /// Answers a request of the machine for data of the node.
-    fn answer(&self, question: DriverRequest) -> DriverReply {
-        match question {
+    fn answer(&self, request: DriverRequest) -> DriverReply {
+        match request {
             DriverRequest::Clients => DriverReply::Clients(self.state.redis_clients.all()),
             DriverRequest::Down => {
                 let own = self.state.is_draining().then_some(self.state.identity.node);
@@ -261,8 +255,13 @@ impl RedisConnections {
             if failure.kind() != io::ErrorKind::WouldBlock {
                 return self.close(id);
             }
-            let task = self.state.report_writable(id, &client.socket);
-            client.blocked = Some(Blocked { since: self.now.mono, task });
+            let (inbox, socket) = (Arc::clone(&self.state.inboxes[self.shard]), Arc::clone(&client.socket));
+            let task = tokio::spawn(async move {
+                // The next write reports an error.
+                let _ = socket.writable().await;
+                inbox.push(ShardMessage::RedisWritable(id));
+            });
+            client.blocked = Some(Blocked { since: self.now.mono, task: task.abort_handle() });
             self.timeout_check.schedule(&self.state.inboxes[self.shard], client.machine.limits());
         }
         if client.machine.is_over() && client.machine.output().is_empty() {
@@ -372,22 +371,5 @@ impl RedisConnections {
 
     fn ids(&self) -> Vec<ConnectionId> {
         self.open.keys().map(|&id| ConnectionId(id)).collect()
-    }
-}
-
-impl NodeState {
-    /// Starts a task that notifies the shard of `id` when `socket` is writable.
-    fn report_writable(
-        self: &Arc<Self>,
-        id: ConnectionId,
-        socket: &Arc<OwnedWriteHalf>,
-    ) -> tokio::task::AbortHandle {
-        let (state, socket) = (Arc::clone(self), Arc::clone(socket));
-        let task = tokio::spawn(async move {
-            // The next write reports an error.
-            let _ = socket.writable().await;
-            state.inboxes[id.shard()].push(ShardMessage::RedisWritable(id));
-        });
-        task.abort_handle()
     }
 }

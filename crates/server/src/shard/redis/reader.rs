@@ -24,17 +24,13 @@ const READ_BYTES_MIN: usize = 1 << 10;
 const READ_BYTES_MAX: usize = 128 << 10;
 
 /// Pauses the reader.
-#[derive(Debug)]
+#[derive(Debug, Default)]
 pub(super) struct ReadControl {
     is_paused: AtomicBool,
     resumed: Notify,
 }
 
 impl ReadControl {
-    pub(super) fn new() -> ReadControl {
-        ReadControl { is_paused: AtomicBool::new(false), resumed: Notify::new() }
-    }
-
     pub(super) fn resume(&self) {
         if self.is_paused.load(Ordering::Relaxed) {
             self.is_paused.store(false, Ordering::Relaxed);

@@ -75,14 +75,14 @@ fn an_incomplete_command_closes_the_connection_with_an_error_after_the_timeout()
     let cluster = Cluster::start(1, &format!("{ONE}[resp]\ncommand_timeout = \"50ms\"\n"));
     let addr = cluster.resp_addr("n1");
     let mut idle = Client::new(addr);
-    idle.says("PING", "+PONG\r\n");
+    idle.assert_reply("PING", "+PONG\r\n");
     let mut client = Client::new(addr);
     client.send(b"PING\r\n*2\r\n$3\r\nGET\r\n$10\r\nk");
     assert_eq!(
         client.rest(),
         "+PONG\r\n-ERR incomplete command after 50 ms (resp.command_timeout); the commands were not executed, the connection is closed\r\n"
     );
-    idle.says("PING", "+PONG\r\n");
+    idle.assert_reply("PING", "+PONG\r\n");
     assert_eq!(cluster.client("n1").counter("resp_command_timeout_hit"), 1);
 }
 
@@ -111,12 +111,12 @@ fn a_reply_beyond_the_limit_is_refused_before_its_first_byte_and_one_below_it_is
     let cluster = Cluster::start(1, &format!("{ONE}[resp]\noutput_bytes_max = \"8MiB\"\n"));
     let mut client = Client::new(cluster.resp_addr("n1"));
     let reply = set(&mut client, "k", 1 << 20);
-    client.says(&format!("MGET{}", " k".repeat(8)), &format!("*8\r\n{}", reply.repeat(8)));
-    client.says(
+    client.assert_reply(&format!("MGET{}", " k".repeat(8)), &format!("*8\r\n{}", reply.repeat(8)));
+    client.assert_reply(
         &format!("MGET{}", " k".repeat(9)),
         "-ERR the reply exceeds 8388608 bytes (resp.output_bytes_max) and is not sent: request fewer keys\r\n",
     );
-    client.says("PING", "+PONG\r\n");
+    client.assert_reply("PING", "+PONG\r\n");
     assert_eq!(cluster.client("n1").counter("resp_output_bytes_max_hit"), 1);
 }
 
@@ -126,7 +126,7 @@ fn a_draining_node_closes_clients_after_a_reply_and_refuses_new_ones() {
     let addr = cluster.resp_addr("n1");
     let (mut busy, mut silent, mut half) = (Client::new(addr), Client::new(addr), Client::new(addr));
     for client in [&mut busy, &mut silent, &mut half] {
-        client.says("PING", "+PONG\r\n");
+        client.assert_reply("PING", "+PONG\r\n");
     }
     // Paused, so that what is sent when the drain begins is there before its time is up, however slow the machine.
     let replica = cluster.replica("n1");
@@ -155,7 +155,7 @@ fn many_requests_for_a_status_are_answered_together() {
         assert!(matches!(answer, ResponseBody::Status(_)), "{answer:?}");
     }
     let addr = cluster.resp_addr("n1");
-    Client::new(addr).says("MSET a 1 b 2 c 3", "+OK\r\n");
+    Client::new(addr).assert_reply("MSET a 1 b 2 c 3", "+OK\r\n");
     let mut clients: Vec<Client> = (0..150).map(|_| Client::new(addr)).collect();
     for client in &mut clients {
         client.send("DBSIZE\r\n".repeat(10).as_bytes());

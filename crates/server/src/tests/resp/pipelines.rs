@@ -92,8 +92,8 @@ fn wait_waits_for_a_replica_that_comes_back() {
     cluster.wait_for_links();
     let mut client = Client::new(cluster.resp_addr("n1"));
     cluster.kill("n3");
-    client.says("SET k v", "+OK\r\n");
-    client.says("WAIT 2 100", ":1\r\n");
+    client.assert_reply("SET k v", "+OK\r\n");
+    client.assert_reply("WAIT 2 100", ":1\r\n");
     client.send(b"WAIT 2 15000\r\n");
     cluster.restart("n3");
     client.expect(":2\r\n");
@@ -103,13 +103,13 @@ fn wait_waits_for_a_replica_that_comes_back() {
 fn info_has_the_number_of_keys_and_of_those_that_expire() {
     let cluster = Cluster::start(1, &format!("{ONE}[server]\nshards = 2\n"));
     let mut client = Client::new(cluster.resp_addr("n1"));
-    client.says("MSET a 1 b 2 c 3 d 4", "+OK\r\n");
-    client.says("EXPIRE a 100", ":1\r\n");
-    client.says("EXPIRE b 100", ":1\r\n");
-    client.says("PERSIST b", ":1\r\n");
-    client.says("SET c 4 EX 100", "+OK\r\n");
-    client.says("DEL c", ":1\r\n");
-    client.says("INFO keyspace", "$34\r\n# Keyspace\r\ndb0:keys=3,expires=1\r\n\r\n");
+    client.assert_reply("MSET a 1 b 2 c 3 d 4", "+OK\r\n");
+    client.assert_reply("EXPIRE a 100", ":1\r\n");
+    client.assert_reply("EXPIRE b 100", ":1\r\n");
+    client.assert_reply("PERSIST b", ":1\r\n");
+    client.assert_reply("SET c 4 EX 100", "+OK\r\n");
+    client.assert_reply("DEL c", ":1\r\n");
+    client.assert_reply("INFO keyspace", "$34\r\n# Keyspace\r\ndb0:keys=3,expires=1\r\n\r\n");
 }
 
 /// All keys that `SCAN` returns at one node.

@@ -1,7 +1,7 @@
 //! Returns free memory to the system after a burst of requests.
 //!
 //! Fast allocators keep freed memory, and release it only during later allocations, which an idle thread does not make. So a task
-//! on each thread that serves connections measures once a second how busy the thread was, and calls [`GiveBack`]. The program
+//! on each thread that serves connections measures once a second how busy the thread was, and calls [`ReleaseMemory`]. The program
 //! provides that function, since this crate does not depend on the allocator.
 //!
 //! Invariants:
@@ -30,7 +30,7 @@ pub enum Pace {
 }
 
 /// Makes the allocator release memory that the calling thread has freed. Called at most once a second and thread.
-pub type GiveBack = fn(Pace);
+pub type ReleaseMemory = fn(Pace);
 
 /// Calls `report` with the pace of this thread when there may be memory to release. Never returns.
 pub(crate) async fn report_pace(report: impl Fn(Pace)) {
