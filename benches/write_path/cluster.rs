@@ -153,7 +153,7 @@ impl Cluster {
         }
         loop {
             let replica = &mut self.replicas[at];
-            replica.shard.end_turn(self.now, &mut replica.effects);
+            replica.shard.end_tick(self.now, &mut replica.effects);
             busy |= replica.pack();
             self.deliver(at);
             let Replica { effects, log, .. } = &mut self.replicas[at];

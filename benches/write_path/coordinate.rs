@@ -5,7 +5,8 @@ use std::time::Duration;
 use bytes::Bytes;
 use criterion::{Criterion, Throughput};
 use quorate_coordinator::{
-    Attempt, ClientWrite, Coordinator, CoordinatorConfig, Effect, KeyspacePolicy, Liveness, Origin, Part, Tag,
+    Attempt, ClientWrite, Coordinator, CoordinatorConfig, Effect, KeyspacePolicy, Liveness, Origin,
+    RecordPart, Tag,
 };
 use quorate_types::{Mono, NodeId, Now, SessionId, Token};
 
@@ -89,7 +90,7 @@ impl Writing {
             token: *token,
             value: Some(self.value.clone()),
             version: version(self.number),
-            part: Part::Both,
+            part: RecordPart::Both,
             attempt: Attempt::First,
             expires_at_ms: None,
             level: None,

@@ -2,7 +2,7 @@
 
 use std::path::{Path, PathBuf};
 
-use quorate_server::config::{Config, ConfigError, Origin, Shown, Wrong, render_default};
+use quorate_server::config::{Config, ConfigError, EffectiveValue, Origin, ProblemKind, render_default};
 use serde_json::{Value, json};
 
 use crate::answer::Answer;
@@ -61,7 +61,7 @@ fn refused(error: &ConfigError) -> Answer {
     Answer::failure(Exit::Usage, fields, note)
 }
 
-fn problem_json(origin: &Origin, wrong: &Wrong) -> Value {
+fn problem_json(origin: &Origin, wrong: &ProblemKind) -> Value {
     let problem = wrong.to_string();
     match origin {
         Origin::File { line, column } => json!({ "problem": problem, "line": line, "column": column }),
@@ -101,7 +101,7 @@ fn checked(config: &Config) -> Answer {
 fn shown(config: &Config, columns: usize) -> Answer {
     let mut table = Table::new(&["KEY", "VALUE", "ORIGIN"].map(|name| (name, Side::Left))[..columns]);
     let mut rows: Vec<Value> = Vec::new();
-    for Shown { path, value, origin, .. } in config.shown() {
+    for EffectiveValue { path, value, origin, .. } in config.shown() {
         let cells = [path, value, origin.to_string()].into_iter().take(columns);
         rows.push(["key", "value", "origin"].into_iter().zip(cells.clone()).collect());
         table.row(cells);

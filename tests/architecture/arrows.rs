@@ -86,8 +86,19 @@ fn the_table_itself_has_no_upward_arrow() {
 }
 
 /// The modules of `crates/server`: each may use those before it.
-const SERVER_MODULES: [&str; 11] =
-    ["error", "give_back", "config", "logs", "inbox", "state", "disk", "report", "shard", "listen", "start"];
+const SERVER_MODULES: [&str; 11] = [
+    "error",
+    "release_memory",
+    "config",
+    "logs",
+    "inbox",
+    "state",
+    "disk",
+    "report",
+    "shard",
+    "listen",
+    "start",
+];
 
 #[test]
 fn modules_of_the_server_use_only_those_before_them() {

@@ -15,7 +15,7 @@ use std::time::{Instant, SystemTime, UNIX_EPOCH};
 use bytes::Bytes;
 use quorate_checker::history::{
     Complete, Event, FORMAT_VERSION, Header, Initial, Invoke, NodeEvent, NodeEventKind, NodeName, Outcome,
-    Promise, ReadRepairPolicy, Request, Sync, Writer,
+    Promise, Request, Sync, Writer,
 };
 use quorate_client::{ClientError, DataState, Read, Reply, Written};
 use quorate_server::config::{self, Config};
@@ -215,11 +215,7 @@ pub fn header(args: &Bench, view: &RingView, config: Option<&Config>) -> Option<
         write: args.request.write_level().unwrap_or(keyspace.write),
     };
     let known = config.and_then(|config| config.keyspace(name));
-    let read_repair = known.map(|known| match known.read_repair {
-        config::ReadRepairPolicy::Blocking => ReadRepairPolicy::Blocking,
-        config::ReadRepairPolicy::Background => ReadRepairPolicy::Background,
-        config::ReadRepairPolicy::Off => ReadRepairPolicy::Off,
-    });
+    let read_repair = known.map(|known| known.read_repair);
     let later = config.is_some_and(|config| config.wal.sync != config::SyncPolicy::Always);
     let sync = if later { Sync::Later } else { Sync::Always };
     let promise = Promise { read_repair, sync, ..Promise::of(name, keyspace.n) };

@@ -4,7 +4,7 @@ use std::sync::atomic::{AtomicUsize, Ordering};
 use std::sync::{Arc, Mutex, OnceLock, PoisonError, RwLock};
 use std::time::Duration;
 
-use quorate_transport::{Transport, TransportError, handshake::greet};
+use quorate_transport::{Transport, TransportError, handshake::initiate};
 use quorate_types::NodeId;
 use quorate_wire::Hello;
 use tokio::sync::Semaphore;
@@ -115,7 +115,7 @@ impl Node {
         }
         let hello = Hello { dialled: self.number(), ..dialler.hello.clone() };
         let mut wire = dialler.transport.dial(&self.addr).await?;
-        let welcome = greet(&mut wire, &hello, dialler.config.connect_timeout).await?;
+        let welcome = initiate(&mut wire, &hello, dialler.config.connect_timeout).await?;
         let _ = self.number.set(welcome.node);
         let (connection, driver) = Connection::new(wire, &welcome, &dialler.config);
         dialler.drive(driver);

@@ -10,7 +10,6 @@
 //! - [`NodeEvent::DrainBegun`] is the last event.
 
 use std::collections::VecDeque;
-use std::fmt::Write as _;
 use std::sync::{Mutex, MutexGuard, PoisonError};
 
 use bytes::Bytes;

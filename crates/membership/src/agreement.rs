@@ -24,7 +24,7 @@ use std::cmp::Ordering;
 use std::sync::Arc;
 
 use quorate_types::{DiskId, NodeId, crash_point};
-use quorate_wire::{Ballot, DiskReport, PeerMessage, Phase, Step, TopologyNews, Vote};
+use quorate_wire::{Ballot, DiskReport, PeerMessage, Phase, Step, TopologyMessage, Vote};
 
 pub(crate) use self::acceptor::Acceptor;
 use self::outbox::Outbox;
@@ -195,11 +195,11 @@ impl Agreement {
         }
     }
 
-    fn on_update(&mut self, peer: NodeId, update: TopologyNews) -> Result<(), TopologyInvalid> {
+    fn on_update(&mut self, peer: NodeId, update: TopologyMessage) -> Result<(), TopologyInvalid> {
         let (ours, hash) = (self.topology().epoch(), self.topology().hash());
         match update {
-            TopologyNews::Disks(DiskReport { epoch, hash: theirs, .. })
-            | TopologyNews::Current { epoch, hash: theirs } => match epoch.cmp(&ours) {
+            TopologyMessage::Disks(DiskReport { epoch, hash: theirs, .. })
+            | TopologyMessage::Current { epoch, hash: theirs } => match epoch.cmp(&ours) {
                 Ordering::Less => self.tell_whole(peer),
                 Ordering::Equal if theirs != hash => {
                     return Err(TopologyInvalid::Conflict { epoch, ours: hash, theirs });
@@ -207,15 +207,15 @@ impl Agreement {
                 Ordering::Equal => {}
                 Ordering::Greater => self.tell_current(peer),
             },
-            TopologyNews::Decided { epoch, parent, step } if epoch == ours + 1 => {
+            TopologyMessage::Decided { epoch, parent, step } if epoch == ours + 1 => {
                 self.check_parent(parent)?;
                 self.adopt(self.topology().after(&step)?);
             }
-            TopologyNews::Decided { epoch, .. } if epoch > ours => self.tell_current(peer),
-            TopologyNews::Whole(view) if view.epoch > ours => {
+            TopologyMessage::Decided { epoch, .. } if epoch > ours => self.tell_current(peer),
+            TopologyMessage::Whole(view) if view.epoch > ours => {
                 self.adopt(Topology::of_view(&view, self.topology().ring())?);
             }
-            TopologyNews::Decided { .. } | TopologyNews::Whole(_) => {}
+            TopologyMessage::Decided { .. } | TopologyMessage::Whole(_) => {}
         }
         Ok(())
     }
@@ -318,7 +318,7 @@ impl Agreement {
         let (parent, next) = (current.hash(), current.after(&step)?);
         let epoch = next.epoch();
         self.adopt(next);
-        let update = TopologyNews::Decided { epoch, parent, step };
+        let update = TopologyMessage::Decided { epoch, parent, step };
         let node = self.node;
         for peer in self.members().into_iter().filter(|peer| *peer != node) {
             self.send(peer, PeerMessage::Topology(Box::new(update.clone())));
@@ -344,12 +344,12 @@ impl Agreement {
 
     fn tell_current(&mut self, peer: NodeId) {
         let (epoch, hash) = (self.topology().epoch(), self.topology().hash());
-        self.send(peer, PeerMessage::Topology(Box::new(TopologyNews::Current { epoch, hash })));
+        self.send(peer, PeerMessage::Topology(Box::new(TopologyMessage::Current { epoch, hash })));
     }
 
     fn tell_whole(&mut self, peer: NodeId) {
         let view = self.topology().view();
-        self.send(peer, PeerMessage::Topology(Box::new(TopologyNews::Whole(view))));
+        self.send(peer, PeerMessage::Topology(Box::new(TopologyMessage::Whole(view))));
     }
 
     fn send(&mut self, to: NodeId, message: PeerMessage) {

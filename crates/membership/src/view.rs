@@ -6,7 +6,7 @@ use std::sync::Arc;
 use quorate_ring::Ring;
 use quorate_types::NodeId;
 use quorate_types::limits::REPLICAS_MAX;
-use quorate_wire::{Capacity, PlaceView, TopologyMember, TopologyView};
+use quorate_wire::{Capacity, PlacementView, TopologyMember, TopologyView};
 
 use crate::topology::{EPOCH_FIRST, Placed};
 use crate::{Member, Topology, TopologyInvalid};
@@ -26,7 +26,7 @@ impl Topology {
             zone: ring.zone.clone(),
             vnodes: ring.tokens.clone(),
         });
-        let places = self.places().iter().map(|((partition, n), placed)| PlaceView {
+        let places = self.places().iter().map(|((partition, n), placed)| PlacementView {
             partition: *partition,
             n: *n as u8,
             since: placed.since,
@@ -93,9 +93,9 @@ fn member(view: &TopologyMember) -> Member {
     Member { node: view.node, disk: view.disk, since: view.since }
 }
 
-fn placed(view: &PlaceView) -> Result<Placed, TopologyInvalid> {
+fn placed(view: &PlacementView) -> Result<Placed, TopologyInvalid> {
     let is_set = |set: &Vec<NodeId>| (1..=REPLICAS_MAX).contains(&set.len());
-    let PlaceView { partition, n, since, replicas, next } = view;
+    let PlacementView { partition, n, since, replicas, next } = view;
     if !is_set(replicas) || !next.iter().all(is_set) || !(1..=REPLICAS_MAX).contains(&usize::from(*n)) {
         return Err(TopologyInvalid::ReplicaSets { partition: *partition });
     }

@@ -145,8 +145,16 @@ impl Starter<'_> {
             hash_seed: config.cluster_id().0,
             wal: wal.make_room(Arc::new(move || reserve.spend())),
         };
-        let options = (options, AgreementStart::first(setup.node, disk_id, ring));
-        let open = || disk::open_with_topology(Arc::clone(io), &setup.data_dir, options.clone(), wall_ms());
+        let first = AgreementStart::first(setup.node, disk_id, ring);
+        let open = || {
+            disk::open_with_topology(
+                Arc::clone(io),
+                &setup.data_dir,
+                options.clone(),
+                first.clone(),
+                wall_ms(),
+            )
+        };
         let opened = self.on_full_disk(open)?;
         let report = &opened.report;
         info!(

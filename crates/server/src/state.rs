@@ -143,14 +143,10 @@ impl NodeState {
         Arc::clone(self.topology.lock().unwrap_or_else(PoisonError::into_inner).ring())
     }
 
-    /// Replaces the topology, unless it has another ring than the configuration: the agreement keeps the members of the
-    /// founding, but keys are placed by the `[[node]]` entries.
+    /// Replaces the topology.
     pub(crate) fn set_topology(&self, active: &ActiveTopology) {
         self.peer_health.on_topology(self.clock.mono(), active);
-        let mut topology = self.topology.lock().unwrap_or_else(PoisonError::into_inner);
-        if active.topology.ring().hash() == topology.ring().hash() {
-            *topology = Arc::clone(&active.topology);
-        }
+        *self.topology.lock().unwrap_or_else(PoisonError::into_inner) = Arc::clone(&active.placement);
     }
 
     /// Counts records appended to the log.

@@ -31,7 +31,7 @@ use std::time::Duration;
 use bytes::Bytes;
 use quorate_node::LinkId;
 use quorate_ring::{Member, Ring};
-use quorate_transport::memory::{LinkFaults, Network, Place};
+use quorate_transport::memory::{Endpoint, LinkFaults, Network};
 use quorate_types::{KeyspaceId, Mono, NodeId, Now, PARTITIONS, PartitionId};
 use quorate_wire::Response;
 
@@ -349,8 +349,8 @@ pub fn node_id(k: usize) -> NodeId {
 }
 
 /// The network's address of a shard.
-fn place(k: usize, shard: usize) -> Place {
-    Place { node: node_id(k), port: shard as u64 }
+fn endpoint(k: usize, shard: usize) -> Endpoint {
+    Endpoint { node: node_id(k), port: shard as u64 }
 }
 
 /// A frame with the id of its link in front, because the simulated network has no connections.

@@ -3,7 +3,7 @@
 //!
 //! Source: Antithesis's *sometimes* assertions; FoundationDB's `TEST` macros.
 
-use quorate_types::points::Point;
+use quorate_types::failpoints::Point;
 
 use crate::plan::Fault;
 

@@ -117,13 +117,3 @@ pub async fn greet(
 ) -> Result<Welcome, TransportError> {
     initiate(connection, hello, within).await
 }
-
-/// The former name of [`initiate_peer`].
-#[deprecated = "renamed to `initiate_peer`"]
-pub async fn greet_peer(
-    connection: &mut Connection,
-    hello: &Hello,
-    within: Duration,
-) -> Result<(Welcome, Option<PeerRing>), TransportError> {
-    initiate_peer(connection, hello, within).await
-}

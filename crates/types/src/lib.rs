@@ -76,9 +76,3 @@ pub mod points {
         with_failpoints as in_scene,
     };
 }
-
-/// The former name of [`line_and_column`].
-#[deprecated = "renamed to `line_and_column`"]
-pub fn place_in(text: &str, at: usize) -> (usize, usize) {
-    line_and_column(text, at)
-}

@@ -1,9 +1,11 @@
 //! The read repair policy of a keyspace.
 
+use std::fmt;
+
 use serde::{Deserialize, Serialize};
 
 /// How reads repair stale replicas.
-#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Hash, Serialize, Deserialize)]
 #[serde(rename_all = "snake_case")]
 pub enum ReadRepairPolicy {
     /// Before the answer, the newest record is written to the stale replicas among those that answered, until as many
@@ -14,4 +16,14 @@ pub enum ReadRepairPolicy {
     Background,
     /// No repair.
     Off,
+}
+
+impl fmt::Display for ReadRepairPolicy {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.write_str(match self {
+            ReadRepairPolicy::Blocking => "blocking",
+            ReadRepairPolicy::Background => "background",
+            ReadRepairPolicy::Off => "off",
+        })
+    }
 }

@@ -95,19 +95,7 @@ pub use response::{PageOutcome, Response, ResponseBody};
 pub use ring_view::{Capacity, RingKeyspace, RingNode, RingView};
 pub use status::{HintStatus, KeyspaceStatus, NodeStatus, PeerStatus, WalStatus};
 pub use topology::{
-    Ballot, DiskMark, DiskReport, Phase, PlacementView, Step, TopologyMember, TopologyUpdate, TopologyView,
+    Ballot, DiskMark, DiskReport, Phase, PlacementView, Step, TopologyMember, TopologyMessage, TopologyView,
     Vote,
 };
 pub use traced::Traced;
-
-/// The former name of [`OutlineRequest`].
-#[deprecated = "renamed to `OutlineRequest`"]
-pub type OutlineQuestion = OutlineRequest;
-
-/// The former name of [`TopologyUpdate`].
-#[deprecated = "renamed to `TopologyUpdate`"]
-pub type TopologyNews = TopologyUpdate;
-
-/// The former name of [`PlacementView`].
-#[deprecated = "renamed to `PlacementView`"]
-pub type PlaceView = PlacementView;

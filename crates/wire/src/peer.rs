@@ -11,7 +11,7 @@ use bytes::Bytes;
 use quorate_types::{KeyspaceId, PageStart, PartitionId, Refusal, TruncationMark};
 
 use crate::{
-    Acks, Compare, Difference, FullIf, OutlineRequest, Outlined, PageResult, ReadResult, TopologyUpdate,
+    Acks, Compare, Difference, FullIf, OutlineRequest, Outlined, PageResult, ReadResult, TopologyMessage,
     Traced, Vote, WriteBatch,
 };
 
@@ -123,7 +123,7 @@ pub enum PeerMessage {
         refused: Option<Refusal>,
     },
     /// The sender's topology.
-    Topology(Box<TopologyUpdate>),
+    Topology(Box<TopologyMessage>),
     /// A Paxos message about the next topology.
     Vote(Box<Vote>),
 }

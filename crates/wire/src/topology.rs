@@ -79,7 +79,7 @@ pub enum Phase {
 
 /// A node's announcement of its topology.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
-pub enum TopologyUpdate {
+pub enum TopologyMessage {
     /// The sender's current topology; a node with a newer one replies with that.
     Current {
         /// Its epoch.
@@ -123,7 +123,7 @@ pub struct DiskReport {
     /// The sender's own disk.
     pub own: DiskMark,
     /// The receiver's last report of its own disk, if the sender has one.
-    pub told: Option<DiskMark>,
+    pub reported: Option<DiskMark>,
     /// The disk that the topology names for the receiver, or a founding that may have been decided. `None`: none does.
     pub recorded: Option<DiskId>,
     /// Whether the sender still waits for the receiver's report on this link.

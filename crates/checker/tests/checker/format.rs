@@ -267,7 +267,7 @@ fn bad_files_are_refused_with_the_line_and_what_is_wrong_with_it() {
     assert!(said(&golden_with(4, "{\"invoke\":")).starts_with("line 4 is no event of a history: EOF"));
     assert!(
         said(&golden_with(20, "{\"node\":{\"at_ns\":19,\"node\":\"n1\",\"what\":\"crash\"}}"))
-            .contains("\"n1\" is no number of 8 hexadecimal digits")
+            .contains("\"n1\" is not a number of 8 hexadecimal digits")
     );
     assert!(said(&GOLDEN.replace("\"QUORUM\"", "\"MOST\"")).contains("unknown level \"MOST\""));
     assert!(said(&GOLDEN.replace("\"hex\":\"ff00\"", "\"hex\":\"\"")).contains("the key is empty"));

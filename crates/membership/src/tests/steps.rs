@@ -1,7 +1,7 @@
 //! What a step changes, and which steps apply.
 
 use quorate_types::{DiskId, Generation, NodeId, PartitionId};
-use quorate_wire::{DiskMark, PeerMessage, TopologyNews};
+use quorate_wire::{DiskMark, PeerMessage, TopologyMessage};
 
 use crate::{Agreement, Effect, Fence, PartitionSet, ReplicaSets, Saved, Step, Topology, TopologyInvalid};
 
@@ -56,7 +56,7 @@ fn settle(agreement: &mut Agreement, mut effects: Vec<Effect>) {
 
 fn receives_whole(state: Saved, topology: &Topology) -> Agreement {
     let mut agreement = Agreement::new(NodeId(2), state);
-    let update = PeerMessage::Topology(Box::new(TopologyNews::Whole(topology.view())));
+    let update = PeerMessage::Topology(Box::new(TopologyMessage::Whole(topology.view())));
     let mut effects = Vec::new();
     agreement.on_message(NodeId(1), update, &mut effects);
     settle(&mut agreement, effects);
@@ -89,7 +89,7 @@ fn a_partition_counts_as_pulled_once_the_disk_is_admitted() {
     agreement.on_pulled(partition, &mut Vec::new());
     assert_eq!(agreement.behind().len(), lacking);
     let admitted = founded.after(&Step::Admit { node, disk: DiskId(9) }).unwrap();
-    let update = PeerMessage::Topology(Box::new(TopologyNews::Whole(admitted.view())));
+    let update = PeerMessage::Topology(Box::new(TopologyMessage::Whole(admitted.view())));
     agreement.on_message(NodeId(1), update, &mut Vec::new());
     assert_eq!(agreement.behind().len(), lacking, "admitted, and still empty");
     agreement.on_pulled(partition, &mut Vec::new());

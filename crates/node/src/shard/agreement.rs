@@ -18,7 +18,7 @@ use quorate_membership::{Agreement, Effect, PartitionSet, Saved, Topology, Topol
 use quorate_ring::Ring;
 use quorate_store::disk::FirstTopology;
 use quorate_types::{DiskId, Generation, Mono, NodeId, Now, PartitionId};
-use quorate_wire::{DiskMark, DiskReport, PROTOCOL_REPAIR, PeerMessage, TopologyNews};
+use quorate_wire::{DiskMark, DiskReport, PROTOCOL_REPAIR, PeerMessage, TopologyMessage};
 
 use super::Shard;
 use super::topology::{ActiveTopology, ShardTopology, TopologyUpdate};
@@ -207,7 +207,7 @@ impl Shard {
     pub(super) fn on_agreement(&mut self, peer: NodeId, message: PeerMessage, out: &mut Effects) {
         let Some(agreement) = &mut self.agreement else { return self.counters.messages_unexpected += 1 };
         if let PeerMessage::Topology(update) = &message
-            && let TopologyNews::Disks(report) = &**update
+            && let TopologyMessage::Disks(report) = &**update
         {
             agreement.on_report(peer, report);
             let link = agreement.link_to(peer).filter(|_| report.asks);
@@ -263,11 +263,11 @@ impl AgreementDriver {
 
     fn report(&self, peer: NodeId) -> PeerMessage {
         let topology = self.machine.topology();
-        PeerMessage::Topology(Box::new(TopologyNews::Disks(DiskReport {
+        PeerMessage::Topology(Box::new(TopologyMessage::Disks(DiskReport {
             epoch: topology.epoch(),
             hash: topology.hash(),
             own: DiskMark { disk: self.machine.disk(), generation: self.generation, durable: self.durable },
-            told: self.machine.last_mark_of(peer),
+            reported: self.machine.last_mark_of(peer),
             recorded: self.machine.recorded(peer),
             asks: self.linked.get(&peer).is_none_or(|linked| !linked.has_reported),
         })))
@@ -284,7 +284,7 @@ impl AgreementDriver {
         let held =
             |mark: &DiskMark| if mark.generation == self.generation { self.durable } else { self.log_end };
         let had_more = |mark: DiskMark| mark.disk == own && mark.durable > held(&mark);
-        if report.told.is_some_and(had_more)
+        if report.reported.is_some_and(had_more)
             && let Some(spare) = self.spare.take()
         {
             self.machine.on_disk_lost(spare, &mut self.effects);

@@ -22,7 +22,7 @@ use quorate_types::{
     PartitionId, Refusal, Timestamp, Version,
 };
 use quorate_wire::{
-    Compare, Difference, Outline, OutlineQuestion, Outlined, PROTOCOL_REPAIR, PeerMessage, Purpose, Stage,
+    Compare, Difference, Outline, OutlineRequest, Outlined, PROTOCOL_REPAIR, PeerMessage, Purpose, Stage,
 };
 
 use super::Shard;
@@ -223,8 +223,8 @@ impl Shard {
     }
 
     /// A peer asks what this replica of a bucket contains.
-    pub(super) fn on_outline(&mut self, link: LinkId, request: &OutlineQuestion, out: &mut Effects) {
-        let OutlineQuestion { id, ring_hash, bucket, as_of, ref outline, time_left_ms } = *request;
+    pub(super) fn on_outline(&mut self, link: LinkId, request: &OutlineRequest, out: &mut Effects) {
+        let OutlineRequest { id, ring_hash, bucket, as_of, ref outline, time_left_ms } = *request;
         let (tag, if_behind) = self.topology.decode_tag(ring_hash);
         let checked = self.check_peer_request(tag, bucket.keyspace, bucket.partition, time_left_ms);
         let is_unproven = !self.active_topology().is_disk_verified && if_behind == IfBehind::Refuse;
@@ -365,7 +365,7 @@ fn message(id: u64, ring_hash: u64, request: Request) -> PeerMessage {
             PeerMessage::Compare(Box::new(Compare { id, ring_hash, stage, buckets, time_left_ms }))
         }
         Request::Outline { bucket, as_of, outline } => {
-            let request = OutlineQuestion { id, ring_hash, bucket, as_of, outline, time_left_ms };
+            let request = OutlineRequest { id, ring_hash, bucket, as_of, outline, time_left_ms };
             PeerMessage::Outline(Box::new(request))
         }
         Request::Read { bucket, key, full } => {

@@ -107,7 +107,7 @@ fn invalid_arguments_are_refused_with_the_errors_of_redis_and_not_sent() {
         client.call(&format!("CLIENT SETNAME {long}")),
         "-ERR Client names can have 256 bytes at most.\r\n"
     );
-    assert!(client.call("KV.PUT k v VERSION x").starts_with("-ERR \"x\" is no version; one looks like"));
+    assert!(client.call("KV.PUT k v VERSION x").starts_with("-ERR \"x\" is not a version; example:"));
     assert!(
         client.call("KV.GET k LEVEL most").starts_with("-ERR unknown level \"most\"; levels are one, two")
     );

@@ -5,7 +5,7 @@
 use std::ops::Range;
 use std::path::Path;
 
-use quorate_types::{TomlFault, place_in, toml_faults};
+use quorate_types::{TomlFault, line_and_column, toml_faults};
 use toml::Spanned;
 use toml::de::{DeString, DeTable, DeValue};
 
@@ -128,7 +128,7 @@ impl<'a> Reader<'a> {
     }
 
     fn origin(&self, span: &Range<usize>) -> Origin {
-        let (line, column) = place_in(self.text, span.start);
+        let (line, column) = line_and_column(self.text, span.start);
         Origin::File { line, column }
     }
 }

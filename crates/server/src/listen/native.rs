@@ -156,7 +156,7 @@ impl NativeListener {
             ring_hash: ring.hash(),
             nodes: ring.members().iter().map(|member| member.id).collect(),
         };
-        host.judge_peer(hello, session, &peer_ring(&ring))
+        host.check_peer_hello(hello, session, &peer_ring(&ring))
     }
 
     /// Peers name their shard, which is checked later. Clients are distributed round robin.

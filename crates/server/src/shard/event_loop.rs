@@ -129,7 +129,7 @@ impl ShardLoop {
         loop {
             self.report_durable(now);
             self.shard.on_log_durable(self.log.durable_lsn().get());
-            self.shard.end_turn(now, &mut self.effects);
+            self.shard.end_tick(now, &mut self.effects);
             self.append(now);
             self.carry_out();
             if !self.log.commit(self.messages.len()) {

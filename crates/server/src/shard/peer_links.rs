@@ -10,7 +10,7 @@ use std::sync::{Arc, Mutex, PoisonError};
 use std::time::Duration;
 
 use quorate_node::{DialFailure, Direction, LinkPeer};
-use quorate_transport::{Dialer, Nudge, RedialOptions, Transport, TransportError, handshake};
+use quorate_transport::{Dialer, RedialHandle, RedialOptions, Transport, TransportError, handshake};
 use quorate_types::NodeId;
 use quorate_wire::{
     HandshakeRefusal, Hello, LinkEpoch, PROTOCOL_MAX, PROTOCOL_MIN, PeerRing, Role, TAKES_OTHER_RING, Welcome,
@@ -45,7 +45,7 @@ struct Peer {
     addr: String,
     /// Its number of shards, as far as known.
     shards: watch::Sender<u16>,
-    redials: Mutex<Vec<Nudge>>,
+    redials: Mutex<Vec<RedialHandle>>,
 }
 
 impl PeerLinks {
@@ -65,7 +65,11 @@ impl PeerLinks {
     /// Redials the missing links to `node` now.
     pub(crate) fn redial_now(&self, node: NodeId) {
         if let Some(peer) = self.peers.get(&node) {
-            peer.redials.lock().unwrap_or_else(PoisonError::into_inner).iter().for_each(Nudge::nudge);
+            peer.redials
+                .lock()
+                .unwrap_or_else(PoisonError::into_inner)
+                .iter()
+                .for_each(RedialHandle::redial_now);
         }
     }
 }
@@ -96,7 +100,7 @@ impl LocalShard {
     async fn keep_link(self, peer: Arc<Peer>, to_shard: u16) {
         let seed = self.jitter_seed(&peer, to_shard);
         let mut dialer = Dialer::new(Arc::clone(&self.transport), peer.addr.clone(), REDIAL, seed);
-        peer.redials.lock().unwrap_or_else(PoisonError::into_inner).push(dialer.nudger());
+        peer.redials.lock().unwrap_or_else(PoisonError::into_inner).push(dialer.redial_handle());
         let mut shards = peer.shards.subscribe();
         let mut is_first = true;
         loop {
@@ -152,7 +156,7 @@ impl LocalShard {
         let id = self.state.new_connection(self.shard);
         let mut connection = dialer.next().await?;
         let hello = self.hello(peer, to_shard, id);
-        let (welcome, ring) = handshake::greet_peer(&mut connection, &hello, HANDSHAKE_TIMEOUT).await?;
+        let (welcome, ring) = handshake::initiate_peer(&mut connection, &hello, HANDSHAKE_TIMEOUT).await?;
         let ours = self.state.ring();
         if let Some(theirs) = ring.as_ref().filter(|ring| ring.placement_hash != ours.placement_hash()) {
             let refusal = HandshakeRefusal::RingMismatch { ours: theirs.hash, theirs: ours.hash() };

@@ -7,7 +7,7 @@ use std::sync::mpsc::Sender;
 
 use quorate_node::{Effects, LimitsReached, Shard};
 use quorate_resp::Settings;
-use quorate_transport::{Listener, Transport, TransportError};
+use quorate_transport::{Transport, TransportError};
 use quorate_types::Now;
 use tokio::sync::Semaphore;
 

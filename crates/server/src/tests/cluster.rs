@@ -203,7 +203,7 @@ impl Raw {
         };
         let connection = runtime.block_on(async {
             let mut connection = Tcp::default().dial(addr).await.unwrap();
-            match handshake::greet(&mut connection, &hello, DEADLINE).await {
+            match handshake::initiate(&mut connection, &hello, DEADLINE).await {
                 Ok(_) => Ok(connection),
                 Err(TransportError::HandshakeRefused { refusal, .. }) => Err(refusal),
                 Err(other) => panic!("{other}"),

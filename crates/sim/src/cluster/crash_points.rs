@@ -1,9 +1,9 @@
-//! Crashes at named points of the production code, and rare branches: see [`quorate_types::points`].
+//! Crashes at named points of the production code, and rare branches: see [`quorate_types::failpoints`].
 //!
 //! The machine loses power: from that point on, nothing more is written to the disk. [`Moment`] decides which effects
 //! of the tick still happen.
 
-use quorate_types::points::{self, Chance, Crash, Kind, Point, Scene};
+use quorate_types::failpoints::{self, Crash, Failpoints, Kind, Point, Seeds};
 use serde::{Deserialize, Serialize};
 
 use super::replica::SimReplica;
@@ -27,7 +27,7 @@ pub enum Moment {
 /// The crash point and rare branches of one replica.
 #[derive(Debug, Default)]
 pub(super) struct Points {
-    scene: Scene,
+    failpoints: Failpoints,
     moment: Moment,
     /// Where it crashed, until [`Cluster::take_crash_point`].
     crashed_at: Option<Point>,
@@ -36,9 +36,9 @@ pub(super) struct Points {
 impl Points {
     pub fn new(k: usize, streams: Streams, spec: &ClusterSpec) -> Points {
         let random =
-            Chance { sites: streams.number("points", &[]), times: streams.number("points", &[k as u64]) };
-        let scene = Scene::new(spec.tuning.rare_branches.then_some(random));
-        Points { scene, moment: Moment::There, crashed_at: None }
+            Seeds { sites: streams.number("points", &[]), times: streams.number("points", &[k as u64]) };
+        let failpoints = Failpoints::new(spec.tuning.rare_branches.then_some(random));
+        Points { failpoints, moment: Moment::There, crashed_at: None }
     }
 }
 
@@ -46,9 +46,9 @@ impl SimReplica {
     /// Calls `body` with the crash point and rare branches of this replica. `None`: it crashed, and its disk has no
     /// power.
     pub fn with_points<R>(&mut self, body: impl FnOnce(&mut SimReplica) -> R) -> Option<R> {
-        let mut scene = std::mem::take(&mut self.points.scene);
-        let ended = points::in_scene(&mut scene, || body(self));
-        self.points.scene = scene;
+        let mut failpoints = std::mem::take(&mut self.points.failpoints);
+        let ended = failpoints::with_failpoints(&mut failpoints, || body(self));
+        self.points.failpoints = failpoints;
         if let Err(died) = ended {
             self.points.crashed_at = Some(died.at);
         }
@@ -65,7 +65,7 @@ impl SimReplica {
 
     /// Crashes if it has reached its crash point.
     pub fn crash_now(&mut self) {
-        if let Some(point) = self.points.scene.take_noted() {
+        if let Some(point) = self.points.failpoints.take_noted() {
             self.disk.darken();
             self.points.crashed_at = Some(point);
         }
@@ -73,7 +73,7 @@ impl SimReplica {
 
     /// Removes the crash point, and takes no more rare branches.
     pub fn clear_points(&mut self) {
-        self.points.scene.be_plain();
+        self.points.failpoints.disable();
     }
 }
 
@@ -85,7 +85,7 @@ impl Cluster {
         let disk = replica.disk.clone();
         let stop = Box::new(move || disk.darken());
         replica.points.moment = moment;
-        replica.points.scene.plan(Crash { at: point, nth, at_once: moment == Moment::There, stop });
+        replica.points.failpoints.plan(Crash { at: point, nth, at_once: moment == Moment::There, stop });
     }
 
     /// The point at which replica `k` crashed, if it did since the last call.
@@ -95,7 +95,7 @@ impl Cluster {
 
     /// How often replica `k` reached this point, or took this rare branch.
     pub fn point_count(&self, k: usize, point: Point) -> u64 {
-        self.replicas[k - 1].points.scene.count(point)
+        self.replicas[k - 1].points.failpoints.count(point)
     }
 
     /// All points at which a replica can crash.

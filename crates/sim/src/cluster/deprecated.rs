@@ -4,7 +4,7 @@
 
 use quorate_transport::memory::LinkFaults;
 use quorate_types::Mono;
-use quorate_types::points::Point;
+use quorate_types::failpoints::Point;
 
 use super::{ClientResponse, Cluster, DiskImage, ReadRepairPolicy, Timeout, WriteResult};
 use crate::history::HintCounts;

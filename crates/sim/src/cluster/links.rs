@@ -168,7 +168,7 @@ impl Cluster {
     }
 
     /// Passes the messages of a frame to the shard, if the link still exists.
-    pub(super) fn deliver(&mut self, to: memory::Place, with_link: &Bytes) {
+    pub(super) fn deliver(&mut self, to: memory::Endpoint, with_link: &Bytes) {
         let (link, frame) = with_link.split_first_chunk::<8>().expect("every frame has its link's id");
         let link = LinkId(u64::from_be_bytes(*link));
         let (k, shard) = (self.number_of(to.node), to.port as usize);

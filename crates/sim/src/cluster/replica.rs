@@ -185,7 +185,7 @@ impl SimReplica {
             machine.on_event(now, Event::Tick, out);
         }
         machine.on_log_durable(running.wal.durable_lsn().get());
-        machine.end_turn(now, out);
+        machine.end_tick(now, out);
         inbox.timer = machine.next_timer();
         running.counts.update_queues(machine);
         true
@@ -226,7 +226,7 @@ impl SimReplica {
         let (disk, spare) = (disk::new_disk_id(&*io)?, disk::new_disk_id(&*io)?);
         let first = AgreementStart::first(self.id, disk, ring);
         let options = OpenOptions { identity, shards: self.shards, hash_seed: ring.seed(), wal };
-        let opened = disk::open_with_topology(Arc::clone(&io), dir, (options, first), now.wall_ms)?;
+        let opened = disk::open_with_topology(Arc::clone(&io), dir, options, first, now.wall_ms)?;
         let hints = HintLogs::open(io, dir, spec.tuning.hints())?;
         self.report = Some(opened.report);
         (self.late_messages, self.torn_hint_logs) = (0, hints.torn());

@@ -123,7 +123,7 @@ pub struct Tuning {
     pub repair_interval_ms: u64,
     /// `purge_delay`.
     pub purge_delay_ms: u64,
-    /// Whether rare branches are taken: see `quorate_types::points`.
+    /// Whether rare branches are taken: see `quorate_types::failpoints`.
     pub rare_branches: bool,
 }
 

@@ -113,7 +113,7 @@ impl Cluster {
                 let (kind, bytes) = (message.kind(), frame.len());
                 messages.push(MessageEvent { at: now, from: k, to, kind, bytes, arrived: false });
             }
-            let (from, to) = (super::place(k, shard), super::place(to, to_shard));
+            let (from, to) = (super::endpoint(k, shard), super::endpoint(to, to_shard));
             self.network.send(now, from, to, with_link(link, &frame));
         }
     }

@@ -1,7 +1,7 @@
 //! Crashes at named points of the code. They have a random stream of their own, so that all other steps of a seed stay
 //! the same.
 
-use quorate_types::points::{Kind, Point};
+use quorate_types::failpoints::{Kind, Point};
 use serde::{Deserialize, Deserializer, Serializer, de};
 
 use super::{Fault, Plan, Restart};

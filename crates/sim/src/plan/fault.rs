@@ -2,8 +2,8 @@
 
 use std::time::Duration;
 
-use quorate_transport::memory::{Chance, Delay, LinkFaults};
-use quorate_types::points::Point;
+use quorate_transport::memory::{Delay, LinkFaults, Probability};
+use quorate_types::failpoints::Point;
 use serde::{Deserialize, Serialize};
 
 use super::crash_points::{deserialize_point, serialize_point};
@@ -341,9 +341,9 @@ impl From<Weather> for LinkFaults {
             } else {
                 Delay::Uniform { least, most: least + more }
             },
-            loss: Chance::per_million(weather.loss),
-            duplication: Chance::per_million(weather.duplication),
-            reordering: Chance::per_million(weather.reordering),
+            loss: Probability::per_million(weather.loss),
+            duplication: Probability::per_million(weather.duplication),
+            reordering: Probability::per_million(weather.reordering),
             reorder_by: Duration::from_micros(weather.reorder_by_us),
         }
     }

@@ -4,7 +4,7 @@
 use std::time::Duration;
 
 use quorate_types::Record;
-use quorate_types::points::Point;
+use quorate_types::failpoints::Point;
 
 use super::Run;
 use super::recorder::Key;

@@ -5,7 +5,7 @@ use std::time::Duration;
 use quorate_sim::cluster::{Cluster, ClusterSpec, Moment};
 use quorate_sim::plan::{Plan, PlanInvalid};
 use quorate_sim::run::run;
-use quorate_types::points::Point;
+use quorate_types::failpoints::Point;
 use quorate_types::{Level, NodeId};
 
 fn point(name: &str) -> Point {
@@ -135,7 +135,7 @@ fn a_plan_with_a_point_that_is_not_there_is_refused_by_name() {
 fn a_run_with_rare_branches_takes_them_alike_each_time_and_without_them_none() {
     let rare = |plan: &Plan| -> Vec<(&'static str, u64)> {
         let tally = run(plan).tally;
-        let kinds = Point::all().filter(|point| point.kind() == quorate_types::points::Kind::Rare);
+        let kinds = Point::all().filter(|point| point.kind() == quorate_types::failpoints::Kind::Rare);
         kinds.map(|point| (point.name(), tally.get(point.name()).copied().unwrap_or(0))).collect()
     };
     let shape = quorate_sim::plan::Shape { run_ms: 2_000, nodes: Some(3) };

@@ -3,7 +3,7 @@
 use std::time::Duration;
 
 use quorate_sim::cluster::{Cluster, ClusterSpec};
-use quorate_transport::memory::{Chance, Delay, LinkFaults};
+use quorate_transport::memory::{Delay, LinkFaults, Probability};
 use quorate_types::{Level, NodeId, ReadOutcome};
 use quorate_wire::PROTOCOL_REPAIR;
 
@@ -101,10 +101,10 @@ fn a_cluster_is_founded_once_under_faults_of_network_and_power() {
             seed,
             spec,
             LinkFaults {
-                loss: Chance::percent(20),
-                duplication: Chance::percent(10),
+                loss: Probability::percent(20),
+                duplication: Probability::percent(10),
                 delay: Delay::Uniform { least: Duration::from_millis(1), most: Duration::from_millis(60) },
-                reordering: Chance::percent(20),
+                reordering: Probability::percent(20),
                 ..LinkFaults::default()
             },
         );

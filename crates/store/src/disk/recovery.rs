@@ -79,7 +79,8 @@ pub fn open(io: Arc<dyn Io>, dir: &Path, options: OpenOptions, wall_ms: u64) -> 
 pub fn open_with_topology(
     io: Arc<dyn Io>,
     dir: &Path,
-    (options, first): (OpenOptions, FirstTopology),
+    options: OpenOptions,
+    first: FirstTopology,
     wall_ms: u64,
 ) -> Result<Opened, DiskError> {
     open_files(io, dir, options, Some(first), wall_ms)

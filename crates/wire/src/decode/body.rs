@@ -11,7 +11,7 @@ use serde_bytes::Bytes as Slice;
 
 use crate::{
     Acks, BatchRange, Compare, FullIf, Kind, LinkEpoch, Message, OutlineRequest, PageOutcome, PageResult,
-    PeerMessage, ReadResult, ReplicaWrite, Request, RequestBody, Response, ResponseBody, TopologyUpdate,
+    PeerMessage, ReadResult, ReplicaWrite, Request, RequestBody, Response, ResponseBody, TopologyMessage,
     WireError, WriteBatch,
 };
 
@@ -169,8 +169,8 @@ impl<'a> Body<'a> {
     }
 
     fn topology(&mut self) -> Result<PeerMessage, WireError> {
-        let update: TopologyUpdate = self.take()?;
-        if let TopologyUpdate::Whole(view) = &update {
+        let update: TopologyMessage = self.take()?;
+        if let TopologyMessage::Whole(view) = &update {
             let vnodes = view.members.iter().flat_map(|member| &member.vnodes);
             let places = view.places.iter().map(|place| &place.partition);
             vnodes.chain(places).try_for_each(|partition| self.partition(*partition).map(drop))?;

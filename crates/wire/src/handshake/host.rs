@@ -78,17 +78,6 @@ impl Host {
         self.check_hello(hello, session)
     }
 
-    /// The former name of [`Self::check_peer_hello`].
-    #[deprecated = "renamed to `check_peer_hello`"]
-    pub fn judge_peer(
-        &self,
-        hello: &Hello,
-        session: SessionId,
-        ours: &PeerRing,
-    ) -> Result<(Welcome, Option<PeerRing>), HandshakeRefusal> {
-        self.check_peer_hello(hello, session, ours)
-    }
-
     fn check_peer(&self, peer: NodeId, ring_hash: u64, to_shard: u16) -> Result<(), HandshakeRefusal> {
         if peer == self.node || !self.nodes.contains(&peer) {
             return Err(HandshakeRefusal::NodeUnknown { ours: self.node, theirs: peer });

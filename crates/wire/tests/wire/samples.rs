@@ -11,8 +11,8 @@ use quorate_wire::{
     HandshakeRefusal, Hello, HelloReply, HintStatus, KeyspaceStatus, LinkEpoch, Message, NodeStatus,
     PageOutcome, PageResult, PartialBatch, PeerMessage, PeerRing, PeerStatus, Phase, PlacementView, Purpose,
     ReadDigest, ReadResult, ReplicaView, ReplicaWrite, Request, RequestBody, Response, ResponseBody,
-    RingKeyspace, RingNode, RingView, Role, Step, TopologyMember, TopologyUpdate, TopologyView, Traced, Vote,
-    WalStatus, Welcome, WriteBatch,
+    RingKeyspace, RingNode, RingView, Role, Step, TopologyMember, TopologyMessage, TopologyView, Traced,
+    Vote, WalStatus, Welcome, WriteBatch,
 };
 
 mod repair;
@@ -266,7 +266,7 @@ fn admit() -> Step {
     Step::Admit { node: N2, disk: DiskId(7) }
 }
 
-fn topologies() -> Vec<TopologyUpdate> {
+fn topologies() -> Vec<TopologyMessage> {
     let member = TopologyMember {
         node: N1,
         disk: Some(DISK),
@@ -279,19 +279,19 @@ fn topologies() -> Vec<TopologyUpdate> {
     let settled = PlacementView { partition: PartitionId(9), n: 1, since: 8, replicas: vec![N1], next: None };
     let joint = PlacementView { partition: PartitionId(10), next: Some(vec![N2]), ..settled.clone() };
     vec![
-        TopologyUpdate::Current { epoch: 8, hash: 0x77 },
-        TopologyUpdate::Decided { epoch: 2, parent: 0x77, step: Step::Found { disks: vec![(N1, DISK)] } },
-        TopologyUpdate::Decided { epoch: 9, parent: 0x77, step: admit() },
-        TopologyUpdate::Whole(TopologyView {
+        TopologyMessage::Current { epoch: 8, hash: 0x77 },
+        TopologyMessage::Decided { epoch: 2, parent: 0x77, step: Step::Found { disks: vec![(N1, DISK)] } },
+        TopologyMessage::Decided { epoch: 9, parent: 0x77, step: admit() },
+        TopologyMessage::Whole(TopologyView {
             epoch: 8,
             members: vec![member, unfounded],
             places: vec![settled, joint],
         }),
-        TopologyUpdate::Disks(DiskReport {
+        TopologyMessage::Disks(DiskReport {
             epoch: 8,
             hash: 0x77,
             own: DiskMark { disk: DISK, generation: Generation(5), durable: 900 },
-            told: Some(DiskMark { disk: DiskId(7), generation: Generation(4), durable: 300 }),
+            reported: Some(DiskMark { disk: DiskId(7), generation: Generation(4), durable: 300 }),
             recorded: Some(DiskId(7)),
             asks: true,
         }),

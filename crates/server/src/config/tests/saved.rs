@@ -59,8 +59,8 @@ fn common_toml_mistakes_are_refused_with_a_correction() {
             "3",
             "a second [node]; write [[node]], once for each",
         ),
-        ("[wal]\n[log]\n[wal]\n".to_owned(), "3", "[wal] is here for the second time"),
-        (format!("{node}id = \"n2\"\n"), "4", "id is here for the second time; remove one, or begin a new"),
+        ("[wal]\n[log]\n[wal]\n".to_owned(), "3", "[wal] appears twice"),
+        (format!("{node}id = \"n2\"\n"), "4", "id appears twice; remove one, or begin a new"),
     ];
     for (text, line, wrong) in cases {
         let error = refused(&text);

@@ -2,9 +2,9 @@
 
 use std::time::Duration;
 
-use quorate_transport::memory::{Chance, Delay, LinkFaults};
+use quorate_transport::memory::{Delay, LinkFaults, Probability};
 use quorate_types::Mono;
-use quorate_types::points::Point;
+use quorate_types::failpoints::Point;
 use quorate_wal::testkit::SplitMix;
 
 use super::story::{NODES, RUN_MS};
@@ -206,7 +206,7 @@ fn skew(draw: &mut SplitMix) -> i64 {
 
 fn network(draw: &mut SplitMix) -> LinkFaults {
     let most = Duration::from_millis([1, 20, 150][draw.below(3) as usize]);
-    let percent = |draw: &mut SplitMix| Chance::percent([0, 2, 10][draw.below(3) as usize]);
+    let percent = |draw: &mut SplitMix| Probability::percent([0, 2, 10][draw.below(3) as usize]);
     LinkFaults {
         delay: Delay::Uniform { least: Duration::from_micros(50), most },
         loss: percent(draw),

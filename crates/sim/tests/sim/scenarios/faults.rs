@@ -2,7 +2,7 @@
 
 use std::time::Duration;
 
-use quorate_transport::memory::{Chance, Delay, LinkFaults, NetworkStatistics};
+use quorate_transport::memory::{Delay, LinkFaults, NetworkStatistics, Probability};
 use quorate_types::Level;
 
 use super::each;
@@ -39,7 +39,7 @@ mod duplicate {
 
     #[test]
     fn duplicated_messages_converge_and_the_same_seed_counts_the_same() {
-        let faults = LinkFaults { duplication: Chance::percent(30), ..LinkFaults::default() };
+        let faults = LinkFaults { duplication: Probability::percent(30), ..LinkFaults::default() };
         run_twice(faults, |seen| seen.duplicated);
     }
 
@@ -63,7 +63,7 @@ mod delay {
     fn delayed_and_reordered_messages_converge_and_the_same_seed_counts_the_same() {
         let faults = LinkFaults {
             delay: Delay::Uniform { least: Duration::from_millis(1), most: Duration::from_millis(400) },
-            reordering: Chance::percent(30),
+            reordering: Probability::percent(30),
             ..LinkFaults::default()
         };
         run_twice(faults, |seen| seen.reordered);
@@ -75,7 +75,7 @@ mod drop {
 
     #[test]
     fn lost_messages_converge_and_the_same_seed_counts_the_same() {
-        let faults = LinkFaults { loss: Chance::percent(10), ..LinkFaults::default() };
+        let faults = LinkFaults { loss: Probability::percent(10), ..LinkFaults::default() };
         run_twice(faults, |seen| seen.dropped);
     }
 }
