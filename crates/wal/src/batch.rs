@@ -10,9 +10,9 @@ use std::io;
 use std::sync::Arc;
 
 use crate::Lsn;
-use crate::frame::{Bare, BareKind, Binding, FrameFields, FrameKind};
+use crate::frame::{Binding, FrameFields, FrameKind};
 use crate::io::IoFile;
-use crate::mutants::{Mutant, planted};
+use crate::mutants::mutant;
 use crate::segment::SegmentHeader;
 use crate::staging::FrameBuf;
 
@@ -32,18 +32,13 @@ pub(crate) struct Rotation {
     pub(crate) header: SegmentHeader,
 }
 
-/// A frame without records at the end.
-pub(crate) struct PlacedBare {
-    pub(crate) offset: u64,
-    pub(crate) what: BareKind,
-}
-
 /// Work for the disk: frames, perhaps a rotation before them, perhaps a sync behind them.
 #[must_use = "the machine waits for `completed`"]
 pub struct Batch {
     pub(crate) rotation: Option<Rotation>,
     pub(crate) frames: Vec<Placed>,
-    pub(crate) bare: Option<PlacedBare>,
+    /// A frame without records, written at `end`.
+    pub(crate) control: Option<FrameKind>,
     pub(crate) file: Arc<dyn IoFile>,
     pub(crate) binding: Binding,
     /// Known durable when the batch was taken.
@@ -72,16 +67,6 @@ impl Batch {
         self.rotation.is_some()
     }
 
-    /// Whether anybody misses it if it is not written: a mark of an idle log, nobody.
-    pub(crate) fn carries_records(&self) -> bool {
-        self.bare.is_none()
-    }
-
-    /// Whether it is the last one of all.
-    pub(crate) fn closes(&self) -> bool {
-        self.bare.as_ref().is_some_and(|bare| matches!(bare.what, BareKind::Close))
-    }
-
     /// Bytes of its frames.
     pub fn bytes(&self) -> u64 {
         self.frames.iter().map(|placed| placed.frame.bytes.len() as u64).sum()
@@ -96,7 +81,9 @@ impl Batch {
     /// be repeated: no sync has failed.
     pub fn write(&mut self) -> io::Result<()> {
         if let Some(rotation) = &mut self.rotation {
-            self.last_crc = rotation.carry_out(&*self.file, self.durable_lsn)?;
+            rotation.write_seal(self.durable_lsn)?;
+            rotation.write_header(&*self.file)?;
+            self.last_crc = rotation.header.crc();
         }
         for placed in &mut self.frames {
             let frame = &mut placed.frame;
@@ -110,57 +97,48 @@ impl Batch {
             self.last_crc = self.binding.seal(&mut frame.bytes, placed.offset, &fields);
             self.file.write_all_at(&frame.bytes, placed.offset)?;
         }
-        if let Some(bare) = &self.bare {
+        if let Some(kind) = self.control {
             let next_lsn = self.last_lsn.next();
-            let frame = Bare { what: bare.what, next_lsn, durable_lsn: mark(self.durable_lsn, next_lsn) };
-            self.file.write_all_at(&self.binding.bare(bare.offset, frame), bare.offset)?;
+            let frame = self.binding.control(kind, self.end, next_lsn, mark(self.durable_lsn, next_lsn), &[]);
+            self.file.write_all_at(&frame, self.end)?;
         }
         Ok(())
     }
 
     /// Syncs, if due.
     pub fn sync(&self) -> io::Result<()> {
-        if self.syncs && !planted(Mutant::AckBeforeSync) { sync(&*self.file) } else { Ok(()) }
+        mutant!(AckBeforeSync => return Ok(()));
+        if self.syncs { sync(&*self.file) } else { Ok(()) }
     }
 }
 
 /// The durable mark of a frame before which `next` is the LSN that comes next.
 fn mark(durable: Lsn, next: Lsn) -> Lsn {
-    if planted(Mutant::MarkTooHigh) {
-        next.prev()
-    } else if planted(Mutant::MarkNeverWritten) {
-        Lsn::ZERO
-    } else {
-        durable
-    }
+    mutant!(MarkTooHigh => return next.prev());
+    mutant!(MarkNeverWritten => return Lsn::ZERO);
+    durable
 }
 
 fn sync(file: &dyn IoFile) -> io::Result<()> {
-    let result = file.sync_data();
-    if result.is_err() && planted(Mutant::RetryAfterSyncError) {
-        return file.sync_data();
-    }
-    result
+    mutant!(RetryAfterSyncError => return file.sync_data().or_else(|_| file.sync_data()));
+    file.sync_data()
 }
 
 impl Rotation {
-    /// Returns the checksum of the new header.
-    fn carry_out(&mut self, new_file: &dyn IoFile, durable_lsn: Lsn) -> io::Result<u32> {
-        let seal = Bare {
-            what: BareKind::Seal { next_index: self.header.index, next_epoch: self.header.epoch },
-            next_lsn: self.header.first_lsn,
-            durable_lsn: mark(durable_lsn, self.header.first_lsn),
-        };
-        let seal = self.old_binding.bare(self.seal_offset, seal);
+    fn write_seal(&mut self, durable_lsn: Lsn) -> io::Result<()> {
+        let SegmentHeader { index, epoch, first_lsn, .. } = self.header;
+        let next = [index.to_le_bytes(), epoch.to_le_bytes()].concat();
+        let durable_lsn = mark(durable_lsn, first_lsn);
+        let seal = self.old_binding.control(FrameKind::Seal, self.seal_offset, first_lsn, durable_lsn, &next);
         self.header.previous.chain_crc = crate::segment::u32_at(&seal, 0);
         self.old_file.write_all_at(&seal, self.seal_offset)?;
-        if !planted(Mutant::SealNotSynced) {
-            sync(&*self.old_file).map_err(io::Error::other)?;
-        }
+        mutant!(SealNotSynced => return Ok(()));
+        sync(&*self.old_file).map_err(io::Error::other)
+    }
+
+    fn write_header(&self, new_file: &dyn IoFile) -> io::Result<()> {
         new_file.write_all_at(&self.header.encode(), 0)?;
-        if !planted(Mutant::HeaderNotSynced) {
-            sync(new_file).map_err(io::Error::other)?;
-        }
-        Ok(self.header.crc())
+        mutant!(HeaderNotSynced => return Ok(()));
+        sync(new_file).map_err(io::Error::other)
     }
 }

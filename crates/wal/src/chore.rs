@@ -13,7 +13,7 @@ use std::path::Path;
 use std::sync::Arc;
 
 use crate::io::{Io, IoFile, OpenMode, random_u64};
-use crate::mutants::{Mutant, planted};
+use crate::mutants::mutant;
 use crate::segment::{BLANK_BYTES, FileRole};
 
 /// Zeros are written and synced in pieces of this size: a sync of the log waits for one of them at most. Eight times as
@@ -48,14 +48,9 @@ pub(crate) enum ChoreResult {
     Prepared(Prepared),
     Retired,
     /// Nothing of the log was touched; it can be tried again.
-    Failed {
-        source: io::Error,
-    },
-    /// The log's own files are in doubt.
-    Broken {
-        action: &'static str,
-        source: io::Error,
-    },
+    Failed(io::Error),
+    /// This action failed, and left the log's files in an unknown state.
+    Broken(&'static str, io::Error),
 }
 
 impl std::fmt::Debug for ChoreResult {
@@ -63,8 +58,8 @@ impl std::fmt::Debug for ChoreResult {
         match self {
             Self::Prepared(prepared) => write!(f, "Prepared({})", prepared.index),
             Self::Retired => f.write_str("Retired"),
-            Self::Failed { source } => write!(f, "Failed({source})"),
-            Self::Broken { action, source } => write!(f, "Broken({action}: {source})"),
+            Self::Failed(source) => write!(f, "Failed({source})"),
+            Self::Broken(action, source) => write!(f, "Broken({action}: {source})"),
         }
     }
 }
@@ -79,44 +74,34 @@ pub(crate) struct Prepared {
 }
 
 impl Chore {
-    /// The segment it takes out of the log, if that is what it does.
-    pub(crate) fn retires(&self) -> Option<u64> {
-        if let ChoreKind::Retire { index, .. } = self.0 { Some(index) } else { None }
-    }
-
     /// Does it; blocks for as long as the disk takes.
     pub fn carry_out(&self, io: &dyn Io, dir: &Path) -> ChoreDone {
-        ChoreDone(match &self.0 {
+        ChoreDone(match self.0 {
             ChoreKind::Prepare { index, from, segment_bytes } => {
-                prepare(io, dir, (*index, *from, *segment_bytes))
+                prepare(io, dir, index, from, segment_bytes).unwrap_or_else(ChoreResult::Failed)
             }
-            ChoreKind::Retire { index, fate } => match retire(io, dir, *index, *fate) {
+            ChoreKind::Retire { index, fate } => match retire(io, dir, index, fate) {
                 Ok(()) => ChoreResult::Retired,
-                Err(source) => ChoreResult::Broken { action: "retire a segment", source },
+                Err(source) => ChoreResult::Broken("retire a segment", source),
             },
         })
     }
 }
 
-fn prepare(io: &dyn Io, dir: &Path, (index, from, segment_bytes): (u64, Option<u64>, u64)) -> ChoreResult {
+/// An `Err` leaves the log untouched.
+fn prepare(io: &dyn Io, dir: &Path, index: u64, from: Option<u64>, bytes: u64) -> io::Result<ChoreResult> {
     let source = FileRole::Free(from.unwrap_or(index)).path(dir);
-    let file = match blank_file(io, &source, segment_bytes) {
-        Ok(file) => file,
-        Err(source) => return ChoreResult::Failed { source },
-    };
-    let epoch = match random_u64(io) {
-        Ok(epoch) => epoch,
-        Err(source) => return ChoreResult::Failed { source },
-    };
-    let syncs = !planted(Mutant::NoDirSyncAfterPrepare);
-    let named = io.rename(&source, &FileRole::Segment(index).path(dir));
-    match named.and_then(|()| if syncs { io.sync_dir(dir) } else { Ok(()) }) {
-        Ok(()) => {
-            let created_unix_ms = io.unix_ms();
-            ChoreResult::Prepared(Prepared { index, epoch, segment_bytes, created_unix_ms, file })
-        }
-        Err(source) => ChoreResult::Broken { action: "name a prepared segment", source },
+    let file = blank_file(io, &source, bytes)?;
+    let epoch = random_u64(io)?;
+    let renamed = io.rename(&source, &FileRole::Segment(index).path(dir)).and_then(|()| {
+        mutant!(NoDirSyncAfterPrepare => return Ok(()));
+        io.sync_dir(dir)
+    });
+    if let Err(source) = renamed {
+        return Ok(ChoreResult::Broken("name a prepared segment", source));
     }
+    let created_unix_ms = io.unix_ms();
+    Ok(ChoreResult::Prepared(Prepared { index, epoch, segment_bytes: bytes, created_unix_ms, file }))
 }
 
 /// `path` as a file of `bytes` bytes, allocated, whose first 4 KiB are zero, durable but for its name.
@@ -124,9 +109,8 @@ fn blank_file(io: &dyn Io, path: &Path, bytes: u64) -> io::Result<Arc<dyn IoFile
     if let Ok(file) = io.open(path, OpenMode::ReadWrite)
         && file.len()? == bytes
     {
-        if !planted(Mutant::RecycledNotBlanked) {
-            file.write_all_at(&[0; BLANK_BYTES], 0)?;
-        }
+        mutant!(RecycledNotBlanked => return fix_size(&*file, bytes).and_then(|()| file.sync_data()).map(|()| file));
+        file.write_all_at(&[0; BLANK_BYTES], 0)?;
         fix_size(&*file, bytes)?;
         file.sync_data()?;
         return Ok(file);
@@ -152,12 +136,10 @@ pub(crate) fn fix_size(file: &dyn IoFile, bytes: u64) -> io::Result<()> {
 /// times as fast as in a growing file.
 pub(crate) fn fill_zero(file: &dyn IoFile, bytes: u64) -> io::Result<()> {
     let zeros = vec![0; ZERO_PIECE_BYTES.min(bytes as usize)];
-    let mut offset = 0;
-    while offset < bytes {
+    for offset in (0..bytes).step_by(ZERO_PIECE_BYTES) {
         let piece = zeros.len().min((bytes - offset) as usize);
         file.write_all_at(&zeros[..piece], offset)?;
         file.sync_data()?;
-        offset += piece as u64;
     }
     Ok(())
 }
@@ -168,9 +150,7 @@ fn retire(io: &dyn Io, dir: &Path, index: u64, fate: Fate) -> io::Result<()> {
         Fate::Spare => io.rename(&segment, &FileRole::Free(index).path(dir))?,
         Fate::Removed => io.remove(&segment)?,
     }
-    let is_second = index.is_multiple_of(2);
-    if planted(Mutant::NoDirSyncAfterRetire) || planted(Mutant::TwoRetirementsInOneDirSync) && !is_second {
-        return Ok(());
-    }
+    mutant!(NoDirSyncAfterRetire => return Ok(()));
+    mutant!(TwoRetirementsInOneDirSync if !index.is_multiple_of(2) => return Ok(()));
     io.sync_dir(dir)
 }

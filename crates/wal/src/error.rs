@@ -3,7 +3,6 @@
 //! Torn, corrupt, missing and refused are four different things here. A torn tail (bytes of a write that was never
 //! acknowledged as durable to anyone who could prove it) is no error at all: recovery reports it and goes on.
 
-use std::fmt;
 use std::io;
 use std::path::PathBuf;
 use std::sync::Arc;
@@ -20,8 +19,7 @@ pub enum Error {
     /// A segment that must exist does not. Nothing was changed.
     #[error(
         "the log in {dir} lacks segment {segment:010}: {reason}. Nothing was changed. Put the file back, or restore \
-         the directory from a backup or from the other replicas",
-        dir = dir.display()
+         the directory from a backup or from the other replicas"
     )]
     Missing {
         /// The log's directory.
@@ -32,9 +30,7 @@ pub enum Error {
         reason: MissingProof,
     },
     /// Replay was asked for records that were recycled long ago (or never were). Nothing was changed.
-    #[error(
-        "the log begins at LSN {oldest}, replay from LSN {from} is impossible: the records between are gone"
-    )]
+    #[error("cannot replay from LSN {from}: the log begins at LSN {oldest}, older records are gone")]
     Recycled {
         /// The LSN asked for.
         from: Lsn,
@@ -43,9 +39,8 @@ pub enum Error {
     },
     /// The log ends before the record that [`at_least`](crate::Options::at_least) asks for. Nothing was changed.
     #[error(
-        "the log in {dir} ends at LSN {last}, below LSN {at_least} that it must have: it lost its end, is an older copy, or \
-         the disk did not read it as it is. Nothing was changed: open it again, or put back the log that belongs here",
-        dir = dir.display()
+        "the log in {dir} ends at LSN {last}, below the required LSN {at_least}: it lost its end, is an older copy, or \
+         the disk returned wrong data. Nothing was changed: open it again, or restore the right log"
     )]
     Behind {
         /// The log's directory.
@@ -58,7 +53,7 @@ pub enum Error {
     /// A cut was asked for in the middle of records that were written as one, perhaps as an atomic batch. Nothing was
     /// changed.
     #[error(
-        "LSN {lsn} lies among records that were written as one: the log can end after LSN {before} or after LSN \
+        "LSN {lsn} is among records that were written atomically: the log can end after LSN {before} or after LSN \
          {after}. Nothing was changed"
     )]
     CutInside {
@@ -70,7 +65,7 @@ pub enum Error {
         after: Lsn,
     },
     /// A file of another log, or of a version of the format this build does not know. Nothing was changed.
-    #[error("{path} is not usable by this build: {reason}. Nothing was changed", path = path.display())]
+    #[error("{path} is not usable by this build: {reason}. Nothing was changed")]
     Foreign {
         /// The file.
         path: PathBuf,
@@ -78,7 +73,7 @@ pub enum Error {
         reason: Foreign,
     },
     /// Another process (or another handle in this one) has the log open. Nothing was changed.
-    #[error("the log in {dir} is in use by another process: stop it first, or name another directory", dir = dir.display())]
+    #[error("the log in {dir} is in use by another process: stop it first, or use another directory")]
     Locked {
         /// The log's directory.
         dir: PathBuf,
@@ -86,8 +81,8 @@ pub enum Error {
     /// Too many bytes wait to be written. The record was not taken; [`commit_to`](crate::Wal::commit_to) what was, or
     /// await it ([`when_durable`](crate::Wal::when_durable)), then try again.
     #[error(
-        "the log has {staged_bytes} bytes waiting to be written, its bound is {staged_bytes_max}: the record \
-         was not taken. Wait for what is there, then try again"
+        "the log has {staged_bytes} bytes waiting to be written, the limit is {staged_bytes_max}: the record \
+         was rejected. Wait for pending writes, then try again"
     )]
     Full {
         /// Bytes staged or being written.
@@ -98,9 +93,8 @@ pub enum Error {
     /// The disk is full, and the records that wait need another segment. They stay in memory and are written when there
     /// is room, which is looked for by itself; nothing that was durable is in doubt. Wait again, or make room.
     #[error(
-        "the disk of the log in {dir} has no room for another segment: {source}. Records up to LSN {written} are \
-         written; later ones wait in memory and are written when there is room",
-        dir = dir.display()
+        "the disk of the log in {dir} has no space for another segment: {source}. Records up to LSN {written} are \
+         written; later ones wait in memory until there is space"
     )]
     NoRoom {
         /// The log's directory.
@@ -112,8 +106,8 @@ pub enum Error {
     },
     /// The record, or the atomic batch, is larger than the log was opened for. It was not taken.
     #[error(
-        "a record or batch of {bytes} bytes is larger than this log takes ({bytes_max}): it was not taken. Split it, or \
-         open the log with larger records (at most half a segment)"
+        "a record or batch of {bytes} bytes exceeds the limit of {bytes_max}: it was rejected. Split it, or raise \
+         record_bytes_max (at most half a segment)"
     )]
     TooLarge {
         /// Its size on disk.
@@ -122,16 +116,15 @@ pub enum Error {
         bytes_max: u64,
     },
     /// An atomic batch without records. Nothing was taken.
-    #[error("an empty batch: nothing was taken")]
+    #[error("empty batch: nothing was appended")]
     EmptyBatch,
     /// A write or sync failed earlier: what was not durable then may or may not be on disk, and this handle never
     /// writes again, because a later successful sync would prove nothing (fsyncgate, 2018). Open the log anew:
     /// recovery finds out what is there. (Or a hook, a subscriber or a waker panicked, or a thread could not be started:
     /// `action` says so.)
     #[error(
-        "the log in {dir} stopped for good when it could not {action}: {source}. Records up to LSN {durable} are \
-         durable; later ones may or may not be. Restart to recover",
-        dir = dir.display()
+        "the log in {dir} stopped permanently when it could not {action}: {source}. Records up to LSN {durable} are \
+         durable; later ones may or may not be. Restart to recover"
     )]
     Poisoned {
         /// The log's directory.
@@ -144,14 +137,13 @@ pub enum Error {
         source: Arc<io::Error>,
     },
     /// The log was closed by its owner. The record was not taken.
-    #[error("the log is closed: the record was not taken")]
+    #[error("the log is closed: the record was rejected")]
     Closed,
     /// The last handle was dropped, without [`close`](crate::Wal::close), while somebody waited. What was not durable
     /// then is as a crash leaves it, and nothing is written any more: the directory may be another's by now.
     #[error(
-        "the log in {dir} was dropped while its records waited: those up to LSN {durable} are durable, later ones may \
-         or may not be on disk. Open it again to find out, and close it before its last handle goes",
-        dir = dir.display()
+        "the log in {dir} was dropped with pending records: those up to LSN {durable} are durable, later ones may \
+         or may not be on disk. Reopen it to find out, and close it before dropping the last handle"
     )]
     Dropped {
         /// The log's directory.
@@ -160,7 +152,7 @@ pub enum Error {
         durable: Lsn,
     },
     /// The file system refused. Never taken for the end of the log; nothing was cut.
-    #[error("could not {action} {path}: {source}", path = path.display())]
+    #[error("could not {action} {path}: {source}")]
     Io {
         /// What was tried.
         action: &'static str,
@@ -194,8 +186,7 @@ impl Error {
     "the log is corrupt: {path}, byte {offset}, after LSN {after_lsn}: {proof}. Nothing was overwritten or cut. \
      Restore this file from a backup, or move the directory aside and start empty: of a replica, only if all that \
      it held is then read from the others (a node of Quorate: `kvctl repair`). A `verify` of the log shows what is \
-     readable",
-    path = path.display()
+     readable"
 )]
 #[non_exhaustive]
 pub struct Corruption {
@@ -210,10 +201,11 @@ pub struct Corruption {
 }
 
 /// Why unreadable bytes are rot and not the torn tail of a write nobody was told about.
-#[derive(Clone, Debug, PartialEq, Eq)]
+#[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 #[non_exhaustive]
 pub enum CorruptionProof {
     /// An intact frame further on says that more was durable.
+    #[error("unreadable, but the intact frame at byte {offset} proves that LSN {durable} was durable")]
     Witness {
         /// Where that frame lies.
         offset: u64,
@@ -221,6 +213,7 @@ pub enum CorruptionProof {
         durable: Lsn,
     },
     /// The following segment says that this one went further.
+    #[error("unreadable, but the next segment records LSN {last} and an end at byte {end}")]
     Successor {
         /// The offset at which it says this one ended.
         end: u64,
@@ -229,25 +222,31 @@ pub enum CorruptionProof {
     },
     /// So much behind it looks like frames and is none that the search for a witness was given up: no log writes such bytes,
     /// and whether one of them vouches cannot be said.
+    #[error("unreadable, and the search for a later intact frame hit its limit after {checked_bytes} bytes")]
     Undecided {
         /// Bytes that were checksummed.
         checked_bytes: u64,
     },
     /// The header does not match its checksum, or is blank, though a later or earlier segment relies on it.
+    #[error("the segment header is damaged")]
     Header,
     /// The header is damaged and intact frames lie behind it.
+    #[error("the segment header is damaged, with intact frames after it from byte {offset}")]
     FramesBehindHeader {
         /// The first of them.
         offset: u64,
     },
     /// The header is intact but does not continue its predecessor.
+    #[error("the segment header does not continue the segment before it")]
     Chain,
     /// The file ends before its segment does; segments have their full size before they get their name.
+    #[error("the file ends here, it must have {bytes} bytes")]
     Short {
         /// Bytes it must have at least.
         bytes: u64,
     },
     /// An intact frame does not continue the LSNs before it.
+    #[error("LSN {expected} must follow, the frame there begins at LSN {found}")]
     Discontinuity {
         /// The LSN that must follow.
         expected: Lsn,
@@ -255,95 +254,45 @@ pub enum CorruptionProof {
         found: Lsn,
     },
     /// A frame matches its checksum, but its records do not fill it.
+    #[error("a frame passes its checksum but its records do not fill it")]
     Malformed,
     /// It lies before the LSN after which the log was to be cut.
+    #[error("no intact record follows, but the records up to LSN {keep} were to be kept")]
     BeforeCut {
         /// The last record to keep.
         keep: Lsn,
     },
     /// This very process was told by the disk that more was durable.
+    #[error("unreadable, but the disk acknowledged up to LSN {durable} to this process")]
     Acknowledged {
         /// Up to where.
         durable: Lsn,
     },
 }
 
-impl fmt::Display for CorruptionProof {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        match self {
-            Self::Witness { offset, durable } => {
-                write!(
-                    f,
-                    "unreadable, but the intact frame at byte {offset} witnesses that LSN {durable} was durable"
-                )
-            }
-            Self::Successor { end, last } => {
-                write!(f, "unreadable, but the next segment witnesses LSN {last} and an end at byte {end}")
-            }
-            Self::Undecided { checked_bytes } => {
-                write!(
-                    f,
-                    "unreadable, and so much behind it looks like frames that the search for one that witnesses more \
-                     was given up after checksumming {checked_bytes} bytes"
-                )
-            }
-            Self::Header => write!(f, "the segment header is damaged"),
-            Self::FramesBehindHeader { offset } => {
-                write!(f, "the segment header is damaged, with intact frames behind it from byte {offset}")
-            }
-            Self::Chain => write!(f, "the segment header does not continue the segment before it"),
-            Self::Discontinuity { expected, found } => {
-                write!(f, "LSN {expected} must follow, the frame there begins at LSN {found}")
-            }
-            Self::Short { bytes } => write!(f, "the file ends here, it must have {bytes} bytes"),
-            Self::BeforeCut { keep } => {
-                write!(f, "no intact record follows, but the records up to LSN {keep} were to be kept")
-            }
-            Self::Acknowledged { durable } => {
-                write!(f, "unreadable, but the disk acknowledged up to LSN {durable} to this process")
-            }
-            Self::Malformed => write!(f, "a frame passes its checksum but its records do not fill it"),
-        }
-    }
-}
-
 /// How it is known that a missing segment once was there.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+#[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
 #[non_exhaustive]
 pub enum MissingProof {
     /// Segments before and after it exist.
+    #[error("there are segments before and after it")]
     Gap,
     /// The segment before it is sealed and names it.
+    #[error("the segment before it is full and names it as its successor")]
     Sealed,
 }
 
-impl fmt::Display for MissingProof {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        f.write_str(match self {
-            Self::Gap => "there are segments before and after it",
-            Self::Sealed => "the segment before it is full and names it as its successor",
-        })
-    }
-}
-
 /// What is foreign about a file.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+#[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
 #[non_exhaustive]
 pub enum Foreign {
     /// Written in a version of the format this build does not read.
+    #[error("format version {0} is unknown, this build reads 1")]
     Version(u32),
     /// Uses features of the format this build does not know.
+    #[error("it needs unknown format features {0:#x}")]
     Features(u32),
     /// Belongs to another log.
+    #[error("it belongs to another log")]
     Log,
-}
-
-impl fmt::Display for Foreign {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        match self {
-            Self::Version(version) => write!(f, "format version {version} is unknown, this build reads 1"),
-            Self::Features(bits) => write!(f, "it needs unknown format features {bits:#x}"),
-            Self::Log => write!(f, "it belongs to another log"),
-        }
-    }
 }

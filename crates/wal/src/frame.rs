@@ -9,7 +9,7 @@
 //! - every frame carries the LSN known durable when it was written, which is less than its first LSN. That is what
 //!   tells rot from a torn tail (Pebble, issue 453 and PRs 4331, 4336).
 
-use crate::mutants::{Mutant, planted};
+use crate::mutants::mutant;
 use crate::segment::{u32_at, u64_at};
 use crate::{LogId, Lsn};
 
@@ -29,27 +29,18 @@ pub(crate) const COUNT_MAX: u32 = (1 << 24) - 1;
 #[non_exhaustive]
 pub enum FrameKind {
     /// Holds records.
-    Records,
+    Records = 0,
     /// Says only what is durable; written without a sync when the log falls idle, overwritten by the next frame.
-    Watermark,
+    Watermark = 1,
     /// The last frame of a full segment: index and epoch of the next.
-    Seal,
+    Seal = 2,
     /// The log was closed in good order.
-    Close,
+    Close = 3,
 }
 
 impl FrameKind {
-    fn code(self) -> u32 {
-        match self {
-            Self::Records => 0,
-            Self::Watermark => 1,
-            Self::Seal => 2,
-            Self::Close => 3,
-        }
-    }
-
     fn of(code: u32) -> Option<Self> {
-        [Self::Records, Self::Watermark, Self::Seal, Self::Close].into_iter().find(|kind| kind.code() == code)
+        [Self::Records, Self::Watermark, Self::Seal, Self::Close].get(code as usize).copied()
     }
 }
 
@@ -120,13 +111,12 @@ pub(crate) fn frame_bytes(payload_bytes: u64) -> u64 {
 #[derive(Clone, Copy, Debug)]
 pub(crate) struct Binding {
     seed: u32,
-    cookie: u32,
+    pub(crate) cookie: u32,
 }
 
 impl Binding {
-    pub(crate) fn new(log_id: LogId, index: u64, cookie: u32) -> Self {
-        let (index, cookie) =
-            if planted(Mutant::ChecksumNotBoundToEpoch) { (0, 0x5eed) } else { (index, cookie) };
+    pub(crate) fn new(log_id: LogId, mut index: u64, mut cookie: u32) -> Self {
+        mutant!(ChecksumNotBoundToEpoch => (index, cookie) = (0, 0x5eed));
         let mut hasher = crc32fast::Hasher::new();
         hasher.update(&log_id.get().to_le_bytes());
         hasher.update(&index.to_le_bytes());
@@ -134,14 +124,10 @@ impl Binding {
         Self { seed: hasher.finalize(), cookie }
     }
 
-    pub(crate) fn cookie(self) -> u32 {
-        self.cookie
-    }
-
     /// The checksum of a frame (its bytes behind the checksum field) at `offset`.
-    pub(crate) fn crc(self, offset: u64, behind_crc: &[u8]) -> u32 {
+    pub(crate) fn crc(self, mut offset: u64, behind_crc: &[u8]) -> u32 {
         let mut hasher = crc32fast::Hasher::new_with_initial(self.seed);
-        let offset = if planted(Mutant::ChecksumNotBoundToOffset) { 0 } else { offset };
+        mutant!(ChecksumNotBoundToOffset => offset = 0);
         hasher.update(&offset.to_le_bytes());
         hasher.update(behind_crc);
         hasher.finalize()
@@ -153,31 +139,18 @@ impl Binding {
         frame[4..8].copy_from_slice(&fields.payload_bytes.to_le_bytes());
         frame[8..16].copy_from_slice(&fields.first_lsn.get().to_le_bytes());
         frame[16..24].copy_from_slice(&fields.durable_lsn.get().to_le_bytes());
-        frame[24..28].copy_from_slice(&(fields.count | fields.kind.code() << 24).to_le_bytes());
+        frame[24..28].copy_from_slice(&(fields.count | (fields.kind as u32) << 24).to_le_bytes());
         frame[28..32].copy_from_slice(&self.cookie.to_le_bytes());
         let crc = self.crc(offset, &frame[4..]);
         frame[..4].copy_from_slice(&crc.to_le_bytes());
         crc
     }
 
-    /// A frame without records: header, and the seal's payload.
-    pub(crate) fn bare(self, offset: u64, bare: Bare) -> Vec<u8> {
-        let (kind, payload) = match bare.what {
-            BareKind::Watermark => (FrameKind::Watermark, Vec::new()),
-            BareKind::Close => (FrameKind::Close, Vec::new()),
-            BareKind::Seal { next_index, next_epoch } => {
-                (FrameKind::Seal, [next_index.to_le_bytes(), next_epoch.to_le_bytes()].concat())
-            }
-        };
-        let mut frame = vec![0; FRAME_HEADER_BYTES];
-        frame.extend_from_slice(&payload);
-        let fields = FrameFields {
-            kind,
-            payload_bytes: payload.len() as u32,
-            first_lsn: bare.next_lsn,
-            durable_lsn: bare.durable_lsn,
-            count: 0,
-        };
+    /// Encodes a frame without records. Only a seal has a `body`.
+    pub(crate) fn control(self, kind: FrameKind, offset: u64, next: Lsn, mark: Lsn, body: &[u8]) -> Vec<u8> {
+        let mut frame = [&[0; FRAME_HEADER_BYTES], body].concat();
+        let payload_bytes = body.len() as u32;
+        let fields = FrameFields { kind, payload_bytes, first_lsn: next, durable_lsn: mark, count: 0 };
         self.seal(&mut frame, offset, &fields);
         frame
     }
@@ -191,21 +164,6 @@ pub(crate) struct FrameFields {
     pub(crate) first_lsn: Lsn,
     pub(crate) durable_lsn: Lsn,
     pub(crate) count: u32,
-}
-
-/// A frame without records that is about to be written.
-#[derive(Clone, Copy, Debug)]
-pub(crate) struct Bare {
-    pub(crate) what: BareKind,
-    pub(crate) next_lsn: Lsn,
-    pub(crate) durable_lsn: Lsn,
-}
-
-#[derive(Clone, Copy, Debug)]
-pub(crate) enum BareKind {
-    Watermark,
-    Close,
-    Seal { next_index: u64, next_epoch: u64 },
 }
 
 /// A record as it lies in the log.
@@ -229,12 +187,6 @@ pub(crate) fn split_record(payload: &[u8], lsn: Lsn) -> Option<(Record<'_>, usiz
 
 /// Whether exactly `count` records fill `payload`.
 pub(crate) fn is_filled(payload: &[u8], count: u32) -> bool {
-    let mut rest = payload;
-    for _ in 0..count {
-        match split_record(rest, Lsn::ZERO) {
-            Some((_, bytes)) => rest = &rest[bytes..],
-            None => return false,
-        }
-    }
-    rest.is_empty()
+    let rest = (0..count).try_fold(payload, |rest, _| Some(&rest[split_record(rest, Lsn::ZERO)?.1..]));
+    rest.is_some_and(<[u8]>::is_empty)
 }

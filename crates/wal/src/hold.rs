@@ -23,10 +23,7 @@ use crate::sync::{Mutex, MutexGuard};
 pub(crate) struct Holds(Arc<Ledger>);
 
 struct Ledger {
-    #[cfg_attr(
-        not(feature = "mmap"),
-        expect(dead_code, reason = "a hold keeps it, and only maps take holds")
-    )]
+    #[cfg_attr(not(feature = "mmap"), expect(dead_code, reason = "only maps take holds"))]
     lock: Weak<SharedLock>,
     state: Mutex<State>,
 }

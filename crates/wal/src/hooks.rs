@@ -4,7 +4,6 @@
 //! while a histogram was set). The log has the same bytes, marks and errors with hooks and without; but a hook that
 //! panics stops it.
 
-use std::any::Any;
 use std::fmt;
 use std::io;
 use std::panic::{AssertUnwindSafe, catch_unwind};
@@ -34,37 +33,24 @@ pub use to_tracing::TracingHooks;
 ///
 /// A pair of hooks is hooks, and so is an [`Arc`] of hooks. Ready-made, as features: `metrics` (`MetricsHooks`) and
 /// `tracing` (`TracingHooks`).
+#[allow(unused_variables, reason = "the defaults do nothing")]
 pub trait Hooks: Send + Sync {
     // Whatever is added here is to be passed on by pairs and `Arc`s.
     /// Records were taken, the last of them `last`; they are, even if this panics. Called *with* the staging lock: count,
     /// and return; any call to the log from here deadlocks.
-    fn on_append(&self, last: Lsn, records: u64, payload_bytes: u64) {
-        let _ = (last, records, payload_bytes);
-    }
+    fn on_append(&self, last: Lsn, records: u64, payload_bytes: u64) {}
     /// A batch was written (and, if it was to be, synced).
-    fn on_batch(&self, batch: &BatchReport) {
-        let _ = batch;
-    }
+    fn on_batch(&self, batch: &BatchReport) {}
     /// A sync of the log's newest segment came back well; those within a rotation are not told.
-    fn on_sync(&self, took: Duration) {
-        let _ = took;
-    }
+    fn on_sync(&self, took: Duration) {}
     /// The log changed to segment `index`.
-    fn on_rotate(&self, index: u64) {
-        let _ = index;
-    }
+    fn on_rotate(&self, index: u64) {}
     /// Segment `index` was given back.
-    fn on_recycle(&self, index: u64) {
-        let _ = index;
-    }
+    fn on_recycle(&self, index: u64) {}
     /// The log was opened. Replay has not begun.
-    fn on_recover(&self, recovery: &RecoveryReport) {
-        let _ = recovery;
-    }
-    /// The log stopped for good; told once.
-    fn on_poison(&self, cause: &Error) {
-        let _ = cause;
-    }
+    fn on_recover(&self, recovery: &RecoveryReport) {}
+    /// The log stopped permanently; told once.
+    fn on_poison(&self, cause: &Error) {}
 }
 
 /// A batch that was written.
@@ -102,19 +88,9 @@ pub struct RecoveryReport {
 
 /// Who listens, if anybody.
 #[derive(Clone, Default)]
-pub(crate) struct Listener(Option<Arc<dyn Hooks>>);
+pub(crate) struct Listener(pub(crate) Option<Arc<dyn Hooks>>);
 
 impl Listener {
-    pub(crate) fn new(hooks: Arc<dyn Hooks>) -> Self {
-        Self(Some(hooks))
-    }
-
-    /// Whether anybody listens: what only hooks are told need not be measured else.
-    #[inline]
-    pub(crate) fn listens(&self) -> bool {
-        self.0.is_some()
-    }
-
     #[inline]
     pub(crate) fn tell(&self, what: impl FnOnce(&dyn Hooks)) {
         if let Some(hooks) = &self.0 {
@@ -125,17 +101,11 @@ impl Listener {
 
 /// Calls what is not ours; a panic there is an error here.
 pub(crate) fn caught(call: impl FnOnce()) -> Result<(), io::Error> {
-    // Whatever is left half done in there is its owner's.
-    catch_unwind(AssertUnwindSafe(call))
-        .map_err(|panic| io::Error::other(format!("it panicked: {}", said(&*panic))))
-}
-
-fn said(panic: &(dyn Any + Send)) -> &str {
-    panic
-        .downcast_ref::<String>()
-        .map(String::as_str)
-        .or_else(|| panic.downcast_ref::<&str>().copied())
-        .unwrap_or("nothing was said")
+    // Broken invariants in the callee are its owner's concern.
+    catch_unwind(AssertUnwindSafe(call)).map_err(|panic| {
+        let text = panic.downcast_ref::<String>().map(String::as_str).or(panic.downcast_ref().copied());
+        io::Error::other(format!("it panicked: {}", text.unwrap_or("no message")))
+    })
 }
 
 impl fmt::Debug for Listener {

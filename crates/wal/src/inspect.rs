@@ -10,7 +10,7 @@ use std::sync::Arc;
 use crate::frame::{FrameHeader, Record, split_record};
 use crate::io::{Io, OpenMode};
 use crate::recovery::TailState;
-use crate::replay::{Access, Replay, Span, SpanReader};
+use crate::replay::{Replay, Span, SpanReader};
 use crate::scan::{Scanner, Window};
 use crate::segment::{FileRole, HeaderFault, SEGMENT_HEADER_BYTES, SegmentHeader};
 use crate::survey::{Survey, Tail, names, read_header};
@@ -164,10 +164,7 @@ fn ends_so(io: &dyn Io, dir: &Path, seen: &Verdict) -> Result<bool, Error> {
 fn verify_once(io: &dyn Io, dir: &Path) -> Result<Option<Verdict>, Error> {
     steady(|| {
         let Some(chain) = Chain::of(io, dir)? else { return Ok(None) };
-        let mut segments = Vec::with_capacity(chain.spans.len());
-        for span in &chain.spans {
-            segments.push(verify_span(io, span)?);
-        }
+        let segments = chain.spans.iter().map(|span| verify_span(io, span)).collect::<Result<_, _>>()?;
         Ok(Some(Verdict {
             log_id: chain.spans[0].header.log_id,
             oldest_lsn: chain.spans[0].header.first_lsn,
@@ -185,14 +182,8 @@ fn verify_span(io: &dyn Io, span: &Span) -> Result<SegmentVerdict, Error> {
     while reader.advance()? {
         records += 1;
     }
-    Ok(SegmentVerdict {
-        path: span.path.clone(),
-        header: span.header,
-        last_lsn: span.last_lsn,
-        frames: reader.frames(),
-        records,
-        end: span.end,
-    })
+    let Span { path, header, last_lsn, end, .. } = span.clone();
+    Ok(SegmentVerdict { path, header, last_lsn, frames: reader.frames, records, end })
 }
 
 /// The records from `from` on ([`Lsn::ZERO`]: from the oldest), up to the last intact one at the time of the call;
@@ -236,16 +227,7 @@ impl Chain {
     fn of(io: &dyn Io, dir: &Path) -> Result<Option<Self>, Error> {
         let survey = Survey::of(io, dir)?;
         let Some(tail) = survey.tail(io, dir)? else { return Ok(None) };
-        let mut spans = Vec::with_capacity(survey.segments.len());
-        for (place, segment) in survey.segments.iter().enumerate() {
-            let by_next = survey.successor(place).map(|next| next.previous);
-            let (end, last_lsn, chain_crc) = by_next
-                .map_or((tail.lasting.0, tail.last_lsn, tail.lasting.1), |next| {
-                    (next.end, next.last_lsn, next.chain_crc)
-                });
-            let (path, header) = (segment.path.clone(), segment.header);
-            spans.push(Span { path, header, end, last_lsn, chain_crc, access: Access::Live });
-        }
+        let spans = survey.spans(tail.lasting.0, tail.last_lsn, tail.lasting.1);
         Ok(Some(Self { spans, tail }))
     }
 }
@@ -253,7 +235,6 @@ impl Chain {
 /// The intact frames of one segment, whether they count or not, up to the first that is none.
 pub struct Frames {
     scanner: Scanner,
-    path: PathBuf,
     header: SegmentHeader,
 }
 
@@ -263,11 +244,11 @@ pub struct Frames {
 /// [`Error::Io`], [`Error::Corrupt`] if its header cannot be read.
 pub fn frames(io: &dyn Io, dir: &Path, index: u64) -> Result<Frames, Error> {
     let path = FileRole::Segment(index).path(dir);
-    let window = io.open(&path, OpenMode::Read).and_then(Window::new).map_err(Error::io("open", &path))?;
+    let window = Window::open(io, &path)?;
     let header = read_header(io, &path)?
         .0
         .map_err(|_| crate::survey::corrupt(&path, 0, Lsn::ZERO, crate::CorruptionProof::Header))?;
-    Ok(Frames { scanner: Scanner::new(window, &header), path, header })
+    Ok(Frames { scanner: Scanner::new(window, &header), header })
 }
 
 /// A frame and where it lies.
@@ -290,7 +271,7 @@ impl Frames {
 
     /// Behind the last intact frame.
     pub fn offset(&self) -> u64 {
-        self.scanner.offset().max(SEGMENT_HEADER_BYTES as u64)
+        self.scanner.offset.max(SEGMENT_HEADER_BYTES as u64)
     }
 
     /// The next frame.
@@ -298,12 +279,8 @@ impl Frames {
     /// # Errors
     /// [`Error::Io`].
     pub fn next_frame(&mut self) -> Result<Option<Frame<'_>>, Error> {
-        let Some(header) = self.scanner.step().map_err(Error::io("read", &self.path))? else {
-            return Ok(None);
-        };
-        let offset = self.scanner.at();
-        let payload = self.scanner.payload(&header).map_err(Error::io("read", &self.path))?;
-        Ok(Some(Frame { offset, header, payload }))
+        let Some(header) = self.scanner.step()? else { return Ok(None) };
+        Ok(Some(Frame { offset: self.scanner.at, header, payload: self.scanner.payload(&header)? }))
     }
 }
 

@@ -15,7 +15,7 @@ use std::path::Path;
 use std::sync::Arc;
 use std::time::Duration;
 
-use crate::mutants::{Mutant, planted};
+use crate::mutants::mutant;
 
 mod std_io;
 mod writer;
@@ -88,8 +88,8 @@ pub trait Io: Send + Sync {
             }
             there => drop(there?),
         }
+        mutant!(NoParentDirSync => return Ok(()));
         match parent_of(dir) {
-            _ if planted(Mutant::NoParentDirSync) => Ok(()),
             // `.` and `..` say nothing of where they lie.
             Some(_) if dir.file_name().is_none() => self.sync_dir(&dir.join("..")),
             Some(parent) => match self.sync_dir(parent) {

@@ -19,12 +19,12 @@ use std::io;
 use std::path::PathBuf;
 use std::sync::Arc;
 
-use crate::batch::{Batch, Placed, PlacedBare, Rotation};
+use crate::batch::{Batch, Placed, Rotation};
 use crate::chore::Prepared;
-use crate::frame::{BareKind, Binding, RECORD_HEADER_BYTES, SEAL_BYTES};
+use crate::frame::{FrameKind, RECORD_HEADER_BYTES, SEAL_BYTES};
 use crate::hold::Holds;
 use crate::io::{Io, IoFile, LockGuard};
-use crate::mutants::{Mutant, planted};
+use crate::mutants::mutant;
 use crate::options::{Durability, Limits, Options, RecoveryMode};
 use crate::recovery::{Recovery, lock_log, recover};
 use crate::repair::truncate_locked;
@@ -102,20 +102,6 @@ pub(crate) struct Place {
     pub(crate) last_lsn: Option<Lsn>,
 }
 
-/// What recovery found, to go on from.
-pub(crate) struct Resume {
-    pub(crate) dir: PathBuf,
-    pub(crate) active: Active,
-    pub(crate) kept: VecDeque<Kept>,
-    pub(crate) free: Vec<u64>,
-    pub(crate) last_lsn: Lsn,
-}
-
-enum Next {
-    Unready,
-    Ready(Prepared),
-}
-
 #[derive(Clone, Copy, PartialEq, Eq)]
 enum InFlight {
     None,
@@ -129,7 +115,7 @@ pub struct Machine {
     limits: Limits,
     staging: Staging,
     active: Active,
-    next: Next,
+    next: Option<Prepared>,
     kept: VecDeque<Kept>,
     free: Vec<u64>,
     holds: Holds,
@@ -160,9 +146,6 @@ pub struct Opened {
 
 impl Machine {
     /// Opens a log as [`Wal::open`](crate::Wal::open) does, for a caller that carries out batches and chores itself.
-    ///
-    /// # Errors
-    /// As there.
     pub fn open(options: &Options, io: &Arc<dyn Io>) -> Result<Opened, Error> {
         let limits = options.check()?;
         let dir = &options.dir;
@@ -172,22 +155,18 @@ impl Machine {
             options.check_reach(last)?;
             truncate_locked(&**io, dir, last)?;
         }
-        let (resume, mut recovery) = recover(io, options)?;
+        let (active, free, mut recovery) = recover(io, options)?;
         let (holds, lock) = Holds::under(lock);
         recovery.hold_by(&holds);
-        Ok(Opened { machine: Self::new(limits, (resume, holds)), recovery, lock })
-    }
-
-    fn new(limits: Limits, (resume, holds): (Resume, Holds)) -> Self {
-        let last = resume.last_lsn;
-        Self {
-            dir: resume.dir,
+        let last = recovery.last_lsn();
+        let machine = Self {
+            dir: dir.clone(),
             limits,
             staging: Staging::new(last.next(), limits.frame_bytes_target),
-            active: resume.active,
-            next: Next::Unready,
-            kept: resume.kept,
-            free: resume.free,
+            active,
+            next: None,
+            kept: recovery.kept(),
+            free,
             holds,
             marks: Marks { staged: last, written: last, durable: last },
             demand: last,
@@ -199,7 +178,8 @@ impl Machine {
             prepare_failed: None,
             postponed: None,
             stopped: None,
-        }
+        };
+        Ok(Opened { machine, recovery, lock })
     }
 
     /// How far the log is.
@@ -249,6 +229,10 @@ impl Machine {
         self.stopped.as_ref()
     }
 
+    pub(crate) fn check_running(&self) -> Result<(), Error> {
+        self.stopped.clone().map_or(Ok(()), Err)
+    }
+
     /// Takes a record, whose bytes are `parts` one after the other. Copies once, allocates nothing once warm.
     ///
     /// # Errors
@@ -259,10 +243,9 @@ impl Machine {
         self.admit(payload_bytes + RECORD_HEADER_BYTES)?;
         self.staging.reserve(payload_bytes + RECORD_HEADER_BYTES);
         let lsn = self.staging.push(kind, parts, payload_bytes);
+        mutant!(WeakestMember => self.demand = self.marks.durable);
         if durability == Durability::Durable {
             self.demand = lsn;
-        } else if planted(Mutant::WeakestMember) {
-            self.demand = self.marks.durable;
         }
         Ok(lsn)
     }
@@ -288,9 +271,7 @@ impl Machine {
                 self.staging.undo(&mark);
                 return Err(Error::TooLarge { bytes: total as u64, bytes_max: self.limits.record_bytes_max });
             }
-            if planted(Mutant::BatchInSeveralFrames) && last.is_some() {
-                mark = self.staging.split();
-            }
+            mutant!(BatchInSeveralFrames if last.is_some() => mark = self.staging.split());
             last = Some(self.staging.push(kind, parts, payload_bytes));
         }
         let lsn = last.ok_or(Error::EmptyBatch)?;
@@ -342,13 +323,13 @@ impl Machine {
         let Some(first) = self.staging.oldest_frame_bytes() else { return self.take_sync_or(Take::Nothing) };
         let full = self.is_full(first);
         let mut batch = if full {
-            match std::mem::replace(&mut self.next, Next::Unready) {
+            match self.next.take() {
                 // What is written can be made durable all the same.
-                Next::Unready if self.no_room().is_some() && self.marks.written > self.marks.durable => {
+                None if self.no_room().is_some() && self.marks.written > self.marks.durable => {
                     return self.take_sync_or(Take::NeedsSegment);
                 }
-                Next::Unready => return Take::NeedsSegment,
-                Next::Ready(next) => self.rotate(&next),
+                None => return Take::NeedsSegment,
+                Some(next) => self.rotate(&next),
             }
         } else {
             self.batch()
@@ -402,17 +383,15 @@ impl Machine {
             return None;
         }
         self.in_flight = InFlight::Batch;
-        let bare = PlacedBare { offset: self.active.offset, what: BareKind::Watermark };
-        Some(Batch { bare: Some(bare), ..self.batch() })
+        Some(Batch { control: Some(FrameKind::Watermark), ..self.batch() })
     }
 
     /// The last batch of all: says that the log was closed in good order. Call it when nothing is staged and
     /// everything is durable.
     pub fn take_close(&mut self) -> Option<Batch> {
         let batch = self.take_watermark()?;
-        let bare = PlacedBare { offset: self.active.offset, what: BareKind::Close };
         self.stopped = Some(Error::Closed);
-        Some(Batch { bare: Some(bare), syncs: true, ..batch })
+        Some(Batch { control: Some(FrameKind::Close), syncs: true, ..batch })
     }
 
     /// An empty batch behind what is written.
@@ -420,7 +399,7 @@ impl Machine {
         Batch {
             rotation: None,
             frames: Vec::new(),
-            bare: None,
+            control: None,
             file: Arc::clone(&self.active.file),
             binding: self.active.header.binding(),
             durable_lsn: self.marks.durable,
@@ -458,7 +437,7 @@ impl Machine {
         Batch {
             rotation: Some(rotation),
             file: Arc::clone(&next.file),
-            binding: Binding::new(header.log_id, header.index, header.epoch as u32),
+            binding: header.binding(),
             end: SEGMENT_HEADER_BYTES as u64,
             ..self.batch()
         }
@@ -492,7 +471,8 @@ impl Machine {
         self.active.offset = batch.end;
         self.active.chain_crc = batch.last_crc;
         self.marks.written = batch.last_lsn;
-        if batch.syncs || planted(Mutant::WeakestMember) {
+        mutant!(WeakestMember => self.marks.durable = batch.last_lsn);
+        if batch.syncs {
             self.marks.durable = batch.last_lsn;
         }
         for placed in batch.frames {
@@ -517,14 +497,9 @@ impl Machine {
 
     /// The first cause stays: everybody is told the same.
     fn poison(&mut self, action: &'static str, source: impl Into<Arc<io::Error>>) {
-        if self.is_poisoned() {
-            return;
+        if !self.is_poisoned() {
+            let (dir, durable) = (self.dir.clone(), self.marks.durable);
+            self.stopped = Some(Error::Poisoned { dir, action, durable, source: source.into() });
         }
-        self.stopped = Some(Error::Poisoned {
-            dir: self.dir.clone(),
-            action,
-            durable: self.marks.durable,
-            source: source.into(),
-        });
     }
 }

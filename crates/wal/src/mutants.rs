@@ -3,6 +3,16 @@
 //! Each is compiled in by the feature `mutants` and does nothing until [`with`] names it, for one thread and one call. Without the
 //! feature `planted` is `false` for good, and the compiler removes what it guards.
 
+/// Plants a bug in one statement that a reader can skip: `mutant!(Name [if condition] => what goes wrong)`.
+macro_rules! mutant {
+    ($name:ident $(if $condition:expr)? => $bug:expr) => {
+        if $crate::mutants::planted($crate::mutants::Mutant::$name) $(&& $condition)? {
+            $bug;
+        }
+    };
+}
+pub(crate) use mutant;
+
 /// Whether this bug is in force here.
 #[cfg(not(feature = "mutants"))]
 pub(crate) const fn planted(_: Mutant) -> bool {
@@ -20,14 +30,10 @@ pub use switched::with;
 #[cfg(feature = "mutants")]
 pub(crate) use switched::{carried_along, planted};
 
-#[cfg(feature = "mutants")]
-pub(crate) mod in_place;
-
 macro_rules! mutants {
     ($($name:ident: $what:literal,)*) => {
         /// A bug that was planted.
         #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-        #[cfg_attr(not(feature = "mutants"), expect(dead_code, reason = "some sites need the feature"))]
         pub enum Mutant {
             $(#[doc = $what] $name,)*
         }

@@ -123,76 +123,66 @@ impl Options {
 
     /// Bytes of each new segment: a multiple of 8, at least [`SEGMENT_BYTES_MIN`]. Existing ones keep theirs.
     #[must_use]
-    pub fn segment_bytes(mut self, bytes: u64) -> Self {
-        self.segment_bytes = bytes;
-        self
+    pub fn segment_bytes(self, bytes: u64) -> Self {
+        Self { segment_bytes: bytes, ..self }
     }
 
     /// The largest record or atomic batch, headers included; never more than about half a segment.
     #[must_use]
-    pub fn record_bytes_max(mut self, bytes: u64) -> Self {
-        self.record_bytes_max = bytes;
-        self
+    pub fn record_bytes_max(self, bytes: u64) -> Self {
+        Self { record_bytes_max: bytes, ..self }
     }
 
     /// Bytes that may wait to be written before appends answer [`Error::Full`]; at least `record_bytes_max`.
     #[must_use]
-    pub fn staged_bytes_max(mut self, bytes: u64) -> Self {
-        self.staged_bytes_max = bytes;
-        self
+    pub fn staged_bytes_max(self, bytes: u64) -> Self {
+        Self { staged_bytes_max: bytes, ..self }
     }
 
     /// Recycled segments kept for use; more are removed.
     #[must_use]
-    pub fn spare_segments_max(mut self, count: usize) -> Self {
-        self.spare_segments_max = count;
-        self
+    pub fn spare_segments_max(self, count: usize) -> Self {
+        Self { spare_segments_max: count, ..self }
     }
 
     /// What appends wait for.
     #[must_use]
-    pub fn sync(mut self, policy: SyncPolicy) -> Self {
-        self.sync = policy;
-        self
+    pub fn sync(self, policy: SyncPolicy) -> Self {
+        Self { sync: policy, ..self }
     }
 
     /// Who prepares and recycles segments.
     #[must_use]
-    pub fn chores(mut self, chores: Chores) -> Self {
-        self.chores = chores;
-        self
+    pub fn chores(self, chores: Chores) -> Self {
+        Self { chores, ..self }
     }
 
     /// What opening does about damage; [`RecoveryMode::Strict`] unless said otherwise.
     #[must_use]
-    pub fn recovery(mut self, mode: RecoveryMode) -> Self {
-        self.recovery = mode;
-        self
+    pub fn recovery(self, mode: RecoveryMode) -> Self {
+        Self { recovery: mode, ..self }
     }
 
     /// The last record that the log must have, because its user has it elsewhere: a log that ends below has lost its end, is
     /// an older copy, or was not read as it is, and is refused ([`Error::Behind`]) before a byte is written. Nothing is
     /// asked of it unless said otherwise.
     #[must_use]
-    pub fn at_least(mut self, lsn: Lsn) -> Self {
-        self.at_least = lsn;
-        self
+    pub fn at_least(self, lsn: Lsn) -> Self {
+        Self { at_least: lsn, ..self }
     }
 
     /// Told what the log does; nobody, unless said otherwise. A bare [`Machine`](crate::Machine) tells nothing: its
     /// driver sees it all.
     #[must_use]
-    pub fn hooks(mut self, hooks: Arc<dyn Hooks>) -> Self {
-        self.listener = Listener::new(hooks);
-        self
+    pub fn hooks(self, hooks: Arc<dyn Hooks>) -> Self {
+        Self { listener: Listener(Some(hooks)), ..self }
     }
 
     /// Called when opening or writing the log finds the disk full; nobody, unless said otherwise. Where files are copied on
     /// write (btrfs, ZFS), a segment that was filled with zeros needs room again for each write into it.
     #[must_use]
-    pub fn make_room(mut self, make: MakeRoom) -> Self {
-        self.room = RoomMaker(Some(make));
-        self
+    pub fn make_room(self, make: MakeRoom) -> Self {
+        Self { room: RoomMaker(Some(make)), ..self }
     }
 
     /// The log's directory.
@@ -207,28 +197,17 @@ impl Options {
     }
 
     pub(crate) fn check(&self) -> Result<Limits, Error> {
+        let invalid = |option, value, reason| Err(Error::Option { option, value, reason });
         if self.segment_bytes < SEGMENT_BYTES_MIN || !self.segment_bytes.is_multiple_of(8) {
-            return Err(Error::Option {
-                option: "segment_bytes",
-                value: self.segment_bytes,
-                reason: "a multiple of 8, at least 4096",
-            });
+            return invalid("segment_bytes", self.segment_bytes, "a multiple of 8, at least 4096");
         }
         if self.segment_bytes > u64::from(u32::MAX) {
-            return Err(Error::Option {
-                option: "segment_bytes",
-                value: self.segment_bytes,
-                reason: "less than 4 GiB",
-            });
+            return invalid("segment_bytes", self.segment_bytes, "less than 4 GiB");
         }
         let overhead = SEGMENT_HEADER_BYTES as u64 + SEAL_BYTES + FRAME_HEADER_BYTES as u64;
         let record_bytes_max = self.record_bytes_max.min((self.segment_bytes - overhead) / 2);
         if self.staged_bytes_max < record_bytes_max {
-            return Err(Error::Option {
-                option: "staged_bytes_max",
-                value: self.staged_bytes_max,
-                reason: "at least as much as the largest record",
-            });
+            return invalid("staged_bytes_max", self.staged_bytes_max, "at least the largest record");
         }
         Ok(Limits {
             segment_bytes: self.segment_bytes,
@@ -237,14 +216,6 @@ impl Options {
             frame_bytes_target: FRAME_BYTES_TARGET.min(self.segment_bytes / 8),
             spare_segments_max: self.spare_segments_max,
         })
-    }
-
-    /// What an append waits for under this policy.
-    pub(crate) fn durability(&self) -> Durability {
-        match self.sync {
-            SyncPolicy::Always | SyncPolicy::Group { .. } => Durability::Durable,
-            SyncPolicy::Interval { .. } | SyncPolicy::Os => Durability::Written,
-        }
     }
 }
 

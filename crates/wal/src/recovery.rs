@@ -13,18 +13,18 @@
 
 use std::collections::VecDeque;
 use std::io;
-use std::path::{Path, PathBuf};
+use std::path::Path;
 use std::sync::Arc;
 
 use crate::chore::{fill_zero, fix_size};
 use crate::error::CorruptionProof;
-use crate::frame::{Bare, BareKind, FRAME_ALIGN, FRAME_HEADER_BYTES, FrameFields, FrameKind, SEAL_BYTES};
+use crate::frame::{FRAME_ALIGN, FRAME_HEADER_BYTES, FrameFields, FrameHeader, FrameKind, SEAL_BYTES};
 use crate::hold::Holds;
 use crate::hooks::RecoveryReport;
 use crate::io::{Io, IoFile, LockGuard, OpenMode, random_u64};
-use crate::machine::{Active, Kept, Resume};
-use crate::mutants::{Mutant, planted};
-use crate::replay::{Access, Replay, ReplayAhead, Span};
+use crate::machine::{Active, Kept};
+use crate::mutants::mutant;
+use crate::replay::{Replay, ReplayAhead, Span};
 use crate::room::{self, RoomMaker};
 use crate::scan::Window;
 use crate::segment::{Begun, FileRole, Predecessor, SEGMENT_HEADER_BYTES, SegmentHeader};
@@ -123,11 +123,20 @@ impl Recovery {
 
     /// Its segments, but for the newest, may be mapped under a hold.
     pub(crate) fn hold_by(&mut self, holds: &Holds) {
-        if let Some((_newest, older)) = self.spans.split_last_mut() {
-            for span in older {
-                span.access = Access::Holdable(holds.clone());
-            }
+        for span in self.spans.iter_mut().rev().skip(1) {
+            span.holds = Some(holds.clone());
         }
+    }
+
+    /// All segments but the newest.
+    pub(crate) fn kept(&self) -> VecDeque<Kept> {
+        let kept = |span: &Span| Kept {
+            index: span.header.index,
+            first_lsn: span.header.first_lsn,
+            last_lsn: span.last_lsn,
+            bytes: span.end,
+        };
+        self.spans[..self.spans.len() - 1].iter().map(kept).collect()
     }
 
     pub(crate) fn report(&self) -> RecoveryReport {
@@ -145,29 +154,34 @@ impl Recovery {
     }
 }
 
-/// Opens the log's files; the caller holds the lock and has checked the options.
-pub(crate) fn recover(io: &Arc<dyn Io>, options: &Options) -> Result<(Resume, Recovery), Error> {
+/// Returns the active segment, the spare files and the records. The caller holds the lock and has checked the options.
+pub(crate) fn recover(io: &Arc<dyn Io>, options: &Options) -> Result<(Active, Vec<u64>, Recovery), Error> {
     let dir = &*options.dir;
     settle(&**io, dir)?;
     let mut survey = Survey::of(&**io, dir)?;
     let tail = survey.tail(&**io, dir)?;
     options.check_reach(tail.as_ref().map_or(Lsn::ZERO, |tail| tail.last_lsn))?;
-    #[cfg(feature = "mutants")]
-    if let Some(resumed) = crate::mutants::in_place::resume(io, dir, &mut survey, tail.as_ref())? {
-        return Ok(resumed);
-    }
+    mutant!(GoesOnInTheTornSegment => if let Some(tail) = tail.filter(|t| !t.sealed && t.last_lsn > Lsn::ZERO) {
+        let Segment { path, header, .. } = &survey.segments[survey.segments.len() - 1];
+        let file = io.open(path, OpenMode::ReadWrite).map_err(Error::io("open", path))?;
+        let active = Active { header: *header, file, offset: tail.end, chain_crc: tail.chain_crc };
+        let spans = survey.spans(tail.end, tail.last_lsn, tail.chain_crc);
+        return Ok((active, survey.free, Recovery { io: Arc::clone(io), spans, tail: tail.state(), copied: 0 }));
+    });
     let plan = match (survey.segments.last(), &tail) {
         (Some(newest), Some(tail)) if tail.is_empty(newest) => Plan::instead_of(newest),
         (Some(newest), Some(tail)) => Plan::after(&**io, newest, tail)?,
         _ => Plan::fresh(&**io)?,
     };
     survey.segments.retain(|segment| segment.header.index < plan.index);
-    let begun = Beginning { io: &**io, dir, plan: &plan, room: &options.room }
-        .begin(&mut survey, options.segment_bytes)?;
-    let state = tail.map_or(TailState::Created, |tail| tail.state());
-    let copied = begun.last_lsn.get() - plan.previous.last_lsn.get();
+    let builder = Beginning { io: &**io, dir, plan: &plan, room: &options.room };
+    let (active, last_lsn) = builder.build(&mut survey, options.segment_bytes)?;
     let path = FileRole::Segment(plan.index).path(dir);
-    Ok(begun.resume(io, (dir, &path), &survey, (state, copied)))
+    survey.segments.push(Segment { path, header: active.header, file_bytes: active.header.segment_bytes });
+    let spans = survey.spans(active.offset, last_lsn, active.chain_crc);
+    let tail = tail.map_or(TailState::Created, |tail| tail.state());
+    let copied = last_lsn.get() - plan.previous.last_lsn.get();
+    Ok((active, survey.free, Recovery { io: Arc::clone(io), spans, tail, copied }))
 }
 
 /// Keeps everybody else out.
@@ -180,9 +194,7 @@ pub(crate) fn lock_log(io: &dyn Io, dir: &Path) -> Result<Box<dyn LockGuard>, Er
 
 /// What is about to be read shall be on the disk.
 pub(crate) fn settle(io: &dyn Io, dir: &Path) -> Result<(), Error> {
-    if planted(Mutant::Unsettled) {
-        return Ok(());
-    }
+    mutant!(Unsettled => return Ok(()));
     for role in crate::survey::names(io, dir)? {
         if let FileRole::Segment(_) = role {
             let path = role.path(dir);
@@ -191,43 +203,6 @@ pub(crate) fn settle(io: &dyn Io, dir: &Path) -> Result<(), Error> {
         }
     }
     io.sync_dir(dir).map_err(Error::io("sync", dir))
-}
-
-fn spans(survey: &Survey, begun: &Opening, new_path: &Path) -> Vec<Span> {
-    let mut spans = Vec::with_capacity(survey.segments.len() + 1);
-    for (place, segment) in survey.segments.iter().enumerate() {
-        let next = &survey.successor(place).unwrap_or(&begun.active.header).previous;
-        spans.push(Span {
-            path: segment.path.clone(),
-            header: segment.header,
-            end: next.end,
-            last_lsn: next.last_lsn,
-            chain_crc: next.chain_crc,
-            access: Access::Live,
-        });
-    }
-    spans.push(Span {
-        path: new_path.to_owned(),
-        header: begun.active.header,
-        end: begun.active.offset,
-        last_lsn: begun.last_lsn,
-        chain_crc: begun.active.chain_crc,
-        access: Access::Live,
-    });
-    spans
-}
-
-fn kept(spans: &[Span]) -> VecDeque<Kept> {
-    let older = &spans[..spans.len() - 1];
-    older
-        .iter()
-        .map(|span| Kept {
-            index: span.header.index,
-            first_lsn: span.header.first_lsn,
-            last_lsn: span.last_lsn,
-            bytes: span.end,
-        })
-        .collect()
 }
 
 /// What the new segment will say and hold.
@@ -242,7 +217,7 @@ pub(crate) struct Plan {
 impl Plan {
     fn fresh(io: &dyn Io) -> Result<Self, Error> {
         let mut id = [0; 16];
-        io.fill_random(&mut id).map_err(Error::io("draw a log id for", PathBuf::from("the log")))?;
+        io.fill_random(&mut id).map_err(Error::io("draw a log id for", "the log"))?;
         let log_id = LogId::new(u128::from_le_bytes(id));
         Ok(Self { log_id, index: 1, previous: Predecessor::default(), copy: None })
     }
@@ -258,10 +233,11 @@ impl Plan {
         let mut scanner = newest.scanner(io)?;
         let mut last_lsn = newest.header.previous.last_lsn;
         let (mut end, mut chain_crc) = (SEGMENT_HEADER_BYTES as u64, newest.header.crc());
-        let believed = if planted(Mutant::NoCopyAtRecovery) { tail.last_lsn } else { tail.witnessed };
+        let mut believed = tail.witnessed;
+        mutant!(NoCopyAtRecovery => believed = tail.last_lsn);
         while last_lsn < believed {
-            let Some(frame) = scanner.step().map_err(newest.read_error())? else { break };
-            (last_lsn, end, chain_crc) = (frame.last_lsn(), scanner.offset(), frame.crc);
+            let Some(frame) = scanner.step()? else { break };
+            (last_lsn, end, chain_crc) = (frame.last_lsn(), scanner.offset, frame.crc);
         }
         if last_lsn != believed {
             return Err(corrupt(&newest.path, end, last_lsn, CorruptionProof::Malformed));
@@ -270,16 +246,6 @@ impl Plan {
         let previous = Predecessor { epoch: newest.header.epoch, last_lsn, end, chain_crc };
         Ok(Self { log_id: newest.header.log_id, index: newest.header.index + 1, previous, copy })
     }
-
-    fn bytes_to_copy(&self) -> u64 {
-        self.copy.as_ref().map_or(0, |(_, from, to)| to - from)
-    }
-}
-
-/// The segment that recovery began.
-pub(crate) struct Opening {
-    pub(crate) active: Active,
-    pub(crate) last_lsn: Lsn,
 }
 
 /// The making of a new segment from a plan.
@@ -291,12 +257,14 @@ pub(crate) struct Beginning<'a> {
 }
 
 impl Beginning<'_> {
-    pub(crate) fn begin(&self, survey: &mut Survey, segment_bytes: u64) -> Result<Opening, Error> {
+    /// Returns the new segment and the log's last record.
+    pub(crate) fn build(&self, survey: &mut Survey, segment_bytes: u64) -> Result<(Active, Lsn), Error> {
         let overhead = SEGMENT_HEADER_BYTES as u64 + SEAL_BYTES + 2 * FRAME_HEADER_BYTES as u64;
-        let least = (self.plan.bytes_to_copy() + overhead).next_multiple_of(FRAME_ALIGN);
+        let to_copy = self.plan.copy.as_ref().map_or(0, |(_, from, to)| to - from);
+        let least = (to_copy + overhead).next_multiple_of(FRAME_ALIGN);
         let path = FileRole::New(self.plan.index).path(self.dir);
         let fail = |action| Error::io(action, &path);
-        let (file, bytes) = self.file(survey, &path, (least, segment_bytes)).map_err(fail("make"))?;
+        let (file, bytes) = self.file(survey, &path, least, segment_bytes).map_err(fail("make"))?;
         let header = SegmentHeader {
             log_id: self.plan.log_id,
             index: self.plan.index,
@@ -307,23 +275,21 @@ impl Beginning<'_> {
             begun: Begun::Recovery,
             created_unix_ms: self.io.unix_ms(),
         };
-        let mut begun = Opening {
-            last_lsn: self.plan.previous.last_lsn,
-            active: Active { header, file, offset: SEGMENT_HEADER_BYTES as u64, chain_crc: header.crc() },
-        };
-        begun.active.file.write_all_at(&header.encode(), 0).map_err(fail("write"))?;
-        if let Some((segment, from, to)) = &self.plan.copy {
-            begun.copy(self.io, segment, (*from, *to))?;
-        }
-        if !planted(Mutant::RecoveredSegmentNotSynced) {
-            begun.active.file.sync_data().map_err(fail("sync"))?;
-        }
+        file.write_all_at(&header.encode(), 0).map_err(fail("write"))?;
+        let mut active =
+            Active { header, file, offset: SEGMENT_HEADER_BYTES as u64, chain_crc: header.crc() };
+        let last_lsn = self.copy_tail(&mut active)?;
+        mutant!(RecoveredSegmentNotSynced => return self.publish(&path).map(|()| (active, last_lsn)));
+        active.file.sync_data().map_err(fail("sync"))?;
+        self.publish(&path)?;
+        Ok((active, last_lsn))
+    }
+
+    fn publish(&self, path: &Path) -> Result<(), Error> {
         let name = FileRole::Segment(self.plan.index).path(self.dir);
-        self.io.rename(&path, &name).map_err(fail("name"))?;
-        if !planted(Mutant::NoDirSyncAfterRecovery) {
-            self.io.sync_dir(self.dir).map_err(fail("sync the directory of"))?;
-        }
-        Ok(begun)
+        self.io.rename(path, &name).map_err(Error::io("name", path))?;
+        mutant!(NoDirSyncAfterRecovery => return Ok(()));
+        self.io.sync_dir(self.dir).map_err(Error::io("sync the directory of", path))
     }
 
     /// The new segment's file and its size: at most `wanted`, or what is needed, if that is more. On a full disk whatever is
@@ -332,17 +298,14 @@ impl Beginning<'_> {
         &self,
         survey: &mut Survey,
         path: &Path,
-        (least, wanted): (u64, u64),
+        least: u64,
+        wanted: u64,
     ) -> io::Result<(Arc<dyn IoFile>, u64)> {
         let size = |bytes: u64| least.max(wanted.min(bytes));
         let (bytes, first, small) = (size(wanted), size(FIRST_BYTES), size(SMALL_BYTES));
         if first < bytes {
             self.remove_stale(survey)?;
-            match self
-                .io
-                .open(path, OpenMode::Create)
-                .and_then(|file| fill_zero(&*file, first).map(|()| file))
-            {
+            match self.create_zeroed(path, first) {
                 Err(error) if room::is_missing(&error) => {}
                 file => return file.map(|file| (file, first)),
             }
@@ -386,67 +349,46 @@ impl Beginning<'_> {
         if let Ok(file) = self.io.open(path, OpenMode::ReadWrite)
             && file.len()? == bytes
         {
-            if !Window::new(Arc::clone(&file))?.is_zero(0..bytes)? {
+            if !Window::new(Arc::clone(&file), path)?.is_zero(0..bytes)? {
                 fill_zero(&*file, bytes)?;
             }
             fix_size(&*file, bytes)?;
             return Ok(file);
         }
+        self.create_zeroed(path, bytes)
+    }
+
+    fn create_zeroed(&self, path: &Path, bytes: u64) -> io::Result<Arc<dyn IoFile>> {
         let file = self.io.open(path, OpenMode::Create)?;
         fill_zero(&*file, bytes)?;
         Ok(file)
     }
-}
 
-impl Opening {
-    /// The log, to go on behind what lies in the segment begun, which is at `path`.
-    pub(crate) fn resume(
-        self,
-        io: &Arc<dyn Io>,
-        (dir, path): (&Path, &Path),
-        survey: &Survey,
-        (tail, copied): (TailState, u64),
-    ) -> (Resume, Recovery) {
-        let spans = spans(survey, &self, path);
-        let kept = kept(&spans);
-        let Self { active, last_lsn } = self;
-        let resume = Resume { dir: dir.to_owned(), active, kept, free: survey.free.clone(), last_lsn };
-        (resume, Recovery { io: Arc::clone(io), spans, tail, copied })
-    }
-
-    /// Copies the records between two offsets of `segment`, same LSNs, and a watermark behind them: by the time the
-    /// file gets its name, all of it is durable.
-    fn copy(&mut self, io: &dyn Io, segment: &Segment, (from, to): (u64, u64)) -> Result<(), Error> {
-        let mut scanner = segment.scanner(io)?;
-        let witnessed = self.last_lsn;
-        while scanner.offset() < to {
-            let Some(frame) = scanner.step().map_err(segment.read_error())? else { break };
-            if scanner.at() < from || frame.kind != FrameKind::Records {
+    /// Copies the unconfirmed records with their LSNs, and a watermark after them: all of it is durable by the time the
+    /// file is renamed. Returns the log's last record.
+    fn copy_tail(&self, active: &mut Active) -> Result<Lsn, Error> {
+        let durable_lsn = self.plan.previous.last_lsn;
+        let Some((ref segment, from, to)) = self.plan.copy else { return Ok(durable_lsn) };
+        let fail = || Error::io("copy the tail of", &segment.path);
+        let mut scanner = segment.scanner(self.io)?;
+        let mut last = durable_lsn;
+        while scanner.offset < to {
+            let Some(frame) = scanner.step()? else { break };
+            if scanner.at < from || frame.kind != FrameKind::Records {
                 continue;
             }
-            let mut bytes = vec![0; FRAME_HEADER_BYTES];
-            bytes.extend_from_slice(scanner.payload(&frame).map_err(segment.read_error())?);
+            let mut bytes = [&[0; FRAME_HEADER_BYTES], scanner.payload(&frame)?].concat();
             bytes.resize(bytes.len().next_multiple_of(FRAME_ALIGN as usize), 0);
-            let fields = FrameFields {
-                kind: FrameKind::Records,
-                payload_bytes: frame.payload_bytes,
-                first_lsn: frame.first_lsn,
-                durable_lsn: witnessed,
-                count: frame.count,
-            };
-            let active = &mut self.active;
+            let FrameHeader { kind, payload_bytes, first_lsn, count, .. } = frame;
+            let fields = FrameFields { kind, payload_bytes, first_lsn, durable_lsn, count };
             active.chain_crc = active.header.binding().seal(&mut bytes, active.offset, &fields);
-            active
-                .file
-                .write_all_at(&bytes, active.offset)
-                .map_err(Error::io("copy the tail of", &segment.path))?;
+            active.file.write_all_at(&bytes, active.offset).map_err(fail())?;
             active.offset += bytes.len() as u64;
-            self.last_lsn = frame.last_lsn();
+            last = frame.last_lsn();
         }
         let mark =
-            Bare { what: BareKind::Watermark, next_lsn: self.last_lsn.next(), durable_lsn: self.last_lsn };
-        let mark = self.active.header.binding().bare(self.active.offset, mark);
-        let active = &self.active;
-        active.file.write_all_at(&mark, active.offset).map_err(Error::io("copy the tail of", &segment.path))
+            active.header.binding().control(FrameKind::Watermark, active.offset, last.next(), last, &[]);
+        active.file.write_all_at(&mark, active.offset).map_err(fail())?;
+        Ok(last)
     }
 }

@@ -1,14 +1,13 @@
 //! Reading the records back, in order, with bounded memory.
 
-use std::io;
 use std::path::PathBuf;
 use std::sync::Arc;
 
 use crate::error::CorruptionProof;
 use crate::frame::{FrameHeader, FrameKind, Record, split_record};
 use crate::hold::Holds;
-use crate::io::{Io, OpenMode};
-use crate::mutants::{Mutant, planted};
+use crate::io::Io;
+use crate::mutants::mutant;
 use crate::scan::{Scanner, Window};
 use crate::segment::SegmentHeader;
 use crate::survey::corrupt;
@@ -28,17 +27,8 @@ pub(crate) struct Span {
     pub(crate) last_lsn: Lsn,
     /// Checksum of that frame.
     pub(crate) chain_crc: u32,
-    /// How its file may be read.
-    pub(crate) access: Access,
-}
-
-/// How a file may be read.
-#[derive(Clone)]
-pub(crate) enum Access {
-    /// It stays as it is while there is a hold: it may be mapped.
-    Holdable(Holds),
-    /// It may change underfoot.
-    Live,
+    /// Allows mapping the file under a hold. `None`: it may change while it is read.
+    pub(crate) holds: Option<Holds>,
 }
 
 /// The records from some LSN on. Holds one frame, at least 1 MiB, in memory (or a map of a segment, by feature `mmap`).
@@ -52,13 +42,9 @@ pub struct Replay {
 }
 
 impl Replay {
-    pub(crate) fn new(io: Arc<dyn Io>, spans: Vec<Span>, from: Lsn) -> Self {
-        let first = spans.partition_point(|span| span.last_lsn < from);
-        let mut spans = spans.into_iter();
-        if first > 0 {
-            spans.nth(first - 1);
-        }
-        Self { io, spans, from, current: None }
+    pub(crate) fn new(io: Arc<dyn Io>, mut spans: Vec<Span>, from: Lsn) -> Self {
+        spans.drain(..spans.partition_point(|span| span.last_lsn < from));
+        Self { io, spans: spans.into_iter(), from, current: None }
     }
 
     /// The next record; `None` behind the last.
@@ -84,7 +70,7 @@ impl Replay {
                 }
             }
         }
-        Ok(self.current.as_ref().map(SpanReader::record))
+        Ok(self.current.as_ref().map(|reader| reader.cursor.record()))
     }
 
     /// Hands every record to `apply`, until it refuses one.
@@ -115,12 +101,6 @@ pub(crate) struct Cursor {
     pub(crate) lsn: Lsn,
 }
 
-/// Why a frame that is intact is not the one that must come.
-pub(crate) enum Misfit {
-    Read(io::Error),
-    Proof(CorruptionProof),
-}
-
 impl Cursor {
     /// Before the first record of the segment with this header.
     pub(crate) fn new(window: Window, header: &SegmentHeader) -> Self {
@@ -139,17 +119,12 @@ impl Cursor {
     }
 
     /// Goes to the next frame; `None` if there is no intact one.
-    pub(crate) fn next_frame(&mut self) -> Result<Option<FrameHeader>, Misfit> {
-        let Some(frame) = self.scanner.step().map_err(Misfit::Read)? else { return Ok(None) };
-        let expected = self.lsn.next();
-        if frame.first_lsn != expected {
-            return Err(Misfit::Proof(CorruptionProof::Discontinuity { expected, found: frame.first_lsn }));
-        }
-        if !self.scanner.is_well_formed(&frame).map_err(Misfit::Read)? {
-            return Err(Misfit::Proof(CorruptionProof::Malformed));
-        }
-        self.enter(frame);
-        Ok(Some(frame))
+    pub(crate) fn next_frame(&mut self) -> Result<Option<FrameHeader>, Error> {
+        Ok(self.scanner.step_after(self.lsn)?.inspect(|frame| self.enter(*frame)))
+    }
+
+    pub(crate) fn malformed(&self) -> Error {
+        self.scanner.corrupt(self.lsn, CorruptionProof::Malformed)
     }
 
     /// Stands before the first record of the frame that the scanner found last.
@@ -194,16 +169,16 @@ pub(crate) struct SpanReader {
     cursor: Cursor,
     /// Checksum of the last frame.
     chain_crc: u32,
-    frames: u64,
+    /// Frames read so far.
+    pub(crate) frames: u64,
 }
 
 impl SpanReader {
     pub(crate) fn open(io: &dyn Io, span: Span) -> Result<Self, Error> {
-        let window = io.open(&span.path, OpenMode::Read).and_then(|file| match &span.access {
-            Access::Holdable(holds) => Window::mapped(file, holds),
-            Access::Live => Window::new(file),
-        });
-        let cursor = Cursor::new(window.map_err(Error::io("open", &span.path))?, &span.header);
+        let window = Window::open(io, &span.path)?;
+        #[cfg(feature = "mmap")]
+        let window = window.mapped(span.holds.as_ref()).map_err(Error::io("open", &span.path))?;
+        let cursor = Cursor::new(window, &span.header);
         let chain_crc = span.header.crc();
         Ok(Self { span, cursor, chain_crc, frames: 0 })
     }
@@ -216,54 +191,36 @@ impl SpanReader {
                 return Ok(false);
             }
         }
-        if self.cursor.pass() { Ok(true) } else { Err(self.fault(CorruptionProof::Malformed)) }
-    }
-
-    /// Frames read so far.
-    pub(crate) fn frames(&self) -> u64 {
-        self.frames
-    }
-
-    #[inline]
-    fn record(&self) -> Record<'_> {
-        self.cursor.record()
+        if self.cursor.pass() { Ok(true) } else { Err(self.cursor.malformed()) }
     }
 
     /// Goes to the next frame; `None` at the end of the span.
     fn next_frame(&mut self) -> Result<Option<FrameHeader>, Error> {
-        let offset = self.cursor.scanner.offset();
+        let offset = self.cursor.scanner.offset;
         if offset >= self.span.end {
             return self.finish().map(|()| None);
         }
-        match self.cursor.next_frame() {
-            Ok(Some(frame)) => {
-                self.chain_crc = frame.crc;
-                self.frames += 1;
-                Ok(Some(frame))
-            }
-            Ok(None) if planted(Mutant::SilentStopInSealedSegment) => Ok(None),
-            Ok(None) => Err(self.broken_off(offset)),
-            Err(Misfit::Read(error)) => Err(Error::io("read", &self.span.path)(error)),
-            Err(Misfit::Proof(proof)) => Err(self.fault(proof)),
-        }
+        let Some(frame) = self.cursor.next_frame()? else {
+            mutant!(SilentStopInSealedSegment => return Ok(None));
+            return Err(self.broken_off(offset));
+        };
+        self.chain_crc = frame.crc;
+        self.frames += 1;
+        Ok(Some(frame))
     }
 
     /// At the end, everything must be as the next segment's header says.
     fn finish(&self) -> Result<(), Error> {
         let (span, scanner) = (&self.span, &self.cursor.scanner);
-        let exact = scanner.offset() == span.end;
+        let exact = scanner.offset == span.end;
         if exact && self.cursor.lsn == span.last_lsn && self.chain_crc == span.chain_crc {
             return Ok(());
         }
-        Err(self.broken_off(scanner.at()))
+        Err(self.broken_off(scanner.at))
     }
 
     fn broken_off(&self, offset: u64) -> Error {
         let proof = CorruptionProof::Successor { end: self.span.end, last: self.span.last_lsn };
         corrupt(&self.span.path, offset, self.cursor.lsn, proof)
-    }
-
-    fn fault(&self, proof: CorruptionProof) -> Error {
-        corrupt(&self.span.path, self.cursor.scanner.at(), self.cursor.lsn, proof)
     }
 }

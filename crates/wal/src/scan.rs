@@ -6,14 +6,14 @@
 
 use std::io;
 use std::ops::Range;
+use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
 use crate::frame::{Binding, FRAME_ALIGN, FRAME_HEADER_BYTES, FrameHeader, is_filled};
-use crate::hold::Holds;
-use crate::io::IoFile;
-use crate::mutants::{Mutant, planted};
+use crate::io::{Io, IoFile, OpenMode};
+use crate::mutants::mutant;
 use crate::segment::{SEGMENT_HEADER_BYTES, SegmentHeader, u32_at};
-use crate::{LogId, Lsn};
+use crate::{CorruptionProof, Error, LogId, Lsn};
 
 /// Read at once.
 const CHUNK_BYTES: u64 = 1 << 20;
@@ -25,6 +25,7 @@ const SEARCH_FACTOR: u64 = 8;
 /// A sliding view of a file.
 pub(crate) struct Window {
     file: Arc<dyn IoFile>,
+    path: PathBuf,
     #[cfg(feature = "mmap")]
     map: Option<Mapped>,
     bytes: u64,
@@ -58,10 +59,15 @@ impl Mapped {
 }
 
 impl Window {
-    pub(crate) fn new(file: Arc<dyn IoFile>) -> io::Result<Self> {
+    pub(crate) fn open(io: &dyn Io, path: &Path) -> Result<Self, Error> {
+        io.open(path, OpenMode::Read).and_then(|file| Self::new(file, path)).map_err(Error::io("open", path))
+    }
+
+    pub(crate) fn new(file: Arc<dyn IoFile>, path: &Path) -> io::Result<Self> {
         let bytes = file.len()?;
         Ok(Self {
             file,
+            path: path.to_owned(),
             #[cfg(feature = "mmap")]
             map: None,
             bytes,
@@ -73,37 +79,21 @@ impl Window {
 
     /// Of a segment that recovery found: by memory map, where that and a hold on it are to be had.
     #[cfg(feature = "mmap")]
-    pub(crate) fn mapped(file: Arc<dyn IoFile>, holds: &Holds) -> io::Result<Self> {
-        let map = holds.take().map(|hold| Mapped::new(&*file, hold)).transpose()?.flatten();
-        let mut window = Self::new(file)?;
-        window.bytes = map.as_ref().map_or(window.bytes, |map| map.bytes().len() as u64);
-        window.map = map;
-        Ok(window)
+    pub(crate) fn mapped(self, holds: Option<&crate::hold::Holds>) -> io::Result<Self> {
+        let Some(hold) = holds.and_then(crate::hold::Holds::take) else { return Ok(self) };
+        let map = Mapped::new(&*self.file, hold)?;
+        let bytes = map.as_ref().map_or(self.bytes, |map| map.bytes().len() as u64);
+        Ok(Self { map, bytes, ..self })
     }
 
-    /// Of a segment that recovery found: this build makes no memory maps.
-    #[cfg(not(feature = "mmap"))]
-    pub(crate) fn mapped(file: Arc<dyn IoFile>, _holds: &Holds) -> io::Result<Self> {
-        Self::new(file)
+    /// For a reader at the end of a live log, which reads little and often.
+    pub(crate) fn following(self) -> Self {
+        Self { chunk_bytes: FOLLOWING_CHUNK_BYTES, ..self }
     }
 
-    /// The whole file, if it is in memory.
-    #[cfg(feature = "mmap")]
-    #[inline]
-    fn map(&self) -> Option<&[u8]> {
-        self.map.as_ref().map(Mapped::bytes)
-    }
-
-    #[cfg(not(feature = "mmap"))]
-    #[inline]
-    #[expect(clippy::unused_self, reason = "the same call with feature `mmap`")]
-    fn map(&self) -> Option<&[u8]> {
-        None
-    }
-
-    /// As [`Window::new`], for a reader at the end of a log in use, who reads little at once and often.
-    pub(crate) fn following(file: Arc<dyn IoFile>) -> io::Result<Self> {
-        Ok(Self { chunk_bytes: FOLLOWING_CHUNK_BYTES, ..Self::new(file)? })
+    #[cold]
+    pub(crate) fn read_error(&self, error: io::Error) -> Error {
+        Error::io("read", &self.path)(error)
     }
 
     pub(crate) fn file_bytes(&self) -> u64 {
@@ -113,14 +103,13 @@ impl Window {
     /// The bytes from `offset`; `None` if the file ends before.
     #[inline]
     pub(crate) fn view(&mut self, offset: u64, count: usize) -> io::Result<Option<&[u8]>> {
-        if self.map().is_none() && !self.holds(offset, count) {
+        if !self.holds(offset, count) {
             if offset.checked_add(count as u64).is_none_or(|end| end > self.bytes) {
                 return Ok(None);
             }
-            match self.refill(offset, count) {
-                Err(_) if planted(Mutant::ReadErrorIsEnd) => return Ok(None),
-                filled => filled?,
-            }
+            let filled = self.refill(offset, count);
+            mutant!(ReadErrorIsEnd if filled.is_err() => return Ok(None));
+            filled?;
         }
         Ok(self.held(offset, count))
     }
@@ -128,10 +117,9 @@ impl Window {
     /// As [`Window::view`], for bytes that were viewed just before.
     #[inline]
     pub(crate) fn held(&self, offset: u64, count: usize) -> Option<&[u8]> {
-        let (bytes, start) = match self.map() {
-            Some(map) => (map, 0),
-            None => (&self.held[..], self.start),
-        };
+        let (bytes, start) = (&self.held[..], self.start);
+        #[cfg(feature = "mmap")]
+        let (bytes, start) = self.map.as_ref().map_or((bytes, start), |map| (map.bytes(), 0));
         let from = usize::try_from(offset.checked_sub(start)?).ok()?;
         bytes.get(from..from.checked_add(count)?)
     }
@@ -148,12 +136,6 @@ impl Window {
             offset += piece;
         }
         Ok(true)
-    }
-
-    /// Gives away the bytes held, for others to go on with, and takes a buffer for the next.
-    fn exchange(&mut self, buffer: Vec<u8>) -> Vec<u8> {
-        self.start = u64::MAX;
-        std::mem::replace(&mut self.held, buffer)
     }
 
     fn holds(&self, offset: u64, count: usize) -> bool {
@@ -176,11 +158,11 @@ impl Window {
 pub(crate) struct Scanner {
     window: Window,
     binding: Binding,
-    /// The next frame's place.
-    offset: u64,
+    /// The end of the last intact frame, where the next one is read.
+    pub(crate) offset: u64,
     limit: u64,
-    /// The current frame's place.
-    at: u64,
+    /// The offset of the frame that `step` returned.
+    pub(crate) at: u64,
 }
 
 impl Scanner {
@@ -215,22 +197,14 @@ impl Scanner {
 
     /// Gives away the bytes held, and takes a buffer for those to come.
     pub(crate) fn take_held(&mut self, buffer: Vec<u8>) -> Vec<u8> {
-        self.window.exchange(buffer)
-    }
-
-    /// Behind the last good frame.
-    pub(crate) fn offset(&self) -> u64 {
-        self.offset
-    }
-
-    /// Where the frame that `step` returned lies.
-    pub(crate) fn at(&self) -> u64 {
-        self.at
+        self.window.start = u64::MAX;
+        std::mem::replace(&mut self.window.held, buffer)
     }
 
     /// The next frame; `None` if there is no intact one at [`Scanner::offset`].
-    pub(crate) fn step(&mut self) -> io::Result<Option<FrameHeader>> {
-        let found = frame_at(&mut self.window, self.binding, self.offset, self.limit)?;
+    pub(crate) fn step(&mut self) -> Result<Option<FrameHeader>, Error> {
+        let found = frame_at(&mut self.window, self.binding, self.offset, self.limit)
+            .map_err(|error| self.window.read_error(error))?;
         if let Some(header) = found {
             self.at = self.offset;
             self.offset += header.frame_bytes();
@@ -238,11 +212,25 @@ impl Scanner {
         Ok(found)
     }
 
-    /// The payload of the frame that `step` returned.
-    pub(crate) fn payload(&mut self, header: &FrameHeader) -> io::Result<&[u8]> {
-        let offset = self.at + FRAME_HEADER_BYTES as u64;
-        let view = self.window.view(offset, header.payload_bytes as usize)?;
-        view.ok_or_else(|| io::ErrorKind::UnexpectedEof.into())
+    /// Like [`Scanner::step`], and checks that the frame follows record `last` and is well formed.
+    pub(crate) fn step_after(&mut self, last: Lsn) -> Result<Option<FrameHeader>, Error> {
+        let Some(frame) = self.step()? else { return Ok(None) };
+        let (expected, found) = (last.next(), frame.first_lsn);
+        if found != expected {
+            return Err(self.corrupt(last, CorruptionProof::Discontinuity { expected, found }));
+        }
+        self.check_records(&frame, last).map(|()| Some(frame))
+    }
+
+    /// Reports the frame that `step` returned, after the intact record `last`.
+    pub(crate) fn corrupt(&self, last: Lsn, proof: CorruptionProof) -> Error {
+        crate::survey::corrupt(&self.window.path, self.at, last, proof)
+    }
+
+    /// The payload of the frame that `step` has just read into the window.
+    pub(crate) fn payload(&self, header: &FrameHeader) -> Result<&[u8], Error> {
+        let payload = self.window.held(self.at + FRAME_HEADER_BYTES as u64, header.payload_bytes as usize);
+        payload.ok_or_else(|| self.window.read_error(io::ErrorKind::UnexpectedEof.into()))
     }
 
     /// Part of the payload of the frame that `step` returned, from `from` on.
@@ -252,10 +240,10 @@ impl Scanner {
         self.window.held(offset, header.payload_bytes as usize - from).unwrap_or_default()
     }
 
-    /// Whether the records of the frame that `step` returned fill it.
-    pub(crate) fn is_well_formed(&mut self, header: &FrameHeader) -> io::Result<bool> {
-        let count = header.count;
-        Ok(count == 0 || is_filled(self.payload(header)?, count))
+    /// Checks that the records of the frame that `step` returned fill it.
+    pub(crate) fn check_records(&self, header: &FrameHeader, last: Lsn) -> Result<(), Error> {
+        let is_valid = header.count == 0 || is_filled(self.payload(header)?, header.count);
+        if is_valid { Ok(()) } else { Err(self.corrupt(last, CorruptionProof::Malformed)) }
     }
 
     /// Whether the bytes behind the last good frame are those of a frame that was begun, as far as can be told: anything
@@ -264,7 +252,7 @@ impl Scanner {
         if !self.window.is_zero(self.offset..zeroed_to.min(self.limit))? {
             return Ok(true);
         }
-        let cookie = self.binding.cookie();
+        let cookie = self.binding.cookie;
         let head = self.window.view(self.offset, FRAME_HEADER_BYTES)?;
         Ok(head
             .is_some_and(|head| u32_at(head, 28) == cookie || u32_at(head, 0) != 0 && u32_at(head, 28) == 0))
@@ -272,19 +260,8 @@ impl Scanner {
 
     /// Where the next intact frame of this segment lies behind the bad place, with records after `last`, or with proof
     /// that there were some: by its first LSN.
-    pub(crate) fn intact_beyond(&mut self, last: Lsn) -> io::Result<Sought> {
-        let binding = self.binding;
-        let mut search = Search { window: &mut self.window, limit: self.limit, budget: 0 };
-        search.find(self.offset + FRAME_ALIGN, &|head| {
-            let has_records = head.count > 0 && head.last_lsn() > last;
-            let witnesses = head.first_lsn > last.next();
-            (head.cookie == binding.cookie() && (has_records || witnesses)).then_some(binding)
-        })
-    }
-
-    /// The next frame is the one at `offset`.
-    pub(crate) fn go_to(&mut self, offset: u64) {
-        self.offset = offset;
+    pub(crate) fn intact_beyond(&mut self, last: Lsn) -> Result<Sought, Error> {
+        self.search(|head| head.count > 0 && head.last_lsn() > last || head.first_lsn > last.next())
     }
 
     /// No more frames.
@@ -297,13 +274,12 @@ impl Scanner {
         self.limit = self.limit.min(end);
     }
 
-    /// The first intact frame of this segment behind the bad place that says more than `last` was durable.
-    pub(crate) fn witness_beyond(&mut self, last: Lsn) -> io::Result<Sought> {
+    /// The first intact frame of this segment after the damage that is `wanted`.
+    pub(crate) fn search(&mut self, wanted: impl Fn(&FrameHeader) -> bool) -> Result<Sought, Error> {
         let binding = self.binding;
-        let mut search = Search { window: &mut self.window, limit: self.limit, budget: 0 };
-        search.find(self.offset + FRAME_ALIGN, &|head| {
-            (head.cookie == binding.cookie() && head.durable_lsn > last).then_some(binding)
-        })
+        let bound = |head: &FrameHeader| (head.cookie == binding.cookie && wanted(head)).then_some(binding);
+        search(&mut self.window, self.offset + FRAME_ALIGN..self.limit, bound)
+            .map_err(|error| self.window.read_error(error))
     }
 }
 
@@ -315,12 +291,12 @@ fn frame_at(
     limit: u64,
 ) -> io::Result<Option<FrameHeader>> {
     let Some(header) = header_at(window, offset, limit)? else { return Ok(None) };
-    if header.cookie != binding.cookie() {
+    if header.cookie != binding.cookie {
         return Ok(None);
     }
     let Some(frame) = window.view(offset, header.frame_bytes() as usize)? else { return Ok(None) };
-    let matches = binding.crc(offset, &frame[4..]) == header.crc || planted(Mutant::NoChecksum);
-    Ok(matches.then_some(header))
+    mutant!(NoChecksum => return Ok(Some(header)));
+    Ok((binding.crc(offset, &frame[4..]) == header.crc).then_some(header))
 }
 
 /// 32 bytes that could be the header of a frame which ends before `limit`.
@@ -334,14 +310,14 @@ fn header_at(window: &mut Window, offset: u64, limit: u64) -> io::Result<Option<
 
 /// An intact frame in a file whose header cannot be read: any frame that is bound to this log and index, by its own
 /// cookie, and comes after `last`. Frames of the file's earlier lives are bound to other indices.
-pub(crate) fn orphan_frame(window: &mut Window, log_id: LogId, index: u64, last: Lsn) -> io::Result<Sought> {
+pub(crate) fn orphan_frame(window: &mut Window, log: LogId, index: u64, last: Lsn) -> Result<Sought, Error> {
     let limit = window.file_bytes();
     let reach = last.get().saturating_add(limit);
-    let mut search = Search { window, limit, budget: 0 };
-    search.find(SEGMENT_HEADER_BYTES as u64, &|head| {
+    search(window, SEGMENT_HEADER_BYTES as u64..limit, |head| {
         let near = head.first_lsn > last && head.first_lsn.get() <= reach;
-        near.then(|| Binding::new(log_id, index, head.cookie))
+        near.then(|| Binding::new(log, index, head.cookie))
     })
+    .map_err(|error| window.read_error(error))
 }
 
 /// What a search came to.
@@ -355,35 +331,23 @@ pub(crate) enum Sought {
     },
 }
 
-struct Search<'a> {
-    window: &'a mut Window,
-    limit: u64,
-    budget: u64,
-}
-
-impl Search<'_> {
-    /// The first intact frame from `offset` on to which `bound` gives a binding.
-    fn find(
-        &mut self,
-        mut offset: u64,
-        bound: &dyn Fn(&FrameHeader) -> Option<Binding>,
-    ) -> io::Result<Sought> {
-        self.budget = self.limit.saturating_mul(SEARCH_FACTOR);
-        while offset + FRAME_HEADER_BYTES as u64 <= self.limit {
-            if let Some(header) = header_at(self.window, offset, self.limit)?
-                && let Some(binding) = bound(&header)
-            {
-                if self.budget < header.frame_bytes() {
-                    let checked_bytes = self.limit.saturating_mul(SEARCH_FACTOR) - self.budget;
-                    return Ok(Sought::GaveUp { checked_bytes });
-                }
-                self.budget -= header.frame_bytes();
-                if let Some(header) = frame_at(self.window, binding, offset, self.limit)? {
-                    return Ok(Sought::Frame(offset, header));
-                }
-            }
-            offset += FRAME_ALIGN;
+/// The first intact frame in `range` for which `bound` returns a binding.
+fn search(
+    window: &mut Window,
+    range: Range<u64>,
+    bound: impl Fn(&FrameHeader) -> Option<Binding>,
+) -> io::Result<Sought> {
+    let (limit, mut checked_bytes) = (range.end, 0);
+    for offset in range.step_by(FRAME_ALIGN as usize) {
+        let Some(header) = header_at(window, offset, limit)? else { continue };
+        let Some(binding) = bound(&header) else { continue };
+        if checked_bytes + header.frame_bytes() > limit.saturating_mul(SEARCH_FACTOR) {
+            return Ok(Sought::GaveUp { checked_bytes });
         }
-        Ok(Sought::Nothing)
+        checked_bytes += header.frame_bytes();
+        if let Some(header) = frame_at(window, binding, offset, limit)? {
+            return Ok(Sought::Frame(offset, header));
+        }
     }
+    Ok(Sought::Nothing)
 }

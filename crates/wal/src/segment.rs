@@ -159,8 +159,7 @@ impl SegmentHeader {
     }
 
     pub(crate) fn crc(&self) -> u32 {
-        let bytes = self.encode();
-        u32_at(&bytes, 124)
+        u32_at(&self.encode(), 124)
     }
 }
 
@@ -199,13 +198,9 @@ impl FileRole {
 }
 
 pub(crate) fn u32_at(bytes: &[u8], at: usize) -> u32 {
-    let mut word = [0; 4];
-    word.copy_from_slice(&bytes[at..at + 4]);
-    u32::from_le_bytes(word)
+    u32::from_le_bytes(bytes[at..at + 4].try_into().expect("the slice has 4 bytes"))
 }
 
 pub(crate) fn u64_at(bytes: &[u8], at: usize) -> u64 {
-    let mut word = [0; 8];
-    word.copy_from_slice(&bytes[at..at + 8]);
-    u64::from_le_bytes(word)
+    u64::from_le_bytes(bytes[at..at + 8].try_into().expect("the slice has 8 bytes"))
 }

@@ -151,29 +151,25 @@ const OS_TICK: Duration = Duration::from_millis(100);
 
 impl Shared {
     fn new(options: &Options, io: Arc<dyn Io>, machine: Machine, lock: Box<dyn LockGuard>) -> Self {
+        use Durability::{Durable, Written};
+        let (durability, tick, gathers, overdue) = match options.sync {
+            SyncPolicy::Group { max_wait } if !max_wait.is_zero() => {
+                (Durable, Some((max_wait, Durable)), Some(options.staged_bytes_max / 2), None)
+            }
+            SyncPolicy::Always | SyncPolicy::Group { .. } => (Durable, None, None, None),
+            SyncPolicy::Interval { every } => (Written, Some((every, Durable)), None, Some(every)),
+            SyncPolicy::Os => (Written, Some((OS_TICK, Written)), None, None),
+        };
         let marks = machine.marks();
         Self {
             io,
             dir: options.dir.clone(),
-            durability: options.durability(),
+            durability,
             chores: options.chores,
             listener: options.listener.clone(),
-            gathers: match options.sync {
-                SyncPolicy::Group { max_wait } if !max_wait.is_zero() => Some(options.staged_bytes_max / 2),
-                _ => None,
-            },
-            overdue: match options.sync {
-                SyncPolicy::Interval { every } => Some(every),
-                _ => None,
-            },
-            tick: match options.sync {
-                SyncPolicy::Always => None,
-                SyncPolicy::Group { max_wait } => {
-                    (!max_wait.is_zero()).then_some((max_wait, Durability::Durable))
-                }
-                SyncPolicy::Interval { every } => Some((every, Durability::Durable)),
-                SyncPolicy::Os => Some((OS_TICK, Durability::Written)),
-            },
+            gathers,
+            overdue,
+            tick,
             state: Mutex::new(State::new(machine)),
             turns: [Condvar::new(), Condvar::new()],
             flusher: Condvar::new(),
@@ -222,31 +218,7 @@ impl Shared {
         }
     }
 
-    /// As [`Shared::wish`], for the future of that name; for what is not taken yet, as soon as it is.
-    fn wish_for(self: &Arc<Self>, state: &mut State, (lsn, name): (Lsn, u64), durability: Durability) {
-        if lsn > state.machine.marks().staged {
-            // Only `when_durable` waits for what is not there.
-            state.early.insert((lsn, name));
-        }
-        self.wish(state, lsn, durability);
-    }
-
-    /// Records were taken: some may be what somebody waits for already.
-    #[inline]
-    fn welcome(self: &Arc<Self>, state: &mut State) {
-        if !state.early.is_empty() {
-            self.wish_for_early(state);
-        }
-    }
-
-    /// Keeps the time at which the first record came that waits for the next batch: one look at the clock per batch.
-    #[inline]
-    fn note_staged(&self, state: &mut State) {
-        if self.listener.listens() && state.staged_since.is_none() {
-            state.staged_since = Some(self.io.monotonic());
-        }
-    }
-
+    /// Requests a sync for newly staged records that a future already waits for.
     #[cold]
     fn wish_for_early(self: &Arc<Self>, state: &mut State) {
         let staged = state.machine.marks().staged;
@@ -255,10 +227,6 @@ impl Shared {
         if let Some((lsn, _)) = here.last() {
             self.wish(state, *lsn, Durability::Durable);
         }
-    }
-
-    fn callbacks(&self) -> Vec<OnDurable> {
-        self.callbacks.lock().unwrap_or_else(PoisonError::into_inner).clone()
     }
 }
 
@@ -292,27 +260,7 @@ impl State {
             .find(|durability| self.wished[*durability as usize] > marks.at(*durability))
     }
 
-    /// Keeps `waker` until that record is as safe as that. The one it replaces is the caller's to drop once the lock is
-    /// free: with the last waker of a task goes the task, and with it perhaps a future that lets go of its own.
-    #[must_use]
-    fn register(&mut self, durability: Durability, key: (Lsn, u64), waker: &Waker) -> Option<Waker> {
-        self.wakers[durability as usize].insert(key, waker.clone())
-    }
-
-    /// Gives a waker up, and its wish if that has not been granted; as [`State::register`].
-    #[must_use]
-    fn unregister(&mut self, durability: Durability, key: (Lsn, u64)) -> Option<Waker> {
-        self.early.remove(&key);
-        self.wakers[durability as usize].remove(&key)
-    }
-
-    /// A name among the wakers.
-    fn name_waker(&mut self) -> u64 {
-        self.wakers_named += 1;
-        self.wakers_named
-    }
-
-    /// Why the log stopped for good; once, for the hooks.
+    /// Why the log stopped permanently; once, for the hooks.
     fn poison_to_tell(&mut self) -> Option<Error> {
         let cause = self.machine.stopped().filter(|cause| matches!(cause, Error::Poisoned { .. }))?.clone();
         (!std::mem::replace(&mut self.poison_told, true)).then_some(cause)

@@ -53,7 +53,7 @@ pub(crate) struct Mark {
 }
 
 /// The frames that wait.
-#[derive(Debug)]
+#[derive(Debug, Default)]
 pub(crate) struct Staging {
     open: FrameBuf,
     full: VecDeque<FrameBuf>,
@@ -67,14 +67,7 @@ impl Staging {
     pub(crate) fn new(next_lsn: Lsn, frame_bytes_target: u64) -> Self {
         let mut open = FrameBuf::default();
         open.begin(next_lsn);
-        Self {
-            open,
-            full: VecDeque::new(),
-            pool: Vec::new(),
-            next_lsn,
-            bytes: 0,
-            frame_bytes_target: frame_bytes_target as usize,
-        }
+        Self { open, next_lsn, frame_bytes_target: frame_bytes_target as usize, ..Self::default() }
     }
 
     /// Bytes staged or in flight.

@@ -3,18 +3,16 @@
 //! Reads only. Decides between the four cases that must never be mixed up: a tail torn by a crash, a segment that was
 //! never begun, rot, and a file that is gone.
 
-use std::io;
 use std::path::{Path, PathBuf};
 
 use crate::error::{Corruption, CorruptionProof, Foreign, MissingProof};
 use crate::frame::FrameKind;
 use crate::io::{Io, OpenMode};
-use crate::mutants::{Mutant, planted};
+use crate::mutants::mutant;
 use crate::recovery::TailState;
+use crate::replay::Span;
 use crate::scan::{Scanner, Sought, Window, orphan_frame};
-use crate::segment::{
-    BLANK_BYTES, Begun, FileRole, HeaderFault, SEGMENT_HEADER_BYTES, SegmentHeader, u64_at,
-};
+use crate::segment::{BLANK_BYTES, Begun, FileRole, HeaderFault, SEGMENT_HEADER_BYTES, SegmentHeader};
 use crate::{Error, Lsn};
 
 /// A segment with a good header.
@@ -29,6 +27,8 @@ pub(crate) struct Segment {
 /// The files of a log.
 #[derive(Debug, Default)]
 pub(crate) struct Survey {
+    /// The indices of all `.seg` files, ascending.
+    pub(crate) indices: Vec<u64>,
     /// Consecutive, each continuing the one before.
     pub(crate) segments: Vec<Segment>,
     /// The newest `.seg` if it has no header.
@@ -42,11 +42,11 @@ pub(crate) struct Survey {
 pub(crate) struct Unbegun {
     pub(crate) index: u64,
     /// All of the header is zero: it was prepared and never used.
-    blank: bool,
+    pub(crate) blank: bool,
 }
 
 /// Where a segment ends.
-#[derive(Clone, Copy, Debug)]
+#[derive(Clone, Copy, Debug, Default)]
 pub(crate) struct Tail {
     /// Behind the last intact frame.
     pub(crate) end: u64,
@@ -57,8 +57,7 @@ pub(crate) struct Tail {
     pub(crate) lasting: (u64, u32),
     /// Up to here some frame or header proves that it was durable.
     pub(crate) witnessed: Lsn,
-    /// Index and epoch of the next segment.
-    pub(crate) sealed: Option<(u64, u64)>,
+    pub(crate) sealed: bool,
     pub(crate) closed: bool,
     /// A frame was begun behind `end`, and cut short or damaged.
     pub(crate) torn: bool,
@@ -85,25 +84,29 @@ pub(crate) fn names(io: &dyn Io, dir: &Path) -> Result<Vec<FileRole>, Error> {
 }
 
 impl Survey {
-    /// Reads every header and checks the chain.
-    pub(crate) fn of(io: &dyn Io, dir: &Path) -> Result<Self, Error> {
+    /// Reads the file names only.
+    pub(crate) fn list(io: &dyn Io, dir: &Path) -> Result<Self, Error> {
         let mut survey = Self::default();
-        let mut indices = Vec::new();
         for role in names(io, dir)? {
             match role {
-                FileRole::Segment(index) => indices.push(index),
+                FileRole::Segment(index) => survey.indices.push(index),
                 FileRole::New(index) => survey.new.push(index),
                 FileRole::Free(index) => survey.free.push(index),
             }
         }
-        indices.sort_unstable();
-        if let Some(gap) = indices.windows(2).find(|pair| pair[1] != pair[0] + 1) {
+        survey.indices.sort_unstable();
+        Ok(survey)
+    }
+
+    /// Reads every header and checks the chain.
+    pub(crate) fn of(io: &dyn Io, dir: &Path) -> Result<Self, Error> {
+        let mut survey = Self::list(io, dir)?;
+        if let Some(gap) = survey.indices.windows(2).find(|pair| pair[1] != pair[0] + 1) {
             let segment = gap[0] + 1;
             return Err(Error::Missing { dir: dir.to_owned(), segment, reason: MissingProof::Gap });
         }
-        let newest = indices.last().copied();
-        for index in indices {
-            survey.add(io, dir, index, newest)?;
+        for index in survey.indices.clone() {
+            survey.add(io, dir, index)?;
         }
         check_lengths(&survey.segments)?;
         if let Some(newest) = survey.segments.last() {
@@ -112,7 +115,7 @@ impl Survey {
         Ok(survey)
     }
 
-    fn add(&mut self, io: &dyn Io, dir: &Path, index: u64, newest: Option<u64>) -> Result<(), Error> {
+    fn add(&mut self, io: &dyn Io, dir: &Path, index: u64) -> Result<(), Error> {
         let path = FileRole::Segment(index).path(dir);
         let last = self.segments.last();
         let after = last.map_or(Lsn::ZERO, |last| last.header.first_lsn.prev());
@@ -120,7 +123,7 @@ impl Survey {
         let header = match header {
             Ok(header) => header,
             Err(fault @ (HeaderFault::Blank | HeaderFault::Damaged))
-                if newest == Some(index) && last.is_some() =>
+                if self.indices.last() == Some(&index) && last.is_some() =>
             {
                 check_length(&path, file_bytes, BLANK_BYTES as u64, after)?;
                 self.unbegun = Some(Unbegun { index, blank: fault == HeaderFault::Blank });
@@ -139,19 +142,14 @@ impl Survey {
         Ok(())
     }
 
-    /// Of a directory: what a new segment may be made of.
-    pub(crate) fn to_build_on((new, free): (Vec<u64>, Vec<u64>), prepared: Option<u64>) -> Self {
-        let unbegun = prepared.map(|index| Unbegun { index, blank: true });
-        Self { segments: Vec::new(), unbegun, new, free }
-    }
-
     /// Where the newest segment ends, and whether everything around that end is as a crash leaves it.
     pub(crate) fn tail(&self, io: &dyn Io, dir: &Path) -> Result<Option<Tail>, Error> {
         let Some(newest) = self.segments.last() else { return Ok(None) };
         let tail = Tail::of(io, newest)?;
         let next = newest.header.index + 1;
         let succeeded = self.unbegun.is_some() || self.new.contains(&next);
-        if tail.sealed.is_some() && !succeeded && !planted(Mutant::MissingSegmentIsEnd) {
+        if tail.sealed && !succeeded {
+            mutant!(MissingSegmentIsEnd => return Ok(Some(tail)));
             return Err(Error::Missing { dir: dir.to_owned(), segment: next, reason: MissingProof::Sealed });
         }
         if let Some(unbegun) = self.unbegun {
@@ -164,40 +162,32 @@ impl Survey {
     fn check_unbegun(&self, io: &dyn Io, dir: &Path, unbegun: Unbegun, tail: &Tail) -> Result<(), Error> {
         let Some(newest) = self.segments.last() else { return Ok(()) };
         let path = FileRole::Segment(unbegun.index).path(dir);
-        let file = io.open(&path, OpenMode::Read).map_err(Error::io("open", &path))?;
-        let mut window = Window::new(file).map_err(Error::io("read", &path))?;
-        let frame = orphan_frame(&mut window, newest.header.log_id, unbegun.index, tail.witnessed)
-            .map_err(Error::io("read", &path))?;
-        let bytes = window.file_bytes();
-        if planted(Mutant::CorruptionIsTornRotation) {
-            return Ok(());
-        }
-        if planted(Mutant::TornRotationIsCorruption)
-            && !window.is_zero(0..bytes).map_err(Error::io("read", &path))?
-        {
-            return Err(corrupt(&path, 0, tail.last_lsn, CorruptionProof::Header));
-        }
+        let mut window = Window::open(io, &path)?;
+        let frame = orphan_frame(&mut window, newest.header.log_id, unbegun.index, tail.witnessed)?;
+        let fail = |proof| Err(corrupt(&path, 0, tail.last_lsn, proof));
+        mutant!(CorruptionIsTornRotation => return Ok(()));
+        mutant!(TornRotationIsCorruption if !window.is_zero(0..u64::MAX).map_err(Error::io("read", &path))?
+            => return fail(CorruptionProof::Header));
         match frame {
-            Sought::Frame(offset, _) => {
-                return Err(corrupt(&path, 0, tail.last_lsn, CorruptionProof::FramesBehindHeader { offset }));
+            Sought::Frame(offset, _) => fail(CorruptionProof::FramesBehindHeader { offset }),
+            Sought::GaveUp { checked_bytes } => fail(CorruptionProof::Undecided { checked_bytes }),
+            // A header is written only after the previous seal is durable, and is durable before any frame is written.
+            Sought::Nothing if is_used(&mut window)? || !unbegun.blank && !tail.sealed => {
+                fail(CorruptionProof::Header)
             }
-            Sought::GaveUp { checked_bytes } => {
-                let proof = CorruptionProof::Undecided { checked_bytes };
-                return Err(corrupt(&path, 0, tail.last_lsn, proof));
-            }
-            Sought::Nothing => {}
+            Sought::Nothing => Ok(()),
         }
-        // A header is begun only after the seal before it is durable, and is durable before a frame is begun.
-        let is_used = is_used(&mut window).map_err(Error::io("read", &path))?;
-        if is_used || !unbegun.blank && tail.sealed.is_none() {
-            return Err(corrupt(&path, 0, tail.last_lsn, CorruptionProof::Header));
-        }
-        Ok(())
     }
 
-    /// Where segment `place` ends by the word of the one after it.
-    pub(crate) fn successor(&self, place: usize) -> Option<&SegmentHeader> {
-        self.segments.get(place + 1).map(|next| &next.header)
+    /// The valid part of each segment, according to the next header. The arguments give the end of the newest.
+    pub(crate) fn spans(&self, end: u64, last_lsn: Lsn, chain_crc: u32) -> Vec<Span> {
+        let ends = self.segments.iter().skip(1).map(|next| next.header.previous);
+        let ends = ends.map(|p| (p.end, p.last_lsn, p.chain_crc)).chain([(end, last_lsn, chain_crc)]);
+        let spans = self.segments.iter().zip(ends).map(|(segment, (end, last_lsn, chain_crc))| {
+            let Segment { path, header, .. } = segment.clone();
+            Span { path, header, end, last_lsn, chain_crc, holds: None }
+        });
+        spans.collect()
     }
 }
 
@@ -213,8 +203,9 @@ pub(crate) fn read_header(
 }
 
 /// Whether a frame was begun in a segment without header: what is recycled is blank up to [`BLANK_BYTES`].
-pub(crate) fn is_used(window: &mut Window) -> io::Result<bool> {
-    window.is_zero(SEGMENT_HEADER_BYTES as u64..BLANK_BYTES as u64).map(|is_zero| !is_zero)
+pub(crate) fn is_used(window: &mut Window) -> Result<bool, Error> {
+    let is_zero = window.is_zero(SEGMENT_HEADER_BYTES as u64..BLANK_BYTES as u64);
+    Ok(!is_zero.map_err(|error| window.read_error(error))?)
 }
 
 /// Every segment but the last reaches to where the one after it says that it ends.
@@ -235,8 +226,7 @@ impl Segment {
     }
 
     pub(crate) fn scanner(&self, io: &dyn Io) -> Result<Scanner, Error> {
-        let window = io.open(&self.path, OpenMode::Read).and_then(Window::new);
-        Ok(Scanner::new(window.map_err(Error::io("open", &self.path))?, &self.header))
+        Ok(Scanner::new(Window::open(io, &self.path)?, &self.header))
     }
 
     /// Up to here it was all zeros when it was begun. A file that rotation took may have been used before.
@@ -245,10 +235,6 @@ impl Segment {
             Begun::Recovery => self.header.segment_bytes,
             Begun::Rotation => BLANK_BYTES as u64,
         }
-    }
-
-    pub(crate) fn read_error(&self) -> impl FnOnce(io::Error) -> Error {
-        Error::io("read", &self.path)
     }
 }
 
@@ -263,7 +249,7 @@ impl Tail {
 
     /// Whether `segment`, which ends here, has no record, nor any trace of one that was begun.
     pub(crate) fn is_empty(&self, segment: &Segment) -> bool {
-        self.last_lsn == segment.header.previous.last_lsn && !self.torn && self.sealed.is_none()
+        self.last_lsn == segment.header.previous.last_lsn && !self.torn && !self.sealed
     }
 
     /// Reads the newest segment to its end.
@@ -271,24 +257,16 @@ impl Tail {
         let mut scanner = segment.scanner(io)?;
         let last = segment.header.previous.last_lsn;
         let crc = segment.header.crc();
-        let mut tail = Self {
-            end: 0,
-            last_lsn: last,
-            chain_crc: crc,
-            lasting: (scanner.offset(), crc),
-            witnessed: last,
-            sealed: None,
-            closed: false,
-            torn: false,
-        };
+        let lasting = (scanner.offset, crc);
+        let mut tail = Self { last_lsn: last, chain_crc: crc, lasting, witnessed: last, ..Self::default() };
         loop {
-            tail.read_on(&mut scanner, segment)?;
+            tail.read_on(&mut scanner)?;
             let Err(fault) = tail.look_behind(&mut scanner, segment) else { return Ok(tail) };
             // While it is read, a log in use is written to: what seemed to be missing is there now. What is damaged stays so.
             let seen = tail.last_lsn;
             scanner.forget();
-            scanner.go_to(tail.lasting.0);
-            tail.read_on(&mut scanner, segment)?;
+            scanner.offset = tail.lasting.0;
+            tail.read_on(&mut scanner)?;
             if tail.last_lsn == seen {
                 return Err(fault);
             }
@@ -296,44 +274,33 @@ impl Tail {
     }
 
     /// Reads frames up to the first that is none.
-    fn read_on(&mut self, scanner: &mut Scanner, segment: &Segment) -> Result<(), Error> {
-        while self.sealed.is_none()
-            && let Some(frame) = scanner.step().map_err(segment.read_error())?
+    fn read_on(&mut self, scanner: &mut Scanner) -> Result<(), Error> {
+        while !self.sealed
+            && let Some(frame) = scanner.step_after(self.last_lsn)?
         {
-            let expected = self.last_lsn.next();
-            if frame.first_lsn != expected {
-                let proof = CorruptionProof::Discontinuity { expected, found: frame.first_lsn };
-                return Err(corrupt(&segment.path, scanner.at(), self.last_lsn, proof));
-            }
-            if !scanner.is_well_formed(&frame).map_err(segment.read_error())? {
-                return Err(corrupt(&segment.path, scanner.at(), self.last_lsn, CorruptionProof::Malformed));
-            }
             (self.last_lsn, self.chain_crc) = (frame.last_lsn(), frame.crc);
             self.witnessed = self.witnessed.max(frame.durable_lsn);
             self.closed = frame.kind == FrameKind::Close;
             if frame.kind != FrameKind::Watermark {
-                self.lasting = (scanner.offset(), frame.crc);
+                self.lasting = (scanner.offset, frame.crc);
             }
-            if frame.kind == FrameKind::Seal {
-                let payload = scanner.payload(&frame).map_err(segment.read_error())?;
-                self.sealed = Some((u64_at(payload, 0), u64_at(payload, 8)));
-            }
+            self.sealed = frame.kind == FrameKind::Seal;
         }
-        self.end = scanner.offset();
+        self.end = scanner.offset;
         Ok(())
     }
 
     /// Behind the last good frame there may be nothing that says more was durable.
     fn look_behind(&mut self, scanner: &mut Scanner, segment: &Segment) -> Result<(), Error> {
-        if self.sealed.is_some() {
+        if self.sealed {
             return Ok(());
         }
-        let witness = scanner.witness_beyond(self.last_lsn).map_err(segment.read_error())?;
-        let proof = match witness {
+        let proof = match scanner.search(|head| head.durable_lsn > self.last_lsn)? {
             Sought::Frame(offset, frame) => CorruptionProof::Witness { offset, durable: frame.durable_lsn },
             Sought::GaveUp { checked_bytes } => CorruptionProof::Undecided { checked_bytes },
             Sought::Nothing => {
-                self.torn = scanner.leaves_a_stump(segment.zeroed_to()).map_err(segment.read_error())?;
+                let torn = scanner.leaves_a_stump(segment.zeroed_to());
+                self.torn = torn.map_err(Error::io("read", &segment.path))?;
                 return Ok(());
             }
         };

@@ -72,7 +72,7 @@ pub enum TypedError {
     #[error(transparent)]
     Wal(#[from] Error),
     /// The value cannot be written by postcard. Nothing was taken.
-    #[error("the value cannot be encoded: nothing was taken: {0}")]
+    #[error("the value cannot be encoded, nothing was appended: {0}")]
     Encode(#[source] postcard::Error),
     /// The record is intact and of another kind.
     #[error("record {lsn} is of kind {found}, not {expected}")]
@@ -95,7 +95,7 @@ pub enum TypedError {
         newest: u8,
     },
     /// The record is intact, but holds no value of that type, or more than one.
-    #[error("record {lsn} does not hold what its kind and version say")]
+    #[error("record {lsn} does not decode as its kind and version")]
     Decode {
         /// The record.
         lsn: Lsn,
@@ -142,9 +142,6 @@ impl<T: Entry> TypedWal<T> {
     }
 
     /// As [`TypedWal::append`], as safe as `durability` says.
-    ///
-    /// # Errors
-    /// As there.
     pub fn append_with(&self, durability: Durability, value: &T) -> Result<Append, TypedError> {
         Ok(self.wal.append_with(durability, T::KIND, &[&encode(value)?])?)
     }
@@ -157,13 +154,10 @@ impl<T: Entry> TypedWal<T> {
     where
         T: 'a,
     {
-        self.append_batch_with(self.wal.policy_durability(), values)
+        self.append_batch_with(self.wal.shared().durability, values)
     }
 
     /// As [`TypedWal::append_batch`], as safe as `durability` says.
-    ///
-    /// # Errors
-    /// As there.
     pub fn append_batch_with<'a>(
         &self,
         durability: Durability,
@@ -212,9 +206,6 @@ fn encode<T: Entry>(value: &T) -> Result<Vec<u8>, TypedError> {
 }
 
 /// The value in `record`; what [`TypedWal::decode`] does, without a log at hand.
-///
-/// # Errors
-/// As there.
 pub fn decode<T: Entry>(record: &Record<'_>) -> Result<T, TypedError> {
     let lsn = record.lsn;
     if record.kind != T::KIND {

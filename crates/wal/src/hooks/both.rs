@@ -9,6 +9,24 @@ use std::time::Duration;
 use super::{BatchReport, Hooks, RecoveryReport};
 use crate::{Error, Lsn};
 
+/// Implements every method of [`Hooks`] as `$forward(self, call)`.
+macro_rules! forward_hooks {
+    ($forward:ident) => {
+        forward_hooks!($forward, on_append(last: Lsn, records: u64, payload_bytes: u64));
+        forward_hooks!($forward, on_batch(batch: &BatchReport));
+        forward_hooks!($forward, on_sync(took: Duration));
+        forward_hooks!($forward, on_rotate(index: u64));
+        forward_hooks!($forward, on_recycle(index: u64));
+        forward_hooks!($forward, on_recover(recovery: &RecoveryReport));
+        forward_hooks!($forward, on_poison(cause: &Error));
+    };
+    ($forward:ident, $method:ident($($name:ident: $type:ty),*)) => {
+        fn $method(&self, $($name: $type),*) {
+            $forward(self, |hooks| hooks.$method($($name),*));
+        }
+    };
+}
+
 /// Both are told, in order; the second even if the first panics. More of them: `(a, (b, c))`.
 ///
 /// ```
@@ -36,32 +54,12 @@ use crate::{Error, Lsn};
 /// let options = Options::new("/var/lib/orders").hooks(Arc::new((appended.clone(), Rotations::default())));
 /// ```
 impl<A: Hooks, B: Hooks> Hooks for (A, B) {
-    fn on_append(&self, last: Lsn, records: u64, payload_bytes: u64) {
-        both((&self.0, &self.1), |hooks| hooks.on_append(last, records, payload_bytes));
-    }
-    fn on_batch(&self, batch: &BatchReport) {
-        both((&self.0, &self.1), |hooks| hooks.on_batch(batch));
-    }
-    fn on_sync(&self, took: Duration) {
-        both((&self.0, &self.1), |hooks| hooks.on_sync(took));
-    }
-    fn on_rotate(&self, index: u64) {
-        both((&self.0, &self.1), |hooks| hooks.on_rotate(index));
-    }
-    fn on_recycle(&self, index: u64) {
-        both((&self.0, &self.1), |hooks| hooks.on_recycle(index));
-    }
-    fn on_recover(&self, recovery: &RecoveryReport) {
-        both((&self.0, &self.1), |hooks| hooks.on_recover(recovery));
-    }
-    fn on_poison(&self, cause: &Error) {
-        both((&self.0, &self.1), |hooks| hooks.on_poison(cause));
-    }
+    forward_hooks!(both);
 }
 
-fn both((one, other): (&dyn Hooks, &dyn Hooks), tell: impl Fn(&dyn Hooks)) {
-    let first = catch_unwind(AssertUnwindSafe(|| tell(one)));
-    tell(other);
+fn both(pair: &(impl Hooks, impl Hooks), call: impl Fn(&dyn Hooks)) {
+    let first = catch_unwind(AssertUnwindSafe(|| call(&pair.0)));
+    call(&pair.1);
     if let Err(panic) = first {
         resume_unwind(panic);
     }
@@ -69,25 +67,9 @@ fn both((one, other): (&dyn Hooks, &dyn Hooks), tell: impl Fn(&dyn Hooks)) {
 
 /// As what it points to, so that its owner may keep a handle.
 impl<H: Hooks + ?Sized> Hooks for Arc<H> {
-    fn on_append(&self, last: Lsn, records: u64, payload_bytes: u64) {
-        (**self).on_append(last, records, payload_bytes);
-    }
-    fn on_batch(&self, batch: &BatchReport) {
-        (**self).on_batch(batch);
-    }
-    fn on_sync(&self, took: Duration) {
-        (**self).on_sync(took);
-    }
-    fn on_rotate(&self, index: u64) {
-        (**self).on_rotate(index);
-    }
-    fn on_recycle(&self, index: u64) {
-        (**self).on_recycle(index);
-    }
-    fn on_recover(&self, recovery: &RecoveryReport) {
-        (**self).on_recover(recovery);
-    }
-    fn on_poison(&self, cause: &Error) {
-        (**self).on_poison(cause);
-    }
+    forward_hooks!(inner);
+}
+
+fn inner<H: ?Sized>(hooks: &Arc<H>, call: impl Fn(&H)) {
+    call(hooks);
 }

@@ -5,10 +5,8 @@
 
 use std::time::Duration;
 
-use metrics::{
-    Counter, Gauge, Histogram, Unit, counter, describe_counter, describe_gauge, describe_histogram, gauge,
-    histogram,
-};
+use metrics::Unit::{Bytes, Count, Seconds};
+use metrics::{Counter, Gauge, Histogram};
 
 use super::{BatchReport, Hooks, RecoveryReport};
 use crate::{Error, Lsn, Stats, TailState};
@@ -44,24 +42,10 @@ pub struct MetricsHooks {
     sync_duration: Histogram,
     rotations: Counter,
     recycled_segments: Counter,
-    opened: Opened,
+    /// By tail state: created, closed, open, torn.
+    opened: [Counter; 4],
     copied_records: Counter,
     failed: Gauge,
-    levels: Levels,
-}
-
-/// By how the log had ended.
-#[derive(Clone, Debug)]
-struct Opened {
-    created: Counter,
-    closed: Counter,
-    open: Counter,
-    torn: Counter,
-}
-
-/// What hooks are not told.
-#[derive(Clone, Debug)]
-struct Levels {
     staged_bytes: Gauge,
     segments: Gauge,
     retained_bytes: Gauge,
@@ -71,43 +55,47 @@ struct Levels {
 impl MetricsHooks {
     /// For a log that the label `log` calls so. Describes and registers all of its metrics.
     pub fn new(log: impl Into<String>) -> Self {
-        let new = Named { log: log.into() };
+        let log: String = log.into();
+        let counter = |name: &'static str, unit, help: &'static str| {
+            metrics::describe_counter!(name, unit, help);
+            metrics::counter!(name, "log" => log.clone())
+        };
+        let gauge = |name: &'static str, unit, help: &'static str| {
+            metrics::describe_gauge!(name, unit, help);
+            metrics::gauge!(name, "log" => log.clone())
+        };
+        let histogram = |name: &'static str, unit, help: &'static str| {
+            metrics::describe_histogram!(name, unit, help);
+            metrics::histogram!(name, "log" => log.clone())
+        };
+        metrics::describe_counter!("wal_opened_total", Count, "Times the log was opened.");
         Self {
-            records: new.counter("wal_records_total", Unit::Count, "Records taken."),
-            record_bytes: new.counter("wal_record_bytes_total", Unit::Bytes, "Payload of records taken."),
-            batches: new.counter("wal_batches_total", Unit::Count, "Batches written."),
-            written_bytes: new.counter("wal_written_bytes_total", Unit::Bytes, "Bytes of frames written."),
-            batch_records: new.histogram("wal_batch_records", Unit::Count, "Records in a batch."),
-            queue_wait: new.histogram(
-                "wal_queue_wait_seconds",
-                Unit::Seconds,
-                "How long a batch's first record was staged when it set out.",
-            ),
-            sync_duration: new.histogram("wal_sync_duration_seconds", Unit::Seconds, "How long a sync took."),
-            rotations: new.counter("wal_rotations_total", Unit::Count, "Changes to another segment."),
-            recycled_segments: new.counter(
-                "wal_recycled_segments_total",
-                Unit::Count,
-                "Segments given back.",
-            ),
-            opened: Opened::new(&new),
-            copied_records: new.counter(
-                "wal_copied_records_total",
-                Unit::Count,
-                "Records that recovery copied.",
-            ),
-            failed: new.gauge("wal_failed", Unit::Count, "1 once the log has stopped for good."),
-            levels: Levels::new(&new),
+            records: counter("wal_records_total", Count, "Records appended."),
+            record_bytes: counter("wal_record_bytes_total", Bytes, "Payload of appended records."),
+            batches: counter("wal_batches_total", Count, "Batches written."),
+            written_bytes: counter("wal_written_bytes_total", Bytes, "Bytes of frames written."),
+            batch_records: histogram("wal_batch_records", Count, "Records in a batch."),
+            queue_wait: histogram("wal_queue_wait_seconds", Seconds, "Queue time of a batch's first record."),
+            sync_duration: histogram("wal_sync_duration_seconds", Seconds, "Duration of a sync."),
+            rotations: counter("wal_rotations_total", Count, "Segment rotations."),
+            recycled_segments: counter("wal_recycled_segments_total", Count, "Segments recycled."),
+            opened: ["created", "closed", "open", "torn"]
+                .map(|tail| metrics::counter!("wal_opened_total", "log" => log.clone(), "tail" => tail)),
+            copied_records: counter("wal_copied_records_total", Count, "Records that recovery copied."),
+            failed: gauge("wal_failed", Count, "1 once the log has stopped permanently."),
+            staged_bytes: gauge("wal_staged_bytes", Bytes, "Bytes staged or in flight."),
+            segments: gauge("wal_segments", Count, "Segments in use."),
+            retained_bytes: gauge("wal_retained_bytes", Bytes, "Bytes filled in segments in use."),
+            pins: gauge("wal_pins", Count, "Pins held."),
         }
     }
 
     /// Sets the levels.
     pub fn observe(&self, stats: &Stats) {
-        let levels = &self.levels;
-        levels.staged_bytes.set(stats.staged_bytes as f64);
-        levels.segments.set(stats.segments as f64);
-        levels.retained_bytes.set(stats.retained_bytes as f64);
-        levels.pins.set(stats.pins as f64);
+        self.staged_bytes.set(stats.staged_bytes as f64);
+        self.segments.set(stats.segments as f64);
+        self.retained_bytes.set(stats.retained_bytes as f64);
+        self.pins.set(stats.pins as f64);
     }
 }
 
@@ -139,62 +127,18 @@ impl Hooks for MetricsHooks {
     }
 
     fn on_recover(&self, recovery: &RecoveryReport) {
-        self.opened.by(recovery.tail).increment(1);
+        let [created, closed, open, torn] = &self.opened;
+        match recovery.tail {
+            TailState::Created => created.increment(1),
+            TailState::Closed => closed.increment(1),
+            TailState::Open => open.increment(1),
+            TailState::Torn { .. } => torn.increment(1),
+        }
         self.copied_records.increment(recovery.copied_records);
         self.failed.set(0.0);
     }
 
     fn on_poison(&self, _cause: &Error) {
         self.failed.set(1.0);
-    }
-}
-
-impl Opened {
-    fn new(new: &Named) -> Self {
-        describe_counter!("wal_opened_total", Unit::Count, "Times the log was opened.");
-        let tail = |tail| counter!("wal_opened_total", "log" => new.log.clone(), "tail" => tail);
-        Self { created: tail("created"), closed: tail("closed"), open: tail("open"), torn: tail("torn") }
-    }
-
-    fn by(&self, tail: TailState) -> &Counter {
-        match tail {
-            TailState::Created => &self.created,
-            TailState::Closed => &self.closed,
-            TailState::Open => &self.open,
-            TailState::Torn { .. } => &self.torn,
-        }
-    }
-}
-
-impl Levels {
-    fn new(new: &Named) -> Self {
-        Self {
-            staged_bytes: new.gauge("wal_staged_bytes", Unit::Bytes, "Bytes staged or in flight."),
-            segments: new.gauge("wal_segments", Unit::Count, "Segments in use."),
-            retained_bytes: new.gauge("wal_retained_bytes", Unit::Bytes, "Bytes filled in segments in use."),
-            pins: new.gauge("wal_pins", Unit::Count, "Pins held."),
-        }
-    }
-}
-
-/// Makes metrics that bear the log's name.
-struct Named {
-    log: String,
-}
-
-impl Named {
-    fn counter(&self, name: &'static str, unit: Unit, help: &'static str) -> Counter {
-        describe_counter!(name, unit, help);
-        counter!(name, "log" => self.log.clone())
-    }
-
-    fn gauge(&self, name: &'static str, unit: Unit, help: &'static str) -> Gauge {
-        describe_gauge!(name, unit, help);
-        gauge!(name, "log" => self.log.clone())
-    }
-
-    fn histogram(&self, name: &'static str, unit: Unit, help: &'static str) -> Histogram {
-        describe_histogram!(name, unit, help);
-        histogram!(name, "log" => self.log.clone())
     }
 }

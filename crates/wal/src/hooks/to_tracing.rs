@@ -54,11 +54,11 @@ impl Hooks for TracingHooks {
     }
 
     fn on_rotate(&self, index: u64) {
-        debug!(target: TARGET, log = self.log, segment = index, "segment begun");
+        debug!(target: TARGET, log = self.log, segment = index, "segment started");
     }
 
     fn on_recycle(&self, index: u64) {
-        debug!(target: TARGET, log = self.log, segment = index, "segment given back");
+        debug!(target: TARGET, log = self.log, segment = index, "segment recycled");
     }
 
     fn on_recover(&self, recovery: &RecoveryReport) {
@@ -75,7 +75,7 @@ impl Hooks for TracingHooks {
     }
 
     fn on_poison(&self, cause: &Error) {
-        error!(target: TARGET, log = self.log, error = cause as &dyn std::error::Error, "log stopped for good");
+        error!(target: TARGET, log = self.log, error = cause as &dyn std::error::Error, "log stopped permanently");
     }
 }
 

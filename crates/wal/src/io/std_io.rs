@@ -3,7 +3,7 @@
 //! The only place of the crate that names `std::fs`, the clock or a random source.
 #![allow(clippy::disallowed_methods, clippy::disallowed_types)]
 
-use std::fs::{self, File, OpenOptions, TryLockError};
+use std::fs::{self, File, OpenOptions};
 use std::hash::{BuildHasher, Hasher, RandomState};
 use std::io::{self, Read};
 use std::path::Path;
@@ -40,16 +40,8 @@ impl Drop for StdLock {
 impl Io for StdIo {
     fn open(&self, path: &Path, mode: OpenMode) -> io::Result<Arc<dyn IoFile>> {
         let mut options = OpenOptions::new();
-        options.read(true);
-        match mode {
-            OpenMode::Read => {}
-            OpenMode::ReadWrite => {
-                options.write(true);
-            }
-            OpenMode::Create => {
-                options.write(true).create(true).truncate(true);
-            }
-        }
+        let creates = mode == OpenMode::Create;
+        options.read(true).write(mode != OpenMode::Read).create(creates).truncate(creates);
         Ok(Arc::new(StdFile(options.open(path)?)))
     }
 
@@ -96,11 +88,8 @@ impl Io for StdIo {
 
     fn lock(&self, path: &Path) -> io::Result<Box<dyn LockGuard>> {
         let file = OpenOptions::new().read(true).write(true).create(true).truncate(false).open(path)?;
-        match file.try_lock() {
-            Ok(()) => Ok(Box::new(StdLock(file))),
-            Err(TryLockError::WouldBlock) => Err(io::ErrorKind::WouldBlock.into()),
-            Err(TryLockError::Error(e)) => Err(e),
-        }
+        file.try_lock()?;
+        Ok(Box::new(StdLock(file)))
     }
 
     fn fill_random(&self, bytes: &mut [u8]) -> io::Result<()> {

@@ -3,7 +3,7 @@
 //! Invariants: one chore at a time; the next segment is prepared only once the change to the active one is complete, so
 //! at most one `.seg` is without a header; segments retire oldest first, one by one.
 
-use super::{InFlight, Machine, Next};
+use super::{InFlight, Machine};
 use crate::Lsn;
 use crate::chore::{Chore, ChoreDone, ChoreKind, ChoreResult, Fate};
 
@@ -16,10 +16,8 @@ impl Machine {
     /// The next chore that is due, if none is in flight. Segments are made ready when a quarter of the active one is
     /// filled.
     pub fn take_chore(&mut self) -> Option<Chore> {
-        if self.is_preparation_due()
-            && let Some(chore) = self.take_chore_now()
-        {
-            return Some(chore);
+        if self.is_preparation_due() && self.can_prepare() {
+            return self.take_chore_now();
         }
         if !self.may_chore() || !self.may_retire() {
             return None;
@@ -65,13 +63,12 @@ impl Machine {
     }
 
     fn can_prepare(&self) -> bool {
-        matches!(self.next, Next::Unready) && self.in_flight != InFlight::Rotation && self.postponed.is_none()
+        self.next.is_none() && self.in_flight != InFlight::Rotation && self.postponed.is_none()
     }
 
     /// Whether a batch waits for the next segment.
     pub fn needs_segment(&self) -> bool {
-        matches!(self.next, Next::Unready)
-            && self.staging.oldest_frame_bytes().is_some_and(|first| self.is_full(first))
+        self.next.is_none() && self.staging.oldest_frame_bytes().is_some_and(|first| self.is_full(first))
     }
 
     /// Whether a chore is under way.
@@ -87,7 +84,7 @@ impl Machine {
         match done.0 {
             ChoreResult::Prepared(prepared) => {
                 self.prepare_failed = None;
-                self.next = Next::Ready(prepared);
+                self.next = Some(prepared);
             }
             ChoreResult::Retired => {
                 self.prepare_failed = None;
@@ -95,8 +92,8 @@ impl Machine {
                     self.free.push(index);
                 }
             }
-            ChoreResult::Failed { source } => self.prepare_failed = Some(source.into()),
-            ChoreResult::Broken { action, source } => self.poison(action, source),
+            ChoreResult::Failed(source) => self.prepare_failed = Some(source.into()),
+            ChoreResult::Broken(action, source) => self.poison(action, source),
         }
     }
 

@@ -4,7 +4,7 @@
 //! opening the log, before its first checkpoint.
 
 use super::Machine;
-use crate::mutants::{Mutant, planted};
+use crate::mutants::mutant;
 use crate::{Error, Lsn};
 
 /// Who holds back what.
@@ -51,9 +51,7 @@ impl Machine {
 
     /// Up to here segments may retire: the checkpoint, or less if somebody holds it back.
     pub(super) fn retirable(&self) -> Lsn {
-        if planted(Mutant::CheckpointIgnoresPins) {
-            return self.cut;
-        }
+        mutant!(CheckpointIgnoresPins => return self.cut);
         self.pins().map(|pin| pin.lsn.prev()).fold(self.cut, Lsn::min)
     }
 }

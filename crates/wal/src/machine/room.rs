@@ -35,7 +35,7 @@ impl Machine {
         assert!(self.in_flight != InFlight::None, "postponed without a batch in flight");
         self.in_flight = InFlight::None;
         // A mark is missed by nobody.
-        if batch.carries_records() {
+        if batch.control.is_none() {
             self.postponed = Some(Postponed { batch, source: source.into() });
         }
     }

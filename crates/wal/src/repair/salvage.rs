@@ -12,11 +12,11 @@ use std::sync::Arc;
 use crate::error::{CorruptionProof, MissingProof};
 use crate::frame::{Binding, FrameHeader, FrameKind, Record};
 use crate::inspect::is_gone;
-use crate::io::{Io, OpenMode};
+use crate::io::Io;
 use crate::replay::Cursor;
 use crate::scan::{Scanner, Sought, Window, orphan_frame};
 use crate::segment::{BLANK_BYTES, FileRole, HeaderFault, SegmentHeader};
-use crate::survey::{check_length, corrupt, is_used, names, read_header, unreadable};
+use crate::survey::{Survey, check_length, corrupt, is_used, names, read_header, unreadable};
 use crate::{Error, LogId, Lsn};
 
 /// Something found in a damaged log.
@@ -39,35 +39,18 @@ pub enum Salvaged<'a> {
 /// # Errors
 /// [`Error::Io`]: the directory cannot be listed, or a file not opened.
 pub fn salvage(io: Arc<dyn Io>, dir: &Path) -> Result<Salvage, Error> {
-    let mut files = Vec::new();
-    for index in indices(&*io, dir)? {
+    let mut files = VecDeque::new();
+    for index in Survey::list(&*io, dir)?.indices {
         let path = FileRole::Segment(index).path(dir);
         match read_header(&*io, &path) {
-            Ok((header, _)) => files.push(Found { index, path, header, is_settled: false }),
+            Ok((header, _)) => files.push_back(Found { index, path, header, is_settled: false }),
             Err(error) if is_gone(&error) => {}
             Err(error) => return Err(error),
         }
     }
     let log_id = files.iter().find_map(|file| file.header.ok()).map(|header| header.log_id);
-    let files = VecDeque::from(files);
-    Ok(Salvage {
-        io,
-        dir: dir.to_owned(),
-        log_id,
-        files,
-        before: None,
-        last: None,
-        recycled: None,
-        piece: None,
-    })
-}
-
-/// The segments' indices, ascending.
-fn indices(io: &dyn Io, dir: &Path) -> Result<Vec<u64>, Error> {
-    let segment = |role| if let FileRole::Segment(index) = role { Some(index) } else { None };
-    let mut indices: Vec<u64> = names(io, dir)?.into_iter().filter_map(segment).collect();
-    indices.sort_unstable();
-    Ok(indices)
+    let dir = dir.to_owned();
+    Ok(Salvage { io, dir, log_id, files, before: None, last: None, recycled: None, piece: None })
 }
 
 /// See [`salvage`]. Holds one frame, at least 1 MiB, in memory.
@@ -167,7 +150,7 @@ impl Salvage {
         let short = piece.promised.filter(|(_, last)| *last > known);
         let gap = short.map(|(end, last)| {
             let proof = CorruptionProof::Successor { end, last };
-            corrupt(&piece.path, piece.cursor.scanner.offset(), known, proof)
+            corrupt(&piece.path, piece.cursor.scanner.offset, known, proof)
         });
         if gap.is_some() && self.is_recycled(index)? {
             return Ok(false);
@@ -183,8 +166,7 @@ impl Salvage {
 
     fn leave(&mut self) {
         self.settle_next();
-        if let Some(piece) = self.piece.take() {
-            let Piece { index, header, is_sealed, .. } = piece;
+        if let Some(Piece { index, header, is_sealed, .. }) = self.piece.take() {
             self.before = Some(Passed { index, header, is_sealed });
         }
     }
@@ -200,7 +182,7 @@ impl Salvage {
 
     /// Whether the log gave segment `index` back underfoot: it is no longer there, nor any before it. Then it is left.
     fn is_recycled(&mut self, index: u64) -> Result<bool, Error> {
-        let oldest = indices(&*self.io, &self.dir)?.first().copied();
+        let oldest = Survey::list(&*self.io, &self.dir)?.indices.first().copied();
         let is_recycled = oldest.is_some_and(|oldest| oldest > index);
         if is_recycled {
             self.leave();
@@ -245,8 +227,7 @@ impl Salvage {
             return Ok(());
         }
         let Some(file) = self.files.pop_front() else { return Ok(()) };
-        let window = self.io.open(&file.path, OpenMode::Read).and_then(Window::new);
-        let window = match window.map_err(Error::io("open", &file.path)) {
+        let window = match Window::open(&*self.io, &file.path) {
             Err(error) if is_gone(&error) && self.is_recycled(index)? => return Ok(()),
             window => window?,
         };
@@ -283,8 +264,7 @@ impl Salvage {
         let fault = file.header.err().unwrap_or(HeaderFault::Damaged);
         let gap = unreadable(&file.path, fault, known);
         let Some(log_id) = self.log_id else { return Err(gap) };
-        let orphan = orphan_frame(&mut window, log_id, file.index, known);
-        let orphan = orphan.map_err(Error::io("read", &file.path))?;
+        let orphan = orphan_frame(&mut window, log_id, file.index, known)?;
         if let Sought::Frame(_, frame) = orphan {
             let limit = window.file_bytes();
             let binding = Binding::new(log_id, file.index, frame.cookie);
@@ -294,7 +274,7 @@ impl Salvage {
         }
         // The newest may never have been begun, or not have got further than its header.
         let may_be_torn = fault == HeaderFault::Damaged && before.is_some_and(|before| before.is_sealed);
-        let is_used = is_used(&mut window).map_err(Error::io("read", &file.path))?;
+        let is_used = is_used(&mut window)?;
         let is_newest = self.files.is_empty() && matches!(orphan, Sought::Nothing) && !is_used;
         if is_newest && (fault == HeaderFault::Blank || may_be_torn) {
             return check_length(&file.path, window.file_bytes(), BLANK_BYTES as u64, known);
@@ -327,7 +307,7 @@ impl Piece {
                     return Ok(true);
                 }
             }
-            let offset = self.cursor.scanner.offset();
+            let offset = self.cursor.scanner.offset;
             let Some(frame) = self.next_frame(known)? else { return Ok(false) };
             self.is_sealed = frame.kind == FrameKind::Seal;
             self.cursor.enter(frame);
@@ -342,26 +322,21 @@ impl Piece {
     /// The next intact frame, wherever it is.
     fn next_frame(&mut self, known: Lsn) -> Result<Option<FrameHeader>, Error> {
         let scanner = &mut self.cursor.scanner;
-        let offset = scanner.offset();
-        match step_or_skip(scanner, known).map_err(Error::io("read", &self.path))? {
+        let offset = scanner.offset;
+        match step_or_skip(scanner, known)? {
             Sought::Nothing => Ok(None),
             Sought::GaveUp { checked_bytes } => {
                 Err(corrupt(&self.path, offset, known, CorruptionProof::Undecided { checked_bytes }))
             }
-            Sought::Frame(at, frame) => {
-                if scanner.is_well_formed(&frame).map_err(Error::io("read", &self.path))? {
-                    return Ok(Some(frame));
-                }
-                Err(corrupt(&self.path, at, known, CorruptionProof::Malformed))
-            }
+            Sought::Frame(_, frame) => scanner.check_records(&frame, known).map(|()| Some(frame)),
         }
     }
 }
 
 /// The frame that lies here; else the next that is intact, at which the scanner then is.
-fn step_or_skip(scanner: &mut Scanner, known: Lsn) -> std::io::Result<Sought> {
+fn step_or_skip(scanner: &mut Scanner, known: Lsn) -> Result<Sought, Error> {
     if let Some(frame) = scanner.step()? {
-        return Ok(Sought::Frame(scanner.at(), frame));
+        return Ok(Sought::Frame(scanner.at, frame));
     }
     let further = scanner.intact_beyond(known)?;
     if let Sought::Nothing = further {
@@ -370,11 +345,11 @@ fn step_or_skip(scanner: &mut Scanner, known: Lsn) -> std::io::Result<Sought> {
     // A log in use may have written the frame here while it was read; it was whole before the one further on began.
     scanner.forget();
     if let Some(frame) = scanner.step()? {
-        return Ok(Sought::Frame(scanner.at(), frame));
+        return Ok(Sought::Frame(scanner.at, frame));
     }
     match further {
         Sought::Frame(offset, _) => {
-            scanner.go_to(offset);
+            scanner.offset = offset;
             Ok(scanner.step()?.map_or(Sought::Nothing, |frame| Sought::Frame(offset, frame)))
         }
         gave_up => {

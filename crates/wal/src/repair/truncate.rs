@@ -13,13 +13,13 @@
 use std::path::{Path, PathBuf};
 
 use crate::error::{CorruptionProof, MissingProof};
-use crate::io::{Io, OpenMode};
+use crate::io::Io;
 use crate::options::SEGMENT_BYTES_MIN;
 use crate::recovery::{Beginning, Plan, lock_log, settle};
 use crate::room::RoomMaker;
 use crate::scan::{Sought, Window, orphan_frame};
-use crate::segment::{FileRole, HeaderFault, Predecessor, SEGMENT_HEADER_BYTES};
-use crate::survey::{Segment, Survey, check_lengths, corrupt, is_used, names, read_header, unreadable};
+use crate::segment::{FileRole, HeaderFault, Predecessor};
+use crate::survey::{Segment, Survey, Unbegun, check_lengths, corrupt, is_used, read_header, unreadable};
 use crate::{Error, Foreign, Lsn};
 
 /// What ending a log takes, or took.
@@ -36,11 +36,8 @@ pub struct Cut {
 }
 
 /// What [`truncate`] would do. Takes no lock, changes nothing.
-///
-/// # Errors
-/// As there.
 pub fn plan(io: &dyn Io, dir: &Path, last: Lsn) -> Result<Cut, Error> {
-    Ok(Site::find(io, dir, last)?.cut)
+    plan_cut(io, dir, last, &mut Survey::list(io, dir)?).map(|(cut, _)| cut)
 }
 
 /// Ends the log in `dir` after record `last` (its own, or any before; [`Lsn::ZERO`]: no record stays). Records appended
@@ -59,126 +56,75 @@ pub fn truncate(io: &dyn Io, dir: &Path, last: Lsn) -> Result<Cut, Error> {
 
 pub(crate) fn truncate_locked(io: &dyn Io, dir: &Path, last: Lsn) -> Result<Cut, Error> {
     settle(io, dir)?;
-    let Site { cut, plan, mut survey } = Site::find(io, dir, last)?;
+    let mut survey = Survey::list(io, dir)?;
+    let (cut, plan) = plan_cut(io, dir, last, &mut survey)?;
     for (from, to) in &cut.aside {
         io.rename(from, to).and_then(|()| io.sync_dir(dir)).map_err(Error::io("put aside", from))?;
     }
-    Beginning { io, dir, plan: &plan, room: &RoomMaker::default() }.begin(&mut survey, SEGMENT_BYTES_MIN)?;
+    let builder = Beginning { io, dir, plan: &plan, room: &RoomMaker::default() };
+    builder.build(&mut survey, SEGMENT_BYTES_MIN)?;
     Ok(cut)
 }
 
-/// Where to cut, and what with.
-struct Site {
-    cut: Cut,
-    plan: Plan,
-    /// The files that may be used for the new segment.
-    survey: Survey,
+/// Where to cut, and the segment that will follow. Notes in `survey` a prepared file that can be used for it.
+fn plan_cut(io: &dyn Io, dir: &Path, last: Lsn, survey: &mut Survey) -> Result<(Cut, Plan), Error> {
+    let taken = io.list(dir).map_err(Error::io("list", dir))?;
+    let Some(segment) = chain_to(io, dir, &survey.indices, last)?.pop() else {
+        return Err(Error::Missing { dir: dir.to_owned(), segment: 1, reason: MissingProof::Gap });
+    };
+    let previous = end_after(io, &segment, last)?;
+    let index = segment.header.index + 1;
+    let plan = Plan { log_id: segment.header.log_id, index, previous, copy: None };
+    let is_prepared = survey.indices.contains(&index) && is_prepared(io, dir, &plan)?;
+    survey.unbegun = is_prepared.then_some(Unbegun { index, blank: true });
+    let later = survey.indices.iter().filter(|later| **later >= index + u64::from(is_prepared));
+    let aside = later.map(|index| aside(dir, *index, &taken)).collect();
+    Ok((Cut { last_lsn: last, at: (segment.path, previous.end), aside }, plan))
 }
 
-impl Site {
-    fn find(io: &dyn Io, dir: &Path, last: Lsn) -> Result<Self, Error> {
-        let files = Files::of(io, dir)?;
-        let chain = files.chain_to(io, dir, last)?;
-        let Some(segment) = chain.last() else {
-            return Err(Error::Missing { dir: dir.to_owned(), segment: 1, reason: MissingProof::Gap });
-        };
-        let end = End::of(io, segment, last)?;
-        let previous = Predecessor {
-            epoch: segment.header.epoch,
-            last_lsn: last,
-            end: end.offset,
-            chain_crc: end.chain_crc,
-        };
-        let (log_id, index) = (segment.header.log_id, segment.header.index + 1);
-        let plan = Plan { log_id, index, previous, copy: None };
-        let at = (segment.path.clone(), end.offset);
-        let unbegun = files.prepared(io, dir, (&plan, last))?;
-        let aside = files.aside(dir, plan.index, unbegun);
-        let survey = Survey::to_build_on((files.new, files.free), unbegun);
-        Ok(Self { cut: Cut { last_lsn: last, at, aside }, plan, survey })
+/// The segments up to the newest that begins at or before the cut, or the oldest if none does; a chain.
+fn chain_to(io: &dyn Io, dir: &Path, indices: &[u64], last: Lsn) -> Result<Vec<Segment>, Error> {
+    let mut headers = Vec::new();
+    for index in indices {
+        let path = FileRole::Segment(*index).path(dir);
+        let (header, file_bytes) = read_header(io, &path)?;
+        headers.push((*index, header, path, file_bytes));
     }
+    let newest = headers.iter().rposition(|(_, header, ..)| header.is_ok_and(|h| h.first_lsn <= last));
+    headers.truncate(newest.unwrap_or(0) + 1);
+    let mut chain: Vec<Segment> = Vec::new();
+    for (index, header, path, file_bytes) in headers {
+        let after = chain.last().map_or(Lsn::ZERO, |last| last.header.first_lsn.prev());
+        let header = header.map_err(|fault| unreadable(&path, fault, after))?;
+        link(&mut chain, dir, index, Segment { path, header, file_bytes })?;
+    }
+    check_lengths(&chain)?;
+    let oldest = chain.first().map_or(last.next(), |oldest| oldest.header.first_lsn);
+    if last < oldest.prev() {
+        return Err(Error::Recycled { from: last, oldest });
+    }
+    Ok(chain)
 }
 
-/// The names in a log's directory.
-struct Files {
-    segments: Vec<u64>,
-    new: Vec<u64>,
-    free: Vec<u64>,
-    /// All of them, the log's or not.
-    taken: Vec<String>,
+/// Whether the file that the new segment replaces was prepared and never used.
+fn is_prepared(io: &dyn Io, dir: &Path, plan: &Plan) -> Result<bool, Error> {
+    let path = FileRole::Segment(plan.index).path(dir);
+    if read_header(io, &path)?.0 != Err(HeaderFault::Blank) {
+        return Ok(false);
+    }
+    let mut window = Window::open(io, &path)?;
+    let orphan = orphan_frame(&mut window, plan.log_id, plan.index, plan.previous.last_lsn)?;
+    Ok(matches!(orphan, Sought::Nothing) && !is_used(&mut window)?)
 }
 
-impl Files {
-    fn of(io: &dyn Io, dir: &Path) -> Result<Self, Error> {
-        let taken = io.list(dir).map_err(Error::io("list", dir))?;
-        let mut files = Self { segments: Vec::new(), new: Vec::new(), free: Vec::new(), taken };
-        for role in names(io, dir)? {
-            match role {
-                FileRole::Segment(index) => files.segments.push(index),
-                FileRole::New(index) => files.new.push(index),
-                FileRole::Free(index) => files.free.push(index),
-            }
-        }
-        files.segments.sort_unstable();
-        Ok(files)
-    }
-
-    /// The segments up to the newest that begins at or before the cut, or the oldest if none does; a chain.
-    fn chain_to(&self, io: &dyn Io, dir: &Path, last: Lsn) -> Result<Vec<Segment>, Error> {
-        let mut headers = Vec::new();
-        for index in &self.segments {
-            let path = FileRole::Segment(*index).path(dir);
-            let (header, file_bytes) = read_header(io, &path)?;
-            headers.push((*index, header, path, file_bytes));
-        }
-        let newest = headers.iter().rposition(|(_, header, ..)| header.is_ok_and(|h| h.first_lsn <= last));
-        headers.truncate(newest.unwrap_or(0) + 1);
-        let mut chain: Vec<Segment> = Vec::new();
-        for (index, header, path, file_bytes) in headers {
-            let after = chain.last().map_or(Lsn::ZERO, |last| last.header.first_lsn.prev());
-            let header = header.map_err(|fault| unreadable(&path, fault, after))?;
-            link(&mut chain, dir, (index, Segment { path, header, file_bytes }))?;
-        }
-        check_lengths(&chain)?;
-        let oldest = chain.first().map_or(last.next(), |oldest| oldest.header.first_lsn);
-        if last < oldest.prev() {
-            return Err(Error::Recycled { from: last, oldest });
-        }
-        Ok(chain)
-    }
-
-    /// The segment in whose place the new one comes, if it was made ready and never used.
-    fn prepared(&self, io: &dyn Io, dir: &Path, (plan, last): (&Plan, Lsn)) -> Result<Option<u64>, Error> {
-        let index = plan.index;
-        let path = FileRole::Segment(index).path(dir);
-        if !self.segments.contains(&index) || read_header(io, &path)?.0 != Err(HeaderFault::Blank) {
-            return Ok(None);
-        }
-        let window = io.open(&path, OpenMode::Read).and_then(Window::new);
-        let is_unused = window.and_then(|mut window| {
-            let orphan = orphan_frame(&mut window, plan.log_id, index, last)?;
-            Ok(matches!(orphan, Sought::Nothing) && !is_used(&mut window)?)
-        });
-        Ok(is_unused.map_err(Error::io("read", &path))?.then_some(index))
-    }
-
-    /// What must make way, oldest first, and a name for each that nothing has.
-    fn aside(&self, dir: &Path, from: u64, unbegun: Option<u64>) -> Vec<(PathBuf, PathBuf)> {
-        let later = self.segments.iter().filter(|index| **index >= from && unbegun != Some(**index));
-        let renamed = |index: &u64| {
-            let mut nth = 1;
-            let mut name = format!("{index:010}.aside-{nth}");
-            while self.taken.contains(&name) {
-                nth += 1;
-                name = format!("{index:010}.aside-{nth}");
-            }
-            (FileRole::Segment(*index).path(dir), dir.join(name))
-        };
-        later.map(renamed).collect()
-    }
+/// The path of a segment, and an unused one to rename it to.
+fn aside(dir: &Path, index: u64, taken: &[String]) -> (PathBuf, PathBuf) {
+    let mut names = (1..=taken.len() + 1).map(|nth| format!("{index:010}.aside-{nth}"));
+    let name = names.find(|name| !taken.contains(name)).expect("there are more names than files");
+    (FileRole::Segment(index).path(dir), dir.join(name))
 }
 
-fn link(chain: &mut Vec<Segment>, dir: &Path, (index, segment): (u64, Segment)) -> Result<(), Error> {
+fn link(chain: &mut Vec<Segment>, dir: &Path, index: u64, segment: Segment) -> Result<(), Error> {
     let (header, path) = (&segment.header, &segment.path);
     if let Some(before) = chain.last() {
         let expected = before.header.index + 1;
@@ -200,36 +146,19 @@ fn link(chain: &mut Vec<Segment>, dir: &Path, (index, segment): (u64, Segment)) 
     Ok(())
 }
 
-/// Behind the last frame that stays.
-struct End {
-    offset: u64,
-    chain_crc: u32,
-}
-
-impl End {
-    fn of(io: &dyn Io, segment: &Segment, last: Lsn) -> Result<Self, Error> {
-        let mut scanner = segment.scanner(io)?;
-        let mut reached = segment.header.previous.last_lsn;
-        let mut end = Self { offset: SEGMENT_HEADER_BYTES as u64, chain_crc: segment.header.crc() };
-        while reached < last {
-            let Some(frame) = scanner.step().map_err(segment.read_error())? else {
-                let proof = CorruptionProof::BeforeCut { keep: last };
-                return Err(corrupt(&segment.path, end.offset, reached, proof));
-            };
-            let expected = reached.next();
-            if frame.first_lsn != expected {
-                let proof = CorruptionProof::Discontinuity { expected, found: frame.first_lsn };
-                return Err(corrupt(&segment.path, scanner.at(), reached, proof));
-            }
-            if !scanner.is_well_formed(&frame).map_err(segment.read_error())? {
-                return Err(corrupt(&segment.path, scanner.at(), reached, CorruptionProof::Malformed));
-            }
-            if frame.last_lsn() > last {
-                return Err(Error::CutInside { lsn: last, before: reached, after: frame.last_lsn() });
-            }
-            reached = frame.last_lsn();
-            end = Self { offset: scanner.offset(), chain_crc: frame.crc };
+/// The end of the last frame that stays.
+fn end_after(io: &dyn Io, segment: &Segment, last: Lsn) -> Result<Predecessor, Error> {
+    let mut scanner = segment.scanner(io)?;
+    let (mut reached, mut chain_crc) = (segment.header.previous.last_lsn, segment.header.crc());
+    while reached < last {
+        let Some(frame) = scanner.step_after(reached)? else {
+            let proof = CorruptionProof::BeforeCut { keep: last };
+            return Err(corrupt(&segment.path, scanner.offset, reached, proof));
+        };
+        if frame.last_lsn() > last {
+            return Err(Error::CutInside { lsn: last, before: reached, after: frame.last_lsn() });
         }
-        Ok(end)
+        (reached, chain_crc) = (frame.last_lsn(), frame.crc);
     }
+    Ok(Predecessor { epoch: segment.header.epoch, last_lsn: last, end: scanner.offset, chain_crc })
 }

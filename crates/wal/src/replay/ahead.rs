@@ -13,11 +13,11 @@
 //! dies without saying that the log has ended is not taken for the end.
 
 use std::collections::VecDeque;
+use std::ops::Range;
 use std::panic::resume_unwind;
-use std::path::PathBuf;
 use std::sync::Arc;
 
-use super::{Access, Span, SpanReader};
+use super::{Span, SpanReader};
 use crate::frame::{FrameHeader, FrameKind, Record, split_record};
 use crate::io::Io;
 use crate::mutants::carried_along;
@@ -37,11 +37,8 @@ const BLOCKS_AHEAD: usize = 2;
 pub struct ReplayAhead {
     from: Lsn,
     block: Block,
-    frame: Option<PlacedFrame>,
-    left: u32,
-    at: usize,
-    behind: usize,
-    lsn: Lsn,
+    /// The records of the current frame that are not delivered yet.
+    frame: PlacedFrame,
     ended: bool,
     blocks: Option<Receiver<Item>>,
     spent: Option<Sender<Block>>,
@@ -63,12 +60,10 @@ struct Block {
 }
 
 /// Where in its block the records of a frame lie.
-#[derive(Clone, Copy)]
+#[derive(Default)]
 struct PlacedFrame {
-    from: usize,
-    to: usize,
+    payload: Range<usize>,
     first_lsn: Lsn,
-    count: u32,
 }
 
 impl ReplayAhead {
@@ -76,22 +71,18 @@ impl ReplayAhead {
         let (blocks, filled) = sync_channel(BLOCKS_AHEAD);
         let (spent, empty) = channel();
         for _ in 0..BLOCKS_AHEAD {
-            spent.send(Block::default()).expect("its receiver is at hand");
+            spent.send(Block::default()).expect("the receiver is still in scope");
         }
         let reader = Reader { io, block: Block::default(), blocks, empty };
         let spans = spans.into_iter().skip_while(move |span| span.last_lsn < from);
         let reader = Builder::new()
             .name("wal-reader".to_owned())
             .spawn(carried_along(move || reader.run(spans)))
-            .map_err(Error::io("start a thread to read", PathBuf::from("the log")))?;
+            .map_err(Error::io("start a thread to read", "the log"))?;
         Ok(Self {
             from,
             block: Block::default(),
-            frame: None,
-            left: 0,
-            at: 0,
-            behind: 0,
-            lsn: Lsn::ZERO,
+            frame: PlacedFrame::default(),
             ended: false,
             blocks: Some(filled),
             spent: Some(spent),
@@ -106,12 +97,16 @@ impl ReplayAhead {
     #[inline]
     pub fn next_record(&mut self) -> Result<Option<Record<'_>>, Error> {
         loop {
-            if self.left == 0 && !self.next_frame()? {
+            if self.frame.payload.is_empty() && !self.next_frame()? {
                 return Ok(None);
             }
-            self.pass();
-            if self.lsn >= self.from {
-                return Ok(self.current());
+            let (rest, lsn) = (self.frame.payload.clone(), self.frame.first_lsn);
+            let record = split_record(&self.block.bytes[rest.clone()], lsn);
+            // The reader has checked that the records fill the payload exactly.
+            self.frame.payload.start += record.map_or(rest.len(), |(_, bytes)| bytes);
+            self.frame.first_lsn = lsn.next();
+            if lsn >= self.from {
+                return Ok(split_record(&self.block.bytes[rest], lsn).map(|(record, _)| record));
             }
         }
     }
@@ -134,9 +129,7 @@ impl ReplayAhead {
     fn next_frame(&mut self) -> Result<bool, Error> {
         while !self.ended {
             if let Some(frame) = self.block.frames.pop_front() {
-                (self.left, self.lsn) = (frame.count, frame.first_lsn.prev());
-                (self.at, self.behind) = (frame.from, frame.from);
-                self.frame = Some(frame);
+                self.frame = frame;
                 return Ok(true);
             }
             self.next_block()?;
@@ -146,46 +139,22 @@ impl ReplayAhead {
 
     fn next_block(&mut self) -> Result<(), Error> {
         let item = self.blocks.as_ref().and_then(|blocks| blocks.recv().ok());
+        self.ended = !matches!(item, Some(Item::Block(_)));
         match item {
             Some(Item::Block(block)) => {
                 let spent = std::mem::replace(&mut self.block, block);
                 // A reader that is done takes none back.
                 drop(self.spent.as_ref().map(|empty| empty.send(spent)));
-                return Ok(());
             }
-            Some(Item::End) => self.ended = true,
-            Some(Item::Failed(error)) => {
-                self.ended = true;
-                return Err(error);
-            }
+            Some(Item::End) => {}
+            Some(Item::Failed(error)) => return Err(error),
             None => {
-                self.ended = true;
                 if let Some(Err(panic)) = self.reader.take().map(JoinHandle::join) {
                     resume_unwind(panic);
                 }
             }
         }
         Ok(())
-    }
-
-    /// Goes to the next record of the frame, whose records were counted by the reader.
-    #[inline]
-    fn pass(&mut self) {
-        self.at = self.behind;
-        self.left -= 1;
-        self.lsn = self.lsn.next();
-        self.behind += self.split().map_or(0, |(_, bytes)| bytes);
-    }
-
-    #[inline]
-    fn current(&self) -> Option<Record<'_>> {
-        self.split().map(|(record, _)| record)
-    }
-
-    #[inline]
-    fn split(&self) -> Option<(Record<'_>, usize)> {
-        let frame = self.frame.as_ref()?;
-        split_record(&self.block.bytes[self.at..frame.to], self.lsn)
     }
 }
 
@@ -225,7 +194,7 @@ impl Reader {
 
     /// Reads a span to its end, or to where it is damaged; what lies before the damage is handed over.
     fn read(&mut self, span: Span) -> Result<Result<(), Error>, Gone> {
-        let mut span = match SpanReader::open(&*self.io, Span { access: Access::Live, ..span }) {
+        let mut span = match SpanReader::open(&*self.io, Span { holds: None, ..span }) {
             Ok(span) => span,
             Err(error) => return Ok(Err(error)),
         };
@@ -248,13 +217,7 @@ impl Reader {
         span.cursor.skip();
         if frame.kind == FrameKind::Records {
             let payload = span.cursor.scanner.held_payload(frame);
-            let (from, to) = (payload.start, payload.end);
-            self.block.frames.push_back(PlacedFrame {
-                from,
-                to,
-                first_lsn: frame.first_lsn,
-                count: frame.count,
-            });
+            self.block.frames.push_back(PlacedFrame { payload, first_lsn: frame.first_lsn });
         }
     }
 

@@ -1,12 +1,11 @@
 //! A record on its way: something to wait for, or to await.
 
-use std::future::Future;
 use std::pin::Pin;
 use std::sync::Arc;
-use std::task::{Context, Poll};
+use std::task::{Context, Poll, Waker};
 
-use super::Shared;
 use super::watermark::block_on;
+use super::{Shared, State};
 use crate::options::Durability;
 use crate::{Error, Lsn};
 
@@ -27,6 +26,31 @@ pub struct Append {
 impl Append {
     pub(crate) fn new(shared: Arc<Shared>, lsn: Lsn, durability: Durability) -> Self {
         Self { shared, lsn, durability, name: None }
+    }
+
+    /// Registers `waker`. The caller must drop the replaced one after unlocking: dropping a task's last waker drops the
+    /// task, and possibly a future that takes the lock.
+    #[must_use]
+    fn register(&mut self, state: &mut State, waker: &Waker) -> Option<Waker> {
+        let name = *self.name.get_or_insert_with(|| {
+            state.wakers_named += 1;
+            state.wakers_named
+        });
+        state.wakers[self.durability as usize].insert((self.lsn, name), waker.clone())
+    }
+
+    /// Polls without requesting a sync; returns the mark.
+    pub(super) fn poll_mark(&mut self, context: &Context<'_>) -> Poll<Result<Lsn, Error>> {
+        let shared = Arc::clone(&self.shared);
+        let mut _replaced = None;
+        let mut state = shared.state();
+        let mark = state.machine.marks().at(self.durability);
+        if mark >= self.lsn {
+            return Poll::Ready(Ok(mark));
+        }
+        state.machine.check_running()?;
+        _replaced = self.register(&mut state, context.waker());
+        Poll::Pending
     }
 
     /// The record's number.
@@ -72,16 +96,16 @@ impl Future for Append {
             this.name = None;
             return Poll::Ready(Ok(this.lsn));
         }
-        if state.machine.stopped().is_none() {
-            let name = *this.name.get_or_insert_with(|| state.name_waker());
-            _replaced = state.register(this.durability, (this.lsn, name), context.waker());
-            shared.wish_for(&mut state, (this.lsn, name), this.durability);
+        state.machine.check_running()?;
+        _replaced = this.register(&mut state, context.waker());
+        if this.lsn > state.machine.marks().staged {
+            // Only `when_durable` waits for a record that is not staged yet.
+            state.early.extend(this.name.map(|name| (this.lsn, name)));
         }
-        // The wish may have failed to start the flusher.
-        match state.machine.stopped() {
-            Some(stopped) => Poll::Ready(Err(stopped.clone())),
-            None => Poll::Pending,
-        }
+        shared.wish(&mut state, this.lsn, this.durability);
+        // The request may have failed to start the flusher.
+        state.machine.check_running()?;
+        Poll::Pending
     }
 }
 
@@ -89,9 +113,10 @@ impl Drop for Append {
     fn drop(&mut self) {
         if let Some(name) = self.name {
             let mut state = self.shared.state();
-            let given_up = state.unregister(self.durability, (self.lsn, name));
+            state.early.remove(&(self.lsn, name));
+            let waker = state.wakers[self.durability as usize].remove(&(self.lsn, name));
             drop(state);
-            drop(given_up);
+            drop(waker);
         }
     }
 }

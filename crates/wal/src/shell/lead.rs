@@ -6,12 +6,12 @@ use std::time::Duration;
 
 use super::{Guard, Shared, State};
 use crate::batch::Batch;
-use crate::hooks::{BatchReport, Hooks};
+use crate::hooks::BatchReport;
 use crate::machine::Take;
 use crate::options::{Chores, Durability};
 use crate::sync::atomic::Ordering;
 use crate::sync::{Condvar, thread};
-use crate::{Error, Lsn, room};
+use crate::{Error, FrameKind, Lsn, room};
 
 /// What it takes, about, until a thread that was woken is back with its next record, on two processors. Waiting whatever it
 /// takes cost a quarter of the rate at 64 writers (syncs of 75 us), never waiting a fifth at 16. With syncs of 180 us, waiting
@@ -27,29 +27,19 @@ pub(crate) struct Outset {
     queue_wait: Duration,
 }
 
-/// How far a leader came.
-pub(crate) enum Led {
-    /// A batch was carried out, well or badly.
-    Batch,
-    /// There was nothing to do, or somebody else leads.
-    Nothing,
-    /// The next segment is not ready.
-    NeedsSegment,
-}
-
 impl Shared {
-    /// Carries out one batch, if there is one and nobody else does; makes it durable if `durability` says so.
-    pub(crate) fn lead(self: &Arc<Self>, mut state: Guard<'_>, durability: Durability) -> Led {
+    /// Runs one batch at `durability`, if there is one and no other leader. Returns whether the next segment is needed first.
+    pub(crate) fn lead(self: &Arc<Self>, mut state: Guard<'_>, durability: Durability) -> bool {
         if durability == Durability::Durable || self.is_overdue(&state) {
             let staged = state.machine.marks().staged;
             state.machine.demand(staged);
         }
         match state.machine.take_batch() {
             Take::Batch(batch) => self.carry_out(state, batch),
-            Take::NeedsSegment => return Led::NeedsSegment,
-            Take::Nothing | Take::Busy => return Led::Nothing,
+            Take::NeedsSegment => return true,
+            Take::Nothing | Take::Busy => {}
         }
-        Led::Batch
+        false
     }
 
     /// Whether a sync is due that the timer, kept off the processor perhaps, has not made.
@@ -97,8 +87,8 @@ impl Shared {
         sync_time: Duration,
     ) {
         let result = match result {
-            Err(("write", error)) if room::is_missing(&error) && !batch.closes() => {
-                return self.postpone((batch, error), outset.carried);
+            Err(("write", error)) if room::is_missing(&error) && batch.control != Some(FrameKind::Close) => {
+                return self.postpone(batch, error, outset.carried);
             }
             result => result,
         };
@@ -106,15 +96,30 @@ impl Shared {
         count(&mut state, &batch, sync_time);
         self.note_unsynced(&mut state, &batch);
         self.recent_sync_ns.store(state.recent_sync.nanos(), Ordering::Relaxed);
-        let news = result.is_ok().then(|| News::of(&batch, outset, sync_time));
+        let rotated_to = batch.rotation.as_ref().map(|rotation| rotation.header.index);
+        let report = result.is_ok().then(|| BatchReport {
+            last_lsn: batch.last_lsn(),
+            records: batch.records(),
+            bytes: batch.bytes(),
+            synced: batch.syncs(),
+            queue_wait: outset.queue_wait,
+        });
         state.machine.completed(batch, result);
         if self.is_short_of_room.load(Ordering::Relaxed) {
             self.show_room(&state.machine);
         }
         let poison = state.poison_to_tell();
         self.hand_over(state, outset.carried);
-        if let Some(news) = &news {
-            self.tell_hooks(|hooks| news.tell(hooks));
+        if let Some(report) = &report {
+            self.tell_hooks(|hooks| {
+                if let Some(index) = rotated_to {
+                    hooks.on_rotate(index);
+                }
+                if report.synced {
+                    hooks.on_sync(sync_time);
+                }
+                hooks.on_batch(report);
+            });
         }
         if let Some(cause) = &poison {
             self.tell_hooks(|hooks| hooks.on_poison(cause));
@@ -122,7 +127,7 @@ impl Shared {
     }
 
     /// Whom the batch carries is told that there is no room; it is written as soon as there is some.
-    fn postpone(self: &Arc<Self>, (batch, error): (Batch, io::Error), carried: usize) {
+    fn postpone(self: &Arc<Self>, batch: Batch, error: io::Error, carried: usize) {
         let (last, syncs) = (batch.last_lsn(), batch.syncs());
         let mut state = self.state();
         state.machine.postpone(batch, error);
@@ -135,14 +140,16 @@ impl Shared {
         self.hand_over(state, carried);
     }
 
+    /// Fails while the disk is full and the next retry is not due.
+    pub(super) fn check_retry_due(&self, state: &State) -> Result<(), Error> {
+        let retry_at = state.room_sought + room::TRY_EVERY;
+        state.machine.no_room().filter(|_| self.io.monotonic() < retry_at).map_or(Ok(()), Err)
+    }
+
     /// Writes the batch that found no room; not before it is time to look for some again.
     pub(crate) fn write_postponed(self: &Arc<Self>) -> Result<(), Error> {
         let mut state = self.state();
-        if let Some(no_room) = state.machine.no_room()
-            && self.io.monotonic() < state.room_sought + room::TRY_EVERY
-        {
-            return Err(no_room);
-        }
+        self.check_retry_due(&state)?;
         let Some(batch) = state.machine.take_postponed() else { return Ok(()) };
         self.carry_out(state, batch);
         let state = self.state();
@@ -210,9 +217,7 @@ impl Shared {
             if state.machine.marks().at(durability) >= lsn {
                 return Ok(());
             }
-            if let Some(stopped) = state.machine.stopped() {
-                return Err(stopped.clone());
-            }
+            state.machine.check_running()?;
             if state.machine.is_busy() {
                 state = self.wait_turn(state, lsn, durability);
                 continue;
@@ -221,12 +226,10 @@ impl Shared {
                 (state, is_patient) = (self.let_them_run(state), false);
                 continue;
             }
-            if let Led::NeedsSegment = self.lead(state, durability)
-                && let Err(error) = self.make_segment()
-            {
-                // Nobody leads those who wait for the next batch: they are to hear of it, too.
-                self.turns.iter().for_each(Condvar::notify_all);
-                return Err(error);
+            let needs_segment = self.lead(state, durability);
+            if needs_segment {
+                // The waiters of the next batch have no leader: they must see an error too.
+                self.make_segment().inspect_err(|_| self.turns.iter().for_each(Condvar::notify_all))?;
             }
             state = self.state();
         }
@@ -252,9 +255,7 @@ impl Shared {
         let mut state = self.state();
         let lsn = lsn.min(state.machine.marks().staged);
         while state.machine.marks().durable < lsn {
-            if let Some(stopped) = state.machine.stopped() {
-                return Err(stopped.clone());
-            }
+            state.machine.check_running()?;
             if !self.is_gathering(&state) {
                 drop(state);
                 return self.wait_for(lsn, durability);
@@ -294,16 +295,14 @@ impl Shared {
             if state.machine.marks().at(self.durability) >= wanted {
                 return Ok(true);
             }
-            if let Some(stopped) = state.machine.stopped() {
-                return Err(stopped.clone());
-            }
+            state.machine.check_running()?;
             if state.machine.is_busy() {
                 self.wish(&mut state, wanted, self.durability);
                 return Ok(false);
             }
-            let led = self.lead(state, self.durability);
+            let needs_segment = self.lead(state, self.durability);
             state = self.state();
-            if let Led::NeedsSegment = led {
+            if needs_segment {
                 if self.chores == Chores::Thread {
                     self.wish(&mut state, wanted, self.durability);
                     return Ok(false);
@@ -321,39 +320,6 @@ impl Shared {
 fn are_back_soon(state: &State) -> bool {
     let (returning, patience) = (state.turn.returning as u64, state.recent_sync.nanos());
     returning > 0 && returning.saturating_mul(RETURN_NANOS) <= patience
-}
-
-/// What the hooks hear of a batch that went well.
-struct News {
-    rotated_to: Option<u64>,
-    synced: Option<Duration>,
-    report: BatchReport,
-}
-
-impl News {
-    fn of(batch: &Batch, outset: Outset, sync_time: Duration) -> Self {
-        Self {
-            rotated_to: batch.rotation.as_ref().map(|rotation| rotation.header.index),
-            synced: batch.syncs().then_some(sync_time),
-            report: BatchReport {
-                last_lsn: batch.last_lsn(),
-                records: batch.records(),
-                bytes: batch.bytes(),
-                synced: batch.syncs(),
-                queue_wait: outset.queue_wait,
-            },
-        }
-    }
-
-    fn tell(&self, hooks: &dyn Hooks) {
-        if let Some(index) = self.rotated_to {
-            hooks.on_rotate(index);
-        }
-        if let Some(took) = self.synced {
-            hooks.on_sync(took);
-        }
-        hooks.on_batch(&self.report);
-    }
 }
 
 fn count(state: &mut Guard<'_>, batch: &Batch, sync_time: Duration) {

@@ -5,10 +5,10 @@
 //!   made, unwinds no thread of the log's, and stops the log by name;
 //! - the hooks hear once that the log stopped, whatever stopped it.
 
-use std::io;
+use std::sync::PoisonError;
 use std::task::Waker;
 
-use super::Shared;
+use super::{Guard, Shared};
 use crate::hooks::{Hooks, caught};
 
 impl Shared {
@@ -16,7 +16,8 @@ impl Shared {
     pub(crate) fn tell(&self, wakers: Vec<Waker>) {
         self.wake(wakers);
         let committed = self.mark(self.durability);
-        for callback in self.callbacks() {
+        let callbacks = self.callbacks.lock().unwrap_or_else(PoisonError::into_inner).clone();
+        for callback in callbacks {
             self.call("call a subscriber", || callback(committed));
         }
     }
@@ -32,20 +33,19 @@ impl Shared {
         self.call("call a hook", || self.listener.tell(what));
     }
 
+    /// A panic stops the log, because its owner may depend on the missed call.
     fn call(&self, action: &'static str, call: impl FnOnce()) {
-        if let Err(panic) = caught(call) {
-            self.stop_after_panic(action, panic);
+        let Err(panic) = caught(call) else { return };
+        let mut state = self.state();
+        if state.machine.stopped().is_none() {
+            state.machine.stop(action, panic);
+            self.report_stop(state);
         }
     }
 
-    /// Whoever counts on that call counts wrongly from now on.
+    /// Notifies waiters, subscribers and hooks that the log has stopped.
     #[cold]
-    fn stop_after_panic(&self, action: &'static str, panic: io::Error) {
-        let mut state = self.state();
-        if state.machine.stopped().is_some() {
-            return;
-        }
-        state.machine.stop(action, panic);
+    pub(super) fn report_stop(&self, mut state: Guard<'_>) {
         let (wakers, cause) = (state.ready_wakers(), state.poison_to_tell());
         drop(state);
         self.announce_stop();

@@ -22,14 +22,8 @@ pub struct Underway {
     /// Gone once it is complete.
     batch: Option<Batch>,
     outset: Outset,
-    step: Step,
-}
-
-/// How far it is.
-enum Step {
-    Begun,
-    Written,
-    Failed(io::Error),
+    /// The result of the write, once it was tried.
+    written: Option<io::Result<()>>,
 }
 
 impl Wal {
@@ -42,9 +36,7 @@ impl Wal {
         let shared = self.shared();
         loop {
             let mut state = shared.state();
-            if let Some(stopped) = state.machine.stopped() {
-                return Err(stopped.clone());
-            }
+            state.machine.check_running()?;
             let staged = state.machine.marks().staged;
             state.machine.demand(staged);
             match state.machine.take_batch() {
@@ -52,7 +44,7 @@ impl Wal {
                 Take::Batch(batch) => {
                     let outset = shared.set_out(&mut state, &batch);
                     let shared = Arc::clone(shared);
-                    return Ok(Some(Underway { shared, batch: Some(batch), outset, step: Step::Begun }));
+                    return Ok(Some(Underway { shared, batch: Some(batch), outset, written: None }));
                 }
                 Take::NeedsSegment => {
                     drop(state);
@@ -75,10 +67,10 @@ impl Underway {
     /// # Errors
     /// Those of the disk; the log is poisoned by them when this is completed.
     pub fn write(&mut self) -> io::Result<()> {
-        if let (Step::Begun, Some(batch)) = (&self.step, &mut self.batch) {
-            self.step = batch.write().map_or_else(Step::Failed, |()| Step::Written);
-        }
-        if let Step::Failed(error) = &self.step { Err(again(error)) } else { Ok(()) }
+        let Some(batch) = &mut self.batch else { return Ok(()) };
+        let written = self.written.get_or_insert_with(|| batch.write());
+        // `io::Error` is not `Clone`.
+        written.as_ref().copied().map_err(|error| io::Error::new(error.kind(), error.to_string()))
     }
 
     /// Writes it, if that was not done yet, syncs it and tells the log; returns up to where everything is durable.
@@ -97,13 +89,8 @@ impl Underway {
             self.shared.arrive(batch, self.outset, result, sync_time);
         }
         let state = self.shared.state();
-        state.machine.stopped().map_or_else(|| Ok(state.machine.marks().durable), |error| Err(error.clone()))
+        state.machine.check_running().map(|()| state.machine.marks().durable)
     }
-}
-
-/// `error`, which cannot be cloned.
-fn again(error: &io::Error) -> io::Error {
-    io::Error::new(error.kind(), error.to_string())
 }
 
 impl Drop for Underway {

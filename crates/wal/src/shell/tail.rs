@@ -6,7 +6,6 @@
 //! - the reader opens segments by index, which is never used twice; a file that became another segment underfoot fails
 //!   the checksums, and the machine then says that its records were given back.
 
-use std::io;
 use std::path::Path;
 use std::sync::Arc;
 
@@ -14,11 +13,10 @@ use super::Shared;
 use super::watermark::{Watermark, block_on};
 use crate::error::CorruptionProof;
 use crate::frame::{FrameKind, Record};
-use crate::io::OpenMode;
 use crate::machine::Place;
-use crate::mutants::{Mutant, planted};
+use crate::mutants::mutant;
 use crate::options::Durability;
-use crate::replay::{Cursor, Misfit};
+use crate::replay::Cursor;
 use crate::scan::Window;
 use crate::segment::FileRole;
 use crate::survey::{corrupt, read_header};
@@ -77,9 +75,6 @@ impl Tail {
 
     /// As [`Tail::wait_next`], to await on any executor; the files themselves are read in the caller's thread. Cancel
     /// safe: a record not returned is not passed.
-    ///
-    /// # Errors
-    /// As there.
     pub async fn await_next(&mut self) -> Result<Option<Record<'_>>, Error> {
         Ok(if self.arrive().await? { self.current() } else { None })
     }
@@ -102,26 +97,19 @@ impl Tail {
 
     /// Goes to the next record; `false` if it is not durable yet.
     fn advance(&mut self) -> Result<bool, Error> {
-        let passes = planted(Mutant::TailPassesDurable);
-        let durable = self.shared.mark(if passes { Durability::Written } else { Durability::Durable });
+        let mut durable = self.shared.mark(Durability::Durable);
+        mutant!(TailPassesDurable => durable = self.shared.mark(Durability::Written));
         if self.next > durable {
             return Ok(false);
         }
-        match self.find(durable) {
-            Ok(()) => {
-                self.next = self.next.next();
-                Ok(true)
-            }
-            Err(error) => {
-                self.reader = None;
-                Err(self.recycled().unwrap_or(error))
-            }
+        if let Err(error) = self.find(durable) {
+            self.reader = None;
+            // A recycled record is not damage.
+            self.shared.state().machine.place_of(self.next)?;
+            return Err(error);
         }
-    }
-
-    /// Why the next record cannot be there, if it was given back.
-    fn recycled(&self) -> Option<Error> {
-        self.shared.state().machine.place_of(self.next).err()
+        self.next = self.next.next();
+        Ok(true)
     }
 
     fn find(&mut self, durable: Lsn) -> Result<(), Error> {
@@ -135,7 +123,7 @@ impl Tail {
             };
             while !reader.cursor.is_spent() {
                 if !reader.cursor.pass() {
-                    return Err(reader.fault(&self.shared.dir, CorruptionProof::Malformed));
+                    return Err(reader.cursor.malformed());
                 }
                 if reader.cursor.lsn == self.next {
                     return Ok(());
@@ -166,8 +154,7 @@ impl Reader {
     fn open(shared: &Shared, place: Place, next: Lsn) -> Result<Self, Error> {
         let path = FileRole::Segment(place.index).path(&shared.dir);
         // Opened before the header is read: the frames are those of the file whose header that is, or fail.
-        let window = shared.io.open(&path, OpenMode::Read).and_then(Window::following);
-        let window = window.map_err(Error::io("open", &path))?;
+        let window = Window::open(&*shared.io, &path)?.following();
         let header = read_header(&*shared.io, &path)?
             .0
             .ok()
@@ -181,23 +168,10 @@ impl Reader {
         if self.last_lsn.is_some_and(|last| self.cursor.lsn >= last) {
             return Ok(false);
         }
-        match self.cursor.next_frame() {
-            Ok(Some(frame)) => Ok(frame.kind != FrameKind::Seal),
-            Ok(None) => {
-                let (path, offset) = (FileRole::Segment(self.index).path(dir), self.cursor.scanner.offset());
-                Err(corrupt(&path, offset, self.cursor.lsn, CorruptionProof::Acknowledged { durable }))
-            }
-            Err(Misfit::Read(error)) => Err(self.read_error(dir, error)),
-            Err(Misfit::Proof(proof)) => Err(self.fault(dir, proof)),
-        }
-    }
-
-    fn read_error(&self, dir: &Path, error: io::Error) -> Error {
-        Error::io("read", FileRole::Segment(self.index).path(dir))(error)
-    }
-
-    fn fault(&self, dir: &Path, proof: CorruptionProof) -> Error {
-        let path = FileRole::Segment(self.index).path(dir);
-        corrupt(&path, self.cursor.scanner.at(), self.cursor.lsn, proof)
+        let Some(frame) = self.cursor.next_frame()? else {
+            let (path, offset) = (FileRole::Segment(self.index).path(dir), self.cursor.scanner.offset);
+            return Err(corrupt(&path, offset, self.cursor.lsn, CorruptionProof::Acknowledged { durable }));
+        };
+        Ok(frame.kind != FrameKind::Seal)
     }
 }

@@ -4,9 +4,8 @@
 use std::sync::{Arc, PoisonError};
 use std::time::Duration;
 
-use super::lead::Led;
 use super::{Guard, Shared, State};
-use crate::chore::Chore;
+use crate::chore::{Chore, ChoreKind};
 use crate::machine::Machine;
 use crate::options::{Chores, Durability};
 use crate::sync::atomic::Ordering;
@@ -44,8 +43,8 @@ impl Shared {
             match due {
                 Some(durability) if !state.machine.is_busy() => {
                     state.stats.flusher_batches += 1;
-                    let led = self.lead(state, durability);
-                    let is_out_of_room = matches!(led, Led::NeedsSegment) && self.make_segment().is_err();
+                    let needs_segment = self.lead(state, durability);
+                    let is_out_of_room = needs_segment && self.make_segment().is_err();
                     state = self.state();
                     if is_out_of_room && !state.threads.closing {
                         let waited = self.flusher.wait_timeout(state, room::TRY_EVERY);
@@ -147,11 +146,7 @@ impl Shared {
                 return;
             }
             if state.machine.no_room().is_some() {
-                drop(
-                    self.preparer
-                        .wait_timeout(state, room::TRY_EVERY)
-                        .unwrap_or_else(PoisonError::into_inner),
-                );
+                drop(self.preparer.wait_timeout(state, room::TRY_EVERY));
                 // Whoever needs the segment is told why there is none.
                 let _ = self.make_segment_now();
             } else if !state.machine.chore_is_due() {
@@ -165,12 +160,13 @@ impl Shared {
         let mut state = self.state();
         while !state.threads.closing {
             let Some(chore) = state.machine.take_chore() else { return };
-            drop(state);
-            let done = chore.carry_out(&*self.io, &self.dir);
-            state = self.state();
-            state.machine.chore_completed(&chore, done);
-            self.after_chore(state);
-            self.tell_of_chore(&chore);
+            self.after_chore(self.run_task(state, &chore));
+            // A failed retirement is reported through `on_poison` instead.
+            if let ChoreKind::Retire { index, .. } = chore.0
+                && self.state().machine.stopped().is_none()
+            {
+                self.tell_hooks(|hooks| hooks.on_recycle(index));
+            }
             state = self.state();
         }
     }
@@ -197,16 +193,9 @@ impl Shared {
 
     fn make_segment_now(self: &Arc<Self>) -> Result<(), Error> {
         let mut state = self.state();
-        if let Some(no_room) = state.machine.no_room()
-            && self.io.monotonic() < state.room_sought + room::TRY_EVERY
-        {
-            return Err(no_room);
-        }
+        self.check_retry_due(&state)?;
         let Some(chore) = state.machine.take_chore_now() else { return Ok(()) };
-        drop(state);
-        let done = chore.carry_out(&*self.io, &self.dir);
-        let mut state = self.state();
-        state.machine.chore_completed(&chore, done);
+        let mut state = self.run_task(state, &chore);
         let no_room = state.machine.no_room();
         if no_room.is_none() {
             state.machine.give_up_for_want_of_a_segment();
@@ -215,13 +204,13 @@ impl Shared {
         no_room.map_or(Ok(()), Err)
     }
 
-    /// A retirement that failed poisons the log, and is told so.
-    fn tell_of_chore(&self, chore: &Chore) {
-        if let Some(index) = chore.retires()
-            && self.state().machine.stopped().is_none()
-        {
-            self.tell_hooks(|hooks| hooks.on_recycle(index));
-        }
+    /// Runs `chore` without the lock.
+    fn run_task(&self, state: Guard<'_>, chore: &Chore) -> Guard<'_> {
+        drop(state);
+        let done = chore.carry_out(&*self.io, &self.dir);
+        let mut state = self.state();
+        state.machine.chore_completed(chore, done);
+        state
     }
 
     /// Keeps for all to see whether there is room; whether that has changed.
@@ -240,13 +229,7 @@ impl Shared {
             self.preparer.notify_one();
         }
         if state.machine.stopped().is_some() {
-            let (wakers, poison) = (state.ready_wakers(), state.poison_to_tell());
-            drop(state);
-            self.announce_stop();
-            self.tell(wakers);
-            if let Some(cause) = poison {
-                self.tell_hooks(|hooks| hooks.on_poison(&cause));
-            }
+            self.report_stop(state);
         } else if state.unfulfilled().is_some() && !state.machine.is_busy() {
             self.wake_flusher(&mut state);
         }

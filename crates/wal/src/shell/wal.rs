@@ -53,13 +53,7 @@ impl Wal {
         Ok((Self { owner: Arc::new(Owner { shared }) }, recovery))
     }
 
-    /// What appends wait for, unless they say otherwise.
-    #[cfg(feature = "typed")]
-    pub(crate) fn policy_durability(&self) -> Durability {
-        self.shared().durability
-    }
-
-    pub(super) fn shared(&self) -> &Arc<Shared> {
+    pub(crate) fn shared(&self) -> &Arc<Shared> {
         &self.owner.shared
     }
 
@@ -72,18 +66,12 @@ impl Wal {
     }
 
     /// As [`Wal::append`], but durable whatever the policy; the batch it is in syncs.
-    ///
-    /// # Errors
-    /// As [`Wal::append`].
     pub fn append_durable(&self, kind: u8, parts: &[&[u8]]) -> Result<Append, Error> {
         self.append_with(Durability::Durable, kind, parts)
     }
 
     /// As [`Wal::append`], as safe as `durability` says, whatever the policy. A batch is as safe as its strictest member
     /// asks for, and everything staged before that.
-    ///
-    /// # Errors
-    /// As [`Wal::append`].
     pub fn append_with(&self, durability: Durability, kind: u8, parts: &[&[u8]]) -> Result<Append, Error> {
         let lsn = self.stager().stage_with(durability, kind, parts)?;
         Ok(Append::new(Arc::clone(self.shared()), lsn, durability))
@@ -102,9 +90,6 @@ impl Wal {
     }
 
     /// As [`Wal::append_batch`], as safe as `durability` says, whatever the policy.
-    ///
-    /// # Errors
-    /// As there.
     pub fn append_batch_with<'a, I>(&self, durability: Durability, records: I) -> Result<Append, Error>
     where
         I: IntoIterator<Item = (u8, &'a [&'a [u8]])>,
@@ -140,16 +125,12 @@ impl Wal {
 
     /// Asks that everything staged so far become durable, and returns: the flusher thread sees to it.
     pub fn request_sync(&self) {
-        let mut state = self.shared().state();
-        let staged = state.machine.marks().staged;
-        self.shared().wish(&mut state, staged, Durability::Durable);
+        self.shared().wish(&mut self.shared().state(), Lsn::new(u64::MAX), Durability::Durable);
     }
 
     /// As [`Wal::request_sync`], as safe as the policy says.
     pub fn request_commit(&self) {
-        let mut state = self.shared().state();
-        let staged = state.machine.marks().staged;
-        self.shared().wish(&mut state, staged, self.shared().durability);
+        self.shared().wish(&mut self.shared().state(), Lsn::new(u64::MAX), self.shared().durability);
     }
 
     /// Blocks until everything up to `lsn` (or up to the last record taken, if that is less) is durable, whatever the
@@ -162,9 +143,6 @@ impl Wal {
     }
 
     /// As [`Wal::sync_to`], as safe as the policy says.
-    ///
-    /// # Errors
-    /// As there.
     pub fn commit_to(&self, lsn: Lsn) -> Result<(), Error> {
         self.shared().wait_in_group(lsn, self.shared().durability)
     }
@@ -265,7 +243,7 @@ impl Wal {
         self.shared().state().machine.oldest_lsn()
     }
 
-    /// Why the log stopped for good, if it did.
+    /// Why the log stopped permanently, if it did.
     pub fn stopped(&self) -> Option<Error> {
         self.shared().state().machine.stopped().cloned()
     }
@@ -357,18 +335,12 @@ pub struct Stager<'a> {
 
 impl Stager<'_> {
     /// As [`Wal::stage`].
-    ///
-    /// # Errors
-    /// As [`Wal::append`].
     #[inline]
     pub fn stage(&mut self, kind: u8, parts: &[&[u8]]) -> Result<Lsn, Error> {
         self.stage_with(self.shared.durability, kind, parts)
     }
 
     /// As [`Stager::stage`], as safe as `durability` says.
-    ///
-    /// # Errors
-    /// As [`Wal::append`].
     #[inline]
     pub fn stage_with(&mut self, durability: Durability, kind: u8, parts: &[&[u8]]) -> Result<Lsn, Error> {
         let before = self.state.machine.staged_bytes();
@@ -389,9 +361,6 @@ impl Stager<'_> {
     }
 
     /// As [`Stager::stage_batch`], as safe as `durability` says.
-    ///
-    /// # Errors
-    /// As there.
     pub fn stage_batch_with<'a, I>(&mut self, durability: Durability, records: I) -> Result<Lsn, Error>
     where
         I: Iterator<Item = (u8, &'a [&'a [u8]])> + Clone,
@@ -410,8 +379,13 @@ impl Stager<'_> {
         let bytes = state.machine.staged_bytes() - before - headers;
         state.stats.append_bytes += bytes;
         self.shared.start_tick(state);
-        self.shared.welcome(state);
-        self.shared.note_staged(state);
+        if !state.early.is_empty() {
+            self.shared.wish_for_early(state);
+        }
+        // Only hooks need the queue time. This reads the clock once per batch.
+        if self.shared.listener.0.is_some() && state.staged_since.is_none() {
+            state.staged_since = Some(self.shared.io.monotonic());
+        }
         self.shared.listener.tell(|hooks| hooks.on_append(state.machine.marks().staged, records, bytes));
     }
 }

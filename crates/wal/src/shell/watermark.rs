@@ -3,12 +3,12 @@
 //! Invariant: whoever waits is registered under the lock under which the mark moves, so that no advance is missed; a
 //! waiter that gives up takes its registration along.
 
-use std::future::Future;
-use std::pin::{Pin, pin};
+use std::future::poll_fn;
+use std::pin::pin;
 use std::sync::Arc;
 use std::task::{Context, Poll, Wake, Waker};
 
-use super::Shared;
+use super::{Append, Shared};
 use crate::options::Durability;
 use crate::sync::thread::{self, Thread};
 use crate::{Error, Lsn};
@@ -42,9 +42,6 @@ impl Watermark {
     }
 
     /// As [`Watermark::changed`], blocking.
-    ///
-    /// # Errors
-    /// As there.
     pub fn wait_changed(&mut self) -> Result<Lsn, Error> {
         block_on(self.changed())
     }
@@ -54,53 +51,13 @@ impl Watermark {
     /// # Errors
     /// As [`Watermark::changed`].
     pub fn reached(&self, lsn: Lsn) -> impl Future<Output = Result<Lsn, Error>> + Send + use<> {
-        Reached { shared: Arc::clone(&self.shared), lsn, name: None }
+        let mut waiter = Append::new(Arc::clone(&self.shared), lsn, Durability::Durable);
+        poll_fn(move |context| waiter.poll_mark(context))
     }
 
     /// As [`Watermark::reached`], blocking.
-    ///
-    /// # Errors
-    /// As there.
     pub fn wait_reached(&self, lsn: Lsn) -> Result<Lsn, Error> {
         block_on(self.reached(lsn))
-    }
-}
-
-struct Reached {
-    shared: Arc<Shared>,
-    lsn: Lsn,
-    /// Among the wakers, while registered.
-    name: Option<u64>,
-}
-
-impl Future for Reached {
-    type Output = Result<Lsn, Error>;
-
-    fn poll(mut self: Pin<&mut Self>, context: &mut Context<'_>) -> Poll<Self::Output> {
-        let shared = Arc::clone(&self.shared);
-        let mut _replaced = None;
-        let mut state = shared.state();
-        let durable = state.machine.marks().durable;
-        if durable >= self.lsn {
-            return Poll::Ready(Ok(durable));
-        }
-        if let Some(stopped) = state.machine.stopped() {
-            return Poll::Ready(Err(stopped.clone()));
-        }
-        let name = *self.name.get_or_insert_with(|| state.name_waker());
-        _replaced = state.register(Durability::Durable, (self.lsn, name), context.waker());
-        Poll::Pending
-    }
-}
-
-impl Drop for Reached {
-    fn drop(&mut self) {
-        if let Some(name) = self.name {
-            let mut state = self.shared.state();
-            let given_up = state.unregister(Durability::Durable, (self.lsn, name));
-            drop(state);
-            drop(given_up);
-        }
     }
 }
 

@@ -143,14 +143,8 @@ fn tears(base: &Disk, write: &Write) -> Vec<Vec<Write>> {
     let mut torn: Vec<Vec<Write>> = Vec::new();
     if count <= SECTORS_AT_WILL {
         let parts = 1..(1_u32 << count).saturating_sub(1);
-        torn.extend(parts.map(|part| {
-            pieces
-                .iter()
-                .enumerate()
-                .filter(|(n, _)| part & 1 << n != 0)
-                .map(|(_, piece)| piece.clone())
-                .collect()
-        }));
+        let kept = |part: u32| (0..count).filter(move |n| part & 1 << n != 0);
+        torn.extend(parts.map(|part| kept(part).map(|n| pieces[n].clone()).collect()));
     } else {
         let tears = TEARS_MAX.min(count - 1);
         for cut in (1..=tears).map(|nth| (nth * count / (tears + 1)).max(1)) {
@@ -167,27 +161,18 @@ fn tears(base: &Disk, write: &Write) -> Vec<Vec<Write>> {
 
 /// A disk's names and contents in 64 bits.
 fn digest(disk: &Disk) -> u64 {
-    let mut digest = Digest(0);
+    let mut digest = 0;
+    let mut mix = |word: u64| digest = super::SplitMix::new(digest ^ word).bits();
     for (path, inode) in &disk.durable_names {
-        digest.add(path.as_os_str().as_encoded_bytes());
-        digest.add(disk.inodes.get(inode).map_or(&[], |file| &file.durable[..]));
-    }
-    digest.0
-}
-
-struct Digest(u64);
-
-impl Digest {
-    fn add(&mut self, bytes: &[u8]) {
-        self.mix(bytes.len() as u64);
-        for chunk in bytes.chunks(8) {
-            let mut word = [0; 8];
-            word[..chunk.len()].copy_from_slice(chunk);
-            self.mix(u64::from_le_bytes(word));
+        let contents = disk.inodes.get(inode).map_or(&[][..], |file| &file.durable);
+        for bytes in [path.as_os_str().as_encoded_bytes(), contents] {
+            mix(bytes.len() as u64);
+            for chunk in bytes.chunks(8) {
+                let mut word = [0; 8];
+                word[..chunk.len()].copy_from_slice(chunk);
+                mix(u64::from_le_bytes(word));
+            }
         }
     }
-
-    fn mix(&mut self, word: u64) {
-        self.0 = super::SplitMix::new(self.0 ^ word).bits();
-    }
+    digest
 }

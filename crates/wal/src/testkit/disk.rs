@@ -14,14 +14,14 @@ use std::time::Duration;
 use super::SplitMix;
 use super::faults::{Fired, Plan, RottenBit, count_down};
 use super::file::{Inode, SECTOR_BYTES, Write, overwrite, slice};
-use super::names::{DIR, NameChange, Names, What, forget_unreachable, is_dir, name_dirs_of};
+use super::names::{DIR, NameChange, Names, What, forget_unreachable, is_dir};
 use crate::io::OpenMode;
 
 #[derive(Clone, Debug)]
 pub(super) struct Disk {
     pub(super) inodes: BTreeMap<u64, Inode>,
-    inodes_made: u64,
-    names: Names,
+    pub(super) inodes_made: u64,
+    pub(super) names: Names,
     pub(super) durable_names: Names,
     pub(super) pending_names: Vec<NameChange>,
     pub(super) locks: BTreeSet<PathBuf>,
@@ -398,27 +398,5 @@ impl Disk {
         let bit = self.chance.below(8) as u8;
         self.flip_bit(&path, offset, bit);
         RottenBit { path, offset, bit }
-    }
-
-    pub(super) fn contents(&self, path: &Path) -> Option<Vec<u8>> {
-        self.inodes.get(self.names.get(path)?).map(|file| file.shown.to_vec())
-    }
-
-    pub(super) fn set_contents(&mut self, path: PathBuf, contents: Vec<u8>) {
-        self.inodes_made += 1;
-        name_dirs_of(&mut self.names, &path);
-        name_dirs_of(&mut self.durable_names, &path);
-        self.inodes.insert(self.inodes_made, Inode::of(contents));
-        self.names.insert(path.clone(), self.inodes_made);
-        self.durable_names.insert(path, self.inodes_made);
-    }
-
-    pub(super) fn vanish(&mut self, path: &Path) {
-        self.names.remove(path);
-        self.durable_names.remove(path);
-    }
-
-    pub(super) fn paths(&self) -> Vec<PathBuf> {
-        self.names.iter().filter(|(_, inode)| **inode != DIR).map(|(path, _)| path.clone()).collect()
     }
 }

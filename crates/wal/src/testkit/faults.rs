@@ -6,6 +6,8 @@ use std::path::{Path, PathBuf};
 use std::time::Duration;
 
 use super::SimIo;
+use super::file::Inode;
+use super::names::name_dirs_of;
 
 /// Faults to come.
 #[derive(Clone, Debug, Default)]
@@ -64,17 +66,9 @@ pub struct RottenBit {
 
 /// True when a countdown rings.
 pub(super) fn count_down(counter: &mut Option<u64>) -> bool {
-    match counter {
-        Some(0 | 1) => {
-            *counter = None;
-            true
-        }
-        Some(n) => {
-            *n -= 1;
-            false
-        }
-        None => false,
-    }
+    let fires = matches!(counter, Some(0 | 1));
+    *counter = counter.filter(|_| !fires).map(|n| n - 1);
+    fires
 }
 
 /// Faults.
@@ -192,11 +186,19 @@ impl SimIo {
 
     /// Makes a file with these contents, durable at once.
     pub fn set_contents(&self, path: impl Into<PathBuf>, contents: Vec<u8>) {
-        self.disk().set_contents(path.into(), contents);
+        let (disk, path) = (&mut *self.disk(), path.into());
+        disk.inodes_made += 1;
+        disk.inodes.insert(disk.inodes_made, Inode::of(contents));
+        for names in [&mut disk.names, &mut disk.durable_names] {
+            name_dirs_of(names, &path);
+            names.insert(path.clone(), disk.inodes_made);
+        }
     }
 
     /// Removes a file, durably, behind everybody's back.
     pub fn vanish(&self, path: impl AsRef<Path>) {
-        self.disk().vanish(path.as_ref());
+        let mut disk = self.disk();
+        disk.names.remove(path.as_ref());
+        disk.durable_names.remove(path.as_ref());
     }
 }

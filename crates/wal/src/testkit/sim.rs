@@ -6,6 +6,7 @@ use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::time::Duration;
 
 use super::disk::Disk;
+use super::names::DIR;
 use crate::io::{Io, IoFile, LockGuard, OpenMode};
 
 /// A disk in memory. Clones are the same disk.
@@ -53,12 +54,13 @@ impl SimIo {
 
     /// The file as it is shown; `None` if there is none.
     pub fn contents(&self, path: impl AsRef<Path>) -> Option<Vec<u8>> {
-        self.disk().contents(path.as_ref())
+        let disk = self.disk();
+        disk.inodes.get(disk.names.get(path.as_ref())?).map(|file| file.shown.to_vec())
     }
 
     /// All files, sorted.
     pub fn paths(&self) -> Vec<PathBuf> {
-        self.disk().paths()
+        self.disk().names.iter().filter(|(_, inode)| **inode != DIR).map(|(path, _)| path.clone()).collect()
     }
 
     /// Changes carried out so far: writes, syncs, names.

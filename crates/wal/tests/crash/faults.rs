@@ -197,7 +197,7 @@ fn fail_each(
 pub fn must_be_clear(heard: &Heard, os_error: i32) -> Result<(), Failed> {
     for Stop { durable, os_error: number, why, .. } in &heard.stopped {
         let words =
-            ["stopped for good when it could not", &format!("Records up to LSN {durable} are durable")];
+            ["stopped permanently when it could not", &format!("Records up to LSN {durable} are durable")];
         if *number != os_error || !words.iter().all(|word| why.contains(word)) {
             return Err(format!("errno {number} instead of {os_error}, or not clear enough: {why}").into());
         }

@@ -29,7 +29,7 @@ pub enum Report {
     Unpinned,
     /// A tail delivered everything up to here.
     Delivered { lsn: u64 },
-    /// The log told this thread that it stopped for good, and refuses everything since.
+    /// The log told this thread that it stopped permanently, and refuses everything since.
     Stopped { writer: u32, durable: u64, os_error: i32, why: String },
     /// The process saw the log break a promise.
     Broken { why: String },

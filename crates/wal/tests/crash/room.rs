@@ -109,7 +109,7 @@ fn fill(log: &mut Log) -> Result<Heard, Failed> {
     let heard = log.hear(&mut worker, Moment::Dead)?;
     let status = worker.end()?;
     let is_clear =
-        |(number, why): &(i32, String)| *number == ENOSPC && why.contains("no room for another segment");
+        |(number, why): &(i32, String)| *number == ENOSPC && why.contains("no space for another segment");
     if heard.refused.len() == 1 && heard.refused.iter().all(is_clear) && status.success() {
         Ok(heard)
     } else {

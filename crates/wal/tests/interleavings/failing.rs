@@ -12,7 +12,7 @@ use shuttle::thread::{self, JoinHandle};
 use crate::disk::Disk;
 use crate::{explore, join_all, open, options, payload, spawn_each};
 
-/// `true` if it was acknowledged, and then a power cut leaves it; else the log must have stopped for good.
+/// `true` if it was acknowledged, and then a power cut leaves it; else the log must have stopped permanently.
 fn judge(disk: &Disk, outcome: Result<Lsn, Error>, payload: &[u8]) -> bool {
     match outcome {
         Ok(lsn) => disk.assert_safe(lsn, payload),

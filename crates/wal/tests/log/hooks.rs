@@ -150,7 +150,7 @@ fn the_log_is_the_same_with_hooks_and_without() {
         let without = trace(seed, &options());
         assert_eq!(trace(seed, &options().hooks(Arc::new(Deaf))), without, "seed {seed}");
         assert_eq!(trace(seed, &options().hooks(Arc::new(Heard::default()))), without, "seed {seed}");
-        assert!(without.iter().any(|line| line.contains("stopped for good")), "seed {seed}");
+        assert!(without.iter().any(|line| line.contains("stopped permanently")), "seed {seed}");
     }
 }
 

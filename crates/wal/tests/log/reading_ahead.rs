@@ -75,7 +75,7 @@ fn what_lies_before_the_damage_is_delivered_and_nothing_after_it() {
     };
     let Error::Corrupt(at) = error else { panic!("{error}") };
     assert_eq!((at.path.to_str(), at.after_lsn), (Some(&segment(2)[..]), last));
-    assert!(ahead.next_record().unwrap().is_none(), "it stopped for good");
+    assert!(ahead.next_record().unwrap().is_none(), "it stopped permanently");
 }
 
 #[test]

@@ -19,7 +19,7 @@ fn a_second_opener_is_refused_and_the_directory_named() {
     assert_eq!(
         error.to_string(),
         format!(
-            "the log in {} is in use by another process: stop it first, or name another directory",
+            "the log in {} is in use by another process: stop it first, or use another directory",
             dir.path().display()
         )
     );

@@ -47,8 +47,8 @@ fn each_event_has_its_level_and_its_fields() {
         "TRACE quorate_wal: synced log=\"orders\" took_us=80",
         "TRACE quorate_wal: batch written log=\"orders\" last_lsn=1 records=1 bytes=944 synced=true \
          queue_wait_us=0",
-        "DEBUG quorate_wal: segment begun log=\"orders\" segment=2",
-        "DEBUG quorate_wal: segment given back log=\"orders\" segment=1",
+        "DEBUG quorate_wal: segment started log=\"orders\" segment=2",
+        "DEBUG quorate_wal: segment recycled log=\"orders\" segment=1",
     ] {
         assert!(all.iter().any(|found| found == line), "{line} is not among {all:#?}");
     }
@@ -56,7 +56,7 @@ fn each_event_has_its_level_and_its_fields() {
     assert!(first.starts_with("INFO quorate_wal: log opened log=\"orders\" log_id="), "{first}");
     assert!(first.ends_with("oldest_lsn=1 last_lsn=0 tail=Created copied_records=0"), "{first}");
     assert!(
-        last.starts_with("ERROR quorate_wal: log stopped for good log=\"orders\" error=the log"),
+        last.starts_with("ERROR quorate_wal: log stopped permanently log=\"orders\" error=the log"),
         "{last}"
     );
     assert!(last.contains("Records up to LSN 9 are durable"), "{last}");

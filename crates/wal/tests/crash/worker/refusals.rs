@@ -1,4 +1,4 @@
-//! Everything one can ask of a log that stopped for good.
+//! Everything one can ask of a log that stopped permanently.
 
 use std::pin::pin;
 use std::task::{Context, Poll, Waker};
