@@ -1,10 +1,10 @@
 //! A batch: what to write where, and whether to sync.
 //!
-//! The machine hands it out, somebody carries it out, the machine is told how it went. Whoever carries it out may
-//! take its time between [`Batch::write`] and [`Batch::sync`]: a simulator does.
+//! The machine creates it; the driver runs it and reports the result. The driver may pause between [`Batch::write`] and
+//! [`Batch::sync`], as a simulator does.
 //!
-//! Order at a rotation: seal into the old segment, sync it; header into the new one, sync it; then frames. So a header
-//! is durable before any frame behind it, and nothing new reaches the disk before the old is safe there.
+//! A rotation writes and syncs the old segment's seal, then the new header, then writes frames. So a header is durable
+//! before its frames, and the old segment before anything in the new one.
 
 use std::io;
 use std::sync::Arc;
@@ -16,7 +16,7 @@ use crate::mutants::mutant;
 use crate::segment::SegmentHeader;
 use crate::staging::FrameBuf;
 
-/// One frame and its place.
+/// A frame and its offset.
 pub(crate) struct Placed {
     pub(crate) frame: FrameBuf,
     pub(crate) payload_bytes: u64,
@@ -28,11 +28,11 @@ pub(crate) struct Rotation {
     pub(crate) old_file: Arc<dyn IoFile>,
     pub(crate) old_binding: Binding,
     pub(crate) seal_offset: u64,
-    /// Complete but for the chain checksum, which is the seal's.
+    /// Complete except for the chain checksum, which comes from the seal.
     pub(crate) header: SegmentHeader,
 }
 
-/// Work for the disk: frames, perhaps a rotation before them, perhaps a sync behind them.
+/// Frames to write, with an optional rotation before them and an optional sync after them.
 #[must_use = "the machine waits for `completed`"]
 pub struct Batch {
     pub(crate) rotation: Option<Rotation>,
@@ -45,7 +45,7 @@ pub struct Batch {
     pub(crate) durable_lsn: Lsn,
     pub(crate) last_lsn: Lsn,
     pub(crate) syncs: bool,
-    /// Behind the last frame.
+    /// The end of the last frame.
     pub(crate) end: u64,
     /// Checksum of the last frame, once written.
     pub(crate) last_crc: u32,
@@ -112,7 +112,7 @@ impl Batch {
     }
 }
 
-/// The durable mark of a frame before which `next` is the LSN that comes next.
+/// The durable mark of a frame whose first LSN is `next`.
 fn mark(durable: Lsn, next: Lsn) -> Lsn {
     mutant!(MarkTooHigh => return next.prev());
     mutant!(MarkNeverWritten => return Lsn::ZERO);

@@ -1,19 +1,18 @@
-//! How what users hold shows itself, in `dbg!` and in the message of a failed `unwrap_err`.
+//! `Debug` for the public handles.
 //!
-//! Invariants: never by payloads, which may be secret and large; never under a lock, so that a program can show a log
-//! wherever it hangs.
+//! It never prints payloads, which may be secret and large, and takes no lock, so it works while the log hangs.
 
 use std::fmt;
 
+use crate::driver::{Append, Retention, Stager, Tail, Underway, Wal, Watermark};
 use crate::inspect::Frames;
 use crate::io::FileWriter;
 use crate::repair::Salvage;
-use crate::shell::{Append, Retention, Stager, Tail, Underway, Wal, Watermark};
 use crate::testkit::{CrashStates, SimIo};
 use crate::{Batch, Machine, Opened, Recovery, Replay, ReplayAhead};
 
 /// `Type { name: value of that method, .. }`
-macro_rules! shows {
+macro_rules! impl_debug {
     ($($type:ident $(<$lifetime:lifetime>)? { $($method:ident),* })*) => {$(
         impl fmt::Debug for $type $(<$lifetime>)? {
             fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
@@ -25,7 +24,7 @@ macro_rules! shows {
     )*};
 }
 
-shows! {
+impl_debug! {
     Append { lsn }
     Batch { last_lsn, records, bytes, syncs, rotates }
     CrashStates {}

@@ -1,7 +1,7 @@
-//! What can go wrong, and what became of the data.
+//! Errors, each with its effect on the data.
 //!
-//! Torn, corrupt, missing and refused are four different things here. A torn tail (bytes of a write that was never
-//! acknowledged as durable to anyone who could prove it) is no error at all: recovery reports it and goes on.
+//! Torn, corrupt, missing and rejected are different cases. A torn tail (a partial write that nothing on disk confirms as
+//! durable) is not an error: recovery reports it and continues.
 
 use std::io;
 use std::path::PathBuf;
@@ -9,7 +9,7 @@ use std::sync::Arc;
 
 use crate::Lsn;
 
-/// Everything this crate refuses or fails at. Cheap to clone: a poisoned log tells every caller the same cause.
+/// The errors of this crate. Cheap to clone: a poisoned log returns the same cause to every caller.
 #[derive(Clone, Debug, thiserror::Error)]
 #[non_exhaustive]
 pub enum Error {
@@ -26,10 +26,10 @@ pub enum Error {
         dir: PathBuf,
         /// The index of the segment that is gone.
         segment: u64,
-        /// How it is known that it once was there.
+        /// The evidence that it existed.
         reason: MissingProof,
     },
-    /// Replay was asked for records that were recycled long ago (or never were). Nothing was changed.
+    /// The requested records were recycled, or never existed. Nothing was changed.
     #[error("cannot replay from LSN {from}: the log begins at LSN {oldest}, older records are gone")]
     Recycled {
         /// The LSN asked for.
@@ -50,8 +50,7 @@ pub enum Error {
         /// The record that it must have.
         at_least: Lsn,
     },
-    /// A cut was asked for in the middle of records that were written as one, perhaps as an atomic batch. Nothing was
-    /// changed.
+    /// The truncation point is inside a frame, possibly an atomic batch. Nothing was changed.
     #[error(
         "LSN {lsn} is among records that were written atomically: the log can end after LSN {before} or after LSN \
          {after}. Nothing was changed"
@@ -61,7 +60,7 @@ pub enum Error {
         lsn: Lsn,
         /// Where it can end before that.
         before: Lsn,
-        /// Where it can end behind that.
+        /// Where it can end after that.
         after: Lsn,
     },
     /// A file of another log, or of a version of the format this build does not know. Nothing was changed.
@@ -78,8 +77,8 @@ pub enum Error {
         /// The log's directory.
         dir: PathBuf,
     },
-    /// Too many bytes wait to be written. The record was not taken; [`commit_to`](crate::Wal::commit_to) what was, or
-    /// await it ([`when_durable`](crate::Wal::when_durable)), then try again.
+    /// Too many bytes wait to be written; the record was rejected. Wait for the pending ones
+    /// ([`commit_to`](crate::Wal::commit_to), [`when_durable`](crate::Wal::when_durable)), then try again.
     #[error(
         "the log has {staged_bytes} bytes waiting to be written, the limit is {staged_bytes_max}: the record \
          was rejected. Wait for pending writes, then try again"
@@ -90,8 +89,8 @@ pub enum Error {
         /// The bound, an option.
         staged_bytes_max: u64,
     },
-    /// The disk is full, and the records that wait need another segment. They stay in memory and are written when there
-    /// is room, which is looked for by itself; nothing that was durable is in doubt. Wait again, or make room.
+    /// The disk is full, and pending records need another segment. They stay in memory and are retried automatically;
+    /// durable records are not affected. Wait again, or free space.
     #[error(
         "the disk of the log in {dir} has no space for another segment: {source}. Records up to LSN {written} are \
          written; later ones wait in memory until there is space"
@@ -101,10 +100,10 @@ pub enum Error {
         dir: PathBuf,
         /// Everything up to here is written.
         written: Lsn,
-        /// What the system said.
+        /// The operating system's error.
         source: Arc<io::Error>,
     },
-    /// The record, or the atomic batch, is larger than the log was opened for. It was not taken.
+    /// The record or atomic batch exceeds the configured limit. It was rejected.
     #[error(
         "a record or batch of {bytes} bytes exceeds the limit of {bytes_max}: it was rejected. Split it, or raise \
          record_bytes_max (at most half a segment)"
@@ -115,13 +114,12 @@ pub enum Error {
         /// The bound: an option, at most half a segment.
         bytes_max: u64,
     },
-    /// An atomic batch without records. Nothing was taken.
+    /// An atomic batch without records. Nothing was appended.
     #[error("empty batch: nothing was appended")]
     EmptyBatch,
-    /// A write or sync failed earlier: what was not durable then may or may not be on disk, and this handle never
-    /// writes again, because a later successful sync would prove nothing (fsyncgate, 2018). Open the log anew:
-    /// recovery finds out what is there. (Or a hook, a subscriber or a waker panicked, or a thread could not be started:
-    /// `action` says so.)
+    /// An earlier write or sync failed; or a hook, subscriber or waker panicked, or a thread could not start (see
+    /// `action`). Records that were not durable may or may not be on disk. This handle never writes again, because a later
+    /// successful sync would prove nothing (fsyncgate, 2018). Reopen the log to recover.
     #[error(
         "the log in {dir} stopped permanently when it could not {action}: {source}. Records up to LSN {durable} are \
          durable; later ones may or may not be. Restart to recover"
@@ -133,14 +131,14 @@ pub enum Error {
         action: &'static str,
         /// Everything up to here is safe.
         durable: Lsn,
-        /// Why.
+        /// The cause.
         source: Arc<io::Error>,
     },
-    /// The log was closed by its owner. The record was not taken.
+    /// The log was closed by its owner. The record was rejected.
     #[error("the log is closed: the record was rejected")]
     Closed,
-    /// The last handle was dropped, without [`close`](crate::Wal::close), while somebody waited. What was not durable
-    /// then is as a crash leaves it, and nothing is written any more: the directory may be another's by now.
+    /// The last handle was dropped without [`close`](crate::Wal::close) while a caller waited. The log is left as after a
+    /// crash. Nothing more is written: another process may own the directory by now.
     #[error(
         "the log in {dir} was dropped with pending records: those up to LSN {durable} are durable, later ones may \
          or may not be on disk. Reopen it to find out, and close it before dropping the last handle"
@@ -151,14 +149,14 @@ pub enum Error {
         /// Everything up to here is safe.
         durable: Lsn,
     },
-    /// The file system refused. Never taken for the end of the log; nothing was cut.
+    /// A file system error. It is never treated as the end of the log; nothing was truncated.
     #[error("could not {action} {path}: {source}")]
     Io {
-        /// What was tried.
+        /// The operation.
         action: &'static str,
-        /// On what.
+        /// The file or directory.
         path: PathBuf,
-        /// Why not.
+        /// The cause.
         source: Arc<io::Error>,
     },
     /// An option is out of its range. Nothing was opened.
@@ -180,7 +178,7 @@ impl Error {
     }
 }
 
-/// Where durable bytes stopped making sense, and how we know that they were durable.
+/// Where durable bytes are damaged, and the evidence that they were durable.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 #[error(
     "the log is corrupt: {path}, byte {offset}, after LSN {after_lsn}: {proof}. Nothing was overwritten or cut. \
@@ -196,18 +194,18 @@ pub struct Corruption {
     pub offset: u64,
     /// The last record before the damage that is intact.
     pub after_lsn: Lsn,
-    /// Why this is rot and not a torn tail.
+    /// Why this is corruption and not a torn tail.
     pub proof: CorruptionProof,
 }
 
-/// Why unreadable bytes are rot and not the torn tail of a write nobody was told about.
+/// Why unreadable bytes are corruption, not the torn tail of an unacknowledged write.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 #[non_exhaustive]
 pub enum CorruptionProof {
     /// An intact frame further on says that more was durable.
     #[error("unreadable, but the intact frame at byte {offset} proves that LSN {durable} was durable")]
     Witness {
-        /// Where that frame lies.
+        /// Where that frame is.
         offset: u64,
         /// Up to where it says the log was durable.
         durable: Lsn,
@@ -220,8 +218,8 @@ pub enum CorruptionProof {
         /// The last LSN it says this one had.
         last: Lsn,
     },
-    /// So much behind it looks like frames and is none that the search for a witness was given up: no log writes such bytes,
-    /// and whether one of them vouches cannot be said.
+    /// The search for a later intact frame hit its limit: too many bytes look like frames and fail their checksum. No log
+    /// writes such bytes, and it is unknown whether more was durable.
     #[error("unreadable, and the search for a later intact frame hit its limit after {checked_bytes} bytes")]
     Undecided {
         /// Bytes that were checksummed.
@@ -230,7 +228,7 @@ pub enum CorruptionProof {
     /// The header does not match its checksum, or is blank, though a later or earlier segment relies on it.
     #[error("the segment header is damaged")]
     Header,
-    /// The header is damaged and intact frames lie behind it.
+    /// The header is damaged and intact frames lie after it.
     #[error("the segment header is damaged, with intact frames after it from byte {offset}")]
     FramesBehindHeader {
         /// The first of them.
@@ -256,13 +254,13 @@ pub enum CorruptionProof {
     /// A frame matches its checksum, but its records do not fill it.
     #[error("a frame passes its checksum but its records do not fill it")]
     Malformed,
-    /// It lies before the LSN after which the log was to be cut.
+    /// The damage is before the truncation point.
     #[error("no intact record follows, but the records up to LSN {keep} were to be kept")]
     BeforeCut {
         /// The last record to keep.
         keep: Lsn,
     },
-    /// This very process was told by the disk that more was durable.
+    /// A successful sync in this process covered more.
     #[error("unreadable, but the disk acknowledged up to LSN {durable} to this process")]
     Acknowledged {
         /// Up to where.
@@ -270,7 +268,7 @@ pub enum CorruptionProof {
     },
 }
 
-/// How it is known that a missing segment once was there.
+/// The evidence that a missing segment existed.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
 #[non_exhaustive]
 pub enum MissingProof {

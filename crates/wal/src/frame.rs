@@ -1,4 +1,4 @@
-//! The frame: what is written, and vouched for, as one.
+//! The frame: the unit of writing and checksumming.
 //!
 //! A frame is 32 bytes of header and a payload of records, padded to 8 bytes. It is atomic: all of its records are
 //! there after a crash, or none.
@@ -6,8 +6,8 @@
 //! Invariants:
 //! - the checksum covers everything but itself and is bound to log, segment, epoch and offset, so that stale, shifted,
 //!   misdirected and recycled frames fail it;
-//! - every frame carries the LSN known durable when it was written, which is less than its first LSN. That is what
-//!   tells rot from a torn tail (Pebble, issue 453 and PRs 4331, 4336).
+//! - every frame carries the LSN known durable when it was written, which is less than its first LSN. That distinguishes
+//!   corruption from a torn tail (Pebble, issue 453 and PRs 4331, 4336).
 
 use crate::mutants::mutant;
 use crate::segment::{u32_at, u64_at};
@@ -30,11 +30,11 @@ pub(crate) const COUNT_MAX: u32 = (1 << 24) - 1;
 pub enum FrameKind {
     /// Holds records.
     Records = 0,
-    /// Says only what is durable; written without a sync when the log falls idle, overwritten by the next frame.
+    /// Holds only the durable mark. Written without a sync when the log is idle; the next frame overwrites it.
     Watermark = 1,
     /// The last frame of a full segment: index and epoch of the next.
     Seal = 2,
-    /// The log was closed in good order.
+    /// The log was closed cleanly.
     Close = 3,
 }
 
@@ -64,7 +64,7 @@ pub struct FrameHeader {
 }
 
 impl FrameHeader {
-    /// The header in these 32 bytes, if they could be one; whether they are, the checksum says.
+    /// Decodes 32 bytes if they are a plausible header. The caller verifies the checksum.
     pub(crate) fn decode(b: &[u8]) -> Option<Self> {
         let word = u32_at(b, 24);
         let header = Self {
@@ -124,12 +124,12 @@ impl Binding {
         Self { seed: hasher.finalize(), cookie }
     }
 
-    /// The checksum of a frame (its bytes behind the checksum field) at `offset`.
-    pub(crate) fn crc(self, mut offset: u64, behind_crc: &[u8]) -> u32 {
+    /// The checksum of a frame (its bytes after the checksum field) at `offset`.
+    pub(crate) fn crc(self, mut offset: u64, after_crc: &[u8]) -> u32 {
         let mut hasher = crc32fast::Hasher::new_with_initial(self.seed);
         mutant!(ChecksumNotBoundToOffset => offset = 0);
         hasher.update(&offset.to_le_bytes());
-        hasher.update(behind_crc);
+        hasher.update(after_crc);
         hasher.finalize()
     }
 
@@ -166,7 +166,7 @@ pub(crate) struct FrameFields {
     pub(crate) count: u32,
 }
 
-/// A record as it lies in the log.
+/// A record in the log.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Record<'a> {
     /// Its number.

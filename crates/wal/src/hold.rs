@@ -1,28 +1,26 @@
-//! Files that somebody has mapped stay as they are.
+//! Keeps mapped files from being overwritten.
 //!
-//! A memory map (feature `mmap`) is memory that nobody may change. But segments that a checkpoint gives back are used
-//! again: written over, under the same inode. So whoever maps a segment takes a [`Hold`] and keeps it with the map.
+//! A memory map (feature `mmap`) must not change, but recycled segments are overwritten under the same inode. So a reader
+//! that maps a segment keeps a [`Hold`] with the map.
 //!
 //! Invariants:
-//! - while there is a hold, segments that retire are removed and not used again; the inode of a removed file stays as it
-//!   is for who has it mapped;
-//! - the first segment that is kept to be used again ends the making of holds, for good: replay then goes through
-//!   buffers, whose bytes are checked after they were copied;
-//! - a hold keeps the directory's lock, even when the log that took it is gone; without the lock there is none to be had.
+//! - while a hold exists, retired segments are removed instead of reused; removing a file leaves its maps intact;
+//! - once a segment is kept for reuse, no more holds are granted: replay then uses buffers, checked after copying;
+//! - a hold keeps the directory locked, even after the log is dropped; none is granted without the lock.
 //!
-//! So no bytes are changed under a map by anybody who respects the lock. Besides, only recovered segments are mapped:
-//! none of them is written by the log that found them.
+//! So no process that respects the lock changes mapped bytes. Only recovered segments are mapped, and the log that
+//! recovered them never appends to them.
 
 use std::sync::{Arc, PoisonError, Weak};
 
 use crate::io::LockGuard;
 use crate::sync::{Mutex, MutexGuard};
 
-/// Who may map what recovery found, and whether retired segments may be used again.
+/// Decides whether recovered segments may be mapped, and whether retired ones may be reused.
 #[derive(Clone)]
-pub(crate) struct Holds(Arc<Ledger>);
+pub(crate) struct Holds(Arc<HoldTable>);
 
-struct Ledger {
+struct HoldTable {
     #[cfg_attr(not(feature = "mmap"), expect(dead_code, reason = "only maps take holds"))]
     lock: Weak<SharedLock>,
     state: Mutex<State>,
@@ -30,7 +28,7 @@ struct Ledger {
 
 enum State {
     Held(usize),
-    /// A segment is used again, or may be.
+    /// A segment is reused, or may be.
     Over,
 }
 
@@ -42,18 +40,18 @@ struct LogLock(#[expect(dead_code, reason = "dropping the last one releases the 
 impl LockGuard for LogLock {}
 
 impl Holds {
-    /// Holds on what lies in the directory that `lock` keeps others out of; and the lock, for who opened the log.
+    /// The holds for the directory that `lock` protects, and the log's share of the lock.
     pub(crate) fn under(lock: SharedLock) -> (Self, SharedLock) {
         let lock = Arc::new(lock);
-        let ledger = Ledger { lock: Arc::downgrade(&lock), state: Mutex::new(State::Held(0)) };
-        (Self(Arc::new(ledger)), Box::new(LogLock(lock)))
+        let table = HoldTable { lock: Arc::downgrade(&lock), state: Mutex::new(State::Held(0)) };
+        (Self(Arc::new(table)), Box::new(LogLock(lock)))
     }
 
     fn state(&self) -> MutexGuard<'_, State> {
         self.0.state.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
-    /// Whether a segment that retires may be used again: from then on, no hold is to be had.
+    /// Whether a retired segment may be reused. If so, no more holds are granted.
     pub(crate) fn allow_reuse(&self) -> bool {
         let mut state = self.state();
         if matches!(*state, State::Held(1..)) {
@@ -64,7 +62,7 @@ impl Holds {
     }
 }
 
-/// As long as it lives, the recovered segments stay as they are.
+/// Keeps the recovered segments unchanged until dropped.
 #[cfg(feature = "mmap")]
 pub(crate) struct Hold {
     holds: Holds,
@@ -74,7 +72,7 @@ pub(crate) struct Hold {
 
 #[cfg(feature = "mmap")]
 impl Holds {
-    /// A hold, unless segments may be used again, or the directory is open to others.
+    /// A hold, unless segments may be reused or the directory is unlocked.
     pub(crate) fn take(&self) -> Option<Hold> {
         let lock = self.0.lock.upgrade()?;
         let mut state = self.state();

@@ -1,8 +1,7 @@
-//! What the log tells its owner while it works: for metrics and traces.
+//! Callbacks for metrics and traces.
 //!
-//! Invariant: nothing in the log depends on whether somebody listens (Pebble issue 6031: a watermark that moved only
-//! while a histogram was set). The log has the same bytes, marks and errors with hooks and without; but a hook that
-//! panics stops it.
+//! Invariant: the log has the same bytes, marks and errors with and without hooks (Pebble issue 6031: a watermark that
+//! moved only while a histogram was set). Only a hook that panics stops it.
 
 use std::fmt;
 use std::io;
@@ -23,33 +22,31 @@ pub use to_metrics::MetricsHooks;
 #[cfg(feature = "tracing")]
 pub use to_tracing::TracingHooks;
 
-/// Told what the log does. Every method does nothing unless it is written anew.
+/// Receives the log's events. Every method does nothing by default.
 ///
-/// Called in the thread that does the work, without any lock but for [`Hooks::on_append`]. They must not block. A panic
-/// ends there and stops the log for good, as a failed write would ([`Error::Poisoned`], action "call a hook"): what was
-/// durable by then is acknowledged, nobody hangs. Two are called before there is anything to stop, or with the lock
-/// held, and always in the caller's own thread, to which a panic goes through: [`Hooks::on_recover`], after which the
-/// log is not open, and [`Hooks::on_append`], after which it goes on.
+/// Hooks run in the thread that does the work, without a lock except for [`Hooks::on_append`]. They must not block. A panic
+/// is caught and stops the log like a failed write ([`Error::Poisoned`], action "call a hook"): durable records are
+/// acknowledged, and no waiter hangs. Two hooks always run in the caller's thread and pass a panic on to it: after
+/// [`Hooks::on_recover`] the log is not open, after [`Hooks::on_append`] it continues.
 ///
-/// A pair of hooks is hooks, and so is an [`Arc`] of hooks. Ready-made, as features: `metrics` (`MetricsHooks`) and
-/// `tracing` (`TracingHooks`).
+/// Also implemented for pairs and [`Arc`]s. See the features `metrics` (`MetricsHooks`) and `tracing` (`TracingHooks`).
 #[allow(unused_variables, reason = "the defaults do nothing")]
 pub trait Hooks: Send + Sync {
-    // Whatever is added here is to be passed on by pairs and `Arc`s.
-    /// Records were taken, the last of them `last`; they are, even if this panics. Called *with* the staging lock: count,
-    /// and return; any call to the log from here deadlocks.
+    // Add new methods to `forward_hooks!` too.
+    /// Records up to `last` were staged, and stay so even if this panics. Called *with* the staging lock: only count here,
+    /// any call to the log deadlocks.
     fn on_append(&self, last: Lsn, records: u64, payload_bytes: u64) {}
-    /// A batch was written (and, if it was to be, synced).
+    /// A batch was written, and synced if required.
     fn on_batch(&self, batch: &BatchReport) {}
-    /// A sync of the log's newest segment came back well; those within a rotation are not told.
+    /// A sync of the active segment succeeded. Syncs within a rotation are not reported.
     fn on_sync(&self, took: Duration) {}
     /// The log changed to segment `index`.
     fn on_rotate(&self, index: u64) {}
-    /// Segment `index` was given back.
+    /// Segment `index` was recycled.
     fn on_recycle(&self, index: u64) {}
     /// The log was opened. Replay has not begun.
     fn on_recover(&self, recovery: &RecoveryReport) {}
-    /// The log stopped permanently; told once.
+    /// The log stopped permanently. Called once.
     fn on_poison(&self, cause: &Error) {}
 }
 
@@ -65,12 +62,12 @@ pub struct BatchReport {
     pub bytes: u64,
     /// Whether it synced.
     pub synced: bool,
-    /// How long its first record had been staged when it set out: for a leader, for the batch before it, for company. Of
-    /// what a full segment left over, counted from the first record of all. Zero if it has no record.
+    /// How long its first record was queued: for a leader, the previous batch or the group delay. Records left over from a
+    /// full segment count from the first record of the original batch. Zero without records.
     pub queue_wait: Duration,
 }
 
-/// How opening went.
+/// The result of recovery.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 #[non_exhaustive]
 pub struct RecoveryReport {
@@ -82,25 +79,25 @@ pub struct RecoveryReport {
     pub last_lsn: Lsn,
     /// How the log had ended.
     pub tail: TailState,
-    /// Records copied, because no later write vouched for them.
+    /// Records copied, because no later write confirmed them.
     pub copied_records: u64,
 }
 
-/// Who listens, if anybody.
+/// The hooks, if any.
 #[derive(Clone, Default)]
 pub(crate) struct Listener(pub(crate) Option<Arc<dyn Hooks>>);
 
 impl Listener {
     #[inline]
-    pub(crate) fn tell(&self, what: impl FnOnce(&dyn Hooks)) {
+    pub(crate) fn notify(&self, call: impl FnOnce(&dyn Hooks)) {
         if let Some(hooks) = &self.0 {
-            what(&**hooks);
+            call(&**hooks);
         }
     }
 }
 
-/// Calls what is not ours; a panic there is an error here.
-pub(crate) fn caught(call: impl FnOnce()) -> Result<(), io::Error> {
+/// Calls user code and converts a panic into an error.
+pub(crate) fn catch_panic(call: impl FnOnce()) -> Result<(), io::Error> {
     // Broken invariants in the callee are its owner's concern.
     catch_unwind(AssertUnwindSafe(call)).map_err(|panic| {
         let text = panic.downcast_ref::<String>().map(String::as_str).or(panic.downcast_ref().copied());

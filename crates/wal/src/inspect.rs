@@ -1,7 +1,6 @@
-//! Looking at a log without opening it: for tools. Reads only, takes no lock, works while the log is in use.
+//! Inspecting a log without opening it, for tools. Read-only, takes no lock, works while the log is in use.
 //!
-//! On a log in use the end moves and old segments go: what changes underfoot is looked at again, a few times, before
-//! it is called damaged.
+//! In a live log the end moves and old segments disappear, so damage is reported only after a few attempts.
 
 use std::io;
 use std::path::{Path, PathBuf};
@@ -9,16 +8,16 @@ use std::sync::Arc;
 
 use crate::frame::{FrameHeader, Record, split_record};
 use crate::io::{Io, OpenMode};
+use crate::layout::{Layout, Tail, names, read_header};
 use crate::recovery::TailState;
 use crate::replay::{Replay, Span, SpanReader};
 use crate::scan::{Scanner, Window};
 use crate::segment::{FileRole, HeaderFault, SEGMENT_HEADER_BYTES, SegmentHeader};
-use crate::survey::{Survey, Tail, names, read_header};
 use crate::{Error, LogId, Lsn};
 
-/// How often a log that changes while it is read is looked at: less often if the last two looks found the same fault.
-const LOOKS_MAX: usize = 16;
-const LOOKS_MIN: usize = 4;
+/// Attempts to read a changing log. After the minimum, the same fault twice in a row ends them.
+const ATTEMPTS_MAX: usize = 16;
+const ATTEMPTS_MIN: usize = 4;
 
 /// A file of the log's directory.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -46,7 +45,7 @@ pub enum SegmentState {
     Headless,
     /// Its header is of a format this build does not know.
     Foreign,
-    /// Waits to be used again; no part of the log.
+    /// Waits to be reused; no part of the log.
     Spare,
     /// Left by a recovery that was interrupted; no part of the log.
     Unfinished,
@@ -103,8 +102,8 @@ pub struct Verdict {
     pub oldest_lsn: Lsn,
     /// The last intact record.
     pub last_lsn: Lsn,
-    /// Up to here some frame or header proves that it was durable. Records behind it are intact, but rot behind it
-    /// could not be told from a torn tail.
+    /// A frame or header confirms durability up to here. Later records are intact, but corruption there would look like a
+    /// torn tail.
     pub witnessed_lsn: Lsn,
     /// How the log ends.
     pub tail: TailState,
@@ -120,9 +119,9 @@ pub struct SegmentVerdict {
     pub path: PathBuf,
     /// Its header.
     pub header: SegmentHeader,
-    /// Its last record that counts.
+    /// Its last valid record.
     pub last_lsn: Lsn,
-    /// Frames that count.
+    /// Its valid frames.
     pub frames: u64,
     /// Records in them.
     pub records: u64,
@@ -130,7 +129,7 @@ pub struct SegmentVerdict {
     pub end: u64,
 }
 
-/// Reads the whole log and checks everything there is to check; `None` if there is no log.
+/// Reads and checks the whole log; `None` if there is no log.
 ///
 /// # Errors
 /// The first fault, as opening or replaying the log would meet it: [`Error::Corrupt`], [`Error::Missing`],
@@ -139,18 +138,18 @@ pub fn verify(io: &dyn Io, dir: &Path) -> Result<Option<Verdict>, Error> {
     let mut verdict = verify_once(io, dir)?;
     if let Some(verdict) = &mut verdict
         && matches!(verdict.tail, TailState::Torn { .. })
-        && !ends_so(io, dir, verdict)?
+        && !has_same_end(io, dir, verdict)?
     {
         verdict.tail = TailState::Open;
     }
     Ok(verdict)
 }
 
-/// Whether the log still ends as `seen`, some looks later. If not, its torn frame was one that was just being written.
-fn ends_so(io: &dyn Io, dir: &Path, seen: &Verdict) -> Result<bool, Error> {
+/// Whether the log still ends as `seen` after a few more reads. If not, the torn frame was a write in progress.
+fn has_same_end(io: &dyn Io, dir: &Path, seen: &Verdict) -> Result<bool, Error> {
     let seen_end = seen.segments.last().map(|segment| (segment.header.index, segment.end, seen.tail));
-    for _ in 1..LOOKS_MIN {
-        let chain = steady(|| Chain::of(io, dir))?;
+    for _ in 1..ATTEMPTS_MIN {
+        let chain = with_retries(|| Chain::of(io, dir))?;
         let end = chain.and_then(|Chain { spans, tail }| {
             spans.last().map(|span| (span.header.index, span.end, tail.state()))
         });
@@ -162,14 +161,14 @@ fn ends_so(io: &dyn Io, dir: &Path, seen: &Verdict) -> Result<bool, Error> {
 }
 
 fn verify_once(io: &dyn Io, dir: &Path) -> Result<Option<Verdict>, Error> {
-    steady(|| {
+    with_retries(|| {
         let Some(chain) = Chain::of(io, dir)? else { return Ok(None) };
         let segments = chain.spans.iter().map(|span| verify_span(io, span)).collect::<Result<_, _>>()?;
         Ok(Some(Verdict {
             log_id: chain.spans[0].header.log_id,
             oldest_lsn: chain.spans[0].header.first_lsn,
             last_lsn: chain.tail.last_lsn,
-            witnessed_lsn: chain.tail.witnessed,
+            witnessed_lsn: chain.tail.confirmed,
             tail: chain.tail.state(),
             segments,
         }))
@@ -192,7 +191,7 @@ fn verify_span(io: &dyn Io, span: &Span) -> Result<SegmentVerdict, Error> {
 /// # Errors
 /// As [`verify`]; [`Error::Recycled`].
 pub fn records(io: &Arc<dyn Io>, dir: &Path, from: Lsn) -> Result<Option<Replay>, Error> {
-    let Some(chain) = steady(|| Chain::of(&**io, dir))? else { return Ok(None) };
+    let Some(chain) = with_retries(|| Chain::of(&**io, dir))? else { return Ok(None) };
     let oldest = chain.spans[0].header.first_lsn;
     if from > Lsn::ZERO && from < oldest {
         return Err(Error::Recycled { from, oldest });
@@ -200,24 +199,24 @@ pub fn records(io: &Arc<dyn Io>, dir: &Path, from: Lsn) -> Result<Option<Replay>
     Ok(Some(Replay::new(Arc::clone(io), chain.spans, from)))
 }
 
-/// Looks again while what is seen may be the log changing underfoot.
-fn steady<T>(look: impl Fn() -> Result<T, Error>) -> Result<T, Error> {
-    let mut seen = look();
-    for looks in 1..LOOKS_MAX {
+/// Retries on faults that concurrent changes to the log can cause.
+fn with_retries<T>(read: impl Fn() -> Result<T, Error>) -> Result<T, Error> {
+    let mut seen = read();
+    for attempts in 1..ATTEMPTS_MAX {
         let fault = match &seen {
             Err(error @ (Error::Corrupt(_) | Error::Missing { .. })) => error.to_string(),
             Err(error) if is_gone(error) => error.to_string(),
             _ => break,
         };
-        seen = look();
-        if looks + 1 >= LOOKS_MIN && seen.as_ref().is_err_and(|again| again.to_string() == fault) {
+        seen = read();
+        if attempts + 1 >= ATTEMPTS_MIN && seen.as_ref().is_err_and(|again| again.to_string() == fault) {
             break;
         }
     }
     seen
 }
 
-/// All segments and how far each counts.
+/// All segments, each with its valid part.
 struct Chain {
     spans: Vec<Span>,
     tail: Tail,
@@ -225,14 +224,14 @@ struct Chain {
 
 impl Chain {
     fn of(io: &dyn Io, dir: &Path) -> Result<Option<Self>, Error> {
-        let survey = Survey::of(io, dir)?;
-        let Some(tail) = survey.tail(io, dir)? else { return Ok(None) };
-        let spans = survey.spans(tail.lasting.0, tail.last_lsn, tail.lasting.1);
+        let layout = Layout::of(io, dir)?;
+        let Some(tail) = layout.tail(io, dir)? else { return Ok(None) };
+        let spans = layout.spans(tail.lasting.0, tail.last_lsn, tail.lasting.1);
         Ok(Some(Self { spans, tail }))
     }
 }
 
-/// The intact frames of one segment, whether they count or not, up to the first that is none.
+/// The frames of one segment up to the first invalid one, including those past its recorded end.
 pub struct Frames {
     scanner: Scanner,
     header: SegmentHeader,
@@ -247,11 +246,11 @@ pub fn frames(io: &dyn Io, dir: &Path, index: u64) -> Result<Frames, Error> {
     let window = Window::open(io, &path)?;
     let header = read_header(io, &path)?
         .0
-        .map_err(|_| crate::survey::corrupt(&path, 0, Lsn::ZERO, crate::CorruptionProof::Header))?;
+        .map_err(|_| crate::layout::corrupt(&path, 0, Lsn::ZERO, crate::CorruptionProof::Header))?;
     Ok(Frames { scanner: Scanner::new(window, &header), header })
 }
 
-/// A frame and where it lies.
+/// A frame and where it is.
 #[derive(Clone, Copy, Debug)]
 #[non_exhaustive]
 pub struct Frame<'a> {
@@ -269,7 +268,7 @@ impl Frames {
         &self.header
     }
 
-    /// Behind the last intact frame.
+    /// The end of the last intact frame.
     pub fn offset(&self) -> u64 {
         self.scanner.offset.max(SEGMENT_HEADER_BYTES as u64)
     }

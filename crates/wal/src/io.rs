@@ -1,14 +1,14 @@
-//! The file system as the log sees it.
+//! The log's interface to the file system.
 //!
-//! [`Io`] is everything this crate asks of the outside: files, directories, a clock, a random source. Two
-//! implementations ship: [`StdIo`] and the simulated disk [`testkit::SimIo`](crate::testkit::SimIo).
+//! [`Io`] covers all external effects of this crate: files, directories, a clock, a random source. It is implemented by
+//! [`StdIo`] and the simulated disk [`testkit::SimIo`](crate::testkit::SimIo).
 //!
-//! The contract, which both hold:
+//! The contract:
 //! - what was written is safe after [`IoFile::sync_data`] returned `Ok`, and not before;
 //! - a created, renamed or removed name, a directory's too, is safe after [`Io::sync_dir`] of the directory it is in
 //!   returned `Ok`, if that directory is safe itself;
-//! - after a file's sync returned an error nothing is known about what was written since the last good one, and a later
-//!   `Ok` does not mend it. (Names are journalled: of a directory, a later `Ok` covers what an earlier one did not.)
+//! - after a failed file sync, all writes since the last successful one are in an unknown state, even if a later sync
+//!   returns `Ok`. (Names are journalled: a later successful directory sync does cover earlier changes.)
 
 use std::io;
 use std::path::Path;
@@ -34,31 +34,31 @@ pub enum OpenMode {
     Create,
 }
 
-/// The outside world: one file system, one clock, one random source.
+/// A file system, a clock and a random source.
 pub trait Io: Send + Sync {
     /// Opens or creates a file.
     fn open(&self, path: &Path, mode: OpenMode) -> io::Result<Arc<dyn IoFile>>;
-    /// Gives `from` the name `to`, atomically replacing what had it.
+    /// Renames `from` to `to`, atomically replacing an existing file.
     fn rename(&self, from: &Path, to: &Path) -> io::Result<()>;
     /// Removes a file's name.
     fn remove(&self, path: &Path) -> io::Result<()>;
     /// The names in a directory, sorted.
     fn list(&self, dir: &Path) -> io::Result<Vec<String>>;
-    /// Makes a directory; fine if it is there. What it is to lie in must be: else [`io::ErrorKind::NotFound`]. Its name is
-    /// not durable before a [`Io::sync_dir`], as a file's is not: see [`Io::ensure_dir`].
+    /// Creates a directory unless it exists. A missing parent is [`io::ErrorKind::NotFound`]. Its name is not durable
+    /// before an [`Io::sync_dir`]: see [`Io::ensure_dir`].
     fn create_dir(&self, dir: &Path) -> io::Result<()>;
     /// Makes the names in a directory durable.
     fn sync_dir(&self, dir: &Path) -> io::Result<()>;
-    /// Makes everything durable on the file system that `dir` is on, its own name included. For a directory whose parent may
-    /// be searched, but not read; where it is not to be had: [`io::ErrorKind::PermissionDenied`].
+    /// Syncs the whole file system of `dir`, including the name of `dir`. For a directory whose parent can be searched but
+    /// not read. [`io::ErrorKind::PermissionDenied`] if unsupported.
     fn sync_file_system(&self, _dir: &Path) -> io::Result<()> {
         Err(io::ErrorKind::PermissionDenied.into())
     }
-    /// Fails as a write would if the file system that `dir` is on says that it has not so many bytes free.
+    /// Fails like a write to a full disk if the file system of `dir` reports fewer free bytes.
     fn check_room(&self, _dir: &Path, _bytes: u64) -> io::Result<()> {
         Ok(())
     }
-    /// Takes the exclusive lock on a file, made if need be, until the guard is dropped.
+    /// Takes the exclusive lock on a file, made if necessary, until the guard is dropped.
     /// Held elsewhere: [`io::ErrorKind::WouldBlock`], at once.
     fn lock(&self, path: &Path) -> io::Result<Box<dyn LockGuard>>;
     /// Fills `bytes` with random bits.
@@ -72,15 +72,14 @@ pub trait Io: Send + Sync {
         false
     }
 
-    /// Sees to it that a directory is there, durably: makes it, and what it lies in, if need be. Of each that it makes,
-    /// of the one that all of them lie in, and of `dir` though it was there, it syncs the directory that has the name: whoever
-    /// made it, before a crash or in another process, may not have done that. Of what `dir` lies in, search permission is
-    /// enough.
+    /// Creates `dir` and its missing ancestors, durably. Syncs the parent of each new directory, of the deepest existing
+    /// one, and of `dir` even if it existed: its creator may have crashed or omitted the sync. Search permission on the
+    /// parent is enough.
     fn ensure_dir(&self, dir: &Path) -> io::Result<()> {
         match self.list(dir) {
             Err(e) if e.kind() == io::ErrorKind::NotFound => {
                 match self.ensure_dir(parent_of(dir).ok_or(e)?) {
-                    // It can't be read: whether a name can be made in it shows now.
+                    // The parent is unreadable; `create_dir` shows whether it is writable.
                     Err(e) if e.kind() == io::ErrorKind::PermissionDenied => {}
                     ensured => ensured?,
                 }
@@ -90,7 +89,7 @@ pub trait Io: Send + Sync {
         }
         mutant!(NoParentDirSync => return Ok(()));
         match parent_of(dir) {
-            // `.` and `..` say nothing of where they lie.
+            // The parent of `.` or `..` is not a prefix of the path.
             Some(_) if dir.file_name().is_none() => self.sync_dir(&dir.join("..")),
             Some(parent) => match self.sync_dir(parent) {
                 Err(e) if e.kind() == io::ErrorKind::PermissionDenied => self.sync_file_system(dir),
@@ -130,7 +129,7 @@ pub trait Io: Send + Sync {
 pub trait IoFile: Send + Sync {
     /// Reads at most `buf.len()` bytes at `offset`; 0 is the end of the file.
     fn pread(&self, buf: &mut [u8], offset: u64) -> io::Result<usize>;
-    /// Writes at most `buf.len()` bytes at `offset`, growing the file if need be.
+    /// Writes at most `buf.len()` bytes at `offset`, growing the file if necessary.
     fn pwrite(&self, buf: &[u8], offset: u64) -> io::Result<usize>;
     /// Makes everything written so far (and the length) durable.
     fn sync_data(&self) -> io::Result<()>;
@@ -142,11 +141,10 @@ pub trait IoFile: Send + Sync {
         Ok(self.len()? == 0)
     }
 
-    /// A read-only map of the whole file, where that is to be had.
+    /// A read-only map of the whole file, if supported.
     ///
     /// # Safety
-    /// Nobody writes to the file, or cuts it short, until the map is dropped: not by this handle, nor by another, nor in
-    /// another process.
+    /// No handle or process may write to or truncate the file until the map is dropped.
     #[cfg(feature = "mmap")]
     #[allow(unsafe_code)]
     unsafe fn map(&self) -> io::Result<Option<Map>> {
@@ -199,7 +197,7 @@ pub trait LockGuard: Send + Sync {}
 #[cfg(feature = "mmap")]
 pub type Map = Box<dyn AsRef<[u8]> + Send + Sync>;
 
-/// The directory that has the name of `path`; of a root, none.
+/// The directory that contains `path`; `None` for a root.
 fn parent_of(path: &Path) -> Option<&Path> {
     path.parent().map(|parent| if parent.as_os_str().is_empty() { Path::new(".") } else { parent })
 }

@@ -1,8 +1,8 @@
-//! A write-ahead log that tells a torn tail from rotten acknowledged data.
+//! A write-ahead log that distinguishes a torn tail from corruption of acknowledged data.
 //!
-//! Records go into fixed, zero-filled segments, in frames with a checksum. Every frame also says up to where the log
-//! was known durable when it was written. So, after a crash, bytes that nobody was told about are cut off, and bytes
-//! that somebody was told about and that no longer read back are an error, with file and offset: never a silent loss.
+//! Records go into fixed-size, zero-filled segments, in frames with a checksum. Every frame also holds the LSN that was
+//! durable when it was written. So after a crash, a torn unacknowledged write is dropped, while damage to acknowledged data
+//! is an error with file and offset, never a silent loss.
 //!
 //! ```
 //! use quorate_wal::{Lsn, Options, StdIo, Wal};
@@ -24,37 +24,35 @@
 //! ```
 //!
 //! # Ways to wait
-//! - [`Append::wait`], [`Wal::sync_to`]: blocking. The first to come writes and syncs what everybody staged; who comes
-//!   during that sync is in the next. No delay, no timer.
+//! - [`Append::wait`], [`Wal::sync_to`]: blocking. The first waiter becomes the leader: it writes and syncs all staged
+//!   records. Records that arrive during that sync form the next batch. No delay, no timer.
 //! - [`Append`] is a future: the flusher thread, started on the first poll, does the work.
-//! - [`Wal::stage`], [`Wal::try_lead`], [`Wal::on_durable`]: for event loops. Stage everything that is ready, sync in
-//!   your own thread if nobody else does, be told otherwise. Above some [`Wal::recent_sync`] a thread hop is cheaper
-//!   than a stalled loop: then [`Wal::request_sync`].
-//! - A log that cannot keep up answers [`Error::Full`] instead of taking more than
-//!   [`Options::staged_bytes_max`]: wait for what it has, by any of these ways, then go on.
-//! - [`Wal::tail`] reads on through what becomes durable, [`Wal::subscribe`] only says how far that is; both wait, block or
-//!   await, and drive nobody. [`Wal::retain`] keeps what a reader has yet to read.
-//! - [`Machine`]: no threads and no waiting at all; you carry out batches and chores. For simulators.
+//! - [`Wal::stage`], [`Wal::try_lead`], [`Wal::on_durable`]: for event loops. Stage all ready records, then sync in your
+//!   own thread, or get a callback if there is another leader. If [`Wal::recent_sync`] is high, a thread hop is cheaper
+//!   than a stalled loop: use [`Wal::request_sync`].
+//! - Beyond [`Options::staged_bytes_max`] appends fail with [`Error::Full`]: wait for the pending records, then continue.
+//! - [`Wal::tail`] reads records as they become durable, [`Wal::subscribe`] reports only the durable LSN. Both can block or
+//!   be awaited, and neither triggers a sync. [`Wal::retain`] keeps the records that a reader still needs.
+//! - [`Machine`]: no threads and no waiting; you run batches and maintenance tasks. For simulators.
 //!
 //! # Features
-//! None is on unless you ask for it.
-//! - `metrics`: `MetricsHooks`, and `tracing`: `TracingHooks`, tell what the log does; both, and your own [`Hooks`], go
-//!   together as pairs. [`Wal::stats`] counts without any.
+//! None is on by default.
+//! - `metrics` (`MetricsHooks`) and `tracing` (`TracingHooks`) report the log's events. Combine them and your own [`Hooks`]
+//!   as pairs. [`Wal::stats`] needs neither.
 //! - `mmap`: sealed segments are replayed through memory maps. The only unsafe code of the crate.
 //! - `typed`: values of Rust types instead of bytes, with `serde` and `postcard`.
 //! - `mutants`, `shuttle`: for this crate's own tests, never for use.
 //!
 //! # Damage
-//! Opening is strict: it refuses, and says where and why. What then is left, without a backup or replicas, is in
-//! [`repair`]: read what is intact, or end the log where *you* say. Nothing of it ever happens by itself.
+//! Opening a damaged log fails with the location and the reason. Without a backup or replicas, use [`repair`] to read the
+//! intact records or to truncate the log. Repair is never automatic.
 //!
 //! # A full disk
-//! The next segment is made when a quarter of the active one is filled. If there is no room for it, records still go into the
-//! active one, room is looked for every second, and [`Wal::is_short_of_room`] says so: cut the log, if you can. When three
-//! quarters are filled, so does [`Wal::is_out_of_room`]: refuse new records then. When the active segment is full, too,
-//! records wait in memory ([`Error::NoRoom`]) until there is room. A log opens on a full disk if there is room for 64 KiB.
-//! Where files are copied on write (btrfs, ZFS), each write needs room, and what finds none waits in memory, too: keep a
-//! file that [`Options::make_room`] may delete.
+//! The next segment is prepared when the active one is a quarter full. If there is no space, appends continue, preparation
+//! is retried every second, and [`Wal::is_short_of_room`] is true: checkpoint if you can. At three quarters
+//! [`Wal::is_out_of_room`] is true too: reject new records then. Once the active segment is full, records wait in memory
+//! ([`Error::NoRoom`]). Opening needs 64 KiB of free space. On copy-on-write file systems (btrfs, ZFS) every write needs
+//! space and may have to wait: keep a reserve file that [`Options::make_room`] can delete.
 //!
 //! # What is synced, when
 //! | what | by | when |
@@ -63,10 +61,10 @@
 //! | a full segment, its seal | the same | before the next one's header is written |
 //! | a segment's first 4 KiB, and its size | the same | before it gets its name: later syncs change no metadata |
 //! | names of segments | [`Io::sync_dir`]: `fsync` of the directory | when one is made, before it is written to; after each that retires |
-//! | the log's own name | `fsync` of the directory above | at every open, whoever made it; of all above that the open had to make ([`Io::ensure_dir`]) |
+//! | the log's own name | `fsync` of the directory above | at every open, even if it existed; of all above that the open had to make ([`Io::ensure_dir`]) |
 //! | what recovery reads | both | before it is read |
 //!
-//! An open that cannot sync one of these fails. The rest is up to what lies below:
+//! Opening fails if one of these syncs fails. The rest depends on the platform:
 //! - *Write caches*: a sync is as good as the drive's flush. With a volatile cache that ignores flushes (some consumer
 //!   drives, controllers and hypervisors set to "unsafe"), power loss takes acknowledged records.
 //! - *macOS*: `fsync` leaves them in the drive's cache; `std`, and so [`StdIo`], issues `F_FULLFSYNC` for files and
@@ -77,29 +75,26 @@
 //!   what their server does. Locks may be local to a machine: two machines must not open one log.
 //!
 //! # Guaranteed
-//! - What was acknowledged as durable is replayed, in order, unaltered, or opening or replaying fails by name.
+//! - Records acknowledged as durable are replayed in order and unaltered, or opening or replay returns a specific error.
 //! - What is replayed was appended; LSNs are dense; a batch is there whole or not at all.
-//! - After a failed write or sync nothing is acknowledged, written or retried any more, for good. A full disk is another
-//!   matter: below.
-//! - Opening changes no segment in which a record was begun, whole, torn or damaged; only a newest segment that shows no trace
-//!   of one (nothing but zeros behind its header and marks, up to byte 4,096) is replaced. What is replayed is on the disk
-//!   before it is delivered.
+//! - After a failed write or sync nothing is acknowledged, written or retried again. A full disk is the exception.
+//! - Opening changes no segment that holds a record, whether whole, torn or damaged. It replaces only a newest segment
+//!   without a trace of one (only zeros after its header and marks, up to byte 4,096). Replayed records are durable before
+//!   they are delivered.
 //! - A [`Tail`] delivers each record once, in order, and none that a power cut could take back.
-//! - No record at or above a pin, or above the checkpoint, is given back.
-//! - Whether and how a log is watched ([`Hooks`]) changes nothing in it, unless a hook panics: that stops it, by name.
+//! - No record at or above a pin, or above the checkpoint, is recycled.
+//! - [`Hooks`] do not affect the log, unless one panics: that stops it with an error.
 //! - No bytes on disk make it panic, hang, or ask for more memory than the file's size justifies.
 //!
 //! # Not guaranteed
-//! - That rot of the very last frames is noticed (the *last-batch hole*): a frame that no later intact frame, idle watermark
-//!   ([`Wal::note_idle`]), close or following segment vouches for looks torn when it rots, is read stale or was written
-//!   elsewhere. Later frames close that hole as they come. (If of a segment's only frame the first 4 KiB are gone as a whole,
-//!   zeros instead, the log looks as if that frame had never been begun, and the rest of it may be written over.)
+//! - Detecting corruption of the very last frames (the *last-batch hole*). Until a later intact frame, idle watermark
+//!   ([`Wal::note_idle`]), close or segment confirms a frame, it looks torn if it is corrupt, read stale or misdirected.
+//!   (If the first 4 KiB of a segment's only frame are all zeroed, it looks unwritten, and its rest may be overwritten.)
 //! - Anything, if the disk lies about syncs; that a log which ends too early is noticed if whole newest segments that
 //!   no older one names were removed: compare [`Recovery::last_lsn`] and [`Recovery::log_id`] with your checkpoint.
-//! - That pins outlive the process: take them again before the first checkpoint. After a cut by hand, LSNs that were cut
-//!   are used again.
-//! - With feature `mmap`: that a sector which cannot be read, or a file that a process without regard for the lock cuts
-//!   short, is an error during a plain replay: it raises SIGBUS.
+//! - That pins outlive the process: take them again before the first checkpoint. A manual truncation reuses LSNs.
+//! - With feature `mmap`: an error from a plain replay for an unreadable sector, or for a file truncated by a process that
+//!   ignores the lock. Both raise SIGBUS.
 //!
 //! The format is described byte by byte in [`format`](mod@format) and frozen by `tests/golden`.
 //!
@@ -112,21 +107,24 @@
 #![warn(missing_debug_implementations)]
 
 mod batch;
-mod chore;
 mod debug;
+mod deprecated;
 mod error;
-/// What this crate's README shows, compiled and run.
+mod task;
+/// Runs the examples of the README.
 #[cfg(doctest)]
 #[doc = include_str!("../README.md")]
 struct Readme;
 
 #[doc = include_str!("../FORMAT.md")]
 pub mod format {}
+mod driver;
 mod frame;
 mod hold;
 mod hooks;
 pub mod inspect;
 pub mod io;
+mod layout;
 mod lsn;
 mod machine;
 #[cfg(not(feature = "mutants"))]
@@ -137,20 +135,20 @@ mod options;
 mod recovery;
 pub mod repair;
 mod replay;
-mod room;
 mod scan;
 mod segment;
-mod shell;
+mod space;
 mod staging;
 mod stats;
-mod survey;
 mod sync;
 pub mod testkit;
 #[cfg(feature = "typed")]
 pub mod typed;
 
 pub use batch::Batch;
-pub use chore::{Chore, ChoreDone};
+#[allow(deprecated)]
+pub use deprecated::{Chore, ChoreDone, Chores};
+pub use driver::{Append, Lead, OnDurable, Retention, Stager, Tail, Underway, Wal, Watermark};
 pub use error::{Corruption, CorruptionProof, Error, Foreign, MissingProof};
 pub use frame::{FrameHeader, FrameKind, Record};
 #[cfg(feature = "metrics")]
@@ -162,12 +160,12 @@ pub use io::{Io, IoFile, StdIo};
 pub use lsn::{LogId, Lsn};
 pub use machine::{Machine, Marks, Opened, PinStats, Take};
 pub use options::{
-    Chores, Durability, Options, RECORD_BYTES_MAX, RecoveryMode, SEGMENT_BYTES, SEGMENT_BYTES_MIN,
+    Durability, Maintenance, Options, RECORD_BYTES_MAX, RecoveryMode, SEGMENT_BYTES, SEGMENT_BYTES_MIN,
     SPARE_SEGMENTS_MAX, STAGED_BYTES_MAX, SyncPolicy,
 };
 pub use recovery::{Recovery, TailState};
 pub use replay::{Replay, ReplayAhead};
-pub use room::MakeRoom;
 pub use segment::{Begun, FORMAT_VERSION, MAGIC, Predecessor, SEGMENT_HEADER_BYTES, SegmentHeader};
-pub use shell::{Append, Lead, OnDurable, Retention, Stager, Tail, Underway, Wal, Watermark};
+pub use space::MakeRoom;
 pub use stats::Stats;
+pub use task::{SegmentTask, TaskResult};

@@ -1,7 +1,7 @@
-//! Names of records and logs.
+//! Identifiers of records and logs.
 //!
-//! Invariants: LSNs are dense and start at 1, [`Lsn::ZERO`] names "before the first record"; an LSN names the same
-//! record for ever, across restarts. Where a record lies on disk is nobody's business but the log's.
+//! Invariants: LSNs are dense and start at 1; [`Lsn::ZERO`] means "before the first record". An LSN identifies the same
+//! record across restarts, and does not expose its position on disk.
 
 use std::fmt;
 
@@ -23,16 +23,16 @@ impl Lsn {
         self.0
     }
 
-    /// No log gets so far. What claims to is damaged, or crafted.
+    /// No log reaches this LSN: a larger one is damaged or crafted.
     pub(crate) const LIMIT: Self = Self(u64::MAX >> 1);
 
-    /// The LSN after this one; of the largest number there is, itself.
+    /// The next LSN; saturates.
     #[must_use]
     pub const fn next(self) -> Self {
         Self(self.0.saturating_add(1))
     }
 
-    /// The LSN before this one; of [`Lsn::ZERO`], itself.
+    /// The previous LSN; saturates at [`Lsn::ZERO`].
     #[must_use]
     pub const fn prev(self) -> Self {
         Self(self.0.saturating_sub(1))

@@ -2,17 +2,17 @@
 //!
 //! ```text
 //!   stage ──▶ [staged] ──take_batch──▶ [in flight] ──completed──▶ [written] ─sync─▶ [durable]
-//!                                                        └─ error ──▶ poisoned, for good
+//!                                                        └─ error ──▶ poisoned, permanently
 //! ```
 //!
 //! Invariants:
-//! - one batch in flight at most; so is one chore;
+//! - at most one batch and one maintenance task are in flight;
 //! - `durable <= written <= staged`; none of them ever falls;
 //! - a batch syncs if any record in it, or before it and still un-synced, asked for it: the strictest member wins;
-//! - after a failed write or sync nothing is staged, taken or acknowledged any more; a write that finds no room can be
+//! - after a failed write or sync nothing is staged, taken or acknowledged any more; a write that finds no space can be
 //!   repeated instead.
 //!
-//! The blocking [`Wal`](crate::Wal) is a shell over it; a simulator drives it by itself.
+//! [`Wal`](crate::Wal) is its blocking driver; a simulator can drive it directly.
 
 use std::collections::{BTreeMap, VecDeque};
 use std::io;
@@ -20,7 +20,6 @@ use std::path::PathBuf;
 use std::sync::Arc;
 
 use crate::batch::{Batch, Placed, Rotation};
-use crate::chore::Prepared;
 use crate::frame::{FrameKind, RECORD_HEADER_BYTES, SEAL_BYTES};
 use crate::hold::Holds;
 use crate::io::{Io, IoFile, LockGuard};
@@ -30,19 +29,20 @@ use crate::recovery::{Recovery, lock_log, recover};
 use crate::repair::truncate_locked;
 use crate::segment::{Begun, Predecessor, SEGMENT_HEADER_BYTES, SegmentHeader};
 use crate::staging::Staging;
+use crate::task::Prepared;
 use crate::{Error, LogId, Lsn};
 
-mod chores;
+mod maintenance;
 mod pins;
-mod room;
+mod space;
 
 pub use pins::PinStats;
 
-/// How far the log is.
+/// The log's progress.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 #[non_exhaustive]
 pub struct Marks {
-    /// The last record taken.
+    /// The last record staged.
     pub staged: Lsn,
     /// Up to here the operating system has everything.
     pub written: Lsn,
@@ -51,7 +51,7 @@ pub struct Marks {
 }
 
 impl Marks {
-    /// Up to where everything is as safe as `durability` says.
+    /// The last LSN that has reached `durability`.
     pub fn at(&self, durability: Durability) -> Lsn {
         match durability {
             Durability::Written => self.written,
@@ -60,17 +60,17 @@ impl Marks {
     }
 }
 
-/// What there is to do for the disk.
+/// The result of [`Machine::take_batch`].
 #[derive(Debug)]
 #[expect(clippy::large_enum_variant, reason = "one per write to the disk: not worth an allocation")]
 pub enum Take {
-    /// This.
+    /// A batch to write.
     Batch(Batch),
-    /// Nothing: all that was asked for is as safe as it was asked to be.
+    /// All records have the requested durability.
     Nothing,
-    /// A batch is in flight: first its `completed`.
+    /// A batch is in flight: call `completed` first.
     Busy,
-    /// The segment is full and the next is not ready: first a chore. Or there was no room for the last batch.
+    /// The segment is full and a task must prepare the next, or the last batch hit a full disk.
     NeedsSegment,
 }
 
@@ -84,21 +84,21 @@ pub(crate) struct Active {
     pub(crate) chain_crc: u32,
 }
 
-/// A segment behind the active one.
+/// A segment older than the active one.
 #[derive(Clone, Copy, Debug)]
-pub(crate) struct Kept {
+pub(crate) struct OldSegment {
     pub(crate) index: u64,
     pub(crate) first_lsn: Lsn,
     pub(crate) last_lsn: Lsn,
     pub(crate) bytes: u64,
 }
 
-/// Where a record lies.
+/// The segment that holds a record.
 #[derive(Clone, Copy, Debug)]
-pub(crate) struct Place {
+pub(crate) struct SegmentRange {
     pub(crate) index: u64,
     pub(crate) first_lsn: Lsn,
-    /// The last record of that segment that counts; of the active one it is not known yet.
+    /// Its last valid record; `None` for the active segment.
     pub(crate) last_lsn: Option<Lsn>,
 }
 
@@ -116,36 +116,36 @@ pub struct Machine {
     staging: Staging,
     active: Active,
     next: Option<Prepared>,
-    kept: VecDeque<Kept>,
+    kept: VecDeque<OldSegment>,
     free: Vec<u64>,
     holds: Holds,
     marks: Marks,
-    /// Somebody asked that everything up to here be durable.
+    /// A sync was requested up to here.
     demand: Lsn,
     /// Everything up to here is safe elsewhere.
     cut: Lsn,
     pins: BTreeMap<u64, PinStats>,
     pins_made: u64,
     in_flight: InFlight,
-    chore_in_flight: bool,
+    task_in_flight: bool,
     prepare_failed: Option<Arc<io::Error>>,
-    postponed: Option<room::Postponed>,
+    postponed: Option<space::Postponed>,
     stopped: Option<Error>,
 }
 
-/// A log just opened, without a shell.
+/// A newly opened log, without a driver.
 #[non_exhaustive]
 pub struct Opened {
-    /// To go on with.
+    /// The log's state machine.
     pub machine: Machine,
-    /// What was there.
+    /// The recovered records.
     pub recovery: Recovery,
-    /// Keeps everybody else out until dropped.
+    /// Locks the directory until dropped.
     pub lock: Box<dyn LockGuard>,
 }
 
 impl Machine {
-    /// Opens a log as [`Wal::open`](crate::Wal::open) does, for a caller that carries out batches and chores itself.
+    /// Like [`Wal::open`](crate::Wal::open), with the same errors, for a caller that runs batches and tasks itself.
     pub fn open(options: &Options, io: &Arc<dyn Io>) -> Result<Opened, Error> {
         let limits = options.check()?;
         let dir = &options.dir;
@@ -174,7 +174,7 @@ impl Machine {
             pins: BTreeMap::new(),
             pins_made: 0,
             in_flight: InFlight::None,
-            chore_in_flight: false,
+            task_in_flight: false,
             prepare_failed: None,
             postponed: None,
             stopped: None,
@@ -182,7 +182,7 @@ impl Machine {
         Ok(Opened { machine, recovery, lock })
     }
 
-    /// How far the log is.
+    /// The log's progress.
     pub fn marks(&self) -> Marks {
         Marks { staged: self.staging.last_lsn(), ..self.marks }
     }
@@ -198,15 +198,20 @@ impl Machine {
     }
 
     /// The segment that holds record `lsn`, which must be written or come next.
-    pub(crate) fn place_of(&self, lsn: Lsn) -> Result<Place, Error> {
+    pub(crate) fn segment_of(&self, lsn: Lsn) -> Result<SegmentRange, Error> {
         if lsn < self.oldest_lsn() {
             return Err(Error::Recycled { from: lsn, oldest: self.oldest_lsn() });
         }
         let kept = self.kept.get(self.kept.partition_point(|kept| kept.last_lsn < lsn));
         let active = &self.active.header;
-        Ok(kept.map_or(Place { index: active.index, first_lsn: active.first_lsn, last_lsn: None }, |kept| {
-            Place { index: kept.index, first_lsn: kept.first_lsn, last_lsn: Some(kept.last_lsn) }
-        }))
+        Ok(kept.map_or(
+            SegmentRange { index: active.index, first_lsn: active.first_lsn, last_lsn: None },
+            |kept| SegmentRange {
+                index: kept.index,
+                first_lsn: kept.first_lsn,
+                last_lsn: Some(kept.last_lsn),
+            },
+        ))
     }
 
     /// Bytes of the segments in use, as far as they are filled.
@@ -224,7 +229,7 @@ impl Machine {
         self.staging.bytes()
     }
 
-    /// Why nothing is taken any more, if so.
+    /// Why the log has stopped, if it has.
     pub fn stopped(&self) -> Option<&Error> {
         self.stopped.as_ref()
     }
@@ -233,10 +238,10 @@ impl Machine {
         self.stopped.clone().map_or(Ok(()), Err)
     }
 
-    /// Takes a record, whose bytes are `parts` one after the other. Copies once, allocates nothing once warm.
+    /// Stages a record, the concatenation of `parts`. Copies once, allocates nothing once warm.
     ///
     /// # Errors
-    /// [`Error::TooLarge`], [`Error::Full`], [`Error::Poisoned`], [`Error::Closed`]: the record was not taken.
+    /// [`Error::TooLarge`], [`Error::Full`], [`Error::Poisoned`], [`Error::Closed`]: the record was rejected.
     #[inline]
     pub fn stage(&mut self, kind: u8, parts: &[&[u8]], durability: Durability) -> Result<Lsn, Error> {
         let payload_bytes = parts.iter().map(|part| part.len()).sum::<usize>();
@@ -250,10 +255,10 @@ impl Machine {
         Ok(lsn)
     }
 
-    /// Takes records that will all be there after a crash, or none; returns the LSN of the last.
+    /// Stages an atomic batch; returns the LSN of its last record.
     ///
     /// # Errors
-    /// As [`Machine::stage`], and [`Error::EmptyBatch`]: none of them was taken.
+    /// As [`Machine::stage`], and [`Error::EmptyBatch`]: none of them was appended.
     pub fn stage_batch<'a, I>(&mut self, records: I, durability: Durability) -> Result<Lsn, Error>
     where
         I: Iterator<Item = (u8, &'a [&'a [u8]])> + Clone,
@@ -324,7 +329,7 @@ impl Machine {
         let full = self.is_full(first);
         let mut batch = if full {
             match self.next.take() {
-                // What is written can be made durable all the same.
+                // Written records can still be synced.
                 None if self.no_room().is_some() && self.marks.written > self.marks.durable => {
                     return self.take_sync_or(Take::NeedsSegment);
                 }
@@ -376,7 +381,7 @@ impl Machine {
     }
 
     /// A frame that carries the durable mark, without sync, if the log is idle: the next frame overwrites it. Narrows
-    /// the window in which rot of the last batch looks like a torn tail.
+    /// the window in which corruption of the last batch looks like a torn tail.
     pub fn take_watermark(&mut self) -> Option<Batch> {
         let idle = self.in_flight == InFlight::None && self.staging.is_empty() && self.stopped.is_none();
         if !idle || self.marks.durable < self.marks.written || self.is_postponed() {
@@ -386,15 +391,14 @@ impl Machine {
         Some(Batch { control: Some(FrameKind::Watermark), ..self.batch() })
     }
 
-    /// The last batch of all: says that the log was closed in good order. Call it when nothing is staged and
-    /// everything is durable.
+    /// The final batch, which records a clean close. Call it when nothing is staged and everything is durable.
     pub fn take_close(&mut self) -> Option<Batch> {
         let batch = self.take_watermark()?;
         self.stopped = Some(Error::Closed);
         Some(Batch { control: Some(FrameKind::Close), syncs: true, ..batch })
     }
 
-    /// An empty batch behind what is written.
+    /// An empty batch after what is written.
     fn batch(&self) -> Batch {
         Batch {
             rotation: None,
@@ -443,12 +447,12 @@ impl Machine {
         }
     }
 
-    /// How the batch went. An error poisons the log for good: `action` says what failed.
+    /// Reports the result of a batch. An error, with the action that failed, poisons the log.
     pub fn completed(&mut self, batch: Batch, result: Result<(), (&'static str, io::Error)>) {
         assert!(self.in_flight != InFlight::None, "completed without a batch in flight");
         self.in_flight = InFlight::None;
         match result {
-            // A chore failed meanwhile: that nothing more is acknowledged was told already.
+            // A task failed meanwhile, and waiters already have the error.
             Ok(()) if self.is_poisoned() => {}
             Ok(()) => self.advance(batch),
             Err((action, source)) => self.poison(action, source),
@@ -457,7 +461,7 @@ impl Machine {
 
     fn advance(&mut self, batch: Batch) {
         if let Some(rotation) = batch.rotation {
-            self.kept.push_back(Kept {
+            self.kept.push_back(OldSegment {
                 index: self.active.header.index,
                 first_lsn: self.active.header.first_lsn,
                 last_lsn: rotation.header.previous.last_lsn,
@@ -480,13 +484,13 @@ impl Machine {
         }
     }
 
-    /// Its last user is gone: nothing is taken or written any more.
+    /// Stops the log because its last handle was dropped.
     pub(crate) fn abandon(&mut self) {
         let durable = self.marks.durable;
         self.stopped.get_or_insert_with(|| Error::Dropped { dir: self.dir.clone(), durable });
     }
 
-    /// Stops for good: something outside failed without which the log cannot go on.
+    /// Poisons the log after a fatal failure in the driver.
     pub fn stop(&mut self, action: &'static str, source: io::Error) {
         self.poison(action, source);
     }
@@ -495,7 +499,7 @@ impl Machine {
         matches!(self.stopped, Some(Error::Poisoned { .. }))
     }
 
-    /// The first cause stays: everybody is told the same.
+    /// Keeps the first cause, so that all callers get the same error.
     fn poison(&mut self, action: &'static str, source: impl Into<Arc<io::Error>>) {
         if !self.is_poisoned() {
             let (dir, durable) = (self.dir.clone(), self.marks.durable);

@@ -1,7 +1,7 @@
-//! Planted bugs: what proves that the proofs find bugs.
+//! Planted bugs, which show that the tests find bugs.
 //!
-//! Each is compiled in by the feature `mutants` and does nothing until [`with`] names it, for one thread and one call. Without the
-//! feature `planted` is `false` for good, and the compiler removes what it guards.
+//! The feature `mutants` compiles them in; [`with`] enables one for one thread and one call. Without the feature the
+//! compiler removes them.
 
 /// Plants a bug in one statement that a reader can skip: `mutant!(Name [if condition] => what goes wrong)`.
 macro_rules! mutant {
@@ -13,22 +13,22 @@ macro_rules! mutant {
 }
 pub(crate) use mutant;
 
-/// Whether this bug is in force here.
+/// Whether this bug is enabled here.
 #[cfg(not(feature = "mutants"))]
 pub(crate) const fn planted(_: Mutant) -> bool {
     false
 }
 
-/// `body`, to be called in another thread with the bug in force there that is in force here.
+/// Wraps `body` so that another thread runs it with this thread's bug.
 #[cfg(not(feature = "mutants"))]
-pub(crate) fn carried_along<F>(body: F) -> F {
+pub(crate) fn inherit<F>(body: F) -> F {
     body
 }
 
 #[cfg(feature = "mutants")]
 pub use switched::with;
 #[cfg(feature = "mutants")]
-pub(crate) use switched::{carried_along, planted};
+pub(crate) use switched::{inherit, planted};
 
 macro_rules! mutants {
     ($($name:ident: $what:literal,)*) => {
@@ -56,9 +56,9 @@ macro_rules! mutants {
 mutants! {
     AckBeforeSync: "a record is acknowledged once written; its sync is left to the next rotation",
     WeakestMember: "a batch is as safe as its weakest member asked for, and acknowledged as its strictest did",
-    RetryAfterSyncError: "a sync that failed is tried again, and believed",
+    RetryAfterSyncError: "a sync that failed is retried, and the result trusted",
     SealNotSynced: "the old segment's seal is not synced before the new header is written",
-    HeaderNotSynced: "the new segment's header is not synced before frames are written behind it",
+    HeaderNotSynced: "the new segment's header is not synced before frames are written after it",
     NoParentDirSync: "the log's directory is made, and its name never synced",
     NoDirSyncAfterPrepare: "a prepared segment's name is not synced",
     NoDirSyncAfterRetire: "a retired segment's name is not synced",
@@ -68,19 +68,19 @@ mutants! {
     MarkTooHigh: "frames say that all before them is durable, whether it is or not",
     MarkNeverWritten: "frames never say that anything is durable",
     NoChecksum: "a frame's checksum is not compared",
-    ChecksumNotBoundToOffset: "a frame's checksum is the same wherever it lies",
-    ChecksumNotBoundToEpoch: "a frame's checksum is the same in every life of its file",
-    ReadErrorIsEnd: "what cannot be read is taken for the end of the log",
+    ChecksumNotBoundToOffset: "a frame's checksum is the same at every offset",
+    ChecksumNotBoundToEpoch: "a frame's checksum is the same in every reuse of its file",
+    ReadErrorIsEnd: "a read error is taken for the end of the log",
     MissingSegmentIsEnd: "a sealed segment without its successor is taken for the end of the log",
-    SilentStopInSealedSegment: "replay goes on with the next segment at the first bad frame of a sealed one",
-    CorruptionIsTornRotation: "a damaged header is taken for a torn rotation, whatever lies behind it",
+    SilentStopInSealedSegment: "replay continues with the next segment at the first bad frame of a sealed one",
+    CorruptionIsTornRotation: "a damaged header is taken for a torn rotation, even with frames after it",
     TornRotationIsCorruption: "a torn rotation into a recycled file is taken for corruption",
     Unsettled: "recovery reads before it has synced what it reads",
-    NoCopyAtRecovery: "recovery believes intact frames that nobody vouched for, and copies none",
+    NoCopyAtRecovery: "recovery trusts unconfirmed frames, and copies none",
     RecoveredSegmentNotSynced: "the segment that recovery begins gets its name before it is synced",
     NoDirSyncAfterRecovery: "the name of the segment that recovery begins is not synced",
-    GoesOnInTheTornSegment: "after a torn tail the log goes on in the same segment: places and LSNs of dead frames are used again",
-    CheckpointIgnoresPins: "a checkpoint gives back segments that somebody retains",
+    GoesOnInTheTornSegment: "after a torn tail the log continues in the same segment: offsets and LSNs of lost frames are reused",
+    CheckpointIgnoresPins: "a checkpoint recycles pinned segments",
     TailPassesDurable: "a tail delivers what is written but not yet durable",
 }
 
@@ -94,18 +94,18 @@ mod switched {
         static PLANTED: Cell<Option<Mutant>> = const { Cell::new(None) };
     }
 
-    /// Whether this bug is in force in this thread.
+    /// Whether this bug is enabled in this thread.
     pub(crate) fn planted(mutant: Mutant) -> bool {
         PLANTED.get() == Some(mutant)
     }
 
-    /// `body`, to be called in another thread with the bug in force there that is in force here.
-    pub(crate) fn carried_along<R>(body: impl FnOnce() -> R) -> impl FnOnce() -> R {
+    /// Wraps `body` so that another thread runs it with this thread's bug.
+    pub(crate) fn inherit<R>(body: impl FnOnce() -> R) -> impl FnOnce() -> R {
         let mutant = PLANTED.get();
         move || with(mutant, body)
     }
 
-    /// Puts back what was in force before, if by a panic.
+    /// Restores the previous bug, also on a panic.
     struct Restore(Option<Mutant>);
 
     impl Drop for Restore {
@@ -114,7 +114,7 @@ mod switched {
         }
     }
 
-    /// Calls `body` with this bug in force in this thread, and with no other; none for `None`.
+    /// Calls `body` with this bug enabled in this thread, and with no other; none for `None`.
     pub fn with<R>(mutant: Option<Mutant>, body: impl FnOnce() -> R) -> R {
         let _restore = Restore(PLANTED.replace(mutant));
         body()

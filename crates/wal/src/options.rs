@@ -6,33 +6,30 @@ use std::time::Duration;
 
 use crate::frame::{FRAME_HEADER_BYTES, SEAL_BYTES};
 use crate::hooks::{Hooks, Listener};
-use crate::room::{MakeRoom, RoomMaker};
 use crate::segment::{BLANK_BYTES, SEGMENT_HEADER_BYTES};
+use crate::space::{MakeRoom, SpaceReclaimer};
 use crate::{Error, Lsn};
 
-/// What an append waits for, when its caller names nothing stronger.
+/// What an append waits for by default.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 #[non_exhaustive]
 pub enum SyncPolicy {
     /// Until the record is on the disk. Survives power loss.
     Always,
-    /// Until the record is on the disk, as `Always`; but blocking waiters and futures wait up to `max_wait` for company, so
-    /// that slow disks or costly syncs are shared by more. Ends early when half of `staged_bytes_max` waits. A wait of
-    /// zero is `Always`; most disks want that. [`Wal::try_lead`](crate::Wal::try_lead) and
-    /// [`Wal::sync_to`](crate::Wal::sync_to) don't wait.
+    /// Like `Always`, but blocking waiters and futures wait up to `max_wait` for more records to share a slow or costly
+    /// sync. The delay ends early when half of `staged_bytes_max` is staged. Zero equals `Always`, which suits most disks.
+    /// [`Wal::try_lead`](crate::Wal::try_lead) and [`Wal::sync_to`](crate::Wal::sync_to) don't wait.
     Group {
         /// How long at most the first record of a batch waits for others.
         max_wait: Duration,
     },
-    /// Until the operating system has it; a timer syncs what is there, the last record too. Survives the death of
-    /// the process.
+    /// Until the operating system has it; a timer syncs all records, including the last. Survives a process crash.
     ///
-    /// Power loss takes what was acknowledged within a span of at most `every`, plus what one write and one sync take: from
-    /// the moment that the oldest record which no sync covers was written, until the last acknowledgement. `every` is thus
-    /// both the period and the bound of the lag; there is no second knob. The timer, a thread, may be late; so whoever
-    /// leads once that moment is `every` ago syncs before it acknowledges anything, and whoever comes during that sync
-    /// waits for it. While nothing is appended, only the timer syncs: then the *age* of what may be lost has no bound but
-    /// the scheduler's, its amount does not grow.
+    /// Power loss can lose the records acknowledged within `every` plus one write and one sync, counted from the write of
+    /// the oldest unsynced record to the last acknowledgement. So `every` is both the period and the bound of the lag. The
+    /// timer thread may be late: a leader that finds that record older than `every` syncs before it acknowledges anything,
+    /// and later appends wait for that sync. In an idle log only the timer syncs: the *age* of unsynced records then
+    /// depends on the scheduler, but their amount does not grow.
     Interval {
         /// Time between syncs.
         every: Duration,
@@ -46,7 +43,7 @@ pub enum SyncPolicy {
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 #[non_exhaustive]
 pub enum Durability {
-    /// Handed to the operating system: survives the death of the process.
+    /// Handed to the operating system: survives a process crash.
     Written,
     /// On the disk: survives power loss.
     Durable,
@@ -59,18 +56,18 @@ pub enum RecoveryMode {
     /// Refuses to open, and changes nothing.
     #[default]
     Strict,
-    /// Ends the log after this LSN, for good, whatever follows: as [`repair::truncate`](crate::repair::truncate), then
-    /// opens it. *Each* open with this option cuts anew what was appended since: never leave it in a configuration.
+    /// Truncates the log after this LSN like [`repair::truncate`](crate::repair::truncate), then opens it. *Every* open
+    /// with this option discards all later records again: never leave it in a configuration.
     TruncateAt(Lsn),
 }
 
-/// Who prepares and recycles segments.
+/// Which thread prepares and recycles segments.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 #[non_exhaustive]
-pub enum Chores {
-    /// A thread, started when there is something to do: nobody stalls at a rotation.
+pub enum Maintenance {
+    /// A background thread, started on demand, so that rotations do not stall.
     Thread,
-    /// Whoever leads or calls `checkpoint`; the crate then starts no thread for it. For small logs and tests.
+    /// The leader or the caller of `checkpoint`; no thread is started. For small logs and tests.
     Inline,
 }
 
@@ -83,11 +80,11 @@ pub struct Options {
     pub(crate) staged_bytes_max: u64,
     pub(crate) spare_segments_max: usize,
     pub(crate) sync: SyncPolicy,
-    pub(crate) chores: Chores,
+    pub(crate) maintenance: Maintenance,
     pub(crate) recovery: RecoveryMode,
     pub(crate) at_least: Lsn,
     pub(crate) listener: Listener,
-    pub(crate) room: RoomMaker,
+    pub(crate) space: SpaceReclaimer,
 }
 
 /// Default size of a segment: 64 MiB.
@@ -113,11 +110,11 @@ impl Options {
             staged_bytes_max: STAGED_BYTES_MAX,
             spare_segments_max: SPARE_SEGMENTS_MAX,
             sync: SyncPolicy::Always,
-            chores: Chores::Thread,
+            maintenance: Maintenance::Thread,
             recovery: RecoveryMode::Strict,
             at_least: Lsn::ZERO,
             listener: Listener::default(),
-            room: RoomMaker::default(),
+            space: SpaceReclaimer::default(),
         }
     }
 
@@ -151,38 +148,36 @@ impl Options {
         Self { sync: policy, ..self }
     }
 
-    /// Who prepares and recycles segments.
+    /// Which thread prepares and recycles segments.
     #[must_use]
-    pub fn chores(self, chores: Chores) -> Self {
-        Self { chores, ..self }
+    pub fn maintenance(self, maintenance: Maintenance) -> Self {
+        Self { maintenance, ..self }
     }
 
-    /// What opening does about damage; [`RecoveryMode::Strict`] unless said otherwise.
+    /// How opening handles damage. Default: [`RecoveryMode::Strict`].
     #[must_use]
     pub fn recovery(self, mode: RecoveryMode) -> Self {
         Self { recovery: mode, ..self }
     }
 
-    /// The last record that the log must have, because its user has it elsewhere: a log that ends below has lost its end, is
-    /// an older copy, or was not read as it is, and is refused ([`Error::Behind`]) before a byte is written. Nothing is
-    /// asked of it unless said otherwise.
+    /// An LSN that the log must reach, e.g. that of a checkpoint. A shorter log has lost its end, is an older copy or was
+    /// misread, and is refused ([`Error::Behind`]) before anything is written. Default: no minimum.
     #[must_use]
     pub fn at_least(self, lsn: Lsn) -> Self {
         Self { at_least: lsn, ..self }
     }
 
-    /// Told what the log does; nobody, unless said otherwise. A bare [`Machine`](crate::Machine) tells nothing: its
-    /// driver sees it all.
+    /// Receives the log's events. Default: none. A bare [`Machine`](crate::Machine) calls no hooks.
     #[must_use]
     pub fn hooks(self, hooks: Arc<dyn Hooks>) -> Self {
         Self { listener: Listener(Some(hooks)), ..self }
     }
 
-    /// Called when opening or writing the log finds the disk full; nobody, unless said otherwise. Where files are copied on
-    /// write (btrfs, ZFS), a segment that was filled with zeros needs room again for each write into it.
+    /// Called when opening or writing hits a full disk. Default: none. On copy-on-write file systems (btrfs, ZFS), even a
+    /// write into a zero-filled segment needs space.
     #[must_use]
     pub fn make_room(self, make: MakeRoom) -> Self {
-        Self { room: RoomMaker(Some(make)), ..self }
+        Self { space: SpaceReclaimer(Some(make)), ..self }
     }
 
     /// The log's directory.

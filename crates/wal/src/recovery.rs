@@ -1,38 +1,37 @@
-//! From a directory to a log that can go on.
+//! Recovery: from a directory to a writable log.
 //!
-//! 1. Lock; sync every segment and the directory *before* reading, so that nothing is believed that a power cut could
-//!    still take back (redb issue 299).
-//! 2. Read all headers, check the chain, find the end of the newest segment ([`survey`](crate::survey)).
-//! 3. Begin a new segment, whose header pins the last record *witnessed* durable. The intact frames behind that are
-//!    copied into it and synced before its name makes it part of the log: after an EIO, Linux goes on showing pages
-//!    that are on no disk, and what was read and applied must be.
+//! 1. Lock; sync every segment and the directory *before* reading, so that a power cut cannot undo what was read (redb
+//!    issue 299).
+//! 2. Read all headers, check the chain, find the end of the newest segment ([`layout`](crate::layout)).
+//! 3. Start a new segment, whose header names the last record *confirmed* durable. Later intact frames are copied into it
+//!    and synced before it is renamed into the log: after an EIO, Linux still serves pages that are not on disk.
 //!
-//! No segment in which a record was begun is written, cut or removed. Only a newest segment that shows no trace of one is
-//! replaced: no frame with records, and nothing but zeros behind its last frame, to its end if recovery began it, else up
-//! to byte 4,096 (behind that, a file that was used before holds old bytes).
+//! No segment with a trace of a record is written, truncated or removed. The newest is replaced only if it has no frame
+//! with records and only zeros after its last frame: to its end if recovery created it, else up to byte 4,096 (after that,
+//! a reused file holds old bytes).
 
 use std::collections::VecDeque;
 use std::io;
 use std::path::Path;
 use std::sync::Arc;
 
-use crate::chore::{fill_zero, fix_size};
 use crate::error::CorruptionProof;
 use crate::frame::{FRAME_ALIGN, FRAME_HEADER_BYTES, FrameFields, FrameHeader, FrameKind, SEAL_BYTES};
 use crate::hold::Holds;
 use crate::hooks::RecoveryReport;
 use crate::io::{Io, IoFile, LockGuard, OpenMode, random_u64};
-use crate::machine::{Active, Kept};
+use crate::layout::{Layout, Segment, Tail, corrupt};
+use crate::machine::{Active, OldSegment};
 use crate::mutants::mutant;
 use crate::replay::{Replay, ReplayAhead, Span};
-use crate::room::{self, RoomMaker};
 use crate::scan::Window;
 use crate::segment::{Begun, FileRole, Predecessor, SEGMENT_HEADER_BYTES, SegmentHeader};
-use crate::survey::{Segment, Survey, Tail, corrupt};
+use crate::space::{self, SpaceReclaimer};
+use crate::task::{fill_zero, fix_size};
 use crate::{Error, LogId, Lsn, Options};
 
-/// The segment that is begun, unless it must hold more: zeros for one of 64 MiB take a disk a second, for which everybody
-/// would wait. The next has its full size.
+/// Size of the segment that recovery creates, unless it must hold more: zeroing 64 MiB would delay opening by a second. The
+/// next segment has the full size.
 const FIRST_BYTES: u64 = 4 << 20;
 /// The same on a full disk.
 const SMALL_BYTES: u64 = 64 << 10;
@@ -43,21 +42,20 @@ const SMALL_BYTES: u64 = 64 << 10;
 pub enum TailState {
     /// There was no log: it was made.
     Created,
-    /// It was closed in good order.
+    /// It was closed cleanly.
     Closed,
-    /// It was not closed, and nothing shows that a frame was begun behind its last intact one. (In a file that was used
-    /// before, a large frame of which the first 4 KiB never came, or are gone, leaves no trace.)
+    /// It was not closed, and there is no trace of a frame after the last intact one. (In a reused file, a large frame that
+    /// lacks its first 4 KiB leaves no trace.)
     Open,
-    /// A frame was begun behind its last intact one, and was cut short by a crash, or damaged where no later frame says that
-    /// it was durable. Its records are not delivered; its bytes are kept where they are until a checkpoint gives their
-    /// segment back.
+    /// The frame after the last intact one is incomplete or damaged, and no later frame confirms it as durable. Its records
+    /// are not delivered; its bytes stay until a checkpoint recycles the segment.
     Torn {
-        /// Behind the last intact frame.
+        /// The end of the last intact frame.
         offset: u64,
     },
 }
 
-/// What was found, and the records.
+/// The result of recovery, with access to the records.
 #[derive(Clone)]
 pub struct Recovery {
     io: Arc<dyn Io>,
@@ -89,7 +87,7 @@ impl Recovery {
         self.tail
     }
 
-    /// Records that no later write vouched for, and that were therefore copied into the new segment.
+    /// Records that no later write confirmed, and that were therefore copied into the new segment.
     pub fn copied_records(&self) -> u64 {
         self.copied
     }
@@ -110,7 +108,7 @@ impl Recovery {
     /// As [`Recovery::replay`], with a thread that reads and checks ahead while you apply.
     ///
     /// # Errors
-    /// As there, and [`Error::Io`] if no thread is to be had.
+    /// [`Error::Recycled`], or [`Error::Io`] if the thread cannot be started.
     pub fn replay_ahead(&self, from: Lsn) -> Result<ReplayAhead, Error> {
         let from = self.check_start(from)?;
         ReplayAhead::start(Arc::clone(&self.io), self.spans.clone(), from)
@@ -121,7 +119,7 @@ impl Recovery {
         if from < oldest { Err(Error::Recycled { from, oldest }) } else { Ok(from) }
     }
 
-    /// Its segments, but for the newest, may be mapped under a hold.
+    /// Allows mapping all segments but the newest under a hold.
     pub(crate) fn hold_by(&mut self, holds: &Holds) {
         for span in self.spans.iter_mut().rev().skip(1) {
             span.holds = Some(holds.clone());
@@ -129,8 +127,8 @@ impl Recovery {
     }
 
     /// All segments but the newest.
-    pub(crate) fn kept(&self) -> VecDeque<Kept> {
-        let kept = |span: &Span| Kept {
+    pub(crate) fn kept(&self) -> VecDeque<OldSegment> {
+        let kept = |span: &Span| OldSegment {
             index: span.header.index,
             first_lsn: span.header.first_lsn,
             last_lsn: span.last_lsn,
@@ -157,34 +155,34 @@ impl Recovery {
 /// Returns the active segment, the spare files and the records. The caller holds the lock and has checked the options.
 pub(crate) fn recover(io: &Arc<dyn Io>, options: &Options) -> Result<(Active, Vec<u64>, Recovery), Error> {
     let dir = &*options.dir;
-    settle(&**io, dir)?;
-    let mut survey = Survey::of(&**io, dir)?;
-    let tail = survey.tail(&**io, dir)?;
+    sync_segments(&**io, dir)?;
+    let mut layout = Layout::of(&**io, dir)?;
+    let tail = layout.tail(&**io, dir)?;
     options.check_reach(tail.as_ref().map_or(Lsn::ZERO, |tail| tail.last_lsn))?;
     mutant!(GoesOnInTheTornSegment => if let Some(tail) = tail.filter(|t| !t.sealed && t.last_lsn > Lsn::ZERO) {
-        let Segment { path, header, .. } = &survey.segments[survey.segments.len() - 1];
+        let Segment { path, header, .. } = &layout.segments[layout.segments.len() - 1];
         let file = io.open(path, OpenMode::ReadWrite).map_err(Error::io("open", path))?;
         let active = Active { header: *header, file, offset: tail.end, chain_crc: tail.chain_crc };
-        let spans = survey.spans(tail.end, tail.last_lsn, tail.chain_crc);
-        return Ok((active, survey.free, Recovery { io: Arc::clone(io), spans, tail: tail.state(), copied: 0 }));
+        let spans = layout.spans(tail.end, tail.last_lsn, tail.chain_crc);
+        return Ok((active, layout.free, Recovery { io: Arc::clone(io), spans, tail: tail.state(), copied: 0 }));
     });
-    let plan = match (survey.segments.last(), &tail) {
+    let plan = match (layout.segments.last(), &tail) {
         (Some(newest), Some(tail)) if tail.is_empty(newest) => Plan::instead_of(newest),
         (Some(newest), Some(tail)) => Plan::after(&**io, newest, tail)?,
         _ => Plan::fresh(&**io)?,
     };
-    survey.segments.retain(|segment| segment.header.index < plan.index);
-    let builder = Beginning { io: &**io, dir, plan: &plan, room: &options.room };
-    let (active, last_lsn) = builder.build(&mut survey, options.segment_bytes)?;
+    layout.segments.retain(|segment| segment.header.index < plan.index);
+    let builder = SegmentBuilder { io: &**io, dir, plan: &plan, space: &options.space };
+    let (active, last_lsn) = builder.build(&mut layout, options.segment_bytes)?;
     let path = FileRole::Segment(plan.index).path(dir);
-    survey.segments.push(Segment { path, header: active.header, file_bytes: active.header.segment_bytes });
-    let spans = survey.spans(active.offset, last_lsn, active.chain_crc);
+    layout.segments.push(Segment { path, header: active.header, file_bytes: active.header.segment_bytes });
+    let spans = layout.spans(active.offset, last_lsn, active.chain_crc);
     let tail = tail.map_or(TailState::Created, |tail| tail.state());
     let copied = last_lsn.get() - plan.previous.last_lsn.get();
-    Ok((active, survey.free, Recovery { io: Arc::clone(io), spans, tail, copied }))
+    Ok((active, layout.free, Recovery { io: Arc::clone(io), spans, tail, copied }))
 }
 
-/// Keeps everybody else out.
+/// Takes the directory's exclusive lock.
 pub(crate) fn lock_log(io: &dyn Io, dir: &Path) -> Result<Box<dyn LockGuard>, Error> {
     io.lock(&dir.join("LOCK")).map_err(|error| match error.kind() {
         io::ErrorKind::WouldBlock => Error::Locked { dir: dir.to_owned() },
@@ -192,10 +190,10 @@ pub(crate) fn lock_log(io: &dyn Io, dir: &Path) -> Result<Box<dyn LockGuard>, Er
     })
 }
 
-/// What is about to be read shall be on the disk.
-pub(crate) fn settle(io: &dyn Io, dir: &Path) -> Result<(), Error> {
+/// Makes the segments durable before they are read.
+pub(crate) fn sync_segments(io: &dyn Io, dir: &Path) -> Result<(), Error> {
     mutant!(Unsettled => return Ok(()));
-    for role in crate::survey::names(io, dir)? {
+    for role in crate::layout::names(io, dir)? {
         if let FileRole::Segment(_) = role {
             let path = role.path(dir);
             let file = io.open(&path, OpenMode::Read).map_err(Error::io("open", &path))?;
@@ -205,12 +203,12 @@ pub(crate) fn settle(io: &dyn Io, dir: &Path) -> Result<(), Error> {
     io.sync_dir(dir).map_err(Error::io("sync", dir))
 }
 
-/// What the new segment will say and hold.
+/// The header fields and contents of the new segment.
 pub(crate) struct Plan {
     pub(crate) log_id: LogId,
     pub(crate) index: u64,
     pub(crate) previous: Predecessor,
-    /// Intact frames behind the last witnessed record, as (segment, from, to).
+    /// Intact frames after the last confirmed record, as (segment, from, to).
     pub(crate) copy: Option<(Segment, u64, u64)>,
 }
 
@@ -222,8 +220,8 @@ impl Plan {
         Ok(Self { log_id, index: 1, previous: Predecessor::default(), copy: None })
     }
 
-    /// A newest segment without a single record, or a trace of one, is replaced. Its header may be on no disk, if it is the write that
-    /// failed; and a log that is opened again and again does not grow.
+    /// Replaces a newest segment without a trace of a record. Its header may not be on disk if that write failed; and
+    /// repeated opens must not grow the log.
     fn instead_of(newest: &Segment) -> Self {
         let header = &newest.header;
         Self { log_id: header.log_id, index: header.index, previous: header.previous, copy: None }
@@ -233,13 +231,13 @@ impl Plan {
         let mut scanner = newest.scanner(io)?;
         let mut last_lsn = newest.header.previous.last_lsn;
         let (mut end, mut chain_crc) = (SEGMENT_HEADER_BYTES as u64, newest.header.crc());
-        let mut believed = tail.witnessed;
-        mutant!(NoCopyAtRecovery => believed = tail.last_lsn);
-        while last_lsn < believed {
+        let mut trusted = tail.confirmed;
+        mutant!(NoCopyAtRecovery => trusted = tail.last_lsn);
+        while last_lsn < trusted {
             let Some(frame) = scanner.step()? else { break };
             (last_lsn, end, chain_crc) = (frame.last_lsn(), scanner.offset, frame.crc);
         }
-        if last_lsn != believed {
+        if last_lsn != trusted {
             return Err(corrupt(&newest.path, end, last_lsn, CorruptionProof::Malformed));
         }
         let copy = (tail.last_lsn > last_lsn).then(|| (newest.clone(), end, tail.end));
@@ -248,23 +246,23 @@ impl Plan {
     }
 }
 
-/// The making of a new segment from a plan.
-pub(crate) struct Beginning<'a> {
+/// Creates a segment from a plan.
+pub(crate) struct SegmentBuilder<'a> {
     pub(crate) io: &'a dyn Io,
     pub(crate) dir: &'a Path,
     pub(crate) plan: &'a Plan,
-    pub(crate) room: &'a RoomMaker,
+    pub(crate) space: &'a SpaceReclaimer,
 }
 
-impl Beginning<'_> {
+impl SegmentBuilder<'_> {
     /// Returns the new segment and the log's last record.
-    pub(crate) fn build(&self, survey: &mut Survey, segment_bytes: u64) -> Result<(Active, Lsn), Error> {
+    pub(crate) fn build(&self, layout: &mut Layout, segment_bytes: u64) -> Result<(Active, Lsn), Error> {
         let overhead = SEGMENT_HEADER_BYTES as u64 + SEAL_BYTES + 2 * FRAME_HEADER_BYTES as u64;
         let to_copy = self.plan.copy.as_ref().map_or(0, |(_, from, to)| to - from);
         let least = (to_copy + overhead).next_multiple_of(FRAME_ALIGN);
         let path = FileRole::New(self.plan.index).path(self.dir);
         let fail = |action| Error::io(action, &path);
-        let (file, bytes) = self.file(survey, &path, least, segment_bytes).map_err(fail("make"))?;
+        let (file, bytes) = self.file(layout, &path, least, segment_bytes).map_err(fail("make"))?;
         let header = SegmentHeader {
             log_id: self.plan.log_id,
             index: self.plan.index,
@@ -292,11 +290,11 @@ impl Beginning<'_> {
         self.io.sync_dir(self.dir).map_err(Error::io("sync the directory of", path))
     }
 
-    /// The new segment's file and its size: at most `wanted`, or what is needed, if that is more. On a full disk whatever is
-    /// there is used again, and a small one will do, so that a log can be opened that is then only read.
+    /// The new segment's file and its size: at most `wanted`, at least `least`. On a full disk it reuses a file or creates
+    /// a small one, so that the log can still be opened for reading.
     fn file(
         &self,
-        survey: &mut Survey,
+        layout: &mut Layout,
         path: &Path,
         least: u64,
         wanted: u64,
@@ -304,16 +302,16 @@ impl Beginning<'_> {
         let size = |bytes: u64| least.max(wanted.min(bytes));
         let (bytes, first, small) = (size(wanted), size(FIRST_BYTES), size(SMALL_BYTES));
         if first < bytes {
-            self.remove_stale(survey)?;
+            self.remove_stale(layout)?;
             match self.create_zeroed(path, first) {
-                Err(error) if room::is_missing(&error) => {}
+                Err(error) if space::is_full(&error) => {}
                 file => return file.map(|file| (file, first)),
             }
         }
-        match self.zeroed(survey, path, bytes) {
-            Err(error) if room::is_missing(&error) => {
-                let file = self.room.write(|| self.zeroed(survey, path, small));
-                // What it has of zeros would keep others from what little room there is.
+        match self.zeroed(layout, path, bytes) {
+            Err(error) if space::is_full(&error) => {
+                let file = self.space.write(|| self.zeroed(layout, path, small));
+                // Free the space of the partly filled file.
                 let file = file.inspect_err(|_| drop(self.io.remove(path)));
                 file.map(|file| (file, small))
             }
@@ -322,30 +320,30 @@ impl Beginning<'_> {
     }
 
     /// Removes what interrupted recoveries left of other segments.
-    fn remove_stale(&self, survey: &mut Survey) -> io::Result<()> {
-        let new = std::mem::take(&mut survey.new);
+    fn remove_stale(&self, layout: &mut Layout) -> io::Result<()> {
+        let new = std::mem::take(&mut layout.new);
         let (ours, stale): (Vec<u64>, Vec<u64>) = new.iter().partition(|index| **index == self.plan.index);
-        survey.new = ours;
+        layout.new = ours;
         stale.iter().try_for_each(|index| self.io.remove(&FileRole::New(*index).path(self.dir)))
     }
 
-    /// A file of `bytes` zeros under the working name: what an interrupted recovery left, else the prepared segment
-    /// in whose place it will come, else a spare one, else a new one. Only the last needs room on the disk.
-    fn zeroed(&self, survey: &mut Survey, path: &Path, bytes: u64) -> io::Result<Arc<dyn IoFile>> {
+    /// A zeroed `.new` file. In order of preference: the leftover of an interrupted recovery, the prepared segment that it
+    /// replaces, a spare, a new file. Only the last needs disk space.
+    fn zeroed(&self, layout: &mut Layout, path: &Path, bytes: u64) -> io::Result<Arc<dyn IoFile>> {
         let index = self.plan.index;
-        let source = if survey.new.contains(&index) {
+        let source = if layout.new.contains(&index) {
             None
-        } else if let Some(unbegun) = survey.unbegun.take() {
-            Some(FileRole::Segment(unbegun.index))
+        } else if let Some(headerless) = layout.headerless.take() {
+            Some(FileRole::Segment(headerless.index))
         } else {
-            survey.free.pop().map(FileRole::Free)
+            layout.free.pop().map(FileRole::Free)
         };
         if let Some(source) = source {
             self.io.rename(&source.path(self.dir), path)?;
-            survey.new.push(index);
+            layout.new.push(index);
             self.io.sync_dir(self.dir)?;
         }
-        self.remove_stale(survey)?;
+        self.remove_stale(layout)?;
         if let Ok(file) = self.io.open(path, OpenMode::ReadWrite)
             && file.len()? == bytes
         {

@@ -1,17 +1,17 @@
 //! What to do with a damaged log, if there is no backup and no replica to rebuild it from. Never automatic.
 //!
-//! - [`salvage`] reads whatever is intact, before, between and behind damage, and names each gap. It changes nothing.
+//! - [`salvage`] reads all intact records, also after damage, and reports each gap. It changes nothing.
 //! - [`truncate`] ends the log after a record you name. The evidence stays: the segment with that record keeps all of
 //!   its bytes, later ones are renamed to `NNNNNNNNNN.aside-1` and so on, nothing is overwritten.
 //!
 //! ```
 //! use quorate_wal::repair::{Salvaged, salvage, truncate};
 //! use quorate_wal::testkit::SimIo;
-//! use quorate_wal::{Chores, Error, Lsn, Options, Wal};
+//! use quorate_wal::{Maintenance, Error, Lsn, Options, Wal};
 //! use std::{path::Path, sync::Arc};
 //!
 //! let disk = SimIo::new(1);
-//! let options = Options::new("/log").segment_bytes(4096).chores(Chores::Inline);
+//! let options = Options::new("/log").segment_bytes(4096).maintenance(Maintenance::Inline);
 //! let (wal, _) = Wal::open(&options, Arc::new(disk.clone()))?;
 //! for n in 1..=3_u8 {
 //!     wal.append(n, &[&[n; 8]])?.wait()?;

@@ -7,22 +7,22 @@ use crate::error::CorruptionProof;
 use crate::frame::{FrameHeader, FrameKind, Record, split_record};
 use crate::hold::Holds;
 use crate::io::Io;
+use crate::layout::corrupt;
 use crate::mutants::mutant;
 use crate::scan::{Scanner, Window};
 use crate::segment::SegmentHeader;
-use crate::survey::corrupt;
 use crate::{Error, Lsn};
 
 mod ahead;
 
 pub use ahead::ReplayAhead;
 
-/// A segment and how far it counts.
+/// The valid part of a segment.
 #[derive(Clone)]
 pub(crate) struct Span {
     pub(crate) path: PathBuf,
     pub(crate) header: SegmentHeader,
-    /// Behind the last frame that counts.
+    /// The end of the last valid frame.
     pub(crate) end: u64,
     pub(crate) last_lsn: Lsn,
     /// Checksum of that frame.
@@ -33,7 +33,7 @@ pub(crate) struct Span {
 
 /// The records from some LSN on. Holds one frame, at least 1 MiB, in memory (or a map of a segment, by feature `mmap`).
 ///
-/// Stops for good at the first error: what came before it is intact, what comes after it is not delivered.
+/// Stops permanently at the first error: what came before it is intact, what comes after it is not delivered.
 pub struct Replay {
     io: Arc<dyn Io>,
     spans: std::vec::IntoIter<Span>,
@@ -47,11 +47,10 @@ impl Replay {
         Self { io, spans: spans.into_iter(), from, current: None }
     }
 
-    /// The next record; `None` behind the last.
+    /// The next record; `None` after the last.
     ///
     /// # Errors
-    /// [`Error::Corrupt`] where durable bytes do not read back, [`Error::Io`] where the disk refuses. Nothing is
-    /// changed by either.
+    /// [`Error::Corrupt`] for damaged durable bytes, [`Error::Io`] for a failed read. Neither changes anything.
     pub fn next_record(&mut self) -> Result<Option<Record<'_>>, Error> {
         loop {
             if self.current.is_none() {
@@ -73,7 +72,7 @@ impl Replay {
         Ok(self.current.as_ref().map(|reader| reader.cursor.record()))
     }
 
-    /// Hands every record to `apply`, until it refuses one.
+    /// Calls `apply` for every record, until it fails.
     ///
     /// # Errors
     /// What `apply` returned, or as [`Replay::next_record`].
@@ -94,9 +93,9 @@ pub(crate) struct Cursor {
     frame: Option<FrameHeader>,
     /// Records of `frame` not yet passed, the current one not counted.
     left: u32,
-    /// The current record's place in the payload, and the place behind it.
+    /// Start and end of the current record in the payload.
     at: usize,
-    behind: usize,
+    end: usize,
     /// The current record.
     pub(crate) lsn: Lsn,
 }
@@ -107,9 +106,9 @@ impl Cursor {
         Self::over(Scanner::new(window, header), header.previous.last_lsn)
     }
 
-    /// Behind record `lsn`.
+    /// After record `lsn`.
     pub(crate) fn over(scanner: Scanner, lsn: Lsn) -> Self {
-        Self { scanner, frame: None, left: 0, at: 0, behind: 0, lsn }
+        Self { scanner, frame: None, left: 0, at: 0, end: 0, lsn }
     }
 
     /// Whether the current frame has no more records.
@@ -127,29 +126,29 @@ impl Cursor {
         self.scanner.corrupt(self.lsn, CorruptionProof::Malformed)
     }
 
-    /// Stands before the first record of the frame that the scanner found last.
+    /// Moves before the first record of the scanner's current frame.
     pub(crate) fn enter(&mut self, frame: FrameHeader) {
         self.lsn = frame.first_lsn.prev();
         self.left = if frame.kind == FrameKind::Records { frame.count } else { 0 };
-        self.behind = 0;
+        self.end = 0;
         self.frame = Some(frame);
     }
 
-    /// Leaves all records of the frame behind.
+    /// Skips the frame's records.
     fn skip(&mut self) {
         self.lsn = self.frame.as_ref().map_or(self.lsn, FrameHeader::last_lsn);
         self.left = 0;
     }
 
-    /// Goes to the next record of the frame; `false` if its bytes are none, which [`Cursor::next_frame`] ruled out.
+    /// Goes to the next record of the frame; `false` if it is malformed, which [`Cursor::next_frame`] rules out.
     #[inline]
     pub(crate) fn pass(&mut self) -> bool {
-        self.at = self.behind;
+        self.at = self.end;
         let Some(frame) = &self.frame else { return false };
         let rest = self.scanner.payload_from(frame, self.at);
         let Some((_, bytes)) = split_record(rest, self.lsn) else { return false };
         self.left -= 1;
-        self.behind = self.at + bytes;
+        self.end = self.at + bytes;
         self.lsn = self.lsn.next();
         true
     }
@@ -202,7 +201,7 @@ impl SpanReader {
         }
         let Some(frame) = self.cursor.next_frame()? else {
             mutant!(SilentStopInSealedSegment => return Ok(None));
-            return Err(self.broken_off(offset));
+            return Err(self.ends_early(offset));
         };
         self.chain_crc = frame.crc;
         self.frames += 1;
@@ -216,10 +215,10 @@ impl SpanReader {
         if exact && self.cursor.lsn == span.last_lsn && self.chain_crc == span.chain_crc {
             return Ok(());
         }
-        Err(self.broken_off(scanner.at))
+        Err(self.ends_early(scanner.at))
     }
 
-    fn broken_off(&self, offset: u64) -> Error {
+    fn ends_early(&self, offset: u64) -> Error {
         let proof = CorruptionProof::Successor { end: self.span.end, last: self.span.last_lsn };
         corrupt(&self.span.path, offset, self.cursor.lsn, proof)
     }

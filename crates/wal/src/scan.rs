@@ -1,8 +1,7 @@
 //! Reading frames out of a segment.
 //!
-//! Invariants: what a length field says is believed only up to the end of the file, so that no bytes make this
-//! allocate more than the file justifies; an error of the disk is an error, never the end of the log (RocksDB issue
-//! 6288).
+//! Invariants: length fields are bounded by the file size, which bounds allocation; a read error is never treated as the
+//! end of the log (RocksDB issue 6288).
 
 use std::io;
 use std::ops::Range;
@@ -15,11 +14,11 @@ use crate::mutants::mutant;
 use crate::segment::{SEGMENT_HEADER_BYTES, SegmentHeader, u32_at};
 use crate::{CorruptionProof, Error, LogId, Lsn};
 
-/// Read at once.
+/// Size of a read.
 const CHUNK_BYTES: u64 = 1 << 20;
-/// Read at once by who follows the end.
+/// Size of a read when tailing.
 const FOLLOWING_CHUNK_BYTES: u64 = 64 << 10;
-/// How many times its own size the search for frames behind damage may checksum: crafted bytes must not hang it.
+/// A search past damage checksums at most this multiple of the file size, so that crafted bytes cannot hang it.
 const SEARCH_FACTOR: u64 = 8;
 
 /// A sliding view of a file.
@@ -46,9 +45,8 @@ struct Mapped {
 impl Mapped {
     #[allow(unsafe_code)]
     fn new(file: &dyn IoFile, hold: crate::hold::Hold) -> io::Result<Option<Self>> {
-        // SAFETY: the file is a segment that recovery found. The log writes to such a file only to use it again, which it
-        // does not while there is a hold; and the hold keeps the directory locked, so that no other log writes to it. A
-        // process that disregards the lock is beyond what this crate can answer for; the feature's description says so.
+        // SAFETY: the file is a recovered segment. The log writes to it only to reuse it, which the hold prevents. The hold
+        // also keeps the directory locked against other logs. Processes that ignore the lock are a documented limit.
         let map = unsafe { file.map()? };
         Ok(map.map(|map| Self { map, _hold: hold }))
     }
@@ -77,7 +75,7 @@ impl Window {
         })
     }
 
-    /// Of a segment that recovery found: by memory map, where that and a hold on it are to be had.
+    /// Maps a recovered segment, if the file supports that and a hold is granted.
     #[cfg(feature = "mmap")]
     pub(crate) fn mapped(self, holds: Option<&crate::hold::Holds>) -> io::Result<Self> {
         let Some(hold) = holds.and_then(crate::hold::Holds::take) else { return Ok(self) };
@@ -124,7 +122,7 @@ impl Window {
         bytes.get(from..from.checked_add(count)?)
     }
 
-    /// Whether nothing but zeros lies in `range`, as far as the file goes.
+    /// Whether `range`, up to the end of the file, is all zeros.
     pub(crate) fn is_zero(&mut self, range: Range<u64>) -> io::Result<bool> {
         const PIECE: u64 = 64 << 10;
         let (mut offset, end) = (range.start, range.end.min(self.bytes));
@@ -171,31 +169,31 @@ impl Scanner {
         Self::bound_to(window, header.binding(), limit)
     }
 
-    /// Without a header, by what a frame of the segment says.
+    /// For a segment without a header, whose binding comes from a frame.
     pub(crate) fn bound_to(window: Window, binding: Binding, limit: u64) -> Self {
         let offset = SEGMENT_HEADER_BYTES as u64;
         Self { window, binding, offset, limit, at: offset }
     }
 
-    /// What was read is read anew: the file has grown since.
+    /// Drops the buffered bytes, because the file may have changed.
     pub(crate) fn forget(&mut self) {
         self.window.held.clear();
     }
 
-    /// Whether the next frame, if it is one, can be had without reading.
+    /// Whether the next frame is fully buffered.
     pub(crate) fn holds_next(&self) -> bool {
         let head = self.window.held(self.offset, FRAME_HEADER_BYTES);
         let frame_bytes = head.and_then(FrameHeader::decode).map(|header| header.frame_bytes());
         frame_bytes.is_some_and(|bytes| self.window.holds(self.offset, bytes as usize))
     }
 
-    /// Where in the bytes held the payload of the frame lies that `step` returned.
+    /// The buffer range of the payload of the frame that `step` returned.
     pub(crate) fn held_payload(&self, header: &FrameHeader) -> Range<usize> {
         let from = (self.at + FRAME_HEADER_BYTES as u64 - self.window.start) as usize;
         from..from + header.payload_bytes as usize
     }
 
-    /// Gives away the bytes held, and takes a buffer for those to come.
+    /// Swaps the filled buffer for an unused one.
     pub(crate) fn take_held(&mut self, buffer: Vec<u8>) -> Vec<u8> {
         self.window.start = u64::MAX;
         std::mem::replace(&mut self.window.held, buffer)
@@ -224,7 +222,7 @@ impl Scanner {
 
     /// Reports the frame that `step` returned, after the intact record `last`.
     pub(crate) fn corrupt(&self, last: Lsn, proof: CorruptionProof) -> Error {
-        crate::survey::corrupt(&self.window.path, self.at, last, proof)
+        crate::layout::corrupt(&self.window.path, self.at, last, proof)
     }
 
     /// The payload of the frame that `step` has just read into the window.
@@ -246,9 +244,9 @@ impl Scanner {
         if is_valid { Ok(()) } else { Err(self.corrupt(last, CorruptionProof::Malformed)) }
     }
 
-    /// Whether the bytes behind the last good frame are those of a frame that was begun, as far as can be told: anything
-    /// but zeros up to `zeroed_to`, where the segment had nothing else; behind that, what looks like its header.
-    pub(crate) fn leaves_a_stump(&mut self, zeroed_to: u64) -> io::Result<bool> {
+    /// Whether a partial frame follows the last intact one: any non-zero byte before `zeroed_to`, up to which the segment
+    /// was zeroed, or bytes that look like a frame header.
+    pub(crate) fn has_partial_frame(&mut self, zeroed_to: u64) -> io::Result<bool> {
         if !self.window.is_zero(self.offset..zeroed_to.min(self.limit))? {
             return Ok(true);
         }
@@ -258,9 +256,8 @@ impl Scanner {
             .is_some_and(|head| u32_at(head, 28) == cookie || u32_at(head, 0) != 0 && u32_at(head, 28) == 0))
     }
 
-    /// Where the next intact frame of this segment lies behind the bad place, with records after `last`, or with proof
-    /// that there were some: by its first LSN.
-    pub(crate) fn intact_beyond(&mut self, last: Lsn) -> Result<Sought, Error> {
+    /// The next intact frame after the damage that holds records after `last`, or whose first LSN proves some existed.
+    pub(crate) fn intact_beyond(&mut self, last: Lsn) -> Result<SearchResult, Error> {
         self.search(|head| head.count > 0 && head.last_lsn() > last || head.first_lsn > last.next())
     }
 
@@ -275,7 +272,7 @@ impl Scanner {
     }
 
     /// The first intact frame of this segment after the damage that is `wanted`.
-    pub(crate) fn search(&mut self, wanted: impl Fn(&FrameHeader) -> bool) -> Result<Sought, Error> {
+    pub(crate) fn search(&mut self, wanted: impl Fn(&FrameHeader) -> bool) -> Result<SearchResult, Error> {
         let binding = self.binding;
         let bound = |head: &FrameHeader| (head.cookie == binding.cookie && wanted(head)).then_some(binding);
         search(&mut self.window, self.offset + FRAME_ALIGN..self.limit, bound)
@@ -308,9 +305,14 @@ fn header_at(window: &mut Window, offset: u64, limit: u64) -> io::Result<Option<
     Ok(FrameHeader::decode(head).filter(|header| offset + header.frame_bytes() <= limit))
 }
 
-/// An intact frame in a file whose header cannot be read: any frame that is bound to this log and index, by its own
-/// cookie, and comes after `last`. Frames of the file's earlier lives are bound to other indices.
-pub(crate) fn orphan_frame(window: &mut Window, log: LogId, index: u64, last: Lsn) -> Result<Sought, Error> {
+/// An intact frame after `last` in a file without a readable header, verified by this log, this index and its own cookie.
+/// Frames from earlier uses of the file are bound to other indices.
+pub(crate) fn orphan_frame(
+    window: &mut Window,
+    log: LogId,
+    index: u64,
+    last: Lsn,
+) -> Result<SearchResult, Error> {
     let limit = window.file_bytes();
     let reach = last.get().saturating_add(limit);
     search(window, SEGMENT_HEADER_BYTES as u64..limit, |head| {
@@ -320,12 +322,12 @@ pub(crate) fn orphan_frame(window: &mut Window, log: LogId, index: u64, last: Ls
     .map_err(|error| window.read_error(error))
 }
 
-/// What a search came to.
-pub(crate) enum Sought {
+/// The result of a search for a frame.
+pub(crate) enum SearchResult {
     /// An intact frame, at this offset.
     Frame(u64, FrameHeader),
     Nothing,
-    /// So much looked like frames and was none that the bound was reached: there is no saying.
+    /// Undecided: too many candidates failed their checksum.
     GaveUp {
         checked_bytes: u64,
     },
@@ -336,18 +338,18 @@ fn search(
     window: &mut Window,
     range: Range<u64>,
     bound: impl Fn(&FrameHeader) -> Option<Binding>,
-) -> io::Result<Sought> {
+) -> io::Result<SearchResult> {
     let (limit, mut checked_bytes) = (range.end, 0);
     for offset in range.step_by(FRAME_ALIGN as usize) {
         let Some(header) = header_at(window, offset, limit)? else { continue };
         let Some(binding) = bound(&header) else { continue };
         if checked_bytes + header.frame_bytes() > limit.saturating_mul(SEARCH_FACTOR) {
-            return Ok(Sought::GaveUp { checked_bytes });
+            return Ok(SearchResult::GaveUp { checked_bytes });
         }
         checked_bytes += header.frame_bytes();
         if let Some(header) = frame_at(window, binding, offset, limit)? {
-            return Ok(Sought::Frame(offset, header));
+            return Ok(SearchResult::Frame(offset, header));
         }
     }
-    Ok(Sought::Nothing)
+    Ok(SearchResult::Nothing)
 }

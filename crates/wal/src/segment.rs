@@ -1,13 +1,13 @@
 //! The segment: its name, its header.
 //!
 //! A log is a directory of files of one size. `NNNNNNNNNN.seg` is part of the log: a header of 128 bytes, then frames.
-//! `NNNNNNNNNN.new` is a segment that recovery is still writing, `NNNNNNNNNN.free` one that waits to be used again;
+//! `NNNNNNNNNN.new` is a segment that recovery is still writing, `NNNNNNNNNN.free` one that waits to be reused;
 //! neither is part of the log, whatever is in it.
 //!
 //! Invariants:
 //! - indices are consecutive; only the newest `.seg` may be without a header (prepared ahead, or torn while rotating);
 //! - a file has its full size, durable, before it is named `.seg`;
-//! - a header is durable before the first frame behind it is written, so an intact frame proves its header once was;
+//! - a header is durable before the first frame after it is written, so an intact frame proves its header once was;
 //! - the header names its predecessor and how far that went, so only the newest segment's end is ever in doubt.
 
 use std::path::{Path, PathBuf};
@@ -15,21 +15,21 @@ use std::path::{Path, PathBuf};
 use crate::frame::Binding;
 use crate::{LogId, Lsn};
 
-/// Bytes of a header, and where the first frame lies.
+/// Bytes of a header, and where the first frame is.
 pub const SEGMENT_HEADER_BYTES: usize = 128;
 /// The first eight bytes of a segment.
 pub const MAGIC: [u8; 8] = *b"QRMWAL\r\n";
 /// The version of the format.
 pub const FORMAT_VERSION: u32 = 1;
-/// No log gets so far: a file whose name claims to is not the log's.
+/// No log reaches this index: a file with a larger one is ignored.
 const INDEX_LIMIT: u64 = u64::MAX >> 1;
-/// Zeroed at the start of a segment that is used again.
+/// Zeroed at the start of a segment that is reused.
 pub(crate) const BLANK_BYTES: usize = 4096;
 
 /// Header flag: this segment was begun by recovery, not by rotation.
 const FLAG_RECOVERED: u32 = 1;
 
-/// How a segment came about.
+/// What created a segment.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 #[non_exhaustive]
 pub enum Begun {
@@ -39,14 +39,14 @@ pub enum Begun {
     Recovery,
 }
 
-/// What a segment knows of the one before it.
+/// A header's description of the previous segment.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub struct Predecessor {
     /// Its epoch; 0 if there is none.
     pub epoch: u64,
-    /// Its last record that counts.
+    /// Its last valid record.
     pub last_lsn: Lsn,
-    /// Where that record's frame (or the seal behind it) ends. Bytes after it do not count.
+    /// Where that record's frame (or the seal after it) ends. Bytes after it do not count.
     pub end: u64,
     /// The checksum of the frame that ends there, of the header if there is no frame.
     pub chain_crc: u32,
@@ -67,13 +67,13 @@ pub struct SegmentHeader {
     pub segment_bytes: u64,
     /// The one before it.
     pub previous: Predecessor,
-    /// How it came about.
+    /// What created it.
     pub begun: Begun,
     /// When, by the wall clock; informative only.
     pub created_unix_ms: u64,
 }
 
-/// Why 128 bytes are no header.
+/// Why a header is invalid.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum HeaderFault {
     Blank,
@@ -184,7 +184,7 @@ impl FileRole {
             "free" => Self::Free(index),
             _ => return None,
         };
-        // More zeros than need be: a name that the log never gives.
+        // The log never writes extra leading zeros.
         (digits.len() == 10 || !digits.starts_with('0')).then_some(role)
     }
 

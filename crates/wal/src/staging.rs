@@ -1,9 +1,8 @@
-//! Records on their way to the disk, already in the shape they will have there.
+//! Records that wait to be written, already in their disk format.
 //!
-//! Staging copies a record once, into the frame buffer that will be written. Buffers go round: staged, in flight,
-//! pooled; a buffer that a huge record blew up is dropped instead.
+//! Staging copies a record once, into the frame buffer that will be written. Buffers are pooled, unless oversized.
 //!
-//! Invariants: frames hold consecutive LSNs, oldest first; an atomic batch lies in one frame; `bytes` counts what is
+//! Invariants: frames hold consecutive LSNs, oldest first; an atomic batch is in one frame; `bytes` counts what is
 //! staged *and* what is in flight, so that a slow disk meets the bound too.
 
 use std::collections::VecDeque;
@@ -13,10 +12,10 @@ use crate::frame::{COUNT_MAX, FRAME_ALIGN, FRAME_HEADER_BYTES, RECORD_HEADER_BYT
 
 /// Idle buffers kept.
 const POOL_MAX: usize = 8;
-/// Larger idle buffers are given back.
+/// Larger idle buffers are freed.
 const POOLED_BYTES_MAX: usize = 1 << 20;
 
-/// One frame: room for the header, then records.
+/// One frame: space for the header, then records.
 #[derive(Debug, Default)]
 pub(crate) struct FrameBuf {
     pub(crate) bytes: Vec<u8>,
@@ -40,13 +39,13 @@ impl FrameBuf {
         Lsn::new(self.first_lsn.get() + u64::from(self.count) - 1)
     }
 
-    /// Zero bytes up to the next frame's place.
+    /// Pads with zeros to the frame alignment.
     pub(crate) fn pad(&mut self) {
         self.bytes.resize(self.bytes.len().next_multiple_of(FRAME_ALIGN as usize), 0);
     }
 }
 
-/// Where staging stood, to go back to.
+/// A position to roll back to.
 pub(crate) struct Mark {
     bytes: usize,
     count: u32,
@@ -83,11 +82,11 @@ impl Staging {
         self.open.count == 0 && self.full.is_empty()
     }
 
-    /// Makes room for records of `bytes` in all in one frame; returns where they begin.
+    /// Makes space for records of `bytes` in all in one frame; returns where they begin.
     pub(crate) fn reserve(&mut self, bytes: usize) -> Mark {
         let crowded = self.open.bytes.len() + bytes > self.frame_bytes_target;
         if self.open.count > 0 && (crowded || self.open.count >= COUNT_MAX / 2) {
-            self.turn_over();
+            self.start_frame();
         }
         self.open.bytes.reserve(bytes);
         Mark { bytes: self.open.bytes.len(), count: self.open.count }
@@ -127,13 +126,13 @@ impl Staging {
         self.open.count = mark.count;
     }
 
-    /// What comes next comes into another frame.
+    /// Starts a new frame.
     pub(crate) fn split(&mut self) -> Mark {
-        self.turn_over();
+        self.start_frame();
         self.reserve(0)
     }
 
-    fn turn_over(&mut self) {
+    fn start_frame(&mut self) {
         let mut fresh = self.pool.pop().unwrap_or_default();
         fresh.begin(self.next_lsn);
         self.full.push_back(std::mem::replace(&mut self.open, fresh));
@@ -147,12 +146,12 @@ impl Staging {
 
     pub(crate) fn pop(&mut self) -> Option<FrameBuf> {
         if self.full.is_empty() && self.open.count > 0 {
-            self.turn_over();
+            self.start_frame();
         }
         self.full.pop_front()
     }
 
-    /// A written frame's buffer comes back.
+    /// Returns a written frame's buffer to the pool.
     pub(crate) fn recycle(&mut self, frame: FrameBuf, payload_bytes: u64) {
         self.bytes -= payload_bytes;
         if self.pool.len() < POOL_MAX && frame.bytes.capacity() <= POOLED_BYTES_MAX {

@@ -1,15 +1,14 @@
-//! What the log counts about itself, for metrics.
+//! The log's counters, for metrics.
 
 use std::time::Duration;
 
 use crate::Lsn;
 
-/// Counters since the log was opened, and how it stands now. Counting never decides anything (Pebble issue 6031: a
-/// watermark that moved only while a histogram was set).
+/// Counters since the log was opened, and current levels. They never affect behaviour (see Pebble issue 6031).
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 #[non_exhaustive]
 pub struct Stats {
-    /// Records taken.
+    /// Records appended.
     pub appends: u64,
     /// Their bytes, without headers.
     pub append_bytes: u64,
@@ -37,19 +36,19 @@ pub struct Stats {
     pub segments: u64,
     /// Bytes filled in them, now.
     pub retained_bytes: u64,
-    /// Pins held, now; whose they are, [`Wal::pins`](crate::Wal::pins) tells.
+    /// Pins held, now; [`Wal::pins`](crate::Wal::pins) lists their owners.
     pub pins: u64,
-    /// The least of them: no record from here on is given back.
+    /// The least of them: no record from here on is recycled.
     pub pinned_lsn: Option<Lsn>,
 }
 
 /// Syncs that [`RecentSync`] looks back on.
 const RECENT_SYNCS: usize = 16;
 
-/// What a sync takes lately: the first quartile of the last sixteen.
+/// The recent sync duration: the first quartile of the last sixteen.
 ///
-/// Not their average: what is wanted is the disk's speed, and on a machine whose processors are taken most samples
-/// also hold the time until the thread ran again, which a hop to another thread would double, not save.
+/// Not the mean, because this estimates the disk's speed: on a busy machine most samples include scheduling delay, which a
+/// hop to another thread would double.
 #[derive(Clone, Copy, Debug, Default)]
 pub(crate) struct RecentSync {
     nanos: [u64; RECENT_SYNCS],
@@ -82,7 +81,7 @@ mod tests {
     }
 
     #[test]
-    fn a_few_fast_syncs_tell_that_the_disk_is_fast_and_a_single_one_does_not() {
+    fn a_few_fast_syncs_show_that_the_disk_is_fast_and_a_single_one_does_not() {
         assert_eq!(after([]), 0);
         assert_eq!(after([7]), 7);
         let slow = |fast: usize| (0..16).map(move |at| if at < fast { 100 } else { 900 });
@@ -91,7 +90,7 @@ mod tests {
     }
 
     #[test]
-    fn what_lies_sixteen_syncs_back_is_forgotten() {
+    fn only_the_last_sixteen_syncs_count() {
         assert_eq!(after([100; 16].into_iter().chain([900; 16])), 900);
     }
 }

@@ -1,12 +1,12 @@
-//! Locks, threads and shared counters, from one place: the standard library's, or those of the checker.
+//! Locks, threads and atomics: those of `std`, or of shuttle.
 //!
 //! With `--cfg shuttle` *and* feature `shuttle` (both, so that another crate's flag changes nothing here) whatever the
-//! shell and the reading-ahead thread wait on is scheduled by [shuttle](https://docs.rs/shuttle), which runs the real
+//! driver and the reading-ahead thread wait on is scheduled by [shuttle](https://docs.rs/shuttle), which runs the real
 //! code under many interleavings and finds lost wake-ups: `tests/interleavings`. Its atomics are sequentially
 //! consistent: what weaker orderings allow is not explored.
 //!
-//! Invariant: no other file of the crate names a lock, a condition, a thread or a channel of `std`, but for the two
-//! implementations of [`Io`](crate::Io), which are the world outside.
+//! Invariant: no other file uses a lock, condition variable, thread or channel of `std`, except the two implementations of
+//! [`Io`](crate::Io).
 
 #[cfg(all(shuttle, feature = "shuttle"))]
 mod checked;

@@ -1,18 +1,18 @@
 //! A simulated disk, to crash-test this log and *your own* replay code.
 //!
-//! [`SimIo`] is an [`Io`](crate::Io) in memory that keeps apart what a program sees and what is on the disk. Everything
-//! about it is decided by its seed and the calls made to it.
+//! [`SimIo`] is an in-memory [`Io`](crate::Io) that separates the page cache from durable data. It is deterministic for a
+//! seed and a sequence of calls.
 //!
 //! ```
 //! use std::sync::Arc;
 //! use quorate_wal::testkit::SimIo;
-//! use quorate_wal::{Chores, Lsn, Options, Wal};
+//! use quorate_wal::{Maintenance, Lsn, Options, Wal};
 //!
 //! let disk = SimIo::new(7);
-//! let options = Options::new("/log").segment_bytes(16 << 10).chores(Chores::Inline);
+//! let options = Options::new("/log").segment_bytes(16 << 10).maintenance(Maintenance::Inline);
 //! let (wal, _) = Wal::open(&options, Arc::new(disk.clone()))?;
 //! wal.append(1, &[b"safe"])?.wait()?;
-//! drop(wal.append(1, &[b"nobody was told"])?);
+//! drop(wal.append(1, &[b"not acknowledged"])?);
 //!
 //! disk.cut_power();
 //! let (_, recovery) = Wal::open(&options, Arc::new(disk.clone()))?;
@@ -30,10 +30,10 @@
 //! # Faults on demand
 //! | fault | by |
 //! |---|---|
-//! | the power goes at the n-th change; the process dies | [`SimIo::cut_power_after`], [`SimIo::kill`] |
+//! | the power fails at the n-th change; the process dies | [`SimIo::cut_power_after`], [`SimIo::kill`] |
 //! | a sync fails, and throws away the pages that reads go on showing | [`SimIo::fail_sync_after`] |
 //! | a directory's sync fails | [`SimIo::fail_dir_sync_after`] |
-//! | a write fails; is short; is interrupted; finds no room | [`SimIo::fail_write_after`], [`SimIo::short_writes`], [`SimIo::set_capacity`] |
+//! | a write fails; is short; is interrupted; finds no space | [`SimIo::fail_write_after`], [`SimIo::short_writes`], [`SimIo::set_capacity`] |
 //! | a write lands on other sectors, here or in another file, and reports success | [`SimIo::misdirect_write_after`] |
 //! | a file, or one of its sectors, cannot be read | [`SimIo::fail_reads`], [`SimIo::fail_reads_at`] |
 //! | reads show what was there before the last write, once or for a while | [`SimIo::stale_reads`] |
@@ -41,28 +41,27 @@
 //! | files vanish, or come from elsewhere | [`SimIo::vanish`], [`SimIo::set_contents`] |
 //! | a sync stalls | [`SimIo::stall_sync_after`] |
 //!
-//! [`SimIo::end_faults`] calls off what is still to come; [`SimIo::fired`] says what has come about.
+//! [`SimIo::end_faults`] cancels pending faults; [`SimIo::fired`] counts those that occurred.
 //!
 //! Time is simulated too: a write takes 2 µs, a name 5 µs, a sync 80 µs, on a clock that only [`SimIo::advance`] and the
 //! disk's own work move ([`SimIo::busy_time`] is the latter's part).
 //!
 //! # Crash-testing your own code
-//! A map that is rebuilt from the log, and money that must not vanish. The bug that this finds is the commonest of
-//! replay code: a change that is true only as a whole is logged as two records, and a crash falls between them. (Its
-//! relatives: acknowledging when a record is staged instead of durable; applying before it is; a replay that is not
-//! idempotent.)
+//! The example rebuilds account balances from the log. It finds the most common bug of replay code: an atomic change is
+//! logged as two records, and a crash falls between them. (Related bugs: acknowledging or applying a record before it is
+//! durable; a replay that is not idempotent.)
 //!
 //! ```
 //! use std::{collections::BTreeMap, sync::Arc};
 //! use quorate_wal::testkit::SimIo;
-//! use quorate_wal::{Chores, Error, Lsn, Options, Wal};
+//! use quorate_wal::{Maintenance, Error, Lsn, Options, Wal};
 //!
 //! /// Account → balance: each record is one new balance, the newest counts.
 //! struct Bank { wal: Wal, balances: BTreeMap<u8, u8> }
 //!
 //! impl Bank {
 //!     fn open(disk: &SimIo) -> Result<Self, Error> {
-//!         let options = Options::new("/bank").segment_bytes(4096).chores(Chores::Inline);
+//!         let options = Options::new("/bank").segment_bytes(4096).maintenance(Maintenance::Inline);
 //!         let (wal, recovery) = Wal::open(&options, Arc::new(disk.clone()))?;
 //!         let mut balances = BTreeMap::new();
 //!         recovery.replay(Lsn::ZERO)?.for_each::<Error>(|record| {
@@ -85,10 +84,10 @@
 //!     }
 //! }
 //!
-//! /// Ten coins go from account 1 to account 2, the power goes at the n-th change of the disk, for every n; on every
+//! /// Ten coins go from account 1 to account 2, the power fails at the n-th change of the disk, for every n; on every
 //! /// disk that may then be left, there must be ten coins. Returns how many disks have others.
-//! fn robbed(as_one: bool) -> Result<usize, Error> {
-//!     let mut robbed = 0;
+//! fn violations(as_one: bool) -> Result<usize, Error> {
+//!     let mut violations = 0;
 //!     for n in 1.. {
 //!         let disk = SimIo::new(n);
 //!         let mut bank = Bank::open(&disk)?;
@@ -98,15 +97,15 @@
 //!         for left in disk.crash_states(6) {
 //!             let found = Bank::open(&left)?.balances;
 //!             assert!(!acknowledged || found[&2] == 10, "what was acknowledged is there");
-//!             robbed += usize::from(found[&1] + found[&2] != 10);
+//!             violations += usize::from(found[&1] + found[&2] != 10);
 //!         }
-//!         if acknowledged { return Ok(robbed); }
+//!         if acknowledged { return Ok(violations); }
 //!     }
-//!     unreachable!("some n is behind the last change")
+//!     unreachable!("some n is after the last change")
 //! }
 //!
-//! assert_eq!(robbed(true)?, 0);
-//! assert!(robbed(false)? > 0, "the test finds the planted bug");
+//! assert_eq!(violations(true)?, 0);
+//! assert!(violations(false)? > 0, "the test finds the planted bug");
 //! # Ok::<(), Error>(())
 //! ```
 

@@ -6,7 +6,7 @@
 //! ```
 //! use quorate_wal::testkit::SimIo;
 //! use quorate_wal::typed::{Entry, TypedError, TypedWal};
-//! use quorate_wal::{Chores, Lsn, Options, Wal};
+//! use quorate_wal::{Maintenance, Lsn, Options, Wal};
 //! use serde::{Deserialize, Serialize};
 //! use std::sync::Arc;
 //!
@@ -25,7 +25,7 @@
 //!     }
 //! }
 //!
-//! let options = Options::new("/log").chores(Chores::Inline).segment_bytes(1 << 16);
+//! let options = Options::new("/log").maintenance(Maintenance::Inline).segment_bytes(1 << 16);
 //! let (wal, _) = Wal::open(&options, Arc::new(SimIo::new(1)))?;
 //! let payments = TypedWal::<Paid>::new(wal.clone());
 //! payments.append(&Paid { account: 1, cents: 250 })?.wait()?;
@@ -48,9 +48,9 @@ use serde::de::DeserializeOwned;
 
 use crate::{Append, Durability, Error, Lsn, Record, Recovery, Wal};
 
-/// A type that has a place in a log.
+/// A type that can be stored in a log.
 ///
-/// Postcard does not describe itself: whoever changes the type's fields must raise the version.
+/// Postcard is not self-describing: raise the version whenever the fields change.
 pub trait Entry: Serialize + DeserializeOwned {
     /// The kind of its records; each type of a log has its own.
     const KIND: u8;
@@ -64,14 +64,14 @@ pub trait Entry: Serialize + DeserializeOwned {
     }
 }
 
-/// Why a value was not taken, or not given back.
+/// Why a value could not be appended or read.
 #[derive(Debug, thiserror::Error)]
 #[non_exhaustive]
 pub enum TypedError {
     /// The log refused or failed.
     #[error(transparent)]
     Wal(#[from] Error),
-    /// The value cannot be written by postcard. Nothing was taken.
+    /// The value cannot be written by postcard. Nothing was appended.
     #[error("the value cannot be encoded, nothing was appended: {0}")]
     Encode(#[source] postcard::Error),
     /// The record is intact and of another kind.
@@ -133,23 +133,23 @@ impl<T: Entry> TypedWal<T> {
         &self.wal
     }
 
-    /// Takes a value; as [`Wal::append`].
+    /// Appends a value; as [`Wal::append`].
     ///
     /// # Errors
-    /// [`TypedError::Encode`], [`TypedError::Wal`]: it was not taken.
+    /// [`TypedError::Encode`], [`TypedError::Wal`]: it was rejected.
     pub fn append(&self, value: &T) -> Result<Append, TypedError> {
         Ok(self.wal.append(T::KIND, &[&encode(value)?])?)
     }
 
-    /// As [`TypedWal::append`], as safe as `durability` says.
+    /// As [`TypedWal::append`], with this `durability`.
     pub fn append_with(&self, durability: Durability, value: &T) -> Result<Append, TypedError> {
         Ok(self.wal.append_with(durability, T::KIND, &[&encode(value)?])?)
     }
 
-    /// Takes values that are all there after a crash, or none.
+    /// Appends values as an atomic batch.
     ///
     /// # Errors
-    /// As [`TypedWal::append`], and [`Error::EmptyBatch`]: none was taken.
+    /// As [`TypedWal::append`], and [`Error::EmptyBatch`]: none was appended.
     pub fn append_batch<'a>(&self, values: impl IntoIterator<Item = &'a T>) -> Result<Append, TypedError>
     where
         T: 'a,
@@ -157,7 +157,7 @@ impl<T: Entry> TypedWal<T> {
         self.append_batch_with(self.wal.shared().durability, values)
     }
 
-    /// As [`TypedWal::append_batch`], as safe as `durability` says.
+    /// As [`TypedWal::append_batch`], with this `durability`.
     pub fn append_batch_with<'a>(
         &self,
         durability: Durability,
@@ -205,7 +205,7 @@ fn encode<T: Entry>(value: &T) -> Result<Vec<u8>, TypedError> {
     postcard::to_extend(value, vec![T::VERSION]).map_err(TypedError::Encode)
 }
 
-/// The value in `record`; what [`TypedWal::decode`] does, without a log at hand.
+/// As [`TypedWal::decode`], without a log.
 pub fn decode<T: Entry>(record: &Record<'_>) -> Result<T, TypedError> {
     let lsn = record.lsn;
     if record.kind != T::KIND {

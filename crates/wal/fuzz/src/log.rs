@@ -6,13 +6,13 @@ use std::sync::Arc;
 
 use quorate_wal::inspect::{self, Verdict};
 use quorate_wal::testkit::SimIo;
-use quorate_wal::{Chores, Error, Lsn, Options, Record, Recovery, SEGMENT_HEADER_BYTES, Wal};
+use quorate_wal::{Error, Lsn, Maintenance, Options, Record, Recovery, SEGMENT_HEADER_BYTES, Wal};
 
 pub const DIR: &str = "/log";
 
 /// The smallest segments, and no threads.
 fn options() -> Options {
-    Options::new(DIR).segment_bytes(4096).staged_bytes_max(64 << 10).chores(Chores::Inline)
+    Options::new(DIR).segment_bytes(4096).staged_bytes_max(64 << 10).maintenance(Maintenance::Inline)
 }
 
 pub fn open(disk: &SimIo) -> Result<(Wal, Recovery), Error> {

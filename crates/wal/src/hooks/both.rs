@@ -1,6 +1,6 @@
-//! Several listeners to one log.
+//! [`Hooks`] for pairs and `Arc`s.
 //!
-//! Invariant: every method of [`Hooks`] is passed on here; one that is forgotten would be heard by nobody.
+//! Invariant: every method is forwarded; a forgotten one would silently do nothing.
 
 use std::panic::{AssertUnwindSafe, catch_unwind, resume_unwind};
 use std::sync::Arc;
@@ -27,7 +27,7 @@ macro_rules! forward_hooks {
     };
 }
 
-/// Both are told, in order; the second even if the first panics. More of them: `(a, (b, c))`.
+/// Calls both in order, the second even if the first panics. For more, nest them: `(a, (b, c))`.
 ///
 /// ```
 /// use quorate_wal::{Hooks, Lsn, Options};
@@ -65,7 +65,7 @@ fn both(pair: &(impl Hooks, impl Hooks), call: impl Fn(&dyn Hooks)) {
     }
 }
 
-/// As what it points to, so that its owner may keep a handle.
+/// Forwards to the inner hooks, so that their owner can keep a handle.
 impl<H: Hooks + ?Sized> Hooks for Arc<H> {
     forward_hooks!(inner);
 }

@@ -1,7 +1,6 @@
 //! The hooks as metrics of the facade `metrics`.
 //!
-//! Invariant: every handle is made once, at the start. What is called with the log's lock held adds to two counters, and
-//! looks nothing up.
+//! All handles are registered at the start. The hook that runs under the log's lock only adds to two counters.
 
 use std::time::Duration;
 
@@ -11,13 +10,13 @@ use metrics::{Counter, Gauge, Histogram};
 use super::{BatchReport, Hooks, RecoveryReport};
 use crate::{Error, Lsn, Stats, TailState};
 
-/// Tells the facade [`metrics`] what the log does. Feature `metrics`.
+/// Reports the log's events to [`metrics`]. Feature `metrics`.
 ///
 #[doc = include_str!("to_metrics.md")]
 ///
-/// Metrics go to the recorder that is there when this is made: **install yours first**, else they go nowhere, for good. Its
-/// counters are added to with the log's lock held ([`Hooks::on_append`]): they must not block, nor call the log. Those of
-/// the usual exporters are atomic numbers. Seconds of syncs want buckets from about 20 µs up.
+/// **Install your recorder first**: the metrics stay bound to the one that is installed when this is created. Counters are
+/// incremented under the log's lock ([`Hooks::on_append`]), so they must not block or call the log; the usual exporters use
+/// atomics. Buckets for sync durations should start at about 20 µs.
 ///
 /// ```
 /// use quorate_wal::{MetricsHooks, Options, StdIo, Wal};
@@ -53,7 +52,7 @@ pub struct MetricsHooks {
 }
 
 impl MetricsHooks {
-    /// For a log that the label `log` calls so. Describes and registers all of its metrics.
+    /// Describes and registers all metrics, with this value for the label `log`.
     pub fn new(log: impl Into<String>) -> Self {
         let log: String = log.into();
         let counter = |name: &'static str, unit, help: &'static str| {
@@ -90,7 +89,7 @@ impl MetricsHooks {
         }
     }
 
-    /// Sets the levels.
+    /// Updates the gauges that hooks do not.
     pub fn observe(&self, stats: &Stats) {
         self.staged_bytes.set(stats.staged_bytes as f64);
         self.segments.set(stats.segments as f64);

@@ -10,12 +10,12 @@ use crate::Error;
 /// The target of every event.
 const TARGET: &str = "quorate_wal";
 
-/// Emits an event of [`tracing`] for what the log does. Feature `tracing`.
+/// Reports the log's events to [`tracing`]. Feature `tracing`.
 ///
 #[doc = include_str!("to_tracing.md")]
 ///
-/// Each event is emitted where the thing happens, in the thread that leads or appends: a subscriber that blocks holds that
-/// thread up, and those who wait for it. Appends are no events: they are told with the log's lock held.
+/// Events are emitted in the thread that leads or appends: a blocking subscriber stalls that thread and its waiters.
+/// Appends emit no event, because their hook runs under the log's lock.
 ///
 /// ```
 /// use quorate_wal::{Options, TracingHooks};
@@ -29,7 +29,7 @@ pub struct TracingHooks {
 }
 
 impl TracingHooks {
-    /// For a log that events call `log`.
+    /// `log` is the name of the log in events.
     pub fn new(log: impl Into<String>) -> Self {
         Self { log: log.into() }
     }

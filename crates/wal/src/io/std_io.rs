@@ -64,7 +64,7 @@ impl Io for StdIo {
 
     fn create_dir(&self, dir: &Path) -> io::Result<()> {
         match fs::create_dir(dir) {
-            // By another at the same time, perhaps; or it is a root, which cannot be made.
+            // Created concurrently, or a root.
             Err(_) if dir.is_dir() => Ok(()),
             made => made,
         }
@@ -107,7 +107,7 @@ impl Io for StdIo {
     fn check_room(&self, dir: &Path, bytes: u64) -> io::Result<()> {
         let is_too_small =
             |system: rustix::fs::StatVfs| system.f_bfree.saturating_mul(system.f_frsize) < bytes;
-        // Who can't say it is asked by writing.
+        // If the free space is unknown, the write decides.
         if rustix::fs::statvfs(dir).is_ok_and(is_too_small) {
             Err(rustix::io::Errno::NOSPC.into())
         } else {

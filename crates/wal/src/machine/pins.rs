@@ -1,4 +1,4 @@
-//! Pins: what a slow reader, a backup or a queue still needs, whatever the checkpoint says.
+//! Pins keep records for a slow reader, a backup or a queue, regardless of checkpoints.
 //!
 //! Invariant: no segment with a record at or above the least pin retires. Pins live in memory: take them again after
 //! opening the log, before its first checkpoint.
@@ -7,11 +7,11 @@ use super::Machine;
 use crate::mutants::mutant;
 use crate::{Error, Lsn};
 
-/// Who holds back what.
+/// A pin and its owner.
 #[derive(Clone, Debug, PartialEq, Eq)]
 #[non_exhaustive]
 pub struct PinStats {
-    /// The owner's name, as it gave it.
+    /// The owner's name.
     pub name: String,
     /// The records from here on stay.
     pub lsn: Lsn,
@@ -39,17 +39,17 @@ impl Machine {
         }
     }
 
-    /// The pin's owner needs nothing any more.
+    /// Releases the pin.
     pub fn unpin(&mut self, pin: u64) {
         self.pins.remove(&pin);
     }
 
-    /// Who holds back what, oldest pin first.
+    /// The pins, oldest first.
     pub fn pins(&self) -> impl Iterator<Item = &PinStats> {
         self.pins.values()
     }
 
-    /// Up to here segments may retire: the checkpoint, or less if somebody holds it back.
+    /// Segments may retire up to here: the checkpoint, or less if a pin is lower.
     pub(super) fn retirable(&self) -> Lsn {
         mutant!(CheckpointIgnoresPins => return self.cut);
         self.pins().map(|pin| pin.lsn.prev()).fold(self.cut, Lsn::min)

@@ -1,52 +1,52 @@
-//! Ending a log after a record that somebody named.
+//! Truncating a log after a given record.
 //!
 //! 1. Find the newest readable segment that begins at or before the cut, or the oldest if no record stays; everything from
 //!    the oldest segment to it must be a chain without fault, and its frames intact up to the cut.
 //! 2. Rename whatever follows it aside, oldest first, the directory synced after each: until all of it is gone, a gap
 //!    keeps the log from being opened. (The segment found stays where it is, even if nothing in it counts: without it, the
 //!    log would look as if it began later.)
-//! 3. Begin a segment behind it whose header pins the cut. Bytes behind the cut do not count from then on.
+//! 3. Start a new segment whose header records the cut. Bytes after the cut are ignored from then on.
 //!
 //! A crash on the way leaves the log as it was, or refusing to open, or (once nothing follows) ending later than asked
-//! with intact records: cutting again finishes it. Needs 4 KiB of room, none if a spare segment exists.
+//! with intact records: cutting again finishes it. Needs 4 KiB of space, none if a spare segment exists.
 
 use std::path::{Path, PathBuf};
 
 use crate::error::{CorruptionProof, MissingProof};
 use crate::io::Io;
+use crate::layout::{Headerless, Layout, Segment, check_lengths, corrupt, is_used, read_header, unreadable};
 use crate::options::SEGMENT_BYTES_MIN;
-use crate::recovery::{Beginning, Plan, lock_log, settle};
-use crate::room::RoomMaker;
-use crate::scan::{Sought, Window, orphan_frame};
+use crate::recovery::{Plan, SegmentBuilder, lock_log, sync_segments};
+use crate::scan::{SearchResult, Window, orphan_frame};
 use crate::segment::{FileRole, HeaderFault, Predecessor};
-use crate::survey::{Segment, Survey, Unbegun, check_lengths, corrupt, is_used, read_header, unreadable};
+use crate::space::SpaceReclaimer;
 use crate::{Error, Foreign, Lsn};
 
-/// What ending a log takes, or took.
+/// A planned or completed truncation.
 #[derive(Clone, Debug, PartialEq, Eq)]
 #[non_exhaustive]
 pub struct Cut {
     /// The last record that stays.
     pub last_lsn: Lsn,
-    /// The segment in which the log ends, and the offset behind which its bytes no longer count. If no record stays, that is
+    /// The segment in which the log ends, and the offset after which its bytes no longer count. If no record stays, that is
     /// where the oldest segment's frames begin.
     pub at: (PathBuf, u64),
     /// The files renamed aside, with their new names.
     pub aside: Vec<(PathBuf, PathBuf)>,
 }
 
-/// What [`truncate`] would do. Takes no lock, changes nothing.
+/// What [`truncate`] would do, or its error. Takes no lock, changes nothing.
 pub fn plan(io: &dyn Io, dir: &Path, last: Lsn) -> Result<Cut, Error> {
-    plan_cut(io, dir, last, &mut Survey::list(io, dir)?).map(|(cut, _)| cut)
+    plan_cut(io, dir, last, &mut Layout::list(io, dir)?).map(|(cut, _)| cut)
 }
 
-/// Ends the log in `dir` after record `last` (its own, or any before; [`Lsn::ZERO`]: no record stays). Records appended
-/// later take the LSNs that were cut: tell whoever has seen the old ones.
+/// Truncates the log in `dir` after record `last` ([`Lsn::ZERO`]: no record stays). Later appends reuse the removed LSNs:
+/// notify any reader that has seen them.
 ///
 /// Cost: reads one segment, writes 4 KiB.
 ///
 /// # Errors
-/// [`Error::Locked`]; [`Error::CutInside`] if `last` is not where a frame ends; [`Error::Recycled`] if it lies before the
+/// [`Error::Locked`]; [`Error::CutInside`] if `last` is not where a frame ends; [`Error::Recycled`] if it is before the
 /// oldest record; [`Error::Corrupt`], [`Error::Missing`], [`Error::Foreign`] if not everything up to it is intact:
 /// nothing was changed. [`Error::Io`]: nothing is lost; cut again.
 pub fn truncate(io: &dyn Io, dir: &Path, last: Lsn) -> Result<Cut, Error> {
@@ -55,29 +55,29 @@ pub fn truncate(io: &dyn Io, dir: &Path, last: Lsn) -> Result<Cut, Error> {
 }
 
 pub(crate) fn truncate_locked(io: &dyn Io, dir: &Path, last: Lsn) -> Result<Cut, Error> {
-    settle(io, dir)?;
-    let mut survey = Survey::list(io, dir)?;
-    let (cut, plan) = plan_cut(io, dir, last, &mut survey)?;
+    sync_segments(io, dir)?;
+    let mut layout = Layout::list(io, dir)?;
+    let (cut, plan) = plan_cut(io, dir, last, &mut layout)?;
     for (from, to) in &cut.aside {
         io.rename(from, to).and_then(|()| io.sync_dir(dir)).map_err(Error::io("put aside", from))?;
     }
-    let builder = Beginning { io, dir, plan: &plan, room: &RoomMaker::default() };
-    builder.build(&mut survey, SEGMENT_BYTES_MIN)?;
+    let builder = SegmentBuilder { io, dir, plan: &plan, space: &SpaceReclaimer::default() };
+    builder.build(&mut layout, SEGMENT_BYTES_MIN)?;
     Ok(cut)
 }
 
-/// Where to cut, and the segment that will follow. Notes in `survey` a prepared file that can be used for it.
-fn plan_cut(io: &dyn Io, dir: &Path, last: Lsn, survey: &mut Survey) -> Result<(Cut, Plan), Error> {
+/// Where to cut, and the segment that will follow. Notes in `layout` a prepared file that can be used for it.
+fn plan_cut(io: &dyn Io, dir: &Path, last: Lsn, layout: &mut Layout) -> Result<(Cut, Plan), Error> {
     let taken = io.list(dir).map_err(Error::io("list", dir))?;
-    let Some(segment) = chain_to(io, dir, &survey.indices, last)?.pop() else {
+    let Some(segment) = chain_to(io, dir, &layout.indices, last)?.pop() else {
         return Err(Error::Missing { dir: dir.to_owned(), segment: 1, reason: MissingProof::Gap });
     };
     let previous = end_after(io, &segment, last)?;
     let index = segment.header.index + 1;
     let plan = Plan { log_id: segment.header.log_id, index, previous, copy: None };
-    let is_prepared = survey.indices.contains(&index) && is_prepared(io, dir, &plan)?;
-    survey.unbegun = is_prepared.then_some(Unbegun { index, blank: true });
-    let later = survey.indices.iter().filter(|later| **later >= index + u64::from(is_prepared));
+    let is_prepared = layout.indices.contains(&index) && is_prepared(io, dir, &plan)?;
+    layout.headerless = is_prepared.then_some(Headerless { index, blank: true });
+    let later = layout.indices.iter().filter(|later| **later >= index + u64::from(is_prepared));
     let aside = later.map(|index| aside(dir, *index, &taken)).collect();
     Ok((Cut { last_lsn: last, at: (segment.path, previous.end), aside }, plan))
 }
@@ -114,7 +114,7 @@ fn is_prepared(io: &dyn Io, dir: &Path, plan: &Plan) -> Result<bool, Error> {
     }
     let mut window = Window::open(io, &path)?;
     let orphan = orphan_frame(&mut window, plan.log_id, plan.index, plan.previous.last_lsn)?;
-    Ok(matches!(orphan, Sought::Nothing) && !is_used(&mut window)?)
+    Ok(matches!(orphan, SearchResult::Nothing) && !is_used(&mut window)?)
 }
 
 /// The path of a segment, and an unused one to rename it to.

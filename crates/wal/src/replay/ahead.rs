@@ -6,11 +6,10 @@
 //!        └────────── spent blocks ──────────────┘
 //! ```
 //!
-//! A block is a piece of a segment as it was read, with the places of the frames in it: nothing is copied. Blocks go
-//! round: two that wait, one at the reader, one at the caller, and no more.
+//! A block is a chunk of a segment with the offsets of its frames; nothing is copied. Four blocks circulate: two queued,
+//! one at the reader, one at the caller.
 //!
-//! Invariants: what is delivered, and where it stops, is exactly what [`Replay`](super::Replay) delivers; a reader that
-//! dies without saying that the log has ended is not taken for the end.
+//! Invariants: records and errors equal those of [`Replay`](super::Replay); a reader panic is not taken for the end.
 
 use std::collections::VecDeque;
 use std::ops::Range;
@@ -20,7 +19,7 @@ use std::sync::Arc;
 use super::{Span, SpanReader};
 use crate::frame::{FrameHeader, FrameKind, Record, split_record};
 use crate::io::Io;
-use crate::mutants::carried_along;
+use crate::mutants::inherit;
 use crate::sync::mpsc::{Receiver, Sender, SyncSender, channel, sync_channel};
 use crate::sync::thread::{Builder, JoinHandle};
 use crate::{Error, Lsn};
@@ -33,20 +32,20 @@ const BLOCKS_AHEAD: usize = 2;
 /// Holds at most four blocks in memory, each 1 MiB or one frame, whichever is more. Reads through buffers, with feature
 /// `mmap` too. Dropping it ends the thread.
 ///
-/// Stops for good at the first error: what came before it is intact, what comes after it is not delivered.
+/// Stops permanently at the first error: what came before it is intact, what comes after it is not delivered.
 pub struct ReplayAhead {
     from: Lsn,
     block: Block,
     /// The records of the current frame that are not delivered yet.
     frame: PlacedFrame,
     ended: bool,
-    blocks: Option<Receiver<Item>>,
+    blocks: Option<Receiver<ReaderMessage>>,
     spent: Option<Sender<Block>>,
     reader: Option<JoinHandle<()>>,
 }
 
-/// What the reader says.
-enum Item {
+/// From the reader thread to the caller.
+enum ReaderMessage {
     Block(Block),
     Failed(Error),
     End,
@@ -59,7 +58,7 @@ struct Block {
     frames: VecDeque<PlacedFrame>,
 }
 
-/// Where in its block the records of a frame lie.
+/// The position of a frame's records in its block.
 #[derive(Default)]
 struct PlacedFrame {
     payload: Range<usize>,
@@ -77,7 +76,7 @@ impl ReplayAhead {
         let spans = spans.into_iter().skip_while(move |span| span.last_lsn < from);
         let reader = Builder::new()
             .name("wal-reader".to_owned())
-            .spawn(carried_along(move || reader.run(spans)))
+            .spawn(inherit(move || reader.run(spans)))
             .map_err(Error::io("start a thread to read", "the log"))?;
         Ok(Self {
             from,
@@ -90,7 +89,7 @@ impl ReplayAhead {
         })
     }
 
-    /// The next record; `None` behind the last. Waits for the reader, if need be.
+    /// The next record; `None` after the last. Waits for the reader, if necessary.
     ///
     /// # Errors
     /// As [`Replay::next_record`](super::Replay::next_record).
@@ -111,7 +110,7 @@ impl ReplayAhead {
         }
     }
 
-    /// Hands every record to `apply`, until it refuses one.
+    /// Calls `apply` for every record, until it fails.
     ///
     /// # Errors
     /// What `apply` returned, or as [`ReplayAhead::next_record`].
@@ -125,7 +124,7 @@ impl ReplayAhead {
         Ok(())
     }
 
-    /// Goes to the next frame; `false` behind the last.
+    /// Goes to the next frame; `false` after the last.
     fn next_frame(&mut self) -> Result<bool, Error> {
         while !self.ended {
             if let Some(frame) = self.block.frames.pop_front() {
@@ -138,16 +137,16 @@ impl ReplayAhead {
     }
 
     fn next_block(&mut self) -> Result<(), Error> {
-        let item = self.blocks.as_ref().and_then(|blocks| blocks.recv().ok());
-        self.ended = !matches!(item, Some(Item::Block(_)));
-        match item {
-            Some(Item::Block(block)) => {
+        let message = self.blocks.as_ref().and_then(|blocks| blocks.recv().ok());
+        self.ended = !matches!(message, Some(ReaderMessage::Block(_)));
+        match message {
+            Some(ReaderMessage::Block(block)) => {
                 let spent = std::mem::replace(&mut self.block, block);
-                // A reader that is done takes none back.
+                // The reader may have finished.
                 drop(self.spent.as_ref().map(|empty| empty.send(spent)));
             }
-            Some(Item::End) => {}
-            Some(Item::Failed(error)) => return Err(error),
+            Some(ReaderMessage::End) => {}
+            Some(ReaderMessage::Failed(error)) => return Err(error),
             None => {
                 if let Some(Err(panic)) = self.reader.take().map(JoinHandle::join) {
                     resume_unwind(panic);
@@ -160,7 +159,7 @@ impl ReplayAhead {
 
 impl Drop for ReplayAhead {
     fn drop(&mut self) {
-        // Without anybody to hand blocks to or to get them from, the reader ends.
+        // Closing both channels ends the reader.
         (self.blocks, self.spent) = (None, None);
         if let Some(reader) = self.reader.take() {
             drop(reader.join());
@@ -168,15 +167,15 @@ impl Drop for ReplayAhead {
     }
 }
 
-/// The caller has gone.
-struct Gone;
+/// The [`ReplayAhead`] was dropped.
+struct Disconnected;
 
 /// The thread that reads.
 struct Reader {
     io: Arc<dyn Io>,
     /// The frames of the piece that the span's window holds.
     block: Block,
-    blocks: SyncSender<Item>,
+    blocks: SyncSender<ReaderMessage>,
     empty: Receiver<Block>,
 }
 
@@ -185,15 +184,15 @@ impl Reader {
         for span in spans {
             match self.read(span) {
                 Ok(Ok(())) => {}
-                Ok(Err(error)) => return drop(self.blocks.send(Item::Failed(error))),
-                Err(Gone) => return,
+                Ok(Err(error)) => return drop(self.blocks.send(ReaderMessage::Failed(error))),
+                Err(Disconnected) => return,
             }
         }
-        drop(self.blocks.send(Item::End));
+        drop(self.blocks.send(ReaderMessage::End));
     }
 
     /// Reads a span to its end, or to where it is damaged; what lies before the damage is handed over.
-    fn read(&mut self, span: Span) -> Result<Result<(), Error>, Gone> {
+    fn read(&mut self, span: Span) -> Result<Result<(), Error>, Disconnected> {
         let mut span = match SpanReader::open(&*self.io, Span { holds: None, ..span }) {
             Ok(span) => span,
             Err(error) => return Ok(Err(error)),
@@ -212,7 +211,7 @@ impl Reader {
         Ok(result)
     }
 
-    /// Keeps the place of a frame for the caller, who will go through its records.
+    /// Adds a frame's position to the current block.
     fn note(&mut self, span: &mut SpanReader, frame: &FrameHeader) {
         span.cursor.skip();
         if frame.kind == FrameKind::Records {
@@ -222,14 +221,14 @@ impl Reader {
     }
 
     /// Hands the piece that the window holds to the caller, if there are records in it.
-    fn hand_over(&mut self, span: &mut SpanReader) -> Result<(), Gone> {
+    fn hand_over(&mut self, span: &mut SpanReader) -> Result<(), Disconnected> {
         if self.block.frames.is_empty() {
             return Ok(());
         }
-        let mut empty = self.empty.recv().map_err(|_| Gone)?;
+        let mut empty = self.empty.recv().map_err(|_| Disconnected)?;
         empty.frames.clear();
         let mut full = std::mem::replace(&mut self.block, empty);
         full.bytes = span.cursor.scanner.take_held(std::mem::take(&mut self.block.bytes));
-        self.blocks.send(Item::Block(full)).map_err(|_| Gone)
+        self.blocks.send(ReaderMessage::Block(full)).map_err(|_| Disconnected)
     }
 }

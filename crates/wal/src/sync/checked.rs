@@ -1,8 +1,7 @@
-//! The checker's primitives, and the one thing that it does not model: time.
+//! Shuttle's primitives, plus timeouts, which it does not model.
 //!
-//! A wait with a timeout, which shuttle never lets run out, is a wait with a timer thread beside it that rings at any
-//! moment the scheduler likes, before or after the condition is notified, and rings in the end. How long the timeout
-//! is does not matter; the clock is [`Io`](crate::Io)'s and none of the checker's business.
+//! A timed wait starts a timer thread that eventually fires, at any point the scheduler picks, before or after a
+//! notification. The duration is ignored; the clock belongs to [`Io`](crate::Io).
 
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::{Arc, LockResult, PoisonError};
@@ -15,13 +14,13 @@ pub(crate) use shuttle::thread;
 #[derive(Default)]
 pub(crate) struct Condvar(Arc<shuttle::sync::Condvar>);
 
-/// Whether the timer rang.
+/// Whether the timer fired.
 pub(crate) struct WaitTimeoutResult(bool);
 
-/// What the timer and the waiter know of each other. Not the checker's: no moment to switch threads at.
+/// Shared by timer and waiter. Uses the atomics of `std`, so it adds no scheduling points.
 #[derive(Default)]
 struct Timer {
-    rang: AtomicBool,
+    fired: AtomicBool,
     over: AtomicBool,
 }
 
@@ -40,18 +39,18 @@ impl Condvar {
         _timeout: Duration,
     ) -> LockResult<(MutexGuard<'a, T>, WaitTimeoutResult)> {
         let timer = Arc::new(Timer::default());
-        let (condvar, ringing) = (Arc::clone(&self.0), Arc::clone(&timer));
+        let (condvar, shared) = (Arc::clone(&self.0), Arc::clone(&timer));
         thread::spawn(move || {
-            // It may ring before the waiter waits: again, then. Late rings are spurious wake-ups, which there may be.
-            while !ringing.over.load(Ordering::Relaxed) {
-                ringing.rang.store(true, Ordering::Relaxed);
+            // Repeats, as it may fire before the wait begins. Late notifications are legal spurious wake-ups.
+            while !shared.over.load(Ordering::Relaxed) {
+                shared.fired.store(true, Ordering::Relaxed);
                 condvar.notify_all();
                 thread::yield_now();
             }
         });
         let waited = self.0.wait(guard);
         timer.over.store(true, Ordering::Relaxed);
-        let result = WaitTimeoutResult(timer.rang.load(Ordering::Relaxed));
+        let result = WaitTimeoutResult(timer.fired.load(Ordering::Relaxed));
         match waited {
             Ok(guard) => Ok((guard, result)),
             Err(poisoned) => Err(PoisonError::new((poisoned.into_inner(), result))),

@@ -18,16 +18,16 @@ use super::disk::Disk;
 use super::file::{Inode, Write};
 use super::names::NameChange;
 
-/// So many operations can be open at most.
+/// The maximum number of undecided operations.
 pub const CRASH_OPERATIONS_MAX: usize = 6;
-/// Of a write of up to so many sectors, any part may be left.
-const SECTORS_AT_WILL: usize = 4;
-/// A longer write is torn at so many places at most.
+/// Any subset of sectors may survive for writes up to this size.
+const SUBSET_SECTORS_MAX: usize = 4;
+/// The maximum number of tear points in a longer write.
 const TEARS_MAX: usize = 7;
 
 /// Visits the disks that a power cut may leave ([`SimIo::crash_states`]).
 pub struct CrashStates {
-    /// Older operations are carried out, open ones are not.
+    /// Older operations are applied, open ones are not.
     base: Disk,
     open: Vec<Open>,
     /// To be visited: which operations are kept, and what one of them leaves instead, if it is torn.
@@ -41,8 +41,8 @@ enum Open {
 }
 
 impl SimIo {
-    /// Every distinct disk that a power cut now could leave, as far as the last `last` un-synced operations decide it; on
-    /// each, the power is back. This disk stays as it is; it may be dark.
+    /// Every distinct disk that a power cut now could leave, varying the last `last` un-synced operations. Each is powered
+    /// on. This disk is unchanged, and may be powered off.
     ///
     /// An operation is a write or a change of a name. Each is kept or not; besides, one write at a time is torn at its
     /// sectors' ends (any part of up to four sectors, else a beginning or an end), or leaves its file longer with zeros in
@@ -103,7 +103,7 @@ impl CrashStates {
             }
         }
         disk.forget_unnamed();
-        disk.come_back();
+        disk.restart();
         disk
     }
 }
@@ -141,7 +141,7 @@ fn tears(base: &Disk, write: &Write) -> Vec<Vec<Write>> {
     let pieces = write.by_sector();
     let count = pieces.len();
     let mut torn: Vec<Vec<Write>> = Vec::new();
-    if count <= SECTORS_AT_WILL {
+    if count <= SUBSET_SECTORS_MAX {
         let parts = 1..(1_u32 << count).saturating_sub(1);
         let kept = |part: u32| (0..count).filter(move |n| part & 1 << n != 0);
         torn.extend(parts.map(|part| kept(part).map(|n| pieces[n].clone()).collect()));

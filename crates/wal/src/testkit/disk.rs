@@ -1,6 +1,6 @@
-//! The disk behind [`SimIo`](super::SimIo): what is shown, what is durable, and the order of what is neither yet.
+//! The state of [`SimIo`](super::SimIo): visible data, durable data, and pending operations in order.
 //!
-//! Invariants: without faults, `shown` is `durable` with all of `pending` applied; bytes that were synced change only
+//! Invariants: without faults, `visible` is `durable` with all of `pending` applied; bytes that were synced change only
 //! by flipped bits and misdirected writes: a sector is written whole or not, so garbage never reaches beyond what an
 //! un-synced write covered.
 
@@ -14,7 +14,7 @@ use std::time::Duration;
 use super::SplitMix;
 use super::faults::{Fired, Plan, RottenBit, count_down};
 use super::file::{Inode, SECTOR_BYTES, Write, overwrite, slice};
-use super::names::{DIR, NameChange, Names, What, forget_unreachable, is_dir};
+use super::names::{DIR, EntryChange, NameChange, Names, forget_unreachable, is_dir};
 use crate::io::OpenMode;
 
 #[derive(Clone, Debug)]
@@ -28,15 +28,15 @@ pub(super) struct Disk {
     pub(super) plan: Plan,
     pub(super) fired: Fired,
     pub(super) clock: Duration,
-    /// What of the clock's way was the disk's work.
+    /// The part of `clock` spent on disk operations.
     pub(super) busy: Duration,
-    /// Counts machine lives: handles of an earlier one are void.
-    pub(super) life: u64,
-    pub(super) dark: bool,
+    /// Counts restarts; handles from before one are invalid.
+    pub(super) generation: u64,
+    pub(super) is_off: bool,
     pub(super) operations: u64,
     /// For the program.
     entropy: SplitMix,
-    /// For the faults: apart, so that a fault more does not change what the program draws.
+    /// For faults. Separate, so that an extra fault does not change the program's random numbers.
     chance: SplitMix,
 }
 
@@ -53,8 +53,8 @@ impl Disk {
             fired: Fired::default(),
             clock: Duration::from_secs(1),
             busy: Duration::ZERO,
-            life: 0,
-            dark: false,
+            generation: 0,
+            is_off: false,
             operations: 0,
             entropy: SplitMix::new(seed),
             chance: SplitMix::new(!seed),
@@ -73,12 +73,12 @@ impl Disk {
         }
     }
 
-    /// Before every change: does the power hold?
+    /// Accounts for an operation; fails if the power is off.
     fn change(&mut self, takes: Duration) -> io::Result<()> {
         if count_down(&mut self.plan.power_cut_in) {
-            self.dark = true;
+            self.is_off = true;
         }
-        self.lit()?;
+        self.check_power()?;
         self.operations += 1;
         self.work(takes);
         Ok(())
@@ -89,8 +89,8 @@ impl Disk {
         self.busy += takes;
     }
 
-    fn lit(&self) -> io::Result<()> {
-        if self.dark { Err(io::Error::other("the power is gone")) } else { Ok(()) }
+    fn check_power(&self) -> io::Result<()> {
+        if self.is_off { Err(io::Error::other("the power is gone")) } else { Ok(()) }
     }
 
     fn inode(&mut self, inode: u64) -> io::Result<&mut Inode> {
@@ -98,7 +98,7 @@ impl Disk {
     }
 
     pub(super) fn open(&mut self, path: &Path, mode: OpenMode) -> io::Result<u64> {
-        self.lit()?;
+        self.check_power()?;
         if is_dir(&self.names, path) {
             return Err(io::ErrorKind::IsADirectory.into());
         }
@@ -108,7 +108,7 @@ impl Disk {
         self.find_parent(path)?;
         self.change(Duration::from_micros(5))?;
         if let Some(&inode) = self.names.get(path) {
-            // Emptied, not made: the name stays with the file that has it.
+            // Truncated, not created: it keeps its inode.
             *self.inode(inode)? = Inode::default();
             return Ok(inode);
         }
@@ -116,7 +116,7 @@ impl Disk {
         let inode = self.inodes_made;
         self.inodes.insert(inode, Inode::default());
         self.names.insert(path.to_owned(), inode);
-        self.note_name(What::Made(path.to_owned(), inode));
+        self.note_name(EntryChange::Made(path.to_owned(), inode));
         Ok(inode)
     }
 
@@ -125,16 +125,16 @@ impl Disk {
         if found { Ok(()) } else { Err(io::ErrorKind::NotFound.into()) }
     }
 
-    fn note_name(&mut self, what: What) {
-        self.pending_names.push(NameChange { number: self.operations, what });
+    fn note_name(&mut self, entry: EntryChange) {
+        self.pending_names.push(NameChange { number: self.operations, entry });
     }
 
     pub(super) fn pread(&mut self, inode: u64, buf: &mut [u8], offset: u64) -> io::Result<usize> {
-        self.lit()?;
-        let shown = &self.inode(inode)?.shown;
-        let from = (offset as usize).min(shown.len());
-        let mut count = buf.len().min(shown.len() - from);
-        buf[..count].copy_from_slice(&shown[from..from + count]);
+        self.check_power()?;
+        let visible = &self.inode(inode)?.visible;
+        let from = (offset as usize).min(visible.len());
+        let mut count = buf.len().min(visible.len() - from);
+        buf[..count].copy_from_slice(&visible[from..from + count]);
         let range = offset..offset + count as u64;
         if let Some(bad) = self.first_unreadable(inode, &range) {
             count = bad.saturating_sub(offset) as usize;
@@ -163,7 +163,7 @@ impl Disk {
         bad.filter(|bad| bad.start < range.end && range.start < bad.end).map(|bad| bad.start).min()
     }
 
-    /// The part of `range` that this read shall show as it was.
+    /// The part of `range` for which this read returns stale data.
     fn stale(&mut self, inode: u64, range: &Range<u64>) -> Option<Range<u64>> {
         let names = &self.names;
         let stale = self.plan.stale.iter_mut().find(|(path, _)| names.get(*path) == Some(&inode))?.1;
@@ -187,7 +187,7 @@ impl Disk {
         let short = buf.len() > 1 && self.chance.one_in(self.plan.short_one_in);
         let count = if short { 1 + self.chance.below(buf.len() as u64 - 1) as usize } else { buf.len() };
         let end = offset + count as u64;
-        let grows = end.saturating_sub(self.inode(inode)?.shown.len() as u64);
+        let grows = end.saturating_sub(self.inode(inode)?.visible.len() as u64);
         let grows = if self.plan.copies_on_write { count as u64 } else { grows };
         if grows > 0 && self.plan.capacity.is_some_and(|capacity| self.used() + grows > capacity) {
             return Err(io::ErrorKind::StorageFull.into());
@@ -206,7 +206,7 @@ impl Disk {
         let from = last.offset / SECTOR_BYTES;
         let count = (last.offset + last.bytes.len() as u64).div_ceil(SECTOR_BYTES) - from;
         let elsewhere = self.names.values().filter_map(|other| {
-            let sectors = self.inodes.get(other)?.shown.len() as u64 / SECTOR_BYTES;
+            let sectors = self.inodes.get(other)?.visible.len() as u64 / SECTOR_BYTES;
             (sectors >= count).then(|| (*other, sectors + 1 - count))
         });
         let places: Vec<(u64, u64)> = elsewhere
@@ -217,7 +217,7 @@ impl Disk {
             return;
         };
         let Some(file) = self.inodes.get_mut(&inode) else { return };
-        let mut bytes = slice(&file.shown, from * SECTOR_BYTES..(from + count) * SECTOR_BYTES).to_vec();
+        let mut bytes = slice(&file.visible, from * SECTOR_BYTES..(from + count) * SECTOR_BYTES).to_vec();
         bytes.resize((count * SECTOR_BYTES) as usize, 0);
         if let Some(last) = file.pending.last_mut() {
             *last = Write { number: last.number, inode: other, offset: start * SECTOR_BYTES, bytes };
@@ -229,7 +229,7 @@ impl Disk {
         self.names
             .values()
             .filter_map(|inode| self.inodes.get(inode))
-            .map(|file| file.shown.len() as u64)
+            .map(|file| file.visible.len() as u64)
             .sum()
     }
 
@@ -242,7 +242,7 @@ impl Disk {
         let pending = std::mem::take(&mut self.inode(inode)?.pending);
         if fails {
             self.fired.syncs_failed += 1;
-            // The pages are marked clean and go on being shown.
+            // The pages are marked clean and stay in the cache.
             return Err(io::Error::other("sync failed"));
         }
         self.make_durable(&pending);
@@ -258,8 +258,8 @@ impl Disk {
     }
 
     pub(super) fn len(&mut self, inode: u64) -> io::Result<u64> {
-        self.lit()?;
-        Ok(self.inode(inode)?.shown.len() as u64)
+        self.check_power()?;
+        Ok(self.inode(inode)?.visible.len() as u64)
     }
 
     pub(super) fn rename(&mut self, from: &Path, to: &Path) -> io::Result<()> {
@@ -267,7 +267,7 @@ impl Disk {
         self.refuse_dir(from)?;
         let inode = self.names.remove(from).ok_or(io::ErrorKind::NotFound)?;
         self.names.insert(to.to_owned(), inode);
-        self.note_name(What::Renamed(to.to_owned(), inode));
+        self.note_name(EntryChange::Renamed(to.to_owned(), inode));
         Ok(())
     }
 
@@ -275,12 +275,12 @@ impl Disk {
         self.change(Duration::from_micros(5))?;
         self.refuse_dir(path)?;
         let inode = self.names.remove(path).ok_or(io::ErrorKind::NotFound)?;
-        self.note_name(What::Removed(path.to_owned(), inode));
+        self.note_name(EntryChange::Removed(path.to_owned(), inode));
         Ok(())
     }
 
     pub(super) fn list(&self, dir: &Path) -> io::Result<Vec<String>> {
-        self.lit()?;
+        self.check_power()?;
         if !is_dir(&self.names, dir) {
             return Err(io::ErrorKind::NotFound.into());
         }
@@ -294,7 +294,7 @@ impl Disk {
     }
 
     pub(super) fn create_dir(&mut self, dir: &Path) -> io::Result<()> {
-        self.lit()?;
+        self.check_power()?;
         if is_dir(&self.names, dir) {
             return Ok(());
         }
@@ -304,7 +304,7 @@ impl Disk {
         self.find_parent(dir)?;
         self.change(Duration::from_micros(5))?;
         self.names.insert(dir.to_owned(), DIR);
-        self.note_name(What::Made(dir.to_owned(), DIR));
+        self.note_name(EntryChange::Made(dir.to_owned(), DIR));
         Ok(())
     }
 
@@ -330,9 +330,9 @@ impl Disk {
     }
 
     pub(super) fn kill(&mut self) {
-        self.life += 1;
+        self.generation += 1;
         self.locks.clear();
-        self.dark = false;
+        self.is_off = false;
         self.plan.power_cut_in = None;
     }
 
@@ -350,10 +350,10 @@ impl Disk {
             .flat_map(|(inode, file)| file.survivors(*inode, chance))
             .collect::<Vec<_>>();
         self.make_durable(&left);
-        self.come_back();
+        self.restart();
     }
 
-    /// Files without a durable name are gone, and what lies in a directory without one.
+    /// Drops files and directory trees without a durable name.
     pub(super) fn forget_unnamed(&mut self) {
         forget_unreachable(&mut self.durable_names);
         self.names.clone_from(&self.durable_names);
@@ -361,10 +361,10 @@ impl Disk {
         self.inodes.retain(|inode, _| named.contains(inode));
     }
 
-    /// What is durable is all there is.
-    pub(super) fn come_back(&mut self) {
+    /// Restarts with the durable data only.
+    pub(super) fn restart(&mut self) {
         for file in self.inodes.values_mut() {
-            file.shown = Arc::clone(&file.durable);
+            file.visible = Arc::clone(&file.durable);
         }
         self.kill();
     }
@@ -372,8 +372,8 @@ impl Disk {
     pub(super) fn flip_bit(&mut self, path: &Path, offset: u64, bit: u8) {
         let inode = self.names[path];
         let file = self.inodes.get_mut(&inode).expect("a name has an inode");
-        Arc::make_mut(&mut file.shown)[offset as usize] ^= 1 << bit;
-        // What was never synced, only the page cache has.
+        Arc::make_mut(&mut file.visible)[offset as usize] ^= 1 << bit;
+        // Unsynced bytes exist only in the page cache.
         if let Some(byte) = Arc::make_mut(&mut file.durable).get_mut(offset as usize) {
             *byte ^= 1 << bit;
         }
@@ -383,7 +383,7 @@ impl Disk {
         let sizes: Vec<_> = self
             .names
             .iter()
-            .filter_map(|(path, inode)| Some((path, self.inodes.get(inode)?.shown.len() as u64)))
+            .filter_map(|(path, inode)| Some((path, self.inodes.get(inode)?.visible.len() as u64)))
             .collect();
         let total = sizes.iter().map(|(_, bytes)| bytes).sum();
         let mut offset = self.chance.below(total);

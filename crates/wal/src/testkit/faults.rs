@@ -1,4 +1,4 @@
-//! What can go wrong on demand.
+//! Fault injection.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::ops::Range;
@@ -9,7 +9,7 @@ use super::SimIo;
 use super::file::Inode;
 use super::names::name_dirs_of;
 
-/// Faults to come.
+/// Scheduled faults.
 #[derive(Clone, Debug, Default)]
 pub(super) struct Plan {
     pub(super) power_cut_in: Option<u64>,
@@ -22,20 +22,20 @@ pub(super) struct Plan {
     pub(super) short_one_in: u64,
     pub(super) capacity: Option<u64>,
     pub(super) copies_on_write: bool,
-    pub(super) tells_room: bool,
+    pub(super) reports_space: bool,
     pub(super) unreadable: BTreeSet<PathBuf>,
     pub(super) unreadable_sectors: BTreeSet<(PathBuf, u64)>,
     pub(super) stale: BTreeMap<PathBuf, Stale>,
 }
 
-/// Reads that show the past.
+/// Reads that return old data.
 #[derive(Clone, Debug)]
 pub(super) struct Stale {
     pub(super) range: Range<u64>,
     pub(super) reads_left: u64,
 }
 
-/// How often faults came about: a countdown that never rang is none.
+/// Counts of the faults that occurred, not of those only scheduled.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 #[non_exhaustive]
 pub struct Fired {
@@ -49,7 +49,7 @@ pub struct Fired {
     pub writes_misdirected: u64,
     /// Reads that failed, or ended before an unreadable sector.
     pub reads_failed: u64,
-    /// Reads that showed something else than what there is.
+    /// Reads that returned stale data.
     pub reads_stale: u64,
 }
 
@@ -64,7 +64,7 @@ pub struct RottenBit {
     pub bit: u8,
 }
 
-/// True when a countdown rings.
+/// Decrements a countdown; `true` when it expires.
 pub(super) fn count_down(counter: &mut Option<u64>) -> bool {
     let fires = matches!(counter, Some(0 | 1));
     *counter = counter.filter(|_| !fires).map(|n| n - 1);
@@ -73,13 +73,12 @@ pub(super) fn count_down(counter: &mut Option<u64>) -> bool {
 
 /// Faults.
 impl SimIo {
-    /// Calls off all faults that are still to come, lifts the bound of the contents, and lets everything be read. What rotted,
-    /// vanished or was misdirected stays so.
+    /// Cancels all pending faults, the capacity limit and read faults. Existing damage stays.
     pub fn end_faults(&self) {
         self.disk().plan = Plan::default();
     }
 
-    /// From now on everything can be read, and as it is.
+    /// Ends failing and stale reads.
     pub fn end_read_faults(&self) {
         let plan = &mut self.disk().plan;
         plan.unreadable.clear();
@@ -87,20 +86,20 @@ impl SimIo {
         plan.stale.clear();
     }
 
-    /// Which faults came about so far.
+    /// The faults that have occurred.
     pub fn fired(&self) -> Fired {
         self.disk().fired
     }
 
-    /// The power goes at the `operations`-th change from now (1: the next), which is not carried out; until
+    /// The power fails at the `operations`-th change from now (1: the next), which is not applied; until
     /// [`SimIo::cut_power`] everything then fails.
     pub fn cut_power_after(&self, operations: u64) {
         self.disk().plan.power_cut_in = Some(operations);
     }
 
-    /// The power goes now: until [`SimIo::cut_power`] everything fails, and changes nothing.
+    /// The power fails now: until [`SimIo::cut_power`] everything fails, and changes nothing.
     pub fn darken(&self) {
-        self.disk().dark = true;
+        self.disk().is_off = true;
     }
 
     /// The `syncs`-th sync of a file from now (1: the next) fails, once, and throws the pages away.
@@ -120,7 +119,7 @@ impl SimIo {
     }
 
     /// The sectors of the `writes`-th write from now (1: the next) go elsewhere, once: over other sectors of this file or
-    /// over those of another. It reports success, and until the power goes the page cache shows it where it belongs.
+    /// over those of another. It reports success, and until the power fails the page cache shows it where it belongs.
     /// Nothing happens if there is nowhere else to write to.
     pub fn misdirect_write_after(&self, writes: u64) {
         self.disk().plan.misdirection_in = Some(writes);
@@ -136,14 +135,14 @@ impl SimIo {
         self.disk().plan.capacity = bytes;
     }
 
-    /// From now on each write needs room for its bytes, wherever it goes: as on btrfs.
+    /// From now on each write needs space for its bytes, wherever it goes: as on btrfs.
     pub fn copy_on_write(&self) {
         self.disk().plan.copies_on_write = true;
     }
 
-    /// From now on it says how much room there is, as file systems do.
+    /// Makes `check_room` report a lack of space, as real file systems do.
     pub fn tell_room(&self) {
-        self.disk().plan.tells_room = true;
+        self.disk().plan.reports_space = true;
     }
 
     /// Bytes of file contents there are.
@@ -195,7 +194,7 @@ impl SimIo {
         }
     }
 
-    /// Removes a file, durably, behind everybody's back.
+    /// Removes a file at once and durably, as an external process would.
     pub fn vanish(&self, path: impl AsRef<Path>) {
         let mut disk = self.disk();
         disk.names.remove(path.as_ref());

@@ -12,7 +12,7 @@ pub(super) const SECTOR_BYTES: u64 = 512;
 /// A write that is not on the disk yet.
 #[derive(Clone, Debug)]
 pub(super) struct Write {
-    /// The operation that it was.
+    /// Its operation number.
     pub(super) number: u64,
     /// The file that it will land in: the one it was made to, unless it is misdirected.
     pub(super) inode: u64,
@@ -22,7 +22,7 @@ pub(super) struct Write {
 
 #[derive(Clone, Debug, Default)]
 pub(super) struct Inode {
-    pub(super) shown: Arc<Vec<u8>>,
+    pub(super) visible: Arc<Vec<u8>>,
     pub(super) durable: Arc<Vec<u8>>,
     pub(super) pending: Vec<Write>,
     /// Sectors as they were before their last write; zeros, if not in here.
@@ -32,18 +32,18 @@ pub(super) struct Inode {
 impl Inode {
     pub(super) fn of(contents: Vec<u8>) -> Self {
         let contents = Arc::new(contents);
-        Self { shown: Arc::clone(&contents), durable: contents, ..Self::default() }
+        Self { visible: Arc::clone(&contents), durable: contents, ..Self::default() }
     }
 
     pub(super) fn write(&mut self, write: Write) {
         self.remember(write.offset..write.offset + write.bytes.len() as u64);
-        overwrite(&mut self.shown, write.offset, &write.bytes);
+        overwrite(&mut self.visible, write.offset, &write.bytes);
         self.pending.push(write);
     }
 
     fn remember(&mut self, range: Range<u64>) {
         for sector in sectors(&range) {
-            let old = slice(&self.shown, sector * SECTOR_BYTES..(sector + 1) * SECTOR_BYTES);
+            let old = slice(&self.visible, sector * SECTOR_BYTES..(sector + 1) * SECTOR_BYTES);
             if old.iter().all(|byte| *byte == 0) {
                 self.before.remove(&sector);
             } else {
@@ -68,7 +68,7 @@ impl Inode {
             1 => pending,
             2 | 3 => prefix(pending, chance),
             4 => pieces(&pending, chance),
-            _ => vec![Write { number: 0, inode, offset: self.shown.len() as u64, bytes: Vec::new() }],
+            _ => vec![Write { number: 0, inode, offset: self.visible.len() as u64, bytes: Vec::new() }],
         }
     }
 }

@@ -1,6 +1,6 @@
-//! What directories say, and changes to it that are not durable yet.
+//! Directory entries, and changes to them that are not durable yet.
 //!
-//! Invariant: what is durable lies in directories that are. A name that was synced in a directory that was not goes with it.
+//! Invariant: an entry is durable only if its directory is. A synced entry in an unsynced directory is lost with it.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::path::{Path, PathBuf};
@@ -8,7 +8,7 @@ use std::path::{Path, PathBuf};
 /// Name → inode, or [`DIR`]. Roots need no name.
 pub(super) type Names = BTreeMap<PathBuf, u64>;
 
-/// The inode of every directory: what is in it, the names say.
+/// The inode of every directory; its contents follow from the paths.
 pub(super) const DIR: u64 = 0;
 
 pub(super) fn is_root(path: &Path) -> bool {
@@ -20,13 +20,13 @@ pub(super) fn is_dir(names: &Names, path: &Path) -> bool {
     is_root(path) || names.get(path) == Some(&DIR)
 }
 
-/// Names the directories that `path` lies in.
+/// Adds the ancestors of `path`.
 pub(super) fn name_dirs_of(names: &mut Names, path: &Path) {
     let above = path.ancestors().skip(1).filter(|dir| !is_root(dir));
     names.extend(above.map(|dir| (dir.to_owned(), DIR)));
 }
 
-/// Forgets what lies in directories that are not there.
+/// Removes entries whose directory is missing.
 pub(super) fn forget_unreachable(names: &mut Names) {
     let dirs: BTreeSet<PathBuf> =
         names.iter().filter(|(_, inode)| **inode == DIR).map(|(path, _)| path.clone()).collect();
@@ -35,14 +35,14 @@ pub(super) fn forget_unreachable(names: &mut Names) {
 
 #[derive(Clone, Debug)]
 pub(super) struct NameChange {
-    /// The operation that it was.
+    /// Its operation number.
     pub(super) number: u64,
-    pub(super) what: What,
+    pub(super) entry: EntryChange,
 }
 
-/// What a directory entry said of which file: a change that is kept says it of no other, whatever else is lost.
+/// A change to an entry. It names the inode, so that it never affects another file if earlier changes are lost.
 #[derive(Clone, Debug)]
-pub(super) enum What {
+pub(super) enum EntryChange {
     Made(PathBuf, u64),
     Renamed(PathBuf, u64),
     Removed(PathBuf, u64),
@@ -50,20 +50,21 @@ pub(super) enum What {
 
 impl NameChange {
     pub(super) fn is_in(&self, dir: &Path) -> bool {
-        let (What::Made(path, _) | What::Renamed(path, _) | What::Removed(path, _)) = &self.what;
+        let (EntryChange::Made(path, _) | EntryChange::Renamed(path, _) | EntryChange::Removed(path, _)) =
+            &self.entry;
         path.parent().is_some_and(|parent| parent == dir || is_root(parent) && is_root(dir))
     }
 
     pub(super) fn apply(self, names: &mut Names) {
-        match self.what {
-            What::Made(path, inode) => {
+        match self.entry {
+            EntryChange::Made(path, inode) => {
                 names.insert(path, inode);
             }
-            What::Renamed(to, inode) => {
+            EntryChange::Renamed(to, inode) => {
                 names.retain(|_, other| *other != inode);
                 names.insert(to, inode);
             }
-            What::Removed(path, inode) => {
+            EntryChange::Removed(path, inode) => {
                 if names.get(&path) == Some(&inode) {
                     names.remove(&path);
                 }

@@ -1,4 +1,4 @@
-//! [`SimIo`]: the simulated disk as an [`Io`], and its lives.
+//! [`SimIo`]: the simulated disk as an [`Io`], with crashes and restarts.
 
 use std::io;
 use std::path::{Path, PathBuf};
@@ -29,7 +29,7 @@ impl SimIo {
         self.disk.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
-    /// A copy of the disk as it is, with another future.
+    /// A copy of the disk with a new seed.
     #[must_use]
     pub fn fork(&self, seed: u64) -> Self {
         let mut disk = self.disk().clone();
@@ -37,25 +37,25 @@ impl SimIo {
         Self::of(disk)
     }
 
-    /// The power goes and comes back: what was not synced is lost, kept or torn. Open files and locks are void.
+    /// Simulates a power cycle: unsynced data is lost, kept or torn. Open files and locks become invalid.
     pub fn cut_power(&self) {
         self.disk().cut_power();
     }
 
-    /// The process dies: open files and locks are void, everything written stays as it is shown.
+    /// Simulates a process crash: open files and locks become invalid, the page cache survives.
     pub fn kill(&self) {
         self.disk().kill();
     }
 
-    /// Whether the power went.
+    /// Whether the power is off.
     pub fn is_dark(&self) -> bool {
-        self.disk().dark
+        self.disk().is_off
     }
 
-    /// The file as it is shown; `None` if there is none.
+    /// The file's visible contents; `None` if it does not exist.
     pub fn contents(&self, path: impl AsRef<Path>) -> Option<Vec<u8>> {
         let disk = self.disk();
-        disk.inodes.get(disk.names.get(path.as_ref())?).map(|file| file.shown.to_vec())
+        disk.inodes.get(disk.names.get(path.as_ref())?).map(|file| file.visible.to_vec())
     }
 
     /// All files, sorted.
@@ -63,7 +63,7 @@ impl SimIo {
         self.disk().names.iter().filter(|(_, inode)| **inode != DIR).map(|(path, _)| path.clone()).collect()
     }
 
-    /// Changes carried out so far: writes, syncs, names.
+    /// Changes applied so far: writes, syncs, names.
     pub fn operations(&self) -> u64 {
         self.disk().operations
     }
@@ -82,15 +82,15 @@ impl SimIo {
 struct SimFile {
     disk: Arc<Mutex<Disk>>,
     inode: u64,
-    life: u64,
+    generation: u64,
     writable: bool,
 }
 
 impl SimFile {
     fn disk(&self) -> io::Result<MutexGuard<'_, Disk>> {
         let disk = self.disk.lock().unwrap_or_else(PoisonError::into_inner);
-        if disk.life != self.life {
-            return Err(io::Error::other("this handle belongs to an earlier life of the machine"));
+        if disk.generation != self.generation {
+            return Err(io::Error::other("this handle was opened before a restart"));
         }
         Ok(disk)
     }
@@ -99,7 +99,7 @@ impl SimFile {
 struct SimLock {
     disk: Arc<Mutex<Disk>>,
     path: PathBuf,
-    life: u64,
+    generation: u64,
 }
 
 impl LockGuard for SimLock {}
@@ -107,7 +107,7 @@ impl LockGuard for SimLock {}
 impl Drop for SimLock {
     fn drop(&mut self) {
         let mut disk = self.disk.lock().unwrap_or_else(PoisonError::into_inner);
-        if disk.life == self.life {
+        if disk.generation == self.generation {
             disk.locks.remove(&self.path);
         }
     }
@@ -117,8 +117,8 @@ impl Io for SimIo {
     fn open(&self, path: &Path, mode: OpenMode) -> io::Result<Arc<dyn IoFile>> {
         let mut disk = self.disk();
         let inode = disk.open(path, mode)?;
-        let (life, writable) = (disk.life, mode != OpenMode::Read);
-        Ok(Arc::new(SimFile { disk: Arc::clone(&self.disk), inode, life, writable }))
+        let (generation, writable) = (disk.generation, mode != OpenMode::Read);
+        Ok(Arc::new(SimFile { disk: Arc::clone(&self.disk), inode, generation, writable }))
     }
 
     fn rename(&self, from: &Path, to: &Path) -> io::Result<()> {
@@ -146,7 +146,11 @@ impl Io for SimIo {
         if !disk.locks.insert(path.to_owned()) {
             return Err(io::ErrorKind::WouldBlock.into());
         }
-        Ok(Box::new(SimLock { disk: Arc::clone(&self.disk), path: path.to_owned(), life: disk.life }))
+        Ok(Box::new(SimLock {
+            disk: Arc::clone(&self.disk),
+            path: path.to_owned(),
+            generation: disk.generation,
+        }))
     }
 
     fn fill_random(&self, bytes: &mut [u8]) -> io::Result<()> {
@@ -156,7 +160,7 @@ impl Io for SimIo {
 
     fn check_room(&self, _dir: &Path, bytes: u64) -> io::Result<()> {
         let disk = self.disk();
-        match disk.plan.capacity.filter(|_| disk.plan.tells_room) {
+        match disk.plan.capacity.filter(|_| disk.plan.reports_space) {
             Some(capacity) if disk.used() + bytes > capacity => Err(io::ErrorKind::StorageFull.into()),
             _ => Ok(()),
         }

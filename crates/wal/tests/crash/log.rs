@@ -6,7 +6,7 @@ use std::sync::mpsc;
 
 use libtest_mimic::Failed;
 use quorate_wal::testkit::SplitMix;
-use quorate_wal::{Chores, Durability, Error, Options, Recovery, StdIo, TailState, Wal};
+use quorate_wal::{Durability, Error, Maintenance, Options, Recovery, StdIo, TailState, Wal};
 
 use crate::hand::Hand;
 use crate::oracle::{Checked, Fate, Found, History};
@@ -128,7 +128,7 @@ impl Log {
     }
 
     fn open(&self) -> Result<(Wal, Recovery), Error> {
-        let options = Options::new(&self.dir).segment_bytes(SEGMENT_BYTES).chores(Chores::Inline);
+        let options = Options::new(&self.dir).segment_bytes(SEGMENT_BYTES).maintenance(Maintenance::Inline);
         Wal::open(&options, StdIo::shared())
     }
 

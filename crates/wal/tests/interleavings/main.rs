@@ -25,7 +25,7 @@ mod segments;
 use std::env;
 use std::sync::Arc;
 
-use quorate_wal::{Chores, Error, Lsn, Options, Wal};
+use quorate_wal::{Error, Lsn, Maintenance, Options, Wal};
 use shuttle::scheduler::{PctScheduler, RandomScheduler, UncontrolledNondeterminismCheckScheduler};
 use shuttle::thread::{self, JoinHandle};
 use shuttle::{Config, MaxSteps, Runner};
@@ -66,7 +66,7 @@ fn config() -> Config {
 
 /// Room for all that a test writes in one segment.
 fn options() -> Options {
-    Options::new(DIR).segment_bytes(8 << 10).staged_bytes_max(1 << 20).chores(Chores::Thread)
+    Options::new(DIR).segment_bytes(8 << 10).staged_bytes_max(1 << 20).maintenance(Maintenance::Thread)
 }
 
 fn open(options: &Options) -> (Disk, Wal) {

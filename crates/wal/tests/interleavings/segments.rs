@@ -1,6 +1,6 @@
 //! Segments made ahead and given back, by a thread of their own or by whoever needs them.
 
-use quorate_wal::{Chores, Lead, Lsn};
+use quorate_wal::{Lead, Lsn, Maintenance};
 use shuttle::future;
 use shuttle::thread;
 
@@ -18,8 +18,8 @@ fn assert_all_there(disk: &Disk, writers: u8, each: u8, lsns: &[Vec<Lsn>]) {
     }
 }
 
-fn rotating(chores: Chores) {
-    let (disk, wal) = open(&options().segment_bytes(4096).chores(chores));
+fn rotating(maintenance: Maintenance) {
+    let (disk, wal) = open(&options().segment_bytes(4096).maintenance(maintenance));
     let writers = spawn_each(3, {
         let wal = wal.clone();
         move |writer| {
@@ -37,12 +37,12 @@ fn rotating(chores: Chores) {
 
 #[test]
 fn a_full_segment_waits_for_the_preparer_and_wakes_whoever_waits_for_it() {
-    explore(|| rotating(Chores::Thread));
+    explore(|| rotating(Maintenance::Thread));
 }
 
 #[test]
 fn a_full_segment_is_followed_by_one_made_in_the_callers_thread() {
-    explore(|| rotating(Chores::Inline));
+    explore(|| rotating(Maintenance::Inline));
 }
 
 #[test]

@@ -13,7 +13,7 @@ use std::sync::Arc;
 
 use quorate_wal::repair::truncate;
 use quorate_wal::testkit::{CRASH_OPERATIONS_MAX, SimIo};
-use quorate_wal::{Chores, Durability, Error, Io, Lsn, Machine, Opened, Options, RecoveryMode, Take};
+use quorate_wal::{Durability, Error, Io, Lsn, Machine, Maintenance, Opened, Options, RecoveryMode, Take};
 
 use crate::DIR;
 use crate::tally::{Looked, number};
@@ -25,7 +25,7 @@ const NESTED_ONE_IN: u64 = 32;
 /// - `open`; `close`; `kill` (the process dies); `fail` (the next sync fails, and the process dies of it);
 /// - `append n`: so many records, a frame each, in one batch, durable; `weak`: one that nobody asked to be durable;
 ///   `atomic`: a batch of three;
-/// - `chore`: the next that is due, a preparation or a retirement; `checkpoint`: all that is durable; `mark`: an idle
+/// - `task`: the next that is due, a preparation or a retirement; `checkpoint`: all that is durable; `mark`: an idle
 ///   watermark;
 /// - `end n`: the log is ended by hand after this record.
 const HISTORIES: &[(&str, &str)] = &[
@@ -75,7 +75,7 @@ fn options() -> Options {
         .segment_bytes(4096)
         .staged_bytes_max(1 << 20)
         .spare_segments_max(1)
-        .chores(Chores::Inline)
+        .maintenance(Maintenance::Inline)
 }
 
 impl Life {
@@ -112,7 +112,7 @@ impl Life {
             "append" => self.append(number, Durability::Durable),
             "weak" => self.append(1, Durability::Written),
             "atomic" => self.append_atomic(),
-            "chore" => self.chore(),
+            "chore" => self.task(),
             "checkpoint" => {
                 self.cut = self.acked;
                 let cut = Lsn::new(self.cut);
@@ -213,8 +213,8 @@ impl Life {
             match self.machine().take_batch() {
                 Take::Batch(batch) => self.carry_out(batch),
                 Take::NeedsSegment => {
-                    let chore = self.machine().take_chore_now().expect("a segment can be made");
-                    self.carry_out_chore(&chore);
+                    let task = self.machine().take_task_now().expect("a segment can be made");
+                    self.carry_out_chore(&task);
                 }
                 Take::Nothing | Take::Busy => return,
             }
@@ -235,14 +235,14 @@ impl Life {
         }
     }
 
-    fn chore(&mut self) {
-        let chore = self.machine().take_chore().expect("the history says that one is due");
-        self.carry_out_chore(&chore);
+    fn task(&mut self) {
+        let task = self.machine().take_task().expect("the history says that one is due");
+        self.carry_out_chore(&task);
     }
 
-    fn carry_out_chore(&mut self, chore: &quorate_wal::Chore) {
-        let done = chore.carry_out(&*self.io, DIR.as_ref());
-        self.machine().chore_completed(chore, done);
+    fn carry_out_chore(&mut self, task: &quorate_wal::SegmentTask) {
+        let done = task.run(&*self.io, DIR.as_ref());
+        self.machine().task_completed(task, done);
     }
 
     /// This life, on another disk.

@@ -8,7 +8,7 @@ use std::task::{Context, Poll, Wake, Waker};
 use std::thread;
 
 use quorate_wal::testkit::SimIo;
-use quorate_wal::{Chores, Durability, Error, Hooks, Lead, Lsn, Wal};
+use quorate_wal::{Durability, Error, Hooks, Lead, Lsn, Maintenance, Wal};
 
 use crate::waiting::Gate;
 use crate::{PATIENCE, append, block_on, open, options, records, shared};
@@ -238,7 +238,7 @@ fn whichever_write_or_sync_fails_in_a_batch_a_rotation_or_a_chore_nothing_is_ret
 #[test]
 fn a_chore_that_fails_in_its_own_thread_tells_those_who_wait() {
     let disk = SimIo::new(1);
-    let (wal, _) = Wal::open(&options().chores(Chores::Thread), shared(&disk)).unwrap();
+    let (wal, _) = Wal::open(&options().maintenance(Maintenance::Thread), shared(&disk)).unwrap();
     let mut watermark = wal.subscribe();
     disk.fail_dir_sync_after(1);
     let outcome = loop {

@@ -46,14 +46,14 @@ use std::thread;
 use std::time::Duration;
 
 use quorate_wal::testkit::SimIo;
-use quorate_wal::{Chores, Error, Io, Lsn, Options, Record, Recovery, Wal};
+use quorate_wal::{Error, Io, Lsn, Maintenance, Options, Record, Recovery, Wal};
 
 const DIR: &str = "/log";
 /// Long enough for anything but a hang.
 const PATIENCE: Duration = Duration::from_mins(1);
 
 fn options() -> Options {
-    Options::new(DIR).segment_bytes(4096).staged_bytes_max(1 << 20).chores(Chores::Inline)
+    Options::new(DIR).segment_bytes(4096).staged_bytes_max(1 << 20).maintenance(Maintenance::Inline)
 }
 
 fn shared(disk: &SimIo) -> Arc<dyn Io> {

@@ -2,7 +2,7 @@
 
 use std::path::Path;
 
-use quorate_wal::{Chores, Error, Io, Lsn, Options, Recovery, Replay, StdIo, Wal};
+use quorate_wal::{Error, Io, Lsn, Maintenance, Options, Recovery, Replay, StdIo, Wal};
 
 /// A log on real files with several full segments, open anew.
 fn several_segments(options: &Options) -> (Wal, Recovery) {
@@ -24,7 +24,7 @@ fn fill(wal: &Wal, records: u64) {
 }
 
 fn options(dir: &Path) -> Options {
-    Options::new(dir).segment_bytes(16 << 10).chores(Chores::Inline)
+    Options::new(dir).segment_bytes(16 << 10).maintenance(Maintenance::Inline)
 }
 
 fn assert_next(replay: &mut Replay, lsn: u64) {

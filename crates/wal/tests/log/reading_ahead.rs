@@ -2,7 +2,7 @@
 //! That it delivers what a plain replay does, and stops where that stops, every test that reads a log back checks.
 
 use quorate_wal::testkit::{SimIo, SplitMix};
-use quorate_wal::{Chores, Error, Lsn, Options, Recovery, SyncPolicy, Wal};
+use quorate_wal::{Error, Lsn, Maintenance, Options, Recovery, SyncPolicy, Wal};
 
 use crate::{DIR, records, segment, shared};
 
@@ -26,7 +26,7 @@ fn many_blocks() -> (SimIo, Recovery) {
 }
 
 fn options() -> Options {
-    Options::new(DIR).segment_bytes(6 << 20).sync(SyncPolicy::Os).chores(Chores::Inline)
+    Options::new(DIR).segment_bytes(6 << 20).sync(SyncPolicy::Os).maintenance(Maintenance::Inline)
 }
 
 #[test]

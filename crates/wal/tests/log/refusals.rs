@@ -6,7 +6,7 @@ use std::time::Duration;
 
 use quorate_wal::io::OpenMode;
 use quorate_wal::testkit::SimIo;
-use quorate_wal::{Chores, Error, Foreign, Io, Lsn, Options, RecoveryMode, StdIo, TailState, Wal};
+use quorate_wal::{Error, Foreign, Io, Lsn, Maintenance, Options, RecoveryMode, StdIo, TailState, Wal};
 
 use crate::{DIR, append, block_on, open, options, records, segment, shared};
 
@@ -152,7 +152,7 @@ fn records_that_find_no_room_wait_in_memory_and_are_written_when_there_is_some()
 fn a_thread_finds_room_by_itself() {
     for copies in [false, true] {
         let disk = SimIo::new(1);
-        let (wal, _) = Wal::open(&options().chores(Chores::Thread), shared(&disk)).unwrap();
+        let (wal, _) = Wal::open(&options().maintenance(Maintenance::Thread), shared(&disk)).unwrap();
         if copies {
             disk.copy_on_write();
         }
@@ -334,7 +334,7 @@ fn a_closed_log_says_so_and_takes_nothing_more() {
     let (_wal, recovery) = open(&disk).unwrap();
     assert_eq!((recovery.tail(), recovery.last_lsn()), (TailState::Closed, Lsn::new(1)));
     assert_eq!(disk.paths().len(), 2, "{:?}", disk.paths());
-    assert!(Options::new(DIR).chores(Chores::Inline).dir().ends_with("log"));
+    assert!(Options::new(DIR).maintenance(Maintenance::Inline).dir().ends_with("log"));
 }
 
 #[test]

@@ -30,9 +30,9 @@ fn batch_beside_a_failed_chore(disk: &SimIo) -> (Opened, Batch) {
 }
 
 fn do_chore(machine: &mut Machine, io: &Arc<dyn Io>) -> bool {
-    let Some(chore) = machine.take_chore() else { return false };
-    let done = chore.carry_out(&**io, Path::new(DIR));
-    machine.chore_completed(&chore, done);
+    let Some(task) = machine.take_task() else { return false };
+    let done = task.run(&**io, Path::new(DIR));
+    machine.task_completed(&task, done);
     true
 }
 
@@ -48,9 +48,9 @@ fn carried_out(machine: &mut Machine, io: &Arc<dyn Io>) -> Option<Batch> {
             Some(batch)
         }
         Take::NeedsSegment => {
-            let chore = machine.take_chore_now().unwrap();
-            let done = chore.carry_out(&**io, Path::new(DIR));
-            machine.chore_completed(&chore, done);
+            let task = machine.take_task_now().unwrap();
+            let done = task.run(&**io, Path::new(DIR));
+            machine.task_completed(&task, done);
             None
         }
         Take::Nothing | Take::Busy => panic!("something is staged, nothing in flight"),

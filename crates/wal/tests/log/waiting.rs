@@ -8,7 +8,7 @@ use std::thread;
 use std::time::Duration;
 
 use quorate_wal::testkit::SimIo;
-use quorate_wal::{Chores, Error, Io, IoFile, Lead, Lsn, Options, Recovery, StdIo, SyncPolicy, Wal};
+use quorate_wal::{Error, Io, IoFile, Lead, Lsn, Maintenance, Options, Recovery, StdIo, SyncPolicy, Wal};
 
 use crate::{PATIENCE, block_on, open, options, records, shared};
 
@@ -366,8 +366,10 @@ fn what_was_written_under_policy_os_survives_the_process() {
 #[test]
 fn many_threads_waiting_in_every_way_lose_nothing() {
     let dir = tempfile::tempdir().unwrap();
-    let options =
-        Options::new(dir.path()).segment_bytes(128 << 10).staged_bytes_max(1 << 20).chores(Chores::Thread);
+    let options = Options::new(dir.path())
+        .segment_bytes(128 << 10)
+        .staged_bytes_max(1 << 20)
+        .maintenance(Maintenance::Thread);
     let (wal, _) = Wal::open(&options, StdIo::shared()).unwrap();
     let taken: Vec<Vec<(u64, u64)>> = thread::scope(|scope| {
         let mut writers = Vec::new();
@@ -416,7 +418,7 @@ fn waited(wal: &Wal, writer: u64, n: u64) -> Lsn {
 #[test]
 fn the_preparer_thread_makes_segments_ahead_and_recycles_what_a_checkpoint_gives_back() {
     let dir = tempfile::tempdir().unwrap();
-    let options = Options::new(dir.path()).segment_bytes(64 << 10).chores(Chores::Thread);
+    let options = Options::new(dir.path()).segment_bytes(64 << 10).maintenance(Maintenance::Thread);
     let (wal, _) = Wal::open(&options, StdIo::shared()).unwrap();
     let mut last = Lsn::ZERO;
     while wal.stats().rotations < 20 {

@@ -4,7 +4,7 @@ use std::thread;
 use std::time::Duration;
 
 use quorate_wal::testkit::SplitMix;
-use quorate_wal::{Chores, Durability, Error, Lsn, Options, Retention, Wal};
+use quorate_wal::{Durability, Error, Lsn, Maintenance, Options, Retention, Wal};
 
 use super::{Task, refused, say, stopped, voice};
 use crate::hand::Hand;
@@ -95,7 +95,7 @@ fn open(task: &Task, life: u64) -> Option<Wal> {
         .segment_bytes(SEGMENT_BYTES)
         .staged_bytes_max(SEGMENT_BYTES)
         .spare_segments_max(1)
-        .chores(Chores::Inline);
+        .maintenance(Maintenance::Inline);
     task.open(&options, life).or_else(|| task.open(&options, life)).map(|(wal, _)| wal)
 }
 

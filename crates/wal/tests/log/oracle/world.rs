@@ -4,7 +4,7 @@ use std::ops::RangeInclusive;
 use std::sync::Arc;
 
 use quorate_wal::testkit::{SimIo, SplitMix};
-use quorate_wal::{Batch, Chores, Durability, Error, Io, Lsn, Machine, Opened, Options, Take};
+use quorate_wal::{Batch, Durability, Error, Io, Lsn, Machine, Maintenance, Opened, Options, Take};
 
 use crate::DIR;
 use crate::tally::Tally;
@@ -49,7 +49,7 @@ impl World {
             .segment_bytes(4096 << chance.below(2))
             .staged_bytes_max(4096 << chance.below(4))
             .spare_segments_max(chance.below(3) as usize)
-            .chores(Chores::Inline);
+            .maintenance(Maintenance::Inline);
         let io: Arc<dyn Io> = Arc::new(disk.clone());
         let calm = 1 + chance.below(10);
         let (known, seen) = (Known::default(), Tally::default());
@@ -65,7 +65,7 @@ impl World {
             0..43 => self.stage_some(),
             43..48 => self.stage_atomic(),
             48..75 => self.flush(),
-            75..86 => self.chore(),
+            75..86 => self.task(),
             86..89 => self.checkpoint(),
             89..91 => self.pin(),
             91..93 => self.watermark(),
@@ -156,10 +156,10 @@ impl World {
     }
 
     fn make_segment(&mut self) {
-        let chore = self.machine().take_chore_now().expect("a segment can be made");
-        self.carry_out_chore(&chore);
+        let task = self.machine().take_task_now().expect("a segment can be made");
+        self.carry_out_chore(&task);
         if self.log.is_some() {
-            self.machine().give_up_for_want_of_a_segment();
+            self.machine().stop_if_prepare_failed();
             self.restart_if_stopped();
         }
     }
@@ -191,7 +191,7 @@ impl World {
         assert!(matches!(refusal, Err(Error::Poisoned { .. })), "poisoned for good: {refusal:?}");
         let operations = self.disk.operations();
         assert!(matches!(self.machine().take_batch(), Take::Nothing), "nothing is written any more");
-        assert!(self.machine().take_chore().is_none() && self.machine().take_watermark().is_none());
+        assert!(self.machine().take_task().is_none() && self.machine().take_watermark().is_none());
         assert_eq!(self.disk.operations(), operations);
         self.restart();
     }
@@ -206,17 +206,17 @@ impl World {
         }
     }
 
-    fn chore(&mut self) {
-        let Some(chore) = self.machine().take_chore() else { return };
+    fn task(&mut self) {
+        let Some(task) = self.machine().take_task() else { return };
         if self.chance.one_in(8 * self.calm()) {
             self.disk.cut_power_after(1 + self.chance.below(4));
         }
-        self.carry_out_chore(&chore);
+        self.carry_out_chore(&task);
     }
 
-    fn carry_out_chore(&mut self, chore: &quorate_wal::Chore) {
-        let what = format!("{chore:?}");
-        let done = chore.carry_out(&*self.io, DIR.as_ref());
+    fn carry_out_chore(&mut self, task: &quorate_wal::SegmentTask) {
+        let what = format!("{task:?}");
+        let done = task.run(&*self.io, DIR.as_ref());
         let (went, did) = if what.contains("Retire") {
             ("the power went inside a retirement", "a retirement")
         } else if what.contains("from: Some") {
@@ -230,7 +230,7 @@ impl World {
         } else if !self.disk.is_dark() {
             self.seen.note(did);
         }
-        self.machine().chore_completed(chore, done);
+        self.machine().task_completed(task, done);
         self.restart_if_stopped();
     }
 

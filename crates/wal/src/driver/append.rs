@@ -1,4 +1,4 @@
-//! A record on its way: something to wait for, or to await.
+//! A pending record, to block on or await.
 
 use std::pin::Pin;
 use std::sync::Arc;
@@ -9,34 +9,34 @@ use super::{Shared, State};
 use crate::options::Durability;
 use crate::{Error, Lsn};
 
-/// A record that was taken, or ([`Wal::when_durable`](crate::Wal::when_durable)) that may come. Dropping it changes
-/// nothing about the record, and leaves no waker behind. It does not keep the log open.
+/// A staged record, or a future one ([`Wal::when_durable`](crate::Wal::when_durable)). Dropping it unregisters its waker
+/// and does not affect the record. It does not keep the log open.
 ///
-/// Wait for it ([`Append::wait`]: the caller leads if nobody does) or await it on any executor: then the flusher
+/// Wait for it ([`Append::wait`]: the caller leads if there is no leader) or await it on any executor: then the flusher
 /// thread does the work and the executor's thread never blocks.
 #[must_use = "the record is staged, not yet safe: wait, await, or ask the log later"]
 pub struct Append {
     shared: Arc<Shared>,
     lsn: Lsn,
     durability: Durability,
-    /// Among the wakers, while it may be there.
-    name: Option<u64>,
+    /// Set while a waker may be registered.
+    waker_id: Option<u64>,
 }
 
 impl Append {
     pub(crate) fn new(shared: Arc<Shared>, lsn: Lsn, durability: Durability) -> Self {
-        Self { shared, lsn, durability, name: None }
+        Self { shared, lsn, durability, waker_id: None }
     }
 
     /// Registers `waker`. The caller must drop the replaced one after unlocking: dropping a task's last waker drops the
     /// task, and possibly a future that takes the lock.
     #[must_use]
     fn register(&mut self, state: &mut State, waker: &Waker) -> Option<Waker> {
-        let name = *self.name.get_or_insert_with(|| {
-            state.wakers_named += 1;
-            state.wakers_named
+        let waker_id = *self.waker_id.get_or_insert_with(|| {
+            state.last_waker_id += 1;
+            state.last_waker_id
         });
-        state.wakers[self.durability as usize].insert((self.lsn, name), waker.clone())
+        state.wakers[self.durability as usize].insert((self.lsn, waker_id), waker.clone())
     }
 
     /// Polls without requesting a sync; returns the mark.
@@ -58,23 +58,22 @@ impl Append {
         self.lsn
     }
 
-    /// Whether it is as safe as it was asked to be.
+    /// Whether it has the requested durability.
     pub fn is_done(&self) -> bool {
         self.shared.mark(self.durability) >= self.lsn
     }
 
-    /// Blocks until it is as safe as it was asked to be; of a record not taken yet, until it is taken and then that.
+    /// Blocks until the record is staged and has the requested durability.
     ///
     /// # Errors
-    /// [`Error::Poisoned`], [`Error::Dropped`] (the last [`Wal`](crate::Wal) went first): it may or may not be on disk.
-    /// [`Error::NoRoom`]: it waits in memory, and this can be called again.
-    /// Of a record that was never taken, [`Error::Closed`] too.
+    /// [`Error::Poisoned`], [`Error::Dropped`]: it may or may not be on disk. [`Error::NoRoom`]: it waits in memory, and
+    /// this can be called again. [`Error::Closed`]: it was never staged.
     pub fn wait(&self) -> Result<Lsn, Error> {
         self.shared.wait_in_group(self.lsn, self.durability)?;
         if self.is_done() {
             return Ok(self.lsn);
         }
-        // Everything taken is safe, and this was not among it: there is nothing to lead until it comes.
+        // The record is not staged yet, so there is no batch to lead.
         block_on(Self::new(Arc::clone(&self.shared), self.lsn, self.durability))
     }
 }
@@ -85,24 +84,24 @@ impl Future for Append {
     fn poll(mut self: Pin<&mut Self>, context: &mut Context<'_>) -> Poll<Self::Output> {
         let this = &mut *self;
         if this.is_done() {
-            // Whoever moved the mark took the waker along.
-            this.name = None;
+            // The thread that advanced the mark removed the waker.
+            this.waker_id = None;
             return Poll::Ready(Ok(this.lsn));
         }
         let shared = Arc::clone(&this.shared);
         let mut _replaced = None;
         let mut state = shared.state();
         if state.machine.marks().at(this.durability) >= this.lsn {
-            this.name = None;
+            this.waker_id = None;
             return Poll::Ready(Ok(this.lsn));
         }
         state.machine.check_running()?;
         _replaced = this.register(&mut state, context.waker());
         if this.lsn > state.machine.marks().staged {
             // Only `when_durable` waits for a record that is not staged yet.
-            state.early.extend(this.name.map(|name| (this.lsn, name)));
+            state.early.extend(this.waker_id.map(|waker_id| (this.lsn, waker_id)));
         }
-        shared.wish(&mut state, this.lsn, this.durability);
+        shared.request(&mut state, this.lsn, this.durability);
         // The request may have failed to start the flusher.
         state.machine.check_running()?;
         Poll::Pending
@@ -111,10 +110,10 @@ impl Future for Append {
 
 impl Drop for Append {
     fn drop(&mut self) {
-        if let Some(name) = self.name {
+        if let Some(waker_id) = self.waker_id {
             let mut state = self.shared.state();
-            state.early.remove(&(self.lsn, name));
-            let waker = state.wakers[self.durability as usize].remove(&(self.lsn, name));
+            state.early.remove(&(self.lsn, waker_id));
+            let waker = state.wakers[self.durability as usize].remove(&(self.lsn, waker_id));
             drop(state);
             drop(waker);
         }

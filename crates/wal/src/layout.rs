@@ -1,7 +1,6 @@
-//! What lies in a log's directory: the segments in order, and where the newest one ends.
+//! The files in a log's directory: the segments in order, and where the newest one ends.
 //!
-//! Reads only. Decides between the four cases that must never be mixed up: a tail torn by a crash, a segment that was
-//! never begun, rot, and a file that is gone.
+//! Read-only. Distinguishes a torn tail, an unused segment, corruption and a missing file.
 
 use std::path::{Path, PathBuf};
 
@@ -11,7 +10,7 @@ use crate::io::{Io, OpenMode};
 use crate::mutants::mutant;
 use crate::recovery::TailState;
 use crate::replay::Span;
-use crate::scan::{Scanner, Sought, Window, orphan_frame};
+use crate::scan::{Scanner, SearchResult, Window, orphan_frame};
 use crate::segment::{BLANK_BYTES, Begun, FileRole, HeaderFault, SEGMENT_HEADER_BYTES, SegmentHeader};
 use crate::{Error, Lsn};
 
@@ -26,20 +25,20 @@ pub(crate) struct Segment {
 
 /// The files of a log.
 #[derive(Debug, Default)]
-pub(crate) struct Survey {
+pub(crate) struct Layout {
     /// The indices of all `.seg` files, ascending.
     pub(crate) indices: Vec<u64>,
     /// Consecutive, each continuing the one before.
     pub(crate) segments: Vec<Segment>,
     /// The newest `.seg` if it has no header.
-    pub(crate) unbegun: Option<Unbegun>,
+    pub(crate) headerless: Option<Headerless>,
     pub(crate) new: Vec<u64>,
     pub(crate) free: Vec<u64>,
 }
 
 /// A `.seg` without a readable header.
 #[derive(Clone, Copy, Debug)]
-pub(crate) struct Unbegun {
+pub(crate) struct Headerless {
     pub(crate) index: u64,
     /// All of the header is zero: it was prepared and never used.
     pub(crate) blank: bool,
@@ -48,18 +47,18 @@ pub(crate) struct Unbegun {
 /// Where a segment ends.
 #[derive(Clone, Copy, Debug, Default)]
 pub(crate) struct Tail {
-    /// Behind the last intact frame.
+    /// The end of the last intact frame.
     pub(crate) end: u64,
     pub(crate) last_lsn: Lsn,
     /// The checksum of that frame, of the header if there is none.
     pub(crate) chain_crc: u32,
-    /// Both, of the last frame that the log does not write over: a watermark goes when the next record comes.
+    /// End and checksum of the last frame that is not a watermark, which the next record overwrites.
     pub(crate) lasting: (u64, u32),
     /// Up to here some frame or header proves that it was durable.
-    pub(crate) witnessed: Lsn,
+    pub(crate) confirmed: Lsn,
     pub(crate) sealed: bool,
     pub(crate) closed: bool,
-    /// A frame was begun behind `end`, and cut short or damaged.
+    /// An incomplete or damaged frame follows `end`.
     pub(crate) torn: bool,
 }
 
@@ -67,7 +66,7 @@ pub(crate) fn corrupt(path: &Path, offset: u64, after_lsn: Lsn, proof: Corruptio
     Error::Corrupt(Box::new(Corruption { path: path.to_owned(), offset, after_lsn, proof }))
 }
 
-/// Why a segment without a readable header is none of this log.
+/// The error for an unreadable header.
 pub(crate) fn unreadable(path: &Path, fault: HeaderFault, after: Lsn) -> Error {
     let foreign = |reason| Error::Foreign { path: path.to_owned(), reason };
     match fault {
@@ -83,36 +82,36 @@ pub(crate) fn names(io: &dyn Io, dir: &Path) -> Result<Vec<FileRole>, Error> {
     Ok(names.iter().filter_map(|name| FileRole::of(name)).collect())
 }
 
-impl Survey {
+impl Layout {
     /// Reads the file names only.
     pub(crate) fn list(io: &dyn Io, dir: &Path) -> Result<Self, Error> {
-        let mut survey = Self::default();
+        let mut layout = Self::default();
         for role in names(io, dir)? {
             match role {
-                FileRole::Segment(index) => survey.indices.push(index),
-                FileRole::New(index) => survey.new.push(index),
-                FileRole::Free(index) => survey.free.push(index),
+                FileRole::Segment(index) => layout.indices.push(index),
+                FileRole::New(index) => layout.new.push(index),
+                FileRole::Free(index) => layout.free.push(index),
             }
         }
-        survey.indices.sort_unstable();
-        Ok(survey)
+        layout.indices.sort_unstable();
+        Ok(layout)
     }
 
     /// Reads every header and checks the chain.
     pub(crate) fn of(io: &dyn Io, dir: &Path) -> Result<Self, Error> {
-        let mut survey = Self::list(io, dir)?;
-        if let Some(gap) = survey.indices.windows(2).find(|pair| pair[1] != pair[0] + 1) {
+        let mut layout = Self::list(io, dir)?;
+        if let Some(gap) = layout.indices.windows(2).find(|pair| pair[1] != pair[0] + 1) {
             let segment = gap[0] + 1;
             return Err(Error::Missing { dir: dir.to_owned(), segment, reason: MissingProof::Gap });
         }
-        for index in survey.indices.clone() {
-            survey.add(io, dir, index)?;
+        for index in layout.indices.clone() {
+            layout.add(io, dir, index)?;
         }
-        check_lengths(&survey.segments)?;
-        if let Some(newest) = survey.segments.last() {
+        check_lengths(&layout.segments)?;
+        if let Some(newest) = layout.segments.last() {
             newest.check_length(newest.header.segment_bytes)?;
         }
-        Ok(survey)
+        Ok(layout)
     }
 
     fn add(&mut self, io: &dyn Io, dir: &Path, index: u64) -> Result<(), Error> {
@@ -126,7 +125,7 @@ impl Survey {
                 if self.indices.last() == Some(&index) && last.is_some() =>
             {
                 check_length(&path, file_bytes, BLANK_BYTES as u64, after)?;
-                self.unbegun = Some(Unbegun { index, blank: fault == HeaderFault::Blank });
+                self.headerless = Some(Headerless { index, blank: fault == HeaderFault::Blank });
                 return Ok(());
             }
             Err(fault) => return Err(unreadable(&path, fault, after)),
@@ -142,40 +141,46 @@ impl Survey {
         Ok(())
     }
 
-    /// Where the newest segment ends, and whether everything around that end is as a crash leaves it.
+    /// Finds the end of the newest segment, and checks that a crash can explain it.
     pub(crate) fn tail(&self, io: &dyn Io, dir: &Path) -> Result<Option<Tail>, Error> {
         let Some(newest) = self.segments.last() else { return Ok(None) };
         let tail = Tail::of(io, newest)?;
         let next = newest.header.index + 1;
-        let succeeded = self.unbegun.is_some() || self.new.contains(&next);
+        let succeeded = self.headerless.is_some() || self.new.contains(&next);
         if tail.sealed && !succeeded {
             mutant!(MissingSegmentIsEnd => return Ok(Some(tail)));
             return Err(Error::Missing { dir: dir.to_owned(), segment: next, reason: MissingProof::Sealed });
         }
-        if let Some(unbegun) = self.unbegun {
-            self.check_unbegun(io, dir, unbegun, &tail)?;
+        if let Some(headerless) = self.headerless {
+            self.check_headerless(io, dir, headerless, &tail)?;
         }
         Ok(Some(tail))
     }
 
     /// A newest segment without a header must never have had one.
-    fn check_unbegun(&self, io: &dyn Io, dir: &Path, unbegun: Unbegun, tail: &Tail) -> Result<(), Error> {
+    fn check_headerless(
+        &self,
+        io: &dyn Io,
+        dir: &Path,
+        headerless: Headerless,
+        tail: &Tail,
+    ) -> Result<(), Error> {
         let Some(newest) = self.segments.last() else { return Ok(()) };
-        let path = FileRole::Segment(unbegun.index).path(dir);
+        let path = FileRole::Segment(headerless.index).path(dir);
         let mut window = Window::open(io, &path)?;
-        let frame = orphan_frame(&mut window, newest.header.log_id, unbegun.index, tail.witnessed)?;
+        let frame = orphan_frame(&mut window, newest.header.log_id, headerless.index, tail.confirmed)?;
         let fail = |proof| Err(corrupt(&path, 0, tail.last_lsn, proof));
         mutant!(CorruptionIsTornRotation => return Ok(()));
         mutant!(TornRotationIsCorruption if !window.is_zero(0..u64::MAX).map_err(Error::io("read", &path))?
             => return fail(CorruptionProof::Header));
         match frame {
-            Sought::Frame(offset, _) => fail(CorruptionProof::FramesBehindHeader { offset }),
-            Sought::GaveUp { checked_bytes } => fail(CorruptionProof::Undecided { checked_bytes }),
+            SearchResult::Frame(offset, _) => fail(CorruptionProof::FramesBehindHeader { offset }),
+            SearchResult::GaveUp { checked_bytes } => fail(CorruptionProof::Undecided { checked_bytes }),
             // A header is written only after the previous seal is durable, and is durable before any frame is written.
-            Sought::Nothing if is_used(&mut window)? || !unbegun.blank && !tail.sealed => {
+            SearchResult::Nothing if is_used(&mut window)? || !headerless.blank && !tail.sealed => {
                 fail(CorruptionProof::Header)
             }
-            Sought::Nothing => Ok(()),
+            SearchResult::Nothing => Ok(()),
         }
     }
 
@@ -229,7 +234,7 @@ impl Segment {
         Ok(Scanner::new(Window::open(io, &self.path)?, &self.header))
     }
 
-    /// Up to here it was all zeros when it was begun. A file that rotation took may have been used before.
+    /// The segment was zeroed up to here when it was created. Rotation may reuse a file.
     fn zeroed_to(&self) -> u64 {
         match self.header.begun {
             Begun::Recovery => self.header.segment_bytes,
@@ -258,28 +263,28 @@ impl Tail {
         let last = segment.header.previous.last_lsn;
         let crc = segment.header.crc();
         let lasting = (scanner.offset, crc);
-        let mut tail = Self { last_lsn: last, chain_crc: crc, lasting, witnessed: last, ..Self::default() };
+        let mut tail = Self { last_lsn: last, chain_crc: crc, lasting, confirmed: last, ..Self::default() };
         loop {
-            tail.read_on(&mut scanner)?;
-            let Err(fault) = tail.look_behind(&mut scanner, segment) else { return Ok(tail) };
-            // While it is read, a log in use is written to: what seemed to be missing is there now. What is damaged stays so.
+            tail.read_frames(&mut scanner)?;
+            let Err(fault) = tail.check_remainder(&mut scanner, segment) else { return Ok(tail) };
+            // A live log may have filled the gap meanwhile; real damage stays.
             let seen = tail.last_lsn;
             scanner.forget();
             scanner.offset = tail.lasting.0;
-            tail.read_on(&mut scanner)?;
+            tail.read_frames(&mut scanner)?;
             if tail.last_lsn == seen {
                 return Err(fault);
             }
         }
     }
 
-    /// Reads frames up to the first that is none.
-    fn read_on(&mut self, scanner: &mut Scanner) -> Result<(), Error> {
+    /// Reads frames up to the first invalid one.
+    fn read_frames(&mut self, scanner: &mut Scanner) -> Result<(), Error> {
         while !self.sealed
             && let Some(frame) = scanner.step_after(self.last_lsn)?
         {
             (self.last_lsn, self.chain_crc) = (frame.last_lsn(), frame.crc);
-            self.witnessed = self.witnessed.max(frame.durable_lsn);
+            self.confirmed = self.confirmed.max(frame.durable_lsn);
             self.closed = frame.kind == FrameKind::Close;
             if frame.kind != FrameKind::Watermark {
                 self.lasting = (scanner.offset, frame.crc);
@@ -290,16 +295,18 @@ impl Tail {
         Ok(())
     }
 
-    /// Behind the last good frame there may be nothing that says more was durable.
-    fn look_behind(&mut self, scanner: &mut Scanner, segment: &Segment) -> Result<(), Error> {
+    /// Checks that no frame after the end confirms more records as durable.
+    fn check_remainder(&mut self, scanner: &mut Scanner, segment: &Segment) -> Result<(), Error> {
         if self.sealed {
             return Ok(());
         }
         let proof = match scanner.search(|head| head.durable_lsn > self.last_lsn)? {
-            Sought::Frame(offset, frame) => CorruptionProof::Witness { offset, durable: frame.durable_lsn },
-            Sought::GaveUp { checked_bytes } => CorruptionProof::Undecided { checked_bytes },
-            Sought::Nothing => {
-                let torn = scanner.leaves_a_stump(segment.zeroed_to());
+            SearchResult::Frame(offset, frame) => {
+                CorruptionProof::Witness { offset, durable: frame.durable_lsn }
+            }
+            SearchResult::GaveUp { checked_bytes } => CorruptionProof::Undecided { checked_bytes },
+            SearchResult::Nothing => {
+                let torn = scanner.has_partial_frame(segment.zeroed_to());
                 self.torn = torn.map_err(Error::io("read", &segment.path))?;
                 return Ok(());
             }

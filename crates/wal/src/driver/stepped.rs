@@ -1,6 +1,6 @@
-//! A batch whose taker carries it out step by step, in its own time: for drivers that complete disk work as events.
+//! A batch that the caller runs step by step, for drivers that complete disk work as events.
 //!
-//! Invariant: nothing is acknowledged that was not written and synced, whichever steps its taker leaves out.
+//! Invariant: only written and synced records are acknowledged, even if the caller skips a step.
 //!
 //! Between [`Underway::write`] and [`Underway::complete`] others may stage, and the process may die: what was written
 //! and not synced is then on the disk, or not, or in part. A simulated cluster spends most of its crashes there.
@@ -9,26 +9,25 @@ use std::io;
 use std::sync::Arc;
 use std::time::Duration;
 
-use super::lead::Outset;
+use super::lead::BatchStart;
 use super::{Shared, Wal};
 use crate::batch::Batch;
 use crate::machine::Take;
 use crate::{Error, Lsn};
 
-/// A batch on its way to the disk. Dropped before it is complete, it poisons the log, as a crash of its writer would.
-#[must_use = "nobody else may write before it is complete"]
+/// A batch in flight. Dropping it before it is complete poisons the log, like a crash of its writer.
+#[must_use = "blocks all other writes until it is complete"]
 pub struct Underway {
     shared: Arc<Shared>,
     /// Gone once it is complete.
     batch: Option<Batch>,
-    outset: Outset,
+    start: BatchStart,
     /// The result of the write, once it was tried.
     written: Option<io::Result<()>>,
 }
 
 impl Wal {
-    /// Takes the lead with everything staged, to be made durable, and writes nothing yet; `None`: everything is durable,
-    /// or somebody else leads.
+    /// Starts a syncing batch of all staged records, without writing it. `None`: all are durable, or another thread leads.
     ///
     /// # Errors
     /// [`Error::Poisoned`], [`Error::Closed`].
@@ -42,9 +41,9 @@ impl Wal {
             match state.machine.take_batch() {
                 Take::Nothing | Take::Busy => return Ok(None),
                 Take::Batch(batch) => {
-                    let outset = shared.set_out(&mut state, &batch);
+                    let start = shared.start_batch(&mut state, &batch);
                     let shared = Arc::clone(shared);
-                    return Ok(Some(Underway { shared, batch: Some(batch), outset, written: None }));
+                    return Ok(Some(Underway { shared, batch: Some(batch), start, written: None }));
                 }
                 Take::NeedsSegment => {
                     drop(state);
@@ -61,8 +60,7 @@ impl Underway {
         self.batch.as_ref().map_or(Lsn::ZERO, Batch::last_lsn)
     }
 
-    /// Writes it, without sync; a rotation on the way syncs what it must. Once: a second call does nothing, and after an
-    /// error says the same again.
+    /// Writes it without a sync, except those of a rotation. A second call only repeats the result.
     ///
     /// # Errors
     /// Those of the disk; the log is poisoned by them when this is completed.
@@ -73,7 +71,7 @@ impl Underway {
         written.as_ref().copied().map_err(|error| io::Error::new(error.kind(), error.to_string()))
     }
 
-    /// Writes it, if that was not done yet, syncs it and tells the log; returns up to where everything is durable.
+    /// Writes it if necessary, syncs it and reports the result to the log; returns the durable LSN.
     ///
     /// # Errors
     /// [`Error::Poisoned`]: what was not durable may or may not be on disk.
@@ -86,7 +84,7 @@ impl Underway {
                 Ok(()) => batch.sync().map_err(|error| ("sync", error)),
             };
             let sync_time = self.shared.io.monotonic().saturating_sub(begun);
-            self.shared.arrive(batch, self.outset, result, sync_time);
+            self.shared.finish_batch(batch, self.start, result, sync_time);
         }
         let state = self.shared.state();
         state.machine.check_running().map(|()| state.machine.marks().durable)
@@ -97,7 +95,7 @@ impl Drop for Underway {
     fn drop(&mut self) {
         if let Some(batch) = self.batch.take() {
             let error = io::Error::other("its writer is gone");
-            self.shared.arrive(batch, self.outset, Err(("write", error)), Duration::ZERO);
+            self.shared.finish_batch(batch, self.start, Err(("write", error)), Duration::ZERO);
         }
     }
 }

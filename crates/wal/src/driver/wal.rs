@@ -1,4 +1,4 @@
-//! The log as its users see it.
+//! The log's public handle.
 
 use std::sync::{Arc, PoisonError};
 use std::time::Duration;
@@ -13,21 +13,20 @@ use crate::sync::atomic::Ordering;
 use crate::sync::thread;
 use crate::{Error, LogId, Lsn};
 
-/// What became of an attempt to lead.
+/// The result of [`Wal::try_lead`].
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 #[non_exhaustive]
 pub enum Lead {
-    /// Everything staged before the call is as safe as the policy says, up to this LSN.
+    /// All records staged before the call satisfy the policy, up to this LSN.
     Led(Lsn),
-    /// Somebody else leads, and will see to what is staged: the callback of [`Wal::on_durable`] tells.
+    /// Another thread will write the staged records, and then calls [`Wal::on_durable`] callbacks.
     HandedOver,
 }
 
 /// A write-ahead log. Cheap to clone; all clones are the same log, from any thread.
 ///
-/// Dropping the last clone waits for what is under way at the disk, stops the threads and releases the lock, and
-/// flushes *nothing*: what was not waited for is as a crash leaves it, and whoever still waits is told so
-/// ([`Error::Dropped`]). [`Wal::close`] ends in good order.
+/// Dropping the last clone waits for running disk operations, stops the threads and releases the lock. It flushes
+/// *nothing*: pending records are left as after a crash, and waiters get [`Error::Dropped`]. Use [`Wal::close`].
 #[derive(Clone)]
 pub struct Wal {
     owner: Arc<Owner>,
@@ -41,7 +40,7 @@ struct Owner {
 impl Wal {
     /// Opens the log in the options' directory, or makes it; recovers what is there without changing it.
     ///
-    /// Cost: reads the newest segment, writes one of zeros if none is to be had.
+    /// Cost: reads the newest segment, and zero-fills a new one unless one is ready.
     ///
     /// # Errors
     /// [`Error::Locked`], [`Error::Corrupt`], [`Error::Missing`], [`Error::Foreign`], [`Error::Behind`], [`Error::Option`],
@@ -49,7 +48,7 @@ impl Wal {
     pub fn open(options: &Options, io: Arc<dyn Io>) -> Result<(Self, Recovery), Error> {
         let Opened { machine, recovery, lock } = Machine::open(options, &io)?;
         let shared = Arc::new(Shared::new(options, io, machine, lock));
-        shared.listener.tell(|hooks| hooks.on_recover(&recovery.report()));
+        shared.listener.notify(|hooks| hooks.on_recover(&recovery.report()));
         Ok((Self { owner: Arc::new(Owner { shared }) }, recovery))
     }
 
@@ -57,30 +56,30 @@ impl Wal {
         &self.owner.shared
     }
 
-    /// Takes a record (`parts`, one after the other); returns at once.
+    /// Stages a record, the concatenation of `parts`; returns at once.
     ///
     /// # Errors
-    /// [`Error::TooLarge`], [`Error::Full`], [`Error::Poisoned`], [`Error::Closed`]: it was not taken.
+    /// [`Error::TooLarge`], [`Error::Full`], [`Error::Poisoned`], [`Error::Closed`]: it was rejected.
     pub fn append(&self, kind: u8, parts: &[&[u8]]) -> Result<Append, Error> {
         self.append_with(self.shared().durability, kind, parts)
     }
 
-    /// As [`Wal::append`], but durable whatever the policy; the batch it is in syncs.
+    /// As [`Wal::append`], but durable regardless of the policy; the batch it is in syncs.
     pub fn append_durable(&self, kind: u8, parts: &[&[u8]]) -> Result<Append, Error> {
         self.append_with(Durability::Durable, kind, parts)
     }
 
-    /// As [`Wal::append`], as safe as `durability` says, whatever the policy. A batch is as safe as its strictest member
-    /// asks for, and everything staged before that.
+    /// As [`Wal::append`], with `durability` instead of the policy. The strictest request in a batch applies to the whole
+    /// batch and all earlier records.
     pub fn append_with(&self, durability: Durability, kind: u8, parts: &[&[u8]]) -> Result<Append, Error> {
         let lsn = self.stager().stage_with(durability, kind, parts)?;
         Ok(Append::new(Arc::clone(self.shared()), lsn, durability))
     }
 
-    /// Takes records that are all there after a crash, or none. The LSN is the last one's.
+    /// Stages an atomic batch: after a crash all of its records exist, or none. The LSN is that of the last.
     ///
     /// # Errors
-    /// As [`Wal::append`], and [`Error::EmptyBatch`]: none was taken.
+    /// As [`Wal::append`], and [`Error::EmptyBatch`]: none was appended.
     pub fn append_batch<'a, I>(&self, records: I) -> Result<Append, Error>
     where
         I: IntoIterator<Item = (u8, &'a [&'a [u8]])>,
@@ -89,7 +88,7 @@ impl Wal {
         self.append_batch_with(self.shared().durability, records)
     }
 
-    /// As [`Wal::append_batch`], as safe as `durability` says, whatever the policy.
+    /// As [`Wal::append_batch`], with `durability` instead of the policy.
     pub fn append_batch_with<'a, I>(&self, durability: Durability, records: I) -> Result<Append, Error>
     where
         I: IntoIterator<Item = (u8, &'a [&'a [u8]])>,
@@ -99,7 +98,7 @@ impl Wal {
         Ok(Append::new(Arc::clone(self.shared()), lsn, durability))
     }
 
-    /// Takes a record without a handle to wait on: the hot path. Ask [`Wal::committed_lsn`] later.
+    /// Stages a record without a handle to wait on: the hot path. Check [`Wal::committed_lsn`] later.
     ///
     /// # Errors
     /// As [`Wal::append`].
@@ -108,13 +107,13 @@ impl Wal {
         self.stager().stage(kind, parts)
     }
 
-    /// Holds the staging lock, to take many records at the price of one. Drop it soon: everybody else waits.
+    /// Takes the staging lock once for many records. Drop it soon: it blocks all other users.
     pub fn stager(&self) -> Stager<'_> {
         Stager { shared: self.shared(), state: self.shared().state() }
     }
 
-    /// If nobody writes or syncs now: writes everything staged, syncs it as the policy says, in this thread, and
-    /// returns. If somebody does: returns at once; the records are carried by whoever comes next, for certain.
+    /// Writes all staged records in this thread, and syncs them according to the policy. If there is another leader,
+    /// returns at once; the next batch is then guaranteed to include them.
     ///
     /// # Errors
     /// [`Error::Poisoned`]: what was not durable may or may not be on disk.
@@ -123,18 +122,18 @@ impl Wal {
         Ok(if shared.try_lead()? { Lead::Led(self.committed_lsn()) } else { Lead::HandedOver })
     }
 
-    /// Asks that everything staged so far become durable, and returns: the flusher thread sees to it.
+    /// Asks the flusher thread to make all staged records durable; returns at once.
     pub fn request_sync(&self) {
-        self.shared().wish(&mut self.shared().state(), Lsn::new(u64::MAX), Durability::Durable);
+        self.shared().request(&mut self.shared().state(), Lsn::new(u64::MAX), Durability::Durable);
     }
 
-    /// As [`Wal::request_sync`], as safe as the policy says.
+    /// As [`Wal::request_sync`], with the policy's durability.
     pub fn request_commit(&self) {
-        self.shared().wish(&mut self.shared().state(), Lsn::new(u64::MAX), self.shared().durability);
+        self.shared().request(&mut self.shared().state(), Lsn::new(u64::MAX), self.shared().durability);
     }
 
-    /// Blocks until everything up to `lsn` (or up to the last record taken, if that is less) is durable, whatever the
-    /// policy. The caller leads if nobody does.
+    /// Blocks until everything up to `lsn` (or up to the last record staged, if that is less) is durable, whatever the
+    /// policy. The caller leads if there is no leader.
     ///
     /// # Errors
     /// [`Error::Poisoned`]; [`Error::NoRoom`]: they wait in memory.
@@ -142,14 +141,13 @@ impl Wal {
         self.shared().wait_for(lsn, Durability::Durable)
     }
 
-    /// As [`Wal::sync_to`], as safe as the policy says.
+    /// As [`Wal::sync_to`], with the policy's durability.
     pub fn commit_to(&self, lsn: Lsn) -> Result<(), Error> {
         self.shared().wait_in_group(lsn, self.shared().durability)
     }
 
-    /// Something to wait for or to await: everything up to `lsn` is durable. What of it is taken by now is made so at
-    /// once, whatever the policy; a record not taken yet is waited for, and made durable when it comes. No record ever
-    /// gets that number if the log ends first, which is then the answer. To follow the mark without asking for a sync:
+    /// A handle that completes when `lsn` is durable. Staged records are synced at once, regardless of the policy; a future
+    /// record is synced when it is staged. Fails if the log stops first. To wait without requesting a sync, use
     /// [`Wal::subscribe`].
     pub fn when_durable(&self, lsn: Lsn) -> Append {
         Append::new(Arc::clone(self.shared()), lsn, Durability::Durable)
@@ -160,45 +158,44 @@ impl Wal {
         self.shared().mark(Durability::Durable)
     }
 
-    /// Up to here everything is as safe as the policy says. No lock.
+    /// The last LSN that satisfies the policy. No lock.
     pub fn committed_lsn(&self) -> Lsn {
         self.shared().mark(self.shared().durability)
     }
 
-    /// The last record taken.
+    /// The last record staged.
     pub fn last_lsn(&self) -> Lsn {
         self.marks().staged
     }
 
-    /// How far the log is.
+    /// The log's progress.
     pub fn marks(&self) -> Marks {
         self.shared().state().machine.marks()
     }
 
-    /// Calls `callback` with [`Wal::committed_lsn`] after every batch, and when the log stops, from whichever thread
-    /// carried it out and without any lock. Calls may overtake each other: take the largest. It must not block, and
-    /// must not drop the last clone of the log. A panic in it stops the log ([`Error::Poisoned`]), and the others are
-    /// called all the same.
+    /// Calls `callback` with [`Wal::committed_lsn`] after every batch and when the log stops, in the leader's thread and
+    /// without a lock. Calls may be out of order: use the largest LSN. It must not block or drop the last clone of the log.
+    /// A panic stops the log ([`Error::Poisoned`]); the other callbacks still run.
     pub fn on_durable(&self, callback: OnDurable) {
         self.shared().callbacks.lock().unwrap_or_else(PoisonError::into_inner).push(callback);
     }
 
-    /// How long a sync takes the disk lately: the first quartile of the last sixteen; zero before the first. No lock.
+    /// The recent sync duration: the first quartile of the last sixteen; zero before the first. No lock.
     pub fn recent_sync(&self) -> Duration {
         Duration::from_nanos(self.shared().recent_sync_ns.load(Ordering::Relaxed))
     }
 
     /// Everything up to `lsn` is safe elsewhere: whole segments below are recycled or removed, soon (with
-    /// [`Chores::Inline`](crate::Chores::Inline): before this returns). If the disk refuses that, the log stops
+    /// [`Maintenance::Inline`](crate::Maintenance::Inline): before this returns). If the disk refuses that, the log stops
     /// ([`Error::Poisoned`]): [`Wal::stopped`] says so, and every later call.
     pub fn checkpoint(&self, lsn: Lsn) {
         let mut state = self.shared().state();
         state.machine.checkpoint(lsn);
-        self.shared().get_chores_done(state);
+        self.shared().dispatch_tasks(state);
     }
 
     /// Keeps the records from `lsn` on, whatever is checkpointed, until the result is dropped. `name` says whose it is,
-    /// in [`Wal::pins`]. Not remembered across restarts: take it anew before the first checkpoint.
+    /// in [`Wal::pins`]. Not remembered across restarts: take it again before the first checkpoint.
     ///
     /// # Errors
     /// [`Error::Recycled`]: some of them are gone already.
@@ -206,15 +203,15 @@ impl Wal {
         Retention::take(self.shared(), name, lsn)
     }
 
-    /// Who holds back which records, oldest pin first.
+    /// The pins, oldest first.
     pub fn pins(&self) -> Vec<PinStats> {
         self.shared().state().machine.pins().cloned().collect()
     }
 
-    /// Reads on from `from` ([`Lsn::ZERO`]: from the first ever), through what is durable now to what becomes durable
-    /// later, and never past it. It asks for no sync: under a policy that makes nothing durable it gets nothing.
+    /// Reads records from `from` ([`Lsn::ZERO`]: from LSN 1) as they become durable. It requests no sync, so it gets
+    /// nothing under a policy that never syncs.
     ///
-    /// It holds nothing back: [`Wal::retain`] what it has yet to read, or it may find it recycled.
+    /// It pins nothing: use [`Wal::retain`] to keep unread records from being recycled.
     ///
     /// # Errors
     /// [`Error::Recycled`]: some of that is gone already.
@@ -227,8 +224,8 @@ impl Wal {
         Watermark::new(self.shared())
     }
 
-    /// Writes the durable mark behind the last frame, without sync, if the log is idle. A crash after that cannot make
-    /// rot of the last batch look like a torn tail. The flusher thread, where there is one, does it after 50 ms.
+    /// Writes the durable mark after the last frame, without sync, if the log is idle. A crash after that cannot make
+    /// corruption of the last batch look like a torn tail. The flusher thread, where there is one, does it after 50 ms.
     pub fn note_idle(&self) {
         self.shared().mark_idle(self.shared().state());
     }
@@ -248,15 +245,14 @@ impl Wal {
         self.shared().state().machine.stopped().cloned()
     }
 
-    /// Whether there is no room for the next segment, for now. Records go into the active one; a checkpoint may make room
-    /// before that is full. Room is looked for every second. No lock.
+    /// Whether the disk has no space for the next segment. Records still go into the active one; a checkpoint may free
+    /// space before that is full. Rechecked every second. No lock.
     pub fn is_short_of_room(&self) -> bool {
         self.shared().is_short_of_room.load(Ordering::Relaxed)
     }
 
-    /// Whether the disk is full: there is no room for the next segment, and three quarters of the active one are used. When
-    /// it is full, too, records wait in memory, and whoever waits for them gets [`Error::NoRoom`]. Whoever can should
-    /// refuse new ones. No lock.
+    /// Whether the disk has no space for the next segment, and the active one is three quarters full: reject new records if
+    /// you can. Once it is full, records wait in memory and their waiters get [`Error::NoRoom`]. No lock.
     pub fn is_out_of_room(&self) -> bool {
         self.shared().is_out_of_room.load(Ordering::Relaxed)
     }
@@ -290,11 +286,11 @@ impl Wal {
                 None => {}
             }
             if let Some(batch) = state.machine.take_close() {
-                shared.carry_out(state, batch);
+                shared.run(state, batch);
                 continue;
             }
             drop(state);
-            shared.settle()?;
+            shared.drain()?;
         };
         self.owner.stop();
         result
@@ -302,24 +298,24 @@ impl Wal {
 }
 
 impl Shared {
-    /// Waits until whoever is at the disk, a waiter in its own thread perhaps, is done.
+    /// Waits for running disk operations, including those in a waiter's thread.
     fn await_disk(&self) {
         let mut state = self.state();
         while state.machine.is_busy() {
-            state = self.wait_turn(state, Lsn::ZERO, Durability::Written);
+            state = self.wait_queued(state, Lsn::ZERO, Durability::Written);
         }
-        while state.machine.chore_in_flight() {
-            state = self.chore_done.wait(state).unwrap_or_else(PoisonError::into_inner);
+        while state.machine.task_in_flight() {
+            state = self.task_done.wait(state).unwrap_or_else(PoisonError::into_inner);
         }
     }
 
     /// Waits until nothing is staged or in flight and everything is durable.
-    fn settle(self: &Arc<Self>) -> Result<(), Error> {
+    fn drain(self: &Arc<Self>) -> Result<(), Error> {
         let state = self.state();
         let marks = state.machine.marks();
         if state.machine.is_busy() && marks.durable == marks.staged {
             // Only an idle watermark can be in flight: no record waits for it, and it takes no sync.
-            drop(self.wait_turn(state, Lsn::ZERO, Durability::Written));
+            drop(self.wait_queued(state, Lsn::ZERO, Durability::Written));
             return Ok(());
         }
         drop(state);
@@ -327,7 +323,7 @@ impl Shared {
     }
 }
 
-/// The staging lock: takes many records at the price of one.
+/// Holds the staging lock for many records.
 pub struct Stager<'a> {
     shared: &'a Arc<Shared>,
     state: Guard<'a>,
@@ -340,7 +336,7 @@ impl Stager<'_> {
         self.stage_with(self.shared.durability, kind, parts)
     }
 
-    /// As [`Stager::stage`], as safe as `durability` says.
+    /// As [`Stager::stage`], with this `durability`.
     #[inline]
     pub fn stage_with(&mut self, durability: Durability, kind: u8, parts: &[&[u8]]) -> Result<Lsn, Error> {
         let before = self.state.machine.staged_bytes();
@@ -349,7 +345,7 @@ impl Stager<'_> {
         Ok(lsn)
     }
 
-    /// Records that are all there after a crash, or none; the LSN of the last.
+    /// Stages an atomic batch; returns the LSN of its last record.
     ///
     /// # Errors
     /// As [`Wal::append_batch`].
@@ -360,7 +356,7 @@ impl Stager<'_> {
         self.stage_batch_with(self.shared.durability, records)
     }
 
-    /// As [`Stager::stage_batch`], as safe as `durability` says.
+    /// As [`Stager::stage_batch`], with this `durability`.
     pub fn stage_batch_with<'a, I>(&mut self, durability: Durability, records: I) -> Result<Lsn, Error>
     where
         I: Iterator<Item = (u8, &'a [&'a [u8]])> + Clone,
@@ -380,13 +376,13 @@ impl Stager<'_> {
         state.stats.append_bytes += bytes;
         self.shared.start_tick(state);
         if !state.early.is_empty() {
-            self.shared.wish_for_early(state);
+            self.shared.request_early(state);
         }
         // Only hooks need the queue time. This reads the clock once per batch.
         if self.shared.listener.0.is_some() && state.staged_since.is_none() {
             state.staged_since = Some(self.shared.io.monotonic());
         }
-        self.shared.listener.tell(|hooks| hooks.on_append(state.machine.marks().staged, records, bytes));
+        self.shared.listener.notify(|hooks| hooks.on_append(state.machine.marks().staged, records, bytes));
     }
 }
 

@@ -1,19 +1,18 @@
-//! Calls to what is not ours: hooks, subscribers, wakers.
+//! Calls into user code: hooks, subscribers, wakers.
 //!
 //! Invariants:
-//! - each call is made without the lock, and for itself: a panic in one of them keeps none of the others from being
-//!   made, unwinds no thread of the log's, and stops the log by name;
-//! - the hooks hear once that the log stopped, whatever stopped it.
+//! - each call runs without the lock; a panic poisons the log, but skips no other call and unwinds no log thread;
+//! - `on_poison` is called once, whatever the cause.
 
 use std::sync::PoisonError;
 use std::task::Waker;
 
 use super::{Guard, Shared};
-use crate::hooks::{Hooks, caught};
+use crate::hooks::{Hooks, catch_panic};
 
 impl Shared {
     /// Wakes the futures, calls the subscribers.
-    pub(crate) fn tell(&self, wakers: Vec<Waker>) {
+    pub(crate) fn notify(&self, wakers: Vec<Waker>) {
         self.wake(wakers);
         let committed = self.mark(self.durability);
         let callbacks = self.callbacks.lock().unwrap_or_else(PoisonError::into_inner).clone();
@@ -29,13 +28,13 @@ impl Shared {
         }
     }
 
-    pub(crate) fn tell_hooks(&self, what: impl FnOnce(&dyn Hooks)) {
-        self.call("call a hook", || self.listener.tell(what));
+    pub(crate) fn call_hooks(&self, call: impl FnOnce(&dyn Hooks)) {
+        self.call("call a hook", || self.listener.notify(call));
     }
 
     /// A panic stops the log, because its owner may depend on the missed call.
     fn call(&self, action: &'static str, call: impl FnOnce()) {
-        let Err(panic) = caught(call) else { return };
+        let Err(panic) = catch_panic(call) else { return };
         let mut state = self.state();
         if state.machine.stopped().is_none() {
             state.machine.stop(action, panic);
@@ -46,12 +45,12 @@ impl Shared {
     /// Notifies waiters, subscribers and hooks that the log has stopped.
     #[cold]
     pub(super) fn report_stop(&self, mut state: Guard<'_>) {
-        let (wakers, cause) = (state.ready_wakers(), state.poison_to_tell());
+        let (wakers, cause) = (state.ready_wakers(), state.unreported_poison());
         drop(state);
         self.announce_stop();
-        self.tell(wakers);
+        self.notify(wakers);
         if let Some(cause) = cause {
-            self.tell_hooks(|hooks| hooks.on_poison(&cause));
+            self.call_hooks(|hooks| hooks.on_poison(&cause));
         }
     }
 }

@@ -1,7 +1,6 @@
-//! The durable mark as something to subscribe to.
+//! Subscriptions to the durable LSN.
 //!
-//! Invariant: whoever waits is registered under the lock under which the mark moves, so that no advance is missed; a
-//! waiter that gives up takes its registration along.
+//! Invariant: wakers are registered under the lock that guards the mark, so no advance is missed, and removed on drop.
 
 use std::future::poll_fn;
 use std::pin::pin;
@@ -31,8 +30,8 @@ impl Watermark {
         self.shared.mark(Durability::Durable)
     }
 
-    /// Awaits that the mark is above what this subscription last returned (at first: what it was when it was made);
-    /// returns the mark. Marks between may be skipped. Cancel safe.
+    /// Waits until the mark exceeds the value last returned (at first: its value on subscribing), and returns it.
+    /// Intermediate values may be skipped. Cancel safe.
     ///
     /// # Errors
     /// [`Error::Closed`], [`Error::Dropped`], [`Error::Poisoned`]: it will not move any more.

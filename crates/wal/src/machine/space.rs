@@ -1,25 +1,25 @@
-//! A full disk: what can't be made or written for now.
+//! Handling of a full disk.
 //!
-//! Invariant: a batch that found no room goes to its place before anything else is written.
+//! Invariant: a postponed batch is written, at its original offset, before anything else.
 
 use std::io;
 use std::sync::Arc;
 
 use super::{InFlight, Machine};
 use crate::batch::Batch;
-use crate::{Error, room};
+use crate::{Error, space};
 
-/// A batch that found no room, where files are copied on write: perhaps in part on its way, nothing of it in doubt.
+/// A batch that hit a full copy-on-write file system. It may be partly written, and is safe to repeat.
 pub(super) struct Postponed {
     batch: Batch,
     source: Arc<io::Error>,
 }
 
 impl Machine {
-    /// Why the next segment can't be made for now, if the disk is full: records go into the active one until that is full,
-    /// too, and [`Machine::take_chore_now`] tries again. Or why a batch can't be written.
+    /// The error, if a full disk blocks a batch or the next segment. In the second case records still go into the active
+    /// segment until it is full, and [`Machine::take_task_now`] retries.
     pub fn no_room(&self) -> Option<Error> {
-        let of_segment = || self.prepare_failed.as_ref().filter(|source| room::is_missing(source));
+        let of_segment = || self.prepare_failed.as_ref().filter(|source| space::is_full(source));
         let source = self.postponed.as_ref().map(|postponed| &postponed.source).or_else(of_segment)?;
         Some(Error::NoRoom { dir: self.dir.clone(), written: self.marks.written, source: source.clone() })
     }
@@ -30,22 +30,22 @@ impl Machine {
         self.is_postponed() || is_nearly_full && self.no_room().is_some()
     }
 
-    /// Instead of [`Machine::completed`], for a batch whose write found no room: it is kept.
+    /// Instead of [`Machine::completed`], for a batch whose write found no space: it is kept.
     pub(crate) fn postpone(&mut self, batch: Batch, source: io::Error) {
         assert!(self.in_flight != InFlight::None, "postponed without a batch in flight");
         self.in_flight = InFlight::None;
-        // A mark is missed by nobody.
+        // A watermark can be dropped.
         if batch.control.is_none() {
             self.postponed = Some(Postponed { batch, source: source.into() });
         }
     }
 
-    /// Whether a batch waits for room.
+    /// Whether a batch waits for space.
     pub(crate) fn is_postponed(&self) -> bool {
         self.postponed.is_some()
     }
 
-    /// The batch that waits for room, to be written again from its begin.
+    /// The postponed batch, to be written again from its start.
     pub(crate) fn take_postponed(&mut self) -> Option<Batch> {
         let Postponed { batch, .. } = self.postponed.take().filter(|_| self.stopped.is_none())?;
         self.in_flight = if batch.rotates() { InFlight::Rotation } else { InFlight::Batch };

@@ -1,10 +1,9 @@
-//! Chores: making the next segment ready, retiring old ones.
+//! Maintenance tasks: preparing the next segment and retiring old ones.
 //!
-//! They are effects of the machine like batches, but off the hot path and in no hurry.
+//! Like batches they are effects of the machine, but they run off the hot path.
 //!
 //! Invariants:
-//! - a file gets the name of a segment only when its first 4 KiB are zero and durable: it never looks like one before
-//!   it is one;
+//! - a file is renamed to a segment only when its first 4 KiB are zero and durable, so old contents never look valid;
 //! - segments retire oldest first, the directory synced after each: two renames at once could persist only the second,
 //!   and leave a gap.
 
@@ -16,35 +15,35 @@ use crate::io::{Io, IoFile, OpenMode, random_u64};
 use crate::mutants::mutant;
 use crate::segment::{BLANK_BYTES, FileRole};
 
-/// Zeros are written and synced in pieces of this size: a sync of the log waits for one of them at most. Eight times as
-/// much stood in its way for 17 to 20 ms, one percent of the requests of a busy node (benches/RESULTS.md).
+/// Zeros are written and synced in pieces of this size, so a log sync waits for one piece at most. Pieces of 8 MiB delayed
+/// it by 17 to 20 ms, for 1 % of the requests of a busy node.
 const ZERO_PIECE_BYTES: usize = 1 << 20;
 
-/// Work off the hot path.
-#[must_use = "the machine waits for `chore_completed`"]
+/// Prepares or retires a segment, off the hot path.
+#[must_use = "the machine waits for `task_completed`"]
 #[derive(Debug)]
-pub struct Chore(pub(crate) ChoreKind);
+pub struct SegmentTask(pub(crate) TaskKind);
 
 #[derive(Debug)]
-pub(crate) enum ChoreKind {
+pub(crate) enum TaskKind {
     /// Make segment `index`, from the free file `from` if there is one.
     Prepare { index: u64, from: Option<u64>, segment_bytes: u64 },
     /// Take the oldest segment out of the log.
-    Retire { index: u64, fate: Fate },
+    Retire { index: u64, disposal: Disposal },
 }
 
 /// What becomes of a retired segment's file.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(crate) enum Fate {
+pub(crate) enum Disposal {
     Spare,
     Removed,
 }
 
-/// How a chore went.
+/// The result of a [`SegmentTask`].
 #[derive(Debug)]
-pub struct ChoreDone(pub(crate) ChoreResult);
+pub struct TaskResult(pub(crate) TaskOutcome);
 
-pub(crate) enum ChoreResult {
+pub(crate) enum TaskOutcome {
     Prepared(Prepared),
     Retired,
     /// Nothing of the log was touched; it can be tried again.
@@ -53,7 +52,7 @@ pub(crate) enum ChoreResult {
     Broken(&'static str, io::Error),
 }
 
-impl std::fmt::Debug for ChoreResult {
+impl std::fmt::Debug for TaskOutcome {
     fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
         match self {
             Self::Prepared(prepared) => write!(f, "Prepared({})", prepared.index),
@@ -73,23 +72,23 @@ pub(crate) struct Prepared {
     pub(crate) file: Arc<dyn IoFile>,
 }
 
-impl Chore {
-    /// Does it; blocks for as long as the disk takes.
-    pub fn carry_out(&self, io: &dyn Io, dir: &Path) -> ChoreDone {
-        ChoreDone(match self.0 {
-            ChoreKind::Prepare { index, from, segment_bytes } => {
-                prepare(io, dir, index, from, segment_bytes).unwrap_or_else(ChoreResult::Failed)
+impl SegmentTask {
+    /// Runs the task; blocks on the disk.
+    pub fn run(&self, io: &dyn Io, dir: &Path) -> TaskResult {
+        TaskResult(match self.0 {
+            TaskKind::Prepare { index, from, segment_bytes } => {
+                prepare(io, dir, index, from, segment_bytes).unwrap_or_else(TaskOutcome::Failed)
             }
-            ChoreKind::Retire { index, fate } => match retire(io, dir, index, fate) {
-                Ok(()) => ChoreResult::Retired,
-                Err(source) => ChoreResult::Broken("retire a segment", source),
+            TaskKind::Retire { index, disposal } => match retire(io, dir, index, disposal) {
+                Ok(()) => TaskOutcome::Retired,
+                Err(source) => TaskOutcome::Broken("retire a segment", source),
             },
         })
     }
 }
 
 /// An `Err` leaves the log untouched.
-fn prepare(io: &dyn Io, dir: &Path, index: u64, from: Option<u64>, bytes: u64) -> io::Result<ChoreResult> {
+fn prepare(io: &dyn Io, dir: &Path, index: u64, from: Option<u64>, bytes: u64) -> io::Result<TaskOutcome> {
     let source = FileRole::Free(from.unwrap_or(index)).path(dir);
     let file = blank_file(io, &source, bytes)?;
     let epoch = random_u64(io)?;
@@ -98,13 +97,13 @@ fn prepare(io: &dyn Io, dir: &Path, index: u64, from: Option<u64>, bytes: u64) -
         io.sync_dir(dir)
     });
     if let Err(source) = renamed {
-        return Ok(ChoreResult::Broken("name a prepared segment", source));
+        return Ok(TaskOutcome::Broken("name a prepared segment", source));
     }
     let created_unix_ms = io.unix_ms();
-    Ok(ChoreResult::Prepared(Prepared { index, epoch, segment_bytes: bytes, created_unix_ms, file }))
+    Ok(TaskOutcome::Prepared(Prepared { index, epoch, segment_bytes: bytes, created_unix_ms, file }))
 }
 
-/// `path` as a file of `bytes` bytes, allocated, whose first 4 KiB are zero, durable but for its name.
+/// Makes `path` an allocated file of `bytes` bytes whose first 4 KiB are zero. All but its name is durable.
 fn blank_file(io: &dyn Io, path: &Path, bytes: u64) -> io::Result<Arc<dyn IoFile>> {
     if let Ok(file) = io.open(path, OpenMode::ReadWrite)
         && file.len()? == bytes
@@ -115,19 +114,19 @@ fn blank_file(io: &dyn Io, path: &Path, bytes: u64) -> io::Result<Arc<dyn IoFile
         file.sync_data()?;
         return Ok(file);
     }
-    // Not tried in vain: that would take what room there is from others, however shortly.
+    // Check first: a failing attempt would briefly take the remaining space from others.
     io.check_room(path.parent().unwrap_or(path), bytes)?;
     let file = io.open(path, OpenMode::Create)?;
     if let Err(e) = fill_zero(&*file, bytes) {
         drop(file);
-        // It is no part of the log; its room may help whoever filled the disk.
+        // The file is not part of the log: free its space.
         drop(io.remove(path));
         return Err(e);
     }
     Ok(file)
 }
 
-/// Writes the last bytes anew: if the sync that covered them failed once, the file may be shorter than it is shown.
+/// Rewrites the last bytes: after a failed sync, the file on disk may be shorter than its reported length.
 pub(crate) fn fix_size(file: &dyn IoFile, bytes: u64) -> io::Result<()> {
     file.write_all_at(&[0; 8], bytes - 8)
 }
@@ -144,11 +143,11 @@ pub(crate) fn fill_zero(file: &dyn IoFile, bytes: u64) -> io::Result<()> {
     Ok(())
 }
 
-fn retire(io: &dyn Io, dir: &Path, index: u64, fate: Fate) -> io::Result<()> {
+fn retire(io: &dyn Io, dir: &Path, index: u64, disposal: Disposal) -> io::Result<()> {
     let segment = FileRole::Segment(index).path(dir);
-    match fate {
-        Fate::Spare => io.rename(&segment, &FileRole::Free(index).path(dir))?,
-        Fate::Removed => io.remove(&segment)?,
+    match disposal {
+        Disposal::Spare => io.rename(&segment, &FileRole::Free(index).path(dir))?,
+        Disposal::Removed => io.remove(&segment)?,
     }
     mutant!(NoDirSyncAfterRetire => return Ok(()));
     mutant!(TwoRetirementsInOneDirSync if !index.is_multiple_of(2) => return Ok(()));

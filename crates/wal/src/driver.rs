@@ -1,18 +1,18 @@
-//! The blocking shell: threads, waiting and waking around the [`Machine`].
+//! The blocking driver of the [`Machine`]: threads, waiting and waking.
 //!
-//! Whoever waits for a record leads, if nobody else does: it writes and syncs everything staged, its own and others'
-//! (group commit without delay). Who comes meanwhile is in the next batch.
+//! A waiter becomes the leader if there is none: it writes and syncs all staged records (group commit without delay).
+//! Records that arrive meanwhile form the next batch.
 //!
 //! Invariants:
 //! - the lock is never held across a call to the disk;
-//! - a leader that finishes wakes those it carried, and passes the lead to one of those who came meanwhile: to a
-//!   blocked one, else to the flusher thread. So a wish once uttered needs no second call;
-//! - the next leader lets those run who were carried last: they come back with more. Else batches of all and of one
-//!   take turns, and every second sync is for a single record;
-//! - callbacks, wakers and hooks run without the lock (but for `on_append`); a panic in one of them stops the log, and
-//!   keeps nobody from being told;
-//! - a wish never reaches beyond what is staged: who waits for a record not taken yet wishes for it once it is;
-//! - the directory's lock is let go last: no batch or chore is under way then, and none begins after.
+//! - a leader that finishes wakes the waiters of its batch, and hands over to a blocked waiter of the next batch, or else
+//!   to the flusher thread. So a sync request never has to be repeated;
+//! - the next leader yields to the woken writers, which usually append again. Otherwise full batches alternate with batches
+//!   of a single record;
+//! - callbacks, wakers and hooks run without the lock (except `on_append`); a panic in one stops the log, and the others
+//!   are still called;
+//! - a sync request covers staged records only; one for a future LSN takes effect when that is staged;
+//! - the directory's lock is released last, when no batch or task is running or can start.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::path::PathBuf;
@@ -23,8 +23,8 @@ use std::time::Duration;
 use crate::hooks::Listener;
 use crate::io::{Io, LockGuard};
 use crate::machine::{Machine, Marks};
-use crate::options::{Chores, Durability, Options, SyncPolicy};
-use crate::room::RoomMaker;
+use crate::options::{Durability, Maintenance, Options, SyncPolicy};
+use crate::space::SpaceReclaimer;
 use crate::stats::{RecentSync, Stats};
 use crate::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 use crate::sync::thread::JoinHandle;
@@ -32,8 +32,8 @@ use crate::sync::{Condvar, Mutex, MutexGuard};
 use crate::{Error, Lsn};
 
 mod append;
+mod callbacks;
 mod lead;
-mod outward;
 mod retain;
 mod stepped;
 mod tail;
@@ -56,20 +56,20 @@ pub(crate) struct Shared {
     pub(crate) dir: PathBuf,
     /// What appends wait for.
     pub(crate) durability: Durability,
-    pub(crate) chores: Chores,
+    pub(crate) maintenance: Maintenance,
     pub(crate) listener: Listener,
-    /// Bytes staged at which a group has gathered enough; `None`: it does not gather.
-    gathers: Option<u64>,
-    /// Whoever writes while something has been un-synced for so long syncs it, timer or not.
+    /// Staged bytes that end the group delay; `None`: no delay.
+    group_bytes: Option<u64>,
+    /// A leader syncs, without the timer, if a record has been unsynced for this long.
     overdue: Option<Duration>,
-    /// The period of the timer, and what it makes of the records.
+    /// The timer's period, and the durability that it requests.
     tick: Option<(Duration, Durability)>,
     state: Mutex<State>,
-    /// For those whose records are in flight, and for those whose are next; by turns.
-    turns: [Condvar; 2],
+    /// One queue for the batch in flight and one for the next; they swap with each batch.
+    queues: [Condvar; 2],
     flusher: Condvar,
     preparer: Condvar,
-    chore_done: Condvar,
+    task_done: Condvar,
     written: AtomicU64,
     durable: AtomicU64,
     recent_sync_ns: AtomicU64,
@@ -77,32 +77,32 @@ pub(crate) struct Shared {
     is_short_of_room: AtomicBool,
     /// Whether little is left of the active one, too.
     is_out_of_room: AtomicBool,
-    room: RoomMaker,
+    space: SpaceReclaimer,
     callbacks: Mutex<Vec<OnDurable>>,
     lock: Mutex<Option<Box<dyn LockGuard>>>,
 }
 
 pub(crate) struct State {
     pub(crate) machine: Machine,
-    turn: Turn,
-    /// Wished for by those who don't wait, by durability.
-    wished: [Lsn; 2],
+    waiters: Waiters,
+    /// The highest non-blocking request, by durability.
+    requested: [Lsn; 2],
     wakers: [BTreeMap<(Lsn, u64), Waker>; 2],
-    /// Futures that wait for records not taken yet to be durable.
+    /// Futures that wait for records not staged yet to be durable.
     early: BTreeSet<(Lsn, u64)>,
-    wakers_named: u64,
+    last_waker_id: u64,
     /// The flusher's timer runs.
     ticking: bool,
-    /// The flusher's timer rang while somebody else led: it waits for the end of that.
+    /// The flusher's timer fired during another leader's batch, and waits for its end.
     flusher_is_due: bool,
     /// When the oldest batch was written that no sync has covered, under a policy that bounds its age.
     unsynced_since: Option<Duration>,
     /// When the oldest record was staged that no batch has taken; kept for the hooks, if there are any.
     staged_since: Option<Duration>,
-    /// When a segment was last tried in vain, on a full disk.
-    room_sought: Duration,
-    /// The hooks know that the log stopped.
-    poison_told: bool,
+    /// The time of the last attempt that hit a full disk.
+    disk_full_at: Duration,
+    /// Whether `on_poison` was called.
+    poison_reported: bool,
     /// The durable LSN of the last idle watermark.
     marked: Lsn,
     threads: Threads,
@@ -119,28 +119,28 @@ struct Threads {
     handles: Vec<JoinHandle<()>>,
 }
 
-/// Who waits where.
+/// The state of the two wait queues.
 #[derive(Default)]
-struct Turn {
-    /// Where those wait whose records are in the next batch.
+struct Waiters {
+    /// The queue of the next batch.
     next: usize,
     in_flight_last: Lsn,
     in_flight_syncs: bool,
-    /// Those not yet told to look again, at each place.
+    /// Blocked waiters per queue.
     asleep: [usize; 2],
-    /// How often all at a place were told.
+    /// How often each queue was released.
     released: [u64; 2],
-    /// Those told who have yet to run.
+    /// Woken waiters that have not run yet.
     returning: usize,
 }
 
-impl Turn {
-    /// Everybody at `place` is about to be told; whether there is anybody.
-    fn release(&mut self, place: usize) -> bool {
-        self.released[place] += 1;
-        let told = std::mem::take(&mut self.asleep[place]);
-        self.returning += told;
-        told > 0
+impl Waiters {
+    /// Counts a queue's waiters as woken; returns whether there are any.
+    fn release(&mut self, queue: usize) -> bool {
+        self.released[queue] += 1;
+        let woken = std::mem::take(&mut self.asleep[queue]);
+        self.returning += woken;
+        woken > 0
     }
 }
 
@@ -152,7 +152,7 @@ const OS_TICK: Duration = Duration::from_millis(100);
 impl Shared {
     fn new(options: &Options, io: Arc<dyn Io>, machine: Machine, lock: Box<dyn LockGuard>) -> Self {
         use Durability::{Durable, Written};
-        let (durability, tick, gathers, overdue) = match options.sync {
+        let (durability, tick, group_bytes, overdue) = match options.sync {
             SyncPolicy::Group { max_wait } if !max_wait.is_zero() => {
                 (Durable, Some((max_wait, Durable)), Some(options.staged_bytes_max / 2), None)
             }
@@ -165,22 +165,22 @@ impl Shared {
             io,
             dir: options.dir.clone(),
             durability,
-            chores: options.chores,
+            maintenance: options.maintenance,
             listener: options.listener.clone(),
-            gathers,
+            group_bytes,
             overdue,
             tick,
             state: Mutex::new(State::new(machine)),
-            turns: [Condvar::new(), Condvar::new()],
+            queues: [Condvar::new(), Condvar::new()],
             flusher: Condvar::new(),
             preparer: Condvar::new(),
-            chore_done: Condvar::new(),
+            task_done: Condvar::new(),
             written: AtomicU64::new(marks.written.get()),
             durable: AtomicU64::new(marks.durable.get()),
             recent_sync_ns: AtomicU64::new(0),
             is_short_of_room: AtomicBool::new(false),
             is_out_of_room: AtomicBool::new(false),
-            room: options.room.clone(),
+            space: options.space.clone(),
             callbacks: Mutex::new(Vec::new()),
             lock: Mutex::new(Some(lock)),
         }
@@ -190,7 +190,7 @@ impl Shared {
         self.state.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
-    /// Up to where everything is as safe as `durability` says; without the lock.
+    /// The last LSN that has reached `durability`. No lock.
     pub(crate) fn mark(&self, durability: Durability) -> Lsn {
         Lsn::new(match durability {
             Durability::Written => self.written.load(Ordering::Acquire),
@@ -203,29 +203,29 @@ impl Shared {
         self.durable.store(marks.durable.get(), Ordering::Release);
     }
 
-    /// Whether those who wait should still wait for company.
+    /// Whether the group delay still applies.
     fn is_gathering(&self, state: &State) -> bool {
-        self.gathers.is_some_and(|enough| state.machine.staged_bytes() < enough)
+        self.group_bytes.is_some_and(|enough| state.machine.staged_bytes() < enough)
     }
 
-    /// Leaves a wish for everything staged up to `lsn`; the leader's hand-off or the flusher fulfils it.
-    fn wish(self: &Arc<Self>, state: &mut State, lsn: Lsn, durability: Durability) {
+    /// Requests `durability` for the staged records up to `lsn`; the next leader or the flusher does the work.
+    fn request(self: &Arc<Self>, state: &mut State, lsn: Lsn, durability: Durability) {
         let staged = state.machine.marks().staged;
-        let wished = &mut state.wished[durability as usize];
-        *wished = (*wished).max(lsn.min(staged));
-        if !state.machine.is_busy() && state.unfulfilled().is_some() {
+        let requested = &mut state.requested[durability as usize];
+        *requested = (*requested).max(lsn.min(staged));
+        if !state.machine.is_busy() && state.pending_request().is_some() {
             self.wake_flusher(state);
         }
     }
 
     /// Requests a sync for newly staged records that a future already waits for.
     #[cold]
-    fn wish_for_early(self: &Arc<Self>, state: &mut State) {
+    fn request_early(self: &Arc<Self>, state: &mut State) {
         let staged = state.machine.marks().staged;
         let later = state.early.split_off(&(staged.next(), 0));
         let here = std::mem::replace(&mut state.early, later);
         if let Some((lsn, _)) = here.last() {
-            self.wish(state, *lsn, Durability::Durable);
+            self.request(state, *lsn, Durability::Durable);
         }
     }
 }
@@ -235,38 +235,38 @@ impl State {
         Self {
             marked: machine.marks().durable,
             machine,
-            turn: Turn::default(),
-            wished: [Lsn::ZERO; 2],
+            waiters: Waiters::default(),
+            requested: [Lsn::ZERO; 2],
             wakers: [BTreeMap::new(), BTreeMap::new()],
             early: BTreeSet::new(),
-            wakers_named: 0,
+            last_waker_id: 0,
             ticking: false,
             flusher_is_due: false,
             unsynced_since: None,
             staged_since: None,
-            room_sought: Duration::ZERO,
-            poison_told: false,
+            disk_full_at: Duration::ZERO,
+            poison_reported: false,
             threads: Threads::default(),
             stats: Stats::default(),
             recent_sync: RecentSync::default(),
         }
     }
 
-    /// The strongest wish of those who don't wait that is not yet fulfilled.
-    fn unfulfilled(&self) -> Option<Durability> {
+    /// The strongest pending non-blocking request.
+    fn pending_request(&self) -> Option<Durability> {
         let marks = self.machine.marks();
         [Durability::Durable, Durability::Written]
             .into_iter()
-            .find(|durability| self.wished[*durability as usize] > marks.at(*durability))
+            .find(|durability| self.requested[*durability as usize] > marks.at(*durability))
     }
 
     /// Why the log stopped permanently; once, for the hooks.
-    fn poison_to_tell(&mut self) -> Option<Error> {
+    fn unreported_poison(&mut self) -> Option<Error> {
         let cause = self.machine.stopped().filter(|cause| matches!(cause, Error::Poisoned { .. }))?.clone();
-        (!std::mem::replace(&mut self.poison_told, true)).then_some(cause)
+        (!std::mem::replace(&mut self.poison_reported, true)).then_some(cause)
     }
 
-    /// Takes the wakers of those who have what they waited for; of all, once the log stopped.
+    /// Takes the wakers whose LSN is reached, or all if the log has stopped.
     fn ready_wakers(&mut self) -> Vec<Waker> {
         let marks = self.machine.marks();
         let stopped = self.machine.stopped().is_some();

@@ -1,4 +1,4 @@
-//! Leading: carrying out a batch for everybody, and handing over.
+//! The group commit leader: runs a batch for all waiters, then hands over.
 
 use std::io;
 use std::sync::{Arc, PoisonError};
@@ -8,21 +8,21 @@ use super::{Guard, Shared, State};
 use crate::batch::Batch;
 use crate::hooks::BatchReport;
 use crate::machine::Take;
-use crate::options::{Chores, Durability};
+use crate::options::{Durability, Maintenance};
 use crate::sync::atomic::Ordering;
 use crate::sync::{Condvar, thread};
-use crate::{Error, FrameKind, Lsn, room};
+use crate::{Error, FrameKind, Lsn, space};
 
-/// What it takes, about, until a thread that was woken is back with its next record, on two processors. Waiting whatever it
-/// takes cost a quarter of the rate at 64 writers (syncs of 75 us), never waiting a fifth at 16. With syncs of 180 us, waiting
-/// for all 64 costs no rate and saves two of five syncs.
+/// Approximate time until a woken thread appends again, on two processors. With syncs of 75 us, always waiting costs a
+/// quarter of the throughput at 64 writers, never waiting a fifth at 16. With syncs of 180 us, waiting for all 64 costs
+/// nothing and saves two of five syncs.
 const RETURN_NANOS: u64 = 2_500;
 
-/// A batch that set out.
+/// Recorded when a batch starts.
 #[derive(Clone, Copy)]
-pub(crate) struct Outset {
-    /// Where those wait whom it carries.
-    carried: usize,
+pub(crate) struct BatchStart {
+    /// The queue of its waiters.
+    batch_queue: usize,
     /// How long its first record had waited.
     queue_wait: Duration,
 }
@@ -35,21 +35,21 @@ impl Shared {
             state.machine.demand(staged);
         }
         match state.machine.take_batch() {
-            Take::Batch(batch) => self.carry_out(state, batch),
+            Take::Batch(batch) => self.run(state, batch),
             Take::NeedsSegment => return true,
             Take::Nothing | Take::Busy => {}
         }
         false
     }
 
-    /// Whether a sync is due that the timer, kept off the processor perhaps, has not made.
+    /// Whether the timer is late with a sync.
     fn is_overdue(&self, state: &State) -> bool {
         self.overdue
             .zip(state.unsynced_since)
             .is_some_and(|(every, since)| self.io.monotonic() >= since + every)
     }
 
-    /// Keeps the age of what no sync has covered.
+    /// Tracks the age of the oldest unsynced batch.
     fn note_unsynced(&self, state: &mut State, batch: &Batch) {
         if batch.syncs() {
             state.unsynced_since = None;
@@ -58,37 +58,37 @@ impl Shared {
         }
     }
 
-    pub(crate) fn carry_out(self: &Arc<Self>, mut state: Guard<'_>, mut batch: Batch) {
-        let outset = self.set_out(&mut state, &batch);
+    pub(crate) fn run(self: &Arc<Self>, mut state: Guard<'_>, mut batch: Batch) {
+        let start = self.start_batch(&mut state, &batch);
         drop(state);
         let (result, sync_time) = self.write_and_sync(&mut batch);
-        self.arrive(batch, outset, result, sync_time);
+        self.finish_batch(batch, start, result, sync_time);
     }
 
-    /// `batch` is in flight from now on: those who come meanwhile are in the next one.
-    pub(crate) fn set_out(&self, state: &mut State, batch: &Batch) -> Outset {
+    /// Marks `batch` as in flight: later records wait for the next one.
+    pub(crate) fn start_batch(&self, state: &mut State, batch: &Batch) -> BatchStart {
         let waited = state.staged_since.map(|since| self.io.monotonic().saturating_sub(since));
         if batch.last_lsn() == state.machine.marks().staged {
             state.staged_since = None;
         }
-        let turn = &mut state.turn;
-        let carried = turn.next;
-        turn.next ^= 1;
-        (turn.in_flight_last, turn.in_flight_syncs) = (batch.last_lsn(), batch.syncs());
-        Outset { carried, queue_wait: waited.unwrap_or_default() }
+        let waiters = &mut state.waiters;
+        let batch_queue = waiters.next;
+        waiters.next ^= 1;
+        (waiters.in_flight_last, waiters.in_flight_syncs) = (batch.last_lsn(), batch.syncs());
+        BatchStart { batch_queue, queue_wait: waited.unwrap_or_default() }
     }
 
-    /// `batch` was carried out, well or badly.
-    pub(crate) fn arrive(
+    /// Handles the result of `batch`.
+    pub(crate) fn finish_batch(
         self: &Arc<Self>,
         batch: Batch,
-        outset: Outset,
+        start: BatchStart,
         result: Result<(), (&'static str, io::Error)>,
         sync_time: Duration,
     ) {
         let result = match result {
-            Err(("write", error)) if room::is_missing(&error) && batch.control != Some(FrameKind::Close) => {
-                return self.postpone(batch, error, outset.carried);
+            Err(("write", error)) if space::is_full(&error) && batch.control != Some(FrameKind::Close) => {
+                return self.postpone(batch, error, start.batch_queue);
             }
             result => result,
         };
@@ -102,16 +102,16 @@ impl Shared {
             records: batch.records(),
             bytes: batch.bytes(),
             synced: batch.syncs(),
-            queue_wait: outset.queue_wait,
+            queue_wait: start.queue_wait,
         });
         state.machine.completed(batch, result);
         if self.is_short_of_room.load(Ordering::Relaxed) {
-            self.show_room(&state.machine);
+            self.publish_space(&state.machine);
         }
-        let poison = state.poison_to_tell();
-        self.hand_over(state, outset.carried);
+        let poison = state.unreported_poison();
+        self.hand_over(state, start.batch_queue);
         if let Some(report) = &report {
-            self.tell_hooks(|hooks| {
+            self.call_hooks(|hooks| {
                 if let Some(index) = rotated_to {
                     hooks.on_rotate(index);
                 }
@@ -122,42 +122,42 @@ impl Shared {
             });
         }
         if let Some(cause) = &poison {
-            self.tell_hooks(|hooks| hooks.on_poison(cause));
+            self.call_hooks(|hooks| hooks.on_poison(cause));
         }
     }
 
-    /// Whom the batch carries is told that there is no room; it is written as soon as there is some.
-    fn postpone(self: &Arc<Self>, batch: Batch, error: io::Error, carried: usize) {
+    /// Reports a full disk to the batch's waiters, and keeps the batch for a retry.
+    fn postpone(self: &Arc<Self>, batch: Batch, error: io::Error, batch_queue: usize) {
         let (last, syncs) = (batch.last_lsn(), batch.syncs());
         let mut state = self.state();
         state.machine.postpone(batch, error);
-        state.room_sought = self.io.monotonic();
-        self.show_room(&state.machine);
-        if self.chores == Chores::Thread {
+        state.disk_full_at = self.io.monotonic();
+        self.publish_space(&state.machine);
+        if self.maintenance == Maintenance::Thread {
             let durability = if syncs { Durability::Durable } else { Durability::Written };
-            self.wish(&mut state, last, durability);
+            self.request(&mut state, last, durability);
         }
-        self.hand_over(state, carried);
+        self.hand_over(state, batch_queue);
     }
 
     /// Fails while the disk is full and the next retry is not due.
     pub(super) fn check_retry_due(&self, state: &State) -> Result<(), Error> {
-        let retry_at = state.room_sought + room::TRY_EVERY;
+        let retry_at = state.disk_full_at + space::RETRY_INTERVAL;
         state.machine.no_room().filter(|_| self.io.monotonic() < retry_at).map_or(Ok(()), Err)
     }
 
-    /// Writes the batch that found no room; not before it is time to look for some again.
+    /// Retries the postponed batch, if that is due.
     pub(crate) fn write_postponed(self: &Arc<Self>) -> Result<(), Error> {
         let mut state = self.state();
         self.check_retry_due(&state)?;
         let Some(batch) = state.machine.take_postponed() else { return Ok(()) };
-        self.carry_out(state, batch);
+        self.run(state, batch);
         let state = self.state();
         state.machine.no_room().filter(|_| state.machine.is_postponed()).map_or(Ok(()), Err)
     }
 
     fn write_and_sync(&self, batch: &mut Batch) -> (Result<(), (&'static str, io::Error)>, Duration) {
-        if let Err(error) = self.room.write(|| batch.write()) {
+        if let Err(error) = self.space.write(|| batch.write()) {
             return (Err(("write", error)), Duration::ZERO);
         }
         if !batch.syncs() {
@@ -168,78 +168,78 @@ impl Shared {
         (result, self.io.monotonic().saturating_sub(begun))
     }
 
-    /// Wakes those who were carried, and sees to it that the others are.
-    fn hand_over(self: &Arc<Self>, mut state: Guard<'_>, carried: usize) {
+    /// Wakes the waiters of the finished batch, and a leader for the next.
+    fn hand_over(self: &Arc<Self>, mut state: Guard<'_>, batch_queue: usize) {
         self.publish(state.machine.marks());
         let wakers = state.ready_wakers();
-        let (waited, next) = (state.turn.release(carried), state.turn.asleep[carried ^ 1] > 0);
+        let (waited, next) = (state.waiters.release(batch_queue), state.waiters.asleep[batch_queue ^ 1] > 0);
         let stopped = state.machine.stopped().is_some();
-        let due = state.flusher_is_due || state.unfulfilled().is_some() && !next;
+        let due = state.flusher_is_due || state.pending_request().is_some() && !next;
         if due && !stopped {
             self.wake_flusher(&mut state);
         }
-        let chore = self.assign_chores(&mut state);
+        let task = self.assign_tasks(&mut state);
         drop(state);
         if waited {
-            self.turns[carried].notify_all();
+            self.queues[batch_queue].notify_all();
         }
-        if next && self.gathers.is_some() {
-            // Whoever waits for company goes on waiting and would keep the lead from who does not.
-            self.turns[carried ^ 1].notify_all();
+        if next && self.group_bytes.is_some() {
+            // A waiter in the group delay would take the only wake-up and not lead.
+            self.queues[batch_queue ^ 1].notify_all();
         } else if next {
-            self.turns[carried ^ 1].notify_one();
+            self.queues[batch_queue ^ 1].notify_one();
         }
         if stopped {
             self.announce_stop();
         }
-        self.tell(wakers);
-        if chore {
-            self.do_chores();
+        self.notify(wakers);
+        if task {
+            self.run_due_tasks();
         }
     }
 
-    /// Everybody who waits for anything looks again.
+    /// Wakes all blocked threads.
     pub(crate) fn announce_stop(&self) {
-        for waiting in [&self.turns[0], &self.turns[1], &self.flusher, &self.preparer, &self.chore_done] {
+        for waiting in [&self.queues[0], &self.queues[1], &self.flusher, &self.preparer, &self.task_done] {
             waiting.notify_all();
         }
     }
 
-    /// Blocks until everything up to `lsn` is as safe as `durability` says; leads if nobody does.
+    /// Blocks until `lsn` has reached `durability`; leads if there is no leader.
     pub(crate) fn wait_for(self: &Arc<Self>, lsn: Lsn, durability: Durability) -> Result<(), Error> {
         if self.mark(durability) >= lsn {
             return Ok(());
         }
         let mut state = self.state();
         let lsn = lsn.min(state.machine.marks().staged);
-        let mut is_patient = durability == Durability::Durable;
+        let mut may_yield = durability == Durability::Durable;
         loop {
             if state.machine.marks().at(durability) >= lsn {
                 return Ok(());
             }
             state.machine.check_running()?;
             if state.machine.is_busy() {
-                state = self.wait_turn(state, lsn, durability);
+                state = self.wait_queued(state, lsn, durability);
                 continue;
             }
-            if is_patient && are_back_soon(&state) {
-                (state, is_patient) = (self.let_them_run(state), false);
+            if may_yield && is_yield_worthwhile(&state) {
+                (state, may_yield) = (self.yield_to_writers(state), false);
                 continue;
             }
             let needs_segment = self.lead(state, durability);
             if needs_segment {
                 // The waiters of the next batch have no leader: they must see an error too.
-                self.make_segment().inspect_err(|_| self.turns.iter().for_each(Condvar::notify_all))?;
+                self.make_segment().inspect_err(|_| self.queues.iter().for_each(Condvar::notify_all))?;
             }
             state = self.state();
         }
     }
 
-    /// Lets those run who were carried by the last batch: they come back with more, and a sync costs the same for one
-    /// record as for all. Waits for the processor only, and no longer than a sync takes.
-    fn let_them_run<'a>(&'a self, mut state: Guard<'a>) -> Guard<'a> {
+    /// Yields to the writers of the last batch, so that their next records share this sync. Waits only for them to be
+    /// scheduled, and no longer than a sync takes.
+    fn yield_to_writers<'a>(&'a self, mut state: Guard<'a>) -> Guard<'a> {
         let until = self.io.monotonic() + Duration::from_nanos(state.recent_sync.nanos());
-        while state.turn.returning > 0 && !state.machine.is_busy() && self.io.monotonic() < until {
+        while state.waiters.returning > 0 && !state.machine.is_busy() && self.io.monotonic() < until {
             drop(state);
             thread::yield_now();
             state = self.state();
@@ -247,9 +247,9 @@ impl Shared {
         state
     }
 
-    /// As [`Shared::wait_for`], but waits for company first, where the policy says so: the flusher then leads.
+    /// As [`Shared::wait_for`], with the policy's group delay, after which the flusher leads.
     pub(crate) fn wait_in_group(self: &Arc<Self>, lsn: Lsn, durability: Durability) -> Result<(), Error> {
-        if self.gathers.is_none() || durability == Durability::Written {
+        if self.group_bytes.is_none() || durability == Durability::Written {
             return self.wait_for(lsn, durability);
         }
         let mut state = self.state();
@@ -260,34 +260,34 @@ impl Shared {
                 drop(state);
                 return self.wait_for(lsn, durability);
             }
-            state = self.wait_turn(state, lsn, durability);
+            state = self.wait_queued(state, lsn, durability);
         }
         Ok(())
     }
 
-    pub(crate) fn wait_turn<'a>(
+    pub(crate) fn wait_queued<'a>(
         &'a self,
         mut state: Guard<'a>,
         lsn: Lsn,
         durability: Durability,
     ) -> Guard<'a> {
-        let turn = &state.turn;
-        let carried =
-            lsn <= turn.in_flight_last && (turn.in_flight_syncs || durability == Durability::Written);
-        let place = if carried { turn.next ^ 1 } else { turn.next };
-        let released = state.turn.released[place];
-        state.turn.asleep[place] += 1;
-        let mut state = self.turns[place].wait(state).unwrap_or_else(PoisonError::into_inner);
-        if state.turn.released[place] == released {
-            state.turn.asleep[place] -= 1;
+        let waiters = &state.waiters;
+        let in_flight =
+            lsn <= waiters.in_flight_last && (waiters.in_flight_syncs || durability == Durability::Written);
+        let queue = if in_flight { waiters.next ^ 1 } else { waiters.next };
+        let released = state.waiters.released[queue];
+        state.waiters.asleep[queue] += 1;
+        let mut state = self.queues[queue].wait(state).unwrap_or_else(PoisonError::into_inner);
+        if state.waiters.released[queue] == released {
+            state.waiters.asleep[queue] -= 1;
         } else {
-            state.turn.returning -= 1;
+            state.waiters.returning -= 1;
         }
         state
     }
 
-    /// Leads, without waiting for anybody else, until everything staged before the call is as safe as the policy
-    /// says; `false` if another leads or a segment is missing: the wish is left with them.
+    /// Leads until all records staged before the call satisfy the policy. If there is another leader or no segment, leaves
+    /// a request and returns `false` instead of waiting.
     pub(crate) fn try_lead(self: &Arc<Self>) -> Result<bool, Error> {
         let mut state = self.state();
         let wanted = state.machine.marks().staged;
@@ -297,14 +297,14 @@ impl Shared {
             }
             state.machine.check_running()?;
             if state.machine.is_busy() {
-                self.wish(&mut state, wanted, self.durability);
+                self.request(&mut state, wanted, self.durability);
                 return Ok(false);
             }
             let needs_segment = self.lead(state, self.durability);
             state = self.state();
             if needs_segment {
-                if self.chores == Chores::Thread {
-                    self.wish(&mut state, wanted, self.durability);
+                if self.maintenance == Maintenance::Thread {
+                    self.request(&mut state, wanted, self.durability);
                     return Ok(false);
                 }
                 drop(state);
@@ -315,11 +315,11 @@ impl Shared {
     }
 }
 
-/// Whether those who were carried by the last batch are back soon, measured by what a sync takes. Where many threads share
-/// few processors the sync is over before they have run, and the next batch finds them all.
-fn are_back_soon(state: &State) -> bool {
-    let (returning, patience) = (state.turn.returning as u64, state.recent_sync.nanos());
-    returning > 0 && returning.saturating_mul(RETURN_NANOS) <= patience
+/// Whether the woken writers can run within the time of a sync. With many threads on few processors they cannot, and they
+/// join the next batch.
+fn is_yield_worthwhile(state: &State) -> bool {
+    let (returning, sync_nanos) = (state.waiters.returning as u64, state.recent_sync.nanos());
+    returning > 0 && returning.saturating_mul(RETURN_NANOS) <= sync_nanos
 }
 
 fn count(state: &mut Guard<'_>, batch: &Batch, sync_time: Duration) {

@@ -1,10 +1,10 @@
-//! Reading on while the log is written.
+//! Reading a log while it is written.
 //!
 //! Invariants:
-//! - a frame is read only once the disk has acknowledged it, and what was read before that is read anew: behind the
-//!   durable end there may be a watermark that the next frame overwrites, or half a frame;
-//! - the reader opens segments by index, which is never used twice; a file that became another segment underfoot fails
-//!   the checksums, and the machine then says that its records were given back.
+//! - a frame is used only once it is durable, and bytes buffered earlier are read again: after the durable end there may be
+//!   half a frame, or a watermark that the next frame overwrites;
+//! - segments are opened by index, which is never reused; a file recycled during a read fails the checksums, and the
+//!   machine then reports its records as recycled.
 
 use std::path::Path;
 use std::sync::Arc;
@@ -13,19 +13,19 @@ use super::Shared;
 use super::watermark::{Watermark, block_on};
 use crate::error::CorruptionProof;
 use crate::frame::{FrameKind, Record};
-use crate::machine::Place;
+use crate::layout::{corrupt, read_header};
+use crate::machine::SegmentRange;
 use crate::mutants::mutant;
 use crate::options::Durability;
 use crate::replay::Cursor;
 use crate::scan::Window;
 use crate::segment::FileRole;
-use crate::survey::{corrupt, read_header};
 use crate::{Error, Lsn};
 
 /// A reader that follows a log in use ([`Wal::tail`](crate::Wal::tail)), in order, through rotations, never past what
 /// is durable. Holds at least 64 KiB, one frame at most beyond, in memory; does not keep the log open.
 ///
-/// After an error it stands where it stood.
+/// An error does not change its position.
 pub struct Tail {
     shared: Arc<Shared>,
     watermark: Watermark,
@@ -46,7 +46,7 @@ struct Reader {
 impl Tail {
     pub(crate) fn new(shared: &Arc<Shared>, from: Lsn) -> Result<Self, Error> {
         let next = from.max(Lsn::new(1));
-        shared.state().machine.place_of(next)?;
+        shared.state().machine.segment_of(next)?;
         let watermark = Watermark::new(shared);
         Ok(Self { shared: Arc::clone(shared), watermark, next, known: Lsn::ZERO, reader: None })
     }
@@ -59,28 +59,28 @@ impl Tail {
     /// The next record, if it is durable by now; `None` if not.
     ///
     /// # Errors
-    /// [`Error::Recycled`]: it was given back before it was read; [`Error::Corrupt`], [`Error::Io`]: it cannot be read.
+    /// [`Error::Recycled`]: it was recycled before it was read; [`Error::Corrupt`], [`Error::Io`]: it cannot be read.
     pub fn try_next(&mut self) -> Result<Option<Record<'_>>, Error> {
         Ok(if self.advance()? { self.current() } else { None })
     }
 
-    /// The next record, as soon as it is durable; `None` once the log is no longer open and everything durable was delivered. Blocks
-    /// meanwhile, and drives nobody: somebody else must make it durable.
+    /// Blocks until the next record is durable; `None` once the log is closed or dropped and all durable records were
+    /// delivered. It triggers no sync.
     ///
     /// # Errors
     /// As [`Tail::try_next`], and [`Error::Poisoned`] once everything durable was delivered.
     pub fn wait_next(&mut self) -> Result<Option<Record<'_>>, Error> {
-        block_on(self.arrive()).map(|there| if there { self.current() } else { None })
+        block_on(self.await_advance()).map(|there| if there { self.current() } else { None })
     }
 
-    /// As [`Tail::wait_next`], to await on any executor; the files themselves are read in the caller's thread. Cancel
-    /// safe: a record not returned is not passed.
+    /// The async form of [`Tail::wait_next`], with the same errors, for any executor. Files are read in the caller's
+    /// thread. Cancel safe: no record is skipped.
     pub async fn await_next(&mut self) -> Result<Option<Record<'_>>, Error> {
-        Ok(if self.arrive().await? { self.current() } else { None })
+        Ok(if self.await_advance().await? { self.current() } else { None })
     }
 
     /// Goes to the next record, waiting for it; `false` if it will never come.
-    async fn arrive(&mut self) -> Result<bool, Error> {
+    async fn await_advance(&mut self) -> Result<bool, Error> {
         while !self.advance()? {
             match self.watermark.reached(self.next).await {
                 Ok(_) => {}
@@ -105,7 +105,7 @@ impl Tail {
         if let Err(error) = self.find(durable) {
             self.reader = None;
             // A recycled record is not damage.
-            self.shared.state().machine.place_of(self.next)?;
+            self.shared.state().machine.segment_of(self.next)?;
             return Err(error);
         }
         self.next = self.next.next();
@@ -118,8 +118,8 @@ impl Tail {
                 reader
             } else {
                 self.known = durable;
-                let place = self.shared.state().machine.place_of(self.next)?;
-                self.reader.insert(Reader::open(&self.shared, place, self.next)?)
+                let segment = self.shared.state().machine.segment_of(self.next)?;
+                self.reader.insert(Reader::open(&self.shared, segment, self.next)?)
             };
             while !reader.cursor.is_spent() {
                 if !reader.cursor.pass() {
@@ -135,12 +135,12 @@ impl Tail {
             }
             let step = reader.next_frame(&self.shared.dir, durable);
             if !matches!(step, Ok(true)) {
-                // The record is elsewhere, or it is lost. The file may have been given back at its very end: then
-                // whatever was read there says nothing.
+                // The record is in another segment, or lost. If this file was recycled at its very end, the failed read
+                // means nothing.
                 let (index, last) = (reader.index, reader.cursor.lsn);
                 self.reader = None;
-                let place = self.shared.state().machine.place_of(self.next)?;
-                if place.index == index {
+                let segment = self.shared.state().machine.segment_of(self.next)?;
+                if segment.index == index {
                     let path = FileRole::Segment(index).path(&self.shared.dir);
                     let proof = CorruptionProof::Acknowledged { durable };
                     return Err(step.err().unwrap_or_else(|| corrupt(&path, 0, last, proof)));
@@ -151,16 +151,16 @@ impl Tail {
 }
 
 impl Reader {
-    fn open(shared: &Shared, place: Place, next: Lsn) -> Result<Self, Error> {
-        let path = FileRole::Segment(place.index).path(&shared.dir);
-        // Opened before the header is read: the frames are those of the file whose header that is, or fail.
+    fn open(shared: &Shared, segment: SegmentRange, next: Lsn) -> Result<Self, Error> {
+        let path = FileRole::Segment(segment.index).path(&shared.dir);
+        // Opened before the header is read, so that frames of a different file fail their checksum.
         let window = Window::open(&*shared.io, &path)?.following();
         let header = read_header(&*shared.io, &path)?
             .0
             .ok()
-            .filter(|header| header.index == place.index && header.first_lsn == place.first_lsn)
+            .filter(|header| header.index == segment.index && header.first_lsn == segment.first_lsn)
             .ok_or_else(|| corrupt(&path, 0, next.prev(), CorruptionProof::Header))?;
-        Ok(Self { index: place.index, last_lsn: place.last_lsn, cursor: Cursor::new(window, &header) })
+        Ok(Self { index: segment.index, last_lsn: segment.last_lsn, cursor: Cursor::new(window, &header) })
     }
 
     /// Goes to the next frame, which the disk acknowledged; `false` if the next segment has it.

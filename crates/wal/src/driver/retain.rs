@@ -1,15 +1,15 @@
-//! A pin that is held by holding a value.
+//! A guard for a pin.
 
 use std::sync::Arc;
 
 use super::Shared;
 use crate::{Error, Lsn};
 
-/// Keeps records from being given back until dropped ([`Wal::retain`](crate::Wal::retain)).
+/// Keeps records from being recycled until dropped ([`Wal::retain`](crate::Wal::retain)).
 ///
-/// Dropping it, or moving it on, sets the segments free that nothing else holds; with
-/// [`Chores::Inline`](crate::Chores::Inline) in this thread.
-#[must_use = "dropping it gives the records back"]
+/// Dropping or advancing it frees the segments that nothing else holds; with [`Maintenance::Inline`](crate::Maintenance::Inline) in
+/// this thread.
+#[must_use = "dropping it releases the records"]
 pub struct Retention {
     shared: Arc<Shared>,
     pin: u64,
@@ -27,7 +27,7 @@ impl Retention {
         self.lsn
     }
 
-    /// Everything below `lsn` is needed no more. Lower than before: no effect.
+    /// Releases the records below `lsn`. A lower LSN than before has no effect.
     pub fn advance(&mut self, lsn: Lsn) {
         if lsn <= self.lsn {
             return;
@@ -35,7 +35,7 @@ impl Retention {
         self.lsn = lsn;
         let mut state = self.shared.state();
         state.machine.move_pin(self.pin, lsn);
-        self.shared.get_chores_done(state);
+        self.shared.dispatch_tasks(state);
     }
 }
 
@@ -43,6 +43,6 @@ impl Drop for Retention {
     fn drop(&mut self) {
         let mut state = self.shared.state();
         state.machine.unpin(self.pin);
-        self.shared.get_chores_done(state);
+        self.shared.dispatch_tasks(state);
     }
 }

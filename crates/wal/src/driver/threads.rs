@@ -1,22 +1,21 @@
-//! The two threads, both started when first needed: the flusher, who leads for those that don't wait, and the preparer,
-//! who makes and retires segments.
+//! The two lazily started threads: the flusher leads for non-blocking callers, the preparer creates and retires segments.
 
 use std::sync::{Arc, PoisonError};
 use std::time::Duration;
 
 use super::{Guard, Shared, State};
-use crate::chore::{Chore, ChoreKind};
 use crate::machine::Machine;
-use crate::options::{Chores, Durability};
+use crate::options::{Durability, Maintenance};
 use crate::sync::atomic::Ordering;
 use crate::sync::thread;
-use crate::{Error, room};
+use crate::task::{SegmentTask, TaskKind};
+use crate::{Error, space};
 
 /// After this much idleness the flusher writes the durable mark.
 const IDLE: Duration = Duration::from_millis(50);
 
 impl Shared {
-    /// The flusher shall look for work.
+    /// Wakes or starts the flusher.
     pub(crate) fn wake_flusher(self: &Arc<Self>, state: &mut State) {
         if !state.threads.flusher_started && !state.threads.closing {
             state.threads.flusher_started = true;
@@ -47,7 +46,7 @@ impl Shared {
                     let is_out_of_room = needs_segment && self.make_segment().is_err();
                     state = self.state();
                     if is_out_of_room && !state.threads.closing {
-                        let waited = self.flusher.wait_timeout(state, room::TRY_EVERY);
+                        let waited = self.flusher.wait_timeout(state, space::RETRY_INTERVAL);
                         state = waited.unwrap_or_else(PoisonError::into_inner).0;
                     }
                 }
@@ -56,32 +55,32 @@ impl Shared {
         }
     }
 
-    /// What the flusher should do now. Keeps the timer: one that rings while another leads has rung until that is over.
+    /// The durability that the flusher should establish now. A timer that fires during another batch stays due.
     fn due(&self, state: &mut State, tick: &mut Option<Duration>) -> Option<Durability> {
         state.flusher_is_due = false;
-        let wish = if self.is_gathering(state) && state.ticking { None } else { state.unfulfilled() };
-        let Some((every, durability)) = self.tick.filter(|_| state.ticking) else { return wish };
+        let request = if self.is_gathering(state) && state.ticking { None } else { state.pending_request() };
+        let Some((every, durability)) = self.tick.filter(|_| state.ticking) else { return request };
         let marks = state.machine.marks();
         if marks.at(durability) >= marks.staged {
             state.ticking = false;
             *tick = None;
-            return wish;
+            return request;
         }
         let now = self.io.monotonic();
         let at = *tick.get_or_insert(now + every);
         if now < at {
-            return wish;
+            return request;
         }
         state.flusher_is_due = state.machine.is_busy();
         if !state.flusher_is_due {
             *tick = None;
         }
-        let wished = &mut state.wished[durability as usize];
-        *wished = (*wished).max(marks.staged);
+        let requested = &mut state.requested[durability as usize];
+        *requested = (*requested).max(marks.staged);
         Some(durability)
     }
 
-    /// Waits until somebody calls, the timer rings, or long enough to say what is durable.
+    /// Waits for a notification, the timer, or the time to write an idle watermark.
     fn idle<'a>(self: &'a Arc<Self>, state: Guard<'a>, tick: Option<Duration>) -> Guard<'a> {
         let unmarked = state.marked < state.machine.marks().durable;
         let timeout = match tick {
@@ -108,16 +107,16 @@ impl Shared {
             && let Some(batch) = state.machine.take_watermark()
         {
             state.marked = durable;
-            self.carry_out(state, batch);
+            self.run(state, batch);
         }
     }
 
-    /// Gets due chores done: by the preparer, or (`true`) by the caller once it has let go of the lock.
-    pub(crate) fn assign_chores(self: &Arc<Self>, state: &mut State) -> bool {
-        if !state.machine.chore_is_due() {
+    /// Passes due tasks to the preparer; `true` if the caller must run them after unlocking.
+    pub(crate) fn assign_tasks(self: &Arc<Self>, state: &mut State) -> bool {
+        if !state.machine.task_is_due() {
             return false;
         }
-        if self.chores == Chores::Inline {
+        if self.maintenance == Maintenance::Inline {
             return true;
         }
         if !state.threads.preparer_started && !state.threads.closing {
@@ -129,50 +128,50 @@ impl Shared {
         false
     }
 
-    /// As [`Shared::assign_chores`], and lets go of the lock.
-    pub(crate) fn get_chores_done(self: &Arc<Self>, mut state: Guard<'_>) {
-        let inline = self.assign_chores(&mut state);
+    /// As [`Shared::assign_tasks`], then unlocks and runs inline tasks.
+    pub(crate) fn dispatch_tasks(self: &Arc<Self>, mut state: Guard<'_>) {
+        let inline = self.assign_tasks(&mut state);
         drop(state);
         if inline {
-            self.do_chores();
+            self.run_due_tasks();
         }
     }
 
     fn prepare(self: &Arc<Self>) {
         loop {
-            self.do_chores();
+            self.run_due_tasks();
             let state = self.state();
             if state.threads.closing || state.machine.stopped().is_some() {
                 return;
             }
             if state.machine.no_room().is_some() {
-                drop(self.preparer.wait_timeout(state, room::TRY_EVERY));
-                // Whoever needs the segment is told why there is none.
+                drop(self.preparer.wait_timeout(state, space::RETRY_INTERVAL));
+                // Writers that need the segment get the error themselves.
                 let _ = self.make_segment_now();
-            } else if !state.machine.chore_is_due() {
+            } else if !state.machine.task_is_due() {
                 drop(self.preparer.wait(state).unwrap_or_else(PoisonError::into_inner));
             }
         }
     }
 
-    /// Does all chores that are due.
-    pub(crate) fn do_chores(self: &Arc<Self>) {
+    /// Does all tasks that are due.
+    pub(crate) fn run_due_tasks(self: &Arc<Self>) {
         let mut state = self.state();
         while !state.threads.closing {
-            let Some(chore) = state.machine.take_chore() else { return };
-            self.after_chore(self.run_task(state, &chore));
+            let Some(task) = state.machine.take_task() else { return };
+            self.after_task(self.run_task(state, &task));
             // A failed retirement is reported through `on_poison` instead.
-            if let ChoreKind::Retire { index, .. } = chore.0
+            if let TaskKind::Retire { index, .. } = task.0
                 && self.state().machine.stopped().is_none()
             {
-                self.tell_hooks(|hooks| hooks.on_recycle(index));
+                self.call_hooks(|hooks| hooks.on_recycle(index));
             }
             state = self.state();
         }
     }
 
-    /// Makes the segment without which nothing can be written, or waits for whoever is at it; writes a batch that found no
-    /// room. On a full disk that is tried again later; any other failure poisons the log.
+    /// Unblocks writing: prepares the next segment, waits for the running task, or writes the postponed batch. A full disk
+    /// is retried later; any other failure poisons the log.
     pub(crate) fn make_segment(self: &Arc<Self>) -> Result<(), Error> {
         let mut state = self.state();
         if state.machine.is_postponed() {
@@ -180,8 +179,8 @@ impl Shared {
             return self.write_postponed();
         }
         state.stats.rotation_stalls += 1;
-        if state.machine.chore_in_flight() {
-            drop(self.chore_done.wait(state).unwrap_or_else(PoisonError::into_inner));
+        if state.machine.task_in_flight() {
+            drop(self.task_done.wait(state).unwrap_or_else(PoisonError::into_inner));
             return Ok(());
         }
         if state.machine.is_busy() || !state.machine.needs_segment() {
@@ -194,43 +193,43 @@ impl Shared {
     fn make_segment_now(self: &Arc<Self>) -> Result<(), Error> {
         let mut state = self.state();
         self.check_retry_due(&state)?;
-        let Some(chore) = state.machine.take_chore_now() else { return Ok(()) };
-        let mut state = self.run_task(state, &chore);
+        let Some(task) = state.machine.take_task_now() else { return Ok(()) };
+        let mut state = self.run_task(state, &task);
         let no_room = state.machine.no_room();
         if no_room.is_none() {
-            state.machine.give_up_for_want_of_a_segment();
+            state.machine.stop_if_prepare_failed();
         }
-        self.after_chore(state);
+        self.after_task(state);
         no_room.map_or(Ok(()), Err)
     }
 
-    /// Runs `chore` without the lock.
-    fn run_task(&self, state: Guard<'_>, chore: &Chore) -> Guard<'_> {
+    /// Runs `task` without the lock.
+    fn run_task(&self, state: Guard<'_>, task: &SegmentTask) -> Guard<'_> {
         drop(state);
-        let done = chore.carry_out(&*self.io, &self.dir);
+        let done = task.run(&*self.io, &self.dir);
         let mut state = self.state();
-        state.machine.chore_completed(chore, done);
+        state.machine.task_completed(task, done);
         state
     }
 
-    /// Keeps for all to see whether there is room; whether that has changed.
-    pub(crate) fn show_room(&self, machine: &Machine) -> bool {
+    /// Publishes the disk space flags; returns whether `is_short_of_room` changed.
+    pub(crate) fn publish_space(&self, machine: &Machine) -> bool {
         let is_short = machine.no_room().is_some();
         self.is_out_of_room.store(machine.is_out_of_room(), Ordering::Relaxed);
         self.is_short_of_room.swap(is_short, Ordering::Relaxed) != is_short
     }
 
-    fn after_chore(self: &Arc<Self>, mut state: Guard<'_>) {
-        self.chore_done.notify_all();
+    fn after_task(self: &Arc<Self>, mut state: Guard<'_>) {
+        self.task_done.notify_all();
         if state.machine.no_room().is_some() {
-            state.room_sought = self.io.monotonic();
+            state.disk_full_at = self.io.monotonic();
         }
-        if self.show_room(&state.machine) {
+        if self.publish_space(&state.machine) {
             self.preparer.notify_one();
         }
         if state.machine.stopped().is_some() {
             self.report_stop(state);
-        } else if state.unfulfilled().is_some() && !state.machine.is_busy() {
+        } else if state.pending_request().is_some() && !state.machine.is_busy() {
             self.wake_flusher(&mut state);
         }
     }

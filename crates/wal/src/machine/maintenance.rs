@@ -1,0 +1,106 @@
+//! Scheduling of the tasks that prepare and retire segments.
+//!
+//! Invariants: one task at a time; the next segment is prepared only once the change to the active one is complete, so
+//! at most one `.seg` is without a header; segments retire oldest first, one by one.
+
+use super::{InFlight, Machine};
+use crate::Lsn;
+use crate::task::{Disposal, SegmentTask, TaskKind, TaskOutcome, TaskResult};
+
+impl Machine {
+    /// Everything up to `lsn` is safe elsewhere: whole segments below it may go.
+    pub fn checkpoint(&mut self, lsn: Lsn) {
+        self.cut = self.cut.max(lsn.min(self.marks.durable));
+    }
+
+    /// The next task that is due, if none is in flight. Segments are made ready when a quarter of the active one is
+    /// filled.
+    pub fn take_task(&mut self) -> Option<SegmentTask> {
+        if self.is_preparation_due() && self.can_prepare() {
+            return self.take_task_now();
+        }
+        if !self.may_start_task() || !self.may_retire() {
+            return None;
+        }
+        // From now on readers get `Recycled` for its records, however long the task takes.
+        let oldest = self.kept.pop_front()?;
+        let spare = self.free.len() < self.limits.spare_segments_max && self.holds.allow_reuse();
+        let disposal = if spare { Disposal::Spare } else { Disposal::Removed };
+        Some(self.begin_task(TaskKind::Retire { index: oldest.index, disposal }))
+    }
+
+    /// As [`Machine::take_task`], after [`Take::NeedsSegment`](crate::Take::NeedsSegment).
+    pub fn take_task_now(&mut self) -> Option<SegmentTask> {
+        if !self.may_start_task() || !self.can_prepare() {
+            return None;
+        }
+        let (index, segment_bytes) = (self.active.header.index + 1, self.limits.segment_bytes);
+        let from = self.free.pop();
+        Some(self.begin_task(TaskKind::Prepare { index, from, segment_bytes }))
+    }
+
+    fn begin_task(&mut self, kind: TaskKind) -> SegmentTask {
+        self.task_in_flight = true;
+        SegmentTask(kind)
+    }
+
+    fn may_start_task(&self) -> bool {
+        !self.task_in_flight && self.stopped.is_none()
+    }
+
+    /// Whether [`Machine::take_task`] has one.
+    pub fn task_is_due(&self) -> bool {
+        self.may_start_task() && (self.may_retire() || self.is_preparation_due() && self.can_prepare())
+    }
+
+    fn may_retire(&self) -> bool {
+        let retirable = self.retirable();
+        self.kept.front().is_some_and(|kept| kept.last_lsn <= retirable)
+    }
+
+    fn is_preparation_due(&self) -> bool {
+        self.active.offset > self.active.header.segment_bytes / 4 && self.prepare_failed.is_none()
+    }
+
+    fn can_prepare(&self) -> bool {
+        self.next.is_none() && self.in_flight != InFlight::Rotation && self.postponed.is_none()
+    }
+
+    /// Whether a batch waits for the next segment.
+    pub fn needs_segment(&self) -> bool {
+        self.next.is_none() && self.staging.oldest_frame_bytes().is_some_and(|first| self.is_full(first))
+    }
+
+    /// Whether a task is running.
+    pub fn task_in_flight(&self) -> bool {
+        self.task_in_flight
+    }
+
+    /// Reports the result of a task. A failed preparation is retried when the active segment is full; only a second failure
+    /// poisons the log.
+    pub fn task_completed(&mut self, task: &SegmentTask, done: TaskResult) {
+        assert!(self.task_in_flight, "completed without a task in flight");
+        self.task_in_flight = false;
+        match done.0 {
+            TaskOutcome::Prepared(prepared) => {
+                self.prepare_failed = None;
+                self.next = Some(prepared);
+            }
+            TaskOutcome::Retired => {
+                self.prepare_failed = None;
+                if let TaskKind::Retire { index, disposal: Disposal::Spare } = task.0 {
+                    self.free.push(index);
+                }
+            }
+            TaskOutcome::Failed(source) => self.prepare_failed = Some(source.into()),
+            TaskOutcome::Broken(action, source) => self.poison(action, source),
+        }
+    }
+
+    /// Poisons the log if the segment that it needs now could not be prepared.
+    pub fn stop_if_prepare_failed(&mut self) {
+        if let Some(source) = self.prepare_failed.take() {
+            self.poison("make the next segment", source);
+        }
+    }
+}
