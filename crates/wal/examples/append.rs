@@ -1,6 +1,6 @@
 //! Durable appends per second, for several ways to ask: `cargo run --release -p quorate-wal --example append [DIR]`.
 //!
-//! Bare `pwrite` + `fdatasync` into a zero-filled file is the yardstick, measured in the same run.
+//! The baseline, measured in the same run, is bare `pwrite` + `fdatasync` into a zero-filled file.
 
 use std::path::{Path, PathBuf};
 use std::sync::Arc;

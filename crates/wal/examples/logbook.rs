@@ -1,4 +1,4 @@
-//! A logbook in a folder: the log by itself, in a program one can hold in one's head.
+//! A logbook in a directory: a small program that uses the log on its own.
 //!
 //! ```text
 //! cargo run -p quorate-wal --example logbook -- DIR add "first entry"     # returns once it is on the disk
@@ -60,7 +60,7 @@ fn list(recovery: &Recovery) -> Result<(), Error> {
 /// Stages every line, waits once, while a second thread prints what is already safe.
 fn import(wal: &Wal) -> Result<(), Box<dyn std::error::Error>> {
     let mut tail = wal.tail(wal.last_lsn().next())?;
-    // What the tail has yet to print must not be given back, whoever calls `forget`.
+    // Keeps the records that the tail has not printed yet, even after `forget`.
     let mut pin = wal.retain("import", tail.next_lsn())?;
     let follower = thread::spawn(move || -> Result<u64, Error> {
         let mut printed = 0;
@@ -88,7 +88,7 @@ fn import(wal: &Wal) -> Result<(), Box<dyn std::error::Error>> {
     Ok(())
 }
 
-/// Says what can still be read of a damaged logbook, and what the damage is.
+/// Prints the readable entries of a damaged logbook, and the damage.
 fn report(dir: &Path, error: Error) -> Error {
     let Ok(mut found) = salvage(StdIo::shared(), dir) else { return error };
     while let Some(item) = found.next_item() {

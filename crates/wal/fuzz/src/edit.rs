@@ -1,11 +1,11 @@
-//! Edits of a log's files, as rot, a hostile hand, or a bug in the log itself could make them: with checksums that are
-//! right again afterwards, if the input says so. The format is that of `docs/formats.md`, written down a second time.
+//! Edits of a log's files, as corruption, an attacker or a bug could make them, optionally with corrected checksums. This
+//! is a second implementation of the format in `docs/formats.md`.
 
 use std::path::PathBuf;
 
+use super::image::path;
 use super::input::Input;
 use super::original::Files;
-use super::scene::path;
 
 /// Edits of one input.
 pub const EDITS_MAX: usize = 32;
@@ -82,7 +82,7 @@ fn frame_field(files: &mut Files, input: &mut Input<'_>) {
     }
 }
 
-/// Puts something else, but likely near, where a number of `bytes` bytes lies.
+/// Replaces a number of `bytes` bytes, usually with a nearby value.
 fn change(file: &mut [u8], (at, bytes): (usize, usize), input: &mut Input<'_>) {
     let mut number = [0; 8];
     number[..bytes].copy_from_slice(&file[at..at + bytes]);

@@ -27,12 +27,12 @@ impl<'a> Input<'a> {
         usize::from(self.byte()) | usize::from(self.byte()) << 8
     }
 
-    /// A number that tends to the ends: one byte, unless that says that eight follow.
+    /// A number biased to extremes: one byte, or a marker and eight bytes.
     pub fn number(&mut self) -> u64 {
         self.near(0)
     }
 
-    /// A number that tends to `known`, and to the ends.
+    /// A number biased to `known` and to extremes.
     pub fn near(&mut self, known: u64) -> u64 {
         match self.byte() {
             byte @ 0..=63 => u64::from(byte),

@@ -2,17 +2,17 @@
 //! nothing delivered that is gone later.
 //!
 //! Three functions of arbitrary bytes, for libFuzzer (`cargo fuzz run recover`) and, over the kept corpus, for
-//! `cargo test` (`tests/corpus` includes this file). The bytes are a [`Scene`]: files of noise, or a real log with edits,
+//! `cargo test` (`tests/corpus` includes this file). The bytes are a [`LogImage`]: files of noise, or a real log with edits,
 //! with checksums put right afterwards if the bytes say so; else nothing would ever get past the first checksum.
 //!
 //! They panic if something does not hold.
 
 mod edit;
+mod image;
 mod input;
 mod log;
 mod memory;
 mod original;
-mod scene;
 
 use std::path::Path;
 use std::sync::Arc;
@@ -21,19 +21,19 @@ use quorate_wal::repair::{Cut, Salvaged, plan, salvage, truncate};
 use quorate_wal::testkit::SimIo;
 use quorate_wal::{Error, Io, Lsn, inspect};
 
+use image::LogImage;
 use input::Input;
 use log::{DIR, Delivered, open, segments};
 pub use original::originals;
-use scene::Scene;
 
 /// Kinds of edits.
 pub const EDITS: u8 = edit::EDITS.len() as u8;
 
-/// Recovery: opens what lies there, or refuses; goes on writing, closes, opens again.
+/// Recovery: opens what lies there, or refuses; continues writing, closes, opens again.
 pub fn recover(bytes: &[u8]) {
-    let scene = Scene::of(&mut Input::new(bytes));
-    memory::assert_bounded(scene.bytes(), || {
-        let disk = scene.disk();
+    let image = LogImage::of(&mut Input::new(bytes));
+    memory::assert_bounded(image.bytes(), || {
+        let disk = image.disk();
         let before = disk.fork(0);
         let verdict = inspect::verify(&disk, Path::new(DIR));
         let (wal, recovery) = match open(&disk) {
@@ -51,21 +51,21 @@ pub fn recover(bytes: &[u8]) {
         drop(wal);
         let (wal, recovery) = open(&disk).expect("it was open before");
         Delivered::from(&recovery).assert_continues(&delivered, &appended);
-        // Gives everything back, and goes on all the same.
+        // Recycles everything, then appends again.
         wal.checkpoint(recovery.last_lsn());
         log::append_some(&wal, recovery.last_lsn());
     });
 }
 
-/// Replay: a log is open, and its files change underfoot. Every reader stops at the same place, for the same reason.
+/// Replay: a log is open, and its files change during the read. Every reader stops at the same place, for the same reason.
 pub fn replay(bytes: &[u8]) {
     let mut input = Input::new(bytes);
     let from = Lsn::new(u64::from(input.byte() % 8));
-    let scene = Scene::edited(&mut input);
-    memory::assert_bounded(scene.bytes(), || {
-        let disk = scene.original();
+    let image = LogImage::edited(&mut input);
+    memory::assert_bounded(image.bytes(), || {
+        let disk = image.original();
         let (wal, recovery) = open(&disk).expect("a log without fault");
-        scene.put_on(&disk);
+        image.put_on(&disk);
         let Ok(plain) = recovery.replay(from) else { return };
         let plain = Delivered::all(plain, |replay| log::owned(replay.next_record()));
         let ahead = recovery.replay_ahead(from).expect("as without");
@@ -89,9 +89,9 @@ pub fn replay(bytes: &[u8]) {
 pub fn repair(bytes: &[u8]) {
     let mut input = Input::new(bytes);
     let last = Lsn::new(input.number());
-    let scene = Scene::of(&mut input);
-    memory::assert_bounded(scene.bytes(), || {
-        let disk = scene.disk();
+    let image = LogImage::of(&mut input);
+    memory::assert_bounded(image.bytes(), || {
+        let disk = image.disk();
         log::look_at_everything(&disk);
         let (salvaged, gaps) = salvaged(&disk);
         match inspect::verify(&disk, Path::new(DIR)) {
@@ -107,7 +107,7 @@ pub fn repair(bytes: &[u8]) {
     });
 }
 
-/// The intact records and the number of gaps; there is an end. What cannot be begun is a gap.
+/// The intact records and the number of gaps. Salvage must terminate; a failure to start counts as a gap.
 fn salvaged(disk: &SimIo) -> (Delivered, usize) {
     let bytes: usize =
         disk.paths().iter().filter_map(|path| disk.contents(path)).map(|file| file.len()).sum();

@@ -105,7 +105,7 @@ impl Delivered {
     }
 }
 
-/// What checking found beforehand is what opening and replaying met.
+/// Opening and replaying must agree with the earlier `verify`.
 pub fn assert_agrees(verdict: Result<Option<Verdict>, Error>, recovery: &Recovery, delivered: &Delivered) {
     match verdict {
         Ok(Some(verdict)) => {

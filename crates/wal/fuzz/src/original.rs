@@ -80,11 +80,11 @@ fn torn(disk: &SimIo) {
     disk.set_contents(path, bytes);
 }
 
-/// Opened thrice; what nobody had vouched for was copied each time.
+/// Opened thrice; what nothing had confirmed was copied each time.
 fn recovered(disk: &SimIo) {
-    for life in 0..3 {
+    for session in 0..3 {
         let wal = fresh(disk);
-        (1..=3).for_each(|kind| append(&wal, 10 * life + kind, 30));
+        (1..=3).for_each(|kind| append(&wal, 10 * session + kind, 30));
         drop(wal);
         disk.kill();
     }

@@ -41,12 +41,12 @@ fn replay(target: &str, check: fn(&[u8])) {
 }
 
 #[test]
-fn recovery_answers_whatever_bytes_there_are_and_what_it_delivers_stays() {
+fn recovery_terminates_on_any_bytes_and_delivered_records_persist() {
     replay("recover", fuzzed::recover);
 }
 
 #[test]
-fn readers_of_files_that_change_underfoot_all_stop_at_the_same_place() {
+fn all_readers_of_changing_files_stop_at_the_same_record() {
     replay("replay", fuzzed::replay);
 }
 

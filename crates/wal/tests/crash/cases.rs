@@ -10,21 +10,21 @@ use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 
 use libtest_mimic::{Arguments, Completion, Conclusion, Failed, FormatSetting, Trial};
 
-/// How a case went that did not fail.
+/// The outcome of a case that did not fail.
 pub enum Outcome {
-    /// With what it saw.
+    /// With its observations.
     Passed(String),
     /// It could not run here, and why.
     Skipped(String),
 }
 
-/// All is well.
+/// The case passed.
 #[allow(clippy::unnecessary_wraps, reason = "it is what a case ends with")]
 pub fn passed(saw: String) -> Result<Outcome, Failed> {
     Ok(Outcome::Passed(saw))
 }
 
-/// Not here.
+/// The case cannot run on this machine.
 #[allow(clippy::unnecessary_wraps, reason = "it is what a case ends with")]
 pub fn skipped(why: String) -> Result<Outcome, Failed> {
     Ok(Outcome::Skipped(why))
@@ -40,7 +40,7 @@ macro_rules! cases {
 }
 pub(crate) use cases;
 
-/// What the cases have to say beside passed and failed: (case, words).
+/// Notes for the summary: (case, text).
 type Ledger = Arc<Mutex<Vec<(&'static str, String)>>>;
 
 /// A test binary of cases.

@@ -48,7 +48,7 @@ impl Mount {
 
     fn unmount(&mut self) -> Result<(), String> {
         let mut why = String::new();
-        // Busy for as long as the kernel needs to bury who used it.
+        // The mount is busy until the kernel has cleaned up its last user.
         let gone = poll(|| {
             let tried = tool(Command::new("umount").arg("-n").arg(&self.point));
             tried.map_err(|error| why = error).is_ok()
@@ -110,14 +110,14 @@ impl Ext4 {
         Err(format!("EXT4_IOC_SHUTDOWN: {}", why.join("; ")))
     }
 
-    /// The power is back; nobody may still use it.
+    /// Restores power; the disk must not be in use.
     pub fn power_on(&mut self) -> Result<(), String> {
         self.mount.unmount()?;
         self.mount = Self::mount(&self.image, &self.mount.point)?;
         Ok(())
     }
 
-    /// All is well: unmounts it, and sees to it that the loop device is free again.
+    /// After success: unmounts it and checks that the loop device is free.
     pub fn release(mut self) -> Result<(), String> {
         self.released = true;
         self.mount.unmount()?;

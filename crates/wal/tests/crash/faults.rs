@@ -11,17 +11,17 @@ use quorate_wal::testkit::SplitMix;
 
 use crate::cases::{Outcome, passed, skipped};
 use crate::folder::Folder;
-use crate::log::{Heard, Log, Moment, Stop};
-use crate::oracle::Fate;
+use crate::log::{Log, Moment, Reports, Stop};
+use crate::oracle::CrashKind;
 use crate::process::Worker;
 use crate::settings::Settings;
 use crate::strace::{self, Fault, SYNCS, Trace};
-use crate::worker::{Play, WAITERS};
+use crate::worker::{WAITERS, Workload};
 
 const EIO: i32 = 5;
 const ENOSPC: i32 = 28;
 
-/// What is said of lost bytes.
+/// Messages that report lost bytes.
 const NOTICED: &[&str] = &["LOST", "the log is corrupt"];
 
 /// Where to plant a fault, and whether the script ever comes there.
@@ -36,9 +36,9 @@ pub struct Point {
 pub fn points(settings: &Settings, wanted: impl Fn(&str) -> bool) -> Result<Vec<Point>, Failed> {
     let folder = Folder::make()?;
     let (mut log, trace) = (Log::new(&folder.path().join("log"), settings.seed), Trace::into(folder.path()));
-    let heard = play(&mut log, &trace, None)?;
-    if !heard.finished {
-        return Err(format!("the script fails without a fault: {heard:?}").into());
+    let reports = play(&mut log, &trace, None)?;
+    if !reports.finished {
+        return Err(format!("the script fails without a fault: {reports:?}").into());
     }
     let mut points = Vec::new();
     for (call, count) in trace.counts()?.into_iter().filter(|(call, _)| wanted(call)) {
@@ -48,7 +48,7 @@ pub fn points(settings: &Settings, wanted: impl Fn(&str) -> bool) -> Result<Vec<
     Ok(sample(settings, points))
 }
 
-/// One by chance of each of so many stretches, and always the first, which is in the opening.
+/// One random point per range, and always the first, which is during opening.
 fn sample(settings: &Settings, mut points: Vec<Point>) -> Vec<Point> {
     let Some(limit) = settings.points else { return points };
     points.retain(|point| !point.beyond);
@@ -59,12 +59,12 @@ fn sample(settings: &Settings, mut points: Vec<Point>) -> Vec<Point> {
 }
 
 /// Runs the script to its end, or to the fault's.
-pub fn play(log: &mut Log, trace: &Trace, fault: Option<&Fault>) -> Result<Heard, Failed> {
-    let task = log.task(Play::Script);
+pub fn play(log: &mut Log, trace: &Trace, fault: Option<&Fault>) -> Result<Reports, Failed> {
+    let task = log.task(Workload::Script);
     let mut worker = Worker::start(&task, &trace.wrapper(fault))?;
-    let heard = log.hear(&mut worker, Moment::Dead)?;
+    let reports = log.read_reports(&mut worker, Moment::Dead)?;
     worker.end()?;
-    Ok(heard)
+    Ok(reports)
 }
 
 impl Point {
@@ -73,26 +73,26 @@ impl Point {
     }
 
     /// In an own folder: the script with the fault here, and what it said; the log is examined and must be in order.
-    fn strike(&self, settings: &Settings, what: &'static str) -> Result<Heard, Failed> {
+    fn inject(&self, settings: &Settings, what: &'static str) -> Result<Reports, Failed> {
         let folder = Folder::make()?;
-        let heard = self.strike_in(folder.path(), settings, what).map_err(|why| {
+        let reports = self.inject_in(folder.path(), settings, what).map_err(|why| {
             let why = why.message().unwrap_or_default();
             Failed::from(format!("{what} at {} {}: {why}", self.call, self.nth))
         })?;
         folder.done()?;
-        Ok(heard)
+        Ok(reports)
     }
 
-    fn strike_in(&self, folder: &Path, settings: &Settings, what: &'static str) -> Result<Heard, Failed> {
+    fn inject_in(&self, folder: &Path, settings: &Settings, what: &'static str) -> Result<Reports, Failed> {
         let (mut log, trace) = (Log::new(&folder.join("log"), settings.seed), Trace::into(folder));
-        let heard = play(&mut log, &trace, Some(&self.fault(what)))?;
-        if self.beyond && !heard.finished {
-            return Err(format!("the script did not finish, without a fault: {heard:?}").into());
+        let reports = play(&mut log, &trace, Some(&self.fault(what)))?;
+        if self.beyond && !reports.finished {
+            return Err(format!("the script did not finish, without a fault: {reports:?}").into());
         }
-        log.examine(Fate::Killed)?;
+        log.examine(CrashKind::Killed)?;
         // What the parent appended is there too.
-        log.examine(Fate::Killed)?;
-        Ok(heard)
+        log.examine(CrashKind::Killed)?;
+        Ok(reports)
     }
 }
 
@@ -103,9 +103,9 @@ pub fn acknowledged_records_survive_a_kill_at_each_call(settings: &Settings) -> 
     }
     let points = points(settings, |_| true)?;
     for point in &points {
-        let heard = point.strike(settings, "signal=SIGKILL")?;
-        if heard.finished != point.beyond {
-            return Err(format!("{point:?} and finished = {}", heard.finished).into());
+        let reports = point.inject(settings, "signal=SIGKILL")?;
+        if reports.finished != point.beyond {
+            return Err(format!("{point:?} and finished = {}", reports.finished).into());
         }
     }
     passed(by_call(&points))
@@ -119,12 +119,12 @@ pub fn by_call(points: &[Point]) -> String {
     calls.iter().map(|call| format!("{} at {call}", count(call))).collect::<Vec<_>>().join(", ")
 }
 
-/// The sync fails and does nothing: whoever waits is told, nothing is acknowledged, an open afterwards recovers.
+/// The sync fails and does nothing: waiters get the error, nothing is acknowledged, an open afterwards recovers.
 pub fn a_sync_that_fails_anywhere_loses_nothing_acknowledged(settings: &Settings) -> Result<Outcome, Failed> {
     fail_each(settings, SYNCS, ("error=EIO", EIO), Then::Stops)
 }
 
-/// The write fails and does nothing. Later there is room, and the log goes on.
+/// The write fails and does nothing. Later there is space, and the log continues.
 pub fn a_full_disk_at_any_write_loses_nothing_acknowledged(settings: &Settings) -> Result<Outcome, Failed> {
     fail_each(settings, "pwrite64", ("error=ENOSPC", ENOSPC), Then::GoesOn)
 }
@@ -134,8 +134,8 @@ pub fn a_write_that_takes_nothing_loses_nothing_acknowledged(settings: &Settings
     fail_each(settings, "pwrite64", ("retval=0", 0), Then::Stops)
 }
 
-/// The kernel says that it took eight bytes, and took none: a lie, after which nothing is promised, but that no lie is
-/// read as a record. The log is unharmed, or says what is wrong, or ends before the lie; then the oracle says so.
+/// The kernel reports eight bytes written and writes none. The only guarantee is that no wrong record is read: the log is
+/// intact, reports the damage, or ends before it, which the oracle reports.
 pub fn a_write_that_was_only_pretended_is_never_read_as_a_record(
     settings: &Settings,
 ) -> Result<Outcome, Failed> {
@@ -145,7 +145,7 @@ pub fn a_write_that_was_only_pretended_is_never_read_as_a_record(
     let (mut unharmed, mut noticed) = (0, 0);
     for point in points(settings, |call| call == "pwrite64")? {
         let folder = Folder::make()?;
-        let result = point.strike_in(folder.path(), settings, "retval=8");
+        let result = point.inject_in(folder.path(), settings, "retval=8");
         folder.done()?;
         match result.map_err(|why| why.message().unwrap_or_default().to_owned()) {
             Ok(_) => unharmed += 1,
@@ -164,8 +164,8 @@ enum Then {
     GoesOn,
 }
 
-/// Plants the fault at each of `calls`. The script's log must stop, or refuse to open, with the system's own word, or
-/// do without what failed; and each of them must be seen.
+/// Injects the fault at each of `calls`. The log must stop or fail to open with the system's error, or continue without the
+/// failed operation; each outcome must occur.
 fn fail_each(
     settings: &Settings,
     calls: &'static str,
@@ -178,12 +178,12 @@ fn fail_each(
     let points = points(settings, |call| calls.split(',').any(|wanted| wanted == call))?;
     let (mut stopped, mut refused) = (0, 0);
     for point in &points {
-        let heard = point.strike(settings, what)?;
-        must_be_clear(&heard, os_error)?;
-        stopped += heard.stopped.len();
-        refused += heard.refused.len();
-        if point.beyond && !heard.is_calm() {
-            return Err(format!("{point:?}: {heard:?}").into());
+        let reports = point.inject(settings, what)?;
+        must_be_clear(&reports, os_error)?;
+        stopped += reports.stopped.len();
+        refused += reports.refused.len();
+        if point.beyond && !reports.is_calm() {
+            return Err(format!("{point:?}: {reports:?}").into());
         }
     }
     let as_expected = refused > 0 && (stopped > 0 || then == Then::GoesOn);
@@ -194,15 +194,15 @@ fn fail_each(
 }
 
 /// Each error says what the system said, and what became of the data.
-pub fn must_be_clear(heard: &Heard, os_error: i32) -> Result<(), Failed> {
-    for Stop { durable, os_error: number, why, .. } in &heard.stopped {
+pub fn must_be_clear(reports: &Reports, os_error: i32) -> Result<(), Failed> {
+    for Stop { durable, os_error: number, why, .. } in &reports.stopped {
         let words =
             ["stopped permanently when it could not", &format!("Records up to LSN {durable} are durable")];
         if *number != os_error || !words.iter().all(|word| why.contains(word)) {
             return Err(format!("errno {number} instead of {os_error}, or not clear enough: {why}").into());
         }
     }
-    match heard.refused.iter().find(|(number, why)| *number != os_error || !why.starts_with("could not")) {
+    match reports.refused.iter().find(|(number, why)| *number != os_error || !why.starts_with("could not")) {
         Some((number, why)) => {
             Err(format!("errno {number} instead of {os_error}, or not clear enough: {why}").into())
         }
@@ -211,9 +211,7 @@ pub fn must_be_clear(heard: &Heard, os_error: i32) -> Result<(), Failed> {
 }
 
 /// Many threads wait, in all ways there are, when a sync fails.
-pub fn a_failed_sync_is_told_to_every_waiter_and_nothing_is_tried_again(
-    settings: &Settings,
-) -> Result<Outcome, Failed> {
+pub fn a_failed_sync_reaches_every_waiter_and_is_not_retried(settings: &Settings) -> Result<Outcome, Failed> {
     if let Err(why) = strace::probe() {
         return skipped(why);
     }
@@ -223,28 +221,28 @@ pub fn a_failed_sync_is_told_to_every_waiter_and_nothing_is_tried_again(
         let mut log = Log::new(&folder.path().join("log"), settings.seed);
         let trace = Trace::into(folder.path());
         let fault = Fault { calls: "fdatasync".to_owned(), what: "error=EIO", when: nth.to_string() };
-        let mut worker = Worker::start(&log.task(Play::Waiters), &trace.wrapper(Some(&fault)))?;
-        let heard = log.hear(&mut worker, Moment::Dead)?;
+        let mut worker = Worker::start(&log.task(Workload::Waiters), &trace.wrapper(Some(&fault)))?;
+        let reports = log.read_reports(&mut worker, Moment::Dead)?;
         worker.end()?;
-        everybody_was_told(&log, &heard)?;
+        all_waiters_failed(&log, &reports)?;
         nothing_was_tried_again(&trace)?;
-        log.examine(Fate::Killed)?;
+        log.examine(CrashKind::Killed)?;
         folder.done()?;
     }
     passed(format!("{WAITERS} writers, a subscriber and a tail each time"))
 }
 
-fn everybody_was_told(log: &Log, heard: &Heard) -> Result<(), Failed> {
-    must_be_clear(heard, EIO)?;
-    let mut told: Vec<u32> = heard.stopped.iter().map(|stop| stop.writer).collect();
+fn all_waiters_failed(log: &Log, reports: &Reports) -> Result<(), Failed> {
+    must_be_clear(reports, EIO)?;
+    let mut told: Vec<u32> = reports.stopped.iter().map(|stop| stop.writer).collect();
     told.sort_unstable();
     told.dedup();
     if told.len() != WAITERS as usize + 2 {
         return Err(format!("only these were told: {told:?}").into());
     }
-    let durable = heard.stopped[0].durable;
-    if heard.stopped.iter().any(|stop| stop.durable != durable) {
-        return Err(format!("told different marks: {heard:?}").into());
+    let durable = reports.stopped[0].durable;
+    if reports.stopped.iter().any(|stop| stop.durable != durable) {
+        return Err(format!("told different marks: {reports:?}").into());
     }
     match log.history.last_acked() {
         Some(acked) if acked > durable => {

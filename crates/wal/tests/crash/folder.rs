@@ -19,7 +19,7 @@ impl Folder {
         self.folder.as_ref().map_or(Path::new(""), TempDir::path)
     }
 
-    /// All is well: it may go.
+    /// Removes the folder after success.
     pub fn done(mut self) -> std::io::Result<()> {
         self.folder.take().map_or(Ok(()), TempDir::close)
     }

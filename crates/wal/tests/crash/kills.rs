@@ -12,16 +12,16 @@ use quorate_wal::{Io, StdIo, TailState};
 use crate::cases::{Outcome, passed};
 use crate::folder::Folder;
 use crate::log::{Examined, Log, Moment};
-use crate::oracle::{Conviction, Fate, Found};
+use crate::oracle::{CrashKind, Found, Violation};
 use crate::settings::Settings;
 use crate::tools::{signal_of, tool};
-use crate::worker::Play;
+use crate::worker::Workload;
 
 const SIGKILL: i32 = 9;
-/// The latest moment at which a storm is killed.
+/// The latest moment at which a stress run is killed.
 const ACKS_MAX: u64 = 600;
 
-/// What happened in a loop of deaths: one in which something never does proves little.
+/// Events seen in a kill loop. A loop that misses one of them proves little.
 #[derive(Clone, Copy, Debug, Default)]
 struct Seen {
     processes: u64,
@@ -49,7 +49,7 @@ impl Seen {
     }
 }
 
-/// Storms on one directory, each killed at a moment of its own, one or two of them between two examinations.
+/// Stress runs on one directory, each killed at a different time, with a check after one or two.
 pub fn acknowledged_records_survive_sigkill(settings: &Settings) -> Result<Outcome, Failed> {
     let folder = Folder::make()?;
     let mut log = Log::new(&folder.path().join("log"), settings.seed);
@@ -58,7 +58,7 @@ pub fn acknowledged_records_survive_sigkill(settings: &Settings) -> Result<Outco
         for _ in 0..=log.chance.below(2) {
             kill_one(&mut log, &mut seen)?;
         }
-        seen.add(&log.examine(Fate::Killed)?);
+        seen.add(&log.examine(CrashKind::Killed)?);
     }
     if settings.kills >= 10 {
         seen.must_not_be_idle()?;
@@ -72,8 +72,8 @@ fn kill_one(log: &mut Log, seen: &mut Seen) -> Result<(), Failed> {
         0 => Moment::Opening,
         _ => Moment::Acked(log.history.acked() + 1 + log.chance.below(ACKS_MAX)),
     };
-    let mut worker = log.start(Play::Storm)?;
-    let before = log.hear(&mut worker, moment)?;
+    let mut worker = log.start(Workload::Stress)?;
+    let before = log.read_reports(&mut worker, moment)?;
     let after = log.kill(&mut worker)?;
     let status = worker.end()?;
     let as_told = !cfg!(unix) || signal_of(status) == Some(SIGKILL);
@@ -88,13 +88,13 @@ fn kill_one(log: &mut Log, seen: &mut Seen) -> Result<(), Failed> {
 }
 
 /// The loop above would notice a log that acknowledges too early: here is one.
-pub fn a_process_that_acknowledges_too_early_is_convicted(settings: &Settings) -> Result<Outcome, Failed> {
+pub fn a_process_that_acknowledges_too_early_is_detected(settings: &Settings) -> Result<Outcome, Failed> {
     let folder = Folder::make()?;
     let mut log = Log::new(&folder.path().join("log"), settings.seed);
-    let mut worker = log.start(Play::Liar)?;
-    log.hear(&mut worker, Moment::Acked(2))?;
+    let mut worker = log.start(Workload::Liar)?;
+    log.read_reports(&mut worker, Moment::Acked(2))?;
     log.kill(&mut worker)?;
-    let verdict = log.examine(Fate::Killed).map(drop);
+    let verdict = log.examine(CrashKind::Killed).map(drop);
     folder.done()?;
     match verdict {
         Err(why) if why.message().is_some_and(|why| why.starts_with("LOST: LSN 2")) => passed(String::new()),
@@ -102,36 +102,36 @@ pub fn a_process_that_acknowledges_too_early_is_convicted(settings: &Settings) -
     }
 }
 
-/// Records of a real log that was killed, but for one that the oracle is not shown; and one with a bit turned.
-pub fn a_record_withheld_or_altered_is_convicted(settings: &Settings) -> Result<Outcome, Failed> {
+/// Hides one record of a real, killed log from the oracle; then flips a bit in one.
+pub fn a_record_withheld_or_altered_is_detected(settings: &Settings) -> Result<Outcome, Failed> {
     let folder = Folder::make()?;
     let mut log = Log::new(&folder.path().join("log"), settings.seed);
-    let mut worker = log.start(Play::Storm)?;
-    log.hear(&mut worker, Moment::Acked(50))?;
+    let mut worker = log.start(Workload::Stress)?;
+    log.read_reports(&mut worker, Moment::Acked(50))?;
     log.kill(&mut worker)?;
     let found = log.found()?;
     let last_acked = log.history.last_acked().ok_or("nothing was acknowledged")?;
     let mut short = found.clone();
     short.records.retain(|(lsn, ..)| *lsn < last_acked);
-    let verdict = log.history.clone().check(&short, Fate::Killed);
-    if !matches!(verdict, Err(Conviction::Lost { lsn, .. }) if lsn == last_acked) {
+    let verdict = log.history.clone().check(&short, CrashKind::Killed);
+    if !matches!(verdict, Err(Violation::Lost { lsn, .. }) if lsn == last_acked) {
         return Err(format!("LSN {last_acked} was withheld: {verdict:?}").into());
     }
-    altered_is_convicted(&mut log, &found)?;
-    log.history.check(&found, Fate::Killed)?;
+    altered_is_detected(&mut log, &found)?;
+    log.history.check(&found, CrashKind::Killed)?;
     folder.done()?;
     passed(format!("{} records, each altered in one bit", found.records.len()))
 }
 
-fn altered_is_convicted(log: &mut Log, found: &Found) -> Result<(), Failed> {
+fn altered_is_detected(log: &mut Log, found: &Found) -> Result<(), Failed> {
     for place in 0..found.records.len() {
         let mut altered = found.clone();
         let (lsn, _, payload) = &mut altered.records[place];
         let lsn = *lsn;
         let bit = log.chance.below(8 * payload.len() as u64) as usize;
         payload[bit / 8] ^= 1 << (bit % 8);
-        let verdict = log.history.clone().check(&altered, Fate::Killed);
-        if verdict != Err(Conviction::Altered { lsn }) {
+        let verdict = log.history.clone().check(&altered, CrashKind::Killed);
+        if verdict != Err(Violation::Altered { lsn }) {
             return Err(format!("bit {bit} of LSN {lsn} was turned: {verdict:?}").into());
         }
     }
@@ -142,12 +142,12 @@ fn altered_is_convicted(log: &mut Log, found: &Found) -> Result<(), Failed> {
 pub fn a_worker_never_outlives_the_test(settings: &Settings) -> Result<Outcome, Failed> {
     let folder = Folder::make()?;
     let mut log = Log::new(&folder.path().join("log"), settings.seed);
-    let mut worker = log.start(Play::Storm)?;
-    log.hear(&mut worker, Moment::Acked(1))?;
+    let mut worker = log.start(Workload::Stress)?;
+    log.read_reports(&mut worker, Moment::Acked(1))?;
     worker.orphan();
-    log.hear(&mut worker, Moment::Dead)?;
+    log.read_reports(&mut worker, Moment::Dead)?;
     let status = worker.end()?;
-    log.examine(Fate::Killed)?;
+    log.examine(CrashKind::Killed)?;
     folder.done()?;
     match status.code() {
         Some(code) if code != 0 => passed(String::new()),
@@ -157,7 +157,7 @@ pub fn a_worker_never_outlives_the_test(settings: &Settings) -> Result<Outcome, 
 
 /// A process that another thread starts holds, for a moment, all that this process has open. The lock does not stay
 /// with it.
-pub fn a_lock_let_go_is_free_at_once_while_processes_are_started(_: &Settings) -> Result<Outcome, Failed> {
+pub fn a_released_lock_is_free_at_once_while_processes_are_started(_: &Settings) -> Result<Outcome, Failed> {
     const PROCESSES: usize = 200;
     let folder = Folder::make()?;
     let path = folder.path().join("LOCK");

@@ -1,4 +1,4 @@
-//! One log on a real file system through many deaths, as the parent sees it.
+//! One log on a real file system across many crashes, as the parent sees it.
 
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
@@ -8,11 +8,11 @@ use libtest_mimic::Failed;
 use quorate_wal::testkit::SplitMix;
 use quorate_wal::{Durability, Error, Maintenance, Options, Recovery, StdIo, TailState, Wal};
 
-use crate::hand::Hand;
-use crate::oracle::{Checked, Fate, Found, History};
+use crate::appender::Appender;
+use crate::oracle::{Checked, CrashKind, Found, History};
 use crate::process::Worker;
 use crate::report::Report;
-use crate::worker::{Play, Task, life};
+use crate::worker::{Task, Workload, session};
 
 /// Segments that the parent makes.
 const SEGMENT_BYTES: u64 = 16 << 10;
@@ -28,9 +28,9 @@ pub enum Moment {
     Dead,
 }
 
-/// What of the workers' words the oracle does not need.
+/// The workers' reports that the oracle does not need.
 #[derive(Clone, Debug, Default)]
-pub struct Heard {
+pub struct Reports {
     pub opened: u64,
     pub finished: bool,
     pub stopped: Vec<Stop>,
@@ -38,12 +38,12 @@ pub struct Heard {
     pub refused: Vec<(i32, String)>,
 }
 
-/// What a thread was told when the log stopped.
+/// The error that a thread got when the log stopped.
 #[derive(Clone, Debug)]
 pub struct Stop {
     pub writer: u32,
     pub durable: u64,
-    /// The operating system's number, 0 if it was not it.
+    /// The OS error code, or 0.
     pub os_error: i32,
     pub why: String,
 }
@@ -72,19 +72,19 @@ impl Log {
     }
 
     /// Work for the next process.
-    pub fn task(&mut self, play: Play) -> Task {
+    pub fn task(&mut self, play: Workload) -> Task {
         self.processes += 1;
         Task { play, seed: self.seed, process: self.processes, dir: self.dir.clone() }
     }
 
     /// Starts a worker.
-    pub fn start(&mut self, play: Play) -> Result<Worker, Failed> {
+    pub fn start(&mut self, play: Workload) -> Result<Worker, Failed> {
         Worker::start(&self.task(play), &[])
     }
 
-    /// Hears what `worker` says, until `moment`.
-    pub fn hear(&mut self, worker: &mut Worker, moment: Moment) -> Result<Heard, Failed> {
-        let mut heard = Heard::default();
+    /// Reads the reports of `worker` until `moment`.
+    pub fn read_reports(&mut self, worker: &mut Worker, moment: Moment) -> Result<Reports, Failed> {
+        let mut reports = Reports::default();
         while let Some(report) = worker.next_report()? {
             self.history.feed(&report)?;
             let reached = match moment {
@@ -92,26 +92,26 @@ impl Log {
                 Moment::Acked(count) => self.history.acked() >= count,
                 Moment::Dead => false,
             };
-            heard.note(report);
+            reports.note(report);
             if reached {
-                return Ok(heard);
+                return Ok(reports);
             }
         }
         match moment {
-            Moment::Dead => Ok(heard),
-            _ => Err(format!("the worker ended before {moment:?}: {heard:?}").into()),
+            Moment::Dead => Ok(reports),
+            _ => Err(format!("the worker ended before {moment:?}: {reports:?}").into()),
         }
     }
 
-    /// Kills `worker` and hears its last words.
-    pub fn kill(&mut self, worker: &mut Worker) -> Result<Heard, Failed> {
+    /// Kills `worker` and reads its remaining reports.
+    pub fn kill(&mut self, worker: &mut Worker) -> Result<Reports, Failed> {
         worker.kill()?;
-        self.hear(worker, Moment::Dead)
+        self.read_reports(worker, Moment::Dead)
     }
 
-    /// Opens the log and lets the oracle judge; then appends to it, ends it in good order or not, and lets go.
-    pub fn examine(&mut self, fate: Fate) -> Result<Examined, Failed> {
-        let (wal, examined) = self.judge(fate)?;
+    /// Opens the log and lets the oracle judge; then appends to it, ends it cleanly or not, and lets go.
+    pub fn examine(&mut self, crash: CrashKind) -> Result<Examined, Failed> {
+        let (wal, examined) = self.judge(crash)?;
         self.append_some(&wal, examined.checked)?;
         if self.chance.one_in(2) {
             wal.close()?;
@@ -120,10 +120,10 @@ impl Log {
     }
 
     /// Opens the log and lets the oracle judge; nothing is appended.
-    pub fn judge(&mut self, fate: Fate) -> Result<(Wal, Examined), Failed> {
+    pub fn judge(&mut self, crash: CrashKind) -> Result<(Wal, Examined), Failed> {
         let (wal, recovery) = self.open()?;
         let found = Found::read(&recovery)?;
-        let checked = self.history.check(&found, fate)?;
+        let checked = self.history.check(&found, crash)?;
         Ok((wal, Examined { checked, copied: recovery.copied_records(), tail: recovery.tail() }))
     }
 
@@ -148,23 +148,24 @@ impl Log {
         Ok(())
     }
 
-    /// The log goes on after whatever it was.
+    /// The log must still accept appends.
     fn append_some(&mut self, wal: &Wal, checked: Checked) -> Result<(), Failed> {
         self.processes += 1;
-        let life = life(self.processes, 0);
+        let session = session(self.processes, 0);
         let (said, reports) = mpsc::channel();
-        let voice = Arc::new(move |report| drop(said.send(report)));
-        self.history.feed(&Report::Opened { life, oldest: checked.oldest, last: checked.last })?;
+        let reporter = Arc::new(move |report| drop(said.send(report)));
+        self.history.feed(&Report::Opened { session, oldest: checked.oldest, last: checked.last })?;
         let (wal, policy) = (wal.clone(), Durability::Durable);
-        let mut hand = Hand { wal, seed: self.seed, life, writer: 1, counter: 0, policy, voice };
-        hand.append(Durability::Durable)?;
-        hand.append_batch(3)?;
+        let mut appender =
+            Appender { wal, seed: self.seed, session, writer: 1, counter: 0, policy, reporter };
+        appender.append(Durability::Durable)?;
+        appender.append_batch(3)?;
         reports.try_iter().try_for_each(|report| self.history.feed(&report))?;
         Ok(())
     }
 }
 
-impl Heard {
+impl Reports {
     /// Nothing failed.
     pub fn is_calm(&self) -> bool {
         self.stopped.is_empty() && self.refused.is_empty()

@@ -12,23 +12,23 @@
 //! WAL_POWER_CUTS=50 cargo test --release -p quorate-wal --test crash power
 //! ```
 
+mod appender;
 mod cases;
 mod disk;
 mod faults;
 mod folder;
-mod hand;
 mod kills;
 mod log;
 mod name;
 mod namespace;
 mod oracle;
+mod oracle_tests;
 mod power;
 mod process;
 mod report;
 mod room;
 mod settings;
 mod strace;
-mod testimony;
 mod tools;
 mod worker;
 
@@ -42,28 +42,28 @@ use crate::settings::Settings;
 use crate::worker::Task;
 
 const CASES: &[(&str, Case<Settings>)] = cases![
-    testimony::a_faithful_log_is_accepted,
-    testimony::a_lost_record_is_convicted,
-    testimony::an_altered_record_is_convicted,
-    testimony::a_record_out_of_place_is_convicted,
-    testimony::a_split_batch_is_convicted,
-    testimony::a_record_recycled_too_early_is_convicted,
-    testimony::what_was_found_once_is_the_truth_from_then_on,
-    kills::a_process_that_acknowledges_too_early_is_convicted,
-    kills::a_record_withheld_or_altered_is_convicted,
+    oracle_tests::a_faithful_log_is_accepted,
+    oracle_tests::a_lost_record_is_detected,
+    oracle_tests::an_altered_record_is_detected,
+    oracle_tests::a_record_out_of_place_is_detected,
+    oracle_tests::a_split_batch_is_detected,
+    oracle_tests::a_record_recycled_too_early_is_detected,
+    oracle_tests::recovered_records_must_stay_and_lost_ones_must_not_return,
+    kills::a_process_that_acknowledges_too_early_is_detected,
+    kills::a_record_withheld_or_altered_is_detected,
     kills::a_worker_never_outlives_the_test,
-    kills::a_lock_let_go_is_free_at_once_while_processes_are_started,
+    kills::a_released_lock_is_free_at_once_while_processes_are_started,
     kills::acknowledged_records_survive_sigkill,
     faults::acknowledged_records_survive_a_kill_at_each_call,
     faults::a_sync_that_fails_anywhere_loses_nothing_acknowledged,
     faults::a_full_disk_at_any_write_loses_nothing_acknowledged,
     faults::a_write_that_takes_nothing_loses_nothing_acknowledged,
     faults::a_write_that_was_only_pretended_is_never_read_as_a_record,
-    faults::a_failed_sync_is_told_to_every_waiter_and_nothing_is_tried_again,
+    faults::a_failed_sync_reaches_every_waiter_and_is_not_retried,
     room::a_write_cut_short_and_then_refused_is_a_torn_tail,
     room::a_process_killed_in_the_middle_of_a_write_leaves_a_torn_tail,
-    room::a_full_disk_is_named_and_room_lets_the_log_go_on,
-    power::a_sync_that_does_nothing_is_convicted,
+    room::a_full_disk_is_named_and_space_lets_the_log_continue,
+    power::a_sync_that_does_nothing_is_detected,
     power::durable_records_survive_power_cuts,
     power::durable_records_survive_a_power_cut_at_each_sync,
 ];

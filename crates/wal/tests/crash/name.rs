@@ -1,4 +1,4 @@
-//! Records that say who they are.
+//! Self-identifying records.
 //!
 //! Invariant: a record's kind and bytes follow from its [`Name`] and the run's seed, every byte of them. So a record
 //! that was altered anywhere, its name included, is not the one that its name makes.
@@ -7,11 +7,11 @@ use std::fmt;
 
 use quorate_wal::testkit::SplitMix;
 
-/// Which record: the `counter`-th of one writer in one life of the log, `place` of `of` in its atomic batch.
+/// Which record: the `counter`-th of one writer in one session of the log, `place` of `of` in its atomic batch.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Name {
     /// The opening of the log in which it was appended.
-    pub life: u64,
+    pub session: u64,
     pub writer: u32,
     /// From 1, without gaps, in the order in which the writer appended.
     pub counter: u64,
@@ -29,8 +29,8 @@ const LONG_FILLER_BYTES: u64 = 1200;
 
 impl Name {
     /// A record by itself.
-    pub fn single(life: u64, writer: u32, counter: u64) -> Self {
-        Self { life, writer, counter, place: 0, of: 1 }
+    pub fn single(session: u64, writer: u32, counter: u64) -> Self {
+        Self { session, writer, counter, place: 0, of: 1 }
     }
 
     /// Its kind and bytes.
@@ -45,7 +45,7 @@ impl Name {
             (1, false) => FILLER_BYTES,
             _ => BATCHED_FILLER_BYTES,
         };
-        // At least the eight bytes that vouch for the head.
+        // At least the eight bytes that confirm the head.
         for _ in 0..=chance.below(filler) / 8 {
             bytes.extend(chance.bits().to_le_bytes());
         }
@@ -61,7 +61,7 @@ impl Name {
 
     fn head(&self) -> Vec<u8> {
         let mut head = Vec::with_capacity(HEAD_BYTES);
-        head.extend(self.life.to_le_bytes());
+        head.extend(self.session.to_le_bytes());
         head.extend(self.counter.to_le_bytes());
         head.extend(self.writer.to_le_bytes());
         head.extend(self.place.to_le_bytes());
@@ -70,13 +70,13 @@ impl Name {
     }
 
     fn from_head(head: &[u8]) -> Option<Self> {
-        let (life, rest) = head.split_first_chunk()?;
+        let (session, rest) = head.split_first_chunk()?;
         let (counter, rest) = rest.split_first_chunk()?;
         let (writer, rest) = rest.split_first_chunk()?;
         let (place, rest) = rest.split_first_chunk()?;
         let (of, _) = rest.split_first_chunk()?;
         Some(Self {
-            life: u64::from_le_bytes(*life),
+            session: u64::from_le_bytes(*session),
             writer: u32::from_le_bytes(*writer),
             counter: u64::from_le_bytes(*counter),
             place: u16::from_le_bytes(*place),
@@ -87,7 +87,7 @@ impl Name {
 
 impl fmt::Display for Name {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        write!(f, "record {} of writer {} in life {}", self.counter, self.writer, self.life)?;
+        write!(f, "record {} of writer {} in session {}", self.counter, self.writer, self.session)?;
         if self.of > 1 {
             write!(f, " ({} of {} in a batch)", self.place + 1, self.of)?;
         }

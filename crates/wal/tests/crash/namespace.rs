@@ -1,7 +1,7 @@
-//! Namespaces of the kernel for this program by itself, which it enters by starting itself anew in them.
+//! Namespaces of the kernel for this program by itself, which it enters by starting itself again in them.
 //!
-//! Whatever is mounted, joined to a network or started there is gone when this program is, whatever ends it. Who is not
-//! root may be root in a user namespace, which is enough for much of it.
+//! Their mounts, networks and processes end with this program, however it ends. Without root, a user namespace is enough
+//! for most of it.
 
 use std::process::Command;
 use std::sync::OnceLock;
@@ -10,7 +10,7 @@ use crate::tools::tool;
 
 /// Set in the namespaces, to the flags by which they were made.
 const ENTERED: &str = "TEST_NAMESPACES";
-/// Set in the namespaces, to why those that were wished for before are not to be had.
+/// Set in the namespaces: why the preferred ones are unavailable.
 const REFUSED: &str = "TEST_NAMESPACES_REFUSED";
 
 /// Namespaces that a test would like to be in.
@@ -23,8 +23,7 @@ pub struct Wish {
 
 static WHY_NOT: OnceLock<String> = OnceLock::new();
 
-/// Starts this program anew in the first of the wished namespaces that are to be had; returns where none are, or where
-/// these already are the new ones.
+/// Restarts this program in the first available namespaces. Returns if there are none, or if it is in them already.
 pub fn enter(wishes: &[Wish]) {
     if std::env::var_os(ENTERED).is_some() {
         return;
@@ -65,7 +64,7 @@ impl Wish {
     #[cfg(unix)]
     fn become_it(&self, refused: &str) -> String {
         use std::os::unix::process::CommandExt;
-        // Where the first process is the init of the namespace it stays, as an init would be deaf to signals.
+        // The first process of the namespace stays as its init, because an init ignores signals.
         let then =
             if self.flags.contains(&"--fork") { "\"$0\" \"$@\"; exit $?" } else { "exec \"$0\" \"$@\"" };
         let own = std::env::current_exe().map_err(|error| error.to_string());

@@ -1,12 +1,11 @@
 //! "acknowledged ⊆ recovered ⊆ appended, in order", for processes that report what they do.
 //!
-//! A [`History`] is fed every [`Report`] that the parent has read. After a death [`History::check`] compares it with
-//! what is found in the log, and either convicts, or takes what was found as the new truth: from then on it has to
-//! stay, whatever dies next.
+//! A [`History`] receives every [`Report`] that the parent has read. After a crash, [`History::check`] compares it with the
+//! log and reports a violation, or accepts the contents, which must then survive all later crashes.
 //!
 //! Invariants:
 //! - only what arrived counts: an acknowledgement is one when the parent has read it;
-//! - a life (one opening of the log) appends behind what its opening found, so each new LSN belongs to one life, and
+//! - a session (one opening of the log) appends behind what its opening found, so each new LSN belongs to one session, and
 //!   what an earlier opening did not find never comes back;
 //! - what recovery or a tail delivered is as good as acknowledged durable.
 
@@ -19,10 +18,10 @@ use crate::report::Report;
 
 /// What killed the process.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum Fate {
+pub enum CrashKind {
     /// The process alone died: what the operating system had, it still has.
     Killed,
-    /// The power went: only what was synced must be there.
+    /// The power failed: only what was synced must be there.
     PowerCut,
 }
 
@@ -36,7 +35,7 @@ pub struct Found {
 
 /// What the log did wrong.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
-pub enum Conviction {
+pub enum Violation {
     #[error("LOST: LSN {lsn}, {name}, was acknowledged; the log ends at LSN {last}")]
     Lost { lsn: u64, name: Name, last: u64 },
     #[error("LOST: everything up to LSN {lsn} was delivered; the log ends at LSN {last}")]
@@ -51,7 +50,7 @@ pub enum Conviction {
     Disorder { lsn: u64, name: Name, expected: u64 },
     #[error("MISPLACED: {found} at LSN {lsn}, which was {expected}")]
     Misplaced { lsn: u64, found: Name, expected: Name },
-    #[error("RESURRECTED: {name} at LSN {lsn}, which belongs to life {owner}")]
+    #[error("RESURRECTED: {name} at LSN {lsn}, which belongs to session {owner}")]
     Resurrected { lsn: u64, name: Name, owner: u64 },
     #[error("SPLIT: {name} at LSN {lsn} without the rest of its batch")]
     Split { lsn: u64, name: Name },
@@ -65,7 +64,7 @@ pub enum Conviction {
 
 /// One opening of the log since the last check.
 #[derive(Clone, Debug)]
-struct Life {
+struct Session {
     number: u64,
     /// The last record that was there before it.
     after: u64,
@@ -79,7 +78,7 @@ pub struct Checked {
     pub oldest: u64,
     pub last: u64,
     pub acked: u64,
-    /// Records that were to be appended since the last check and are not there; rightly, or it would not be good.
+    /// Records attempted since the last check that are legitimately missing.
     pub unacked_lost: u64,
 }
 
@@ -89,7 +88,7 @@ pub struct History {
     seed: u64,
     /// What the last check found, by LSN.
     known: BTreeMap<u64, Name>,
-    lives: Vec<Life>,
+    sessions: Vec<Session>,
     acked: BTreeMap<u64, (Name, Durability)>,
     /// Everything up to here was delivered.
     delivered: u64,
@@ -122,7 +121,7 @@ impl History {
         Self {
             seed,
             known: BTreeMap::new(),
-            lives: Vec::new(),
+            sessions: Vec::new(),
             acked: BTreeMap::new(),
             delivered: 0,
             cut: 0,
@@ -130,30 +129,30 @@ impl History {
         }
     }
 
-    /// A process said this.
-    pub fn feed(&mut self, report: &Report) -> Result<(), Conviction> {
+    /// Adds a process's report.
+    pub fn feed(&mut self, report: &Report) -> Result<(), Violation> {
         match report {
-            Report::Opened { life, last, .. } => return self.open(*life, *last),
+            Report::Opened { session, last, .. } => return self.open(*session, *last),
             Report::Trying { writer, last } => {
-                self.life()?.tried.insert(*writer, *last);
+                self.session()?.tried.insert(*writer, *last);
             }
             Report::Acked { writer, counter, lsn, safety } => {
-                let name = Name::single(self.life()?.number, *writer, *counter);
+                let name = Name::single(self.session()?.number, *writer, *counter);
                 return self.ack(*lsn, name, *safety);
             }
             Report::Cutting { lsn } => self.cut = self.cut.max(*lsn),
             Report::Pinned { lsn } => self.pinned = Some(*lsn),
             Report::Unpinned => self.pinned = None,
             Report::Delivered { lsn } => self.delivered = self.delivered.max(*lsn),
-            Report::Broken { why } => return Err(Conviction::Broken(why.clone())),
+            Report::Broken { why } => return Err(Violation::Broken(why.clone())),
             Report::Opening | Report::Refused { .. } | Report::Stopped { .. } | Report::Finished => {}
         }
         Ok(())
     }
 
-    fn life(&mut self) -> Result<&mut Life, Conviction> {
-        let unopened = || Conviction::Broken("a process appended before it opened the log".to_owned());
-        self.lives.last_mut().ok_or_else(unopened)
+    fn session(&mut self) -> Result<&mut Session, Violation> {
+        let unopened = || Violation::Broken("a process appended before it opened the log".to_owned());
+        self.sessions.last_mut().ok_or_else(unopened)
     }
 
     /// Acknowledged so far since the last check.
@@ -166,33 +165,33 @@ impl History {
         self.acked.last_key_value().map(|(lsn, _)| *lsn)
     }
 
-    fn open(&mut self, number: u64, last: u64) -> Result<(), Conviction> {
-        self.nothing_lost(last, Fate::Killed)?;
+    fn open(&mut self, number: u64, last: u64) -> Result<(), Violation> {
+        self.nothing_lost(last, CrashKind::Killed)?;
         self.delivered = last;
         // Pins live in memory.
         self.pinned = None;
-        self.lives.push(Life { number, after: last, tried: BTreeMap::new() });
+        self.sessions.push(Session { number, after: last, tried: BTreeMap::new() });
         Ok(())
     }
 
-    fn ack(&mut self, lsn: u64, name: Name, safety: Durability) -> Result<(), Conviction> {
+    fn ack(&mut self, lsn: u64, name: Name, safety: Durability) -> Result<(), Violation> {
         match self.acked.insert(lsn, (name, safety)) {
-            Some((one, _)) if !one.is_of(&name) => Err(Conviction::AckedTwice { lsn, one, other: name }),
+            Some((one, _)) if !one.is_of(&name) => Err(Violation::AckedTwice { lsn, one, other: name }),
             _ => Ok(()),
         }
     }
 
-    /// Compares with what is in the log; takes that for the truth if it may be.
-    pub fn check(&mut self, found: &Found, fate: Fate) -> Result<Checked, Conviction> {
+    /// Compares with the log's contents, and adopts them if they are valid.
+    pub fn check(&mut self, found: &Found, crash: CrashKind) -> Result<Checked, Violation> {
         let last = found.last();
-        self.nothing_lost(last, fate)?;
+        self.nothing_lost(last, crash)?;
         self.nothing_recycled_too_early(found.oldest)?;
         let names = self.names(found)?;
         self.each_in_its_place(&names)?;
         self.writers_in_order(&names, found.oldest)?;
         batches_whole(&names)?;
-        let appended: u64 = self.lives.iter().flat_map(|life| life.tried.values()).sum();
-        let before = self.lives.first().map_or(last, |life| life.after);
+        let appended: u64 = self.sessions.iter().flat_map(|session| session.tried.values()).sum();
+        let before = self.sessions.first().map_or(last, |session| session.after);
         let checked = Checked {
             oldest: found.oldest,
             last,
@@ -203,83 +202,83 @@ impl History {
         Ok(checked)
     }
 
-    fn nothing_lost(&self, last: u64, fate: Fate) -> Result<(), Conviction> {
-        let counts = |safety| fate == Fate::Killed || safety == Durability::Durable;
+    fn nothing_lost(&self, last: u64, crash: CrashKind) -> Result<(), Violation> {
+        let counts = |safety| crash == CrashKind::Killed || safety == Durability::Durable;
         let lost = self.acked.range(last + 1..).find(|(_, (_, safety))| counts(*safety));
         if let Some((lsn, (name, _))) = lost {
-            return Err(Conviction::Lost { lsn: *lsn, name: *name, last });
+            return Err(Violation::Lost { lsn: *lsn, name: *name, last });
         }
         if self.delivered > last {
-            return Err(Conviction::LostDelivered { lsn: self.delivered, last });
+            return Err(Violation::LostDelivered { lsn: self.delivered, last });
         }
         Ok(())
     }
 
-    fn nothing_recycled_too_early(&self, oldest: u64) -> Result<(), Conviction> {
+    fn nothing_recycled_too_early(&self, oldest: u64) -> Result<(), Violation> {
         let needed = self.pinned.unwrap_or(u64::MAX).min(self.cut + 1);
-        if oldest > needed { Err(Conviction::Recycled { oldest, needed }) } else { Ok(()) }
+        if oldest > needed { Err(Violation::Recycled { oldest, needed }) } else { Ok(()) }
     }
 
-    /// Who the records are, which must be as they were made, one after the other.
-    fn names(&self, found: &Found) -> Result<BTreeMap<u64, Name>, Conviction> {
+    /// Identifies the records, which must be unaltered and consecutive.
+    fn names(&self, found: &Found) -> Result<BTreeMap<u64, Name>, Violation> {
         let mut names = BTreeMap::new();
         for (expected, (lsn, kind, payload)) in (found.oldest..).zip(&found.records) {
             let lsn = *lsn;
             if lsn != expected {
-                return Err(Conviction::Gap { lsn, expected });
+                return Err(Violation::Gap { lsn, expected });
             }
-            names.insert(lsn, Name::recognise(self.seed, *kind, payload).ok_or(Conviction::Altered { lsn })?);
+            names.insert(lsn, Name::recognise(self.seed, *kind, payload).ok_or(Violation::Altered { lsn })?);
         }
         Ok(names)
     }
 
-    fn each_in_its_place(&self, names: &BTreeMap<u64, Name>) -> Result<(), Conviction> {
+    fn each_in_its_place(&self, names: &BTreeMap<u64, Name>) -> Result<(), Violation> {
         for (lsn, name) in names {
             let (lsn, found) = (*lsn, *name);
             if let Some((expected, _)) = self.acked.get(&lsn)
                 && !expected.is_of(name)
             {
-                return Err(Conviction::Misplaced { lsn, found, expected: *expected });
+                return Err(Violation::Misplaced { lsn, found, expected: *expected });
             }
             match self.known.get(&lsn) {
                 Some(known) if known == name => {}
-                Some(known) => return Err(Conviction::Misplaced { lsn, found, expected: *known }),
+                Some(known) => return Err(Violation::Misplaced { lsn, found, expected: *known }),
                 None => self.belongs(lsn, found)?,
             }
         }
         Ok(())
     }
 
-    /// A record that is new since the last check was appended by the life that had this LSN to give.
-    fn belongs(&self, lsn: u64, name: Name) -> Result<(), Conviction> {
-        let Some(owner) = self.lives.iter().rfind(|life| life.after < lsn) else {
-            return Err(Conviction::Phantom { lsn, name });
+    /// A record that is new since the last check was appended by the session that had this LSN to give.
+    fn belongs(&self, lsn: u64, name: Name) -> Result<(), Violation> {
+        let Some(owner) = self.sessions.iter().rfind(|session| session.after < lsn) else {
+            return Err(Violation::Phantom { lsn, name });
         };
-        if owner.number != name.life {
-            return Err(Conviction::Resurrected { lsn, name, owner: owner.number });
+        if owner.number != name.session {
+            return Err(Violation::Resurrected { lsn, name, owner: owner.number });
         }
         let tried = owner.tried.get(&name.writer).copied().unwrap_or(0);
-        if name.counter > tried { Err(Conviction::Phantom { lsn, name }) } else { Ok(()) }
+        if name.counter > tried { Err(Violation::Phantom { lsn, name }) } else { Ok(()) }
     }
 
     /// Of each writer a prefix of what it appended, without gap.
-    fn writers_in_order(&self, names: &BTreeMap<u64, Name>, oldest: u64) -> Result<(), Conviction> {
+    fn writers_in_order(&self, names: &BTreeMap<u64, Name>, oldest: u64) -> Result<(), Violation> {
         let mut next: BTreeMap<(u64, u32), u64> = BTreeMap::new();
-        for life in self.lives.iter().filter(|life| life.after + 1 >= oldest) {
-            next.extend(life.tried.keys().map(|writer| ((life.number, *writer), 1)));
+        for session in self.sessions.iter().filter(|session| session.after + 1 >= oldest) {
+            next.extend(session.tried.keys().map(|writer| ((session.number, *writer), 1)));
         }
         for (lsn, name) in names.iter().filter(|(lsn, _)| !self.known.contains_key(lsn)) {
-            let expected = *next.entry((name.life, name.writer)).or_insert(name.counter);
+            let expected = *next.entry((name.session, name.writer)).or_insert(name.counter);
             if name.counter != expected {
-                return Err(Conviction::Disorder { lsn: *lsn, name: *name, expected });
+                return Err(Violation::Disorder { lsn: *lsn, name: *name, expected });
             }
-            next.insert((name.life, name.writer), expected + 1);
+            next.insert((name.session, name.writer), expected + 1);
         }
         Ok(())
     }
 }
 
-fn batches_whole(names: &BTreeMap<u64, Name>) -> Result<(), Conviction> {
+fn batches_whole(names: &BTreeMap<u64, Name>) -> Result<(), Violation> {
     let mut open: Option<(u64, Name)> = None;
     for (lsn, name) in names {
         let fits = match &open {
@@ -288,17 +287,17 @@ fn batches_whole(names: &BTreeMap<u64, Name>) -> Result<(), Conviction> {
         };
         if !fits {
             let (lsn, name) = open.unwrap_or((*lsn, *name));
-            return Err(Conviction::Split { lsn, name });
+            return Err(Violation::Split { lsn, name });
         }
         open = (name.place + 1 < name.of).then_some((*lsn, *name));
     }
-    open.map_or(Ok(()), |(lsn, name)| Err(Conviction::Split { lsn, name }))
+    open.map_or(Ok(()), |(lsn, name)| Err(Violation::Split { lsn, name }))
 }
 
 impl Name {
     /// The same record; an acknowledgement does not tell the place in a batch.
     fn is_of(&self, other: &Self) -> bool {
-        (self.life, self.writer, self.counter) == (other.life, other.writer, other.counter)
+        (self.session, self.writer, self.counter) == (other.session, other.writer, other.counter)
     }
 
     fn is_continued_by(&self, next: &Self) -> bool {

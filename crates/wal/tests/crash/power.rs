@@ -12,15 +12,15 @@ use crate::disk::{Ext4, probe_power};
 use crate::faults::{Point, by_call, play, points};
 use crate::folder::Folder;
 use crate::log::{Log, Moment};
-use crate::oracle::{Checked, Fate};
+use crate::oracle::{Checked, CrashKind};
 use crate::settings::Settings;
 use crate::strace::{self, Fault, SYNCS, Trace};
-use crate::worker::Play;
+use crate::worker::Workload;
 
-/// The latest moment at which the power goes.
+/// The latest moment at which the power fails.
 const ACKS_MAX: u64 = 500;
 
-/// Storms on one disk, in each of which the power goes.
+/// Stress runs on one disk, each ended by a power cut.
 pub fn durable_records_survive_power_cuts(settings: &Settings) -> Result<Outcome, Failed> {
     if let Err(why) = probe_power() {
         return skipped(why);
@@ -49,34 +49,34 @@ pub fn durable_records_survive_power_cuts(settings: &Settings) -> Result<Outcome
 
 /// What a recovery delivered stays, though the process that wrote it never synced it.
 fn kill_and_cut(disk: &mut Ext4, log: &mut Log) -> Result<(), Failed> {
-    let mut worker = log.start(Play::Storm)?;
+    let mut worker = log.start(Workload::Stress)?;
     let moment = 1 + log.chance.below(ACKS_MAX);
-    log.hear(&mut worker, Moment::Acked(moment))?;
+    log.read_reports(&mut worker, Moment::Acked(moment))?;
     log.kill(&mut worker)?;
     worker.end()?;
-    drop(log.judge(Fate::Killed)?);
+    drop(log.judge(CrashKind::Killed)?);
     disk.cut_power()?;
     disk.power_on()?;
-    log.examine(Fate::PowerCut)?;
+    log.examine(CrashKind::PowerCut)?;
     Ok(())
 }
 
 fn cut_one(disk: &mut Ext4, log: &mut Log) -> Result<Checked, Failed> {
-    let mut worker = log.start(Play::Storm)?;
+    let mut worker = log.start(Workload::Stress)?;
     let moment = log.history.acked() + 1 + log.chance.below(ACKS_MAX);
-    log.hear(&mut worker, Moment::Acked(moment))?;
+    log.read_reports(&mut worker, Moment::Acked(moment))?;
     disk.cut_power()?;
     // It must find out by itself, stop, and acknowledge nothing more.
-    let heard = log.hear(&mut worker, Moment::Dead)?;
+    let reports = log.read_reports(&mut worker, Moment::Dead)?;
     let status = worker.end()?;
-    if !status.success() || heard.stopped.is_empty() {
-        return Err(format!("{status} when the power went: {heard:?}").into());
+    if !status.success() || reports.stopped.is_empty() {
+        return Err(format!("{status} when the power went: {reports:?}").into());
     }
     disk.power_on()?;
-    Ok(log.examine(Fate::PowerCut)?.checked)
+    Ok(log.examine(CrashKind::PowerCut)?.checked)
 }
 
-/// The power goes at each sync of the script, before it is done.
+/// The power fails at each sync of the script, before it is done.
 pub fn durable_records_survive_a_power_cut_at_each_sync(settings: &Settings) -> Result<Outcome, Failed> {
     if let Err(why) = strace::probe().and_then(|()| probe_power()) {
         return skipped(why);
@@ -96,7 +96,7 @@ pub fn durable_records_survive_a_power_cut_at_each_sync(settings: &Settings) -> 
 fn cut_at(point: &Point, settings: &Settings) -> Result<u64, Failed> {
     let folder = Folder::make()?;
     let (disk, mut log) = play_and_cut(&point.fault("signal=SIGKILL"), folder.path(), settings)?;
-    let examined = log.examine(Fate::PowerCut).map_err(|why| format!("{point:?}: {}", said(&why)))?;
+    let examined = log.examine(CrashKind::PowerCut).map_err(|why| format!("{point:?}: {}", said(&why)))?;
     disk.release()?;
     folder.done()?;
     Ok(examined.checked.unacked_lost)
@@ -117,14 +117,14 @@ fn said(why: &Failed) -> String {
 }
 
 /// The loops above would notice a log that acknowledges before the sync: here the kernel pretends that it synced.
-pub fn a_sync_that_does_nothing_is_convicted(settings: &Settings) -> Result<Outcome, Failed> {
+pub fn a_sync_that_does_nothing_is_detected(settings: &Settings) -> Result<Outcome, Failed> {
     if let Err(why) = strace::probe().and_then(|()| probe_power()) {
         return skipped(why);
     }
     let folder = Folder::make()?;
     let lies = Fault { calls: SYNCS.to_owned(), what: "retval=0", when: "1+".to_owned() };
     let (disk, mut log) = play_and_cut(&lies, folder.path(), settings)?;
-    let verdict = log.examine(Fate::PowerCut).map_err(|why| said(&why));
+    let verdict = log.examine(CrashKind::PowerCut).map_err(|why| said(&why));
     disk.release()?;
     folder.done()?;
     match verdict {

@@ -1,4 +1,4 @@
-//! The parent's end of a worker: what it says, its death, and patience with a limit.
+//! The parent's handle of a worker: reports, exit and deadline.
 
 use std::ffi::OsString;
 use std::io::{BufRead, BufReader};
@@ -17,7 +17,7 @@ use crate::worker::Task;
 /// A worker at work; dropped, it is killed and waited for.
 pub struct Worker {
     child: Child,
-    /// Its end is the worker's end.
+    /// Closing it ends the worker.
     stdin: Option<ChildStdin>,
     reports: Receiver<Result<Report, String>>,
     /// When it must be dead.
@@ -43,7 +43,7 @@ impl Worker {
         self.child.id()
     }
 
-    /// The next that it says; `None` once it is dead and everything was read.
+    /// The next report; `None` once it has exited and all were read.
     pub fn next_report(&mut self) -> Result<Option<Report>, Failed> {
         let left = self.deadline.saturating_sub(StdIo.monotonic());
         match self.reports.recv_timeout(left) {
@@ -89,7 +89,7 @@ impl Drop for Worker {
 fn listen(stdout: ChildStdout, said: &Sender<Result<Report, String>>) {
     let mut stdout = BufReader::new(stdout);
     let mut line = String::new();
-    // A line without an end was never said.
+    // An incomplete line is ignored.
     while stdout.read_line(&mut line).is_ok_and(|bytes| bytes > 0) && line.ends_with('\n') {
         if said.send(line.trim_end_matches('\n').parse()).is_err() {
             return;

@@ -13,8 +13,8 @@ use quorate_wal::Durability;
 pub enum Report {
     /// Is about to open the log.
     Opening,
-    /// A life begins; recovery delivered the records from `oldest` to `last`.
-    Opened { life: u64, oldest: u64, last: u64 },
+    /// A session begins; recovery delivered the records from `oldest` to `last`.
+    Opened { session: u64, oldest: u64, last: u64 },
     /// The disk did not let the log be opened, or be followed.
     Refused { os_error: i32, why: String },
     /// Is about to append records up to this one.
@@ -29,7 +29,7 @@ pub enum Report {
     Unpinned,
     /// A tail delivered everything up to here.
     Delivered { lsn: u64 },
-    /// The log told this thread that it stopped permanently, and refuses everything since.
+    /// This thread got `Poisoned`, and all later calls failed.
     Stopped { writer: u32, durable: u64, os_error: i32, why: String },
     /// The process saw the log break a promise.
     Broken { why: String },
@@ -41,7 +41,7 @@ impl fmt::Display for Report {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         match self {
             Self::Opening => write!(f, "opening"),
-            Self::Opened { life, oldest, last } => write!(f, "opened {life} {oldest} {last}"),
+            Self::Opened { session, oldest, last } => write!(f, "opened {session} {oldest} {last}"),
             Self::Refused { os_error, why } => write!(f, "refused {os_error} {why}"),
             Self::Trying { writer, last } => write!(f, "trying {writer} {last}"),
             Self::Acked { writer, counter, lsn, safety: Durability::Written } => {
@@ -76,7 +76,7 @@ fn parse(what: &str, rest: &str) -> Option<Report> {
     let words = &mut rest.splitn(4, ' ');
     Some(match what {
         "opening" => Report::Opening,
-        "opened" => Report::Opened { life: number(words)?, oldest: number(words)?, last: number(words)? },
+        "opened" => Report::Opened { session: number(words)?, oldest: number(words)?, last: number(words)? },
         "refused" => {
             let (os_error, why) = rest.split_once(' ')?;
             Report::Refused { os_error: os_error.parse().ok()?, why: why.to_owned() }

@@ -1,4 +1,4 @@
-//! No room: files that may not grow, and a disk that is really full.
+//! No space: files that may not grow, and a disk that is really full.
 
 use std::ffi::OsString;
 use std::path::Path;
@@ -12,12 +12,12 @@ use crate::cases::{Outcome, passed, skipped};
 use crate::disk::{Mount, probe_tmpfs};
 use crate::faults::must_be_clear;
 use crate::folder::Folder;
-use crate::log::{Heard, Log, Moment};
-use crate::oracle::Fate;
+use crate::log::{Log, Moment, Reports};
+use crate::oracle::CrashKind;
 use crate::process::Worker;
 use crate::settings::Settings;
 use crate::tools::{signal_of, tool};
-use crate::worker::Play;
+use crate::worker::Workload;
 
 const EFBIG: i32 = 27;
 const ENOSPC: i32 = 28;
@@ -35,11 +35,11 @@ const FILL_SEGMENT_BYTES: u64 = 64 << 10;
 /// The system takes the first bytes of a frame and refuses the others with an error.
 pub fn a_write_cut_short_and_then_refused_is_a_torn_tail(settings: &Settings) -> Result<Outcome, Failed> {
     let deaf = ["sh", "-c", "trap '' XFSZ; exec \"$0\""].map(OsString::from);
-    cut_short(settings, &deaf, |heard, signal| {
-        must_be_clear(heard, EFBIG)?;
-        match (heard.stopped.len(), signal) {
+    cut_short(settings, &deaf, |reports, signal| {
+        must_be_clear(reports, EFBIG)?;
+        match (reports.stopped.len(), signal) {
             (1, None) => Ok(()),
-            _ => Err(format!("signal {signal:?}, {heard:?}").into()),
+            _ => Err(format!("signal {signal:?}, {reports:?}").into()),
         }
     })
 }
@@ -49,42 +49,42 @@ pub fn a_process_killed_in_the_middle_of_a_write_leaves_a_torn_tail(
     settings: &Settings,
 ) -> Result<Outcome, Failed> {
     let no_core = ["prlimit", "--core=0"].map(OsString::from);
-    cut_short(settings, &no_core, |heard, signal| match signal {
+    cut_short(settings, &no_core, |reports, signal| match signal {
         Some(SIGXFSZ) => Ok(()),
-        _ => Err(format!("signal {signal:?}, {heard:?}").into()),
+        _ => Err(format!("signal {signal:?}, {reports:?}").into()),
     })
 }
 
 fn cut_short(
     settings: &Settings,
     wrapper: &[OsString],
-    expected: impl Fn(&Heard, Option<i32>) -> Result<(), Failed>,
+    expected: impl Fn(&Reports, Option<i32>) -> Result<(), Failed>,
 ) -> Result<Outcome, Failed> {
     if let Err(why) = tool(Command::new("prlimit").arg("--fsize")) {
         return skipped(why);
     }
     let folder = Folder::make()?;
     let mut log = Log::new(&folder.path().join("log"), settings.seed);
-    let task = log.task(Play::Fill { segment_bytes: LONG_SEGMENT_BYTES });
+    let task = log.task(Workload::Fill { segment_bytes: LONG_SEGMENT_BYTES });
     let mut worker = Worker::start(&task, wrapper)?;
-    log.hear(&mut worker, Moment::Acked(1))?;
+    log.read_reports(&mut worker, Moment::Acked(1))?;
     let (process, limit) = (worker.id().to_string(), format!("--fsize={FILE_BYTES_MAX}:"));
     tool(Command::new("prlimit").args(["--pid", &process, &limit]))?;
-    let heard = log.hear(&mut worker, Moment::Dead)?;
-    expected(&heard, signal_of(worker.end()?))?;
-    let examined = log.examine(Fate::Killed)?;
+    let reports = log.read_reports(&mut worker, Moment::Dead)?;
+    expected(&reports, signal_of(worker.end()?))?;
+    let examined = log.examine(CrashKind::Killed)?;
     let torn = matches!(examined.tail, TailState::Torn { offset } if offset < FILE_BYTES_MAX);
     if !torn {
         return Err(format!("the frame across byte {FILE_BYTES_MAX} is not torn: {examined:?}").into());
     }
-    log.examine(Fate::Killed)?;
+    log.examine(CrashKind::Killed)?;
     folder.done()?;
     passed(format!("{:?}, the write ended at byte {FILE_BYTES_MAX}", examined.tail))
 }
 
-/// Until the last byte: a clear error, nothing lost, and on it goes when there is room. Later, with recycled segments,
-/// the log opens without a free byte.
-pub fn a_full_disk_is_named_and_room_lets_the_log_go_on(settings: &Settings) -> Result<Outcome, Failed> {
+/// Fills the disk: a clear error, no loss, and the log continues once there is space. Later, with recycled segments, it
+/// opens without a free byte.
+pub fn a_full_disk_is_named_and_space_lets_the_log_continue(settings: &Settings) -> Result<Outcome, Failed> {
     if let Err(why) = probe_tmpfs() {
         return skipped(why);
     }
@@ -94,30 +94,30 @@ pub fn a_full_disk_is_named_and_room_lets_the_log_go_on(settings: &Settings) -> 
     let ballast = Ballast { disk: &disk };
     ballast.load("ballast", BALLAST_BYTES)?;
     let mut log = Log::new(&disk.join("log"), settings.seed);
-    let heard = fill(&mut log)?;
+    let reports = fill(&mut log)?;
     refused_without_room(&log)?;
     ballast.drop("ballast")?;
-    let examined = log.examine(Fate::Killed)?;
+    let examined = log.examine(CrashKind::Killed)?;
     opens_without_a_free_byte(&mut log, &ballast)?;
     drop(mount);
     folder.done()?;
-    passed(format!("{} records; {}", examined.checked.last, heard.refused[0].1))
+    passed(format!("{} records; {}", examined.checked.last, reports.refused[0].1))
 }
 
-fn fill(log: &mut Log) -> Result<Heard, Failed> {
-    let mut worker = log.start(Play::Fill { segment_bytes: FILL_SEGMENT_BYTES })?;
-    let heard = log.hear(&mut worker, Moment::Dead)?;
+fn fill(log: &mut Log) -> Result<Reports, Failed> {
+    let mut worker = log.start(Workload::Fill { segment_bytes: FILL_SEGMENT_BYTES })?;
+    let reports = log.read_reports(&mut worker, Moment::Dead)?;
     let status = worker.end()?;
     let is_clear =
         |(number, why): &(i32, String)| *number == ENOSPC && why.contains("no space for another segment");
-    if heard.refused.len() == 1 && heard.refused.iter().all(is_clear) && status.success() {
-        Ok(heard)
+    if reports.refused.len() == 1 && reports.refused.iter().all(is_clear) && status.success() {
+        Ok(reports)
     } else {
-        Err(format!("{status}: {heard:?}").into())
+        Err(format!("{status}: {reports:?}").into())
     }
 }
 
-/// Without room and without a segment to use again, opening says so, and changes no segment.
+/// Without space and without a segment to use again, opening says so, and changes no segment.
 fn refused_without_room(log: &Log) -> Result<(), Failed> {
     let before = segments(&log.dir)?;
     match Wal::open(&Options::new(&log.dir).segment_bytes(FILL_SEGMENT_BYTES), StdIo::shared()) {
@@ -139,12 +139,12 @@ fn opens_without_a_free_byte(log: &mut Log, ballast: &Ballast<'_>) -> Result<(),
     log.recycle()?;
     ballast.load("everything", DISK_BYTES as usize)?;
     for _ in 0..3 {
-        log.examine(Fate::Killed)?;
+        log.examine(CrashKind::Killed)?;
     }
     ballast.drop("everything")
 }
 
-/// Files that take room.
+/// Files that take space.
 struct Ballast<'a> {
     disk: &'a Path,
 }

@@ -1,4 +1,4 @@
-//! How much: small by default, more by the environment.
+//! Test sizes: small by default, larger by environment variables.
 
 use std::env;
 use std::fmt;
@@ -6,13 +6,13 @@ use std::fmt;
 /// Sizes of the loops. The README of the crate says the commands.
 #[derive(Clone, Copy, Debug)]
 pub struct Settings {
-    /// Of what is left to chance; thread schedules are not among it.
+    /// Seeds all random choices except thread schedules.
     pub seed: u64,
     /// Processes killed at a moment.
     pub kills: u64,
     /// Places in the script at which each fault is planted; `None`: all.
     pub points: Option<u64>,
-    /// Power cuts in the middle of a storm.
+    /// Power cuts in the middle of a stress run.
     pub power_cuts: u64,
 }
 

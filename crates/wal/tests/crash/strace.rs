@@ -14,11 +14,11 @@ use libtest_mimic::Failed;
 use crate::folder::Folder;
 use crate::process::Worker;
 use crate::tools::tool;
-use crate::worker::{DIFFERENT, Play, Task};
+use crate::worker::{DIFFERENT, Task, Workload};
 
 /// What changes the disk; not every machine has all of them.
 pub const CALLS: &str = "fdatasync,fsync,pwrite64,?rename,?renameat,?renameat2,?unlink,?unlinkat,?ftruncate";
-/// What makes the disk keep.
+/// The sync calls.
 pub const SYNCS: &str = "fdatasync,fsync";
 
 /// A fault: `what` strace does to the `when`-th of `calls`.
@@ -54,7 +54,7 @@ fn try_it() -> Result<(), String> {
         let folder = Folder::make()?;
         let trace = Trace::into(folder.path());
         let fault = Fault { calls: "fdatasync".to_owned(), what: "error=EIO", when: "1".to_owned() };
-        let task = Task { play: Play::Probe, seed: 0, process: 0, dir: folder.path().to_owned() };
+        let task = Task { play: Workload::Probe, seed: 0, process: 0, dir: folder.path().to_owned() };
         let code = Worker::start(&task, &trace.wrapper(Some(&fault)))?.end()?.code();
         folder.done()?;
         Ok(code)

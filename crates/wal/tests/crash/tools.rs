@@ -1,4 +1,4 @@
-//! Tools of the system, and patience with a limit. Other crates' tests of real processes have this file, too.
+//! System tools, and polling with a deadline. Other crates' tests of real processes include this file too.
 
 use std::io::ErrorKind;
 use std::process::{Command, ExitStatus, Stdio};
@@ -7,12 +7,12 @@ use std::time::Duration;
 
 use quorate_wal::{Io, StdIo};
 
-/// Long enough for a worker's whole life and for all that is waited for, on a busy machine too.
+/// Long enough for a worker's whole run and every wait, also on a busy machine.
 pub const PATIENCE: Duration = Duration::from_mins(1);
 /// The pause between two looks at a condition.
 const PACE: Duration = Duration::from_millis(2);
 
-/// Looks again and again until `is_so`; `false` if it never was.
+/// Polls until `is_so`; `false` on timeout.
 pub fn poll(mut is_so: impl FnMut() -> bool) -> bool {
     let deadline = StdIo.monotonic() + PATIENCE;
     while !is_so() {

@@ -1,4 +1,4 @@
-//! The process that is made to die: this very binary, told by its environment what to do.
+//! The process under test: this binary, configured by environment variables.
 //!
 //! Invariant: it never outlives the test. A thread reads standard input, on which nothing ever comes; when its other
 //! end is gone, so is the parent, and the process ends.
@@ -14,14 +14,14 @@ use quorate_wal::io::OpenMode;
 use quorate_wal::testkit::SplitMix;
 use quorate_wal::{Error, Io, Options, Recovery, StdIo, Wal};
 
-use crate::hand::Voice;
+use crate::appender::Voice;
 use crate::report::Report;
 
 mod refusals;
 mod script;
-mod storm;
+mod stress;
 
-pub use storm::WAITERS;
+pub use stress::WAITERS;
 
 const PLAY: &str = "WAL_CRASH_PLAY";
 const SEED: &str = "WAL_CRASH_PLAY_SEED";
@@ -34,11 +34,11 @@ const ORPHANED: i32 = 5;
 
 /// What it does.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum Play {
+pub enum Workload {
     /// Many threads append, checkpoint, pin and follow, until it dies or the log stops.
-    Storm,
+    Stress,
     /// One thread goes through all that a log does, the same calls to the disk each time; after a stop it opens the
-    /// log anew and goes on.
+    /// log again and continues.
     Script,
     /// Many threads wait for durability in every way there is, until the log stops.
     Waiters,
@@ -50,9 +50,9 @@ pub enum Play {
     Probe,
 }
 
-impl Play {
+impl Workload {
     const ALL: &[Self] = &[
-        Self::Storm,
+        Self::Stress,
         Self::Script,
         Self::Waiters,
         Self::Fill { segment_bytes: 64 << 10 },
@@ -65,15 +65,15 @@ impl Play {
 /// One process's work.
 #[derive(Clone, Debug)]
 pub struct Task {
-    pub play: Play,
+    pub play: Workload,
     pub seed: u64,
-    /// No two processes on one log have the same; the lives of a process are numbered from it.
+    /// Unique among the processes of one log; session numbers derive from it.
     pub process: u64,
     pub dir: PathBuf,
 }
 
-/// The number of the `opening`-th life, from 0, that a process gives the log.
-pub fn life(process: u64, opening: u64) -> u64 {
+/// The number of a process's `opening`-th session, from 0.
+pub fn session(process: u64, opening: u64) -> u64 {
     (process << 8) + opening
 }
 
@@ -92,16 +92,16 @@ impl Task {
         let play = env::var(PLAY).ok()?;
         let number = |name| env::var(name).ok().and_then(|number: String| number.parse().ok());
         Some(Self {
-            play: *Play::ALL.iter().find(|known| format!("{known:?}") == play)?,
+            play: *Workload::ALL.iter().find(|known| format!("{known:?}") == play)?,
             seed: number(SEED)?,
             process: number(PROCESS)?,
             dir: env::var_os(DIR)?.into(),
         })
     }
 
-    /// The number of its `opening`-th life, from 0.
-    fn life(&self, opening: u64) -> u64 {
-        life(self.process, opening)
+    /// The number of its `opening`-th session, from 0.
+    fn session(&self, opening: u64) -> u64 {
+        session(self.process, opening)
     }
 
     /// What is left to chance in this process.
@@ -113,12 +113,12 @@ impl Task {
     pub fn run(&self) -> ExitCode {
         thread::spawn(die_with_the_parent);
         match self.play {
-            Play::Storm => storm::storm(self),
-            Play::Script => script::script(self),
-            Play::Waiters => storm::waiters(self),
-            Play::Fill { segment_bytes } => script::fill(self, segment_bytes),
-            Play::Liar => script::lie(self),
-            Play::Probe => return self.probe(),
+            Workload::Stress => stress::stress(self),
+            Workload::Script => script::script(self),
+            Workload::Waiters => stress::waiters(self),
+            Workload::Fill { segment_bytes } => script::fill(self, segment_bytes),
+            Workload::Liar => script::lie(self),
+            Workload::Probe => return self.probe(),
         }
         ExitCode::SUCCESS
     }
@@ -133,11 +133,11 @@ impl Task {
 
     /// Opens the log and says so; `None`, and says that too, if it is refused.
     fn open(&self, options: &Options, opening: u64) -> Option<(Wal, Recovery)> {
-        say(&Report::Opening);
+        send_report(&Report::Opening);
         match Wal::open(options, StdIo::shared()) {
             Ok((wal, recovery)) => {
                 let (oldest, last) = (recovery.oldest_lsn().get(), recovery.last_lsn().get());
-                say(&Report::Opened { life: self.life(opening), oldest, last });
+                send_report(&Report::Opened { session: self.session(opening), oldest, last });
                 Some((wal, recovery))
             }
             Err(error) => {
@@ -155,7 +155,7 @@ fn die_with_the_parent() {
 }
 
 /// Tells the parent, by one write.
-fn say(report: &Report) {
+fn send_report(report: &Report) {
     let line = format!("{report}\n");
     let mut stdout = io::stdout().lock();
     if stdout.write_all(line.as_bytes()).and_then(|()| stdout.flush()).is_err() {
@@ -163,11 +163,11 @@ fn say(report: &Report) {
     }
 }
 
-fn voice() -> Voice {
-    Arc::new(|report| say(&report))
+fn reporter() -> Voice {
+    Arc::new(|report| send_report(&report))
 }
 
-/// What the operating system said, 0 if it was not it.
+/// The OS error code, or 0.
 fn os_error(error: &Error) -> i32 {
     match error {
         Error::Poisoned { source, .. } | Error::NoRoom { source, .. } | Error::Io { source, .. } => {
@@ -179,18 +179,18 @@ fn os_error(error: &Error) -> i32 {
 
 /// The disk did not let the log open, or read.
 fn refused(error: &Error) {
-    say(&Report::Refused { os_error: os_error(error), why: error.to_string() });
+    send_report(&Report::Refused { os_error: os_error(error), why: error.to_string() });
 }
 
 /// The log stopped while `writer` used it: checks that it is refused everything from now on, and says it.
 fn stopped(wal: &Wal, writer: u32, error: &Error) {
     let Error::Poisoned { durable, .. } = error else {
-        return say(&Report::Broken { why: format!("writer {writer} was told {error:?}") });
+        return send_report(&Report::Broken { why: format!("writer {writer} was told {error:?}") });
     };
     let taken = refusals::not_refused(wal);
     if !taken.is_empty() {
-        return say(&Report::Broken { why: format!("after {error}, these went well: {taken:?}") });
+        return send_report(&Report::Broken { why: format!("after {error}, these went well: {taken:?}") });
     }
     let (durable, os_error) = (durable.get(), os_error(error));
-    say(&Report::Stopped { writer, durable, os_error, why: error.to_string() });
+    send_report(&Report::Stopped { writer, durable, os_error, why: error.to_string() });
 }

@@ -1,4 +1,4 @@
-//! The simulated disk, with a scheduling point before each call, and an eye on what may not happen.
+//! The simulated disk, with a scheduling point before each call and checks for forbidden calls.
 
 use std::io;
 use std::path::Path;
@@ -64,12 +64,12 @@ impl Disk {
         Self { sim: SimIo::new(1), watch: Arc::default() }
     }
 
-    /// The same disk, for who opens the log anew.
+    /// The same disk, for reopening the log.
     pub fn reopened(&self) -> Self {
         Self { sim: self.sim.clone(), watch: Arc::default() }
     }
 
-    /// What a restart would find if the power went now.
+    /// What a restart would find if the power failed now.
     pub fn after_power_cut(&self) -> Records {
         let fork = self.sim.fork(shuttle::rand::thread_rng().next_u64());
         fork.cut_power();

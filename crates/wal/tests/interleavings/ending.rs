@@ -10,15 +10,15 @@ use crate::{explore, is_over, join_all, open, options, payload, spawn_each, unle
 /// Waits for it in the `which`-th way; what is acknowledged must be safe.
 fn wait(disk: &Disk, append: Append, which: u8) -> Option<Lsn> {
     let outcome = if which % 2 == 0 { append.wait() } else { future::block_on(append) };
-    let told = unless_over(outcome);
-    if let Some(lsn) = told {
+    let notified = unless_over(outcome);
+    if let Some(lsn) = notified {
         disk.assert_safe(lsn, &payload(which, 0));
     }
-    told
+    notified
 }
 
 #[test]
-fn when_the_last_handle_goes_every_waiter_is_told_and_nothing_is_written_after() {
+fn when_the_last_handle_goes_every_waiter_is_notified_and_nothing_is_written_after() {
     explore(|| {
         let (disk, wal) = open(&options());
         let waiters: Vec<_> = (0..4)
@@ -39,15 +39,15 @@ fn when_the_last_handle_goes_every_waiter_is_told_and_nothing_is_written_after()
         });
         drop(wal);
         // The directory is free, and as it will stay: the disk watches that.
-        let told = join_all(waiters);
+        let notified = join_all(waiters);
         subscriber.join().unwrap();
         let found = disk.after_kill();
-        assert!(told.iter().flatten().all(|lsn| found.iter().any(|(found, _)| found == lsn)));
+        assert!(notified.iter().flatten().all(|lsn| found.iter().any(|(found, _)| found == lsn)));
     });
 }
 
 #[test]
-fn the_lock_goes_only_after_a_waiter_that_leads_is_back_from_the_disk() {
+fn the_lock_is_released_only_after_a_leading_waiter_finishes_its_batch() {
     explore(|| {
         let (disk, wal) = open(&options());
         let append = wal.append(1, &[&payload(0, 0)]).unwrap();
@@ -96,14 +96,14 @@ fn closing_makes_durable_what_was_taken_and_refuses_the_rest() {
         });
         wal.close().unwrap();
         assert!(before.join().unwrap().is_some(), "taken before the close began");
-        let told = join_all(writers);
+        let notified = join_all(writers);
         let found = disk.after_power_cut();
-        assert_eq!(found.len(), 1 + told.iter().flatten().count(), "none was taken and not told");
+        assert_eq!(found.len(), 1 + notified.iter().flatten().count(), "none was taken and not told");
     });
 }
 
 #[test]
-fn two_who_close_at_once_both_find_it_closed() {
+fn two_concurrent_closes_both_succeed() {
     explore(|| {
         let (disk, wal) = open(&options().sync(SyncPolicy::Os));
         wal.append(1, &[&payload(0, 0)]).unwrap().wait().unwrap();

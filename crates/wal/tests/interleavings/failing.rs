@@ -1,4 +1,4 @@
-//! A disk that fails: everybody who waits is told, nothing is written any more.
+//! A disk that fails: everybody who waits is notified, nothing is written any more.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -62,7 +62,8 @@ fn a_failed_sync_wakes_everybody_with_the_error_and_nothing_is_written_after_it(
             delivered
         });
         disk.sim.fail_sync_after(1 + shuttle::rand::thread_rng().next_u64() % 3);
-        let acknowledged = join_all(waiters(&disk, &wal)).into_iter().filter(|told| *told).count() as u64;
+        let acknowledged =
+            join_all(waiters(&disk, &wal)).into_iter().filter(|notified| *notified).count() as u64;
         // It may not have come to that sync yet.
         while wal.append(1, &[b"more"]).and_then(|append| append.wait()).is_ok() {}
         assert!(matches!(wal.append(1, &[b"late"]).map(|append| append.lsn()), Err(Error::Poisoned { .. })));
@@ -75,7 +76,7 @@ fn a_failed_sync_wakes_everybody_with_the_error_and_nothing_is_written_after_it(
 }
 
 #[test]
-fn a_full_disk_wakes_everybody_and_room_lets_the_log_go_on() {
+fn a_full_disk_wakes_everybody_and_space_lets_the_log_continue() {
     explore(|| {
         let options = options().segment_bytes(4096);
         let (disk, wal) = open(&options);

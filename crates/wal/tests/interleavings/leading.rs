@@ -1,4 +1,4 @@
-//! Who leads, who is carried, who comes next.
+//! Group commit: leaders, waiters and hand-over.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -12,7 +12,7 @@ use crate::disk::{Disk, assert_holds};
 use crate::{explore, join_all, open, options, payload, spawn_each};
 
 #[test]
-fn blocking_writers_and_futures_are_told_only_what_a_power_cut_leaves() {
+fn blocking_writers_and_futures_are_acknowledged_only_when_durable() {
     explore(|| {
         let (disk, wal) = open(&options());
         let (blocking, awaiting) = ((disk.clone(), wal.clone()), (disk.clone(), wal.clone()));
@@ -55,9 +55,9 @@ fn a_leader_that_finishes_hands_over_to_a_blocked_one_or_to_the_flusher() {
     });
 }
 
-/// One leads, one is carried by it, one leads next before the carried one has run; then nobody else comes.
+/// One thread leads, one waits for that batch, and a third leads before the second has run; no more arrive.
 #[test]
-fn who_was_told_already_is_not_counted_on_to_lead_for_a_future() {
+fn a_woken_waiter_is_not_relied_on_to_lead_for_a_future() {
     explore(|| {
         let (_disk, wal) = open(&options());
         let [leads, is_carried] = [b"leads", b"is ca"].map(|name| wal.append(1, &[name]).unwrap());
@@ -72,23 +72,23 @@ fn who_was_told_already_is_not_counted_on_to_lead_for_a_future() {
     });
 }
 
-/// What an event loop is told.
+/// The callbacks that an event loop received.
 #[derive(Default)]
-struct Told {
+struct Notified {
     mark: Mutex<Lsn>,
     moved: Condvar,
 }
 
-impl Told {
+impl Notified {
     fn by(wal: &Wal) -> Arc<Self> {
-        let told = Arc::new(Self::default());
-        let teller = Arc::clone(&told);
+        let notified = Arc::new(Self::default());
+        let teller = Arc::clone(&notified);
         wal.on_durable(Arc::new(move |lsn| {
             let mut mark = teller.mark.lock().unwrap();
             *mark = lsn.max(*mark);
             teller.moved.notify_all();
         }));
-        told
+        notified
     }
 
     fn await_mark(&self, lsn: Lsn) {
@@ -96,12 +96,12 @@ impl Told {
     }
 }
 
-fn event_loop(disk: &Disk, wal: &Wal, told: &Told, which: u8) {
+fn event_loop(disk: &Disk, wal: &Wal, notified: &Notified, which: u8) {
     for nth in 0..2 {
         let lsn = wal.stage(1, &[&payload(which, nth)]).unwrap();
         match wal.try_lead().unwrap() {
             Lead::Led(mark) => assert!(mark >= lsn, "led up to {mark:?}, not {lsn:?}"),
-            _ => told.await_mark(lsn),
+            _ => notified.await_mark(lsn),
         }
         disk.assert_safe(lsn, &payload(which, nth));
     }
@@ -111,10 +111,10 @@ fn event_loop(disk: &Disk, wal: &Wal, told: &Told, which: u8) {
 fn event_loops_that_never_wait_for_each_others_syncs_are_called_back() {
     explore(|| {
         let (disk, wal) = open(&options());
-        let told = Told::by(&wal);
+        let notified = Notified::by(&wal);
         let loops = spawn_each(3, {
             let wal = wal.clone();
-            move |which| event_loop(&disk, &wal, &told, which)
+            move |which| event_loop(&disk, &wal, &notified, which)
         });
         let blocking = wal.append(1, &[b"blocking"]).unwrap().wait().unwrap();
         assert!(wal.durable_lsn() >= blocking);
@@ -127,13 +127,13 @@ fn event_loops_that_never_wait_for_each_others_syncs_are_called_back() {
 fn a_requested_sync_is_called_back_though_nobody_asks_again() {
     explore(|| {
         let (disk, wal) = open(&options());
-        let told = Told::by(&wal);
+        let notified = Notified::by(&wal);
         let askers = spawn_each(2, {
             let wal = wal.clone();
             move |which| {
                 let lsn = wal.stage(1, &[&payload(which, 0)]).unwrap();
                 wal.request_sync();
-                told.await_mark(lsn);
+                notified.await_mark(lsn);
                 disk.assert_safe(lsn, &payload(which, 0));
             }
         });
@@ -143,15 +143,15 @@ fn a_requested_sync_is_called_back_though_nobody_asks_again() {
 }
 
 #[test]
-fn who_waits_for_a_record_before_it_is_taken_is_woken_when_it_is_safe() {
+fn a_waiter_for_a_future_record_is_woken_when_it_is_durable() {
     explore(|| {
         let (disk, wal) = open(&options().sync(SyncPolicy::Os));
         let early = spawn_each(2, {
             let (disk, wal) = (disk.clone(), wal.clone());
             move |which| {
                 let second = wal.when_durable(Lsn::new(2));
-                let told = if which == 0 { second.wait() } else { future::block_on(second) };
-                disk.assert_safe(told.unwrap(), &payload(7, 1));
+                let notified = if which == 0 { second.wait() } else { future::block_on(second) };
+                disk.assert_safe(notified.unwrap(), &payload(7, 1));
             }
         });
         // Nobody else asks for a sync.
@@ -187,7 +187,7 @@ fn a_batch_is_as_safe_as_its_strictest_member() {
 }
 
 #[test]
-fn a_group_that_gathers_is_led_by_the_timer_or_by_who_fills_it() {
+fn a_delayed_group_is_led_by_the_timer_or_by_the_writer_that_fills_it() {
     explore(|| {
         let group = SyncPolicy::Group { max_wait: Duration::from_micros(100) };
         let (disk, wal) = open(&options().sync(group).record_bytes_max(64).staged_bytes_max(64));
@@ -208,7 +208,7 @@ fn under_an_interval_the_last_record_becomes_durable_though_nobody_asks() {
     explore(|| {
         let interval = SyncPolicy::Interval { every: Duration::from_micros(100) };
         let (disk, wal) = open(&options().sync(interval));
-        let told = Told::by(&wal);
+        let notified = Notified::by(&wal);
         let writers = spawn_each(2, {
             let (disk, wal) = (disk.clone(), wal.clone());
             move |writer| {
@@ -221,13 +221,13 @@ fn under_an_interval_the_last_record_becomes_durable_though_nobody_asks() {
             mark.wait_changed().unwrap();
         }
         join_all(writers);
-        told.await_mark(Lsn::new(2));
+        notified.await_mark(Lsn::new(2));
         assert_eq!(disk.after_power_cut().len(), 2);
     });
 }
 
 #[test]
-fn an_idle_watermark_and_those_who_come_meanwhile_do_not_miss_each_other() {
+fn appends_during_an_idle_watermark_are_not_missed() {
     explore(|| {
         let (disk, wal) = open(&options());
         let first = wal.append(1, &[&payload(0, 0)]).unwrap();

@@ -1,11 +1,11 @@
-//! The shell under many interleavings: the real code, its locks, threads, wakers and the disk's calls scheduled by
+//! The driver under many interleavings: the real code, its locks, threads, wakers and the disk's calls scheduled by
 //! [shuttle](https://docs.rs/shuttle). Empty unless built for it:
 //!
 //! ```sh
 //! RUSTFLAGS="--cfg shuttle" cargo test -p quorate-wal --features shuttle --test interleavings
 //! ```
 //!
-//! A lost wake-up is found as a deadlock: when nobody can go on and not everybody is done, shuttle names who is left.
+//! A lost wake-up is found as a deadlock: when nobody can continue and not everybody is done, shuttle names who is left.
 //! Wrong results are found by the assertions here, against what a power cut at that very moment would leave. What is
 //! *not* explored: orderings weaker than sequential consistency, and preemption between two operations that neither
 //! lock, wait, notify, touch a shared counter, nor call the disk.
@@ -36,7 +36,7 @@ const DIR: &str = "/log";
 const SEED: u64 = 4;
 /// How many preemptions the bug may need that the PCT scheduler looks for.
 const DEPTHS: [usize; 3] = [2, 3, 5];
-/// No execution takes half of it, unless somebody waits for ever while the flusher's timer goes on ringing.
+/// No execution takes half of it, unless somebody waits for ever while the flusher's timer continues ringing.
 const STEPS_MAX: usize = 20_000;
 const STACK_BYTES: usize = 256 << 10;
 
@@ -64,7 +64,7 @@ fn config() -> Config {
     config
 }
 
-/// Room for all that a test writes in one segment.
+/// Space for all that a test writes in one segment.
 fn options() -> Options {
     Options::new(DIR).segment_bytes(8 << 10).staged_bytes_max(1 << 20).maintenance(Maintenance::Thread)
 }
@@ -96,7 +96,7 @@ fn join_all<T>(threads: Vec<JoinHandle<T>>) -> Vec<T> {
     threads.into_iter().map(|thread| thread.join().unwrap()).collect()
 }
 
-/// Dropped or closed: what was not durable is nobody's promise.
+/// Dropped or closed: no guarantee for records that were not durable.
 fn is_over(error: &Error) -> bool {
     matches!(error, Error::Closed | Error::Dropped { .. })
 }

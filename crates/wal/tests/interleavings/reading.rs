@@ -1,4 +1,4 @@
-//! Those who read: subscribers and tails miss no advance; who reads ahead says the same as who does not.
+//! Readers: subscribers and tails miss no advance; read-ahead equals plain replay.
 
 use std::future::Future;
 use std::pin::pin;
@@ -63,7 +63,7 @@ fn a_subscriber_that_gives_up_takes_no_one_elses_wake_up_along() {
 }
 
 #[test]
-fn who_reads_ahead_delivers_all_and_who_gives_up_early_waits_for_nobody() {
+fn read_ahead_delivers_everything_and_an_early_drop_does_not_block() {
     explore(|| {
         let options = options().segment_bytes(4096);
         let (disk, wal) = open(&options);

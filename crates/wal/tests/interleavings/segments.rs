@@ -1,4 +1,4 @@
-//! Segments made ahead and given back, by a thread of their own or by whoever needs them.
+//! Preparing and recycling segments, in the background or inline.
 
 use quorate_wal::{Lead, Lsn, Maintenance};
 use shuttle::future;
@@ -36,7 +36,7 @@ fn rotating(maintenance: Maintenance) {
 }
 
 #[test]
-fn a_full_segment_waits_for_the_preparer_and_wakes_whoever_waits_for_it() {
+fn writers_wait_for_the_preparer_at_a_full_segment_and_are_woken() {
     explore(|| rotating(Maintenance::Thread));
 }
 
@@ -46,7 +46,7 @@ fn a_full_segment_is_followed_by_one_made_in_the_callers_thread() {
 }
 
 #[test]
-fn an_event_loop_that_finds_no_segment_is_carried_by_the_flusher() {
+fn an_event_loop_that_finds_no_segment_hands_over_to_the_flusher() {
     explore(|| {
         let (disk, wal) = open(&options().segment_bytes(4096));
         let loops = spawn_each(2, {
@@ -68,7 +68,7 @@ fn an_event_loop_that_finds_no_segment_is_carried_by_the_flusher() {
 }
 
 #[test]
-fn what_a_checkpoint_gives_back_is_retired_though_nobody_asks_again() {
+fn one_checkpoint_is_enough_to_retire_its_segments() {
     explore(|| {
         let (disk, wal) = open(&options().segment_bytes(4096));
         for nth in 0..9 {
@@ -84,7 +84,7 @@ fn what_a_checkpoint_gives_back_is_retired_though_nobody_asks_again() {
 }
 
 #[test]
-fn checkpoints_beside_appends_give_back_nothing_that_is_pinned_or_new() {
+fn checkpoints_beside_appends_recycle_nothing_that_is_pinned_or_new() {
     explore(|| {
         let (disk, wal) = open(&options().segment_bytes(4096));
         let pin = wal.retain("a slow reader", Lsn::new(4)).unwrap();

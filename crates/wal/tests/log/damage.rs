@@ -1,12 +1,12 @@
 //! Every bit of a small log, flipped; every length, cut: a stop that says where, or a torn tail of what no later frame
-//! vouched for. Never a silent loss, never an altered record.
+//! confirmed. Never a silent loss, never an altered record.
 
 use quorate_wal::testkit::{SimIo, SplitMix};
 use quorate_wal::{CorruptionProof, Error, Lsn, TailState};
 
 use crate::{DIR, Records, append, open, records, segment};
 
-/// Three frames of one record each: 1 and 2 are vouched for by the frames behind them, 3 by nobody.
+/// Three frames of one record each: 1 and 2 are confirmed by the frames behind them, 3 by nobody.
 fn three_frames() -> SimIo {
     let disk = SimIo::new(1);
     let (wal, _) = open(&disk).unwrap();
@@ -198,7 +198,7 @@ fn a_zeroed_page_in_the_middle_stops() {
 }
 
 #[test]
-fn twenty_thousand_flips_in_a_log_of_many_segments_lose_nothing_that_was_vouched_for() {
+fn twenty_thousand_flips_in_a_log_of_many_segments_lose_nothing_that_was_confirmed() {
     let log = SimIo::new(3);
     let (wal, _) = open(&log).unwrap();
     for number in 0..600_u64 {
@@ -263,7 +263,7 @@ fn a_corrupt_log_names_file_and_offset_and_says_what_to_do() {
 }
 
 #[test]
-fn the_idle_watermark_and_the_close_vouch_for_the_last_frame_too() {
+fn the_idle_watermark_and_the_close_confirm_the_last_frame_too() {
     for close in [false, true] {
         let disk = SimIo::new(4);
         let (wal, _) = open(&disk).unwrap();

@@ -1,4 +1,4 @@
-//! Who waits for a record that is not taken yet, and who gives up waiting.
+//! Waiting for records that are not staged yet, and cancelling a wait.
 
 use std::future::Future;
 use std::pin::Pin;
@@ -12,7 +12,7 @@ use quorate_wal::{Append, Error, Lsn, SyncPolicy, Wal};
 use crate::waiting::{await_until, gated};
 use crate::{append, block_on, open, options, shared};
 
-/// Counts who holds it.
+/// A waker whose references are counted.
 struct Counted;
 
 impl Wake for Counted {
@@ -29,7 +29,7 @@ fn stage_until(wal: &Wal, last: Lsn) {
 }
 
 #[test]
-fn who_waits_for_a_record_not_taken_yet_is_told_when_it_is_durable_and_not_before() {
+fn a_waiter_for_a_future_record_completes_when_it_is_durable_and_not_before() {
     let disk = SimIo::new(1);
     let (wal, _) = Wal::open(&options().sync(SyncPolicy::Os), shared(&disk)).unwrap();
     append(&wal, b"the only one");
@@ -50,7 +50,7 @@ fn who_waits_for_a_record_not_taken_yet_is_told_when_it_is_durable_and_not_befor
 }
 
 #[test]
-fn a_wish_for_records_to_come_keeps_nobody_busy_and_ends_with_who_had_it() {
+fn a_request_for_future_records_does_not_spin_and_ends_with_its_waiter() {
     let disk = SimIo::new(1);
     let (wal, _) = Wal::open(&options().sync(SyncPolicy::Os), shared(&disk)).unwrap();
     append(&wal, b"the only one");
@@ -72,7 +72,7 @@ fn a_wish_for_records_to_come_keeps_nobody_busy_and_ends_with_who_had_it() {
 }
 
 #[test]
-fn who_waits_for_a_record_that_never_comes_is_told_how_the_log_ended() {
+fn a_waiter_for_a_record_that_never_comes_gets_the_reason_the_log_stopped() {
     let never = Lsn::new(1000);
     let ended = |end: fn(Wal, &SimIo)| {
         let disk = SimIo::new(1);
@@ -98,7 +98,7 @@ fn who_waits_for_a_record_that_never_comes_is_told_how_the_log_ended() {
 }
 
 #[test]
-fn who_gives_up_waiting_leaves_no_waker_behind() {
+fn a_cancelled_wait_leaves_no_waker() {
     let (gate, wal) = gated();
     let counted = Arc::new(Counted);
     let waker = Waker::from(Arc::clone(&counted));
@@ -116,7 +116,7 @@ fn who_gives_up_waiting_leaves_no_waker_behind() {
 }
 
 #[test]
-fn who_awaited_to_the_end_leaves_no_waker_behind_either() {
+fn a_completed_wait_leaves_no_waker() {
     let (gate, wal) = gated();
     let counted = Arc::new(Counted);
     let waker = Waker::from(Arc::clone(&counted));

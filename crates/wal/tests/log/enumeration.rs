@@ -16,7 +16,7 @@ use quorate_wal::testkit::{CRASH_OPERATIONS_MAX, SimIo};
 use quorate_wal::{Durability, Error, Io, Lsn, Machine, Maintenance, Opened, Options, RecoveryMode, Take};
 
 use crate::DIR;
-use crate::tally::{Looked, number};
+use crate::tally::{Explored, number};
 
 /// The recovery of one state in so many is cut short, too, if `WAL_NESTED` does not say otherwise.
 const NESTED_ONE_IN: u64 = 32;
@@ -35,11 +35,11 @@ const HISTORIES: &[(&str, &str)] = &[
     ),
     (
         "a rotation into a new segment, recovery of what nobody vouched for",
-        "open, append 3, chore, append 5, append 3, weak, kill, open, append 1, weak, kill, open, kill, open, close, open",
+        "open, append 3, task, append 5, append 3, weak, kill, open, append 1, weak, kill, open, kill, open, close, open",
     ),
     (
         "two retirements, recycling, a rotation into the recycled segment",
-        "open, append 4, chore, append 5, append 3, chore, append 6, append 2, checkpoint, chore, chore, append 1, chore, \
+        "open, append 4, task, append 5, append 3, task, append 6, append 2, checkpoint, task, task, append 1, task, \
          weak, append 5, append 2, weak, kill, open, append 1",
     ),
     (
@@ -49,14 +49,14 @@ const HISTORIES: &[(&str, &str)] = &[
     ),
     (
         "ends by hand: in an older segment, and before the first record",
-        "open, append 4, chore, append 5, append 3, kill, end 5, open, append 2, kill, end 0, open, append 1",
+        "open, append 4, task, append 5, append 3, kill, end 5, open, append 2, kill, end 0, open, append 1",
     ),
 ];
 
 /// Payload bytes of every record: frames are as long as those that a tear left dead.
 const PAYLOAD: usize = 380;
 
-struct Life {
+struct Session {
     disk: SimIo,
     io: Arc<dyn Io>,
     log: Option<Opened>,
@@ -66,8 +66,8 @@ struct Life {
     cut: u64,
     ending_at: Option<u64>,
     records_made: u8,
-    /// The operation at which the power goes; 0: it does not.
-    dark_at: u64,
+    /// The operation at which the power fails; 0: it does not.
+    power_cut_at: u64,
 }
 
 fn options() -> Options {
@@ -78,11 +78,11 @@ fn options() -> Options {
         .maintenance(Maintenance::Inline)
 }
 
-impl Life {
-    fn until(dark_at: u64) -> Self {
+impl Session {
+    fn until(power_cut_at: u64) -> Self {
         let disk = SimIo::new(1);
         Self {
-            dark_at,
+            power_cut_at,
             io: Arc::new(disk.clone()),
             disk,
             log: None,
@@ -95,7 +95,7 @@ impl Life {
         }
     }
 
-    /// Lives until the power goes.
+    /// Runs until the power fails.
     fn live(&mut self, history: &str) {
         for step in history.split(", ") {
             let (what, number) = step.split_once(' ').unwrap_or((step, "1"));
@@ -112,7 +112,7 @@ impl Life {
             "append" => self.append(number, Durability::Durable),
             "weak" => self.append(1, Durability::Written),
             "atomic" => self.append_atomic(),
-            "chore" => self.task(),
+            "task" => self.task(),
             "checkpoint" => {
                 self.cut = self.acked;
                 let cut = Lsn::new(self.cut);
@@ -140,10 +140,10 @@ impl Life {
         self.arm();
     }
 
-    /// The power goes at operation `dark_at`, in whichever life.
+    /// The power fails at operation `power_cut_at`, in whichever session.
     fn arm(&self) {
-        if self.dark_at > 0 {
-            self.disk.cut_power_after(self.dark_at - self.disk.operations());
+        if self.power_cut_at > 0 {
+            self.disk.cut_power_after(self.power_cut_at - self.disk.operations());
         }
     }
 
@@ -214,7 +214,7 @@ impl Life {
                 Take::Batch(batch) => self.carry_out(batch),
                 Take::NeedsSegment => {
                     let task = self.machine().take_task_now().expect("a segment can be made");
-                    self.carry_out_chore(&task);
+                    self.run_task(&task);
                 }
                 Take::Nothing | Take::Busy => return,
             }
@@ -237,15 +237,15 @@ impl Life {
 
     fn task(&mut self) {
         let task = self.machine().take_task().expect("the history says that one is due");
-        self.carry_out_chore(&task);
+        self.run_task(&task);
     }
 
-    fn carry_out_chore(&mut self, task: &quorate_wal::SegmentTask) {
+    fn run_task(&mut self, task: &quorate_wal::SegmentTask) {
         let done = task.run(&*self.io, DIR.as_ref());
         self.machine().task_completed(task, done);
     }
 
-    /// This life, on another disk.
+    /// This session, on another disk.
     fn on(&self, disk: SimIo) -> Self {
         Self {
             io: Arc::new(disk.clone()),
@@ -253,7 +253,7 @@ impl Life {
             log: None,
             appended: self.appended.clone(),
             atomic: self.atomic.clone(),
-            dark_at: 0,
+            power_cut_at: 0,
             ..*self
         }
     }
@@ -283,7 +283,7 @@ impl Life {
         }
     }
 
-    /// The power is back: the log must open, and go on.
+    /// The power is back: the log must open, and continue.
     fn comes_back(mut self) {
         if let Some(last) = self.ending_at {
             // Refused, or all that stays and more; cutting again ends it.
@@ -312,40 +312,40 @@ fn count(cell: &Cell<u64>) -> u64 {
 
 /// All histories; panics where a promise is broken.
 #[cfg(feature = "mutants")]
-pub fn run(looked: &Looked) {
+pub fn run(explored: &Explored) {
     for (_, history) in HISTORIES {
-        enumerate(history, looked);
+        enumerate(history, explored);
     }
 }
 
-fn enumerate(history: &str, looked: &Looked) {
+fn enumerate(history: &str, explored: &Explored) {
     let nested_one_in = number("WAL_NESTED").unwrap_or(NESTED_ONE_IN);
     for operation in 1.. {
-        let mut life = Life::until(operation);
-        life.arm();
-        life.live(history);
-        let over = !life.disk.is_dark();
-        for state in life.disk.crash_states(CRASH_OPERATIONS_MAX) {
+        let mut session = Session::until(operation);
+        session.arm();
+        session.live(history);
+        let over = !session.disk.is_dark();
+        for state in session.disk.crash_states(CRASH_OPERATIONS_MAX) {
             state.end_faults();
-            let nth = count(&looked.states);
+            let nth = count(&explored.states);
             if nth.is_multiple_of(nested_one_in) {
-                interrupt_recovery(&life, &state, looked);
+                interrupt_recovery(&session, &state, explored);
             }
-            life.on(state).comes_back();
+            session.on(state).comes_back();
         }
         if over {
             return;
         }
-        count(&looked.operations);
+        count(&explored.operations);
     }
 }
 
-/// The power goes again, at each operation of the recovery.
-fn interrupt_recovery(life: &Life, state: &SimIo, looked: &Looked) {
+/// The power fails again, at each operation of the recovery.
+fn interrupt_recovery(session: &Session, state: &SimIo, explored: &Explored) {
     for operation in 1.. {
-        let mut again = life.on(state.fork(operation));
+        let mut again = session.on(state.fork(operation));
         again.disk.cut_power_after(operation);
-        match life.ending_at {
+        match session.ending_at {
             Some(last) => again.end_after(last),
             None => again.open(),
         }
@@ -353,10 +353,10 @@ fn interrupt_recovery(life: &Life, state: &SimIo, looked: &Looked) {
             return;
         }
         // What recovery had read is not acknowledged: the caller has not heard of it yet.
-        let again = Life { log: None, ..again };
+        let again = Session { log: None, ..again };
         for state in again.disk.crash_states(CRASH_OPERATIONS_MAX) {
-            count(&looked.nested);
-            life.on(state).comes_back();
+            count(&explored.nested);
+            session.on(state).comes_back();
         }
     }
 }
@@ -365,10 +365,10 @@ fn interrupt_recovery(life: &Life, state: &SimIo, looked: &Looked) {
 fn every_state_that_a_power_cut_can_leave_at_any_operation_recovers_what_was_acknowledged() {
     let mut total = (0, 0, 0);
     for (name, history) in HISTORIES {
-        let looked = Looked::default();
-        enumerate(history, &looked);
+        let explored = Explored::default();
+        enumerate(history, &explored);
         let (operations, states, nested) =
-            (looked.operations.get(), looked.states.get(), looked.nested.get());
+            (explored.operations.get(), explored.states.get(), explored.nested.get());
         println!("{operations:>4} operations {states:>6} states {nested:>7} nested  {name}");
         assert!(operations > 20 && states + nested > 500, "{name}: the history does next to nothing");
         total = (total.0 + operations, total.1 + states, total.2 + nested);

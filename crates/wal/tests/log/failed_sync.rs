@@ -11,13 +11,13 @@ use quorate_wal::testkit::SimIo;
 use quorate_wal::{Durability, Error, Hooks, Lead, Lsn, Maintenance, Wal};
 
 use crate::waiting::Gate;
-use crate::{PATIENCE, append, block_on, open, options, records, shared};
+use crate::{TIMEOUT, append, block_on, open, options, records, shared};
 
 /// Counts how often it is woken.
 #[derive(Default)]
-struct Bell(AtomicU64);
+struct WakeCounter(AtomicU64);
 
-impl Wake for Bell {
+impl Wake for WakeCounter {
     fn wake(self: Arc<Self>) {
         self.0.fetch_add(1, Ordering::SeqCst);
     }
@@ -108,8 +108,8 @@ fn futures(wal: &Wal) -> Vec<Waiting> {
 
 #[test]
 fn every_waiter_and_every_later_call_gets_the_error_and_the_disk_is_left_alone() {
-    let (gate, heard) = (Gate::new(), Arc::new(Poisonings::default()));
-    let options = options().segment_bytes(1 << 20).hooks(heard.clone());
+    let (gate, recorded) = (Gate::new(), Arc::new(Poisonings::default()));
+    let options = options().segment_bytes(1 << 20).hooks(recorded.clone());
     let (wal, _) = Wal::open(&options, Arc::new(gate.clone())).unwrap();
     append(&wal, b"safe");
     let told = Arc::new(AtomicU64::new(0));
@@ -129,9 +129,9 @@ fn every_waiter_and_every_later_call_gets_the_error_and_the_disk_is_left_alone()
         };
         let leader = wal.append(1, &[b"in doubt"]).unwrap();
         ask("the leader", Box::new(move || leader.wait().map(drop)));
-        // It is inside its sync, which will fail: who comes now is in the next batch.
+        // It is inside the sync that will fail: new records go into the next batch.
         gate.await_arrivals(1);
-        let (bell, mut futures) = (Arc::new(Bell::default()), futures(&wal));
+        let (bell, mut futures) = (Arc::new(WakeCounter::default()), futures(&wal));
         let waker = Waker::from(Arc::clone(&bell));
         for future in &mut futures {
             assert!(future.as_mut().poll(&mut Context::from_waker(&waker)).is_pending());
@@ -145,7 +145,7 @@ fn every_waiter_and_every_later_call_gets_the_error_and_the_disk_is_left_alone()
 
         gate.open();
         for _ in 0..asked {
-            let (who, answer) = all.recv_timeout(PATIENCE).expect("everybody is answered");
+            let (who, answer) = all.recv_timeout(TIMEOUT).expect("everybody is answered");
             let error = answer.expect_err(who);
             assert!(is_poison(&error), "{who}: {error}");
         }
@@ -155,7 +155,7 @@ fn every_waiter_and_every_later_call_gets_the_error_and_the_disk_is_left_alone()
         }
         assert_eq!(bell.0.load(Ordering::SeqCst), 3, "each future was woken");
     });
-    assert_eq!((told.load(Ordering::SeqCst), heard.0.lock().unwrap().len()), (1, 1), "told once");
+    assert_eq!((told.load(Ordering::SeqCst), recorded.0.lock().unwrap().len()), (1, 1), "told once");
 
     let operations = gate.disk.operations();
     for (call, error) in later_calls(&wal) {
@@ -193,7 +193,7 @@ fn live(wal: &Wal) -> (u64, Option<Error>) {
 }
 
 #[test]
-fn whichever_write_or_sync_fails_in_a_batch_a_rotation_or_a_chore_nothing_is_retried_and_nothing_lost() {
+fn whichever_write_or_sync_fails_in_a_batch_a_rotation_or_a_task_nothing_is_retried_and_nothing_lost() {
     for (what, fail) in FAILURES {
         let (mut stopped, mut unharmed, mut actions) = (0, 0, Vec::new());
         for nth in 1.. {
@@ -206,7 +206,7 @@ fn whichever_write_or_sync_fails_in_a_batch_a_rotation_or_a_chore_nothing_is_ret
                 stopped += 1;
                 actions.push(*action);
                 assert!(matches!(wal.append(1, &[b"x"]), Err(Error::Poisoned { .. })), "{what} {nth}");
-                // Where a chore failed, everything taken may be durable, and stays so.
+                // Where a task failed, everything taken may be durable, and stays so.
                 let in_doubt = wal.last_lsn() > wal.durable_lsn();
                 assert_eq!(wal.try_lead().is_err(), in_doubt, "{what} {nth}");
                 assert!(matches!(wal.close(), Err(Error::Poisoned { .. })), "{what} {nth}");
@@ -236,7 +236,7 @@ fn whichever_write_or_sync_fails_in_a_batch_a_rotation_or_a_chore_nothing_is_ret
 }
 
 #[test]
-fn a_chore_that_fails_in_its_own_thread_tells_those_who_wait() {
+fn a_failed_background_task_is_reported_to_waiters() {
     let disk = SimIo::new(1);
     let (wal, _) = Wal::open(&options().maintenance(Maintenance::Thread), shared(&disk)).unwrap();
     let mut watermark = wal.subscribe();

@@ -1,4 +1,4 @@
-//! The simulated disk's faults do what they say: a fault that does nothing makes every proof pass.
+//! Tests of the simulated faults: a fault without effect would let every other test pass.
 
 use std::collections::BTreeSet;
 use std::path::{Path, PathBuf};
@@ -52,7 +52,7 @@ fn a_stale_read_shows_each_sector_before_its_last_write_and_only_as_often_as_sai
 }
 
 #[test]
-fn a_misdirected_write_reports_success_and_hits_other_sectors_here_or_elsewhere_once_the_power_goes() {
+fn a_misdirected_write_reports_success_and_hits_other_sectors_here_or_elsewhere_once_the_power_fails() {
     let mut victims = BTreeSet::new();
     for seed in 0..40 {
         let disk = SimIo::new(seed);
@@ -134,7 +134,7 @@ fn a_directory_whose_sync_failed_has_its_names_unsynced_until_the_next() {
 }
 
 #[test]
-fn time_is_what_the_disk_takes_and_what_one_lets_pass() {
+fn the_clock_advances_by_disk_operations_and_by_advance() {
     let (disk, file) = with_file(1);
     let begun = disk.monotonic();
     disk.stall_sync_after(2, Duration::from_secs(30));
@@ -215,7 +215,7 @@ fn no_more_disks_are_visited_than_the_bound_says_however_much_is_open() {
 }
 
 #[test]
-fn synced_operations_are_in_every_state_and_a_dark_disk_can_be_visited() {
+fn synced_operations_are_in_every_state_and_a_powered_off_disk_can_be_visited() {
     let (disk, file) = with_file(512);
     file.write_all_at(&[2; 512], 0).unwrap();
     file.sync_data().unwrap();
@@ -231,7 +231,7 @@ fn synced_operations_are_in_every_state_and_a_dark_disk_can_be_visited() {
 }
 
 #[test]
-fn faults_that_are_called_off_do_not_come() {
+fn cancelled_faults_do_not_occur() {
     let (disk, file) = with_file(512);
     disk.cut_power_after(2);
     disk.fail_sync_after(1);
@@ -272,7 +272,7 @@ fn a_rename_that_is_kept_moves_the_file_that_was_renamed_whatever_had_its_name_b
 }
 
 #[test]
-fn a_write_that_fits_nowhere_else_is_not_misdirected_and_what_came_about_is_counted() {
+fn a_write_that_fits_nowhere_else_is_not_misdirected_and_faults_are_counted() {
     let (disk, file) = with_file(512);
     disk.misdirect_write_after(1);
     file.write_all_at(&[2; 4096], 0).unwrap();

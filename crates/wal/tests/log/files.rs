@@ -79,7 +79,7 @@ fn what_was_not_synced_is_kept_or_lost_or_torn_and_what_was_synced_stays() {
         disk.sync_dir(Path::new("/d")).unwrap();
         file.write_all_at(&[2; 1024], 512).unwrap();
         disk.cut_power();
-        assert!(file.len().is_err(), "a handle of the life before");
+        assert!(file.len().is_err(), "a handle of the session before");
         let left = disk.contents("/d/f").unwrap();
         assert_eq!(left[..512], [1; 512], "synced and not overwritten");
         fates.insert(match left.len() {
@@ -112,7 +112,7 @@ fn a_directory_whose_name_was_not_synced_is_lost_or_kept_with_all_that_is_in_it(
 }
 
 #[test]
-fn a_directory_that_was_ensured_is_there_wherever_the_power_goes_after_that() {
+fn a_directory_that_was_ensured_is_there_wherever_the_power_fails_after_that() {
     let deep = Path::new("/a/b/c");
     for seed in 0..50 {
         for made_before in 0..4 {
@@ -151,7 +151,7 @@ fn what_was_acknowledged_is_there_though_another_made_the_directory_and_did_not_
 }
 
 #[test]
-fn a_failed_sync_throws_the_pages_away_and_goes_on_showing_them() {
+fn a_failed_sync_throws_the_pages_away_and_keeps_showing_them() {
     let disk = SimIo::new(1);
     disk.set_contents("/d/f", b"old".to_vec());
     let file = disk.open(Path::new("/d/f"), OpenMode::ReadWrite).unwrap();
@@ -181,7 +181,7 @@ fn names_that_were_not_synced_vanish_or_persist_each_by_itself() {
 }
 
 #[test]
-fn a_replaced_file_is_the_old_one_or_the_new_one_wherever_the_power_goes() {
+fn a_replaced_file_is_the_old_one_or_the_new_one_wherever_the_power_fails() {
     for change in 1..8 {
         for seed in 0..30 {
             let disk = SimIo::new(seed);
@@ -200,7 +200,7 @@ fn a_replaced_file_is_the_old_one_or_the_new_one_wherever_the_power_goes() {
 }
 
 #[test]
-fn a_forked_disk_goes_its_own_way_and_the_same_seed_the_same_way() {
+fn a_forked_disk_is_independent_and_deterministic_for_its_seed() {
     let disk = SimIo::new(1);
     disk.set_contents("/d/f", vec![0; 4096]);
     let file = disk.open(Path::new("/d/f"), OpenMode::ReadWrite).unwrap();

@@ -15,7 +15,7 @@ const SEALED_1: &[u8] = include_bytes!("../golden/sealed-1.bin");
 const SEALED_2: &[u8] = include_bytes!("../golden/sealed-2.bin");
 const SEAL: &[u8] = include_bytes!("../golden/seal.bin");
 
-/// Writes what the log makes of fixed input, for whoever must look at a difference.
+/// Writes the log's output for fixed input, to inspect a difference.
 fn compare(name: &str, golden: &[u8], made: &[u8]) {
     if golden != made {
         let path = std::env::temp_dir().join(format!("quorate-wal-{name}.bin"));

@@ -1,4 +1,4 @@
-//! Who listens hears what happened, and changes nothing by it.
+//! Hooks receive the log's events and do not affect it.
 
 use std::panic::AssertUnwindSafe;
 use std::sync::{Arc, Mutex};
@@ -12,9 +12,9 @@ use quorate_wal::{
 use crate::{append, options, shared};
 
 #[derive(Default)]
-struct Heard(Mutex<Vec<String>>);
+struct Recorded(Mutex<Vec<String>>);
 
-impl Heard {
+impl Recorded {
     fn note(&self, what: String) {
         self.0.lock().unwrap().push(what);
     }
@@ -23,7 +23,7 @@ impl Heard {
     }
 }
 
-impl Hooks for Heard {
+impl Hooks for Recorded {
     fn on_append(&self, last: Lsn, records: u64, payload_bytes: u64) {
         self.note(format!("append {last} {records} {payload_bytes}"));
     }
@@ -47,37 +47,37 @@ impl Hooks for Heard {
     }
 }
 
-/// The hooks of nobody in particular: every method as the trait has it.
-struct Deaf;
-impl Hooks for Deaf {}
+/// Hooks with only the default methods.
+struct NoHooks;
+impl Hooks for NoHooks {}
 
 #[test]
-fn each_hook_is_told_what_happened_in_order() {
-    let (disk, heard) = (SimIo::new(1), Arc::new(Heard::default()));
-    let (wal, _) = Wal::open(&options().hooks(heard.clone()), shared(&disk)).unwrap();
-    assert_eq!(heard.take(), [format!("recover 0 {:?}", TailState::Created)]);
+fn each_hook_is_called_in_order() {
+    let (disk, recorded) = (SimIo::new(1), Arc::new(Recorded::default()));
+    let (wal, _) = Wal::open(&options().hooks(recorded.clone()), shared(&disk)).unwrap();
+    assert_eq!(recorded.take(), [format!("recover 0 {:?}", TailState::Created)]);
     append(&wal, b"seven b");
-    assert_eq!(heard.take(), ["append 1 1 7", "sync 80µs", "batch 1 1 48 true"]);
+    assert_eq!(recorded.take(), ["append 1 1 7", "sync 80µs", "batch 1 1 48 true"]);
     let batch: [(u8, &[&[u8]]); 2] = [(1, &[b"a", b"b"]), (1, &[b"c"])];
     wal.append_batch(batch).unwrap().wait().unwrap();
-    assert_eq!(heard.take()[0], "append 3 2 3");
+    assert_eq!(recorded.take()[0], "append 3 2 3");
     assert_eq!(wal.stats().append_bytes, 10);
 
     while wal.stats().segments < 3 {
         append(&wal, &[1; 300]);
     }
-    let rotations: Vec<_> = heard.take().into_iter().filter(|what| what.starts_with("rotate")).collect();
+    let rotations: Vec<_> = recorded.take().into_iter().filter(|what| what.starts_with("rotate")).collect();
     assert_eq!(rotations, ["rotate 2", "rotate 3"]);
     wal.checkpoint(wal.last_lsn());
-    assert_eq!(heard.take(), ["recycle 1", "recycle 2"]);
+    assert_eq!(recorded.take(), ["recycle 1", "recycle 2"]);
 
     disk.fail_sync_after(1);
     assert!(wal.append(1, &[b"x"]).unwrap().wait().is_err());
     assert!(wal.append(1, &[b"x"]).is_err());
-    assert_eq!(heard.take()[1..], ["poison true"], "once, and no batch is told that failed");
+    assert_eq!(recorded.take()[1..], ["poison true"], "once, and no batch is told that failed");
 }
 
-/// A life in which each hook is told something: opened, filled, given back, stopped by a failed sync.
+/// A run that calls every hook: open, fill, recycle, stop at a failed sync.
 pub fn live(hooks: Arc<dyn Hooks>) {
     let disk = SimIo::new(1);
     let (wal, _) = Wal::open(&options().hooks(hooks), shared(&disk)).unwrap();
@@ -90,18 +90,18 @@ pub fn live(hooks: Arc<dyn Hooks>) {
 }
 
 #[test]
-fn several_listeners_hear_what_one_hears() {
-    let alone = Arc::new(Heard::default());
+fn combined_hooks_get_the_same_events_as_one() {
+    let alone = Arc::new(Recorded::default());
     live(alone.clone());
     let alone = alone.take();
     for what in ["recover", "append", "sync", "batch", "rotate", "recycle", "poison"] {
         assert!(alone.iter().any(|line| line.starts_with(what)), "nothing of {what}");
     }
-    let each: [Arc<Heard>; 3] = Default::default();
+    let each: [Arc<Recorded>; 3] = Default::default();
     let [one, another, third] = each.clone();
     live(Arc::new((one, (another as Arc<dyn Hooks>, third))));
-    for heard in each {
-        assert_eq!(heard.take(), alone);
+    for recorded in each {
+        assert_eq!(recorded.take(), alone);
     }
 }
 
@@ -115,12 +115,12 @@ impl Hooks for Panics {
 }
 
 #[test]
-fn a_panic_of_the_first_listener_does_not_keep_the_second_from_hearing() {
-    let heard = Arc::new(Heard::default());
-    for both in [&(Panics, heard.clone()) as &dyn Hooks, &(heard.clone(), Panics)] {
+fn the_second_hook_is_called_even_if_the_first_panics() {
+    let recorded = Arc::new(Recorded::default());
+    for both in [&(Panics, recorded.clone()) as &dyn Hooks, &(recorded.clone(), Panics)] {
         let panic = std::panic::catch_unwind(AssertUnwindSafe(|| both.on_rotate(7))).unwrap_err();
         assert_eq!(panic.downcast_ref(), Some(&"out of order"));
-        assert_eq!(heard.take(), ["rotate 7"]);
+        assert_eq!(recorded.take(), ["rotate 7"]);
     }
 }
 
@@ -148,16 +148,16 @@ fn trace(seed: u64, options: &Options) -> Vec<String> {
 fn the_log_is_the_same_with_hooks_and_without() {
     for seed in 0..8 {
         let without = trace(seed, &options());
-        assert_eq!(trace(seed, &options().hooks(Arc::new(Deaf))), without, "seed {seed}");
-        assert_eq!(trace(seed, &options().hooks(Arc::new(Heard::default()))), without, "seed {seed}");
+        assert_eq!(trace(seed, &options().hooks(Arc::new(NoHooks))), without, "seed {seed}");
+        assert_eq!(trace(seed, &options().hooks(Arc::new(Recorded::default()))), without, "seed {seed}");
         assert!(without.iter().any(|line| line.contains("stopped permanently")), "seed {seed}");
     }
 }
 
 #[test]
 fn a_batch_is_as_safe_as_its_strictest_member() {
-    let heard = Arc::new(Heard::default());
-    let options = options().sync(SyncPolicy::Os).hooks(heard.clone());
+    let recorded = Arc::new(Recorded::default());
+    let options = options().sync(SyncPolicy::Os).hooks(recorded.clone());
     let (wal, _) = Wal::open(&options, shared(&SimIo::new(1))).unwrap();
     let weak = wal.append_with(Durability::Written, 1, &[b"weak"]).unwrap();
     weak.wait().unwrap();
@@ -169,7 +169,7 @@ fn a_batch_is_as_safe_as_its_strictest_member() {
     after.wait().unwrap();
     assert!(strict.is_done());
     assert_eq!(wal.durable_lsn(), Lsn::new(4), "one batch, one sync, all of it durable");
-    assert_eq!(heard.take().iter().filter(|what| what.starts_with("sync")).count(), 1);
+    assert_eq!(recorded.take().iter().filter(|what| what.starts_with("sync")).count(), 1);
 }
 
 #[test]
@@ -214,7 +214,7 @@ fn a_batch_says_how_long_its_first_record_waited() {
 }
 
 #[test]
-fn a_group_waits_for_company_for_blocking_waiters_and_futures_alike() {
+fn a_group_waits_for_more_records_for_blocking_waiters_and_futures_alike() {
     let dir = tempfile::tempdir().unwrap();
     let policy = SyncPolicy::Group { max_wait: Duration::from_millis(20) };
     let (wal, _) = Wal::open(
@@ -244,7 +244,7 @@ fn a_group_waits_for_company_for_blocking_waiters_and_futures_alike() {
 #[test]
 fn a_group_that_has_gathered_enough_waits_no_longer() {
     let disk = SimIo::new(1);
-    // A wait that would outlast every patience.
+    // Longer than any test timeout.
     let policy = SyncPolicy::Group { max_wait: Duration::from_hours(24) };
     let options = options().segment_bytes(1 << 20).staged_bytes_max(600 << 10).sync(policy);
     let (wal, _) = Wal::open(&options, shared(&disk)).unwrap();

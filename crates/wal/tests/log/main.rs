@@ -50,7 +50,7 @@ use quorate_wal::{Error, Io, Lsn, Maintenance, Options, Record, Recovery, Wal};
 
 const DIR: &str = "/log";
 /// Long enough for anything but a hang.
-const PATIENCE: Duration = Duration::from_mins(1);
+const TIMEOUT: Duration = Duration::from_mins(1);
 
 fn options() -> Options {
     Options::new(DIR).segment_bytes(4096).staged_bytes_max(1 << 20).maintenance(Maintenance::Inline)
@@ -118,6 +118,6 @@ fn block_on<F: Future>(future: F) -> F::Output {
         if let Poll::Ready(output) = future.as_mut().poll(&mut Context::from_waker(&waker)) {
             return output;
         }
-        thread::park_timeout(PATIENCE);
+        thread::park_timeout(TIMEOUT);
     }
 }

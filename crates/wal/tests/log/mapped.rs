@@ -1,10 +1,10 @@
-//! Replay by memory map: what is mapped stays as it is, whatever becomes of the log meanwhile.
+//! Replay by memory map: mapped bytes never change, whatever happens to the log.
 
 use std::path::Path;
 
 use quorate_wal::{Error, Io, Lsn, Maintenance, Options, Recovery, Replay, StdIo, Wal};
 
-/// A log on real files with several full segments, open anew.
+/// A log on real files with several full segments, open again.
 fn several_segments(options: &Options) -> (Wal, Recovery) {
     let (wal, _) = Wal::open(options, StdIo::shared()).unwrap();
     fill(&wal, 40);
@@ -87,7 +87,7 @@ fn the_directory_stays_locked_until_the_last_map_is_gone() {
     drop(replay);
     let (wal, _) = Wal::open(&options, StdIo::shared()).unwrap();
     drop(wal);
-    // Its log is gone: whoever has the directory may change it, so nothing is mapped, and nothing locked.
+    // Its log is dropped and another may change the directory, so nothing is mapped or locked.
     let mut late = recovery.replay(Lsn::ZERO).unwrap();
     assert_next(&mut late, 1);
     drop(Wal::open(&options, StdIo::shared()).unwrap());

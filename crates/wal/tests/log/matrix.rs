@@ -1,7 +1,7 @@
-//! The corruption matrix: 1,000 records of 100 bytes, each acknowledged as durable, one damage, and the log is opened anew.
+//! The corruption matrix: 1,000 records of 100 bytes, each acknowledged as durable, one damage, and the log is opened again.
 //!
 //! In thirteen cases other logs lose records silently or deliver altered ones. Here the result is always a stop that
-//! names the place, or a torn tail of what nobody vouched for: of records behind which no intact frame, idle watermark,
+//! names the place, or a torn tail of what nothing confirmed: of records behind which no intact frame, idle watermark,
 //! close or segment says that they were durable.
 
 use quorate_wal::inspect;
@@ -17,11 +17,11 @@ const FRAME: u64 = 144;
 /// How the log was left.
 #[derive(Clone, Copy, Debug, PartialEq)]
 enum Left {
-    /// By a crash, right behind the last acknowledgement.
+    /// By a crash, right after the last acknowledgement.
     AtOnce,
     /// By a crash, after it had fallen idle.
     Idle,
-    /// In good order.
+    /// By a clean close.
     Closed,
 }
 
@@ -31,7 +31,7 @@ enum Verdict {
     StopsAt500,
     /// A stop at this byte of the newest segment.
     StopsInNewest(u64),
-    /// These many records are left; the others look torn, and nobody vouched for them.
+    /// These many records are left; the others look torn, and nothing confirmed them.
     Torn(u64),
 }
 
@@ -131,7 +131,7 @@ fn bit_before_500(bytes: u64) {
     });
 }
 
-/// Damage in the last record's frame: a stop if anything behind it vouches for it, else it looks torn.
+/// Damage in the last record's frame: a stop if anything behind it confirms it, else it looks torn.
 fn in_the_last_record(damage: impl Fn(&Log, u64)) {
     each_log(|log| {
         let frame = log.newest.1 - FRAME;
@@ -181,7 +181,7 @@ cases! {
         log.disk.flip_bit(&log.newest.0, frame + 37 + 50, 3);
     }),
     four_kib_of_zeros_at_the_very_end => each_log(|log| {
-        // The hole that is documented: what vouched for these records is gone with them. A watermark or a close behind
+        // The hole that is documented: what confirmed these records is gone with them. A watermark or a close behind
         // the zeros, or in an intact frame, still does.
         let from = log.newest.1 - 4096;
         log.overwrite(&log.newest.0, from, &[0; 4096]);
@@ -191,7 +191,7 @@ cases! {
             Left::AtOnce => Verdict::Torn(RECORDS - whole),
             Left::Idle | Left::Closed => Verdict::StopsInNewest(stop),
         });
-        // With the watermark or the close itself, nothing is left that vouches.
+        // With the watermark or the close itself, nothing is left that confirms them.
         log.overwrite(&log.newest.0, log.newest.1, &[0; 32]);
         log.must(&Verdict::Torn(RECORDS - whole));
     }),

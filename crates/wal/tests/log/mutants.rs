@@ -1,5 +1,4 @@
-//! The proofs proved: each planted bug is found by the oracle, the matrix or the enumeration as they are, and without one they
-//! find nothing.
+//! Mutation tests: the unmodified oracle, matrix or enumeration finds each planted bug, and nothing without one.
 //!
 //! `cargo test -p quorate-wal --features mutants mutants -- --nocapture` prints the table: which proof was the
 //! first to find which bug, after how many seeds, states or cases. `WAL_MUTANTS=all` asks every proof about every bug.
@@ -11,7 +10,7 @@ use std::sync::Once;
 
 use quorate_wal::mutants::{Mutant, with};
 
-use crate::tally::Looked;
+use crate::tally::Explored;
 use crate::{enumeration, matrix, oracle, rotten};
 
 /// Within so many seeds a bug must be found.
@@ -21,31 +20,31 @@ const SEEDS_MAX: u64 = 200;
 struct Proof {
     name: &'static str,
     unit: &'static str,
-    run: fn(&Looked),
+    run: fn(&Explored),
 }
 
 const PROOFS: &[Proof] = &[
-    Proof { name: "oracle", unit: "seeds", run: |looked| seeds(looked, |seed| drop(oracle::run(seed))) },
+    Proof { name: "oracle", unit: "seeds", run: |explored| seeds(explored, |seed| drop(oracle::run(seed))) },
     Proof {
         name: "followers",
         unit: "seeds",
-        run: |looked| seeds(looked, |seed| drop(oracle::followers::run(seed))),
+        run: |explored| seeds(explored, |seed| drop(oracle::followers::run(seed))),
     },
-    Proof { name: "rotten", unit: "seeds", run: |looked| seeds(looked, |seed| drop(rotten::run(seed))) },
+    Proof { name: "rotten", unit: "seeds", run: |explored| seeds(explored, |seed| drop(rotten::run(seed))) },
     Proof { name: "matrix", unit: "cases", run: cases },
     Proof { name: "enumeration", unit: "states", run: enumeration::run },
 ];
 
-fn seeds(looked: &Looked, history: fn(u64)) {
+fn seeds(explored: &Explored, history: fn(u64)) {
     for seed in 0..SEEDS_MAX {
-        looked.states.set(seed + 1);
+        explored.states.set(seed + 1);
         history(seed);
     }
 }
 
-fn cases(looked: &Looked) {
+fn cases(explored: &Explored) {
     for (_, case) in matrix::CASES {
-        looked.states.set(looked.states.get() + 1);
+        explored.states.set(explored.states.get() + 1);
         case();
     }
 }
@@ -69,12 +68,12 @@ fn silence_what_is_expected() {
 
 /// After how much this proof found the bug, and what it said; `None` if it did not.
 fn finds(proof: &Proof, mutant: Option<Mutant>) -> Option<(u64, String)> {
-    let looked = Looked::default();
+    let explored = Explored::default();
     EXPECTED.set(true);
-    let outcome = with(mutant, || panic::catch_unwind(AssertUnwindSafe(|| (proof.run)(&looked))));
+    let outcome = with(mutant, || panic::catch_unwind(AssertUnwindSafe(|| (proof.run)(&explored))));
     EXPECTED.set(false);
     let said = outcome.err()?;
-    Some((looked.states.get() + looked.nested.get(), first_line(&*said)))
+    Some((explored.states.get() + explored.nested.get(), first_line(&*said)))
 }
 
 fn first_line(said: &(dyn Any + Send)) -> String {

@@ -1,7 +1,7 @@
 //! "acknowledged ⊆ recovered ⊆ appended, in order", on a simulated disk, from seeds.
 //!
-//! The machine is driven without its shell, so that power cuts fall between a write and its sync, inside rotations,
-//! chores, retirements, cuts by hand and recovery itself. One seed: one history, drawn with its own sizes and rate of
+//! The machine is driven without its driver, so that power cuts fall between a write and its sync, inside rotations,
+//! tasks, retirements, cuts by hand and recovery itself. One seed: one history, drawn with its own sizes and rate of
 //! faults. `WAL_SEEDS=100000 cargo test -p quorate-wal oracle -- --nocapture` for more; `WAL_SEED=n` replays one.
 
 use crate::tally::{Tally, sweep};
@@ -14,7 +14,7 @@ mod world;
 use world::World;
 
 /// What must happen in a sweep.
-const HAPPENINGS: &[&str] = &[
+const REQUIRED_EVENTS: &[&str] = &[
     "a batch was carried out",
     "a rotation",
     "a retirement",
@@ -35,7 +35,7 @@ const HAPPENINGS: &[&str] = &[
     "the process died between write and sync",
     "poisoned by a failed write",
     "poisoned by a failed sync",
-    "poisoned by a failed chore",
+    "poisoned by a failed task",
     "the disk was full",
     "recovery met a full disk",
     "recovery met a failed sync or write",
@@ -59,6 +59,6 @@ pub fn run(seed: u64) -> Tally {
 fn acknowledged_is_recovered_and_recovered_was_appended_whatever_the_disk_does() {
     let total = sweep(2_000, "oracle", run);
     if crate::tally::number("WAL_SEED").is_none() {
-        total.require(HAPPENINGS);
+        total.require(REQUIRED_EVENTS);
     }
 }

@@ -1,4 +1,4 @@
-//! Hooks, subscribers and wakers that panic: the log stops by name, and hangs nobody.
+//! Hooks, subscribers and wakers that panic: the log stops with a specific error, and no waiter hangs.
 
 use std::future::Future;
 use std::sync::atomic::{AtomicBool, Ordering};
@@ -11,20 +11,20 @@ use quorate_wal::{BatchReport, Error, Hooks, Lsn, Wal};
 
 use crate::{append, block_on, options, shared};
 
-/// Panics where it is told to, and remembers why the log stopped.
+/// Panics in the chosen hook, and records why the log stopped.
 #[derive(Default)]
-struct Fragile {
+struct PanickingHooks {
     at: &'static str,
     causes: Mutex<Vec<String>>,
 }
 
-impl Fragile {
+impl PanickingHooks {
     fn hit(&self, here: &str) {
         assert!(self.at != here, "the hook broke");
     }
 }
 
-impl Hooks for Fragile {
+impl Hooks for PanickingHooks {
     fn on_append(&self, _last: Lsn, _records: u64, _payload_bytes: u64) {
         self.hit("append");
     }
@@ -46,8 +46,8 @@ impl Hooks for Fragile {
     }
 }
 
-fn watched(at: &'static str) -> (Arc<Fragile>, SimIo, Wal) {
-    let (disk, hooks) = (SimIo::new(1), Arc::new(Fragile { at, ..Fragile::default() }));
+fn watched(at: &'static str) -> (Arc<PanickingHooks>, SimIo, Wal) {
+    let (disk, hooks) = (SimIo::new(1), Arc::new(PanickingHooks { at, ..PanickingHooks::default() }));
     let (wal, _) = Wal::open(&options().hooks(hooks.clone()), shared(&disk)).unwrap();
     (hooks, disk, wal)
 }
@@ -60,7 +60,7 @@ fn assert_stopped_by(wal: &Wal, what: &str) {
 }
 
 #[test]
-fn a_hook_that_panics_in_the_flusher_stops_the_log_and_every_future_is_told() {
+fn a_hook_that_panics_in_the_flusher_stops_the_log_and_every_future_is_notified() {
     for at in ["batch", "sync"] {
         let (hooks, _disk, wal) = watched(at);
         let told = block_on(wal.append(1, &[b"awaited"]).unwrap());
@@ -77,7 +77,7 @@ fn a_hook_that_panics_in_the_flusher_stops_the_log_and_every_future_is_told() {
 }
 
 #[test]
-fn a_hook_that_panics_in_the_thread_of_who_waits_stops_the_log_too() {
+fn a_hook_that_panics_in_a_waiters_thread_stops_the_log_too() {
     let (_hooks, _disk, wal) = watched("batch");
     assert_eq!(append(&wal, b"durable before the hook"), Lsn::new(1));
     assert_stopped_by(&wal, "call a hook");
@@ -93,7 +93,7 @@ fn a_hook_that_panics_in_the_thread_of_who_waits_stops_the_log_too() {
 }
 
 #[test]
-fn a_hook_that_panics_about_the_end_changes_nothing_about_the_end() {
+fn a_panic_in_on_poison_keeps_the_first_cause() {
     let (hooks, disk, wal) = watched("poison");
     disk.fail_sync_after(1);
     let told = wal.append(1, &[b"lost"]).unwrap().wait();
@@ -102,7 +102,7 @@ fn a_hook_that_panics_about_the_end_changes_nothing_about_the_end() {
 }
 
 #[test]
-fn a_subscriber_that_panics_stops_the_log_and_keeps_the_others_from_nothing() {
+fn a_subscriber_that_panics_stops_the_log_and_the_others_are_called() {
     let (_hooks, _disk, wal) = watched("nowhere");
     let called = Arc::new(AtomicBool::new(false));
     let calling = Arc::clone(&called);
@@ -118,9 +118,9 @@ fn a_subscriber_that_panics_stops_the_log_and_keeps_the_others_from_nothing() {
     assert!(called.load(Ordering::SeqCst));
 }
 
-struct FragileWaker;
+struct PanickingWaker;
 
-impl Wake for FragileWaker {
+impl Wake for PanickingWaker {
     fn wake(self: Arc<Self>) {
         panic!("the hook broke");
     }
@@ -131,7 +131,7 @@ fn a_waker_that_panics_stops_the_log_and_the_others_are_woken() {
     let (_hooks, _disk, wal) = watched("nowhere");
     wal.stage(1, &[b"x"]).unwrap();
     let mut fragile = Box::pin(wal.when_durable(Lsn::new(1000)));
-    let waker = Waker::from(Arc::new(FragileWaker));
+    let waker = Waker::from(Arc::new(PanickingWaker));
     assert!(fragile.as_mut().poll(&mut Context::from_waker(&waker)).is_pending());
     let mut first = Box::pin(wal.when_durable(Lsn::new(2)));
     assert!(first.as_mut().poll(&mut Context::from_waker(&waker)).is_pending());
@@ -143,7 +143,7 @@ fn a_waker_that_panics_stops_the_log_and_the_others_are_woken() {
 }
 
 #[test]
-fn a_panic_about_an_append_goes_through_to_who_appends_and_the_log_goes_on() {
+fn a_panic_in_on_append_reaches_the_caller_and_the_log_continues() {
     let (_hooks, disk, wal) = watched("append");
     let appending = wal.clone();
     let panicked = std::thread::spawn(move || drop(appending.append(1, &[b"taken"]))).join();

@@ -48,14 +48,14 @@ fn blocks_of_all_sizes_come_in_order_from_any_record_on() {
 }
 
 #[test]
-fn a_reader_that_nobody_listens_to_any_more_ends() {
+fn dropping_the_replay_ends_the_reader_thread() {
     let (_, recovery) = many_blocks();
     for taken in [0, 1, 500] {
         let mut ahead = recovery.replay_ahead(Lsn::ZERO).unwrap();
         for _ in 0..taken {
             assert!(ahead.next_record().unwrap().is_some());
         }
-        // Dropping joins the thread, which waits for room or for a spent block.
+        // Dropping joins the thread, which waits for space or for a spent block.
         drop(ahead);
     }
 }

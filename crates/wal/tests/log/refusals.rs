@@ -1,4 +1,4 @@
-//! What the log does not take, and what it says.
+//! Rejected operations and their errors.
 
 use std::path::Path;
 use std::sync::Arc;
@@ -78,7 +78,7 @@ fn options_out_of_range_are_refused_by_name() {
 }
 
 #[test]
-fn a_failed_sync_is_told_to_every_waiter_and_every_later_call_and_never_retried() {
+fn a_failed_sync_is_reported_to_every_waiter_and_every_later_call_and_never_retried() {
     let disk = SimIo::new(1);
     let (wal, _) = open(&disk).unwrap();
     append(&wal, b"safe");
@@ -100,7 +100,7 @@ fn a_failed_sync_is_told_to_every_waiter_and_every_later_call_and_never_retried(
 }
 
 #[test]
-fn what_only_the_page_cache_has_after_a_failed_sync_is_copied_before_it_is_believed() {
+fn what_only_the_page_cache_has_after_a_failed_sync_is_copied_before_it_is_trusted() {
     let disk = SimIo::new(1);
     let (wal, _) = open(&disk).unwrap();
     append(&wal, b"safe");
@@ -119,7 +119,7 @@ fn what_only_the_page_cache_has_after_a_failed_sync_is_copied_before_it_is_belie
 }
 
 #[test]
-fn records_that_find_no_room_wait_in_memory_and_are_written_when_there_is_some() {
+fn records_that_find_no_space_wait_in_memory_and_are_written_when_there_is_some() {
     let disk = SimIo::new(1);
     let (wal, _) = open(&disk).unwrap();
     disk.set_capacity(Some(4096 + 2048));
@@ -149,7 +149,7 @@ fn records_that_find_no_room_wait_in_memory_and_are_written_when_there_is_some()
 }
 
 #[test]
-fn a_thread_finds_room_by_itself() {
+fn a_thread_finds_space_by_itself() {
     for copies in [false, true] {
         let disk = SimIo::new(1);
         let (wal, _) = Wal::open(&options().maintenance(Maintenance::Thread), shared(&disk)).unwrap();
@@ -171,7 +171,7 @@ fn a_thread_finds_room_by_itself() {
 }
 
 #[test]
-fn a_log_opens_on_a_full_disk_if_there_is_room_for_little_and_goes_on_at_full_size() {
+fn a_log_opens_on_a_full_disk_if_there_is_space_for_little_and_continues_at_full_size() {
     let disk = SimIo::new(1);
     let options = options().segment_bytes(256 << 10);
     let (wal, _) = Wal::open(&options, shared(&disk)).unwrap();
@@ -205,7 +205,7 @@ fn a_log_opens_on_a_full_disk_if_there_is_room_for_little_and_goes_on_at_full_si
 }
 
 #[test]
-fn a_write_that_finds_no_room_where_files_are_copied_on_write_is_repeated_once_room_was_made() {
+fn a_write_that_finds_no_space_where_files_are_copied_on_write_is_repeated_once_space_was_made() {
     let disk = SimIo::new(1);
     let reserve = Path::new("/reserve");
     disk.open(reserve, OpenMode::Create).unwrap().write_all_at(&[1; 4096], 0).unwrap();
@@ -251,7 +251,7 @@ fn recovery_works_on_a_full_disk_if_a_prepared_segment_is_there() {
 }
 
 #[test]
-fn recovery_with_a_prepared_segment_works_by_the_room_that_is_made_where_files_are_copied_on_write() {
+fn recovery_with_a_prepared_segment_works_by_the_space_that_is_made_where_files_are_copied_on_write() {
     let disk = SimIo::new(1);
     let (wal, _) = open(&disk).unwrap();
     while disk.contents(segment(2)).is_none() {
@@ -338,7 +338,7 @@ fn a_closed_log_says_so_and_takes_nothing_more() {
 }
 
 #[test]
-fn a_log_that_is_cut_in_time_is_never_out_of_room_and_nothing_is_written_where_there_is_none() {
+fn a_log_that_is_cut_in_time_is_never_out_of_space_and_nothing_is_written_where_there_is_none() {
     let disk = SimIo::new(1);
     let (wal, _) = open(&disk).unwrap();
     let append_some = || (0..100).for_each(|_| _ = append(&wal, &[5; 100]));

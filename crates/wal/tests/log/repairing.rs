@@ -1,4 +1,4 @@
-//! What is left to do with a damaged log: read what is intact, or end it where somebody says.
+//! Repair of a damaged log: salvage and truncation.
 
 use std::path::Path;
 
@@ -105,7 +105,7 @@ fn salvage_of_any_single_flipped_bit_delivers_all_records_but_those_of_one_frame
     }
 }
 
-/// How the last record of a log came to be vouched for.
+/// How the last record of a log came to be confirmed.
 #[derive(Clone, Copy, Debug)]
 enum Ending {
     Watermark,
@@ -113,7 +113,7 @@ enum Ending {
     Seal,
 }
 
-/// A log whose last record is vouched for by a frame without records; where that record lies, and its LSN.
+/// A log whose last record is confirmed by a frame without records; where that record lies, and its LSN.
 fn ended(ending: Ending) -> (SimIo, String, u64, u64) {
     let disk = SimIo::new(6);
     let (wal, _) = open(&disk).unwrap();
@@ -146,7 +146,7 @@ fn ended(ending: Ending) -> (SimIo, String, u64, u64) {
 }
 
 #[test]
-fn a_rotten_last_record_is_a_gap_where_a_watermark_a_close_or_a_seal_vouches_for_it() {
+fn a_corrupt_last_record_is_a_gap_where_a_watermark_a_close_or_a_seal_confirms_it() {
     for ending in [Ending::Watermark, Ending::Close, Ending::Seal] {
         let (disk, path, offset, last) = ended(ending);
         assert_eq!(salvaged(&disk).1.len(), 0, "{ending:?}");
@@ -235,7 +235,7 @@ fn a_log_in_use_that_goes_over_to_its_next_segments_is_salvaged_without_a_gap() 
 }
 
 #[test]
-fn what_a_log_in_use_gives_back_before_it_was_read_is_called_recycled_and_not_damage() {
+fn records_recycled_during_salvage_are_reported_as_recycled_not_as_damage() {
     let mut recycled = 0;
     for at in 0..100 {
         let disk = SimIo::new(8);
@@ -259,7 +259,7 @@ fn what_a_log_in_use_gives_back_before_it_was_read_is_called_recycled_and_not_da
 }
 
 #[test]
-fn a_log_can_be_ended_after_any_record_and_goes_on_from_there() {
+fn a_log_can_be_ended_after_any_record_and_continues_from_there() {
     let (log, segments) = log();
     for last in (0..=ALL).step_by(15) {
         let disk = log.fork(last);
@@ -338,16 +338,16 @@ fn an_atomic_batch_is_not_cut_in_two() {
 }
 
 #[test]
-fn power_may_go_at_any_change_of_a_truncation() {
-    power_goes_while_cutting_after(Lsn::new(20));
+fn power_may_fail_at_any_change_of_a_truncation() {
+    power_fails_while_cutting_after(Lsn::new(20));
 }
 
 #[test]
 fn a_log_that_is_ended_before_its_first_record_never_looks_as_if_it_began_later() {
-    power_goes_while_cutting_after(Lsn::ZERO);
+    power_fails_while_cutting_after(Lsn::ZERO);
 }
 
-fn power_goes_while_cutting_after(last: Lsn) {
+fn power_fails_while_cutting_after(last: Lsn) {
     let (log, _) = log();
     for fate in 0..12 {
         let mut change = 1;
@@ -379,12 +379,12 @@ fn power_goes_while_cutting_after(last: Lsn) {
 }
 
 #[test]
-fn a_log_can_be_ended_on_a_full_disk_with_a_page_of_room_or_a_spare_segment() {
+fn a_log_can_be_ended_on_a_full_disk_with_a_page_of_space_or_a_spare_segment() {
     let (disk, _) = log();
     let used: u64 = disk.paths().iter().map(|path| disk.contents(path).unwrap().len() as u64).sum();
     disk.set_capacity(Some(used + 4096));
     truncate(&disk, Path::new(DIR), Lsn::new(30)).unwrap();
-    // Going on takes the room of a segment, as ever.
+    // Going on takes the space of a segment, as ever.
     disk.set_capacity(Some(used + 8192));
     assert_eq!(open(&disk).unwrap().1.last_lsn(), Lsn::new(30));
 
@@ -411,7 +411,7 @@ fn records_behind_a_torn_tail_stay_dead_when_their_numbers_were_used_again() {
     let disk = SimIo::new(4);
     let (wal, _) = open(&disk).unwrap();
     append(&wal, &[0; 450]);
-    // One batch, three frames: none of them vouches for another.
+    // One batch, three frames: none of them confirms another.
     for old in [&[1; 450], &[2; 450], &[3; 450]] {
         wal.stage(1, &[old]).unwrap();
     }

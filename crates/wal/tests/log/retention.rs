@@ -1,4 +1,4 @@
-//! Pins: what somebody still needs is not given back.
+//! Pins keep records from being recycled.
 
 use quorate_wal::testkit::SimIo;
 use quorate_wal::{Error, Lsn};
@@ -6,7 +6,7 @@ use quorate_wal::{Error, Lsn};
 use crate::{append, open, segment};
 
 #[test]
-fn a_checkpoint_respects_the_least_pin_and_goes_on_when_it_is_dropped() {
+fn a_checkpoint_respects_the_least_pin_and_continues_when_it_is_dropped() {
     let disk = SimIo::new(1);
     let (wal, _) = open(&disk).unwrap();
     (0..100).for_each(|_| _ = append(&wal, &[5; 100]));
@@ -36,7 +36,7 @@ fn a_checkpoint_respects_the_least_pin_and_goes_on_when_it_is_dropped() {
 }
 
 #[test]
-fn what_is_gone_cannot_be_retained() {
+fn recycled_records_cannot_be_retained() {
     let disk = SimIo::new(2);
     let (wal, _) = open(&disk).unwrap();
     (0..100).for_each(|_| _ = append(&wal, &[5; 100]));

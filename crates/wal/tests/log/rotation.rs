@@ -1,4 +1,4 @@
-//! Changing to another segment, and giving old ones back: every point at which the power can go.
+//! Rotation and recycling, with a power cut at every point.
 
 use quorate_wal::testkit::SimIo;
 use quorate_wal::{Error, Lsn, Wal};
@@ -14,7 +14,7 @@ fn fill(wal: &quorate_wal::Wal, segments: u64) -> Lsn {
 }
 
 #[test]
-fn a_log_begins_with_a_small_segment_and_goes_on_with_whole_ones() {
+fn a_log_begins_with_a_small_segment_and_continues_with_whole_ones() {
     let disk = SimIo::new(1);
     let options = options().segment_bytes(8 << 20).staged_bytes_max(8 << 20);
     let (wal, _) = Wal::open(&options, shared(&disk)).unwrap();
@@ -32,7 +32,7 @@ fn a_log_begins_with_a_small_segment_and_goes_on_with_whole_ones() {
 }
 
 #[test]
-fn power_may_go_at_any_change_around_a_rotation() {
+fn power_may_fail_at_any_change_around_a_rotation() {
     let log = SimIo::new(1);
     let (wal, _) = open(&log).unwrap();
     while log.contents(segment(2)).is_none() || wal.stats().retained_bytes < 3800 {
@@ -42,7 +42,7 @@ fn power_may_go_at_any_change_around_a_rotation() {
     let mut lost_nothing = 0;
     drop(wal);
     log.kill();
-    // Every change from here through the rotation, with several fates of what was un-synced each.
+    // Every change from here through the rotation, with several outcomes of what was un-synced each.
     for change in 1..40 {
         for fate in 0..24 {
             let disk = log.fork(change * 100 + fate);
@@ -69,7 +69,7 @@ fn power_may_go_at_any_change_around_a_rotation() {
 }
 
 #[test]
-fn power_may_go_at_any_change_while_segments_are_given_back() {
+fn power_may_fail_at_any_change_while_segments_are_recycled() {
     let log = SimIo::new(2);
     let (wal, _) = open(&log).unwrap();
     let last = fill(&wal, 7);
@@ -93,7 +93,7 @@ fn power_may_go_at_any_change_while_segments_are_given_back() {
 }
 
 #[test]
-fn power_may_go_at_any_change_of_recovery_itself() {
+fn power_may_fail_at_any_change_of_recovery_itself() {
     let log = SimIo::new(3);
     let (wal, _) = open(&log).unwrap();
     let last = fill(&wal, 3);
@@ -120,7 +120,7 @@ fn power_may_go_at_any_change_of_recovery_itself() {
 }
 
 #[test]
-fn a_checkpoint_gives_back_whole_segments_and_never_a_record_above_it() {
+fn a_checkpoint_recycles_whole_segments_and_never_a_record_above_it() {
     let disk = SimIo::new(4);
     let (wal, _) = open(&disk).unwrap();
     let last = fill(&wal, 6);
@@ -172,7 +172,7 @@ fn opening_again_and_again_without_appending_does_not_make_the_log_grow() {
         assert_eq!(records(&recovery).unwrap(), [(1, 1, b"once".to_vec())]);
     }
     let segments = disk.paths().iter().filter(|path| path.extension().is_some_and(|e| e == "seg")).count();
-    // The record, where nobody vouched for it; its copy; and an active one that is replaced each time.
+    // The record, where nothing confirmed it; its copy; and an active one that is replaced each time.
     assert_eq!(segments, 3, "{:?}", disk.paths());
 }
 
@@ -180,7 +180,7 @@ fn opening_again_and_again_without_appending_does_not_make_the_log_grow() {
 fn records_around_a_smaller_segment_size_survive() {
     let disk = SimIo::new(7);
     let (wal, _) = quorate_wal::Wal::open(&options().segment_bytes(64 << 10), shared(&disk)).unwrap();
-    // Written and un-witnessed: more than fits the smaller segments.
+    // Written and unconfirmed: more than fits the smaller segments.
     let mut last = Lsn::ZERO;
     for _ in 0..8 {
         last = wal.stage(1, &[&[9; 5000]]).unwrap();

@@ -2,12 +2,12 @@
 //! by somebody who did not sync them.
 //!
 //! No log can deliver what is gone. What must hold instead, for every history and damage: either everything acknowledged
-//! is delivered, unaltered; or opening or replaying fails by name; or records are missing at the end, silently, and this is
+//! is delivered, unaltered; or opening or replaying returns a specific error; or records are missing at the end, silently, and this is
 //! the documented *last-batch hole*, exactly: the frame of the first missing record does not read back, it lies in the newest
 //! segment, and no intact frame of that segment (records, watermark, close) says that this record was durable. (A newest
 //! segment that vanishes as a whole takes its frames along; that is noticed if the one before it is sealed.)
 //!
-//! What is intact is judged from outside: by the bytes on a twin disk that lived the same life and was spared.
+//! The reference for intact bytes is a second disk with the same history and no faults.
 
 use std::collections::BTreeMap;
 use std::path::{Path, PathBuf};
@@ -20,7 +20,7 @@ use quorate_wal::{Error, Io, Lsn, SegmentHeader, Wal};
 use crate::tally::{Tally, number, sweep};
 use crate::{DIR, options, shared};
 
-const HAPPENINGS: &[&str] = &[
+const REQUIRED_EVENTS: &[&str] = &[
     "a bit rotted",
     "a read was stale",
     "a write went astray",
@@ -46,7 +46,7 @@ struct Rest {
     oldest: u64,
 }
 
-/// Lives; the `misdirected`-th write goes elsewhere (0: none).
+/// Runs a history; the `misdirected`-th write goes elsewhere (0: none).
 fn live(seed: u64, misdirected: u64) -> Rest {
     let disk = SimIo::new(seed);
     if misdirected > 0 {
@@ -101,7 +101,7 @@ struct Frame {
     durable: u64,
 }
 
-/// What the spared twin knows.
+/// The state of the reference disk.
 struct Truth {
     bytes: Bytes,
     headers: BTreeMap<PathBuf, SegmentHeader>,
@@ -147,7 +147,7 @@ impl Truth {
         seen.get(&self.newest).and_then(|now| now.get(place.clone())).is_some_and(|now| *now == was[place])
     }
 
-    /// Whether a log that looks like `seen` may end, without a word, before record `lsn`.
+    /// Whether a log that looks like `seen` may end, silently, before record `lsn`.
     fn is_hole(&self, seen: &Bytes, lsn: u64) -> bool {
         let home = self.frames.iter().find(|frame| (frame.first..=frame.last).contains(&lsn));
         let vouched = self.frames.iter().any(|frame| frame.durable >= lsn && self.is_intact(seen, frame));
@@ -184,7 +184,7 @@ fn damage(seed: u64, rest: &Rest, truth: &Truth, seen: &mut Tally) -> Damage {
         0 | 1 => {
             seen.note("a bit rotted");
             match truth.frames.last() {
-                // The last words of the log, or anything anywhere.
+                // The last frames of the log, or any position.
                 Some(last) if chance.one_in(3) => {
                     let at = last.from as u64 + chance.below((last.to - last.from) as u64);
                     damage.disk.flip_bit(&truth.newest, at, chance.below(8) as u8);
@@ -297,7 +297,7 @@ pub fn run(seed: u64) -> Tally {
     tally
 }
 
-/// Why records may be missing, without a word, from this one on.
+/// Why records may be missing, silently, from this one on.
 fn excuse(damage: &Damage, truth: &Truth, first_missing: u64) -> &'static str {
     if damage.vanished.as_ref() == Some(&truth.newest) && !truth.sealed {
         return "nothing vouched for a newest segment that vanished";
@@ -309,7 +309,7 @@ fn excuse(damage: &Damage, truth: &Truth, first_missing: u64) -> &'static str {
 
 /// What was delivered once stays, whatever the disk shows later.
 fn goes_on(damage: &Damage, wal: Wal, oldest: u64, mut found: Vec<Vec<u8>>) {
-    // Where nothing is left, the log was made anew.
+    // Where nothing is left, the log was made again.
     let oldest = if found.is_empty() { wal.oldest_lsn().get() } else { oldest };
     found.push(b"and on".to_vec());
     if wal.append(1, &[b"and on"]).unwrap().wait().is_err() {
@@ -339,6 +339,6 @@ fn name(error: &Error) -> &'static str {
 fn a_disk_that_lies_costs_nothing_silently_but_the_last_batch_hole() {
     let total = sweep(3_000, "rotten", run);
     if number("WAL_SEED").is_none() {
-        total.require(HAPPENINGS);
+        total.require(REQUIRED_EVENTS);
     }
 }

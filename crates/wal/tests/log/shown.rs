@@ -1,4 +1,4 @@
-//! What users hold can be shown, wherever the program stands.
+//! `Debug` works for all handles, also under the log's lock.
 
 use std::sync::mpsc;
 use std::thread;
@@ -6,10 +6,10 @@ use std::thread;
 use quorate_wal::testkit::SimIo;
 use quorate_wal::{Error, Lsn, Wal};
 
-use crate::{PATIENCE, open, options, shared};
+use crate::{TIMEOUT, open, options, shared};
 
 #[test]
-fn all_that_a_log_hands_out_is_shown_under_its_lock_too_and_shows_no_payload() {
+fn debug_output_needs_no_lock_and_shows_no_payload() {
     let disk = SimIo::new(1);
     let (wal, recovery) = open(&disk).unwrap();
     let append = wal.append(1, &[b"a secret"]).unwrap();
@@ -19,7 +19,7 @@ fn all_that_a_log_hands_out_is_shown_under_its_lock_too_and_shows_no_payload() {
     let stager = wal.stager();
     let (tell, told) = mpsc::channel();
     let shows = thread::spawn(move || tell.send(format!("{held:?} {tail:?}")));
-    let shown = told.recv_timeout(PATIENCE).expect("it waits for the lock");
+    let shown = told.recv_timeout(TIMEOUT).expect("it waits for the lock");
     drop(stager);
     shows.join().unwrap().unwrap();
     for part in [

@@ -10,7 +10,7 @@ use quorate_wal::{Batch, Durability, Error, Io, Lsn, Machine, Opened, Take};
 use crate::{DIR, options, shared};
 
 /// A batch carried out, and the retirement of a segment that failed meanwhile.
-fn batch_beside_a_failed_chore(disk: &SimIo) -> (Opened, Batch) {
+fn batch_beside_a_failed_task(disk: &SimIo) -> (Opened, Batch) {
     let io = shared(disk);
     let mut log = Machine::open(&options(), &io).unwrap();
     while log.machine.segments() < 3 {
@@ -22,14 +22,14 @@ fn batch_beside_a_failed_chore(disk: &SimIo) -> (Opened, Batch) {
     stage(&mut log.machine);
     let batch = carried_out(&mut log.machine, &io).expect("there is room");
     // Only retiring is left to do.
-    while do_chore(&mut log.machine, &io) {}
+    while run_task(&mut log.machine, &io) {}
     log.machine.checkpoint(Lsn::new(u64::MAX));
     disk.cut_power_after(1);
-    assert!(do_chore(&mut log.machine, &io));
+    assert!(run_task(&mut log.machine, &io));
     (log, batch)
 }
 
-fn do_chore(machine: &mut Machine, io: &Arc<dyn Io>) -> bool {
+fn run_task(machine: &mut Machine, io: &Arc<dyn Io>) -> bool {
     let Some(task) = machine.take_task() else { return false };
     let done = task.run(&**io, Path::new(DIR));
     machine.task_completed(&task, done);
@@ -66,7 +66,7 @@ fn cause(machine: &Machine) -> (&'static str, Lsn) {
 
 #[test]
 fn a_batch_that_goes_well_after_the_log_stopped_is_not_acknowledged() {
-    let (mut log, batch) = batch_beside_a_failed_chore(&SimIo::new(1));
+    let (mut log, batch) = batch_beside_a_failed_task(&SimIo::new(1));
     let (marks, told) = (log.machine.marks(), cause(&log.machine));
     assert_eq!(told, ("retire a segment", marks.durable));
     log.machine.completed(batch, Ok(()));
@@ -76,8 +76,8 @@ fn a_batch_that_goes_well_after_the_log_stopped_is_not_acknowledged() {
 }
 
 #[test]
-fn the_first_failure_is_what_everybody_is_told() {
-    let (mut log, batch) = batch_beside_a_failed_chore(&SimIo::new(1));
+fn all_callers_get_the_first_failure() {
+    let (mut log, batch) = batch_beside_a_failed_task(&SimIo::new(1));
     let told = cause(&log.machine);
     log.machine.completed(batch, Err(("sync", io::Error::other("no power"))));
     assert_eq!(cause(&log.machine), told);

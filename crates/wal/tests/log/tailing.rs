@@ -8,7 +8,7 @@ use std::thread;
 use quorate_wal::testkit::SimIo;
 use quorate_wal::{CorruptionProof, Error, Lsn, Options, StdIo, SyncPolicy, Tail, Wal};
 
-use crate::{PATIENCE, append, block_on, open, options, segment, shared};
+use crate::{TIMEOUT, append, block_on, open, options, segment, shared};
 
 /// Everything the tail has to give now.
 fn drain(tail: &mut Tail) -> Vec<(u64, Vec<u8>)> {
@@ -50,7 +50,7 @@ fn a_tail_reads_frames_that_were_written_over_an_idle_watermark_it_has_seen() {
 fn a_tail_goes_through_rotations_restarts_and_copied_records() {
     let disk = SimIo::new(2);
     let mut sent = 0_u64;
-    for life in 1..6_u64 {
+    for session in 1..6_u64 {
         let (wal, _) = open(&disk).unwrap();
         let mut behind = wal.tail(Lsn::ZERO).unwrap();
         let mut ahead = wal.tail(wal.last_lsn().next()).unwrap();
@@ -60,18 +60,18 @@ fn a_tail_goes_through_rotations_restarts_and_copied_records() {
             append(&wal, &sent.to_le_bytes().repeat(10));
             assert_eq!(drain(&mut ahead), [(sent, sent.to_le_bytes().repeat(10))]);
         }
-        assert!(wal.stats().rotations > 0, "life {life}");
+        assert!(wal.stats().rotations > 0, "session {session}");
         let all = drain(&mut behind);
-        assert_eq!(all.len() as u64, before + 60, "life {life}");
+        assert_eq!(all.len() as u64, before + 60, "session {session}");
         assert!(all.iter().zip(1..).all(|((lsn, payload), n)| *lsn == n && payload[..8] == n.to_le_bytes()));
-        // Synced and vouched for by nobody: the next life copies it.
+        // Synced and unconfirmed: the next session copies it.
         drop(wal);
         disk.kill();
     }
 }
 
 #[test]
-fn a_tail_under_which_segments_are_given_back_says_so_wherever_it_stood() {
+fn a_tail_under_which_segments_are_recycled_says_so_wherever_it_stood() {
     for read_first in [0, 1, 30] {
         let disk = SimIo::new(3);
         let (wal, _) = open(&disk).unwrap();
@@ -98,7 +98,7 @@ fn a_tail_under_which_segments_are_given_back_says_so_wherever_it_stood() {
 }
 
 #[test]
-fn a_tail_at_the_end_of_a_segment_that_is_given_back_goes_on_in_the_next() {
+fn a_tail_at_the_end_of_a_segment_that_is_recycled_continues_in_the_next() {
     let disk = SimIo::new(8);
     let (wal, _) = open(&disk).unwrap();
     // The tail has all there is, of the segment that is being written.
@@ -176,7 +176,7 @@ fn awaiting_tails_and_subscribers_are_woken_and_end_when_the_log_goes() {
     let disk = SimIo::new(5);
     let (wal, _) = open(&disk).unwrap();
     let (mut tail, watermark) = (wal.tail(Lsn::ZERO).unwrap(), wal.subscribe());
-    let (told, heard) = mpsc::channel();
+    let (told, recorded) = mpsc::channel();
     let readers: Vec<_> = (0..2)
         .map(|n| {
             let (told, mut watermark) = (told.clone(), watermark.clone());
@@ -189,7 +189,7 @@ fn awaiting_tails_and_subscribers_are_woken_and_end_when_the_log_goes() {
         .collect();
     append(&wal, b"one");
     assert_eq!(block_on(tail.await_next()).unwrap().unwrap().payload, b"one");
-    let mut got: Vec<_> = (0..2).map(|_| heard.recv_timeout(PATIENCE).unwrap()).collect();
+    let mut got: Vec<_> = (0..2).map(|_| recorded.recv_timeout(TIMEOUT).unwrap()).collect();
     got.sort_unstable();
     assert_eq!(got, [(0, Lsn::new(1)), (1, Lsn::new(1))]);
     assert_eq!(watermark.wait_reached(Lsn::new(1)).unwrap(), Lsn::new(1));

@@ -1,9 +1,9 @@
-//! What happened in a sweep: one in which something never does proves nothing about it.
+//! Coverage of a sweep: it proves nothing about an event that never occurred.
 
 use std::cell::Cell;
 use std::collections::BTreeMap;
 
-/// Happenings, counted by name.
+/// Events, counted by name.
 #[derive(Clone, Debug, Default)]
 pub struct Tally(BTreeMap<&'static str, u64>);
 
@@ -30,7 +30,7 @@ impl Tally {
 
 /// How much a proof has looked at so far.
 #[derive(Debug, Default)]
-pub struct Looked {
+pub struct Explored {
     pub operations: Cell<u64>,
     /// States, seeds or cases.
     pub states: Cell<u64>,

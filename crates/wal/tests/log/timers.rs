@@ -1,4 +1,4 @@
-//! Timers that ring, and callers that don't want to wait, while somebody else leads.
+//! Timers and explicit syncs while another thread leads.
 //!
 //! When a thread sleeps cannot be seen from outside, so each test is run a number of times: where the wake-up is lost,
 //! most of them hang.
@@ -11,7 +11,7 @@ use std::time::Duration;
 use quorate_wal::{Error, Lsn, SyncPolicy, Wal};
 
 use crate::waiting::Gate;
-use crate::{PATIENCE, options};
+use crate::{TIMEOUT, options};
 
 const TIMES: usize = 20;
 /// By the simulated clock, which stands unless it is moved.
@@ -36,10 +36,10 @@ fn call(
 }
 
 fn must_end(result: &Receiver<Result<(), Error>>) {
-    result.recv_timeout(PATIENCE).expect("it waits for ever").unwrap();
+    result.recv_timeout(TIMEOUT).expect("it waits for ever").unwrap();
 }
 
-/// A leader that is with the disk, for LSN 1.
+/// A leader blocked in the sync of LSN 1.
 fn leader(gate: &Gate, wal: &Wal) -> Receiver<Result<(), Error>> {
     gate.close();
     let leader = call(wal, |wal| wal.stage(1, &[b"leader"]).and_then(|lsn| wal.sync_to(lsn)));
@@ -47,7 +47,7 @@ fn leader(gate: &Gate, wal: &Wal) -> Receiver<Result<(), Error>> {
     leader
 }
 
-/// Somebody who comes while the leader is with the disk: staged when this returns, and waits.
+/// A writer that arrives during the leader's sync: staged when this returns, and waiting.
 fn member(wal: &Wal) -> Receiver<Result<(), Error>> {
     let (staged, is_staged) = mpsc::channel();
     let member = call(wal, move |wal| {
@@ -91,7 +91,7 @@ fn an_interval_that_ends_while_another_leads_is_not_the_last() {
         // Written and left alone.
         wal.append(1, &[b"later"]).unwrap().wait().unwrap();
         let durable = call(&wal, |wal| wal.subscribe().wait_reached(Lsn::new(2)).map(drop));
-        let ended = (0..PATIENCE.as_millis()).find_map(|_| {
+        let ended = (0..TIMEOUT.as_millis()).find_map(|_| {
             gate.disk.advance(TICK);
             durable.recv_timeout(Duration::from_millis(1)).ok()
         });
@@ -100,7 +100,7 @@ fn an_interval_that_ends_while_another_leads_is_not_the_last() {
 }
 
 #[test]
-fn who_asks_for_a_sync_does_not_wait_for_the_company_of_a_group() {
+fn an_explicit_sync_skips_the_group_delay() {
     for _ in 0..TIMES {
         let (gate, wal) = open(SyncPolicy::Group { max_wait: Duration::from_hours(1) });
         let leader = leader(&gate, &wal);

@@ -22,7 +22,7 @@ impl Write for Page {
     }
 }
 
-/// The lines of a log's life, from this level up.
+/// The lines of a log's session, from this level up.
 fn lines(level: Level) -> Vec<String> {
     let page = Page::default();
     let subscriber = tracing_subscriber::fmt()
@@ -34,8 +34,8 @@ fn lines(level: Level) -> Vec<String> {
         .with_ansi(false)
         .without_time()
         .finish();
-    let life = || hooks::live(Arc::new(TracingHooks::new("orders")));
-    tracing::subscriber::with_default(subscriber, life);
+    let session = || hooks::live(Arc::new(TracingHooks::new("orders")));
+    tracing::subscriber::with_default(subscriber, session);
     let bytes = page.0.lock().unwrap();
     String::from_utf8(bytes.clone()).unwrap().lines().map(|line| line.trim_start().to_owned()).collect()
 }
@@ -63,7 +63,7 @@ fn each_event_has_its_level_and_its_fields() {
 }
 
 #[test]
-fn a_log_in_good_order_says_one_line_at_the_usual_level_and_one_when_it_stops() {
+fn a_healthy_log_emits_one_line_at_the_default_level_and_one_when_it_stops() {
     let levels: Vec<_> =
         lines(Level::INFO).iter().map(|line| line.split(' ').next().unwrap().to_owned()).collect();
     assert_eq!(levels, ["INFO", "ERROR"]);

@@ -1,4 +1,4 @@
-//! Values in a log: what comes back, and what is told apart.
+//! Values in a log: what comes back, and what is notified apart.
 
 use quorate_wal::testkit::SimIo;
 use quorate_wal::typed::{Entry, TypedError, TypedWal, decode};

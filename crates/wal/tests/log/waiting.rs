@@ -10,7 +10,7 @@ use std::time::Duration;
 use quorate_wal::testkit::SimIo;
 use quorate_wal::{Error, Io, IoFile, Lead, Lsn, Maintenance, Options, Recovery, StdIo, SyncPolicy, Wal};
 
-use crate::{PATIENCE, block_on, open, options, records, shared};
+use crate::{TIMEOUT, block_on, open, options, records, shared};
 
 /// A disk whose syncs wait until they are let through.
 #[derive(Clone)]
@@ -20,7 +20,7 @@ pub struct Gate {
     clock: Arc<ClockReads>,
 }
 
-/// Who looked at the clock.
+/// Counts reads of the clock.
 #[derive(Default)]
 struct ClockReads {
     count: AtomicU64,
@@ -57,7 +57,7 @@ impl Gate {
     pub fn await_arrivals(&self, count: u64) {
         let permits = self.open.0.lock().unwrap();
         let (_permits, waited) =
-            self.open.1.wait_timeout_while(permits, PATIENCE, |permits| permits.waiting < count).unwrap();
+            self.open.1.wait_timeout_while(permits, TIMEOUT, |permits| permits.waiting < count).unwrap();
         assert!(!waited.timed_out(), "no sync arrived");
     }
 
@@ -149,7 +149,7 @@ fn nanos(time: Duration) -> u64 {
 }
 
 pub fn await_until(otherwise: &str, mut is_so: impl FnMut() -> bool) {
-    let came = (0..PATIENCE.as_millis()).any(|_| {
+    let came = (0..TIMEOUT.as_millis()).any(|_| {
         thread::park_timeout(Duration::from_millis(1));
         is_so()
     });
@@ -163,7 +163,7 @@ pub fn gated() -> (Gate, Wal) {
 }
 
 #[test]
-fn who_comes_during_a_sync_is_carried_together_by_the_next() {
+fn records_that_arrive_during_a_sync_share_the_next() {
     let (gate, wal) = gated();
     let before = gate.syncs();
     gate.close();
@@ -194,7 +194,7 @@ fn who_comes_during_a_sync_is_carried_together_by_the_next() {
 }
 
 #[test]
-fn try_lead_returns_at_once_while_another_leads_and_its_records_are_carried_all_the_same() {
+fn try_lead_returns_at_once_while_another_leads_and_its_records_are_still_written() {
     let (gate, wal) = gated();
     let (told, durable) = mpsc::channel();
     let told = Mutex::new(told);
@@ -209,7 +209,7 @@ fn try_lead_returns_at_once_while_another_leads_and_its_records_are_carried_all_
         gate.open();
         assert!(matches!(leader.join().unwrap().unwrap(), Lead::Led(_)));
         // Nobody asks again: the hand-off alone must see to it.
-        while durable.recv_timeout(PATIENCE).expect("the late record is carried") < late {}
+        while durable.recv_timeout(TIMEOUT).expect("the late record is carried") < late {}
     });
     assert_eq!(wal.durable_lsn(), Lsn::new(2));
 }
@@ -310,7 +310,7 @@ fn interval_syncs_by_the_next_append_when_the_timer_is_late() {
 }
 
 #[test]
-fn who_waits_when_the_last_handle_goes_is_told_so_and_nothing_is_written_after_the_lock_is_free() {
+fn dropping_the_last_handle_fails_waiters_and_nothing_is_written_after_the_unlock() {
     let (gate, wal) = gated();
     gate.close();
     thread::scope(|scope| {
@@ -416,7 +416,7 @@ fn waited(wal: &Wal, writer: u64, n: u64) -> Lsn {
 }
 
 #[test]
-fn the_preparer_thread_makes_segments_ahead_and_recycles_what_a_checkpoint_gives_back() {
+fn the_preparer_thread_makes_segments_ahead_and_recycles_what_a_checkpoint_recycles() {
     let dir = tempfile::tempdir().unwrap();
     let options = Options::new(dir.path()).segment_bytes(64 << 10).maintenance(Maintenance::Thread);
     let (wal, _) = Wal::open(&options, StdIo::shared()).unwrap();

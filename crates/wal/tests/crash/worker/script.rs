@@ -1,4 +1,4 @@
-//! One thread, the same calls to the disk each time: so that "the N-th sync" names a place in the log's life.
+//! One thread that makes the same disk calls in every run, so that "the N-th sync" is a fixed point.
 
 use std::thread;
 use std::time::Duration;
@@ -6,12 +6,12 @@ use std::time::Duration;
 use quorate_wal::testkit::SplitMix;
 use quorate_wal::{Durability, Error, Lsn, Maintenance, Options, Retention, Wal};
 
-use super::{Task, refused, say, stopped, voice};
-use crate::hand::Hand;
+use super::{Task, refused, reporter, send_report, stopped};
+use crate::appender::Appender;
 use crate::report::Report;
 
 /// What a log does, over and over: appends of both safeties, batches, explicit syncs, idle marks, checkpoints that
-/// recycle and one that a pin holds back, ends in good order and without any.
+/// recycle and one that a pin holds back, ends cleanly and without any.
 const ACTS: &[Act] = &[
     Act::Durable,
     Act::Written,
@@ -54,60 +54,60 @@ enum Act {
     Pin,
     Unpin,
     Checkpoint,
-    /// Opens the log anew, without an end.
+    /// Opens the log again, without an end.
     Drop,
-    /// Opens it anew, after an end in good order.
+    /// Opens it again, after a clean close.
     Close,
 }
 
-/// How a life goes on after an act.
+/// How a session continues after an act.
 enum After {
     Goes,
     Ends,
 }
 
-/// One life of the log.
-struct Scribe {
-    hand: Hand,
+/// One session of the log.
+struct ScriptRunner {
+    appender: Appender,
     pin: Option<Retention>,
     chance: SplitMix,
 }
 
-/// Goes through the acts. Where the log stops, it is opened anew and the work goes on.
+/// Goes through the acts. Where the log stops, it is opened again and the work continues.
 pub fn script(task: &Task) {
     let mut acts = ACTS.iter().cycle().take(STEPS);
-    for life in 0.. {
-        let Some(wal) = open(task, life) else { return };
-        let chance = SplitMix::new(task.seed ^ life);
-        let mut scribe = Scribe { hand: hand(task, wal, life), pin: None, chance };
-        let mut lives = true;
-        while lives {
-            let Some(act) = acts.next() else { return scribe.finish() };
-            lives = matches!(scribe.act(*act), After::Goes);
+    for session in 0.. {
+        let Some(wal) = open(task, session) else { return };
+        let chance = SplitMix::new(task.seed ^ session);
+        let mut runner = ScriptRunner { appender: appender(task, wal, session), pin: None, chance };
+        let mut sessions = true;
+        while sessions {
+            let Some(act) = acts.next() else { return runner.finish() };
+            sessions = matches!(runner.act(*act), After::Goes);
         }
-        scribe.unpin();
+        runner.unpin();
     }
 }
 
 /// One fault is planted, so a second try must go well.
-fn open(task: &Task, life: u64) -> Option<Wal> {
+fn open(task: &Task, session: u64) -> Option<Wal> {
     let options = Options::new(&task.dir)
         .segment_bytes(SEGMENT_BYTES)
         .staged_bytes_max(SEGMENT_BYTES)
         .spare_segments_max(1)
         .maintenance(Maintenance::Inline);
-    task.open(&options, life).or_else(|| task.open(&options, life)).map(|(wal, _)| wal)
+    task.open(&options, session).or_else(|| task.open(&options, session)).map(|(wal, _)| wal)
 }
 
-fn hand(task: &Task, wal: Wal, life: u64) -> Hand {
-    let (seed, life) = (task.seed, task.life(life));
-    Hand { wal, seed, life, writer: 1, counter: 0, policy: Durability::Durable, voice: voice() }
+fn appender(task: &Task, wal: Wal, session: u64) -> Appender {
+    let (seed, session) = (task.seed, task.session(session));
+    Appender { wal, seed, session, writer: 1, counter: 0, policy: Durability::Durable, reporter: reporter() }
 }
 
-impl Scribe {
+impl ScriptRunner {
     fn act(&mut self, act: Act) -> After {
         match act {
-            Act::Idle => self.hand.wal.note_idle(),
+            Act::Idle => self.appender.wal.note_idle(),
             Act::Unpin => self.unpin(),
             Act::Checkpoint => self.checkpoint(),
             Act::Drop => return After::Ends,
@@ -117,7 +117,7 @@ impl Scribe {
                     done => done,
                 };
                 if let Err(error) = done {
-                    stopped(&self.hand.wal, self.hand.writer, &error);
+                    stopped(&self.appender.wal, self.appender.writer, &error);
                     return After::Ends;
                 }
             }
@@ -128,17 +128,17 @@ impl Scribe {
     fn try_to(&mut self, act: Act) -> Result<(), Error> {
         let some = 1 + self.chance.below(3);
         match act {
-            Act::Written => self.hand.append(Durability::Written),
-            Act::Batch => self.hand.append_batch(1 + some as u16),
-            Act::Stage => self.hand.stage(some),
+            Act::Written => self.appender.append(Durability::Written),
+            Act::Batch => self.appender.append_batch(1 + some as u16),
+            Act::Stage => self.appender.stage(some),
             Act::Sync => self.sync(),
             Act::Pin => self.pin(),
-            Act::Close => self.hand.wal.close(),
-            _ => self.hand.append(Durability::Durable),
+            Act::Close => self.appender.wal.close(),
+            _ => self.appender.append(Durability::Durable),
         }
     }
 
-    /// What was taken is written as soon as there is room, which the log looks for every second.
+    /// What was taken is written as soon as there is space, which the log looks for every second.
     fn find_room(&self) -> Result<(), Error> {
         loop {
             match self.sync() {
@@ -149,38 +149,38 @@ impl Scribe {
     }
 
     fn sync(&self) -> Result<(), Error> {
-        let last = self.hand.wal.last_lsn();
-        self.hand.wal.sync_to(last)?;
-        // What is there at the beginning of a life is none of its records.
-        if self.hand.counter > 0 {
-            self.hand.acknowledge(last, Durability::Durable);
+        let last = self.appender.wal.last_lsn();
+        self.appender.wal.sync_to(last)?;
+        // What is there at the beginning of a session is none of its records.
+        if self.appender.counter > 0 {
+            self.appender.acknowledge(last, Durability::Durable);
         }
         Ok(())
     }
 
     fn pin(&mut self) -> Result<(), Error> {
-        let lsn = self.hand.wal.oldest_lsn();
-        self.pin = Some(self.hand.wal.retain("script", lsn)?);
-        say(&Report::Pinned { lsn: lsn.get() });
+        let lsn = self.appender.wal.oldest_lsn();
+        self.pin = Some(self.appender.wal.retain("script", lsn)?);
+        send_report(&Report::Pinned { lsn: lsn.get() });
         Ok(())
     }
 
     fn unpin(&mut self) {
-        say(&Report::Unpinned);
+        send_report(&Report::Unpinned);
         self.pin = None;
     }
 
     fn checkpoint(&mut self) {
-        let lsn = self.hand.wal.durable_lsn().get().saturating_sub(CHECKPOINT_LAG);
-        say(&Report::Cutting { lsn });
-        self.hand.wal.checkpoint(Lsn::new(lsn));
+        let lsn = self.appender.wal.durable_lsn().get().saturating_sub(CHECKPOINT_LAG);
+        send_report(&Report::Cutting { lsn });
+        self.appender.wal.checkpoint(Lsn::new(lsn));
     }
 
     fn finish(mut self) {
         self.unpin();
-        match self.hand.wal.close() {
-            Ok(()) => say(&Report::Finished),
-            Err(error) => stopped(&self.hand.wal, self.hand.writer, &error),
+        match self.appender.wal.close() {
+            Ok(()) => send_report(&Report::Finished),
+            Err(error) => stopped(&self.appender.wal, self.appender.writer, &error),
         }
     }
 }
@@ -189,30 +189,30 @@ impl Scribe {
 pub fn fill(task: &Task, segment_bytes: u64) {
     let options = Options::new(&task.dir).segment_bytes(segment_bytes).spare_segments_max(0);
     let Some((wal, _)) = task.open(&options, 0) else { return };
-    let mut hand = hand(task, wal, 0);
+    let mut appender = appender(task, wal, 0);
     let error = loop {
-        let result = hand.append(Durability::Durable).and_then(|()| hand.append_batch(4));
+        let result = appender.append(Durability::Durable).and_then(|()| appender.append_batch(4));
         if let Err(error) = result {
             break error;
         }
     };
     match error {
         Error::NoRoom { .. } => refused(&error),
-        _ => stopped(&hand.wal, hand.writer, &error),
+        _ => stopped(&appender.wal, appender.writer, &error),
     }
 }
 
 /// Acknowledges a record that was never given to the operating system, and waits for its end.
 pub fn lie(task: &Task) {
     let Some((wal, _)) = task.open(&Options::new(&task.dir).segment_bytes(1 << 20), 0) else { return };
-    let mut hand = hand(task, wal, 0);
-    if let Err(error) = hand.append(Durability::Durable) {
-        return stopped(&hand.wal, hand.writer, &error);
+    let mut appender = appender(task, wal, 0);
+    if let Err(error) = appender.append(Durability::Durable) {
+        return stopped(&appender.wal, appender.writer, &error);
     }
-    let (kind, payload) = hand.announce(1).remove(0);
-    if let Ok(lsn) = hand.wal.stage(kind, &[&payload]) {
-        hand.counter += 1;
-        hand.acknowledge(lsn, Durability::Written);
+    let (kind, payload) = appender.announce(1).remove(0);
+    if let Ok(lsn) = appender.wal.stage(kind, &[&payload]) {
+        appender.counter += 1;
+        appender.acknowledge(lsn, Durability::Written);
     }
     loop {
         thread::park();

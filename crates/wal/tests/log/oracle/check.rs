@@ -58,7 +58,7 @@ impl World {
         self.known.end_at(last);
     }
 
-    /// Whether everything was read and is as it was appended; `false` if the power went meanwhile.
+    /// Whether everything was read and is as it was appended; `false` if the power failed meanwhile.
     fn replays(&self, recovery: &Recovery) -> bool {
         let mut expected = recovery.oldest_lsn().get();
         let mut replay = recovery.replay(recovery.oldest_lsn()).expect("the oldest is there");
@@ -66,7 +66,7 @@ impl World {
             let record = match replay.next_record() {
                 Ok(Some(record)) => record,
                 Ok(None) => break,
-                // The power may go while reading.
+                // The power may fail while reading.
                 Err(Error::Io { .. }) if self.disk.is_dark() => return false,
                 Err(error) => panic!("{error}"),
             };

@@ -24,7 +24,7 @@ impl World {
         }
     }
 
-    /// There is room for less than a segment, or (every other time) for as much as one wants.
+    /// There is space for less than a segment, or (every other time) for as much as one wants.
     fn fill_disk(&mut self) {
         let room = self.disk.used_bytes() + self.chance.below(4096);
         let full = self.chance.one_in(2);
@@ -62,8 +62,8 @@ impl World {
         self.seen.note("the process died");
     }
 
-    /// Behind the end of the log lie copies of frames from elsewhere in it: a cloned extent, a controller gone astray.
-    /// Nobody vouched for what lies there; it is torn, if anything.
+    /// Puts copies of earlier frames after the end of the log, as a cloned extent or a faulty controller would. Nothing
+    /// confirms them, so they are at most a torn tail.
     fn copy_frames(&mut self) {
         let files = inspect::segments(&*self.io, Path::new(DIR)).unwrap_or_default();
         let begun: Vec<u64> = files
@@ -123,7 +123,7 @@ impl World {
 
     fn interrupted(&mut self, kind: std::io::ErrorKind) {
         if kind == std::io::ErrorKind::StorageFull {
-            // Somebody makes room.
+            // Frees disk space.
             self.disk.set_capacity(None);
             self.seen.note("recovery met a full disk");
         } else if !self.disk.is_dark() {
@@ -136,7 +136,7 @@ impl World {
         self.restart();
     }
 
-    /// Somebody ends the log after a record, for good: the oracle takes back what it knows.
+    /// Truncates the log after a record; the oracle forgets the rest.
     fn end_by_hand(&mut self) {
         let oldest = inspect::verify(&*self.io, Path::new(DIR)).ok().flatten().map(|v| v.oldest_lsn.get());
         let Some(least) = oldest.map(|oldest| oldest - 1).filter(|least| *least <= self.known.acked) else {

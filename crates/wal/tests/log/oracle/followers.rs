@@ -1,5 +1,5 @@
-//! Readers of a log in use, through the shell: what a tail delivered, no power cut takes back; what is retained, no
-//! checkpoint gives back; what a waiter or a subscriber was told, is so.
+//! Readers of a live log, through the driver: records that a tail delivered or that were acknowledged to a waiter or
+//! subscriber survive a power cut, and pinned ones survive a checkpoint.
 
 use quorate_wal::testkit::{SimIo, SplitMix};
 use quorate_wal::{Durability, Error, Lsn, Options, Retention, Tail, Wal};
@@ -7,7 +7,7 @@ use quorate_wal::{Durability, Error, Lsn, Options, Retention, Tail, Wal};
 use crate::tally::{Tally, number, sweep};
 use crate::{options, records, shared};
 
-const HAPPENINGS: &[&str] = &[
+const REQUIRED_EVENTS: &[&str] = &[
     "a tail delivered",
     "a tail waited for what was written and not durable",
     "a tail was made in the middle",
@@ -26,7 +26,7 @@ struct World {
     chance: SplitMix,
     wal: Wal,
     appended: Vec<Vec<u8>>,
-    /// Somebody was told that it is durable: a waiter, a subscriber, the reader of a tail.
+    /// Reported as durable to a waiter, a subscriber or a tail.
     told: u64,
     tails: Vec<Tail>,
     pin: Option<Retention>,
@@ -179,11 +179,11 @@ impl World {
         self.pin.as_ref().map_or(u64::MAX, |pin| pin.lsn().get())
     }
 
-    /// The log's owner is gone, one way or the other, and comes back.
+    /// Stops the log in one of several ways, and reopens it.
     fn restart(&mut self, how: fn(&SimIo)) {
         let pinned = self.pinned();
         self.told = self.told.max(self.wal.durable_lsn().get());
-        // Dropping a pin sets segments free: the dead do nothing to the disk.
+        // Dropping a pin frees segments, which a crashed process must not do.
         self.disk.cut_power_after(1);
         self.tails.clear();
         self.pin = None;
@@ -213,7 +213,7 @@ impl World {
         self.seen.add("unacknowledged records were lost", self.appended.len() as u64 - last);
         self.appended.truncate(last as usize);
         self.told = last;
-        // Read once more by whoever follows: what was delivered stays what it was.
+        // Tails read it again: delivered records must be unchanged.
         self.tails.push(self.wal.tail(Lsn::new(oldest)).expect("the oldest is there"));
     }
 }
@@ -222,6 +222,6 @@ impl World {
 fn what_a_tail_delivered_or_a_pin_retains_is_there_after_any_crash() {
     let total = sweep(1_000, "followers", run);
     if number("WAL_SEED").is_none() {
-        total.require(HAPPENINGS);
+        total.require(REQUIRED_EVENTS);
     }
 }

@@ -1,4 +1,4 @@
-//! A log's life: what it is asked to do, and what is known of it from outside.
+//! The operations on a log, and the model of its expected state.
 
 use std::ops::RangeInclusive;
 use std::sync::Arc;
@@ -30,13 +30,13 @@ pub struct Known {
     pub atomic: Vec<RangeInclusive<u64>>,
     /// It said that this is durable.
     pub acked: u64,
-    /// It said that this was handed to the operating system in this life.
+    /// It said that this was handed to the operating system in this session.
     pub written: u64,
     /// The last checkpoint.
     pub cut: u64,
-    /// (number, LSN) of the pins of this life.
+    /// (number, LSN) of the pins of this session.
     pub pins: Vec<(u64, u64)>,
-    /// Somebody is ending the log here.
+    /// A truncation at this LSN is in progress.
     pub ending_at: Option<u64>,
 }
 
@@ -56,7 +56,7 @@ impl World {
         Self { disk, io, options, chance, calm, log: None, known, seen }
     }
 
-    /// One step of a log's life.
+    /// One random operation.
     pub fn step(&mut self) {
         if self.log.is_none() {
             return self.open();
@@ -157,7 +157,7 @@ impl World {
 
     fn make_segment(&mut self) {
         let task = self.machine().take_task_now().expect("a segment can be made");
-        self.carry_out_chore(&task);
+        self.run_task(&task);
         if self.log.is_some() {
             self.machine().stop_if_prepare_failed();
             self.restart_if_stopped();
@@ -211,10 +211,10 @@ impl World {
         if self.chance.one_in(8 * self.calm()) {
             self.disk.cut_power_after(1 + self.chance.below(4));
         }
-        self.carry_out_chore(&task);
+        self.run_task(&task);
     }
 
-    fn carry_out_chore(&mut self, task: &quorate_wal::SegmentTask) {
+    fn run_task(&mut self, task: &quorate_wal::SegmentTask) {
         let what = format!("{task:?}");
         let done = task.run(&*self.io, DIR.as_ref());
         let (went, did) = if what.contains("Retire") {
@@ -236,7 +236,7 @@ impl World {
 
     fn restart_if_stopped(&mut self) {
         if self.machine().stopped().is_some() {
-            self.seen.note("poisoned by a failed chore");
+            self.seen.note("poisoned by a failed task");
             self.restart();
         }
     }

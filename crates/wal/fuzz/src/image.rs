@@ -18,12 +18,12 @@ use super::original::{Files, originals};
 /// Files of noise.
 const FILES_MAX: usize = 5;
 
-pub struct Scene {
+pub struct LogImage {
     original: Files,
     files: Files,
 }
 
-impl Scene {
+impl LogImage {
     /// Noise or an edited original, as the first byte says.
     pub fn of(input: &mut Input<'_>) -> Self {
         if input.byte().is_multiple_of(2) { Self::noise(input) } else { Self::edited(input) }
@@ -69,7 +69,7 @@ impl Scene {
         disk(&self.original)
     }
 
-    /// Makes of the original's files on `disk` what the edits made of them.
+    /// Applies the edits to the original's files on `disk`.
     pub fn put_on(&self, disk: &SimIo) {
         for path in self.original.keys().filter(|path| !self.files.contains_key(*path)) {
             if disk.contents(path).is_some() {

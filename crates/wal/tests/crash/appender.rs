@@ -1,4 +1,4 @@
-//! One thread's hand on a log: appends in every way there is, and says so before and after.
+//! A writer thread: appends in every way, and reports before and after.
 
 use std::sync::Arc;
 
@@ -11,19 +11,19 @@ use crate::report::Report;
 pub type Voice = Arc<dyn Fn(Report) + Send + Sync>;
 
 /// A writer.
-pub struct Hand {
+pub struct Appender {
     pub wal: Wal,
     pub seed: u64,
-    pub life: u64,
+    pub session: u64,
     pub writer: u32,
     /// Records taken so far.
     pub counter: u64,
     /// What the log's policy promises.
     pub policy: Durability,
-    pub voice: Voice,
+    pub reporter: Voice,
 }
 
-impl Hand {
+impl Appender {
     /// Appends one record and waits until it is as safe as `durability` says.
     pub fn append(&mut self, durability: Durability) -> Result<(), Error> {
         let (kind, payload) = self.announce(1).remove(0);
@@ -39,13 +39,13 @@ impl Hand {
     /// Appends `count` records that are one.
     pub fn append_batch(&mut self, count: u16) -> Result<(), Error> {
         let first = self.counter + 1;
-        (self.voice)(Report::Trying { writer: self.writer, last: self.counter + u64::from(count) });
+        (self.reporter)(Report::Trying { writer: self.writer, last: self.counter + u64::from(count) });
         let records: Vec<_> = (0..count)
             .map(|place| Name {
                 counter: first + u64::from(place),
                 place,
                 of: count,
-                ..Name::single(self.life, self.writer, first)
+                ..Name::single(self.session, self.writer, first)
             })
             .map(|name| name.record(self.seed))
             .collect();
@@ -71,7 +71,7 @@ impl Hand {
         Ok(())
     }
 
-    /// Stages `count` records under one lock, and leads or is carried.
+    /// Stages `count` records under one lock, and leads or waits for the leader.
     pub fn stage(&mut self, count: u64) -> Result<(), Error> {
         let records = self.announce(count);
         let mut last = Lsn::ZERO;
@@ -92,15 +92,15 @@ impl Hand {
     /// Says that the next `count` records are about to be appended, and makes them.
     pub fn announce(&self, count: u64) -> Vec<(u8, Vec<u8>)> {
         let last = self.counter + count;
-        (self.voice)(Report::Trying { writer: self.writer, last });
+        (self.reporter)(Report::Trying { writer: self.writer, last });
         (self.counter + 1..=last)
-            .map(|counter| Name::single(self.life, self.writer, counter).record(self.seed))
+            .map(|counter| Name::single(self.session, self.writer, counter).record(self.seed))
             .collect()
     }
 
     /// Says that the last record taken is safe: then so are those before it.
     pub fn acknowledge(&self, lsn: Lsn, safety: Durability) {
         let (writer, counter) = (self.writer, self.counter);
-        (self.voice)(Report::Acked { writer, counter, lsn: lsn.get(), safety });
+        (self.reporter)(Report::Acked { writer, counter, lsn: lsn.get(), safety });
     }
 }

@@ -6,8 +6,8 @@ use std::time::Duration;
 use quorate_wal::testkit::SplitMix;
 use quorate_wal::{Durability, Error, Lsn, Options, Retention, SyncPolicy, Wal};
 
-use super::{Task, refused, say, stopped, voice};
-use crate::hand::Hand;
+use super::{Task, refused, reporter, send_report, stopped};
+use crate::appender::Appender;
 use crate::name::Name;
 use crate::report::Report;
 
@@ -16,11 +16,11 @@ const KEEPER: u32 = 1000;
 const FOLLOWER: u32 = 1001;
 /// Every so many records the follower says how far it is.
 const PACE: u64 = 16;
-/// Who waits in a storm of waiters, each in a way of its own where there is one.
+/// Who waits in a stress run of waiters, each in a way of its own where there is one.
 pub const WAITERS: u32 = 8;
 
 /// Appends, batches, checkpoints, pins and follows until it is killed or the log stops.
-pub fn storm(task: &Task) {
+pub fn stress(task: &Task) {
     let mut chance = task.chance();
     let (options, policy) = options(task, &mut chance);
     let Some((wal, recovery)) = task.open(&options, 0) else { return };
@@ -28,9 +28,9 @@ pub fn storm(task: &Task) {
     drop(recovery);
     thread::scope(|threads| {
         for writer in 1..=2 + chance.below(4) as u32 {
-            let mut hand = hand(task, &wal, writer, policy);
+            let mut appender = appender(task, &wal, writer, policy);
             let mut chance = SplitMix::new(chance.bits());
-            threads.spawn(move || until_stopped(&mut hand, |hand| turn(hand, &mut chance)));
+            threads.spawn(move || until_stopped(&mut appender, |appender| turn(appender, &mut chance)));
         }
         let chance = SplitMix::new(chance.bits());
         threads.spawn(|| keep(&wal, chance));
@@ -53,33 +53,33 @@ fn options(task: &Task, chance: &mut SplitMix) -> (Options, Durability) {
     (options, policy)
 }
 
-fn hand(task: &Task, wal: &Wal, writer: u32, policy: Durability) -> Hand {
-    let (wal, life) = (wal.clone(), task.life(0));
-    Hand { wal, seed: task.seed, life, writer, counter: 0, policy, voice: voice() }
+fn appender(task: &Task, wal: &Wal, writer: u32, policy: Durability) -> Appender {
+    let (wal, session) = (wal.clone(), task.session(0));
+    Appender { wal, seed: task.seed, session, writer, counter: 0, policy, reporter: reporter() }
 }
 
-/// Does `work` again and again; when the log stops, sees to it that it stopped for all it can be asked.
-fn until_stopped(hand: &mut Hand, mut work: impl FnMut(&mut Hand) -> Result<(), Error>) {
+/// Repeats `work`; when the log stops, checks that all calls fail.
+fn until_stopped(appender: &mut Appender, mut work: impl FnMut(&mut Appender) -> Result<(), Error>) {
     loop {
-        let result = match work(hand) {
-            // Not taken: others are ahead. What is staged makes room when it is durable.
-            Err(Error::Full { .. }) => hand.wal.sync_to(hand.wal.last_lsn()),
+        let result = match work(appender) {
+            // Not taken: others are ahead. What is staged makes space when it is durable.
+            Err(Error::Full { .. }) => appender.wal.sync_to(appender.wal.last_lsn()),
             other => other,
         };
         if let Err(error) = result {
-            return stopped(&hand.wal, hand.writer, &error);
+            return stopped(&appender.wal, appender.writer, &error);
         }
     }
 }
 
-fn turn(hand: &mut Hand, chance: &mut SplitMix) -> Result<(), Error> {
+fn turn(appender: &mut Appender, chance: &mut SplitMix) -> Result<(), Error> {
     let some = 1 + chance.below(6);
     match chance.below(8) {
-        0..3 => hand.append(Durability::Durable),
-        3 => hand.append(Durability::Written),
-        4 => hand.append_batch(1 + some as u16),
-        5 => hand.append_and_watch(some),
-        _ => hand.stage(some),
+        0..3 => appender.append(Durability::Durable),
+        3 => appender.append(Durability::Written),
+        4 => appender.append_batch(1 + some as u16),
+        5 => appender.append_and_watch(some),
+        _ => appender.stage(some),
     }
 }
 
@@ -103,20 +103,20 @@ fn care(wal: &Wal, durable: Lsn, pin: &mut Option<Retention>, chance: &mut Split
         (0..4, pin @ None) => {
             // The preparer may just have retired it.
             if let Ok(held) = wal.retain("crash test", Lsn::new(lsn)) {
-                say(&Report::Pinned { lsn });
+                send_report(&Report::Pinned { lsn });
                 *pin = Some(held);
             }
         }
         (0..3, Some(held)) if Lsn::new(lsn) > held.lsn() => {
-            say(&Report::Pinned { lsn });
+            send_report(&Report::Pinned { lsn });
             held.advance(Lsn::new(lsn));
         }
         (3..6, pin @ Some(_)) => {
-            say(&Report::Unpinned);
+            send_report(&Report::Unpinned);
             *pin = None;
         }
         (6..16, _) => {
-            say(&Report::Cutting { lsn });
+            send_report(&Report::Cutting { lsn });
             wal.checkpoint(Lsn::new(lsn));
         }
         (16, _) => wal.note_idle(),
@@ -134,7 +134,7 @@ fn follow(task: &Task, wal: &Wal, mut from: Lsn) {
                         let name = Name::recognise(task.seed, record.kind, record.payload);
                         if record.lsn != from || name.is_none() {
                             let why = format!("a tail delivered {name:?} as {} for {from}", record.lsn);
-                            return say(&Report::Broken { why });
+                            return send_report(&Report::Broken { why });
                         }
                         from = from.next();
                     }
@@ -142,7 +142,7 @@ fn follow(task: &Task, wal: &Wal, mut from: Lsn) {
                     Err(error) => break error,
                 }
                 if from.get().is_multiple_of(PACE) {
-                    say(&Report::Delivered { lsn: from.prev().get() });
+                    send_report(&Report::Delivered { lsn: from.prev().get() });
                 }
             },
             Err(error) => error,
@@ -167,13 +167,13 @@ pub fn waiters(task: &Task) {
     drop(recovery);
     thread::scope(|threads| {
         for writer in 1..=WAITERS {
-            let mut hand = hand(task, &wal, writer, Durability::Durable);
+            let mut appender = appender(task, &wal, writer, Durability::Durable);
             threads.spawn(move || {
-                until_stopped(&mut hand, |hand| match writer % 4 {
-                    0 => hand.append_batch(2),
-                    1 => hand.append_and_watch(2),
-                    2 => hand.stage(2),
-                    _ => hand.append(Durability::Durable),
+                until_stopped(&mut appender, |appender| match writer % 4 {
+                    0 => appender.append_batch(2),
+                    1 => appender.append_and_watch(2),
+                    2 => appender.stage(2),
+                    _ => appender.append(Durability::Durable),
                 });
             });
         }
