@@ -1,7 +1,7 @@
 //! What to do with a damaged log, if there is no backup and no replica to rebuild it from. Never automatic.
 //!
-//! - [`salvage`] reads all intact records, also after damage, and reports each gap. It changes nothing.
-//! - [`truncate`] ends the log after a record you name. The evidence stays: the segment with that record keeps all of
+//! - [`salvage()`] reads all intact records, also after damage, and reports each gap. It changes nothing.
+//! - [`truncate()`] ends the log after a record you name. The evidence stays: the segment with that record keeps all of
 //!   its bytes, later ones are renamed to `NNNNNNNNNN.aside-1` and so on, nothing is overwritten.
 //!
 //! ```

@@ -121,17 +121,17 @@ pub fn by_call(points: &[Point]) -> String {
 
 /// The sync fails and does nothing: waiters get the error, nothing is acknowledged, an open afterwards recovers.
 pub fn a_sync_that_fails_anywhere_loses_nothing_acknowledged(settings: &Settings) -> Result<Outcome, Failed> {
-    fail_each(settings, SYNCS, ("error=EIO", EIO), Then::Stops)
+    fail_each(settings, SYNCS, "error=EIO", EIO, Then::Stops)
 }
 
 /// The write fails and does nothing. Later there is space, and the log continues.
 pub fn a_full_disk_at_any_write_loses_nothing_acknowledged(settings: &Settings) -> Result<Outcome, Failed> {
-    fail_each(settings, "pwrite64", ("error=ENOSPC", ENOSPC), Then::GoesOn)
+    fail_each(settings, "pwrite64", "error=ENOSPC", ENOSPC, Then::GoesOn)
 }
 
 /// The write takes no byte at all.
 pub fn a_write_that_takes_nothing_loses_nothing_acknowledged(settings: &Settings) -> Result<Outcome, Failed> {
-    fail_each(settings, "pwrite64", ("retval=0", 0), Then::Stops)
+    fail_each(settings, "pwrite64", "retval=0", 0, Then::Stops)
 }
 
 /// The kernel reports eight bytes written and writes none. The only guarantee is that no wrong record is read: the log is
@@ -169,7 +169,8 @@ enum Then {
 fn fail_each(
     settings: &Settings,
     calls: &'static str,
-    (what, os_error): (&'static str, i32),
+    what: &'static str,
+    os_error: i32,
     then: Then,
 ) -> Result<Outcome, Failed> {
     if let Err(why) = strace::probe() {

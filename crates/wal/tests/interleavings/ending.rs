@@ -9,7 +9,7 @@ use crate::{explore, is_over, join_all, open, options, payload, spawn_each, unle
 
 /// Waits for it in the `which`-th way; what is acknowledged must be safe.
 fn wait(disk: &Disk, append: Append, which: u8) -> Option<Lsn> {
-    let outcome = if which % 2 == 0 { append.wait() } else { future::block_on(append) };
+    let outcome = if which.is_multiple_of(2) { append.wait() } else { future::block_on(append) };
     let notified = unless_over(outcome);
     if let Some(lsn) = notified {
         disk.assert_safe(lsn, &payload(which, 0));
