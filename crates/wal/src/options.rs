@@ -6,33 +6,30 @@ use std::time::Duration;
 
 use crate::frame::{FRAME_HEADER_BYTES, SEAL_BYTES};
 use crate::hooks::{Hooks, Listener};
-use crate::room::{MakeRoom, RoomMaker};
 use crate::segment::{BLANK_BYTES, SEGMENT_HEADER_BYTES};
+use crate::space::{MakeRoom, SpaceReclaimer};
 use crate::{Error, Lsn};
 
-/// What an append waits for, when its caller names nothing stronger.
+/// What an append waits for by default.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 #[non_exhaustive]
 pub enum SyncPolicy {
     /// Until the record is on the disk. Survives power loss.
     Always,
-    /// Until the record is on the disk, as `Always`; but blocking waiters and futures wait up to `max_wait` for company, so
-    /// that slow disks or costly syncs are shared by more. Ends early when half of `staged_bytes_max` waits. A wait of
-    /// zero is `Always`; most disks want that. [`Wal::try_lead`](crate::Wal::try_lead) and
-    /// [`Wal::sync_to`](crate::Wal::sync_to) don't wait.
+    /// Like `Always`, but blocking waiters and futures wait up to `max_wait` for more records to share a slow or costly
+    /// sync. The delay ends early when half of `staged_bytes_max` is staged. Zero equals `Always`, which suits most disks.
+    /// [`Wal::try_lead`](crate::Wal::try_lead) and [`Wal::sync_to`](crate::Wal::sync_to) don't wait.
     Group {
         /// How long at most the first record of a batch waits for others.
         max_wait: Duration,
     },
-    /// Until the operating system has it; a timer syncs what is there, the last record too. Survives the death of
-    /// the process.
+    /// Until the operating system has it; a timer syncs all records, including the last. Survives a process crash.
     ///
-    /// Power loss takes what was acknowledged within a span of at most `every`, plus what one write and one sync take: from
-    /// the moment that the oldest record which no sync covers was written, until the last acknowledgement. `every` is thus
-    /// both the period and the bound of the lag; there is no second knob. The timer, a thread, may be late; so whoever
-    /// leads once that moment is `every` ago syncs before it acknowledges anything, and whoever comes during that sync
-    /// waits for it. While nothing is appended, only the timer syncs: then the *age* of what may be lost has no bound but
-    /// the scheduler's, its amount does not grow.
+    /// Power loss can lose the records acknowledged within `every` plus one write and one sync, counted from the write of
+    /// the oldest unsynced record to the last acknowledgement. So `every` is both the period and the bound of the lag. The
+    /// timer thread may be late: a leader that finds that record older than `every` syncs before it acknowledges anything,
+    /// and later appends wait for that sync. In an idle log only the timer syncs: the *age* of unsynced records then
+    /// depends on the scheduler, but their amount does not grow.
     Interval {
         /// Time between syncs.
         every: Duration,
@@ -46,7 +43,7 @@ pub enum SyncPolicy {
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 #[non_exhaustive]
 pub enum Durability {
-    /// Handed to the operating system: survives the death of the process.
+    /// Handed to the operating system: survives a process crash.
     Written,
     /// On the disk: survives power loss.
     Durable,
@@ -59,18 +56,18 @@ pub enum RecoveryMode {
     /// Refuses to open, and changes nothing.
     #[default]
     Strict,
-    /// Ends the log after this LSN, for good, whatever follows: as [`repair::truncate`](crate::repair::truncate), then
-    /// opens it. *Each* open with this option cuts anew what was appended since: never leave it in a configuration.
+    /// Truncates the log after this LSN like [`repair::truncate`](crate::repair::truncate), then opens it. *Every* open
+    /// with this option discards all later records again: never leave it in a configuration.
     TruncateAt(Lsn),
 }
 
-/// Who prepares and recycles segments.
+/// Which thread prepares and recycles segments.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 #[non_exhaustive]
-pub enum Chores {
-    /// A thread, started when there is something to do: nobody stalls at a rotation.
+pub enum Maintenance {
+    /// A background thread, started on demand, so that rotations do not stall.
     Thread,
-    /// Whoever leads or calls `checkpoint`; the crate then starts no thread for it. For small logs and tests.
+    /// The leader or the caller of `checkpoint`; no thread is started. For small logs and tests.
     Inline,
 }
 
@@ -83,11 +80,11 @@ pub struct Options {
     pub(crate) staged_bytes_max: u64,
     pub(crate) spare_segments_max: usize,
     pub(crate) sync: SyncPolicy,
-    pub(crate) chores: Chores,
+    pub(crate) maintenance: Maintenance,
     pub(crate) recovery: RecoveryMode,
     pub(crate) at_least: Lsn,
     pub(crate) listener: Listener,
-    pub(crate) room: RoomMaker,
+    pub(crate) space: SpaceReclaimer,
 }
 
 /// Default size of a segment: 64 MiB.
@@ -113,86 +110,74 @@ impl Options {
             staged_bytes_max: STAGED_BYTES_MAX,
             spare_segments_max: SPARE_SEGMENTS_MAX,
             sync: SyncPolicy::Always,
-            chores: Chores::Thread,
+            maintenance: Maintenance::Thread,
             recovery: RecoveryMode::Strict,
             at_least: Lsn::ZERO,
             listener: Listener::default(),
-            room: RoomMaker::default(),
+            space: SpaceReclaimer::default(),
         }
     }
 
     /// Bytes of each new segment: a multiple of 8, at least [`SEGMENT_BYTES_MIN`]. Existing ones keep theirs.
     #[must_use]
-    pub fn segment_bytes(mut self, bytes: u64) -> Self {
-        self.segment_bytes = bytes;
-        self
+    pub fn segment_bytes(self, bytes: u64) -> Self {
+        Self { segment_bytes: bytes, ..self }
     }
 
     /// The largest record or atomic batch, headers included; never more than about half a segment.
     #[must_use]
-    pub fn record_bytes_max(mut self, bytes: u64) -> Self {
-        self.record_bytes_max = bytes;
-        self
+    pub fn record_bytes_max(self, bytes: u64) -> Self {
+        Self { record_bytes_max: bytes, ..self }
     }
 
     /// Bytes that may wait to be written before appends answer [`Error::Full`]; at least `record_bytes_max`.
     #[must_use]
-    pub fn staged_bytes_max(mut self, bytes: u64) -> Self {
-        self.staged_bytes_max = bytes;
-        self
+    pub fn staged_bytes_max(self, bytes: u64) -> Self {
+        Self { staged_bytes_max: bytes, ..self }
     }
 
     /// Recycled segments kept for use; more are removed.
     #[must_use]
-    pub fn spare_segments_max(mut self, count: usize) -> Self {
-        self.spare_segments_max = count;
-        self
+    pub fn spare_segments_max(self, count: usize) -> Self {
+        Self { spare_segments_max: count, ..self }
     }
 
     /// What appends wait for.
     #[must_use]
-    pub fn sync(mut self, policy: SyncPolicy) -> Self {
-        self.sync = policy;
-        self
+    pub fn sync(self, policy: SyncPolicy) -> Self {
+        Self { sync: policy, ..self }
     }
 
-    /// Who prepares and recycles segments.
+    /// Which thread prepares and recycles segments.
     #[must_use]
-    pub fn chores(mut self, chores: Chores) -> Self {
-        self.chores = chores;
-        self
+    pub fn maintenance(self, maintenance: Maintenance) -> Self {
+        Self { maintenance, ..self }
     }
 
-    /// What opening does about damage; [`RecoveryMode::Strict`] unless said otherwise.
+    /// How opening handles damage. Default: [`RecoveryMode::Strict`].
     #[must_use]
-    pub fn recovery(mut self, mode: RecoveryMode) -> Self {
-        self.recovery = mode;
-        self
+    pub fn recovery(self, mode: RecoveryMode) -> Self {
+        Self { recovery: mode, ..self }
     }
 
-    /// The last record that the log must have, because its user has it elsewhere: a log that ends below has lost its end, is
-    /// an older copy, or was not read as it is, and is refused ([`Error::Behind`]) before a byte is written. Nothing is
-    /// asked of it unless said otherwise.
+    /// An LSN that the log must reach, e.g. that of a checkpoint. A shorter log has lost its end, is an older copy or was
+    /// misread, and is refused ([`Error::Behind`]) before anything is written. Default: no minimum.
     #[must_use]
-    pub fn at_least(mut self, lsn: Lsn) -> Self {
-        self.at_least = lsn;
-        self
+    pub fn at_least(self, lsn: Lsn) -> Self {
+        Self { at_least: lsn, ..self }
     }
 
-    /// Told what the log does; nobody, unless said otherwise. A bare [`Machine`](crate::Machine) tells nothing: its
-    /// driver sees it all.
+    /// Receives the log's events. Default: none. A bare [`Machine`](crate::Machine) calls no hooks.
     #[must_use]
-    pub fn hooks(mut self, hooks: Arc<dyn Hooks>) -> Self {
-        self.listener = Listener::new(hooks);
-        self
+    pub fn hooks(self, hooks: Arc<dyn Hooks>) -> Self {
+        Self { listener: Listener(Some(hooks)), ..self }
     }
 
-    /// Called when opening or writing the log finds the disk full; nobody, unless said otherwise. Where files are copied on
-    /// write (btrfs, ZFS), a segment that was filled with zeros needs room again for each write into it.
+    /// Called when opening or writing hits a full disk. Default: none. On copy-on-write file systems (btrfs, ZFS), even a
+    /// write into a zero-filled segment needs space.
     #[must_use]
-    pub fn make_room(mut self, make: MakeRoom) -> Self {
-        self.room = RoomMaker(Some(make));
-        self
+    pub fn make_room(self, make: MakeRoom) -> Self {
+        Self { space: SpaceReclaimer(Some(make)), ..self }
     }
 
     /// The log's directory.
@@ -207,28 +192,17 @@ impl Options {
     }
 
     pub(crate) fn check(&self) -> Result<Limits, Error> {
+        let invalid = |option, value, reason| Err(Error::Option { option, value, reason });
         if self.segment_bytes < SEGMENT_BYTES_MIN || !self.segment_bytes.is_multiple_of(8) {
-            return Err(Error::Option {
-                option: "segment_bytes",
-                value: self.segment_bytes,
-                reason: "a multiple of 8, at least 4096",
-            });
+            return invalid("segment_bytes", self.segment_bytes, "a multiple of 8, at least 4096");
         }
         if self.segment_bytes > u64::from(u32::MAX) {
-            return Err(Error::Option {
-                option: "segment_bytes",
-                value: self.segment_bytes,
-                reason: "less than 4 GiB",
-            });
+            return invalid("segment_bytes", self.segment_bytes, "less than 4 GiB");
         }
         let overhead = SEGMENT_HEADER_BYTES as u64 + SEAL_BYTES + FRAME_HEADER_BYTES as u64;
         let record_bytes_max = self.record_bytes_max.min((self.segment_bytes - overhead) / 2);
         if self.staged_bytes_max < record_bytes_max {
-            return Err(Error::Option {
-                option: "staged_bytes_max",
-                value: self.staged_bytes_max,
-                reason: "at least as much as the largest record",
-            });
+            return invalid("staged_bytes_max", self.staged_bytes_max, "at least the largest record");
         }
         Ok(Limits {
             segment_bytes: self.segment_bytes,
@@ -237,14 +211,6 @@ impl Options {
             frame_bytes_target: FRAME_BYTES_TARGET.min(self.segment_bytes / 8),
             spare_segments_max: self.spare_segments_max,
         })
-    }
-
-    /// What an append waits for under this policy.
-    pub(crate) fn durability(&self) -> Durability {
-        match self.sync {
-            SyncPolicy::Always | SyncPolicy::Group { .. } => Durability::Durable,
-            SyncPolicy::Interval { .. } | SyncPolicy::Os => Durability::Written,
-        }
     }
 }
 

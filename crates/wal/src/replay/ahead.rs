@@ -6,21 +6,20 @@
 //!        └────────── spent blocks ──────────────┘
 //! ```
 //!
-//! A block is a piece of a segment as it was read, with the places of the frames in it: nothing is copied. Blocks go
-//! round: two that wait, one at the reader, one at the caller, and no more.
+//! A block is a chunk of a segment with the offsets of its frames; nothing is copied. Four blocks circulate: two queued,
+//! one at the reader, one at the caller.
 //!
-//! Invariants: what is delivered, and where it stops, is exactly what [`Replay`](super::Replay) delivers; a reader that
-//! dies without saying that the log has ended is not taken for the end.
+//! Invariants: records and errors equal those of [`Replay`](super::Replay); a reader panic is not taken for the end.
 
 use std::collections::VecDeque;
+use std::ops::Range;
 use std::panic::resume_unwind;
-use std::path::PathBuf;
 use std::sync::Arc;
 
-use super::{Access, Span, SpanReader};
+use super::{Span, SpanReader};
 use crate::frame::{FrameHeader, FrameKind, Record, split_record};
 use crate::io::Io;
-use crate::mutants::carried_along;
+use crate::mutants::inherit;
 use crate::sync::mpsc::{Receiver, Sender, SyncSender, channel, sync_channel};
 use crate::sync::thread::{Builder, JoinHandle};
 use crate::{Error, Lsn};
@@ -33,23 +32,20 @@ const BLOCKS_AHEAD: usize = 2;
 /// Holds at most four blocks in memory, each 1 MiB or one frame, whichever is more. Reads through buffers, with feature
 /// `mmap` too. Dropping it ends the thread.
 ///
-/// Stops for good at the first error: what came before it is intact, what comes after it is not delivered.
+/// Stops permanently at the first error: what came before it is intact, what comes after it is not delivered.
 pub struct ReplayAhead {
     from: Lsn,
     block: Block,
-    frame: Option<PlacedFrame>,
-    left: u32,
-    at: usize,
-    behind: usize,
-    lsn: Lsn,
+    /// The records of the current frame that are not delivered yet.
+    frame: PlacedFrame,
     ended: bool,
-    blocks: Option<Receiver<Item>>,
+    blocks: Option<Receiver<ReaderMessage>>,
     spent: Option<Sender<Block>>,
     reader: Option<JoinHandle<()>>,
 }
 
-/// What the reader says.
-enum Item {
+/// From the reader thread to the caller.
+enum ReaderMessage {
     Block(Block),
     Failed(Error),
     End,
@@ -62,13 +58,11 @@ struct Block {
     frames: VecDeque<PlacedFrame>,
 }
 
-/// Where in its block the records of a frame lie.
-#[derive(Clone, Copy)]
+/// The position of a frame's records in its block.
+#[derive(Default)]
 struct PlacedFrame {
-    from: usize,
-    to: usize,
+    payload: Range<usize>,
     first_lsn: Lsn,
-    count: u32,
 }
 
 impl ReplayAhead {
@@ -76,22 +70,18 @@ impl ReplayAhead {
         let (blocks, filled) = sync_channel(BLOCKS_AHEAD);
         let (spent, empty) = channel();
         for _ in 0..BLOCKS_AHEAD {
-            spent.send(Block::default()).expect("its receiver is at hand");
+            spent.send(Block::default()).expect("the receiver is still in scope");
         }
         let reader = Reader { io, block: Block::default(), blocks, empty };
         let spans = spans.into_iter().skip_while(move |span| span.last_lsn < from);
         let reader = Builder::new()
             .name("wal-reader".to_owned())
-            .spawn(carried_along(move || reader.run(spans)))
-            .map_err(Error::io("start a thread to read", PathBuf::from("the log")))?;
+            .spawn(inherit(move || reader.run(spans)))
+            .map_err(Error::io("start a thread to read", "the log"))?;
         Ok(Self {
             from,
             block: Block::default(),
-            frame: None,
-            left: 0,
-            at: 0,
-            behind: 0,
-            lsn: Lsn::ZERO,
+            frame: PlacedFrame::default(),
             ended: false,
             blocks: Some(filled),
             spent: Some(spent),
@@ -99,24 +89,28 @@ impl ReplayAhead {
         })
     }
 
-    /// The next record; `None` behind the last. Waits for the reader, if need be.
+    /// The next record; `None` after the last. Waits for the reader, if necessary.
     ///
     /// # Errors
     /// As [`Replay::next_record`](super::Replay::next_record).
     #[inline]
     pub fn next_record(&mut self) -> Result<Option<Record<'_>>, Error> {
         loop {
-            if self.left == 0 && !self.next_frame()? {
+            if self.frame.payload.is_empty() && !self.next_frame()? {
                 return Ok(None);
             }
-            self.pass();
-            if self.lsn >= self.from {
-                return Ok(self.current());
+            let (rest, lsn) = (self.frame.payload.clone(), self.frame.first_lsn);
+            let record = split_record(&self.block.bytes[rest.clone()], lsn);
+            // The reader has checked that the records fill the payload exactly.
+            self.frame.payload.start += record.map_or(rest.len(), |(_, bytes)| bytes);
+            self.frame.first_lsn = lsn.next();
+            if lsn >= self.from {
+                return Ok(split_record(&self.block.bytes[rest], lsn).map(|(record, _)| record));
             }
         }
     }
 
-    /// Hands every record to `apply`, until it refuses one.
+    /// Calls `apply` for every record, until it fails.
     ///
     /// # Errors
     /// What `apply` returned, or as [`ReplayAhead::next_record`].
@@ -130,13 +124,11 @@ impl ReplayAhead {
         Ok(())
     }
 
-    /// Goes to the next frame; `false` behind the last.
+    /// Goes to the next frame; `false` after the last.
     fn next_frame(&mut self) -> Result<bool, Error> {
         while !self.ended {
             if let Some(frame) = self.block.frames.pop_front() {
-                (self.left, self.lsn) = (frame.count, frame.first_lsn.prev());
-                (self.at, self.behind) = (frame.from, frame.from);
-                self.frame = Some(frame);
+                self.frame = frame;
                 return Ok(true);
             }
             self.next_block()?;
@@ -145,21 +137,17 @@ impl ReplayAhead {
     }
 
     fn next_block(&mut self) -> Result<(), Error> {
-        let item = self.blocks.as_ref().and_then(|blocks| blocks.recv().ok());
-        match item {
-            Some(Item::Block(block)) => {
+        let message = self.blocks.as_ref().and_then(|blocks| blocks.recv().ok());
+        self.ended = !matches!(message, Some(ReaderMessage::Block(_)));
+        match message {
+            Some(ReaderMessage::Block(block)) => {
                 let spent = std::mem::replace(&mut self.block, block);
-                // A reader that is done takes none back.
+                // The reader may have finished.
                 drop(self.spent.as_ref().map(|empty| empty.send(spent)));
-                return Ok(());
             }
-            Some(Item::End) => self.ended = true,
-            Some(Item::Failed(error)) => {
-                self.ended = true;
-                return Err(error);
-            }
+            Some(ReaderMessage::End) => {}
+            Some(ReaderMessage::Failed(error)) => return Err(error),
             None => {
-                self.ended = true;
                 if let Some(Err(panic)) = self.reader.take().map(JoinHandle::join) {
                     resume_unwind(panic);
                 }
@@ -167,31 +155,11 @@ impl ReplayAhead {
         }
         Ok(())
     }
-
-    /// Goes to the next record of the frame, whose records were counted by the reader.
-    #[inline]
-    fn pass(&mut self) {
-        self.at = self.behind;
-        self.left -= 1;
-        self.lsn = self.lsn.next();
-        self.behind += self.split().map_or(0, |(_, bytes)| bytes);
-    }
-
-    #[inline]
-    fn current(&self) -> Option<Record<'_>> {
-        self.split().map(|(record, _)| record)
-    }
-
-    #[inline]
-    fn split(&self) -> Option<(Record<'_>, usize)> {
-        let frame = self.frame.as_ref()?;
-        split_record(&self.block.bytes[self.at..frame.to], self.lsn)
-    }
 }
 
 impl Drop for ReplayAhead {
     fn drop(&mut self) {
-        // Without anybody to hand blocks to or to get them from, the reader ends.
+        // Closing both channels ends the reader.
         (self.blocks, self.spent) = (None, None);
         if let Some(reader) = self.reader.take() {
             drop(reader.join());
@@ -199,15 +167,15 @@ impl Drop for ReplayAhead {
     }
 }
 
-/// The caller has gone.
-struct Gone;
+/// The [`ReplayAhead`] was dropped.
+struct Disconnected;
 
 /// The thread that reads.
 struct Reader {
     io: Arc<dyn Io>,
     /// The frames of the piece that the span's window holds.
     block: Block,
-    blocks: SyncSender<Item>,
+    blocks: SyncSender<ReaderMessage>,
     empty: Receiver<Block>,
 }
 
@@ -216,16 +184,16 @@ impl Reader {
         for span in spans {
             match self.read(span) {
                 Ok(Ok(())) => {}
-                Ok(Err(error)) => return drop(self.blocks.send(Item::Failed(error))),
-                Err(Gone) => return,
+                Ok(Err(error)) => return drop(self.blocks.send(ReaderMessage::Failed(error))),
+                Err(Disconnected) => return,
             }
         }
-        drop(self.blocks.send(Item::End));
+        drop(self.blocks.send(ReaderMessage::End));
     }
 
     /// Reads a span to its end, or to where it is damaged; what lies before the damage is handed over.
-    fn read(&mut self, span: Span) -> Result<Result<(), Error>, Gone> {
-        let mut span = match SpanReader::open(&*self.io, Span { access: Access::Live, ..span }) {
+    fn read(&mut self, span: Span) -> Result<Result<(), Error>, Disconnected> {
+        let mut span = match SpanReader::open(&*self.io, Span { holds: None, ..span }) {
             Ok(span) => span,
             Err(error) => return Ok(Err(error)),
         };
@@ -243,30 +211,24 @@ impl Reader {
         Ok(result)
     }
 
-    /// Keeps the place of a frame for the caller, who will go through its records.
+    /// Adds a frame's position to the current block.
     fn note(&mut self, span: &mut SpanReader, frame: &FrameHeader) {
         span.cursor.skip();
         if frame.kind == FrameKind::Records {
             let payload = span.cursor.scanner.held_payload(frame);
-            let (from, to) = (payload.start, payload.end);
-            self.block.frames.push_back(PlacedFrame {
-                from,
-                to,
-                first_lsn: frame.first_lsn,
-                count: frame.count,
-            });
+            self.block.frames.push_back(PlacedFrame { payload, first_lsn: frame.first_lsn });
         }
     }
 
     /// Hands the piece that the window holds to the caller, if there are records in it.
-    fn hand_over(&mut self, span: &mut SpanReader) -> Result<(), Gone> {
+    fn hand_over(&mut self, span: &mut SpanReader) -> Result<(), Disconnected> {
         if self.block.frames.is_empty() {
             return Ok(());
         }
-        let mut empty = self.empty.recv().map_err(|_| Gone)?;
+        let mut empty = self.empty.recv().map_err(|_| Disconnected)?;
         empty.frames.clear();
         let mut full = std::mem::replace(&mut self.block, empty);
         full.bytes = span.cursor.scanner.take_held(std::mem::take(&mut self.block.bytes));
-        self.blocks.send(Item::Block(full)).map_err(|_| Gone)
+        self.blocks.send(ReaderMessage::Block(full)).map_err(|_| Disconnected)
     }
 }

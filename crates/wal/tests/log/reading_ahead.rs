@@ -2,7 +2,7 @@
 //! That it delivers what a plain replay does, and stops where that stops, every test that reads a log back checks.
 
 use quorate_wal::testkit::{SimIo, SplitMix};
-use quorate_wal::{Chores, Error, Lsn, Options, Recovery, SyncPolicy, Wal};
+use quorate_wal::{Error, Lsn, Maintenance, Options, Recovery, SyncPolicy, Wal};
 
 use crate::{DIR, records, segment, shared};
 
@@ -26,7 +26,7 @@ fn many_blocks() -> (SimIo, Recovery) {
 }
 
 fn options() -> Options {
-    Options::new(DIR).segment_bytes(6 << 20).sync(SyncPolicy::Os).chores(Chores::Inline)
+    Options::new(DIR).segment_bytes(6 << 20).sync(SyncPolicy::Os).maintenance(Maintenance::Inline)
 }
 
 #[test]
@@ -48,14 +48,14 @@ fn blocks_of_all_sizes_come_in_order_from_any_record_on() {
 }
 
 #[test]
-fn a_reader_that_nobody_listens_to_any_more_ends() {
+fn dropping_the_replay_ends_the_reader_thread() {
     let (_, recovery) = many_blocks();
     for taken in [0, 1, 500] {
         let mut ahead = recovery.replay_ahead(Lsn::ZERO).unwrap();
         for _ in 0..taken {
             assert!(ahead.next_record().unwrap().is_some());
         }
-        // Dropping joins the thread, which waits for room or for a spent block.
+        // Dropping joins the thread, which waits for space or for a spent block.
         drop(ahead);
     }
 }
@@ -75,7 +75,7 @@ fn what_lies_before_the_damage_is_delivered_and_nothing_after_it() {
     };
     let Error::Corrupt(at) = error else { panic!("{error}") };
     assert_eq!((at.path.to_str(), at.after_lsn), (Some(&segment(2)[..]), last));
-    assert!(ahead.next_record().unwrap().is_none(), "it stopped for good");
+    assert!(ahead.next_record().unwrap().is_none(), "it stopped permanently");
 }
 
 #[test]

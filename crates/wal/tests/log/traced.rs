@@ -22,7 +22,7 @@ impl Write for Page {
     }
 }
 
-/// The lines of a log's life, from this level up.
+/// The lines of a log's session, from this level up.
 fn lines(level: Level) -> Vec<String> {
     let page = Page::default();
     let subscriber = tracing_subscriber::fmt()
@@ -34,8 +34,8 @@ fn lines(level: Level) -> Vec<String> {
         .with_ansi(false)
         .without_time()
         .finish();
-    let life = || hooks::live(Arc::new(TracingHooks::new("orders")));
-    tracing::subscriber::with_default(subscriber, life);
+    let session = || hooks::live(Arc::new(TracingHooks::new("orders")));
+    tracing::subscriber::with_default(subscriber, session);
     let bytes = page.0.lock().unwrap();
     String::from_utf8(bytes.clone()).unwrap().lines().map(|line| line.trim_start().to_owned()).collect()
 }
@@ -47,8 +47,8 @@ fn each_event_has_its_level_and_its_fields() {
         "TRACE quorate_wal: synced log=\"orders\" took_us=80",
         "TRACE quorate_wal: batch written log=\"orders\" last_lsn=1 records=1 bytes=944 synced=true \
          queue_wait_us=0",
-        "DEBUG quorate_wal: segment begun log=\"orders\" segment=2",
-        "DEBUG quorate_wal: segment given back log=\"orders\" segment=1",
+        "DEBUG quorate_wal: segment started log=\"orders\" segment=2",
+        "DEBUG quorate_wal: segment recycled log=\"orders\" segment=1",
     ] {
         assert!(all.iter().any(|found| found == line), "{line} is not among {all:#?}");
     }
@@ -56,14 +56,14 @@ fn each_event_has_its_level_and_its_fields() {
     assert!(first.starts_with("INFO quorate_wal: log opened log=\"orders\" log_id="), "{first}");
     assert!(first.ends_with("oldest_lsn=1 last_lsn=0 tail=Created copied_records=0"), "{first}");
     assert!(
-        last.starts_with("ERROR quorate_wal: log stopped for good log=\"orders\" error=the log"),
+        last.starts_with("ERROR quorate_wal: log stopped permanently log=\"orders\" error=the log"),
         "{last}"
     );
     assert!(last.contains("Records up to LSN 9 are durable"), "{last}");
 }
 
 #[test]
-fn a_log_in_good_order_says_one_line_at_the_usual_level_and_one_when_it_stops() {
+fn a_healthy_log_emits_one_line_at_the_default_level_and_one_when_it_stops() {
     let levels: Vec<_> =
         lines(Level::INFO).iter().map(|line| line.split(' ').next().unwrap().to_owned()).collect();
     assert_eq!(levels, ["INFO", "ERROR"]);

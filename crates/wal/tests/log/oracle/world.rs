@@ -1,10 +1,10 @@
-//! A log's life: what it is asked to do, and what is known of it from outside.
+//! The operations on a log, and the model of its expected state.
 
 use std::ops::RangeInclusive;
 use std::sync::Arc;
 
 use quorate_wal::testkit::{SimIo, SplitMix};
-use quorate_wal::{Batch, Chores, Durability, Error, Io, Lsn, Machine, Opened, Options, Take};
+use quorate_wal::{Batch, Durability, Error, Io, Lsn, Machine, Maintenance, Opened, Options, Take};
 
 use crate::DIR;
 use crate::tally::Tally;
@@ -30,13 +30,13 @@ pub struct Known {
     pub atomic: Vec<RangeInclusive<u64>>,
     /// It said that this is durable.
     pub acked: u64,
-    /// It said that this was handed to the operating system in this life.
+    /// It said that this was handed to the operating system in this session.
     pub written: u64,
     /// The last checkpoint.
     pub cut: u64,
-    /// (number, LSN) of the pins of this life.
+    /// (number, LSN) of the pins of this session.
     pub pins: Vec<(u64, u64)>,
-    /// Somebody is ending the log here.
+    /// A truncation at this LSN is in progress.
     pub ending_at: Option<u64>,
 }
 
@@ -49,14 +49,14 @@ impl World {
             .segment_bytes(4096 << chance.below(2))
             .staged_bytes_max(4096 << chance.below(4))
             .spare_segments_max(chance.below(3) as usize)
-            .chores(Chores::Inline);
+            .maintenance(Maintenance::Inline);
         let io: Arc<dyn Io> = Arc::new(disk.clone());
         let calm = 1 + chance.below(10);
         let (known, seen) = (Known::default(), Tally::default());
         Self { disk, io, options, chance, calm, log: None, known, seen }
     }
 
-    /// One step of a log's life.
+    /// One random operation.
     pub fn step(&mut self) {
         if self.log.is_none() {
             return self.open();
@@ -65,7 +65,7 @@ impl World {
             0..43 => self.stage_some(),
             43..48 => self.stage_atomic(),
             48..75 => self.flush(),
-            75..86 => self.chore(),
+            75..86 => self.task(),
             86..89 => self.checkpoint(),
             89..91 => self.pin(),
             91..93 => self.watermark(),
@@ -156,10 +156,10 @@ impl World {
     }
 
     fn make_segment(&mut self) {
-        let chore = self.machine().take_chore_now().expect("a segment can be made");
-        self.carry_out_chore(&chore);
+        let task = self.machine().take_task_now().expect("a segment can be made");
+        self.run_task(&task);
         if self.log.is_some() {
-            self.machine().give_up_for_want_of_a_segment();
+            self.machine().stop_if_prepare_failed();
             self.restart_if_stopped();
         }
     }
@@ -191,7 +191,7 @@ impl World {
         assert!(matches!(refusal, Err(Error::Poisoned { .. })), "poisoned for good: {refusal:?}");
         let operations = self.disk.operations();
         assert!(matches!(self.machine().take_batch(), Take::Nothing), "nothing is written any more");
-        assert!(self.machine().take_chore().is_none() && self.machine().take_watermark().is_none());
+        assert!(self.machine().take_task().is_none() && self.machine().take_watermark().is_none());
         assert_eq!(self.disk.operations(), operations);
         self.restart();
     }
@@ -206,17 +206,17 @@ impl World {
         }
     }
 
-    fn chore(&mut self) {
-        let Some(chore) = self.machine().take_chore() else { return };
+    fn task(&mut self) {
+        let Some(task) = self.machine().take_task() else { return };
         if self.chance.one_in(8 * self.calm()) {
             self.disk.cut_power_after(1 + self.chance.below(4));
         }
-        self.carry_out_chore(&chore);
+        self.run_task(&task);
     }
 
-    fn carry_out_chore(&mut self, chore: &quorate_wal::Chore) {
-        let what = format!("{chore:?}");
-        let done = chore.carry_out(&*self.io, DIR.as_ref());
+    fn run_task(&mut self, task: &quorate_wal::SegmentTask) {
+        let what = format!("{task:?}");
+        let done = task.run(&*self.io, DIR.as_ref());
         let (went, did) = if what.contains("Retire") {
             ("the power went inside a retirement", "a retirement")
         } else if what.contains("from: Some") {
@@ -230,13 +230,13 @@ impl World {
         } else if !self.disk.is_dark() {
             self.seen.note(did);
         }
-        self.machine().chore_completed(chore, done);
+        self.machine().task_completed(task, done);
         self.restart_if_stopped();
     }
 
     fn restart_if_stopped(&mut self) {
         if self.machine().stopped().is_some() {
-            self.seen.note("poisoned by a failed chore");
+            self.seen.note("poisoned by a failed task");
             self.restart();
         }
     }

@@ -1,0 +1,155 @@
+//! Maintenance tasks: preparing the next segment and retiring old ones.
+//!
+//! Like batches they are effects of the machine, but they run off the hot path.
+//!
+//! Invariants:
+//! - a file is renamed to a segment only when its first 4 KiB are zero and durable, so old contents never look valid;
+//! - segments retire oldest first, the directory synced after each: two renames at once could persist only the second,
+//!   and leave a gap.
+
+use std::io;
+use std::path::Path;
+use std::sync::Arc;
+
+use crate::io::{Io, IoFile, OpenMode, random_u64};
+use crate::mutants::mutant;
+use crate::segment::{BLANK_BYTES, FileRole};
+
+/// Zeros are written and synced in pieces of this size, so a log sync waits for one piece at most. Pieces of 8 MiB delayed
+/// it by 17 to 20 ms, for 1 % of the requests of a busy node.
+const ZERO_PIECE_BYTES: usize = 1 << 20;
+
+/// Prepares or retires a segment, off the hot path.
+#[must_use = "the machine waits for `task_completed`"]
+#[derive(Debug)]
+pub struct SegmentTask(pub(crate) TaskKind);
+
+#[derive(Debug)]
+pub(crate) enum TaskKind {
+    /// Make segment `index`, from the free file `from` if there is one.
+    Prepare { index: u64, from: Option<u64>, segment_bytes: u64 },
+    /// Take the oldest segment out of the log.
+    Retire { index: u64, disposal: Disposal },
+}
+
+/// What becomes of a retired segment's file.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) enum Disposal {
+    Spare,
+    Removed,
+}
+
+/// The result of a [`SegmentTask`].
+#[derive(Debug)]
+pub struct TaskResult(pub(crate) TaskOutcome);
+
+pub(crate) enum TaskOutcome {
+    Prepared(Prepared),
+    Retired,
+    /// Nothing of the log was touched; it can be tried again.
+    Failed(io::Error),
+    /// This action failed, and left the log's files in an unknown state.
+    Broken(&'static str, io::Error),
+}
+
+impl std::fmt::Debug for TaskOutcome {
+    fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
+        match self {
+            Self::Prepared(prepared) => write!(f, "Prepared({})", prepared.index),
+            Self::Retired => f.write_str("Retired"),
+            Self::Failed(source) => write!(f, "Failed({source})"),
+            Self::Broken(action, source) => write!(f, "Broken({action}: {source})"),
+        }
+    }
+}
+
+/// A segment without a header, ready for one.
+pub(crate) struct Prepared {
+    pub(crate) index: u64,
+    pub(crate) epoch: u64,
+    pub(crate) segment_bytes: u64,
+    pub(crate) created_unix_ms: u64,
+    pub(crate) file: Arc<dyn IoFile>,
+}
+
+impl SegmentTask {
+    /// Runs the task; blocks on the disk.
+    pub fn run(&self, io: &dyn Io, dir: &Path) -> TaskResult {
+        TaskResult(match self.0 {
+            TaskKind::Prepare { index, from, segment_bytes } => {
+                prepare(io, dir, index, from, segment_bytes).unwrap_or_else(TaskOutcome::Failed)
+            }
+            TaskKind::Retire { index, disposal } => match retire(io, dir, index, disposal) {
+                Ok(()) => TaskOutcome::Retired,
+                Err(source) => TaskOutcome::Broken("retire a segment", source),
+            },
+        })
+    }
+}
+
+/// An `Err` leaves the log untouched.
+fn prepare(io: &dyn Io, dir: &Path, index: u64, from: Option<u64>, bytes: u64) -> io::Result<TaskOutcome> {
+    let source = FileRole::Free(from.unwrap_or(index)).path(dir);
+    let file = blank_file(io, &source, bytes)?;
+    let epoch = random_u64(io)?;
+    let renamed = io.rename(&source, &FileRole::Segment(index).path(dir)).and_then(|()| {
+        mutant!(NoDirSyncAfterPrepare => return Ok(()));
+        io.sync_dir(dir)
+    });
+    if let Err(source) = renamed {
+        return Ok(TaskOutcome::Broken("name a prepared segment", source));
+    }
+    let created_unix_ms = io.unix_ms();
+    Ok(TaskOutcome::Prepared(Prepared { index, epoch, segment_bytes: bytes, created_unix_ms, file }))
+}
+
+/// Makes `path` an allocated file of `bytes` bytes whose first 4 KiB are zero. All but its name is durable.
+fn blank_file(io: &dyn Io, path: &Path, bytes: u64) -> io::Result<Arc<dyn IoFile>> {
+    if let Ok(file) = io.open(path, OpenMode::ReadWrite)
+        && file.len()? == bytes
+    {
+        mutant!(RecycledNotBlanked => return fix_size(&*file, bytes).and_then(|()| file.sync_data()).map(|()| file));
+        file.write_all_at(&[0; BLANK_BYTES], 0)?;
+        fix_size(&*file, bytes)?;
+        file.sync_data()?;
+        return Ok(file);
+    }
+    // Check first: a failing attempt would briefly take the remaining space from others.
+    io.check_room(path.parent().unwrap_or(path), bytes)?;
+    let file = io.open(path, OpenMode::Create)?;
+    if let Err(e) = fill_zero(&*file, bytes) {
+        drop(file);
+        // The file is not part of the log: free its space.
+        drop(io.remove(path));
+        return Err(e);
+    }
+    Ok(file)
+}
+
+/// Rewrites the last bytes: after a failed sync, the file on disk may be shorter than its reported length.
+pub(crate) fn fix_size(file: &dyn IoFile, bytes: u64) -> io::Result<()> {
+    file.write_all_at(&[0; 8], bytes - 8)
+}
+
+/// Overwrites the whole file with zeros and syncs it: later syncs then change no metadata, which makes them up to ten
+/// times as fast as in a growing file.
+pub(crate) fn fill_zero(file: &dyn IoFile, bytes: u64) -> io::Result<()> {
+    let zeros = vec![0; ZERO_PIECE_BYTES.min(bytes as usize)];
+    for offset in (0..bytes).step_by(ZERO_PIECE_BYTES) {
+        let piece = zeros.len().min((bytes - offset) as usize);
+        file.write_all_at(&zeros[..piece], offset)?;
+        file.sync_data()?;
+    }
+    Ok(())
+}
+
+fn retire(io: &dyn Io, dir: &Path, index: u64, disposal: Disposal) -> io::Result<()> {
+    let segment = FileRole::Segment(index).path(dir);
+    match disposal {
+        Disposal::Spare => io.rename(&segment, &FileRole::Free(index).path(dir))?,
+        Disposal::Removed => io.remove(&segment)?,
+    }
+    mutant!(NoDirSyncAfterRetire => return Ok(()));
+    mutant!(TwoRetirementsInOneDirSync if !index.is_multiple_of(2) => return Ok(()));
+    io.sync_dir(dir)
+}
