@@ -3,13 +3,13 @@
 use std::fs;
 use std::path::Path;
 
-use quorate_wal::{Chores, Error, Lsn, Options, StdIo, Wal};
+use quorate_wal::{Error, Lsn, Maintenance, Options, StdIo, Wal};
 use serde_json::Value;
 
 use crate::kvctl;
 
 fn options(dir: &Path) -> Options {
-    Options::new(dir.join("wal")).segment_bytes(4096).chores(Chores::Inline)
+    Options::new(dir.join("wal")).segment_bytes(4096).maintenance(Maintenance::Inline)
 }
 
 /// Ten records; the fifth is damaged.

@@ -30,7 +30,7 @@
 //! ```
 //! use quorate_store::disk::{self, Identity, OpenOptions};
 //! use quorate_types::{ClusterId, NodeId};
-//! use quorate_wal::{Chores, Options, testkit::SimIo};
+//! use quorate_wal::{Maintenance, Options, testkit::SimIo};
 //! use std::{path::Path, sync::Arc};
 //!
 //! let (io, dir) = (Arc::new(SimIo::new(1)), Path::new("/data/n1"));
@@ -41,7 +41,7 @@
 //!         node: NodeId::of_name("n1"),
 //!         node_name: "n1".into(),
 //!     };
-//!     let wal = Options::new(disk::wal_dir(dir)).segment_bytes(1 << 20).chores(Chores::Inline);
+//!     let wal = Options::new(disk::wal_dir(dir)).segment_bytes(1 << 20).maintenance(Maintenance::Inline);
 //!     disk::open(io.clone(), dir, OpenOptions { identity, shards, hash_seed: 7, wal }, 1_000)
 //! };
 //! let first = start(1)?.generation;

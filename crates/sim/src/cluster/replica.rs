@@ -11,7 +11,7 @@ use quorate_store::disk::{self, Checkpoints, Identity, OpenOptions, RecoveryRepo
 use quorate_store::hints::HintLogs;
 use quorate_types::{ClusterId, Generation, KeyspaceId, Mono, NodeId, Now, PartitionId};
 use quorate_wal::testkit::SimIo;
-use quorate_wal::{Chores, Io, Lsn, Options, Underway, Wal};
+use quorate_wal::{Io, Lsn, Maintenance, Options, Underway, Wal};
 
 use super::checkpoint::Checkpoint;
 use super::counts::Counts;
@@ -222,7 +222,7 @@ impl SimReplica {
         let wal = Options::new(disk::wal_dir(dir))
             .segment_bytes(spec.tuning.wal_segment_bytes)
             .record_bytes_max(spec.tuning.record_bytes_max())
-            .chores(Chores::Inline);
+            .maintenance(Maintenance::Inline);
         let (disk, spare) = (disk::new_disk_id(&*io)?, disk::new_disk_id(&*io)?);
         let first = AgreementStart::first(self.id, disk, ring);
         let options = OpenOptions { identity, shards: self.shards, hash_seed: ring.seed(), wal };

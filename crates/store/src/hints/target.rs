@@ -8,7 +8,7 @@ use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
 use quorate_types::{NodeId, crash_point, mutant};
-use quorate_wal::{Chores, Io, Lsn, Options, Recovery, Replay, SyncPolicy, TailState, Wal};
+use quorate_wal::{Io, Lsn, Maintenance, Options, Recovery, Replay, SyncPolicy, TailState, Wal};
 
 use super::pending::Pending;
 use super::recent::Recent;
@@ -198,7 +198,7 @@ impl Log {
             .segment_bytes(options.segment_bytes)
             .spare_segments_max(SPARE_SEGMENTS_MAX)
             .sync(SyncPolicy::Always)
-            .chores(Chores::Inline);
+            .maintenance(Maintenance::Inline);
         let (wal, recovery) = Wal::open(&options, Arc::clone(io))?;
         Ok(Log { wal, recovery, cursor: None })
     }

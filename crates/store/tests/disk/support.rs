@@ -9,7 +9,7 @@ use quorate_store::{DiskError, Store, log};
 use quorate_types::{
     ClusterId, KeyspaceId, NodeId, PageStart, PartitionId, Record, Timestamp, Token, TruncationMark, Version,
 };
-use quorate_wal::{Chores, Io, Lsn, Options, StdIo};
+use quorate_wal::{Io, Lsn, Maintenance, Options, StdIo};
 use tempfile::TempDir;
 
 pub const SEED: u64 = 42;
@@ -54,7 +54,8 @@ impl Disk {
     }
 
     pub fn options(&self, shards: usize) -> OpenOptions {
-        let wal = Options::new(disk::wal_dir(&self.dir)).segment_bytes(16 << 10).chores(Chores::Inline);
+        let wal =
+            Options::new(disk::wal_dir(&self.dir)).segment_bytes(16 << 10).maintenance(Maintenance::Inline);
         OpenOptions { identity: identity(), shards, hash_seed: SEED, wal }
     }
 
