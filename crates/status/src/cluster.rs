@@ -1,0 +1,279 @@
+//! The health of each node and of the cluster.
+
+use std::collections::BTreeMap;
+use std::sync::Arc;
+
+use quorate_ring::Ring;
+use quorate_types::{NodeId, PARTITIONS, PartitionId};
+use quorate_wire::{NodeStatus, PeerStatus, RepairView, RingKeyspace, RingNode, RingView};
+use serde::Serialize;
+
+use crate::fault::Fault;
+
+/// The ring and the status of each node.
+#[derive(Clone, Debug)]
+pub struct ClusterStatus {
+    /// Members and keyspaces.
+    pub view: RingView,
+    /// The placement; `None` if `view` is invalid.
+    pub ring: Option<Arc<Ring>>,
+    /// In the order of the ring's nodes; `None`: no answer.
+    pub statuses: Vec<Option<NodeStatus>>,
+    /// The only node that was asked; `None`: all were.
+    pub seen_by: Option<NodeId>,
+    /// The repair status of the nodes that reported it.
+    pub repairs: BTreeMap<NodeId, RepairView>,
+    /// Injected faults that are known, by the name of the node.
+    pub faults: BTreeMap<String, Fault>,
+}
+
+/// One node, with what its peers report.
+pub struct NodeSummary<'a> {
+    /// Its name and address.
+    pub node: &'a RingNode,
+    /// Its own status; `None`: no answer.
+    pub status: Option<&'a NodeStatus>,
+    /// Whether it is up.
+    pub health: NodeHealth,
+    /// Durable hints for it on other nodes.
+    pub hints: u64,
+    /// How long it has been down, in milliseconds, and why, according to its peers.
+    pub down: Option<(u64, String)>,
+    /// What each peer reports about it.
+    pub seen: Vec<&'a PeerStatus>,
+}
+
+/// Whether a node is up.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize)]
+#[serde(rename_all = "lowercase")]
+pub enum NodeHealth {
+    /// It answers, and all peers see it up.
+    Up,
+    /// It answers, but a peer sees it down; or it does not, and a peer sees it up.
+    Suspect,
+    /// It does not answer, and all peers see it down.
+    Down,
+}
+
+/// The health of the cluster.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize)]
+#[serde(rename_all = "lowercase")]
+pub enum ClusterHealth {
+    /// All nodes are up, have their data, take writes and agree.
+    Healthy,
+    /// Some node is not, but all partitions have enough replicas for their levels.
+    Degraded,
+    /// Some partition has too few replicas for its levels.
+    Impaired,
+}
+
+/// Partitions of a keyspace by how many of their replicas are up.
+pub struct Coverage<'a> {
+    /// The keyspace.
+    pub keyspace: &'a RingKeyspace,
+    /// `up[k]`: partitions with k replicas up.
+    pub up: Vec<usize>,
+}
+
+impl ClusterStatus {
+    /// The result of asking all nodes for their status.
+    pub fn new(view: RingView, ring: Option<Arc<Ring>>, statuses: Vec<Option<NodeStatus>>) -> ClusterStatus {
+        ClusterStatus {
+            view,
+            ring,
+            statuses,
+            seen_by: None,
+            repairs: BTreeMap::new(),
+            faults: BTreeMap::new(),
+        }
+    }
+
+    /// The nodes in the order of their names.
+    pub fn lines(&self) -> Vec<NodeSummary<'_>> {
+        let mut seen: BTreeMap<NodeId, Vec<&PeerStatus>> = BTreeMap::new();
+        for peer in self.connected().flat_map(|status| &status.peers) {
+            seen.entry(peer.node).or_default().push(peer);
+        }
+        let nodes = self.view.nodes.iter().zip(&self.statuses);
+        let mut lines: Vec<_> = nodes
+            .map(|(node, status)| {
+                self.line(node, status.as_ref(), seen.remove(&node.node).unwrap_or_default())
+            })
+            .collect();
+        lines.sort_by(|a, b| a.node.name.cmp(&b.node.name));
+        lines
+    }
+
+    fn line<'a>(
+        &self,
+        node: &'a RingNode,
+        status: Option<&'a NodeStatus>,
+        seen: Vec<&'a PeerStatus>,
+    ) -> NodeSummary<'a> {
+        let dead = seen.iter().filter(|peer| !peer.alive);
+        let mut down = dead.map(|peer| (peer.since_ms, peer.why_down.clone().unwrap_or_default())).max();
+        if let Some(isolated) = status.filter(|status| self.is_isolated(status)) {
+            let since_ms = isolated.peers.iter().map(|peer| peer.since_ms).min().unwrap_or(0);
+            down = Some((since_ms, "it reaches no other node".to_owned()));
+        }
+        let was_asked = self.seen_by.is_none_or(|only| only == node.node);
+        let health = match status {
+            Some(_) if down.is_none() => NodeHealth::Up,
+            None if !was_asked && node.alive && down.is_none() => NodeHealth::Up,
+            None if seen.iter().all(|peer| !peer.alive) => NodeHealth::Down,
+            _ => NodeHealth::Suspect,
+        };
+        let hints = self.statuses.iter().flatten().flat_map(|status| &status.hints);
+        let hints = hints.filter(|hint| hint.target == node.node).map(|hint| hint.durable).sum();
+        NodeSummary { node, status, health, hints, down, seen }
+    }
+
+    /// The nodes whose reports about others count. An isolated node sees all others down, which says nothing about them.
+    pub(crate) fn connected(&self) -> impl Iterator<Item = &NodeStatus> {
+        self.statuses.iter().flatten().filter(|status| !self.is_isolated(status))
+    }
+
+    /// Whether a node reaches no peer, while other nodes reach each other.
+    fn is_isolated(&self, status: &NodeStatus) -> bool {
+        let has_peer = |one: &NodeStatus| one.peers.iter().any(|peer| peer.alive && peer.node != status.node);
+        !has_peer(status) && self.statuses.iter().flatten().any(has_peer)
+    }
+
+    /// The largest number of replicas of a keyspace.
+    pub fn n(&self) -> usize {
+        self.view.keyspaces.iter().map(|keyspace| usize::from(keyspace.n)).max().unwrap_or(1)
+    }
+
+    /// The [`n`](Self::n) replicas of each partition, in order, as indexes into [`lines`](Self::lines). `None` if the
+    /// ring is invalid or has members without a name.
+    pub fn replicas(&self) -> Option<Vec<u16>> {
+        let (ring, n) = (self.ring.as_ref()?, self.n());
+        let indexes: BTreeMap<NodeId, u16> =
+            self.lines().iter().map(|line| line.node.node).zip(0..).collect();
+        let replicas = PartitionId::all().flat_map(|partition| ring.replicas(partition, n));
+        replicas.map(|node| indexes.get(node).copied()).collect()
+    }
+
+    /// The nodes that started without data, and how many milliseconds ago.
+    pub fn started_empty(&self) -> Vec<(&str, u64)> {
+        let is_set = |status: &&NodeStatus| counter(status, "started_empty") > Some(0);
+        let empty = self.statuses.iter().flatten().filter(is_set);
+        let mut empty: Vec<_> = empty.map(|status| (&*status.name, status.uptime_ms)).collect();
+        empty.sort_unstable();
+        empty
+    }
+
+    /// The nodes that recover from the loss of their disks, with the number of incomplete partitions and the seconds left, if
+    /// known.
+    pub fn behind(&self) -> Vec<(&str, u64, Option<u64>)> {
+        let behind = self.statuses.iter().flatten().map(|status| {
+            let partitions = counter(status, "partitions_behind").unwrap_or_default();
+            (&*status.name, partitions, counter(status, "catch_up_seconds_left"))
+        });
+        let mut behind: Vec<_> = behind.filter(|(_, partitions, _)| *partitions > 0).collect();
+        behind.sort_unstable();
+        behind
+    }
+
+    /// The nodes that refuse writes because their clocks are ahead of most others', and by how many milliseconds.
+    pub fn clocks_ahead(&self) -> Vec<(&str, u64)> {
+        let ahead = self.statuses.iter().flatten();
+        let ahead = ahead.filter_map(|status| Some((&*status.name, counter(status, "clock_ahead_ms")?)));
+        ahead.filter(|(_, ahead_ms)| *ahead_ms > 0).collect()
+    }
+
+    /// The hashes of the nodes' rings, and how many nodes have each.
+    pub fn rings(&self) -> BTreeMap<u64, usize> {
+        let mut rings = BTreeMap::new();
+        for status in self.statuses.iter().flatten() {
+            *rings.entry(status.ring_hash).or_default() += 1;
+        }
+        rings
+    }
+
+    /// For each keyspace: its partitions by the number of replicas that are up.
+    pub fn coverage(&self) -> Vec<Coverage<'_>> {
+        let Some(ring) = &self.ring else { return Vec::new() };
+        let lines = self.lines();
+        // A node that is behind answers no reads of some partitions; its status does not list them.
+        let behind: Vec<&str> = self.behind().into_iter().map(|(name, ..)| name).collect();
+        let answers =
+            |line: &&NodeSummary<'_>| line.health == NodeHealth::Up && !behind.contains(&&*line.node.name);
+        let up: Vec<NodeId> = lines.iter().filter(answers).map(|line| line.node.node).collect();
+        let count = |keyspace: &RingKeyspace| {
+            let n = usize::from(keyspace.n);
+            let mut counts = vec![0; n + 1];
+            for partition in PartitionId::all() {
+                let alive = ring.replicas(partition, n).iter().filter(|node| up.contains(node)).count();
+                counts[alive.min(n)] += 1;
+            }
+            counts
+        };
+        self.view.keyspaces.iter().map(|keyspace| Coverage { keyspace, up: count(keyspace) }).collect()
+    }
+
+    /// The health of the cluster.
+    pub fn health(&self) -> ClusterHealth {
+        let coverage = self.coverage();
+        if coverage.iter().any(|covered| covered.lacking() > 0) {
+            return ClusterHealth::Impaired;
+        }
+        let all_up = self.lines().iter().all(|line| line.health == NodeHealth::Up);
+        if all_up && self.warnings().is_empty() && self.rings().len() == 1 {
+            ClusterHealth::Healthy
+        } else {
+            ClusterHealth::Degraded
+        }
+    }
+}
+
+/// The counter `name` of a node, if it reports one.
+pub fn counter(status: &NodeStatus, name: &str) -> Option<u64> {
+    status.counters.iter().find(|(known, _)| known == name).map(|(_, value)| *value)
+}
+
+impl Coverage<'_> {
+    /// Partitions with fewer replicas up than the keyspace's levels need.
+    pub fn lacking(&self) -> usize {
+        let n = usize::from(self.keyspace.n);
+        let needs = |level: quorate_types::Level| level.required(n).unwrap_or(n);
+        let required = needs(self.keyspace.read).max(needs(self.keyspace.write));
+        self.up.iter().take(required).sum()
+    }
+
+    /// Partitions with a replica down.
+    pub fn reduced(&self) -> usize {
+        PARTITIONS - self.up.last().copied().unwrap_or(0)
+    }
+}
+
+impl ClusterHealth {
+    /// Its name in texts and JSON.
+    pub fn name(self) -> &'static str {
+        match self {
+            ClusterHealth::Healthy => "healthy",
+            ClusterHealth::Degraded => "degraded",
+            ClusterHealth::Impaired => "impaired",
+        }
+    }
+}
+
+impl NodeHealth {
+    /// The code in `kvctl nodes`: U, S or D, then N for normal.
+    pub fn code(self) -> &'static str {
+        match self {
+            NodeHealth::Up => "UN",
+            NodeHealth::Suspect => "SN",
+            NodeHealth::Down => "DN",
+        }
+    }
+
+    /// Its name in texts and JSON.
+    pub fn name(self) -> &'static str {
+        match self {
+            NodeHealth::Up => "up",
+            NodeHealth::Suspect => "suspect",
+            NodeHealth::Down => "down",
+        }
+    }
+}

@@ -1,0 +1,133 @@
+//! The recent events that the dashboard lists.
+
+use std::collections::VecDeque;
+
+use serde::Serialize;
+
+use crate::cluster::NodeHealth;
+use crate::text::counted;
+use crate::view::{NodeView, View};
+
+/// Events that a log keeps; older ones are dropped.
+const EVENTS_MAX: usize = 200;
+
+/// One event, for people.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize)]
+pub struct Event {
+    /// When it was noticed, wall milliseconds.
+    pub at_ms: u64,
+    /// What it is about.
+    pub kind: EventKind,
+    /// The node that it concerns.
+    pub node: Option<String>,
+    /// What happened.
+    pub text: String,
+}
+
+/// What an event is about.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize)]
+#[serde(rename_all = "lowercase")]
+pub enum EventKind {
+    /// A node is up.
+    Up,
+    /// A node is suspect.
+    Suspect,
+    /// A node is down.
+    Down,
+    /// A fault was injected or has ended.
+    Fault,
+    /// The hints for a node.
+    Hints,
+    /// Whether copies are equal.
+    Repair,
+    /// A new epoch.
+    Topology,
+    /// Starts, checkpoints, limits and failures of a node.
+    Node,
+}
+
+impl Event {
+    /// An event that concerns `node`.
+    pub fn of_node(at_ms: u64, kind: EventKind, node: &str, text: String) -> Event {
+        Event { at_ms, kind, node: Some(node.to_owned()), text }
+    }
+
+    /// `node` has changed to `state`.
+    pub fn of_state(at_ms: u64, node: &str, state: NodeHealth, why: Option<&str>) -> Event {
+        let kind = match state {
+            NodeHealth::Up => EventKind::Up,
+            NodeHealth::Suspect => EventKind::Suspect,
+            NodeHealth::Down => EventKind::Down,
+        };
+        let why = why.map_or(String::new(), |why| format!(": {why}"));
+        Event::of_node(at_ms, kind, node, format!("{node} {}{why}", state.name()))
+    }
+
+    /// There are now `hints` for `node`.
+    pub fn of_hints(at_ms: u64, node: &str, hints: u64) -> Event {
+        let hints = if hints == 0 { "no hints".to_owned() } else { counted(hints, "hint") };
+        Event::of_node(at_ms, EventKind::Hints, node, format!("{hints} pending for {node}"))
+    }
+}
+
+/// The last 200 events, numbered from 1.
+#[derive(Debug, Default)]
+pub struct EventLog {
+    events: VecDeque<Event>,
+    newest: u64,
+}
+
+impl EventLog {
+    /// Adds `event`.
+    pub fn push(&mut self, event: Event) {
+        if self.events.len() == EVENTS_MAX {
+            self.events.pop_front();
+        }
+        self.events.push_back(event);
+        self.newest += 1;
+    }
+
+    /// The events after `number`, oldest first, and the number of the newest. All events for an unknown number.
+    pub fn after(&self, number: u64) -> (Vec<Event>, u64) {
+        let new = self.newest.checked_sub(number).unwrap_or(self.newest);
+        let known = self.events.len().saturating_sub(new as usize);
+        (self.events.iter().skip(known).cloned().collect(), self.newest)
+    }
+}
+
+impl View {
+    /// What has changed since `before`. In the view of a single node, changes of peers and hints are left out: the node
+    /// logs those when they happen.
+    pub fn changes(&self, before: &View) -> Vec<Event> {
+        let mut events = Vec::new();
+        for now in self.nodes.iter().filter(|_| self.seen_by.is_none()) {
+            let known = before.nodes.iter().find(|node| node.id == now.id);
+            events.extend(known.into_iter().flat_map(|known| node_changes(self.at_ms, known, now)));
+        }
+        let mut add = |kind, text| events.push(Event { at_ms: self.at_ms, kind, node: None, text });
+        for now in &self.repair.keyspaces {
+            if before.repair.keyspaces.iter().any(|known| known.name == now.name && known.equal != now.equal)
+            {
+                let what = if now.equal { "are equal" } else { "may differ" };
+                add(EventKind::Repair, format!("copies of keyspace {} {what}", now.name));
+            }
+        }
+        if let (Some(old), Some(new)) = (before.topology.epoch, self.topology.epoch)
+            && new > old
+        {
+            add(EventKind::Topology, format!("topology changed to epoch {new}"));
+        }
+        events
+    }
+}
+
+fn node_changes(at_ms: u64, before: &NodeView, now: &NodeView) -> impl Iterator<Item = Event> {
+    let id = &now.id;
+    let has_restarted = before.generation.zip(now.generation).is_some_and(|(old, new)| old != new);
+    let events = [
+        has_restarted.then(|| Event::of_node(at_ms, EventKind::Node, id, format!("{id} restarted"))),
+        (before.state != now.state).then(|| Event::of_state(at_ms, id, now.state, now.why.as_deref())),
+        ((before.hints == 0) != (now.hints == 0)).then(|| Event::of_hints(at_ms, id, now.hints)),
+    ];
+    events.into_iter().flatten()
+}

@@ -1,0 +1,42 @@
+//! The health of a cluster, computed from the status of its nodes. `kvctl status`, `kvctl top` and the dashboard show it.
+//!
+//! This crate is internal to Quorate: its API may change in any release. It sends no requests and has no clock.
+//!
+//! ```text
+//! ring, status of each node ─► ClusterStatus ─► View ─┬─ JSON of /api/v1/view
+//!                                                     └─ two views ─► Rates, events
+//! ```
+//!
+//! ```
+//! use quorate_status::{ClusterHealth, View, sample};
+//!
+//! let view = View::of(&sample::cluster(4, &[3]), 0);
+//! assert_eq!(view.verdict.word, ClusterHealth::Degraded);
+//! assert_eq!(view.verdict.reasons, ["n3 down 38s (refused), 1,200 hints for it"]);
+//! ```
+//!
+//! # Guaranteed
+//! - there is a view for any number of answers, also for none;
+//! - a figure that no node reported is `None`, not 0.
+//!
+//! # Not guaranteed
+//! - that the figures of two nodes are of the same moment.
+
+#![forbid(unsafe_code)]
+
+mod cluster;
+mod events;
+mod fault;
+mod reasons;
+mod requests;
+pub mod sample;
+#[cfg(test)]
+mod tests;
+pub mod text;
+mod view;
+
+pub use cluster::{ClusterHealth, ClusterStatus, Coverage, NodeHealth, NodeSummary, counter};
+pub use events::{Event, EventKind, EventLog};
+pub use fault::{Fault, FaultAction};
+pub use requests::{LATENCY_BOUNDS_US, Rates, Requests};
+pub use view::{NodeView, View};

@@ -1,0 +1,78 @@
+//! Why a cluster is not healthy, as text.
+
+use quorate_types::PARTITIONS;
+
+use crate::cluster::{ClusterStatus, Coverage, NodeHealth, NodeSummary};
+use crate::text::{age, count, counted};
+
+impl ClusterStatus {
+    /// Everything that needs attention, unavailable partitions first.
+    pub fn reasons(&self) -> Vec<String> {
+        let shortage = |covered: &Coverage<'_>| {
+            Some(format!("keyspace {}: {}", covered.keyspace.name, covered.shortage()?))
+        };
+        let mut reasons: Vec<String> = self.coverage().iter().filter_map(shortage).collect();
+        reasons.extend(self.lines().iter().filter_map(|line| match line.hints {
+            0 => line.outage(),
+            hints => Some(format!("{}, {} for it", line.outage()?, counted(hints, "hint"))),
+        }));
+        reasons.extend(self.warnings());
+        let rings = self.rings().len();
+        reasons.extend((rings > 1).then(|| format!("the nodes have {rings} different rings")));
+        reasons
+    }
+
+    /// The nodes that answer, but refuse writes or reads.
+    pub fn warnings(&self) -> Vec<String> {
+        let mut warnings = Vec::new();
+        for status in self.statuses.iter().flatten() {
+            warnings.extend(
+                status.wal.failed.iter().map(|why| format!("{} takes no writes: {why}", status.name)),
+            );
+        }
+        warnings.sort_unstable();
+        for (name, ahead_ms) in self.clocks_ahead() {
+            let ahead = age(ahead_ms);
+            warnings.push(format!(
+                "{name} takes no writes: its clock is {ahead} ahead of most nodes'; correct it"
+            ));
+        }
+        for (name, partitions, left) in self.behind() {
+            let left =
+                left.filter(|s| *s > 0).map_or(String::new(), |s| format!("; about {} left", age(s * 1000)));
+            let partitions = counted(partitions, "partition");
+            warnings.push(format!(
+                "{name} lost its disk and recovers {partitions}: it takes writes, other replicas answer reads{left}"
+            ));
+        }
+        warnings
+    }
+}
+
+impl NodeSummary<'_> {
+    /// Why it is not up, if that is known.
+    pub fn why(&self) -> Option<&str> {
+        match &self.down {
+            Some((_, why)) => Some(why.as_str()).filter(|why| !why.is_empty()),
+            None => (self.health != NodeHealth::Up).then_some("no answer"),
+        }
+    }
+
+    /// `n3 down 38s (refused)`; `None` if it is up.
+    pub fn outage(&self) -> Option<String> {
+        let since = self.down.as_ref().map_or(String::new(), |(ms, _)| format!(" {}", age(*ms)));
+        let why = self.why().map_or(String::new(), |why| format!(" ({why})"));
+        (self.health != NodeHealth::Up)
+            .then(|| format!("{} {}{since}{why}", self.node.name, self.health.name()))
+    }
+}
+
+impl Coverage<'_> {
+    /// How many partitions are unavailable; `None` if none is.
+    pub fn shortage(&self) -> Option<String> {
+        let lacking = self.lacking() as u64;
+        (lacking > 0).then(|| {
+            format!("{} of {PARTITIONS} partitions have too few replicas for its levels", count(lacking))
+        })
+    }
+}

@@ -1,0 +1,111 @@
+//! Counts of the requests for keys that a node has answered, and rates between two views.
+
+use quorate_wire::NodeStatus;
+use serde::Serialize;
+
+use crate::cluster::counter;
+use crate::view::NodeView;
+
+/// The inclusive upper bounds of the latency buckets, microseconds. One more bucket has all larger values.
+pub const LATENCY_BOUNDS_US: [u64; 18] = [
+    25, 50, 100, 250, 500, 1_000, 2_500, 5_000, 10_000, 25_000, 50_000, 100_000, 250_000, 500_000, 1_000_000,
+    2_500_000, 5_000_000, 10_000_000,
+];
+pub(crate) const BUCKETS: usize = LATENCY_BOUNDS_US.len() + 1;
+
+const FAILED: &str = "key_requests_failed";
+/// Followed by the number of the bucket. Empty buckets are not sent.
+const BUCKET: &str = "key_requests_latency_bucket_";
+
+/// Gets, puts, deletes and changes of expiry since a node's start.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+pub struct Requests {
+    /// All of them, by latency; not cumulative.
+    pub latency: [u64; BUCKETS],
+    /// Those that were answered with an error.
+    pub failed: u64,
+}
+
+impl Requests {
+    /// Adds the counts of `other`.
+    pub fn add(&mut self, other: &Requests) {
+        self.latency.iter_mut().zip(other.latency).for_each(|(sum, more)| *sum += more);
+        self.failed += other.failed;
+    }
+
+    /// As entries of [`NodeStatus::counters`].
+    pub fn counters(self) -> impl Iterator<Item = (String, u64)> {
+        let filled = self.latency.into_iter().enumerate().filter(|(_, count)| *count > 0);
+        filled.map(|(at, count)| (format!("{BUCKET}{at}"), count)).chain([(FAILED.to_owned(), self.failed)])
+    }
+
+    /// The counts in `status`; `None` for a node of release 0.1.0.
+    pub fn of(status: &NodeStatus) -> Option<Requests> {
+        let mut requests = Requests { failed: counter(status, FAILED)?, ..Requests::default() };
+        for (name, count) in &status.counters {
+            let at = name.strip_prefix(BUCKET).and_then(|at| at.parse::<usize>().ok());
+            if let Some(bucket) = at.and_then(|at| requests.latency.get_mut(at)) {
+                *bucket = *count;
+            }
+        }
+        Some(requests)
+    }
+
+    pub(crate) fn total(&self) -> u64 {
+        self.latency.iter().sum()
+    }
+
+    /// Interpolates within the bucket, as Prometheus' `histogram_quantile` does.
+    fn quantile_us(&self, quantile: f64) -> Option<u64> {
+        let (mut rank, mut lower) = (self.total() as f64 * quantile, 0);
+        for (count, upper) in self.latency.into_iter().zip(LATENCY_BOUNDS_US) {
+            if count > 0 && rank <= count as f64 {
+                return Some(lower + ((upper - lower) as f64 * rank / count as f64).round() as u64);
+            }
+            (rank, lower) = (rank - count as f64, upper);
+        }
+        (self.total() > 0).then_some(lower)
+    }
+}
+
+/// Rates and latencies between two views.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Serialize)]
+pub struct Rates {
+    /// Requests for keys.
+    pub requests_per_second: f64,
+    /// Those that were answered with an error.
+    pub errors_per_second: f64,
+    /// Copies updated by read repair and anti-entropy.
+    pub repairs_per_second: f64,
+    /// The median latency; `None` without requests.
+    pub p50_us: Option<u64>,
+    /// The 99th percentile.
+    pub p99_us: Option<u64>,
+}
+
+impl Rates {
+    /// The sum over the nodes of `now`, each timed by its own uptime. Nodes that have restarted or did not answer both
+    /// times are left out; `None` if all are.
+    pub fn between(before: &[NodeView], now: &[NodeView]) -> Option<Rates> {
+        let (mut rates, mut all) = (None::<Rates>, Requests::default());
+        for (requests, repairs, seconds) in now.iter().filter_map(|node| increase(before, node)) {
+            let sum = rates.get_or_insert_default();
+            sum.requests_per_second += requests.total() as f64 / seconds;
+            sum.errors_per_second += requests.failed as f64 / seconds;
+            sum.repairs_per_second += repairs as f64 / seconds;
+            all.add(&requests);
+        }
+        Some(Rates { p50_us: all.quantile_us(0.5), p99_us: all.quantile_us(0.99), ..rates? })
+    }
+}
+
+/// The requests, repairs and seconds of a node since `before`.
+fn increase(before: &[NodeView], now: &NodeView) -> Option<(Requests, u64, f64)> {
+    let before = before.iter().find(|node| node.id == now.id && node.generation == now.generation)?;
+    let ms = now.uptime_ms?.checked_sub(before.uptime_ms?).filter(|ms| *ms > 0)?;
+    let (old, new) = (before.latency?, now.latency?);
+    let latency = std::array::from_fn(|at| new[at].saturating_sub(old[at]));
+    let failed = now.requests?[1].saturating_sub(before.requests?[1]);
+    let repairs = now.repairs?.iter().sum::<u64>().saturating_sub(before.repairs?.iter().sum());
+    Some((Requests { latency, failed }, repairs, ms as f64 / 1e3))
+}

@@ -1,0 +1,152 @@
+use quorate_types::{KeyspaceId, NodeId, PARTITIONS, PartitionId};
+use quorate_wire::{DifferingReplica, KeyspaceRepair, RepairView};
+
+use crate::NodeHealth::{Down, Suspect, Up};
+use crate::sample::cluster;
+use crate::*;
+
+fn states(view: &View) -> Vec<NodeHealth> {
+    view.nodes.iter().map(|node| node.state).collect()
+}
+
+#[test]
+fn the_verdict_follows_from_the_replicas_that_the_levels_need() {
+    assert_eq!(cluster(4, &[]).health(), ClusterHealth::Healthy);
+    assert_eq!(cluster(4, &[3]).health(), ClusterHealth::Degraded);
+    assert_eq!(cluster(4, &[2, 3]).health(), ClusterHealth::Impaired);
+    let covered = cluster(4, &[3]);
+    let coverage = covered.coverage();
+    assert_eq!((coverage[0].lacking(), coverage[0].up[0] + coverage[0].up[1]), (0, 0));
+    assert_eq!(coverage[0].up.iter().sum::<usize>(), PARTITIONS);
+    assert!((2_800..=3_300).contains(&coverage[0].reduced()), "{}", coverage[0].reduced());
+}
+
+#[test]
+fn a_node_that_answers_but_is_seen_down_is_suspect() {
+    let mut cluster = cluster(4, &[]);
+    cluster.statuses[0].as_mut().unwrap().peers[2].alive = false;
+    let healths: Vec<_> = cluster.lines().iter().map(|line| line.health).collect();
+    assert_eq!(healths, [NodeHealth::Up, NodeHealth::Up, NodeHealth::Up, NodeHealth::Suspect]);
+    assert_eq!(cluster.health(), ClusterHealth::Degraded);
+}
+
+#[test]
+fn an_isolated_node_does_not_make_the_others_suspect() {
+    let mut split = cluster(4, &[1]);
+    split.statuses[0] = cluster(4, &[2, 3, 4]).statuses[0].take();
+    let view = View::of(&split, 0);
+    assert_eq!((states(&view), view.verdict.word), (vec![Suspect, Up, Up, Up], ClusterHealth::Degraded));
+    assert_eq!(view.verdict.reasons, ["n1 suspect 38s (it reaches no other node), 1,200 hints for it"]);
+    assert_eq!(view.rtt_us[..2], [Some(vec![None; 4]), Some(vec![None, None, Some(210), Some(210)])]);
+    assert_eq!(
+        states(&View::of(&cluster(4, &[2, 3, 4]), 0)),
+        [Up, Down, Down, Down],
+        "the last node is not isolated"
+    );
+}
+
+#[test]
+fn a_single_node_knows_the_state_of_its_peers_but_not_their_figures() {
+    let mut own = cluster(4, &[3]);
+    own.statuses[1..].fill(None);
+    own.seen_by = Some(NodeId::of_name("n1"));
+    let view = View::of(&own, 0);
+    assert_eq!((states(&view), view.verdict.word), (vec![Up, Up, Down, Up], ClusterHealth::Degraded));
+    assert_eq!((view.nodes[0].keys, view.nodes[1].keys, &view.rtt_us[1]), (Some(1_200), None, &None));
+}
+
+#[test]
+fn without_any_answer_all_nodes_are_down_and_nothing_is_proven() {
+    let view = View::of(&cluster(3, &[1, 2, 3]), 0);
+    assert_eq!((states(&view), view.verdict.word), (vec![Down; 3], ClusterHealth::Impaired));
+    assert_eq!(view.verdict.reasons[1], "n1 down (no answer)");
+    assert_eq!((view.repair.keyspaces[0].equal, view.topology.epoch), (false, None));
+}
+
+#[test]
+fn the_table_of_replicas_follows_the_order_of_the_view() {
+    let cluster = cluster(12, &[]);
+    let (view, table) = (View::of(&cluster, 0), cluster.replicas().unwrap());
+    assert_eq!(table.len(), PARTITIONS * 3);
+    for (partition, row) in PartitionId::all().zip(table.chunks(3)) {
+        let named: Vec<_> = row.iter().map(|at| NodeId::of_name(&view.nodes[usize::from(*at)].id)).collect();
+        assert_eq!(named, cluster.ring.as_ref().unwrap().replicas(partition, 3));
+    }
+}
+
+#[test]
+fn copies_are_equal_only_if_every_partition_was_found_identical() {
+    let mut cluster = cluster(4, &[]);
+    let mut report = |node, partitions, identical_ms| {
+        let differing = DifferingReplica { node: NodeId::of_name("n3"), partitions, since_ms: 5 };
+        let keyspace = KeyspaceRepair {
+            compared: 2_048,
+            identical: 2_048 - partitions,
+            identical_ms: Some(identical_ms),
+            differing: (partitions > 0).then_some(differing).into_iter().collect(),
+            ..KeyspaceRepair::new(KeyspaceId::of_name("default"))
+        };
+        let repair = RepairView { keyspaces: vec![keyspace], ..RepairView::default() };
+        cluster.repairs.insert(NodeId::of_name(node), repair);
+        View::of(&cluster, 0)
+    };
+    let (half, differs, equal) = (report("n1", 0, 70), report("n2", 12, 80), report("n2", 0, 90));
+    let proof = |view: &View| (view.repair.keyspaces[0].equal, view.repair.keyspaces[0].proven_ms);
+    assert_eq!((proof(&half), proof(&differs).0, proof(&equal)), ((false, None), false, (true, Some(70))));
+    let replica = &differs.repair.keyspaces[0].differing[0];
+    assert_eq!((&*replica.node, replica.partitions), ("n3", 12));
+    assert_eq!(equal.changes(&differs)[0].text, "copies of keyspace default are equal");
+}
+
+/// The nodes after n1 has answered `count` requests in 100 to 250 us, a tenth of them with an error.
+fn loaded(generation: u64, uptime_ms: u64, count: u64) -> Vec<NodeView> {
+    let mut cluster = cluster(3, &[]);
+    let mut requests = Requests { failed: count / 10, ..Requests::default() };
+    requests.latency[3] = count;
+    let status = cluster.statuses[0].as_mut().unwrap();
+    (status.generation.0, status.uptime_ms) = (generation, uptime_ms);
+    status.counters.extend(requests.counters().chain([("repair_acks".to_owned(), count / 100)]));
+    cluster.repairs.insert(status.node, RepairView::default());
+    View::of(&cluster, 0).nodes
+}
+
+#[test]
+fn rates_are_differences_over_the_uptime_and_a_restart_gives_none() {
+    let before = loaded(1, 1_000, 500);
+    let expected = Rates {
+        requests_per_second: 500.0,
+        errors_per_second: 50.0,
+        repairs_per_second: 5.0,
+        p50_us: Some(175),
+        p99_us: Some(249),
+    };
+    assert_eq!(Rates::between(&before, &loaded(1, 3_000, 1_500)), Some(expected));
+    assert_eq!(Rates::between(&before, &loaded(1, 3_000, 500)), Some(Rates::default()));
+    assert_eq!(Rates::between(&before, &loaded(2, 3_000, 100)), None);
+    assert_eq!(Rates::between(&before, &before), None);
+}
+
+#[test]
+fn changes_of_state_and_hints_are_events() {
+    let (whole, reduced) = (View::of(&cluster(4, &[]), 1), View::of(&cluster(4, &[3]), 2));
+    let texts = |events: Vec<Event>| events.into_iter().map(|event| event.text).collect::<Vec<_>>();
+    assert_eq!(texts(reduced.changes(&whole)), ["n3 down: refused", "1,200 hints pending for n3"]);
+    assert_eq!(texts(whole.changes(&reduced)), ["n3 up", "no hints pending for n3"]);
+    assert_eq!(reduced.changes(&reduced), []);
+}
+
+#[test]
+fn the_log_keeps_the_last_200_events() {
+    let mut log = EventLog::default();
+    (1..=250).for_each(|at_ms| log.push(Event::of_hints(at_ms, "n1", 1)));
+    let first = |number| log.after(number).0.first().map(|event| event.at_ms);
+    assert_eq!([0, 248, 250, u64::MAX].map(first), [Some(51), Some(249), None, Some(51)]);
+}
+
+#[test]
+fn a_cluster_is_degraded_while_a_node_catches_up() {
+    let mut cluster = cluster(4, &[]);
+    cluster.statuses[2].as_mut().unwrap().counters.push(("partitions_behind".to_owned(), 1));
+    assert_eq!(cluster.health(), ClusterHealth::Degraded);
+    assert!(cluster.reasons()[0].starts_with("n3 lost its disk and recovers 1 partition"));
+}

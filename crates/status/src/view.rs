@@ -1,0 +1,235 @@
+//! Everything that the dashboard and `kvctl top` show of one moment.
+
+#![allow(missing_docs, reason = "the fields are described by the schema `View` in crates/http/openapi.json")]
+
+use std::collections::{BTreeMap, BTreeSet};
+
+use quorate_types::{NodeId, PARTITIONS};
+use quorate_wire::{KeyspaceRepair, NodeStatus, RepairView, RingKeyspace};
+use serde::Serialize;
+
+use crate::cluster::{ClusterHealth, ClusterStatus, Coverage, NodeHealth, NodeSummary, counter};
+use crate::fault::{Fault, FaultAction};
+use crate::requests::{BUCKETS, Requests};
+
+/// See the module.
+#[derive(Clone, Debug, Serialize)]
+pub struct View {
+    pub cluster: String,
+    pub seen_by: Option<String>,
+    pub ring: String,
+    pub n: usize,
+    pub at_ms: u64,
+    pub verdict: Verdict,
+    pub keyspaces: Vec<Keyspace>,
+    pub nodes: Vec<NodeView>,
+    pub rtt_us: Vec<Option<Vec<Option<u32>>>>,
+    pub hints: Vec<Hints>,
+    pub repair: Repair,
+    pub topology: Topology,
+}
+
+#[derive(Clone, Debug, Serialize)]
+pub struct Verdict {
+    pub word: ClusterHealth,
+    pub reasons: Vec<String>,
+}
+
+#[derive(Clone, Debug, Serialize)]
+pub struct Keyspace {
+    pub name: String,
+    pub n: u8,
+    pub read: String,
+    pub write: String,
+    pub partitions_lacking: usize,
+    pub partitions_reduced: usize,
+}
+
+/// One node. The fields from `generation` on are `None` without its answer.
+#[derive(Clone, Debug, Serialize)]
+pub struct NodeView {
+    pub id: String,
+    pub addr: String,
+    pub zone: Option<String>,
+    pub state: NodeHealth,
+    pub since_ms: Option<u64>,
+    pub why: Option<String>,
+    pub hints: u64,
+    pub fault: Option<Fault>,
+    /// Set by listeners that allow faults.
+    pub actions: Vec<FaultAction>,
+    pub generation: Option<u64>,
+    pub uptime_ms: Option<u64>,
+    pub keys: Option<u64>,
+    pub bytes: Option<u64>,
+    pub sync_us: Option<u32>,
+    pub epoch: Option<u64>,
+    pub partitions_behind: Option<u64>,
+    pub catch_up_seconds_left: Option<u64>,
+    /// All, and failed.
+    pub requests: Option<[u64; 2]>,
+    pub latency: Option<[u64; BUCKETS]>,
+    /// By read repair, and by anti-entropy.
+    pub repairs: Option<[u64; 2]>,
+}
+
+#[derive(Clone, Debug, Serialize)]
+pub struct Hints {
+    pub holder: String,
+    pub target: String,
+    pub durable: u64,
+}
+
+#[derive(Clone, Debug, Serialize)]
+pub struct Repair {
+    pub pulls: u64,
+    pub keyspaces: Vec<Comparison>,
+}
+
+/// The copies of one keyspace.
+#[derive(Clone, Debug, Serialize)]
+pub struct Comparison {
+    pub name: String,
+    pub compared: u32,
+    pub identical: u32,
+    pub equal: bool,
+    pub proven_ms: Option<u64>,
+    pub differing: Vec<Differing>,
+}
+
+#[derive(Clone, Debug, Serialize)]
+pub struct Differing {
+    pub node: String,
+    pub partitions: u32,
+    pub since_ms: u64,
+}
+
+#[derive(Clone, Copy, Debug, Serialize)]
+pub struct Topology {
+    pub epoch: Option<u64>,
+    pub agreed: bool,
+}
+
+impl View {
+    /// The view of `cluster` at `at_ms`, wall milliseconds.
+    pub fn of(cluster: &ClusterStatus, at_ms: u64) -> View {
+        let lines = cluster.lines();
+        let nodes: Vec<NodeView> = lines.iter().map(|line| node(cluster, line)).collect();
+        let epochs: BTreeSet<u64> = nodes.iter().filter_map(|node| node.epoch).collect();
+        View {
+            cluster: cluster.view.cluster_name.clone(),
+            seen_by: cluster.seen_by.map(|node| name(cluster, node)),
+            ring: format!("{:016x}", cluster.view.ring_hash),
+            n: cluster.n(),
+            at_ms,
+            verdict: Verdict { word: cluster.health(), reasons: cluster.reasons() },
+            keyspaces: cluster.coverage().iter().map(keyspace).collect(),
+            nodes,
+            rtt_us: lines.iter().map(|line| Some(round_trips(line.status?, &lines))).collect(),
+            hints: lines
+                .iter()
+                .filter_map(|line| line.status)
+                .flat_map(|status| hints(cluster, status))
+                .collect(),
+            repair: repair(cluster),
+            topology: Topology { epoch: epochs.last().copied(), agreed: epochs.len() < 2 },
+        }
+    }
+}
+
+fn name(cluster: &ClusterStatus, node: NodeId) -> String {
+    let member = cluster.view.nodes.iter().find(|member| member.node == node);
+    member.map_or_else(|| node.to_string(), |member| member.name.clone())
+}
+
+fn keyspace(covered: &Coverage<'_>) -> Keyspace {
+    Keyspace {
+        name: covered.keyspace.name.clone(),
+        n: covered.keyspace.n,
+        read: covered.keyspace.read.to_string(),
+        write: covered.keyspace.write.to_string(),
+        partitions_lacking: covered.lacking(),
+        partitions_reduced: covered.reduced(),
+    }
+}
+
+fn node(cluster: &ClusterStatus, line: &NodeSummary<'_>) -> NodeView {
+    let NodeSummary { node, status, .. } = *line;
+    let counted = |name| counter(status?, name);
+    let requests = status.and_then(Requests::of);
+    let uptime_ms = status.map(|status| status.uptime_ms);
+    let pulled = cluster.repairs.get(&node.node).map(|repair| repair.pulled_records);
+    NodeView {
+        id: node.name.clone(),
+        addr: node.addr.clone(),
+        zone: node.zone.clone(),
+        state: line.health,
+        since_ms: match line.health {
+            NodeHealth::Up => line.seen.iter().map(|peer| peer.since_ms).max().or(uptime_ms),
+            _ => line.down.as_ref().map(|(since_ms, _)| *since_ms),
+        },
+        why: line.why().map(str::to_owned).or_else(|| status?.wal.failed.clone()),
+        hints: line.hints,
+        fault: cluster.faults.get(&node.name).copied(),
+        actions: Vec::new(),
+        generation: status.map(|status| status.generation.0),
+        uptime_ms,
+        keys: status.map(|status| status.keyspaces.iter().map(|keyspace| keyspace.keys).sum()),
+        bytes: status.map(|status| status.keyspaces.iter().map(|keyspace| keyspace.bytes).sum()),
+        sync_us: status.map(|status| status.wal.sync_us),
+        epoch: counted("topology_epoch"),
+        partitions_behind: counted("partitions_behind"),
+        catch_up_seconds_left: counted("catch_up_seconds_left"),
+        requests: requests.map(|requests| [requests.total(), requests.failed]),
+        latency: requests.map(|requests| requests.latency),
+        repairs: counted("repair_acks").zip(pulled).map(Into::into),
+    }
+}
+
+fn round_trips(from: &NodeStatus, lines: &[NodeSummary<'_>]) -> Vec<Option<u32>> {
+    let reached = from.peers.iter().filter(|peer| peer.alive);
+    let reached: BTreeMap<NodeId, u32> = reached.map(|peer| (peer.node, peer.rtt_us)).collect();
+    lines.iter().map(|to| reached.get(&to.node.node).copied()).collect()
+}
+
+fn hints(cluster: &ClusterStatus, holder: &NodeStatus) -> impl Iterator<Item = Hints> {
+    holder.hints.iter().filter(|hints| hints.durable > 0).map(|hints| Hints {
+        holder: holder.name.clone(),
+        target: name(cluster, hints.target),
+        durable: hints.durable,
+    })
+}
+
+fn repair(cluster: &ClusterStatus) -> Repair {
+    let mut total = RepairView::default();
+    // An isolated node reports all its partitions, and so do their other replicas.
+    for status in cluster.connected() {
+        total.add(cluster.repairs.get(&status.node).cloned().unwrap_or_default());
+    }
+    let compared = |keyspace: &RingKeyspace| {
+        let known = total.keyspaces.iter().find(|repair| repair.keyspace == keyspace.id);
+        comparison(cluster, keyspace, known.unwrap_or(&KeyspaceRepair::new(keyspace.id)))
+    };
+    let replicated = cluster.view.keyspaces.iter().filter(|keyspace| keyspace.n > 1);
+    Repair { pulls: total.pulls, keyspaces: replicated.map(compared).collect() }
+}
+
+fn comparison(cluster: &ClusterStatus, keyspace: &RingKeyspace, repair: &KeyspaceRepair) -> Comparison {
+    // A single node knows only the partitions that it compares.
+    let is_complete = repair.compared as usize >= if cluster.seen_by.is_some() { 1 } else { PARTITIONS };
+    let differing = repair.differing.iter().map(|replica| Differing {
+        node: name(cluster, replica.node),
+        partitions: replica.partitions,
+        since_ms: replica.since_ms,
+    });
+    let mut differing: Vec<Differing> = differing.collect();
+    differing.sort_by(|a, b| a.node.cmp(&b.node));
+    Comparison {
+        name: keyspace.name.clone(),
+        compared: repair.compared,
+        identical: repair.identical,
+        equal: is_complete && repair.identical == repair.compared,
+        proven_ms: repair.proven_ms().filter(|_| is_complete),
+        differing,
+    }
+}
