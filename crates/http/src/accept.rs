@@ -37,6 +37,11 @@ pub(crate) fn prefers_openmetrics(headers: &HeaderMap) -> bool {
         .is_some_and(|(specificity, quality)| specificity == 2 && quality > 0 && quality >= classic)
 }
 
+/// Whether `Accept` names HTML, as that of browsers does.
+pub(crate) fn names_html(headers: &HeaderMap) -> bool {
+    preference(headers, "text/html").is_some_and(|(specificity, quality)| specificity == 2 && quality > 0)
+}
+
 /// How specifically `Accept` names `media_type`, and its quality in thousandths.
 fn preference(headers: &HeaderMap, media_type: &str) -> Option<(u8, u16)> {
     let texts = headers.get_all(header::ACCEPT).iter().filter_map(|value| value.to_str().ok());

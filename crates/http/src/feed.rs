@@ -13,6 +13,8 @@ use std::collections::VecDeque;
 use std::sync::{Mutex, MutexGuard, PoisonError};
 
 use bytes::Bytes;
+use quorate_status::text::counted;
+use quorate_status::{Event, EventKind, EventLog, NodeHealth};
 use serde_json::{Value, json};
 use tokio::sync::watch;
 
@@ -76,6 +78,30 @@ pub enum NodeEvent {
 }
 
 impl NodeEvent {
+    /// As the dashboard lists it.
+    fn described(&self, at_ms: u64) -> Event {
+        let text = match self {
+            NodeEvent::PeerUp { peer } => return Event::of_state(at_ms, peer, NodeHealth::Up, None),
+            NodeEvent::PeerDown { peer, why } => {
+                return Event::of_state(at_ms, peer, NodeHealth::Down, Some(why));
+            }
+            NodeEvent::HintBacklog { target, durable, .. } => {
+                return Event::of_hints(at_ms, target, *durable);
+            }
+            NodeEvent::Started => "this node started".to_owned(),
+            NodeEvent::LimitHit { limit, hits, .. } => {
+                format!("limit {limit} reached {}", counted(*hits, "time"))
+            }
+            NodeEvent::CheckpointPublished { checkpoint, took_ms } => {
+                format!("checkpoint {checkpoint} written in {took_ms}ms")
+            }
+            NodeEvent::CheckpointFailed { why } => format!("checkpoint failed: {why}"),
+            NodeEvent::Failed { why } => format!("this node takes no more writes: {why}"),
+            NodeEvent::DrainBegun => "this node drains and reports no more events".to_owned(),
+        };
+        Event { at_ms, kind: EventKind::Node, node: None, text }
+    }
+
     /// The names of all events.
     #[cfg(test)]
     pub(crate) const KINDS: [&'static str; 9] = [
@@ -107,6 +133,8 @@ struct Buffer {
     /// The number of the newest; 0 if there is none.
     newest: u64,
     closed: bool,
+    /// For the dashboard.
+    log: EventLog,
 }
 
 impl Buffer {
@@ -154,6 +182,7 @@ impl Feed {
             return;
         }
         kept.closed = *event == NodeEvent::DrainBegun;
+        kept.log.push(event.described(at_ms));
         kept.newest += 1;
         let number = kept.newest;
         kept.events.push_back(message(body["type"].as_str().unwrap_or_default(), &self.id(number), &body));
@@ -163,6 +192,18 @@ impl Feed {
         drop(kept);
         // Concurrent publishers can arrive here in another order.
         self.newest.send_if_modified(|newest| std::mem::replace(newest, number.max(*newest)) < number);
+    }
+
+    /// Adds an event that only the dashboard lists.
+    pub fn log(&self, event: Event) {
+        self.lock().log.push(event);
+    }
+
+    /// The dashboard's events after `cursor`, and the next cursor. All of them for a cursor of another process.
+    pub(crate) fn logged_after(&self, cursor: &str) -> (Vec<Event>, String) {
+        let known = parse_id(cursor).filter(|(generation, _)| *generation == self.generation);
+        let (events, newest) = self.lock().log.after(known.map_or(0, |(_, number)| number));
+        (events, self.id(newest))
     }
 
     /// The number of the newest event, and a receiver that changes with each new one.
@@ -183,8 +224,7 @@ impl Feed {
 
     /// Where a subscriber that last received `last_id` continues; `None` if that is not a valid id.
     pub(crate) fn resume(&self, last_id: &str) -> Option<Resume> {
-        let (generation, number) = last_id.split_once('-')?;
-        let (generation, number): (u64, u64) = (generation.parse().ok()?, number.parse().ok()?);
+        let (generation, number) = parse_id(last_id)?;
         let kept = self.lock();
         let after = kept.oldest() - 1;
         Some(match generation == self.generation {
@@ -214,6 +254,12 @@ impl Feed {
     fn lock(&self) -> MutexGuard<'_, Buffer> {
         self.kept.lock().unwrap_or_else(PoisonError::into_inner)
     }
+}
+
+/// The generation and the number in an event's id.
+fn parse_id(id: &str) -> Option<(u64, u64)> {
+    let (generation, number) = id.split_once('-')?;
+    Some((generation.parse().ok()?, number.parse().ok()?))
 }
 
 /// One server-sent event. `id` is empty if a subscriber can't continue from it.

@@ -7,9 +7,12 @@ use std::sync::Arc;
 
 use axum::extract::State;
 use axum::http::StatusCode;
+use bytes::Bytes;
 use quorate_wire::{Request, RequestBody, Response};
 use tokio::sync::{OwnedSemaphorePermit, Semaphore, SemaphorePermit, oneshot};
 
+use crate::dashboard::ViewCache;
+use crate::fault::Faults;
 use crate::limits::Limits;
 use crate::node::{Admin, Counter, InFlight, MetricsError, Node, ServerInfo};
 use crate::problem::Problem;
@@ -18,14 +21,28 @@ use crate::{outcome, trace};
 /// See the module. [`Frontend::serve`] accepts connections.
 pub struct Frontend {
     pub(crate) node: Arc<dyn Node>,
-    /// `None`: serves clients, not operators.
-    admin: Option<Arc<dyn Admin>>,
+    pub(crate) role: Role,
+    /// `None`: faults are not allowed.
+    pub(crate) faults: Option<Arc<dyn Faults>>,
+    pub(crate) views: ViewCache,
     pub(crate) info: ServerInfo,
     pub(crate) limits: Limits,
     pub(crate) connections: Arc<Semaphore>,
     requests: Semaphore,
     bodies: Arc<Semaphore>,
     subscribers: Arc<Semaphore>,
+}
+
+/// What a listener serves beside the dashboard.
+pub(crate) enum Role {
+    /// `http_addr` of a node.
+    Clients,
+    /// `admin_addr` of a node.
+    Admin(Arc<dyn Admin>),
+    /// The listener of `kvctl`: only the requests that the dashboard sends.
+    Dashboard,
+    /// A recorded run of the simulator.
+    Recording(Bytes),
 }
 
 /// The front end, as an argument of request handlers.
@@ -69,7 +86,9 @@ impl Frontend {
     pub fn new(node: Arc<dyn Node>, info: ServerInfo, limits: Limits) -> Frontend {
         Frontend {
             node,
-            admin: None,
+            role: Role::Clients,
+            faults: None,
+            views: ViewCache::default(),
             info,
             connections: Arc::new(Semaphore::new(limits.connections_max)),
             requests: Semaphore::new(limits.requests_max),
@@ -86,17 +105,30 @@ impl Frontend {
         info: ServerInfo,
         limits: Limits,
     ) -> Frontend {
-        Frontend { admin: Some(admin), ..Frontend::new(node, info, limits) }
+        Frontend { role: Role::Admin(admin), ..Frontend::new(node, info, limits) }
+    }
+
+    /// A front end with only the routes that the dashboard uses.
+    pub fn for_dashboard(node: Arc<dyn Node>, info: ServerInfo) -> Frontend {
+        Frontend { role: Role::Dashboard, ..Frontend::new(node, info, Limits::default()) }
+    }
+
+    /// Allows `faults`. A front end for clients has no route for them.
+    #[must_use]
+    pub fn with_faults(self, faults: Option<Arc<dyn Faults>>) -> Frontend {
+        Frontend { faults, ..self }
     }
 
     pub(crate) fn is_for_admin(&self) -> bool {
-        self.admin.is_some()
+        matches!(self.role, Role::Admin(_))
     }
 
     pub(crate) fn admin(&self) -> Result<&dyn Admin, Problem> {
         let detail = "admin requests are served at admin_addr only";
-        let not_here = || Problem::rejected(StatusCode::NOT_FOUND, "no-such-route", detail);
-        self.admin.as_deref().ok_or_else(not_here)
+        match &self.role {
+            Role::Admin(admin) => Ok(&**admin),
+            _ => Err(Problem::rejected(StatusCode::NOT_FOUND, "no-such-route", detail)),
+        }
     }
 
     pub(crate) fn count(&self, counter: Counter) {

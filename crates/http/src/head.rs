@@ -120,8 +120,14 @@ fn check_origin(parts: &request::Parts) -> Result<(), Problem> {
 }
 
 fn is_cross_site(headers: &HeaderMap) -> bool {
+    headers.get("sec-fetch-site").map_or_else(|| is_cross_origin(headers), |site| site == "cross-site")
+}
+
+/// Whether the request is from a page that this listener did not serve. Another port of the same host is the same site,
+/// but another origin.
+pub(crate) fn is_cross_origin(headers: &HeaderMap) -> bool {
     if let Some(site) = headers.get("sec-fetch-site") {
-        return site.as_bytes() == b"cross-site";
+        return site != "same-origin";
     }
     let Some(origin) = headers.get(header::ORIGIN) else { return false };
     let host = headers.get(header::HOST).map(HeaderValue::as_bytes).unwrap_or_default();

@@ -36,9 +36,11 @@ mod batch;
 mod body;
 mod connection;
 mod context;
+mod dashboard;
 mod error_rewriter;
 mod events;
 mod exposition;
+mod fault;
 mod feed;
 mod frontend;
 mod head;
@@ -51,8 +53,10 @@ mod limits;
 mod listener;
 mod node;
 mod outcome;
+mod page;
 mod params;
 mod problem;
+mod recording;
 mod recovering;
 mod repair;
 mod reply;
@@ -66,14 +70,15 @@ mod views;
 mod write_timeout;
 
 pub use connection::{DRAIN_GRACE, Stop};
+pub use fault::Faults;
 pub use feed::{Feed, NodeEvent};
 pub use frontend::Frontend;
 pub use hosts::Hosts;
 pub use limits::Limits;
 pub use listener::accept_backlog;
 pub use node::{
-    Admin, Checkpointed, Counter, Draining, InFlight, MetricsError, MetricsFuture, Node, ServerInfo,
-    TopologyStatus,
+    Admin, BoxFuture, Checkpointed, Counter, Draining, InFlight, MetricsError, MetricsFuture, Node,
+    ServerInfo, TopologyStatus,
 };
 pub use recovering::recovering;
 

@@ -4,6 +4,7 @@ use std::collections::BTreeMap;
 use std::pin::Pin;
 use std::sync::Arc;
 
+use quorate_status::ClusterStatus;
 use quorate_types::{NodeId, SpanId, Trace};
 use quorate_wire::{Request, Response};
 use tokio::sync::oneshot;
@@ -12,44 +13,63 @@ use crate::feed::Feed;
 use crate::hosts::Hosts;
 
 /// The node that executes the requests: the server in production, a map in tests.
+///
+/// The defaults are for `kvctl`, which forwards requests and has no health checks or metrics of its own.
 pub trait Node: Send + Sync + 'static {
     /// Starts `request`; the node assigns its number. If the sender is dropped, the node ended before it responded, and
     /// a write may be applied. `trace` is passed on to replicas.
     fn submit(&self, request: Request, trace: Option<Trace>) -> oneshot::Receiver<Response>;
 
-    /// A span id that is unique among all nodes.
-    fn new_span(&self) -> SpanId;
+    /// The status of the cluster, with the answers that arrive within about a second. `None`: there is no cluster.
+    fn cluster(&self) -> BoxFuture<'_, Option<ClusterStatus>>;
+
+    /// A span id that is unique among all nodes; `None`: requests are not traced.
+    fn new_span(&self) -> Option<SpanId> {
+        None
+    }
 
     /// Parts of the node that have not responded for so long that it should be restarted; empty if it works.
-    fn hung(&self) -> Vec<String>;
+    fn hung(&self) -> Vec<String> {
+        Vec::new()
+    }
 
     /// Whether the process has a file descriptor left for a client that was just accepted. If not, the node counts and
     /// logs it.
-    fn has_descriptor(&self) -> bool;
+    fn has_descriptor(&self) -> bool {
+        true
+    }
 
     /// Why the node should get no new requests; empty if it is ready.
-    fn unready(&self) -> Vec<String>;
+    fn unready(&self) -> Vec<String> {
+        Vec::new()
+    }
 
     /// The active topology, and the node's progress towards it.
-    fn topology(&self) -> TopologyStatus;
+    fn topology(&self) -> TopologyStatus {
+        TopologyStatus::default()
+    }
 
     /// The wall clock, milliseconds since the Unix epoch.
     fn wall_ms(&self) -> u64;
 
     /// The node's metrics as OpenMetrics text; `in_flight` is known to the front end only.
-    fn metrics(&self, in_flight: InFlight) -> MetricsFuture;
+    fn metrics(&self, _in_flight: InFlight) -> MetricsFuture {
+        Box::pin(async { Ok(String::new()) })
+    }
 
     /// The node's events.
     fn feed(&self) -> Arc<Feed>;
 
     /// How often each limit was reached since the start, by its configuration key.
-    fn limits_reached(&self) -> Vec<(&'static str, u64)>;
+    fn limits_reached(&self) -> Vec<(&'static str, u64)> {
+        Vec::new()
+    }
 
     /// Increments a counter.
-    fn count(&self, counter: Counter);
+    fn count(&self, _counter: Counter) {}
 
     /// Blocks while the node is paused.
-    fn wait_while_paused(&self);
+    fn wait_while_paused(&self) {}
 }
 
 /// Executes the requests of operators.
@@ -116,8 +136,11 @@ pub struct InFlight {
     pub bodies_bytes: u64,
 }
 
+/// The result of an asynchronous method of a trait object.
+pub type BoxFuture<'a, T> = Pin<Box<dyn Future<Output = T> + Send + 'a>>;
+
 /// Returns the metrics as text.
-pub type MetricsFuture = Pin<Box<dyn Future<Output = Result<String, MetricsError>> + Send>>;
+pub type MetricsFuture = BoxFuture<'static, Result<String, MetricsError>>;
 
 /// Why there are no metrics.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]

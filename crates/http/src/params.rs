@@ -22,6 +22,9 @@ pub(crate) const DRAIN: &[&str] = &["confirm"];
 pub(crate) const LOG: &[&str] = &["filter"];
 pub(crate) const EVENTS: &[&str] = &[];
 pub(crate) const VIEW: &[&str] = &["deadline"];
+pub(crate) const DASHBOARD: &[&str] = &["after"];
+pub(crate) const REPLICAS: &[&str] = &[];
+pub(crate) const FAULT: &[&str] = &["do", "node", "for"];
 pub(crate) const EXPLAIN: &[&str] = &["key", "key64", "deadline", "keyspace"];
 
 /// The decoded parameters of one request.
@@ -118,7 +121,8 @@ impl Params {
         self.text(name)?.map(number).transpose()
     }
 
-    fn duration_ms(&self, name: &str) -> Result<Option<u64>, Problem> {
+    /// A duration above 0, milliseconds.
+    pub(crate) fn duration_ms(&self, name: &str) -> Result<Option<u64>, Problem> {
         let Some(text) = self.text(name)? else { return Ok(None) };
         let invalid = || bad(name, &format!("invalid duration {text:?}: use 200ms, 30s, 5m, 12h or 7d"));
         milliseconds(text).filter(|ms| *ms > 0).map(Some).ok_or_else(invalid)

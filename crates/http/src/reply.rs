@@ -106,15 +106,16 @@ fn etag(version: Version) -> String {
 
 /// Whether `If-None-Match` names `version`.
 pub(crate) fn is_known(headers: &HeaderMap, version: Version) -> bool {
-    if !headers.contains_key(header::IF_NONE_MATCH) {
-        return false;
-    }
-    let etag = etag(version);
+    headers.contains_key(header::IF_NONE_MATCH) && has_etag(headers, &etag(version))
+}
+
+/// Whether `If-None-Match` names `etag`.
+pub(crate) fn has_etag(headers: &HeaderMap, etag: &str) -> bool {
     let opaque = |tag: &str| tag.strip_prefix("W/").unwrap_or(tag).to_owned();
     let values = headers.get_all(header::IF_NONE_MATCH).iter().filter_map(|value| value.to_str().ok());
     values.flat_map(|value| value.split(',')).map(str::trim).any(|one| {
         // RFC 9110 §13.1.2: compared weakly.
-        one == "*" || opaque(one) == opaque(&etag)
+        one == "*" || opaque(one) == opaque(etag)
     })
 }
 

@@ -10,23 +10,53 @@ use axum::response::{IntoResponse as _, Response};
 use axum::routing::{MethodRouter, get, post};
 use tracing::{Instrument as _, Span, debug};
 
-use crate::frontend::{Frontend, Shared};
+use crate::frontend::{Frontend, Role, Shared};
 use crate::node::Counter;
 use crate::problem::Problem;
 use crate::trace::{self, RequestTrace, TRACEPARENT};
-use crate::{admin, batch, events, head, health, repair, reply, scan, store, truncate, views};
+use crate::{
+    admin, batch, dashboard, events, fault, head, health, page, recording, repair, reply, scan, store,
+    truncate, views,
+};
 
 /// The OpenAPI document; a test compares it with [`table`].
 const OPENAPI: &[u8] = include_bytes!("../openapi.json");
 
-/// The routes for clients.
-pub(crate) fn table() -> Vec<(&'static str, MethodRouter<Arc<Frontend>>)> {
+/// Paths with their handlers.
+pub(crate) type Routes = Vec<(&'static str, MethodRouter<Arc<Frontend>>)>;
+
+/// The routes of a listener.
+pub(crate) fn table(role: &Role) -> Routes {
+    let fault = vec![("/api/v1/admin/fault", post(fault::fault))];
+    match role {
+        Role::Clients => [page_routes(), view_routes(), key_routes(), client_routes()].concat(),
+        Role::Admin(_) => [page_routes(), view_routes(), admin_routes(), fault].concat(),
+        Role::Dashboard => [page_routes(), view_routes(), key_routes(), fault].concat(),
+        Role::Recording(file) => [page_routes(), recording::routes(file.clone())].concat(),
+    }
+}
+
+fn page_routes() -> Routes {
+    vec![("/", get(page::index)), ("/dashboard/{name}", get(page::file)), ("/openapi.json", get(openapi))]
+}
+
+fn view_routes() -> Routes {
+    vec![("/api/v1/view", get(dashboard::view)), ("/api/v1/replicas", get(dashboard::replicas))]
+}
+
+fn key_routes() -> Routes {
     let store = || get(store::get).put(store::put).post(store::put).delete(store::delete);
     vec![
         ("/api/v1/store", store()),
         ("/api/v1/store/", store()),
         ("/api/v1/store/{*key}", store()),
         ("/api/v1/scan", get(scan::scan)),
+        ("/api/v1/explain", get(views::explain)),
+    ]
+}
+
+fn client_routes() -> Routes {
+    vec![
         ("/api/v1/batch", post(batch::batch)),
         ("/api/v1/truncate", post(truncate::truncate)),
         ("/api/v1/repair", get(repair::repair).post(repair::start)),
@@ -35,18 +65,15 @@ pub(crate) fn table() -> Vec<(&'static str, MethodRouter<Arc<Frontend>>)> {
         ("/api/v1/nodes", get(views::nodes)),
         ("/api/v1/ring", get(views::ring)),
         ("/api/v1/hints", get(views::hints)),
-        ("/api/v1/explain", get(views::explain)),
         ("/api/v1/events", get(events::events)),
         ("/health/live", get(health::live)),
         ("/health/ready", get(health::ready)),
         ("/metrics", get(health::metrics)),
         ("/version", get(health::version)),
-        ("/openapi.json", get(openapi)),
     ]
 }
 
-/// The routes for operators.
-pub(crate) fn admin_table() -> Vec<(&'static str, MethodRouter<Arc<Frontend>>)> {
+fn admin_routes() -> Routes {
     vec![
         ("/api/v1/admin/checkpoint", post(admin::checkpoint)),
         ("/api/v1/admin/drain", get(admin::draining).post(admin::drain)),
@@ -54,7 +81,6 @@ pub(crate) fn admin_table() -> Vec<(&'static str, MethodRouter<Arc<Frontend>>)> 
         ("/health/live", get(health::live)),
         ("/health/ready", get(health::ready)),
         ("/version", get(health::version)),
-        ("/openapi.json", get(openapi)),
     ]
 }
 
@@ -64,7 +90,7 @@ async fn openapi() -> Response {
 
 /// The router of `frontend`.
 pub(crate) fn router(frontend: &Arc<Frontend>) -> Router {
-    let table = if frontend.is_for_admin() { admin_table() } else { table() };
+    let table = table(&frontend.role);
     let routes = table.into_iter().fold(Router::new(), |router, (path, method)| router.route(path, method));
     routes
         .fallback(no_route)
@@ -73,7 +99,7 @@ pub(crate) fn router(frontend: &Arc<Frontend>) -> Router {
         .with_state(Arc::clone(frontend))
 }
 
-async fn no_route(request: Request) -> Problem {
+pub(crate) async fn no_route(request: Request) -> Problem {
     let detail = format!("no route {}; /openapi.json lists them", request.uri().path());
     Problem::rejected(StatusCode::NOT_FOUND, "no-such-route", detail)
 }
@@ -88,7 +114,7 @@ async fn around(State(frontend): Shared, request: Request, next: Next) -> Respon
     frontend.node.wait_while_paused();
     frontend.count(Counter::Request);
     let traced = trace::from_headers(request.headers())
-        .map(|trace| RequestTrace { trace, span: frontend.node.new_span() });
+        .and_then(|trace| Some(RequestTrace { trace, span: frontend.node.new_span()? }));
     let span = traced.as_ref().map_or_else(Span::none, RequestTrace::log_span);
     let answered = async {
         match head::checked(&frontend, request) {

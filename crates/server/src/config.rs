@@ -23,6 +23,7 @@ use quorate_types::limits::SHARDS_MAX;
 use quorate_types::{ClusterId, NodeId, toml_text};
 
 pub(crate) mod address;
+mod admin;
 mod check;
 mod error;
 mod hosts;
@@ -97,6 +98,7 @@ pub struct Config {
     pub repair: RepairConfig,
     /// Log lines.
     pub log: LogConfig,
+    faults: table::FaultsConfig,
     file: Option<PathBuf>,
     origins: BTreeMap<String, Origin>,
 }
@@ -285,14 +287,19 @@ macro_rules! singles {
         impl Config {
             fn empty(file: Option<&Path>) -> Config {
                 let (file, origins) = (file.map(Path::to_owned), BTreeMap::new());
-                Config { $($field: Default::default(),)* nodes: Vec::new(), keyspaces: Vec::new(), file, origins }
+                let faults = Default::default();
+                Config { $($field: Default::default(),)* nodes: Vec::new(), keyspaces: Vec::new(), faults, file, origins }
             }
 
             fn singles(&self) -> impl Iterator<Item = &dyn AnySection> {
-                [$(&self.$field as &dyn AnySection),*].into_iter()
+                let sections = [$(&self.$field as &dyn AnySection),*].into_iter();
+                sections.map(move |section| if section.name() == AdminConfig::NAME { self } else { section })
             }
 
             fn single(&mut self, name: &str) -> Option<&mut dyn AnySection> {
+                if name == AdminConfig::NAME {
+                    return Some(self);
+                }
                 [$(&mut self.$field as &mut dyn AnySection),*].into_iter().find(|section| section.name() == name)
             }
         }

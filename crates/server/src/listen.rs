@@ -10,6 +10,7 @@
 
 pub(crate) mod admin;
 pub(crate) mod bound;
+pub(crate) mod faults;
 pub(crate) mod http;
 pub(crate) mod http_node;
 pub(crate) mod native;

@@ -10,6 +10,7 @@
 
 #[cfg(test)]
 mod alerts;
+pub(crate) mod cluster;
 mod exposition;
 #[cfg(test)]
 mod pages;

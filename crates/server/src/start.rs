@@ -32,6 +32,7 @@ use crate::disk::topology::{self, agreement_of, warn_if_others_are_listed};
 use crate::error::StartError;
 use crate::listen::admin::AdminCommands;
 use crate::listen::bound::Bound;
+use crate::listen::faults::NodeFaults;
 use crate::listen::http::HttpThread;
 use crate::listen::http_node::HttpNode;
 use crate::listen::recovering::Recovering;
@@ -111,21 +112,29 @@ impl Replica {
         let resp_addrs = resp.iter().map(|bound| bound.local_addr).collect();
         let listeners = starter.listeners(&state, resp)?;
         // If a later step fails, dropping `replica` ends its threads, which hold the lock of the data directory.
-        let mut replica = Replica { state, addr: native, resp_addrs, threads: Threads::default() };
+        let mut replica = Replica {
+            state,
+            addr: native,
+            resp_addrs,
+            options: options.clone(),
+            threads: Threads::default(),
+        };
         let commands =
             starter.start_threads(&mut replica, shards, opened.checkpoints, hint_logs, listeners)?;
         let Replica { state, threads, .. } = &mut replica;
         state.events.publish(&NodeEvent::Started);
-        let node = || Arc::new(HttpNode(Arc::clone(state)));
+        let node = |pauses| Arc::new(HttpNode { state: Arc::clone(state), pauses });
         if let Some(bound) = http {
             let (info, limits) = settings::http(config, &state.identity, &bound);
-            let frontend = Frontend::new(node(), info, limits);
+            let frontend = Frontend::new(node(true), info, limits);
             threads.http = Some(HttpThread::start("http", state, bound, frontend)?);
         }
         if let Some(bound) = admin {
             let (info, mut limits) = settings::http(config, &state.identity, &bound);
             limits.connections_max = config.admin.connections_max;
-            let frontend = Frontend::for_admin(node(), Arc::new(commands), info, limits);
+            let faults = config.allows_faults().then(|| Arc::new(NodeFaults::new(Arc::clone(state))) as _);
+            let frontend = Frontend::for_admin(node(faults.is_none()), Arc::new(commands), info, limits)
+                .with_faults(faults);
             threads.admin = Some(HttpThread::start("admin", state, bound, frontend)?);
         }
         Ok(replica)

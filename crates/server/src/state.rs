@@ -5,6 +5,7 @@ pub(crate) mod counters;
 pub(crate) mod descriptors;
 pub(crate) mod disk_space;
 pub(crate) mod events;
+pub(crate) mod fault;
 pub(crate) mod first_dials;
 pub(crate) mod heartbeats;
 pub(crate) mod limits;
@@ -41,6 +42,7 @@ use clock::Clock;
 use counters::Counters;
 use descriptors::Descriptors;
 use events::Events;
+use fault::FaultState;
 use first_dials::FirstDials;
 use heartbeats::Heartbeats;
 use node_info::NodeInfo;
@@ -66,6 +68,7 @@ pub(crate) struct NodeState {
     /// The snapshot for handshakes and reports. Reads and writes never lock it.
     topology: Mutex<Arc<Topology>>,
     pub(crate) run_state: RunState,
+    pub(crate) faults: FaultState,
     pub(crate) counters: Arc<Counters>,
     pub(crate) inboxes: Vec<Arc<Inbox>>,
     pub(crate) info: NodeInfo,
@@ -122,6 +125,7 @@ impl NodeState {
             inboxes: (0..shards).map(|_| Arc::new(Inbox::new(limits))).collect(),
             info,
             run_state: RunState::default(),
+            faults: FaultState::default(),
             counters: Arc::default(),
             redis_clients: RedisClients::default(),
             release_memory,

@@ -239,6 +239,14 @@ section! {
 }
 
 section! {
+    /// Fault injection; a part of `[admin]`.
+    pub struct FaultsConfig = "admin" {
+        /// Whether operators may fail, pause or isolate this node at its `admin_addr`, for at most 10 minutes.
+        faults: bool = false;
+    }
+}
+
+section! {
     /// Reads.
     pub struct ReadsConfig = "reads" {
         /// Larger values are read from one replica, and only their digest from the others.

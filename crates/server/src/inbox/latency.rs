@@ -1,37 +1,18 @@
 //! A histogram of latencies.
 
-/// The upper bounds of the buckets, nanoseconds. One more bucket has all larger values.
-const ENDS_NS: [u64; 18] = [
-    25_000,
-    50_000,
-    100_000,
-    250_000,
-    500_000,
-    1_000_000,
-    2_500_000,
-    5_000_000,
-    10_000_000,
-    25_000_000,
-    50_000_000,
-    100_000_000,
-    250_000_000,
-    500_000_000,
-    1_000_000_000,
-    2_500_000_000,
-    5_000_000_000,
-    10_000_000_000,
-];
+use quorate_status::LATENCY_BOUNDS_US;
 
 /// See the module.
 #[derive(Clone, Debug, Default)]
 pub(crate) struct LatencyHistogram {
-    buckets: [u64; ENDS_NS.len() + 1],
+    pub(super) buckets: [u64; LATENCY_BOUNDS_US.len() + 1],
     sum_ns: u64,
 }
 
 impl LatencyHistogram {
     pub(crate) fn record(&mut self, nanos: u64) {
-        self.buckets[ENDS_NS.partition_point(|&end| end < nanos)] += 1;
+        let micros = nanos.div_ceil(1_000);
+        self.buckets[LATENCY_BOUNDS_US.partition_point(|&end| end < micros)] += 1;
         self.sum_ns = self.sum_ns.saturating_add(nanos);
     }
 
@@ -51,7 +32,7 @@ impl LatencyHistogram {
 
     /// The upper bound of each bucket in seconds, and its count (not cumulative).
     pub(crate) fn buckets(&self) -> Vec<(f64, u64)> {
-        let ends = ENDS_NS.iter().map(|&nanos| nanos as f64 / 1e9).chain([f64::INFINITY]);
+        let ends = LATENCY_BOUNDS_US.iter().map(|&micros| micros as f64 / 1e6).chain([f64::INFINITY]);
         ends.zip(self.buckets).collect()
     }
 }

@@ -47,6 +47,8 @@ pub(crate) enum ShardMessage {
         connection: ConnectionId,
         why: LinkLoss,
     },
+    /// Close all links to peers: the node is isolated.
+    CloseLinks,
     DialFailed {
         peer: NodeId,
         why: DialFailure,

@@ -9,6 +9,7 @@
 //! is not included.
 
 use quorate_coordinator::{Origin, Tag};
+use quorate_status::Requests;
 use quorate_types::{KeyspaceId, Level, Mono};
 use quorate_wire::{RequestBody, ResponseBody, RingKeyspace};
 
@@ -80,6 +81,20 @@ impl RequestCounts {
                 count,
             })
         })
+    }
+
+    /// The requests for single keys. Without those for a status, so that an idle cluster shows no load while it is watched.
+    pub(crate) fn of_keys(&self) -> Requests {
+        let mut requests = Requests::default();
+        let rows = self.latencies.iter().zip(self.answers.chunks(LEVELS.len() * OUTCOMES));
+        for ((latency, answers), verb) in rows.zip(Verb::ALL.iter().cycle()) {
+            if matches!(verb, Verb::Get | Verb::Put | Verb::Delete | Verb::Expire) {
+                let outcomes = answers.iter().zip(Outcome::ALL.iter().cycle());
+                let failed = outcomes.filter(|(_, outcome)| outcome.is_error()).map(|(count, _)| count).sum();
+                requests.add(&Requests { latency: latency.buckets, failed });
+            }
+        }
+        requests
     }
 
     /// The latencies by protocol and verb.

@@ -113,6 +113,11 @@ impl Outcome {
         }
     }
 
+    pub(crate) fn is_error(self) -> bool {
+        use Outcome::{Answered, Deleted, Duplicate, Found, NotFound, Written};
+        !matches!(self, Found | Deleted | NotFound | Written | Answered | Duplicate)
+    }
+
     fn declined(reason: &Refusal, otherwise: Outcome) -> Outcome {
         if matches!(reason, Refusal::Overloaded { .. }) { Outcome::Overloaded } else { otherwise }
     }

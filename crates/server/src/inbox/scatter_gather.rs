@@ -7,6 +7,7 @@ use std::sync::{Mutex, MutexGuard, PoisonError};
 
 use quorate_coordinator::Origin;
 use quorate_node::ShardStatus;
+use quorate_status::Requests;
 use quorate_types::NodeId;
 use quorate_wire::RepairView;
 use tokio::sync::{OwnedSemaphorePermit, oneshot};
@@ -19,7 +20,7 @@ pub(crate) const SCRAPES_MAX: usize = 64;
 const STATUS_REQUESTS_MAX: usize = 16_384;
 
 /// A status, for all who requested it before it began.
-pub(crate) type StatusRequest = ScatterGather<Vec<Origin>, ShardStatus>;
+pub(crate) type StatusRequest = ScatterGather<Vec<Origin>, (ShardStatus, Requests)>;
 pub(crate) type ScrapeRequest = ScatterGather<ScrapeReply, ShardMetrics>;
 pub(crate) type RepairRequest = ScatterGather<RepairRequester, RepairView>;
 

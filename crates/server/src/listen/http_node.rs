@@ -2,37 +2,46 @@
 
 use std::sync::Arc;
 
-use quorate_http::{Counter, Feed, InFlight, MetricsError, MetricsFuture, Node, TopologyStatus};
+use quorate_http::{BoxFuture, Counter, Feed, InFlight, MetricsError, MetricsFuture, Node, TopologyStatus};
+use quorate_status::ClusterStatus;
 use quorate_types::{SpanId, Trace};
 use quorate_wire::{Request, Response};
 use tokio::sync::oneshot;
 use tracing::Span;
 
 use crate::inbox::message::{HttpReply, ShardMessage};
-use crate::report::{Snapshot, exposition, readiness};
+use crate::report::{Snapshot, cluster, exposition, readiness};
 use crate::shard::event_loop::shard_for;
 use crate::state::NodeState;
 use crate::state::clock::wall_ms;
 use crate::state::heartbeats::HUNG_AFTER;
 
 /// See the module.
-pub(crate) struct HttpNode(pub(crate) Arc<NodeState>);
+pub(crate) struct HttpNode {
+    pub(crate) state: Arc<NodeState>,
+    /// Whether this listener stops while the node is paused. One that injects faults must be able to end them.
+    pub(crate) pauses: bool,
+}
 
 impl Node for HttpNode {
     fn submit(&self, request: Request, trace: Option<Trace>) -> oneshot::Receiver<Response> {
         let (response, received) = oneshot::channel();
-        let shard = shard_for(&request.body, &self.0);
+        let shard = shard_for(&request.body, &self.state);
         let reply = HttpReply { response, span: Span::current() };
-        self.0.inboxes[shard].push(ShardMessage::HttpRequest(Box::new(request), trace, reply));
+        self.state.inboxes[shard].push(ShardMessage::HttpRequest(Box::new(request), trace, reply));
         received
     }
 
-    fn new_span(&self) -> SpanId {
-        self.0.span_ids.new_id()
+    fn cluster(&self) -> BoxFuture<'_, Option<ClusterStatus>> {
+        Box::pin(async { Some(cluster::status(&self.state).await) })
+    }
+
+    fn new_span(&self) -> Option<SpanId> {
+        Some(self.state.span_ids.new_id())
     }
 
     fn metrics(&self, in_flight: InFlight) -> MetricsFuture {
-        let state = Arc::clone(&self.0);
+        let state = Arc::clone(&self.state);
         let metrics = state.scrape();
         Box::pin(async move {
             let metrics = metrics.ok_or(MetricsError::Overloaded("scrapes_max"))?;
@@ -42,32 +51,32 @@ impl Node for HttpNode {
     }
 
     fn hung(&self) -> Vec<String> {
-        self.0.heartbeats.stalled(self.0.clock.mono(), HUNG_AFTER)
+        self.state.heartbeats.stalled(self.state.clock.mono(), HUNG_AFTER)
     }
 
     fn has_descriptor(&self) -> bool {
-        self.0.has_descriptor_for_client()
+        self.state.has_descriptor_for_client()
     }
 
     fn unready(&self) -> Vec<String> {
-        readiness::reasons(&self.0)
+        readiness::reasons(&self.state)
     }
 
     fn topology(&self) -> TopologyStatus {
-        let health = &self.0.peer_health;
+        let health = &self.state.peer_health;
         TopologyStatus {
             epoch: health.epoch(),
             partitions_behind: health.partitions_behind(),
-            catch_up_seconds_left: health.catch_up_left(self.0.clock.mono()).map(|left| left.as_secs()),
+            catch_up_seconds_left: health.catch_up_left(self.state.clock.mono()).map(|left| left.as_secs()),
         }
     }
 
     fn feed(&self) -> Arc<Feed> {
-        self.0.events.feed()
+        self.state.events.feed()
     }
 
     fn limits_reached(&self) -> Vec<(&'static str, u64)> {
-        self.0.events.limit_hits(&self.0.counters)
+        self.state.events.limit_hits(&self.state.counters)
     }
 
     fn wall_ms(&self) -> u64 {
@@ -75,7 +84,7 @@ impl Node for HttpNode {
     }
 
     fn count(&self, what: Counter) {
-        let counters = &self.0.counters;
+        let counters = &self.state.counters;
         let counter = match what {
             Counter::Connection => &counters.http_connections_accepted,
             Counter::ConnectionsMax => &counters.http_connections_max_hit,
@@ -95,7 +104,9 @@ impl Node for HttpNode {
     }
 
     fn wait_while_paused(&self) {
-        // Only to pause: the HTTP thread is stopped by its own channel.
-        let _ = self.0.run_state.may_run();
+        if self.pauses {
+            // Only to pause: the HTTP thread is stopped by its own channel.
+            let _ = self.state.run_state.may_run();
+        }
     }
 }

@@ -126,6 +126,9 @@ impl NativeListener {
     async fn handshake(&self, connection: &mut Connection) -> Result<Accepted, HandshakeError> {
         use HandshakeError::{Failed, Refused};
         let hello = handshake::receive_hello(connection, HANDSHAKE_TIMEOUT).await.map_err(Failed)?;
+        if matches!(hello.role, Role::Peer { .. }) && self.state.is_isolated() {
+            return Err(Failed(TransportError::ClosedHere));
+        }
         let shard = self.shard_for(&hello);
         let id = self.state.new_connection(shard);
         let welcome = self.check(&hello, SessionId(id.0)).map_err(Refused)?;

@@ -3,11 +3,24 @@
 use std::collections::BTreeMap;
 
 use quorate_node::{PeerView, ShardStatus};
+use quorate_status::Requests;
 use quorate_types::{KeyspaceId, Mono};
 use quorate_wire::{HintStatus, KeyspaceStatus, NodeStatus, PeerStatus};
 
 use crate::report::process;
 use crate::state::NodeState;
+
+/// The status with the counts of requests, which metrics have in more detail.
+pub(crate) fn with_requests(state: &NodeState, parts: Vec<(ShardStatus, Requests)>) -> NodeStatus {
+    let mut requests = Requests::default();
+    for (_, of_shard) in &parts {
+        requests.add(of_shard);
+    }
+    let parts: Vec<ShardStatus> = parts.into_iter().map(|(status, _)| status).collect();
+    let mut status = merged(state, &parts);
+    status.counters.extend(requests.counters());
+    status
+}
 
 pub(crate) fn merged(state: &NodeState, parts: &[ShardStatus]) -> NodeStatus {
     let now = state.clock.mono();

@@ -132,6 +132,12 @@ impl ConnectionTable {
         self.open.values().filter(|open| matches!(open.kind, ConnectionKind::Client(_))).count() as u64
     }
 
+    /// The ids of all links.
+    pub(crate) fn link_ids(&self) -> Vec<ConnectionId> {
+        let links = self.open.iter().filter(|(_, open)| matches!(open.kind, ConnectionKind::Link(_)));
+        links.map(|(id, _)| ConnectionId(*id)).collect()
+    }
+
     /// The queued bytes of each link, with its peer.
     pub(crate) fn links(&self) -> Vec<(NodeId, u64)> {
         let link = |open: &OpenConnection| match open.kind {

@@ -155,6 +155,9 @@ impl LocalShard {
     ) -> Result<oneshot::Receiver<()>, TransportError> {
         let id = self.state.new_connection(self.shard);
         let mut connection = dialer.next().await?;
+        if self.state.is_isolated() {
+            return Err(TransportError::ClosedHere);
+        }
         let hello = self.hello(peer, to_shard, id);
         let (welcome, ring) = handshake::initiate_peer(&mut connection, &hello, HANDSHAKE_TIMEOUT).await?;
         let ours = self.state.ring();
@@ -207,7 +210,8 @@ impl LocalShard {
             return;
         }
         self.state.counters.dials_failed.increment();
-        let why = describe(failure);
+        let why =
+            if self.state.is_isolated() { "this node is isolated".to_owned() } else { describe(failure) };
         if self.state.info.is_new_dial_failure(peer.node, &why) {
             let name = self.state.info.name_of(peer.node);
             if let TransportError::HandshakeRefused { .. } = failure {

@@ -125,13 +125,20 @@ impl Process {
     ) -> Result<Ended, StartError> {
         let Process { runtime, mut signals } = self;
         runtime.block_on(async {
-            let Some(replica) = started(&mut signals, start).await? else {
-                info!("ended by a signal before it served: the data is unchanged");
-                return Ok(Ended::AsAsked(ShutDown { drained: true, checkpointed: false }));
-            };
-            ready(&replica);
-            let failure = served(&mut signals, &replica, reread).await;
-            ended(&mut signals, replica, failure).await
+            let (mut running, mut ready) = (started(&mut signals, start).await?, Some(ready));
+            while let Some(replica) = running {
+                let mut restart_after = replica.state.faults.restart_after.subscribe();
+                if let Some(ready) = ready.take() {
+                    ready(&replica);
+                }
+                let downtime = tokio::select! {
+                    failure = served(&mut signals, &replica, reread) => return ended(&mut signals, replica, failure).await,
+                    _ = restart_after.changed() => *restart_after.borrow(),
+                };
+                running = started(&mut signals, move || replica.restart_after(downtime)).await?;
+            }
+            info!("ended by a signal before it served: the data is unchanged");
+            Ok(Ended::AsAsked(ShutDown { drained: true, checkpointed: false }))
         })
     }
 }
@@ -174,6 +181,8 @@ async fn ended(
     replica: Replica,
     failure: Option<String>,
 ) -> Result<Ended, StartError> {
+    // Before `hung` looks at the shards.
+    replica.resume();
     let state = Arc::clone(&replica.state);
     tokio::select! {
         ended = in_thread("ending", || replica.shut_down())? => Ok(match (failure, ended) {

@@ -11,8 +11,10 @@ use std::net::SocketAddr;
 use std::path::PathBuf;
 use std::sync::Arc;
 use std::thread::JoinHandle;
+use std::time::Duration;
 
 use quorate_node::Drain;
+use quorate_status::{Fault, FaultAction};
 use quorate_types::{Generation, NodeId};
 use quorate_wal::StdIo;
 use tokio::sync::watch;
@@ -58,6 +60,7 @@ pub struct Replica {
     pub(crate) state: Arc<NodeState>,
     pub(super) addr: SocketAddr,
     pub(super) resp_addrs: Vec<SocketAddr>,
+    pub(super) options: StartOptions,
     pub(super) threads: Threads,
 }
 
@@ -126,20 +129,42 @@ impl Replica {
 
     /// Pauses all threads, as SIGSTOP does. Sockets stay open.
     pub fn pause(&self) {
-        self.state.run_state.pause();
-        self.state.wake_all();
+        self.state.set_fault(Some(Fault { kind: FaultAction::Pause, until_ms: None }));
     }
 
-    /// Resumes all threads.
+    /// Closes all links to other nodes and refuses new ones. Clients are still served.
+    pub fn isolate(&self) {
+        self.state.set_fault(Some(Fault { kind: FaultAction::Isolate, until_ms: None }));
+    }
+
+    /// Ends a pause or an isolation.
     pub fn resume(&self) {
-        self.state.run_state.resume();
+        self.state.set_fault(None);
+    }
+
+    /// Kills the node, waits for `downtime`, and starts it again.
+    pub(super) fn restart_after(mut self, downtime: Duration) -> Result<Replica, StartError> {
+        let (config, name, options) =
+            (self.state.info.config.clone(), self.name().to_owned(), self.options.clone());
+        let password = self.state.redis_password.borrow().clone();
+        self.state.kill();
+        // The operator who asked for it gets the answer.
+        self.threads.admin.take().into_iter().for_each(HttpThread::close);
+        self.kill();
+        std::thread::sleep(downtime);
+        let replica = Replica::start(&config, &name, &options)?;
+        // Set by a reload, so `config` may not have it.
+        if password.is_some() {
+            replica.state.redis_password.send_replace(password);
+        }
+        Ok(replica)
     }
 
     /// Shuts down: writes a checkpoint while it serves, refuses new requests, answers those in progress (`drain_timeout` at most)
     /// and closes the log.
     pub fn shut_down(mut self) -> ShutDown {
-        self.resume();
         self.state.set_ends_soon();
+        self.resume();
         let timeout = self.state.info.config.server.drain_timeout;
         let last = self.threads.checkpoints.as_ref().map(|thread| thread.write_within(timeout / 2));
         if let Some(http) = &self.threads.http {

@@ -29,6 +29,10 @@ impl RunState {
         self.state.load(Ordering::Acquire) == STOPPED
     }
 
+    pub(crate) fn is_paused(&self) -> bool {
+        self.state.load(Ordering::Acquire) == PAUSED
+    }
+
     pub(crate) fn pause(&self) {
         self.set(PAUSED);
     }

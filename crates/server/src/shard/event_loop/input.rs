@@ -88,6 +88,7 @@ impl ShardLoop {
             ShardMessage::Closed { connection, .. } if connection.is_redis() => self.redis.close(connection),
             ShardMessage::Connected(connection) => self.on_connected(now, *connection),
             ShardMessage::Closed { connection, why } => self.on_closed(now, connection, why),
+            ShardMessage::CloseLinks => self.close_links(now),
             ShardMessage::DialFailed { peer, why } => self.event(now, Event::DialFailed { peer, why }),
             ShardMessage::CrossShardRequests(requests) => {
                 taken.messages += requests.len();
@@ -270,8 +271,10 @@ impl ShardLoop {
 
     /// Adds this shard's part. The last shard responds to all requesters.
     fn on_status(&mut self, now: Now, request: &StatusRequest) {
-        let Some(parts) = request.add(self.shard.status(now)) else { return };
-        let status = status::merged(&self.state, &parts);
+        let Some(parts) = request.add((self.shard.status(now), self.meter.counts().of_keys())) else {
+            return;
+        };
+        let status = status::with_requests(&self.state, parts);
         for &origin in &request.requester {
             self.send_response(origin, ResponseBody::Status(Box::new(status.clone())));
         }
@@ -322,12 +325,20 @@ impl ShardLoop {
                 let reader = tokio::spawn(reader.run(connection.source, permit)).abort_handle();
                 self.connections.add(id, connection.sink, ConnectionKind::Client(in_flight), reader);
             }
+            // Its handshake began before the isolation.
+            Remote::Peer { .. } if self.state.is_isolated() => connection.sink.reset(),
             Remote::Peer { peer, direction } => {
                 let reader = Reader { id, inbox, in_flight: None };
                 let reader = tokio::spawn(reader.run(connection.source, ended)).abort_handle();
                 self.connections.add(id, connection.sink, ConnectionKind::Link(peer.node), reader);
                 self.event(now, Event::LinkUp { link: LinkId(id.0), peer, direction });
             }
+        }
+    }
+
+    fn close_links(&mut self, now: Now) {
+        for link in self.connections.link_ids() {
+            self.on_closed(now, link, LinkLoss::Reset);
         }
     }
 

@@ -1,0 +1,56 @@
+//! A front end without a cluster: the dashboard plays a recorded run of the simulator.
+
+use std::sync::Arc;
+
+use axum::http::StatusCode;
+use axum::routing::get;
+use bytes::Bytes;
+use quorate_status::ClusterStatus;
+use quorate_types::Trace;
+use quorate_wire::{Request, Response};
+use serde_json::json;
+use tokio::sync::oneshot;
+
+use crate::dashboard::SCHEMA;
+use crate::feed::Feed;
+use crate::frontend::{Frontend, Role};
+use crate::node::{BoxFuture, Node, ServerInfo};
+use crate::reply;
+use crate::routes::Routes;
+
+impl Frontend {
+    /// A front end that serves the page and `recording`.
+    pub fn for_recording(recording: Bytes, info: ServerInfo) -> Frontend {
+        let mut frontend = Frontend::for_dashboard(Arc::new(NoCluster), info);
+        frontend.role = Role::Recording(recording);
+        frontend
+    }
+}
+
+/// The file, and a view that refers the page to it.
+pub(crate) fn routes(file: Bytes) -> Routes {
+    let view = || async { reply::json(StatusCode::OK, &json!({ "schema": SCHEMA, "recording": true })) };
+    let file = || async { reply::with_type(StatusCode::OK, file, "application/x-ndjson") };
+    vec![("/api/v1/view", get(view)), ("/api/v1/recording", get(file))]
+}
+
+/// No route of a recording sends requests to it.
+struct NoCluster;
+
+impl Node for NoCluster {
+    fn submit(&self, _: Request, _: Option<Trace>) -> oneshot::Receiver<Response> {
+        oneshot::channel().1
+    }
+
+    fn cluster(&self) -> BoxFuture<'_, Option<ClusterStatus>> {
+        Box::pin(async { None })
+    }
+
+    fn wall_ms(&self) -> u64 {
+        0
+    }
+
+    fn feed(&self) -> Arc<Feed> {
+        Arc::new(Feed::new(0, 1))
+    }
+}

@@ -1,0 +1,40 @@
+//! The cluster as this node sees it, for the dashboard. No other node is asked.
+
+use std::time::Duration;
+
+use quorate_status::ClusterStatus;
+use quorate_wire::{NodeStatus, RepairView};
+
+use crate::report::{repair, status};
+use crate::state::NodeState;
+use crate::state::heartbeats::UNREADY_AFTER;
+
+/// If the shards take longer, the view has no figures of this node.
+const SHARDS_TIMEOUT: Duration = Duration::from_secs(1);
+
+pub(crate) async fn status(state: &NodeState) -> ClusterStatus {
+    let (node, ring) = (state.identity.node, state.ring());
+    let (mut own, repair) = of_shards(state).await.unzip();
+    let view = state.info.ring_view(&ring, &state.peer_health.down());
+    let statuses = view.nodes.iter().map(|member| own.take_if(|_| member.node == node)).collect();
+    ClusterStatus {
+        view,
+        ring: Some(ring),
+        statuses,
+        seen_by: Some(node),
+        repairs: repair.map(|repair| (node, repair)).into_iter().collect(),
+        faults: state.fault().map(|fault| (state.identity.name.clone(), fault)).into_iter().collect(),
+    }
+}
+
+async fn of_shards(state: &NodeState) -> Option<(NodeStatus, RepairView)> {
+    // Requests to shards that don't run would use up `scrapes_max`.
+    if state.run_state.is_paused() || !state.heartbeats.stalled(state.clock.mono(), UNREADY_AFTER).is_empty()
+    {
+        return None;
+    }
+    let parts = tokio::time::timeout(SHARDS_TIMEOUT, state.scrape()?).await.ok()?.ok()?;
+    let (statuses, repairs) =
+        parts.into_iter().map(|part| ((part.status, part.requests.of_keys()), part.repair)).unzip();
+    Some((status::with_requests(state, statuses), repair::merged(repairs)))
+}

@@ -1,0 +1,47 @@
+//! The injected fault of a node. There is at most one; it is not saved, so a restart ends it.
+
+use std::sync::{Mutex, PoisonError};
+use std::time::Duration;
+
+use quorate_status::{Fault, FaultAction};
+use tokio::sync::watch;
+
+use crate::inbox::message::ShardMessage;
+use crate::state::NodeState;
+
+/// See the module.
+#[derive(Debug, Default)]
+pub(crate) struct FaultState {
+    active: Mutex<Option<Fault>>,
+    /// Asks the process to kill the node and to start it again after this time. Without a receiver nothing would do that.
+    pub(crate) restart_after: watch::Sender<Duration>,
+}
+
+impl NodeState {
+    pub(crate) fn fault(&self) -> Option<Fault> {
+        *self.faults.active.lock().unwrap_or_else(PoisonError::into_inner)
+    }
+
+    /// Whether links to peers are refused. Checked when a link is opened, not for each message.
+    pub(crate) fn is_isolated(&self) -> bool {
+        self.fault().is_some_and(|fault| fault.kind == FaultAction::Isolate)
+    }
+
+    /// Replaces the fault; `None` ends it.
+    pub(crate) fn set_fault(&self, fault: Option<Fault>) {
+        let mut active = self.faults.active.lock().unwrap_or_else(PoisonError::into_inner);
+        *active = fault;
+        let kind = fault.map(|fault| fault.kind);
+        if kind == Some(FaultAction::Pause) {
+            self.run_state.pause();
+            self.wake_all();
+        } else if self.run_state.is_paused() {
+            // The shards were paused, not hung.
+            (0..self.inboxes.len()).for_each(|shard| self.heartbeats.beat(shard, self.clock.mono()));
+            self.run_state.resume();
+        }
+        if kind == Some(FaultAction::Isolate) {
+            self.send_to_all(|| ShardMessage::CloseLinks);
+        }
+    }
+}
