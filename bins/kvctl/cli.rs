@@ -143,6 +143,11 @@ pub enum Verb {
     Demo(Demo),
     #[command(flatten)]
     Request(Request),
+    /// Serves the dashboard of a cluster or of a recording on 127.0.0.1
+    Dashboard(Dashboard),
+    /// Shows rates, latencies and the state of each node, continuously
+    #[command(after_help = "Keys: q quits, s changes the order, space pauses, j, k and the arrows scroll")]
+    Top(Top),
     /// Measures the cluster under load
     Bench(Bench),
     /// Checks a recorded history for violations of the consistency guarantees; needs no cluster
@@ -322,6 +327,40 @@ pub struct Demo {
     /// Data directory, kept and reused [default: a temporary one, removed at the end]
     #[arg(long)]
     pub dir: Option<PathBuf>,
+    #[command(flatten)]
+    pub page: PageArgs,
+}
+
+/// Where the dashboard is served.
+#[derive(Args, Debug, Clone, Copy)]
+pub struct PageArgs {
+    /// Port of the dashboard on 127.0.0.1 [default: a free one]
+    #[arg(long)]
+    pub port: Option<u16>,
+    /// Open the dashboard in a browser ($BROWSER, else the default one)
+    #[arg(long)]
+    pub open: bool,
+}
+
+/// `dashboard`
+#[derive(Args, Debug)]
+pub struct Dashboard {
+    /// Play a recording of `kvctl sim run --events FILE`; needs no cluster
+    #[arg(long, value_name = "FILE")]
+    pub play: Option<PathBuf>,
+    #[command(flatten)]
+    pub page: PageArgs,
+}
+
+/// `top`
+#[derive(Args, Debug)]
+pub struct Top {
+    /// Time between two samples, 100ms to 1h
+    #[arg(long, value_parser = interval, default_value = "1s", value_name = "TIME")]
+    pub interval: Duration,
+    /// Print this many samples and exit [default: 1 if the output is not a terminal]
+    #[arg(short = 'n', long, value_parser = clap::value_parser!(u64).range(1..), value_name = "N")]
+    pub count: Option<u64>,
 }
 
 /// `bench`
@@ -441,6 +480,11 @@ pub struct SimRun {
     /// Write the history to this new file, for `kvctl check`
     #[arg(long, value_name = "FILE")]
     pub history: Option<PathBuf>,
+    /// Afterwards, serve the dashboard with a recording of the run, until Ctrl-C
+    #[arg(long)]
+    pub watch: bool,
+    #[command(flatten)]
+    pub page: PageArgs,
 }
 
 /// The shape of random plans.
@@ -550,6 +594,11 @@ fn positive_duration(text: &str) -> Result<Duration, String> {
         Duration::ZERO => Err("it must be above 0; to delete a key, use `kvctl del`".to_owned()),
         time => Ok(time),
     }
+}
+
+fn interval(text: &str) -> Result<Duration, String> {
+    let valid = Duration::from_millis(100)..=Duration::from_hours(1);
+    Some(duration(text)?).filter(|time| valid.contains(time)).ok_or_else(|| "use 100ms to 1h".to_owned())
 }
 
 fn duration(text: &str) -> Result<Duration, String> {

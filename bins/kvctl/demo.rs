@@ -1,4 +1,4 @@
-//! `demo`: a cluster inside this process, with real TCP and disks, and a shell.
+//! `demo`: a cluster inside this process, with real TCP and disks, a dashboard and a shell.
 
 mod cluster;
 mod faults;
@@ -9,12 +9,16 @@ pub mod shell_words;
 mod signals;
 
 use std::io;
+use std::sync::Arc;
 use std::time::{Duration, Instant};
 
 use quorate_client::{Client, ClientConfig};
+use tokio::task::JoinSet;
 
 use crate::answer::{Answer, Ended, Screen};
 use crate::cli::{Demo, Global};
+use crate::cluster_status::gather;
+use crate::dashboard::{Listener, frontend};
 use crate::demo::cluster::Cluster;
 use crate::demo::faults::{Liveness, seen_as};
 use crate::demo::resources::Folder;
@@ -23,11 +27,9 @@ use crate::demo::signals::Background;
 use crate::exit::Exit;
 use crate::session::Session;
 
-/// Timeout until the nodes see each other up.
-const CONVERGE_TIMEOUT: Duration = Duration::from_secs(10);
-
 /// Starts the cluster, runs the shell, stops the cluster.
 pub fn run(args: &Demo, global: &Global, screen: &mut Screen<'_>) -> Ended {
+    let listener = Listener::bind(args.page)?;
     let folder = Folder::open(args.dir.as_deref())
         .map_err(|error| failed(&format!("can't make a folder for the data: {error}")))?;
     let where_to = if folder.kept {
@@ -35,12 +37,13 @@ pub fn run(args: &Demo, global: &Global, screen: &mut Screen<'_>) -> Ended {
     } else {
         "a temporary folder; --dir D keeps it".to_owned()
     };
+    writeln!(screen.out, "dashboard       {}", listener.url)?;
     writeln!(screen.out, "starting {} replicas in this process (data: {where_to})", args.nodes)?;
     screen.out.flush()?;
     let background = Background::start(&folder)?;
-    let exit = match Cluster::start(&folder.path, args.nodes) {
-        Ok(mut cluster) => {
-            let exit = serve(&mut cluster, &background, global, screen);
+    let exit = match Cluster::start(&folder.path, args.nodes).map(Arc::new) {
+        Ok(cluster) => {
+            let exit = serve(&cluster, listener, &background, global, screen);
             cluster.end();
             exit
         }
@@ -50,9 +53,23 @@ pub fn run(args: &Demo, global: &Global, screen: &mut Screen<'_>) -> Ended {
     exit
 }
 
-/// Runs the shell, once the nodes see each other.
-fn serve(cluster: &mut Cluster, background: &Background, global: &Global, screen: &mut Screen<'_>) -> Ended {
+/// Runs the dashboard and the shell, once the nodes see each other.
+fn serve(
+    cluster: &Arc<Cluster>,
+    listener: Listener,
+    background: &Background,
+    global: &Global,
+    screen: &mut Screen<'_>,
+) -> Ended {
     let (session, took) = background.handle.block_on(connect(cluster, global))?;
+    let status = background.handle.block_on(gather(&session, "demo"))?;
+    let frontend = frontend(session.clone(), status, Arc::clone(&cluster.feed))
+        .with_faults(Some(Arc::clone(cluster) as _));
+    // Dropping it ends the dashboard.
+    let mut dashboard = JoinSet::new();
+    background
+        .handle
+        .block_on(async { listener.serve(frontend, screen).map(|serving| dashboard.spawn(serving)) })?;
     print_banner(cluster, took, screen)?;
     Shell::open(cluster, session, background)?.run(screen)
 }
@@ -73,7 +90,7 @@ async fn connect(cluster: &Cluster, global: &Global) -> Result<(Session, Duratio
     let restart = Some("`fault restart n1` starts a killed node again");
     let session = Session { restart, ..Session::of(client, global.timeout).await };
     for name in cluster.names() {
-        if seen_as(&session, &name, Liveness::Up, CONVERGE_TIMEOUT).await.is_none() {
+        if seen_as(cluster, &session, &name, Liveness::Up).await.is_none() {
             return Err(not_connected(format!("{name} is not seen by the others")));
         }
     }
@@ -82,7 +99,7 @@ async fn connect(cluster: &Cluster, global: &Global) -> Result<(Session, Duratio
 
 fn print_banner(cluster: &Cluster, took: Duration, screen: &mut Screen<'_>) -> io::Result<()> {
     let started: Vec<String> =
-        cluster.started().map(|(name, took)| format!("{name} ok {}ms", took.as_millis())).collect();
+        cluster.started().iter().map(|(name, took)| format!("{name} ok {}ms", took.as_millis())).collect();
     let met =
         format!("all see each other after {}ms, n = {}", took.as_millis(), cluster.config.keyspaces[0].n);
     let met = format!("  {}   {met}\n", started.join("   "));

@@ -259,7 +259,7 @@ mod tests {
             key: "user:17".into(),
             copies: [CopyView::Present { version, expiry, value_bytes: 12 }, CopyView::Absent],
         };
-        let view = crate::cluster_status::tests::cluster(&[]).view;
+        let view = quorate_status::sample::cluster(4, &[]).view;
         let mut found = Found { compared: 2048, partitions: 1, keys: vec![differing], is_cut: false };
         let args = Diff { first: "n2".to_owned(), second: "node-4".to_owned(), keyspace: None };
         let answer = render(&args, &Names::of(&view), &found);

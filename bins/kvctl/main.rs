@@ -7,6 +7,7 @@ mod cli;
 mod cluster_status;
 mod completion;
 mod config_verbs;
+mod dashboard;
 mod data;
 mod demo;
 mod diff;
@@ -27,6 +28,7 @@ mod status;
 mod table;
 mod terminal;
 mod text;
+mod top;
 mod truncate;
 mod verbs;
 mod wal_verbs;
@@ -70,6 +72,8 @@ fn run(cli: &Cli, screen: &mut Screen<'_>) -> Ended {
         Verb::Wal(verb) => wal_verbs::run(verb, screen),
         Verb::Sim(verb) => sim_verbs::run(verb, screen),
         Verb::Demo(args) => demo::run(args, &cli.global, screen),
+        Verb::Dashboard(args) => dashboard::run(args, &cli.global, here, screen),
+        Verb::Top(args) => top::run(args, &cli.global, here, screen),
         Verb::Check(args) => Ok(screen.show(&check::run(args)?)?),
         Verb::Bench(args) => bench::run(args, &cli.global, here, screen),
         Verb::Request(request) => verbs::run(request, &cli.global, here, screen),

@@ -4,13 +4,14 @@ use std::fmt::Write;
 
 use anstyle::Style;
 use quorate_client::ring_of;
+use quorate_status::{ClusterStatus, NodeSummary, counter};
 use quorate_types::PARTITIONS;
 use quorate_wire::{NodeStatus, RingView};
 use serde_json::{Value, json};
 
 use crate::answer::Answer;
 use crate::cli::Ring;
-use crate::cluster_status::{ClusterStatus, NodeSummary, counter};
+use crate::cluster_status::gather;
 use crate::exit::Exit;
 use crate::session::Session;
 use crate::table::{Side, Table};
@@ -21,7 +22,7 @@ const DASH: &str = "-";
 
 /// Shows each node.
 pub async fn nodes(session: &Session, terminal: Option<Terminal>) -> Result<Answer, Answer> {
-    Ok(render_nodes(&ClusterStatus::gather(session, "nodes").await?, terminal))
+    Ok(render_nodes(&gather(session, "nodes").await?, terminal))
 }
 
 /// Columns of `nodes` that a narrow terminal leaves out, in this order.
@@ -46,7 +47,7 @@ fn render_nodes(cluster: &ClusterStatus, terminal: Option<Terminal>) -> Answer {
     ]);
     let lines = cluster.lines();
     for line in &lines {
-        table.row(node_row(line, cluster));
+        table.row(node_row(line));
     }
     let text = format!(
         "{}S = Up/Suspect/Down + Normal; HINTS for the node on others; RTT from its peers\n",
@@ -59,7 +60,7 @@ fn render_nodes(cluster: &ClusterStatus, terminal: Option<Terminal>) -> Answer {
 }
 
 /// Colours the lines of nodes that are not up.
-fn painted(text: &str, terminal: Terminal) -> String {
+pub fn painted(text: &str, terminal: Terminal) -> String {
     let style = |line: &str| match line.split(' ').next() {
         Some("DN") => BAD,
         Some("SN") => WARNING,
@@ -68,7 +69,7 @@ fn painted(text: &str, terminal: Terminal) -> String {
     text.lines().map(|line| terminal.paint(style(line), line) + "\n").collect()
 }
 
-fn node_row(line: &NodeSummary<'_>, cluster: &ClusterStatus) -> Vec<String> {
+fn node_row(line: &NodeSummary<'_>) -> Vec<String> {
     let cell = |what: fn(&NodeStatus) -> String| line.status.map_or_else(|| DASH.to_owned(), what);
     let since = line.down.as_ref().map_or_else(|| DASH.to_owned(), |(ms, _)| format!("(down {})", age(*ms)));
     vec![
@@ -81,7 +82,7 @@ fn node_row(line: &NodeSummary<'_>, cluster: &ClusterStatus) -> Vec<String> {
         cell(|status| bytes(status.keyspaces.iter().map(|keyspace| keyspace.bytes).sum())),
         cell(|status| bytes(status.wal.bytes)),
         cell(|status| elapsed(status.wal.sync_us.into())),
-        rtt(line, cluster).map_or_else(|| DASH.to_owned(), |us| elapsed(us.into())),
+        rtt(line).map_or_else(|| DASH.to_owned(), |us| elapsed(us.into())),
         count(line.hints),
         line.status.map_or(since, |status| age(status.uptime_ms)),
         cell(|status| status.shards.to_string()),
@@ -93,8 +94,8 @@ fn keys(status: &NodeStatus) -> u64 {
 }
 
 /// The median of its peers' last round-trip times to it.
-fn rtt(line: &NodeSummary<'_>, cluster: &ClusterStatus) -> Option<u32> {
-    let about = cluster.seen(line.node.node).filter(|peer| peer.alive && peer.rtt_us > 0);
+fn rtt(line: &NodeSummary<'_>) -> Option<u32> {
+    let about = line.seen.iter().filter(|peer| peer.alive && peer.rtt_us > 0);
     let mut rtts: Vec<u32> = about.map(|peer| peer.rtt_us).collect();
     rtts.sort_unstable();
     rtts.get(rtts.len() / 2).copied()
@@ -154,7 +155,7 @@ fn wal_json(status: &NodeStatus) -> Value {
 /// Shows each node's share of the ring.
 pub async fn ring(session: &Session, args: &Ring, terminal: Option<Terminal>) -> Result<Answer, Answer> {
     args.node.as_deref().map(|name| session.node(name)).transpose()?;
-    Ok(render_ring(&ClusterStatus::gather(session, "ring").await?.view, args, terminal))
+    Ok(render_ring(&gather(session, "ring").await?.view, args, terminal))
 }
 
 fn render_ring(view: &RingView, args: &Ring, terminal: Option<Terminal>) -> Answer {
@@ -220,7 +221,7 @@ fn render_ring(view: &RingView, args: &Ring, terminal: Option<Terminal>) -> Answ
 
 /// Shows the hints on each node.
 pub async fn hints(session: &Session) -> Result<Answer, Answer> {
-    Ok(render_hints(&ClusterStatus::gather(session, "hints").await?))
+    Ok(render_hints(&gather(session, "hints").await?))
 }
 
 fn render_hints(cluster: &ClusterStatus) -> Answer {
@@ -261,11 +262,11 @@ fn render_hints(cluster: &ClusterStatus) -> Answer {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::cluster_status::tests::cluster;
+    use quorate_status::sample::cluster;
 
     #[test]
     fn nodes_that_are_down_are_listed_with_what_is_known() {
-        let answer = render_nodes(&cluster(&[3]), None);
+        let answer = render_nodes(&cluster(4, &[3]), None);
         let lines: Vec<&str> = answer.text.lines().collect();
         assert_eq!(
             lines[0],
@@ -284,7 +285,7 @@ mod tests {
 
     #[test]
     fn hints_are_listed_by_holder_and_nodes_that_do_not_answer_are_named() {
-        let answer = render_hints(&cluster(&[3]));
+        let answer = render_hints(&cluster(4, &[3]));
         assert_eq!(
             answer.text,
             "HOLDER  FOR  DURABLE     BYTES  OLDEST\n\
@@ -293,13 +294,13 @@ mod tests {
              n4      n3       400  58.6 KiB  -\n"
         );
         assert_eq!(answer.note, "kvctl: no answer from n3; their hints are not shown\n");
-        assert_eq!(render_hints(&cluster(&[])).text, "no hints are pending\n");
+        assert_eq!(render_hints(&cluster(4, &[])).text, "no hints are pending\n");
     }
 
     #[test]
     fn the_ring_shows_shares_and_on_request_every_vnode() {
         let args = Ring { node: Some("n2".into()), tokens: true };
-        let answer = render_ring(&cluster(&[]).view, &args, None);
+        let answer = render_ring(&cluster(4, &[]).view, &args, None);
         assert_eq!(answer.json["nodes"].as_array().unwrap().len(), 1);
         let row = &answer.json["nodes"][0];
         let replica = row["replica_partitions"].as_u64().unwrap();

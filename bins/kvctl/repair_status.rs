@@ -1,11 +1,12 @@
 //! The repair status of all nodes: which copies are identical.
 
 use quorate_client::{Client, ClientError, Round};
+use quorate_status::{ClusterStatus, NodeHealth};
 use quorate_types::{NodeId, PARTITIONS, Refusal};
 use quorate_wire::{KeyspaceRepair, RepairView, RingKeyspace};
 
 use crate::answer::Answer;
-use crate::cluster_status::{ClusterStatus, NodeHealth, ask_each};
+use crate::cluster_status::{ask_each, gather};
 use crate::session::Session;
 
 /// A node's answer about its copies.
@@ -31,8 +32,8 @@ pub struct RepairStatus {
 impl RepairStatus {
     /// Asks all nodes. With [`Round::Now`] they start to compare their copies.
     pub async fn gather(session: &Session, round: Round) -> Result<RepairStatus, Answer> {
-        let cluster = ClusterStatus::gather(session, "repair").await?;
-        let ask = |client: Client, options| async move {
+        let cluster = gather(session, "repair").await?;
+        let ask = |client: Client, _, options| async move {
             match client.repair(round, &options).await {
                 Ok(reply) => Some(RepairReply::View(reply.value)),
                 Err(ClientError::Rejected { reason: Refusal::PeerTooOld { .. }, .. }) => {

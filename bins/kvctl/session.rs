@@ -17,6 +17,7 @@ use crate::text::{Names, age};
 const DETAILS_TIMEOUT: Duration = Duration::from_millis(500);
 
 /// See the module.
+#[derive(Clone)]
 pub struct Session {
     pub client: Client,
     pub names: Names,

@@ -21,6 +21,7 @@ use serde_json::json;
 
 use crate::answer::{Abort, Answer, Ended, Screen};
 use crate::cli::{Format, SimReplay, SimRun, SimShape, SimShrink, SimVerb};
+use crate::dashboard::{Listener, recording};
 use crate::exit::Exit;
 use crate::progress::Bar;
 use crate::table::{Side, Table};
@@ -35,6 +36,7 @@ const REPORTS_PRINTED_MAX: usize = 3;
 pub fn run(verb: &SimVerb, screen: &mut Screen<'_>) -> Ended {
     silence_panics();
     match verb {
+        SimVerb::Run(args) if args.watch => Job::of(args)?.watch(args, screen),
         SimVerb::Run(args) => Job::of(args)?.run(args, screen),
         SimVerb::Replay(args) => replay(args, screen),
         SimVerb::Shrink(args) => shrink_one(args, screen),
@@ -66,9 +68,12 @@ impl Job {
                 .try_this(format!("seeds below {}", u64::MAX))
         })?;
         let one = plans.len() < 2 && to - from == 1;
-        if !one && (args.events.is_some() || args.history.is_some()) {
-            return Err(Refusal::new("--events and --history need a single run")
+        if !one && (args.events.is_some() || args.history.is_some() || args.watch) {
+            return Err(Refusal::new("--watch, --events and --history need a single run")
                 .try_this("one --seed, and no scenario with a grid"));
+        }
+        if !args.watch && (args.page.open || args.page.port.is_some()) {
+            return Err(Refusal::new("--open and --port need --watch").try_this("the same with --watch"));
         }
         Ok(Job { name: args.scenario.clone(), plans, seeds: from..to, shape })
     }
@@ -101,6 +106,15 @@ impl Job {
         let summary =
             if is_printed && screen.terminal().is_some() { summary::after_printed_run } else { summary::of };
         Ok(screen.show(&observers::with_incomplete_files(summary(&results, name, again), &incomplete))?)
+    }
+
+    /// Runs a single plan, then serves its recording. The exit code is that of the run.
+    fn watch(&self, args: &SimRun, screen: &mut Screen<'_>) -> Ended {
+        let listener = Listener::bind(args.page)?;
+        let exit = self.run(args, screen)?;
+        let (_, plan) = self.plans().next().expect("one seed");
+        recording::play(listener, recording::record(&plan)?, screen)?;
+        Ok(exit)
     }
 
     /// Runs a single plan with observers.

@@ -1,18 +1,19 @@
 //! `status`: the health of the cluster on one screen.
 
 use std::fmt::Write;
-use std::time::{Duration, SystemTime, UNIX_EPOCH};
+use std::time::Duration;
 
+use quorate_status::{ClusterHealth, ClusterStatus, NodeHealth, counter};
 use quorate_types::PARTITIONS;
 use serde_json::{Value, json};
 
 use crate::answer::{Answer, Ended, Screen};
 use crate::cli::Status;
-use crate::cluster_status::{ClusterHealth, ClusterStatus, NodeHealth, counter};
+use crate::cluster_status::gather;
 use crate::exit::Exit;
 use crate::session::Session;
 use crate::terminal::{BAD, GOOD, Terminal, WARNING};
-use crate::text::{age, count, counted, time};
+use crate::text::{age, count, counted, time, wall_ms};
 
 /// Refresh interval of `--watch`.
 const WATCH_INTERVAL: Duration = Duration::from_secs(1);
@@ -40,8 +41,7 @@ async fn watch(session: &Session, args: &Status, screen: &mut Screen<'_>) -> End
     loop {
         let answer = current(session, args, screen.terminal()).await;
         if let Some(terminal) = screen.terminal() {
-            let now = SystemTime::now().duration_since(UNIX_EPOCH).unwrap_or_default();
-            let now = time(now.as_secs() * 1_000).replace(".000", "");
+            let now = time(wall_ms() / 1_000 * 1_000).replace(".000", "");
             writeln!(
                 screen.out,
                 "{}{now}  every {}s, Ctrl-C ends",
@@ -55,7 +55,7 @@ async fn watch(session: &Session, args: &Status, screen: &mut Screen<'_>) -> End
 }
 
 async fn current(session: &Session, args: &Status, terminal: Option<Terminal>) -> Answer {
-    match ClusterStatus::gather(session, "status").await {
+    match gather(session, "status").await {
         Ok(cluster) => render(&cluster, args, terminal),
         Err(answer) => answer,
     }
@@ -102,36 +102,16 @@ fn text(cluster: &ClusterStatus, health: ClusterHealth) -> String {
         counted(lines.len() as u64, "node"),
         rings_text(cluster),
     );
-    for line in lines.iter().filter(|line| line.health != NodeHealth::Up) {
-        let (since, why) =
-            line.down.as_ref().map_or((String::new(), ""), |(ms, why)| (format!(" {}", age(*ms)), why));
-        let why = if why.is_empty() { String::new() } else { format!(" ({why})") };
+    for line in &lines {
+        let Some(outage) = line.outage() else { continue };
         let hints = match line.hints {
             0 => String::new(),
             hints => format!("   {} for it   -> kvctl hints", counted(hints, "hint")),
         };
-        let _ = writeln!(text, "WARN  {} {}{since}{why}{hints}", line.node.name, line.health.name());
+        let _ = writeln!(text, "WARN  {outage}{hints}");
     }
-    for line in &lines {
-        if let Some(why) = line.status.and_then(|status| status.wal.failed.as_deref()) {
-            let _ = writeln!(text, "WARN  {} takes no writes: {why}", line.node.name);
-        }
-    }
-    for (name, ahead_ms) in cluster.clocks_ahead() {
-        let ahead = age(ahead_ms);
-        let _ = writeln!(
-            text,
-            "WARN  {name} takes no writes: its clock is {ahead} ahead of most nodes'; correct it"
-        );
-    }
-    for (name, partitions, left) in cluster.behind() {
-        let left =
-            left.filter(|s| *s > 0).map_or(String::new(), |s| format!("; about {} left", age(s * 1000)));
-        let partitions = counted(partitions, "partition");
-        let _ = writeln!(
-            text,
-            "WARN  {name} lost its disk and recovers {partitions}: it takes writes, other replicas answer reads{left}"
-        );
+    for warning in cluster.warnings() {
+        let _ = writeln!(text, "WARN  {warning}");
     }
     let empty = cluster.started_empty();
     let empty: Vec<_> = empty.iter().map(|(name, ms)| format!("{name} {} ago", age(*ms))).collect();
@@ -163,15 +143,9 @@ fn rings_text(cluster: &ClusterStatus) -> String {
 fn coverage_text(cluster: &ClusterStatus, text: &mut String) {
     for covered in cluster.coverage() {
         let keyspace = covered.keyspace;
-        let (mark, what) = match covered.lacking() {
-            0 => ("OK  ", "all partitions have enough replicas for its levels".to_owned()),
-            lacking => (
-                "WARN",
-                format!(
-                    "{} of {PARTITIONS} partitions have too few replicas for its levels",
-                    count(lacking as u64)
-                ),
-            ),
+        let (mark, what) = match covered.shortage() {
+            None => ("OK  ", "all partitions have enough replicas for its levels".to_owned()),
+            Some(shortage) => ("WARN", shortage),
         };
         let fewer = match covered.reduced() {
             0 => String::new(),
@@ -234,13 +208,13 @@ fn fields(cluster: &ClusterStatus, health: ClusterHealth) -> Value {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::cluster_status::tests::cluster;
+    use quorate_status::sample::cluster;
 
     const NONE: Status = Status { watch: false, exit_code: false };
 
     #[test]
     fn a_healthy_cluster_is_three_lines() {
-        let answer = render(&cluster(&[]), &NONE, None);
+        let answer = render(&cluster(4, &[]), &NONE, None);
         assert_eq!(
             answer.text,
             "cluster demo   healthy   4 nodes: 4 up, 0 down   ring 0000000000000abc (agreed by 4 of 4)\n\
@@ -252,7 +226,7 @@ mod tests {
 
     #[test]
     fn nodes_that_started_without_data_are_named_with_what_brings_it_back() {
-        let mut cluster = cluster(&[]);
+        let mut cluster = cluster(4, &[]);
         for k in [1, 3] {
             let status = cluster.statuses[k].as_mut().unwrap();
             status.counters.push(("started_empty".to_owned(), 1));
@@ -269,7 +243,7 @@ mod tests {
 
     #[test]
     fn a_node_whose_clock_is_ahead_is_named_and_the_cluster_is_not_healthy() {
-        let mut cluster = cluster(&[]);
+        let mut cluster = cluster(4, &[]);
         let status = cluster.statuses[0].as_mut().unwrap();
         status.counters.push(("clock_ahead_ms".to_owned(), 86_400_000));
         let answer = render(&cluster, &NONE, None);
@@ -282,7 +256,7 @@ mod tests {
 
     #[test]
     fn a_node_that_lost_its_disk_is_named_with_what_it_lacks() {
-        let mut cluster = cluster(&[]);
+        let mut cluster = cluster(4, &[]);
         let status = cluster.statuses[2].as_mut().unwrap();
         status.counters.extend([("topology_epoch".to_owned(), 3), ("partitions_behind".to_owned(), 3_072)]);
         status.counters.push(("catch_up_seconds_left".to_owned(), 75));
@@ -301,7 +275,7 @@ mod tests {
 
     #[test]
     fn a_node_that_is_down_is_named_with_the_hints_that_wait_for_it() {
-        let cluster = cluster(&[3]);
+        let cluster = cluster(4, &[3]);
         let answer = render(&cluster, &Status { exit_code: true, ..NONE }, None);
         assert_eq!(answer.exit, Exit::Unhealthy);
         let second = answer.text.lines().nth(1).unwrap();

@@ -2,31 +2,14 @@
 
 use std::collections::BTreeMap;
 use std::error::Error;
-use std::time::Duration;
+use std::time::{Duration, SystemTime, UNIX_EPOCH};
 
 use base64::prelude::{BASE64_STANDARD, Engine as _};
 use quorate_server::config::Config;
+pub use quorate_status::text::{age, count, counted};
 use quorate_types::{KeyspaceId, NodeId, TruncationMark, Version};
 use quorate_wire::RingView;
 use serde_json::{Value, json};
-
-/// `1234567` as `1,234,567`.
-pub fn count(number: u64) -> String {
-    let digits = number.to_string();
-    let mut out = String::new();
-    for (at, digit) in digits.chars().enumerate() {
-        if at > 0 && (digits.len() - at).is_multiple_of(3) {
-            out.push(',');
-        }
-        out.push(digit);
-    }
-    out
-}
-
-/// `1 run`, `1,200 runs`.
-pub fn counted(number: u64, one: &str) -> String {
-    format!("{} {one}{}", count(number), if number == 1 { "" } else { "s" })
-}
 
 /// Bytes in the largest unit that leaves at least 1: `24 B`, `1.9 KiB`.
 pub fn bytes(bytes: u64) -> String {
@@ -49,20 +32,14 @@ pub fn elapsed(us: u64) -> String {
     }
 }
 
-/// An age: `38s`, `4m 10s`, `3h 5m`, `2d 4h`.
-pub fn age(ms: u64) -> String {
-    let s = ms / 1000;
-    match s {
-        0..60 => format!("{s}s"),
-        60..3_600 => format!("{}m {}s", s / 60, s % 60),
-        3_600..86_400 => format!("{}h {}m", s / 3_600, s % 3_600 / 60),
-        _ => format!("{}d {}h", s / 86_400, s % 86_400 / 3_600),
-    }
-}
-
 /// Microseconds in `duration`.
 pub fn micros(duration: Duration) -> u64 {
     u64::try_from(duration.as_micros()).unwrap_or(u64::MAX)
+}
+
+/// Milliseconds since the Unix epoch.
+pub fn wall_ms() -> u64 {
+    SystemTime::now().duration_since(UNIX_EPOCH).unwrap_or_default().as_millis() as u64
 }
 
 /// RFC 3339 in UTC with milliseconds. Days to date: Hinnant, `civil_from_days` (2014).

@@ -2,27 +2,34 @@
 
 use std::collections::BTreeMap;
 use std::path::{Path, PathBuf};
+use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::time::{Duration, Instant};
 
+use quorate_http::{BoxFuture, Faults, Feed};
 use quorate_server::config::Config;
 use quorate_server::{Replica, StartOptions, raise_descriptor_limit};
+use quorate_status::{Event, EventKind, Fault, FaultAction};
 
+use crate::dashboard::new_feed;
 use crate::demo::resources::{Addrs, free_addrs};
-use crate::text::with_causes;
+use crate::text::{wall_ms, with_causes};
 
 /// A cluster inside this process.
 pub struct Cluster {
     pub config: Config,
     pub file: PathBuf,
-    /// `None`: killed.
-    nodes: BTreeMap<String, Option<Node>>,
+    /// The events of the dashboard.
+    pub feed: Arc<Feed>,
+    /// The nodes that are not killed. Locked while a fault is injected, by the shell or the dashboard.
+    nodes: Mutex<BTreeMap<String, Node>>,
+    /// Not in `nodes`, so that the dashboard does not wait for a node's start.
+    faults: Mutex<BTreeMap<String, Fault>>,
 }
 
 struct Node {
     replica: Replica,
     /// How long its start took.
     took: Duration,
-    is_paused: bool,
 }
 
 impl Cluster {
@@ -34,13 +41,14 @@ impl Cluster {
         let text = config_text(&file, count)?;
         std::fs::write(&file, text).map_err(|error| format!("can't write {}: {error}", file.display()))?;
         let config = Config::load(&file).map_err(|error| error.to_string())?;
-        let mut cluster = Cluster { config, file, nodes: BTreeMap::new() };
+        let cluster =
+            Cluster { config, file, feed: new_feed(), nodes: Mutex::default(), faults: Mutex::default() };
         cluster.start_all()?;
         Ok(cluster)
     }
 
     /// All at one time: each has a disk to read.
-    fn start_all(&mut self) -> Result<(), String> {
+    fn start_all(&self) -> Result<(), String> {
         let config = &self.config;
         let started: Vec<_> = std::thread::scope(|scope| {
             let starting: Vec<_> =
@@ -51,54 +59,65 @@ impl Cluster {
             starting.into_iter().map(join).collect()
         });
         for (node, started) in config.nodes.iter().zip(started) {
-            self.nodes.insert(node.id.clone(), Some(started?));
+            lock(&self.nodes).insert(node.id.clone(), started?);
         }
         Ok(())
     }
 
-    /// Kills a node as SIGKILL does.  
-    pub fn kill(&mut self, name: &str) -> Result<(), String> {
-        let down = || format!("{name} is down already; `fault restart {name}` brings it back");
-        self.node(name)?.take().ok_or_else(down)?.replica.kill();
-        Ok(())
+    /// Injects a fault or ends it. Returns what was done, or why nothing was. Blocks while a node starts or ends.
+    pub fn apply(&self, name: &str, action: FaultAction) -> Result<String, String> {
+        let mut nodes = lock(&self.nodes);
+        let done = match (action, self.fault(name)?, nodes.get(name)) {
+            (FaultAction::Recover, None, _) => return Err(format!("{name} has no fault")),
+            (FaultAction::Recover, _, None) => {
+                let node = nodes.entry(name.to_owned()).or_insert(start(&self.config, name)?);
+                &format!("back from its disk in {}ms", node.took.as_millis())
+            }
+            (FaultAction::Recover, active, Some(node)) => {
+                node.replica.resume();
+                if active == Some(FaultAction::Pause) { "resumed" } else { "no longer isolated" }
+            }
+            (FaultAction::Fail, _, Some(_)) => {
+                nodes.remove(name);
+                "killed: nothing was flushed, its sockets were reset"
+            }
+            (FaultAction::Pause, None, Some(node)) => {
+                node.replica.pause();
+                "paused, its sockets are open"
+            }
+            (FaultAction::Isolate, None, Some(node)) => {
+                node.replica.isolate();
+                "isolated: clients reach it, other nodes don't"
+            }
+            (_, active, _) => {
+                let state = active.unwrap_or(FaultAction::Fail).state();
+                return Err(format!("{name} is {state} already; `fault recover {name}` brings it back"));
+            }
+        };
+        match action {
+            FaultAction::Recover => lock(&self.faults).remove(name),
+            kind => lock(&self.faults).insert(name.to_owned(), Fault { kind, until_ms: None }),
+        };
+        let text = format!("{name} {done}");
+        self.feed.log(Event::of_node(wall_ms(), EventKind::Fault, name, text.clone()));
+        Ok(text)
     }
 
-    /// Starts a killed node from its disk; how long that took.
-    pub fn restart(&mut self, name: &str) -> Result<Duration, String> {
-        if self.node(name)?.is_some() {
-            return Err(format!("{name} is running; `fault kill {name}` first"));
-        }
-        let node = start(&self.config, name)?;
-        Ok(self.node(name)?.insert(node).took)
-    }
-
-    /// Stops a node's threads; its sockets stay open.
-    pub fn pause(&mut self, name: &str) -> Result<(), String> {
-        let node = self.node(name)?.as_mut().filter(|node| !node.is_paused);
-        let node = node.ok_or_else(|| format!("{name} is not running"))?;
-        node.replica.pause();
-        node.is_paused = true;
-        Ok(())
-    }
-
-    /// Continues a paused node.
-    pub fn resume(&mut self, name: &str) -> Result<(), String> {
-        let node = self.node(name)?.as_mut().filter(|node| node.is_paused);
-        let node = node.ok_or_else(|| format!("{name} is not paused"))?;
-        node.replica.resume();
-        node.is_paused = false;
-        Ok(())
-    }
-
-    fn node(&mut self, name: &str) -> Result<&mut Option<Node>, String> {
-        let known = self.names().join(", ");
-        self.nodes.get_mut(name).ok_or_else(|| format!("no node {name:?}; the nodes are {known}"))
+    /// The fault of a node, or an error if there is no such node.
+    pub fn fault(&self, name: &str) -> Result<Option<FaultAction>, String> {
+        self.config
+            .node(name)
+            .ok_or_else(|| format!("no node {name:?}; the nodes are {}", self.names().join(", ")))?;
+        Ok(lock(&self.faults).get(name).map(|fault| fault.kind))
     }
 
     /// Shuts all nodes down.
-    pub fn end(self) {
+    pub fn end(&self) {
+        let mut nodes = lock(&self.nodes);
+        // So that no late request starts a node again.
+        lock(&self.faults).clear();
         std::thread::scope(|scope| {
-            for node in self.nodes.into_values().flatten() {
+            for node in std::mem::take(&mut *nodes).into_values() {
                 scope.spawn(|| node.replica.shut_down());
             }
         });
@@ -106,21 +125,53 @@ impl Cluster {
 
     /// The names of all nodes.
     pub fn names(&self) -> Vec<String> {
-        self.nodes.keys().cloned().collect()
+        self.config.nodes.iter().map(|node| node.id.clone()).collect()
     }
 
-    /// The nodes that run, and how long each took to start.
-    pub fn started(&self) -> impl Iterator<Item = (&str, Duration)> {
-        let alive = self.nodes.iter().filter_map(|(name, node)| Some((name.as_str(), node.as_ref()?)));
-        alive.filter(|(_, node)| !node.is_paused).map(|(name, node)| (name, node.took))
+    /// The nodes other than `name` that have no fault.
+    pub fn working_peers(&self, name: &str) -> Vec<String> {
+        self.names().into_iter().filter(|other| other != name && self.fault(other) == Ok(None)).collect()
     }
+
+    /// The nodes that are not killed, and how long each took to start.
+    pub fn started(&self) -> Vec<(String, Duration)> {
+        lock(&self.nodes).iter().map(|(name, node)| (name.clone(), node.took)).collect()
+    }
+}
+
+impl Faults for Cluster {
+    fn duration_max(&self) -> Option<Duration> {
+        None
+    }
+
+    fn active(&self) -> BTreeMap<String, Fault> {
+        lock(&self.faults).clone()
+    }
+
+    fn possible(&self, _: &str) -> Vec<FaultAction> {
+        FaultAction::FAULTS.into()
+    }
+
+    fn inject(
+        self: Arc<Self>,
+        node: String,
+        action: FaultAction,
+        _: Duration,
+    ) -> BoxFuture<'static, Result<String, String>> {
+        let applied = tokio::task::spawn_blocking(move || self.apply(&node, action));
+        Box::pin(async { applied.await.map_err(|error| error.to_string())? })
+    }
+}
+
+fn lock<T>(mutex: &Mutex<T>) -> MutexGuard<'_, T> {
+    mutex.lock().unwrap_or_else(PoisonError::into_inner)
 }
 
 fn start(config: &Config, name: &str) -> Result<Node, String> {
     let started = Instant::now();
     let replica = Replica::start(config, name, &StartOptions::default())
         .map_err(|error| format!("{name} does not start: {}", with_causes(&error)))?;
-    Ok(Node { replica, took: started.elapsed(), is_paused: false })
+    Ok(Node { replica, took: started.elapsed() })
 }
 
 /// The configuration of `count` nodes on addresses that are free now; refused if `file` describes another cluster.

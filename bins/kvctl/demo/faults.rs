@@ -4,6 +4,7 @@ use std::time::{Duration, Instant};
 
 use clap::Subcommand;
 use quorate_client::Options;
+use quorate_status::FaultAction;
 use quorate_types::NodeId;
 
 use crate::demo::cluster::Cluster;
@@ -11,7 +12,7 @@ use crate::demo::signals::Background;
 use crate::session::Session;
 use crate::text::{elapsed, micros};
 
-/// Timeout until the others detect a fault.
+/// Timeout until the others detect a start or a fault.
 const DETECTION_TIMEOUT: Duration = Duration::from_secs(10);
 /// Time between two polls.
 const POLL_INTERVAL: Duration = Duration::from_millis(20);
@@ -20,6 +21,7 @@ const POLL_INTERVAL: Duration = Duration::from_millis(20);
 #[derive(Subcommand, Debug)]
 pub enum Fault {
     /// Ends its threads as SIGKILL does: nothing is flushed, its sockets are reset
+    #[command(visible_alias = "fail")]
     Kill { node: String },
     /// Starts it again from its disk
     Restart { node: String },
@@ -27,6 +29,10 @@ pub enum Fault {
     Pause { node: String },
     /// Continues it, as SIGCONT does
     Resume { node: String },
+    /// Disconnects it from the other nodes; clients still reach it
+    Isolate { node: String },
+    /// Ends its fault, whichever it is
+    Recover { node: String },
 }
 
 /// Whether the others see a node up.
@@ -40,75 +46,60 @@ impl Fault {
     /// Injects the fault and waits until the other nodes detect it.
     pub fn inject(
         &self,
-        cluster: &mut Cluster,
+        cluster: &Cluster,
         session: &Session,
         background: &Background,
     ) -> Result<String, String> {
         let started = Instant::now();
-        let (name, said, wanted) = match self {
-            Fault::Kill { node } => {
-                cluster.kill(node)?;
-                (node, "killed: nothing was flushed, its sockets were reset".to_owned(), Liveness::Down)
+        let (name, action) = match self {
+            Fault::Restart { node } if cluster.fault(node)? != Some(FaultAction::Fail) => {
+                return Err(format!("{node} is running; `fault kill {node}` first"));
             }
-            Fault::Restart { node } => {
-                let took = cluster.restart(node)?;
-                (node, format!("back from its disk in {}ms", took.as_millis()), Liveness::Up)
+            Fault::Resume { node } if cluster.fault(node)? != Some(FaultAction::Pause) => {
+                return Err(format!("{node} is not paused"));
             }
-            Fault::Pause { node } => {
-                cluster.pause(node)?;
-                (node, "paused, its sockets are open".to_owned(), Liveness::Down)
-            }
-            Fault::Resume { node } => {
-                cluster.resume(node)?;
-                (node, "resumed".to_owned(), Liveness::Up)
+            Fault::Kill { node } => (node, FaultAction::Fail),
+            Fault::Pause { node } => (node, FaultAction::Pause),
+            Fault::Isolate { node } => (node, FaultAction::Isolate),
+            Fault::Recover { node } | Fault::Restart { node } | Fault::Resume { node } => {
+                (node, FaultAction::Recover)
             }
         };
-        if cluster.started().all(|(running, _)| running == name) {
-            return Ok(format!("{name} {said}; no other node is up"));
+        let said = cluster.apply(name, action)?;
+        if cluster.working_peers(name).is_empty() {
+            return Ok(format!("{said}; no other node is up"));
         }
-        let noticed = background.unless_interrupted(seen_as(session, name, wanted, DETECTION_TIMEOUT));
+        let wanted = if action == FaultAction::Recover { Liveness::Up } else { Liveness::Down };
+        let noticed = background.unless_interrupted(seen_as(cluster, session, name, wanted));
         let word = if wanted == Liveness::Up { "up" } else { "down" };
         let after = elapsed(micros(started.elapsed()));
         Ok(match noticed.flatten() {
-            Some(()) => format!("{name} {said}; the others see it {word} after {after}"),
-            None => format!("{name} {said}; the others have not detected it yet"),
+            Some(()) => format!("{said}; the others see it {word} after {after}"),
+            None => format!("{said}; the others have not detected it yet"),
         })
     }
 }
 
-/// Waits until all other nodes that answer see `name` as `wanted`, and it answers itself if wanted up.
-pub async fn seen_as(session: &Session, name: &str, wanted: Liveness, within: Duration) -> Option<()> {
-    let give_up = Instant::now() + within;
-    while !is_seen_as(session, NodeId::of_name(name), wanted).await {
-        if Instant::now() > give_up {
-            return None;
+/// Waits until all nodes without a fault see `name` as `wanted`; if up, until it sees them too. `None`: timeout.
+pub async fn seen_as(cluster: &Cluster, session: &Session, name: &str, wanted: Liveness) -> Option<()> {
+    let give_up = Instant::now() + DETECTION_TIMEOUT;
+    for peer in cluster.working_peers(name) {
+        while liveness(session, &peer, name).await != Some(wanted)
+            || wanted == Liveness::Up && liveness(session, name, &peer).await != Some(wanted)
+        {
+            if Instant::now() > give_up {
+                return None;
+            }
+            tokio::time::sleep(POLL_INTERVAL).await;
         }
-        tokio::time::sleep(POLL_INTERVAL).await;
     }
     Some(())
 }
 
-async fn is_seen_as(session: &Session, node: NodeId, wanted: Liveness) -> bool {
-    let mut witnesses = 0;
-    for (number, _) in session.client.nodes() {
-        let Some(number) = number else { continue };
-        if number == node && wanted == Liveness::Down {
-            continue;
-        }
-        let options = Options::default().coordinator(number).deadline(POLL_INTERVAL * 10).without_retries();
-        match session.client.status(&options).await {
-            Ok(_) if number == node => {}
-            Ok(reply) => {
-                let peer = reply.value.peers.into_iter().find(|peer| peer.node == node);
-                if peer.is_some_and(|peer| peer.alive != (wanted == Liveness::Up)) {
-                    return false;
-                }
-                witnesses += 1;
-            }
-            Err(_) if number == node => return false,
-            // Other nodes that are down or paused don't count.
-            Err(_) => {}
-        }
-    }
-    witnesses > 0 || session.client.nodes().len() == 1
+/// How node `from` sees node `to`; `None`: no answer.
+async fn liveness(session: &Session, from: &str, to: &str) -> Option<Liveness> {
+    let options = Options::default().coordinator(NodeId::of_name(from)).without_retries();
+    let peers = session.client.status(&options).await.ok()?.value.peers;
+    let peer = peers.iter().find(|peer| peer.node == NodeId::of_name(to))?;
+    Some(if peer.alive { Liveness::Up } else { Liveness::Down })
 }

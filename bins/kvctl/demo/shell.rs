@@ -29,10 +29,12 @@ const HELP: &str = "  get KEY      put KEY VALUE [--ttl 30s]      del KEY...    
                -r LEVEL, -w LEVEL: one, two, three, quorum, all, linearizable
                --coordinator NODE, -o json
   explain KEY  where it lives, what each replica has
-  status  nodes  ring  hints
+  status  nodes  ring  hints  repair  top
   fault kill NODE      its threads stop, nothing is flushed, its sockets are reset
   fault restart NODE   back from its disk
   fault pause NODE     its threads stop, its sockets stay open;  fault resume NODE
+  fault isolate NODE   clients reach it, other nodes don't
+  fault recover NODE   ends any fault
   help VERB    what it takes; `kvctl --help`: all verbs; Tab completes
   quit         ends the cluster and the shell
 ";
@@ -47,7 +49,7 @@ fn grammar() -> clap::Command {
 
 /// See the module's head.
 pub struct Shell<'a> {
-    cluster: &'a mut Cluster,
+    cluster: &'a Cluster,
     session: Session,
     /// How long a request may take, if its line does not say.
     timeout: Duration,
@@ -62,11 +64,7 @@ enum Next {
 }
 
 impl<'a> Shell<'a> {
-    pub fn open(
-        cluster: &'a mut Cluster,
-        session: Session,
-        background: &'a Background,
-    ) -> io::Result<Shell<'a>> {
+    pub fn open(cluster: &'a Cluster, session: Session, background: &'a Background) -> io::Result<Shell<'a>> {
         let known = Known::of(&cluster.config);
         let lines = Lines::open(with_names(grammar(), &(Arc::new(move || known.clone()) as _)))?;
         Ok(Shell { cluster, timeout: session.timeout, session, background, lines })
@@ -167,8 +165,9 @@ impl<'a> Shell<'a> {
                 self.request(request, &mut screen.with_format(format))?;
             }
             verb => {
-                let config = (!is_elsewhere && matches!(verb, Verb::Bench(_) | Verb::Config(_)))
-                    .then_some(&*self.cluster.file);
+                let config = (!is_elsewhere
+                    && matches!(verb, Verb::Bench(_) | Verb::Config(_) | Verb::Top(_) | Verb::Dashboard(_)))
+                .then_some(&*self.cluster.file);
                 self.process(words, config, screen)?;
             }
         }

@@ -2,7 +2,7 @@ use quorate_types::{KeyspaceId, NodeId, PartitionId};
 use quorate_wire::DifferingPartition;
 
 use super::*;
-use crate::cluster_status::tests::cluster;
+use quorate_status::sample::cluster;
 
 const NOW: u64 = 1_795_160_463_112;
 
@@ -38,7 +38,7 @@ fn all_partitions_are_identical_as_of_the_oldest_comparison() {
     let mut views = [quarter(), quarter(), quarter(), quarter()];
     (views[1].pulled_records, views[1].pulled_bytes) = (3, 2_048);
     views[2].keyspaces[0].identical_ms = Some(NOW - 9_000);
-    let copies = RepairStatus::of(cluster(&[]), views.map(RepairReply::View).into());
+    let copies = RepairStatus::of(cluster(4, &[]), views.map(RepairReply::View).into());
     let answer = shown(&copies);
     assert_eq!(
         answer.text,
@@ -55,7 +55,7 @@ fn a_partition_that_differs_is_named_with_its_node_and_with_what_is_not_purged_y
     differing.keyspaces[0].dead = 812_004;
     differing.keyspaces[0].dead_since_ms = Some(NOW - 60_000);
     let copies = RepairStatus::of(
-        cluster(&[]),
+        cluster(4, &[]),
         [quarter(), differing, quarter(), quarter()].map(RepairReply::View).into(),
     );
     let answer = shown(&copies);
@@ -77,7 +77,7 @@ fn a_node_that_is_down_is_named_with_what_it_holds_back_and_one_of_an_older_rele
     let mut replies =
         vec![RepairReply::View(with_difference("n3", 1_000)), RepairReply::TooOld, RepairReply::NoAnswer];
     replies.push(RepairReply::View(quarter()));
-    let answer = shown(&RepairStatus::of(cluster(&[3]), replies));
+    let answer = shown(&RepairStatus::of(cluster(4, &[3]), replies));
     let lines: Vec<&str> = answer.text.lines().collect();
     assert_eq!(lines[0], "default: 1,048 of 4,096 partitions identical on all 3 replicas, as of 8s ago");
     assert_eq!(
@@ -96,7 +96,7 @@ fn copies_are_identical_since_a_moment_when_all_were_compared_after_it() {
     let of = |as_of: u64| {
         let mut views = [quarter(), quarter(), quarter(), quarter()];
         views[3].keyspaces[0].identical_ms = Some(as_of);
-        RepairStatus::of(cluster(&[]), views.map(RepairReply::View).into())
+        RepairStatus::of(cluster(4, &[]), views.map(RepairReply::View).into())
     };
     let mut since = vec![Some(NOW - 8_000); 4];
     assert!(of(NOW - 8_000).are_identical_since(&since, None));

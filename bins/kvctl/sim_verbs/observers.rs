@@ -81,6 +81,10 @@ impl<'a> Observers<'a> {
 }
 
 impl Observer for Observers<'_> {
+    fn wants_changes(&self) -> bool {
+        self.events.is_some()
+    }
+
     fn on_event(&mut self, at_ns: u64, event: RunEvent<'_>) {
         if let Some(printer) = &mut self.printer {
             printer.on_event(at_ns, event);
@@ -161,7 +165,7 @@ impl Printer<'_> {
             RunEvent::Violation(what) => self.line(at_ns, &format!("VIOLATION: {what}")),
             RunEvent::History(event) => self.event(event),
             RunEvent::Quiescence => self.line(at_ns, "all faults are over"),
-            RunEvent::Links { .. } | RunEvent::Message(_) | RunEvent::Trace(_) => {}
+            RunEvent::Links { .. } | RunEvent::Message(_) | RunEvent::Trace(_) | RunEvent::Change(_) => {}
         }
     }
 }

@@ -229,6 +229,25 @@ impl Client {
         self.call(Target::Anywhere, RequestBody::Ring, options, value).await
     }
 
+    /// Sends a request of the wire protocol as it is, for proxies. Keyspace, level, expiry and version are those of `body`.
+    ///
+    /// Not a stable interface: the types of `quorate-wire` may change in any release.
+    #[doc(hidden)]
+    pub async fn forward(
+        &self,
+        body: RequestBody,
+        options: &Options,
+    ) -> Result<Reply<ResponseBody>, ClientError> {
+        let target = match &body {
+            RequestBody::Get { keyspace, key, .. }
+            | RequestBody::Put { keyspace, key, .. }
+            | RequestBody::Delete { keyspace, key, .. }
+            | RequestBody::Explain { keyspace, key } => self.inner.routing().target_of(*keyspace, key),
+            _ => Target::Anywhere,
+        };
+        self.call(target, body, options, Some).await
+    }
+
     /// The known nodes: number, if known, and address.
     pub fn nodes(&self) -> Vec<(Option<NodeId>, String)> {
         self.inner.routing().nodes().iter().map(|node| (node.number(), node.addr().to_owned())).collect()
