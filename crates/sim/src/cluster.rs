@@ -7,6 +7,7 @@
 //! - every message is encoded, sent as bytes and decoded, and every disk write goes through the log's own code;
 //! - a shard works in ticks as in production: all events that have arrived, then the end of the tick, then its effects.
 
+mod changes;
 mod checkpoint;
 pub mod client;
 mod counts;
@@ -40,6 +41,7 @@ pub use crate::history::ReadRepairPolicy;
 use crate::kernel::{Kernel, Trace, TraceEvent};
 use crate::observe::MessageEvent;
 use crate::random::Streams;
+use changes::Changes;
 pub use client::{ClientResponse, WriteResult};
 pub use crash_points::Moment;
 #[doc(hidden)]
@@ -79,6 +81,8 @@ pub struct Cluster {
     numbers: u64,
     /// The messages since the last [`Cluster::take_events`], if they are recorded.
     messages: Option<Vec<MessageEvent>>,
+    /// The changes of copies and hints, if they are recorded.
+    changes: Option<Box<Changes>>,
 }
 
 /// Something did not happen in time.
@@ -107,13 +111,8 @@ impl Cluster {
     pub fn start_in(seed: u64, spec: ClusterSpec, faults: LinkFaults) -> Cluster {
         spec.check().expect("a specification that was checked");
         let streams = Streams::new(seed);
-        let members: Vec<_> = (1..=spec.nodes).map(|k| Member::new(node_id(k), 1.0, None)).collect();
-        let keyspaces: Vec<_> = spec.keyspaces.iter().map(|space| (space.id(), space.n)).collect();
-        let hash_seed = streams.number("ring", &[]);
-        let ring =
-            Ring::build(hash_seed, &members, &keyspaces).expect("a checked specification makes a ring");
         let mut cluster = Cluster {
-            ring: Arc::new(ring),
+            ring: Arc::new(ring(seed, &spec)),
             kernel: Kernel::new(streams, spec.order, Mono(1_000_000_000)),
             replicas: (1..=spec.nodes).map(|k| SimReplica::new(k, streams, &spec)).collect(),
             links: Links::default(),
@@ -128,6 +127,7 @@ impl Cluster {
             invariants: Invariants::default(),
             numbers: 0,
             messages: None,
+            changes: None,
             spec,
         };
         for k in 1..=cluster.spec.nodes {
@@ -346,6 +346,14 @@ impl fmt::Debug for Cluster {
 /// The id of node `k`.
 pub fn node_id(k: usize) -> NodeId {
     NodeId::of_name(&format!("n{k}"))
+}
+
+/// The ring of a cluster with a valid specification.
+pub(crate) fn ring(seed: u64, spec: &ClusterSpec) -> Ring {
+    let members: Vec<_> = (1..=spec.nodes).map(|k| Member::new(node_id(k), 1.0, None)).collect();
+    let keyspaces: Vec<_> = spec.keyspaces.iter().map(|space| (space.id(), space.n)).collect();
+    let hash_seed = Streams::new(seed).number("ring", &[]);
+    Ring::build(hash_seed, &members, &keyspaces).expect("a checked specification makes a ring")
 }
 
 /// The network's address of a shard.

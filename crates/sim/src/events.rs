@@ -2,14 +2,17 @@
 
 use std::io::{self, Write};
 
+use base64::prelude::{BASE64_STANDARD, Engine as _};
+use quorate_types::PartitionId;
 use serde_json::{Value, json};
 
+use crate::cluster::{node_id, ring};
 use crate::observe::{MessageEvent, Observer, RunEvent};
 use crate::plan::Plan;
 use crate::run::Report;
 
 /// The version of the format.
-pub const FORMAT_VERSION: u32 = 2;
+pub const FORMAT_VERSION: u32 = 3;
 
 /// Writes the events of a run. After an error it writes nothing more, and [`EventWriter::finish`] returns the error.
 pub struct EventWriter<W> {
@@ -22,13 +25,13 @@ impl<W: Write> EventWriter<W> {
     pub fn new(to: W, plan: &Plan) -> EventWriter<W> {
         let mut writer = EventWriter { to, failed: None };
         let nodes: Vec<Value> = (1..=plan.cluster.nodes)
-            .map(|k| json!({ "number": k, "name": format!("n{k}"), "id": crate::cluster::node_id(k).to_string() }))
+            .map(|k| json!({ "number": k, "name": format!("n{k}"), "id": node_id(k).to_string() }))
             .collect();
         let spaces: Vec<Value> =
             plan.cluster.keyspaces.iter().map(|space| json!({ "name": space.name, "n": space.n })).collect();
         writer.line(&json!({ "sim": {
             "version": FORMAT_VERSION, "seed": plan.seed, "about": plan.about, "run_ms": plan.run_ms,
-            "nodes": nodes, "keyspaces": spaces,
+            "nodes": nodes, "keyspaces": spaces, "replicas": replica_table(plan),
         } }));
         writer
     }
@@ -55,7 +58,25 @@ impl<W: Write> EventWriter<W> {
     }
 }
 
+/// For each partition its replicas at the largest `n`, as indexes into the nodes: one byte each, in base64.
+fn replica_table(plan: &Plan) -> String {
+    let ring = ring(plan.seed, &plan.cluster);
+    let n = plan.cluster.keyspaces.iter().map(|space| space.n).max().unwrap_or(0);
+    let ids: Vec<_> = (1..=plan.cluster.nodes).map(node_id).collect();
+    let mut table = Vec::new();
+    for partition in PartitionId::all() {
+        let index =
+            |replica: &_| ids.iter().position(|id| id == replica).expect("a node of the cluster") as u8;
+        table.extend(ring.replicas(partition, n).iter().map(index));
+    }
+    BASE64_STANDARD.encode(table)
+}
+
 impl<W: Write> Observer for EventWriter<W> {
+    fn wants_changes(&self) -> bool {
+        true
+    }
+
     fn on_event(&mut self, at_ns: u64, event: RunEvent<'_>) {
         let value = match event {
             RunEvent::Text(text) => json!({ "at_ns": at_ns, "say": text }),
@@ -78,6 +99,11 @@ impl<W: Write> Observer for EventWriter<W> {
             }
             RunEvent::ConditionMet(wanted) => json!({ "at_ns": at_ns, "met": wanted.to_string() }),
             RunEvent::Violation(what) => json!({ "at_ns": at_ns, "wrong": what }),
+            RunEvent::Change(change) => {
+                let mut line = json!(change);
+                line["at_ns"] = at_ns.into();
+                line
+            }
             // `kvctl sim replay --trace` prints the trace.
             RunEvent::Trace(_) => return,
         };

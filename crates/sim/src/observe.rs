@@ -1,6 +1,7 @@
 //! Events of a run for an observer.
 
 use quorate_types::Mono;
+use serde::Serialize;
 
 use crate::history;
 use crate::kernel::TraceEvent;
@@ -10,6 +11,11 @@ use crate::plan::{Condition, Fault};
 pub trait Observer {
     /// Something happened, `at_ns` nanoseconds after the cluster had started.
     fn on_event(&mut self, at_ns: u64, event: RunEvent<'_>);
+
+    /// Whether it needs [`RunEvent::Change`], which makes the run slower.
+    fn wants_changes(&self) -> bool {
+        false
+    }
 }
 
 /// An event of a run.
@@ -40,6 +46,43 @@ pub enum RunEvent<'a> {
     ConditionMet(&'a Condition),
     /// A violation.
     Violation(&'a str),
+    /// A change of copies or hints, if [`Observer::wants_changes`].
+    Change(&'a Change),
+}
+
+/// A change of what the replicas hold. Nodes are numbers from 1.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize)]
+#[serde(rename_all = "snake_case")]
+pub enum Change {
+    /// A key is requested for the first time. All changes of its copies follow.
+    Key {
+        /// The name of the keyspace.
+        keyspace: String,
+        /// The key.
+        key: String,
+        /// The key's partition.
+        partition: u16,
+    },
+    /// A replica's copy has changed.
+    Stored {
+        /// The replica.
+        node: usize,
+        /// The name of the keyspace.
+        keyspace: String,
+        /// The key.
+        key: String,
+        /// The copy, if it still has one.
+        record: Option<history::StoredRecord>,
+    },
+    /// The number of hints has changed.
+    Backlog {
+        /// The node that keeps them.
+        holder: usize,
+        /// The node that they are for.
+        target: usize,
+        /// The undelivered hints on disk.
+        durable: u64,
+    },
 }
 
 /// A message between two nodes that was sent or received.

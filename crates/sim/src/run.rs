@@ -132,6 +132,9 @@ impl<'a> Run<'a> {
             cluster.record_events();
             recorder.events = Some(Vec::new());
         }
+        if observer.as_ref().is_some_and(|observer| observer.wants_changes()) {
+            cluster.record_changes();
+        }
         Run {
             begin,
             is_quiescent: false,
@@ -237,6 +240,9 @@ impl<'a> Run<'a> {
         }
         for message in &messages {
             observer.on_event(at_ns(message.at), RunEvent::Message(message));
+        }
+        for (at, change) in &self.cluster.take_changes() {
+            observer.on_event(at_ns(*at), RunEvent::Change(change));
         }
         for event in &self.recorder.take_events() {
             observer.on_event(event.at_ns(), RunEvent::History(event));

@@ -301,6 +301,7 @@ impl Cluster {
         for (target, backlog) in found {
             self.feed_all(k, &Event::HintsFound { target, backlog });
         }
+        self.find_changes(k);
         self.dial_all(k);
         Ok(())
     }

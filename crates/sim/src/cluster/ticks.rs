@@ -51,6 +51,7 @@ impl Cluster {
         let now = self.now_at(k);
         let mut out = Effects::new();
         if self.replica(k).with_points(|this| this.run_tick(shard, now, &mut out)) == Some(true) {
+            self.find_changes(k);
             self.carry_out(k, shard, &mut out);
             self.replica(k).crash_now();
             if self.replica(k).disk.is_dark() {

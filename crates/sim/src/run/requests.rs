@@ -120,6 +120,9 @@ impl Run<'_> {
         // A coordinator whose log has failed must not write any more.
         let must_fail = op.writes() && self.cluster.refuses_writes(by) && !self.cluster.is_paused(by);
         let sent = self.next_request(op.client, by, time_left_ms, body);
+        if !matches!(op.intent, Intent::Page { .. }) {
+            self.cluster.track(op.key.space, &op.key.name);
+        }
         let op = self.recorder.begin(self.cluster.now().mono, op, sent.session, sent.request.number);
         if must_fail {
             self.must_fail.insert(op);

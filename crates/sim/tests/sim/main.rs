@@ -9,6 +9,7 @@ mod convicted;
 mod determinism;
 mod linearizable;
 mod points;
+mod recordings;
 mod scenarios;
 mod shipped;
 mod topology;
