@@ -1,0 +1,71 @@
+// Requests to the server that served the page.
+
+import { hex } from "./bytes.js";
+
+export const POLL_MS = 1000;
+const TIMEOUT_MS = 30_000;
+
+/** A request that failed. */
+export class RequestError extends Error {
+  /**
+   * @param {string} message
+   * @param {{outcome?: string, version?: string}} problem the server's problem document, if there is one
+   */
+  constructor(message, problem = {}) {
+    super(message);
+    this.problem = problem;
+  }
+}
+
+/**
+ * The response, if it is a success or a key without a value. Else it throws a {@link RequestError}.
+ * @param {string} path below `api/v1/`
+ * @param {Record<string, string | Bytes | undefined>} query empty parameters are left out
+ * @param {RequestInit} options
+ */
+export async function request(path, query = {}, options = {}) {
+  // Relative, for proxies with a path prefix; without a password of the page's address, which `fetch` refuses.
+  const url = new URL(`api/v1/${path}`, location.origin + location.pathname);
+  for (const [name, value] of Object.entries(query)) {
+    if (!value?.length) continue;
+    const encoded = typeof value === "string" ? encodeURIComponent(value) : hex(value, "%");
+    url.search += `${url.search && "&"}${name}=${encoded}`;
+  }
+  const signal = AbortSignal.timeout(TIMEOUT_MS);
+  const response = await fetch(url, { cache: "no-store", signal, ...options }).catch((error) => {
+    throw new RequestError(error.name === "TimeoutError" ? "the request timed out" : "the connection failed");
+  });
+  if (response.ok || response.headers.has("x-kv-absent")) return response;
+  // The error pages of proxies are not JSON.
+  const problem = await response.json().catch(() => ({}));
+  throw new RequestError(problem.detail ?? `HTTP status ${response.status}`, problem);
+}
+
+/** The JSON of a {@link request}. @param {Parameters<typeof request>} parameters */
+export async function requestJson(...parameters) {
+  const response = await request(...parameters);
+  return response.json().catch(() => {
+    throw new RequestError("the answer is incomplete or not JSON");
+  });
+}
+
+/**
+ * Repeats `task` while the tab is visible, never twice at once. Returns a function that ends the current pause.
+ * @param {() => Promise<void>} task
+ */
+export function poll(task) {
+  let wake = () => {};
+  document.addEventListener("visibilitychange", () => wake());
+  const run = async () => {
+    const woken = new Promise((resolve) => {
+      wake = () => resolve(undefined);
+    });
+    if (!document.hidden) await task();
+    const timer = setTimeout(wake, POLL_MS);
+    await woken;
+    clearTimeout(timer);
+    run();
+  };
+  run();
+  return () => wake();
+}

@@ -1,0 +1,99 @@
+// Draws rates, latencies and hints over time.
+
+import { element } from "./dom.js";
+import { count, duration, latency, rounded } from "./format.js";
+import { HISTORY_MS } from "./rates.js";
+
+/** @typedef {{figure: Figure, label: string, tone: Tone}} Series */
+/** @typedef {{title: string, format: import("./format.js").Format, series: Series[], isLiveOnly?: true}} Chart */
+
+/** @type {Chart[]} */
+const CHARTS = [
+  {
+    title: "Requests per second",
+    format: rounded,
+    series: [
+      { figure: "requests", label: "total", tone: "accent" },
+      { figure: "failed", label: "failed", tone: "bad" },
+    ],
+  },
+  {
+    title: "Latency",
+    format: latency,
+    series: [
+      { figure: "p50", label: "p50", tone: "accent" },
+      { figure: "p99", label: "p99", tone: "muted" },
+    ],
+  },
+  { title: "Hints", format: count, series: [{ figure: "hints", label: "waiting", tone: "warn" }] },
+  {
+    title: "Repairs per second",
+    format: rounded,
+    isLiveOnly: true,
+    series: [
+      { figure: "readRepairs", label: "by reads", tone: "accent" },
+      { figure: "pulled", label: "by anti-entropy", tone: "good" },
+    ],
+  },
+];
+
+/** The time axis grows with the history. */
+const SPANS_MS = [10_000, 30_000, 60_000, 120_000, 300_000];
+/** Samples that are further apart are not connected. */
+const GAP_MS = 5000;
+
+/** @param {View} view @param {Sample[]} samples oldest first */
+export const charts = (view, samples) =>
+  CHARTS.filter((it) => !(it.isLiveOnly && view.recorded)).map((it) => chart(it, samples));
+
+/** @param {Chart} chart @param {Sample[]} samples not empty */
+function chart({ title, format, series }, samples) {
+  const last = samples[samples.length - 1];
+  const span = SPANS_MS.find((ms) => last.at_ms - samples[0].at_ms <= ms) ?? HISTORY_MS;
+  const peak = Math.max(...series.flatMap(({ figure }) => samples.map((sample) => sample[figure] ?? 0)));
+  /** @param {number} ms */
+  const x = (ms) => (100 - (100 * (last.at_ms - ms)) / span).toFixed(2);
+  /** @param {number} value */
+  const y = (value) => (100 - (95 * value) / (peak || 1)).toFixed(1);
+  // A second series that is always zero would only cover the axis.
+  const drawn = series.filter(({ figure }, index) => index === 0 || samples.some((sample) => sample[figure]));
+  const curves = drawn.map(({ figure, tone }) => {
+    const runs = connected(samples, figure).map((run) => run.map(([ms, value]) => [x(ms), y(value)]));
+    const area = element("path", { class: "area", d: runs.map((run) => `M${run[0][0]},100L${run}V100Z`).join("") });
+    const curve = element("path", {
+      class: "curve",
+      d: runs.map((run) => (run.length > 1 ? `M${run}` : `M${run}h-2`)).join(""),
+    });
+    return element("g", { class: tone }, area, curve);
+  });
+  const figures = series.map(({ figure, label, tone }) => {
+    const value = element(
+      "strong",
+      { "data-figure": figure, class: last[figure] ? tone : "muted" },
+      format(last[figure]),
+    );
+    return element("span", {}, value, element("small", {}, label));
+  });
+  const axis = [`last ${duration(span)}`, peak ? `peak ${format(peak)}` : ""];
+  return element(
+    "section",
+    {},
+    element("h2", {}, title),
+    element("p", {}, figures),
+    element("svg", { viewBox: "0 0 100 100", preserveAspectRatio: "none", "aria-hidden": "true" }, curves),
+    element("p", { class: "axis" }, ...axis.map((text) => element("span", {}, text))),
+  );
+}
+
+/** The known values as runs of [time, value] without gaps. @param {Sample[]} samples @param {Figure} figure */
+function connected(samples, figure) {
+  /** @type {number[][][]} */
+  const runs = [];
+  for (const [index, { at_ms, [figure]: value }] of samples.entries()) {
+    if (value === null) continue;
+    const previous = samples[index - 1];
+    if (previous?.[figure] == null || at_ms - previous.at_ms > GAP_MS) runs.push([]);
+    runs.at(-1)?.push([at_ms, value]);
+  }
+  return runs;
+}

@@ -1,0 +1,49 @@
+// Draws the copy of the selected key on each of its replicas.
+
+import { badge, columnHead, element } from "./dom.js";
+import { duration, shorten, size } from "./format.js";
+
+/** @param {View} view @param {KeyCopies} [copies] */
+export function copiesTable(view, copies) {
+  if (!copies) {
+    const help = view.recorded ? "No copy is recorded yet." : "Put or get a key to see which replicas hold it.";
+    return element("p", { class: "empty" }, help);
+  }
+  const name = element("code", {}, shorten(copies.name));
+  if (copies.error) return element("p", { class: "empty" }, "The copies of ", name, ` are unknown: ${copies.error}`);
+  const heads = ["Replica", "Copy", view.recorded ? "Value" : "Size", "Version"].map((title) => columnHead(title));
+  const rows = copies.replicas.map(({ node, copy }) => {
+    const isDown = view.nodes.some(({ id, state }) => id === node && state === "down");
+    const note = isDown ? "node is down" : (copy.reason ?? expiry(copy, view.at_ms));
+    return element(
+      "tr",
+      { "data-id": node },
+      element("th", { scope: "row" }, node),
+      element("td", {}, status(copy, copies.winner), note && element("small", {}, note)),
+      element("td", { class: "value" }, copy.value ?? size(copy.value_bytes)),
+      element("td", { class: "version muted" }, copy.version ?? "–"),
+    );
+  });
+  return element(
+    "table",
+    {},
+    element("caption", {}, "Copies of ", name, copies.partition !== undefined && ` in partition ${copies.partition}`),
+    element("thead", {}, element("tr", {}, heads)),
+    element("tbody", {}, rows),
+  );
+}
+
+/** @param {Copy} copy @param {KeyCopies["winner"]} winner the newest version */
+function status({ state, version }, winner) {
+  if (state === "silent") return badge("bad", "no answer");
+  if (state === "refused") return badge("bad", "refused");
+  if (state === "absent") return winner ? badge("warn", "missing") : badge("muted", "none");
+  if (version !== winner) return badge("warn", "outdated");
+  return state === "tombstone" ? badge("muted", "deleted") : badge("good", "newest");
+}
+
+/** @param {Copy} copy @param {number} nowMs */
+function expiry({ expires_at_ms }, nowMs) {
+  if (!expires_at_ms) return "";
+  return expires_at_ms <= nowMs ? "expired" : `expires in ${duration(expires_at_ms - nowMs)}`;
+}

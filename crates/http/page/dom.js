@@ -1,0 +1,98 @@
+// Builds and updates elements. Text is only ever added as text nodes, so keys and values can't inject markup.
+
+const SVG_TAGS = new Set(["svg", "g", "path", "circle", "text", "title"]);
+
+/**
+ * A new element. Attributes and children that are false, null or undefined are left out.
+ * @param {string} tag
+ * @param {Record<string, string | number | false | undefined>} attributes
+ * @param {...(Child | Child[])} children
+ * @returns {Element}
+ */
+export function element(tag, attributes = {}, ...children) {
+  const made = SVG_TAGS.has(tag)
+    ? document.createElementNS("http://www.w3.org/2000/svg", tag)
+    : document.createElement(tag);
+  for (const [name, value] of Object.entries(attributes)) {
+    if (value !== false && value !== undefined) made.setAttribute(name, String(value));
+  }
+  for (const child of children.flat()) if (child) made.append(child);
+  return made;
+}
+
+/** @param {string} id */
+export const byId = (id) => /** @type {HTMLElement} */ (document.getElementById(id));
+
+/** An input, select or textarea. @param {string} id */
+export const field = (id) => /** @type {HTMLInputElement} */ (byId(id));
+
+/**
+ * Sets the content of an element. Only differences are applied, which keeps focus, selection and scroll position.
+ * Children are matched by `data-id`, else by position.
+ * @param {string} id
+ * @param {...(Child | Child[])} children
+ */
+export function render(id, ...children) {
+  const [target, focused] = [byId(id), document.activeElement];
+  const group = focused?.parentElement;
+  patchChildren(target, element("div", {}, ...children));
+  if (!(focused instanceof HTMLElement) || focused === document.activeElement) return;
+  // The focused element was moved or removed.
+  const next = focused.isConnected ? focused : (group?.querySelector("button") ?? target.querySelector("button"));
+  next?.focus({ preventScroll: true });
+}
+
+/** @param {Node} node */
+const idOf = (node) => (node instanceof Element ? node.getAttribute("data-id") : null);
+
+/** @param {Element} target @param {Element} source */
+function patchChildren(target, source) {
+  const wanted = [...source.childNodes];
+  const ids = new Set(wanted.map(idOf));
+  for (const child of [...target.childNodes]) if (!ids.has(idOf(child))) child.remove();
+  const existing = new Map([...target.childNodes].map((child) => [idOf(child), child]));
+  let next = target.firstChild;
+  for (const child of wanted) {
+    const id = idOf(child);
+    const old = id === null ? next : existing.get(id);
+    existing.delete(id);
+    const node = old?.nodeName === child.nodeName && idOf(old) === id ? patch(old, child) : child;
+    if (node === next) next = node.nextSibling;
+    else target.insertBefore(node, next);
+  }
+  while (target.childNodes.length > wanted.length) target.lastChild?.remove();
+}
+
+/** @param {ChildNode} target @param {ChildNode} source */
+function patch(target, source) {
+  if (target.isEqualNode(source)) return target;
+  if (target instanceof Element && source instanceof Element) {
+    for (const name of target.getAttributeNames()) if (!source.hasAttribute(name)) target.removeAttribute(name);
+    for (const { name, value } of source.attributes) target.setAttribute(name, value);
+    patchChildren(target, source);
+  } else {
+    target.nodeValue = source.nodeValue;
+  }
+  return target;
+}
+
+/**
+ * Calls `action` with the `data-` attributes of any button in the element when it is clicked.
+ * @param {string} id
+ * @param {(data: DOMStringMap) => void} action
+ */
+export function onButton(id, action) {
+  byId(id).addEventListener("click", ({ target }) => {
+    const button = target instanceof Element && target.closest("button");
+    if (button) action({ ...button.dataset });
+  });
+}
+
+/** @param {Tone} tone @param {string} text */
+export const badge = (tone, text) => element("span", { class: `badge ${tone}` }, text);
+
+/** A list item with a coloured dot. @param {Tone} tone @param {string} text */
+export const item = (tone, text) => element("li", {}, element("span", { class: `dot ${tone}` }), text);
+
+/** @param {string} text @param {string} [style] */
+export const columnHead = (text, style) => element("th", { scope: "col", class: style }, text);

@@ -1,0 +1,55 @@
+// Numbers and times as text. Unknown ones are a dash.
+
+/** @typedef {(value: number | null | undefined) => string} Format */
+
+const WHOLE = new Intl.NumberFormat("en", { maximumFractionDigits: 0 });
+
+/** @type {Format} */
+export const count = (value) => (value == null ? "–" : WHOLE.format(value));
+
+/** With one decimal below 10. @type {Format} */
+export const rounded = (value) => (value != null && value < 10 ? `${Number(value.toFixed(1))}` : count(value));
+
+/**
+ * A format that uses the largest unit that fits.
+ * @param {Record<string, number>} sizes of the units, ascending
+ * @returns {Format}
+ */
+function withUnits(sizes) {
+  const units = Object.entries(sizes);
+  return (value) => {
+    if (value == null) return "–";
+    const [unit, factor] = units.findLast(([, least]) => value >= least) ?? units[0];
+    return `${rounded(Math.max(0, value) / factor)} ${unit}`;
+  };
+}
+
+export const size = withUnits({ B: 1, KiB: 2 ** 10, MiB: 2 ** 20, GiB: 2 ** 30, TiB: 2 ** 40 });
+/** Of microseconds. */
+export const latency = withUnits({ µs: 1, ms: 1e3, s: 1e6 });
+/** Of milliseconds. */
+export const duration = withUnits({ s: 1e3, min: 60e3, h: 3_600e3, d: 86_400e3 });
+
+/** @param {number} number @param {string} noun */
+export const plural = (number, noun) => `${count(number)} ${noun}${number === 1 ? "" : "s"}`;
+
+/** A time in a recording. @param {number} ms */
+export const seconds = (ms) => `${(ms / 1000).toFixed(4)} s`;
+
+/** Local time, with the date unless it is the day of `nowMs`. @param {number} ms @param {number} nowMs */
+export function wallTime(ms, nowMs) {
+  const date = new Date(ms);
+  const day = date.toDateString();
+  return (day === new Date(nowMs).toDateString() ? "" : day.slice(4, 11)) + date.toTimeString().slice(0, 8);
+}
+
+/** At most `length` characters, without the middle. @param {string} text */
+export function shorten(text, length = 80) {
+  const characters = [...text];
+  if (characters.length <= length) return text;
+  const half = Math.floor((length - 1) / 2);
+  return [...characters.slice(0, half), "…", ...characters.slice(-half)].join("");
+}
+
+/** @param {unknown} error */
+export const messageOf = (error) => (error instanceof Error ? error.message : String(error));

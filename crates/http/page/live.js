@@ -1,0 +1,82 @@
+// Asks for the view of a running cluster once a second, and keeps its history.
+
+import { poll, requestJson } from "./api.js";
+import { byId, render } from "./dom.js";
+import { draw } from "./draw.js";
+import { EVENTS_MAX } from "./events.js";
+import { enableFaults } from "./faults.js";
+import { duration, messageOf } from "./format.js";
+import { enableKeys, updateKeyForm } from "./keys.js";
+import { decodeTable } from "./placement.js";
+import { HISTORY_MS, sampleBetween } from "./rates.js";
+import { watchSelection } from "./selection.js";
+
+const SCHEMA = 1;
+const VIEW_TIMEOUT_MS = 5000;
+
+/** @type {LiveView | undefined} */
+let view;
+/** @type {ReplicaTable} */
+let table = [];
+/** @type {KeyCopies | undefined} */
+let copies;
+/** @type {Sample[]} */
+let samples = [];
+/** When the view arrived. The browser's clock is never compared with the server's. */
+let receivedMs = 0;
+
+/** @param {LiveView} first the first view */
+export function watchCluster(first) {
+  const refresh = poll(() => update().then(showSource, showFailure));
+  enableFaults(first.may, refresh);
+  enableKeys(
+    watchSelection((selected) => {
+      copies = selected;
+      if (view) draw(view, table, copies, samples);
+    }),
+  );
+}
+
+async function update() {
+  const options = { signal: AbortSignal.timeout(VIEW_TIMEOUT_MS) };
+  /** @type {LiveView} */
+  const next = await requestJson("view", { after: view?.cursor }, options);
+  if (next.schema !== SCHEMA || next.recording) throw new Error("the server has changed; reload the page");
+  if (next.ring !== view?.ring || next.topology?.epoch !== view.topology?.epoch) {
+    table = decodeTable(await requestJson("replicas"));
+  }
+  // Behind a load balancer, each change of the node returns all its events again.
+  const events = [...(view?.events ?? []), ...next.events];
+  const distinct = new Map(events.map((event) => [`${event.at_ms} ${event.text}`, event]));
+  next.events = [...distinct.values()].slice(-EVENTS_MAX);
+  receivedMs = Date.now();
+  if (next.at_ms !== view?.at_ms) {
+    samples = samples.filter(({ at_ms }) => receivedMs - HISTORY_MS <= at_ms && at_ms <= receivedMs);
+    samples.push(sampleBetween(view, next, receivedMs));
+  }
+  view = next;
+  updateKeyForm(view);
+  draw(view, table, copies, samples);
+  return view;
+}
+
+/** @param {LiveView} shown */
+function showSource({ seen_by, draining }) {
+  byId("main").classList.remove("stale");
+  render(
+    "source",
+    seen_by ? `Live, as ${seen_by} sees it; “kvctl dashboard” has all nodes' figures` : "Live, from all nodes",
+  );
+  render("notice", draining && `${seen_by} is draining: it refuses clients and reports no more events.`);
+}
+
+/** @param {unknown} error */
+export function showFailure(error) {
+  const age = view ? ` The figures are ${duration(Date.now() - receivedMs)} old.` : "";
+  document.title = "No answer · Quorate";
+  byId("main").classList.add("stale");
+  byId("verdict").className = "badge muted";
+  render("verdict", "unknown");
+  render("source", "Reconnecting…");
+  render("notice", `No answer from the server: ${messageOf(error)}.${age}`);
+}

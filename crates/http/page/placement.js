@@ -1,0 +1,25 @@
+// The replicas of each partition.
+
+import { fromBase64 } from "./bytes.js";
+
+export const PARTITIONS = 4096;
+
+/**
+ * Decodes the table of `api/v1/replicas` or of a recording's header.
+ * @param {{replicas?: string, index_bytes?: number}} encoded
+ * @returns {ReplicaTable}
+ */
+export function decodeTable({ replicas, index_bytes = 1 }) {
+  if (!replicas) return [];
+  const bytes = new DataView(fromBase64(replicas).buffer);
+  const n = bytes.byteLength / index_bytes / PARTITIONS;
+  /** @param {number} at */
+  const index = (at) => (index_bytes === 1 ? bytes.getUint8(at) : bytes.getUint16(2 * at));
+  return Array.from({ length: PARTITIONS }, (_, partition) =>
+    Array.from({ length: n }, (_, k) => index(partition * n + k)),
+  );
+}
+
+/** For each partition, how many of its replicas are up. @param {ReplicaTable} table @param {NodeView[]} nodes */
+export const replicasUp = (table, nodes) =>
+  table.map((replicas) => replicas.filter((index) => nodes[index]?.state === "up").length);

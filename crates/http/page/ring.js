@@ -1,0 +1,107 @@
+// Draws the ring: its partitions by replicas up, the nodes and their links, and the replicas of the selected key.
+
+import { element, item } from "./dom.js";
+import { count, plural, shorten } from "./format.js";
+import { brokenLinks } from "./links.js";
+import { isLarge, STATE_TONES, stateOf } from "./nodes.js";
+import { PARTITIONS, replicasUp } from "./placement.js";
+
+/** A segment is a stacked bar of its partitions, the worst outside. */
+const SEGMENT_PARTITIONS = 32;
+const RADIUS = 188;
+const WIDTH = 20;
+
+/** @param {number} radius @param {number} turn 0 to 1, clockwise from the top */
+function point(radius, turn) {
+  const angle = turn * 2 * Math.PI;
+  return [Math.sin(angle), -Math.cos(angle)].map((unit) => Math.round(10 * radius * unit) / 10);
+}
+
+/** @param {View} view @param {ReplicaTable} table @param {KeyCopies} [copies] */
+export function ringPanel(view, table, copies) {
+  const { nodes } = view;
+  const radius = nodes.length === 1 ? 0 : isLarge(view) ? 160 : 114;
+  const places = nodes.map((_, index) => point(radius, index / nodes.length));
+  const holders = copies?.replicas.map((replica) => replica.node) ?? [];
+  const [up, n] = [replicasUp(table, nodes), table[0]?.length];
+  const picture = element(
+    "svg",
+    { viewBox: "-200 -200 400 400", role: "img", "aria-label": `Ring of ${plural(nodes.length, "node")}` },
+    table.length ? arcs(up, n) : element("circle", { class: "link", r: RADIUS }),
+    links(view, places),
+    keyMarker(
+      copies?.partition,
+      places.filter((_, index) => holders.includes(nodes[index].id)),
+    ),
+    nodes.map((node, index) => nodeMarker(view, node, places[index], holders)),
+  );
+  const legend = [...new Set(up)]
+    .sort((a, b) => b - a)
+    .map((alive) =>
+      item(toneOf(alive, n), `${count(up.filter((it) => it === alive).length)} with ${alive} of ${n} up`),
+    );
+  if (copies && holders.length) legend.push(item("accent", `${shorten(copies.name, 24)} is on ${holders.join(", ")}`));
+  return [picture, element("ul", { class: "lines" }, legend)];
+}
+
+/** All replicas, a majority, a minority, or none. @param {number} up @param {number} n */
+function toneOf(up, n) {
+  if (up === n) return "good";
+  if (up > n / 2) return "warn";
+  return up > 0 ? "bad" : "muted";
+}
+
+/** One path for each colour. @param {number[]} up by partition @param {number} n */
+function arcs(up, n) {
+  const paths = new Map();
+  const radius = (/** @type {number} */ rank) => RADIUS + WIDTH * (0.5 - rank / SEGMENT_PARTITIONS);
+  for (let first = 0; first < PARTITIONS; first += SEGMENT_PARTITIONS) {
+    const tones = up
+      .slice(first, first + SEGMENT_PARTITIONS)
+      .sort((a, b) => a - b)
+      .map((alive) => toneOf(alive, n));
+    const turn = (first + SEGMENT_PARTITIONS / 2) / PARTITIONS;
+    for (const tone of new Set(tones)) {
+      const ends = [tones.indexOf(tone), tones.lastIndexOf(tone) + 1].map((rank) => point(radius(rank), turn));
+      paths.set(tone, `${paths.get(tone) ?? ""}M${ends}`);
+    }
+  }
+  return [...paths].map(([tone, d]) => element("path", { class: `arcs ${tone}`, d }));
+}
+
+/** @param {View} view @param {number[][]} places by node */
+function links(view, places) {
+  const running = isLarge(view) ? [] : [...view.nodes.keys()].filter((index) => view.nodes[index].state !== "down");
+  const all = running.flatMap((from) => running.map((to) => [from, to]));
+  return Object.entries({ "": all, good: view.recorded?.busy ?? [], bad: brokenLinks(view) }).map(([tone, pairs]) => {
+    // Once for both directions, else the dashes of one fill the gaps of the other.
+    const lines = new Set(pairs.map((pair) => `M${places[Math.min(...pair)]}L${places[Math.max(...pair)]}`));
+    return element("path", { class: `link ${tone}`, d: [...lines].join(""), opacity: isLarge(view) && 0.35 });
+  });
+}
+
+/** @param {number | undefined} partition @param {number[][]} replicas their places */
+function keyMarker(partition, replicas) {
+  if (partition === undefined) return [];
+  const [cx, cy] = point(RADIUS, partition / PARTITIONS);
+  const d = replicas.map((place) => `M${cx},${cy}Q${cx / 3},${cy / 3} ${place}`).join("");
+  return [element("path", { class: "link accent", d }), element("circle", { class: "marker", cx, cy, r: 10 })];
+}
+
+/** @param {View} view @param {NodeView} node @param {number[]} place @param {string[]} holders of the selected key */
+function nodeMarker(view, node, [x, y], holders) {
+  const [isReplica, isUp] = [holders.includes(node.id), node.state === "up"];
+  const [name, r] = [shorten(node.id, 5), isLarge(view) ? 6 : 23];
+  const note = [!isUp && stateOf(node), node.hints && plural(node.hints, "hint")].filter(Boolean).join(", ");
+  const labels = isLarge(view)
+    ? [(isReplica || !isUp) && element("text", { x: -x / 7, y: -y / 7, class: isUp && "accent" }, name)]
+    : [element("text", { class: "name" }, name), element("text", { y: y < -1 ? -39 : 39 }, note)];
+  return element(
+    "g",
+    { class: `node ${STATE_TONES[node.state]}${isReplica ? " replica" : ""}`, transform: `translate(${x} ${y})` },
+    element("title", {}, `${node.id}: ${stateOf(node)}`),
+    isReplica && element("circle", { class: "outline", r: r + 5 }),
+    element("circle", { class: "disc", r }),
+    labels,
+  );
+}

@@ -1,0 +1,29 @@
+// Keeps the copies of the selected key up to date. `explain` only looks at them: it causes no read repair.
+
+import { poll, requestJson } from "./api.js";
+import { escapeBytes, toBase64Url } from "./bytes.js";
+import { messageOf } from "./format.js";
+
+/** @typedef {(keyspace: string, key: Bytes) => void} Select */
+
+/**
+ * Returns the function that selects a key.
+ * @param {(copies: KeyCopies) => void} show
+ * @returns {Select}
+ */
+export function watchSelection(show) {
+  /** @type {{keyspace: string, key: Bytes} | undefined} */
+  let selected;
+  const refresh = poll(async () => {
+    const asked = selected;
+    if (!asked) return;
+    const query = { keyspace: asked.keyspace, key64: toBase64Url(asked.key) };
+    /** @type {KeyCopies} */
+    const copies = await requestJson("explain", query).catch((error) => ({ replicas: [], error: messageOf(error) }));
+    if (asked === selected) show({ ...copies, name: escapeBytes(asked.key) });
+  });
+  return (keyspace, key) => {
+    selected = { keyspace, key };
+    refresh();
+  };
+}

@@ -1,0 +1,20 @@
+// Draws the topology and the keyspaces.
+
+import { item } from "./dom.js";
+import { plural } from "./format.js";
+
+/** @param {View} view */
+export function topologyItems({ topology, nodes, keyspaces }) {
+  const members = plural(nodes.length, "member");
+  const epoch =
+    topology?.epoch == null
+      ? item("muted", members)
+      : item(
+          topology.agreed ? "good" : "warn",
+          `${members}, epoch ${topology.epoch}, ${topology.agreed ? "agreed" : "not yet on all nodes"}`,
+        );
+  const settings = keyspaces.map(({ name, n, read, write }) =>
+    item("muted", `${name}: ${plural(n, "replica")}${read ? `, read ${read}, write ${write}` : ""}`),
+  );
+  return [epoch, ...settings];
+}

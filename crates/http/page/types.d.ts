@@ -1,0 +1,148 @@
+// The data of the page. openapi.json describes the answers of the server, docs/formats.md the recordings.
+
+type Tone = "good" | "warn" | "bad" | "accent" | "muted";
+type Child = Node | string | false | null | undefined;
+type Bytes = Uint8Array<ArrayBuffer>;
+type FaultAction = "fail" | "pause" | "isolate" | "recover";
+
+/** The cluster at one time: `api/v1/view`, or a recording up to that time. */
+interface View {
+  cluster: string;
+  /** The node whose view this is, unless it is that of all nodes. */
+  seen_by?: string | null;
+  at_ms: number;
+  verdict: { word: "healthy" | "degraded" | "impaired"; reasons: string[] };
+  keyspaces: { name: string; n: number; read?: string; write?: string }[];
+  nodes: NodeView[];
+  latency_bounds_us: number[];
+  /** By sender and receiver. A row of null is unknown; a cell of null is not reached. */
+  rtt_us: ((number | null)[] | null)[];
+  hints: { holder: string; target: string; durable: number }[];
+  events: ClusterEvent[];
+  repair?: { pulls: number; keyspaces: KeyspaceRepair[] };
+  topology?: { epoch: number | null; agreed: boolean };
+  /** What only a recording knows: the links with recent messages, and how many keys have different copies. */
+  recorded?: { busy: number[][]; differing: number };
+}
+
+interface LiveView extends View {
+  schema: number;
+  recording?: true;
+  ring: string;
+  cursor: string;
+  draining: boolean;
+  may: { read: boolean; write: boolean; fault: boolean; fault_ms_max: number | null };
+}
+
+interface NodeView {
+  id: string;
+  state: "up" | "suspect" | "down";
+  since_ms: number | null;
+  why: string | null;
+  hints: number;
+  actions: FaultAction[];
+  generation: number | null;
+  uptime_ms: number | null;
+  keys: number | null;
+  requests: number[] | null;
+  latency: number[] | null;
+  repairs: number[] | null;
+  addr?: string;
+  zone?: string | null;
+  fault?: { kind: Exclude<FaultAction, "recover">; until_ms: number | null } | null;
+  bytes?: number | null;
+  sync_us?: number | null;
+  partitions_behind?: number | null;
+  catch_up_seconds_left?: number | null;
+}
+
+interface KeyspaceRepair {
+  name: string;
+  compared: number;
+  identical: number;
+  equal: boolean;
+  proven_ms: number | null;
+  differing: { node: string; partitions: number; since_ms: number }[];
+}
+
+interface ClusterEvent {
+  at_ms: number;
+  kind: string;
+  text: string;
+}
+
+/** For each partition its replicas, as indexes into the view's nodes. Empty if they are unknown. */
+type ReplicaTable = number[][];
+
+/** The copies of the selected key: `api/v1/explain`, with the key's name. */
+interface KeyCopies {
+  name: string;
+  partition?: number;
+  winner?: string | null;
+  replicas: { node: string; copy: Copy }[];
+  error?: string;
+}
+
+interface Copy {
+  state: "present" | "tombstone" | "absent" | "refused" | "silent";
+  version?: string;
+  value?: string;
+  value_bytes?: number;
+  expires_at_ms?: number | null;
+  reason?: string;
+}
+
+/** One point of the charts. Null is unknown. */
+type Sample = { at_ms: number } & Record<Figure, number | null>;
+type Figure = "requests" | "failed" | "p50" | "p99" | "hints" | "readRepairs" | "pulled";
+
+type RecordedBytes = string | { hex: string } | { hash: string; bytes: number };
+interface StoredRecord {
+  version: string;
+  value?: RecordedBytes;
+}
+interface RecordedKey {
+  keyspace?: string;
+  key: RecordedBytes;
+}
+interface Invoke {
+  id: number;
+  coordinator: string;
+  level: string;
+  ask: Record<string, { key?: RecordedBytes; value?: RecordedBytes }>;
+}
+
+/** The lines of a recording that the page uses, by kind. */
+interface Lines {
+  say: string;
+  wrong: string;
+  peace: true;
+  fault: { name: string; plan: Record<string, { node?: number }> };
+  over: { name: string };
+  ways: { cut: boolean; ways: number[][] };
+  message: { from: number; to: number };
+  node: { node: string; what: string };
+  key: RecordedKey & { partition: number };
+  stored: RecordedKey & { node: number; record: StoredRecord | null };
+  copy: RecordedKey & { node: string; record?: StoredRecord };
+  backlog: { holder: number; target: number; durable: number };
+  invoke: Invoke;
+  complete: { id: number; outcome: Record<string, { value?: RecordedBytes }> };
+}
+type Line = { [Kind in keyof Lines]: { kind: Kind; at_ms: number; body: Lines[Kind] } }[keyof Lines];
+
+interface Recording {
+  header: {
+    version: number;
+    seed: number;
+    about: string;
+    nodes: { number: number; name: string; id: string }[];
+    keyspaces: { name: string; n: number }[];
+    replicas?: string;
+  };
+  table: ReplicaTable;
+  /** In the order of time. */
+  lines: Line[];
+  /** Why the recording is incomplete, or the violations of its run. */
+  warning: string;
+}
