@@ -38,7 +38,8 @@ export async function request(path, query = {}, options = {}) {
   if (response.ok || response.headers.has("x-kv-absent")) return response;
   // The error pages of proxies are not JSON.
   const problem = await response.json().catch(() => ({}));
-  throw new RequestError(problem.detail ?? `HTTP status ${response.status}`, problem);
+  const advice = problem.type?.endsWith(":cross-site") ? ". A proxy must pass the Host header on" : "";
+  throw new RequestError((problem.detail ?? `HTTP status ${response.status}`) + advice, problem);
 }
 
 /** The JSON of a {@link request}. @param {Parameters<typeof request>} parameters */

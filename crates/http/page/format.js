@@ -27,8 +27,9 @@ function withUnits(sizes) {
 export const size = withUnits({ B: 1, KiB: 2 ** 10, MiB: 2 ** 20, GiB: 2 ** 30, TiB: 2 ** 40 });
 /** Of microseconds. */
 export const latency = withUnits({ µs: 1, ms: 1e3, s: 1e6 });
-/** Of milliseconds. */
-export const duration = withUnits({ s: 1e3, min: 60e3, h: 3_600e3, d: 86_400e3 });
+const ofSeconds = withUnits({ s: 1, min: 60, h: 3600, d: 86_400 });
+/** Of milliseconds. @type {Format} */
+export const duration = (ms) => ofSeconds(ms && Math.floor(ms / 1000));
 
 /** @param {number} number @param {string} noun */
 export const plural = (number, noun) => `${count(number)} ${noun}${number === 1 ? "" : "s"}`;

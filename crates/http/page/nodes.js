@@ -8,6 +8,7 @@ import { count, duration, latency, size } from "./format.js";
 export const STATE_TONES = { up: "good", suspect: "warn", down: "bad" };
 const FAULT_STATES = { fail: "down", pause: "paused", isolate: "isolated" };
 const DETAILED_NODES_MAX = 12;
+const BY_NAME = new Intl.Collator("en", { numeric: true });
 
 /**
  * A column is left out if no node has content for it. The buttons are first, so that narrow screens show them.
@@ -38,7 +39,7 @@ export function nodesTable(view) {
   /** In a table that scrolls, problems are first. @param {NodeView} node */
   const rank = (node) => Number(isLarge(view) && node.state === "up");
   const rows = view.nodes
-    .toSorted((a, b) => rank(a) - rank(b))
+    .toSorted((a, b) => rank(a) - rank(b) || BY_NAME.compare(a.id, b.id))
     .map((node) => {
       const cells = columns.map(([, style, cell]) => element("td", { class: style }, cell(node)));
       const end = node.fault?.until_ms && `the fault ends in ${duration(node.fault.until_ms - view.at_ms)}`;

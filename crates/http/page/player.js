@@ -98,7 +98,7 @@ class Player {
     );
     const latest = view.events.filter(({ at_ms }) => at_ms === view.events.at(-1)?.at_ms).map(({ text }) => text);
     render("latest", latest.length ? `Last event: ${shorten(latest.join("; "), 160)}` : "No events yet");
-    render("clock", `${seconds(atMs)} of ${duration(this.#summary.endMs)}`);
+    render("clock", `${seconds(atMs)} of ${Math.ceil(this.#summary.endMs / 1000)} s`);
     field("time").valueAsNumber = atMs;
     field("time").ariaValueText = seconds(atMs);
   }

@@ -15,10 +15,14 @@ export function repairItems(view) {
         : item("good", "All copies are equal")),
     ...view.nodes.flatMap(catchUp),
     repair?.pulls ? item("accent", `${plural(repair.pulls, "pull")} of missing records in progress`) : null,
-    ...(hints.length
-      ? hints
-      : [item("good", view.seen_by ? `${view.seen_by} keeps no hints` : "No hints are waiting")]),
+    ...(hints.length ? hints : [noHints(view)]),
   ];
+}
+
+/** Only the hints of nodes that have answered are known. @param {View} view */
+function noHints({ nodes, seen_by }) {
+  if (nodes.every((node) => node.generation !== null)) return item("good", "No hints are waiting");
+  return item("muted", `No hints on ${seen_by ?? "the nodes that answer"}`);
 }
 
 /** @param {KeyspaceRepair} keyspace @param {number} nowMs */
@@ -30,11 +34,11 @@ function comparison({ name, compared, identical, equal, proven_ms, differing }, 
       ? `${count(compared - identical)} of ${plural(compared, "partition")} not proven equal`
       : "not all partitions are compared yet";
   return [
-    item("warn", `${name}: ${share}${proof ? `; all were equal ${proof}` : ""}`),
+    item("warn", `${name}: ${share}`),
     ...differing.map(({ node, partitions, since_ms }) =>
       item(
         "warn",
-        `${node} differs in ${plural(partitions, "partition")} of ${name}, for ${duration(nowMs - since_ms)}`,
+        `${node} may differ in ${plural(partitions, "partition")} of ${name} (found ${duration(nowMs - since_ms)} ago)`,
       ),
     ),
   ];

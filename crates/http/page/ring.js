@@ -91,11 +91,17 @@ function keyMarker(partition, replicas) {
 /** @param {View} view @param {NodeView} node @param {number[]} place @param {string[]} holders of the selected key */
 function nodeMarker(view, node, [x, y], holders) {
   const [isReplica, isUp] = [holders.includes(node.id), node.state === "up"];
-  const [name, r] = [shorten(node.id, 5), isLarge(view) ? 6 : 23];
+  const [name, r] = [shorten(node.id, 11), isLarge(view) ? 6 : 23];
   const note = [!isUp && stateOf(node), node.hints && plural(node.hints, "hint")].filter(Boolean).join(", ");
   const labels = isLarge(view)
-    ? [(isReplica || !isUp) && element("text", { x: -x / 7, y: -y / 7, class: isUp && "accent" }, name)]
-    : [element("text", { class: "name" }, name), element("text", { y: y < -1 ? -39 : 39 }, note)];
+    ? [
+        (isReplica || !isUp) &&
+          element("text", { x: (-x / 50) * (name.length + 4), y: -y / 7, class: isUp && "accent" }, name),
+      ]
+    : [
+        element("text", { class: name.length > 4 ? "name long" : "name" }, name),
+        element("text", { y: y < -1 ? -39 : 39 }, note),
+      ];
   return element(
     "g",
     { class: `node ${STATE_TONES[node.state]}${isReplica ? " replica" : ""}`, transform: `translate(${x} ${y})` },
