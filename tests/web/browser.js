@@ -1,0 +1,100 @@
+// Opens the dashboard in Chromium and operates it as a user does.
+
+import assert from "node:assert/strict";
+import { setTimeout } from "node:timers/promises";
+import { chromium } from "playwright-core";
+
+/** @typedef {import("playwright-core").Page} Page */
+
+const TIMEOUT_MS = 60_000;
+const POLL_MS = 50;
+
+export const browser = await chromium.launch({
+  executablePath: process.env.CHROMIUM,
+  args: ["--disable-gpu", "--disable-quic"],
+});
+
+/** Console errors, exceptions and requests to other origins. Any of them fails the test. @type {string[]} */
+export const problems = [];
+
+/** @param {string} url @param {(page: Page) => Promise<unknown>} [prepare] runs before the page loads */
+export async function open(url, prepare) {
+  const page = await browser.newPage({ viewport: { width: 1280, height: 800 } });
+  page.setDefaultTimeout(TIMEOUT_MS);
+  page.on("pageerror", (error) => problems.push(`${error.stack}`));
+  page.on("console", (message) => {
+    // Chromium logs each failed request of the API, such as that for a missing key. The page shows those itself.
+    if (message.type() === "error" && !message.location().url.includes("/api/v1/")) problems.push(message.text());
+  });
+  page.on("request", (request) => {
+    if (new URL(request.url()).origin !== new URL(url).origin) problems.push(`request to ${request.url()}`);
+  });
+  await prepare?.(page);
+  await page.goto(url);
+  return page;
+}
+
+/** Repeats `check` until it does not throw. @param {() => Promise<unknown>} check */
+export async function eventually(check) {
+  const deadline = performance.now() + TIMEOUT_MS;
+  for (;;) {
+    try {
+      return await check();
+    } catch (error) {
+      if (performance.now() > deadline) throw error;
+      await setTimeout(POLL_MS);
+    }
+  }
+}
+
+/** The texts of all visible matches, joined by `|`. @param {Page} page @param {string} selector */
+export const text = async (page, selector) =>
+  (await page.locator(selector).filter({ visible: true }).allTextContents()).join("|");
+
+/** Waits for a {@link text}. @param {Page} page @param {string} selector @param {string | RegExp} expected */
+export const shows = (page, selector, expected) =>
+  eventually(async () => {
+    const actual = await text(page, selector);
+    assert.ok(
+      typeof expected === "string" ? actual === expected : expected.test(actual),
+      `${selector} is "${actual.slice(0, 2000)}", not ${expected}`,
+    );
+  });
+
+/** @param {Page} page @param {string} node @param {string | RegExp} state */
+export const showsState = (page, node, state) => shows(page, `#nodes [data-id=${node}] .state`, state);
+
+/** Clicks a button and confirms the dialog of the same name. @param {Page} page @param {string} name */
+export async function fault(page, name) {
+  await page.getByRole("button", { name }).click();
+  await shows(page, "#question", `${name}?`);
+  await page.click("#confirm");
+}
+
+/**
+ * Sends the form until the answer is the expected one: on a loaded machine a request may time out.
+ * @param {Page} page @param {"get" | "put" | "delete"} button @param {RegExp} expected
+ */
+export const submit = (page, button, expected) =>
+  eventually(async () => {
+    const answered = page.waitForResponse(/api\/v1\/store/);
+    await page.click(`#${button}`);
+    if (button === "delete") await page.click("#confirm");
+    await answered;
+    await shows(page, "#answer", /^(?!waiting)/);
+    assert.match(await text(page, "#answer"), expected);
+  });
+
+/** @param {Page} page @param {string} key @param {string} value */
+export async function put(page, key, value, expected = /^written/) {
+  await page.fill("#key", key);
+  await page.fill("#value", value);
+  await submit(page, "put", expected);
+}
+
+/** Returns the path of the file. @param {Page} page @param {string} name */
+export async function screenshot(page, name) {
+  const path = `${process.env.SCREENSHOTS}/${name}.png`;
+  await page.screenshot({ path, fullPage: true });
+  return path;
+}

@@ -1,0 +1,104 @@
+// Colour schemes, narrow screens, the keyboard and proxies.
+
+import assert from "node:assert/strict";
+import { once } from "node:events";
+import http from "node:http";
+import axe from "axe-core";
+import { fault, open, put, screenshot, shows, showsState, submit } from "../browser.js";
+import { demo, kvctl, replica } from "../processes.js";
+
+/** @typedef {import("../browser.js").Page} Page */
+
+/** Runs axe and takes screenshots. @param {Page} page @param {string} name */
+async function checkAppearance(page, name) {
+  await page.evaluate(axe.source);
+  for (const colorScheme of /** @type {const} */ (["dark", "light"])) {
+    await page.emulateMedia({ colorScheme });
+    await screenshot(page, `${name}-${colorScheme}`);
+    /** @type {axe.Result[]} */
+    const violations = await page.evaluate("axe.run({ resultTypes: ['violations'] }).then((it) => it.violations)");
+    assert.deepEqual(
+      violations.flatMap(({ nodes }) => nodes.map((node) => `${node.html} ${node.failureSummary}`)),
+      [],
+    );
+  }
+  await page.setViewportSize({ width: 390, height: 800 });
+  await screenshot(page, `${name}-narrow`);
+  assert.equal(await page.evaluate(() => document.documentElement.scrollWidth), 390);
+}
+
+export async function the_page_is_accessible_in_light_and_dark_and_fits_390_pixels() {
+  const { url } = await demo();
+  const page = await open(url);
+  const { headers } = await fetch(url, { headers: { accept: "text/html" } });
+  assert.match(headers.get("content-security-policy") ?? "", /^default-src '(self|none)'(?!.*unsafe)/);
+  await fault(page, "Fail n3");
+  await showsState(page, "n3", "down");
+  await put(page, "hello", "world");
+  await submit(page, "get", /^found/);
+  await shows(page, "#repair", /for n3/);
+  assert.equal(await page.locator("script:not([src])").count(), 0);
+  await checkAppearance(page, "live");
+  await page.close();
+
+  const recording = await open(await kvctl("sim", "run", "tour", "--watch"));
+  await recording.fill("#time", "6400");
+  await checkAppearance(recording, "recording");
+}
+
+/** @param {Page} page @param {string} selector */
+async function tabTo(page, selector, key = "Tab") {
+  for (let presses = 0; !(await page.locator(`${selector}:focus`).count()); presses++) {
+    assert.ok(presses < 40, `${key} does not reach ${selector}`);
+    await page.keyboard.press(key);
+  }
+}
+
+export async function the_keyboard_suffices_and_updates_keep_focus_and_selection() {
+  const { url, type } = await demo();
+  const page = await open(url);
+  await shows(page, "#verdict", "healthy");
+  await tabTo(page, "#key");
+  await page.keyboard.type("hello");
+  await tabTo(page, "#value");
+  await page.keyboard.press("Enter");
+  await shows(page, "#copies tbody th", "n3|n4|n1");
+  await tabTo(page, "[aria-label='Pause n2']", "Shift+Tab");
+  for (const key of ["Enter", "Tab", "Enter"]) await page.keyboard.press(key);
+  await showsState(page, "n2", "paused");
+  await shows(page, "#nodes [data-id=n2] :focus", "Recover");
+
+  const selection = () => page.evaluate(() => [`${getSelection()}`, scrollY > 0]);
+  await page.locator("#events li", { hasText: "n2" }).first().selectText();
+  const before = await selection();
+  assert.match(`${before[0]}`, /n\d/);
+  type("fault recover n2");
+  await shows(page, "#events", /n2 up/);
+  assert.deepEqual(await selection(), before);
+}
+
+export async function the_page_works_behind_a_proxy_with_a_path_prefix_and_a_password() {
+  const { url } = await replica();
+  let isBroken = false;
+  const proxy = http.createServer((request, response) => {
+    if (!request.headers.authorization) return response.writeHead(401, { "www-authenticate": "Basic" }).end();
+    if (isBroken || !request.url?.startsWith("/db/")) return response.writeHead(502).end("<h1>Bad Gateway</h1>");
+    // As nginx does by default, it replaces `Host`.
+    const options = { method: request.method, headers: { ...request.headers, host: new URL(url).host } };
+    request.pipe(
+      http.request(url + request.url.slice(4), options, (answer) =>
+        answer.pipe(response.writeHead(answer.statusCode ?? 502, answer.headers)),
+      ),
+    );
+  });
+  await once(proxy.listen(0, "127.0.0.1"), "listening");
+  const { port } = /** @type {import("node:net").AddressInfo} */ (proxy.address());
+  const page = await open(`http://user:test@127.0.0.1:${port}/db/?from=bookmark#top`);
+  await put(page, "hello", "world");
+  await shows(page, "#copies .badge", "newest");
+  // Without TLS, browsers send this header only to loopback addresses.
+  proxy.prependListener("request", (request) => delete request.headers["sec-fetch-site"]);
+  await submit(page, "put", /^rejected .*must pass the Host header on/);
+  isBroken = true;
+  await shows(page, "#notice", /HTTP status 502/);
+}

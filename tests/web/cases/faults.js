@@ -1,0 +1,115 @@
+// The page while nodes and its own server fail. In a demo, the key `hello` is on n3, n4 and n1.
+
+import assert from "node:assert/strict";
+import { eventually, fault, open, put, shows, showsState, submit, text } from "../browser.js";
+import { demo, kill, replica } from "../processes.js";
+
+export async function a_failed_replica_is_shown_down_and_its_copy_comes_back() {
+  const page = await open((await demo()).url);
+  await put(page, "hello", "world");
+  await shows(page, "#copies tbody th, #copies .badge", "n3|newest|n4|newest|n1|newest");
+  await shows(page, "#ring .replica .name", "n1|n3|n4");
+
+  await fault(page, "Fail n3");
+  await showsState(page, "n3", "down");
+  await shows(page, "#verdict", "degraded");
+  await shows(page, "#events", /n3 down/);
+  await page.waitForSelector("#ring .arcs.warn");
+  await put(page, "hello", "once more");
+  await shows(page, "#copies .badge", "no answer|newest|newest");
+  await shows(page, "#repair", /\d+ hints? for n3, kept by n/);
+
+  await fault(page, "Recover n3");
+  await showsState(page, "n3", "up");
+  await shows(page, "#nodes td.hints", "0|0|0|0");
+  await shows(page, "#copies .badge, #copies .value", "newest|9 B|newest|9 B|newest|9 B");
+  await shows(page, "#ring li", "4,096 with 3 of 3 up|hello is on n3, n4, n1");
+  await shows(page, "#repair", /^default: 4,096 partitions proven equal as of \S+/);
+  await shows(page, "#topology", /^4 members, epoch \d+, agreed/);
+}
+
+export async function the_page_works_while_any_node_is_down() {
+  const { url, type } = await demo();
+  const page = await open(url);
+  for (const node of ["n1", "n2", "n3", "n4"]) {
+    await fault(page, `Fail ${node}`);
+    await showsState(page, node, "down");
+    await put(page, "hello", node);
+    // The shell ends what a button began.
+    type(`fault recover ${node}`);
+    await shows(page, "#nodes td.state", "up|up|up|up");
+  }
+  await submit(page, "get", /^found.*n4$/);
+}
+
+export async function an_isolated_node_refuses_quorum_and_its_copy_is_repaired_later() {
+  const { url, n1 } = await demo();
+  const [minority, page] = [await open(n1), await open(url)];
+  await fault(page, "Isolate n1");
+  await showsState(page, "n1", "isolated");
+  await shows(page, "#links .badge", "no|no|no|no|no|no");
+  await put(minority, "hello", "refused", /^failed .*needed for the write: 2, alive: 1/);
+  await minority.selectOption("#level", "ONE");
+  await put(minority, "hello", "earlier");
+  await page.selectOption("#level", "QUORUM");
+  await put(page, "hello", "later");
+
+  await fault(page, "Recover n1");
+  await shows(minority, "#copies .badge, #copies .value", "newest|5 B|newest|5 B|newest|5 B");
+}
+
+export async function without_its_server_the_page_shows_the_age_of_its_figures_and_then_resumes() {
+  const { url, child, admin } = await replica();
+  const page = await open(url);
+  await put(page, "hello", "world");
+  await kill(child);
+  await shows(page, "#notice", /^No answer from the server: .* The figures are [\d.]+ s old/);
+  await shows(page, "#verdict", "unknown");
+  await page.click("#put");
+  await shows(page, "#answer", /^unknown .*may be applied/);
+
+  await replica();
+  await shows(page, "#notice, #verdict, #copies .badge", "healthy|newest");
+  await fetch(`${admin}api/v1/admin/drain?confirm=n1`, { method: "POST" });
+  await shows(page, "#notice", /^n1 is draining/);
+}
+
+export async function a_real_node_offers_faults_only_to_operators_and_with_an_end() {
+  const { url, admin } = await replica();
+  const [clients, operators] = [await open(url), await open(admin)];
+  await showsState(clients, "n1", "up");
+  assert.equal(await text(clients, "#nodes button"), "");
+  await operators.getByRole("button", { name: "Isolate n1" }).click();
+  await operators.selectOption("#duration", "10m");
+  await operators.click("#confirm");
+  await shows(operators, "#nodes .reason", /the fault ends in [\d.]+ min/);
+  assert.equal(await operators.isVisible("#keys"), false);
+  await fault(operators, "Recover n1");
+  await shows(operators, "#nodes .reason", "");
+}
+
+export async function a_write_with_an_unknown_outcome_is_sent_again_with_its_version() {
+  const { url } = await demo();
+  const page = await open(url);
+  const setFault = (/** @type {string} */ action) =>
+    fetch(`${url}api/v1/admin/fault?do=${action}&node=n1`, { method: "POST" });
+  await page.selectOption("#level", "ALL");
+  await put(page, "hello", "world");
+  // The write must begin before the pause is detected, else it is refused.
+  await eventually(async () => {
+    const paused = setFault("pause");
+    await page.click("#put");
+    await shows(page, "#answer", /^(?!waiting)/);
+    await paused;
+    await setFault("recover");
+    assert.match(await text(page, "#answer"), /^unknown.*Send again/);
+  });
+  const retry = page.waitForRequest(/store\?.*version=/);
+  await eventually(async () => {
+    await page.click("#answer button");
+    await shows(page, "#answer", /^(?!waiting)/);
+    assert.match(await text(page, "#answer"), /^written/);
+  });
+  const version = new URL((await retry).url()).searchParams.get("version")?.split("~")[0];
+  await shows(page, "#copies .version", `${version}|${version}|${version}`);
+}
