@@ -13,7 +13,7 @@ use crate::failure::RequestInfo;
 use crate::session::Session;
 
 /// Timeout of a node's status.
-const NODE_TIMEOUT: Duration = Duration::from_secs(1);
+pub const NODE_TIMEOUT: Duration = Duration::from_secs(1);
 /// The same for a node that its peers see down, so that it does not delay every refresh.
 const DOWN_NODE_TIMEOUT: Duration = Duration::from_millis(100);
 

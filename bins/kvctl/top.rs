@@ -83,9 +83,10 @@ async fn print(
 async fn interact(mut samples: watch::Receiver<Sample>, screen: &Screen<'_>) -> io::Result<Exit> {
     let mut full_screen = FullScreen::open()?;
     let (mut sample, mut controls) = (samples.borrow().clone(), Controls::default());
-    // After a hangup there is no terminal.
-    while let Some(terminal) = screen.terminal() {
-        full_screen::draw(&sample.screen(&mut controls, terminal, full_screen::rows()))?;
+    // Both fail when the terminal is closed.
+    while let Some(terminal) = screen.terminal()
+        && full_screen::draw(&sample.screen(&mut controls, terminal, full_screen::rows())).is_ok()
+    {
         tokio::select! {
             _ = samples.changed(), if !controls.is_paused => sample = samples.borrow().clone(),
             input = full_screen.next() => match input? {
@@ -95,5 +96,5 @@ async fn interact(mut samples: watch::Receiver<Sample>, screen: &Screen<'_>) -> 
             },
         }
     }
-    Ok(Exit::Ok)
+    Ok(Exit::Interrupted)
 }

@@ -7,10 +7,10 @@ use quorate_client::{Client, ClientError, DataState, Options};
 use quorate_http::{BoxFuture, Feed, Frontend, Node, ServerInfo};
 use quorate_status::{ClusterStatus, NodeHealth};
 use quorate_types::{NodeId, ReadOutcome, Trace, WriteOutcome};
-use quorate_wire::{Request, RequestBody, Response, ResponseBody};
+use quorate_wire::{CopyView, Explanation, Request, RequestBody, Response, ResponseBody};
 use tokio::sync::{oneshot, watch};
 
-use crate::cluster_status::refresh;
+use crate::cluster_status::{NODE_TIMEOUT, refresh};
 use crate::session::Session;
 use crate::text::wall_ms;
 
@@ -52,7 +52,14 @@ impl Node for Proxy {
         };
         let options = Options::default().deadline(deadline);
         let options = if request.want_receipt { options.with_receipt() } else { options };
-        let forwarded = forward(self.session.client.clone(), request.body, options, self.last.borrow().0);
+        let (client, (coordinator, cluster)) = (self.session.client.clone(), self.last.borrow().clone());
+        let forwarded = async move {
+            let mut response = forward(&client, &request.body, &options, coordinator).await?;
+            if let ResponseBody::Explain(explanation) = &mut response.body {
+                add_isolated_copies(&client, &request.body, &cluster, explanation).await;
+            }
+            Some(response)
+        };
         // The task ends with the HTTP request, so `requests_max` limits their number.
         tokio::spawn(async move {
             tokio::select! {
@@ -85,9 +92,9 @@ impl Node for Proxy {
 
 /// The response of `coordinator`, or of any node if that can't take the request. `None`: there was no response.
 async fn forward(
-    client: Client,
-    body: RequestBody,
-    options: Options,
+    client: &Client,
+    body: &RequestBody,
+    options: &Options,
     coordinator: Option<NodeId>,
 ) -> Option<Response> {
     let first = coordinator
@@ -96,13 +103,35 @@ async fn forward(
     if coordinator.is_some()
         && result.as_ref().is_err_and(|error| error.data_state() == DataState::NothingSent)
     {
-        result = client.forward(body.clone(), &options).await;
+        result = client.forward(body.clone(), options).await;
     }
     let (receipt, body) = match result {
         Ok(reply) => (reply.receipt, reply.value),
-        Err(error) => (error.trail().and_then(|trail| trail.receipt.clone()), outcome(&body, error)?),
+        Err(error) => (error.trail().and_then(|trail| trail.receipt.clone()), outcome(body, error)?),
     };
     Some(Response { number: 0, body, receipt })
+}
+
+/// Asks replicas for their copies that the coordinator sees down, but that answer this process.
+async fn add_isolated_copies(
+    client: &Client,
+    request: &RequestBody,
+    cluster: &ClusterStatus,
+    explanation: &mut Explanation,
+) {
+    let answers = |node| cluster.statuses.iter().flatten().any(|status| status.node == node);
+    let silent =
+        explanation.replicas.iter_mut().filter(|replica| !replica.alive && replica.copy == CopyView::Silent);
+    for replica in silent.filter(|replica| answers(replica.node)) {
+        let options = Options::default().coordinator(replica.node).deadline(NODE_TIMEOUT).without_retries();
+        if let Ok(ResponseBody::Explain(own)) =
+            client.forward(request.clone(), &options).await.map(|reply| reply.value)
+            && let Some(found) = own.replicas.iter().find(|found| found.node == replica.node)
+        {
+            replica.copy = found.copy.clone();
+            explanation.winner = explanation.winner.max(own.winner);
+        }
+    }
 }
 
 /// The response with the meaning of `error`.

@@ -140,7 +140,7 @@ impl Sample {
         let keyspaces = &self.view.repair.keyspaces;
         let differing: u64 =
             keyspaces.iter().map(|one| u64::from(one.compared.saturating_sub(one.identical))).sum();
-        match keyspaces.iter().map(|one| one.proven_ms.filter(|_| one.equal)).min() {
+        match keyspaces.iter().map(|one| one.proven_ms).min() {
             None => "one copy of each key".to_owned(),
             Some(Some(proven_ms)) => {
                 format!("copies equal as of {} ago", age(self.view.at_ms.saturating_sub(proven_ms)))

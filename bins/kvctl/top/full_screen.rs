@@ -3,7 +3,9 @@
 //! Invariant: the terminal is restored when this is dropped, also by an error or a panic, and before Ctrl-Z stops the
 //! process. SIGINT, SIGQUIT, SIGTERM and SIGHUP become [`Input::End`].
 
+use std::fs::File;
 use std::io::{self, Read as _, Write as _};
+use std::os::fd::AsFd as _;
 use std::task::Poll;
 
 use rustix::process::{Signal, getpid, kill_process};
@@ -61,7 +63,12 @@ impl FullScreen {
             received.map_or(Poll::Pending, Poll::Ready)
         });
         let signal = tokio::select! {
-            Some(key) = self.keys.recv() => return Ok(if key == b'q' { Input::End(Exit::Ok) } else { Input::Key(key) }),
+            key = self.keys.recv(), if self.settings.is_some() => return Ok(match key {
+                Some(b'q') => Input::End(Exit::Ok),
+                Some(key) => Input::Key(key),
+                // The terminal was closed. Under `su` or `setsid` there is no SIGHUP for that.
+                None => Input::End(Exit::Interrupted),
+            }),
             signal = signal => signal,
         };
         match signal {
@@ -111,8 +118,7 @@ pub fn draw(lines: &[String]) -> io::Result<()> {
     write(&format!("\x1b[H\x1b[K{}", lines.join("\r\n\x1b[K")))
 }
 
+/// Unbuffered: a frame is one write, and nothing is left to flush to a closed terminal.
 fn write(text: &str) -> io::Result<()> {
-    let mut out = io::stdout();
-    out.write_all(text.as_bytes())?;
-    out.flush()
+    File::from(io::stdout().as_fd().try_clone_to_owned()?).write_all(text.as_bytes())
 }

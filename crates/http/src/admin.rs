@@ -76,7 +76,7 @@ fn log_filter(frontend: &Frontend, admin: &dyn Admin) -> Response {
     reply::json(StatusCode::OK, &json!({ "node": frontend.info.node, "filter": admin.log_filter() }))
 }
 
-/// Browsers send `Origin` with every POST. No web page may administer a node, not even one whose host name resolves to this
+/// Browsers send `Origin` with every POST. No web page may send these requests, not even one whose host name resolves to this
 /// machine.
 fn refuse_web_page(request: &Request) -> Result<(), Problem> {
     if !request.headers().contains_key(header::ORIGIN) {

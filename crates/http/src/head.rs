@@ -4,7 +4,7 @@ use axum::extract::Request;
 use axum::http::uri::Authority;
 use axum::http::{HeaderMap, HeaderName, HeaderValue, Method, StatusCode, Version, header, request};
 
-use crate::frontend::Frontend;
+use crate::frontend::{Frontend, Role};
 use crate::limits::HEADERS_MAX;
 use crate::node::Counter;
 use crate::problem::Problem;
@@ -23,7 +23,7 @@ pub(crate) fn checked(frontend: &Frontend, request: Request) -> Result<Request, 
     frontend.info.hosts.check(&parts)?;
     check_encoding(&parts)?;
     check_headers(&parts)?;
-    check_origin(&parts)?;
+    check_origin(frontend, &parts)?;
     Ok(Request::from_parts(parts, body))
 }
 
@@ -110,9 +110,11 @@ fn check_headers(parts: &request::Parts) -> Result<(), Problem> {
 }
 
 /// Refuses writes from web pages of other sites. Browsers mark them by `Sec-Fetch-Site`, old ones only by `Origin`.
-fn check_origin(parts: &request::Parts) -> Result<(), Problem> {
+/// The listener of `kvctl` is for its own page only.
+fn check_origin(frontend: &Frontend, parts: &request::Parts) -> Result<(), Problem> {
     let is_read = matches!(parts.method, Method::GET | Method::HEAD | Method::OPTIONS);
-    if is_read || !is_cross_site(&parts.headers) {
+    let is_foreign = if matches!(frontend.role, Role::Dashboard) { is_cross_origin } else { is_cross_site };
+    if is_read || !is_foreign(&parts.headers) {
         return Ok(());
     }
     let detail = "writes from pages of other sites are refused; nothing was done";

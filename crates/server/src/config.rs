@@ -291,6 +291,7 @@ macro_rules! singles {
                 Config { $($field: Default::default(),)* nodes: Vec::new(), keyspaces: Vec::new(), faults, file, origins }
             }
 
+            /// `Config` itself stands for `[admin]`: see the module `admin`.
             fn singles(&self) -> impl Iterator<Item = &dyn AnySection> {
                 let sections = [$(&self.$field as &dyn AnySection),*].into_iter();
                 sections.map(move |section| if section.name() == AdminConfig::NAME { self } else { section })

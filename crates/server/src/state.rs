@@ -18,6 +18,7 @@ pub(crate) mod run_state;
 pub(crate) mod span_ids;
 pub(crate) mod thread;
 
+use std::path::PathBuf;
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 use std::sync::{Arc, Condvar, Mutex, PoisonError};
 use std::time::{Duration, Instant};
@@ -82,6 +83,8 @@ pub(crate) struct NodeState {
     pub(crate) release_memory: Option<ReleaseMemory>,
     /// For new connections of Redis clients; a reload may change it.
     pub(crate) redis_password: watch::Sender<Option<Vec<u8>>>,
+    /// The file that it was last read from, for the start after an injected failure.
+    pub(crate) redis_password_file: watch::Sender<PathBuf>,
     appends: AtomicU64,
     statuses: StatusQueue,
     scrapes: Arc<Semaphore>,
@@ -123,6 +126,7 @@ impl NodeState {
             clock: Clock::start(),
             topology: Mutex::new(Arc::new(Topology::of_ring(Arc::clone(ring)))),
             inboxes: (0..shards).map(|_| Arc::new(Inbox::new(limits))).collect(),
+            redis_password_file: watch::Sender::new(info.config.resp.password_file.clone()),
             info,
             run_state: RunState::default(),
             faults: FaultState::default(),

@@ -101,8 +101,7 @@ impl View {
     pub fn changes(&self, before: &View) -> Vec<Event> {
         let mut events = Vec::new();
         for now in self.nodes.iter().filter(|_| self.seen_by.is_none()) {
-            let known = before.nodes.iter().find(|node| node.id == now.id);
-            events.extend(known.into_iter().flat_map(|known| node_changes(self.at_ms, known, now)));
+            events.extend(self.node_changes(before, now).into_iter().flatten());
         }
         let mut add = |kind, text| events.push(Event { at_ms: self.at_ms, kind, node: None, text });
         for now in &self.repair.keyspaces {
@@ -119,15 +118,20 @@ impl View {
         }
         events
     }
-}
 
-fn node_changes(at_ms: u64, before: &NodeView, now: &NodeView) -> impl Iterator<Item = Event> {
-    let id = &now.id;
-    let has_restarted = before.generation.zip(now.generation).is_some_and(|(old, new)| old != new);
-    let events = [
-        has_restarted.then(|| Event::of_node(at_ms, EventKind::Node, id, format!("{id} restarted"))),
-        (before.state != now.state).then(|| Event::of_state(at_ms, id, now.state, now.why.as_deref())),
-        ((before.hints == 0) != (now.hints == 0)).then(|| Event::of_hints(at_ms, id, now.hints)),
-    ];
-    events.into_iter().flatten()
+    fn node_changes(&self, before: &View, now: &NodeView) -> [Option<Event>; 3] {
+        let (at_ms, id) = (self.at_ms, &now.id);
+        let Some(known) = before.nodes.iter().find(|node| node.id == *id) else { return Default::default() };
+        let has_restarted = known.generation.zip(now.generation).is_some_and(|(old, new)| old != new);
+        // The hints on a node that does not answer are unknown, not delivered.
+        let answers =
+            |holder: &str| self.nodes.iter().any(|node| node.id == holder && node.generation.is_some());
+        let hints_changed = (known.hints == 0) != (now.hints == 0)
+            && before.hints.iter().all(|hints| hints.target != *id || answers(&hints.holder));
+        [
+            has_restarted.then(|| Event::of_node(at_ms, EventKind::Node, id, format!("{id} restarted"))),
+            (known.state != now.state).then(|| Event::of_state(at_ms, id, now.state, now.why.as_deref())),
+            hints_changed.then(|| Event::of_hints(at_ms, id, now.hints)),
+        ]
+    }
 }

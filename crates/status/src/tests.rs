@@ -92,7 +92,10 @@ fn copies_are_equal_only_if_every_partition_was_found_identical() {
     };
     let (half, differs, equal) = (report("n1", 0, 70), report("n2", 12, 80), report("n2", 0, 90));
     let proof = |view: &View| (view.repair.keyspaces[0].equal, view.repair.keyspaces[0].proven_ms);
-    assert_eq!((proof(&half), proof(&differs).0, proof(&equal)), ((false, None), false, (true, Some(70))));
+    assert_eq!(
+        (proof(&half), proof(&differs), proof(&equal)),
+        ((false, None), (false, None), (true, Some(70)))
+    );
     let replica = &differs.repair.keyspaces[0].differing[0];
     assert_eq!((&*replica.node, replica.partitions), ("n3", 12));
     assert_eq!(equal.changes(&differs)[0].text, "copies of keyspace default are equal");
@@ -133,6 +136,11 @@ fn changes_of_state_and_hints_are_events() {
     assert_eq!(texts(reduced.changes(&whole)), ["n3 down: refused", "1,200 hints pending for n3"]);
     assert_eq!(texts(whole.changes(&reduced)), ["n3 up", "no hints pending for n3"]);
     assert_eq!(reduced.changes(&reduced), []);
+    let silent = View::of(&cluster(4, &[1, 2, 3, 4]), 3);
+    assert_eq!(
+        texts(silent.changes(&reduced)),
+        ["n1 down: no answer", "n2 down: no answer", "n4 down: no answer"]
+    );
 }
 
 #[test]

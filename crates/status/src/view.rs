@@ -217,6 +217,7 @@ fn repair(cluster: &ClusterStatus) -> Repair {
 fn comparison(cluster: &ClusterStatus, keyspace: &RingKeyspace, repair: &KeyspaceRepair) -> Comparison {
     // A single node knows only the partitions that it compares.
     let is_complete = repair.compared as usize >= if cluster.seen_by.is_some() { 1 } else { PARTITIONS };
+    let equal = is_complete && repair.identical == repair.compared;
     let differing = repair.differing.iter().map(|replica| Differing {
         node: name(cluster, replica.node),
         partitions: replica.partitions,
@@ -228,8 +229,8 @@ fn comparison(cluster: &ClusterStatus, keyspace: &RingKeyspace, repair: &Keyspac
         name: keyspace.name.clone(),
         compared: repair.compared,
         identical: repair.identical,
-        equal: is_complete && repair.identical == repair.compared,
-        proven_ms: repair.proven_ms().filter(|_| is_complete),
+        equal,
+        proven_ms: repair.identical_ms.filter(|_| equal),
         differing,
     }
 }

@@ -21,7 +21,10 @@ pub(crate) fn reload(state: &NodeState, config: Result<Config, ConfigError>) {
         error!(%failure, "SIGHUP: log.filter is unchanged");
     }
     match settings::password(&config.resp.password_file) {
-        Ok(password) => drop(state.redis_password.send_replace(password)),
+        Ok(password) => {
+            state.redis_password.send_replace(password);
+            state.redis_password_file.send_replace(config.resp.password_file);
+        }
         Err(failure) => error!(%failure, "SIGHUP: the password for Redis clients is unchanged"),
     }
     info!("SIGHUP: reloaded log.filter and resp.password_file; other changes need a restart");

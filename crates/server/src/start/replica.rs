@@ -144,20 +144,15 @@ impl Replica {
 
     /// Kills the node, waits for `downtime`, and starts it again.
     pub(super) fn restart_after(mut self, downtime: Duration) -> Result<Replica, StartError> {
-        let (config, name, options) =
+        let (mut config, name, options) =
             (self.state.info.config.clone(), self.name().to_owned(), self.options.clone());
-        let password = self.state.redis_password.borrow().clone();
+        config.resp.password_file.clone_from(&self.state.redis_password_file.borrow());
         self.state.kill();
         // The operator who asked for it gets the answer.
         self.threads.admin.take().into_iter().for_each(HttpThread::close);
         self.kill();
         std::thread::sleep(downtime);
-        let replica = Replica::start(&config, &name, &options)?;
-        // Set by a reload, so `config` may not have it.
-        if password.is_some() {
-            replica.state.redis_password.send_replace(password);
-        }
-        Ok(replica)
+        Replica::start(&config, &name, &options)
     }
 
     /// Shuts down: writes a checkpoint while it serves, refuses new requests, answers those in progress (`drain_timeout` at most)

@@ -13,7 +13,8 @@ use crate::state::NodeState;
 #[derive(Debug, Default)]
 pub(crate) struct FaultState {
     active: Mutex<Option<Fault>>,
-    /// Asks the process to kill the node and to start it again after this time. Without a receiver nothing would do that.
+    /// Asks the process to kill the node and to start it again after this time. No receiver: the node
+    /// is part of another program.
     pub(crate) restart_after: watch::Sender<Duration>,
 }
 
