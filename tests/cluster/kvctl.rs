@@ -22,7 +22,9 @@ fn with_n2_dead() -> (Cluster, String) {
 fn get_result(cluster: &Cluster, key: &str, level: &str) -> (i32, Value, String) {
     let ran = cluster.kvctl(&["get", key, "-r", level, "-o", "json"]);
     let plain = cluster.kvctl(&["get", key, "-r", level]);
-    assert_eq!((plain.code, &plain.stderr), (ran.code, &ran.stderr), "{key}");
+    // The text says for how many seconds a node has been down.
+    let words = |text: &str| text.replace(char::is_numeric, "");
+    assert_eq!((plain.code, words(&plain.stderr)), (ran.code, words(&ran.stderr)), "{key}");
     (ran.code, ran.json()["result"].clone(), ran.stderr)
 }
 
