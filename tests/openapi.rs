@@ -139,8 +139,8 @@ fn clients(tools: &Path) -> Result<(), Failed> {
         url: format!("http://{}:7380", node.host),
         examples: long.as_deref().unwrap_or("6"),
         phases: ALL_PHASES,
-        selection: &["--exclude-path-regex", "^/api/v1/(admin/|events$|scan$)"],
-        covers: |_, path| !path.contains("/admin/") && !["/api/v1/events", "/api/v1/scan"].contains(&path),
+        selection: &["--exclude-path-regex", "^/api/v1/(admin/|events$|scan$|recording$)"],
+        covers: |_, path| !path.contains("/admin/") && !["/api/v1/events", "/api/v1/scan", "/api/v1/recording"].contains(&path),
     };
     fuzz(tools, &run)?;
     let scan = Run {
@@ -160,7 +160,8 @@ fn operators(tools: &Path) -> Result<(), Failed> {
         examples: &examples().unwrap_or_else(|| "10".to_owned()),
         phases: ALL_PHASES,
         selection: &["--include-path-regex", "^/api/v1/admin/", "--exclude-operation-id", "drain"],
-        covers: |method, path| path.contains("/admin/") && (method, path) != ("post", "/api/v1/admin/drain"),
+        // Faults are disabled, so all requests for them are refused.
+        covers: |method, path| path.contains("/admin/") && !matches!((method, path), ("post", "/api/v1/admin/drain" | "/api/v1/admin/fault")),
     };
     fuzz(tools, &run)
 }

@@ -40,6 +40,10 @@ def before_call(ctx, case, kwargs):
     for name in HANDED_OUT:
         case.query.pop(name, None)
     case.headers.pop("X-Kv-Context", None)
+    if case.path == "/":
+        case.headers["Accept"] = "text/html"
+    if case.path == "/dashboard/{name}":
+        case.path_parameters["name"] = "style.css"
     if "ttl" in case.query:
         case.query.pop("expires-at-ms", None)
     if case.path.startswith("/api/v1/store") or case.path == "/api/v1/explain":

@@ -4,12 +4,15 @@ mod all_killed;
 mod bad_input;
 mod clocks;
 mod configs;
+mod dashboard;
 mod emptied;
 mod founding;
 #[allow(dead_code, reason = "shared: not every test uses all of it")]
 mod harness;
 mod hints;
 mod history;
+#[path = "../harness/http.rs"]
+mod http;
 mod kvctl;
 mod logs;
 mod one_killed;

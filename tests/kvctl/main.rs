@@ -4,10 +4,14 @@
 #![allow(clippy::unwrap_used)]
 
 mod completions;
+mod dashboard;
 mod demo;
+#[path = "../harness/http.rs"]
+mod http;
 mod offline;
 mod pty;
 mod sim;
+mod top;
 mod typed;
 mod wal_live;
 mod wal_repair;

@@ -2,6 +2,7 @@
 
 mod admin;
 mod batch_scan;
+mod dashboard;
 mod errors;
 mod events;
 mod fuzz;

@@ -4,6 +4,7 @@ use std::collections::{BTreeMap, VecDeque};
 use std::sync::{Arc, Mutex};
 
 use bytes::Bytes;
+use quorate_status::{ClusterStatus, sample};
 use quorate_types::{
     KeyspaceId, NodeId, NodeTiming, ReadOutcome, ReadRepair, Receipt, Record, SpanId, Timestamp, Trace,
     Version, WriteOutcome,
@@ -13,7 +14,9 @@ use tokio::sync::oneshot;
 
 use crate::feed::Feed;
 use crate::hosts::Hosts;
-use crate::node::{Counter, InFlight, MetricsError, MetricsFuture, Node, ServerInfo, TopologyStatus};
+use crate::node::{
+    BoxFuture, Counter, InFlight, MetricsError, MetricsFuture, Node, ServerInfo, TopologyStatus,
+};
 
 /// The fake's wall clock when nothing has been written.
 pub(crate) const WALL_MS: u64 = 1_795_160_463_000;
@@ -28,6 +31,8 @@ pub(crate) struct FakeNode {
     pub(crate) traces: Mutex<Vec<Option<Trace>>>,
     /// The number of spans created.
     spans: Mutex<u64>,
+    /// How often the status of the cluster was requested.
+    pub(crate) views: Mutex<u64>,
     pub(crate) counts: Mutex<Vec<Counter>>,
     pub(crate) unready: Mutex<Vec<String>>,
     pub(crate) hung: Mutex<Vec<String>>,
@@ -50,6 +55,7 @@ impl Default for FakeNode {
             asked: Mutex::default(),
             traces: Mutex::default(),
             spans: Mutex::default(),
+            views: Mutex::default(),
             counts: Mutex::default(),
             unready: Mutex::default(),
             hung: Mutex::default(),
@@ -169,10 +175,18 @@ impl Node for FakeNode {
         })
     }
 
-    fn new_span(&self) -> SpanId {
+    fn cluster(&self) -> BoxFuture<'_, Option<ClusterStatus>> {
+        Box::pin(async {
+            *self.views.lock().unwrap() += 1;
+            tokio::task::yield_now().await;
+            Some(sample::cluster(4, &[3]))
+        })
+    }
+
+    fn new_span(&self) -> Option<SpanId> {
         let mut spans = self.spans.lock().unwrap();
         *spans += 1;
-        SpanId::new(spans.to_be_bytes()).unwrap()
+        SpanId::new(spans.to_be_bytes())
     }
 
     fn submit(&self, request: Request, trace: Option<Trace>) -> oneshot::Receiver<Response> {

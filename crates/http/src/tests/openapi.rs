@@ -4,7 +4,7 @@ use std::collections::BTreeSet;
 
 use serde_json::Value;
 
-use super::{TestServer, admin};
+use super::{TestServer, admin, dashboard};
 use crate::feed::NodeEvent;
 use crate::routes;
 
@@ -12,22 +12,40 @@ fn document() -> Value {
     serde_json::from_slice(include_bytes!("../../openapi.json")).unwrap()
 }
 
+/// A listener that serves `path`.
+fn server_of(path: &str) -> TestServer {
+    match path {
+        "/api/v1/recording" => dashboard::recording(),
+        _ if path.contains("/admin/") => admin::server(Err(String::new())).0,
+        _ => TestServer::new(),
+    }
+}
+
+#[tokio::test(start_paused = true)]
+async fn the_view_has_exactly_the_fields_that_are_described() {
+    let view = dashboard::view(&TestServer::new(), "").await;
+    let names = |object: &Value| object.as_object().unwrap().keys().cloned().collect::<Vec<_>>();
+    for (schema, object) in [("View", &view), ("ViewNode", &view["nodes"][0])] {
+        assert_eq!(names(&document()["components"]["schemas"][schema]["properties"]), names(object));
+    }
+}
+
 #[test]
 fn every_route_is_described_and_nothing_else() {
     let described: BTreeSet<String> = document()["paths"].as_object().unwrap().keys().cloned().collect();
-    let routed: BTreeSet<String> = routes::table()
-        .iter()
-        .chain(&routes::admin_table())
-        .map(|(path, _)| path.trim_end_matches('/').replace("{*key}", "{key}"))
+    let routed: BTreeSet<String> = ["/", "/api/v1/admin/", "/api/v1/recording"]
+        .into_iter()
+        .flat_map(|path| routes::table(&server_of(path).frontend.role))
+        .map(|(path, _)| path.replace("{*key}", "{key}"))
+        .filter(|path| path != "/api/v1/store/")
         .collect();
     assert_eq!(described, routed);
 }
 
 #[tokio::test(start_paused = true)]
 async fn every_path_offers_exactly_the_methods_that_are_described() {
-    let (clients, operators) = (TestServer::new(), admin::server(Err(String::new())).0);
     for (path, item) in document()["paths"].as_object().unwrap() {
-        let server = if path.contains("/admin/") { &operators } else { &clients };
+        let server = server_of(path);
         let reply = server.send(&format!("PATCH {}", path.replace("{key}", "k")), "", "").await;
         assert_eq!(reply.status, 405, "{path}");
         let allowed: BTreeSet<String> =
@@ -43,9 +61,10 @@ async fn every_path_offers_exactly_the_methods_that_are_described() {
 #[tokio::test(start_paused = true)]
 async fn the_parameters_that_are_described_are_known_and_no_others() {
     let document = document();
-    let (clients, operators) = (TestServer::new(), admin::server(Err(String::new())).0);
-    for (path, item) in document["paths"].as_object().unwrap() {
-        let server = if path.contains("/admin/") { &operators } else { &clients };
+    for (path, item) in
+        document["paths"].as_object().unwrap().iter().filter(|(path, _)| !path.starts_with("/dashboard/"))
+    {
+        let server = server_of(path);
         for (method, operation) in item.as_object().unwrap() {
             let Some(parameters) = operation["parameters"].as_array() else { continue };
             let line = format!("{} {}?nobody=1", method.to_uppercase(), path.replace("{key}", "k"));

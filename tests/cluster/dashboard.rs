@@ -1,0 +1,148 @@
+//! The view of real nodes, and faults at their listeners for operators.
+
+use std::io::{BufRead as _, BufReader, Write as _};
+use std::net::TcpStream;
+
+use quorate_types::Level;
+use serde_json::{Value, json};
+
+use crate::harness::{Cluster, Spec, copy_at};
+use crate::http::request;
+
+const HTTP: u16 = 7380;
+const ADMIN: u16 = 7382;
+const FAULTS: &str = "[admin]\nfaults = true\n";
+
+/// Three nodes; n1 has all listeners.
+fn start(more: &'static str) -> Cluster {
+    let mut cluster = Cluster::prepare(&Spec { nodes: 3, shards: 2, more, ..Spec::default() });
+    let (text, net) = (std::fs::read_to_string(cluster.config()).expect("read"), cluster.subnet());
+    let n1 = format!(
+        "id = \"n1\"\nhttp_addr = \"{net}.1:{HTTP}\"\nresp_addr = \"{net}.1:7379\"\nadmin_addr = \"{net}.1:{ADMIN}\""
+    );
+    std::fs::write(cluster.config(), text.replace("id = \"n1\"", &n1)).expect("written");
+    cluster.start_all();
+    cluster
+}
+
+fn ask(cluster: &Cluster, port: u16, line: &str) -> (u16, Value) {
+    request(&format!("{}.1:{port}", cluster.subnet()), line)
+}
+
+fn view(cluster: &Cluster, port: u16) -> Value {
+    ask(cluster, port, "GET /api/v1/view").1
+}
+
+fn fault(cluster: &Cluster, query: &str) -> u16 {
+    ask(cluster, ADMIN, &format!("POST /api/v1/admin/fault?{query}")).0
+}
+
+#[test]
+fn a_node_without_a_quorum_has_a_view_with_its_requests_and_events() {
+    let mut cluster = start("");
+    assert_eq!(fault(&cluster, "do=pause&node=n1&for=1s"), 403);
+    for k in 0..20 {
+        assert_eq!(ask(&cluster, HTTP, &format!("PUT /api/v1/store/{k}")).0, 201);
+    }
+    cluster.kill(2);
+    cluster.kill(3);
+    cluster.await_peers_up(1, 0);
+    assert!(ask(&cluster, HTTP, "PUT /api/v1/store/k").0 >= 503);
+    let view = view(&cluster, HTTP);
+    assert_eq!([&view["seen_by"], &view["verdict"]["word"]], ["n1", "impaired"]);
+    assert_eq!(view["nodes"][0]["requests"], json!([21, 1]));
+    assert!(view["events"].to_string().contains("n3 down: "), "{view}");
+    let top = cluster.kvctl(&["top", "--interval", "100ms", "-o", "json"]).json();
+    assert_eq!(
+        (&top["nodes"][0]["requests"], &top["verdict"]["word"]),
+        (&json!([21, 1]), &json!("impaired"))
+    );
+}
+
+#[test]
+fn a_fault_needs_the_admin_listener_the_own_id_and_an_end_and_can_be_ended_early() {
+    let cluster = start(FAULTS);
+    assert_eq!(ask(&cluster, HTTP, "POST /api/v1/admin/fault?do=pause&node=n1&for=1s").0, 404);
+    for (query, status) in [
+        ("do=pause&node=n1", 400),
+        ("do=pause&node=n1&for=601s", 400),
+        ("do=pause&node=n1&for=0s", 400),
+        ("do=pause&for=1s", 400),
+        ("do=stop&node=n1&for=1s", 400),
+        ("do=pause&node=n2&for=1s", 409),
+        ("do=recover&node=n1", 409),
+        ("do=pause&node=n1&for=10m", 200),
+        ("do=isolate&node=n1&for=1s", 409),
+    ] {
+        assert_eq!(fault(&cluster, query), status, "{query}");
+    }
+    cluster.await_peers_up(2, 1);
+    let nodes = &view(&cluster, ADMIN)["nodes"];
+    assert_eq!([&nodes[0]["state"], &nodes[0]["fault"]["kind"]], ["down", "pause"]);
+    assert_eq!([&nodes[0]["actions"], &nodes[1]["actions"]], [&json!(["recover"]), &json!([])]);
+    assert_eq!(fault(&cluster, "do=recover&node=n1"), 200);
+    cluster.await_whole();
+}
+
+#[test]
+fn an_isolated_node_refuses_quorum_requests_and_afterwards_gets_what_it_missed() {
+    let cluster = start(FAULTS);
+    assert_eq!(fault(&cluster, "do=isolate&node=n1&for=10m"), 200);
+    cluster.await_that("n1 refuses", || ask(&cluster, HTTP, "PUT /api/v1/store/other").0 == 503);
+    let version = cluster.put(2, "k", "v", Level::Quorum).expect("a majority");
+    cluster
+        .await_that("degraded", || cluster.kvctl(&["status", "-o", "json"]).json()["verdict"] == "degraded");
+    assert_eq!(copy_at(&cluster.explain(1, "k"), 1), None);
+    assert_eq!(fault(&cluster, "do=recover&node=n1"), 200);
+    cluster.await_that("n1 has the key", || copy_at(&cluster.explain(1, "k"), 1) == Some(version));
+}
+
+#[test]
+fn every_fault_ends_by_itself_and_only_fail_restarts_the_node() {
+    let cluster = start(FAULTS);
+    cluster.put(1, "k", "v", Level::All).expect("written");
+    let own = || view(&cluster, ADMIN)["nodes"][0].clone();
+    for action in ["fail", "pause", "isolate", "fail"] {
+        let before = own();
+        assert_eq!(fault(&cluster, &format!("do={action}&node=n1&for=300ms")), 200);
+        cluster.await_that("the fault ends", || {
+            own()["actions"] == json!(["fail", "pause", "isolate"]) && own()["keys"] == 1
+        });
+        cluster.await_whole();
+        assert_eq!(own()["generation"] != before["generation"], action == "fail", "{action}");
+    }
+}
+
+#[test]
+fn sigterm_ends_a_node_during_any_fault_and_the_next_start_has_none() {
+    let mut cluster = start(FAULTS);
+    for action in ["fail", "pause", "isolate"] {
+        assert_eq!(fault(&cluster, &format!("do={action}&node=n1&for=10m")), 200);
+        cluster.await_peers_up(2, 1);
+        if action == "pause" {
+            cluster
+                .await_that("its shards count as hung", || ask(&cluster, ADMIN, "GET /health/live").0 == 503);
+        }
+        assert_eq!(cluster.terminate(1), Some(0), "{action}");
+        cluster.start_all();
+    }
+}
+
+#[test]
+fn a_password_from_a_reload_is_still_required_after_fail() {
+    let cluster = start(FAULTS);
+    let reply = || {
+        let mut stream = TcpStream::connect(format!("{}.1:7379", cluster.subnet())).ok()?;
+        stream.write_all(b"GET k\r\n").ok()?;
+        BufReader::new(stream).lines().next()?.ok()
+    };
+    let needs_password = || reply().is_some_and(|line| line.starts_with("-NOAUTH"));
+    let text = std::fs::read_to_string(cluster.config()).expect("read");
+    std::fs::write(cluster.config(), text + "[resp]\npassword_file = \"password\"\n").expect("written");
+    std::fs::write(cluster.folder().join("password"), "secret").expect("written");
+    cluster.signal(1, "HUP");
+    cluster.await_that("the reload", needs_password);
+    assert_eq!(fault(&cluster, "do=fail&node=n1&for=1ms"), 200);
+    cluster.await_that("n1 is back", || view(&cluster, ADMIN)["nodes"][0]["actions"][0] == "fail");
+    assert!(needs_password());
+}
