@@ -79,7 +79,7 @@ fn install() -> Result<(), String> {
 
 fn chromium() -> Result<PathBuf, String> {
     let path = env::var_os("PATH").unwrap_or_default();
-    let names = ["chromium", "chromium-browser", "google-chrome"];
+    let names = ["chromium-headless-shell", "chromium", "chromium-browser", "google-chrome"];
     let mut files = env::split_paths(&path).flat_map(|folder| names.map(|name| folder.join(name)));
     let found = env::var_os("CHROMIUM").map(PathBuf::from).or_else(|| files.find(|file| file.is_file()));
     found.ok_or_else(|| "no Chromium on the PATH or in CHROMIUM".to_owned())

@@ -32,9 +32,11 @@ export async function request(path, query = {}, options = {}) {
     url.search += `${url.search && "&"}${name}=${encoded}`;
   }
   const signal = AbortSignal.timeout(TIMEOUT_MS);
-  const response = await fetch(url, { cache: "no-store", signal, ...options }).catch((error) => {
+  // A redirect to the login page of a proxy must not count as a success.
+  const response = await fetch(url, { cache: "no-store", redirect: "manual", signal, ...options }).catch((error) => {
     throw new RequestError(error.name === "TimeoutError" ? "the request timed out" : "the connection failed");
   });
+  if (response.type === "opaqueredirect") throw new RequestError("a proxy redirects the request; reload the page");
   if (response.ok || response.headers.has("x-kv-absent")) return response;
   // The error pages of proxies are not JSON.
   const problem = await response.json().catch(() => ({}));

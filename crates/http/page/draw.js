@@ -30,12 +30,17 @@ export function draw(view, table, copies, samples) {
   render("verdict", word);
   render("reasons", reasons.slice(0, REASONS_MAX).join("; "), more > 0 && `; and ${more} more`);
   render("charts", charts(view, samples));
-  render("ring", ringPanel(view, table, copies));
   render("nodes-summary", `${view.nodes.filter((node) => node.state === "up").length} of ${view.nodes.length} up`);
   render("nodes", nodesTable(view));
-  render("copies", copiesTable(view, copies));
   render("links", linksPanel(view));
   render("repair", repairItems(view));
   render("topology", topologyItems(view));
   render("events", eventItems(view));
+  drawKey(view, table, copies);
+}
+
+/** Draws the panels with the selected key. @param {View} view @param {ReplicaTable} table @param {KeyCopies} [copies] */
+export function drawKey(view, table, copies) {
+  render("ring", ringPanel(view, table, copies));
+  render("copies", copiesTable(view, copies));
 }

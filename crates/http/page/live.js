@@ -2,7 +2,7 @@
 
 import { poll, requestJson } from "./api.js";
 import { byId, render } from "./dom.js";
-import { draw } from "./draw.js";
+import { draw, drawKey } from "./draw.js";
 import { EVENTS_MAX } from "./events.js";
 import { enableFaults } from "./faults.js";
 import { duration, messageOf } from "./format.js";
@@ -32,7 +32,7 @@ export function watchCluster(first) {
   enableKeys(
     watchSelection((selected) => {
       copies = selected;
-      if (view) draw(view, table, copies, samples);
+      if (view) drawKey(view, table, copies);
     }),
   );
 }

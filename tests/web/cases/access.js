@@ -82,6 +82,8 @@ export async function the_page_works_behind_a_proxy_with_a_path_prefix_and_a_pas
   let isBroken = false;
   const proxy = http.createServer((request, response) => {
     if (!request.headers.authorization) return response.writeHead(401, { "www-authenticate": "Basic" }).end();
+    if (request.url === "/login") return response.end("Sign in");
+    if (isBroken && request.method === "PUT") return response.writeHead(303, { location: "/login" }).end();
     if (isBroken || !request.url?.startsWith("/db/")) return response.writeHead(502).end("<h1>Bad Gateway</h1>");
     // As nginx does by default, it replaces `Host`.
     const options = { method: request.method, headers: { ...request.headers, host: new URL(url).host } };
@@ -101,4 +103,6 @@ export async function the_page_works_behind_a_proxy_with_a_path_prefix_and_a_pas
   await submit(page, "put", /^rejected .*must pass the Host header on/);
   isBroken = true;
   await shows(page, "#notice", /HTTP status 502/);
+  await page.click("#put");
+  await shows(page, "#answer", /^unknown a proxy redirects/);
 }

@@ -53,6 +53,7 @@ export async function an_isolated_node_refuses_quorum_and_its_copy_is_repaired_l
   await put(minority, "hello", "earlier");
   await page.selectOption("#level", "QUORUM");
   await put(page, "hello", "later");
+  await shows(page, "#copies .badge", "newest|newest|outdated");
 
   await fault(page, "Recover n1");
   await shows(minority, "#copies .badge, #copies .value", "newest|5 B|newest|5 B|newest|5 B");
@@ -64,12 +65,14 @@ export async function without_its_server_the_page_shows_the_age_of_its_figures_a
   await put(page, "hello", "world");
   await kill(child);
   await shows(page, "#notice", /^No answer from the server: .* The figures are [\d.]+ s old/);
-  await shows(page, "#verdict", "unknown");
+  await page.fill("#key", "other");
   await page.click("#put");
   await shows(page, "#answer", /^unknown .*may be applied/);
+  await shows(page, "#copies", /^The copies of other are unknown/);
+  assert.equal(await text(page, "#verdict"), "unknown");
 
   await replica();
-  await shows(page, "#notice, #verdict, #copies .badge", "healthy|newest");
+  await shows(page, "#notice, #verdict, #copies .badge", "healthy|none");
   await fetch(`${admin}api/v1/admin/drain?confirm=n1`, { method: "POST" });
   await shows(page, "#notice", /^n1 is draining/);
 }

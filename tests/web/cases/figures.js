@@ -47,6 +47,7 @@ export async function fifty_nodes_are_drawn_with_their_problems_first() {
   view.nodes = Array.from({ length: 50 }, (_, index) => ({ ...view.nodes[0], id: `n${index + 1}` }));
   Object.assign(view.nodes[down], { state: "down", why: "connection refused" });
   Object.assign(view.nodes[isolated], { state: "suspect", why: "no peer reaches it" });
+  Object.assign(view.nodes[0], { partitions_behind: 120, catch_up_seconds_left: 9 });
   view.verdict = { word: "degraded", reasons: ["n17 down", "n42 suspect"] };
   view.rtt_us = view.nodes.map((from) =>
     view.nodes.map((to) => (from.state === "up" && to.state === "up" ? 200 : null)),
@@ -58,6 +59,7 @@ export async function fifty_nodes_are_drawn_with_their_problems_first() {
     await blank.route("**/api/v1/replicas", (route) => route.fulfill({ json: { replicas } }));
   });
   await shows(page, "#nodes tbody th", /^n17\|n42\|n1\|.*\|n50$/);
+  await shows(page, "#repair", /n1 is behind in 120 partitions, about 9 s left/);
   await shows(page, "#links li", "48 nodes can't reach n42|n42 can't reach 48 nodes");
   await shows(page, "#ring li", "3,616 with 3 of 3 up|480 with 2 of 3 up");
   assert.equal(await page.locator("#ring .node").count(), 50);
