@@ -21,7 +21,7 @@ const ACTIVE_MAX: usize = 16;
 const ENTRY_BYTES: usize = 32;
 
 /// A request of a pull, with its key if it has one.
-pub(crate) type PullQuestion = ((NodeId, Source), u64, Option<Bytes>, Request);
+pub(crate) type PullRequest = ((NodeId, Source), u64, Option<Bytes>, Request);
 
 #[derive(Debug)]
 pub(crate) struct Pulls {
@@ -83,7 +83,7 @@ impl Pulls {
     }
 
     /// The next request that the budget allows.
-    pub(crate) fn next_request(&mut self, now: Mono) -> Option<PullQuestion> {
+    pub(crate) fn next_request(&mut self, now: Mono) -> Option<PullRequest> {
         self.is_overdrawn = now < self.budget.next() && !self.active.is_empty();
         if self.is_overdrawn {
             return None;

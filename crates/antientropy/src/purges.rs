@@ -6,7 +6,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
-use quorate_types::{BucketId, Mono, Timestamp};
+use quorate_types::{BucketId, Mono, Timestamp, mutant};
 
 use crate::replica::Replica;
 
@@ -39,6 +39,7 @@ impl Purges {
         }
         if is_new || (replica.is_due(bucket, through) && !self.waiting.contains(&bucket)) {
             self.waiting.insert(bucket);
+            mutant!(PurgeWithoutWaiting => self.due.insert((now, bucket, through)));
             self.due.insert((now + delay, bucket, through));
         }
     }

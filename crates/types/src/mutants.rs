@@ -8,7 +8,8 @@
 //!
 //! Not planted, because no run can show them: a tie of equal versions broken by arrival (no two writes have one version);
 //! acknowledgements of an earlier link (a closed link's messages are dropped); a log that is not synced before the manifest
-//! (under `always` the replay point is durable).
+//! (under `always` the replay point is durable); a pull that outlives a purge (the proof travels between the same two replicas,
+//! so what delays one delays the other; the tests of `quorate-antientropy` cover it).
 
 /// Plants a bug in one statement of its own, which a reader can skip: the code around it is the production code.
 ///
@@ -98,6 +99,7 @@ mutants! {
     CaughtUpFromOne: "a partition counts as complete when it was pulled from one other replica",
     PurgeUnsealed: "a purge is proven without a seal: late writes are accepted",
     PurgeOneMissing: "a purge is proven though a replica can't be asked",
+    PurgeWithoutWaiting: "a purge follows its proof at once, while older reads are under way",
     StampWithoutAsking: "LINEARIZABLE: a write is stamped without asking for the newest version",
     LinearizableReadAsIs: "LINEARIZABLE: a read is answered before a majority holds its result",
     LinearizableAskOne: "LINEARIZABLE: the first answer is taken for the newest version",
