@@ -291,6 +291,9 @@ pub struct Ring {
 /// `repair`
 #[derive(Args, Debug)]
 pub struct RepairCopies {
+    /// Only this keyspace, or the partition with this number
+    #[arg(value_name = "KEYSPACE|PARTITION")]
+    pub scope: Option<String>,
     /// Only this keyspace
     #[arg(short, long, value_name = "NAME")]
     pub keyspace: Option<String>,

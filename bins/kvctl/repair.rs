@@ -1,10 +1,12 @@
 //! `repair`: whether all copies are identical, and if not, why.
 
+mod partition;
+
 use std::fmt::Write;
 use std::time::{Duration, Instant};
 
 use quorate_client::Round;
-use quorate_types::PARTITIONS;
+use quorate_types::{PARTITIONS, PartitionId};
 use quorate_wire::{DifferingReplica, KeyspaceRepair, RepairView, RingKeyspace};
 use serde_json::{Value, json};
 
@@ -13,7 +15,7 @@ use crate::cli::{RepairCopies, TIMEOUT};
 use crate::exit::Exit;
 use crate::progress::Bar;
 use crate::repair_status::{RepairReply, RepairStatus};
-use crate::session::Session;
+use crate::session::{Session, rejected};
 use crate::text::{Names, age, bytes, count, counted, elapsed, micros, time};
 
 /// How long `--now` waits without `--timeout`.
@@ -27,18 +29,32 @@ const LISTED_MAX: usize = 8;
 
 /// Shows how the copies compare; with `--now`, compares them first.
 pub async fn repair(session: &Session, args: &RepairCopies) -> Result<Answer, Answer> {
-    let only = args.keyspace.as_deref();
+    let (only, partition) = scope(args)?;
     only.map(|name| session.check_keyspace(name)).transpose()?;
-    if args.now {
-        compare_now(session, only).await
+    let wait = if session.timeout == TIMEOUT { NOW_TIMEOUT } else { session.timeout };
+    if let Some(partition) = partition {
+        partition::repair(session, partition, only, if args.now { wait } else { Duration::ZERO }).await
+    } else if args.now {
+        compare_now(session, only, wait).await
     } else {
         RepairStatus::gather(session, Round::AsDue).await.map(|copies| render(&copies, &session.names, only))
     }
 }
 
-/// Lets all nodes compare their copies until they are identical or the timeout ends.
-async fn compare_now(session: &Session, only: Option<&str>) -> Result<Answer, Answer> {
-    let wait = if session.timeout == TIMEOUT { NOW_TIMEOUT } else { session.timeout };
+/// The keyspace and the partition that the arguments name.
+fn scope(args: &RepairCopies) -> Result<(Option<&str>, Option<PartitionId>), Answer> {
+    let keyspace = args.keyspace.as_deref();
+    let Some(scope) = args.scope.as_deref() else { return Ok((keyspace, None)) };
+    match scope.parse::<usize>() {
+        Ok(number) if number < PARTITIONS => Ok((keyspace, Some(PartitionId(number as u16)))),
+        Ok(_) => Err(rejected(&format!("no partition {scope}; the partitions are 0 to {}", PARTITIONS - 1))),
+        Err(_) if keyspace.is_some_and(|name| name != scope) => Err(rejected("name only one keyspace")),
+        Err(_) => Ok((Some(scope), None)),
+    }
+}
+
+/// Lets all nodes compare their copies until they are identical, for `wait` at most.
+async fn compare_now(session: &Session, only: Option<&str>, wait: Duration) -> Result<Answer, Answer> {
     let (started, bar) = (Instant::now(), Bar::new());
     let begun = RepairStatus::gather(session, Round::Now).await?;
     let mut since = begun.clocks();
@@ -154,7 +170,7 @@ fn keyspace_text(
             as_of.unwrap_or_default()
         );
     }
-    if n > 1 && repair.identical_ms.is_none() {
+    if n > 1 && repair.identical_ms.is_none() && repair.differing.is_empty() {
         text.push_str("  no partition was compared yet; `kvctl repair --now` compares all\n");
     }
     for replica in &repair.differing {

@@ -24,7 +24,14 @@ fn a_key_that_a_node_missed_is_named_by_kvctl_diff_and_pulled_by_kvctl_repair() 
         let same = cluster.kvctl(&["diff", "n1", "n2"]);
         assert_eq!((same.code, &*same.stdout), (0, "n1 and n2 hold the same in 4,096 partitions\n"));
 
-        let repaired = cluster.kvctl(&["repair", "--now", "--timeout", "1m"]);
+        let partition = cluster.explain(1, "missed").partition.to_string();
+        let differs = cluster.kvctl(&["repair", &partition]);
+        assert!(differs.code == 1 && differs.stdout.contains("not identical: `kvctl diff"), "{differs:?}");
+        if shards == 2 {
+            let one = cluster.kvctl(&["repair", "--now", &partition, "--timeout", "1m"]);
+            assert!(one.code == 0 && one.stdout.contains(" is identical on n"), "{one:?}");
+        }
+        let repaired = cluster.kvctl(&["repair", "--now", "default", "--timeout", "1m"]);
         assert_eq!(repaired.code, 0, "{repaired:?}");
         assert!(repaired.stdout.contains("\nidentical after "), "{repaired:?}");
         let explanation = cluster.explain(1, "missed");
@@ -47,4 +54,7 @@ fn kvctl_repair_names_a_node_that_is_down_and_exits_with_1() {
     assert!(waiting.stdout.contains("\n  n3 is down, "), "{waiting:?}");
     assert!(waiting.stdout.contains(": 4,096 partitions can't be compared"), "{waiting:?}");
     assert!(waiting.stdout.contains("\nn3 did not answer\n"), "{waiting:?}");
+    let one = cluster.kvctl(&["repair", "7"]);
+    assert!(one.code == 1 && one.stdout.contains("n3 can't be compared"), "{one:?}");
+    assert!(cluster.kvctl(&["repair", "4096"]).stderr.contains("the partitions are 0 to 4095"));
 }

@@ -1,0 +1,100 @@
+//! `repair PARTITION`: whether the copies of one partition are identical, by the digests of its replicas.
+
+use std::fmt::Write;
+use std::time::{Duration, Instant};
+
+use quorate_client::{ClientError, CopyOutline, Options, Round, ring_of};
+use quorate_types::{AsOf, BucketId, Cut, NodeId, PartitionId, Timestamp};
+use quorate_wire::Outline;
+use serde_json::json;
+
+use crate::answer::Answer;
+use crate::exit::Exit;
+use crate::failure::RequestInfo;
+use crate::session::{Session, rejected};
+use crate::text::Names;
+
+/// Time between two comparisons of `--now`.
+const COMPARE_EVERY: Duration = Duration::from_secs(1);
+
+/// Compares the partition in each keyspace, or in `only`. Has the replicas repair it for up to `wait`.
+pub(super) async fn repair(
+    session: &Session,
+    partition: PartitionId,
+    only: Option<&str>,
+    wait: Duration,
+) -> Result<Answer, Answer> {
+    let options = Options::default().deadline(session.timeout.min(crate::cli::TIMEOUT));
+    let request = RequestInfo { verb: "repair", key: None, level: None };
+    let view = session.call(request, session.client.ring(&options)).await?.value;
+    let ring = ring_of(&view).ok_or_else(|| rejected("this kvctl can't read the cluster's ring"))?;
+    let (names, started) = (Names::of(&view), Instant::now());
+    let (mut text, mut keyspaces, mut exit) = (String::new(), Vec::new(), Exit::Ok);
+    for keyspace in view.keyspaces.iter().filter(|keyspace| only.is_none_or(|name| name == keyspace.name)) {
+        let bucket = BucketId { keyspace: keyspace.id, partition };
+        let nodes = ring.replicas(partition, keyspace.n.into());
+        let replicas = Replicas { session, options: &options, names: &names, bucket, nodes };
+        let mut result = replicas.compare().await;
+        while result.is_err() && started.elapsed() < wait {
+            replicas.start_round().await;
+            tokio::time::sleep(COMPARE_EVERY).await;
+            result = replicas.compare().await;
+        }
+        let nodes: Vec<_> = nodes.iter().map(|node| names.name(*node)).collect();
+        let state = match &result {
+            Ok(()) => format!("identical on {}", nodes.join(", ")),
+            Err(why) => {
+                exit = Exit::No;
+                format!("not identical: {why}")
+            }
+        };
+        let _ = writeln!(text, "{}: partition {partition} is {state}", keyspace.name);
+        keyspaces.push(json!({ "name": keyspace.name, "replicas": nodes, "why": result.err() }));
+    }
+    let result = if exit == Exit::Ok { "identical" } else { "different" };
+    let fields =
+        json!({ "verb": "repair", "result": result, "partition": partition.0, "keyspaces": keyspaces });
+    Ok(Answer::new(exit, text, fields))
+}
+
+/// The replicas of one bucket.
+struct Replicas<'a> {
+    session: &'a Session,
+    options: &'a Options,
+    names: &'a Names,
+    bucket: BucketId,
+    nodes: &'a [NodeId],
+}
+
+impl Replicas<'_> {
+    /// `Err`: why they are not known to be identical.
+    async fn compare(&self) -> Result<(), String> {
+        // What one replica has purged and another has not yet is no difference.
+        let purged = self.digests(Timestamp(0)).await?.iter().map(|copy| copy.purged).max();
+        let copies = self.digests(purged.unwrap_or_default()).await?;
+        let Some(at) = copies.iter().position(|copy| copy.outlined != copies[0].outlined) else {
+            return Ok(());
+        };
+        let [first, other] = [0, at].map(|at| self.names.name(self.nodes[at]));
+        Err(format!("`kvctl diff {first} {other}` shows the keys"))
+    }
+
+    async fn digests(&self, purged: Timestamp) -> Result<Vec<CopyOutline>, String> {
+        let (as_of, mut copies) = (AsOf::stamped(Timestamp(u64::MAX), purged), Vec::new());
+        for &node in self.nodes {
+            let options = self.options.clone().coordinator(node);
+            let reply =
+                self.session.client.outline(self.bucket, as_of, Outline::Ranges(Cut::WHOLE), &options);
+            let failed = |error: ClientError| format!("{} can't be compared: {error}", self.names.name(node));
+            copies.push(reply.await.map_err(failed)?.value);
+        }
+        Ok(copies)
+    }
+
+    async fn start_round(&self) {
+        for &node in self.nodes {
+            // The next comparison names a replica that does not answer.
+            let _ = self.session.client.repair(Round::Now, &self.options.clone().coordinator(node)).await;
+        }
+    }
+}
