@@ -17,7 +17,7 @@ use crate::history::{
 
 /// No configuration purges anything that was written less than this ago, as long as clocks are right.
 const PURGED_AFTER: Duration = Duration::from_secs(2);
-/// In place of a version that no client was told.
+/// In place of a version that no client received.
 const UNKNOWN_VERSION: Version = Version { timestamp: Timestamp(u64::MAX), node: NodeId(u32::MAX) };
 
 /// See the module.

@@ -102,7 +102,7 @@ pub use event::{
 pub use links::peer_ring;
 pub use liveness::{DownReason, PeerChange, PeerView};
 pub use quorate_antientropy::RepairConfig;
-pub use quorate_membership::TopologyInvalid;
+pub use quorate_membership::{Topology, TopologyInvalid};
 pub use shard::{ActiveTopology, AgreementStart, Queue, Shard, TopologyUpdate};
 pub use slow::{SlowAnswer, Wait, WaitedFor};
 pub use span::{FinishedSpan, Span, SpanKind, SpanOutcome};

@@ -23,8 +23,7 @@ use std::time::{Duration, Instant};
 
 use quorate_coordinator::Origin;
 use quorate_http::NodeEvent;
-use quorate_membership::Topology;
-use quorate_node::{ActiveTopology, Drain, Event, PeerChange};
+use quorate_node::{ActiveTopology, Drain, Event, PeerChange, Topology};
 use quorate_ring::Ring;
 use quorate_types::{ClusterId, Generation, NodeId, SessionId};
 use tokio::sync::{Semaphore, oneshot, watch};

@@ -72,7 +72,8 @@ pub fn welcome(connection: &Connection, welcome: Welcome) -> Result<(), Transpor
 /// Accepts the handshake with the result of [`Host::check_peer_hello`](quorate_wire::Host::check_peer_hello).
 pub fn welcome_peer(
     connection: &Connection,
-    (welcome, ours): (Welcome, Option<PeerRing>),
+    welcome: Welcome,
+    ours: Option<PeerRing>,
 ) -> Result<(), TransportError> {
     let reply = match ours {
         None => HelloReply::Welcome(welcome),

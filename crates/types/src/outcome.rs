@@ -44,7 +44,7 @@ pub enum Refusal {
     )]
     UnknownKeyspace,
     /// The timestamp is too far in the future.
-    #[error("the stamp is {ahead_ms} ms ahead of our clock, more than clock_skew_max = {skew_max_ms} ms")]
+    #[error("the timestamp is {ahead_ms} ms ahead of our clock, more than clock_skew_max = {skew_max_ms} ms")]
     ClockSkew {
         /// How far, milliseconds.
         ahead_ms: u64,

@@ -111,7 +111,7 @@ impl sealed::Body for PeerMessage {
             PeerMessage::Truncated { keyspace, mark, refused } => out.put(&(keyspace, mark, refused)),
             PeerMessage::Compare(compare) => out.put(compare),
             PeerMessage::Compared { id, result } => out.put(&(id, result)),
-            PeerMessage::Outline(question) => out.put(question),
+            PeerMessage::Outline(request) => out.put(request),
             PeerMessage::Outlined { id, result } => out.put(&(id, result)),
             PeerMessage::Topology(update) => out.put(update),
             PeerMessage::Vote(vote) => out.put(vote),
@@ -121,14 +121,14 @@ impl sealed::Body for PeerMessage {
 
 /// The traces, then the inner request's type, version and body.
 fn traced_body(traced: &Traced, out: &mut BoundedBuffer<'_>) -> postcard::Result<()> {
-    let Traced { traces, question } = traced;
+    let Traced { traces, request } = traced;
     out.put(&(traces.len() as u64))?;
     for (index, Trace { id, parent, flags }) in traces {
         out.put(&(index, id.bytes(), parent.bytes(), flags))?;
     }
-    let kind = question.kind();
+    let kind = request.kind();
     out.put(&(kind as u8, kind.version()))?;
-    sealed::Body::body(question, out)
+    sealed::Body::body(request, out)
 }
 
 impl sealed::Body for Message {

@@ -17,15 +17,15 @@ pub struct Traced {
     /// Each with the index of its write in the batch; 0 for a read.
     pub traces: Vec<(u32, Trace)>,
     /// The request.
-    pub question: PeerMessage,
+    pub request: PeerMessage,
 }
 
 impl Traced {
-    /// `question` wrapped with `traces`; unwrapped if there are none.
-    pub fn message(traces: Vec<(u32, Trace)>, question: PeerMessage) -> PeerMessage {
+    /// `request` wrapped with `traces`; unwrapped if there are none.
+    pub fn message(traces: Vec<(u32, Trace)>, request: PeerMessage) -> PeerMessage {
         if traces.is_empty() {
-            return question;
+            return request;
         }
-        PeerMessage::Traced(Box::new(Traced { traces, question }))
+        PeerMessage::Traced(Box::new(Traced { traces, request }))
     }
 }

@@ -88,7 +88,7 @@ impl Shard {
         out: &mut Effects,
     ) {
         self.traces.of_peer = traced.traces;
-        self.on_peer_request(now, link, traced.question, out);
+        self.on_peer_request(now, link, traced.request, out);
         self.traces.of_peer.clear();
     }
 

@@ -254,7 +254,7 @@ pub enum ProblemKind {
         without: String,
     },
     /// Two tables have the same value for a key that must be unique.
-    #[error("two {section}s have {key} = {value:?}{}; each needs its own", also(*first_line))]
+    #[error("two {section}s have {key} = {value:?}{}; each needs its own", first_in_line(*first_line))]
     Twice {
         /// `[[node]]` or `[[keyspace]]`.
         section: &'static str,
@@ -319,7 +319,7 @@ fn did_you_mean(meant: Option<&str>) -> String {
     meant.map_or_else(String::new, |meant| format!("; did you mean `{meant}`?"))
 }
 
-fn also(first_line: Option<usize>) -> String {
+fn first_in_line(first_line: Option<usize>) -> String {
     first_line.map_or_else(String::new, |line| format!(" (the first is in line {line})"))
 }
 

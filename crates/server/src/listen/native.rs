@@ -128,9 +128,9 @@ impl NativeListener {
         let hello = handshake::receive_hello(connection, HANDSHAKE_TIMEOUT).await.map_err(Failed)?;
         let shard = self.shard_for(&hello);
         let id = self.state.new_connection(shard);
-        let welcome = self.check(&hello, SessionId(id.0)).map_err(Refused)?;
-        let remote = self.remote(&hello, welcome.0.protocol).map_err(Refused)?;
-        handshake::welcome_peer(connection, welcome).map_err(Failed)?;
+        let (welcome, ring) = self.check(&hello, SessionId(id.0)).map_err(Refused)?;
+        let remote = self.remote(&hello, welcome.protocol).map_err(Refused)?;
+        handshake::welcome_peer(connection, welcome, ring).map_err(Failed)?;
         Ok(Accepted { id, shard, remote })
     }
 

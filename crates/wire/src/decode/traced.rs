@@ -11,15 +11,15 @@ const TRACE_BYTES_MIN: usize = 26;
 impl Body<'_> {
     pub(super) fn traced(&mut self) -> Result<PeerMessage, WireError> {
         let traces = self.traces()?;
-        let question = self.question()?;
-        let asked = match &question {
+        let request = self.traced_request()?;
+        let asked = match &request {
             PeerMessage::Writes(batch) => batch.writes.len() as u64,
             _ => 1,
         };
         let rising = traces.is_sorted_by(|(before, _), (after, _)| before < after);
         match traces.last() {
             Some((last, _)) if rising && u64::from(*last) < asked => {
-                Ok(PeerMessage::Traced(Box::new(Traced { traces, question })))
+                Ok(PeerMessage::Traced(Box::new(Traced { traces, request })))
             }
             _ => Err(WireError::TracesMisplaced { kind: Kind::Traced, asked }),
         }
@@ -39,7 +39,7 @@ impl Body<'_> {
     }
 
     /// The inner request, which must not be `Traced` itself.
-    fn question(&mut self) -> Result<PeerMessage, WireError> {
+    fn traced_request(&mut self) -> Result<PeerMessage, WireError> {
         let (byte, version): (u8, u8) = self.take()?;
         let kind = super::known_kind(byte, version)?;
         if !matches!(kind, Kind::Writes | Kind::Read | Kind::ReadPage) {

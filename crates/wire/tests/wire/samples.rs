@@ -231,7 +231,7 @@ pub fn trace(parent: u8) -> Trace {
 }
 
 fn traced() -> Vec<PeerMessage> {
-    let of = |traces, question| PeerMessage::Traced(Box::new(Traced { traces, question }));
+    let of = |traces, request| PeerMessage::Traced(Box::new(Traced { traces, request }));
     let [read, _] = <[PeerMessage; 2]>::try_from(reads()).expect("two");
     vec![
         of(vec![(1, trace(0xb1)), (3, Trace { flags: 0, ..trace(0xb2) })], PeerMessage::Writes(writes())),
