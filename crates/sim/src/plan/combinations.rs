@@ -16,6 +16,8 @@ const IDS: u64 = 700_000;
 const TWO_PHASES_IDS: u64 = 750_000;
 /// The first id of the requests of [`deletions`].
 const DELETION_IDS: u64 = 780_000;
+/// The first id of the requests of [`duplicate_acks`].
+const DUPLICATE_ACKS_IDS: u64 = 790_000;
 const PUT: RequestKind = RequestKind::Put { ttl_ms: None, bytes: 0 };
 
 /// Adds combinations to the plan, if it has faults after which replicas may lose data.
@@ -46,6 +48,25 @@ pub(super) fn two_phases(draw: &mut Stream, plan: &mut Plan) {
     for _ in 0..=draw.below(2) {
         let at_ms = draw.below(run_ms - 2_000);
         combinations.apart(draw, at_ms);
+    }
+}
+
+/// In a quarter of the seeds: writes at ALL while one replica's acknowledgements arrive twice and another replica gets
+/// nothing, and then reads through that one.
+pub(super) fn duplicate_acks(draw: &mut Stream, plan: &mut Plan) {
+    if !draw.one_in(4) || plan.cluster.nodes < 3 || plan.run_ms < 2_000 {
+        return;
+    }
+    let (at_ms, first) = (draw.below(plan.run_ms - 1_000), plan.random_node(draw));
+    let [writer, twice, late] = [0, 1, 2].map(|place| 1 + (first + place) % plan.cluster.nodes);
+    let link = |weather| Fault::Link { from: twice, to: writer, weather };
+    plan.add_fault(at_ms, link(Weather { duplication: 1_000_000, ..Weather::default() }));
+    plan.add_fault(at_ms, Fault::Clog { from: writer, to: late, ms: 400 });
+    plan.add_fault(at_ms + 400, link(Weather::default()));
+    let mut combinations = Combinations { plan, ids: DUPLICATE_ACKS_IDS };
+    for key in (0..6).map(|key| format!("twice-{key}")) {
+        combinations.ask(at_ms + 5, ClientRequest::new(0, writer, key.clone(), Level::All, PUT));
+        combinations.ask(at_ms + 300, ClientRequest::new(0, late, key, Level::One, RequestKind::Get));
     }
 }
 

@@ -52,6 +52,7 @@ const STAGES: &[(&str, Stage)] = &[
     ("plan: looks", inspections::inspections),
     ("plan: truncations", inspections::truncations),
     ("plan: two phases", combinations::two_phases),
+    ("plan: duplicate acks", combinations::duplicate_acks),
     ("plan: repair", repair),
 ];
 
@@ -127,10 +128,16 @@ fn tuning(draw: &mut Stream) -> Tuning {
 /// The longest deadline of requests in plans with quick purges.
 const SHORT_DEADLINE_MS: u32 = 400;
 
-/// Draws how often replicas are compared: at most some twenty times in a run, because that takes time. In half of the seeds
+/// Draws how often replicas are compared: at most some twenty times in a run, because that takes time. In half of these plans
 /// purges happen within the run. `purge_delay` must be longer than requests take and clocks differ, so these have small limits
 /// then.
+///
+/// Anti-entropy hides bugs of hints and read repair, so a third of the plans have none, and neither have those in which hints
+/// alone must make the copies equal.
 fn repair(draw: &mut Stream, plan: &mut Plan) {
+    if draw.one_in(3) || plan.converges_by_hints() {
+        return;
+    }
     let tuning = &mut plan.cluster.tuning;
     tuning.repair_interval_ms = pick(draw, &[1_000, 2_000, 3_000]).max(plan.run_ms / 20);
     let mut deadline_ms = 2_000_u32;
