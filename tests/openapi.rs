@@ -140,7 +140,10 @@ fn clients(tools: &Path) -> Result<(), Failed> {
         examples: long.as_deref().unwrap_or("6"),
         phases: ALL_PHASES,
         selection: &["--exclude-path-regex", "^/api/v1/(admin/|events$|scan$|recording$)"],
-        covers: |_, path| !path.contains("/admin/") && !["/api/v1/events", "/api/v1/scan", "/api/v1/recording"].contains(&path),
+        covers: |_, path| {
+            !path.contains("/admin/")
+                && !["/api/v1/events", "/api/v1/scan", "/api/v1/recording"].contains(&path)
+        },
     };
     fuzz(tools, &run)?;
     let scan = Run {
@@ -161,7 +164,10 @@ fn operators(tools: &Path) -> Result<(), Failed> {
         phases: ALL_PHASES,
         selection: &["--include-path-regex", "^/api/v1/admin/", "--exclude-operation-id", "drain"],
         // Faults are disabled, so all requests for them are refused.
-        covers: |method, path| path.contains("/admin/") && !matches!((method, path), ("post", "/api/v1/admin/drain" | "/api/v1/admin/fault")),
+        covers: |method, path| {
+            path.contains("/admin/")
+                && !matches!((method, path), ("post", "/api/v1/admin/drain" | "/api/v1/admin/fault"))
+        },
     };
     fuzz(tools, &run)
 }

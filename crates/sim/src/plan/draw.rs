@@ -133,9 +133,11 @@ const SHORT_DEADLINE_MS: u32 = 400;
 /// then.
 ///
 /// Anti-entropy hides bugs of hints and read repair, so a third of the plans have none, and neither have those in which hints
-/// alone must make the copies equal.
+/// alone must make the copies equal. Plans with truncations need it: a mark that a link loses leaves no hint.
 fn repair(draw: &mut Stream, plan: &mut Plan) {
-    if draw.one_in(3) || plan.converges_by_hints() {
+    let truncates =
+        |step: &Step| matches!(&step.action, Action::Ask(ask) if ask.what == RequestKind::Truncate);
+    if (draw.one_in(3) || plan.converges_by_hints()) && !plan.steps.iter().any(truncates) {
         return;
     }
     let tuning = &mut plan.cluster.tuning;
