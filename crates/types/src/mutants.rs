@@ -92,7 +92,7 @@ mutants! {
     LogCutTooEarly: "a checkpoint cuts the log up to what was durable when it ended, not applied when it began",
     WalkSkipsRecords: "a checkpoint's walk leaves out the record at which a slice begins",
     PendingLeaks: "a write whose deadline has passed is answered and never removed",
-    TruncationsNotTold: "a node that missed a truncation is not notified",
+    TruncationNotSent: "a node that missed a truncation is not notified",
     TruncationNotInCheckpoint: "a checkpoint leaves truncations out",
     TruncationOneShort: "a truncation is answered one replica too early",
     ReadWhileBehind: "a replica answers reads before it has caught up",

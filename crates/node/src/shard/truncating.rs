@@ -175,7 +175,6 @@ impl Shard {
 
     /// Sends all truncation marks and open truncations on a new link, before anything else.
     pub(super) fn send_marks(&self, now: Now, link: LinkId, protocol: u16, out: &mut Effects) {
-        mutant!(TruncationsNotTold => return);
         if protocol < PROTOCOL_REPAIR {
             return;
         }
@@ -188,6 +187,7 @@ impl Shard {
     }
 
     pub(super) fn send_held_marks(&self, link: LinkId, out: &mut Effects) {
+        mutant!(TruncationNotSent => return);
         let held = self.replica.store.truncations();
         let held = held.map(|(keyspace, mark)| PeerMessage::Truncated { keyspace, mark, refused: None });
         out.sends.extend(held.map(|message| (link, message)));

@@ -18,6 +18,8 @@ const TWO_PHASES_IDS: u64 = 750_000;
 const DELETION_IDS: u64 = 780_000;
 /// The first id of the requests of [`duplicate_acks`].
 const DUPLICATE_ACKS_IDS: u64 = 790_000;
+/// The first id of the requests of [`missed_truncation`].
+const TRUNCATION_IDS: u64 = 795_000;
 const PUT: RequestKind = RequestKind::Put { ttl_ms: None, bytes: 0 };
 
 /// Adds combinations to the plan, if it has faults after which replicas may lose data.
@@ -68,6 +70,26 @@ pub(super) fn duplicate_acks(draw: &mut Stream, plan: &mut Plan) {
         combinations.ask(at_ms + 5, ClientRequest::new(0, writer, key.clone(), Level::All, PUT));
         combinations.ask(at_ms + 300, ClientRequest::new(0, late, key, Level::One, RequestKind::Get));
     }
+}
+
+/// A truncation at ALL while a node is cut off, and then reads through that node.
+pub(super) fn missed_truncation(draw: &mut Stream, plan: &mut Plan, space: usize) {
+    if plan.cluster.nodes < 2 || plan.run_ms < 2_000 {
+        return;
+    }
+    let (at_ms, away) = (draw.below(plan.run_ms - 1_000), plan.random_node(draw));
+    let writer = 1 + away % plan.cluster.nodes;
+    plan.add_fault(at_ms + 200, Fault::Cut { ways: Cut::Sides { side: vec![away] }, ms: 500, flap_ms: 0 });
+    let request = |by, key: u8, level, what| ClientRequest {
+        space,
+        ..ClientRequest::new(0, by, format!("truncated-{key}"), level, what)
+    };
+    let mut combinations = Combinations { plan, ids: TRUNCATION_IDS };
+    for key in 0..4 {
+        combinations.ask(at_ms, request(writer, key, Level::All, PUT));
+        combinations.ask(at_ms + 600, request(away, key, Level::One, RequestKind::Get));
+    }
+    combinations.ask(at_ms + 210, request(writer, 0, Level::All, RequestKind::Truncate));
 }
 
 /// Keys that are deleted while one replica is cut off, or while an older value is still on its way to it, and then read.

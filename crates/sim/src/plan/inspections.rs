@@ -48,4 +48,5 @@ pub(super) fn truncations(draw: &mut Stream, plan: &mut Plan) {
         let action = Action::Ask(ClientRequest { client: 7, space, retry_by, ..ask });
         plan.steps.push(Step { at_ms: draw.below(plan.run_ms), action });
     }
+    super::combinations::missed_truncation(draw, plan, space);
 }
