@@ -140,6 +140,13 @@ pub enum Refusal {
     /// The replica lost its disk and its copy is still incomplete: another replica answers.
     #[error("the replica is catching up after the loss of its disk; other replicas answer")]
     CatchingUp,
+    /// The write's version is not above the seal of its partition. A coordinator gives a new write a larger version,
+    /// and answers a repeated one with [`Refusal::too_late`].
+    #[error("the write's version is not above the partition's seal at {sealed_ms} ms")]
+    BelowSeal {
+        /// The seal, wall milliseconds.
+        sealed_ms: u64,
+    },
 }
 
 impl From<LevelUnmeetable> for Refusal {
@@ -152,7 +159,7 @@ impl From<LevelUnmeetable> for Refusal {
 pub const DISK_SPACE: &str = "disk_space";
 
 /// The `what` of [`Refusal::Unsupported`] for a write that comes too late.
-const TOO_LATE: &str = "repeating a write after purge_delay: it is not there, and whether it was and was deleted is forgotten; write it anew";
+const TOO_LATE: &str = "repeating a write after its partition was purged (purge_delay): it may have been deleted since; send it as a new write";
 
 /// The `limit` of [`Refusal::Overloaded`] for releases without [`Refusal::CatchingUp`].
 const CATCHING_UP: &str = "catching_up";
@@ -173,11 +180,12 @@ impl Refusal {
         matches!(self, Refusal::Unsupported { what } if what == TOO_LATE)
     }
 
-    /// The equivalent refusal that older releases can decode; they, too, retry later or on another replica.
+    /// The equivalent refusal that older releases can decode.
     #[must_use]
     pub fn for_older(self) -> Refusal {
         match self {
             Refusal::CatchingUp => Refusal::Overloaded { limit: CATCHING_UP.to_owned() },
+            Refusal::BelowSeal { .. } => Refusal::too_late(),
             known => known,
         }
     }

@@ -52,7 +52,7 @@ pub(crate) struct WriteTask {
     hinted_handoff: bool,
     phase: Phase,
     if_newer: IfNewer,
-    /// The newest future version that a replica reported, wall milliseconds.
+    /// The newest future version or seal that a replica reported, wall milliseconds.
     newest_ms: Option<u64>,
     /// Replicas that need a hint.
     missed: Members,
@@ -98,7 +98,12 @@ impl WriteTask {
 
     /// The version above which the write needs a new timestamp, once a replica has reported one. Returned once.
     pub(super) fn starts_restamping(&mut self) -> Option<Version> {
-        let restamps = matches!(self.if_newer, IfNewer::Restamp(1..));
+        let restamps = match self.if_newer {
+            IfNewer::Restamp(left) => left > 0,
+            // Below the seals of all replicas: nobody can have read it with this version.
+            IfNewer::Taken => self.tracker.waiting.is_empty() && !self.may_exist(),
+            IfNewer::Missed => false,
+        };
         let newest_ms = self.newest_ms.filter(|_| restamps && self.phase == Phase::Open)?;
         self.phase = Phase::Stamping;
         Some(Version::new(Timestamp::from_parts(newest_ms, u16::MAX), NodeId(u32::MAX)))
@@ -144,9 +149,10 @@ impl WriteTask {
                 *part = stamp;
             }
         }
-        let IfNewer::Restamp(left) = self.if_newer else { unreachable!("only these are stamped again") };
-        let if_newer = IfNewer::Restamp(left - 1);
-        WriteTask { stamp, if_newer, ..self }.replanned()
+        if let IfNewer::Restamp(left) = &mut self.if_newer {
+            *left -= 1;
+        }
+        WriteTask { stamp, ..self }.replanned()
     }
 
     /// The replicas that can be written to now.
@@ -206,6 +212,10 @@ impl WriteTask {
             WriteResult::Acked => {
                 context.counters().write_acks += 1;
                 self.tracker.on_answer(context, member, None);
+            }
+            WriteResult::Refused(Refusal::BelowSeal { sealed_ms }) => {
+                self.newest_ms = self.newest_ms.max(Some(sealed_ms));
+                self.refused_by(context, member, Refusal::too_late());
             }
             WriteResult::Refused(reason) => self.refused_by(context, member, reason),
             WriteResult::Lost => {

@@ -152,7 +152,7 @@ fn the_retry_of_a_write_that_all_replicas_have_purged_around_is_rejected_and_lea
     harness.put(Level::Quorum);
     assert_eq!(harness.has_purged(0), [""; 0]);
     assert_eq!(harness.has_purged(1), [""; 0]);
-    let rejected = "rejected: not supported: repeating a write after purge_delay: it is not there, and whether it was and was deleted is forgotten; write it anew";
+    let rejected = "rejected: not supported: repeating a write after its partition was purged (purge_delay): it may have been deleted since; send it as a new write";
     assert_eq!(harness.has_purged(2), [rejected]);
     assert!(harness.is_idle());
 }

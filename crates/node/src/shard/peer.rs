@@ -255,6 +255,7 @@ impl Shard {
                 Err(why) => {
                     self.counters.peer_writes_refused += 1;
                     self.refuse_span(span, &why);
+                    let why = self.refusal_for(link, why);
                     if let Some(inbound) = self.links.inbound(link) {
                         mutant!(RefusedIsAcked => { inbound.on_applied(epoch, batch); continue });
                         inbound.on_refused(epoch, batch, index, why);

@@ -132,15 +132,17 @@ impl Shard {
         let KeyedRecord { keyspace, token, key, record } = write;
         let is_late = record.version.timestamp <= self.purges.sealed
             && self.replica.store.is_sealed(*keyspace, *token, key, record.version);
-        let is_dead = || {
-            let sealed = self.replica.store.sealed(*keyspace, token.partition());
-            record.view().dead_from().is_some_and(|from| from <= sealed)
-        };
+        let sealed = || self.replica.store.sealed(*keyspace, token.partition());
+        let is_dead = || record.view().dead_from().is_some_and(|from| from <= sealed());
         mutant!(PurgeUnsealed => return Ok(true));
         match purpose {
             _ if !is_late => Ok(true),
             Purpose::Hint => Ok(false),
             Purpose::Repair if is_dead() => Ok(false),
+            // Also a new write, if clocks were ahead at the seal. A larger version does not help the expiry of an old value.
+            Purpose::Write if record.version == record.newest() => {
+                Err(Refusal::BelowSeal { sealed_ms: sealed().wall_ms() })
+            }
             Purpose::Write | Purpose::Repair => Err(Refusal::too_late()),
         }
     }
