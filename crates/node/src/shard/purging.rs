@@ -1,5 +1,5 @@
-//! Purges tombstones and expired values: in keyspaces with one replica after `purge_delay`, in all others once
-//! anti-entropy has proven that all replicas are equal.
+//! Purges tombstones and expired values: in keyspaces with one replica after `purge_delay`, or after
+//! [`BACKLOG_DELAY`] if there are many; in all others once anti-entropy has proven that all replicas are equal.
 //!
 //! Invariants:
 //! - a purge seals its partition when it is appended to the log, not when it is durable: every later log entry was
@@ -17,7 +17,13 @@ use super::Shard;
 use crate::effects::Effects;
 
 /// The time between two steps of a round.
-const STEP: Duration = Duration::from_millis(20);
+const STEP: Duration = Duration::from_millis(10);
+/// The least time between two rounds over the keyspaces with one replica.
+const ROUND: Duration = Duration::from_millis(500);
+/// Above this many dead records in these keyspaces, memory matters more than the time for which a write can be repeated.
+const BACKLOG_RECORDS: u64 = 4_096;
+/// How long dead records are kept then. With one replica the seal alone keeps them from coming back.
+const BACKLOG_DELAY: Duration = Duration::from_secs(2);
 /// The target size of a step: the next one gets fewer partitions above it, more below it.
 const DROPPED_PER_STEP: usize = 4_096;
 /// Most partitions of a step.
@@ -26,8 +32,12 @@ const PARTITIONS_MAX: usize = 256;
 /// The current round of purges.
 #[derive(Debug)]
 pub(super) struct Purges {
-    /// When the next round over the keyspaces with one replica is due; `None` before the first tick.
+    /// When the next round over the keyspaces with one replica may start; `None` before the first tick.
     round_due: Option<Mono>,
+    /// When the next round is due without a backlog.
+    regular_due: Mono,
+    /// Up to when the current round purges.
+    through: Option<Timestamp>,
     /// When the next step is due.
     step_due: Mono,
     /// Where the next step starts.
@@ -48,8 +58,18 @@ const START: (KeyspaceId, PartitionId) = (KeyspaceId(0), PartitionId(0));
 impl Purges {
     /// `sealed`: the highest seal of the store.
     pub(super) fn new(sealed: Timestamp) -> Purges {
-        let (round_due, step_due, next, agreed) = (None, Mono(0), START, BTreeMap::new());
-        Purges { round_due, step_due, next, agreed, partitions: 1, open: 0, dropped: 0, sealed }
+        Purges {
+            round_due: None,
+            regular_due: Mono(0),
+            through: None,
+            step_due: Mono(0),
+            next: START,
+            agreed: BTreeMap::new(),
+            partitions: 1,
+            open: 0,
+            dropped: 0,
+            sealed,
+        }
     }
 }
 
@@ -74,27 +94,31 @@ impl Shard {
 
     /// Runs the next step if it is due.
     pub(super) fn poll_purges(&mut self, now: Now, out: &mut Effects) {
-        let delay = self.config.repair.purge_delay;
-        // By then, hints from before the start are delivered and clocks are compared.
-        self.purges.round_due.get_or_insert(now.mono + delay);
+        if self.purges.round_due.is_none() {
+            // By then, hints from before the start are delivered and clocks are compared.
+            self.purges.regular_due = now.mono + self.config.repair.purge_delay;
+            self.purges.round_due = Some(now.mono + BACKLOG_DELAY);
+        }
         if self.next_purge().is_none_or(|due| now.mono < due) {
             return;
         }
         self.purges.step_due = now.mono + STEP;
         if self.check_log().is_err() || self.clock_is_ahead(now).is_some() {
-            self.purges.step_due = now.mono + delay / 4;
+            self.purges.step_due = now.mono + ROUND;
             return;
         }
         let agreed = std::iter::from_fn(|| self.purges.agreed.pop_first()).take(self.purges.partitions);
         let mark = |((keyspace, partition), through)| PartitionMark { keyspace, partition, through };
         let mut marks: Vec<PartitionMark> = agreed.map(mark).collect();
         if marks.is_empty() {
-            let through = now.wall_ms.saturating_sub(delay.as_millis() as u64);
-            marks = self.next_marks(Timestamp::from_parts(through, 0));
+            if self.purges.next == START {
+                self.purges.through = self.start_round(now);
+            }
+            marks = self.purges.through.map(|through| self.next_marks(through)).unwrap_or_default();
         }
         if marks.is_empty() {
             self.purges.next = START;
-            self.purges.round_due = Some(now.mono + delay / 4);
+            self.purges.round_due = Some(now.mono + ROUND);
         }
         (self.purges.open, self.purges.dropped) = (marks.len(), 0);
         for mark in marks {
@@ -145,6 +169,34 @@ impl Shard {
             }
             Purpose::Write | Purpose::Repair => Err(Refusal::too_late()),
         }
+    }
+
+    /// Starts a round over the keyspaces with one replica, if one is needed. Returns up to when it purges.
+    fn start_round(&mut self, now: Now) -> Option<Timestamp> {
+        let mut delay = self.config.repair.purge_delay;
+        if self.unreplicated_keyspaces().any(|keyspace| self.has_backlog(now, keyspace)) {
+            delay = delay.min(BACKLOG_DELAY);
+        } else if now.mono >= self.purges.regular_due {
+            self.purges.regular_due = now.mono + delay / 4;
+        } else {
+            return None;
+        }
+        Some(Timestamp::from_parts(now.wall_ms.saturating_sub(delay.as_millis() as u64), 0))
+    }
+
+    /// A round looks at all records, so it is early only if a tenth of them are dead.
+    fn has_backlog(&self, now: Now, keyspace: KeyspaceId) -> bool {
+        let totals = self.replica.store.stats().find(|(id, _)| *id == keyspace);
+        let records = totals.map_or(0, |(_, totals)| totals.keys + totals.tombstones);
+        self.dead_records(now, keyspace) > BACKLOG_RECORDS.max(records / 10)
+    }
+
+    /// The tombstones and expired values of a keyspace in this shard.
+    pub(super) fn dead_records(&self, now: Now, keyspace: KeyspaceId) -> u64 {
+        let store = &self.replica.store;
+        let tombstones = store.stats().map(|(id, totals)| (id, totals.tombstones));
+        let dead = tombstones.chain(store.expired(now.wall_ms)).filter(|(id, _)| *id == keyspace);
+        dead.map(|(_, records)| records).sum()
     }
 
     /// The next partitions with records that may be dead through `through`; none: the round is over.

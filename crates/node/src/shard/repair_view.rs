@@ -75,11 +75,9 @@ impl Shard {
 
     fn with_dead(&self, now: Now, compared: KeyspaceRepair) -> KeyspaceRepair {
         let (store, keyspace) = (&self.replica.store, compared.keyspace);
-        let tombstones = store.stats().map(|(id, totals)| (id, totals.tombstones));
-        let dead = tombstones.chain(store.expired(now.wall_ms)).filter(|(id, _)| *id == keyspace);
         let since_ms = store.dead_since(keyspace).wall_ms();
         KeyspaceRepair {
-            dead: dead.map(|(_, records)| records).sum(),
+            dead: self.dead_records(now, keyspace),
             dead_since_ms: (since_ms <= now.wall_ms).then_some(since_ms),
             ..compared
         }

@@ -60,6 +60,18 @@ fn what_was_deleted_or_has_expired_leaves_memory_after_the_purge_delay_and_nothi
 }
 
 #[test]
+fn many_dead_records_are_purged_within_seconds() {
+    let mut cluster = unreplicated_keyspaces(1);
+    let keys = (0..).map(|i| format!("key-{i}")).filter(|key| cluster.replicas(key)[0] == 0);
+    for key in keys.take(5_000).collect::<Vec<_>>() {
+        put_until(&mut cluster, &key, WALL_START_MS + 10_000);
+    }
+    assert_eq!(records(&cluster), 5_000);
+    cluster.run(Duration::from_millis(WALL_START_MS + 14_000 - cluster.now(0).wall_ms));
+    assert_eq!(records(&cluster), 0);
+}
+
+#[test]
 fn a_write_that_is_repeated_after_its_deletion_was_purged_is_refused_and_a_new_one_is_not() {
     let mut cluster = unreplicated_keyspaces(1);
     let written = version_of(&cluster.put(0, "k", "v", Level::One));

@@ -327,7 +327,7 @@ section! {
         repair_interval: Duration = secs(10), secs(1) => secs(86_400);
         /// Bytes a second that this node reads from others for repair.
         background_bytes_per_second: ByteSize = mib(32), kib(64) => ByteSize(1 << 40);
-        /// Deleted and expired keys are removed from memory after twice this time (once with n = 1), and after
+        /// Deleted and expired keys are removed from memory after twice this time if n > 1, and after
         /// 4 × (request_deadline + clock_skew_max) at least.
         purge_delay: Duration = secs(30), secs(1) => secs(86_400);
     }
