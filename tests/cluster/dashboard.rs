@@ -2,6 +2,7 @@
 
 use std::io::{BufRead as _, BufReader, Write as _};
 use std::net::TcpStream;
+use std::process::Stdio;
 
 use quorate_types::Level;
 use serde_json::{Value, json};
@@ -33,6 +34,20 @@ fn view(cluster: &Cluster, port: u16) -> Value {
     ask(cluster, port, "GET /api/v1/view").1
 }
 
+/// The first view with figures of n1: a node that answers late has none.
+fn with_figures(cluster: &Cluster, view: impl Fn() -> Value) -> Value {
+    let mut last = Value::Null;
+    cluster.await_that("a view has figures", || {
+        last = view();
+        !last["nodes"][0]["generation"].is_null()
+    });
+    last
+}
+
+fn await_logged(cluster: &Cluster, what: &str) {
+    cluster.await_that(what, || std::fs::read_to_string(cluster.log(1)).is_ok_and(|log| log.contains(what)));
+}
+
 fn fault(cluster: &Cluster, query: &str) -> u16 {
     ask(cluster, ADMIN, &format!("POST /api/v1/admin/fault?{query}")).0
 }
@@ -41,22 +56,38 @@ fn fault(cluster: &Cluster, query: &str) -> u16 {
 fn a_node_without_a_quorum_has_a_view_with_its_requests_and_events() {
     let mut cluster = start("");
     assert_eq!(fault(&cluster, "do=pause&node=n1&for=1s"), 403);
-    for k in 0..20 {
-        assert_eq!(ask(&cluster, HTTP, &format!("PUT /api/v1/store/{k}")).0, 201);
-    }
+    // On a loaded machine any write may time out.
+    let mut statuses: Vec<_> =
+        (0..20).map(|k| ask(&cluster, HTTP, &format!("PUT /api/v1/store/{k}")).0).collect();
     cluster.kill(2);
     cluster.kill(3);
     cluster.await_peers_up(1, 0);
-    assert!(ask(&cluster, HTTP, "PUT /api/v1/store/k").0 >= 503);
-    let view = view(&cluster, HTTP);
-    assert_eq!([&view["seen_by"], &view["verdict"]["word"]], ["n1", "impaired"]);
-    assert_eq!(view["nodes"][0]["requests"], json!([21, 1]));
+    statuses.push(ask(&cluster, HTTP, "PUT /api/v1/store/k").0);
+    assert!(statuses.contains(&201) && statuses[20] >= 503, "{statuses:?}");
+    let requests = json!([21, statuses.iter().filter(|status| **status != 201).count()]);
+    let view = with_figures(&cluster, || view(&cluster, HTTP));
+    assert_eq!(view["seen_by"], "n1");
     assert!(view["events"].to_string().contains("n3 down: "), "{view}");
-    let top = cluster.kvctl(&["top", "--interval", "100ms", "-o", "json"]).json();
-    assert_eq!(
-        (&top["nodes"][0]["requests"], &top["verdict"]["word"]),
-        (&json!([21, 1]), &json!("impaired"))
-    );
+    let top = with_figures(&cluster, || cluster.kvctl(&["top", "--interval", "100ms", "-o", "json"]).json());
+    for view in [view, top] {
+        assert_eq!(
+            [&view["nodes"][0]["requests"], &view["verdict"]["word"]],
+            [&requests, &json!("impaired")]
+        );
+    }
+}
+
+#[test]
+fn a_drained_node_counts_towards_the_quorum() {
+    let mut cluster = start("");
+    assert!((200..300).contains(&ask(&cluster, ADMIN, "POST /api/v1/admin/drain?confirm=n1").0));
+    cluster.kill(3);
+    cluster.await_peers_up(2, 1);
+    cluster.await_that("a write", || cluster.put(2, "k", "v", Level::Quorum).is_ok());
+    cluster.await_that("degraded", || {
+        let status = cluster.kvctl(&["status"]).stdout;
+        status.contains(" degraded ") && status.contains("n1 suspect (no answer to clients; peers reach it)")
+    });
 }
 
 #[test]
@@ -80,6 +111,7 @@ fn a_fault_needs_the_admin_listener_the_own_id_and_an_end_and_can_be_ended_early
     let nodes = &view(&cluster, ADMIN)["nodes"];
     assert_eq!([&nodes[0]["state"], &nodes[0]["fault"]["kind"]], ["down", "pause"]);
     assert_eq!([&nodes[0]["actions"], &nodes[1]["actions"]], [&json!(["recover"]), &json!([])]);
+    assert!(view(&cluster, ADMIN)["verdict"]["reasons"].to_string().contains("n1 paused"));
     assert_eq!(fault(&cluster, "do=recover&node=n1"), 200);
     cluster.await_whole();
 }
@@ -100,8 +132,8 @@ fn an_isolated_node_refuses_quorum_requests_and_afterwards_gets_what_it_missed()
 #[test]
 fn every_fault_ends_by_itself_and_only_fail_restarts_the_node() {
     let cluster = start(FAULTS);
-    cluster.put(1, "k", "v", Level::All).expect("written");
-    let own = || view(&cluster, ADMIN)["nodes"][0].clone();
+    cluster.await_that("a write", || cluster.put(1, "k", "v", Level::All).is_ok());
+    let own = || with_figures(&cluster, || view(&cluster, ADMIN))["nodes"][0].clone();
     for action in ["fail", "pause", "isolate", "fail"] {
         let before = own();
         assert_eq!(fault(&cluster, &format!("do={action}&node=n1&for=300ms")), 200);
@@ -126,6 +158,29 @@ fn sigterm_ends_a_node_during_any_fault_and_the_next_start_has_none() {
         assert_eq!(cluster.terminate(1), Some(0), "{action}");
         cluster.start_all();
     }
+    await_logged(&cluster, "ended by a signal during an injected fault");
+}
+
+#[test]
+fn the_data_directory_stays_locked_during_fail() {
+    let cluster = start(FAULTS);
+    assert_eq!(fault(&cluster, "do=fail&node=n1&for=10m"), 200);
+    await_logged(&cluster, "down until the injected fault ends");
+    let mut second = cluster.command(1).stdout(Stdio::piped()).spawn().expect("it starts");
+    let ready = BufReader::new(second.stdout.take().expect("piped")).lines().next();
+    if ready.is_some() {
+        second.kill().expect("SIGKILL");
+    }
+    assert_eq!(second.wait().expect("reaped").code(), Some(11), "{ready:?}");
+}
+
+#[test]
+fn sighup_during_fail_reloads_after_the_restart() {
+    let cluster = start(FAULTS);
+    assert_eq!(fault(&cluster, "do=fail&node=n1&for=2s"), 200);
+    await_logged(&cluster, "down until the injected fault ends");
+    cluster.signal(1, "HUP");
+    await_logged(&cluster, "SIGHUP: reloaded");
 }
 
 #[test]

@@ -80,6 +80,15 @@ impl Pty {
         tcgetattr(&self.terminal).unwrap().local_modes.contains(LocalModes::ECHO)
     }
 
+    /// Waits until it [`echoes`](Self::echoes).
+    pub fn wait_for_echo(&self) {
+        let end = Instant::now() + PATIENCE;
+        while !self.echoes() {
+            assert!(Instant::now() < end, "the terminal does not echo");
+            std::thread::sleep(Duration::from_millis(10));
+        }
+    }
+
     /// Sends the signal of this name, without `SIG`.
     pub fn signal(&self, name: &str) {
         let pid = self.child.id().to_string();

@@ -43,7 +43,7 @@ fn top_follows_faults_and_keys_and_has_no_colours_with_no_color() {
     top.wait_for("s sort (REQ/S)  space continue (PAUSED)");
     top.press("\x1a");
     top.wait_for(RESTORED);
-    assert!(top.echoes(), "after Ctrl-Z");
+    top.wait_for_echo();
 }
 
 #[test]

@@ -71,6 +71,9 @@ export async function fault(page, name) {
   await page.click("#confirm");
 }
 
+/** @param {Page} page @param {string} node */
+export const recover = (page, node) => page.getByRole("button", { name: `Recover ${node}` }).click();
+
 /**
  * Sends the form until the answer is the expected one: on a loaded machine a request may time out.
  * @param {Page} page @param {"get" | "put" | "delete"} button @param {RegExp} expected

@@ -13,13 +13,14 @@ use libtest_mimic::{Arguments, Failed, Trial};
 const FOLDER: &str = concat!(env!("CARGO_MANIFEST_DIR"), "/tests/web");
 const SCREENSHOTS: &str = concat!(env!("CARGO_TARGET_TMPDIR"), "/web");
 const LOCK_FILE: &str = include_str!("package-lock.json");
-/// Tests at a time, whatever the number of cores: they often wait for the next view.
-const BROWSERS: usize = 4;
+/// Tests at a time, if there are that many cores.
+const BROWSERS_MAX: usize = 4;
 const LINT: &str = "the_javascript_passes_the_type_checker_and_the_linter";
 
 fn main() -> ExitCode {
     let mut arguments = Arguments::from_args();
-    arguments.test_threads.get_or_insert(BROWSERS);
+    let cores = std::thread::available_parallelism().map_or(1, usize::from);
+    arguments.test_threads.get_or_insert(cores.min(BROWSERS_MAX));
     let cases = cases();
     let wanted = |filter: &str| LINT.contains(filter) || cases.iter().any(|(_, name)| name.contains(filter));
     let is_needed = !arguments.list && arguments.filter.as_deref().is_none_or(wanted);

@@ -20,10 +20,10 @@ process.on("exit", () => {
 
 /**
  * Starts a program and returns when its output matches.
- * @param {string} program @param {string[]} args @param {RegExp} ready
+ * @param {string} program @param {string[]} args @param {RegExp} ready @param {Record<string, string>} [settings]
  */
-async function start(program, args, ready) {
-  const env = { TMPDIR: folder, KV__LOG__FILTER: "error" };
+async function start(program, args, ready, settings) {
+  const env = { TMPDIR: folder, KV__LOG__FILTER: "error", ...settings };
   const child = spawn(program, args, { cwd: folder, env, stdio: ["pipe", "pipe", "inherit"] });
   children.push(child);
   let output = "";
@@ -52,9 +52,12 @@ export function file(name, text) {
 /** The address of the dashboard that `kvctl` serves with these arguments. @param {string[]} args */
 export const kvctl = async (...args) => (await start(KVCTL, args, /http:/)).urls[0] ?? "";
 
-/** A demo of four nodes: the addresses of its dashboard and of n1, and its shell. */
-export async function demo() {
-  const { child, urls } = await start(KVCTL, ["demo"], /^HTTP/);
+/**
+ * A demo of four nodes: the addresses of its dashboard and of n1, and its shell.
+ * @param {Record<string, string>} [settings] environment variables
+ */
+export async function demo(settings) {
+  const { child, urls } = await start(KVCTL, ["demo"], /^HTTP/, settings);
   const [url = "", n1] = urls;
   return { url, n1, type: (/** @type {string} */ line) => child.stdin.write(`${line}\n`) };
 }

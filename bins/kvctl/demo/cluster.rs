@@ -98,9 +98,9 @@ impl Cluster {
             FaultAction::Recover => lock(&self.faults).remove(name),
             kind => lock(&self.faults).insert(name.to_owned(), Fault { kind, until_ms: None }),
         };
-        let text = format!("{name} {done}");
-        self.feed.log(Event::of_node(wall_ms(), EventKind::Fault, name, text.clone()));
-        Ok(text)
+        let event = if action == FaultAction::Fail { "killed: its data stays on disk" } else { done };
+        self.feed.log(Event::of_node(wall_ms(), EventKind::Fault, name, format!("{name} {event}")));
+        Ok(format!("{name} {done}"))
     }
 
     /// The fault of a node, or an error if there is no such node.

@@ -17,6 +17,7 @@ const NO_TERMINAL: Terminal = Terminal { columns: 80, colours: false, moves: fal
 const FIGURES: [&str; 8] = ["REQ/S", "ERR/S", "P50", "P99", "KEYS", "SYNC", "HINTS", "SINCE"];
 /// Columns that a narrow terminal leaves out, in this order.
 const OPTIONAL_COLUMNS: [&str; 6] = ["SYNC", "P50", "SINCE", "KEYS", "ERR/S", "HINTS"];
+const LEGEND: &str = "UN up  SN suspect  DN down  HINTS writes kept for the node by others";
 /// Reasons on the screen; the rest is counted.
 const REASONS_MAX: usize = 3;
 
@@ -88,10 +89,11 @@ impl Sample {
         let table = self.table(controls.order, terminal);
         let mut table = table.lines().map(str::to_owned);
         lines.extend(table.next());
-        let (nodes, room) = (self.view.nodes.len(), rows.saturating_sub(lines.len() + 1));
+        let (nodes, room) = (self.view.nodes.len(), rows.saturating_sub(lines.len() + 2));
         controls.scrolled = controls.scrolled.min(nodes.saturating_sub(room));
         lines.extend(table.skip(controls.scrolled));
-        lines.resize(rows.saturating_sub(1), String::new());
+        lines.resize(rows.saturating_sub(2), String::new());
+        lines.extend((rows > 1).then(|| terminal.cut(LEGEND)));
         let pause = if controls.is_paused { "continue (PAUSED)" } else { "pause" };
         let (first, last) = (controls.scrolled + 1, controls.scrolled + room);
         let scroll = if (1..nodes).contains(&room) {
@@ -255,7 +257,8 @@ mod tests {
         assert!(sample.screen(&mut controls, NO_TERMINAL, 24)[6].contains(" 20.0M "));
         (0..100).for_each(|_| controls.on_key(b'j'));
         let lines = sample.screen(&mut controls, NO_TERMINAL, 24);
-        assert!(lines[22].starts_with("DN  n3 "), "{lines:#?}");
-        assert_eq!(lines[23], "q quit  s sort (REQ/S)  space pause  j k scroll (34-50 of 50)");
+        assert!(lines[21].starts_with("DN  n3 "), "{lines:#?}");
+        assert_eq!(lines[22], LEGEND);
+        assert_eq!(lines[23], "q quit  s sort (REQ/S)  space pause  j k scroll (35-50 of 50)");
     }
 }

@@ -25,7 +25,11 @@ const CHARTS = [
       { figure: "p99", label: "p99", tone: "muted" },
     ],
   },
-  { title: "Hints", format: count, series: [{ figure: "hints", label: "waiting", tone: "warn" }] },
+  {
+    title: "Hints: writes kept for unreachable nodes",
+    format: count,
+    series: [{ figure: "hints", label: "waiting", tone: "warn" }],
+  },
   {
     title: "Repairs per second",
     format: rounded,

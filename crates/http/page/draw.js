@@ -5,7 +5,7 @@ import { copiesTable } from "./copies.js";
 import { byId, render } from "./dom.js";
 import { eventItems } from "./events.js";
 import { linksPanel } from "./links.js";
-import { nodesTable } from "./nodes.js";
+import { nodeReasons, nodesTable } from "./nodes.js";
 import { repairItems } from "./repair.js";
 import { ringPanel } from "./ring.js";
 import { topologyItems } from "./topology.js";
@@ -32,6 +32,7 @@ export function draw(view, table, copies, samples) {
   render("charts", charts(view, samples));
   render("nodes-summary", `${view.nodes.filter((node) => node.state === "up").length} of ${view.nodes.length} up`);
   render("nodes", nodesTable(view));
+  render("node-reasons", nodeReasons(view));
   render("links", linksPanel(view));
   render("repair", repairItems(view));
   render("topology", topologyItems(view));

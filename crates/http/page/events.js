@@ -6,7 +6,7 @@ import { seconds, wallTime } from "./format.js";
 export const EVENTS_MAX = 200;
 
 /** @type {Record<string, Tone>} */
-const TONES = { up: "good", down: "bad", error: "bad", suspect: "warn", hints: "warn", fault: "accent" };
+const TONES = { up: "good", down: "bad", error: "bad", suspect: "warn", fault: "accent" };
 
 /** @param {View} view */
 export function eventItems(view) {

@@ -30,7 +30,8 @@ export function enableFaults(may, refresh) {
     const { verb, consequence } = ACTIONS[/** @type {FaultAction} */ (action)];
     const hasDuration = may.fault_ms_max !== null && action !== "recover";
     const note = hasDuration && action === "fail" ? " This page gets no answers until the fault ends." : "";
-    if (!(await confirmed({ verb, consequence: consequence + note, subject: node, hasDuration }))) return;
+    const question = { verb, consequence: consequence + note, subject: node, hasDuration };
+    if (action !== "recover" && !(await confirmed(question))) return;
     render("fault-answer", `${verb} ${node}…`);
     try {
       const query = { do: action, node, for: hasDuration ? field("duration").value : undefined };

@@ -19,8 +19,7 @@ let downloadUrl = "";
 
 /** @param {LiveView} view */
 export function updateKeyForm({ may, keyspaces }) {
-  byId("keys").hidden = !may.read;
-  for (const id of ["put", "delete"]) byId(id).hidden = !may.write;
+  byId("keys").hidden = !may.keys;
   byId("keyspace-field").hidden = keyspaces.length === 1;
   render(
     "keyspace",
@@ -45,6 +44,10 @@ export function enableKeys(select) {
     if (method === "DELETE" && !(await confirmed({ verb: "Delete", subject: shorten(escapeBytes(key)), consequence })))
       return;
     send({ method, keyspace, key, level, body: method === "PUT" ? utf8(field("value").value) : undefined }, select);
+  });
+  byId("key-form").addEventListener("input", () => {
+    // The answer is about the earlier input. One that is awaited or unknown still needs attention.
+    if (!["waiting", "unknown"].includes(byId("answer").firstChild?.textContent ?? "")) render("answer");
   });
   byId("value").addEventListener("keydown", (event) => {
     if (event.key !== "Enter" || event.shiftKey || event.isComposing) return;

@@ -42,15 +42,18 @@ export function nodesTable(view) {
     .toSorted((a, b) => rank(a) - rank(b) || BY_NAME.compare(a.id, b.id))
     .map((node) => {
       const cells = columns.map(([, style, cell]) => element("td", { class: style }, cell(node)));
-      const end = node.fault?.until_ms && `the fault ends in ${duration(node.fault.until_ms - view.at_ms)}`;
-      const reason = [node.why, end].filter(Boolean).join("; ");
-      return element(
-        "tbody",
-        { "data-id": node.id },
-        element("tr", {}, element("th", { scope: "row" }, node.id), cells),
-        reason &&
-          element("tr", { class: "reason muted" }, element("td"), element("td", { colspan: cells.length }, reason)),
-      );
+      const row = element("tr", { title: reasonOf(view, node) }, element("th", { scope: "row" }, node.id), cells);
+      return element("tbody", { "data-id": node.id }, row);
     });
   return [element("thead", {}, element("tr", {}, heads)), ...rows];
+}
+
+/** The reasons of all nodes. They share one line, so that the controls below do not move. @param {View} view */
+export const nodeReasons = (view) => view.nodes.flatMap((node) => reasonOf(view, node) || []).join(" · ");
+
+/** @param {View} view @param {NodeView} node */
+function reasonOf(view, { id, why, fault }) {
+  const end = fault?.until_ms && `the fault ends in ${duration(fault.until_ms - view.at_ms)}`;
+  const reason = [why, end].filter(Boolean).join("; ");
+  return reason && `${id}: ${reason}`;
 }

@@ -22,4 +22,4 @@ export function decodeTable({ replicas, index_bytes = 1 }) {
 
 /** For each partition, how many of its replicas are up. @param {ReplicaTable} table @param {NodeView[]} nodes */
 export const replicasUp = (table, nodes) =>
-  table.map((replicas) => replicas.filter((index) => nodes[index]?.state === "up").length);
+  table.map((replicas) => replicas.filter((index) => nodes[index]?.serves_peers).length);

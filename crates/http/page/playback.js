@@ -168,6 +168,7 @@ export class Playback {
     const nodes = this.#nodes.map(({ name, state, why, changedMs, keys, requests, latency }, index) => ({
       id: name,
       state,
+      serves_peers: state === "up",
       why,
       keys,
       since_ms: this.atMs - changedMs,

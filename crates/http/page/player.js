@@ -42,8 +42,15 @@ function summarize(recording) {
     playback.advanceTo(playback.atMs + SAMPLE_MS);
     samples.push(sampleBetween(before, playback.counters(), playback.atMs));
   }
-  const sentences = recording.lines.filter(({ kind }) => kind === "say").map(({ at_ms }) => at_ms);
-  const events = [...sentences, ...playback.events.map(({ at_ms }) => at_ms)].sort((a, b) => a - b);
+  const starts = recording.lines.filter(({ kind }) => kind === "say").map(({ at_ms }) => at_ms);
+  const events = [...starts, ...playback.events.map(({ at_ms }) => at_ms)].sort((a, b) => a - b);
+  // A sentence describes the events up to the next one, or up to the end of a fault.
+  const recoveries = playback.events.filter(({ kind }) => kind === "up").map(({ at_ms }) => at_ms);
+  const limits = [...starts, ...recoveries].sort((a, b) => a - b);
+  const sentences = [...new Set(starts)].map((fromMs) => {
+    const limit = limits.find((ms) => ms > fromMs) ?? Infinity;
+    return { fromMs, toMs: events.findLast((ms) => ms < limit) ?? fromMs };
+  });
   return { endMs, samples, sentences, events, keys: [...playback.keys.keys()] };
 }
 
@@ -66,14 +73,16 @@ class Player {
     );
     byId("player").hidden = false;
     byId("recorded-key").hidden = keys.length < 2;
-    byId("next-sentence").hidden = !sentences.length;
+    for (const id of ["previous-sentence", "next-sentence"]) byId(id).hidden = !sentences.length;
     field("time").max = `${endMs}`;
 
     const now = () => this.#playback.atMs;
     byId("play").onclick = () => (this.#timer ? this.#stopAt(now()) : this.#play());
     byId("previous").onclick = () => this.#stopAt(events.findLast((ms) => ms < now()) ?? 0);
     byId("next").onclick = () => this.#stopAt(events.find((ms) => ms > now()) ?? endMs);
-    byId("next-sentence").onclick = () => this.#stopAt(sentences.find((ms) => ms > now()) ?? endMs);
+    const shown = () => sentences.findLastIndex(({ fromMs }) => fromMs <= now());
+    byId("previous-sentence").onclick = () => this.#stopAt(sentences[shown() - 1]?.toMs ?? 0);
+    byId("next-sentence").onclick = () => this.#stopAt(sentences[shown() + 1]?.toMs ?? endMs);
     byId("time").oninput = () => this.#stopAt(field("time").valueAsNumber);
     byId("recorded-key").onchange = () => this.seek(now());
     document.addEventListener("keydown", ({ key, target, altKey, metaKey }) => {

@@ -31,12 +31,13 @@ interface LiveView extends View {
   ring: string;
   cursor: string;
   draining: boolean;
-  may: { read: boolean; write: boolean; fault: boolean; fault_ms_max: number | null };
+  may: { keys: boolean; fault: boolean; fault_ms_max: number | null };
 }
 
 interface NodeView {
   id: string;
   state: "up" | "suspect" | "down";
+  serves_peers: boolean;
   since_ms: number | null;
   why: string | null;
   hints: number;

@@ -90,7 +90,7 @@ pub(crate) async fn view(State(frontend): Shared, request: Request) -> Result<Re
         "events": events,
         "cursor": cursor,
         "draining": feed.is_closed(),
-        "may": { "read": has_keys, "write": has_keys, "fault": faults.is_some(), "fault_ms_max": fault_ms_max },
+        "may": { "keys": has_keys, "fault": faults.is_some(), "fault_ms_max": fault_ms_max },
     });
     Ok(reply::json(StatusCode::OK, &Body { view: &snapshot.view, rest }))
 }

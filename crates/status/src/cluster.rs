@@ -35,6 +35,10 @@ pub struct NodeSummary<'a> {
     pub status: Option<&'a NodeStatus>,
     /// Whether it is up.
     pub health: NodeHealth,
+    /// Whether it counts as a replica: it is up, or only clients get no answer, as after a drain.
+    pub serves_peers: bool,
+    /// Its injected fault, if that is known.
+    pub fault: Option<Fault>,
     /// Durable hints for it on other nodes.
     pub hints: u64,
     /// How long it has been down, in milliseconds, and why, according to its peers.
@@ -125,7 +129,11 @@ impl ClusterStatus {
         };
         let hints = self.statuses.iter().flatten().flat_map(|status| &status.hints);
         let hints = hints.filter(|hint| hint.target == node.node).map(|hint| hint.durable).sum();
-        NodeSummary { node, status, health, hints, down, seen }
+        let fault = self.faults.get(&node.name).copied();
+        // Peers take a moment to detect a fault.
+        let is_reached = health == NodeHealth::Suspect && down.is_none() && fault.is_none();
+        let serves_peers = health == NodeHealth::Up || is_reached;
+        NodeSummary { node, status, health, serves_peers, fault, hints, down, seen }
     }
 
     /// The nodes whose reports about others count. An isolated node sees all others down, which says nothing about them.
@@ -197,8 +205,7 @@ impl ClusterStatus {
         let lines = self.lines();
         // A node that is behind answers no reads of some partitions; its status does not list them.
         let behind: Vec<&str> = self.behind().into_iter().map(|(name, ..)| name).collect();
-        let answers =
-            |line: &&NodeSummary<'_>| line.health == NodeHealth::Up && !behind.contains(&&*line.node.name);
+        let answers = |line: &&NodeSummary<'_>| line.serves_peers && !behind.contains(&&*line.node.name);
         let up: Vec<NodeId> = lines.iter().filter(answers).map(|line| line.node.node).collect();
         let count = |keyspace: &RingKeyspace| {
             let n = usize::from(keyspace.n);

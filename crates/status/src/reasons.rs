@@ -54,7 +54,9 @@ impl NodeSummary<'_> {
     pub fn why(&self) -> Option<&str> {
         match &self.down {
             Some((_, why)) => Some(why.as_str()).filter(|why| !why.is_empty()),
-            None => (self.health != NodeHealth::Up).then_some("no answer"),
+            None if self.health == NodeHealth::Up => None,
+            None if self.serves_peers => Some("no answer to clients; peers reach it"),
+            None => Some("no answer"),
         }
     }
 
@@ -62,17 +64,16 @@ impl NodeSummary<'_> {
     pub fn outage(&self) -> Option<String> {
         let since = self.down.as_ref().map_or(String::new(), |(ms, _)| format!(" {}", age(*ms)));
         let why = self.why().map_or(String::new(), |why| format!(" ({why})"));
-        (self.health != NodeHealth::Up)
-            .then(|| format!("{} {}{since}{why}", self.node.name, self.health.name()))
+        let state = self.fault.map_or(self.health.name(), |fault| fault.kind.state());
+        (self.health != NodeHealth::Up).then(|| format!("{} {state}{since}{why}", self.node.name))
     }
 }
 
 impl Coverage<'_> {
     /// How many partitions are unavailable; `None` if none is.
     pub fn shortage(&self) -> Option<String> {
-        let lacking = self.lacking() as u64;
-        (lacking > 0).then(|| {
-            format!("{} of {PARTITIONS} partitions have too few replicas for its levels", count(lacking))
-        })
+        let (lacking, all) = (self.lacking() as u64, count(PARTITIONS as u64));
+        (lacking > 0)
+            .then(|| format!("{} of {all} partitions have too few replicas for its levels", count(lacking)))
     }
 }

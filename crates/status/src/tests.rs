@@ -31,6 +31,25 @@ fn a_node_that_answers_but_is_seen_down_is_suspect() {
 }
 
 #[test]
+fn a_node_that_answers_only_its_peers_counts_as_a_replica() {
+    let mut drained = cluster(4, &[3]);
+    drained.statuses[0] = None;
+    assert_eq!(drained.health(), ClusterHealth::Degraded);
+    assert_eq!(drained.reasons()[0], "n1 suspect (no answer to clients; peers reach it)");
+    drained.statuses[1].as_mut().unwrap().peers[0].alive = false;
+    assert_eq!(drained.health(), ClusterHealth::Impaired, "one peer does not reach it");
+}
+
+#[test]
+fn a_paused_node_is_called_paused_and_does_not_count_as_a_replica() {
+    let mut paused = cluster(3, &[3]);
+    paused.statuses[0] = None;
+    paused.faults.insert("n1".to_owned(), Fault { kind: FaultAction::Pause, until_ms: None });
+    let shortage = "keyspace default: 4,096 of 4,096 partitions have too few replicas for its levels";
+    assert_eq!(paused.reasons()[..2], [shortage, "n1 paused (no answer)"]);
+}
+
+#[test]
 fn an_isolated_node_does_not_make_the_others_suspect() {
     let mut split = cluster(4, &[1]);
     split.statuses[0] = cluster(4, &[2, 3, 4]).statuses[0].take();

@@ -1,7 +1,7 @@
 // The page while nodes and its own server fail. In a demo, the key `hello` is on n3, n4 and n1.
 
 import assert from "node:assert/strict";
-import { eventually, fault, open, put, shows, showsState, submit, text } from "../browser.js";
+import { eventually, fault, open, put, recover, shows, showsState, submit, text } from "../browser.js";
 import { demo, kill, replica } from "../processes.js";
 
 export async function a_failed_replica_is_shown_down_and_its_copy_comes_back() {
@@ -10,18 +10,23 @@ export async function a_failed_replica_is_shown_down_and_its_copy_comes_back() {
   await shows(page, "#copies tbody th, #copies .badge", "n3|newest|n4|newest|n1|newest");
   await shows(page, "#ring .replica .name", "n1|n3|n4");
 
+  const place = await page.locator("#put").boundingBox();
   await fault(page, "Fail n3");
   await showsState(page, "n3", "down");
   await shows(page, "#verdict", "degraded");
   await shows(page, "#events", /n3 down/);
+  await shows(page, "#events", /n3 killed: its data stays on disk/);
+  await shows(page, "#node-reasons", /^n3: /);
+  assert.deepEqual(await page.locator("#put").boundingBox(), place);
   await page.waitForSelector("#ring .arcs.warn");
   await put(page, "hello", "once more");
   await shows(page, "#copies .badge", "no answer|newest|newest");
   await shows(page, "#repair", /\d+ hints? for n3, kept by n/);
 
-  await fault(page, "Recover n3");
+  await recover(page, "n3");
   await showsState(page, "n3", "up");
   await shows(page, "#nodes td.hints", "0|0|0|0");
+  await shows(page, "#events li:not(:has(.warn))", /hints? pending for n3/);
   await shows(page, "#copies .badge, #copies .value", "newest|9 B|newest|9 B|newest|9 B");
   await shows(page, "#ring li", "4,096 with 3 of 3 up|hello is on n3, n4, n1");
   await shows(page, "#repair", /^default: 4,096 partitions proven equal as of \S+/);
@@ -55,7 +60,7 @@ export async function an_isolated_node_refuses_quorum_and_its_copy_is_repaired_l
   await put(page, "hello", "later");
   await shows(page, "#copies .badge", "newest|newest|outdated");
 
-  await fault(page, "Recover n1");
+  await recover(page, "n1");
   await shows(minority, "#copies .badge, #copies .value", "newest|5 B|newest|5 B|newest|5 B");
 }
 
@@ -66,8 +71,11 @@ export async function without_its_server_the_page_shows_the_age_of_its_figures_a
   await kill(child);
   await shows(page, "#notice", /^No answer from the server: .* The figures are [\d.]+ s old/);
   await page.fill("#key", "other");
+  assert.equal(await text(page, "#answer"), "");
   await page.click("#put");
   await shows(page, "#answer", /^unknown .*may be applied/);
+  await page.fill("#value", "typed later");
+  assert.match(await text(page, "#answer"), /^unknown/);
   await shows(page, "#copies", /^The copies of other are unknown/);
   assert.equal(await text(page, "#verdict"), "unknown");
 
@@ -85,28 +93,22 @@ export async function a_real_node_offers_faults_only_to_operators_and_with_an_en
   await operators.getByRole("button", { name: "Isolate n1" }).click();
   await operators.selectOption("#duration", "10m");
   await operators.click("#confirm");
-  await shows(operators, "#nodes .reason", /the fault ends in [\d.]+ min/);
+  await shows(operators, "#node-reasons", /the fault ends in [\d.]+ min/);
   assert.equal(await operators.isVisible("#keys"), false);
-  await fault(operators, "Recover n1");
-  await shows(operators, "#nodes .reason", "");
+  await recover(operators, "n1");
+  await shows(operators, "#node-reasons", "");
 }
 
 export async function a_write_with_an_unknown_outcome_is_sent_again_with_its_version() {
-  const { url } = await demo();
-  const page = await open(url);
-  const setFault = (/** @type {string} */ action) =>
-    fetch(`${url}api/v1/admin/fault?do=${action}&node=n1`, { method: "POST" });
+  // The peers never detect the pause, so the write is sent and times out instead of being refused.
+  const page = await open((await demo({ KV__LIVENESS__SILENT_AFTER: "10m" })).url);
   await page.selectOption("#level", "ALL");
   await put(page, "hello", "world");
-  // The write must begin before the pause is detected, else it is refused.
-  await eventually(async () => {
-    const paused = setFault("pause");
-    await page.click("#put");
-    await shows(page, "#answer", /^(?!waiting)/);
-    await paused;
-    await setFault("recover");
-    assert.match(await text(page, "#answer"), /^unknown.*Send again/);
-  });
+  await fault(page, "Pause n1");
+  await showsState(page, "n1", "paused");
+  await submit(page, "put", /^unknown.*Send again/);
+  await recover(page, "n1");
+  await showsState(page, "n1", "up");
   const retry = page.waitForRequest(/store\?.*version=/);
   await eventually(async () => {
     await page.click("#answer button");

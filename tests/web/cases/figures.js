@@ -45,8 +45,8 @@ export async function fifty_nodes_are_drawn_with_their_problems_first() {
   const view = await viewOf(url);
   const [down, isolated] = [16, 41];
   view.nodes = Array.from({ length: 50 }, (_, index) => ({ ...view.nodes[0], id: `n${index + 1}` }));
-  Object.assign(view.nodes[down], { state: "down", why: "connection refused" });
-  Object.assign(view.nodes[isolated], { state: "suspect", why: "no peer reaches it" });
+  Object.assign(view.nodes[down], { state: "down", serves_peers: false, why: "connection refused" });
+  Object.assign(view.nodes[isolated], { state: "suspect", serves_peers: false, why: "no peer reaches it" });
   Object.assign(view.nodes[0], { partitions_behind: 120, catch_up_seconds_left: 9 });
   view.verdict = { word: "degraded", reasons: ["n17 down", "n42 suspect"] };
   view.rtt_us = view.nodes.map((from) =>

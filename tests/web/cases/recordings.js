@@ -8,11 +8,11 @@ import { file, kvctl } from "../processes.js";
 const TOUR = [
   [/lives on n1, n2 and n3/, "–|–|–", "up|up|up|up", "0|0|0|0"],
   [/sent it to the three.*n2 dies/, "w1-|w1-|w1-", "up|down|up|up", "0|0|0|0"],
-  [/A write at QUORUM goes on/, "w1-|w1-|w1-", "up|down|up|up", "0|0|0|0"],
+  [/A write at QUORUM goes on/, "w2-|w1-|w2-", "up|down|up|up", "0|1|0|0"],
   [/A write at ALL is refused/, "w2-|w1-|w2-", "up|down|up|up", "0|1|0|0"],
-  [/n2 is back, with what its log had/, "w2-|w1-|w2-", "up|up|up|up", "0|1|0|0"],
-  [/the network splits/, "w2-|w2-|w2-", "up|up|up|up", "0|0|0|0"],
-  [/Each side reads its own value/, "w4-|w5-|w5-", "up|up|up|up", "0|0|0|0"],
+  [/n2 is back.*The hint is delivered/, "w2-|w2-|w2-", "up|up|up|up", "0|0|0|0"],
+  [/the network splits/, "w4-|w5-|w5-", "up|up|up|up", "0|0|0|0"],
+  [/Each side reads its own value/, "w4-|w5-|w5-", "up|up|up|up", "1|1|1|0"],
   [/the later write wins everywhere/, "w5-|w5-|w5-", "up|up|up|up", "0|0|0|0"],
   [/all machines lose power/, "w5-|w5-|w5-", "down|down|down|down", "0|0|0|0"],
   [/Everything that was acknowledged is there/, "w5-|w5-|w5-", "up|up|up|up", "0|0|0|0"],
@@ -29,6 +29,8 @@ export async function at_each_sentence_of_the_tour_the_copies_are_what_it_says()
     await page.click("#next-sentence");
   }
   await shows(page, "#repair li", "All copies are equal|No hints are waiting");
+  await page.click("#previous-sentence");
+  await shows(page, "#sentence, #nodes td.state", /lose power at once.(\|down){4}$/);
   await page.fill("#time", "7100");
   await shows(page, "#repair li", /^The copies of 1 key differ\|1 hint for n1, kept by n2\|/);
   await page.fill("#time", "4300");

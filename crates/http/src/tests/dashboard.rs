@@ -80,7 +80,7 @@ async fn the_table_has_a_byte_for_each_replica() {
 #[tokio::test(start_paused = true)]
 async fn the_listener_for_operators_has_no_keys_and_by_default_no_faults() {
     let server = admin::server(Err(String::new())).0;
-    let may = json!({ "read": false, "write": false, "fault": false, "fault_ms_max": null });
+    let may = json!({ "keys": false, "fault": false, "fault_ms_max": null });
     assert_eq!(view(&server, "").await["may"], may);
     for (headers, problem) in [
         ("", "faults-disabled"),

@@ -85,8 +85,12 @@ impl Signals {
         }
     }
 
+    /// Waits for SIGTERM or SIGINT. Other signals stay pending until the node serves.
     async fn end(&mut self) {
-        while self.next().await != SignalAction::End {}
+        tokio::select! {
+            _ = self.terminate.recv() => {}
+            _ = self.interrupt.recv() => {}
+        }
     }
 
     /// As [`Signals::end`], but ignores signals within [`SAME_REQUEST`].
@@ -137,7 +141,11 @@ impl Process {
                 };
                 running = started(&mut signals, move || replica.restart_after(downtime)).await?;
             }
+            if ready.is_some() {
             info!("ended by a signal before it served: the data is unchanged");
+            } else {
+            info!("ended by a signal during an injected fault: the next start replays the log");
+            }
             Ok(Ended::AsAsked(ShutDown { drained: true, checkpointed: false }))
         })
     }

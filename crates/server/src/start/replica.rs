@@ -25,6 +25,7 @@ use crate::disk::checkpoints::CheckpointThread;
 use crate::error::StartError;
 use crate::listen::http::HttpThread;
 use crate::release_memory::ReleaseMemory;
+use crate::start::setup::NodeSetup;
 use crate::state::NodeState;
 
 /// Options of a start that override the configuration.
@@ -142,16 +143,21 @@ impl Replica {
         self.state.set_fault(None);
     }
 
-    /// Kills the node, waits for `downtime`, and starts it again.
+    /// Kills the node, keeps its data directory locked for `downtime`, and starts it again.
     pub(super) fn restart_after(mut self, downtime: Duration) -> Result<Replica, StartError> {
         let (mut config, name, options) =
             (self.state.info.config.clone(), self.name().to_owned(), self.options.clone());
         config.resp.password_file.clone_from(&self.state.redis_password_file.borrow());
+        let data_dir = NodeSetup::new(&config, &name, &options)?.data_dir;
         self.state.kill();
         // The operator who asked for it gets the answer.
         self.threads.admin.take().into_iter().for_each(HttpThread::close);
         self.kill();
+        // If it can't be taken, the start reports why.
+        let lock = StdIo::shared().lock(&data_dir.join("lock"));
+        info!(node = name, is_locked = lock.is_ok(), "down until the injected fault ends");
         std::thread::sleep(downtime);
+        drop(lock);
         Replica::start(&config, &name, &options)
     }
 
