@@ -15,8 +15,8 @@ use crate::history::{
     StoredRecord, Value,
 };
 
-/// No configuration purges anything that was written less than this ago, as long as clocks are right.
-const PURGED_AFTER: Duration = Duration::from_secs(2);
+/// The least `purge_delay` of any configuration. A purge waits for it twice, with one replica once.
+const PURGE_DELAY_MIN: Duration = Duration::from_secs(1);
 /// In place of a version that no client received.
 const UNKNOWN_VERSION: Version = Version { timestamp: Timestamp(u64::MAX), node: NodeId(u32::MAX) };
 
@@ -213,7 +213,8 @@ impl<'a> Register<'a> {
     fn find_purges(&mut self) {
         let events = &self.history.observed().nodes;
         let clocks_moved = events.iter().any(|event| event.what == NodeEventKind::ClockMoved);
-        let after = if clocks_moved { Duration::ZERO } else { PURGED_AFTER };
+        let delays = if self.promise.n == 1 { 1 } else { 2 };
+        let after = if clocks_moved { Duration::ZERO } else { delays * PURGE_DELAY_MIN };
         let purged = |write: &&Write<'_>| (write.value.is_none() || write.expires) && write.may_exist;
         let purge = |write: &Write<'_>| (write.begun + after, write.version().unwrap_or(UNKNOWN_VERSION));
         self.purges = self.writes.iter().filter(purged).map(purge).collect();
