@@ -157,12 +157,16 @@ impl Shard {
         let is_late = record.version.timestamp <= self.purges.sealed
             && self.replica.store.is_sealed(*keyspace, *token, key, record.version);
         let sealed = || self.replica.store.sealed(*keyspace, token.partition());
-        let is_dead = || record.view().dead_from().is_some_and(|from| from <= sealed());
+        let is_dead_by = |time| record.view().dead_from().is_some_and(|from| from <= time);
         mutant!(PurgeUnsealed => return Ok(true));
         match purpose {
             _ if !is_late => Ok(true),
             Purpose::Hint => Ok(false),
-            Purpose::Repair if is_dead() => Ok(false),
+            Purpose::Repair if is_dead_by(self.replica.store.purged(*keyspace, token.partition())) => {
+                Ok(false)
+            }
+            // It brings nothing back, and the proof may have failed because this replica lacks it.
+            Purpose::Repair if is_dead_by(sealed()) => Ok(true),
             // Also a new write, if clocks were ahead at the seal. A larger version does not help the expiry of an old value.
             Purpose::Write if record.version == record.newest() => {
                 Err(Refusal::BelowSeal { sealed_ms: sealed().wall_ms() })
