@@ -156,7 +156,7 @@ medians() {
         }
         END {
             print "| load | server | operations/s | p50 ms | p99 ms | CPU us/operation | failed |\n|---|---|---|---|---|---|---|"
-            for (i = 1; i <= last; i++) printf "| %s | %d | %.2f | %.2f | %.1f | %d |\n", rows[i], median(3, rows[i]),
+            for (i = 1; i <= last; i++) printf "| %s | %d | %.2f | %.2f | %.2f | %d |\n", rows[i], median(3, rows[i]),
                 median(4, rows[i]), median(5, rows[i]), median(6, rows[i]), failed[rows[i]]
         }' "$work/bursts"
 }

@@ -51,9 +51,9 @@ pub(super) fn check(findings: &mut Findings, register: &Register<'_>) {
             });
         }
         if let Some(version) = write.version() {
-            if let Some(before) = writes.by_version.insert(version, write)
-                && !(before.truncates && write.truncates)
-            {
+            // Two truncations may have one mark, which exists from the first on.
+            let before = *writes.by_version.entry(version).or_insert(write);
+            if before.op != write.op && !(before.truncates && write.truncates) {
                 findings.violation(key, &[before.op, write.op], || {
                     let (a, b) = (register.id(before.op), register.id(write.op));
                     format!("#{a} and #{b} have one version, {version}")

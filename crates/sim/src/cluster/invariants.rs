@@ -124,9 +124,9 @@ impl Cluster {
             PeerMessage::Outline(request) => {
                 self.invariants.pulls.insert((link, request.id), request.bucket);
             }
-            PeerMessage::Outlined { id, result } => {
-                let bucket = self.invariants.pulls.remove(&(link, *id));
-                let answered = bucket.filter(|_| !matches!(result, Outlined::Refused(_)));
+            // A request that was refused may be answered too, if the network duplicates it.
+            PeerMessage::Outlined { id, result: Outlined::Ranges { .. } | Outlined::Keys { .. } } => {
+                let answered = self.invariants.pulls.remove(&(link, *id));
                 self.invariants.pulled.extend(answered.map(|bucket| (to, bucket, node_id(from))));
             }
             _ => {}
