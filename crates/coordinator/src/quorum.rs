@@ -51,7 +51,8 @@ impl Quorum {
 
     /// How many of `members` count: those in the set that has fewer of them.
     pub(crate) fn count(&self, members: Members) -> u8 {
-        members.and(self.sets[0]).len().min(members.and(self.sets[1]).len())
+        let [old, new] = self.sets.map(|set| members.and(set));
+        if old == new { old.len() } else { old.len().min(new.len()) }
     }
 
     pub(crate) fn is_met_by(&self, members: Members) -> bool {

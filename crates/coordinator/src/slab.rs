@@ -72,6 +72,7 @@ impl<T> Slab<T> {
     }
 
     /// Stores `value` in the slot that was freed last, or in a new one.
+    #[inline]
     pub(crate) fn insert(&mut self, value: T) -> Slot {
         if let Some(index) = self.free.pop() {
             let entry = &mut self.entries[index as usize];

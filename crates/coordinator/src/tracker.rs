@@ -30,8 +30,8 @@ pub(crate) struct Tracker {
     pub(crate) outdated: Members,
     pub(crate) hinted: Members,
     pub(crate) refusals: Vec<(NodeId, Refusal)>,
-    /// Of the first phase of a LINEARIZABLE write.
-    queried: Timings,
+    /// Of the first phase of a LINEARIZABLE write; boxed, so that other requests have less to move.
+    queried: Option<Box<Timings>>,
     timings: Timings,
     receipt: Option<Box<Receipt>>,
 }
@@ -50,7 +50,7 @@ impl Tracker {
             outdated: Members::NONE,
             hinted: Members::NONE,
             refusals: Vec::new(),
-            queried: Timings::default(),
+            queried: None,
             timings: Timings::default(),
             receipt: None,
         }
@@ -183,7 +183,7 @@ impl Tracker {
     /// Files the answers so far under the first phase of a LINEARIZABLE write.
     pub(crate) fn end_query(&mut self) {
         self.take_outdated();
-        self.queried = std::mem::take(&mut self.timings);
+        self.queried = Some(Box::new(std::mem::take(&mut self.timings)));
         if let Some(receipt) = &mut self.receipt {
             receipt.queried = std::mem::take(&mut receipt.answered);
             receipt.refused = std::mem::take(&mut self.refusals);
@@ -218,7 +218,7 @@ impl Tracker {
         Receipt {
             coordinator: context.shared.config.node,
             replicas: replicas.as_slice().to_vec(),
-            queried: self.queried.of(replicas),
+            queried: self.queried.as_ref().map(|timings| timings.of(replicas)).unwrap_or_default(),
             answered: self.timings.of(replicas),
             hinted: replicas.nodes_of(self.hinted),
             refused: self.refusals.clone(),

@@ -65,10 +65,12 @@ impl Writes {
     }
 
     /// `tracker` is new, or that of the first phase of a LINEARIZABLE write.
+    #[inline]
     pub(crate) fn start(&mut self, context: &mut Context, write: ClientWrite, plan: &Plan, tracker: Tracker) {
         self.begin(context, WriteTask::new(write, plan, tracker), plan.alive);
     }
 
+    #[inline]
     fn begin(&mut self, context: &mut Context, task: WriteTask, alive: Members) {
         context.shared.load.enter(task.bytes());
         let deadline = task.deadline;

@@ -319,12 +319,22 @@ fn too_many(max: u32, auth: AuthState) -> ProtocolError {
 }
 
 /// The number in the line at `from` (`None` if invalid), and the start of the next line; `None` if the line is incomplete.
+#[inline]
 fn number_line(
     input: &[u8],
     from: usize,
     what: &'static str,
 ) -> Result<Option<(Option<i64>, usize)>, ProtocolError> {
     let line = &input[from.min(input.len())..];
+    // Most lengths are short, and need neither a search nor a check for overflow.
+    let digit = |byte: u8| i64::from(byte - b'0');
+    match *line {
+        [a @ b'0'..=b'9', b'\r', b'\n', ..] => return Ok(Some((Some(digit(a)), from + 3))),
+        [a @ b'1'..=b'9', b @ b'0'..=b'9', b'\r', b'\n', ..] => {
+            return Ok(Some((Some(10 * digit(a) + digit(b)), from + 4)));
+        }
+        _ => {}
+    }
     let line = &line[..line.len().min(NUMBER_BYTES_MAX)];
     match line.iter().position(|byte| *byte == b'\r') {
         Some(end) if line.get(end + 1) == Some(&b'\n') => Ok(Some((integer(&line[..end]), from + end + 2))),

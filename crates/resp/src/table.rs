@@ -233,7 +233,18 @@ impl RefusalReason {
 
 /// The supported command of this name, in any case.
 pub(crate) fn command(name: &[u8]) -> Option<&'static Command> {
-    find(COMMANDS, name)
+    const FREQUENT: [&Command; 2] = [named("get"), named("set")];
+    let frequent = FREQUENT.into_iter().find(|command| command.name.as_bytes().eq_ignore_ascii_case(name));
+    frequent.or_else(|| find(COMMANDS, name))
+}
+
+/// A command, looked up at compile time.
+const fn named(name: &str) -> &'static Command {
+    let mut at = 0;
+    while !COMMANDS[at].name.eq_ignore_ascii_case(name) {
+        at += 1;
+    }
+    &COMMANDS[at]
 }
 
 /// The subcommand of this name.

@@ -61,6 +61,7 @@ pub(crate) struct WriteTask {
 }
 
 impl WriteTask {
+    #[inline]
     pub(super) fn new(write: ClientWrite, plan: &Plan, tracker: Tracker) -> WriteTask {
         let (keyspace, token, record) = (write.keyspace, write.token, write.record());
         let if_newer = match (plan.level, write.attempt) {
