@@ -10,7 +10,7 @@ use quorate_sim::run::run;
 use quorate_sim::sweep::Sweep;
 
 /// Seeds of every test run.
-const SEEDS: u64 = 40;
+const SEEDS: u64 = 70;
 
 fn number(name: &str) -> Option<u64> {
     env::var(name).ok().map(|text| text.parse().expect("a number"))
