@@ -58,6 +58,8 @@ pub(crate) struct WriteTask {
     missed: Members,
     /// Whether a replica that did not answer, or that got an earlier attempt, may have it.
     doubtful: bool,
+    /// Whether it was sent with another version before.
+    is_restamped: bool,
 }
 
 impl WriteTask {
@@ -80,6 +82,7 @@ impl WriteTask {
             newest_ms: None,
             missed: Members::NONE,
             doubtful: write.attempt == Attempt::Retry,
+            is_restamped: false,
         }
     }
 
@@ -153,7 +156,8 @@ impl WriteTask {
         if let IfNewer::Restamp(left) = &mut self.if_newer {
             *left -= 1;
         }
-        WriteTask { stamp, ..self }.replanned()
+        self.tracker.refusals.retain(|(_, reason)| !reason.is_too_late());
+        WriteTask { stamp, is_restamped: true, ..self }.replanned()
     }
 
     /// The replicas that can be written to now.
@@ -308,9 +312,10 @@ impl WriteTask {
         context.answer(self.tracker.origin, ResponseBody::Write(outcome), receipt);
     }
 
-    /// Whether exactly this many replicas answered, all with `too late`.
+    /// Whether exactly this many replicas answered, all with `too late`, for the only version of the write.
     fn is_too_late_for(&self, replicas: usize) -> bool {
         replicas > 0
+            && !self.is_restamped
             && self.tracker.refusals.len() == replicas
             && self.tracker.answered.is_empty()
             && self.tracker.refusals.iter().all(|(_, reason)| reason.is_too_late())

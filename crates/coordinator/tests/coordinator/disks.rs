@@ -156,3 +156,14 @@ fn the_retry_of_a_write_that_all_replicas_have_purged_around_is_rejected_and_lea
     assert_eq!(harness.has_purged(2), [rejected]);
     assert!(harness.is_idle());
 }
+
+#[test]
+fn a_new_write_below_the_seals_is_stamped_above_them_and_is_not_rejected_if_its_acks_are_lost() {
+    let mut harness = harness();
+    harness.put(Level::All);
+    let sealed = (0..3).flat_map(|replica| harness.refuse_as(replica, Refusal::BelowSeal { sealed_ms: 900 }));
+    assert_eq!(sealed.collect::<Vec<_>>(), ["stamp above Some(900)"]);
+    assert_eq!(harness.stamp(Ok(901)).len(), 3);
+    let effects: Vec<_> = (0..3).flat_map(|replica| harness.lose(replica)).collect();
+    assert!(effects.iter().any(|effect| effect.starts_with("indeterminate")), "{effects:?}");
+}

@@ -285,7 +285,7 @@ impl Harness {
         self.refuse_as(replica, Refusal::ClockBehind { newest_ms, ours_ms: 5, skew_max_ms: 1 })
     }
 
-    fn refuse_as(&mut self, replica: usize, reason: Refusal) -> Vec<String> {
+    pub fn refuse_as(&mut self, replica: usize, reason: Refusal) -> Vec<String> {
         let (node, handle) = (self.replicas[replica], self.write.expect("a write was sent"));
         let mut out = Vec::new();
         self.coordinator.on_write_result(self.now, node, handle, WriteResult::Refused(reason), &mut out);
