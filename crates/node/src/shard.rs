@@ -240,6 +240,8 @@ impl Shard {
         self.carry_out(now, out);
         self.continue_truncations(now, out);
         self.continue_agreement(now, out);
+        // Both may have released pages that were held back.
+        self.carry_out(now, out);
         self.answer_reads(now, out);
         self.poll_hints(now, out);
         self.continue_catch_up(now, out);
