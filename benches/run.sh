@@ -231,7 +231,7 @@ repair() {
         port=$(redis_port "$server" 1) data=$work/$server
         fill_redis "$server"
         until are_copies_equal "$server"; do client sleep 0.1; done
-        client sleep "$seconds" # The checkpoint of what was loaded is written by then.
+        client sleep 65 # The checkpoint of what was loaded is written by then.
 
         used=$(spent "$server") sent=$(loopback_bytes)
         client sleep "$seconds"
@@ -242,6 +242,7 @@ repair() {
         end_node_4 "$server"
         cp -r "$data/n4" "$data/old"
         for i in $(seq 1000); do echo "SET missed:$i $i"; done | redis-cli -p "$port" >/dev/null
+        client sleep 11 # Until their next round the others still report equal copies.
         catch_up "$server" "a node that missed 1,000 keys while it was down" are_copies_equal
 
         end_node_4 "$server"
