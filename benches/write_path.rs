@@ -2,7 +2,7 @@
 //!
 //! Names say the parameters (`wal/append/sync=always/writers=8/payload=256`). Every bench checks what it measured:
 //! that what was encoded decodes, that what was appended is durable, that a write was acknowledged by a quorum and
-//! that all replicas hold the same afterwards. `benches/RESULTS.md` has the figures.
+//! that all replicas hold the same afterwards.
 
 mod write_path {
     pub(crate) mod cluster;

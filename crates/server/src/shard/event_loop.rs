@@ -42,7 +42,7 @@ mod output;
 
 pub(crate) use input::shard_for;
 
-/// With 4,096 the tasks and replies of a tick did not fit the processor's cache (benches/RESULTS.md).
+/// With 4,096 the tasks and replies of a tick did not fit the processor's cache (ARCHITECTURE.md).
 const TICK_MESSAGES_MAX: usize = 512;
 const TICK_BYTES_MAX: usize = 4 << 20;
 

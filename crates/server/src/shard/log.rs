@@ -20,7 +20,7 @@ use crate::state::NodeState;
 use crate::state::counters::Counters;
 
 /// The most records of a sync in the shard's own thread. Clients with more requests in flight send the next ones meanwhile, and
-/// would wait for the shard (benches/RESULTS.md).
+/// would wait for the shard (ARCHITECTURE.md).
 const INLINE_RECORDS_MAX: u64 = 128;
 
 /// See the module. After an error the log takes no more records; acknowledged ones are durable.
