@@ -24,8 +24,8 @@
 //! What the clients of a run saw is a [`history`] (re-exported from `quorate-checker`), which [`check`] searches for
 //! violations. `kvctl check` does the same for a history from a real cluster.
 //!
-//! Only [`cluster`] and the formats of plans, events and histories are stable. All other modules are internal to Quorate
-//! and may change in any release.
+//! For your own tests, begin with [`testkit`]. Only that, [`cluster`] and the formats of plans, events and histories are
+//! stable. All other modules are internal to Quorate and may change in any release.
 //!
 //! # Guaranteed
 //! - The same plan gives the same [`kernel::Trace::hash`], in one process and across processes, in debug and release.
@@ -53,6 +53,7 @@ pub mod scenarios;
 pub mod shrink;
 pub mod sometimes;
 pub mod sweep;
+pub mod testkit;
 
 pub use quorate_checker as check;
 

@@ -47,7 +47,8 @@ pub const NAMED: &[Scenario] = &files!("../scenarios/", false:
 );
 
 /// Bugs of Quorate and of other stores.
-pub const REGRESSIONS: &[Scenario] = &files!("../../../tests/regressions/", true:
+// A link to tests/regressions: a package can only include files below its own directory.
+pub const REGRESSIONS: &[Scenario] = &files!("../regressions/", true:
     "aerospike-pause-27s", "all-restart-at-once", "cassandra-digest-side-effect",
     "cassandra-hint-window-doubled", "cassandra-lww-lost-updates", "cassandra-same-timestamp-tie",
     "clock-an-hour-ahead-and-back", "clock-an-hour-ahead-at-a-replica", "clock-back-over-a-restart",
