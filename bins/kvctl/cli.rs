@@ -21,7 +21,7 @@ use crate::wal_verbs::args::WalVerb;
 pub const TIMEOUT: Duration = Duration::from_secs(2);
 
 /// Verbs that need no cluster, and the flags that they refuse.
-const OFFLINE: [&str; 4] = ["check", "sim", "wal", "completions"];
+const OFFLINE: [&str; 5] = ["check", "sim", "wal", "completions", "man"];
 const CLUSTER_ARGS: [&str; 3] = ["endpoints", "config", "timeout"];
 
 /// The grammar of the command line. Verbs that need no cluster hide the flags about it.
@@ -73,7 +73,8 @@ pub struct Cli {
 /// The global flags.
 #[derive(Args, Debug, Clone)]
 pub struct Global {
-    /// Nodes to connect to first, host:port, comma-separated. Else KV_ENDPOINTS, --config, KV_CONFIG, ./cluster.toml, 127.0.0.1:7381
+    /// Nodes to connect to first, host:port, comma-separated. Else KV_ENDPOINTS, --config, KV_CONFIG, ./cluster.toml,
+    /// /etc/quorate/cluster.toml, 127.0.0.1:7381
     #[arg(long, global = true, env = "KV_ENDPOINTS", value_delimiter = ',', value_name = "HOST:PORT")]
     pub endpoints: Vec<String>,
     /// Configuration of the cluster; its nodes are the endpoints
@@ -168,6 +169,12 @@ pub enum Verb {
     Completions {
         /// The shell
         shell: clap_complete::Shell,
+    },
+    /// Prints the manual page
+    #[command(hide = true)]
+    Man {
+        /// Write the pages of all verbs into this directory instead
+        dir: Option<PathBuf>,
     },
 }
 
@@ -535,16 +542,16 @@ pub struct SimShrink {
 pub enum ConfigVerb {
     /// Prints all errors in a file
     Check {
-        /// The file [default: --config, else ./cluster.toml]
+        /// The file [default: --config, ./cluster.toml, /etc/quorate/cluster.toml]
         file: Option<PathBuf>,
     },
     /// Prints a file with every key, its default and its meaning
     PrintDefault,
     /// Prints the values in use
     Show {
-        /// The file [default: --config, else ./cluster.toml]
+        /// The file [default: --config, ./cluster.toml, /etc/quorate/cluster.toml]
         file: Option<PathBuf>,
-        /// Also show where each value comes from
+        /// Also show where each value comes from, and the file, node and data directory that `replica` would use here
         #[arg(long)]
         origin: bool,
     },

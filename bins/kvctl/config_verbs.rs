@@ -2,7 +2,10 @@
 
 use std::path::{Path, PathBuf};
 
-use quorate_server::config::{Config, ConfigError, EffectiveValue, Origin, ProblemKind, render_default};
+use quorate_server::config::{
+    Config, ConfigError, EffectiveValue, Origin, ProblemKind, Setting as _, render_default,
+};
+use quorate_types::bare_value;
 use serde_json::{Value, json};
 
 use crate::answer::Answer;
@@ -21,15 +24,15 @@ pub fn run(verb: &ConfigVerb, global: &Global, here: &Path) -> Answer {
             Answer::new(Exit::Ok, text.clone(), json!({ "verb": "config print-default", "toml": text }))
         }
         ConfigVerb::Check { file: named } => with_file(file(named), checked),
-        ConfigVerb::Show { file: named, origin } => {
-            with_file(file(named), |config| shown(config, if *origin { 3 } else { 2 }))
-        }
+        ConfigVerb::Show { file: named, origin } => with_file(file(named), |config| {
+            shown(config, origin.then(|| file_origin(named.as_deref(), global)))
+        }),
     }
 }
 
 fn with_file(file: Option<PathBuf>, then: impl FnOnce(&Config) -> Answer) -> Answer {
     let Some(file) = file else {
-        let note = "error: no configuration: there is no ./cluster.toml\n  \
+        let note = "error: no configuration: there is no ./cluster.toml and no /etc/quorate/cluster.toml\n  \
                     try:   name one, or `kvctl config print-default > cluster.toml`\n";
         return Answer::failure(Exit::Usage, json!({ "verb": "config", "result": "no_file" }), note);
     };
@@ -97,12 +100,45 @@ fn checked(config: &Config) -> Answer {
     Answer::new(Exit::Ok, text, fields)
 }
 
-/// The values in use, with the first `columns` of key, value and origin.
-fn shown(config: &Config, columns: usize) -> Answer {
+/// What has selected the file.
+fn file_origin(argument: Option<&Path>, global: &Global) -> &'static str {
+    let variable = std::env::var("KV_CONFIG").unwrap_or_default();
+    match (argument, &global.config) {
+        (Some(_), _) => "argument",
+        (None, Some(file)) if file == Path::new(bare_value(&variable)) => "env KV_CONFIG",
+        (None, Some(_)) => "flag --config",
+        (None, None) => "default",
+    }
+}
+
+/// Key, value and origin of the file, node and data directory that `replica` uses on this machine.
+fn replica_rows(config: &Config, file_origin: &str) -> Vec<[String; 3]> {
+    let row = |key: &str, value: String, origin: &str| [format!("replica.{key}"), value, origin.to_owned()];
+    let file = row("config", config.file().map(Path::to_owned).unwrap_or_default().to_toml(), file_origin);
+    match config.local_node() {
+        Ok((node, origin)) => {
+            let dir_origin = config.origin(&format!("node.{}.data_dir", node.id)).to_string();
+            vec![
+                file,
+                row("node", node.id.to_toml(), origin),
+                row("data_dir", node.data_dir.to_toml(), &dir_origin),
+            ]
+        }
+        Err(why) => vec![file, row("node", String::new().to_toml(), &why.to_string())],
+    }
+}
+
+/// The values in use; with their origins if that of the file is given.
+fn shown(config: &Config, file_origin: Option<&str>) -> Answer {
+    let columns = if file_origin.is_some() { 3 } else { 2 };
     let mut table = Table::new(&["KEY", "VALUE", "ORIGIN"].map(|name| (name, Side::Left))[..columns]);
     let mut rows: Vec<Value> = Vec::new();
-    for EffectiveValue { path, value, origin, .. } in config.shown() {
-        let cells = [path, value, origin.to_string()].into_iter().take(columns);
+    let values = config
+        .shown()
+        .into_iter()
+        .map(|EffectiveValue { path, value, origin }| [path, value, origin.to_string()]);
+    for row in values.chain(file_origin.into_iter().flat_map(|origin| replica_rows(config, origin))) {
+        let cells = row.into_iter().take(columns);
         rows.push(["key", "value", "origin"].into_iter().zip(cells.clone()).collect());
         table.row(cells);
     }
@@ -123,13 +159,9 @@ mod tests {
     }
 
     #[test]
-    fn a_good_file_is_ok_a_bad_one_names_all_problems_and_a_missing_one_says_what_to_do() {
+    fn a_good_file_is_ok_and_a_bad_one_names_all_problems() {
         let dir = tempfile::tempdir().unwrap();
         let check = ConfigVerb::Check { file: None };
-        let none = run(&check, &global(None), dir.path());
-        assert_eq!(none.exit, Exit::Usage);
-        assert!(none.note.contains("kvctl config print-default > cluster.toml"), "{}", none.note);
-
         let file = dir.path().join("cluster.toml");
         std::fs::write(&file, render_default()).unwrap();
         let good = run(&check, &global(None), dir.path());

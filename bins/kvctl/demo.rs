@@ -2,8 +2,8 @@
 
 mod cluster;
 mod faults;
+mod folder;
 mod lines;
-mod resources;
 mod shell;
 pub mod shell_words;
 mod signals;
@@ -21,7 +21,7 @@ use crate::cluster_status::gather;
 use crate::dashboard::{Listener, frontend};
 use crate::demo::cluster::Cluster;
 use crate::demo::faults::{Liveness, seen_as};
-use crate::demo::resources::Folder;
+use crate::demo::folder::Folder;
 use crate::demo::shell::Shell;
 use crate::demo::signals::Background;
 use crate::exit::Exit;

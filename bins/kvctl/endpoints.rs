@@ -1,15 +1,14 @@
 //! Where the cluster is: `--endpoints`, else `KV_ENDPOINTS`, else `--config FILE` or `KV_CONFIG`, else `./cluster.toml`, else
-//! the first node of a cluster on this machine.
+//! `/etc/quorate/cluster.toml`, else the first node of a cluster on this machine.
 
 use std::path::{Path, PathBuf};
 
-use quorate_server::config::{Config, ConfigError};
+use quorate_server::config::{Config, ConfigError, default_file};
 use quorate_types::ClusterId;
 
 use crate::cli::Global;
 
 const DEFAULT_ENDPOINT: &str = "127.0.0.1:7381";
-const DEFAULT_CONFIG: &str = "cluster.toml";
 
 /// Nodes to begin with, and how they were found.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -45,10 +44,9 @@ pub fn find(global: &Global, here: &Path) -> Result<Endpoints, ConfigError> {
     })
 }
 
-/// The configuration that is named or lies `here`.
+/// The configuration that is named, else the one in `here`, else the system's.
 pub fn config_file(global: &Global, here: &Path) -> Option<PathBuf> {
-    let lying_here = here.join(DEFAULT_CONFIG);
-    global.config.clone().or_else(|| lying_here.exists().then_some(lying_here))
+    global.config.clone().or_else(|| default_file(here))
 }
 
 fn with_port(addr: &str) -> String {
@@ -73,11 +71,8 @@ mod tests {
     }
 
     #[test]
-    fn endpoints_win_over_a_configuration_that_over_the_one_lying_here_and_that_over_the_default() {
+    fn endpoints_win_over_a_configuration_and_that_over_the_one_in_the_working_directory() {
         let dir = tempfile::tempdir().unwrap();
-        let none = find(&global(&[], None), dir.path()).unwrap();
-        assert_eq!((none.addrs, none.cluster), (vec!["127.0.0.1:7381".to_owned()], None));
-
         let text = |name: &str, addr: &str| {
             format!(
                 "[cluster]\nname = \"{name}\"\n[[node]]\nid = \"n1\"\naddr = \"{addr}\"\n[[keyspace]]\nn = 1\n"

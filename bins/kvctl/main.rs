@@ -16,6 +16,7 @@ mod exit;
 mod explain;
 mod failure;
 mod key;
+mod man;
 mod nodes;
 mod progress;
 mod receipt;
@@ -68,6 +69,7 @@ fn run(cli: &Cli, screen: &mut Screen<'_>) -> Ended {
             screen.out.write_all(&completion::script(*shell)?)?;
             Ok(Exit::Ok)
         }
+        Verb::Man { dir } => man::run(dir.as_deref(), screen),
         Verb::Config(verb) => Ok(screen.show(&config_verbs::run(verb, &cli.global, here))?),
         Verb::Wal(verb) => wal_verbs::run(verb, screen),
         Verb::Sim(verb) => sim_verbs::run(verb, screen),

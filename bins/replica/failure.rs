@@ -4,7 +4,7 @@ use std::error::Error;
 use std::{fmt, io};
 
 use quorate_server::StartError;
-use quorate_server::config::ConfigError;
+use quorate_server::config::{ConfigError, NodeUnknown};
 use quorate_server::logs::LogError;
 
 /// See the module.
@@ -36,13 +36,20 @@ impl Failure {
         Failure { code: CONFIG, error: chain(error), state: NOTHING_STARTED, remedy: error.remedy() }
     }
 
-    pub(crate) fn node_missing(known: &[String]) -> Failure {
-        Failure {
-            code: CONFIG,
-            error: format!("the configuration has several nodes: {}", known.join(", ")),
-            state: NOTHING_STARTED,
-            remedy: "choose one with --node ID",
-        }
+    pub(crate) fn usage(error: String, remedy: &'static str) -> Failure {
+        Failure { code: CONFIG, error, state: NOTHING_STARTED, remedy }
+    }
+
+    pub(crate) fn config_missing() -> Failure {
+        Failure::usage(
+            "no configuration: there is no ./cluster.toml and no /etc/quorate/cluster.toml".to_owned(),
+            "`replica --single` for one node; for a cluster, --config FILE or `kvctl config print-default > cluster.toml`",
+        )
+    }
+
+    pub(crate) fn node_unknown(why: &NodeUnknown, known: &[String]) -> Failure {
+        let error = format!("{why}; the configuration has {}", known.join(", "));
+        Failure::usage(error, "choose one with --node ID or KV_NODE")
     }
 
     pub(crate) fn logs(error: &LogError) -> Failure {

@@ -1,33 +1,39 @@
 //! `replica`: runs one node of a cluster until SIGTERM or SIGINT. SIGHUP reloads what can change at run time.
 //!
-//! Standard output has one line, when the node serves. Log lines go to standard error. The exit codes are in `--help`.
+//! Standard output has one line (two with `--single`), when the node serves. Log lines go to standard error. The exit codes are in `--help`.
 
 use std::ffi::OsString;
 use std::io::Write;
-use std::path::PathBuf;
+use std::path::{Path, PathBuf};
 use std::process::ExitCode;
 
 use clap::builder::{OsStringValueParser, TypedValueParser as _};
-use clap::{Parser, ValueEnum};
-use quorate_server::config::{Config, Overlay, Setting as _, is_listenable};
+use clap::{CommandFactory as _, Parser, ValueEnum};
+use quorate_server::config::{Config, NodeConfig, Overlay, Setting as _, default_file, is_listenable};
 use quorate_server::{Ended, Process, Replica, StartError, StartOptions, logs, raise_descriptor_limit};
 use quorate_types::bare_value;
 
 mod allocator;
+mod data_dir;
 mod failure;
+mod ready;
 
 use failure::Failure;
 
-const DEFAULT_CONFIG: &str = "cluster.toml";
+/// The configuration of `--single`: that of the Debian package, so that `kvctl` reaches either node with it.
+const SINGLE_CONFIG: &str = include_str!("../../packaging/cluster.toml");
 
 /// One node of a Quorate cluster.
 #[derive(Debug, Parser)]
 #[command(name = "replica", version, about, after_help = SIGNALS_AND_EXIT_CODES)]
 struct Args {
-    /// Configuration of the cluster.
-    #[arg(long, default_value = DEFAULT_CONFIG, env = "KV_CONFIG", value_parser = OsStringValueParser::new().map(file), value_name = "FILE")]
-    config: PathBuf,
-    /// Id of this node. Not needed if the configuration has only one.
+    /// Run one node on 127.0.0.1 without a configuration file, with its data in ~/.local/share/quorate.
+    #[arg(long, conflicts_with_all = ["config", "node"])]
+    single: bool,
+    /// Configuration of the cluster. Else KV_CONFIG, ./cluster.toml, /etc/quorate/cluster.toml.
+    #[arg(long, value_name = "FILE")]
+    config: Option<OsString>,
+    /// Id of this node. Else KV_NODE, the only node, the node whose id is the host name.
     #[arg(long, value_name = "ID")]
     node: Option<String>,
     /// Data directory, instead of the configured one.
@@ -42,14 +48,18 @@ struct Args {
     /// Format of log lines.
     #[arg(long, value_enum, ignore_case = true)]
     log_format: Option<Format>,
+    /// Print the manual page and exit.
+    #[arg(long, hide = true)]
+    man: bool,
 }
 
-/// The path of a flag or variable. Environment files may add quotes or blanks, or leave it empty.
-fn file(name: OsString) -> PathBuf {
+/// The configuration file. Environment files may add quotes or blanks to its name, or leave it empty.
+fn file(args: &Args) -> Result<PathBuf, Failure> {
+    let name = args.config.clone().or_else(|| std::env::var_os("KV_CONFIG")).unwrap_or_default();
     match name.to_str().map(bare_value) {
-        Some("") => DEFAULT_CONFIG.into(),
-        Some(name) => name.into(),
-        None => name.into(),
+        Some("") => default_file(Path::new("")).ok_or_else(Failure::config_missing),
+        Some(name) => Ok(name.into()),
+        None => Ok(name.into()),
     }
 }
 
@@ -105,22 +115,38 @@ fn main() -> ExitCode {
 }
 
 fn run(process: Process, args: &Args) -> Result<ExitCode, Failure> {
-    let read = || Config::load_with(&args.config, &overlay(args));
+    if args.man {
+        // The reader may close the pipe.
+        let _ = clap_mangen::Man::new(Args::command()).render(&mut std::io::stdout());
+        return Ok(ExitCode::SUCCESS);
+    }
+    let file = (!args.single).then(|| file(args)).transpose()?;
+    let read = || match &file {
+        Some(file) => Config::load_with(file, &overlay(args)),
+        None => Config::parse_with(SINGLE_CONFIG, Path::new(""), &overlay(args)),
+    };
     let config = read().map_err(|e| Failure::config(&e))?;
     if args.check_config {
         return check(args, &config);
     }
     let node = node(args, &config)?;
+    let data_dir = data_dir(args, &config, node)?;
     logs::start(&config.log).map_err(|e| Failure::logs(&e))?;
     let options = StartOptions {
-        data_dir: args.data_dir.clone(),
+        data_dir: Some(data_dir.clone()),
         listen: args.listen.clone(),
         give_back: allocator::RELEASE_MEMORY,
         ..StartOptions::default()
     };
-    let starting = config.clone();
+    let (starting, node) = (config.clone(), node.id.clone());
     let start = move || Replica::start(&starting, &node, &options);
-    let ready = |replica: &Replica| print_ready(replica, &config);
+    let ready = |replica: &Replica| {
+        ready::report(if args.single {
+            ready::single_lines(replica, &data_dir)
+        } else {
+            ready::line(replica, &config)
+        });
+    };
     match process.run(start, ready, Some(&read)).map_err(|e| Failure::start(&e))? {
         Ended::AsAsked(_) => Ok(ExitCode::SUCCESS),
         Ended::AtOnce => Ok(ExitCode::from(130)),
@@ -131,12 +157,13 @@ fn run(process: Process, args: &Args) -> Result<ExitCode, Failure> {
 /// Needs no `--node`.
 fn check(args: &Args, config: &Config) -> Result<ExitCode, Failure> {
     let this = match args.node {
-        Some(_) => format!(", this is {}", node(args, config)?),
+        Some(_) => format!(", this is {}", node(args, config)?.id),
         None => String::new(),
     };
     let nodes =
         if config.nodes.len() == 1 { "1 node".to_owned() } else { format!("{} nodes", config.nodes.len()) };
-    let line = format!("{} is valid: {nodes}{this}", args.config.display());
+    let file = config.file().map_or("the built-in configuration".into(), Path::to_string_lossy);
+    let line = format!("{file} is valid: {nodes}{this}");
     // The exit code is enough if this fails.
     let _ = writeln!(std::io::stdout(), "{line}");
     Ok(ExitCode::SUCCESS)
@@ -151,34 +178,22 @@ fn overlay(args: &Args) -> Overlay {
     }
 }
 
-fn node(args: &Args, config: &Config) -> Result<String, Failure> {
-    let known = || config.nodes.iter().map(|node| node.id.clone()).collect::<Vec<_>>();
-    match (&args.node, known().as_slice()) {
-        (Some(node), known) if known.contains(node) => Ok(node.clone()),
-        (None, [only]) => Ok(only.clone()),
-        (Some(node), known) => {
-            Err(Failure::start(&StartError::NoSuchNode { node: node.clone(), known: known.to_vec() }))
+fn node<'a>(args: &Args, config: &'a Config) -> Result<&'a NodeConfig, Failure> {
+    let known: Vec<_> = config.nodes.iter().map(|node| node.id.clone()).collect();
+    match &args.node {
+        Some(id) => {
+            config.node(id).ok_or_else(|| Failure::start(&StartError::NoSuchNode { node: id.clone(), known }))
         }
-        (None, known) => Err(Failure::node_missing(known)),
+        None if args.single => Ok(&config.nodes[0]),
+        None => config.local_node().map(|(node, _)| node).map_err(|why| Failure::node_unknown(&why, &known)),
     }
 }
 
-/// Prints the line that shows that the node serves. In a thread, since standard output may be a full pipe.
-fn print_ready(replica: &Replica, config: &Config) {
-    let http = replica.http_addr().map_or(String::new(), |addr| format!(", http://{addr}"));
-    let line = format!(
-        "{} ready on {}{http} (cluster {}, generation {}, {})",
-        replica.name(),
-        replica.local_addr(),
-        config.cluster.name,
-        replica.generation().0,
-        if replica.shards() == 1 { "1 shard".to_owned() } else { format!("{} shards", replica.shards()) },
-    );
-    let write = move || {
-        let mut out = std::io::stdout().lock();
-        // Standard output may be closed.
-        let _ = writeln!(out, "{line}").and_then(|()| out.flush());
-    };
-    // Without the thread there is no line, but the node serves.
-    let _ = std::thread::Builder::new().name("ready-line".to_owned()).spawn(write);
+fn data_dir(args: &Args, config: &Config, node: &NodeConfig) -> Result<PathBuf, Failure> {
+    match &args.data_dir {
+        Some(dir) => Ok(dir.clone()),
+        None if !data_dir::is_default(config, node) => Ok(node.data_dir.clone()),
+        None if args.single => data_dir::of_user(),
+        None => data_dir::check_user(&node.data_dir).map(|()| node.data_dir.clone()),
+    }
 }

@@ -71,6 +71,7 @@ const CRATES: &[Crate] = &[
             "transport",
         ],
     ),
+    entry("testkit", Kind::Driver, &["client", "server"]),
     entry("checker", Kind::Pure, &["types", "wire", "coordinator"]),
     entry(
         "sim",

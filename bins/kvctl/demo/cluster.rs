@@ -1,17 +1,16 @@
-//! The replicas of a demo, each by its name.
+//! The cluster of a demo: its configuration, and the faults that the shell and the dashboard inject.
 
 use std::collections::BTreeMap;
 use std::path::{Path, PathBuf};
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
-use std::time::{Duration, Instant};
+use std::time::Duration;
 
 use quorate_http::{BoxFuture, Faults, Feed};
 use quorate_server::config::Config;
-use quorate_server::{Replica, StartOptions, raise_descriptor_limit};
 use quorate_status::{Event, EventKind, Fault, FaultAction};
+use quorate_testkit::Addresses;
 
 use crate::dashboard::new_feed;
-use crate::demo::resources::{Addrs, free_addrs};
 use crate::text::{wall_ms, with_causes};
 
 /// A cluster inside this process.
@@ -20,73 +19,49 @@ pub struct Cluster {
     pub file: PathBuf,
     /// The events of the dashboard.
     pub feed: Arc<Feed>,
-    /// The nodes that are not killed. Locked while a fault is injected, by the shell or the dashboard.
-    nodes: Mutex<BTreeMap<String, Node>>,
+    /// Locked while a fault is injected, by the shell or the dashboard.
+    nodes: Mutex<quorate_testkit::Cluster>,
     /// Not in `nodes`, so that the dashboard does not wait for a node's start.
     faults: Mutex<BTreeMap<String, Fault>>,
-}
-
-struct Node {
-    replica: Replica,
-    /// How long its start took.
-    took: Duration,
+    _addresses: Addresses,
 }
 
 impl Cluster {
     /// `count` nodes n1… with their data below `dir`, which also gets the `cluster.toml` that describes them.
     pub fn start(dir: &Path, count: u8) -> Result<Cluster, String> {
-        // All nodes share it.
-        raise_descriptor_limit();
         let file = dir.join("cluster.toml");
-        let text = config_text(&file, count)?;
+        let (text, addresses) = config_text(&file, count)?;
         std::fs::write(&file, text).map_err(|error| format!("can't write {}: {error}", file.display()))?;
         let config = Config::load(&file).map_err(|error| error.to_string())?;
-        let cluster =
-            Cluster { config, file, feed: new_feed(), nodes: Mutex::default(), faults: Mutex::default() };
-        cluster.start_all()?;
-        Ok(cluster)
-    }
-
-    /// All at one time: each has a disk to read.
-    fn start_all(&self) -> Result<(), String> {
-        let config = &self.config;
-        let started: Vec<_> = std::thread::scope(|scope| {
-            let starting: Vec<_> =
-                config.nodes.iter().map(|node| scope.spawn(|| start(config, &node.id))).collect();
-            let join = |start: std::thread::ScopedJoinHandle<'_, _>| {
-                start.join().unwrap_or_else(|_| Err("a node's start panicked".into()))
-            };
-            starting.into_iter().map(join).collect()
-        });
-        for (node, started) in config.nodes.iter().zip(started) {
-            lock(&self.nodes).insert(node.id.clone(), started?);
-        }
-        Ok(())
+        let nodes = quorate_testkit::Cluster::from_config(config.clone())
+            .map_err(|error| with_causes(&error))?
+            .into();
+        Ok(Cluster { config, file, feed: new_feed(), nodes, faults: Mutex::default(), _addresses: addresses })
     }
 
     /// Injects a fault or ends it. Returns what was done, or why nothing was. Blocks while a node starts or ends.
     pub fn apply(&self, name: &str, action: FaultAction) -> Result<String, String> {
         let mut nodes = lock(&self.nodes);
-        let done = match (action, self.fault(name)?, nodes.get(name)) {
+        let done = match (action, self.fault(name)?, nodes.replica(name)) {
             (FaultAction::Recover, None, _) => return Err(format!("{name} has no fault")),
             (FaultAction::Recover, _, None) => {
-                let node = nodes.entry(name.to_owned()).or_insert(start(&self.config, name)?);
-                &format!("back from its disk in {}ms", node.took.as_millis())
+                nodes.restart(name).map_err(|error| with_causes(&error))?;
+                &format!("back from its disk in {}ms", nodes.start_time(name).unwrap_or_default().as_millis())
             }
             (FaultAction::Recover, active, Some(node)) => {
-                node.replica.resume();
+                node.resume();
                 if active == Some(FaultAction::Pause) { "resumed" } else { "no longer isolated" }
             }
             (FaultAction::Fail, _, Some(_)) => {
-                nodes.remove(name);
+                nodes.kill(name);
                 "killed: nothing was flushed, its sockets were reset"
             }
             (FaultAction::Pause, None, Some(node)) => {
-                node.replica.pause();
+                node.pause();
                 "paused, its sockets are open"
             }
             (FaultAction::Isolate, None, Some(node)) => {
-                node.replica.isolate();
+                node.isolate();
                 "isolated: clients reach it, other nodes don't"
             }
             (_, active, _) => {
@@ -116,11 +91,7 @@ impl Cluster {
         let mut nodes = lock(&self.nodes);
         // So that no late request starts a node again.
         lock(&self.faults).clear();
-        std::thread::scope(|scope| {
-            for node in std::mem::take(&mut *nodes).into_values() {
-                scope.spawn(|| node.replica.shut_down());
-            }
-        });
+        nodes.shut_down();
     }
 
     /// The names of all nodes.
@@ -135,7 +106,8 @@ impl Cluster {
 
     /// The nodes that are not killed, and how long each took to start.
     pub fn started(&self) -> Vec<(String, Duration)> {
-        lock(&self.nodes).iter().map(|(name, node)| (name.clone(), node.took)).collect()
+        let nodes = lock(&self.nodes);
+        self.names().into_iter().filter_map(|name| nodes.start_time(&name).map(|took| (name, took))).collect()
     }
 }
 
@@ -167,15 +139,8 @@ fn lock<T>(mutex: &Mutex<T>) -> MutexGuard<'_, T> {
     mutex.lock().unwrap_or_else(PoisonError::into_inner)
 }
 
-fn start(config: &Config, name: &str) -> Result<Node, String> {
-    let started = Instant::now();
-    let replica = Replica::start(config, name, &StartOptions::default())
-        .map_err(|error| format!("{name} does not start: {}", with_causes(&error)))?;
-    Ok(Node { replica, took: started.elapsed() })
-}
-
 /// The configuration of `count` nodes on addresses that are free now; refused if `file` describes another cluster.
-fn config_text(file: &Path, count: u8) -> Result<String, String> {
+fn config_text(file: &Path, count: u8) -> Result<(String, Addresses), String> {
     if file.exists() {
         let earlier = Config::load(file).map_err(|error| error.to_string())?;
         let (name, nodes) = (&earlier.cluster.name, earlier.nodes.len());
@@ -186,23 +151,16 @@ fn config_text(file: &Path, count: u8) -> Result<String, String> {
             ));
         }
     }
-    let addrs = free_addrs(count).map_err(|error| format!("no free addresses: {error}"))?;
-    let nodes: Vec<String> = (1..)
-        .zip(&addrs)
-        .map(|(k, Addrs { addr, resp, http })| {
-            format!(
-                "\n[[node]]\nid = \"n{k}\"\naddr = \"{addr}\"\nresp_addr = \"{resp}\"\nhttp_addr = \"{http}\"\ndata_dir = \"n{k}\"\n"
-            )
-        })
-        .collect();
+    let addresses = Addresses::reserve(count).map_err(|error| format!("no free addresses: {error}"))?;
     let n = count.min(3);
-    Ok(format!(
+    let text = format!(
         "# Written by `kvctl demo` at every start.\n\
          [cluster]\nname = \"demo\"\n{}\n[[keyspace]]\nname = \"default\"\nn = {n}\n\n\
          # Small files: a demo should not fill a disk.\n[wal]\nsegment_bytes = \"4MiB\"\nwal_bytes_max = \"64MiB\"\n\n\
          [server]\ndrain_timeout = \"2s\"\n",
-        nodes.concat()
-    ))
+        addresses.to_toml()
+    );
+    Ok((text, addresses))
 }
 
 #[cfg(test)]
@@ -214,14 +172,14 @@ mod tests {
         let dir = tempfile::tempdir().unwrap();
         let file = dir.path().join("cluster.toml");
         for count in 1..=9 {
-            let text = config_text(&file, count).unwrap();
+            let (text, _) = config_text(&file, count).unwrap();
             let config = Config::parse(&text, dir.path()).unwrap();
             assert_eq!(
                 (config.nodes.len(), config.keyspaces[0].n),
                 (usize::from(count), usize::from(count.min(3)))
             );
         }
-        std::fs::write(&file, config_text(&file, 4).unwrap()).unwrap();
+        std::fs::write(&file, config_text(&file, 4).unwrap().0).unwrap();
         assert!(config_text(&file, 4).is_ok());
         let refused = config_text(&file, 3).unwrap_err();
         assert!(

@@ -14,8 +14,8 @@ use tokio::runtime::Handle;
 use tokio::signal::unix::{SignalKind, signal};
 use tokio::sync::{oneshot, watch};
 
+use crate::demo::folder::Folder;
 use crate::demo::lines::PROMPT;
-use crate::demo::resources::Folder;
 use crate::verbs::runtime;
 
 /// How to leave the demo.

@@ -3,19 +3,25 @@
 //! It keeps connections to all nodes, sends concurrent requests as one frame, sends each request to the first replica of its key,
 //! and retries where that is safe. It has no cache and no transactions. Each request can set its consistency level.
 //!
-//! ```no_run
-//! use quorate_client::{Client, ClientConfig, ClientError, Options, Read};
-//! use quorate_types::Level;
+//! It needs a tokio runtime. The types in its requests and replies are re-exported, so it is the only crate of Quorate that a
+//! program needs. `quorate-testkit` starts a cluster for tests.
 //!
-//! # async fn example() -> Result<(), ClientError> {
-//! let client = Client::connect(ClientConfig::new(["127.0.0.1:7381"])).await?;
+//! ```
+//! use quorate_client::{Client, ClientConfig, Level, Options, Read};
+//!
+//! # #[tokio::main(flavor = "current_thread")]
+//! # async fn main() -> Result<(), Box<dyn std::error::Error>> {
+//! let addr = "127.0.0.1:7381"; // any node, such as that of `replica --single`
+//! # let cluster = quorate_testkit::Cluster::start(1)?;
+//! # let addr = &cluster.config().nodes[0].addr;
+//! let client = Client::connect(ClientConfig::new([addr])).await?;
 //! let written = client.put("hello", "world", &Options::default()).await?;
 //! println!("version {}, {} acks", written.value.version, written.value.acked);
 //!
-//! match client.get("hello", &Options::default().level(Level::One)).await?.value {
-//!     Read::Found(record) => println!("{:?}", record.value),
-//!     Read::Deleted { version } => println!("deleted by {version}"),
-//!     Read::NotFound { .. } => println!("not found"),
+//! match client.get("hello", &Options::default().level(Level::Quorum)).await?.value {
+//!     Read::Found(record) => assert_eq!(record.value, Some("world".into())),
+//!     Read::Deleted { version } => panic!("deleted by {version}"),
+//!     Read::NotFound { .. } => panic!("not found"),
 //! }
 //! # Ok(()) }
 //! ```
@@ -60,12 +66,18 @@ mod retry;
 mod routing;
 mod scan;
 
+pub use bytes::Bytes;
 pub use client::{Client, Force, Page, PageRequest, Read, Reply, Written};
 pub use config::ClientConfig;
 #[expect(deprecated, reason = "aliases for programs written against release 0.1.0")]
 pub use error::{Aftermath, Fate};
 pub use error::{Attempt, ClientError, DataState, Failure, Trail};
 pub use options::{Options, Receipts, Retries};
+pub use quorate_transport::TransportError;
+pub use quorate_types::{
+    ClusterId, KeyInvalid, Level, NodeId, PartitionId, Receipt, Record, Refusal, Version,
+};
+pub use quorate_wire::{Explanation, NodeStatus, RingView, WireError};
 pub use repair::{CopyOutline, Round};
 pub use routing::ring_of;
 pub use scan::{Cursor, Scan, ScanOptions, ScanPage};

@@ -17,14 +17,15 @@
 use std::collections::BTreeMap;
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
+use std::time::Duration;
 
 use quorate_ring::{Member, Ring};
 use quorate_types::limits::SHARDS_MAX;
 use quorate_types::{ClusterId, NodeId, toml_text};
 
 pub(crate) mod address;
-mod admin;
 mod check;
+mod discovery;
 mod error;
 mod hosts;
 mod listeners;
@@ -39,6 +40,7 @@ mod table;
 mod unsupported;
 
 pub use address::is_listenable;
+pub use discovery::{NodeUnknown, SYSTEM_DATA_DIR, default_file};
 pub use error::{ConfigError, Origin, Problem, ProblemKind};
 pub use hosts::HostNames;
 pub use listeners::{RespListener, RespListeners};
@@ -99,6 +101,7 @@ pub struct Config {
     /// Log lines.
     pub log: LogConfig,
     faults: table::FaultsConfig,
+    stop: table::StopConfig,
     file: Option<PathBuf>,
     origins: BTreeMap<String, Origin>,
 }
@@ -154,7 +157,7 @@ impl Config {
         if !problems.iter().any(|problem| matches!(problem.wrong, ProblemKind::Syntax { .. })) {
             problems.extend(overlay.apply(&mut config));
         }
-        config.resolve_paths(base_dir);
+        config.resolve_paths(base_dir, overlay);
         // Values with errors would be reported twice.
         if problems.is_empty() {
             problems = check::problems(&config);
@@ -206,6 +209,16 @@ impl Config {
         }
     }
 
+    /// `admin.faults`: whether operators may inject faults at `admin_addr`.
+    pub fn allows_faults(&self) -> bool {
+        self.faults.faults
+    }
+
+    /// `server.stop_delay`: how long a node still serves after a shutdown was requested.
+    pub fn stop_delay(&self) -> Duration {
+        self.stop.stop_delay
+    }
+
     /// Where a listener binds that others reach at `addr`.
     pub(crate) fn listen_addr(&self, addr: &str) -> String {
         match (Host::of(&self.server.listen_host), Address::of(addr)) {
@@ -225,11 +238,15 @@ impl Config {
     }
 
     /// Sets default directories, and resolves relative paths against that of the file.
-    fn resolve_paths(&mut self, base_dir: &Path) {
+    fn resolve_paths(&mut self, base_dir: &Path, overlay: &Overlay) {
         for node in &mut self.nodes {
             let is_named = !node.data_dir.as_os_str().is_empty();
             if !is_named && !node.id.is_empty() {
                 node.data_dir = Path::new("data").join(&node.id);
+                if let Some((dir, origin)) = discovery::service_data_dir(&node.id, base_dir, overlay) {
+                    node.data_dir = dir;
+                    self.origins.insert(format!("node.{}.data_dir", node.id), origin);
+                }
             }
             let from_flag = is_named
                 && matches!(
@@ -251,7 +268,8 @@ impl Config {
         let mut tables: Vec<_> = self.singles().map(|table| (table.name().to_owned(), table)).collect();
         let nodes = self.nodes.iter().map(|node| (format!("node.{}", node.id), node as _));
         let keyspaces = self.keyspaces.iter().map(|one| (format!("keyspace.{}", one.name), one as _));
-        tables.splice(1..1, nodes.chain(keyspaces));
+        let at = tables.iter().take_while(|(name, _)| name == ClusterConfig::NAME).count();
+        tables.splice(at..at, nodes.chain(keyspaces));
         tables
     }
 
@@ -282,32 +300,33 @@ impl Config {
 }
 
 /// Declares the sections that a file has once, in the order in which they are shown.
+///
+/// A section may have several structs, listed one after the other: a new field in a public one would break programs that
+/// construct it.
 macro_rules! singles {
     ($($field:ident),*) => {
         impl Config {
             fn empty(file: Option<&Path>) -> Config {
                 let (file, origins) = (file.map(Path::to_owned), BTreeMap::new());
-                let faults = Default::default();
-                Config { $($field: Default::default(),)* nodes: Vec::new(), keyspaces: Vec::new(), faults, file, origins }
+                Config { $($field: Default::default(),)* nodes: Vec::new(), keyspaces: Vec::new(), file, origins }
             }
 
-            /// `Config` itself stands for `[admin]`: see the module `admin`.
             fn singles(&self) -> impl Iterator<Item = &dyn AnySection> {
-                let sections = [$(&self.$field as &dyn AnySection),*].into_iter();
-                sections.map(move |section| if section.name() == AdminConfig::NAME { self } else { section })
+                [$(&self.$field as &dyn AnySection),*].into_iter()
             }
 
-            fn single(&mut self, name: &str) -> Option<&mut dyn AnySection> {
-                if name == AdminConfig::NAME {
-                    return Some(self);
-                }
-                [$(&mut self.$field as &mut dyn AnySection),*].into_iter().find(|section| section.name() == name)
+            /// The struct of section `name` that has `key`, or else the most similar key.
+            fn single(&mut self, name: &str, key: &str) -> Option<&mut dyn AnySection> {
+                let all = [$(&mut self.$field as &mut dyn AnySection),*].into_iter();
+                let distance = |info: &KeyInfo| strsim::damerau_levenshtein(info.name, key);
+                all.filter(|part| part.name() == name).min_by_key(|part| part.keys().iter().map(distance).min())
             }
         }
     };
 }
 singles!(
-    cluster, server, limits, resp, http, admin, reads, liveness, clock, wal, checkpoint, hints, repair, log
+    cluster, server, stop, limits, resp, http, admin, faults, reads, liveness, clock, wal, checkpoint, hints,
+    repair, log
 );
 
 fn shards_on(cores: usize) -> usize {

@@ -109,7 +109,7 @@ fn find<'a>(config: &'a mut Config, path: &str) -> Option<(String, &'a mut dyn A
         let (index, name) = labelled(config, list, label)?;
         return Some((format!("{list}.{name}.{key}"), config.listed(list, index)?, key.to_owned()));
     }
-    Some((path.to_owned(), config.single(table)?, key.to_owned()))
+    Some((path.to_owned(), config.single(table, key)?, key.to_owned()))
 }
 
 /// The index and name of the node or keyspace of `label`, which may be in any letter case, with `_` for other signs.

@@ -58,7 +58,7 @@ impl<'a> Reader<'a> {
         if LISTS.contains(&section) {
             return self.read_list(name, value, config);
         }
-        if config.single(section).is_none() {
+        if config.singles().all(|known| known.name() != section) {
             let meant = nearest(section, config.singles().map(AnySection::name).chain(LISTS));
             return self
                 .problem(&name.span(), ProblemKind::UnknownSection { name: section.to_owned(), meant });
@@ -68,7 +68,7 @@ impl<'a> Reader<'a> {
             return self
                 .problem(&name.span(), ProblemKind::NotASection { name: section.to_owned(), expected });
         };
-        self.read_table(table, section, &mut |config| config.single(section), config);
+        self.read_table(table, section, &mut |config, key| config.single(section, key), config);
     }
 
     fn read_list(&mut self, name: &Spanned<DeString<'_>>, value: &DeValue<'_>, config: &mut Config) {
@@ -87,7 +87,7 @@ impl<'a> Reader<'a> {
             let index = config.push(section);
             let path = format!("{section}.{label}");
             config.origins.insert(path.clone(), self.origin(&span));
-            self.read_table(table, &path, &mut |config| config.listed(section, index), config);
+            self.read_table(table, &path, &mut |config, _| config.listed(section, index), config);
         }
     }
 
@@ -95,14 +95,14 @@ impl<'a> Reader<'a> {
         &mut self,
         table: &DeTable<'_>,
         path: &str,
-        target: &mut dyn FnMut(&mut Config) -> Option<&mut dyn AnySection>,
+        target: &mut impl for<'c> FnMut(&'c mut Config, &str) -> Option<&'c mut dyn AnySection>,
         config: &mut Config,
     ) {
         for (key, value) in table {
             let name = key.get_ref().as_ref();
             let (kind, text) = scalar(value.get_ref());
             let found = Found::File(kind, &text);
-            let Some(section) = target(config) else { return };
+            let Some(section) = target(config, name) else { return };
             match set(section, name, &found) {
                 Ok(()) => {
                     config.origins.insert(format!("{path}.{name}"), self.origin(&value.span()));

@@ -33,7 +33,11 @@ impl Config {
 pub fn reference() -> Vec<(&'static str, &'static [&'static str], Vec<KeyInfo>)> {
     let (nodes, keyspaces) = (vec![NodeConfig::default()], vec![KeyspaceConfig::default()]);
     let config = Config { nodes, keyspaces, ..Config::empty(None) };
-    config.tables().iter().map(|(_, table)| (table.name(), table.doc(), table.keys())).collect()
+    let tables: Vec<_> = config.tables().into_iter().map(|(_, table)| table).collect();
+    let sections = tables.chunk_by(|a, b| a.name() == b.name());
+    sections
+        .map(|parts| (parts[0].name(), parts[0].doc(), parts.iter().flat_map(|part| part.keys()).collect()))
+        .collect()
 }
 
 /// The sample `cluster.toml`: four nodes, n = 3, and every key with its documentation.

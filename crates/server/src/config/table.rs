@@ -97,7 +97,8 @@ section! {
         capacity: f64 = 1.0, 0.001 => 1_000_000.0;
         /// Failure zone. The replicas of a key are in different zones if there are enough.
         zone: String = String::new();
-        /// Data directory, relative to this file (to the link, if this file is one).
+        /// Data directory, relative to this file (to the link, if this file is one). Without it: $STATE_DIRECTORY/ID under systemd,
+        /// /var/lib/quorate/ID for a file in /etc/quorate, else data/ID.
         data_dir: PathBuf = PathBuf::new();
     }
 }
@@ -135,6 +136,14 @@ section! {
         /// Longest time for requests in progress at a shutdown. Before that, the node writes a checkpoint and still serves, for half of
         /// this at most.
         drain_timeout: Duration = secs(10), millis(0) => secs(600);
+    }
+}
+
+section! {
+    /// The shutdown; a part of `[server]`.
+    pub struct StopConfig = "server" {
+        /// How long a node still serves after SIGTERM while `/health/ready` fails, so that load balancers stop using it first.
+        stop_delay: Duration = secs(0), millis(0) => secs(600);
     }
 }
 

@@ -47,7 +47,7 @@ pub(crate) enum ShardMessage {
         connection: ConnectionId,
         why: LinkLoss,
     },
-    /// Close all links to peers: the node is isolated.
+    /// Close the links to the peers that an injected fault blocks.
     CloseLinks,
     DialFailed {
         peer: NodeId,

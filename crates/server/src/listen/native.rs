@@ -126,7 +126,7 @@ impl NativeListener {
     async fn handshake(&self, connection: &mut Connection) -> Result<Accepted, HandshakeError> {
         use HandshakeError::{Failed, Refused};
         let hello = handshake::receive_hello(connection, HANDSHAKE_TIMEOUT).await.map_err(Failed)?;
-        if matches!(hello.role, Role::Peer { .. }) && self.state.is_isolated() {
+        if matches!(hello.role, Role::Peer { node, .. } if self.state.is_blocked(node)) {
             return Err(Failed(TransportError::ClosedHere));
         }
         let shard = self.shard_for(&hello);

@@ -132,9 +132,12 @@ impl ConnectionTable {
         self.open.values().filter(|open| matches!(open.kind, ConnectionKind::Client(_))).count() as u64
     }
 
-    /// The ids of all links.
-    pub(crate) fn link_ids(&self) -> Vec<ConnectionId> {
-        let links = self.open.iter().filter(|(_, open)| matches!(open.kind, ConnectionKind::Link(_)));
+    /// The ids of the links to some peers.
+    pub(crate) fn link_ids(&self, is_wanted: impl Fn(NodeId) -> bool) -> Vec<ConnectionId> {
+        let links = self
+            .open
+            .iter()
+            .filter(|(_, open)| matches!(open.kind, ConnectionKind::Link(peer) if is_wanted(peer)));
         links.map(|(id, _)| ConnectionId(*id)).collect()
     }
 

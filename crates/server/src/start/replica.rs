@@ -7,6 +7,7 @@
 //!            paused
 //! ```
 
+use std::collections::BTreeSet;
 use std::net::SocketAddr;
 use std::path::PathBuf;
 use std::sync::Arc;
@@ -25,6 +26,7 @@ use crate::disk::checkpoints::CheckpointThread;
 use crate::error::StartError;
 use crate::listen::http::HttpThread;
 use crate::release_memory::ReleaseMemory;
+use crate::report::readiness;
 use crate::start::setup::NodeSetup;
 use crate::state::NodeState;
 
@@ -128,6 +130,21 @@ impl Replica {
         self.state.failure()
     }
 
+    /// Whether it should get requests, as `/health/ready` reports.
+    pub fn is_ready(&self) -> bool {
+        readiness::reasons(&self.state).is_empty()
+    }
+
+    /// The peers that it considers down.
+    pub fn peers_down(&self) -> BTreeSet<NodeId> {
+        self.state.peer_health.down().into_iter().collect()
+    }
+
+    /// Closes the links to `peers` and refuses new ones. Replaces the peers of the previous call.
+    pub fn block_peers(&self, peers: impl IntoIterator<Item = NodeId>) {
+        self.state.block_peers(peers.into_iter().collect());
+    }
+
     /// Pauses all threads, as SIGSTOP does. Sockets stay open.
     pub fn pause(&self) {
         self.state.set_fault(Some(Fault { kind: FaultAction::Pause, until_ms: None }));
@@ -161,11 +178,17 @@ impl Replica {
         Replica::start(&config, &name, &options)
     }
 
-    /// Shuts down: writes a checkpoint while it serves, refuses new requests, answers those in progress (`drain_timeout` at most)
-    /// and closes the log.
+    /// Shuts down: serves for `stop_delay` and while it writes a checkpoint, refuses new requests, answers those in progress
+    /// (`drain_timeout` at most) and closes the log.
     pub fn shut_down(mut self) -> ShutDown {
         self.state.set_ends_soon();
         self.resume();
+        let stop_delay = self.state.info.config.stop_delay();
+        // A node that has failed would only refuse writes for longer.
+        if !stop_delay.is_zero() && self.failed().borrow().is_none() {
+            info!(node = self.name(), ?stop_delay, "not ready any more; serving until stop_delay is over");
+            std::thread::sleep(stop_delay);
+        }
         let timeout = self.state.info.config.server.drain_timeout;
         let last = self.threads.checkpoints.as_ref().map(|thread| thread.write_within(timeout / 2));
         if let Some(http) = &self.threads.http {

@@ -4,6 +4,7 @@ use std::sync::{Mutex, PoisonError};
 use std::time::Duration;
 
 use quorate_status::{Fault, FaultAction};
+use quorate_types::NodeId;
 use tokio::sync::watch;
 
 use crate::inbox::message::ShardMessage;
@@ -13,6 +14,8 @@ use crate::state::NodeState;
 #[derive(Debug, Default)]
 pub(crate) struct FaultState {
     active: Mutex<Option<Fault>>,
+    /// Peers on the other side of an injected partition.
+    blocked: Mutex<Vec<NodeId>>,
     /// Asks the process to kill the node and to start it again after this time. No receiver: the node
     /// is part of another program.
     pub(crate) restart_after: watch::Sender<Duration>,
@@ -26,6 +29,17 @@ impl NodeState {
     /// Whether links to peers are refused. Checked when a link is opened, not for each message.
     pub(crate) fn is_isolated(&self) -> bool {
         self.fault().is_some_and(|fault| fault.kind == FaultAction::Isolate)
+    }
+
+    /// Whether links to `peer` are refused, by an isolation or a partition.
+    pub(crate) fn is_blocked(&self, peer: NodeId) -> bool {
+        self.is_isolated()
+            || self.faults.blocked.lock().unwrap_or_else(PoisonError::into_inner).contains(&peer)
+    }
+
+    pub(crate) fn block_peers(&self, peers: Vec<NodeId>) {
+        *self.faults.blocked.lock().unwrap_or_else(PoisonError::into_inner) = peers;
+        self.send_to_all(|| ShardMessage::CloseLinks);
     }
 
     /// Replaces the fault; `None` ends it.

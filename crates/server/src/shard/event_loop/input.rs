@@ -326,7 +326,7 @@ impl ShardLoop {
                 self.connections.add(id, connection.sink, ConnectionKind::Client(in_flight), reader);
             }
             // Its handshake began before the isolation.
-            Remote::Peer { .. } if self.state.is_isolated() => connection.sink.reset(),
+            Remote::Peer { peer, .. } if self.state.is_blocked(peer.node) => connection.sink.reset(),
             Remote::Peer { peer, direction } => {
                 let reader = Reader { id, inbox, in_flight: None };
                 let reader = tokio::spawn(reader.run(connection.source, ended)).abort_handle();
@@ -337,7 +337,7 @@ impl ShardLoop {
     }
 
     fn close_links(&mut self, now: Now) {
-        for link in self.connections.link_ids() {
+        for link in self.connections.link_ids(|peer| self.state.is_blocked(peer)) {
             self.on_closed(now, link, LinkLoss::Reset);
         }
     }

@@ -1,0 +1,64 @@
+//! Reports that the node serves: on standard output, and to systemd.
+
+use std::ffi::OsStr;
+use std::io::{self, Write as _};
+use std::os::unix::net::{SocketAddr, UnixDatagram};
+use std::path::Path;
+
+use quorate_server::Replica;
+use quorate_server::config::Config;
+
+/// The line for a node of a cluster.
+pub(crate) fn line(replica: &Replica, config: &Config) -> String {
+    format!(
+        "{} ready on {}{} (cluster {}, generation {}, {})",
+        replica.name(),
+        replica.local_addr(),
+        http(replica),
+        config.cluster.name,
+        replica.generation().0,
+        if replica.shards() == 1 { "1 shard".to_owned() } else { format!("{} shards", replica.shards()) },
+    )
+}
+
+/// The lines for `--single`.
+pub(crate) fn single_lines(replica: &Replica, data_dir: &Path) -> String {
+    let (redis, advice) = replica.resp_addrs().first().map_or_else(Default::default, |addr| {
+        (format!(", redis {addr}"), format!("\ntry:   redis-cli -p {} set hello world", addr.port()))
+    });
+    let (name, addr, http) = (replica.name(), replica.local_addr(), http(replica));
+    format!("{name} ready on {addr}{redis}{http}; data in {}{advice}", data_dir.display())
+}
+
+fn http(replica: &Replica) -> String {
+    replica.http_addr().map_or(String::new(), |addr| format!(", http://{addr}"))
+}
+
+/// Notifies systemd and prints `text`.
+pub(crate) fn report(text: String) {
+    if let Some(socket) = std::env::var_os("NOTIFY_SOCKET").filter(|socket| !socket.is_empty())
+        && let Err(failure) = notify(&socket)
+    {
+        tracing::warn!(?socket, %failure, "the node serves, but can't notify the service manager; check NOTIFY_SOCKET");
+    }
+    let write = move || {
+        let mut out = io::stdout().lock();
+        // Standard output may be closed.
+        let _ = writeln!(out, "{text}").and_then(|()| out.flush());
+    };
+    // In a thread, since standard output may be a full pipe. Without the thread there is no line, but the node serves.
+    let _ = std::thread::Builder::new().name("ready-line".to_owned()).spawn(write);
+}
+
+/// The protocol of sd_notify(3).
+fn notify(name: &OsStr) -> io::Result<()> {
+    let addr = match name.as_encoded_bytes() {
+        #[cfg(target_os = "linux")]
+        [b'@', name @ ..] => <SocketAddr as std::os::linux::net::SocketAddrExt>::from_abstract_name(name)?,
+        _ => SocketAddr::from_pathname(name)?,
+    };
+    let socket = UnixDatagram::unbound()?;
+    // This thread also handles the signals.
+    socket.set_write_timeout(Some(std::time::Duration::from_secs(10)))?;
+    socket.send_to_addr(b"READY=1\n", &addr).map(drop)
+}

@@ -1,0 +1,70 @@
+//! Loopback addresses for the nodes of one cluster.
+
+use std::io;
+use std::net::{Ipv4Addr, SocketAddr, TcpListener};
+
+/// For peers, Redis clients and HTTP clients.
+const PORTS: [u16; 3] = [7381, 7379, 7380];
+/// Bound at the first address of a subnet to reserve all of it.
+const RESERVATION_PORT: u16 = 7377;
+/// Networks of 256 addresses that are tried before single ports.
+const SUBNETS_TRIED: u32 = 1024;
+
+/// Free addresses: a subnet of 127.0.0.0/8, reserved against other clusters until this is dropped; else ports of 127.0.0.1.
+#[derive(Debug)]
+pub struct Addresses {
+    /// Three for each node, in the order of [`PORTS`].
+    addrs: Vec<SocketAddr>,
+    _reservation: Option<TcpListener>,
+}
+
+impl Addresses {
+    /// Addresses for this many nodes.
+    pub fn reserve(nodes: u8) -> io::Result<Addresses> {
+        let first = std::process::id().wrapping_mul(31);
+        let subnet = (0..SUBNETS_TRIED).find_map(|step| in_subnet(first.wrapping_add(step * 7), nodes).ok());
+        subnet.map_or_else(|| any_ports(nodes), Ok)
+    }
+
+    /// The `[[node]]` tables of nodes n1, n2 and so on. Each data directory has the name of its node.
+    pub fn to_toml(&self) -> String {
+        let table = |(k, [addr, resp, http]): (usize, &[SocketAddr; 3])| {
+            format!(
+                "\n[[node]]\nid = \"n{k}\"\naddr = \"{addr}\"\nresp_addr = \"{resp}\"\nhttp_addr = \"{http}\"\ndata_dir = \"n{k}\"\n"
+            )
+        };
+        (1..).zip(self.addrs.as_chunks().0).map(table).collect()
+    }
+}
+
+fn in_subnet(number: u32, nodes: u8) -> io::Result<Addresses> {
+    let host = |k| Ipv4Addr::new(127, (number / 254 % 128 + 64) as u8, (number % 254 + 1) as u8, k);
+    let reservation = TcpListener::bind((host(1), RESERVATION_PORT))?;
+    let addrs = free((1..=nodes).flat_map(|k| PORTS.map(|port| (host(k), port))))?;
+    Ok(Addresses { addrs, _reservation: Some(reservation) })
+}
+
+fn any_ports(nodes: u8) -> io::Result<Addresses> {
+    let addrs = free((0..nodes).flat_map(|_| PORTS.map(|_| (Ipv4Addr::LOCALHOST, 0))))?;
+    Ok(Addresses { addrs, _reservation: None })
+}
+
+/// Binds all at once, so that each port 0 becomes another port.
+fn free(wanted: impl Iterator<Item = (Ipv4Addr, u16)>) -> io::Result<Vec<SocketAddr>> {
+    let held: Vec<TcpListener> = wanted.map(TcpListener::bind).collect::<io::Result<_>>()?;
+    held.iter().map(TcpListener::local_addr).collect()
+}
+
+#[cfg(test)]
+mod tests {
+    use std::collections::BTreeSet;
+
+    use super::*;
+
+    #[test]
+    fn clusters_share_no_address_even_before_their_nodes_listen() {
+        let clusters = [Addresses::reserve(4), Addresses::reserve(4), any_ports(4)].map(Result::unwrap);
+        let distinct: BTreeSet<_> = clusters.iter().flat_map(|cluster| &cluster.addrs).collect();
+        assert_eq!(distinct.len(), 3 * 4 * 3);
+    }
+}
