@@ -1,6 +1,7 @@
 //! Where the cluster is: `--endpoints`, else `KV_ENDPOINTS`, else `--config FILE` or `KV_CONFIG`, else `./cluster.toml`, else
 //! `/etc/quorate/cluster.toml`, else the first node of a cluster on this machine.
 
+use std::net::Ipv6Addr;
 use std::path::{Path, PathBuf};
 
 use quorate_server::config::{Config, ConfigError, default_file};
@@ -50,6 +51,13 @@ pub fn config_file(global: &Global, here: &Path) -> Option<PathBuf> {
 }
 
 fn with_port(addr: &str) -> String {
+    // A last group of four digits is taken as the port: `::1:7391`.
+    let is_bare = addr.rsplit_once(':').is_some_and(|(host, last)| {
+        last.len() < 4 || last.parse::<u16>().is_err() || host.parse::<Ipv6Addr>().is_err()
+    });
+    if is_bare && addr.parse::<Ipv6Addr>().is_ok() {
+        return format!("[{addr}]:7381");
+    }
     let has_port = addr.rsplit_once(':').is_some_and(|(_, port)| port.parse::<u16>().is_ok());
     if has_port { addr.to_owned() } else { format!("{addr}:7381") }
 }
@@ -88,6 +96,14 @@ mod tests {
         assert_eq!(find(&global(&[], Some(&other)), dir.path()).unwrap().addrs, ["127.0.0.1:2"]);
         let named = find(&global(&["\"h", "h:9\"\r"], Some(&other)), dir.path()).unwrap();
         assert_eq!((named.addrs, named.cluster), (vec!["h:7381".to_owned(), "h:9".to_owned()], None));
+    }
+
+    #[test]
+    fn an_ipv6_address_without_a_port_gets_the_default_one() {
+        for bare in ["::1", "fd00::1:2", "fd00::1234", "fd00::1:abcd"] {
+            assert_eq!(with_port(bare), format!("[{bare}]:7381"));
+        }
+        assert_eq!(["[::1]", "[::1]:9", "::1:7391"].map(with_port), ["[::1]:7381", "[::1]:9", "::1:7391"]);
     }
 
     #[test]

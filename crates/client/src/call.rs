@@ -7,6 +7,7 @@
 
 use std::time::Duration;
 
+use quorate_transport::TransportError;
 use quorate_types::{NodeId, Refusal, Version};
 use quorate_wire::{ExpiryRequest, PROTOCOL_REPAIR, Request, RequestBody, Response, ResponseBody};
 use tokio::time::{Instant, sleep_until};
@@ -195,10 +196,30 @@ impl<'a> Call<'a> {
         let rotation = self.client.next_rotation();
         let untried = |node: &Node| !self.tried.contains(&node.index);
         let good = |node: &Node| untried(node) && !node.is_in_backoff(now);
+        if self.needs_open_connection()
+            && let Some(node) = routing.pick(self.target, rotation, |node| good(node) && node.is_connected())
+        {
+            return Some(node.clone());
+        }
         let picked = routing
             .pick(self.target, rotation, good)
             .or_else(|| routing.pick(self.target, rotation, untried));
         picked.or_else(|| routing.pick(self.target, rotation, |_| true)).cloned()
+    }
+
+    /// Whether more dials could use up the time or the attempts. Behind a forwarded port, only the endpoint can be reached.
+    fn needs_open_connection(&self) -> bool {
+        let attempts = &self.trail.attempts;
+        match attempts.last().map(|attempt| &attempt.fate) {
+            Some(Failure::DialTimedOut) => true,
+            Some(Failure::NotReached(error)) => {
+                matches!(
+                    **error,
+                    TransportError::DialTimeout { .. } | TransportError::HandshakeTimeout { .. }
+                ) || attempts.len() as u32 >= self.client.config().attempts_max / 2
+            }
+            _ => false,
+        }
     }
 
     /// The deadline of this attempt. A read that can use another node leaves half of the time for it.

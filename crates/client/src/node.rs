@@ -83,6 +83,10 @@ impl Node {
         self.backoff().until.is_some_and(|until| until > now)
     }
 
+    pub(crate) fn is_connected(&self) -> bool {
+        self.slots.iter().any(|slot| slot.open().is_some())
+    }
+
     /// An open connection, or a new one, by `until` and within `connect_timeout`.
     pub(crate) async fn connection(
         &self,

@@ -1,6 +1,6 @@
 //! Mock nodes with a real handshake, which count requests and give scripted answers.
 
-use std::sync::{Arc, Mutex};
+use std::sync::{Arc, Mutex, OnceLock};
 
 use bytes::Bytes;
 use quorate_client::{Client, ClientConfig, ClientError};
@@ -39,6 +39,8 @@ pub struct Fake {
     pub name: String,
     pub addr: String,
     pub seen: Arc<Mutex<Seen>>,
+    /// What it does instead of a handshake.
+    pub unreachable: Arc<OnceLock<Act>>,
     script: Arc<Mutex<Arc<Script>>>,
 }
 
@@ -107,7 +109,13 @@ impl Fakes {
             let listener = place.listen(&format!("{name}:7381")).await.unwrap();
             let script: Arc<Script> = Arc::new(all_well);
             let script = Arc::new(Mutex::new(script));
-            nodes.push(Fake { name, addr: listener.local_addr(), seen: Arc::default(), script });
+            nodes.push(Fake {
+                name,
+                addr: listener.local_addr(),
+                seen: Arc::default(),
+                unreachable: Arc::default(),
+                script,
+            });
             listeners.push(listener);
         }
         let mut view = view_of(&nodes);
@@ -195,6 +203,11 @@ async fn serve(fake: Fake, listener: Box<dyn Listener>, view: RingView) {
 }
 
 async fn converse(fake: Fake, mut connection: Connection, view: RingView) {
+    match fake.unreachable.get() {
+        Some(Act::Silence) => std::future::pending().await,
+        Some(_) => return,
+        None => {}
+    }
     let within = std::time::Duration::from_secs(5);
     let Ok(hello) = handshake::receive_hello(&mut connection, within).await else { return };
     if let Some(theirs) = hello.cluster.filter(|theirs| *theirs != view.cluster) {

@@ -120,3 +120,17 @@ async fn the_requests_of_a_session_are_numbered_one_after_the_other() {
     // The first request fetched the ring.
     assert_eq!(numbers, (2..=101).collect::<Vec<_>>());
 }
+
+#[tokio::test(start_paused = true)]
+async fn a_client_that_reaches_only_one_of_many_nodes_writes_all_keys() {
+    for act in [|| Act::Silence, || Act::HangUp] {
+        let fakes = Fakes::new(20).await;
+        for node in &fakes.nodes[1..] {
+            node.unreachable.get_or_init(act);
+        }
+        for k in 0..10 {
+            let reply = fakes.client().await.put(format!("key-{k}"), "v", &Options::default()).await;
+            assert_eq!(reply.unwrap().coordinator, fakes.nodes[0].number());
+        }
+    }
+}
