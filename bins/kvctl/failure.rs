@@ -192,7 +192,7 @@ fn advice(request: RequestInfo<'_>, error: &ClientError) -> String {
             "again when it is up; `kvctl status` shows all nodes".to_owned()
         }
         ClientError::NotConnected { .. } => {
-            "start a node (`replica --config cluster.toml --node n1`), name one with --endpoints, or `kvctl demo`".to_owned()
+            "start a node (`replica`, `systemctl start quorate`), name one with --endpoints, or `kvctl demo`".to_owned()
         }
         ClientError::Unavailable { .. } if request.level == Some(Level::One) => "`kvctl status`".to_owned(),
         ClientError::Unavailable { .. } => format!("a lower level ({level_flag} one), or `kvctl status`"),

@@ -98,10 +98,9 @@ impl Failure {
             E::OtherIdentity { .. } => {
                 (DIRECTORY, "use this node's own --data-dir, or the right --node and --config")
             }
-            E::Io { .. } | E::Wal(quorate_wal::Error::Io { .. }) => (
-                DIRECTORY,
-                "check that this user can read and write the directory, and that the disk has space",
-            ),
+            E::Io { source, .. } | E::Wal(quorate_wal::Error::Io { source, .. }) => {
+                (DIRECTORY, io_remedy(source))
+            }
             _ => (DAMAGED, "as above; `kvctl wal verify` on the directory shows what can be read"),
         };
         Failure { code, error: chain(error), state: "nothing was started, nothing was overwritten", remedy }
@@ -114,6 +113,18 @@ impl Failure {
             state: "acknowledged writes are on disk; writes in progress may or may not be",
             remedy: "check disk space and disk errors, then start the node again: it recovers from its log",
         }
+    }
+}
+
+fn io_remedy(error: &io::Error) -> &'static str {
+    match error.kind() {
+        io::ErrorKind::ReadOnlyFilesystem => {
+            "use a writable volume, or check disk errors; under systemd, add ReadWritePaths=DIR with `systemctl edit quorate`"
+        }
+        io::ErrorKind::PermissionDenied => {
+            "let this user read and write the directory and its files: `chown -R`, or fsGroup in Kubernetes"
+        }
+        _ => "check that this user can read and write the directory, and that the disk has space",
     }
 }
 

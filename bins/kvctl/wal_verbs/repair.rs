@@ -3,6 +3,7 @@
 //! Invariant: a log is cut only after a person typed the LSN, or a command line says that one did; both name it twice.
 
 use std::io::{self, IsTerminal};
+use std::os::unix::fs::{MetadataExt as _, lchown};
 use std::path::Path;
 
 use quorate_wal::inspect::segments;
@@ -119,7 +120,32 @@ pub fn truncated(dir: &Path, at: Lsn, consent: Option<Lsn>, screen: &mut Screen<
     if typed != Some(at) {
         return Err(refused("that is not the LSN").into());
     }
-    Ok(screen.show(&done(dir, &truncate(&StdIo, dir, at)?))?)
+    let cut = truncate(&StdIo, dir, at);
+    if let Err(error) = keep_owner(dir) {
+        writeln!(
+            screen.err,
+            "warning: files in {} belong to root ({error}); give them to the node's user",
+            dir.display()
+        )?;
+    }
+    Ok(screen.show(&done(dir, &cut?))?)
+}
+
+/// Gives the files that `sudo kvctl` has created to the owner of the log, whose node could not write them.
+fn keep_owner(dir: &Path) -> io::Result<()> {
+    let owner = dir.metadata()?;
+    if owner.uid() == 0 || !rustix::process::geteuid().is_root() {
+        return Ok(());
+    }
+    for entry in dir.read_dir()? {
+        let path = entry?.path();
+        let file = path.symlink_metadata()?;
+        // No links: they may lead to files that are no part of the log.
+        if file.uid() == 0 && file.is_file() && file.nlink() == 1 {
+            lchown(path, Some(owner.uid()), Some(owner.gid()))?;
+        }
+    }
+    Ok(())
 }
 
 fn intent(dir: &Path, cut: &Cut) -> String {

@@ -3,6 +3,8 @@
 use std::path::PathBuf;
 
 use quorate_types::NodeId;
+use rustix::io::Errno;
+use socket2::{Domain, Socket, Type};
 
 use crate::config::{Config, RespListener};
 use crate::error::StartError;
@@ -34,8 +36,9 @@ impl NodeSetup {
             None => found.resp_addr.0.clone(),
         };
         // `listen_host` does not apply to an address given for this start.
-        let at =
-            |named: &Option<String>, addr: &str| named.clone().unwrap_or_else(|| config.listen_addr(addr));
+        let at = |named: &Option<String>, addr: &str| {
+            named.clone().unwrap_or_else(|| in_supported_family(config.listen_addr(addr)))
+        };
         Ok(NodeSetup {
             node: found.number(),
             name: found.id.clone(),
@@ -46,5 +49,17 @@ impl NodeSetup {
             admin: options.admin_listen.clone().unwrap_or_else(|| found.admin_addr.clone()),
             data_dir: options.data_dir.clone().unwrap_or_else(|| found.data_dir.clone()),
         })
+    }
+}
+
+/// Replaces `::` by `0.0.0.0` on a kernel without IPv6, so that one configuration works on all machines.
+fn in_supported_family(addr: String) -> String {
+    let lacks_ipv6 = || {
+        Socket::new(Domain::IPV6, Type::STREAM, None)
+            .is_err_and(|error| Errno::from_io_error(&error) == Some(Errno::AFNOSUPPORT))
+    };
+    match addr.strip_prefix("[::]:") {
+        Some(port) if lacks_ipv6() => format!("0.0.0.0:{port}"),
+        _ => addr,
     }
 }
