@@ -1,4 +1,4 @@
-//! The log builds without any other crate of Quorate.
+//! All crates can be packaged, and the log builds without any other crate of Quorate.
 
 // clippy's `allow-unwrap-in-tests` does not cover the plain functions of a test crate.
 #![allow(clippy::unwrap_used)]
@@ -51,4 +51,19 @@ fn the_log_depends_on_no_crate_of_ours() {
     let tree = String::from_utf8(ran.stdout).unwrap();
     let ours: Vec<&str> = tree.lines().filter(|line| line.starts_with("quorate")).collect();
     assert!(!ours.is_empty() && ours.iter().all(|line| line.starts_with("quorate-wal ")), "{ours:?}");
+}
+
+#[test]
+fn all_crates_package_and_that_of_the_binaries_has_no_tests_or_documents() {
+    let target = tempfile::tempdir().unwrap();
+    let dir = target.path().to_str().unwrap();
+    let ran = cargo(&["package", "--workspace", "--no-verify", "--allow-dirty", "--target-dir", dir]);
+    assert!(ran.status.success(), "{}", String::from_utf8_lossy(&ran.stderr));
+    let list =
+        |name| String::from_utf8(cargo(&["package", "--list", "--allow-dirty", "-p", name]).stdout).unwrap();
+    let root = list("quorate");
+    let nested: Vec<_> =
+        root.lines().filter(|file| file.contains('/') && !file.starts_with("bins/")).collect();
+    assert_eq!(nested, ["packaging/cluster.toml"]);
+    assert!(list("quorate-sim").contains("\nregressions/one-way-link.toml\n"));
 }

@@ -20,5 +20,6 @@ mod process;
 mod released;
 mod repairing;
 mod rolling;
+mod service;
 mod truncating;
 mod upgrade;

@@ -1,0 +1,66 @@
+# shellcheck shell=bash
+# The Debian package.
+
+it_has_all_its_files() {
+    dpkg -c "$PACKAGE" >contents
+    for file in etc/quorate/cluster.toml usr/bin/{replica,kvctl} usr/lib/systemd/system/quorate.service \
+        usr/share/man/man1/{replica,kvctl,kvctl-wal-verify}.1.gz usr/share/quorate/{alerts.yml,dashboard.json} \
+        usr/share/{bash-completion/completions/kvctl,zsh/vendor-completions/_kvctl,fish/vendor_completions.d/kvctl.fish} \
+        usr/share/doc/quorate/{copyright,changelog.gz,README.md,examples/cluster.toml,docs/operations/configure.md}; do
+        prints '^-rw.r-.r-. root/root +[1-9]' grep " ./$file$" contents
+    done
+}
+
+lintian_finds_no_error() {
+    lintian --allow-root --fail-on error "$PACKAGE"
+}
+
+systemd_finds_the_unit_valid_and_hardened() {
+    debian_root
+    dpkg-deb -x "$PACKAGE" "$ROOT"
+    cp /lib/systemd/system/*.target "$ROOT/usr/lib/systemd/system"
+    prints '^$' systemd-analyze verify --man=no --root="$ROOT" quorate.service
+    systemd-analyze security --offline=yes --threshold=15 --root="$ROOT" quorate.service
+}
+
+the_transcript_of_the_readme_works_on_a_minimal_debian() {
+    debian_root
+    unset "${!KV_@}"
+    mv "$ROOT/quorate.deb" "$ROOT/$(basename "$PACKAGE")"
+    sed -n '/^\$ sudo apt install/,/^```/p' "$SOURCE/README.md" | sed '$d' >transcript
+    local began=${EPOCHREALTIME/./}
+    as_root sh -c "$(sed -n 's/^\$ sudo //p' transcript) -y"
+    start_service
+    sed -n 's/^\$ redis-cli/redis-cli --no-raw/p' transcript | as_root sh -e >answers
+    echo "measured: $(((${EPOCHREALTIME/./} - began) / 1000)) ms from apt install to the value"
+    grep -v '^\$' transcript | diff - answers
+    prints '^world$' kvctl get hello
+}
+
+it_is_installed_used_upgraded_and_purged_and_the_data_stays() {
+    debian_root
+    local enabled=$ROOT/etc/systemd/system/multi-user.target.wants/quorate.service
+    as_root apt-get install -y ./quorate.deb
+    [[ -L $enabled ]]
+    start_service
+    kvctl put hello world
+    prints '^quorate 750$' as_root stat -c '%U %a' /var/lib/quorate/n1
+    prints 'COMPREPLY.*"status"' as_root bash -c 'source /usr/share/bash-completion/completions/kvctl
+        COMP_WORDS=(kvctl sta) COMP_CWORD=1; _clap_complete_kvctl kvctl sta; declare -p COMPREPLY'
+    reload_service
+    await grep 'SIGHUP: reloaded' replica.log
+    stop
+
+    echo '# edited' >>"$ROOT/etc/quorate/cluster.toml"
+    rm "$enabled"
+    as_root dpkg -i quorate.deb
+    [[ ! -L $enabled ]]
+    as_root apt-get remove -y quorate
+    prints '# edited$' cat "$ROOT/etc/quorate/cluster.toml"
+    prints 'the data in /var/lib/quorate is kept' as_root apt-get purge -y quorate
+    prints '^/var/lib/quorate$' as_root find /etc /usr /var -name '*quorate*' -o -name '*kvctl*'
+
+    as_root apt-get install -y ./quorate.deb
+    start_service
+    prints '^world$' kvctl get hello
+}

@@ -1,0 +1,65 @@
+# shellcheck shell=bash
+# Runs in the machine of `vm`: what the unit and the package's scripts do under systemd.
+set -Eeuo pipefail
+exec >/dev/console 2>&1
+# shellcheck source=tests/install/assert.sh
+source /assert.sh
+trap 'journalctl --no-pager -u quorate -n 20' EXIT
+config=/etc/quorate/cluster.toml
+
+property() { systemctl show --value -p "$1" quorate; }
+has_value() { prints '^world$' redis-cli -p 7379 get hello; }
+was_restarted() { [[ $(property NRestarts) == 1 ]] && systemctl is-active quorate; }
+
+echo "== it serves when apt returns"
+apt-get install -qq ./quorate.deb
+prints '^OK$' redis-cli -p 7379 set hello world
+prints '^enabled$' systemctl is-enabled quorate
+prints 'Seccomp:.2' cat "/proc/$(property MainPID)/status"
+
+echo "== it reloads, and comes back after a crash"
+systemctl reload quorate
+await journalctl -u quorate --grep 'SIGHUP: reloaded'
+kill -9 "$(property MainPID)"
+await was_restarted
+has_value
+
+echo "== an upgrade restarts it, unless the configuration is refused"
+before=$(property MainPID)
+echo '[typo]' >>$config
+prints 'the old one still runs' dpkg -i quorate.deb
+[[ $(property MainPID) == "$before" ]]
+sed -i '$d' $config
+dpkg -i quorate.deb
+[[ $(property MainPID) != "$before" ]]
+has_value
+
+echo "== an upgrade does not start a stopped node"
+systemctl stop quorate
+prints '^success$' property Result
+dpkg -i quorate.deb
+prints '^inactive$' property ActiveState
+
+echo "== another data directory needs ReadWritePaths, and the failure is not repeated"
+cp -a /var/lib/quorate/n1 /srv/n1
+echo KV__NODE__N1__DATA_DIR=/srv/n1 >/etc/default/quorate
+exits 1 failed systemctl start quorate
+prints '^failed$' property ActiveState
+await journalctl -t replica --grep ReadWritePaths
+mkdir /etc/systemd/system/quorate.service.d
+printf '[Service]\nReadWritePaths=/srv/n1\n' >/etc/systemd/system/quorate.service.d/override.conf
+systemctl daemon-reload
+
+echo "== names resolve in the sandbox, and :: works without IPv6"
+echo '127.0.0.1 db1' >>/etc/hosts
+printf 'KV__NODE__N1__ADMIN_ADDR=db1:7382\nKV__ADMIN__ALLOW_REMOTE=true\nKV__SERVER__LISTEN_HOST=::\n' >>/etc/default/quorate
+systemctl start quorate
+has_value
+
+echo "== a removal stops it, and another installation starts it"
+dpkg -r quorate
+exits 1 refused redis-cli -p 7379 ping
+dpkg -i quorate.deb
+has_value
+trap - EXIT
+echo "all checks under systemd passed"
