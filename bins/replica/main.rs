@@ -1,6 +1,7 @@
 //! `replica`: runs one node of a cluster until SIGTERM or SIGINT. SIGHUP reloads what can change at run time.
 //!
-//! Standard output has one line (two with `--single`), when the node serves. Log lines go to standard error. The exit codes are in `--help`.
+//! Standard output has one line (two with `--single`), when the node serves. Log lines go to standard error.
+//! The exit codes are in `--help`.
 
 use std::ffi::OsString;
 use std::io::Write;
@@ -9,7 +10,9 @@ use std::process::ExitCode;
 
 use clap::builder::{OsStringValueParser, TypedValueParser as _};
 use clap::{CommandFactory as _, Parser, ValueEnum};
-use quorate_server::config::{Config, NodeConfig, Overlay, Setting as _, default_file, is_listenable};
+use quorate_server::config::{
+    Config, NodeConfig, NodeUnknown, Overlay, Setting as _, default_file, is_listenable,
+};
 use quorate_server::{Ended, Process, Replica, StartError, StartOptions, logs, raise_descriptor_limit};
 use quorate_types::bare_value;
 
@@ -154,11 +157,11 @@ fn run(process: Process, args: &Args) -> Result<ExitCode, Failure> {
     }
 }
 
-/// Needs no `--node`.
+/// Needs no node, but one that is named must exist.
 fn check(args: &Args, config: &Config) -> Result<ExitCode, Failure> {
-    let this = match args.node {
-        Some(_) => format!(", this is {}", node(args, config)?.id),
-        None => String::new(),
+    let this = match (&args.node, config.local_node()) {
+        (Some(_), _) | (_, Err(NodeUnknown::Variable(_))) => format!(", this is {}", node(args, config)?.id),
+        _ => String::new(),
     };
     let nodes =
         if config.nodes.len() == 1 { "1 node".to_owned() } else { format!("{} nodes", config.nodes.len()) };

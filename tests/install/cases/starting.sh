@@ -63,6 +63,7 @@ the_node_is_that_of_the_flag_the_variable_the_only_one_or_that_of_the_host_name(
     shows node only 'only node'
     starts_as '^only '
     KV_NODE=db9 exits 2 '"db9" of KV_NODE' replica
+    KV_NODE=db9 exits 2 '"db9" of KV_NODE' replica --check-config
     config /etc/quorate/cluster.toml c db1 db2 db3
     exits 2 'host name "laptop".*db1, db2, db3.*--node ID or KV_NODE' replica
     shows node '' 'no node has the host name'
@@ -87,6 +88,8 @@ the_data_is_where_the_flag_the_file_or_systemd_says_or_in_the_default_directory(
     export STATE_DIRECTORY=/home/state:/home/other
     # As for a node of release 0.1.0 in a unit with StateDirectory.
     shows data_dir /home/data/n1 default
+    chmod 0 "$ROOT/home/data"
+    exits 11 'Permission denied' replica
     rm -r "$ROOT/home/data"
     shows data_dir /home/state/n1 'env STATE_DIRECTORY'
     stores_in /home/state/n1

@@ -66,8 +66,9 @@ pub(super) fn service_data_dir(id: &str, base_dir: &Path, overlay: &Overlay) -> 
         None => return None,
     };
     let dir = Path::new(parent).join(id);
-    // A node that has its data beside the file keeps it: it would start empty in the other directory.
-    (dir.exists() || !base_dir.join("data").join(id).exists()).then_some((dir, origin))
+    // A node that has its data beside the file keeps it, also if it is unreadable: it would start empty in the other directory.
+    let is_beside = base_dir.join("data").join(id).try_exists().unwrap_or(true);
+    (dir.exists() || !is_beside).then_some((dir, origin))
 }
 
 fn is_system_dir(dir: &Path) -> bool {
