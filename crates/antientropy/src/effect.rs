@@ -82,6 +82,8 @@ pub struct Pulled {
     pub records: u64,
     /// Up to when that replica has sealed the bucket.
     pub sealed: Timestamp,
+    /// Up to when it has purged the bucket; only for a pull of everything.
+    pub purged: Timestamp,
     /// Whether everything requested is in the store.
     pub is_complete: bool,
     /// Whether the replica refused because it is incomplete.

@@ -124,6 +124,12 @@ impl AntiEntropy {
         self.has_changed = true;
     }
 
+    /// Cancels the pulls of a bucket; their end is not reported.
+    pub fn cancel_pulls(&mut self, bucket: BucketId) {
+        self.pulls.cancel(bucket);
+        self.has_changed = true;
+    }
+
     /// Starts the next round now, or after the current one.
     pub fn start_round_now(&mut self) {
         self.rounds.start_round_now();
@@ -190,8 +196,7 @@ impl AntiEntropy {
         let latest = Timestamp::from_parts(before(now, self.config.purge_delay / 2), 0);
         for (index, &summary) in (0..).zip(&request.buckets) {
             let kind = match request.stage {
-                // By its configuration this node has no replica of the bucket.
-                Stage::Sealed(_) if !replica.replicas(summary.bucket).contains(&self.node) => {
+                Stage::Sealed(through) if !replica.may_prove(summary.bucket, through) => {
                     Some(DifferenceKind::Refused)
                 }
                 // A fast clock must not seal partitions that others write to now.
@@ -377,8 +382,9 @@ impl AntiEntropy {
             if replica.is_behind(bucket) {
                 continue;
             }
-            self.pulls.cancel(bucket);
             out.push(Effect::Purge { bucket, through });
+            mutant!(PullSurvivesPurge => continue);
+            self.pulls.cancel(bucket);
         }
     }
 

@@ -41,7 +41,7 @@ impl Proofs {
             && batch.len() < BUCKETS_MAX
             && let Some(bucket) = self.candidates.pop_first()
         {
-            if replica.is_due(bucket, through) {
+            if replica.is_due(bucket, through) && replica.may_prove(bucket, through) {
                 records += replica.records(bucket);
                 batch.push(bucket);
             }
@@ -67,7 +67,9 @@ impl Proofs {
         let sealed: Vec<BucketSummary> = proof.buckets.values().copied().collect::<Option<_>>()?;
         let mut batches = Batches::default();
         for summary in sealed {
-            if !batches.add_all(replica, node, summary) {
+            if !replica.may_prove(summary.bucket, proof.through) {
+                proof.buckets.remove(&summary.bucket);
+            } else if !batches.add_all(replica, node, summary) {
                 mutant!(PurgeOneMissing => continue);
                 proof.buckets.remove(&summary.bucket);
             }

@@ -32,6 +32,9 @@ pub(crate) struct Pull {
     pub(crate) records: u64,
     /// Up to when that replica has sealed the bucket.
     pub(crate) sealed: Timestamp,
+    /// Up to when it has purged the bucket, and whether that must still be asked.
+    pub(crate) purged: Timestamp,
+    lacks_purged: bool,
     as_of: AsOf,
     step: Step,
     /// Keys to be read, each with how its value is asked for.
@@ -52,7 +55,7 @@ enum Step {
     Ranges(Cut),
     /// Compare the keys of these ranges, the last one first.
     Keys { cut: Cut, ranges: Vec<u8>, after: Option<Bytes> },
-    /// Fetch everything: the local replica was empty.
+    /// Fetch everything: the local replica is empty or new.
     Page(PageStart),
     /// Only `keys` are left to fetch.
     Done,
@@ -78,6 +81,8 @@ impl Pull {
             scope,
             records: 0,
             sealed: Timestamp(0),
+            purged: Timestamp(0),
+            lacks_purged: false,
             as_of,
             step,
             keys,
@@ -111,6 +116,18 @@ impl Pull {
                     (Request::Outline { bucket, as_of, outline }, None)
                 }
                 Step::Page(start) => (Request::Page { bucket, start: start.clone() }, None),
+                // Only a list of keys carries it: this one is empty.
+                Step::Done if self.lacks_purged => {
+                    let outline = Outline::Keys { cut: Cut::WHOLE, range: 0, after: None };
+                    (
+                        Request::Outline {
+                            bucket,
+                            as_of: AsOf::stamped(Timestamp(0), Timestamp(0)),
+                            outline,
+                        },
+                        None,
+                    )
+                }
                 Step::Done => return None,
             },
         };
@@ -129,6 +146,7 @@ impl Pull {
         let found = match (answer, asked) {
             (Answer::Outlined(Outlined::Ranges { digests, sealed }), None) => {
                 self.sealed = sealed;
+                self.lacks_purged = self.scope != PullScope::Settled && sealed > Timestamp(0);
                 self.on_ranges(replica, &digests)
             }
             (Answer::Outlined(Outlined::Keys { entries, done, purged }), None) => {
@@ -192,7 +210,7 @@ impl Pull {
 
     /// `Some` if it has ended: whether it is complete.
     pub(crate) fn ended(&self) -> Option<bool> {
-        let is_done = matches!(self.step, Step::Done) && self.keys.is_empty();
+        let is_done = matches!(self.step, Step::Done) && self.keys.is_empty() && !self.lacks_purged;
         let is_quiet = self.open == 0 && self.applying == 0;
         (is_quiet && (is_done || self.has_failed)).then_some(!self.has_failed)
     }
@@ -213,8 +231,9 @@ impl Pull {
             pairs.filter(|(_, (ours, theirs))| ours != theirs).map(|(range, _)| range).collect();
         self.step = match ranges.len() {
             0 => Step::Done,
-            // The local replica is empty.
-            _ if replica.records(self.bucket) == 0 => Step::Page(PageStart::First),
+            _ if replica.records(self.bucket) == 0 || replica.is_new(self.bucket) => {
+                Step::Page(PageStart::First)
+            }
             1..=RANGES_MAX => Step::Keys { cut, ranges, after: None },
             _ => Step::Keys { cut: Cut::WHOLE, ranges: vec![0], after: None },
         };
@@ -229,6 +248,10 @@ impl Pull {
         last: Option<Bytes>,
         purged: Timestamp,
     ) -> Vec<(Bytes, Record)> {
+        (self.purged, self.lacks_purged) = (purged, false);
+        if matches!(self.step, Step::Done) {
+            return Vec::new();
+        }
         let Step::Keys { cut, ranges, after } = &mut self.step else { return self.fail() };
         let mut deleted = Vec::new();
         if self.scope == PullScope::Everything(Source::Complete) {

@@ -56,7 +56,7 @@ impl Pulls {
 
     /// Cancels all pulls of a bucket: later answers are not applied.
     pub(crate) fn cancel(&mut self, bucket: BucketId) {
-        self.waiting.retain(|(waiting, _), _| *waiting != bucket);
+        self.waiting.extract_if((bucket, NodeId(0))..=(bucket, NodeId(u32::MAX)), |_, _| true).for_each(drop);
         self.active.retain(|_, pull| pull.bucket != bucket);
     }
 
@@ -129,8 +129,9 @@ impl Pulls {
     pub(crate) fn take_ended(&mut self, out: &mut Vec<Effect>) {
         self.active.retain(|_, pull| {
             let Some(is_complete) = pull.ended() else { return true };
-            let Pull { bucket, from, scope, records, sealed, is_source_behind, .. } = *pull;
-            let pulled = Pulled { bucket, from, scope, records, sealed, is_complete, is_source_behind };
+            let Pull { bucket, from, scope, records, sealed, purged, is_source_behind, .. } = *pull;
+            let pulled =
+                Pulled { bucket, from, scope, records, sealed, purged, is_complete, is_source_behind };
             out.push(Effect::Pulled(pulled));
             false
         });

@@ -19,7 +19,7 @@ pub trait Replica {
     /// The buckets of this shard with more than one replica.
     fn replicated(&self) -> Vec<BucketId>;
 
-    /// The replicas of a bucket, nearest first; this node is one of them.
+    /// The replicas of a bucket, nearest first; during a move, the old ones.
     fn replicas(&self, bucket: BucketId) -> &[NodeId];
 
     /// The connection to `node` for `partition`; `None` if it is down, or too old to be asked.
@@ -27,6 +27,16 @@ pub trait Replica {
 
     /// Whether this node's clock agrees with most others: a seal in the future would refuse new writes.
     fn may_seal(&self) -> bool;
+
+    /// Whether only the replicas can hold records of a bucket up to a time: not a node that it moves to, nor a stand-in.
+    fn may_prove(&self, _bucket: BucketId, _through: Timestamp) -> bool {
+        true
+    }
+
+    /// Whether the bucket is moving here and has only the writes since then: comparing keys would save nothing.
+    fn is_new(&self, _bucket: BucketId) -> bool {
+        false
+    }
 
     /// Whether this node's replica is incomplete: nothing is pulled from it then.
     fn is_behind(&self, bucket: BucketId) -> bool;

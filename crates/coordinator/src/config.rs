@@ -3,55 +3,9 @@
 use std::collections::BTreeMap;
 use std::time::Duration;
 
-use quorate_types::{KeyspaceId, Level, Mono, NodeId, ReadRepairPolicy, mutant};
+use quorate_types::{KeyspaceId, KeyspacePolicy, Mono, NodeId};
 
 use crate::tag::Tag;
-
-/// How one keyspace is replicated, read and written.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub struct KeyspacePolicy {
-    /// Replicas of a key.
-    pub n: usize,
-    /// The default level of reads.
-    pub read_level: Level,
-    /// The default level of writes.
-    pub write_level: Level,
-    /// How reads repair stale replicas. LINEARIZABLE reads always repair before they answer.
-    pub read_repair: ReadRepairPolicy,
-    /// Whether a replica that did not acknowledge a write gets a hint.
-    pub hinted_handoff: bool,
-    /// Whether truncating it needs `force`.
-    pub protect: bool,
-}
-
-impl KeyspacePolicy {
-    /// The default level of pages: that of reads, but QUORUM where reads are LINEARIZABLE, which a page can't provide.
-    pub fn page_level(&self) -> Level {
-        if self.read_level == Level::Linearizable { Level::Quorum } else { self.read_level }
-    }
-
-    /// How a read at `level` repairs stale replicas: LINEARIZABLE reads always repair before they answer.
-    pub fn read_repair_at(&self, level: Level) -> ReadRepairPolicy {
-        mutant!(LinearizableReadAsIs if level == Level::Linearizable => return ReadRepairPolicy::Off);
-        match level {
-            Level::Linearizable => ReadRepairPolicy::Blocking,
-            _ => self.read_repair,
-        }
-    }
-}
-
-impl Default for KeyspacePolicy {
-    fn default() -> KeyspacePolicy {
-        KeyspacePolicy {
-            n: 3,
-            read_level: Level::Quorum,
-            write_level: Level::Quorum,
-            read_repair: ReadRepairPolicy::default(),
-            hinted_handoff: true,
-            protect: false,
-        }
-    }
-}
 
 /// When a read asks one more replica because one of those asked is slow.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -79,7 +33,7 @@ impl Default for HedgePolicy {
 pub struct CoordinatorConfig {
     /// The coordinator's node.
     pub node: NodeId,
-    /// The keyspaces that exist.
+    /// The keyspaces until a topology replaces them.
     pub keyspaces: BTreeMap<KeyspaceId, KeyspacePolicy>,
     /// Values above this many bytes are compared by hash before they are fetched from a second replica.
     pub digest_above_bytes: u32,

@@ -5,8 +5,8 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use quorate_membership::Topology;
-use quorate_types::{KeyspaceId, Mono, NodeId, Now, PartitionId, Receipt, Refusal, TruncationMark};
-use quorate_wire::{PeerRing, Response, ResponseBody};
+use quorate_types::{KeyspaceId, Mono, NodeId, Now, Receipt, Refusal, TruncationMark};
+use quorate_wire::{Response, ResponseBody};
 
 use crate::config::CoordinatorConfig;
 use crate::counters::Counters;
@@ -47,18 +47,8 @@ impl Shared {
         node == self.config.node || live.is_alive(node)
     }
 
-    /// Those of `replicas` that are alive and, by their own configuration as well, hold `partition` for `keyspace`.
-    pub(crate) fn serving(
-        &self,
-        live: &dyn Liveness,
-        replicas: &Replicas,
-        keyspace: KeyspaceId,
-        partition: PartitionId,
-    ) -> Members {
-        replicas.members_where(|node| {
-            let holds = |ring: &PeerRing| self.topology.ring().is_replica(partition, ring.n(keyspace), node);
-            self.is_alive(live, node) && live.other_ring(node).is_none_or(holds)
-        })
+    pub(crate) fn alive(&self, live: &dyn Liveness, replicas: &Replicas) -> Members {
+        replicas.members_where(|node| self.is_alive(live, node))
     }
 
     /// `node` refused a read because it is incomplete. Other partitions of it may be complete, so it is asked last

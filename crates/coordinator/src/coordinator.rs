@@ -7,11 +7,12 @@ use bytes::Bytes;
 use quorate_membership::Topology;
 use quorate_ring::Ring;
 use quorate_types::{
-    KeyspaceId, Level, Mono, NodeId, Now, ReadOutcome, Refusal, TruncationMark, Version, WriteOutcome, mutant,
+    BucketId, KeyspaceId, Level, Mono, NodeId, Now, ReadOutcome, Refusal, TruncationMark, Version,
+    WriteOutcome, mutant,
 };
 use quorate_wire::{PageOutcome, ResponseBody};
 
-use crate::config::{CoordinatorConfig, KeyspacePolicy};
+use crate::config::CoordinatorConfig;
 use crate::context::{Context, Shared};
 use crate::counters::Counters;
 use crate::deadlines::Deadlines;
@@ -20,7 +21,7 @@ use crate::explain::Explains;
 use crate::latency::Latencies;
 use crate::limits::{HedgeBudget, Load};
 use crate::page::Pages;
-use crate::plan::{NotServed, PlanError, PlanRequest, plan};
+use crate::plan::{NotServed, Operation, PlanError, PlanRequest, plan};
 use crate::query::Queries;
 use crate::read::Reads;
 use crate::request::{
@@ -75,9 +76,15 @@ pub struct Coordinator {
 impl Coordinator {
     /// A coordinator with nothing in flight.
     pub fn new(config: CoordinatorConfig, ring: Arc<Ring>) -> Coordinator {
+        let topology = Arc::new(Topology::unnamed(ring, &config.keyspaces));
+        Coordinator::with_topology(config, topology)
+    }
+
+    /// The same with the members and keyspaces of `topology`.
+    pub fn with_topology(config: CoordinatorConfig, topology: Arc<Topology>) -> Coordinator {
         let shared = Shared {
             config,
-            topology: Arc::new(Topology::of_ring(ring)),
+            topology,
             deadlines: Deadlines::new(),
             counters: Counters::default(),
             load: Load::default(),
@@ -97,9 +104,34 @@ impl Coordinator {
         }
     }
 
-    /// Plans later requests by `topology`. Those in flight keep their replicas.
-    pub fn on_topology(&mut self, topology: Arc<Topology>) {
-        self.shared.topology = topology;
+    /// Switches to `topology`. Requests whose partition has changed start again, writes with the same version: so all that
+    /// is sent from now on is planned by `topology`, and may carry its tag. O(requests in flight).
+    pub fn on_topology(
+        &mut self,
+        now: Now,
+        live: &impl Liveness,
+        topology: &Arc<Topology>,
+        out: &mut Vec<Effect>,
+    ) {
+        let old = std::mem::replace(&mut self.shared.topology, Arc::clone(topology));
+        let has_changed = |bucket: BucketId| topology.has_changed_since(&old, bucket);
+        let mut context = Context { now, shared: &mut self.shared, out };
+        self.writes.replan(&mut context, live, has_changed);
+        let reads = self.reads.withdraw(&mut context, has_changed);
+        let pages = self.pages.withdraw(&mut context, has_changed);
+        let queries = self.queries.withdraw(&mut context, has_changed);
+        let withdrawn = reads.len() + pages.len() + queries.len();
+        self.shared.load.unanswered -= withdrawn;
+        self.shared.counters.requests_replanned += withdrawn as u64;
+        for read in reads {
+            self.start_read(now, live, read, out);
+        }
+        for page in pages {
+            self.start_page(now, live, page, out);
+        }
+        for write in queries {
+            self.start_unstamped_write(now, live, write, out);
+        }
     }
 
     /// Starts a write: sends it to all live replicas and emits hints for the others.
@@ -112,7 +144,7 @@ impl Coordinator {
             keyspace: write.keyspace,
             partition: write.token.partition(),
             level: write.level,
-            default_level: |policy| policy.write_level,
+            operation: Operation::Write,
             deadline: write.deadline,
             bytes: (write.key.len() + write.value.as_ref().map_or(0, Bytes::len)) as u64,
         };
@@ -120,7 +152,7 @@ impl Coordinator {
         self.writes.evict_stragglers(&mut context, request.bytes);
         match plan(&context, live, &request) {
             Ok(plan) => {
-                let mut tracker = Tracker::new(&context, write.origin, plan.quorum);
+                let mut tracker = Tracker::planned(&context, write.origin, &plan);
                 if write.want_receipt {
                     tracker.keep_receipt(&context);
                 }
@@ -134,7 +166,8 @@ impl Coordinator {
     /// [`Self::start_unstamped_write`], unless it is a retry that carries its version.
     pub fn stamps_later(&self, keyspace: KeyspaceId, level: Option<Level>) -> bool {
         mutant!(StampWithoutAsking => return false);
-        let default = || self.shared.config.keyspaces.get(&keyspace).map(|policy| policy.write_level);
+        let default =
+            || self.shared.topology.keyspace(keyspace).map(|keyspace| keyspace.policy().write_level);
         level.or_else(default) == Some(Level::Linearizable)
     }
 
@@ -153,7 +186,7 @@ impl Coordinator {
             keyspace: write.keyspace,
             partition: write.token.partition(),
             level: write.level,
-            default_level: |policy| policy.write_level,
+            operation: Operation::Write,
             deadline: write.deadline,
             bytes: write.bytes(),
         };
@@ -161,7 +194,7 @@ impl Coordinator {
         self.writes.evict_stragglers(&mut context, request.bytes);
         match plan(&context, live, &request) {
             Ok(plan) => {
-                let mut tracker = Tracker::new(&context, write.origin, plan.quorum);
+                let mut tracker = Tracker::planned(&context, write.origin, &plan);
                 if write.want_receipt {
                     tracker.keep_receipt(&context);
                 }
@@ -195,7 +228,7 @@ impl Coordinator {
             keyspace: read.keyspace,
             partition: read.token.partition(),
             level: read.level,
-            default_level: |policy| policy.read_level,
+            operation: Operation::Read,
             deadline: read.deadline,
             bytes: read.key.len() as u64,
         };
@@ -223,7 +256,7 @@ impl Coordinator {
             keyspace: page.keyspace,
             partition: page.partition,
             level: page.level,
-            default_level: KeyspacePolicy::page_level,
+            operation: Operation::Page,
             deadline: page.deadline,
             bytes: page.start.key_bytes() as u64,
         };

@@ -35,6 +35,8 @@ counters! {
     writes_rejected,
     /// Writes stamped again because a replica holds a version of their key that lies in the future.
     writes_restamped,
+    /// Requests started again because the replicas of their partition had changed.
+    requests_replanned,
     /// LINEARIZABLE writes that read the newest version before they got a timestamp.
     queries,
     /// LINEARIZABLE writes that got no timestamp: too few replicas answered, or the clock refused a larger one.

@@ -115,12 +115,12 @@ mod tracker;
 mod truncation;
 mod write;
 
-pub use config::{CoordinatorConfig, HedgePolicy, KeyspacePolicy};
+pub use config::{CoordinatorConfig, HedgePolicy};
 pub use coordinator::{Coordinator, InFlight};
 pub use counters::Counters;
 pub use effect::{Effect, IfBehind, PageAsk};
 pub use limits::Load;
-pub use quorate_types::ReadRepairPolicy;
+pub use quorate_types::{KeyspacePolicy, ReadRepairPolicy};
 pub use request::{
     Attempt, ClientExplain, ClientPage, ClientRead, ClientWrite, Liveness, Origin, PageHandle, PageReply,
     ReadHandle, ReadReply, RecordPart, StampHandle, UnstampedWrite, WriteHandle,

@@ -8,7 +8,7 @@
 //!
 //! Source: short reads are what makes merged pages wrong (CASSANDRA-8933): see `merge`.
 
-use quorate_types::NodeId;
+use quorate_types::{BucketId, Level, NodeId};
 use quorate_wire::{PageOutcome, PageResult, ResponseBody};
 
 use self::merge::{Bounds, ReplicaPage, entry_bytes, merge};
@@ -27,6 +27,7 @@ mod merge;
 pub(crate) struct PageTask {
     pub(crate) tracker: Tracker,
     ask: PageAsk,
+    level: Level,
     pages: Vec<ReplicaPage>,
     held_bytes: u64,
 }
@@ -76,6 +77,31 @@ impl Pages {
         self.answer(context, slot, timed_out);
     }
 
+    /// Ends and returns the pages of changed buckets, which still count as unanswered.
+    pub(crate) fn withdraw(
+        &mut self,
+        context: &mut Context,
+        has_changed: impl Fn(BucketId) -> bool,
+    ) -> Vec<ClientPage> {
+        let slots = self.slots_where(|task| {
+            has_changed(BucketId { keyspace: task.ask.keyspace, partition: task.ask.partition })
+        });
+        let request = |task: PageTask| {
+            context.shared.load.bytes -= task.held_bytes;
+            let PageAsk { keyspace, partition, start, limit, deadline, .. } = task.ask;
+            ClientPage {
+                origin: task.tracker.origin,
+                keyspace,
+                partition,
+                start,
+                limit,
+                level: Some(task.level),
+                deadline,
+            }
+        };
+        slots.into_iter().filter_map(|slot| self.remove(slot)).map(request).collect()
+    }
+
     fn proceed(&mut self, context: &mut Context, live: &dyn Liveness, slot: Slot) {
         let Some(task) = self.get_mut(slot) else { return };
         task.ask_as_many_as_needed(context, live, slot);
@@ -118,12 +144,11 @@ impl PageTask {
         };
         let mut tracker = Tracker::new(context, page.origin, plan.quorum);
         tracker.quorum.sort_by(|node| u32::from(node != config.node));
-        PageTask { tracker, ask, pages: Vec::new(), held_bytes }
+        PageTask { tracker, ask, level: plan.level, pages: Vec::new(), held_bytes }
     }
 
     fn ask_as_many_as_needed(&mut self, context: &mut Context, live: &dyn Liveness, slot: Slot) {
-        let PageAsk { keyspace, partition, .. } = self.ask;
-        let alive = context.shared.serving(live, &self.tracker.quorum.replicas, keyspace, partition);
+        let alive = context.shared.alive(live, &self.tracker.quorum.replicas);
         while !self.tracker.can_be_met() {
             let Some(member) = alive.without(self.tracker.asked).first() else { return };
             self.ask_for_page(context, slot, member);

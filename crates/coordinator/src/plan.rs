@@ -1,19 +1,26 @@
 //! Plans a request before anything is sent: its replicas, how many must answer, and whether enough are alive.
 
-use quorate_types::{KeyspaceId, Level, Mono, PartitionId, Refusal};
+use quorate_types::limits::REPLICAS_MAX;
+use quorate_types::{BucketId, KeyspaceId, KeyspacePolicy, Level, Mono, NodeId, PartitionId, Refusal};
 
-use crate::config::KeyspacePolicy;
 use crate::context::Context;
 use crate::quorum::Quorum;
-use crate::replicas::{Members, Replicas};
+use crate::replicas::Members;
 use crate::request::{ClientExplain, Liveness};
+
+#[derive(Clone, Copy, Debug)]
+pub(crate) enum Operation {
+    Write,
+    Read,
+    Page,
+}
 
 /// The properties of a request that planning needs.
 pub(crate) struct PlanRequest {
     pub(crate) keyspace: KeyspaceId,
     pub(crate) partition: PartitionId,
     pub(crate) level: Option<Level>,
-    pub(crate) default_level: fn(&KeyspacePolicy) -> Level,
+    pub(crate) operation: Operation,
     pub(crate) deadline: Mono,
     /// Bytes of key and value.
     pub(crate) bytes: u64,
@@ -22,6 +29,7 @@ pub(crate) struct PlanRequest {
 /// The plan of an accepted request.
 #[derive(Clone, Copy, Debug)]
 pub(crate) struct Plan {
+    pub(crate) bucket: BucketId,
     pub(crate) policy: KeyspacePolicy,
     pub(crate) level: Level,
     pub(crate) quorum: Quorum,
@@ -55,37 +63,77 @@ impl PlanError {
     }
 }
 
+#[inline]
 pub(crate) fn plan(context: &Context, live: &dyn Liveness, request: &PlanRequest) -> Result<Plan, PlanError> {
-    let config = &context.shared.config;
-    let policy = config.keyspaces.get(&request.keyspace);
-    let policy = *policy.ok_or_else(|| PlanError::rejected(Refusal::UnknownKeyspace))?;
-    let level = request.level.unwrap_or_else(|| (request.default_level)(&policy));
-    let required = level.required(policy.n).map_err(|e| PlanError::rejected(e.into()))? as u8;
+    let bucket = BucketId { keyspace: request.keyspace, partition: request.partition };
+    let plan = choose_replicas(context, live, bucket, request.level, request.operation)
+        .map_err(PlanError::rejected)?;
     admit(context, request.deadline, request.bytes).map_err(PlanError::Refused)?;
-    let quorum = Quorum::new(context.shared.topology.replica_sets(request.partition, policy.n), required);
-    let alive = context.shared.serving(live, &quorum.replicas, request.keyspace, request.partition);
-    if quorum.is_met_by(alive) {
-        return Ok(Plan { policy, level, quorum, alive });
+    if plan.quorum.is_met_by(plan.alive) {
+        return Ok(plan);
     }
-    let alive = quorum.replicas.members_where(|node| context.shared.is_alive(live, node));
-    if quorum.is_met_by(alive) {
-        return Err(PlanError::rejected(other_rings(context, live, &quorum.replicas)));
-    }
-    Err(PlanError::NotServed(NotServed::Unavailable { required, alive: quorum.count(alive) }))
+    let (required, alive) = (plan.quorum.required, plan.quorum.count(plan.alive));
+    Err(PlanError::NotServed(NotServed::Unavailable { required, alive }))
 }
 
-/// The refusal if too few of `replicas` have the same configuration of the keyspace.
-fn other_rings(context: &Context, live: &dyn Liveness, replicas: &Replicas) -> Refusal {
-    let other = replicas.as_slice().iter().find_map(|&node| live.other_ring(node));
-    let ours = context.shared.topology.ring().hash();
-    Refusal::RingMismatch { theirs: other.map_or(ours, |ring| ring.hash), ours }
+/// The plan by the active topology, whether enough replicas are alive or not.
+#[inline]
+pub(crate) fn choose_replicas(
+    context: &Context,
+    live: &dyn Liveness,
+    bucket: BucketId,
+    level: Option<Level>,
+    operation: Operation,
+) -> Result<Plan, Refusal> {
+    let Some(keyspace) = context.shared.topology.keyspace(bucket.keyspace) else {
+        return Err(Refusal::UnknownKeyspace);
+    };
+    let policy = keyspace.policy();
+    let level = level.unwrap_or_else(|| match operation {
+        Operation::Write => policy.write_level,
+        Operation::Read => policy.read_level,
+        Operation::Page => policy.page_level(),
+    });
+    level.required(policy.n)?;
+    let quorum = Quorum::new(keyspace.replica_sets(bucket.partition), level);
+    let mut plan =
+        Plan { bucket, policy, level, quorum, alive: context.shared.alive(live, &quorum.replicas) };
+    if policy.is_sloppy_at(level) {
+        add_stand_ins(context, live, &mut plan, operation);
+    }
+    Ok(plan)
 }
 
-/// The `n` replicas of an explained key. Refuses only for overload, a passed deadline or an unknown keyspace.
+/// Replaces replicas that are down by the next live nodes on the ring. A write keeps its `n` copies; a read asks stand-ins
+/// only if it would fail otherwise, as they have only the latest writes.
+fn add_stand_ins(context: &Context, live: &dyn Liveness, plan: &mut Plan, operation: Operation) {
+    let (topology, replicas) = (&context.shared.topology, plan.quorum.replicas);
+    let is_needed = match operation {
+        Operation::Write => true,
+        Operation::Read => !plan.quorum.is_met_by(plan.alive),
+        Operation::Page => false,
+    };
+    if !is_needed || !topology.is_founded() {
+        return;
+    }
+    let nearest = topology.ring().replicas(plan.bucket.partition, REPLICAS_MAX);
+    let others =
+        topology.ring().members().iter().map(|member| &member.id).filter(|node| !nearest.contains(node));
+    let is_free = |node: &&NodeId| replicas.member(**node).is_none() && context.shared.is_alive(live, **node);
+    for (member, node) in
+        replicas.all().without(plan.alive).iter().zip(nearest.iter().chain(others).filter(is_free))
+    {
+        plan.quorum.replicas.replace(member, *node);
+        plan.quorum.stand_ins.insert(member);
+        plan.alive.insert(member);
+    }
+}
+
+/// All replicas of an explained key. Refuses only for overload, a passed deadline or an unknown keyspace.
 pub(crate) fn plan_explain(context: &Context, explain: &ClientExplain) -> Result<Quorum, Refusal> {
-    let n = context.shared.config.keyspaces.get(&explain.keyspace).ok_or(Refusal::UnknownKeyspace)?.n;
+    let keyspace = context.shared.topology.keyspace(explain.keyspace).ok_or(Refusal::UnknownKeyspace)?;
     admit(context, explain.deadline, explain.key.len() as u64)?;
-    Ok(Quorum::new(context.shared.topology.replica_sets(explain.token.partition(), n), n as u8))
+    Ok(Quorum::new(keyspace.replica_sets(explain.token.partition()), Level::All))
 }
 
 fn admit(context: &Context, deadline: Mono, bytes: u64) -> Result<(), Refusal> {

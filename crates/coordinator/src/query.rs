@@ -23,12 +23,12 @@
 //! Sources: Attiya, Bar-Noy, Dolev, Sharing Memory Robustly in Message-Passing Systems (JACM 1995); Lynch and
 //! Shvartsman (FTCS 1997) for several writers.
 
-use quorate_types::{NodeId, Record, Refusal, Version, WriteOutcome, crash_point, mutant, rarely};
+use quorate_types::{BucketId, NodeId, Record, Refusal, Version, WriteOutcome, crash_point, mutant, rarely};
 use quorate_wire::{FullIf, ReadResult, ResponseBody};
 
 use crate::context::{Context, TOPOLOGY_SPREADS_WITHIN};
 use crate::effect::{Effect, IfBehind};
-use crate::plan::Plan;
+use crate::plan::{Operation, Plan, choose_replicas};
 use crate::replicas::Members;
 use crate::request::{Attempt, Liveness, ReadHandle, ReadReply, StampHandle, UnstampedWrite};
 use crate::slab::{Slab, Slot};
@@ -106,21 +106,17 @@ impl Queries {
             return;
         };
         let late = task.write.deadline <= context.now.mono || rarely!("linearizable.late");
-        match stamp {
+        // The replicas may have changed since they answered.
+        let plan = choose_replicas(context, live, task.plan.bucket, Some(task.plan.level), Operation::Write);
+        match stamp.and_then(|version| Ok((version, plan?))) {
             Ok(_) if late => self.fail(context, slot, Refusal::DeadlinePassed),
-            Ok(version) => {
-                let Some(QueryTask { mut tracker, write, mut plan, .. }) = self.release(context, slot) else {
-                    return;
-                };
-                // Replicas that are alive now and those that just answered, which are a majority in any case.
-                let alive = context.shared.serving(
-                    live,
-                    &plan.quorum.replicas,
-                    write.keyspace,
-                    write.token.partition(),
-                );
-                plan.alive = alive.or(tracker.answered);
-                tracker.restart();
+            Ok((version, mut plan)) => {
+                let Some(QueryTask { mut tracker, write, .. }) = self.release(context, slot) else { return };
+                // Those that just answered count as alive: they are a majority in any case.
+                let answered =
+                    tracker.answered.iter().filter_map(|m| plan.quorum.replicas.member(tracker.node(m)));
+                plan.alive = plan.alive.or(answered.collect());
+                tracker.restart(context, &plan);
                 (tracker.started, tracker.refusals) = (context.now.mono, Vec::new());
                 context.shared.load.unanswered -= 1;
                 crash_point!("linearizable.second");
@@ -142,6 +138,17 @@ impl Queries {
             Phase::Stamping => Refusal::DeadlinePassed,
         };
         self.fail(context, slot, reason);
+    }
+
+    /// Ends and returns the writes of changed buckets that wait for answers; they still count as unanswered.
+    pub(crate) fn withdraw(
+        &mut self,
+        context: &mut Context,
+        has_changed: impl Fn(BucketId) -> bool,
+    ) -> Vec<UnstampedWrite> {
+        let slots = self.slots_where(|task| task.phase == Phase::Asking && has_changed(task.plan.bucket));
+        let tasks = slots.into_iter().filter_map(|slot| self.release(context, slot));
+        tasks.map(|task| UnstampedWrite { level: Some(task.plan.level), ..task.write }).collect()
     }
 
     fn proceed(&mut self, context: &mut Context, slot: Slot) {

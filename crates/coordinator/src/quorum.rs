@@ -3,7 +3,7 @@
 //! A partition that moves has two replica sets, and a request must reach its level in both.
 
 use quorate_membership::ReplicaSets;
-use quorate_types::NodeId;
+use quorate_types::{Level, NodeId, mutant};
 
 use crate::replicas::{Members, Replicas};
 
@@ -14,45 +14,68 @@ pub(crate) struct Quorum {
     pub(crate) replicas: Replicas,
     /// The old and the new set; the same twice unless the partition moves.
     sets: [Members; 2],
+    /// The answers that the old set needs.
     pub(crate) required: u8,
+    /// The same for the new set, which is larger or smaller while `n` changes.
+    required_of_new: u8,
+    /// Positions that other nodes have taken from replicas that are down.
+    pub(crate) stand_ins: Members,
+}
+
+/// The answers that `level` needs from a set of this size: more than it has if the level is a larger number.
+pub(crate) fn required_of(level: Level, replicas: usize) -> u8 {
+    level.required(replicas).unwrap_or_else(|unmeetable| unmeetable.required) as u8
 }
 
 impl Quorum {
-    pub(crate) fn new(sets: ReplicaSets, required: u8) -> Quorum {
+    #[inline]
+    pub(crate) fn new(sets: ReplicaSets, level: Level) -> Quorum {
+        let stand_ins = Members::NONE;
         match sets {
             ReplicaSets::Settled(set) => {
-                let replicas = Replicas::new(set.iter().copied());
-                Quorum { replicas, sets: [replicas.all(); 2], required }
+                let (replicas, required) =
+                    (Replicas::new(set.iter().copied()), required_of(level, set.len()));
+                Quorum { replicas, sets: [replicas.all(); 2], required, required_of_new: required, stand_ins }
             }
-            ReplicaSets::Joint(old, new) => {
+            ReplicaSets::Joint(old, mut new) => {
                 let replicas = Replicas::new(sets.replicas());
+                mutant!(OneSetCounted => new = old);
                 let sets = [old, new].map(|set| replicas.members_where(|node| set.contains(&node)));
-                Quorum { replicas, sets, required }
+                let [required, required_of_new] = [old, new].map(|set| required_of(level, set.len()));
+                Quorum { replicas, sets, required, required_of_new, stand_ins }
             }
         }
     }
 
-    /// Orders the replicas by `distance`; those at the same distance keep their order.
+    /// Orders the replicas by `distance`; those at the same distance keep their order. Stand-ins and nodes of only one
+    /// set come last.
     pub(crate) fn sort_by(&mut self, distance: impl Fn(NodeId) -> u32) {
         let before = self.replicas;
-        self.replicas = before.sorted_by(distance);
-        if self.sets[0] != self.sets[1] {
-            let moved =
-                |set: Members| set.iter().filter_map(|m| self.replicas.member(before.node(m))).collect();
-            self.sets = self.sets.map(moved);
+        let preferred = self.sets[0].and(self.sets[1]).without(self.stand_ins);
+        if preferred == before.all() {
+            return self.replicas = before.sorted_by(distance);
         }
+        let is_preferred = |node| before.member(node).is_some_and(|member| preferred.contains(member));
+        self.replicas =
+            before.sorted_by(|node| if is_preferred(node) { distance(node) } else { u32::MAX - 1 });
+        let moved = |set: Members| set.iter().filter_map(|m| self.replicas.member(before.node(m))).collect();
+        (self.sets, self.stand_ins) = (self.sets.map(moved), moved(self.stand_ins));
     }
 
     /// From now on every replica must answer.
     pub(crate) fn require_all(&mut self) {
         self.sets = [self.replicas.all(); 2];
-        self.required = self.replicas.all().len();
+        [self.required, self.required_of_new] = [self.replicas.all().len(); 2];
     }
 
-    /// How many of `members` count: those in the set that has fewer of them.
+    /// How many of `members` count towards `required`: the set that lacks more answers decides.
     pub(crate) fn count(&self, members: Members) -> u8 {
-        let [old, new] = self.sets.map(|set| members.and(set));
-        if old == new { old.len() } else { old.len().min(new.len()) }
+        let [old, new] = self.sets;
+        let count = members.and(old).len();
+        if old == new {
+            return count;
+        }
+        count.min((members.and(new).len() + self.required).saturating_sub(self.required_of_new))
     }
 
     pub(crate) fn is_met_by(&self, members: Members) -> bool {

@@ -17,7 +17,7 @@
 //!
 //! Sources: Dynamo (SOSP 2007) §5; Dean and Barroso, The Tail at Scale (2013), for hedging.
 
-use quorate_types::NodeId;
+use quorate_types::{BucketId, NodeId};
 
 use self::task::ReadTask;
 use crate::context::Context;
@@ -92,6 +92,19 @@ impl Reads {
         task.update_alive(context, live);
         task.on_time(context, slot);
         self.proceed(context, slot);
+    }
+
+    /// Ends the reads of changed buckets. Returns those without an answer, which still count as unanswered.
+    pub(crate) fn withdraw(
+        &mut self,
+        context: &mut Context,
+        has_changed: impl Fn(BucketId) -> bool,
+    ) -> Vec<ClientRead> {
+        let slots = self.slots_where(|task| {
+            has_changed(BucketId { keyspace: task.keyspace, partition: task.token.partition() })
+        });
+        let tasks = slots.into_iter().filter_map(|slot| self.remove(slot));
+        tasks.inspect(|task| task.release(context)).filter_map(ReadTask::into_unanswered).collect()
     }
 
     fn proceed(&mut self, context: &mut Context, slot: Slot) {

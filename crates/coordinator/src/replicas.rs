@@ -34,6 +34,10 @@ impl Replicas {
         Replicas::new(order.iter().map(|&(_, node)| node))
     }
 
+    pub(crate) fn replace(&mut self, member: u8, node: NodeId) {
+        self.nodes[usize::from(member)] = node;
+    }
+
     pub(crate) fn all(&self) -> Members {
         Members(((1u16 << self.len) - 1) as u8)
     }

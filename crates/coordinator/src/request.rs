@@ -4,7 +4,7 @@ use bytes::Bytes;
 use quorate_types::{
     Expiry, KeyspaceId, Level, Mono, NodeId, PageStart, PartitionId, Record, SessionId, Token, Version,
 };
-use quorate_wire::{PageResult, PeerRing, ReadResult};
+use quorate_wire::{PageResult, ReadResult};
 
 use crate::slab::Slot;
 use crate::tag::Tag;
@@ -78,11 +78,6 @@ pub trait Liveness {
 
     /// The time within which `node` answers 99 of 100 reads; `None`: use what the coordinator measured itself.
     fn read_p99(&self, node: NodeId) -> Option<std::time::Duration>;
-
-    /// The ring of `node` if its keyspaces differ from ours: a new configuration is being rolled out.
-    fn other_ring(&self, _node: NodeId) -> Option<&PeerRing> {
-        None
-    }
 }
 
 /// Whether a write is a retry with the version of an earlier attempt.

@@ -7,6 +7,7 @@ use quorate_types::{KeyspaceId, Mono, NodeId, NodeTiming, ReadRepair, Receipt, R
 
 use crate::context::{Context, TOPOLOGY_SPREADS_WITHIN};
 use crate::effect::Effect;
+use crate::plan::Plan;
 use crate::quorum::Quorum;
 use crate::replicas::{MEMBERS_MAX, Members, Replicas};
 use crate::request::Origin;
@@ -32,6 +33,8 @@ pub(crate) struct Tracker {
     pub(crate) refusals: Vec<(NodeId, Refusal)>,
     /// Of the first phase of a LINEARIZABLE write; boxed, so that other requests have less to move.
     queried: Option<Box<Timings>>,
+    /// The replicas of the key, if `quorum` has stand-ins for some.
+    owners: Option<Box<Replicas>>,
     timings: Timings,
     receipt: Option<Box<Receipt>>,
 }
@@ -51,9 +54,28 @@ impl Tracker {
             hinted: Members::NONE,
             refusals: Vec::new(),
             queried: None,
+            owners: None,
             timings: Timings::default(),
             receipt: None,
         }
+    }
+
+    #[inline]
+    pub(crate) fn planned(context: &Context, origin: Origin, plan: &Plan) -> Tracker {
+        Tracker { owners: owners(context, plan), ..Tracker::new(context, origin, plan.quorum) }
+    }
+
+    /// The replica at a position of a write, even if another node stands in for it.
+    pub(crate) fn owner(&self, member: u8) -> NodeId {
+        self.owners().node(member)
+    }
+
+    fn owners(&self) -> &Replicas {
+        self.owners.as_deref().unwrap_or(&self.quorum.replicas)
+    }
+
+    pub(crate) fn has_receipt(&self) -> bool {
+        self.receipt.is_some()
     }
 
     /// Keeps a receipt from now on, with the versions that replicas report.
@@ -120,8 +142,9 @@ impl Tracker {
 
     pub(crate) fn on_hint(&mut self, member: u8) {
         self.hinted.insert(member);
+        let owner = self.owner(member);
         if let Some(receipt) = &mut self.receipt {
-            receipt.hinted.push(self.quorum.replicas.node(member));
+            receipt.hinted.push(owner);
         }
     }
 
@@ -170,13 +193,19 @@ impl Tracker {
         Some(std::mem::take(&mut self.behind))
     }
 
-    /// Forgets answers and hints before a write is sent again.
-    pub(crate) fn restart(&mut self) {
+    /// Forgets answers and hints before a write is sent again, by `plan`.
+    pub(crate) fn restart(&mut self, context: &Context, plan: &Plan) {
+        if self.quorum.replicas != plan.quorum.replicas {
+            self.queried = None;
+        }
+        (self.quorum, self.owners) = (plan.quorum, owners(context, plan));
+        let owners = *self.owners();
         self.take_outdated();
         [self.asked, self.waiting, self.answered, self.hinted] = [Members::NONE; 4];
         self.timings = Timings::default();
         if let Some(receipt) = &mut self.receipt {
             (receipt.answered, receipt.hinted) = (Vec::new(), Vec::new());
+            receipt.replicas = owners.as_slice().to_vec();
         }
     }
 
@@ -217,14 +246,21 @@ impl Tracker {
         let replicas = &self.quorum.replicas;
         Receipt {
             coordinator: context.shared.config.node,
-            replicas: replicas.as_slice().to_vec(),
+            replicas: self.owners().as_slice().to_vec(),
             queried: self.queried.as_ref().map(|timings| timings.of(replicas)).unwrap_or_default(),
             answered: self.timings.of(replicas),
-            hinted: replicas.nodes_of(self.hinted),
+            hinted: self.owners().nodes_of(self.hinted),
             refused: self.refusals.clone(),
             repair: ReadRepair::None,
         }
     }
+}
+
+#[inline]
+fn owners(context: &Context, plan: &Plan) -> Option<Box<Replicas>> {
+    plan.quorum.stand_ins.first()?;
+    let sets = context.shared.topology.keyspace(plan.bucket.keyspace)?.replica_sets(plan.bucket.partition);
+    Some(Box::new(Replicas::new(sets.replicas())))
 }
 
 /// When each replica answered.

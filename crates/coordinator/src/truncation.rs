@@ -4,12 +4,15 @@
 
 use std::collections::BTreeSet;
 
-use quorate_membership::Topology;
-use quorate_types::{NodeId, PartitionId, mutant};
+use quorate_membership::Placement;
+use quorate_types::{Level, NodeId, PartitionId, mutant};
+
+use crate::quorum::required_of;
 
 /// The state of one truncation. It sends nothing: the caller asks the nodes and passes in their answers.
 #[derive(Clone, Debug)]
 pub struct Truncation {
+    level: Level,
     required: u8,
     /// The replicas of the partitions, each set once.
     sets: BTreeSet<BTreeSet<NodeId>>,
@@ -18,11 +21,15 @@ pub struct Truncation {
 }
 
 impl Truncation {
-    /// A truncation of a keyspace with `n` replicas of each key, of which `required` must confirm it. O(partitions).
-    pub fn new(topology: &Topology, n: usize, required: u8) -> Truncation {
-        let sets = PartitionId::all().flat_map(|partition| topology.replica_sets(partition, n).sets());
-        let sets = sets.map(|set| set.iter().copied().collect()).collect();
-        Truncation { required, sets, acked: BTreeSet::new(), refused: BTreeSet::new() }
+    /// A truncation of `keyspace` at `level`. O(partitions).
+    pub fn new(keyspace: Placement<'_>, level: Level) -> Truncation {
+        let (required, sets) = (required_of(level, keyspace.policy().n), sets_of(keyspace));
+        Truncation { level, required, sets, acked: BTreeSet::new(), refused: BTreeSet::new() }
+    }
+
+    /// The replicas have changed. Confirmations stay valid: a mark applies to all copies that a node has or gets.
+    pub fn replan(&mut self, keyspace: Placement<'_>) {
+        self.sets = sets_of(keyspace);
     }
 
     /// How many replicas of each key must confirm it.
@@ -32,7 +39,11 @@ impl Truncation {
 
     /// The smallest number of replicas of any partition for which `is_one` holds.
     pub fn fewest(&self, is_one: impl Fn(NodeId) -> bool) -> u8 {
-        let count = |set: &BTreeSet<NodeId>| set.iter().filter(|node| is_one(**node)).count() as u8;
+        let count = |set: &BTreeSet<NodeId>| {
+            // While `n` changes, a set may need more or fewer than `required`.
+            let count = set.iter().filter(|node| is_one(**node)).count() as u8;
+            (count + self.required).saturating_sub(required_of(self.level, set.len()))
+        };
         self.sets.iter().map(count).min().unwrap_or(0)
     }
 
@@ -68,6 +79,11 @@ impl Truncation {
     pub fn on_refused(&mut self, node: NodeId) {
         self.refused.insert(node);
     }
+}
+
+fn sets_of(keyspace: Placement<'_>) -> BTreeSet<BTreeSet<NodeId>> {
+    let sets = PartitionId::all().flat_map(|partition| keyspace.replica_sets(partition).sets());
+    sets.map(|set| set.iter().copied().collect()).collect()
 }
 
 #[cfg(test)]

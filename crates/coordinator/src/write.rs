@@ -17,6 +17,7 @@
 //! - after its answer the write stays until each replica has acknowledged or missed it; at most one hint per replica;
 //! - a replica may refuse a write because of the topology that it was planned by. If too few others accept it, it is sent to
 //!   all again with the same version, and only the new answers count: an earlier acknowledgement may be of a lost disk;
+//! - a stand-in takes the position of a replica that is down, which gets its hint all the same;
 //! - a replica that holds a version of the key from the future refuses an older write (`ClockBehind`). Before its
 //!   answer, such a write gets a larger timestamp and is sent again, so that what is acknowledged is read. After the
 //!   answer it does not: a later write may already have a timestamp above that version.
@@ -26,7 +27,7 @@
 
 use std::collections::VecDeque;
 
-use quorate_types::{NodeId, Refusal, Version, crash_point, mutant};
+use quorate_types::{BucketId, NodeId, Refusal, Version, crash_point, mutant};
 
 use self::task::WriteTask;
 use crate::context::{Context, TOPOLOGY_SPREADS_WITHIN};
@@ -112,14 +113,37 @@ impl Writes {
             return;
         };
         let late = task.deadline <= context.now.mono;
-        let Some(stamp) = stamp.ok().filter(|_| !late) else {
+        let Some((stamp, plan)) = stamp.ok().filter(|_| !late).zip(task.plan(context, live)) else {
             task.keep_stamp();
             return self.conclude(context, slot);
         };
         let Some(task) = self.withdraw(context, slot) else { return };
         context.counters().writes_restamped += 1;
-        let alive = task.serving(context, live);
-        self.begin(context, task.restamped(stamp), alive);
+        self.begin(context, task.restamped(stamp).replanned(context, &plan), plan.alive);
+    }
+
+    /// Sends the unanswered writes of changed buckets again. One that waits for a timestamp is planned when it has that.
+    pub(crate) fn replan(
+        &mut self,
+        context: &mut Context,
+        live: &dyn Liveness,
+        has_changed: impl Fn(BucketId) -> bool,
+    ) {
+        let now = context.now.mono;
+        for slot in self
+            .tasks
+            .slots_where(|task| task.awaits_replicas() && now < task.deadline && has_changed(task.bucket()))
+        {
+            self.send_again(context, live, slot);
+        }
+    }
+
+    /// Without a new plan, because its keyspace or level is gone, the write ends by its answers or its deadline.
+    fn send_again(&mut self, context: &mut Context, live: &dyn Liveness, slot: Slot) {
+        let Some(plan) = self.tasks.get(slot).and_then(|task| task.plan(context, live)) else { return };
+        let Some(task) = self.withdraw(context, slot) else { return };
+        context.counters().requests_replanned += 1;
+        self.begin(context, task.replanned(context, &plan), plan.alive);
     }
 
     /// Removes a write that will be sent again from a new slot: late answers to the old one find nothing.
@@ -135,11 +159,8 @@ impl Writes {
     pub(crate) fn on_timer(&mut self, context: &mut Context, live: &dyn Liveness, slot: Slot) {
         let Some(task) = self.tasks.get_mut(slot) else { return };
         if task.deadline > context.now.mono {
-            if task.is_outdated()
-                && let Some(task) = self.withdraw(context, slot)
-            {
-                let alive = task.serving(context, live);
-                self.begin(context, task.replanned(), alive);
+            if task.is_outdated() {
+                self.send_again(context, live, slot);
             }
             return;
         }

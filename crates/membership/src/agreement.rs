@@ -17,10 +17,12 @@
 
 mod acceptor;
 mod disks;
+mod local;
 mod outbox;
 mod proposer;
 
 use std::cmp::Ordering;
+use std::collections::BTreeSet;
 use std::sync::Arc;
 
 use quorate_types::{DiskId, NodeId, crash_point};
@@ -70,6 +72,8 @@ pub enum Due {
     Admit,
     /// To finish a proposal that it accepted but has not seen decided.
     Finish,
+    /// The step of [`Agreement::want`].
+    Wanted,
 }
 
 /// The agreement as run by one node.
@@ -80,6 +84,9 @@ pub struct Agreement {
     state: Saved,
     is_disk_proven: bool,
     proposer: Option<Proposer>,
+    wanted: Option<Step>,
+    /// Linked nodes. They get decisions even if they are no members: they may coordinate requests.
+    peers: BTreeSet<NodeId>,
     /// The largest round seen.
     round: u64,
     outbox: Outbox,
@@ -89,7 +96,16 @@ impl Agreement {
     /// The agreement of `node`, from its saved state. It does not vote until [`Agreement::on_disk_verified`].
     pub fn new(node: NodeId, state: Saved) -> Agreement {
         let outbox = Outbox::default();
-        Agreement { node, state, is_disk_proven: false, proposer: None, round: 0, outbox }
+        Agreement {
+            node,
+            state,
+            is_disk_proven: false,
+            proposer: None,
+            wanted: None,
+            peers: BTreeSet::new(),
+            round: 0,
+            outbox,
+        }
     }
 
     /// This node.
@@ -109,13 +125,32 @@ impl Agreement {
 
     /// What [`Agreement::propose`] would propose now.
     pub fn due(&self) -> Option<Due> {
-        let recorded = self.topology().member(self.node)?.disk;
-        match recorded {
+        match self.topology().member(self.node) {
             _ if !self.is_disk_proven => None,
             _ if self.state.acceptor.accepted.is_some() => Some(Due::Finish),
-            None => Some(Due::Found),
-            Some(disk) => (disk != self.state.disk).then_some(Due::Admit),
+            Some(_) if !self.topology().is_founded() => Some(Due::Found),
+            Some(own) if own.disk != Some(self.state.disk) => Some(Due::Admit),
+            _ => self.wanted.as_ref().map(|_| Due::Wanted),
         }
+    }
+
+    /// Sets the step to propose after [`Agreement::topology`]. It is forgotten with that topology.
+    pub fn want(&mut self, step: Option<Step>) {
+        self.wanted = step;
+    }
+
+    /// Sets the nodes that are linked.
+    pub fn set_peers(&mut self, peers: impl Iterator<Item = NodeId>) {
+        self.peers = peers.collect();
+    }
+
+    /// Adopts and spreads a topology of [`Topology::forced`].
+    pub fn force(&mut self, topology: Topology, out: &mut Vec<Effect>) {
+        self.adopt(topology);
+        for peer in self.learners() {
+            self.tell_whole(peer);
+        }
+        self.flush(out);
     }
 
     /// Starts a ballot for what is due. Call it again after a random delay while something is due: concurrent
@@ -151,8 +186,8 @@ impl Agreement {
     pub fn on_disk_lost(&mut self, fresh: DiskId, out: &mut Vec<Effect>) {
         self.state.disk = fresh;
         self.state.acceptor = Acceptor::default();
-        self.state.behind = Arc::new(PartitionSet::held_by(self.node, self.topology().ring()));
-        self.proposer = None;
+        self.state.behind = Arc::new(PartitionSet::held_by(self.node, self.topology()));
+        (self.proposer, self.wanted) = (None, None);
         self.is_disk_proven = true;
         self.outbox.on_change();
         self.flush(out);
@@ -213,7 +248,12 @@ impl Agreement {
             }
             TopologyMessage::Decided { epoch, .. } if epoch > ours => self.tell_current(peer),
             TopologyMessage::Whole(view) if view.epoch > ours => {
-                self.adopt(Topology::of_view(&view, self.topology().ring())?);
+                if !view.lineage.starts_with(&self.topology().view().lineage)
+                    || view.hash_seed != self.topology().ring().seed()
+                {
+                    return Err(TopologyInvalid::OtherLineage);
+                }
+                self.adopt(Topology::of_view(*view, Some(self.topology().ring()))?);
             }
             TopologyMessage::Decided { .. } | TopologyMessage::Whole(_) => {}
         }
@@ -228,10 +268,15 @@ impl Agreement {
     fn adopt(&mut self, topology: Topology) {
         crash_point!("topology.adopted");
         self.state.behind = self.behind_after(&topology);
+        self.state.peer_marks.retain(|node, _| topology.member(*node).is_some());
+        Arc::make_mut(&mut self.state.contacts).retain(|node, _| topology.member(*node).is_some());
         self.state.topology = Arc::new(topology);
         self.state.acceptor = Acceptor::default();
-        self.proposer = None;
-        self.round = 0;
+        self.wanted = None;
+        // A node whose proposal lost keeps its round, so that it wins the next epoch.
+        if self.proposer.take().is_none() {
+            self.round = 0;
+        }
         self.outbox.on_change();
         self.outbox.push(Effect::Decided(Arc::clone(&self.state.topology)));
     }
@@ -294,7 +339,7 @@ impl Agreement {
             self.proposer_of(ballot).and_then(|proposer| proposer.on_promise(from, disk, accepted, &current));
         let Some((disks, accepted)) = promised else { return };
         // Nothing was accepted and nothing is due: no proposal.
-        let Some(step) = accepted.or_else(|| self.wanted(disks)) else { return self.proposer = None };
+        let Some(step) = accepted.or_else(|| self.choice(&disks)) else { return self.proposer = None };
         if let Some(proposer) = &mut self.proposer {
             proposer.propose(step.clone());
         }
@@ -302,12 +347,17 @@ impl Agreement {
     }
 
     /// The step that this node proposes if it may choose; `disks` are those of the members that promised.
-    fn wanted(&self, disks: Vec<(NodeId, DiskId)>) -> Option<Step> {
+    fn choice(&self, disks: &[(NodeId, DiskId)]) -> Option<Step> {
         let (node, disk) = (self.node, self.state.disk);
-        match self.topology().member(node)?.disk {
-            None => Some(Step::Found { disks }),
-            Some(recorded) => (recorded != disk).then_some(Step::Admit { node, disk }),
+        if !self.topology().is_founded() {
+            let mut goal = self.topology().goal();
+            for member in &mut goal.members {
+                member.disk = disks.iter().find(|(node, _)| *node == member.node).map(|(_, disk)| *disk);
+            }
+            return Some(Step::Found(Box::new(goal)));
         }
+        let is_unregistered = self.topology().member(node).is_some_and(|own| own.disk != Some(disk));
+        if is_unregistered { Some(Step::Admit { node, disk }) } else { self.wanted.clone() }
     }
 
     fn on_accepted(&mut self, from: NodeId, disk: DiskId, ballot: Ballot) -> Result<(), TopologyInvalid> {
@@ -317,21 +367,23 @@ impl Agreement {
         let Some(step) = decided else { return Ok(()) };
         let (parent, next) = (current.hash(), current.after(&step)?);
         let epoch = next.epoch();
+        self.proposer = None;
         self.adopt(next);
         let update = TopologyMessage::Decided { epoch, parent, step };
-        let node = self.node;
-        for peer in self.members().into_iter().filter(|peer| *peer != node) {
+        for peer in self.learners() {
             self.send(peer, PeerMessage::Topology(Box::new(update.clone())));
         }
         Ok(())
     }
 
-    fn members(&self) -> Vec<NodeId> {
-        self.topology().members().iter().map(|member| member.node).collect()
+    /// The other nodes that need a new topology.
+    fn learners(&self) -> BTreeSet<NodeId> {
+        let members = self.topology().members().iter().map(|member| member.node);
+        members.chain(self.peers.iter().copied()).filter(|node| *node != self.node).collect()
     }
 
     fn broadcast_vote(&mut self, ballot: Ballot, phase: &Phase) {
-        for peer in self.members() {
+        for peer in self.topology().voters().to_vec() {
             self.send_vote(peer, ballot, phase.clone());
         }
     }
@@ -348,7 +400,7 @@ impl Agreement {
     }
 
     fn tell_whole(&mut self, peer: NodeId) {
-        let view = self.topology().view();
+        let view = Box::new(self.topology().view().clone());
         self.send(peer, PeerMessage::Topology(Box::new(TopologyMessage::Whole(view))));
     }
 

@@ -22,6 +22,21 @@ pub enum TopologyInvalid {
         /// The hash of the other one.
         theirs: u64,
     },
+    /// A topology of a cluster that was founded separately, or was changed by force in another way.
+    #[error(
+        "the peer's cluster has the same name but another history: it was founded separately, or both sides of a split \
+         were changed by force; this node keeps its own topology and keeps serving; stop the nodes of one side, empty \
+         them, and start them with --join"
+    )]
+    OtherLineage,
+    /// A topology in which nothing could be decided any more.
+    #[error("no member of the topology has a vote; the active one was kept")]
+    NoVoters,
+    /// A saved state without the members.
+    #[error(
+        "the saved topology needs the [[node]] list; start the node once with the configuration that it had"
+    )]
+    NotListed,
     /// An epoch that no chain of steps leads to.
     #[error("the topology of epoch {epoch} is invalid; the active one was kept")]
     Epoch {

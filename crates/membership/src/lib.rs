@@ -2,23 +2,27 @@
 //!
 //! Internal to Quorate: its interface may change with any release.
 //!
-//! A [`Topology`] is an agreed value with an epoch: the members, the disk of each, and the replicas of each
+//! A [`Topology`] is an agreed value with an epoch: the members, the disk of each, the keyspaces, and the replicas of each
 //! partition, which are one set, or two while a replica is exchanged. The members of epoch e choose the one [`Step`]
 //! that makes epoch e + 1 by single-decree Paxos ([`Agreement`]), without a leader or a log. Reads and writes never
 //! wait for it; without a majority only changes stop, until all members are up.
 //!
-//! It does not track liveness, moves no data and has no clock: its driver decides when to propose again.
+//! Operators change only the goal ([`Topology::plan`]); each node proposes the moves that bring its copies to it.
+//! [`Heartbeats`] is the gossip table with the failure detector.
+//!
+//! It moves no data and has no clock: its driver decides when to propose again.
 //!
 //! ```
 //! use std::sync::Arc;
 //!
-//! use quorate_membership::{Agreement, Effect, Saved};
+//! use quorate_membership::{Agreement, Effect, Saved, Topology};
 //! use quorate_ring::{Member, Ring};
 //! use quorate_types::{DiskId, NodeId};
 //!
 //! let n1 = NodeId::of_name("n1");
 //! let ring = Arc::new(Ring::build(7, &[Member::new(n1, 1.0, None)], &[])?);
-//! let mut agreement = Agreement::new(n1, Saved::first(DiskId(1), Arc::clone(&ring)));
+//! let listed = Topology::listed(Arc::clone(&ring), Vec::new(), |_| ("n1".into(), "10.0.0.1:7381".into()));
+//! let mut agreement = Agreement::new(n1, Saved::first(DiskId(1), Arc::new(listed)));
 //! agreement.on_disk_verified();
 //!
 //! // A cluster of one founds itself as fast as its disk.
@@ -53,20 +57,24 @@
 mod agreement;
 mod error;
 mod fence;
+mod heartbeats;
 mod mutants;
 mod partitions;
+mod placement;
+mod planning;
+mod progress;
 mod replica_sets;
 mod saved;
 #[cfg(test)]
 mod tests;
 mod topology;
-mod view;
 
 pub use agreement::{Agreement, Due, Effect};
 pub use error::TopologyInvalid;
-pub use fence::Fence;
+pub use heartbeats::Heartbeats;
 pub use partitions::PartitionSet;
+pub use placement::Placement;
 pub use quorate_wire::Step;
 pub use replica_sets::ReplicaSets;
-pub use saved::Saved;
-pub use topology::{EPOCH_FIRST, Member, Topology};
+pub use saved::{Contacts, KnownContact, Saved};
+pub use topology::{EPOCH_FIRST, Topology};

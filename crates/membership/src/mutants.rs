@@ -29,9 +29,17 @@ pub(crate) enum Mutant {
     OneSetCounted,
 }
 
+/// The simulator plants some of them too.
 #[cfg(not(test))]
-pub(crate) const fn planted(_: Mutant) -> bool {
-    false
+#[inline]
+pub(crate) fn planted(mutant: Mutant) -> bool {
+    use quorate_types::mutants::{Mutant as Shared, planted};
+    match mutant {
+        Mutant::LostDiskVotes => planted(Shared::LostDiskVotes),
+        Mutant::AdmittedUnnoticed => planted(Shared::AdmittedUnnoticed),
+        Mutant::OlderServed => planted(Shared::OlderServed),
+        _ => false,
+    }
 }
 
 #[cfg(test)]

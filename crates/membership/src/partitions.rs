@@ -2,8 +2,9 @@
 
 use std::fmt;
 
-use quorate_ring::Ring;
 use quorate_types::{NodeId, PARTITIONS, PartitionId};
+
+use crate::Topology;
 
 const WORDS: usize = PARTITIONS / 64;
 
@@ -15,15 +16,11 @@ impl PartitionSet {
     /// The empty set.
     pub const EMPTY: PartitionSet = PartitionSet([0; WORDS]);
 
-    /// The partitions that `ring` assigns to `node`, in any keyspace.
-    pub fn held_by(node: NodeId, ring: &Ring) -> PartitionSet {
-        let mut held = PartitionSet::EMPTY;
-        let n = ring.keyspaces().iter().map(|(_, n)| *n).max().unwrap_or_default();
-        let own = PartitionId::all().filter(|partition| ring.is_replica(*partition, n, node));
-        for partition in own {
-            held.insert(partition);
-        }
-        held
+    /// The partitions of which `node` is a replica in any keyspace, without those that are still moving to it.
+    pub fn held_by(node: NodeId, topology: &Topology) -> PartitionSet {
+        let is_held =
+            |partition| topology.keyspaces().any(|keyspace| keyspace.replicas(partition).contains(&node));
+        PartitionId::all().filter(|partition| is_held(*partition)).collect()
     }
 
     /// Whether it contains `partition`. False if there is no such partition.
@@ -79,6 +76,16 @@ impl PartitionSet {
             *word = u64::from_le_bytes(*bytes);
         }
         Some(set)
+    }
+}
+
+impl FromIterator<PartitionId> for PartitionSet {
+    fn from_iter<I: IntoIterator<Item = PartitionId>>(partitions: I) -> PartitionSet {
+        let mut set = PartitionSet::EMPTY;
+        for partition in partitions {
+            set.insert(partition);
+        }
+        set
     }
 }
 

@@ -34,6 +34,15 @@ impl<'a> ReplicaSets<'a> {
         first.iter().chain(second.iter().filter(|node| !first.contains(node))).copied()
     }
 
+    /// Whether `node` is in either set.
+    #[inline]
+    pub fn contains(self, node: NodeId) -> bool {
+        match self {
+            ReplicaSets::Settled(replicas) => replicas.contains(&node),
+            ReplicaSets::Joint(old, new) => old.contains(&node) || new.contains(&node),
+        }
+    }
+
     /// Whether at least `required` replicas of *every* set satisfy `answered`.
     pub fn is_met(self, required: usize, answered: impl Fn(NodeId) -> bool) -> bool {
         let is_met = |set: &[NodeId]| set.iter().filter(|node| answered(**node)).count() >= required;

@@ -5,13 +5,14 @@
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
-use quorate_ring::Ring;
-use quorate_types::{DiskId, NodeId};
-use quorate_wire::{Ballot, DiskMark, Step, TopologyView};
+use quorate_types::{DiskId, KeyspaceId, KeyspacePolicy, NodeId};
+use quorate_wire::{Contact, DiskMark, TopologyView};
 
 use crate::agreement::Acceptor;
-use crate::topology::EPOCH_FIRST;
 use crate::{PartitionSet, Topology, TopologyInvalid};
+
+/// Follows the disk id. A file of protocol 3 has its epoch there, which is never 0.
+const FORMAT: u8 = 0;
 
 /// The saved state of the agreement on one node.
 #[derive(Clone, Debug, PartialEq)]
@@ -20,33 +21,47 @@ pub struct Saved {
     pub disk: DiskId,
     /// The active topology.
     pub topology: Arc<Topology>,
+    /// The `[[keyspace]]` entries of this node's configuration when they were last applied: only edits change the cluster.
+    pub configured: BTreeMap<KeyspaceId, KeyspacePolicy>,
     /// What the node has promised and accepted for the next epoch.
     pub(crate) acceptor: Acceptor,
     /// The partitions that are incomplete on this disk.
     pub(crate) behind: Arc<PartitionSet>,
     /// Up to where the logs of peers were durable when this was saved.
     pub(crate) peer_marks: BTreeMap<NodeId, DiskMark>,
+    pub(crate) contacts: Arc<Contacts>,
 }
 
-type Vote = (Option<Ballot>, Option<(Ballot, Step)>);
-type Payload = (DiskId, TopologyView, Vote, Vec<u8>, BTreeMap<NodeId, DiskMark>);
+/// The addresses that the other members reported.
+pub type Contacts = BTreeMap<NodeId, KnownContact>;
+
+/// The addresses of a member.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct KnownContact {
+    /// Its last report.
+    pub contact: Contact,
+    /// Whether it has reported another `addr` before, so that a configured one may be outdated.
+    pub has_moved: bool,
+}
 
 impl Saved {
-    /// The first state of a node that may have data: the configured ring, no vote.
-    pub fn first(disk: DiskId, ring: Arc<Ring>) -> Saved {
+    /// The first state of a node that may have data: no vote.
+    pub fn first(disk: DiskId, topology: Arc<Topology>) -> Saved {
         Saved {
             disk,
-            topology: Arc::new(Topology::of_ring(ring)),
+            topology,
+            configured: BTreeMap::new(),
             acceptor: Acceptor::default(),
             behind: Arc::new(PartitionSet::EMPTY),
             peer_marks: BTreeMap::new(),
+            contacts: Arc::default(),
         }
     }
 
     /// The first state of a node without data: it lacks all partitions, unless the cluster is not founded yet.
-    pub fn empty(disk: DiskId, node: NodeId, ring: Arc<Ring>) -> Saved {
-        let behind = Arc::new(PartitionSet::held_by(node, &ring));
-        Saved { behind, ..Saved::first(disk, ring) }
+    pub fn empty(disk: DiskId, node: NodeId, topology: Arc<Topology>) -> Saved {
+        let behind = Arc::new(PartitionSet::held_by(node, &topology));
+        Saved { behind, ..Saved::first(disk, topology) }
     }
 
     /// The payload of the file.
@@ -55,35 +70,54 @@ impl Saved {
     /// Only if memory runs out.
     pub fn encode(&self) -> Result<Vec<u8>, TopologyInvalid> {
         let Acceptor { promised, accepted } = &self.acceptor;
-        let vote = (promised, accepted);
-        let mut payload = postcard::to_stdvec(&self.disk)?;
-        // A `Payload` is encoded field by field.
+        let contacts: Vec<_> =
+            self.contacts.values().map(|known| (&known.contact, known.has_moved)).collect();
+        let mut payload = postcard::to_stdvec(&(self.disk, FORMAT))?;
         payload.extend_from_slice(self.topology.encoded());
-        payload.extend(postcard::to_stdvec(&(vote, self.behind.to_bytes(), &self.peer_marks))?);
-        Ok(payload)
+        let rest = (promised, accepted, self.behind.to_bytes(), &self.peer_marks, contacts, &self.configured);
+        Ok(postcard::to_extend(&rest, payload)?)
     }
 
-    /// Decodes `payload`, with the keyspaces of the configured `ring`.
+    /// Decodes `payload` on a node that would start with `initial` if it had no such file.
     ///
-    /// The members of a founded cluster come from the file, whatever the configuration lists. Before that they are
-    /// the configured ones; if these have changed, so has the topology, and votes for the old one don't count.
+    /// The topology of a founded cluster comes from the file. Before that it is `initial`; if that has changed, votes for
+    /// the old one don't count.
     ///
     /// # Errors
     /// The payload is invalid.
-    pub fn decode(payload: &[u8], ring: &Arc<Ring>) -> Result<Saved, TopologyInvalid> {
-        let (payload, rest): (Payload, _) = postcard::take_from_bytes(payload)?;
-        let (disk, view, (promised, accepted), behind, peer_marks) = payload;
+    pub fn decode(payload: &[u8], initial: Option<&Arc<Topology>>) -> Result<Saved, TopologyInvalid> {
+        let ((disk, format), rest): ((DiskId, u8), _) = postcard::take_from_bytes(payload)?;
+        if format != FORMAT {
+            // Members could not change then, so the configuration has them, and the cluster is founded again.
+            return Ok(Saved::first(disk, Arc::clone(initial.ok_or(TopologyInvalid::NotListed)?)));
+        }
+        let (view, rest): (TopologyView, _) = postcard::take_from_bytes(rest)?;
+        let ((promised, accepted, behind, peer_marks, contacts, configured), rest) =
+            postcard::take_from_bytes::<(_, _, &[u8], _, Vec<(Contact, bool)>, _)>(rest)?;
         if !rest.is_empty() {
             return Err(TopologyInvalid::TrailingBytes { bytes: rest.len() });
         }
-        let behind =
-            PartitionSet::of_bytes(&behind).ok_or(TopologyInvalid::Partitions { bytes: behind.len() })?;
-        let behind = Arc::new(behind);
-        let topology = Topology::of_view(&view, ring)?;
-        if topology.epoch() == EPOCH_FIRST && topology.ring().placement_hash() != ring.placement_hash() {
-            return Ok(Saved { behind, peer_marks, ..Saved::first(disk, Arc::clone(ring)) });
+        let contacts = contacts
+            .into_iter()
+            .map(|(contact, has_moved)| (contact.node, KnownContact { contact, has_moved }));
+        let mut saved = Saved {
+            disk,
+            topology: Arc::new(Topology::of_view(view, initial.map(|initial| initial.ring()))?),
+            configured,
+            acceptor: Acceptor { promised, accepted },
+            behind: Arc::new(
+                PartitionSet::of_bytes(behind).ok_or(TopologyInvalid::Partitions { bytes: behind.len() })?,
+            ),
+            peer_marks,
+            contacts: Arc::new(contacts.collect()),
+        };
+        if let Some(listed) = initial.filter(|initial| !initial.is_founded() && !saved.topology.is_founded())
+        {
+            if saved.topology != *listed {
+                saved.acceptor = Acceptor::default();
+            }
+            saved.topology = Arc::clone(listed);
         }
-        let acceptor = Acceptor { promised, accepted };
-        Ok(Saved { disk, topology: Arc::new(topology), acceptor, behind, peer_marks })
+        Ok(saved)
     }
 }

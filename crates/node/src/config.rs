@@ -8,6 +8,7 @@ use quorate_antientropy::RepairConfig;
 use quorate_coordinator::CoordinatorConfig;
 use quorate_types::limits::VALUE_BYTES_DEFAULT;
 use quorate_types::{Generation, NodeId};
+use quorate_wire::Endpoints;
 
 /// The settings of one shard.
 #[derive(Clone, Debug)]
@@ -32,6 +33,8 @@ pub struct ShardConfig {
     pub handoff: HandoffConfig,
     /// How copies are compared, pulled and purged. `purge_delay` applies to keyspaces with one replica too.
     pub repair: RepairConfig,
+    /// Gossip, and how copies move.
+    pub membership: MembershipConfig,
 }
 
 impl ShardConfig {
@@ -48,6 +51,7 @@ impl ShardConfig {
             liveness: LivenessConfig::default(),
             handoff: HandoffConfig::default(),
             repair: RepairConfig::default(),
+            membership: MembershipConfig::default(),
         }
     }
 }
@@ -138,6 +142,33 @@ impl Default for LivenessConfig {
             ping_every: Duration::from_millis(250),
             silent_after: Duration::from_secs(2),
             close_after: Duration::from_secs(10),
+        }
+    }
+}
+
+/// Gossip, and how copies move.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct MembershipConfig {
+    /// The addresses that this node reports to the others.
+    pub endpoints: Endpoints,
+    /// `gossip_every`: the time between two heartbeats.
+    pub gossip_every: Duration,
+    /// `replace_after`: the copies of a member that a majority has not heard of for this long are made again elsewhere.
+    pub replace_after: Option<Duration>,
+    /// Moves to a member that is down for this long are cancelled: until then, ALL needs it.
+    pub cancel_after: Duration,
+    /// The partitions that move to this node at a time.
+    pub moves_max: usize,
+}
+
+impl Default for MembershipConfig {
+    fn default() -> Self {
+        MembershipConfig {
+            endpoints: Endpoints::default(),
+            gossip_every: Duration::from_millis(500),
+            replace_after: None,
+            cancel_after: Duration::from_secs(3),
+            moves_max: 256,
         }
     }
 }

@@ -82,6 +82,14 @@ counters! {
     purged,
     /// Records that this node lacked and pulled from other replicas.
     pulled,
+    /// Writes stored in place of a replica that was down (sloppy quorum).
+    stand_in_writes,
+    /// Records sent to their replicas because this node is none: as a stand-in, or after it missed a move.
+    handed_over,
+    /// Records dropped because their partition has moved, they were handed over, or their keyspace was dropped.
+    records_dropped,
+    /// Requests about the topology that were refused because `admin_requests_max` was reached.
+    limit_admin_requests,
     /// Writes to peers that were never answered, or whose link ended.
     writes_lost,
     /// Writes not sent because no link to the replica's shard was up.

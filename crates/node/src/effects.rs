@@ -9,7 +9,7 @@ use quorate_coordinator::Origin;
 use quorate_membership::TopologyInvalid;
 use quorate_store::{Hint, HintNumber};
 use quorate_types::NodeId;
-use quorate_wire::{PeerMessage, Response};
+use quorate_wire::{ChangeRefused, PeerMessage, Response};
 
 use crate::LinkId;
 use crate::liveness::PeerChange;
@@ -47,6 +47,9 @@ pub struct Effects {
     pub topology_updates: Vec<TopologyUpdate>,
     /// Peers whose topology was refused, and why: to be logged, each once.
     pub topologies_refused: Vec<(NodeId, TopologyInvalid)>,
+    /// Changes that this node tried by itself, for `replace_after` or an edited `[[keyspace]]`, and that were refused: to be
+    /// logged, each once.
+    pub changes_refused: Vec<ChangeRefused>,
     /// Peers that came up or went down in this tick, in order: for information only.
     pub peers: Vec<PeerChange>,
 }
@@ -72,6 +75,7 @@ impl Effects {
         self.topology = None;
         self.topology_updates.clear();
         self.topologies_refused.clear();
+        self.changes_refused.clear();
         self.peers.clear();
     }
 
@@ -90,6 +94,7 @@ impl Effects {
             && self.topology.is_none()
             && self.topology_updates.is_empty()
             && self.topologies_refused.is_empty()
+            && self.changes_refused.is_empty()
             && self.peers.is_empty()
     }
 }

@@ -9,12 +9,11 @@
 //!   `HintPageFailed`.
 
 use std::fmt;
-use std::sync::Arc;
 
 use quorate_coordinator::Origin;
 use quorate_store::{Hint, HintNumber, Ticket};
 use quorate_types::{Generation, NodeId, SessionId, Trace};
-use quorate_wire::{LinkEpoch, PROTOCOL_MIN, PeerMessage, PeerRing, Request};
+use quorate_wire::{LinkEpoch, PROTOCOL_MIN, PeerMessage, Request};
 
 use crate::shard::TopologyUpdate;
 
@@ -32,15 +31,6 @@ pub enum Direction {
         /// The protocol that both sides speak.
         protocol: u16,
     },
-    /// This node, and the peer's keyspaces differ from ours.
-    OutboundToOtherRing {
-        /// As in `Outbound`.
-        epoch: LinkEpoch,
-        /// As in `Outbound`.
-        protocol: u16,
-        /// The peer's ring.
-        ring: Arc<PeerRing>,
-    },
     /// The peer. Its protocol is unknown, so it only gets responses.
     Inbound,
     /// The peer: this node responds on the link.
@@ -55,17 +45,7 @@ impl Direction {
     pub(crate) fn protocol(&self) -> u16 {
         match self {
             Direction::Inbound => PROTOCOL_MIN,
-            Direction::Outbound { protocol, .. }
-            | Direction::OutboundToOtherRing { protocol, .. }
-            | Direction::InboundSpeaking { protocol } => *protocol,
-        }
-    }
-
-    /// The direction of an outbound link, to a peer with `ring` if that differs from ours.
-    pub fn outbound(epoch: LinkEpoch, protocol: u16, ring: Option<PeerRing>) -> Direction {
-        match ring {
-            None => Direction::Outbound { epoch, protocol },
-            Some(ring) => Direction::OutboundToOtherRing { epoch, protocol, ring: Arc::new(ring) },
+            Direction::Outbound { protocol, .. } | Direction::InboundSpeaking { protocol } => *protocol,
         }
     }
 }

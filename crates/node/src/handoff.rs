@@ -107,9 +107,21 @@ pub(crate) struct Handoff {
 impl Handoff {
     /// The dispatcher of `shard` (number, shards), on a node with `rank` of `nodes` before it on the ring.
     pub(crate) fn new(config: HandoffConfig, shard: (usize, usize), rank: usize, nodes: usize) -> Handoff {
-        let stagger = config.stagger * rank as u32;
-        let rate = (config.rate_bytes / nodes.saturating_sub(1).max(1) as u64).max(1);
-        Handoff { config, shard, stagger, rate, targets: BTreeMap::new() }
+        let mut handoff =
+            Handoff { config, shard, stagger: Duration::ZERO, rate: 1, targets: BTreeMap::new() };
+        handoff.set_rank(rank, nodes);
+        handoff
+    }
+
+    /// The members have changed.
+    pub(crate) fn set_rank(&mut self, rank: usize, nodes: usize) {
+        self.stagger = self.config.stagger * rank as u32;
+        self.rate = (self.config.rate_bytes / nodes.saturating_sub(1).max(1) as u64).max(1);
+    }
+
+    /// Whether this shard delivers the hints of `target`.
+    pub(crate) fn serves(&self, target: NodeId) -> bool {
+        target.0 as usize % self.shard.1 == self.shard.0
     }
 
     /// The hints on disk for `target` have changed.
@@ -269,9 +281,7 @@ impl Handoff {
 
     /// When to poll again for a target that is `ready`.
     pub(crate) fn next_timer(&self, ready: impl Fn(NodeId) -> bool) -> Option<Mono> {
-        let (shard, shards) = self.shard;
-        let owned = |target: NodeId| target.0 as usize % shards == shard;
-        let mine = self.targets.iter().filter(|&(&target, _)| owned(target) && ready(target));
+        let mine = self.targets.iter().filter(|&(&target, _)| self.serves(target) && ready(target));
         mine.filter_map(|(_, known)| known.due_at()).min()
     }
 

@@ -54,8 +54,8 @@
 //! # Ok::<(), quorate_ring::RingError>(())
 //! ```
 //!
-//! It opens no socket, syncs no file and reads no clock: that is the driver (`quorate-server`). Members come with the
-//! ring; liveness is judged by the links alone.
+//! It opens no socket, syncs no file and reads no clock: that is the driver (`quorate-server`). Members and keyspaces are
+//! fixed unless it takes part in the agreement ([`Shard::with_agreement`]). Requests are routed by what the links show.
 //!
 //! # Guaranteed
 //! - The same events at the same times give the same effects: nothing depends on a clock, randomness or hash order.
@@ -93,17 +93,16 @@ mod stamps;
 mod status;
 mod truncations;
 
-pub use config::{ClockConfig, HandoffConfig, LivenessConfig, ShardConfig, ShardLimits};
+pub use config::{ClockConfig, HandoffConfig, LivenessConfig, MembershipConfig, ShardConfig, ShardLimits};
 pub use counters::NodeCounters;
 pub use effects::{Effects, HintCommand, LogBuffer, LogRecord, TopologyState};
 pub use event::{
     DialFailure, Direction, Drain, Event, HintBacklog, LinkId, LinkLoss, LinkPeer, TracedRequest,
 };
-pub use links::peer_ring;
 pub use liveness::{DownReason, PeerChange, PeerView};
 pub use quorate_antientropy::RepairConfig;
-pub use quorate_membership::{Topology, TopologyInvalid};
-pub use shard::{ActiveTopology, AgreementStart, Queue, Shard, TopologyUpdate};
+pub use quorate_membership::{Contacts, KnownContact, Placement, ReplicaSets, Topology, TopologyInvalid};
+pub use shard::{ActiveTopology, AgreementStart, Queue, Shard, ShardUpdate, TopologyUpdate};
 pub use slow::{SlowAnswer, Wait, WaitedFor};
 pub use span::{FinishedSpan, Span, SpanKind, SpanOutcome};
 pub use status::{LimitsReached, ShardStatus};

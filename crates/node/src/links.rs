@@ -7,23 +7,13 @@
 
 use std::collections::BTreeMap;
 
-use quorate_ring::Ring;
 use quorate_types::{NodeId, PartitionId};
-use quorate_wire::{LinkEpoch, PeerRing};
+use quorate_wire::LinkEpoch;
 
 use crate::event::{LinkId, LinkPeer};
 use crate::inbound::Inbound;
 use crate::log_queue::Waiter;
 use crate::outbound::Outbound;
-
-/// The description of `ring` for peers whose own ring differs.
-pub fn peer_ring(ring: &Ring) -> PeerRing {
-    PeerRing {
-        hash: ring.hash(),
-        placement_hash: ring.placement_hash(),
-        keyspaces: ring.keyspaces().iter().map(|&(keyspace, n)| (keyspace, n as u8)).collect(),
-    }
-}
 
 /// The links to the shards of one peer.
 #[derive(Debug)]
@@ -58,7 +48,7 @@ impl Links {
         peer: LinkPeer,
         epoch: LinkEpoch,
         protocol: u16,
-        ring_hash: u64,
+        tag: u64,
     ) -> Vec<LinkId> {
         self.protocols.insert(peer.node, protocol);
         let replaced = self.replaced_by(peer);
@@ -66,7 +56,7 @@ impl Links {
         if slot == self.outbound.len() {
             self.outbound.push(None);
         }
-        self.outbound[slot] = Some((link, Outbound::new(peer, epoch, protocol, ring_hash)));
+        self.outbound[slot] = Some((link, Outbound::new(peer, epoch, protocol, tag)));
         self.slots.insert(link, slot);
         let route = self.route_of(peer.node);
         route.links.resize_with(usize::from(peer.shards), || None);
@@ -168,6 +158,11 @@ impl Links {
     /// An inbound link.
     pub(crate) fn inbound(&mut self, link: LinkId) -> Option<&mut Inbound> {
         self.inbound.get_mut(&link)
+    }
+
+    /// Whether `peer` has a link to this shard.
+    pub(crate) fn is_dialled_by(&self, peer: NodeId) -> bool {
+        self.inbound.values().any(|inbound| inbound.peer == peer)
     }
 
     /// The peer of an inbound link.

@@ -9,12 +9,11 @@
 
 use std::collections::BTreeMap;
 use std::fmt;
-use std::sync::Arc;
 use std::time::Duration;
 
 use quorate_coordinator::Liveness;
 use quorate_types::{Mono, NodeId, Now};
-use quorate_wire::{PeerMessage, PeerRing};
+use quorate_wire::PeerMessage;
 
 use crate::config::LivenessConfig;
 use crate::event::{DialFailure, LinkId, LinkLoss, LinkPeer};
@@ -84,8 +83,6 @@ pub(crate) struct Peers {
     config: LivenessConfig,
     known: BTreeMap<NodeId, Peer>,
     links: BTreeMap<LinkId, LinkState>,
-    /// The rings of peers whose keyspaces differ from ours: only while a new configuration is rolled out.
-    other_rings: BTreeMap<NodeId, Arc<PeerRing>>,
     changes: Vec<PeerChange>,
     last_turn: Option<Mono>,
     ping_due: Mono,
@@ -106,10 +103,6 @@ impl Liveness for Peers {
     fn read_p99(&self, _: NodeId) -> Option<Duration> {
         None
     }
-
-    fn other_ring(&self, node: NodeId) -> Option<&PeerRing> {
-        self.other_rings.get(&node).map(|ring| &**ring)
-    }
 }
 
 impl Peers {
@@ -119,29 +112,42 @@ impl Peers {
         members: impl IntoIterator<Item = NodeId>,
         config: LivenessConfig,
     ) -> Peers {
-        let peer = || Peer {
-            alive: false,
-            since: Mono(0),
-            down: DownReason::NotConnected,
-            rtt_us: 0,
-            ahead_ms: 0,
-            wall_at_start: None,
-            redial_after: Mono(0),
-        };
-        let known = members.into_iter().filter(|&node| node != me).map(|node| (node, peer())).collect();
-        Peers {
+        let mut peers = Peers {
             me,
             config,
-            known,
+            known: BTreeMap::new(),
             links: BTreeMap::new(),
-            other_rings: BTreeMap::new(),
             changes: Vec::new(),
             last_turn: None,
             ping_due: Mono(0),
             most_at_start_ms: None,
             least_at_start_us: Vec::new(),
             own_wall_ms: 0,
-        }
+        };
+        peers.set_members(Mono(0), members);
+        peers
+    }
+
+    /// The members have changed; new ones are down. Returns the links to former ones, which must be closed.
+    pub(crate) fn set_members(
+        &mut self,
+        now: Mono,
+        members: impl IntoIterator<Item = NodeId>,
+    ) -> Vec<LinkId> {
+        let new = || Peer {
+            alive: false,
+            since: now,
+            down: DownReason::NotConnected,
+            rtt_us: 0,
+            ahead_ms: 0,
+            wall_at_start: None,
+            redial_after: Mono(0),
+        };
+        let mut old = std::mem::take(&mut self.known);
+        let others = members.into_iter().filter(|&node| node != self.me);
+        self.known = others.map(|node| (node, old.remove(&node).unwrap_or_else(new))).collect();
+        self.compare_clocks();
+        self.links.iter().filter(|(_, state)| old.contains_key(&state.peer)).map(|(&link, _)| link).collect()
     }
 
     /// Must be called first with the `now` of each event: time in which this process did not run is not a peer's silence.
@@ -156,17 +162,7 @@ impl Peers {
         self.last_turn = Some(now.max(self.last_turn.unwrap_or(now)));
     }
 
-    pub(crate) fn on_outbound_up(
-        &mut self,
-        now: Mono,
-        link: LinkId,
-        peer: LinkPeer,
-        ring: Option<Arc<PeerRing>>,
-    ) {
-        match ring {
-            Some(ring) => drop(self.other_rings.insert(peer.node, ring)),
-            None => drop(self.other_rings.remove(&peer.node)),
-        }
+    pub(crate) fn on_outbound_up(&mut self, now: Mono, link: LinkId, peer: LinkPeer) {
         let state = LinkState { peer: peer.node, last_received: now, ping: 0, pinged: now, answered: true };
         self.links.insert(link, state);
         self.ping_due = now;
@@ -454,7 +450,7 @@ mod tests {
     fn connected() -> Peers {
         let mut peers = Peers::new(ME, [ME, PEER], LivenessConfig::default());
         peers.on_time(at(0));
-        peers.on_outbound_up(at(0), LinkId(1), far_end(), None);
+        peers.on_outbound_up(at(0), LinkId(1), far_end());
         assert_eq!(peers.take_changes(), [PeerChange { peer: PEER, down: None }]);
         peers
     }
@@ -502,7 +498,7 @@ mod tests {
         peers.on_dial_failed(at(6), PEER, DialFailure::Refused);
         assert!(!peers.is_alive(PEER));
         let mut peers = connected();
-        peers.on_outbound_up(at(1), LinkId(2), far_end(), None);
+        peers.on_outbound_up(at(1), LinkId(2), far_end());
         peers.on_link_down(at(2), LinkId(1), LinkLoss::Reset);
         assert!(peers.is_alive(PEER));
         peers.on_link_down(at(3), LinkId(2), LinkLoss::Reset);
@@ -516,7 +512,7 @@ mod tests {
         let mut peers = Peers::new(ME, [ME, PEER], LivenessConfig::default());
         let redialled: Vec<bool> = [0, 10, 249, 250].map(|ms| peers.on_inbound_message(at(ms), PEER)).into();
         assert_eq!(redialled, [true, false, false, true]);
-        peers.on_outbound_up(at(300), LinkId(1), far_end(), None);
+        peers.on_outbound_up(at(300), LinkId(1), far_end());
         assert!(!peers.on_inbound_message(at(900), PEER));
         assert!(!peers.on_inbound_message(at(900), NodeId(77)), "no member");
     }
@@ -571,7 +567,7 @@ mod tests {
         let mut peers = Peers::new(ME, nodes, LivenessConfig::default());
         let now = Now { mono: at(1_000), wall_ms: 500_000 };
         for (link, node) in (1..).zip(nodes).skip(1) {
-            peers.on_outbound_up(at(1_000), LinkId(link), LinkPeer { node, ..far_end() }, None);
+            peers.on_outbound_up(at(1_000), LinkId(link), LinkPeer { node, ..far_end() });
         }
         peers.pings(now, &mut Vec::new());
         let lead = |peers: &Peers, ms, wall_ms| peers.ahead_of_most(at(ms), wall_ms);

@@ -9,9 +9,9 @@ use std::collections::VecDeque;
 
 use quorate_coordinator::WriteHandle;
 use quorate_store::log::{
-    self, KIND_CLOCK_CEILING, KIND_MUTATION, KIND_PURGE, KIND_SEAL, KIND_TRUNCATION, PartitionMark,
+    self, KIND_CLOCK_CEILING, KIND_DROP, KIND_MUTATION, KIND_PURGE, KIND_SEAL, KIND_TRUNCATION, PartitionMark,
 };
-use quorate_types::{KeyedRecord, KeyspaceId, Timestamp, Token, TruncationMark};
+use quorate_types::{BucketId, KeyedRecord, KeyspaceId, Timestamp, Token, TruncationMark};
 use quorate_wire::{LinkEpoch, Purpose};
 
 use crate::effects::LogBuffer;
@@ -29,6 +29,8 @@ pub(crate) enum Waiter {
     Peer(PeerWrite),
     /// The pull that fetched the record.
     Pull(u64),
+    /// The handover of this bucket.
+    Handover(BucketId),
 }
 
 /// A write that a peer sent.
@@ -59,6 +61,10 @@ pub(crate) enum Entry {
     Seal(u64),
     /// The purge of a partition.
     Purge(PartitionMark),
+    /// The last record of the transfer of a bucket.
+    Transferred(BucketId),
+    /// The drop of a bucket.
+    Drop(BucketId),
     /// A clock ceiling.
     Ceiling,
 }
@@ -111,6 +117,21 @@ impl LogQueue {
         debug_assert!(!self.failed, "checked by the caller");
         log.push(self.next_sequence(), KIND_PURGE, |out| log::encode_partition_mark(out, mark));
         self.entries.push_back(Entry::Purge(mark));
+    }
+
+    /// Appends the seal that ends a transfer, durable under every policy. Not after a failure.
+    pub(crate) fn append_transferred(&mut self, mark: PartitionMark, log: &mut LogBuffer) {
+        debug_assert!(!self.failed, "checked by the caller");
+        log.push_durable(self.next_sequence(), KIND_SEAL, |out| log::encode_partition_mark(out, mark));
+        self.entries
+            .push_back(Entry::Transferred(BucketId { keyspace: mark.keyspace, partition: mark.partition }));
+    }
+
+    /// Appends the drop of a bucket, durable under every policy. Not after a failure.
+    pub(crate) fn append_drop(&mut self, bucket: BucketId, log: &mut LogBuffer) {
+        debug_assert!(!self.failed, "checked by the caller");
+        log.push_durable(self.next_sequence(), KIND_DROP, |out| log::encode_drop(out, bucket));
+        self.entries.push_back(Entry::Drop(bucket));
     }
 
     /// Appends a ceiling of the clock, durable under every policy. Not after a failure.

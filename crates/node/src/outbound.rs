@@ -12,11 +12,9 @@ use std::time::Duration;
 
 use quorate_coordinator::WriteResult;
 use quorate_coordinator::{PageHandle, ReadHandle};
-use quorate_membership::Topology;
 use quorate_types::{KeyedRecord, Mono, NodeId, Refusal, Trace, mutant, rarely};
 use quorate_wire::{
-    Acks, BatchRange, LinkEpoch, PROTOCOL_REPAIR, PROTOCOL_TRACED, PartialBatch, PeerMessage, ReplicaWrite,
-    Traced, WriteBatch,
+    Acks, BatchRange, LinkEpoch, PROTOCOL_TRACED, PartialBatch, PeerMessage, ReplicaWrite, Traced, WriteBatch,
 };
 
 use crate::config::ShardLimits;
@@ -66,9 +64,7 @@ pub(crate) struct Outbound<W> {
     pub(crate) peer: LinkPeer,
     epoch: LinkEpoch,
     protocol: u16,
-    /// The hash of the peer's ring.
-    ring_hash: u64,
-    /// The topology tag of requests, as the peer computes it.
+    /// The topology tag of requests.
     tag: u64,
     open: WriteBatch,
     /// Traces of the writes in `open`, by index.
@@ -90,14 +86,13 @@ pub(crate) struct Outbound<W> {
 }
 
 impl<W: Copy> Outbound<W> {
-    pub(crate) fn new(peer: LinkPeer, epoch: LinkEpoch, protocol: u16, ring_hash: u64) -> Outbound<W> {
+    pub(crate) fn new(peer: LinkPeer, epoch: LinkEpoch, protocol: u16, tag: u64) -> Outbound<W> {
         Outbound {
             peer,
             epoch,
             protocol,
-            ring_hash,
-            tag: ring_hash,
-            open: empty_batch(epoch, ring_hash),
+            tag,
+            open: empty_batch(epoch, tag),
             open_traces: Vec::new(),
             open_waiters: Vec::new(),
             open_bytes: 0,
@@ -126,14 +121,10 @@ impl<W: Copy> Outbound<W> {
         self.tag
     }
 
-    /// Plans requests by `topology` from now on. The caller must have flushed earlier ones.
-    ///
-    /// A peer with an older protocol still gets the hash of its ring.
-    pub(crate) fn set_topology(&mut self, topology: &Topology) {
-        debug_assert!(self.open.writes.is_empty() && self.closed.is_empty(), "flushed by the caller");
-        let follows = self.speaks(PROTOCOL_REPAIR);
-        self.tag = if follows { topology.tag_for(self.ring_hash) } else { self.ring_hash };
-        self.open.ring_hash = self.tag;
+    /// Later requests carry `tag`; the writes pushed so far keep theirs.
+    pub(crate) fn set_tag(&mut self, now: Mono, tag: u64) {
+        self.close(now);
+        (self.tag, self.open.ring_hash) = (tag, tag);
     }
 
     /// Whether the peer accepts traces.

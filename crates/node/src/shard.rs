@@ -9,16 +9,19 @@
 use std::collections::{BTreeMap, VecDeque};
 use std::sync::Arc;
 
-use quorate_coordinator::{Coordinator, Effect};
+use quorate_coordinator::{Coordinator, Effect, WriteResult};
+use quorate_membership::Topology;
 use quorate_ring::Ring;
 use quorate_store::{Store, Ticket};
-use quorate_types::{Mono, NodeId, Now, Refusal, Timestamp, crash_point, mutant};
+use quorate_types::{
+    KeyspaceId, Mono, NodeId, Now, PARTITIONS, PartitionId, Refusal, Timestamp, crash_point, mutant,
+};
 
 use crate::config::ShardConfig;
 use crate::counters::NodeCounters;
 use crate::effects::Effects;
 use crate::event::{Drain, Event, LinkLoss};
-use crate::handoff::Handoff;
+use crate::handoff::{Handoff, HintSlot};
 use crate::links::Links;
 use crate::liveness::Peers;
 use crate::log_queue::{LogQueue, Waiter};
@@ -29,7 +32,7 @@ use crate::status::{LimitsReached, ShardStatus};
 use crate::truncations::Truncations;
 
 use agreement::AgreementDriver;
-use catching_up::CatchUp;
+use handover::Handover;
 use local::{LocalRead, Waiting};
 use purging::Purges;
 use repairing::Repair;
@@ -37,13 +40,15 @@ use requests::{Parked, PendingWrite};
 use slow_requests::SlowRequests;
 use topology::ShardTopology;
 use traces::Traces;
+use transfers::Transfers;
 
 mod agreement;
-mod catching_up;
 mod connections;
+mod handover;
 mod hints;
 mod local;
 mod peer;
+mod progress;
 mod purging;
 mod queues;
 mod read_first;
@@ -55,11 +60,12 @@ mod slow_requests;
 mod stamping;
 mod topology;
 mod traces;
+mod transfers;
 mod truncating;
 
 pub use agreement::AgreementStart;
 pub use queues::Queue;
-pub use topology::{ActiveTopology, TopologyUpdate};
+pub use topology::{ActiveTopology, ShardUpdate, TopologyUpdate};
 
 /// One shard of one replica.
 pub struct Shard {
@@ -76,7 +82,8 @@ pub struct Shard {
     hints: Hints,
     purges: Purges,
     repair: Repair,
-    catch_up: CatchUp,
+    transfers: Transfers,
+    handover: Handover,
     traces: Traces,
     slow_requests: SlowRequests,
     truncations: Truncations,
@@ -118,6 +125,8 @@ struct Clients {
 struct Hints {
     handoff: Handoff,
     pending: u64,
+    /// Results of hints that another shard delivers to this one.
+    results: Vec<(HintSlot, WriteResult)>,
 }
 
 /// Reused buffers.
@@ -132,20 +141,31 @@ impl Shard {
     /// Creates a shard with `store` that issues timestamps above `clock_start`, the stored ceiling. All peers are down.
     ///
     /// The first tick logs a clock ceiling; writes wait until it is durable.
-    pub fn new(config: ShardConfig, ring: Arc<Ring>, store: Store, mut clock_start: Timestamp) -> Shard {
+    pub fn new(config: ShardConfig, ring: Arc<Ring>, store: Store, clock_start: Timestamp) -> Shard {
+        let topology = Topology::unnamed(ring, &config.coordinator.keyspaces);
+        Shard::with_topology(config, ActiveTopology::fixed(Arc::new(topology)), store, clock_start)
+    }
+
+    fn with_topology(
+        config: ShardConfig,
+        active: ActiveTopology,
+        store: Store,
+        mut clock_start: Timestamp,
+    ) -> Shard {
         let held = store.config();
         assert_eq!((held.shard, held.shards), (config.shard, config.shards), "the store of another shard");
-        let members: Vec<NodeId> = ring.members().iter().map(|member| member.id).collect();
+        let members: Vec<NodeId> = active.topology.members().iter().map(|member| member.node).collect();
         let rank = members.iter().filter(|&&node| node < config.node).count();
         let limits = &config.limits;
         mutant!(ClockGoesBack => clock_start = Timestamp(0));
-        let mut coordinator = Coordinator::new(config.coordinator.clone(), Arc::clone(&ring));
+        let mut coordinator =
+            Coordinator::with_topology(config.coordinator.clone(), Arc::clone(&active.topology));
         store.truncations().for_each(|(keyspace, mark)| coordinator.on_truncated(keyspace, mark));
         let sweep_due = store.is_sweeping().then_some(Mono(0));
         let truncations = Truncations::new(sweep_due);
         Shard {
             coordinator,
-            topology: ShardTopology::new(ring),
+            topology: ShardTopology::new(active),
             agreement: None,
             stamps: Stamps::new(config.shard, config.generation, clock_start, config.clock),
             links: Links::default(),
@@ -163,9 +183,11 @@ impl Shard {
             hints: Hints {
                 handoff: Handoff::new(config.handoff, (config.shard, config.shards), rank, members.len()),
                 pending: 0,
+                results: Vec::new(),
             },
             purges: Purges::new(store.seals().map(|mark| mark.through).max().unwrap_or_default()),
-            catch_up: CatchUp::default(),
+            transfers: Transfers::default(),
+            handover: Handover::default(),
             repair: Repair::new(config.node, config.repair),
             peers: Peers::new(config.node, members, config.liveness),
             replica: Replica {
@@ -244,8 +266,10 @@ impl Shard {
         self.carry_out(now, out);
         self.answer_reads(now, out);
         self.poll_hints(now, out);
-        self.continue_catch_up(now, out);
+        self.continue_transfers(now, out);
         self.poll_repair(now, out);
+        self.continue_handover(now, out);
+        self.report_progress(now, out);
         self.poll_purges(now, out);
         self.reserve_stamps(now, out);
         self.flush_links(now, out);
@@ -270,7 +294,8 @@ impl Shard {
             hints,
             self.next_purge(),
             self.next_repair(),
-            self.next_catch_up(),
+            self.next_transfer(),
+            self.next_handover(),
             // Only housekeeping expires sessions: an earlier tick would do nothing.
             self.clients.sessions.next_timer().map(|at| at.max(self.housekeeping_due)),
         ];
@@ -323,10 +348,18 @@ impl Shard {
             view.in_flight = self.links.in_flight(view.node);
             view
         });
+        let (store, topology) = (&self.replica.store, self.topology.topology());
+        let is_of_stand_in = |id: KeyspaceId| topology.keyspace(id.for_stand_ins()).is_some();
+        let is_dropped =
+            |id: KeyspaceId| [id, id.for_stand_ins()].iter().any(|id| topology.dropped().contains(id));
+        let is_shown = |id| !is_of_stand_in(id) && !is_dropped(id);
+        let of_stand_in = store.stats().filter(|(id, _)| is_of_stand_in(*id));
         ShardStatus {
-            keyspaces: self.replica.store.stats().collect(),
-            expiring: self.replica.store.expiring().collect(),
-            expired: self.replica.store.expired(now.wall_ms).collect(),
+            keyspaces: store.stats().filter(|(id, _)| is_shown(*id)).collect(),
+            expiring: store.expiring().filter(|(id, _)| is_shown(*id)).collect(),
+            expired: store.expired(now.wall_ms).filter(|(id, _)| is_shown(*id)).collect(),
+            stand_in_records: of_stand_in.map(|(_, totals)| totals.keys + totals.tombstones).sum(),
+            surplus_buckets: self.handover.len() as u64,
             peers: peers.collect(),
             hints: self.hints.handoff.backlogs().collect(),
             hints_pending: self.hints.pending,
@@ -365,6 +398,8 @@ impl Shard {
             self.on_link_down(now, link, LinkLoss::ClosedHere);
         }
         self.clients.sessions.on_tick(now.mono);
+        self.clear_recreated(out);
+        self.topology.is_report_due = true;
     }
 
     fn reserve_stamps(&mut self, now: Now, out: &mut Effects) {
@@ -393,8 +428,14 @@ impl Shard {
         if self.replica.is_disk_full { Err(Refusal::disk_full()) } else { Ok(()) }
     }
 
-    fn owns(&self, partition: quorate_types::PartitionId) -> bool {
-        usize::from(partition.0) < quorate_types::PARTITIONS
-            && partition.shard(self.config.shards) == self.config.shard
+    /// The partitions of this shard.
+    fn partitions(&self) -> impl Iterator<Item = PartitionId> + use<> {
+        (self.config.shard..PARTITIONS)
+            .step_by(self.config.shards)
+            .map(|partition| PartitionId(partition as u16))
+    }
+
+    fn owns(&self, partition: PartitionId) -> bool {
+        usize::from(partition.0) < PARTITIONS && partition.shard(self.config.shards) == self.config.shard
     }
 }

@@ -19,6 +19,10 @@ pub struct ShardStatus {
     pub expiring: Vec<(KeyspaceId, u64)>,
     /// Expired keys, in the same order; precise to a second, or 1/32 of their time to live.
     pub expired: Vec<(KeyspaceId, u64)>,
+    /// Records that it holds as a stand-in.
+    pub stand_in_records: u64,
+    /// Buckets that it must still hand over or drop.
+    pub surplus_buckets: u64,
     /// The peers as this shard sees them, ordered by node id.
     pub peers: Vec<PeerView>,
     /// Hints on the node's disk by target: the same on every shard, so don't add them up.

@@ -8,6 +8,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use quorate_coordinator::{Origin, Truncation};
+use quorate_membership::Topology;
 use quorate_types::{Generation, KeyspaceId, Mono, NodeId, Refusal, TruncationMark, Version, WriteOutcome};
 
 use crate::event::LinkPeer;
@@ -156,6 +157,13 @@ impl Truncations {
 
     pub(crate) fn begin(&mut self, task: Task) {
         self.tasks.push(task);
+    }
+
+    /// The replicas may have changed.
+    pub(crate) fn replan(&mut self, topology: &Topology) {
+        for task in &mut self.tasks {
+            topology.keyspace(task.keyspace).into_iter().for_each(|keyspace| task.replicas.replan(keyspace));
+        }
     }
 
     /// Truncations to send now.

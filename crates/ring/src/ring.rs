@@ -72,6 +72,22 @@ impl Ring {
         Ok(Ring::of(self.seed, members, vnodes, self.keyspaces.clone()))
     }
 
+    /// This ring with the capacities and zones of `changed`, whose tokens are ignored.
+    ///
+    /// A node with more capacity takes tokens from the others, one with less gives some away.
+    pub fn with_changed(&self, changed: &[Member]) -> Result<Ring, RingError> {
+        let (mut members, mut resized) = (self.members.clone(), Vec::new());
+        for Member { id, capacity, zone, .. } in changed {
+            let at = self.index(*id).ok_or(RingError::NotAMember { id: *id })?;
+            let member = &mut members[usize::from(at)];
+            (member.capacity, member.zone) = (*capacity, zone.clone());
+            resized.push(at);
+        }
+        let members = checked(&members)?;
+        let vnodes = allocator::resized(&self.nodes, self.vnodes.clone(), &resized, &Topology::of(&members));
+        Ok(Ring::of(self.seed, members, vnodes, self.keyspaces.clone()))
+    }
+
     fn of(seed: u64, mut members: Vec<Member>, vnodes: Vnodes, keyspaces: Vec<(KeyspaceId, usize)>) -> Ring {
         let nodes = Topology::of(&members);
         for member in &mut members {

@@ -204,6 +204,16 @@ impl Bucket {
         dead
     }
 
+    /// Removes all records, the seal and the purge mark. Returns the slots.
+    pub fn clear(&mut self, records: &Slab, counts: &mut Counts) -> Vec<Slot> {
+        let old = std::mem::replace(self, Bucket { swept: self.swept, ..Bucket::default() });
+        for &slot in &old.table {
+            let (key, record) = packed::unpack(records.get(slot));
+            counts.subtract(key, record);
+        }
+        old.table.into_iter().collect()
+    }
+
     /// Updates the slot of a record that was moved within the slab.
     pub fn follow(&mut self, token: Token, moved: &Moved<'_>) {
         let slot = self.table.find_mut(table_hash(token), |&slot| moved.was_at(slot));

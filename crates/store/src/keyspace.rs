@@ -71,6 +71,13 @@ impl Keyspace {
         self.remove_all(unused, config)
     }
 
+    /// Empties the `bucket`-th bucket; returns the number of its records.
+    pub fn clear(&mut self, bucket: usize, config: StoreConfig) -> usize {
+        self.sweep_bucket(bucket, config);
+        let unused = self.buckets[bucket].clear(&self.records, &mut self.counts);
+        self.remove_all(unused, config)
+    }
+
     /// Hides everything up to `mark`, at once; unchanged if it is hidden already.
     pub fn truncate(&mut self, mark: TruncationMark) -> Merge {
         if self.mark >= Some(mark) {

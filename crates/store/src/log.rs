@@ -1,10 +1,12 @@
-//! Log entries: mutations, clock ceilings, seals, purges and truncations, as payloads of [`quorate_wal`] records.
+//! Log entries: mutations, clock ceilings, seals, purges, drops and truncations, as payloads of [`quorate_wal`] records.
 //!
 //! The byte layout is in docs/formats.md, "Log records", and frozen by golden files. Missing or trailing bytes are an
 //! error. The log checks integrity (a CRC per frame); this module checks the contents.
 
 use bytes::BufMut;
-use quorate_types::{KeyspaceId, PARTITIONS, PartitionId, Record, RecordRef, Timestamp, TruncationMark};
+use quorate_types::{
+    BucketId, KeyspaceId, PARTITIONS, PartitionId, Record, RecordRef, Timestamp, TruncationMark,
+};
 use thiserror::Error;
 
 use crate::packed;
@@ -17,6 +19,8 @@ pub const KIND_CLOCK_CEILING: u8 = 2;
 pub const KIND_SEAL: u8 = 3;
 /// Kind of a record that purges a partition: [`Store::purge`](crate::Store::purge).
 pub const KIND_PURGE: u8 = 4;
+/// Kind of a record that drops a bucket: [`Store::drop_bucket`](crate::Store::drop_bucket).
+pub const KIND_DROP: u8 = 5;
 /// Kind of a record that holds the truncation of a keyspace.
 pub const KIND_TRUNCATION: u8 = 7;
 /// Kind of a record of a hint log that holds a hint.
@@ -42,6 +46,8 @@ pub enum LogEntry<'a> {
     Seal(PartitionMark),
     /// The dead records of a partition are dropped.
     Purge(PartitionMark),
+    /// This node no longer holds a bucket.
+    Drop(BucketId),
     /// Everything of the keyspace that was stamped up to the mark is deleted, on every shard.
     Truncation {
         /// The keyspace, which the configuration may not know any more.
@@ -142,6 +148,12 @@ pub fn encode_partition_mark(out: &mut Vec<u8>, mark: PartitionMark) {
     out.put_u64_le(mark.through.0);
 }
 
+/// Appends the payload of a drop.
+pub fn encode_drop(out: &mut Vec<u8>, bucket: BucketId) {
+    out.put_u32_le(bucket.keyspace.0);
+    out.put_u16_le(bucket.partition.0);
+}
+
 /// Appends the payload of a truncation.
 pub fn encode_truncation(out: &mut Vec<u8>, keyspace: KeyspaceId, mark: TruncationMark) {
     out.put_u32_le(keyspace.0);
@@ -165,6 +177,7 @@ pub fn decode(kind: u8, payload: &[u8]) -> Result<LogEntry<'_>, EntryInvalid> {
         }),
         KIND_SEAL => decode_partition_mark(payload).map(LogEntry::Seal),
         KIND_PURGE => decode_partition_mark(payload).map(LogEntry::Purge),
+        KIND_DROP => decode_bucket(sized::<6>(payload)?).map(|(bucket, _)| LogEntry::Drop(bucket)),
         kind => Err(EntryInvalid::UnknownKind { kind }),
     }
 }
@@ -184,15 +197,20 @@ fn sized<const BYTES: usize>(payload: &[u8]) -> Result<&[u8], EntryInvalid> {
     }
 }
 
-fn decode_partition_mark(payload: &[u8]) -> Result<PartitionMark, EntryInvalid> {
+/// The bucket at the start of `payload`, and the bytes after it.
+fn decode_bucket(payload: &[u8]) -> Result<(BucketId, &[u8]), EntryInvalid> {
     let (keyspace, rest) = payload.split_at_checked(4).ok_or(EntryInvalid::TooShort)?;
     let (partition, rest) = rest.split_at_checked(2).ok_or(EntryInvalid::TooShort)?;
     let partition = PartitionId(u16::from_le_bytes([partition[0], partition[1]]));
     if usize::from(partition.0) >= PARTITIONS {
         return Err(EntryInvalid::Partition { partition });
     }
-    let through = Timestamp(packed::read_u64(sized::<8>(rest)?));
-    Ok(PartitionMark { keyspace: KeyspaceId(packed::read_u32(keyspace)), partition, through })
+    Ok((BucketId { keyspace: KeyspaceId(packed::read_u32(keyspace)), partition }, rest))
+}
+
+fn decode_partition_mark(payload: &[u8]) -> Result<PartitionMark, EntryInvalid> {
+    let (BucketId { keyspace, partition }, rest) = decode_bucket(payload)?;
+    Ok(PartitionMark { keyspace, partition, through: Timestamp(packed::read_u64(sized::<8>(rest)?)) })
 }
 
 #[cfg(test)]

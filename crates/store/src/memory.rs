@@ -122,6 +122,12 @@ impl Store {
         self.keyspace(keyspace).truncate(mark)
     }
 
+    /// Frees all records of a bucket and forgets its seal; returns their number. O(records).
+    pub fn drop_bucket(&mut self, BucketId { keyspace, partition }: BucketId) -> usize {
+        let (slot, config) = (self.slot(partition), self.config);
+        self.keyspaces.get_mut(&keyspace).map_or(0, |keyspace| keyspace.clear(slot, config))
+    }
+
     /// The keyspaces that were truncated, each with its last mark. O(keyspaces).
     pub fn truncations(&self) -> impl Iterator<Item = (KeyspaceId, TruncationMark)> {
         self.keyspaces.iter().filter_map(|(&id, keyspace)| Some((id, keyspace.mark?)))

@@ -6,8 +6,7 @@
 use std::time::Duration;
 
 use quorate_wire::{
-    Encode, HandshakeRefusal, Hello, HelloReply, Message, PeerRing, Role, Welcome, WireError, decode,
-    handshake_frame,
+    Encode, HandshakeRefusal, Hello, HelloReply, Message, Welcome, WireError, decode, handshake_frame,
 };
 
 use crate::{Connection, TransportError};
@@ -21,30 +20,13 @@ pub async fn initiate(
     hello: &Hello,
     within: Duration,
 ) -> Result<Welcome, TransportError> {
-    let (welcome, other_ring) = initiate_peer(connection, hello, within).await?;
-    match (other_ring, &hello.role) {
-        (Some(ring), Role::Peer { ring_hash, .. }) => {
-            let refusal = HandshakeRefusal::RingMismatch { ours: ring.hash, theirs: *ring_hash };
-            Err(TransportError::HandshakeRefused { peer_addr: connection.peer_addr.clone(), refusal })
-        }
-        _ => Ok(welcome),
-    }
-}
-
-/// As [`initiate`], but accepts a peer with a different ring, and returns that ring.
-pub async fn initiate_peer(
-    connection: &mut Connection,
-    hello: &Hello,
-    within: Duration,
-) -> Result<(Welcome, Option<PeerRing>), TransportError> {
     send(connection, hello)?;
     let reply = match first_message(connection, within).await? {
         Message::HelloReply(reply) => reply,
         other => return Err(unexpected(&other, "a handshake reply")),
     };
     let checked = match reply {
-        HelloReply::Welcome(welcome) => hello.accept(welcome).map(|welcome| (welcome, None)),
-        HelloReply::OtherRing(welcome, ring) => hello.accept(welcome).map(|welcome| (welcome, Some(ring))),
+        HelloReply::Welcome(welcome) => hello.accept(welcome),
         HelloReply::Refused(refusal) => Err(refusal),
     };
     checked.map_err(|refusal| TransportError::HandshakeRefused {
@@ -67,19 +49,6 @@ pub async fn receive_hello(connection: &mut Connection, within: Duration) -> Res
 /// Accepts the handshake.
 pub fn welcome(connection: &Connection, welcome: Welcome) -> Result<(), TransportError> {
     send(connection, &HelloReply::Welcome(welcome))
-}
-
-/// Accepts the handshake with the result of [`Host::check_peer_hello`](quorate_wire::Host::check_peer_hello).
-pub fn welcome_peer(
-    connection: &Connection,
-    welcome: Welcome,
-    ours: Option<PeerRing>,
-) -> Result<(), TransportError> {
-    let reply = match ours {
-        None => HelloReply::Welcome(welcome),
-        Some(ours) => HelloReply::OtherRing(welcome, ours),
-    };
-    send(connection, &reply)
 }
 
 /// Refuses the handshake (best effort) and closes the connection.

@@ -92,6 +92,11 @@ const TABLE: &[(&str, Kind, &str)] = &[
     ("topology.promised", C, "a promise for the next topology is in memory, not on the disk"),
     ("topology.accepted", C, "a step to the next topology is accepted in memory, not on the disk"),
     ("topology.adopted", C, "the next topology is decided, and nothing of it is on the disk"),
+    ("transfer.pulled", C, "a bucket is pulled from one more replica"),
+    ("transfer.durable", C, "a bucket is pulled from all replicas and durable, and that is not reported"),
+    ("move.finishing", C, "the step that ends a move is about to be proposed"),
+    ("handover.drop_queued", C, "the drop of a bucket is about to be logged"),
+    ("handover.dropped", C, "the drop of a bucket is durable and applied"),
 ];
 
 impl Point {

@@ -17,6 +17,15 @@ pub struct NumberInvalid {
     pub digits: usize,
 }
 
+/// The longest name of a cluster, node or keyspace.
+pub const NAME_BYTES_MAX: usize = 64;
+
+/// Whether `text` can be the name of a cluster, node or keyspace.
+pub fn is_name(text: &str) -> bool {
+    let valid = |c: char| c.is_ascii_alphanumeric() || matches!(c, '.' | '-' | '_');
+    !text.is_empty() && text.len() <= NAME_BYTES_MAX && text.chars().all(valid)
+}
+
 macro_rules! name_hash {
     ($(#[$doc:meta])* $name:ident, $repr:ty) => {
         $(#[$doc])*
@@ -65,6 +74,14 @@ name_hash!(
     ClusterId,
     u64
 );
+
+impl KeyspaceId {
+    /// The number under which stand-ins store copies of this keyspace, apart from those of replicas. Its own inverse.
+    #[must_use]
+    pub fn for_stand_ins(self) -> KeyspaceId {
+        KeyspaceId(!self.0)
+    }
+}
 
 /// The random id stored in a data directory. It changes when the directory is emptied, or when a restore from a backup is
 /// detected.

@@ -32,6 +32,7 @@ pub mod failpoints;
 mod ident;
 mod key;
 mod key_text;
+mod keyspace_policy;
 mod level;
 pub mod limits;
 pub mod mutants;
@@ -50,9 +51,12 @@ mod units;
 mod version;
 
 pub use clock::{ClockSkew, FutureStamps, Hlc, HlcExhausted};
-pub use ident::{ClusterId, DiskId, Generation, KeyspaceId, NodeId, NumberInvalid, SessionId};
+pub use ident::{
+    ClusterId, DiskId, Generation, KeyspaceId, NAME_BYTES_MAX, NodeId, NumberInvalid, SessionId, is_name,
+};
 pub use key::{Key, KeyInvalid};
 pub use key_text::{key_from_text, key_to_text};
+pub use keyspace_policy::KeyspacePolicy;
 pub use level::{Level, LevelInvalid, LevelUnmeetable};
 pub use outcome::{DISK_SPACE, NodeTiming, ReadOutcome, ReadRepair, Receipt, Refusal, WriteOutcome};
 pub use page_start::PageStart;

@@ -8,8 +8,7 @@
 //!
 //! Not planted, because no run can show them: a tie of equal versions broken by arrival (no two writes have one version);
 //! acknowledgements of an earlier link (a closed link's messages are dropped); a log that is not synced before the manifest
-//! (under `always` the replay point is durable); a pull that outlives a purge (the proof travels between the same two replicas,
-//! so what delays one delays the other; the tests of `quorate-antientropy` cover it).
+//! (under `always` the replay point is durable).
 
 /// Plants a bug in one statement of its own, which a reader can skip: the code around it is the production code.
 ///
@@ -97,6 +96,14 @@ mutants! {
     TruncationOneShort: "a truncation is answered one replica too early",
     ReadWhileBehind: "a replica answers reads before it has caught up",
     CaughtUpFromOne: "a partition counts as complete when it was pulled from one other replica",
+    OneSetCounted: "while a partition has two replica sets, only the old one is counted",
+    FinishWithoutPull: "a move is finished though nothing was pulled",
+    OlderServed: "a request is served though its partition has changed since the sender's epoch",
+    AcksKeptAfterReplanning: "a write that is planned again keeps its earlier acknowledgements",
+    AdmittedUnnoticed: "a new disk is admitted without changing the places of its partitions",
+    LostDiskVotes: "a disk that the topology does not name counts in a majority",
+    DroppedWithoutHandover: "a stand-in drops its copies without handing them over",
+    PullSurvivesPurge: "a pull that began before a purge is applied after it",
     PurgeUnsealed: "a purge is proven without a seal: late writes are accepted",
     PurgeOneMissing: "a purge is proven though a replica can't be asked",
     PurgeWithoutWaiting: "a purge follows its proof at once, while older reads are under way",

@@ -24,24 +24,22 @@ pub enum Refusal {
         /// The name of the limit, or [`DISK_SPACE`].
         limit: String,
     },
-    /// The rings differ, and too few replicas have the same keyspace entry as the responding node.
+    /// The sender chose the replica by another topology. The coordinator repeats the request until its deadline.
     #[error(
-        "too few replicas of the key have its keyspace as this node does (its ring is {ours:016x}, another is \
-         {theirs:016x}): give all nodes the same [[node]] and [[keyspace]] entries and restart them one by one"
+        "the replica has another topology ({ours:016x}) than the coordinator ({theirs:016x}); try again, and if it lasts, \
+         compare the epochs in `kvctl gossip`"
     )]
     RingMismatch {
-        /// The other node's ring hash.
+        /// The sender's topology tag.
         theirs: u64,
-        /// The responding node's ring hash.
+        /// The responding node's topology tag.
         ours: u64,
     },
     /// The node is not a replica of the key's partition.
     #[error("this node holds no copy of the key")]
     NotReplica,
-    /// The configuration of the node that answers has no such keyspace.
-    #[error(
-        "no such keyspace at this node; a new one is served once the nodes were restarted with it one by one"
-    )]
+    /// The cluster has no such keyspace.
+    #[error("no such keyspace; see `kvctl keyspace list` and `kvctl keyspace create`")]
     UnknownKeyspace,
     /// The timestamp is too far in the future.
     #[error("the timestamp is {ahead_ms} ms ahead of our clock, more than clock_skew_max = {skew_max_ms} ms")]
@@ -320,4 +318,11 @@ pub struct Receipt {
     pub refused: Vec<(NodeId, Refusal)>,
     /// Repair done before the answer.
     pub repair: ReadRepair,
+}
+
+impl Receipt {
+    /// The nodes that answered in place of replicas that were down (sloppy quorum).
+    pub fn stand_ins(&self) -> impl Iterator<Item = NodeId> {
+        self.answered.iter().map(|timing| timing.node).filter(|node| !self.replicas.contains(node))
+    }
 }

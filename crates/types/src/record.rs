@@ -66,6 +66,11 @@ pub struct KeyedRecord {
 }
 
 impl KeyedRecord {
+    /// The bucket of its key.
+    pub fn bucket(&self) -> crate::BucketId {
+        crate::BucketId { keyspace: self.keyspace, partition: self.token.partition() }
+    }
+
     /// Bytes of key and value.
     pub fn bytes(&self) -> usize {
         self.key.len() + self.record.value.as_ref().map_or(0, Bytes::len)

@@ -115,6 +115,7 @@ impl sealed::Body for PeerMessage {
             PeerMessage::Outlined { id, result } => out.put(&(id, result)),
             PeerMessage::Topology(update) => out.put(update),
             PeerMessage::Vote(vote) => out.put(vote),
+            PeerMessage::Gossip(gossip) => out.put(gossip),
         }
     }
 }

@@ -7,7 +7,7 @@
 
 mod host;
 
-use quorate_types::{ClusterId, Generation, KeyspaceId, NodeId, SessionId};
+use quorate_types::{ClusterId, Generation, NodeId, SessionId};
 use serde::{Deserialize, Serialize};
 use thiserror::Error;
 
@@ -20,23 +20,23 @@ pub const HANDSHAKE_BYTES_MAX: usize = 4096;
 /// The oldest protocol that this build speaks.
 pub const PROTOCOL_MIN: u16 = 1;
 /// The newest protocol that this build speaks.
-pub const PROTOCOL_MAX: u16 = PROTOCOL_REPAIR;
+pub const PROTOCOL_MAX: u16 = PROTOCOL_TOPOLOGY;
 /// The first protocol with [`Traced`](crate::PeerMessage::Traced); older peers get requests without traces.
 pub const PROTOCOL_TRACED: u16 = 2;
-/// The first protocol in which nodes truncate keyspaces, compare their copies and agree on a topology.
+/// The first protocol in which nodes truncate keyspaces and compare their copies.
 pub const PROTOCOL_REPAIR: u16 = 3;
-/// A bit of [`Hello::protocol_max`]: the caller understands [`HelloReply::OtherRing`]. Older nodes ignore it, since they
-/// take the smaller of the two protocol numbers.
-pub const TAKES_OTHER_RING: u16 = 1 << 15;
-/// Most keyspaces of a [`PeerRing`]: it has to fit into a handshake frame.
-pub const PEER_RING_KEYSPACES_MAX: usize = 512;
+/// The first protocol in which nodes agree on a topology, gossip, move copies and stand in for each other.
+pub const PROTOCOL_TOPOLOGY: u16 = 4;
+/// A bit of [`Hello::protocol_max`]: the caller's cluster is founded, so the topology decides and not the configured ring.
+/// Older nodes ignore it, since they take the smaller of the two protocol numbers.
+pub const IS_FOUNDED: u16 = 1 << 14;
 
 /// The caller's handshake message.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Hello {
     /// The oldest protocol it speaks.
     pub protocol_min: u16,
-    /// The newest protocol it speaks, perhaps with [`TAKES_OTHER_RING`].
+    /// The newest protocol it speaks, perhaps with [`IS_FOUNDED`].
     pub protocol_max: u16,
     /// Its cluster; `None`: a client that takes any.
     pub cluster: Option<ClusterId>,
@@ -79,26 +79,6 @@ pub enum HelloReply {
     Welcome(Welcome),
     /// Refused; the connection is then closed.
     Refused(HandshakeRefusal),
-    /// Accepted, provided that the rings differ only in keyspaces. Sent to peers that set [`TAKES_OTHER_RING`].
-    OtherRing(Welcome, PeerRing),
-}
-
-/// The ring of a node, for a peer that computes another one.
-#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
-pub struct PeerRing {
-    /// The whole ring's hash, which the node expects in requests.
-    pub hash: u64,
-    /// The hash without the keyspaces.
-    pub placement_hash: u64,
-    /// The keyspaces that it has, each with its `n`.
-    pub keyspaces: Vec<(KeyspaceId, u8)>,
-}
-
-impl PeerRing {
-    /// How many copies of each key of `keyspace` there are; 0: the node does not know it.
-    pub fn n(&self, keyspace: KeyspaceId) -> usize {
-        self.keyspaces.iter().find(|(known, _)| *known == keyspace).map_or(0, |&(_, n)| usize::from(n))
-    }
 }
 
 /// The identity of a node that accepted a handshake.
@@ -196,4 +176,12 @@ pub enum HandshakeRefusal {
     /// The process is going down.
     #[error("the node is shutting down; use another node")]
     ShuttingDown,
+    /// Another process has the caller's name.
+    #[error(
+        "a node of this name is running at {addr}; stop one of the two, or give the new one another name"
+    )]
+    NodeRunning {
+        /// The address of that process.
+        addr: String,
+    },
 }

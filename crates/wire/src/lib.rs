@@ -51,11 +51,14 @@
 
 #![forbid(unsafe_code)]
 
+mod admin;
+mod admin_reply;
 mod decode;
 mod encode;
 mod error;
 mod explain;
 mod frame;
+mod gossip;
 mod handshake;
 mod message;
 mod peer;
@@ -68,8 +71,13 @@ mod response;
 mod ring_view;
 mod status;
 mod topology;
+mod topology_view;
 mod traced;
 
+pub use admin::{Admin, Change, KeyspaceSettings, NodeSettings};
+pub use admin_reply::{
+    AdminReply, ChangeRefused, ChangeRefusedKind, ChangeReport, ClusterReport, GossipRow, MemberMoves, Moves,
+};
 pub use decode::{Messages, decode};
 pub use encode::Encode;
 pub use error::{FirstBytes, WireError};
@@ -78,9 +86,10 @@ pub use frame::{
     FRAME_HEADER_BYTES, FRAME_VERSION, FrameReader, FrameWriter, MESSAGE_HEADER_BYTES, frame_of,
     handshake_frame,
 };
+pub use gossip::{Contact, Endpoints, Gossip, Heartbeat};
 pub use handshake::{
-    HANDSHAKE_BYTES_MAX, HandshakeRefusal, Hello, HelloReply, Host, MAGIC, PEER_RING_KEYSPACES_MAX,
-    PROTOCOL_MAX, PROTOCOL_MIN, PROTOCOL_REPAIR, PROTOCOL_TRACED, PeerRing, Role, TAKES_OTHER_RING, Welcome,
+    HANDSHAKE_BYTES_MAX, HandshakeRefusal, Hello, HelloReply, Host, IS_FOUNDED, MAGIC, PROTOCOL_MAX,
+    PROTOCOL_MIN, PROTOCOL_REPAIR, PROTOCOL_TOPOLOGY, PROTOCOL_TRACED, Role, Welcome,
 };
 pub use message::{Kind, Message};
 pub use peer::PeerMessage;
@@ -94,8 +103,9 @@ pub use request::{ExpiryRequest, Request, RequestBody};
 pub use response::{PageOutcome, Response, ResponseBody};
 pub use ring_view::{Capacity, RingKeyspace, RingNode, RingView};
 pub use status::{HintStatus, KeyspaceStatus, NodeStatus, PeerStatus, WalStatus};
-pub use topology::{
-    Ballot, DiskMark, DiskReport, Phase, PlacementView, Step, TopologyMember, TopologyMessage, TopologyView,
-    Vote,
+pub use topology::{Ballot, DiskMark, DiskReport, GoalChange, Phase, Step, TopologyMessage, Vote};
+pub use topology_view::{
+    Exchange, Goal, KeyspaceEntry, KeyspaceSpec, Layout, MemberState, PastChange, Place, PlaceId, Tags,
+    TopologyMember, TopologyView,
 };
 pub use traced::Traced;

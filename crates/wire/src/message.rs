@@ -55,6 +55,7 @@ kinds! {
     Traced = 24,
     Compare = 25, Compared = 26,
     Outline = 27, Outlined = 28,
+    Gossip = 29,
     Topology = 30,
     Vote = 31,
     Truncate = 40, Truncated = 41,

@@ -3,16 +3,17 @@
 //! Invariants:
 //! - a link is directed: the node that dialled sends `Ping`, `Writes`, `Read`, `ReadPage`, the last three also as
 //!   `Traced`; the other one answers on the same connection;
-//! - `Compare`, `Outline` and `Truncate` are also sent by the dialler, `Truncated`, `Topology` and `Vote` both ways; none to peers
+//! - `Compare`, `Outline` and `Truncate` are also sent by the dialler, `Truncated` both ways; none to peers
 //!   of a protocol before [`PROTOCOL_REPAIR`](crate::PROTOCOL_REPAIR);
+//! - `Topology`, `Vote` and `Gossip` go both ways between the shards 0, from [`PROTOCOL_TOPOLOGY`](crate::PROTOCOL_TOPOLOGY) on;
 //! - `id` is chosen by the sender of a request, and is valid only on that link.
 
 use bytes::Bytes;
 use quorate_types::{KeyspaceId, PageStart, PartitionId, Refusal, TruncationMark};
 
 use crate::{
-    Acks, Compare, Difference, FullIf, OutlineRequest, Outlined, PageResult, ReadResult, TopologyMessage,
-    Traced, Vote, WriteBatch,
+    Acks, Compare, Difference, FullIf, Gossip, OutlineRequest, Outlined, PageResult, ReadResult,
+    TopologyMessage, Traced, Vote, WriteBatch,
 };
 
 /// One message between two nodes.
@@ -126,4 +127,6 @@ pub enum PeerMessage {
     Topology(Box<TopologyMessage>),
     /// A Paxos message about the next topology.
     Vote(Box<Vote>),
+    /// Heartbeats and addresses.
+    Gossip(Box<Gossip>),
 }

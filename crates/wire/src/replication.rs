@@ -29,6 +29,8 @@ pub enum Purpose {
     Hint,
     /// The winner of a read, for a replica that was behind. Never refused for its stamp.
     Repair,
+    /// A client's write for a node that is no replica, under [`KeyspaceId::for_stand_ins`].
+    StandIn,
 }
 
 /// One record for one replica. Encoded: about 26 bytes over key and value if value and expiry have one

@@ -10,7 +10,7 @@ use bytes::Bytes;
 use quorate_types::{AsOf, BucketId, KeyspaceId, Level, PageStart, PartitionId, Version};
 use serde::{Deserialize, Serialize};
 
-use crate::Outline;
+use crate::{Admin, Outline};
 
 /// The requested expiry of a value.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Hash, Serialize, Deserialize)]
@@ -146,4 +146,6 @@ pub enum RequestBody<B = Bytes> {
         /// The detail requested.
         outline: Outline,
     },
+    /// Shows or changes members and keyspaces. For shard 0; needs [`PROTOCOL_TOPOLOGY`](crate::PROTOCOL_TOPOLOGY).
+    Admin(Box<Admin>),
 }

@@ -4,7 +4,7 @@ use bytes::Bytes;
 use quorate_types::{ReadOutcome, Receipt, Record, Refusal, Timestamp, WriteOutcome};
 use serde::{Deserialize, Serialize};
 
-use crate::{Explanation, NodeStatus, Outlined, RepairView, RingView};
+use crate::{AdminReply, Explanation, NodeStatus, Outlined, RepairView, RingView};
 
 /// The answer to one request. Exactly one is sent per request, in no particular order.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
@@ -43,6 +43,8 @@ pub enum ResponseBody {
         /// The digests or keys.
         outlined: Outlined,
     },
+    /// To an admin request.
+    Admin(Box<AdminReply>),
 }
 
 /// The outcome of a page read.

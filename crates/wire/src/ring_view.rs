@@ -42,7 +42,7 @@ pub struct RingNode {
 }
 
 /// A node's capacity: the bits of the config's double, so that a ring built from a view hashes like the node's own.
-#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Hash, Serialize, Deserialize)]
 pub struct Capacity(u64);
 
 impl Capacity {

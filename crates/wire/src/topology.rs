@@ -5,10 +5,10 @@
 //!
 //! Source: Lamport, Paxos Made Simple (2001).
 
-use quorate_types::{DiskId, Generation, NodeId, PartitionId};
+use quorate_types::{DiskId, Generation, NodeId, Timestamp};
 use serde::{Deserialize, Serialize};
 
-use crate::Capacity;
+use crate::{Goal, PlaceId, TopologyView};
 
 /// The number of a proposal: larger ones win. Unique, because a disk never uses a round twice.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize)]
@@ -24,18 +24,47 @@ pub struct Ballot {
 /// The change from one epoch's topology to the next.
 #[derive(Clone, Debug, PartialEq, Eq, Hash, Serialize, Deserialize)]
 pub enum Step {
-    /// The disks of all members are recorded: from then on only they vote. Needs the vote of every member.
-    Found {
-        /// Each member with its disk, by number.
-        disks: Vec<(NodeId, DiskId)>,
-    },
-    /// A member that lost its disk has another one. Needs a majority.
+    /// The first members with their disks, and the first keyspaces. Needs the vote of every member.
+    Found(Box<Goal>),
+    /// A member has its first disk, or another one than before.
     Admit {
         /// The member.
         node: NodeId,
         /// Its new disk.
         disk: DiskId,
     },
+    /// Other members or keyspaces. No copy moves by this step.
+    Change(Box<GoalChange>),
+    /// The progress of the moves to one member, proposed by that member.
+    Move {
+        /// The member.
+        node: NodeId,
+        /// The places that it has pulled from every old replica that is not lost.
+        pulled: Vec<PlaceId>,
+        /// The places whose exchange begins.
+        begun: Vec<PlaceId>,
+    },
+    /// All exchanges that wait for this member's pulls are cancelled.
+    Cancel(NodeId),
+    /// A leaving member holds no copy any more, and is removed. Proposed by that member.
+    Leave(NodeId),
+}
+
+/// A new goal.
+#[derive(Clone, Debug, PartialEq, Eq, Hash, Serialize, Deserialize)]
+pub struct GoalChange {
+    /// The id of its request.
+    pub id: u64,
+    /// The epoch of the change before it, from whose goal it was computed; 0: none.
+    pub follows: u64,
+    /// What it does, such as `add n5`.
+    pub description: String,
+    /// The goal. Its disks are ignored.
+    pub goal: Goal,
+    /// Whether it undoes the last change.
+    pub is_undo: bool,
+    /// When it was requested.
+    pub time: Timestamp,
 }
 
 /// One message of the agreement on the step to `epoch`.
@@ -97,7 +126,7 @@ pub enum TopologyMessage {
         step: Step,
     },
     /// The whole topology, for a node that missed steps.
-    Whole(TopologyView),
+    Whole(Box<TopologyView>),
     /// The state of both disks. The first message on each link between the shards 0 of two nodes, both ways.
     Disks(DiskReport),
 }
@@ -128,47 +157,4 @@ pub struct DiskReport {
     pub recorded: Option<DiskId>,
     /// Whether the sender still waits for the receiver's report on this link.
     pub asks: bool,
-}
-
-/// The whole agreed topology.
-#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
-pub struct TopologyView {
-    /// Its number, from 1.
-    pub epoch: u64,
-    /// The members, by number.
-    pub members: Vec<TopologyMember>,
-    /// Partitions that are not, or not since epoch 1, where the ring places them.
-    pub places: Vec<PlacementView>,
-}
-
-/// One member.
-#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
-pub struct TopologyMember {
-    /// Its number.
-    pub node: NodeId,
-    /// Its disk; `None` before the cluster is founded.
-    pub disk: Option<DiskId>,
-    /// The epoch that admitted this disk; 1 for those of the founding.
-    pub since: u64,
-    /// Its share relative to the others'.
-    pub capacity: Capacity,
-    /// Its failure domain, if it has one.
-    pub zone: Option<String>,
-    /// The partitions at which its vnodes sit, ascending.
-    pub vnodes: Vec<PartitionId>,
-}
-
-/// The placement of one partition for keyspaces of one `n`.
-#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
-pub struct PlacementView {
-    /// The partition.
-    pub partition: PartitionId,
-    /// How many replicas keys have in these keyspaces.
-    pub n: u8,
-    /// The epoch since which it is so.
-    pub since: u64,
-    /// Its replicas, nearest first.
-    pub replicas: Vec<NodeId>,
-    /// While one replica is exchanged: the replicas after that.
-    pub next: Option<Vec<NodeId>>,
 }

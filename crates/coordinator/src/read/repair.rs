@@ -5,11 +5,11 @@
 //! - if a stale replica can't be repaired, another one is written to instead, so that enough replicas hold the record
 //!   (as in Cassandra's BlockingPartitionRepair).
 
-use quorate_types::{KeyedRecord, NodeId, Timestamp, crash_point, mutant};
+use quorate_types::{KeyedRecord, NodeId, Refusal, Timestamp, crash_point, mutant};
 use quorate_wire::Purpose;
 
 use super::task::{Phase, ReadTask};
-use crate::context::Context;
+use crate::context::{Context, TOPOLOGY_SPREADS_WITHIN};
 use crate::effect::Effect;
 use crate::replicas::Members;
 use crate::request::WriteHandle;
@@ -21,7 +21,7 @@ use crate::write::WriteResult;
 pub(super) struct Repairs {
     pub(super) holders: Members,
     pub(super) waiting: Members,
-    failed: Members,
+    pub(super) failed: Members,
 }
 
 impl ReadTask {
@@ -46,8 +46,11 @@ impl ReadTask {
             self.answer_last(context);
             self.phase = Phase::Finishing;
             self.proceed(context, slot);
-        } else if !is_possible(self.repairs) {
+        } else if is_possible(self.repairs) {
+        } else if self.tracker.outdated.is_empty() {
             self.time_out(context, self.repairs.holders);
+        } else {
+            context.wake(context.now.mono + TOPOLOGY_SPREADS_WITHIN, slot);
         }
     }
 
@@ -91,6 +94,9 @@ impl ReadTask {
             self.repairs.holders.insert(member);
         } else {
             self.repairs.failed.insert(member);
+        }
+        if matches!(result, WriteResult::Refused(Refusal::RingMismatch { .. })) {
+            self.tracker.outdated.insert(member);
         }
     }
 }

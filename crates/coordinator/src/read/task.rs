@@ -4,7 +4,7 @@ use std::time::Duration;
 
 use bytes::Bytes;
 use quorate_types::{
-    KeyspaceId, Mono, NodeId, ReadOutcome, Record, Refusal, Token, crash_point, mutant, rarely,
+    KeyspaceId, Level, Mono, NodeId, ReadOutcome, Record, Refusal, Token, crash_point, mutant, rarely,
 };
 use quorate_wire::{FullIf, ReadResult, ResponseBody};
 
@@ -49,6 +49,7 @@ pub(crate) struct ReadTask {
     pub(super) keyspace: KeyspaceId,
     pub(super) key: Bytes,
     pub(super) token: Token,
+    level: Level,
     policy: ReadRepairPolicy,
     pub(super) phase: Phase,
     pub(super) timing: Timing,
@@ -63,20 +64,25 @@ pub(crate) struct ReadTask {
 
 impl ReadTask {
     pub(super) fn new(context: &Context, live: &dyn Liveness, read: ClientRead, plan: &Plan) -> ReadTask {
-        let mut tracker = Tracker::new(context, read.origin, plan.quorum);
+        let mut tracker = Tracker::planned(context, read.origin, plan);
         if read.want_receipt {
             tracker.keep_receipt(context);
         }
         tracker.quorum.sort_by(|node| distance(context, live, node));
-        let alive =
-            context.shared.serving(live, &tracker.quorum.replicas, read.keyspace, read.token.partition());
+        let alive = context.shared.alive(live, &tracker.quorum.replicas);
         let hedge_delay = hedge_delay(context, live, &tracker.quorum);
         ReadTask {
             tracker,
             keyspace: read.keyspace,
             key: read.key,
             token: read.token,
-            policy: plan.policy.read_repair_at(plan.level),
+            level: plan.level,
+            // Stand-ins keep new writes only.
+            policy: if plan.quorum.stand_ins.is_empty() {
+                plan.policy.read_repair_at(plan.level)
+            } else {
+                ReadRepairPolicy::Off
+            },
             phase: Phase::Asking,
             timing: Timing { deadline: read.deadline, hedge_at: None, hedge_delay },
             progress: Progress { alive, ..Progress::default() },
@@ -96,12 +102,20 @@ impl ReadTask {
 
     /// Updates which replicas are alive.
     pub(super) fn update_alive(&mut self, context: &Context, live: &dyn Liveness) {
-        self.progress.alive = context.shared.serving(
-            live,
-            &self.tracker.quorum.replicas,
-            self.keyspace,
-            self.token.partition(),
-        );
+        self.progress.alive = context.shared.alive(live, &self.tracker.quorum.replicas);
+    }
+
+    /// The request, unless it is answered.
+    pub(super) fn into_unanswered(self) -> Option<ClientRead> {
+        matches!(self.phase, Phase::Asking | Phase::Repairing).then(|| ClientRead {
+            origin: self.tracker.origin,
+            keyspace: self.keyspace,
+            key: self.key,
+            token: self.token,
+            level: Some(self.level),
+            deadline: self.timing.deadline,
+            want_receipt: self.tracker.has_receipt(),
+        })
     }
 
     fn ask_next(&mut self, context: &mut Context, slot: Slot, reason: Reason) -> bool {
@@ -114,11 +128,14 @@ impl ReadTask {
     }
 
     pub(super) fn ask(&mut self, context: &mut Context, slot: Slot, member: u8, full: FullIf) {
+        let is_stand_in = self.tracker.quorum.stand_ins.contains(member);
+        let (keyspace, full) =
+            if is_stand_in { (self.keyspace.for_stand_ins(), FullIf::Always) } else { (self.keyspace, full) };
         self.progress.ask(&mut self.tracker, context.now.mono, member, full);
         context.out.push(Effect::Read {
             to: self.tracker.node(member),
             handle: ReadHandle::from(slot),
-            keyspace: self.keyspace,
+            keyspace,
             key: self.key.clone(),
             token: self.token,
             full,
@@ -136,7 +153,13 @@ impl ReadTask {
         let elapsed = context.now.mono.since(self.progress.asked_at[usize::from(member)]);
         context.shared.latencies.record(from, elapsed);
         match result {
-            ReadResult::Record(record) => {
+            ReadResult::Record(mut record) => {
+                // Truncations don't apply to the copies of stand-ins until these are handed over.
+                if self.tracker.quorum.stand_ins.contains(member)
+                    && let Some(mark) = context.shared.truncated.get(&self.keyspace)
+                {
+                    record = record.and_then(|record| Some(mark.over(record.view())?.to_record()));
+                }
                 self.tracker.on_answer(context, member, record.as_ref().map(Record::newest));
                 self.merged.record(member, record);
             }
@@ -280,7 +303,7 @@ impl ReadTask {
             }
             return;
         }
-        self.tracker.take_outdated();
+        self.repairs.failed = self.repairs.failed.without(self.tracker.take_outdated());
         if self.timing.hedge_at.is_some_and(|at| at <= context.now.mono) {
             self.timing.hedge_at = None;
             self.hedge(context, slot);

@@ -1,12 +1,14 @@
 //! One write, from its version to the last replica's result.
 
-use quorate_types::{KeyedRecord, Level, Mono, NodeId, Refusal, Timestamp, Version, WriteOutcome, mutant};
+use quorate_types::{
+    BucketId, KeyedRecord, Level, Mono, NodeId, Refusal, Timestamp, Version, WriteOutcome, mutant,
+};
 use quorate_wire::{Purpose, ResponseBody};
 
 use super::WriteResult;
 use crate::context::Context;
 use crate::effect::Effect;
-use crate::plan::Plan;
+use crate::plan::{Operation, Plan, choose_replicas};
 use crate::replicas::Members;
 use crate::request::{Attempt, ClientWrite, Liveness, WriteHandle};
 use crate::slab::Slot;
@@ -49,6 +51,7 @@ pub(crate) struct WriteTask {
     stamp: Version,
     write: KeyedRecord,
     pub(super) deadline: Mono,
+    level: Level,
     hinted_handoff: bool,
     phase: Phase,
     if_newer: IfNewer,
@@ -76,6 +79,7 @@ impl WriteTask {
             stamp: write.version,
             write: KeyedRecord { keyspace, token, key: write.key, record },
             deadline: write.deadline,
+            level: plan.level,
             hinted_handoff: plan.policy.hinted_handoff,
             phase: Phase::Open,
             if_newer,
@@ -140,8 +144,11 @@ impl WriteTask {
     }
 
     /// The same write, to be sent again. Earlier results may still be read, but don't count.
-    pub(super) fn replanned(mut self) -> WriteTask {
-        self.tracker.restart();
+    pub(super) fn replanned(mut self, context: &Context, plan: &Plan) -> WriteTask {
+        let mut kept = Members::NONE;
+        mutant!(AcksKeptAfterReplanning if !self.is_restamped => kept = self.tracker.answered);
+        self.tracker.restart(context, plan);
+        self.tracker.answered = kept;
         WriteTask { doubtful: true, newest_ms: None, phase: Phase::Open, ..self }
     }
 
@@ -157,17 +164,21 @@ impl WriteTask {
             *left -= 1;
         }
         self.tracker.refusals.retain(|(_, reason)| !reason.is_too_late());
-        WriteTask { stamp, is_restamped: true, ..self }.replanned()
+        WriteTask { stamp, is_restamped: true, ..self }
     }
 
-    /// The replicas that can be written to now.
-    pub(super) fn serving(&self, context: &Context, live: &dyn Liveness) -> Members {
-        context.shared.serving(
-            live,
-            &self.tracker.quorum.replicas,
-            self.write.keyspace,
-            self.write.token.partition(),
-        )
+    /// Its plan by the active topology.
+    pub(super) fn plan(&self, context: &Context, live: &dyn Liveness) -> Option<Plan> {
+        choose_replicas(context, live, self.bucket(), Some(self.level), Operation::Write).ok()
+    }
+
+    pub(super) fn bucket(&self) -> BucketId {
+        self.write.bucket()
+    }
+
+    /// Whether the client waits for acknowledgements.
+    pub(super) fn awaits_replicas(&self) -> bool {
+        matches!(self.phase, Phase::Open | Phase::Outdated)
     }
 
     pub(super) fn straggles(&self) -> bool {
@@ -183,9 +194,12 @@ impl WriteTask {
         begins
     }
 
-    pub(super) fn send(&mut self, context: &mut Context, slot: Slot, alive: Members) {
+    pub(super) fn send(&mut self, context: &mut Context, slot: Slot, mut alive: Members) {
+        mutant!(AcksKeptAfterReplanning => alive = alive.without(self.tracker.answered));
         let (replicas, own) = (self.tracker.quorum.replicas, context.shared.config.node);
         self.tracker.ask(alive);
+        let stand_ins = self.tracker.quorum.stand_ins;
+        let alive = alive.without(stand_ins);
         self.missed = replicas.all().without(alive);
         mutant!(NoHintForDown => self.missed = Members::NONE);
         let (handle, time_left_ms) = (WriteHandle::from(slot), context.time_left_ms(self.deadline));
@@ -197,6 +211,11 @@ impl WriteTask {
             time_left_ms,
         };
         context.out.extend(alive.iter().map(|member| write_to(replicas.node(member))));
+        for member in stand_ins.iter() {
+            let write = KeyedRecord { keyspace: self.write.keyspace.for_stand_ins(), ..self.write.clone() };
+            let (to, purpose) = (replicas.node(member), Purpose::StandIn);
+            context.out.push(Effect::Write { to, handle, write, purpose, time_left_ms });
+        }
         mutant!(ForeignAckCounts if replicas.member(own).is_none() => context.out.push(write_to(own)));
     }
 
@@ -281,7 +300,7 @@ impl WriteTask {
     fn hint(&mut self, context: &mut Context) {
         mutant!(NoHintForDelete if self.write.record.value.is_none() => return);
         for member in self.missed.without(self.tracker.hinted).iter() {
-            let target = self.tracker.node(member);
+            let target = self.tracker.owner(member);
             context.out.push(Effect::Hint { target, hint: self.write.clone() });
             context.counters().hints_taken += 1;
             self.tracker.on_hint(member);

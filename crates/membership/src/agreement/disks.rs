@@ -29,8 +29,8 @@ impl Agreement {
     /// The founding needs every member's acceptance: if it was decided, every surviving disk has recorded that.
     pub fn recorded(&self, node: NodeId) -> Option<DiskId> {
         let named = |step: &Step| match step {
-            Step::Found { disks } => disks.iter().find(|(member, _)| *member == node).map(|(_, disk)| *disk),
-            Step::Admit { .. } => None,
+            Step::Found(goal) => goal.members.iter().find(|member| member.node == node)?.disk,
+            _ => None,
         };
         let accepted = || self.state.acceptor.accepted.as_ref().and_then(|(_, step)| named(step));
         self.topology().member(node)?.disk.or_else(accepted)
@@ -54,9 +54,7 @@ impl Agreement {
     /// `partition` was pulled from all its other replicas, so it is complete. Ignored before this disk is registered:
     /// until then the others may accept writes that count the lost disk.
     pub fn on_pulled(&mut self, partition: PartitionId, out: &mut Vec<Effect>) {
-        let is_registered =
-            self.topology().member(self.node).and_then(|own| own.disk) == Some(self.state.disk);
-        if is_registered && Arc::make_mut(&mut self.state.behind).remove(partition) {
+        if self.is_registered_in(self.topology()) && Arc::make_mut(&mut self.state.behind).remove(partition) {
             self.outbox.on_change();
         }
         self.flush(out);
@@ -64,18 +62,21 @@ impl Agreement {
 
     /// The partitions that this disk lacks once `next` is active.
     pub(super) fn behind_after(&self, next: &Topology) -> Arc<PartitionSet> {
-        let held = || Arc::new(PartitionSet::held_by(self.node, next.ring()));
-        let own = next.member(self.node).and_then(|own| Some((own.disk?, own.since)));
-        match own {
-            // The founding counts every disk as complete: nothing is known yet to compare with.
-            Some((disk, EPOCH_FIRST)) if disk == self.state.disk && !self.topology().is_founded() => {
-                Arc::new(PartitionSet::EMPTY)
-            }
-            Some((disk, _)) if disk == self.state.disk && self.topology().is_founded() => {
-                Arc::clone(self.behind())
-            }
-            Some(_) => held(),
-            None => Arc::clone(self.behind()),
+        // The founding counts every disk as complete: nothing is known yet to compare with.
+        let is_founder = next.member(self.node).is_some_and(|own| own.since == EPOCH_FIRST);
+        let is_registered = self.is_registered_in(next);
+        let is_same_disk = is_registered && self.is_registered_in(self.topology());
+        if (is_registered && is_founder) || (is_same_disk && self.behind().is_empty()) {
+            return Arc::new(PartitionSet::EMPTY);
         }
+        let held = PartitionSet::held_by(self.node, next);
+        Arc::new(
+            held.iter().filter(|partition| !is_same_disk || self.behind().contains(*partition)).collect(),
+        )
+    }
+
+    /// Whether `topology` names this node's disk.
+    pub fn is_registered_in(&self, topology: &Topology) -> bool {
+        topology.member(self.node).and_then(|own| own.disk) == Some(self.state.disk)
     }
 }

@@ -2,26 +2,37 @@
 //!
 //! Invariants:
 //! - the first message on each link between two shards 0 is a [`DiskReport`];
-//! - peers with a protocol before [`PROTOCOL_REPAIR`] get no message; while one is a member, the cluster is not founded.
+//! - peers with a protocol before [`PROTOCOL_TOPOLOGY`] get no message; while one is a member, the cluster is not founded.
 //!
 //! **A restored older copy of a disk** is detected by its log, which ends before a record that a peer knew to be durable. Each
 //! node reports to its peers up to where its log is durable, for the writes of all its shards, as they share one log. That
 //! costs no record and no sync, and an idle node reports nothing. A clock ceiling would need both, and grows with the fastest
 //! clock rather than with each write. Writes acknowledged less than [`REPORT_EVERY`] before the node stopped are not covered.
 
+mod admin;
+mod automatic;
+mod gossip;
+mod moves;
+mod start;
+
 use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::time::Duration;
 
 use quorate_coordinator::Liveness;
-use quorate_membership::{Agreement, Effect, PartitionSet, Saved, Topology, TopologyInvalid};
-use quorate_ring::Ring;
-use quorate_store::disk::FirstTopology;
-use quorate_types::{DiskId, Generation, Mono, NodeId, Now, PartitionId};
-use quorate_wire::{DiskMark, DiskReport, PROTOCOL_REPAIR, PeerMessage, TopologyMessage};
+use quorate_membership::{Agreement, Due, Effect, PartitionSet, Topology, TopologyInvalid};
+use quorate_store::Store;
+use quorate_types::{DiskId, Generation, Mono, NodeId, Now, PartitionId, Timestamp};
+use quorate_wire::{DiskMark, DiskReport, PROTOCOL_TOPOLOGY, PeerMessage, TopologyMessage};
 
+use self::admin::Requests;
+use self::automatic::Automatic;
+use self::gossip::GossipState;
+use self::moves::OwnMoves;
+pub use self::start::AgreementStart;
 use super::Shard;
-use super::topology::{ActiveTopology, ShardTopology, TopologyUpdate};
+use super::topology::{ActiveTopology, TopologyUpdate};
+use crate::config::ShardConfig;
 use crate::effects::{Effects, TopologyState};
 use crate::event::{LinkId, LinkPeer};
 
@@ -33,48 +44,16 @@ const REPEAT_EVERY: Duration = Duration::from_secs(5);
 const LINKED_WITHIN: Duration = Duration::from_millis(200);
 /// The shortest delay before a proposal, and how often it doubles.
 const PROPOSE_AFTER: Duration = Duration::from_millis(20);
-const DOUBLINGS_MAX: u32 = 8;
+const DOUBLINGS_MAX: u32 = 6;
 
-/// The state with which a node joins the agreement.
-#[derive(Clone, Debug)]
-pub struct AgreementStart {
-    saved: Saved,
-    /// The last LSN in the log when it was opened.
-    log_end: u64,
-    /// The new id of this disk if it turns out to be an older copy.
-    spare: DiskId,
-}
-
-impl AgreementStart {
-    /// The first content of the file `topology` of `node`, on a disk that gets the id `disk`.
-    pub fn first(node: NodeId, disk: DiskId, ring: &Arc<Ring>) -> FirstTopology {
-        let encode = |saved: Saved| saved.encode().expect("memory suffices for a topology");
-        FirstTopology {
-            in_empty: encode(Saved::empty(disk, node, Arc::clone(ring))),
-            beside_data: encode(Saved::first(disk, Arc::clone(ring))),
-        }
-    }
-
-    /// From the content of the file, the last LSN of the log, and an unused disk id.
-    ///
-    /// # Errors
-    /// `payload` was not written by a node.
-    pub fn new(
-        payload: &[u8],
-        log_end: u64,
-        spare: DiskId,
-        ring: &Arc<Ring>,
-    ) -> Result<AgreementStart, TopologyInvalid> {
-        Ok(AgreementStart { saved: Saved::decode(payload, ring)?, log_end, spare })
-    }
-}
-
-/// A member that is linked to this shard 0.
+/// A node that is linked to this shard 0.
 #[derive(Debug, Default)]
 struct LinkedPeer {
     links: Vec<LinkId>,
     /// Whether it has reported its disk since the first of these links came up.
     has_reported: bool,
+    /// The hash of the topology in its last report.
+    topology_hash: u64,
 }
 
 /// Whether a starting node still waits for links to the members.
@@ -86,6 +65,16 @@ enum LinkWait {
     Until(Mono),
     /// No longer: members without a link are down.
     Over,
+}
+
+/// When this node proposes the step after `epoch`.
+#[derive(Debug, Default)]
+struct Backoff {
+    epoch: u64,
+    attempts: u32,
+    propose_at: Option<Mono>,
+    /// A ballot that makes progress is not interrupted before this time.
+    quiet_until: Mono,
 }
 
 /// The agreement of a node, with its links and timers.
@@ -107,8 +96,11 @@ pub(super) struct AgreementDriver {
     wait: LinkWait,
     /// Whether a peer reported that the cluster may be founded, with another disk for this node.
     is_replaced: bool,
-    attempts: u32,
-    propose_at: Option<Mono>,
+    backoff: Backoff,
+    requests: Requests,
+    automatic: Automatic,
+    gossip: GossipState,
+    moves: OwnMoves,
     /// Up to where our log is durable, and how much of that was reported.
     durable: u64,
     reported: u64,
@@ -117,19 +109,25 @@ pub(super) struct AgreementDriver {
 }
 
 impl Shard {
-    /// Lets the shard take part in the agreement. All shards of a node start with the same state.
-    ///
-    /// Without this, every partition counts as complete, and no node of the cluster may take part.
-    #[must_use]
-    pub fn with_agreement(mut self, start: &AgreementStart) -> Shard {
-        let AgreementStart { saved, log_end, spare } = start.clone();
-        let mut agreement = Agreement::new(self.config.node, saved);
-        let is_alone = agreement.topology().members().len() == 1;
+    /// As [`Shard::new`], with the members and keyspaces that the cluster agrees on. All shards of a node have the same `start`.
+    pub fn with_agreement(
+        config: ShardConfig,
+        start: &AgreementStart,
+        store: Store,
+        clock_start: Timestamp,
+    ) -> Shard {
+        let AgreementStart { saved, log_end, spare, edits } = start.clone();
+        let mut agreement = Agreement::new(config.node, saved);
+        let is_alone = agreement.topology().voters() == [config.node];
         if is_alone {
             agreement.on_disk_verified();
         }
         let agreement = AgreementDriver {
             active: Arc::clone(agreement.topology()),
+            requests: Requests::default(),
+            automatic: Automatic::new(edits),
+            gossip: GossipState::new(&config),
+            moves: OwnMoves::default(),
             machine: agreement,
             effects: Vec::new(),
             linked: BTreeMap::new(),
@@ -138,20 +136,21 @@ impl Shard {
             is_disk_verified: is_alone,
             has_changed: true,
             refused: BTreeMap::new(),
-            generation: self.config.generation,
+            generation: config.generation,
             wait: LinkWait::First,
             is_replaced: false,
-            attempts: 0,
-            propose_at: None,
+            backoff: Backoff::default(),
             durable: log_end,
             reported: 0,
             report_at: Mono(0),
             repeat_at: Mono(0),
         };
-        self.topology = ShardTopology::of(agreement.update(self.topology.placement()));
-        self.coordinator.on_topology(Arc::clone(self.topology.placement()));
-        self.agreement = (self.config.shard == 0).then(|| Box::new(agreement));
-        self
+        let mut shard =
+            Shard::with_topology(config, agreement.update(&PartitionSet::EMPTY), store, clock_start);
+        shard.agreement = (shard.config.shard == 0).then(|| Box::new(agreement));
+        shard.find_surplus();
+        shard.plan_transfers();
+        shard
     }
 
     /// The node's log is durable up to this LSN. Only shard 0 needs it.
@@ -171,14 +170,16 @@ impl Shard {
         out: &mut Effects,
     ) {
         let Some(agreement) = self.agreement.as_mut().filter(|_| peer.shard == 0) else { return };
-        if protocol < PROTOCOL_REPAIR {
+        if protocol < PROTOCOL_TOPOLOGY {
             return;
         }
         if agreement.wait == LinkWait::First {
             agreement.wait = LinkWait::Until(now.mono + LINKED_WITHIN);
         }
         agreement.linked.entry(peer.node).or_default().links.push(link);
+        agreement.machine.set_peers(agreement.linked.keys().copied());
         out.sends.push((link, agreement.report(peer.node)));
+        out.sends.push((link, agreement.gossip_with_contacts()));
     }
 
     /// A link ended. The disk that its peer reported is kept.
@@ -190,6 +191,7 @@ impl Shard {
         linked.links.retain(|other| *other != link);
         if linked.links.is_empty() {
             agreement.linked.retain(|_, linked| !linked.links.is_empty());
+            agreement.machine.set_peers(agreement.linked.keys().copied());
             agreement.machine.save(&mut agreement.effects);
             agreement.has_changed = true;
         }
@@ -203,18 +205,30 @@ impl Shard {
         }
     }
 
-    /// A `Topology` or `Vote` message from a peer.
-    pub(super) fn on_agreement(&mut self, peer: NodeId, message: PeerMessage, out: &mut Effects) {
-        let Some(agreement) = &mut self.agreement else { return self.counters.messages_unexpected += 1 };
-        if let PeerMessage::Topology(update) = &message
-            && let TopologyMessage::Disks(report) = &**update
-        {
-            agreement.on_report(peer, report);
-            let link = agreement.link_to(peer).filter(|_| report.asks);
-            out.sends.extend(link.map(|link| (link, agreement.report(peer))));
+    /// A `Topology`, `Vote` or `Gossip` message from a peer.
+    pub(super) fn on_agreement(&mut self, now: Now, peer: NodeId, message: PeerMessage, out: &mut Effects) {
+        let Some(agreement) =
+            self.agreement.as_mut().filter(|agreement| agreement.linked.contains_key(&peer))
+        else {
+            return self.counters.messages_unexpected += 1;
+        };
+        agreement.has_changed = true;
+        match message {
+            PeerMessage::Gossip(gossip) => return agreement.on_gossip(now.mono, peer, *gossip),
+            PeerMessage::Vote(ref vote) if vote.epoch == agreement.machine.topology().epoch() + 1 => {
+                let (node, backoff) = (agreement.machine.node(), agreement.backoff());
+                backoff.quiet_until = now.mono + delay(node, backoff.attempts + 1);
+            }
+            PeerMessage::Topology(ref update) => {
+                if let TopologyMessage::Disks(report) = &**update {
+                    agreement.on_report(peer, report);
+                    let link = agreement.link_to(peer).filter(|_| report.asks);
+                    out.sends.extend(link.map(|link| (link, agreement.report(peer))));
+                }
+            }
+            _ => {}
         }
         agreement.machine.on_message(peer, message, &mut agreement.effects);
-        agreement.has_changed = true;
     }
 
     pub(super) fn complete(&mut self, partition: PartitionId) {
@@ -230,13 +244,20 @@ impl Shard {
         let Some(mut agreement) = self.agreement.take_if(is_due) else { return };
         let is_alive = |node: &NodeId| self.peers.is_alive(*node);
         agreement.verify_disk(now.mono, is_alive);
+        agreement.carry_out(out);
+        self.gossip(now, &mut agreement, out);
+        let step = self
+            .requested_step(now, &mut agreement, out)
+            .or_else(|| self.automatic_step(now, &mut agreement, out));
+        let step = step.or_else(|| self.moving_step(now.mono, &mut agreement));
+        agreement.machine.want(step);
         agreement.propose_if_due(now.mono);
         agreement.report_to_all(now.mono, out);
         agreement.carry_out(out);
         agreement.has_changed = false;
-        let update = agreement.update(self.topology.placement());
+        let update = agreement.update(&self.active_topology().behind);
         self.agreement = Some(agreement);
-        if !self.topology.is(&update) {
+        if *self.active_topology() != update {
             out.topology_updates.push(TopologyUpdate::Active(update.clone()));
             self.apply_topology(now, update, out);
         }
@@ -244,17 +265,45 @@ impl Shard {
 
     pub(super) fn next_agreement(&self) -> Option<Mono> {
         let agreement = self.agreement.as_deref()?;
-        let wait = if let LinkWait::Until(end) = agreement.wait { Some(end) } else { None };
-        [agreement.propose_at, wait].into_iter().flatten().min()
+        // A round of gossip may be late: usually it leaves in the same frames as pings or answers.
+        let slack = self.config.membership.gossip_every / 2;
+        let gossip =
+            (agreement.active.members().len() > 1).then(|| agreement.gossip.table.next_round() + slack);
+        agreement.next_timer().into_iter().chain(gossip).min()
     }
 }
 
 impl AgreementDriver {
     /// Whether the agreement has anything to do in a tick that ends at `now`: usually not.
     fn is_due(&self, now: Mono) -> bool {
-        let is_past = |at: Option<Mono>| at.is_some_and(|at| at <= now);
-        let has_waited = matches!(self.wait, LinkWait::Until(end) if end <= now);
-        self.has_changed || self.report_at <= now || is_past(self.propose_at) || has_waited
+        self.report_at.min(self.gossip.table.next_round()) <= now
+            || self.next_timer().is_some_and(|at| at <= now)
+    }
+
+    fn next_timer(&self) -> Option<Mono> {
+        let wait = if let LinkWait::Until(end) = self.wait { Some(end) } else { None };
+        let timers = [
+            self.has_changed.then_some(Mono(0)),
+            self.backoff.propose_at,
+            wait,
+            self.requests.next_deadline(),
+        ];
+        timers.into_iter().flatten().min()
+    }
+
+    /// The attempts to decide the next epoch.
+    fn backoff(&mut self) -> &mut Backoff {
+        let epoch = self.machine.topology().epoch();
+        if self.backoff.epoch != epoch {
+            self.backoff = Backoff { epoch, ..Backoff::default() };
+        }
+        &mut self.backoff
+    }
+
+    /// The members with a vote that are this node or are linked.
+    fn linked_voters(&self) -> impl Iterator<Item = NodeId> {
+        let voters = self.machine.topology().voters().iter().copied();
+        voters.filter(|node| *node == self.machine.node() || self.linked.contains_key(node))
     }
 
     fn link_to(&self, peer: NodeId) -> Option<LinkId> {
@@ -275,7 +324,7 @@ impl AgreementDriver {
 
     fn on_report(&mut self, peer: NodeId, report: &DiskReport) {
         if let Some(linked) = self.linked.get_mut(&peer) {
-            linked.has_reported = true;
+            (linked.has_reported, linked.topology_hash) = (true, report.hash);
         }
         self.machine.on_mark(peer, report.own);
         let own = self.machine.disk();
@@ -296,13 +345,13 @@ impl AgreementDriver {
         if matches!(self.wait, LinkWait::Until(end) if end <= now) {
             self.wait = LinkWait::Over;
         }
-        if self.is_disk_verified || self.linked.is_empty() {
+        if self.is_disk_verified {
             return;
         }
-        let others = self.machine.topology().members().len() - 1;
+        let are_all_linked = self.linked_voters().count() == self.machine.topology().voters().len();
         let has_reported = |(node, linked): (&NodeId, &LinkedPeer)| linked.has_reported || !is_alive(node);
         if self.linked.iter().all(has_reported)
-            && (self.linked.len() >= others || self.wait == LinkWait::Over)
+            && (are_all_linked || (self.wait == LinkWait::Over && !self.linked.is_empty()))
         {
             self.is_disk_verified = true;
             self.machine.on_disk_verified();
@@ -312,20 +361,21 @@ impl AgreementDriver {
     /// Proposes what is due if a majority is linked, repeatedly, after a growing delay that differs between nodes.
     fn propose_if_due(&mut self, now: Mono) {
         let topology = self.machine.topology();
-        let suffice = self.linked.len() + 1 >= topology.votes_required();
-        if !suffice || self.machine.due().is_none() {
-            return (self.attempts, self.propose_at) = (0, None);
+        let suffice = self.linked_voters().count() >= topology.votes_required();
+        let (node, due) = (self.machine.node(), self.machine.due().filter(|_| suffice));
+        // All nodes would found the cluster or finish a proposal at the same moment.
+        let is_only_proposer = due == Some(Due::Wanted) || topology.voters() == [node];
+        let backoff = self.backoff();
+        if due.is_none() {
+            return (backoff.attempts, backoff.propose_at) = (0, None);
         }
-        let is_alone = topology.members().len() == 1;
-        let node = self.machine.node();
-        match self.propose_at {
-            Some(at) if at <= now => {}
-            None if is_alone => {}
-            Some(_) => return,
-            None => return self.propose_at = Some(now + delay(node, self.attempts)),
+        let first = if is_only_proposer { now } else { now + delay(node, 0) };
+        let at = backoff.propose_at.unwrap_or(first).max(backoff.quiet_until);
+        if now < at {
+            return backoff.propose_at = Some(at);
         }
-        self.attempts += 1;
-        self.propose_at = Some(now + delay(node, self.attempts));
+        backoff.attempts += 1;
+        backoff.propose_at = Some(now + delay(node, backoff.attempts));
         self.machine.propose(&mut self.effects);
     }
 
@@ -355,7 +405,11 @@ impl AgreementDriver {
                 Effect::Send { to, message } => {
                     out.sends.extend(self.link_to(to).map(|link| (link, message)));
                 }
-                Effect::Decided(topology) => self.active = topology,
+                Effect::Decided(topology) => {
+                    self.gossip.has_news |= topology.last_change() != self.active.last_change();
+                    // The next report shows peers that missed the decision that they did.
+                    (self.active, self.repeat_at) = (topology, Mono(0));
+                }
                 Effect::Refused { peer, why } => {
                     if self.refused.insert(peer, why.clone()).as_ref() != Some(&why) {
                         out.topologies_refused.push((peer, why));
@@ -367,22 +421,26 @@ impl AgreementDriver {
 
     /// The active topology. Before the cluster is founded an empty disk counts as complete, as no other one is known,
     /// unless a peer reports that the cluster may be founded.
-    fn update(&self, placement: &Arc<Topology>) -> ActiveTopology {
-        let own = Some(self.machine.disk());
-        let topology = self.machine.topology();
-        let recorded = topology.member(self.machine.node()).and_then(|member| member.disk);
-        let behind = match recorded {
-            None if self.is_replaced => Arc::new(PartitionSet::held_by(self.machine.node(), topology.ring())),
-            None => Arc::new(PartitionSet::EMPTY),
-            Some(_) => Arc::clone(self.machine.behind()),
+    fn update(&self, behind_before: &PartitionSet) -> ActiveTopology {
+        let (machine, active) = (&self.machine, &self.active);
+        let (newest, held) = (machine.topology(), || Arc::new(PartitionSet::held_by(machine.node(), active)));
+        let behind = if !newest.is_founded() {
+            if self.is_replaced { held() } else { Arc::new(PartitionSet::EMPTY) }
+        } else if newest == active || (machine.is_registered_in(newest) && behind_before.is_empty()) {
+            Arc::clone(machine.behind())
+        } else if machine.is_registered_in(newest) {
+            // Until the newest topology is durable, partitions that it moves away are still served.
+            Arc::new(machine.behind().iter().chain(behind_before.iter()).collect())
+        } else {
+            held()
         };
-        let is_as_configured = self.active.ring().hash() == placement.ring().hash();
         ActiveTopology {
-            topology: Arc::clone(&self.active),
-            placement: Arc::clone(if is_as_configured { &self.active } else { placement }),
+            topology: Arc::clone(active),
+            contacts: Arc::clone(machine.contacts()),
             behind,
             is_disk_verified: self.is_disk_verified,
-            is_disk_registered: recorded == own,
+            is_disk_registered: machine.is_registered_in(active) && machine.is_registered_in(newest),
+            has_pending_edits: self.automatic.has_edits(),
         }
     }
 }

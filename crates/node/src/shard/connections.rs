@@ -1,6 +1,7 @@
 //! Handles links that come up and go down, and the liveness of peers that follows from them.
 
 use quorate_types::{Now, crash_point};
+use quorate_wire::PROTOCOL_TOPOLOGY;
 
 use super::Shard;
 use crate::effects::Effects;
@@ -15,13 +16,15 @@ impl Shard {
         direction: Direction,
         out: &mut Effects,
     ) {
-        if !self.peers.knows(peer.node) || peer.shard >= peer.shards {
+        // A caller that is no member may bring a newer topology, or need ours.
+        let may_be_other =
+            matches!(direction, Direction::InboundSpeaking { protocol } if protocol >= PROTOCOL_TOPOLOGY);
+        if !(self.peers.knows(peer.node) || may_be_other) || peer.shard >= peer.shards {
             return out.close.push(link);
         }
         crash_point!("link.up");
-        let (epoch, protocol, ring) = match direction {
-            Direction::Outbound { epoch, protocol } => (epoch, protocol, None),
-            Direction::OutboundToOtherRing { epoch, protocol, ring } => (epoch, protocol, Some(ring)),
+        let (epoch, protocol) = match direction {
+            Direction::Outbound { epoch, protocol } => (epoch, protocol),
             Direction::Inbound | Direction::InboundSpeaking { .. } => {
                 let protocol = direction.protocol();
                 self.links.up_inbound(link, peer.node, protocol);
@@ -33,14 +36,10 @@ impl Shard {
                 return;
             }
         };
-        let ring_hash = ring.as_ref().map_or_else(|| self.topology.ring().hash(), |ring| ring.hash);
-        let replaced = self.links.up(link, peer, epoch, protocol, ring_hash);
-        if let Some(outbound) = self.links.outbound(link) {
-            outbound.set_topology(self.topology.topology());
-        }
+        let replaced = self.links.up(link, peer, epoch, protocol, self.topology.topology().tag());
         self.send_disk_report(now, link, protocol, &peer, out);
         self.send_marks(now, link, protocol, out);
-        self.peers.on_outbound_up(now.mono, link, peer, ring);
+        self.peers.on_outbound_up(now.mono, link, peer);
         for old in replaced {
             out.close.push(old);
             self.on_link_down(now, old, LinkLoss::ClosedHere);

@@ -1,14 +1,19 @@
 //! Hinted handoff: stores the coordinator's hints, and replays stored hints to their targets.
 
+use std::sync::Arc;
+
 use quorate_coordinator::Liveness;
 use quorate_coordinator::WriteResult;
+use quorate_membership::Topology;
 use quorate_store::{Hint, HintNumber};
 use quorate_types::{KeyedRecord, NodeId, Now, Refusal, crash_point, rarely};
 use quorate_wire::Purpose;
 
 use super::Shard;
+use super::topology::Update;
 use crate::effects::{Effects, HintCommand};
 use crate::handoff::HintSlot;
+use crate::liveness::Peers;
 use crate::log_queue::{Mutation, Waiter};
 
 impl Shard {
@@ -16,6 +21,10 @@ impl Shard {
     pub(super) fn keep_hint(&mut self, now: Now, target: NodeId, hint: KeyedRecord, out: &mut Effects) {
         if target == self.config.node {
             return self.counters.hints_for_self += 1;
+        }
+        // The nodes that replace it pull the write.
+        if self.topology.topology().is_lost(target) {
+            return;
         }
         let KeyedRecord { keyspace, key, record, .. } = hint;
         if !self.hints.handoff.is_within_window(now.wall_ms, target) {
@@ -36,6 +45,9 @@ impl Shard {
         if self.is_ending() {
             return;
         }
+        while let Some((slot, result)) = self.hints.results.pop() {
+            out.topology_updates.push(Update::HintResult(slot, result).into());
+        }
         for end in self.hints.handoff.finish(now.mono, &mut out.hints) {
             self.counters.hints_replayed += end.delivered;
             self.counters.hints_dropped += end.dropped;
@@ -45,12 +57,12 @@ impl Shard {
                 crash_point!("handoff.page_done");
             }
         }
-        let (ring, peers) = (self.topology.ring(), &self.peers);
-        self.hints.handoff.poll(now.mono, |target| is_ready(ring, peers, target), &mut out.hints);
+        let (topology, peers) = (self.topology.topology(), &self.peers);
+        self.hints.handoff.poll(now.mono, |target| is_ready(topology, peers, target), &mut out.hints);
     }
 
     pub(super) fn is_hint_target_ready(&self, target: NodeId) -> bool {
-        is_ready(self.topology.ring(), &self.peers, target)
+        is_ready(self.topology.topology(), &self.peers, target)
     }
 
     pub(super) fn on_hint_page(
@@ -70,49 +82,54 @@ impl Shard {
     }
 
     fn send_hint(&mut self, now: Now, slot: HintSlot, hint: &Hint, out: &mut Effects) {
-        let Some(n) = self.topology.ring().n(hint.keyspace) else {
+        let (topology, write) = (Arc::clone(self.topology.topology()), self.keyed(hint));
+        let Some(keyspace) = topology.keyspace(hint.keyspace) else {
             return self.hints.handoff.on_dropped(slot);
         };
-        let write = self.keyed(hint);
-        let partition = write.token.partition();
-        if self.topology.ring().is_replica(partition, n, slot.target) {
-            self.hints.handoff.on_copy(slot);
-            let other = self.peers.other_ring(slot.target);
-            if other.is_some_and(|ring| {
-                !self.topology.ring().is_replica(partition, ring.n(hint.keyspace), slot.target)
-            }) {
-                // The target becomes a replica once it has our configuration: until then the hint waits.
-                return self.on_hint_result(slot, &WriteResult::Refused(Refusal::Unreachable));
-            }
-            let mutation = Mutation { write, purpose: Purpose::Hint, waiter: Waiter::Handoff(slot) };
-            return self.write_remote(now, slot.target, mutation, self.hint_wait_ms(), None);
+        let owners = keyspace.replica_sets(write.token.partition());
+        if owners.contains(slot.target) && !topology.is_lost(slot.target) {
+            return self.send_copy(now, slot, slot.target, write, out);
         }
         self.counters.hints_rerouted += 1;
-        for owner in self.topology.ring().replicas(partition, n).to_vec() {
-            self.reroute_hint(now, slot, owner, hint, out);
+        if owners.replicas().all(|owner| topology.is_lost(owner)) {
+            // It waits for a new replica.
+            self.hints.handoff.on_copy(slot);
+            self.on_hint_result(slot, &WriteResult::Refused(Refusal::Unreachable));
+        }
+        for owner in owners.replicas().filter(|owner| !topology.is_lost(*owner)) {
+            if self.peers.is_alive(owner) {
+                self.send_copy(now, slot, owner, write.clone(), out);
+            } else {
+                self.append_hint(owner, hint.clone(), out);
+            }
         }
     }
 
-    /// Sends a copy to a current owner, because the target no longer owns the partition.
-    fn reroute_hint(&mut self, now: Now, slot: HintSlot, owner: NodeId, hint: &Hint, out: &mut Effects) {
-        let write = self.keyed(hint);
-        let partition = write.token.partition();
-        let mutation = Mutation { write, purpose: Purpose::Repair, waiter: Waiter::Handoff(slot) };
-        if owner != self.config.node {
-            if !self.peers.is_alive(owner) {
-                return self.append_hint(owner, hint.clone(), out);
-            }
-            self.hints.handoff.on_copy(slot);
-            return self.write_remote(now, owner, mutation, self.hint_wait_ms(), None);
-        }
+    fn send_copy(&mut self, now: Now, slot: HintSlot, owner: NodeId, write: KeyedRecord, out: &mut Effects) {
         self.hints.handoff.on_copy(slot);
-        if self.owns(partition) {
+        if owner == self.config.node && !self.owns(write.token.partition()) {
+            return out.topology_updates.push(Update::Hint(slot, write).into());
+        }
+        self.deliver(now, owner, write, Waiter::Handoff(slot), out);
+    }
+
+    /// Sends a record that this node kept for `owner`, which may be this shard.
+    pub(super) fn deliver(
+        &mut self,
+        now: Now,
+        owner: NodeId,
+        write: KeyedRecord,
+        waiter: Waiter,
+        out: &mut Effects,
+    ) {
+        let mutation = Mutation { write, purpose: Purpose::Hint, waiter };
+        if owner != self.config.node {
+            self.write_remote(now, owner, mutation, self.hint_wait_ms(), None);
+        } else if self.topology.topology().is_held_by(mutation.write.bucket(), owner) {
             self.write_local(now, mutation, out);
-        } else if self.topology.ring().n(hint.keyspace).is_some_and(|n| n > 1) {
-            // Another shard owns this node's copy. The other owners have the write, and read repair brings it here.
-            self.on_hint_result(slot, &WriteResult::Acked);
         } else {
-            self.on_hint_result(slot, &WriteResult::Refused(Refusal::Unreachable));
+            // The shard that sent it has another topology, and tries again.
+            self.settle(now, owner, waiter, WriteResult::Refused(Refusal::Unreachable));
         }
     }
 
@@ -126,6 +143,9 @@ impl Shard {
     }
 
     pub(super) fn on_hint_result(&mut self, slot: HintSlot, result: &WriteResult) {
+        if !self.hints.handoff.serves(slot.target) {
+            return self.hints.results.push((slot, result.clone()));
+        }
         crash_point!("handoff.hint_settled");
         let repeats = *result == WriteResult::Acked && rarely!("handoff.repeats");
         let result = if repeats { &WriteResult::Lost } else { result };
@@ -133,7 +153,7 @@ impl Shard {
     }
 }
 
-/// Whether hints for `target` can be sent: it is alive, or has left the ring and its hints go to the current owners.
-fn is_ready(ring: &quorate_ring::Ring, peers: &crate::liveness::Peers, target: NodeId) -> bool {
-    peers.is_alive(target) || !ring.contains(target)
+/// Whether hints for `target` can be sent: it is alive, or it is gone and its hints go to the current owners.
+fn is_ready(topology: &Topology, peers: &Peers, target: NodeId) -> bool {
+    peers.is_alive(target) || topology.is_lost(target)
 }

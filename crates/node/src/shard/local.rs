@@ -4,6 +4,7 @@
 //! ticket for `StoreReady`.
 
 use std::collections::BTreeSet;
+use std::sync::Arc;
 
 use bytes::Bytes;
 use quorate_coordinator::{IfBehind, PageAsk, PageHandle, PageReply, ReadHandle, ReadReply, WriteResult};
@@ -58,7 +59,8 @@ pub(super) enum Waiting {
 impl Shard {
     /// Appends a write of this shard's coordinator or hint dispatcher to the log.
     pub(super) fn write_local(&mut self, now: Now, mutation: Mutation, out: &mut Effects) {
-        let should_log = self.check_log().and_then(|()| self.should_log(&mutation.write, mutation.purpose));
+        let should_log =
+            self.check_log().and_then(|()| self.should_log(now, &mutation.write, mutation.purpose));
         let result = match should_log {
             Ok(true) => {
                 self.replica.log.append(mutation, &mut out.log);
@@ -88,6 +90,8 @@ impl Shard {
                     }
                     Some(Entry::Seal(ticket)) => self.on_sealed(now, ticket, out),
                     Some(Entry::Purge(mark)) => self.purge(mark),
+                    Some(Entry::Transferred(bucket)) => self.on_transfer_durable(bucket, out),
+                    Some(Entry::Drop(bucket)) => self.drop_bucket(bucket),
                     Some(Entry::Ceiling) => {}
                     None => return,
                 }
@@ -218,6 +222,28 @@ impl Shard {
             ReplyTo::Coordinator(handle) => {
                 let reply = PageReply { from: self.config.node, handle, result };
                 self.coordinator.on_page_reply(now, &self.peers, reply, &mut self.scratch.effects);
+            }
+        }
+    }
+
+    /// Retries reads that waited for a mark or for the disk's verification. Their partition may have moved meanwhile.
+    pub(super) fn read_held_back(&mut self, now: Now, out: &mut Effects) {
+        let (topology, node) = (Arc::clone(self.topology.topology()), self.config.node);
+        let has_moved = |keyspace, partition| {
+            topology.keyspace(keyspace).is_some_and(|it| !it.is_held_by(partition, node))
+        };
+        let moved = || Refusal::RingMismatch { theirs: 0, ours: topology.tag() };
+        for waiting in std::mem::take(&mut self.replica.held_back) {
+            match waiting {
+                Waiting::Read(order) if has_moved(order.keyspace, order.token.partition()) => {
+                    self.reply_read_result(now, &order, ReadResult::Refused(moved()), out);
+                }
+                Waiting::Page(order) if has_moved(order.ask.keyspace, order.ask.partition) => {
+                    self.reply_page(now, &order, PageResult::Refused(moved()), out);
+                }
+                Waiting::Read(order) => self.read_local(order),
+                Waiting::Page(order) => self.page_local(now, order, out),
+                Waiting::Apply(_) => unreachable!("only reads are held back"),
             }
         }
     }

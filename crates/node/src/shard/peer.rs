@@ -10,7 +10,7 @@ use quorate_antientropy::Answer;
 use quorate_coordinator::{PageAsk, PageReply, ReadReply, WriteResult};
 use quorate_types::limits::VALUE_BYTES_MAX;
 use quorate_types::{
-    KeyedRecord, KeyspaceId, Mono, NodeId, Now, PartitionId, Refusal, crash_point, mutant, rarely,
+    BucketId, KeyedRecord, KeyspaceId, Mono, NodeId, Now, PartitionId, Refusal, crash_point, mutant, rarely,
 };
 use quorate_wire::{Acks, PageResult, PeerMessage, Purpose, ReadResult, WriteBatch};
 
@@ -29,7 +29,7 @@ impl Shard {
     pub(super) fn on_peer(&mut self, now: Now, link: LinkId, message: PeerMessage, out: &mut Effects) {
         if self.links.outbound(link).is_some() {
             // Members send topology messages unasked: these don't prove that our requests reach them.
-            if !matches!(message, PeerMessage::Topology(_) | PeerMessage::Vote(_)) {
+            if !matches!(message, PeerMessage::Topology(_) | PeerMessage::Vote(_) | PeerMessage::Gossip(_)) {
                 self.peers.on_answer_received(now.mono, link);
             }
             self.on_answer(now, link, message, out);
@@ -68,9 +68,9 @@ impl Shard {
                 let peer = self.links.outbound(link).map(|outbound| outbound.peer);
                 self.on_truncated(now, peer, keyspace, mark, refused, out);
             }
-            PeerMessage::Topology(_) | PeerMessage::Vote(_) => {
+            PeerMessage::Topology(_) | PeerMessage::Vote(_) | PeerMessage::Gossip(_) => {
                 if let Some(peer) = self.links.outbound(link).map(|outbound| outbound.node()) {
-                    self.on_agreement(peer, message, out);
+                    self.on_agreement(now, peer, message, out);
                 }
             }
             _ => self.counters.messages_unexpected += 1,
@@ -137,7 +137,7 @@ impl Shard {
                 self.on_page_request(now, link, id, ask, checked, out);
             }
             PeerMessage::Compare(compare) => self.on_compare(now, link, &compare, out),
-            PeerMessage::Outline(request) => self.on_outline(link, &request, out),
+            PeerMessage::Outline(request) => self.on_outline(now, link, *request, out),
             PeerMessage::Truncate { keyspace, mark, time_left_ms } => {
                 self.on_truncate(now, link, keyspace, mark, time_left_ms, out);
             }
@@ -145,9 +145,9 @@ impl Shard {
                 self.on_truncated(now, None, keyspace, mark, refused, out);
             }
             PeerMessage::Traced(traced) => self.on_traced_peer_request(now, link, *traced, out),
-            PeerMessage::Topology(_) | PeerMessage::Vote(_) => {
+            PeerMessage::Topology(_) | PeerMessage::Vote(_) | PeerMessage::Gossip(_) => {
                 if let Some(peer) = self.links.inbound_peer(link) {
-                    self.on_agreement(peer, message, out);
+                    self.on_agreement(now, peer, message, out);
                 }
             }
             _ => self.counters.messages_unexpected += 1,
@@ -301,17 +301,17 @@ impl Shard {
         check_key(write.key.len())?;
         self.check_size(mutation)?;
         self.check_share(write_bytes(write))?;
-        if *purpose == Purpose::Write {
+        if matches!(purpose, Purpose::Write | Purpose::StandIn) {
             self.check_stamp(now, peer, write.record.version)?;
         }
-        self.should_log(write, *purpose)
+        self.should_log(now, write, *purpose)
     }
 
     /// `value_bytes_max` applies to new writes only: hints and repairs carry values that a coordinator has accepted.
     fn check_size(&self, mutation: &Mutation) -> Result<(), Refusal> {
         let bytes = mutation.write.record.value.as_ref().map_or(0, bytes::Bytes::len);
         match mutation.purpose {
-            Purpose::Write => self.check_value(bytes),
+            Purpose::Write | Purpose::StandIn => self.check_value(bytes),
             _ if bytes > VALUE_BYTES_MAX => {
                 Err(Refusal::ValueTooLarge { bytes: bytes as u64, bytes_max: VALUE_BYTES_MAX as u64 })
             }
@@ -346,15 +346,10 @@ impl Shard {
         if time_left_ms == 0 {
             return Err(Refusal::DeadlinePassed);
         }
-        self.check_tag(tag, keyspace, partition)?;
-        let n = self.topology.ring().n(keyspace).ok_or(Refusal::UnknownKeyspace)?;
         if !self.owns(partition) {
             return Err(wrong_shard());
         }
-        if !self.topology.ring().is_replica(partition, n, self.config.node) {
-            return Err(Refusal::NotReplica);
-        }
-        Ok(())
+        self.check_tag(tag, BucketId { keyspace, partition })
     }
 
     /// The credit of each sender of hints: an eighth of the free bytes.

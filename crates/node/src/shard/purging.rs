@@ -9,8 +9,9 @@
 use std::collections::BTreeMap;
 use std::time::Duration;
 
+use quorate_membership::Placement;
 use quorate_store::log::PartitionMark;
-use quorate_types::{KeyedRecord, KeyspaceId, Mono, Now, PartitionId, Refusal, Timestamp, mutant};
+use quorate_types::{BucketId, KeyedRecord, KeyspaceId, Mono, Now, PartitionId, Refusal, Timestamp, mutant};
 use quorate_wire::Purpose;
 
 use super::Shard;
@@ -120,11 +121,27 @@ impl Shard {
             self.purges.next = START;
             self.purges.round_due = Some(now.mono + ROUND);
         }
-        (self.purges.open, self.purges.dropped) = (marks.len(), 0);
+        self.purges.dropped = 0;
         for mark in marks {
-            self.seal(mark);
-            self.replica.log.append_purge(mark, &mut out.log);
+            self.append_purge(mark, out);
         }
+    }
+
+    pub(super) fn append_purge(&mut self, mark: PartitionMark, out: &mut Effects) {
+        self.purges.open += 1;
+        self.seal(mark);
+        self.replica.log.append_purge(mark, &mut out.log);
+    }
+
+    /// Forgets the agreed purge of a bucket that has moved away.
+    pub(super) fn cancel_purge(&mut self, bucket: BucketId) {
+        self.purges.agreed.remove(&(bucket.keyspace, bucket.partition));
+    }
+
+    /// No replica of a bucket with so many of them has sealed it beyond this time.
+    pub(super) fn latest_seal(&self, now: Now, replicas: usize) -> Timestamp {
+        let delay = self.config.repair.purge_delay / 2;
+        before(now, if replicas == 1 { delay.min(BACKLOG_DELAY) } else { delay })
     }
 
     /// Seals a partition. Its seal or purge must be appended to the log in the same tick.
@@ -152,7 +169,18 @@ impl Shard {
     ///
     /// # Errors
     /// The write is older than the seal: a purged tombstone may have deleted its key.
-    pub(super) fn should_log(&self, write: &KeyedRecord, purpose: Purpose) -> Result<bool, Refusal> {
+    pub(super) fn should_log(
+        &mut self,
+        now: Now,
+        write: &KeyedRecord,
+        purpose: Purpose,
+    ) -> Result<bool, Refusal> {
+        if purpose == Purpose::StandIn {
+            return self.stand_in(now, write).map(|()| true);
+        }
+        if !self.transfers.is_empty() || !self.topology.are_all_readable() {
+            self.check_unsealed(now, write, purpose)?;
+        }
         let KeyedRecord { keyspace, token, key, record } = write;
         let is_late = record.version.timestamp <= self.purges.sealed
             && self.replica.store.is_sealed(*keyspace, *token, key, record.version);
@@ -171,7 +199,7 @@ impl Shard {
             Purpose::Write if record.version == record.newest() => {
                 Err(Refusal::BelowSeal { sealed_ms: sealed().wall_ms() })
             }
-            Purpose::Write | Purpose::Repair => Err(Refusal::too_late()),
+            Purpose::Write | Purpose::Repair | Purpose::StandIn => Err(Refusal::too_late()),
         }
     }
 
@@ -185,7 +213,7 @@ impl Shard {
         } else {
             return None;
         }
-        Some(Timestamp::from_parts(now.wall_ms.saturating_sub(delay.as_millis() as u64), 0))
+        Some(before(now, delay))
     }
 
     /// A round looks at all records, so it is early only if a tenth of them are dead.
@@ -214,7 +242,10 @@ impl Shard {
             while marks.len() < self.purges.partitions {
                 let Some(partition) = self.replica.store.next_due(keyspace, from, through) else { break };
                 from = PartitionId(partition.0 + 1);
-                if self.topology.ring().is_replica(partition, 1, self.config.node) {
+                let bucket = BucketId { keyspace, partition };
+                if self.topology.topology().replicas(bucket).len() == 1
+                    && self.topology.may_prove(self.config.node, bucket, through)
+                {
                     marks.push(PartitionMark { keyspace, partition, through });
                 }
             }
@@ -227,7 +258,10 @@ impl Shard {
 
     /// The keyspaces with one replica, in order.
     fn unreplicated_keyspaces(&self) -> impl Iterator<Item = KeyspaceId> {
-        let keyspaces = self.config.coordinator.keyspaces.iter();
-        keyspaces.filter(|(_, policy)| policy.n == 1).map(|(&keyspace, _)| keyspace)
+        self.topology.topology().keyspaces().filter(|keyspace| keyspace.policy().n == 1).map(Placement::id)
     }
+}
+
+fn before(now: Now, time: Duration) -> Timestamp {
+    Timestamp::from_parts(now.wall_ms.saturating_sub(time.as_millis() as u64), 0)
 }

@@ -3,6 +3,7 @@
 use std::collections::BTreeMap;
 
 use quorate_antientropy::{BucketReport, RepairStatus};
+use quorate_membership::Placement;
 use quorate_types::{AsOf, BucketId, Cut, KeyspaceId, NodeId, Now, Refusal, Timestamp};
 use quorate_wire::{
     DifferingPartition, DifferingReplica, KeyspaceRepair, Outline, Outlined, PROTOCOL_REPAIR, RepairView,
@@ -22,9 +23,9 @@ impl Shard {
         for report in self.repair.machine.buckets().filter(|report| self.leads(report.bucket)) {
             reports.entry(report.bucket.keyspace).or_default().push(report);
         }
-        let keyspaces = self.topology.ring().keyspaces().iter().map(|&(keyspace, n)| {
+        let keyspaces = self.topology.topology().keyspaces().map(Placement::id).map(|keyspace| {
             let reports = reports.remove(&keyspace).unwrap_or_default();
-            self.with_dead(now, self.compared(keyspace, n, &reports))
+            self.with_dead(now, self.compared(keyspace, &reports))
         });
         let RepairStatus { pulls, records: pulled_records, bytes: pulled_bytes } =
             self.repair.machine.status();
@@ -40,14 +41,13 @@ impl Shard {
     /// Whether this node is the first live replica now: that may have changed since the last round started.
     fn leads(&self, BucketId { keyspace, partition }: BucketId) -> bool {
         let (node, links) = (self.config.node, &self.links);
-        let replicas =
-            self.topology.ring().replicas(partition, self.topology.ring().n(keyspace).unwrap_or(1));
+        let replicas = self.topology.topology().replicas(BucketId { keyspace, partition });
         let is_up =
             |other: NodeId| other == node || links.speaking_to(other, partition, PROTOCOL_REPAIR).is_some();
         replicas.iter().copied().find(|replica| is_up(*replica)) == Some(node)
     }
 
-    fn compared(&self, keyspace: KeyspaceId, n: usize, reports: &[BucketReport]) -> KeyspaceRepair {
+    fn compared(&self, keyspace: KeyspaceId, reports: &[BucketReport]) -> KeyspaceRepair {
         let identical = reports.iter().filter(|report| report.unequal_since_ms.is_none());
         let mut replicas: BTreeMap<NodeId, DifferingReplica> = BTreeMap::new();
         let mut partitions = Vec::new();
@@ -55,7 +55,7 @@ impl Shard {
             let Some(since_ms) = report.unequal_since_ms else { continue };
             let partition = report.bucket.partition;
             partitions.push(DifferingPartition { since_ms, partition });
-            let places = self.topology.ring().replicas(partition, n).iter().enumerate();
+            let places = self.topology.topology().replicas(report.bucket).iter().enumerate();
             for (_, &node) in places.filter(|(place, _)| report.differing >> place & 1 == 1) {
                 let new = DifferingReplica { node, partitions: 0, since_ms };
                 let known = replicas.entry(node).or_insert(new);
@@ -91,11 +91,11 @@ impl Shard {
         outline: &Outline,
     ) -> Result<ResponseBody, Refusal> {
         let BucketId { keyspace, partition } = bucket;
-        let n = self.topology.ring().n(keyspace).ok_or(Refusal::UnknownKeyspace)?;
+        let placement = self.topology.topology().keyspace(keyspace).ok_or(Refusal::UnknownKeyspace)?;
         if !self.owns(partition) {
             return Err(wrong_shard());
         }
-        if !self.topology.ring().is_replica(partition, n, self.config.node) {
+        if !placement.is_held_by(partition, self.config.node) {
             return Err(Refusal::NotReplica);
         }
         let everything = AsOf::stamped(Timestamp(u64::MAX), Timestamp(0));

@@ -14,12 +14,11 @@ use quorate_antientropy::{
 };
 use quorate_coordinator::IfBehind;
 use quorate_coordinator::WriteResult;
-use quorate_ring::Ring;
 use quorate_store::log::PartitionMark;
 use quorate_store::{Access, Store, key_digest};
 use quorate_types::{
-    AsOf, BucketId, Cut, KeyedRecord, KeyspaceId, Merge, Mono, NodeId, Now, PARTITIONS, PageStart,
-    PartitionId, Refusal, Timestamp, Version,
+    AsOf, BucketId, Cut, KeyedRecord, Merge, Mono, NodeId, Now, PARTITIONS, PageStart, PartitionId, Refusal,
+    Timestamp, Version,
 };
 use quorate_wire::{
     Compare, Difference, Outline, OutlineRequest, Outlined, PROTOCOL_REPAIR, PeerMessage, Purpose, Stage,
@@ -27,7 +26,8 @@ use quorate_wire::{
 
 use super::Shard;
 use super::route::RemoteRead;
-use super::topology::ActiveTopology;
+use super::topology::ShardTopology;
+use super::transfers::Transfers;
 use crate::effects::Effects;
 use crate::event::LinkId;
 use crate::links::Links;
@@ -36,6 +36,8 @@ use crate::outbound::{PendingRead, ReadKind};
 
 /// How long to wait for an answer.
 const ANSWER_WAIT: Duration = Duration::from_secs(10);
+/// Most pulls of peers that wait for this replica; each peer has 16 per shard.
+const WAITING_MAX: usize = 4_096;
 /// Most entries of one answer: keys with digests, or records.
 const ENTRIES_MAX: u32 = 4_096;
 /// Most bytes of keys and values in a page.
@@ -48,13 +50,21 @@ pub(super) struct Repair {
     /// Unanswered comparisons of peers: link and request id.
     requests: BTreeMap<u64, (LinkId, u64)>,
     last_request: u64,
+    /// First requests of pulls that wait for this replica, and until when.
+    waiting: Vec<(LinkId, OutlineRequest, Mono)>,
     effects: Vec<Effect>,
 }
 
 impl Repair {
     pub(super) fn new(node: NodeId, config: RepairConfig) -> Repair {
         let machine = AntiEntropy::new(node, config);
-        Repair { machine, requests: BTreeMap::new(), last_request: 0, effects: Vec::new() }
+        Repair {
+            machine,
+            requests: BTreeMap::new(),
+            last_request: 0,
+            waiting: Vec::new(),
+            effects: Vec::new(),
+        }
     }
 }
 
@@ -62,34 +72,38 @@ impl Repair {
 struct ShardReplica<'a> {
     node: NodeId,
     shard: (usize, usize),
-    ring: &'a Ring,
+    topology: &'a ShardTopology,
     store: &'a Store,
     links: &'a Links,
-    active: &'a ActiveTopology,
+    transfers: &'a Transfers,
     is_clock_ahead: bool,
-}
-
-impl ShardReplica<'_> {
-    fn n(&self, keyspace: KeyspaceId) -> usize {
-        self.ring.n(keyspace).unwrap_or(1)
-    }
 }
 
 impl Replica for ShardReplica<'_> {
     fn replicated(&self) -> Vec<BucketId> {
         let (shard, shards) = self.shard;
-        let keyspaces = self.ring.keyspaces().iter().filter(|(_, n)| *n > 1);
-        let buckets = keyspaces.flat_map(|&(keyspace, n)| {
+        let buckets = self.topology.topology().keyspaces().flat_map(|keyspace| {
             let partitions =
                 (shard..PARTITIONS).step_by(shards).map(|partition| PartitionId(partition as u16));
-            let own = partitions.filter(move |partition| self.ring.is_replica(*partition, n, self.node));
-            own.map(move |partition| BucketId { keyspace, partition })
+            let own = partitions.filter(move |partition| {
+                let replicas = keyspace.replicas(*partition);
+                replicas.len() > 1 && replicas.contains(&self.node)
+            });
+            own.map(move |partition| BucketId { keyspace: keyspace.id(), partition })
         });
         buckets.collect()
     }
 
     fn replicas(&self, bucket: BucketId) -> &[NodeId] {
-        self.ring.replicas(bucket.partition, self.n(bucket.keyspace))
+        self.topology.topology().replicas(bucket)
+    }
+
+    fn may_prove(&self, bucket: BucketId, through: Timestamp) -> bool {
+        self.topology.may_prove(self.node, bucket, through)
+    }
+
+    fn is_new(&self, bucket: BucketId) -> bool {
+        self.transfers.is_new(bucket)
     }
 
     fn connection(&self, node: NodeId, partition: PartitionId) -> Option<u64> {
@@ -101,7 +115,11 @@ impl Replica for ShardReplica<'_> {
     }
 
     fn is_behind(&self, bucket: BucketId) -> bool {
-        !self.active.is_disk_verified || self.active.behind.contains(bucket.partition)
+        let active = self.topology.active_topology();
+        !active.is_disk_verified
+            || active.behind.contains(bucket.partition)
+            || self.transfers.is_pending(bucket)
+            || !self.replicas(bucket).contains(&self.node)
     }
 
     fn records(&self, bucket: BucketId) -> usize {
@@ -122,11 +140,11 @@ impl Replica for ShardReplica<'_> {
     }
 
     fn newest(&self, bucket: BucketId, key: &[u8]) -> Option<Version> {
-        Some(self.store.view(bucket.keyspace, self.ring.token(key), key).ready()??.newest())
+        Some(self.store.view(bucket.keyspace, self.topology.ring().token(key), key).ready()??.newest())
     }
 
     fn held(&self, bucket: BucketId, key: &[u8]) -> Option<HeldRecord> {
-        let token = self.ring.token(key);
+        let token = self.topology.ring().token(key);
         let record = self.store.view(bucket.keyspace, token, key).ready()??;
         let is_of_one_write = record.version == record.expiry.version;
         Some(HeldRecord {
@@ -158,6 +176,11 @@ impl Shard {
 
     /// Runs anti-entropy if it is due.
     pub(super) fn poll_repair(&mut self, now: Now, out: &mut Effects) {
+        if !self.repair.waiting.is_empty() {
+            for (link, request, until) in std::mem::take(&mut self.repair.waiting) {
+                self.answer_outline(now, link, request, until, out);
+            }
+        }
         while self.next_repair().is_some_and(|due| due <= now.mono) {
             self.with_repair(now, out, |machine, replica, effects| machine.poll(now, replica, effects));
         }
@@ -202,9 +225,10 @@ impl Shard {
             .map(|(keyspace, partition)| {
                 self.check_peer_request(compare.ring_hash, keyspace, partition, compare.time_left_ms)
             })
-            // Buckets without a replica here are refused one by one: a configuration may be rolling out.
+            // Buckets without a replica here are refused one by one.
             .find(|checked| !matches!(checked, Ok(()) | Err(Refusal::UnknownKeyspace | Refusal::NotReplica)))
             .unwrap_or(Ok(()))
+            .and_then(|()| self.check_not_older(compare.ring_hash))
             .and_then(|()| self.check_log());
         if let Err(why) = checked {
             let result = Err(why);
@@ -223,9 +247,32 @@ impl Shard {
     }
 
     /// A peer asks what this replica of a bucket contains.
-    pub(super) fn on_outline(&mut self, link: LinkId, request: &OutlineRequest, out: &mut Effects) {
-        let OutlineRequest { id, ring_hash, bucket, as_of, ref outline, time_left_ms } = *request;
-        let (tag, if_behind) = self.topology.decode_tag(ring_hash);
+    pub(super) fn on_outline(&mut self, now: Now, link: LinkId, request: OutlineRequest, out: &mut Effects) {
+        self.answer_outline(now, link, request, now.mono + ANSWER_WAIT, out);
+    }
+
+    /// Every pull begins with an outline. It is answered once this replica has the puller's epoch and has applied what it
+    /// accepted before: then the pull includes every write that was acknowledged without regard to the puller.
+    fn answer_outline(
+        &mut self,
+        now: Now,
+        link: LinkId,
+        request: OutlineRequest,
+        until: Mono,
+        out: &mut Effects,
+    ) {
+        let (tag, if_behind) = self.topology.decode_tag(request.ring_hash);
+        if self.check_not_older(tag).is_err() || !self.has_applied_older_writes() {
+            // Otherwise the puller times out, and tries again.
+            if now.mono < until && self.repair.waiting.len() < WAITING_MAX {
+                self.repair.waiting.push((link, request, until));
+            }
+            return;
+        }
+        if self.links.inbound_peer(link).is_none() {
+            return;
+        }
+        let OutlineRequest { id, bucket, as_of, ref outline, time_left_ms, .. } = request;
         let checked = self.check_peer_request(tag, bucket.keyspace, bucket.partition, time_left_ms);
         let is_unproven = !self.active_topology().is_disk_verified && if_behind == IfBehind::Refuse;
         let checked = if is_unproven { checked.and(Err(Refusal::CatchingUp)) } else { checked };
@@ -279,10 +326,10 @@ impl Shard {
         let replica = ShardReplica {
             node: self.config.node,
             shard: (self.config.shard, self.config.shards),
-            ring: self.topology.ring(),
+            topology: &self.topology,
             store: &self.replica.store,
             links: &self.links,
-            active: self.topology.active_topology(),
+            transfers: &self.transfers,
             is_clock_ahead,
         };
         let mut effects = std::mem::take(&mut self.repair.effects);
@@ -331,7 +378,7 @@ impl Shard {
                     through,
                 });
             }
-            Effect::Pulled(pulled) => self.on_copy_pulled(pulled, out),
+            Effect::Pulled(pulled) => self.on_source_pulled(pulled, out),
         }
     }
 
@@ -345,6 +392,9 @@ impl Shard {
 
     fn append_pulled(&mut self, now: Now, pull: u64, write: KeyedRecord, out: &mut Effects) {
         let waiter = Waiter::Pull(pull);
+        if !self.topology.topology().is_held_by(write.bucket(), self.config.node) {
+            return self.repair.machine.on_applied(pull, Applied::Never);
+        }
         if let Access::Ready(Some(mut held)) =
             self.replica.store.view(write.keyspace, write.token, &write.key)
             && held.merge(write.record.view()) == Merge::Unchanged

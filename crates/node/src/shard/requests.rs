@@ -114,6 +114,7 @@ impl Shard {
                 let body = self.outline_of(bucket, as_of, &outline)?;
                 self.send_response(origin, Response { number: origin.number, body, receipt: None }, out);
             }
+            RequestBody::Admin(admin) => self.on_admin(origin, *admin, deadline)?,
             RequestBody::Status | RequestBody::Ring | RequestBody::Repair { .. } => {
                 return Err(Refusal::Unsupported {
                     what: "a request for the node, sent to a shard".to_owned(),

@@ -149,6 +149,7 @@ impl Shard {
             }
             Waiter::Handoff(slot) => self.on_hint_result(slot, &result),
             Waiter::Peer(write) => self.on_peer_write_settled(write, result),
+            Waiter::Handover(bucket) => self.on_handed_over(now, bucket, &result),
             Waiter::Pull(pull) => self.on_pulled_record(pull, &result),
         }
     }

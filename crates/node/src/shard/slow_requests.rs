@@ -129,6 +129,7 @@ fn target(body: &RequestBody) -> Option<(KeyspaceId, RequestTarget)> {
         RequestBody::Truncate { keyspace, .. } => Some((*keyspace, RequestTarget::Truncation)),
         RequestBody::Outline { .. }
         | RequestBody::Repair { .. }
+        | RequestBody::Admin(_)
         | RequestBody::Status
         | RequestBody::Ring => None,
     }

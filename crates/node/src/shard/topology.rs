@@ -5,86 +5,121 @@
 //!   other replicas: acknowledged writes may exist on the others alone;
 //! - after a start, once a peer is linked, reads wait until shard 0 has verified that this disk is the one that the
 //!   cluster has recorded ([`super::agreement`]);
-//! - a request planned by an older topology is served if the partition has not moved since. Each request carries the
-//!   tag of the topology that it was planned by.
+//! - each request carries the tag of the topology that it was planned by, which [`Topology::admits`] checks.
 
 use std::sync::Arc;
 
-use quorate_coordinator::IfBehind;
-use quorate_membership::{Fence, PartitionSet, Topology};
+use quorate_coordinator::{IfBehind, WriteResult};
+use quorate_membership::{Contacts, PartitionSet, ReplicaSets, Topology};
 use quorate_ring::Ring;
-use quorate_types::{KeyspaceId, Now, PartitionId, Refusal, mutant};
-use quorate_wire::PROTOCOL_REPAIR;
+use quorate_types::{BucketId, KeyedRecord, NodeId, Now, PartitionId, Refusal, Timestamp, mutant};
+use quorate_wire::{ClusterReport, PROTOCOL_REPAIR, PROTOCOL_TOPOLOGY};
 
 use super::Shard;
+use super::progress::Progress;
 use crate::effects::Effects;
-use crate::event::LinkId;
+use crate::event::{LinkId, LinkLoss};
+use crate::handoff::HintSlot;
+use crate::log_queue::Waiter;
 
 /// The active topology, as shard 0 sends it to the other shards and to the driver.
 #[derive(Clone, Debug, PartialEq)]
 pub struct ActiveTopology {
-    /// The topology that the members agreed on.
+    /// The topology that the members agreed on. The driver keeps links to all of them.
     pub topology: Arc<Topology>,
-    /// The topology that places keys: the same, unless the configured nodes were edited after the founding.
-    pub placement: Arc<Topology>,
+    /// The addresses that the other members reported.
+    pub contacts: Arc<Contacts>,
     /// Partitions that are incomplete on this node.
     pub behind: Arc<PartitionSet>,
     /// Whether this node's disk was compared with the reports of peers: it is the same one, or registered as new.
     pub is_disk_verified: bool,
     /// Whether the topology contains this node's disk. Only then does a pulled partition count as complete.
     pub is_disk_registered: bool,
+    /// Whether new or edited `[[keyspace]]` entries of this node's configuration wait for a decision.
+    pub has_pending_edits: bool,
 }
 
-/// A message between the shards of a node about the topology.
+impl ActiveTopology {
+    /// With all partitions complete.
+    pub(super) fn fixed(topology: Arc<Topology>) -> ActiveTopology {
+        ActiveTopology {
+            topology,
+            contacts: Arc::default(),
+            behind: Arc::new(PartitionSet::EMPTY),
+            is_disk_verified: true,
+            is_disk_registered: true,
+            has_pending_edits: false,
+        }
+    }
+
+    fn are_all_readable(&self) -> bool {
+        self.is_disk_verified && self.behind.is_empty()
+    }
+}
+
+/// A message about the topology within a node.
 #[derive(Clone, Debug, PartialEq)]
 pub enum TopologyUpdate {
     /// From shard 0 to all others.
     Active(ActiveTopology),
     /// To shard 0: this partition was pulled from all its other replicas.
     Pulled(PartitionId),
+    /// From the driver to shard 0: the answer of a seed, for a node that reaches none of the members that it knows.
+    Seed(Box<ClusterReport>),
+    /// Of no concern to the driver, which only passes it on.
+    Shard(ShardUpdate),
+}
+
+/// A message between the shards of a node.
+#[derive(Clone, Debug, PartialEq)]
+pub struct ShardUpdate(Box<Update>);
+
+#[derive(Clone, Debug, PartialEq)]
+pub(super) enum Update {
+    /// To shard 0.
+    Progress(Box<Progress>),
+    /// From shard 0: no member holds an older write as a stand-in.
+    Owed(Timestamp),
+    /// To the shard of its key: a hint whose partition has moved to this node.
+    Hint(HintSlot, KeyedRecord),
+    HintResult(HintSlot, WriteResult),
+}
+
+impl From<Update> for TopologyUpdate {
+    fn from(update: Update) -> TopologyUpdate {
+        TopologyUpdate::Shard(ShardUpdate(Box::new(update)))
+    }
 }
 
 /// The topology of a shard, and what is derived from it.
 #[derive(Debug)]
 pub(super) struct ShardTopology {
     active: ActiveTopology,
-    fence: Fence,
-    /// The tag of requests planned by the active topology.
-    tag: u64,
     /// Whether every partition may be read: the usual case, and then a read checks nothing else.
     are_all_readable: bool,
+    /// The last log record that was accepted under an older topology.
+    older_writes: u64,
+    pub(super) owed: Timestamp,
+    /// What shard 0 knows of this shard, and whether that may be outdated.
+    pub(super) reported: Option<Progress>,
+    pub(super) is_report_due: bool,
 }
 
 impl ShardTopology {
-    /// With all partitions complete, and the topology that `ring` gives.
-    pub(super) fn new(ring: Arc<Ring>) -> ShardTopology {
-        let topology = Arc::new(Topology::of_ring(ring));
-        let (placement, behind) = (Arc::clone(&topology), Arc::new(PartitionSet::EMPTY));
-        ShardTopology::of(ActiveTopology {
-            topology,
-            placement,
-            behind,
-            is_disk_verified: true,
-            is_disk_registered: true,
-        })
-    }
-
-    pub(super) fn of(active: ActiveTopology) -> ShardTopology {
-        let fence = Fence::new(Arc::clone(&active.topology), active.placement.ring().hash());
-        let are_all_readable = active.is_disk_verified && active.behind.is_empty();
-        ShardTopology { tag: fence.tag(), fence, active, are_all_readable }
-    }
-
-    pub(super) fn placement(&self) -> &Arc<Topology> {
-        &self.active.placement
+    pub(super) fn new(active: ActiveTopology) -> ShardTopology {
+        let are_all_readable = active.are_all_readable();
+        ShardTopology {
+            active,
+            are_all_readable,
+            older_writes: 0,
+            owed: Timestamp(0),
+            reported: None,
+            is_report_due: true,
+        }
     }
 
     pub(super) fn ring(&self) -> &Ring {
-        self.active.placement.ring()
-    }
-
-    pub(super) fn is(&self, active: &ActiveTopology) -> bool {
-        self.active == *active
+        self.active.topology.ring()
     }
 
     pub(super) fn active_topology(&self) -> &ActiveTopology {
@@ -96,14 +131,23 @@ impl ShardTopology {
         self.are_all_readable
     }
 
-    pub(super) fn topology(&self) -> &Topology {
+    pub(super) fn topology(&self) -> &Arc<Topology> {
         &self.active.topology
     }
 
     /// The topology tag of a request, and whether an incomplete partition answers it: the sender marks that by
     /// sending the complement of the tag.
     pub(super) fn decode_tag(&self, tag: u64) -> (u64, IfBehind) {
-        if tag == !self.tag { (self.tag, IfBehind::Answer) } else { (tag, IfBehind::Refuse) }
+        let is_marked = tag != self.topology().tag() && self.topology().epoch_of(!tag).is_some();
+        if is_marked { (!tag, IfBehind::Answer) } else { (tag, IfBehind::Refuse) }
+    }
+
+    /// Whether `node` is a replica of a bucket whose records up to a time are nowhere but on its replicas.
+    pub(super) fn may_prove(&self, node: NodeId, bucket: BucketId, through: Timestamp) -> bool {
+        self.topology().keyspace(bucket.keyspace).is_some_and(|keyspace| {
+            matches!(keyspace.replica_sets(bucket.partition), ReplicaSets::Settled(replicas) if replicas.contains(&node))
+                && (!keyspace.entry.was_sloppy || through < self.owed)
+        })
     }
 }
 
@@ -132,43 +176,93 @@ impl Shard {
         match update {
             TopologyUpdate::Active(active) => self.apply_topology(now, active, out),
             TopologyUpdate::Pulled(partition) => self.complete(partition),
+            TopologyUpdate::Seed(report) => self.on_seed(*report),
+            TopologyUpdate::Shard(ShardUpdate(update)) => match *update {
+                Update::Progress(progress) => self.on_progress(*progress),
+                Update::Owed(owed) => self.topology.owed = owed,
+                Update::Hint(slot, write) if self.owns(write.token.partition()) => {
+                    self.deliver(now, self.config.node, write, Waiter::Handoff(slot), out);
+                }
+                Update::HintResult(slot, result) if self.hints.handoff.serves(slot.target) => {
+                    self.on_hint_result(slot, &result)
+                }
+                Update::Hint(..) | Update::HintResult(..) => {}
+            },
         }
     }
 
-    /// Switches to a new topology. Pending writes are sent first, with the tag that they were planned by.
     pub(super) fn apply_topology(&mut self, now: Now, active: ActiveTopology, out: &mut Effects) {
-        if active.topology.epoch() != self.topology.topology().epoch() {
-            for (link, outbound) in self.links.all_outbound() {
-                outbound.flush(now.mono, link, &mut out.sends);
-                outbound.set_topology(&active.topology);
-            }
-            self.topology.fence.advance(Arc::clone(&active.topology));
-            self.topology.tag = self.topology.fence.tag();
+        // What was planned or admitted by the old topology is carried out under it.
+        self.carry_out(now, out);
+        self.answer_reads(now, out);
+        self.topology.are_all_readable = active.are_all_readable();
+        let old = std::mem::replace(&mut self.topology.active, active);
+        let new = &self.topology.active;
+        if new.topology != old.topology {
+            self.begin_epoch(now, &old, out);
+        } else if new.is_disk_registered != old.is_disk_registered
+            || new.behind.is_empty() != old.behind.is_empty()
+        {
+            self.plan_transfers();
         }
-        self.topology.are_all_readable = active.is_disk_verified && active.behind.is_empty();
-        self.coordinator.on_topology(Arc::clone(&active.placement));
-        self.topology.active = active;
+        self.topology.is_report_due |= self.topology.active.is_disk_registered != old.is_disk_registered;
         self.read_held_back(now, out);
     }
 
-    /// Refuses a request if its sender chose this replica by a topology that no longer holds for the partition.
-    pub(super) fn check_tag(
-        &self,
-        tag: u64,
-        keyspace: KeyspaceId,
-        partition: PartitionId,
-    ) -> Result<(), Refusal> {
-        let ShardTopology { tag: ours, fence, .. } = &self.topology;
-        let admits = |n| self.owns(partition) && fence.admits(tag, partition, n);
-        if tag == *ours || self.topology.ring().n(keyspace).is_some_and(admits) {
+    fn begin_epoch(&mut self, now: Now, old: &ActiveTopology, out: &mut Effects) {
+        let topology = Arc::clone(self.topology.topology());
+        self.topology.older_writes = self.replica.log.next_sequence() - 1;
+        self.topology.is_report_due = true;
+        self.links.all_outbound().for_each(|(_, outbound)| outbound.set_tag(now.mono, topology.tag()));
+        self.coordinator.on_topology(now, &self.peers, &topology, &mut self.scratch.effects);
+        self.truncations.replan(&topology);
+        let members = topology.members().iter().map(|member| member.node);
+        let rank = members.clone().filter(|node| *node < self.config.node).count();
+        self.hints.handoff.set_rank(rank, members.len());
+        for link in self.peers.set_members(now.mono, members) {
+            out.close.push(link);
+            self.on_link_down(now, link, LinkLoss::ClosedHere);
+        }
+        self.clear_recreated(out);
+        let is_trusted = |active: &ActiveTopology| active.is_disk_verified && active.is_disk_registered;
+        let trusted = (is_trusted(old) && is_trusted(&self.topology.active)).then_some(&*old.topology);
+        self.update_surplus(&old.topology, trusted);
+        self.plan_transfers();
+    }
+
+    /// Whether every write that was accepted under an older topology is in the store.
+    pub(super) fn has_applied_older_writes(&self) -> bool {
+        self.replica.log.applied_through() >= self.topology.older_writes
+    }
+
+    /// Refuses a request if its sender chose this node by a topology that does not hold for the partition.
+    #[inline]
+    pub(super) fn check_tag(&self, tag: u64, bucket: BucketId) -> Result<(), Refusal> {
+        let ActiveTopology { topology, is_disk_verified, is_disk_registered, .. } = &self.topology.active;
+        // A restored disk has forgotten steps that this node proposed.
+        if !(*is_disk_verified && *is_disk_registered) {
+            self.check_not_older(tag)?;
+        }
+        let admitted = topology.admits(tag, bucket, self.config.node);
+        if admitted.is_err() && self.may_stand_in(bucket.keyspace) && topology.epoch_of(tag).is_some() {
             return Ok(());
         }
-        Err(Refusal::RingMismatch { theirs: tag, ours: *ours })
+        admitted
+    }
+
+    /// Refuses a request of an epoch that this shard does not have yet.
+    pub(super) fn check_not_older(&self, tag: u64) -> Result<(), Refusal> {
+        let topology = self.topology.topology();
+        if topology.is_older_than(tag) {
+            Err(Refusal::RingMismatch { theirs: tag, ours: topology.tag() })
+        } else {
+            Ok(())
+        }
     }
 
     /// Whether reads must wait until this node's disk is verified.
     pub(super) fn must_hold_reads(&self) -> bool {
-        !self.topology.active.is_disk_verified && self.links.speaking(PROTOCOL_REPAIR).next().is_some()
+        !self.topology.active.is_disk_verified && self.links.speaking(PROTOCOL_TOPOLOGY).next().is_some()
     }
 
     /// Refuses a read of an incomplete partition, unless the request allows it.

@@ -23,7 +23,6 @@ use quorate_types::{
 use quorate_wire::{PROTOCOL_REPAIR, PeerMessage, ResponseBody};
 
 use super::Shard;
-use super::local::Waiting;
 use super::requests::{ParkedWrite, overloaded};
 use super::route::time_left_ms;
 use crate::effects::Effects;
@@ -101,8 +100,8 @@ impl Shard {
 
     /// The replicas that must confirm the truncation, or why it is refused.
     fn plan_truncation(&self, request: &TruncateRequest) -> Result<Truncation, Refusal> {
-        let policy = self.config.coordinator.keyspaces.get(&request.keyspace);
-        let policy = policy.ok_or(Refusal::UnknownKeyspace)?;
+        let keyspace = self.topology.topology().keyspace(request.keyspace).ok_or(Refusal::UnknownKeyspace)?;
+        let policy = keyspace.policy();
         if policy.protect && !request.is_forced {
             return Err(Refusal::Protected);
         }
@@ -110,8 +109,8 @@ impl Shard {
             return Err(Refusal::PeerTooOld { node: node.to_string() });
         }
         let level = request.level.unwrap_or(policy.write_level);
-        let required = level.required(policy.n)?;
-        Ok(Truncation::new(self.topology.placement(), policy.n, required as u8))
+        level.required(policy.n)?;
+        Ok(Truncation::new(keyspace, level))
     }
 
     /// As [`Shard::check_retry`], for a whole keyspace.
@@ -154,7 +153,7 @@ impl Shard {
         let origin = task.origin;
         if self.coordinator.config().is_slow(now.mono, origin.tag) {
             let (holders, refusals) = task.replies();
-            let silent = self.topology.ring().members().iter().map(|member| member.id);
+            let silent = self.topology.topology().members().iter().map(|member| member.node);
             let silent = silent.filter(|node| !holders.contains(node)).collect();
             let receipt = Receipt {
                 coordinator: self.config.node,
@@ -340,14 +339,13 @@ impl Shard {
         self.read_held_back(now, out);
     }
 
-    /// Retries reads that waited for a mark or for the disk's verification.
-    pub(super) fn read_held_back(&mut self, now: Now, out: &mut Effects) {
-        for waiting in std::mem::take(&mut self.replica.held_back) {
-            match waiting {
-                Waiting::Read(order) => self.read_local(order),
-                Waiting::Page(order) => self.page_local(now, order, out),
-                Waiting::Apply(_) => unreachable!("only reads are held back"),
-            }
+    /// Truncates keyspaces that were created under the name of a dropped one, of which records and hints may be left.
+    pub(super) fn clear_recreated(&mut self, out: &mut Effects) {
+        let keyspaces = self.topology.topology().keyspaces();
+        let marks: Vec<_> =
+            keyspaces.filter_map(|keyspace| Some((keyspace.id(), keyspace.entry.cleared?))).collect();
+        for (keyspace, mark) in marks {
+            self.append_mark(keyspace, mark, Missed::Yes, out);
         }
     }
 

@@ -1,4 +1,4 @@
-//! Reassigns boundaries when a node joins or leaves.
+//! Reassigns boundaries when a node joins, leaves or gets another capacity.
 //!
 //! A joining node takes one boundary from each of as many equal arcs as it gets vnodes, which spaces them apart. The
 //! boundaries of a leaving node are reassigned one by one. A few sweeps pick the assignments of least cost
@@ -23,10 +23,18 @@ use crate::share::{fair_shares, vnode_counts};
 const SWEEPS: usize = 3;
 
 /// `vnodes` after `joiner`, the one of `nodes` that holds none, has taken its share over.
-pub(crate) fn joined(nodes: &Topology, mut vnodes: Vnodes, joiner: u16) -> Vnodes {
+pub(crate) fn joined(nodes: &Topology, vnodes: Vnodes, joiner: u16) -> Vnodes {
     let before = replicas(nodes, &vnodes, nodes.len() - 1);
-    let due = vnode_counts(nodes, &fair_shares(nodes, TARGET_COPIES.min(nodes.len())))[usize::from(joiner)];
-    let taken = taken_evenly(&mut vnodes, joiner, due);
+    grown(nodes, vnodes, joiner, vnodes_due(nodes, joiner), before)
+}
+
+fn vnodes_due(nodes: &Topology, node: u16) -> usize {
+    vnode_counts(nodes, &fair_shares(nodes, TARGET_COPIES.min(nodes.len())))[usize::from(node)]
+}
+
+/// `vnodes` after `joiner` has taken up to `count` more.
+fn grown(nodes: &Topology, mut vnodes: Vnodes, joiner: u16, count: usize, before: Vec<Replicas>) -> Vnodes {
+    let taken = taken_evenly(&mut vnodes, joiner, count);
     let plan = Plan::new(nodes, vnodes, Movement::Since { before, to_joiner: Some(joiner) });
     let mut joining = Joining { plan, joiner, taken };
     for _ in 0..SWEEPS {
@@ -34,6 +42,27 @@ pub(crate) fn joined(nodes: &Topology, mut vnodes: Vnodes, joiner: u16) -> Vnode
     }
     joining.plan.even_out();
     joining.plan.vnodes
+}
+
+/// `vnodes` of `old` after the capacities or zones of `changed` have become those in `nodes`.
+pub(crate) fn resized(old: &Topology, mut vnodes: Vnodes, changed: &[u16], nodes: &Topology) -> Vnodes {
+    let before = replicas(old, &vnodes, old.len());
+    for &node in changed {
+        let held: Vec<usize> = (0..PARTITIONS).filter(|&p| vnodes[p] == node).collect();
+        let due = vnodes_due(nodes, node).max(1);
+        let Some(surplus) = held.len().checked_sub(due) else {
+            vnodes = grown(nodes, vnodes, node, due - held.len(), before.clone());
+            continue;
+        };
+        let freed: Vec<usize> = (0..surplus).map(|k| held[k * held.len() / surplus]).collect();
+        let mut plan = Plan::new(nodes, vnodes, Movement::Since { before: before.clone(), to_joiner: None });
+        for _ in 0..SWEEPS {
+            reassign(&mut plan, &freed, nodes.len() as u16);
+        }
+        plan.even_out();
+        vnodes = plan.vnodes;
+    }
+    vnodes
 }
 
 /// `vnodes` of `nodes` after `gone` has left; the indexes of the result are those of `rest`, `nodes` without it.
@@ -105,7 +134,9 @@ fn taken_evenly(vnodes: &mut Vnodes, joiner: u16, arcs: usize) -> Vec<Option<Tak
     vnodes.iter().filter(|&&node| node != UNASSIGNED).for_each(|&node| held[usize::from(node)] += 1);
     let mut take = |arc| {
         let Range { start, end } = span(arc, arcs);
-        let spare = |&at: &usize| vnodes[at] == UNASSIGNED || held[usize::from(vnodes[at])] > 1;
+        let spare = |&at: &usize| {
+            vnodes[at] == UNASSIGNED || (vnodes[at] != joiner && held[usize::from(vnodes[at])] > 1)
+        };
         let boundary = (start..end).filter(spare).min_by_key(|&at| at.abs_diff(start.midpoint(end)))?;
         let from = std::mem::replace(&mut vnodes[boundary], joiner);
         if from != UNASSIGNED {

@@ -247,6 +247,9 @@ impl Replay {
             LogEntry::Purge(mark) => {
                 self.store_of(mark.partition).purge(mark.keyspace, mark.partition, mark.through);
             }
+            LogEntry::Drop(bucket) => {
+                self.store_of(bucket.partition).drop_bucket(bucket);
+            }
             // Whichever shard logged it: a mark holds for the whole keyspace.
             LogEntry::Truncation { keyspace, mark } => {
                 for store in &mut self.stores {

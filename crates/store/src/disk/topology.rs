@@ -9,7 +9,7 @@ use quorate_wal::Io;
 use super::envelope::{self, Kind};
 use crate::error::DiskError;
 
-const KIND: Kind = Kind { magic: *b"QRTOPOL\n", version: 1, bytes_max: 1 << 20 };
+const KIND: Kind = Kind { magic: *b"QRTOPOL\n", version: 1, bytes_max: 16 << 20 };
 
 /// The initial payload of the file.
 #[derive(Clone, Debug)]
@@ -49,7 +49,7 @@ pub fn read_topology(io: &dyn Io, dir: &Path) -> Result<Option<Vec<u8>>, DiskErr
 /// Makes `payload` that of the file in `dir`, atomically and durably. Blocks on the disk.
 ///
 /// # Errors
-/// The file is as before; one that would be larger than 1 MiB is refused before anything is written.
+/// The file is as before; one that would be larger than 16 MiB is refused before anything is written.
 pub fn publish_topology(io: &dyn Io, dir: &Path, payload: &[u8]) -> Result<(), DiskError> {
     let path = topology_path(dir);
     if envelope::wrap(KIND, payload).len() as u64 > KIND.bytes_max {

@@ -11,8 +11,8 @@ use serde_bytes::Bytes as Slice;
 
 use crate::{
     Acks, BatchRange, Compare, FullIf, Kind, LinkEpoch, Message, OutlineRequest, PageOutcome, PageResult,
-    PeerMessage, ReadResult, ReplicaWrite, Request, RequestBody, Response, ResponseBody, TopologyMessage,
-    WireError, WriteBatch,
+    PeerMessage, ReadResult, ReplicaWrite, Request, RequestBody, Response, ResponseBody, WireError,
+    WriteBatch,
 };
 
 /// The fewest bytes of a write in a batch: keyspace, key of one byte, version, no value, no expiry, purpose, time.
@@ -70,7 +70,8 @@ impl<'a> Body<'a> {
             Kind::Compared => self.take().map(|(id, result)| PeerMessage::Compared { id, result }),
             Kind::Outline => self.outline(),
             Kind::Outlined => self.take().map(|(id, result)| PeerMessage::Outlined { id, result }),
-            Kind::Topology => self.topology(),
+            Kind::Topology => self.take().map(PeerMessage::Topology),
+            Kind::Gossip => self.take().map(PeerMessage::Gossip),
             Kind::Vote => self.take().map(|vote| PeerMessage::Vote(Box::new(vote))),
             kind @ (Kind::Hello | Kind::HelloReply | Kind::Request | Kind::Response) => {
                 Err(WireError::Unexpected { kind, expected: "a message between nodes" })
@@ -168,16 +169,6 @@ impl<'a> Body<'a> {
         Ok(PeerMessage::Outline(Box::new(request)))
     }
 
-    fn topology(&mut self) -> Result<PeerMessage, WireError> {
-        let update: TopologyMessage = self.take()?;
-        if let TopologyMessage::Whole(view) = &update {
-            let vnodes = view.members.iter().flat_map(|member| &member.vnodes);
-            let places = view.places.iter().map(|place| &place.partition);
-            vnodes.chain(places).try_for_each(|partition| self.partition(*partition).map(drop))?;
-        }
-        Ok(PeerMessage::Topology(Box::new(update)))
-    }
-
     fn request(&mut self) -> Result<Request, WireError> {
         let Request { number, time_left_ms, want_receipt, body }: Request<&'a Slice> = self.take()?;
         Ok(Request { number, time_left_ms, want_receipt, body: self.request_body(&body)? })
@@ -211,6 +202,7 @@ impl<'a> Body<'a> {
                 self.partition(bucket.partition)?;
                 RequestBody::Outline { bucket, as_of, outline: outline.clone() }
             }
+            RequestBody::Admin(ref admin) => RequestBody::Admin(admin.clone()),
             RequestBody::Status => RequestBody::Status,
             RequestBody::Ring => RequestBody::Ring,
         })

@@ -3,8 +3,7 @@
 use quorate_types::{ClusterId, Generation, NodeId, SessionId};
 
 use super::{
-    HandshakeRefusal, Hello, PEER_RING_KEYSPACES_MAX, PROTOCOL_MAX, PROTOCOL_MIN, PeerRing, Role,
-    TAKES_OTHER_RING, Welcome,
+    HandshakeRefusal, Hello, IS_FOUNDED, PROTOCOL_MAX, PROTOCOL_MIN, PROTOCOL_TOPOLOGY, Role, Welcome,
 };
 
 /// The listening node's settings that a [`Hello`] is checked against.
@@ -30,8 +29,8 @@ impl Host {
     /// Checks `hello` and accepts it with `session`.
     ///
     /// # Errors
-    /// The first of: no common protocol, another cluster, another node called, a caller that is not in the config,
-    /// another ring, a shard that does not exist.
+    /// The first of: no common protocol, another cluster, another node called, a caller that is not in the config or
+    /// has another ring (unless it sets [`IS_FOUNDED`]), a shard that does not exist.
     pub fn check_hello(&self, hello: &Hello, session: SessionId) -> Result<Welcome, HandshakeRefusal> {
         let protocol = hello.common_protocol(PROTOCOL_MIN, PROTOCOL_MAX)?;
         if let Some(theirs) = hello.cluster.filter(|theirs| *theirs != self.cluster) {
@@ -45,31 +44,25 @@ impl Host {
         }
         hello.check_dialled(self.node)?;
         if let Role::Peer { node, ring_hash, to_shard, .. } = hello.role {
-            self.check_peer(node, ring_hash, to_shard)?;
+            let is_founded = hello.protocol_max & IS_FOUNDED != 0 && protocol >= PROTOCOL_TOPOLOGY;
+            if !is_founded || node == self.node {
+                self.check_configured(node, ring_hash)?;
+            }
+            if to_shard >= self.shards {
+                return Err(HandshakeRefusal::NoSuchShard { shard: to_shard, shards: self.shards });
+            }
         }
         let Host { node, generation, shards, ring_hash, .. } = *self;
         Ok(Welcome { protocol, node, generation, shards, ring_hash, session })
     }
 
-    /// As [`Host::check_hello`], but accepts a peer with a different ring if it sets [`TAKES_OTHER_RING`]. The peer gets `ours`
-    /// and checks that the rings differ only in keyspaces.
-    pub fn check_peer_hello(
+    /// As [`Host::check_hello`], for a node of a founded cluster: any peer that can take its topology is accepted.
+    pub fn check_hello_as_founded(
         &self,
         hello: &Hello,
         session: SessionId,
-        ours: &PeerRing,
-    ) -> Result<(Welcome, Option<PeerRing>), HandshakeRefusal> {
-        let may_differ =
-            ours.keyspaces.len() <= PEER_RING_KEYSPACES_MAX && hello.protocol_max & TAKES_OTHER_RING != 0;
-        let (mut hello, mut ring) = (hello.clone(), None);
-        if let Role::Peer { ring_hash, .. } = &mut hello.role
-            && may_differ
-            && *ring_hash != self.ring_hash
-        {
-            // Everything else is checked as if the caller had our ring.
-            (*ring_hash, ring) = (self.ring_hash, Some(ours.clone()));
-        }
-        Ok((self.check_hello(&hello, session)?, ring))
+    ) -> Result<Welcome, HandshakeRefusal> {
+        self.check_hello(&Hello { protocol_max: hello.protocol_max | IS_FOUNDED, ..hello.clone() }, session)
     }
 
     /// The former name of [`Self::check_hello`].
@@ -78,15 +71,13 @@ impl Host {
         self.check_hello(hello, session)
     }
 
-    fn check_peer(&self, peer: NodeId, ring_hash: u64, to_shard: u16) -> Result<(), HandshakeRefusal> {
+    /// Before the founding, nodes serve together only if they have the same configuration.
+    fn check_configured(&self, peer: NodeId, ring_hash: u64) -> Result<(), HandshakeRefusal> {
         if peer == self.node || !self.nodes.contains(&peer) {
             return Err(HandshakeRefusal::NodeUnknown { ours: self.node, theirs: peer });
         }
         if ring_hash != self.ring_hash {
             return Err(HandshakeRefusal::RingMismatch { ours: self.ring_hash, theirs: ring_hash });
-        }
-        if to_shard >= self.shards {
-            return Err(HandshakeRefusal::NoSuchShard { shard: to_shard, shards: self.shards });
         }
         Ok(())
     }
@@ -109,7 +100,7 @@ impl Hello {
 
     /// The newest protocol in both the caller's range and the listener's.
     fn common_protocol(&self, ours_min: u16, ours_max: u16) -> Result<u16, HandshakeRefusal> {
-        let (theirs_min, theirs_max) = (self.protocol_min, self.protocol_max & !TAKES_OTHER_RING);
+        let (theirs_min, theirs_max) = (self.protocol_min, self.protocol_max % IS_FOUNDED);
         let newest = theirs_max.min(ours_max);
         if newest < theirs_min.max(ours_min) {
             return Err(HandshakeRefusal::ProtocolMismatch { ours_min, ours_max, theirs_min, theirs_max });
@@ -142,7 +133,7 @@ mod tests {
     fn hello(role: Role) -> Hello {
         Hello {
             protocol_min: 1,
-            protocol_max: 2 | TAKES_OTHER_RING,
+            protocol_max: 2,
             cluster: Some(ClusterId(9)),
             cluster_name: "demo".to_owned(),
             dialled: Some(N2),

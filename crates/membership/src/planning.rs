@@ -1,0 +1,112 @@
+//! Turns an operator's change into a goal, or explains why it is refused.
+//!
+//! Only the proposer plans. The goal contains the vnodes, so nodes of different releases need not compute the same ones.
+
+mod keyspaces;
+mod members;
+
+use quorate_types::{NAME_BYTES_MAX, Timestamp, is_name};
+use quorate_wire::ChangeRefusedKind::{Conflict, Invalid};
+use quorate_wire::{Change, ChangeRefused, Goal, GoalChange, MemberState, Step};
+
+use crate::{Topology, TopologyInvalid};
+
+/// Most layouts: one for each `n` in use, and one for each keyspace whose `n` is changing. Bounds the topology's size.
+const LAYOUTS_MAX: usize = 32;
+/// The longest zone or address.
+const TEXT_BYTES_MAX: usize = 300;
+
+/// A goal that is being edited.
+struct Planner<'a> {
+    topology: &'a Topology,
+    goal: Goal,
+}
+
+impl Topology {
+    /// The goal after `change`, and the topology with it. `time` must be above all versions of a dropped keyspace.
+    ///
+    /// Placing the vnodes of a member takes milliseconds.
+    pub fn plan(
+        &self,
+        id: u64,
+        change: &Change,
+        time: Timestamp,
+    ) -> Result<(GoalChange, Topology), ChangeRefused> {
+        let mut planner = Planner { topology: self, goal: self.goal() };
+        let description = planner.apply(change)?;
+        let (follows, is_undo) = (self.last_change(), *change == Change::Undo);
+        let planned = GoalChange { id, follows, description, goal: planner.goal, is_undo, time };
+        let next = match change {
+            Change::Force(_) => self.forced(&planned),
+            _ => self.after(&Step::Change(Box::new(planned.clone()))),
+        };
+        let next = next.map_err(|why| match why {
+            TopologyInvalid::NoVoters => Conflict
+                .because("no member that has been started would be left", "add a node and start it first"),
+            why => Invalid.because(why.to_string(), "correct the request"),
+        })?;
+        if next.view().layouts.len() > LAYOUTS_MAX {
+            let problem = format!("too many keyspaces change their n at once (layouts_max = {LAYOUTS_MAX})");
+            return Err(Conflict.because(problem, "wait until `kvctl topology` shows no more moves"));
+        }
+        Ok((planned, next))
+    }
+}
+
+impl Planner<'_> {
+    /// Edits the goal. Returns the description of the change.
+    fn apply(&mut self, change: &Change) -> Result<String, ChangeRefused> {
+        let removed = |is_lost| if is_lost { MemberState::Lost } else { MemberState::Leaving };
+        let description = match change {
+            Change::Add(nodes) => self.add(nodes),
+            Change::Remove { names, is_lost } => self.remove(names, removed(*is_lost)),
+            Change::Replace { name, with, is_lost } => self.replace(name, with, removed(*is_lost)),
+            Change::Set(nodes) => self.set(nodes),
+            Change::Force(names) => self.force(names),
+            Change::MarkAbsent(name) => self.mark_absent(name),
+            Change::Undo => return self.undo(),
+            Change::CreateKeyspace { name, settings } => return self.create(name, *settings),
+            Change::AlterKeyspace { name, settings } => return self.alter(name, *settings),
+            Change::DropKeyspace { name, is_forced: true } => return self.drop_keyspace(name),
+            Change::DropKeyspace { name, is_forced: false } => return self.drop_unprotected(name),
+        }?;
+        self.place_vnodes()?;
+        Ok(description)
+    }
+
+    fn undo(&mut self) -> Result<String, ChangeRefused> {
+        let Some((description, before)) = &self.topology.view().undo else {
+            let advice = "only the last change of members or of an n can be undone, and only once";
+            return Err(Conflict.because("there is nothing to undo", advice));
+        };
+        self.goal.members.clone_from(&before.members);
+        for spec in &mut self.goal.keyspaces {
+            let old = before.keyspaces.iter().find(|old| old.id == spec.id && old.policy.n != spec.policy.n);
+            spec.policy = old.map_or(spec.policy, |old| old.policy);
+        }
+        Ok(format!("undo {description}"))
+    }
+}
+
+fn check_name(name: &str) -> Result<(), ChangeRefused> {
+    let advice = || format!("use 1 to {NAME_BYTES_MAX} letters, digits, dots, dashes or underscores");
+    let shown = || name.chars().take(NAME_BYTES_MAX).collect::<String>();
+    if is_name(name) {
+        Ok(())
+    } else {
+        Err(Invalid.because(format!("{:?} is not a valid name", shown()), advice()))
+    }
+}
+
+/// Refuses a zone or address that could not be shown or typed.
+fn check_text(what: &str, text: &str) -> Result<(), ChangeRefused> {
+    if (1..=TEXT_BYTES_MAX).contains(&text.len()) && text.trim() == text && !text.contains(char::is_control) {
+        return Ok(());
+    }
+    let advice = format!("use 1 to {TEXT_BYTES_MAX} bytes, without control characters or spaces around them");
+    Err(Invalid.because(format!("the {what} is invalid"), advice))
+}
+
+fn listed<'a>(names: impl IntoIterator<Item = &'a String>) -> String {
+    names.into_iter().map(String::as_str).collect::<Vec<_>>().join(", ")
+}

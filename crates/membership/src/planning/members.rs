@@ -1,0 +1,237 @@
+//! Plans changes of members.
+
+use std::ops::RangeInclusive;
+
+use quorate_ring::{MEMBERS_MAX, Member, Ring, RingError};
+use quorate_types::{NodeId, PartitionId};
+use quorate_wire::ChangeRefusedKind::{Conflict, Exists, Invalid, NotFound};
+use quorate_wire::{Capacity, ChangeRefused, MemberState, NodeSettings, TopologyMember};
+
+use super::{Planner, check_name, check_text, listed};
+use crate::topology::on_ring;
+
+const CAPACITIES: RangeInclusive<f64> = 0.001..=1_000_000.0;
+/// Most nodes in one change: placing each takes milliseconds of a shard's time.
+const CHANGED_NODES_MAX: usize = 64;
+
+impl Planner<'_> {
+    pub(super) fn add(&mut self, nodes: &[NodeSettings]) -> Result<String, ChangeRefused> {
+        check_count(nodes.len())?;
+        let capacities = || self.active().map(|member| member.capacity.value());
+        let average = Capacity::from(capacities().sum::<f64>() / capacities().count() as f64);
+        for settings in nodes {
+            self.activate(settings, average, None)?;
+        }
+        Ok(format!("add {}", listed(nodes.iter().map(|node| &node.name))))
+    }
+
+    pub(super) fn remove(&mut self, names: &[String], state: MemberState) -> Result<String, ChangeRefused> {
+        check_count(names.len())?;
+        let before = self.active().count();
+        names.iter().try_for_each(|name| self.deactivate(name, state))?;
+        let nodes = self.active().count();
+        if let Some(spec) = self.goal.keyspaces.iter().find(|spec| nodes < spec.policy.n.min(before)) {
+            let problem =
+                format!("keyspace {} has n = {}, and {nodes} nodes would be left", spec.name, spec.policy.n);
+            return Err(
+                Conflict.because(problem, "add or replace a node, or lower n with `kvctl keyspace alter`")
+            );
+        }
+        Ok(format!("remove {}{}", listed(names), remark(state)))
+    }
+
+    pub(super) fn replace(
+        &mut self,
+        name: &str,
+        with: &NodeSettings,
+        state: MemberState,
+    ) -> Result<String, ChangeRefused> {
+        if name == with.name {
+            let advice =
+                "start the new machine under this name with an empty data directory: it catches up by itself";
+            return Err(Invalid.because(format!("{name} can't replace itself"), advice));
+        }
+        let TopologyMember { capacity, zone, vnodes, .. } = self.member(name)?.clone();
+        self.deactivate(name, state)?;
+        self.activate(with, capacity, zone)?.vnodes = vnodes;
+        Ok(format!("replace {name}{} with {}", remark(state), with.name))
+    }
+
+    pub(super) fn set(&mut self, nodes: &[NodeSettings]) -> Result<String, ChangeRefused> {
+        check_count(nodes.len())?;
+        let mut described = Vec::new();
+        for settings in nodes {
+            let capacity = settings.capacity.map(|capacity| format!("capacity = {}", capacity.value()));
+            let zone = settings.zone.as_ref().map(|zone| format!("zone = {zone:?}"));
+            if capacity.is_none() && zone.is_none() {
+                return Err(Invalid.because("no setting is given", "give a capacity or a zone"));
+            }
+            configure(self.member(&settings.name)?, settings)?;
+            described.push(format!("{} to {}", settings.name, listed(capacity.iter().chain(&zone))));
+        }
+        Ok(format!("set {}", described.join("; ")))
+    }
+
+    /// Members that were leaving stay: they may be all that is left.
+    pub(super) fn force(&mut self, names: &[String]) -> Result<String, ChangeRefused> {
+        names.iter().try_for_each(|name| self.deactivate(name, MemberState::Lost))?;
+        let leaving = self.goal.members.iter_mut().filter(|member| member.state == MemberState::Leaving);
+        leaving.for_each(|member| member.state = MemberState::Active);
+        let lost = self.goal.members.iter().map(|member| &member.name).filter(|name| names.contains(name));
+        Ok(format!("force without {}", listed(lost)))
+    }
+
+    /// Never gives up the last copy of a partition: only an operator may.
+    pub(super) fn mark_absent(&mut self, name: &str) -> Result<String, ChangeRefused> {
+        let (topology, &mut TopologyMember { node, state, .. }) = (self.topology, self.member(name)?);
+        let is_last =
+            |replicas: &[NodeId]| replicas.iter().filter(|other| !topology.is_lost(**other)).eq([&node]);
+        let mut keyspaces = topology.keyspaces();
+        if let Some(keyspace) =
+            keyspaces.find(|one| PartitionId::all().any(|partition| is_last(one.replicas(partition))))
+        {
+            let problem =
+                format!("{name} has the only copies of a part of keyspace {}", keyspace.entry.spec.name);
+            return Err(
+                Conflict.because(problem, format!("start it, or run `kvctl topology remove {name} --lost`"))
+            );
+        }
+        let state = if state == MemberState::Active { MemberState::Absent } else { MemberState::Lost };
+        self.remove(&[name.to_owned()], state)
+    }
+
+    pub(super) fn active(&self) -> impl Iterator<Item = &TopologyMember> {
+        self.goal.members.iter().filter(|member| member.state == MemberState::Active)
+    }
+
+    fn member(&mut self, name: &str) -> Result<&mut TopologyMember, ChangeRefused> {
+        let mut names: Vec<&String> = self.topology.members().iter().map(|member| &member.name).collect();
+        names.sort();
+        let unknown = || {
+            NotFound.because(format!("{name} is not a member"), format!("the members are {}", listed(names)))
+        };
+        self.goal.members.iter_mut().find(|member| member.name == name).ok_or_else(unknown)
+    }
+
+    /// Makes a node an active member; a new one has this capacity and zone by default.
+    fn activate(
+        &mut self,
+        settings: &NodeSettings,
+        capacity: Capacity,
+        zone: Option<String>,
+    ) -> Result<&mut TopologyMember, ChangeRefused> {
+        let name = &settings.name;
+        check_name(name)?;
+        if self.active().any(|member| member.name == *name) {
+            return Err(Exists.because(format!("{name} is a member already"), "give a new node another name"));
+        }
+        if self.member(name).is_err() {
+            let (node, members) = (NodeId::of_name(name), &mut self.goal.members);
+            let Err(at) = members.binary_search_by_key(&node, |member| member.node) else {
+                return Err(Conflict
+                    .because(format!("{name} has the same hash as another member"), "choose another name"));
+            };
+            if members.len() >= MEMBERS_MAX {
+                return Err(
+                    Conflict.because(format!("members_max = {MEMBERS_MAX} is reached"), "remove a member")
+                );
+            }
+            let (name, addr, state, vnodes) = (name.clone(), String::new(), MemberState::Active, Vec::new());
+            members.insert(
+                at,
+                TopologyMember { node, name, addr, state, disk: None, since: 0, capacity, zone, vnodes },
+            );
+        }
+        let member = self.member(name)?;
+        member.state = MemberState::Active;
+        configure(member, settings)?;
+        Ok(member)
+    }
+
+    fn deactivate(&mut self, name: &str, state: MemberState) -> Result<(), ChangeRefused> {
+        let member = self.member(name)?;
+        member.state = if member.state.is_lost() { MemberState::Lost } else { state };
+        member.vnodes.clear();
+        Ok(())
+    }
+
+    /// Gives the active members their vnodes, so that few copies move.
+    pub(super) fn place_vnodes(&mut self) -> Result<(), ChangeRefused> {
+        let (with, without) =
+            (self.active().find(|one| one.zone.is_some()), self.active().find(|one| one.zone.is_none()));
+        if let (Some(with), Some(without)) = (with, without) {
+            let problem = format!("{} would have a zone and {} none", with.name, without.name);
+            return Err(
+                Invalid.because(problem, "give all members a zone, in one change if they have none yet")
+            );
+        }
+        let wanted: Vec<Member> = self.active().map(on_ring).collect();
+        let ring =
+            self.ring_for(&wanted).map_err(|why| Invalid.because(why.to_string(), "correct the request"))?;
+        let active = self.goal.members.iter_mut().filter(|member| member.state == MemberState::Active);
+        active.zip(ring.members()).for_each(|(member, placed)| member.vnodes.clone_from(&placed.tokens));
+        Ok(())
+    }
+
+    fn ring_for(&self, wanted: &[Member]) -> Result<Ring, RingError> {
+        let old = self.topology.ring();
+        let is_alike = |a: &Member, b: &Member| {
+            (a.id, a.capacity.to_bits(), &a.zone) == (b.id, b.capacity.to_bits(), &b.zone)
+        };
+        // The members before the last change get their vnodes back: copies that have not moved yet stay.
+        let before = self.topology.view().undo.iter().flat_map(|(_, goal)| &goal.members);
+        let before: Vec<Member> =
+            before.filter(|one| one.state == MemberState::Active).map(on_ring).collect();
+        if before.len() == wanted.len() && before.iter().zip(wanted).all(|(a, b)| is_alike(a, b)) {
+            return Ring::build(old.seed(), &before, &[]);
+        }
+        // A replacement has the vnodes of the member that it replaces.
+        let renamed = old.members().iter().map(|member| {
+            let holder = wanted.iter().find(|new| new.tokens == member.tokens);
+            Member { id: holder.unwrap_or(member).id, ..member.clone() }
+        });
+        let joining = wanted.iter().filter(|member| member.tokens.is_empty()).cloned();
+        let all: Vec<Member> = renamed.chain(joining).collect();
+        let mut ring = Ring::build(old.seed(), &all, &[])?;
+        for gone in all.iter().filter(|member| wanted.iter().all(|new| new.id != member.id)) {
+            ring = ring.leave(gone.id)?;
+        }
+        let changed = wanted.iter().filter(|new| !all.iter().any(|old| is_alike(old, new)));
+        let changed: Vec<Member> = changed.cloned().collect();
+        if changed.is_empty() { Ok(ring) } else { ring.with_changed(&changed) }
+    }
+}
+
+fn configure(member: &mut TopologyMember, settings: &NodeSettings) -> Result<(), ChangeRefused> {
+    if let Some(capacity) = settings.capacity {
+        if !CAPACITIES.contains(&capacity.value()) {
+            let advice = format!("use {} to {}", CAPACITIES.start(), CAPACITIES.end());
+            return Err(Invalid.because(format!("capacity {} is out of range", capacity.value()), advice));
+        }
+        member.capacity = capacity;
+    }
+    if let Some(zone) = &settings.zone {
+        member.zone = Some(zone.clone()).filter(|zone| !zone.is_empty());
+        member.zone.iter().try_for_each(|zone| check_text("zone", zone))?;
+    }
+    if let Some(addr) = &settings.addr {
+        check_text("address", addr)?;
+        member.addr.clone_from(addr);
+    }
+    Ok(())
+}
+
+fn check_count(nodes: usize) -> Result<(), ChangeRefused> {
+    if (1..=CHANGED_NODES_MAX).contains(&nodes) {
+        return Ok(());
+    }
+    Err(Invalid.because(format!("the change names {nodes} nodes"), format!("name 1 to {CHANGED_NODES_MAX}")))
+}
+
+fn remark(state: MemberState) -> &'static str {
+    match state {
+        MemberState::Active | MemberState::Leaving => "",
+        MemberState::Lost => " (lost)",
+        MemberState::Absent => " until it returns (replace_after)",
+    }
+}

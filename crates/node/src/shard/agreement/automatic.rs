@@ -1,0 +1,125 @@
+//! Changes that a node proposes without an operator: edited `[[keyspace]]` entries, `replace_after`, its own return.
+
+use quorate_types::{Mono, Now};
+use quorate_wire::ChangeRefusedKind::Conflict;
+use quorate_wire::{
+    Change, ChangeRefused, GoalChange, KeyspaceSettings, KeyspaceSpec, MemberState, NodeSettings, Step,
+};
+
+use super::AgreementDriver;
+use crate::effects::Effects;
+use crate::shard::Shard;
+
+#[derive(Debug)]
+pub(super) struct Automatic {
+    edits: Vec<KeyspaceSpec>,
+    /// What was planned since the change of this epoch; `None`: it was refused.
+    planned: (u64, Vec<(Change, Option<GoalChange>)>),
+}
+
+impl Automatic {
+    pub(super) fn new(edits: Vec<KeyspaceSpec>) -> Automatic {
+        Automatic { edits, planned: (0, Vec::new()) }
+    }
+
+    pub(super) fn has_edits(&self) -> bool {
+        !self.edits.is_empty()
+    }
+}
+
+impl Shard {
+    pub(super) fn automatic_step(
+        &self,
+        now: Now,
+        agreement: &mut AgreementDriver,
+        out: &mut Effects,
+    ) -> Option<Step> {
+        if !agreement.is_disk_verified
+            || !agreement.active.is_founded()
+            || agreement.active != *agreement.machine.topology()
+        {
+            return None;
+        }
+        while let Some(spec) = agreement.automatic.edits.last().cloned() {
+            match agreement.change_for(&spec) {
+                Ok(None) => agreement.machine.on_configured(&spec, &mut agreement.effects),
+                Ok(Some(change)) => {
+                    if let Some(step) = self.step_for(now, agreement, change, out) {
+                        return Some(step);
+                    }
+                }
+                Err(why) => out.changes_refused.push(why),
+            }
+            agreement.automatic.edits.pop();
+        }
+        agreement
+            .member_changes(now.mono)
+            .into_iter()
+            .find_map(|change| self.step_for(now, agreement, change, out))
+    }
+
+    /// Plans a change once for each goal.
+    fn step_for(
+        &self,
+        now: Now,
+        agreement: &mut AgreementDriver,
+        change: Change,
+        out: &mut Effects,
+    ) -> Option<Step> {
+        let (topology, (follows, planned)) = (&agreement.active, &mut agreement.automatic.planned);
+        if std::mem::replace(follows, topology.last_change()) != topology.last_change() {
+            planned.clear();
+        }
+        let at = planned.iter().position(|(known, _)| *known == change).unwrap_or(planned.len());
+        if at == planned.len() {
+            let goal = self.plan(now, topology, topology.hash(), &change);
+            planned
+                .push((change, goal.map(|(goal, _)| goal).map_err(|why| out.changes_refused.push(why)).ok()));
+        }
+        planned[at].1.clone().map(|goal| Step::Change(Box::new(goal)))
+    }
+}
+
+impl AgreementDriver {
+    /// The change that applies the edits of an entry; `None`: the cluster has them. Settings that were not edited stay, so that
+    /// a file does not undo `kvctl keyspace alter`.
+    fn change_for(&self, spec: &KeyspaceSpec) -> Result<Option<Change>, ChangeRefused> {
+        let (name, before) = (spec.name.clone(), self.machine.configured(spec.id));
+        if self.active.dropped().contains(&spec.id) {
+            let advice = format!("remove its [[keyspace]] entry, or run `kvctl keyspace create {name}`");
+            return Err(Conflict.because(format!("keyspace {name} was dropped"), advice));
+        }
+        let Some(keyspace) = self.active.keyspace(spec.id) else {
+            return Ok(Some(Change::CreateKeyspace {
+                name,
+                settings: KeyspaceSettings::between(None, spec.policy),
+            }));
+        };
+        let settings = KeyspaceSettings::between(before.or(Some(spec.policy)), spec.policy);
+        let differs = settings.applied_to(keyspace.policy()) != keyspace.policy();
+        Ok(differs.then_some(Change::AlterKeyspace { name, settings }))
+    }
+
+    /// This node's return, or the replacement of members that it and a majority miss.
+    fn member_changes(&self, now: Mono) -> Vec<Change> {
+        let (topology, table) = (&self.active, &self.gossip.table);
+        if let Some(own) = topology.member(self.machine.node()).filter(|own| own.state == MemberState::Absent)
+        {
+            return vec![Change::Add(vec![NodeSettings::named(&own.name)])];
+        }
+        let is_missed_by_majority = |missing| {
+            let heard = topology.voters().iter().filter(|voter| !table.is_suspected(now, **voter));
+            let heartbeats = heard.filter_map(|voter| table.newest(*voter));
+            heartbeats.filter(|heartbeat| heartbeat.missing.contains(missing)).count()
+                >= topology.votes_required()
+        };
+        let missing = table
+            .own()
+            .missing
+            .iter()
+            .filter(|node| table.is_suspected(now, **node) && !topology.is_lost(**node));
+        let missing =
+            missing.filter(|node| is_missed_by_majority(*node)).filter_map(|node| topology.member(*node));
+        missing.map(|member| Change::MarkAbsent(member.name.clone())).collect()
+    }
+}

@@ -1,0 +1,74 @@
+//! The state with which a node joins the agreement.
+
+use std::collections::BTreeMap;
+use std::sync::Arc;
+
+use quorate_membership::{Saved, Topology, TopologyInvalid};
+use quorate_store::disk::FirstTopology;
+use quorate_types::{DiskId, KeyspaceId, KeyspacePolicy, NodeId};
+use quorate_wire::KeyspaceSpec;
+
+/// The state with which a node joins the agreement.
+#[derive(Clone, Debug)]
+pub struct AgreementStart {
+    pub(super) saved: Saved,
+    /// The last LSN in the log when it was opened.
+    pub(super) log_end: u64,
+    /// The new id of this disk if it turns out to be an older copy.
+    pub(super) spare: DiskId,
+    /// The `[[keyspace]]` entries that are new or edited since they were last applied.
+    pub(super) edits: Vec<KeyspaceSpec>,
+}
+
+impl AgreementStart {
+    /// The first content of the file `topology` of `node`, on a disk that gets the id `disk`.
+    ///
+    /// `initial` is the topology of the `[[node]]` list or of a seed; `configured` are the `[[keyspace]]` entries.
+    pub fn first(
+        node: NodeId,
+        disk: DiskId,
+        initial: &Arc<Topology>,
+        configured: &[KeyspaceSpec],
+    ) -> FirstTopology {
+        let encode = |mut saved: Saved| {
+            saved.configured = policies(configured);
+            saved.encode().expect("memory suffices for a topology")
+        };
+        let in_empty = encode(Saved::empty(disk, node, Arc::clone(initial)));
+        // Only the founding takes data of an unknown disk as complete.
+        let beside_data = if initial.is_founded() {
+            in_empty.clone()
+        } else {
+            encode(Saved::first(disk, Arc::clone(initial)))
+        };
+        FirstTopology { in_empty, beside_data }
+    }
+
+    /// From the content of the file, the last LSN of the log, an unused disk id, and the configuration.
+    ///
+    /// # Errors
+    /// `payload` was not written by a node.
+    pub fn new(
+        payload: &[u8],
+        log_end: u64,
+        spare: DiskId,
+        initial: Option<&Arc<Topology>>,
+        configured: &[KeyspaceSpec],
+    ) -> Result<AgreementStart, TopologyInvalid> {
+        let mut saved = Saved::decode(payload, initial)?;
+        if !saved.topology.is_founded() {
+            saved.configured = policies(configured);
+        }
+        let edits = configured.iter().filter(|spec| saved.configured.get(&spec.id) != Some(&spec.policy));
+        Ok(AgreementStart { edits: edits.cloned().collect(), saved, log_end, spare })
+    }
+
+    /// The topology with which the node starts.
+    pub fn topology(&self) -> &Arc<Topology> {
+        &self.saved.topology
+    }
+}
+
+fn policies(keyspaces: &[KeyspaceSpec]) -> BTreeMap<KeyspaceId, KeyspacePolicy> {
+    keyspaces.iter().map(|spec| (spec.id, spec.policy)).collect()
+}

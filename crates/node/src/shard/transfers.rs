@@ -1,0 +1,270 @@
+//! Pulls whole buckets: those that move to this node, and all of them after its disk was replaced.
+//!
+//! Invariants:
+//! - a bucket is complete when it was pulled from *every* other replica that is not lost, and that is durable here: a write
+//!   acknowledged at ONE may be on any of them;
+//! - a transfer begins again when its partition changes;
+//! - a complete bucket refuses the same late writes as its sources, whose tombstones may be purged; until then it refuses
+//!   all that may be late;
+//! - incomplete replicas are pulled last, and only by each other: records that the complete ones have purged do not come back.
+
+use std::collections::BTreeMap;
+use std::sync::Arc;
+use std::time::Duration;
+
+use quorate_antientropy::{PullScope, Pulled, Source};
+use quorate_membership::{Placement, Topology};
+use quorate_store::log::PartitionMark;
+use quorate_types::{
+    BucketId, KeyedRecord, Mono, NodeId, Now, PartitionId, Refusal, Timestamp, crash_point, mutant,
+};
+use quorate_wire::Purpose;
+
+use super::Shard;
+use crate::effects::Effects;
+
+/// The ticket of a seal that nobody waits for.
+const NOBODY: u64 = 0;
+/// The delay before a failed pull is retried.
+const RETRY: Duration = Duration::from_secs(1);
+
+/// After this many refusals an incomplete replica is pulled as it is: a starting node refuses for a moment only.
+const BEHIND_AFTER: u8 = 3;
+
+/// A replica from which a bucket must still be pulled.
+#[derive(Clone, Copy, Debug, Default)]
+struct SourceReplica {
+    is_pulling: bool,
+    /// How often it refused because it is incomplete.
+    refusals: u8,
+}
+
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+enum Phase {
+    /// The bucket is moving here, and no source is pulled yet.
+    New,
+    Pulling,
+    /// It waits for this log record.
+    Syncing(u64),
+    Complete,
+}
+
+#[derive(Debug)]
+struct Transfer {
+    /// The epoch in which its partition had last changed when it began.
+    changed: u64,
+    phase: Phase,
+    sources: BTreeMap<NodeId, SourceReplica>,
+    /// Up to when the complete replicas refuse late writes, and have purged.
+    sealed: Timestamp,
+    purged: Timestamp,
+}
+
+impl Transfer {
+    fn new(topology: &Topology, keyspace: Placement<'_>, partition: PartitionId, node: NodeId) -> Transfer {
+        let replicas = keyspace.replicas(partition);
+        let sources = replicas.iter().filter(|other| **other != node && !topology.is_lost(**other));
+        let mut sources: BTreeMap<_, _> = sources.map(|other| (*other, SourceReplica::default())).collect();
+        let phase = if replicas.contains(&node) { Phase::Pulling } else { Phase::New };
+        mutant!(FinishWithoutPull if phase == Phase::New => sources.clear());
+        Transfer {
+            changed: keyspace.changed(partition),
+            phase,
+            sources,
+            sealed: Timestamp(0),
+            purged: Timestamp(0),
+        }
+    }
+
+    fn are_all_incomplete(&self) -> bool {
+        self.sources.values().all(|other| other.refusals >= BEHIND_AFTER)
+    }
+}
+
+/// The buckets being pulled, and those that wait for the step that ends their move.
+#[derive(Debug, Default)]
+pub(super) struct Transfers {
+    buckets: BTreeMap<BucketId, Transfer>,
+    /// How many are not complete.
+    pending: usize,
+    due: Mono,
+}
+
+impl Transfers {
+    pub(super) fn is_empty(&self) -> bool {
+        self.pending == 0
+    }
+
+    pub(super) fn is_pending(&self, bucket: BucketId) -> bool {
+        self.phase(bucket).is_some_and(|phase| phase != Phase::Complete)
+    }
+
+    pub(super) fn is_complete(&self, bucket: BucketId) -> bool {
+        self.phase(bucket) == Some(Phase::Complete)
+    }
+
+    pub(super) fn is_new(&self, bucket: BucketId) -> bool {
+        self.phase(bucket) == Some(Phase::New)
+    }
+
+    fn phase(&self, bucket: BucketId) -> Option<Phase> {
+        self.buckets.get(&bucket).map(|transfer| transfer.phase)
+    }
+}
+
+impl Shard {
+    /// Begins the transfers that the active topology needs, and cancels the others.
+    pub(super) fn plan_transfers(&mut self) {
+        let (topology, node) = (Arc::clone(self.topology.topology()), self.config.node);
+        let mut old = std::mem::take(&mut self.transfers).buckets;
+        let mut buckets = BTreeMap::new();
+        let behind: Vec<PartitionId> = self.incomplete_partitions().collect();
+        for keyspace in topology.keyspaces().filter(|_| self.active_topology().is_disk_registered) {
+            let lacking =
+                behind.iter().copied().filter(|partition| keyspace.replicas(*partition).contains(&node));
+            let moving = keyspace.exchanges().filter(|(_, exchange)| exchange.pulling.contains(&node));
+            for partition in
+                lacking.chain(moving.map(|(partition, _)| partition)).filter(|one| self.owns(*one))
+            {
+                let bucket = BucketId { keyspace: keyspace.id(), partition };
+                let is_valid = old.get(&bucket).is_some_and(|old| old.changed == keyspace.changed(partition));
+                let kept = if is_valid { old.remove(&bucket) } else { None };
+                let new = || kept.unwrap_or_else(|| Transfer::new(&topology, keyspace, partition, node));
+                buckets.entry(bucket).or_insert_with(new);
+            }
+        }
+        old.into_keys().for_each(|bucket| self.repair.machine.cancel_pulls(bucket));
+        let pending = buckets.values().filter(|transfer| transfer.phase != Phase::Complete).count();
+        self.transfers = Transfers { buckets, pending, due: Mono(0) };
+    }
+
+    /// When the next pulls are due.
+    pub(super) fn next_transfer(&self) -> Option<Mono> {
+        let has_work = !self.transfers.is_empty()
+            || (!self.topology.are_all_readable() && !self.transfers.buckets.is_empty());
+        (has_work && !self.is_ending()).then_some(self.transfers.due)
+    }
+
+    pub(super) fn continue_transfers(&mut self, now: Now, out: &mut Effects) {
+        if self.next_transfer().is_none_or(|due| now.mono < due) {
+            return;
+        }
+        self.transfers.due = now.mono + RETRY;
+        let mut pulled = Vec::new();
+        for (&bucket, transfer) in &mut self.transfers.buckets {
+            let source = if transfer.are_all_incomplete() { Source::Any } else { Source::Complete };
+            for (from, other) in transfer.sources.iter_mut().filter(|(_, other)| !other.is_pulling) {
+                other.is_pulling = true;
+                self.repair.machine.pull_everything(bucket, *from, source);
+            }
+            pulled.extend(transfer.sources.is_empty().then_some(bucket));
+        }
+        for bucket in pulled {
+            self.advance_transfer(bucket, out);
+        }
+    }
+
+    /// A pull has ended.
+    pub(super) fn on_source_pulled(&mut self, pulled: Pulled, out: &mut Effects) {
+        let Pulled { bucket, from, .. } = pulled;
+        let is_behind = self.active_topology().behind.contains(bucket.partition)
+            && self.topology.topology().replicas(bucket).contains(&self.config.node);
+        let transfer = self.transfers.buckets.get_mut(&bucket).filter(|_| pulled.scope != PullScope::Settled);
+        let Some(transfer) = transfer.filter(|transfer| transfer.sources.contains_key(&from)) else { return };
+        if pulled.is_complete {
+            crash_point!("transfer.pulled");
+            transfer.phase = Phase::Pulling;
+            transfer.sealed = transfer.sealed.max(pulled.sealed);
+            transfer.purged = transfer.purged.max(pulled.purged);
+            transfer.sources.remove(&from);
+            mutant!(CaughtUpFromOne => transfer.sources.clear());
+        } else if let Some(other) = transfer.sources.get_mut(&from) {
+            let refusals =
+                if pulled.is_source_behind && is_behind { other.refusals.saturating_add(1) } else { 0 };
+            *other = SourceReplica { is_pulling: false, refusals };
+        }
+        if transfer.are_all_incomplete() {
+            self.advance_transfer(bucket, out);
+        }
+    }
+
+    /// Takes over the marks of the complete sources, which are all pulled. Without other sources, makes the bucket durable.
+    fn advance_transfer(&mut self, bucket: BucketId, out: &mut Effects) {
+        let Some(transfer) = self.transfers.buckets.get(&bucket).filter(|_| self.check_log().is_ok()) else {
+            return;
+        };
+        let (BucketId { keyspace, partition }, &Transfer { phase, sealed, purged, .. }) = (bucket, transfer);
+        let (store, mark) = (&self.replica.store, PartitionMark { keyspace, partition, through: sealed });
+        let needs_seal = sealed > store.sealed(keyspace, partition);
+        match phase {
+            Phase::Syncing(_) => {}
+            Phase::Complete => self.report_if_caught_up(partition, out),
+            _ if !transfer.sources.is_empty() => {
+                if needs_seal {
+                    self.seal(mark);
+                    self.replica.log.append_seal(mark, NOBODY, &mut out.log);
+                }
+            }
+            _ if sealed == Timestamp(0) && store.records_in(bucket) == 0 => {
+                self.complete_transfer(bucket, out)
+            }
+            _ => {
+                if purged > store.purged(keyspace, partition) {
+                    self.append_purge(PartitionMark { through: purged, ..mark }, out);
+                }
+                self.set_phase(bucket, Phase::Syncing(self.replica.log.next_sequence()));
+                self.seal(mark);
+                self.replica.log.append_transferred(mark, &mut out.log);
+            }
+        }
+    }
+
+    /// The last record of a transfer is durable, possibly of one that was cancelled.
+    pub(super) fn on_transfer_durable(&mut self, bucket: BucketId, out: &mut Effects) {
+        if self.transfers.phase(bucket) == Some(Phase::Syncing(self.replica.log.applied_through())) {
+            crash_point!("transfer.durable");
+            self.complete_transfer(bucket, out);
+        }
+    }
+
+    fn set_phase(&mut self, bucket: BucketId, phase: Phase) {
+        self.transfers.buckets.entry(bucket).and_modify(|transfer| transfer.phase = phase);
+    }
+
+    fn complete_transfer(&mut self, bucket: BucketId, out: &mut Effects) {
+        self.set_phase(bucket, Phase::Complete);
+        self.transfers.pending -= 1;
+        self.topology.is_report_due |= self.transfers.is_empty();
+        self.report_if_caught_up(bucket.partition, out);
+    }
+
+    fn report_if_caught_up(&mut self, partition: PartitionId, out: &mut Effects) {
+        let is_lacking = |keyspace: Placement<'_>| {
+            keyspace.replicas(partition).contains(&self.config.node)
+                && !self.transfers.is_complete(BucketId { keyspace: keyspace.id(), partition })
+        };
+        if self.active_topology().behind.contains(partition)
+            && !self.topology.topology().keyspaces().any(is_lacking)
+        {
+            self.on_pulled(partition, out);
+        }
+    }
+
+    /// Refuses, for now, a write that may be below the seal which an incomplete bucket has yet to get. Repairs and changes of
+    /// an expiry pass: their value was read just before.
+    #[cold]
+    pub(super) fn check_unsealed(
+        &self,
+        now: Now,
+        write: &KeyedRecord,
+        purpose: Purpose,
+    ) -> Result<(), Refusal> {
+        let bucket = write.bucket();
+        let version = if purpose == Purpose::Hint { write.record.version } else { write.record.newest() };
+        let may_be_late = purpose != Purpose::Repair
+            && version.timestamp <= self.latest_seal(now, self.topology.topology().replicas(bucket).len())
+            && (self.transfers.is_pending(bucket)
+                || self.active_topology().behind.contains(bucket.partition));
+        if may_be_late { Err(Refusal::CatchingUp.for_older()) } else { Ok(()) }
+    }
+}

@@ -1,0 +1,136 @@
+//! Requests of operators that show or change members and keyspaces.
+
+use quorate_types::{KeyspacePolicy, Level, ReadRepairPolicy};
+use serde::{Deserialize, Serialize};
+
+use crate::Capacity;
+
+/// A request about the topology. Any node answers it.
+#[derive(Clone, Debug, PartialEq, Eq, Hash, Serialize, Deserialize)]
+pub enum Admin {
+    /// The topology, the progress of moves, and the gossip table.
+    Show,
+    /// What a change would do.
+    DryRun(Change),
+    /// Makes a change.
+    Apply {
+        /// A random number. A request that is repeated with it, through any node, changes nothing more.
+        id: u64,
+        /// The change.
+        change: Change,
+    },
+}
+
+/// A change of members or keyspaces.
+#[derive(Clone, Debug, PartialEq, Eq, Hash, Serialize, Deserialize)]
+pub enum Change {
+    /// Adds nodes, or makes leaving or lost members active again.
+    Add(Vec<NodeSettings>),
+    /// Removes members.
+    Remove {
+        /// Their names.
+        names: Vec<String>,
+        /// Whether their data is gone: moves don't wait for them.
+        is_lost: bool,
+    },
+    /// Gives all copies of a member to a new node.
+    Replace {
+        /// The member.
+        name: String,
+        /// The new node. Capacity and zone default to those of the member.
+        with: NodeSettings,
+        /// As in `Remove`.
+        is_lost: bool,
+    },
+    /// Changes capacities or zones.
+    Set(Vec<NodeSettings>),
+    /// Restores the goal before the last change that moves copies.
+    Undo,
+    /// Declares these members lost without a majority.
+    Force(Vec<String>),
+    /// Makes the copies of this member again elsewhere until it returns (`replace_after`).
+    MarkAbsent(String),
+    /// Creates a keyspace.
+    CreateKeyspace {
+        /// Its name.
+        name: String,
+        /// The settings that are not the default; `n` defaults to 3, or the number of nodes if that is less.
+        settings: KeyspaceSettings,
+    },
+    /// Changes a keyspace.
+    AlterKeyspace {
+        /// Its name.
+        name: String,
+        /// The settings that change.
+        settings: KeyspaceSettings,
+    },
+    /// Deletes a keyspace with its data.
+    DropKeyspace {
+        /// Its name.
+        name: String,
+        /// Whether it is dropped even if it is protected.
+        is_forced: bool,
+    },
+}
+
+/// The settings of a node; `None`: the default, or unchanged.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Hash, Serialize, Deserialize)]
+pub struct NodeSettings {
+    /// Its name.
+    pub name: String,
+    /// Its address, until it reports one itself.
+    pub addr: Option<String>,
+    /// Its share relative to the others'. The default for a new node is their average.
+    pub capacity: Option<Capacity>,
+    /// Its zone; empty: none.
+    pub zone: Option<String>,
+}
+
+impl NodeSettings {
+    /// Only a name.
+    pub fn named(name: &str) -> NodeSettings {
+        NodeSettings { name: name.to_owned(), ..NodeSettings::default() }
+    }
+}
+
+macro_rules! keyspace_settings {
+    ($($field:ident: $type:ty = $key:literal,)*) => {
+        /// Fields of a [`KeyspacePolicy`]; `None`: the default, or unchanged.
+        #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Hash, Serialize, Deserialize)]
+        pub struct KeyspaceSettings {
+            $(#[doc = concat!("`", $key, "`.")] pub $field: Option<$type>,)*
+        }
+
+        impl KeyspaceSettings {
+            /// The settings of `new` that differ from `old`; all if there is no `old`.
+            pub fn between(old: Option<KeyspacePolicy>, new: KeyspacePolicy) -> KeyspaceSettings {
+                KeyspaceSettings {
+                    $($field: old.is_none_or(|old| old.$field != new.$field).then_some(new.$field),)*
+                }
+            }
+
+            /// `policy` with these settings.
+            pub fn applied_to(self, policy: KeyspacePolicy) -> KeyspacePolicy {
+                KeyspacePolicy { $($field: self.$field.unwrap_or(policy.$field),)* }
+            }
+        }
+
+        /// As in a configuration: `n = 5, write = ALL`.
+        impl std::fmt::Display for KeyspaceSettings {
+            fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
+                let given = [$(self.$field.map(|value| format!("{} = {value}", $key))),*];
+                f.write_str(&given.into_iter().flatten().collect::<Vec<_>>().join(", "))
+            }
+        }
+    };
+}
+
+keyspace_settings! {
+    n: usize = "n",
+    read_level: Level = "read",
+    write_level: Level = "write",
+    read_repair: ReadRepairPolicy = "read_repair",
+    hinted_handoff: bool = "hinted_handoff",
+    protect: bool = "protect",
+    sloppy: bool = "sloppy",
+}
