@@ -16,10 +16,8 @@
 
 use std::collections::BTreeMap;
 use std::path::{Path, PathBuf};
-use std::sync::Arc;
 use std::time::Duration;
 
-use quorate_ring::{Member, Ring};
 use quorate_types::limits::SHARDS_MAX;
 use quorate_types::{ClusterId, NodeId, toml_text};
 
@@ -34,9 +32,11 @@ mod overlay;
 mod reader;
 mod render;
 mod section;
+mod seeds;
 mod setting;
 mod suggest;
 mod table;
+mod topology;
 mod unsupported;
 
 pub use address::is_listenable;
@@ -70,7 +70,7 @@ pub type Shown = EffectiveValue;
 pub struct Config {
     /// What all nodes agree on.
     pub cluster: ClusterConfig,
-    /// The members, in the order of the file.
+    /// The nodes, in the order of the file; see [`Config::has_member_list`].
     pub nodes: Vec<NodeConfig>,
     /// The keyspaces, in the order of the file; one named `default` if the file has none.
     pub keyspaces: Vec<KeyspaceConfig>,
@@ -100,6 +100,13 @@ pub struct Config {
     pub repair: RepairConfig,
     /// Log lines.
     pub log: LogConfig,
+    pub(crate) join: table::JoinConfig,
+    pub(crate) gossip: table::GossipConfig,
+    /// One for each of `keyspaces`.
+    quorums: Vec<table::QuorumConfig>,
+    /// Whether flags describe a node that is not in the file.
+    has_unlisted_node: bool,
+    pub(crate) may_bootstrap: bool,
     faults: table::FaultsConfig,
     stop: table::StopConfig,
     file: Option<PathBuf>,
@@ -151,7 +158,7 @@ impl Config {
         reader.read_into(&mut config);
         let mut problems = reader.problems;
         if config.keyspaces.is_empty() {
-            config.keyspaces.push(KeyspaceConfig::default());
+            config.push(KeyspaceConfig::NAME);
         }
         // After a syntax error there are no nodes, and variables for them would seem to be unknown.
         if !problems.iter().any(|problem| matches!(problem.wrong, ProblemKind::Syntax { .. })) {
@@ -168,19 +175,6 @@ impl Config {
     /// The cluster's id, which is also the seed of the token hash.
     pub fn cluster_id(&self) -> ClusterId {
         ClusterId::of_name(&self.cluster.name)
-    }
-
-    /// The ring of these nodes and keyspaces. Milliseconds of work: keep it.
-    pub fn ring(&self) -> Arc<Ring> {
-        let zone = |node: &NodeConfig| (!node.zone.is_empty()).then(|| node.zone.clone());
-        let members: Vec<Member> =
-            self.nodes.iter().map(|node| Member::new(node.number(), node.capacity, zone(node))).collect();
-        let keyspaces: Vec<_> =
-            self.keyspaces.iter().map(|keyspace| (keyspace.number(), keyspace.n)).collect();
-        let ring = Ring::build(self.cluster_id().0, &members, &keyspaces);
-        Arc::new(
-            ring.expect("a checked configuration makes a ring: what the ring refuses, the check refused"),
-        )
     }
 
     /// The node with this id.
@@ -267,7 +261,10 @@ impl Config {
     fn tables(&self) -> Vec<(String, &dyn AnySection)> {
         let mut tables: Vec<_> = self.singles().map(|table| (table.name().to_owned(), table)).collect();
         let nodes = self.nodes.iter().map(|node| (format!("node.{}", node.id), node as _));
-        let keyspaces = self.keyspaces.iter().map(|one| (format!("keyspace.{}", one.name), one as _));
+        let keyspaces = self.keyspaces.iter().enumerate().flat_map(|(index, one)| {
+            let parts = [Some(one as &dyn AnySection), self.quorums.get(index).map(|quorum| quorum as _)];
+            parts.into_iter().flatten().map(|part| (format!("keyspace.{}", one.name), part))
+        });
         let at = tables.iter().take_while(|(name, _)| name == ClusterConfig::NAME).count();
         tables.splice(at..at, nodes.chain(keyspaces));
         tables
@@ -280,15 +277,19 @@ impl Config {
             self.nodes.len() - 1
         } else {
             self.keyspaces.push(KeyspaceConfig::default());
+            self.quorums.push(table::QuorumConfig::default());
             self.keyspaces.len() - 1
         }
     }
 
-    fn listed(&mut self, name: &str, index: usize) -> Option<&mut dyn AnySection> {
+    fn listed(&mut self, name: &str, index: usize, key: &str) -> Option<&mut dyn AnySection> {
         if name == NodeConfig::NAME {
             self.nodes.get_mut(index).map(|node| node as &mut dyn AnySection)
         } else {
-            self.keyspaces.get_mut(index).map(|keyspace| keyspace as &mut dyn AnySection)
+            part_with(
+                key,
+                [self.keyspaces.get_mut(index)? as &mut dyn AnySection, self.quorums.get_mut(index)?],
+            )
         }
     }
 
@@ -308,26 +309,37 @@ macro_rules! singles {
         impl Config {
             fn empty(file: Option<&Path>) -> Config {
                 let (file, origins) = (file.map(Path::to_owned), BTreeMap::new());
-                Config { $($field: Default::default(),)* nodes: Vec::new(), keyspaces: Vec::new(), file, origins }
+                let (nodes, keyspaces, quorums, has_unlisted_node, may_bootstrap) = Default::default();
+                Config {
+                    $($field: Default::default(),)*
+                    nodes, keyspaces, quorums, has_unlisted_node, may_bootstrap, file, origins,
+                }
             }
 
             fn singles(&self) -> impl Iterator<Item = &dyn AnySection> {
                 [$(&self.$field as &dyn AnySection),*].into_iter()
             }
 
-            /// The struct of section `name` that has `key`, or else the most similar key.
             fn single(&mut self, name: &str, key: &str) -> Option<&mut dyn AnySection> {
                 let all = [$(&mut self.$field as &mut dyn AnySection),*].into_iter();
-                let distance = |info: &KeyInfo| strsim::damerau_levenshtein(info.name, key);
-                all.filter(|part| part.name() == name).min_by_key(|part| part.keys().iter().map(distance).min())
+                part_with(key, all.filter(|part| part.name() == name))
             }
         }
     };
 }
 singles!(
-    cluster, server, stop, limits, resp, http, admin, faults, reads, liveness, clock, wal, checkpoint, hints,
-    repair, log
+    cluster, join, server, stop, limits, resp, http, admin, faults, reads, liveness, gossip, clock, wal,
+    checkpoint, hints, repair, log
 );
+
+/// The struct of a section that has `key`, or else the most similar key.
+fn part_with<'a>(
+    key: &str,
+    parts: impl IntoIterator<Item = &'a mut dyn AnySection>,
+) -> Option<&'a mut dyn AnySection> {
+    let distance = |info: &KeyInfo| strsim::damerau_levenshtein(info.name, key);
+    parts.into_iter().min_by_key(|part| part.keys().iter().map(distance).min())
+}
 
 fn shards_on(cores: usize) -> usize {
     cores.div_ceil(2).min(SHARDS_MAX)

@@ -16,8 +16,7 @@ use std::sync::mpsc;
 
 use quorate_http::Frontend;
 use quorate_http::NodeEvent;
-use quorate_node::{AgreementStart, Shard};
-use quorate_ring::Ring;
+use quorate_node::{AgreementStart, Shard, Topology};
 use quorate_store::disk::{self, Checkpoints, OpenOptions, Opened, Reserve};
 use quorate_store::hints::{HintLogs, HintOptions};
 use quorate_store::{DiskError, Store};
@@ -28,7 +27,7 @@ use crate::config::Config;
 use crate::config::address::is_hidden;
 use crate::disk::checkpoints::CheckpointThread;
 use crate::disk::hints::HintThread;
-use crate::disk::topology::{self, agreement_of, warn_if_others_are_listed};
+use crate::disk::topology;
 use crate::error::StartError;
 use crate::listen::admin::AdminCommands;
 use crate::listen::bound::Bound;
@@ -73,7 +72,7 @@ struct Starter<'a> {
     config: &'a Config,
     setup: NodeSetup,
     io: &'a Arc<dyn Io>,
-    ring: Arc<Ring>,
+    initial: Arc<Topology>,
     /// Disk space that a start may use if the disk is full.
     reserve: Arc<Reserve>,
 }
@@ -92,22 +91,13 @@ impl Replica {
         let recovering =
             listeners.as_ref().ok().map(|listeners| listeners.recovering(&setup.name)).transpose()?;
         let reserve = Arc::new(Reserve::of(Arc::clone(io), &setup.data_dir));
-        let starter = Starter { config, setup, io, ring: config.ring(), reserve };
-        let (opened, agreement) = attempts.retry(|| starter.open())?;
+        let starter = Starter { config, setup, io, initial: config.first_topology(&config.nodes), reserve };
+        let (mut opened, agreement) = attempts.retry(|| starter.open())?;
         let hint_logs = starter.on_full_disk(|| starter.hint_logs())?;
         // Checked only now: if this node runs already, "data directory locked" explains more than "address in use".
         let BoundListeners { native, resp, http, admin } = listeners?;
         starter.warn_if_hidden(native);
-        let state = Arc::new(starter.state(&opened, options));
-        state.descriptors.warn_if_fewer_than(config.resp.connections_max);
-        let shard = |(index, store)| {
-            let config = settings::shard_config(&state, index);
-            Shard::new(config, Arc::clone(&starter.ring), store, opened.clock_start)
-                .with_agreement(&agreement)
-        };
-        let shards: Vec<Shard> = opened.stores.into_iter().enumerate().map(shard).collect();
-        state.set_topology(shards[0].active_topology());
-        warn_if_others_are_listed(shards[0].active_topology(), &starter.ring);
+        let (state, shards) = starter.state_and_shards(&mut opened, &agreement, options);
         drop(recovering);
         let resp_addrs = resp.iter().map(|bound| bound.local_addr).collect();
         let listeners = starter.listeners(&state, resp)?;
@@ -144,7 +134,7 @@ impl Replica {
 impl Starter<'_> {
     /// Recovers the data directory.
     fn open(&self) -> Result<(Opened, AgreementStart), StartError> {
-        let Starter { config, setup, io, ring, reserve } = self;
+        let Starter { config, setup, io, initial, reserve } = self;
         let reserve = Arc::clone(reserve);
         let (disk_id, spare_id) = (disk::new_disk_id(&***io)?, disk::new_disk_id(&***io)?);
         let wal = settings::wal(config, disk::wal_dir(&setup.data_dir));
@@ -154,7 +144,8 @@ impl Starter<'_> {
             hash_seed: config.cluster_id().0,
             wal: wal.make_room(Arc::new(move || reserve.spend())),
         };
-        let first = AgreementStart::first(setup.node, disk_id, ring);
+        let configured = config.configured_keyspaces();
+        let first = AgreementStart::first(setup.node, disk_id, initial, &configured);
         let open = || {
             disk::open_with_topology(
                 Arc::clone(io),
@@ -183,7 +174,11 @@ impl Starter<'_> {
                  it now copies them from other replicas, which answer reads until it has them"
             );
         }
-        let agreement = agreement_of(&opened, &setup.data_dir, spare_id, ring)?;
+        let saved = opened.topology.as_deref().expect("the options have a default");
+        let agreement =
+            AgreementStart::new(saved, report.last_lsn.get(), spare_id, Some(initial), &configured).map_err(
+                |source| StartError::Topology { path: disk::topology_path(&setup.data_dir), source },
+            )?;
         Ok((opened, agreement))
     }
 
@@ -220,8 +215,13 @@ impl Starter<'_> {
         }
     }
 
-    fn state(&self, opened: &Opened, options: &StartOptions) -> NodeState {
-        let Starter { config, setup, ring, reserve, .. } = self;
+    fn state_and_shards(
+        &self,
+        opened: &mut Opened,
+        agreement: &AgreementStart,
+        options: &StartOptions,
+    ) -> (Arc<NodeState>, Vec<Shard>) {
+        let Starter { config, setup, reserve, .. } = self;
         let identity = NodeIdentity {
             node: setup.node,
             name: setup.name.clone(),
@@ -230,10 +230,18 @@ impl Starter<'_> {
             generation: opened.generation,
         };
         let disk_space = DiskSpace { wal: opened.wal.clone(), reserve: Arc::clone(reserve) };
-        let mut info = NodeInfo::new(config, disk_space);
-        info.started_empty = has_no_keys(&opened.stores);
+        let (count, started_empty) = (opened.stores.len(), has_no_keys(&opened.stores));
+        let shard = |(index, store)| {
+            let config = settings::shard_config(config, &identity, index, count);
+            Shard::with_agreement(config, agreement, store, opened.clock_start)
+        };
+        let shards: Vec<Shard> = opened.stores.drain(..).enumerate().map(shard).collect();
+        let mut info = NodeInfo::new(config, shards[0].active_topology().clone(), disk_space);
+        info.started_empty = started_empty;
         info.checkpointed(opened.checkpoints.manifest());
-        NodeState::new(identity, ring, opened.stores.len(), info, options.give_back)
+        let state = NodeState::new(identity, count, info, options.give_back);
+        state.descriptors.warn_if_fewer_than(config.resp.connections_max);
+        (Arc::new(state), shards)
     }
 
     fn listeners(&self, state: &NodeState, resp: Vec<Bound>) -> Result<ListenerSetup, StartError> {

@@ -1,5 +1,6 @@
 //! What all threads of a node share: identity, clock, inboxes, counters and run state. It has no data of clients.
 
+mod addresses;
 pub(crate) mod clock;
 pub(crate) mod counters;
 pub(crate) mod descriptors;
@@ -14,9 +15,11 @@ pub(crate) mod node_info;
 pub(crate) mod partial_commands;
 pub(crate) mod peer_health;
 pub(crate) mod redis_clients;
+pub(crate) mod ring_view;
 pub(crate) mod run_state;
 pub(crate) mod span_ids;
 pub(crate) mod thread;
+pub(crate) mod topology_log;
 
 use std::path::PathBuf;
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
@@ -25,8 +28,7 @@ use std::time::{Duration, Instant};
 
 use quorate_coordinator::Origin;
 use quorate_http::NodeEvent;
-use quorate_node::{ActiveTopology, Drain, Event, PeerChange, Topology};
-use quorate_ring::Ring;
+use quorate_node::{ActiveTopology, Drain, Event, PeerChange};
 use quorate_types::{ClusterId, Generation, NodeId, SessionId};
 use tokio::sync::{Semaphore, oneshot, watch};
 use tracing::{info, warn};
@@ -65,8 +67,6 @@ pub(crate) struct NodeIdentity {
 pub(crate) struct NodeState {
     pub(crate) identity: NodeIdentity,
     pub(crate) clock: Clock,
-    /// The snapshot for handshakes and reports. Reads and writes never lock it.
-    topology: Mutex<Arc<Topology>>,
     pub(crate) run_state: RunState,
     pub(crate) faults: FaultState,
     pub(crate) counters: Arc<Counters>,
@@ -102,28 +102,28 @@ pub(crate) struct NodeState {
 impl NodeState {
     pub(crate) fn new(
         identity: NodeIdentity,
-        ring: &Arc<Ring>,
         shards: usize,
         info: NodeInfo,
         release_memory: Option<ReleaseMemory>,
     ) -> NodeState {
-        let peers = ring.members().iter().map(|member| member.id).filter(|&node| node != identity.node);
-        let peers_count = ring.members().len() - 1;
+        let active = info.active.borrow().clone();
+        topology_log::warn_if_no_member(&identity, &active.topology);
+        let peers_count =
+            active.topology.members().iter().filter(|member| member.node != identity.node).count();
         let limits = InboxLimits {
             frame_bytes_max: info.config.limits.link_queue_bytes_max.0 as usize,
             batches_max: info.config.limits.shard_queue_max,
         };
-        NodeState {
-            peer_health: PeerHealth::new(peers, shards),
+        let state = NodeState {
+            peer_health: PeerHealth::new(shards),
             first_dials: FirstDials::new(shards * peers_count),
             events: Events::new(identity.generation.0, info.config.http.events_kept_max),
-            descriptors: Descriptors::new(shards, peers_count),
+            descriptors: Descriptors::new(shards),
             heartbeats: Heartbeats::new(shards),
             span_ids: SpanIds::new(&identity),
             drained: Mutex::new(vec![None; shards]),
             identity,
             clock: Clock::start(),
-            topology: Mutex::new(Arc::new(Topology::of_ring(Arc::clone(ring)))),
             inboxes: (0..shards).map(|_| Arc::new(Inbox::new(limits))).collect(),
             redis_password_file: watch::Sender::new(info.config.resp.password_file.clone()),
             info,
@@ -142,18 +142,25 @@ impl NodeState {
             refused: watch::Sender::new(None),
             drained_changed: Condvar::new(),
             failure: watch::Sender::new(None),
-        }
+        };
+        state.set_topology(&active);
+        state
     }
 
-    /// The ring of the current topology. Takes a lock; do not keep the result.
-    pub(crate) fn ring(&self) -> Arc<Ring> {
-        Arc::clone(self.topology.lock().unwrap_or_else(PoisonError::into_inner).ring())
+    /// The current topology with the addresses of its members. Takes a lock; do not keep the result.
+    pub(crate) fn active_topology(&self) -> ActiveTopology {
+        self.info.active.borrow().clone()
     }
 
     /// Replaces the topology.
     pub(crate) fn set_topology(&self, active: &ActiveTopology) {
+        let members = active.topology.members().iter().map(|member| member.node);
+        let peers = members.filter(|node| *node != self.identity.node);
+        self.descriptors.set_peers(peers.clone().count());
+        self.peer_health.set_peers(peers);
         self.peer_health.on_topology(self.clock.mono(), active);
-        *self.topology.lock().unwrap_or_else(PoisonError::into_inner) = Arc::clone(&active.placement);
+        let old = self.info.active.send_replace(active.clone());
+        topology_log::log_changes(&self.identity, &old, active);
     }
 
     /// Counts records appended to the log.

@@ -3,6 +3,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use quorate_ring::MEMBERS_MAX;
+use quorate_types::is_name;
 use quorate_types::limits::KEY_BYTES_MAX;
 
 use super::address::{Address, Host};
@@ -10,7 +11,6 @@ use super::error::{Origin, Problem, ProblemKind};
 use super::setting::Setting;
 use super::{Config, KeyspaceConfig, NodeConfig, log_filter};
 
-const NAME_BYTES_MAX: usize = 64;
 /// The most bytes of a log record beside its key and value.
 const RECORD_OVERHEAD_BYTES: u64 = 256;
 
@@ -21,7 +21,9 @@ pub(super) fn problems(config: &Config) -> Vec<Problem> {
     addresses(config, &mut found);
     distinct(config, &mut found);
     collisions(config, &mut found);
-    zones(config, &mut found);
+    if config.has_member_list() {
+        zones(config, &mut found);
+    }
     for keyspace in &config.keyspaces {
         replication(config, keyspace, &mut found);
     }
@@ -33,11 +35,6 @@ pub(super) fn problems(config: &Config) -> Vec<Problem> {
 }
 
 type Located = (String, ProblemKind);
-
-fn is_name(text: &str) -> bool {
-    let valid = |c: char| c.is_ascii_alphanumeric() || matches!(c, '.' | '-' | '_');
-    !text.is_empty() && text.len() <= NAME_BYTES_MAX && text.chars().all(valid)
-}
 
 fn names(config: &Config, found: &mut Vec<Located>) {
     let not_a_name = |key, text: &String| ProblemKind::NotAName { key, found: text.clone() };
@@ -57,7 +54,7 @@ fn names(config: &Config, found: &mut Vec<Located>) {
         found.push((format!("keyspace.{}.name", keyspace.name), not_a_name("name", &keyspace.name)));
     }
     match config.nodes.len() {
-        0 => found.push((String::new(), ProblemKind::NoNodes)),
+        0 if config.seeds().is_empty() => found.push((String::new(), ProblemKind::NoNodes)),
         nodes if nodes > MEMBERS_MAX => found.push((String::new(), ProblemKind::TooManyNodes { nodes })),
         _ => {}
     }
@@ -98,7 +95,7 @@ fn addresses(config: &Config, found: &mut Vec<Located>) {
 /// `addr`.
 fn is_advertised(config: &Config, node: &NodeConfig, key: &str) -> bool {
     match key {
-        "addr" => config.nodes.len() > 1,
+        "addr" => config.nodes.len() > 1 || !config.has_member_list(),
         "resp_addr" => {
             config.resp.cluster && Address::of(&node.addr).is_some_and(|addr| addr.host.is_unspecified())
         }
@@ -247,7 +244,7 @@ fn zones(config: &Config, found: &mut Vec<Located>) {
 fn replication(config: &Config, keyspace: &KeyspaceConfig, found: &mut Vec<Located>) {
     let path = |key: &str| format!("keyspace.{}.{key}", keyspace.name);
     let (nodes, n) = (config.nodes.len(), keyspace.n);
-    if nodes != 0 && n > nodes {
+    if config.has_member_list() && nodes != 0 && n > nodes {
         found
             .push((path("n"), ProblemKind::ReplicasAboveNodes { keyspace: keyspace.name.clone(), n, nodes }));
     }
@@ -284,9 +281,11 @@ fn contradictions(config: &Config, found: &mut Vec<Located>) {
     let covers = liveness.ping_every.saturating_mul(2) <= liveness.silent_after;
     rule!(covers, liveness.silent_after, liveness.ping_every, "it must cover two pings");
     let names: Vec<String> = config.keyspaces.iter().map(|keyspace| keyspace.name.clone()).collect();
-    let valid = names.contains(&resp.keyspace) || config.nodes.iter().all(|node| node.resp_addr.0.is_empty());
+    // Without a list, only the cluster knows all keyspaces.
+    let may_exist = |name| names.contains(name) || !config.has_member_list();
+    let valid = may_exist(&resp.keyspace) || config.nodes.iter().all(|node| node.resp_addr.0.is_empty());
     rule!(valid, resp.keyspace, "[[keyspace]] name" => names.join(", "), "the keyspace must exist");
-    let valid = names.contains(&http.keyspace) || config.nodes.iter().all(|node| node.http_addr.is_empty());
+    let valid = may_exist(&http.keyspace) || config.nodes.iter().all(|node| node.http_addr.is_empty());
     rule!(valid, http.keyspace, "[[keyspace]] name" => names.join(", "), "the keyspace must exist");
     let fits = limits.value_bytes_max <= resp.output_bytes_max;
     rule!(fits, resp.output_bytes_max, limits.value_bytes_max, "the largest value must fit a reply");

@@ -15,7 +15,7 @@ const PREFIX: &str = "KV__";
 pub struct Flag {
     /// The flag as the user writes it: `--listen`.
     pub flag: String,
-    /// The key it sets: `node.n1.addr`, `limits.request_deadline`.
+    /// The key it sets: `node.n1.addr`, `limits.request_deadline`. The `addr` of an unknown node adds that node.
     pub path: String,
     /// The value, without quotes.
     pub value: String,
@@ -50,6 +50,13 @@ impl Overlay {
 
     /// Sets the values in `config`. Returns those that are invalid, which are not set.
     pub(super) fn apply(&self, config: &mut Config) -> Vec<Problem> {
+        for id in self.flags.iter().filter_map(|flag| flag.path.strip_prefix("node.")?.strip_suffix(".addr"))
+        {
+            if config.node(id).is_none() {
+                config.nodes.push(NodeConfig { id: id.to_owned(), ..NodeConfig::default() });
+                config.has_unlisted_node = true;
+            }
+        }
         let mut env: Vec<_> =
             self.env.iter().filter_map(|(name, value)| Some((path_of(name, config)?, name, value))).collect();
         env.sort_by_key(|(_, name, _)| *name);
@@ -107,7 +114,7 @@ fn find<'a>(config: &'a mut Config, path: &str) -> Option<(String, &'a mut dyn A
     if let Some(label) = LISTS.iter().find_map(|list| table.strip_prefix(list)?.strip_prefix('.')) {
         let list = &table[..table.len() - label.len() - 1];
         let (index, name) = labelled(config, list, label)?;
-        return Some((format!("{list}.{name}.{key}"), config.listed(list, index)?, key.to_owned()));
+        return Some((format!("{list}.{name}.{key}"), config.listed(list, index, key)?, key.to_owned()));
     }
     Some((path.to_owned(), config.single(table, key)?, key.to_owned()))
 }

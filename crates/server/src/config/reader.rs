@@ -87,7 +87,7 @@ impl<'a> Reader<'a> {
             let index = config.push(section);
             let path = format!("{section}.{label}");
             config.origins.insert(path.clone(), self.origin(&span));
-            self.read_table(table, &path, &mut |config, _| config.listed(section, index), config);
+            self.read_table(table, &path, &mut |config, key| config.listed(section, index, key), config);
         }
     }
 
@@ -100,7 +100,9 @@ impl<'a> Reader<'a> {
     ) {
         for (key, value) in table {
             let name = key.get_ref().as_ref();
-            let (kind, text) = scalar(value.get_ref());
+            let (kind, text) = joined(value.get_ref())
+                .filter(|_| name == "seeds")
+                .unwrap_or_else(|| scalar(value.get_ref()));
             let found = Found::File(kind, &text);
             let Some(section) = target(config, name) else { return };
             match set(section, name, &found) {
@@ -173,6 +175,12 @@ pub(super) fn set(section: &mut dyn AnySection, key: &str, found: &Found<'_>) ->
 /// The section's name as a file has it.
 pub(super) fn bracketed(section: &str) -> String {
     if LISTS.contains(&section) { format!("[[{section}]]") } else { format!("[{section}]") }
+}
+
+/// An array of strings as one string with commas.
+fn joined(value: &DeValue<'_>) -> Option<(Kind, String)> {
+    let items: Option<Vec<&str>> = value.as_array()?.iter().map(|item| item.get_ref().as_str()).collect();
+    Some((Kind::String, items?.join(", ")))
 }
 
 /// A value's type and its text.

@@ -1,7 +1,8 @@
 //! Renders the sample file, the reference, and the current values with their origin.
 
+use super::reader::LISTS;
 use super::section::KeyInfo;
-use super::{Config, KeyspaceConfig, NodeConfig, Origin};
+use super::{Config, Origin};
 
 /// One current value.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -31,8 +32,10 @@ impl Config {
 
 /// Every section with its documentation and keys, in the order of the sample file.
 pub fn reference() -> Vec<(&'static str, &'static [&'static str], Vec<KeyInfo>)> {
-    let (nodes, keyspaces) = (vec![NodeConfig::default()], vec![KeyspaceConfig::default()]);
-    let config = Config { nodes, keyspaces, ..Config::empty(None) };
+    let mut config = Config::empty(None);
+    for list in LISTS {
+        config.push(list);
+    }
     let tables: Vec<_> = config.tables().into_iter().map(|(_, table)| table).collect();
     let sections = tables.chunk_by(|a, b| a.name() == b.name());
     sections

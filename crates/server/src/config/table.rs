@@ -11,6 +11,7 @@ use quorate_types::{KeyspaceId, Level, NodeId, ReadRepairPolicy};
 use super::hosts::HostNames;
 use super::listeners::RespListeners;
 use super::section::section;
+use super::seeds::Seeds;
 use super::setting::{ByteSize, word_setting};
 
 /// The defaults of the Redis front end.
@@ -81,7 +82,19 @@ section! {
 }
 
 section! {
-    /// One node. All nodes need the same list.
+    /// How a node joins; a part of `[cluster]`.
+    pub struct JoinConfig = "cluster" {
+        /// Addresses of some nodes, instead of a list of all. A node without data joins through the first that answers; the first
+        /// node of a new cluster needs `replica --bootstrap`. A node with data asks them only while it reaches no majority.
+        seeds: Seeds = Seeds::default();
+        /// How long a node tries to join before it exits.
+        join_timeout: Duration = secs(60), millis(0) => secs(86_400);
+    }
+}
+
+section! {
+    /// One node. Without `seeds`, the list has the first members, and all of them need the same list. Later, members change by
+    /// `replica --join` and `kvctl topology`, not by editing the list.
     pub struct NodeConfig = "node" {
         /// Name of the node. It can't change while the node has data.
         id: String = String::new();
@@ -104,7 +117,8 @@ section! {
 }
 
 section! {
-    /// A set of keys with its own replication. Requests without a keyspace use `default`.
+    /// A set of keys with its own replication. Requests without a keyspace use `default`. A new or edited entry changes
+    /// the cluster at the next start of any node; only `kvctl keyspace drop` deletes a keyspace.
     pub struct KeyspaceConfig = "keyspace" {
         /// Name of the keyspace.
         name: String = "default".to_owned();
@@ -122,6 +136,15 @@ section! {
         hinted_handoff: bool = true;
         /// Whether truncating it (FLUSHALL, FLUSHDB, kvctl truncate, HTTP) needs force.
         protect: bool = false;
+    }
+}
+
+section! {
+    /// The kind of quorum; a part of `[[keyspace]]`.
+    pub struct QuorumConfig = "keyspace" {
+        /// Whether other nodes stand in for replicas that are down. More writes succeed, but a read may miss an acknowledged one
+        /// until it is handed over. Never at ALL and LINEARIZABLE.
+        sloppy: bool = false;
     }
 }
 
@@ -272,6 +295,17 @@ section! {
         ping_every: Duration = millis(250), millis(10) => secs(60);
         /// Time without a message after which a peer is down. A refused or reset connection shows it at once.
         silent_after: Duration = secs(2), millis(50) => secs(600);
+    }
+}
+
+section! {
+    /// Gossip; a part of `[liveness]`.
+    pub struct GossipConfig = "liveness" {
+        /// Time between two heartbeats of this node.
+        gossip_every: Duration = millis(500), millis(10) => secs(60);
+        /// Time after which the copies of a member that a majority misses are made again on other nodes; "0s": never. A majority
+        /// needs this setting.
+        replace_after: Duration = secs(0), secs(0) => secs(30 * 86_400);
     }
 }
 

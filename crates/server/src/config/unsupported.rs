@@ -6,11 +6,8 @@ const COLD_TIER: &str = "the cold tier (LSM)";
 
 /// The error for a section of this name, if it belongs to such a feature.
 pub(super) fn section(name: &str) -> Option<ProblemKind> {
-    let fixed_members = "remove the section; the [[node]] list is the membership";
     let (what, instead) = match name {
         "cold" | "lsm" => (COLD_TIER, "remove the section; all data lives in memory and in checkpoints"),
-        "gossip" => ("gossip membership", fixed_members),
-        "membership" => ("changing membership at run time", fixed_members),
         "tls" => ("TLS", "remove the section; keep the cluster on a trusted network"),
         _ => return None,
     };
@@ -25,12 +22,6 @@ pub(super) fn value(section: &str, key: &str, text: &str) -> Option<ProblemKind>
         }
         ("keyspace", "read" | "write") if text.eq_ignore_ascii_case("serial") => {
             ("level SERIAL", "use LINEARIZABLE, at which each key is a register, without compare-and-set")
-        }
-        ("keyspace", "sloppy") => {
-            ("a sloppy quorum", "remove `sloppy`; hinted handoff brings missed writes to their replicas")
-        }
-        ("keyspace", "sloppy_quorum") => {
-            ("a sloppy quorum", "remove it; hinted handoff brings missed writes to their replicas")
         }
         ("keyspace", "compare_and_set") => {
             ("compare-and-set", "remove it; of two writes the one with the newer version wins")

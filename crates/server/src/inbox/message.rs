@@ -4,7 +4,7 @@ use std::sync::Arc;
 
 use bytes::Bytes;
 use quorate_coordinator::Origin;
-use quorate_node::{DialFailure, Drain, Event, LinkLoss};
+use quorate_node::{ActiveTopology, DialFailure, Drain, Event, LinkLoss};
 use quorate_types::{NodeId, Trace};
 use quorate_wire::{Request, Response};
 use tokio::sync::oneshot;
@@ -61,6 +61,8 @@ pub(crate) enum ShardMessage {
     Response(Origin, Box<Response>),
     /// An event for the state machine.
     Event(Box<Event>),
+    /// From shard 0: the topology or the addresses of members have changed.
+    Topology(Box<ActiveTopology>),
     CheckpointSlice(SliceRequest),
     /// Add this shard's part to a status.
     Status(Arc<StatusRequest>),

@@ -115,18 +115,32 @@ pub(crate) struct Meter {
 impl Meter {
     /// For these keyspaces, and listeners with levels of their own.
     pub(crate) fn new(keyspaces: &[RingKeyspace], listeners: &[(Option<Level>, Option<Level>)]) -> Meter {
-        let levels = |keyspace: &RingKeyspace| (keyspace.id, keyspace.read, keyspace.write);
-        let mut counts = RequestCounts::new();
-        let of_keyspaces = keyspaces.iter().map(|keyspace| (Some(keyspace.read), Some(keyspace.write)));
-        let leveled = |(read, write): (Option<Level>, Option<Level>)| {
-            let levels = [read, read, write, write, write];
-            let verbs = [Verb::Get, Verb::Page, Verb::Put, Verb::Delete, Verb::Expire];
-            verbs.into_iter().zip(levels).filter(|(_, level)| level.is_some())
-        };
-        let bare = [Verb::Explain, Verb::Status, Verb::Ring].map(|verb| (verb, None));
-        let usual = of_keyspaces.chain(listeners.iter().copied()).flat_map(leveled).chain(bare);
-        counts.usual = usual.map(|(verb, level)| Labels::new(verb, level)).collect();
-        Meter { keyspaces: keyspaces.iter().map(levels).collect(), counts }
+        let mut meter = Meter { keyspaces: Vec::new(), counts: RequestCounts::new() };
+        meter.counts.usual =
+            [Verb::Explain, Verb::Status, Verb::Ring].map(|verb| Labels::new(verb, None)).into();
+        meter.show_levels(listeners.iter().copied());
+        meter.set_keyspaces(keyspaces);
+        meter
+    }
+
+    /// Replaces the keyspaces. The counts stay.
+    pub(crate) fn set_keyspaces(&mut self, keyspaces: &[RingKeyspace]) {
+        self.keyspaces =
+            keyspaces.iter().map(|keyspace| (keyspace.id, keyspace.read, keyspace.write)).collect();
+        self.show_levels(keyspaces.iter().map(|keyspace| (Some(keyspace.read), Some(keyspace.write))));
+    }
+
+    /// Shows the counts of these read and write levels before their first request.
+    fn show_levels(&mut self, levels: impl Iterator<Item = (Option<Level>, Option<Level>)>) {
+        let verbs = [Verb::Get, Verb::Page, Verb::Put, Verb::Delete, Verb::Expire];
+        for (verb, level) in
+            levels.flat_map(|(read, write)| verbs.into_iter().zip([read, read, write, write, write]))
+        {
+            let labels = Labels::new(verb, level);
+            if level.is_some() && !self.counts.usual.contains(&labels) {
+                self.counts.usual.push(labels);
+            }
+        }
     }
 
     /// The tag of a request that arrived at `now`.
@@ -146,6 +160,7 @@ impl Meter {
             RequestBody::Ring => (Verb::Ring, None),
             RequestBody::Repair { .. } => (Verb::Repair, None),
             RequestBody::Outline { .. } => (Verb::Outline, None),
+            RequestBody::Admin(_) => (Verb::Admin, None),
         };
         Tag::new(now, Labels::new(verb, level).0)
     }

@@ -30,7 +30,7 @@ labels! {
     /// The kind of a request.
     Verb: Get = "get", Put = "put", Delete = "delete", Expire = "expire", Page = "page", Explain = "explain",
         Status = "status", Ring = "ring", Truncate = "truncate",
-        Repair = "repair", Outline = "outline"
+        Repair = "repair", Outline = "outline", Admin = "admin"
 }
 
 labels! {
@@ -109,6 +109,7 @@ impl Outcome {
             | ResponseBody::Status(_)
             | ResponseBody::Ring(_)
             | ResponseBody::Repair(_)
+            | ResponseBody::Admin(_)
             | ResponseBody::Outlined { .. } => Outcome::Answered,
         }
     }
@@ -136,7 +137,7 @@ impl Verb {
                 &[Written, Unavailable, Indeterminate, Rejected, Overloaded, Refused, Duplicate]
             }
             Verb::Page => &[Answered, Unavailable, TimedOut, Rejected, Overloaded, Refused],
-            Verb::Explain | Verb::Status | Verb::Ring | Verb::Repair | Verb::Outline => {
+            Verb::Explain | Verb::Status | Verb::Ring | Verb::Repair | Verb::Outline | Verb::Admin => {
                 &[Answered, Overloaded, Refused]
             }
         }

@@ -11,10 +11,10 @@ use std::sync::atomic::{AtomicUsize, Ordering};
 use std::sync::{Arc, Mutex, PoisonError};
 use std::time::Duration;
 
-use quorate_node::{Direction, LinkPeer, peer_ring};
+use quorate_node::{Direction, LinkPeer};
 use quorate_transport::{Connection, Listener, TransportError, handshake};
 use quorate_types::SessionId;
-use quorate_wire::{HandshakeRefusal, Hello, Host, PeerRing, Role, Welcome};
+use quorate_wire::{HandshakeRefusal, Hello, Host, PROTOCOL_TOPOLOGY, Role, Welcome};
 use tokio::sync::Semaphore;
 use tokio::task::JoinSet;
 use tracing::{debug, info, warn};
@@ -131,17 +131,13 @@ impl NativeListener {
         }
         let shard = self.shard_for(&hello);
         let id = self.state.new_connection(shard);
-        let (welcome, ring) = self.check(&hello, SessionId(id.0)).map_err(Refused)?;
+        let welcome = self.check(&hello, SessionId(id.0)).map_err(Refused)?;
         let remote = self.remote(&hello, welcome.protocol).map_err(Refused)?;
-        handshake::welcome_peer(connection, welcome, ring).map_err(Failed)?;
+        handshake::welcome(connection, welcome).map_err(Failed)?;
         Ok(Accepted { id, shard, remote })
     }
 
-    fn check(
-        &self,
-        hello: &Hello,
-        session: SessionId,
-    ) -> Result<(Welcome, Option<PeerRing>), HandshakeRefusal> {
+    fn check(&self, hello: &Hello, session: SessionId) -> Result<Welcome, HandshakeRefusal> {
         let is_refused = match hello.role {
             Role::Client {} => self.state.is_draining(),
             Role::Peer { .. } => self.state.is_ending(),
@@ -149,17 +145,29 @@ impl NativeListener {
         if is_refused {
             return Err(HandshakeRefusal::ShuttingDown);
         }
-        let (identity, ring) = (&self.state.identity, self.state.ring());
+        let (identity, topology) = (&self.state.identity, self.state.info.topology());
         let host = Host {
             node: identity.node,
             generation: identity.generation,
             shards: self.state.inboxes.len() as u16,
             cluster: identity.cluster,
             cluster_name: identity.cluster_name.clone(),
-            ring_hash: ring.hash(),
-            nodes: ring.members().iter().map(|member| member.id).collect(),
+            ring_hash: topology.ring().hash(),
+            nodes: topology.members().iter().map(|member| member.node).collect(),
         };
-        host.check_peer_hello(hello, session, &peer_ring(&ring))
+        let check = if topology.is_founded() { Host::check_hello_as_founded } else { Host::check_hello };
+        let welcome = check(&host, hello, session)?;
+        match self.other_process(hello).filter(|_| welcome.protocol >= PROTOCOL_TOPOLOGY) {
+            Some(addr) => Err(HandshakeRefusal::NodeRunning { addr }),
+            None => Ok(welcome),
+        }
+    }
+
+    /// The address of another process that is up under the caller's name.
+    fn other_process(&self, hello: &Hello) -> Option<String> {
+        let Role::Peer { node, generation, .. } = hello.role else { return None };
+        let (running, addr) = self.state.info.reached(node)?;
+        (running != generation && self.state.peer_health.is_up(node)).then_some(addr)
     }
 
     /// Peers name their shard, which is checked later. Clients are distributed round robin.

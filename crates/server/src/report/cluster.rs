@@ -1,5 +1,6 @@
 //! The cluster as this node sees it, for the dashboard. No other node is asked.
 
+use std::sync::Arc;
 use std::time::Duration;
 
 use quorate_status::ClusterStatus;
@@ -13,13 +14,13 @@ use crate::state::heartbeats::UNREADY_AFTER;
 const SHARDS_TIMEOUT: Duration = Duration::from_secs(1);
 
 pub(crate) async fn status(state: &NodeState) -> ClusterStatus {
-    let (node, ring) = (state.identity.node, state.ring());
+    let (node, active) = (state.identity.node, state.active_topology());
     let (mut own, repair) = of_shards(state).await.unzip();
-    let view = state.info.ring_view(&ring, &state.peer_health.down());
+    let view = state.ring_view(&active);
     let statuses = view.nodes.iter().map(|member| own.take_if(|_| member.node == node)).collect();
     ClusterStatus {
         view,
-        ring: Some(ring),
+        ring: Some(Arc::clone(active.topology.ring())),
         statuses,
         seen_by: Some(node),
         repairs: repair.map(|repair| (node, repair)).into_iter().collect(),

@@ -1,7 +1,7 @@
 //! Whether the node should get requests.
 //!
 //! It is ready if
-//! - it does not drain, and its log works;
+//! - it is a member, does not drain, and its log works;
 //! - its copies are complete, and no shard is stalled;
 //! - writes are not refused because its clock is ahead of most nodes' clocks;
 //! - for *every* partition, enough replicas are alive for the default levels of all keyspaces. Load balancers do not know the
@@ -9,12 +9,12 @@
 //!
 //! A node that is not ready still answers all requests that it can. If too many nodes are down for all, none is ready.
 
-use quorate_ring::Ring;
+use quorate_node::{Placement, ReplicaSets};
 use quorate_types::{Level, NodeId, PARTITIONS, PartitionId};
-use quorate_wire::RingKeyspace;
 
 use crate::state::NodeState;
 use crate::state::heartbeats::UNREADY_AFTER;
+use crate::state::topology_log::no_member;
 
 /// Why the node is not ready. Empty: it is ready.
 pub(crate) fn reasons(state: &NodeState) -> Vec<String> {
@@ -26,6 +26,7 @@ pub(crate) fn reasons(state: &NodeState) -> Vec<String> {
         .into_iter()
         .chain(failed)
         .chain(stalled)
+        .chain(no_member(&state.identity, &state.info.topology()))
         .chain(clock_ahead(state))
         .chain(catching_up(state))
         .chain(too_few(state))
@@ -53,20 +54,25 @@ fn too_few(state: &NodeState) -> Vec<String> {
         return Vec::new();
     }
     let names: Vec<String> = down.iter().map(|node| state.info.name_of(*node)).collect();
-    let (keyspaces, ring) = (state.info.keyspaces().iter(), state.ring());
-    keyspaces.flat_map(|keyspace| shortages(&ring, keyspace, &down, &names.join(", "))).collect()
+    let (topology, names) = (state.info.topology(), names.join(", "));
+    let nodes_alive = topology.ring().members().iter().filter(|member| !down.contains(&member.id)).count();
+    topology.keyspaces().flat_map(|keyspace| shortages(keyspace, &down, nodes_alive, &names)).collect()
 }
 
-fn shortages(ring: &Ring, keyspace: &RingKeyspace, down: &[NodeId], names: &str) -> Vec<String> {
-    let n = usize::from(keyspace.n);
-    let alive: Vec<usize> = PartitionId::all()
-        .map(|at| ring.replicas(at, n).iter().filter(|node| !down.contains(node)).count())
-        .collect();
+fn shortages(keyspace: Placement<'_>, down: &[NodeId], nodes_alive: usize, names: &str) -> Vec<String> {
+    let (name, policy) = (&keyspace.entry.spec.name, keyspace.policy());
     let shortage = |(what, level): (&str, Level)| {
-        // The configuration has no level that can't be met.
-        let required = level.required(n).unwrap_or(n);
-        let short = alive.iter().filter(|alive| **alive < required).count();
-        let name = &keyspace.name;
+        let required = |n| level.required(n).unwrap_or(n);
+        let has_stand_ins = policy.sloppy && !matches!(level, Level::All | Level::Linearizable);
+        let is_short = |set: &[NodeId]| {
+            let alive = set.iter().filter(|node| !down.contains(node)).count();
+            required(set.len()) > if has_stand_ins { alive.max(nodes_alive) } else { alive }
+        };
+        let short = PartitionId::all().filter(|at| match keyspace.replica_sets(*at) {
+            ReplicaSets::Settled(set) => is_short(set),
+            ReplicaSets::Joint(old, new) => is_short(old) || is_short(new),
+        });
+        let (short, n, required) = (short.count(), policy.n, required(policy.n));
         (short > 0).then(|| {
             format!(
                 "keyspace {name}: a {what} at {level} needs {required} of {n} replicas, and {short} of {PARTITIONS} \
@@ -74,26 +80,36 @@ fn shortages(ring: &Ring, keyspace: &RingKeyspace, down: &[NodeId], names: &str)
             )
         })
     };
-    [("read", keyspace.read), ("write", keyspace.write)].into_iter().filter_map(shortage).collect()
+    [("read", policy.read_level), ("write", policy.write_level)].into_iter().filter_map(shortage).collect()
 }
 
 #[cfg(test)]
 mod tests {
-    use quorate_ring::Member;
-    use quorate_types::KeyspaceId;
+    use quorate_node::Topology;
+    use quorate_ring::{Member, Ring};
+    use quorate_types::KeyspacePolicy;
+    use quorate_wire::KeyspaceSpec;
 
     use super::*;
 
     const NODES: [NodeId; 4] = [NodeId(1), NodeId(2), NodeId(3), NodeId(4)];
 
-    fn keyspace(n: u8, read: Level, write: Level) -> RingKeyspace {
-        RingKeyspace { id: KeyspaceId(7), name: "k".to_owned(), n, read, write }
+    fn keyspace(n: usize, read_level: Level, write_level: Level) -> KeyspaceSpec {
+        KeyspaceSpec::new("k", KeyspacePolicy { read_level, write_level, ..KeyspacePolicy::quorum(n) })
     }
 
-    fn said(keyspace: &RingKeyspace, down: &[NodeId]) -> Vec<String> {
+    fn said(keyspace: &KeyspaceSpec, down: &[NodeId]) -> Vec<String> {
         let members = NODES.map(|node| Member::new(node, 1.0, None));
-        let ring = Ring::build(5, &members, &[(keyspace.id, usize::from(keyspace.n))]).unwrap();
-        shortages(&ring, keyspace, down, "them")
+        let ring = Ring::build(5, &members, &[(keyspace.id, keyspace.policy.n)]).unwrap();
+        let topology = Topology::listed(ring.into(), vec![keyspace.clone()], |_| Default::default());
+        shortages(topology.keyspace(keyspace.id).unwrap(), down, NODES.len() - down.len(), "them")
+    }
+
+    #[test]
+    fn a_sloppy_quorum_is_met_while_any_two_nodes_are_alive() {
+        let mut sloppy = keyspace(3, Level::Quorum, Level::Quorum);
+        sloppy.policy.sloppy = true;
+        assert_eq!([2, 3].map(|down| said(&sloppy, &NODES[..down]).len()), [0, 2]);
     }
 
     #[test]

@@ -31,7 +31,7 @@ pub(crate) fn merged(state: &NodeState, parts: &[ShardStatus]) -> NodeStatus {
         generation: state.identity.generation,
         uptime_ms: now.0 / 1_000_000,
         shards: parts.len() as u16,
-        ring_hash: state.ring().hash(),
+        ring_hash: state.info.topology().ring().hash(),
         peers: peers(state, parts, now),
         keyspaces: keyspaces(state, parts),
         hints: hints(parts),
@@ -121,6 +121,8 @@ fn counters(state: &NodeState, parts: &[ShardStatus]) -> Vec<(String, u64)> {
             ("hints_pending", part.hints_pending),
             ("requests_in_flight", in_flight.load.unanswered as u64),
             ("log_records_pending", part.log_pending),
+            ("stand_in_records", part.stand_in_records),
+            ("surplus_copies", part.surplus_buckets),
             ("sessions", part.sessions),
         ] {
             *sums.entry(name.to_owned()).or_default() += value;

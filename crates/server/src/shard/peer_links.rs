@@ -1,19 +1,20 @@
-//! The outgoing links of a shard: one to each shard of each peer, redialled until the shard ends.
+//! The outgoing links of a shard: one to each shard of each other member, redialled while it is one.
 //!
 //! Invariants:
 //! - the handshake contains the number of shards of a peer; if that number changes, links are added or idle;
 //! - every failed dial is reported to the state machine at once, but logged only if the reason changed;
-//! - a redial that the state machine asks for does not wait for the backoff.
+//! - a redial that the state machine asks for does not wait for the backoff, nor does a dial of a new address;
+//! - host names are resolved at each dial.
 
 use std::collections::BTreeMap;
 use std::sync::{Arc, Mutex, PoisonError};
 use std::time::Duration;
 
-use quorate_node::{DialFailure, Direction, LinkPeer};
+use quorate_node::{ActiveTopology, DialFailure, Direction, LinkPeer};
 use quorate_transport::{Dialer, RedialHandle, RedialOptions, Transport, TransportError, handshake};
 use quorate_types::NodeId;
 use quorate_wire::{
-    HandshakeRefusal, Hello, LinkEpoch, PROTOCOL_MAX, PROTOCOL_MIN, PeerRing, Role, TAKES_OTHER_RING, Welcome,
+    HandshakeRefusal, Hello, IS_FOUNDED, LinkEpoch, PROTOCOL_MAX, PROTOCOL_MIN, Role, Welcome,
 };
 use tokio::sync::{oneshot, watch};
 use tokio::task::JoinSet;
@@ -35,40 +36,67 @@ const REDIAL: RedialOptions = RedialOptions {
 
 /// The outgoing links of one shard. Dropping it ends them.
 pub(crate) struct PeerLinks {
-    peers: BTreeMap<NodeId, Arc<Peer>>,
-    tasks: JoinSet<()>,
+    local: LocalShard,
+    /// Each with the task that keeps its links.
+    peers: BTreeMap<NodeId, (Arc<Peer>, JoinSet<()>)>,
 }
 
 /// What the links to one peer share.
 struct Peer {
     node: NodeId,
-    addr: String,
+    /// Dialled in turn until one answers.
+    addresses: watch::Sender<Vec<String>>,
     /// Its number of shards, as far as known.
     shards: watch::Sender<u16>,
-    redials: Mutex<Vec<RedialHandle>>,
+    /// By the shard that is dialled.
+    redials: Mutex<BTreeMap<u16, Vec<RedialHandle>>>,
 }
 
 impl PeerLinks {
     /// Dials all peers from shard `shard`. Must be called on the shard's runtime.
-    pub(crate) fn start(state: &Arc<NodeState>, transport: &Arc<dyn Transport>, shard: usize) -> PeerLinks {
-        let mut links = PeerLinks { peers: BTreeMap::new(), tasks: JoinSet::new() };
-        for node in state.info.config.nodes.iter().filter(|node| node.number() != state.identity.node) {
-            let (shards, redials) = (watch::Sender::new(1), Mutex::default());
-            let peer = Arc::new(Peer { node: node.number(), addr: node.addr.clone(), shards, redials });
-            let local = LocalShard { state: Arc::clone(state), transport: Arc::clone(transport), shard };
-            links.peers.insert(peer.node, Arc::clone(&peer));
-            links.tasks.spawn(keep_links(local, peer));
-        }
+    pub(crate) fn start(
+        state: &Arc<NodeState>,
+        transport: &Arc<dyn Transport>,
+        shard: usize,
+        active: &ActiveTopology,
+    ) -> PeerLinks {
+        let local = LocalShard {
+            state: Arc::clone(state),
+            transport: Arc::clone(transport),
+            shard,
+            is_at_start: true,
+        };
+        let mut links = PeerLinks { local, peers: BTreeMap::new() };
+        links.follow(active);
+        links.local.is_at_start = false;
         links
+    }
+
+    /// Dials new members and new addresses, and stops dialling former members. The state machine closes the links to those.
+    pub(crate) fn follow(&mut self, active: &ActiveTopology) {
+        let state = &self.local.state;
+        self.peers.retain(|node, _| active.topology.member(*node).is_some());
+        for member in active.topology.members().iter().filter(|member| member.node != state.identity.node) {
+            let (peer, _) = self.peers.entry(member.node).or_insert_with(|| {
+                let (addresses, shards) = (watch::Sender::default(), watch::Sender::new(1));
+                let peer = Arc::new(Peer { node: member.node, addresses, shards, redials: Mutex::default() });
+                (Arc::clone(&peer), JoinSet::from_iter([keep_links(self.local.clone(), peer)]))
+            });
+            let addresses = state.addresses(active, member);
+            if *peer.addresses.borrow() != addresses {
+                peer.addresses.send_replace(addresses);
+            }
+        }
     }
 
     /// Redials the missing links to `node` now.
     pub(crate) fn redial_now(&self, node: NodeId) {
-        if let Some(peer) = self.peers.get(&node) {
+        if let Some((peer, _)) = self.peers.get(&node) {
             peer.redials
                 .lock()
                 .unwrap_or_else(PoisonError::into_inner)
-                .iter()
+                .values()
+                .flatten()
                 .for_each(RedialHandle::redial_now);
         }
     }
@@ -80,6 +108,8 @@ struct LocalShard {
     state: Arc<NodeState>,
     transport: Arc<dyn Transport>,
     shard: usize,
+    /// Whether the peer was a member at the start: clients then wait for the first dials.
+    is_at_start: bool,
 }
 
 async fn keep_links(local: LocalShard, peer: Arc<Peer>) {
@@ -98,25 +128,39 @@ async fn keep_links(local: LocalShard, peer: Arc<Peer>) {
 
 impl LocalShard {
     async fn keep_link(self, peer: Arc<Peer>, to_shard: u16) {
-        let seed = self.jitter_seed(&peer, to_shard);
-        let mut dialer = Dialer::new(Arc::clone(&self.transport), peer.addr.clone(), REDIAL, seed);
-        peer.redials.lock().unwrap_or_else(PoisonError::into_inner).push(dialer.redial_handle());
+        let mut addresses = peer.addresses.subscribe();
         let mut shards = peer.shards.subscribe();
-        let mut is_first = true;
-        loop {
-            if shards.wait_for(|shards| to_shard < *shards).await.is_err() {
-                return;
+        let mut first_dial = self.is_at_start.then(|| self.state.first_dials.pending());
+        let mut dialers = self.dialers(&peer, to_shard, &addresses.borrow_and_update());
+        while shards.wait_for(|shards| to_shard < *shards).await.is_ok() {
+            if dialers.is_empty() {
+                drop(first_dial.take());
             }
-            let dialled = self.dial(&mut dialer, &peer, to_shard).await;
-            let closed = dialled.map_err(|failure| self.dial_failed(&peer, &failure)).ok();
-            if std::mem::take(&mut is_first) {
-                self.state.first_dials.one_done();
-            }
-            if let Some(closed) = closed {
+            let dialled = tokio::select! {
+                biased;
+                _ = addresses.changed() => {
+                    dialers = self.dialers(&peer, to_shard, &addresses.borrow_and_update());
+                    continue;
+                }
+                Some(dialled) = async { Some(self.dial(dialers.first_mut()?, &peer, to_shard).await) } => dialled,
+            };
+            let closed = dialled.map_err(|failure| self.dial_failed(&peer, dialers[0].addr(), &failure));
+            drop(first_dial.take());
+            match closed {
                 // Nothing is ever sent: the sender is dropped when the link closes.
-                let _ = closed.await;
+                Ok(closed) => drop(closed.await),
+                Err(()) => dialers.rotate_left(1),
             }
         }
+    }
+
+    fn dialers(&self, peer: &Peer, to_shard: u16, addresses: &[String]) -> Vec<Dialer> {
+        let seed = self.jitter_seed(peer, to_shard);
+        let dialer = |addr: &String| Dialer::new(Arc::clone(&self.transport), addr.clone(), REDIAL, seed);
+        let dialers: Vec<Dialer> = addresses.iter().map(dialer).collect();
+        let handles = dialers.iter().map(Dialer::redial_handle).collect();
+        peer.redials.lock().unwrap_or_else(PoisonError::into_inner).insert(to_shard, handles);
+        dialers
     }
 
     /// Differs between links, so that they do not redial at the same moment.
@@ -127,10 +171,10 @@ impl LocalShard {
     }
 
     fn hello(&self, peer: &Peer, to_shard: u16, id: ConnectionId) -> Hello {
-        let identity = &self.state.identity;
+        let (identity, topology) = (&self.state.identity, self.state.info.topology());
         Hello {
             protocol_min: PROTOCOL_MIN,
-            protocol_max: PROTOCOL_MAX | TAKES_OTHER_RING,
+            protocol_max: PROTOCOL_MAX | if topology.is_founded() { IS_FOUNDED } else { 0 },
             cluster: Some(identity.cluster),
             cluster_name: identity.cluster_name.clone(),
             dialled: Some(peer.node),
@@ -141,7 +185,7 @@ impl LocalShard {
                 from_shard: self.shard as u16,
                 to_shard,
                 shards: self.state.inboxes.len() as u16,
-                ring_hash: self.state.ring().hash(),
+                ring_hash: topology.ring().hash(),
             },
         }
     }
@@ -159,21 +203,18 @@ impl LocalShard {
             return Err(TransportError::ClosedHere);
         }
         let hello = self.hello(peer, to_shard, id);
-        let (welcome, ring) = handshake::initiate_peer(&mut connection, &hello, HANDSHAKE_TIMEOUT).await?;
-        let ours = self.state.ring();
-        if let Some(theirs) = ring.as_ref().filter(|ring| ring.placement_hash != ours.placement_hash()) {
-            let refusal = HandshakeRefusal::RingMismatch { ours: theirs.hash, theirs: ours.hash() };
-            return Err(TransportError::HandshakeRefused { peer_addr: connection.peer_addr, refusal });
-        }
+        let welcome = handshake::initiate(&mut connection, &hello, HANDSHAKE_TIMEOUT).await?;
         dialer.succeeded();
         self.state.counters.links_dialled.increment();
-        self.state.info.dialled(peer.node);
-        self.compare_keyspaces(peer.node, ring.as_ref());
-        self.state.first_dials.more(peer.set_shards(welcome.shards));
+        self.state.info.dialled(peer.node, welcome.generation, dialer.addr());
+        let new_shards = peer.set_shards(welcome.shards);
+        if self.is_at_start {
+            self.state.first_dials.more(new_shards);
+        }
         let epoch = LinkEpoch { generation: self.state.identity.generation, connection: id.0 };
         let Welcome { generation, shards, .. } = welcome;
         let link_peer = LinkPeer { node: peer.node, generation, shard: to_shard, shards };
-        let direction = Direction::outbound(epoch, welcome.protocol, ring);
+        let direction = Direction::Outbound { epoch, protocol: welcome.protocol };
         let remote = Remote::Peer { peer: link_peer, direction };
         let (ended, end) = oneshot::channel();
         let connection =
@@ -182,25 +223,7 @@ impl LocalShard {
         Ok(end)
     }
 
-    /// Logs, once for each ring of the peer, which of its keyspaces differ from this node's.
-    fn compare_keyspaces(&self, peer: NodeId, ring: Option<&PeerRing>) {
-        let info = &self.state.info;
-        if !info.is_new_peer_ring(peer, ring.map(|ring| ring.hash)) {
-            return;
-        }
-        let peer = info.name_of(peer);
-        let Some(ring) = ring else {
-            return info!(peer, "the peer has the same [[keyspace]] entries again");
-        };
-        warn!(
-            peer,
-            keyspaces = info.keyspaces_other_than(ring).join("; "),
-            "the peer's [[keyspace]] entries differ from this node's: a request needs replicas that have the same entry for \
-             its keyspace; give all nodes the same entries and restart them one by one"
-        );
-    }
-
-    fn dial_failed(&self, peer: &Peer, failure: &TransportError) {
+    fn dial_failed(&self, peer: &Peer, addr: &str, failure: &TransportError) {
         if let TransportError::HandshakeRefused {
             refusal: HandshakeRefusal::NoSuchShard { shards, .. },
             ..
@@ -212,12 +235,14 @@ impl LocalShard {
         self.state.counters.dials_failed.increment();
         let why =
             if self.state.is_isolated() { "this node is isolated".to_owned() } else { describe(failure) };
-        if self.state.info.is_new_dial_failure(peer.node, &why) {
+        // Only for one address, or the reason would change with each attempt.
+        let is_first = peer.addresses.borrow().first().is_some_and(|first| first == addr);
+        if is_first && self.state.info.is_new_dial_failure(peer.node, &why) {
             let name = self.state.info.name_of(peer.node);
             if let TransportError::HandshakeRefused { .. } = failure {
-                warn!(peer = name, addr = peer.addr, why, "no link");
+                warn!(peer = name, addr, why, "no link");
             } else {
-                info!(peer = name, addr = peer.addr, why, "no link");
+                info!(peer = name, addr, why, "no link");
             }
         }
         let message = ShardMessage::DialFailed { peer: peer.node, why: dial_failure(failure) };

@@ -4,7 +4,7 @@ use std::io;
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
-use quorate_coordinator::{CoordinatorConfig, KeyspacePolicy};
+use quorate_coordinator::CoordinatorConfig;
 use quorate_node::ShardConfig;
 use quorate_resp::{ClusterEndpoint, ClusterMap, Settings};
 use quorate_store::disk::Identity;
@@ -14,24 +14,27 @@ use quorate_types::{KeyspaceId, NodeId, PartitionId, decode_text};
 use quorate_wal as wal;
 
 use crate::config::address::Address;
-use crate::config::{Config, KeyspaceConfig, NodeConfig, RespListener, SyncPolicy};
+use crate::config::{Config, NodeConfig, RespListener, SyncPolicy};
 use crate::error::StartError;
 use crate::listen::bound::Bound;
 use crate::state::{NodeIdentity, NodeState};
 
-/// The settings of shard `shard`.
-pub(crate) fn shard_config(state: &NodeState, shard: usize) -> ShardConfig {
-    let Config { keyspaces, limits, reads, liveness, clock, hints, repair, log, .. } = &state.info.config;
-    let shards = state.inboxes.len();
-    let mut coordinator = CoordinatorConfig::new(state.identity.node);
-    coordinator.keyspaces = keyspaces.iter().map(|keyspace| (keyspace.number(), policy(keyspace))).collect();
+/// The settings of shard `shard` of `shards`.
+pub(crate) fn shard_config(
+    all: &Config,
+    identity: &NodeIdentity,
+    shard: usize,
+    shards: usize,
+) -> ShardConfig {
+    let Config { limits, reads, liveness, clock, hints, repair, log, .. } = all;
+    let mut coordinator = CoordinatorConfig::new(identity.node);
     coordinator.digest_above_bytes = reads.digest_above.0 as u32;
     coordinator.hedge.extra_percent_max = reads.hedge_percent_max;
     coordinator.requests_max = limits.requests_max.div_ceil(shards);
     coordinator.request_bytes_max = limits.request_bytes_max.0 / shards as u64;
     coordinator.slow_after = Some(log.slow_request).filter(|after| !after.is_zero());
 
-    let mut config = ShardConfig::new(coordinator, state.identity.generation, shard, shards);
+    let mut config = ShardConfig::new(coordinator, identity.generation, shard, shards);
     config.clock.skew_max = clock.clock_skew_max;
     config.clock.skew_warn = clock.clock_skew_warn;
     config.clock.ahead = clock.clock_ahead;
@@ -46,18 +49,10 @@ pub(crate) fn shard_config(state: &NodeState, shard: usize) -> ShardConfig {
     // At least twice the longest time that a write can be in transit, by the clock of any node.
     config.repair.purge_delay = repair.purge_delay.max(2 * (limits.request_deadline + clock.clock_skew_max));
     config.repair.bytes_per_second = repair.background_bytes_per_second.0.div_ceil(shards as u64);
+    config.membership.endpoints = all.node(&identity.name).map(NodeConfig::endpoints).unwrap_or_default();
+    config.membership.gossip_every = all.gossip.gossip_every;
+    config.membership.replace_after = Some(all.gossip.replace_after).filter(|after| !after.is_zero());
     config
-}
-
-fn policy(keyspace: &KeyspaceConfig) -> KeyspacePolicy {
-    KeyspacePolicy {
-        n: keyspace.n,
-        read_level: keyspace.read,
-        write_level: keyspace.write,
-        read_repair: keyspace.read_repair,
-        hinted_handoff: keyspace.hinted_handoff,
-        protect: keyspace.protect,
-    }
 }
 
 /// The owner that the data directory must have.
@@ -98,7 +93,8 @@ const ARGUMENT_SLACK_BYTES: u64 = 64 << 10;
 
 /// The settings of the listener for Redis clients at `port`.
 pub(crate) fn resp(state: &NodeState, listener: &RespListener, port: u16) -> Result<Settings, StartError> {
-    let (config, identity, ring) = (&state.info.config, &state.identity, state.ring());
+    let (config, identity, ring) =
+        (&state.info.config, &state.identity, Arc::clone(state.info.topology().ring()));
     let keyspace = config.keyspace(&config.resp.keyspace);
     let (name, replicas) =
         keyspace.map_or((String::new(), 1), |keyspace| (keyspace.name.clone(), keyspace.n));

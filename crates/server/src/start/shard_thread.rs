@@ -96,9 +96,9 @@ impl ShardThread {
         let levels: Vec<_> = listeners.map(|listener| (listener.read, listener.write)).collect();
         ShardLoop {
             index,
-            shard,
             log: ShardLog::new(&state, index),
-            links: PeerLinks::start(&state, transport, index),
+            links: PeerLinks::start(&state, transport, index, shard.active_topology()),
+            shard,
             hints,
             topology,
             connections: ConnectionTable::new(Arc::clone(&state.counters)),
@@ -112,7 +112,7 @@ impl ShardThread {
             effects: Effects::new(),
             refused: Vec::new(),
             draining: Draining::No,
-            meter: Meter::new(state.info.keyspaces(), &levels),
+            meter: Meter::new(&state.info.keyspaces(), &levels),
             is_disk_full: false,
             now: Now::default(),
             limits_reported: LimitsReached::default(),

@@ -5,6 +5,7 @@
 
 use std::io;
 use std::os::fd::AsRawFd as _;
+use std::sync::atomic::{AtomicU64, Ordering};
 use std::sync::{Mutex, PoisonError};
 
 use quorate_types::Mono;
@@ -35,23 +36,28 @@ pub fn raise_descriptor_limit() {
 /// See the module.
 #[derive(Debug)]
 pub(crate) struct Descriptors {
-    /// Descriptors that clients can't use.
-    reserve: u64,
+    /// Descriptors for the links and hints of one peer.
+    per_peer: u64,
+    peers: AtomicU64,
     refusals: Mutex<LogLimiter>,
 }
 
 impl Descriptors {
-    /// For a node with `shards` shards and `peers` peers that have as many.
-    pub(crate) fn new(shards: usize, peers: usize) -> Descriptors {
+    /// For a node with `shards` shards whose peers have as many.
+    pub(crate) fn new(shards: usize) -> Descriptors {
         let links = 2 * (shards * shards) as u64;
-        let reserve = FILES + HANDSHAKES_MAX as u64 + peers as u64 * (links + HINT_FILES);
-        Descriptors { reserve, refusals: Mutex::default() }
+        Descriptors { per_peer: links + HINT_FILES, peers: AtomicU64::new(0), refusals: Mutex::default() }
+    }
+
+    pub(crate) fn set_peers(&self, peers: usize) {
+        self.peers.store(peers as u64, Ordering::Relaxed);
     }
 
     /// The number of descriptors that clients may use. `None`: there is no limit.
     fn for_clients(&self) -> Option<u64> {
         let limit = getrlimit(Resource::Nofile).current?;
-        Some(limit - self.reserve.min(limit / 2))
+        let reserve = FILES + HANDSHAKES_MAX as u64 + self.peers.load(Ordering::Relaxed) * self.per_peer;
+        Some(limit - reserve.min(limit / 2))
     }
 
     /// Logs if the limit of open files allows fewer clients than `clients_max`, the configured limit.

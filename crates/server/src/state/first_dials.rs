@@ -24,15 +24,24 @@ impl FirstDials {
         self.missing.send_modify(|missing| *missing += links);
     }
 
-    /// A link was dialled for the first time. Its shard must have the result already.
-    pub(crate) fn one_done(&self) {
-        self.missing.send_modify(|missing| *missing = missing.saturating_sub(1));
+    /// One of the dials that were counted. Drop it when its shard has the result.
+    pub(crate) fn pending(&self) -> PendingDial<'_> {
+        PendingDial(self)
     }
 
     /// Resolves when all links were dialled, or after [`WAIT_MAX`].
     pub(crate) async fn done(&self) {
         let mut missing = self.missing.subscribe();
         let _ = tokio::time::timeout(WAIT_MAX, missing.wait_for(|missing| *missing == 0)).await;
+    }
+}
+
+/// See [`FirstDials::pending`].
+pub(crate) struct PendingDial<'a>(&'a FirstDials);
+
+impl Drop for PendingDial<'_> {
+    fn drop(&mut self) {
+        self.0.missing.send_modify(|missing| *missing = missing.saturating_sub(1));
     }
 }
 
@@ -51,9 +60,9 @@ mod tests {
         let mut done = pin!(dials.done());
         let mut context = Context::from_waker(Waker::noop());
         dials.more(1);
-        dials.one_done();
+        drop(dials.pending());
         assert!(done.as_mut().poll(&mut context).is_pending());
-        dials.one_done();
+        drop(dials.pending());
         assert!(done.as_mut().poll(&mut context).is_ready());
     }
 }

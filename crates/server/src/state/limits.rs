@@ -15,6 +15,7 @@ pub(crate) const LIMITS: &[(&str, &str)] = &[
     ("open_files_max", "open_files_max_hit"),
     ("shard_queue_max", "shard_queue_max_hit"),
     ("status_requests_max", "status_requests_max_hit"),
+    ("admin_requests_max", "limit_admin_requests"),
     ("scrapes_max", "scrapes_max_hit"),
     ("hints_pending_max", "limit_hints_pending"),
     ("hints_bytes_per_target_max", "hints_bytes_per_target_max_hit"),

@@ -1,23 +1,26 @@
-//! The configuration, and the data of a status beside that of the shards: the log, the checkpoint, failed dials.
+//! The configuration, the active topology, and the data of a status beside that of the shards: the log, the checkpoint, failed dials.
 
 use std::collections::BTreeMap;
 use std::sync::atomic::{AtomicU64, Ordering};
-use std::sync::{Mutex, PoisonError};
+use std::sync::{Arc, Mutex, PoisonError};
 
-use quorate_ring::Ring;
+use quorate_node::{ActiveTopology, Topology};
 use quorate_store::disk::Manifest;
-use quorate_types::{KeyspaceId, NodeId, PartitionId};
+use quorate_types::{Generation, KeyspaceId, NodeId};
 use quorate_wal::Wal;
-use quorate_wire::{PeerRing, PeerStatus, RingKeyspace, RingNode, RingView, WalStatus};
+use quorate_wire::{PeerStatus, RingKeyspace, WalStatus};
+use tokio::sync::watch;
 
-use crate::config::{Config, KeyspaceConfig, NodeConfig, SyncPolicy};
+use crate::config::{Config, SyncPolicy};
 use crate::state::disk_space::{DISK_FULL, DiskSpace};
+use crate::state::ring_view;
 
 /// See the module.
 pub(crate) struct NodeInfo {
     /// As it was at the start.
     pub(crate) config: Config,
-    keyspaces: Vec<RingKeyspace>,
+    /// For handshakes and reports. Reads and writes never lock it.
+    pub(crate) active: watch::Sender<ActiveTopology>,
     pub(crate) wal: Wal,
     pub(crate) disk_space: DiskSpace,
     /// Whether the data directory held no keys when the node started.
@@ -26,22 +29,22 @@ pub(crate) struct NodeInfo {
     replay_lsn: AtomicU64,
     /// Why the last dial to a peer failed; removed when one succeeds.
     dials: Mutex<BTreeMap<NodeId, String>>,
-    /// The ring hashes of peers whose keyspaces differ from this node's.
-    other_rings: Mutex<BTreeMap<NodeId, u64>>,
+    /// The process that answered the last successful dial to a peer, and its address.
+    reached: Mutex<BTreeMap<NodeId, (Generation, String)>>,
 }
 
 impl NodeInfo {
-    pub(crate) fn new(config: &Config, disk_space: DiskSpace) -> NodeInfo {
+    pub(crate) fn new(config: &Config, active: ActiveTopology, disk_space: DiskSpace) -> NodeInfo {
         NodeInfo {
             config: config.clone(),
-            keyspaces: config.keyspaces.iter().map(keyspace).collect(),
+            active: watch::Sender::new(active),
             wal: disk_space.wal.clone(),
             disk_space,
             started_empty: false,
             checkpoint: AtomicU64::new(0),
             replay_lsn: AtomicU64::new(0),
             dials: Mutex::default(),
-            other_rings: Mutex::default(),
+            reached: Mutex::default(),
         }
     }
 
@@ -58,75 +61,37 @@ impl NodeInfo {
     }
 
     /// Records a successful dial to `peer`.
-    pub(crate) fn dialled(&self, peer: NodeId) {
+    pub(crate) fn dialled(&self, peer: NodeId, generation: Generation, addr: &str) {
         self.dials.lock().unwrap_or_else(PoisonError::into_inner).remove(&peer);
+        self.reached
+            .lock()
+            .unwrap_or_else(PoisonError::into_inner)
+            .insert(peer, (generation, addr.to_owned()));
     }
 
-    /// Records the ring hash of `peer`, `None` if it is the same as here. Returns whether it has changed.
-    pub(crate) fn is_new_peer_ring(&self, peer: NodeId, other: Option<u64>) -> bool {
-        let mut rings = self.other_rings.lock().unwrap_or_else(PoisonError::into_inner);
-        let known = match other {
-            Some(hash) => rings.insert(peer, hash),
-            None => rings.remove(&peer),
-        };
-        known != other
+    /// The generation and the address of `peer` at the last successful dial.
+    pub(crate) fn reached(&self, peer: NodeId) -> Option<(Generation, String)> {
+        self.reached.lock().unwrap_or_else(PoisonError::into_inner).get(&peer).cloned()
     }
 
-    /// A phrase for each keyspace that differs in `theirs`.
-    pub(crate) fn keyspaces_other_than(&self, theirs: &PeerRing) -> Vec<String> {
-        let ours = self.keyspaces();
-        let differing = ours.iter().filter_map(|keyspace| {
-            let (name, n) = (&keyspace.name, keyspace.n);
-            match theirs.n(keyspace.id) {
-                0 => Some(format!("{name} is missing there")),
-                other if other != usize::from(n) => Some(format!("{name} has n = {other} there, {n} here")),
-                _ => None,
-            }
-        });
-        let is_ours = |id| ours.iter().any(|keyspace| keyspace.id == id);
-        let more = theirs.keyspaces.iter().filter(|(id, _)| !is_ours(*id)).count();
-        differing.chain((more > 0).then(|| format!("{more} more there"))).collect()
+    /// The current topology. Takes a lock; do not keep the result.
+    pub(crate) fn topology(&self) -> Arc<Topology> {
+        Arc::clone(&self.active.borrow().topology)
     }
 
-    /// The name of `node` in the configuration.
-    pub(crate) fn name(&self, node: NodeId) -> Option<&str> {
-        self.config.node_by_number(node).map(|node| node.id.as_str())
-    }
-
-    /// The name of `node`, or its number.
+    /// The name of `node`, or its number if it is no member.
     pub(crate) fn name_of(&self, node: NodeId) -> String {
-        self.name(node).map_or_else(|| node.to_string(), ToOwned::to_owned)
+        self.topology().member(node).map_or_else(|| node.to_string(), |member| member.name.clone())
     }
 
     /// The name of keyspace `id`, or its number.
     pub(crate) fn keyspace_name(&self, id: KeyspaceId) -> String {
-        let known = self.keyspaces().iter().find(|known| known.id == id);
-        known.map_or_else(|| id.to_string(), |known| known.name.clone())
+        self.topology().keyspace(id).map_or_else(|| id.to_string(), |known| known.entry.spec.name.clone())
     }
 
-    /// The keyspaces.
-    pub(crate) fn keyspaces(&self) -> &[RingKeyspace] {
-        &self.keyspaces
-    }
-
-    /// `ring` with names and addresses, and with the members of `down` marked.
-    pub(crate) fn ring_view(&self, ring: &Ring, down: &[NodeId]) -> RingView {
-        let nodes = self.config.nodes.iter().map(|node| (node.number(), member(node, down)));
-        let mut nodes: BTreeMap<NodeId, RingNode> = nodes.collect();
-        for (at, holder) in ring.vnodes() {
-            nodes.entry(holder).and_modify(|node| node.vnodes.push(at));
-        }
-        for partition in PartitionId::all() {
-            nodes.entry(ring.replicas(partition, 1)[0]).and_modify(|node| node.owned_partitions += 1);
-        }
-        RingView {
-            cluster: self.config.cluster_id(),
-            cluster_name: self.config.cluster.name.clone(),
-            ring_hash: ring.hash(),
-            hash_seed: ring.seed(),
-            nodes: nodes.into_values().collect(),
-            keyspaces: self.keyspaces.clone(),
-        }
+    /// The current keyspaces.
+    pub(crate) fn keyspaces(&self) -> Vec<RingKeyspace> {
+        ring_view::keyspaces(&self.config, &self.topology())
     }
 
     /// Adds the reason of the last failed dial to a peer that is down.
@@ -161,28 +126,5 @@ impl NodeInfo {
             replay_lsn: self.replay_lsn.load(Ordering::Relaxed),
             failed: self.log_stopped(),
         }
-    }
-}
-
-fn member(node: &NodeConfig, down: &[NodeId]) -> RingNode {
-    RingNode {
-        node: node.number(),
-        name: node.id.clone(),
-        addr: node.addr.clone(),
-        capacity: node.capacity.into(),
-        zone: (!node.zone.is_empty()).then(|| node.zone.clone()),
-        alive: !down.contains(&node.number()),
-        vnodes: Vec::new(),
-        owned_partitions: 0,
-    }
-}
-
-fn keyspace(keyspace: &KeyspaceConfig) -> RingKeyspace {
-    RingKeyspace {
-        id: keyspace.number(),
-        name: keyspace.name.clone(),
-        n: keyspace.n as u8,
-        read: keyspace.read,
-        write: keyspace.write,
     }
 }

@@ -10,6 +10,8 @@ use quorate_node::{ActiveTopology, DownReason, PeerChange};
 use quorate_types::{Mono, NodeId};
 use tracing::{info, warn};
 
+use crate::state::topology_log::partitions_to_move;
+
 /// See the module.
 #[derive(Debug)]
 pub(crate) struct PeerHealth {
@@ -49,17 +51,26 @@ pub(crate) enum PeerTransition {
 }
 
 impl PeerHealth {
-    /// Each of `peers` is down until every shard has a link to it.
-    pub(crate) fn new(peers: impl Iterator<Item = NodeId>, shards: usize) -> PeerHealth {
-        let unseen =
-            |peer| (peer, PeerState { shards: vec![Some(DownReason::NotConnected); shards], lost: None });
+    pub(crate) fn new(shards: usize) -> PeerHealth {
         PeerHealth {
-            peers: Mutex::new(peers.map(unseen).collect()),
+            peers: Mutex::default(),
             epoch: AtomicU64::new(0),
             behind: AtomicU64::new(0),
             catch_up: Mutex::new(None),
             clock_ahead_ms: (0..shards).map(|_| AtomicU64::new(0)).collect(),
         }
+    }
+
+    /// Replaces the peers. A new one is down until every shard has a link to it.
+    pub(crate) fn set_peers(&self, peers: impl Iterator<Item = NodeId>) {
+        let shards = self.clock_ahead_ms.len();
+        let unseen = || PeerState { shards: vec![Some(DownReason::NotConnected); shards], lost: None };
+        let mut known = self.lock();
+        *known = peers.map(|peer| (peer, known.remove(&peer).unwrap_or_else(unseen))).collect();
+    }
+
+    pub(crate) fn is_up(&self, peer: NodeId) -> bool {
+        self.lock().get(&peer).is_some_and(|peer| peer.down().is_none())
     }
 
     /// Records a change that `shard` has seen. Returns what it changes for the node.
@@ -91,7 +102,7 @@ impl PeerHealth {
     pub(crate) fn on_topology(&self, now: Mono, active: &ActiveTopology) {
         let (epoch, behind) = (active.topology.epoch(), active.behind.len() as u64);
         if self.epoch.swap(epoch, Ordering::Relaxed) != epoch {
-            info!(epoch, "topology activated");
+            info!(epoch, partitions_to_move = partitions_to_move(&active.topology), "topology activated");
         }
         let before = self.behind.swap(behind, Ordering::Relaxed);
         if behind > before {
@@ -167,7 +178,8 @@ mod tests {
 
     #[test]
     fn a_peer_is_up_when_it_is_up_for_every_shard() {
-        let health = PeerHealth::new([PEER].into_iter(), 2);
+        let health = PeerHealth::new(2);
+        health.set_peers([PEER].into_iter());
         assert_eq!(health.down(), [PEER]);
         let changed = |at, shard, down| health.changed(Mono(at), shard, change(down));
         assert_eq!(changed(0, 0, None), None);
@@ -189,7 +201,7 @@ mod tests {
 
     #[test]
     fn the_clock_is_ahead_while_any_shard_refuses_writes_for_it() {
-        let health = PeerHealth::new([PEER].into_iter(), 2);
+        let health = PeerHealth::new(2);
         assert_eq!(health.clock_ahead_ms(), None);
         health.set_clock_ahead(1, Some(7_000));
         health.set_clock_ahead(0, Some(6_000));

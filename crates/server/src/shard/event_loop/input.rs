@@ -5,7 +5,7 @@ use std::time::Duration;
 
 use bytes::Bytes;
 use quorate_coordinator::{Origin, Tag};
-use quorate_node::{Drain, Event, LinkId, LinkLoss, TracedRequest};
+use quorate_node::{Drain, Event, LinkId, LinkLoss, TopologyUpdate, TracedRequest};
 use quorate_types::{Now, PartitionId, Refusal, SessionId, Token, Trace};
 use quorate_wire::{PeerMessage, Request, RequestBody, Response, ResponseBody, WireError, decode};
 use tracing::{debug, info};
@@ -103,6 +103,10 @@ impl ShardLoop {
             }
             ShardMessage::Response(origin, response) => self.respond_here(origin, *response),
             ShardMessage::Event(event) => self.event(now, *event),
+            ShardMessage::Topology(active) => {
+                self.follow_topology(&active);
+                self.event(now, Event::TopologyUpdate(TopologyUpdate::Active(*active)));
+            }
             ShardMessage::CheckpointSlice(request) => {
                 self.checkpoint_walk.send_slice(&self.shard, &self.log, request);
             }
@@ -251,7 +255,7 @@ impl ShardLoop {
                 }
             }
             Owner::Ring => {
-                let ring = self.state.info.ring_view(&self.state.ring(), &self.state.peer_health.down());
+                let ring = self.state.ring_view(&self.state.active_topology());
                 self.respond_with(origin, ResponseBody::Ring(Box::new(ring)));
             }
             Owner::Repair { start } => self.state.request_repair_view(RepairRequester { origin, start }),
@@ -381,7 +385,7 @@ fn owner(body: &RequestBody, state: &NodeState) -> Owner {
         RequestBody::Outline { bucket, .. } => of_partition(bucket.partition),
         RequestBody::Repair { start } => Owner::Repair { start: *start },
         // Shard 0 coordinates, all take part.
-        RequestBody::Truncate { .. } => Owner::Shard(0),
+        RequestBody::Truncate { .. } | RequestBody::Admin(_) => Owner::Shard(0),
         RequestBody::Status => Owner::Status,
         RequestBody::Ring => Owner::Ring,
     }

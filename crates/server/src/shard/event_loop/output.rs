@@ -1,10 +1,10 @@
 //! Carries out the effects of a tick in batches.
 
 use quorate_coordinator::Origin;
-use quorate_node::{Event, SlowAnswer, TopologyUpdate};
+use quorate_node::{ActiveTopology, Event, SlowAnswer, TopologyUpdate};
 use quorate_types::{Refusal, WriteOutcome};
 use quorate_wire::{PeerMessage, Response, ResponseBody};
-use tracing::{Span, error, info};
+use tracing::{Span, error, info, warn};
 
 use crate::disk::hints::Commands;
 use crate::inbox::connection_id::ConnectionId;
@@ -70,12 +70,26 @@ impl ShardLoop {
         for update in std::mem::take(&mut self.effects.topology_updates) {
             if let TopologyUpdate::Active(active) = &update {
                 self.state.set_topology(active);
+                self.follow_topology(active);
+                self.push_to_other_shards(|| ShardMessage::Topology(Box::new(active.clone())));
+            } else {
+                self.push_to_other_shards(|| {
+                    ShardMessage::Event(Box::new(Event::TopologyUpdate(update.clone())))
+                });
             }
-            self.push_to_other_shards(&Event::TopologyUpdate(update));
+        }
+        while let Some(why) = self.effects.changes_refused.pop() {
+            warn!(%why, "can't apply replace_after or an edited [[keyspace]] entry");
         }
         for (peer, why) in self.effects.topologies_refused.drain(..) {
             error!(peer = self.state.info.name_of(peer), %why, "refused the topology of a peer");
         }
+    }
+
+    /// Updates what this thread derives from the topology.
+    pub(super) fn follow_topology(&mut self, active: &ActiveTopology) {
+        self.links.follow(active);
+        self.meter.set_keyspaces(&self.state.info.keyspaces());
     }
 
     fn log_slow(&mut self, slow: &SlowAnswer, body: &ResponseBody) {
@@ -92,13 +106,14 @@ impl ShardLoop {
             let keyspace = self.state.info.keyspace_name(*keyspace);
             info!(keyspace, up_to_ms = mark.0.wall_ms(), "truncating a keyspace on request of a client");
         }
-        self.push_to_other_shards(&Event::Sibling { shard: self.index, message: Box::new(message.clone()) });
+        let event = Event::Sibling { shard: self.index, message: Box::new(message.clone()) };
+        self.push_to_other_shards(|| ShardMessage::Event(Box::new(event.clone())));
     }
 
-    fn push_to_other_shards(&self, event: &Event) {
+    fn push_to_other_shards(&self, message: impl Fn() -> ShardMessage) {
         let others = self.state.inboxes.iter().enumerate().filter(|(shard, _)| *shard != self.index);
         for (_, inbox) in others {
-            inbox.push(ShardMessage::Event(Box::new(event.clone())));
+            inbox.push(message());
         }
     }
 
@@ -106,9 +121,9 @@ impl ShardLoop {
     fn respond(&mut self, origin: Origin, mut response: Response) {
         if let ResponseBody::Write(WriteOutcome::Rejected { reason: Refusal::PeerTooOld { node } }) =
             &mut response.body
-            && let Some(name) = node.parse().ok().and_then(|id| self.state.info.name(id))
+            && let Ok(id) = node.parse()
         {
-            name.clone_into(node);
+            *node = self.state.info.name_of(id);
         }
         match ConnectionId(origin.connection).shard() {
             shard if shard == self.index => self.respond_here(origin, response),

@@ -1,0 +1,93 @@
+//! What a configuration says about members and keyspaces. Once the cluster is founded, its topology has priority.
+
+use std::sync::Arc;
+
+use quorate_node::Topology;
+use quorate_ring::{Member, Ring};
+use quorate_types::KeyspacePolicy;
+use quorate_wire::{Endpoints, KeyspaceSpec};
+
+use super::{Config, KeyspaceConfig, NodeConfig, Origin};
+
+impl Config {
+    /// `cluster.seeds`: addresses of nodes that know the members.
+    pub fn seeds(&self) -> &[String] {
+        &self.join.seeds.0
+    }
+
+    /// Whether `nodes` are the first members of the cluster. If not, they are only settings of nodes that join it.
+    pub fn has_member_list(&self) -> bool {
+        self.seeds().is_empty() && !self.has_unlisted_node
+    }
+
+    /// The same for the first node of a cluster without a list: if it has no data and no seed answers, it founds the cluster.
+    #[must_use]
+    pub fn with_bootstrap(self) -> Config {
+        Config { may_bootstrap: true, ..self }
+    }
+
+    /// The ring of these nodes and keyspaces. Milliseconds of work: keep it.
+    ///
+    /// # Panics
+    /// May panic unless [`Config::has_member_list`].
+    pub fn ring(&self) -> Arc<Ring> {
+        self.ring_of(&self.nodes)
+    }
+
+    fn ring_of(&self, nodes: &[NodeConfig]) -> Arc<Ring> {
+        let zone = |node: &NodeConfig| (!node.zone.is_empty()).then(|| node.zone.clone());
+        let members: Vec<Member> =
+            nodes.iter().map(|node| Member::new(node.number(), node.capacity, zone(node))).collect();
+        let keyspaces: Vec<_> =
+            self.keyspaces.iter().map(|keyspace| (keyspace.number(), keyspace.n)).collect();
+        let ring = Ring::build(self.cluster_id().0, &members, &keyspaces);
+        Arc::new(ring.expect("what the ring refuses, the check of the configuration has refused"))
+    }
+
+    /// The topology with which `nodes` found a cluster.
+    pub(crate) fn first_topology(&self, nodes: &[NodeConfig]) -> Arc<Topology> {
+        let describe = |number| {
+            self.node_by_number(number).map(|node| (node.id.clone(), node.addr.clone())).unwrap_or_default()
+        };
+        Arc::new(Topology::listed(self.ring_of(nodes), self.keyspace_specs(), describe))
+    }
+
+    /// The keyspaces whose edits change the cluster. A node that joins without entries must not impose the defaults.
+    pub(crate) fn configured_keyspaces(&self) -> Vec<KeyspaceSpec> {
+        let has_entries = self.origins.keys().any(|path| path.starts_with("keyspace."));
+        if has_entries || self.has_member_list() { self.keyspace_specs() } else { Vec::new() }
+    }
+
+    /// Whether the file, a variable or a flag sets `path`.
+    pub(crate) fn is_set(&self, path: &str) -> bool {
+        self.origin(path) != Origin::Default
+    }
+
+    fn keyspace_specs(&self) -> Vec<KeyspaceSpec> {
+        let spec = |(index, keyspace): (usize, &KeyspaceConfig)| {
+            let policy = KeyspacePolicy {
+                n: keyspace.n,
+                read_level: keyspace.read,
+                write_level: keyspace.write,
+                read_repair: keyspace.read_repair,
+                hinted_handoff: keyspace.hinted_handoff,
+                protect: keyspace.protect,
+                sloppy: self.quorums.get(index).is_some_and(|quorum| quorum.sloppy),
+            };
+            KeyspaceSpec::new(&keyspace.name, policy)
+        };
+        self.keyspaces.iter().enumerate().map(spec).collect()
+    }
+}
+
+impl NodeConfig {
+    /// The addresses that it reports to the other nodes.
+    pub(crate) fn endpoints(&self) -> Endpoints {
+        let listeners: Vec<String> = self.resp_addr.0.iter().map(ToString::to_string).collect();
+        Endpoints {
+            addr: self.addr.clone(),
+            resp_addr: listeners.join(", "),
+            http_addr: self.http_addr.clone(),
+        }
+    }
+}

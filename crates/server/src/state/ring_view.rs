@@ -1,0 +1,56 @@
+//! The topology as clients get it.
+
+use std::collections::BTreeMap;
+
+use quorate_node::{ActiveTopology, Topology};
+use quorate_types::{NodeId, PartitionId};
+use quorate_wire::{KeyspaceEntry, MemberState, RingKeyspace, RingNode, RingView, TopologyMember};
+
+use crate::config::Config;
+use crate::state::NodeState;
+
+impl NodeState {
+    /// The active members with their vnodes: where copies are once all moves have ended.
+    pub(crate) fn ring_view(&self, active: &ActiveTopology) -> RingView {
+        let (ring, down) = (active.topology.ring(), self.peer_health.down());
+        let node = |member: &TopologyMember| RingNode {
+            node: member.node,
+            name: member.name.clone(),
+            addr: self.addresses(active, member).into_iter().next().unwrap_or_default(),
+            capacity: member.capacity,
+            zone: member.zone.clone(),
+            alive: !down.contains(&member.node),
+            vnodes: member.vnodes.clone(),
+            owned_partitions: 0,
+        };
+        let members = active.topology.members().iter().filter(|member| member.state == MemberState::Active);
+        let mut nodes: BTreeMap<NodeId, RingNode> =
+            members.map(|member| (member.node, node(member))).collect();
+        for partition in PartitionId::all() {
+            nodes.entry(ring.replicas(partition, 1)[0]).and_modify(|node| node.owned_partitions += 1);
+        }
+        RingView {
+            cluster: self.identity.cluster,
+            cluster_name: self.identity.cluster_name.clone(),
+            ring_hash: ring.hash(),
+            hash_seed: ring.seed(),
+            nodes: nodes.into_values().collect(),
+            keyspaces: keyspaces(&self.info.config, &active.topology),
+        }
+    }
+}
+
+/// The keyspaces of `topology`: those of the configuration in its order, then the others by name.
+pub(crate) fn keyspaces(config: &Config, topology: &Topology) -> Vec<RingKeyspace> {
+    let keyspace = |KeyspaceEntry { spec, .. }: &KeyspaceEntry| RingKeyspace {
+        id: spec.id,
+        name: spec.name.clone(),
+        n: spec.policy.n as u8,
+        read: spec.policy.read_level,
+        write: spec.policy.write_level,
+    };
+    let mut all: Vec<RingKeyspace> = topology.view().keyspaces.iter().map(keyspace).collect();
+    let position = |name: &str| config.keyspaces.iter().take_while(|listed| listed.name != name).count();
+    all.sort_by_cached_key(|keyspace| (position(&keyspace.name), keyspace.name.clone()));
+    all
+}

@@ -1,0 +1,52 @@
+//! Log lines about a new topology.
+
+use quorate_node::{ActiveTopology, Topology};
+use tracing::{info, warn};
+
+use crate::state::NodeIdentity;
+
+/// Logs what differs in `new`.
+pub(super) fn log_changes(identity: &NodeIdentity, old: &ActiveTopology, new: &ActiveTopology) {
+    let (before, topology) = (&old.topology, &new.topology);
+    for change in topology.view().history.iter().filter(|change| change.epoch > before.epoch()) {
+        info!(epoch = change.epoch, change = change.description, "topology changed");
+    }
+    if topology.is_balanced() && !before.is_balanced() {
+        let copies_moved = topology.view().copies_moved - topology.view().copies_moved_before;
+        info!(epoch = topology.epoch(), copies_moved, "all moves have ended");
+    }
+    if before.member(identity.node).is_some() {
+        warn_if_no_member(identity, topology);
+    }
+    for member in topology.members() {
+        let [from, to] =
+            [old, new].map(|active| Some(&active.contacts.get(&member.node)?.contact.endpoints.addr));
+        if from.is_some() && to.is_some() && from != to {
+            info!(peer = member.name, from, to, "peer has a new address");
+        }
+    }
+}
+
+pub(super) fn warn_if_no_member(identity: &NodeIdentity, topology: &Topology) {
+    if let Some(advice) = no_member(identity, topology) {
+        warn!("{advice}");
+    }
+}
+
+/// What to do with a node that is no member. `None`: it is one.
+pub(crate) fn no_member(
+    NodeIdentity { node, name, .. }: &NodeIdentity,
+    topology: &Topology,
+) -> Option<String> {
+    topology.member(*node).is_none().then(|| {
+        format!(
+            "{name} is not a member: it was removed or never added, and only forwards requests; stop it, or make it a \
+             member with `kvctl topology add {name}`"
+        )
+    })
+}
+
+/// The partitions that are not where they belong; each keyspace counts separately.
+pub(crate) fn partitions_to_move(topology: &Topology) -> u64 {
+    topology.keyspaces().map(|keyspace| keyspace.misplaced().count() as u64).sum()
+}
