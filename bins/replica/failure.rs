@@ -3,9 +3,9 @@
 use std::error::Error;
 use std::{fmt, io};
 
-use quorate_server::StartError;
 use quorate_server::config::{ConfigError, NodeUnknown};
 use quorate_server::logs::LogError;
+use quorate_server::{JoinError, StartError};
 
 /// See the module.
 #[derive(Debug)]
@@ -47,6 +47,13 @@ impl Failure {
         )
     }
 
+    pub(crate) fn addr_missing() -> Failure {
+        Failure::usage(
+            "this node has no address".to_owned(),
+            "add --node ID --addr HOST:PORT, with the address at which other nodes reach it",
+        )
+    }
+
     pub(crate) fn node_unknown(why: &NodeUnknown, known: &[String]) -> Failure {
         let error = format!("{why}; the configuration has {}", known.join(", "));
         Failure::usage(error, "choose one with --node ID or KV_NODE")
@@ -76,6 +83,7 @@ impl Failure {
                 "write the password into the first line of the file, readable for this user",
             ),
             StartError::Disk(error) => return Failure::disk(error),
+            StartError::Join(error) => join_remedy(error),
             StartError::Topology { .. } => (
                 DAMAGED,
                 UNCHANGED,
@@ -114,6 +122,39 @@ impl Failure {
             remedy: "check disk space and disk errors, then start the node again: it recovers from its log",
         }
     }
+}
+
+fn join_remedy(error: &JoinError) -> (u8, &'static str, &'static str) {
+    let (code, remedy) = match error {
+        JoinError::TimedOut { .. } => {
+            return (
+                ADDRESS,
+                "this node has no data; if a seed answered, `kvctl topology` shows whether it was added",
+                "give --join the addr of a running member, and start again; the first node of a new cluster needs --bootstrap",
+            );
+        }
+        JoinError::NoSeeds { .. } => (
+            CONFIG,
+            "check --data-dir; a new node needs --join HOST:PORT, the first node of a cluster --bootstrap",
+        ),
+        JoinError::OtherCluster { .. } => {
+            (CONFIG, "check the seeds, and --cluster or [cluster] name in the configuration file")
+        }
+        JoinError::ListMissing { .. } => {
+            (CONFIG, "start it once with the [[node]] list that it had, without seeds")
+        }
+        JoinError::Separate { .. } => {
+            (DIRECTORY, "join with an empty --data-dir; to serve the old data, start without seeds")
+        }
+        JoinError::ClusterExists { .. } => {
+            (CONFIG, "check --data-dir; if its data is lost, use --join HOST:PORT instead of --bootstrap")
+        }
+        JoinError::NodeRunning { .. } => {
+            (ADDRESS, "stop that process first, or give this node another name with --node")
+        }
+        _ => (CONFIG, "correct --addr, --zone or --node; `kvctl topology` shows the members"),
+    };
+    (code, "the node does not run, the cluster is unchanged", remedy)
 }
 
 fn io_remedy(error: &io::Error) -> &'static str {

@@ -19,9 +19,11 @@ use quorate_types::bare_value;
 mod allocator;
 mod data_dir;
 mod failure;
+mod node_flags;
 mod ready;
 
 use failure::Failure;
+use node_flags::NodeFlags;
 
 /// The configuration of `--single`: that of the Debian package, so that `kvctl` reaches either node with it.
 const SINGLE_CONFIG: &str = include_str!("../../packaging/cluster.toml");
@@ -54,15 +56,22 @@ struct Args {
     /// Print the manual page and exit.
     #[arg(long, hide = true)]
     man: bool,
+    #[command(flatten)]
+    flags: NodeFlags,
 }
 
 /// The configuration file. Environment files may add quotes or blanks to its name, or leave it empty.
-fn file(args: &Args) -> Result<PathBuf, Failure> {
+fn file(args: &Args) -> Result<Option<PathBuf>, Failure> {
     let name = args.config.clone().or_else(|| std::env::var_os("KV_CONFIG")).unwrap_or_default();
     match name.to_str().map(bare_value) {
-        Some("") => default_file(Path::new("")).ok_or_else(Failure::config_missing),
-        Some(name) => Ok(name.into()),
-        None => Ok(name.into()),
+        _ if args.single => Ok(None),
+        Some("") => match default_file(Path::new("")) {
+            None if args.flags.addr.is_some() => Ok(None),
+            None if args.flags.bootstrap || !args.flags.join.is_empty() => Err(Failure::addr_missing()),
+            found => found.map(Some).ok_or_else(Failure::config_missing),
+        },
+        Some(name) => Ok(Some(name.into())),
+        None => Ok(Some(name.into())),
     }
 }
 
@@ -93,8 +102,8 @@ const SIGNALS_AND_EXIT_CODES: &str = "Signals:
 
 Exit codes:
   0   shut down
-  2   usage or configuration
-  3   the address is in use or can't be listened on
+  2   usage or configuration, or the cluster refuses this node
+  3   the address or the node's name is in use, the address can't be listened on, or no seed answers
   11  the data directory is locked, unusable, or of another node or cluster
   12  the log or a checkpoint is damaged, or the log failed at run time
   70  a bug";
@@ -123,10 +132,10 @@ fn run(process: Process, args: &Args) -> Result<ExitCode, Failure> {
         let _ = clap_mangen::Man::new(Args::command()).render(&mut std::io::stdout());
         return Ok(ExitCode::SUCCESS);
     }
-    let file = (!args.single).then(|| file(args)).transpose()?;
+    let (file, overlay) = (file(args)?, overlay(args)?);
     let read = || match &file {
-        Some(file) => Config::load_with(file, &overlay(args)),
-        None => Config::parse_with(SINGLE_CONFIG, Path::new(""), &overlay(args)),
+        Some(file) => Config::load_with(file, &overlay),
+        None => Config::parse_with(if args.single { SINGLE_CONFIG } else { "" }, Path::new(""), &overlay),
     };
     let config = read().map_err(|e| Failure::config(&e))?;
     if args.check_config {
@@ -141,13 +150,14 @@ fn run(process: Process, args: &Args) -> Result<ExitCode, Failure> {
         give_back: allocator::RELEASE_MEMORY,
         ..StartOptions::default()
     };
-    let (starting, node) = (config.clone(), node.id.clone());
-    let start = move || Replica::start(&starting, &node, &options);
+    let node = node.id.clone();
+    let config = if args.flags.bootstrap { config.with_bootstrap() } else { config };
+    let start = move || Replica::start(&config, &node, &options);
     let ready = |replica: &Replica| {
         ready::report(if args.single {
             ready::single_lines(replica, &data_dir)
         } else {
-            ready::line(replica, &config)
+            ready::line(replica)
         });
     };
     match process.run(start, ready, Some(&read)).map_err(|e| Failure::start(&e))? {
@@ -160,6 +170,7 @@ fn run(process: Process, args: &Args) -> Result<ExitCode, Failure> {
 /// Needs no node, but one that is named must exist.
 fn check(args: &Args, config: &Config) -> Result<ExitCode, Failure> {
     let this = match (&args.node, config.local_node()) {
+        _ if config.nodes.is_empty() => format!(", seeds {}", config.seeds().join(", ")),
         (Some(_), _) | (_, Err(NodeUnknown::Variable(_))) => format!(", this is {}", node(args, config)?.id),
         _ => String::new(),
     };
@@ -172,18 +183,33 @@ fn check(args: &Args, config: &Config) -> Result<ExitCode, Failure> {
     Ok(ExitCode::SUCCESS)
 }
 
-fn overlay(args: &Args) -> Overlay {
-    let overlay = Overlay::of_process();
-    match args.log_format {
+fn overlay(args: &Args) -> Result<Overlay, Failure> {
+    let overlay = args.flags.over(Overlay::of_process(), &described_node(args)?.unwrap_or_default());
+    Ok(match args.log_format {
         None => overlay,
         Some(Format::Text) => overlay.with_flag("--log-format", "log.format", "text"),
         Some(Format::Json) => overlay.with_flag("--log-format", "log.format", "json"),
+    })
+}
+
+/// The id of the node that `--addr` belongs to. Never the host name: after a change of that, the node would join as a new one.
+fn described_node(args: &Args) -> Result<Option<String>, Failure> {
+    let variable =
+        std::env::var("KV_NODE").ok().map(|id| bare_value(&id).to_owned()).filter(|id| !id.is_empty());
+    match args.single.then(|| "n1".to_owned()).or_else(|| args.node.clone()).or(variable) {
+        None if args.flags.addr.is_some() => Err(Failure::usage(
+            "--addr needs the id of this node".to_owned(),
+            "add --node ID, or set KV_NODE",
+        )),
+        id => Ok(id),
     }
 }
 
 fn node<'a>(args: &Args, config: &'a Config) -> Result<&'a NodeConfig, Failure> {
     let known: Vec<_> = config.nodes.iter().map(|node| node.id.clone()).collect();
     match &args.node {
+        _ if known.is_empty() => Err(Failure::addr_missing()),
+        Some(id) if !config.has_member_list() => config.node(id).ok_or_else(Failure::addr_missing),
         Some(id) => {
             config.node(id).ok_or_else(|| Failure::start(&StartError::NoSuchNode { node: id.clone(), known }))
         }

@@ -6,16 +6,15 @@ use std::os::unix::net::{SocketAddr, UnixDatagram};
 use std::path::Path;
 
 use quorate_server::Replica;
-use quorate_server::config::Config;
 
 /// The line for a node of a cluster.
-pub(crate) fn line(replica: &Replica, config: &Config) -> String {
+pub(crate) fn line(replica: &Replica) -> String {
     format!(
         "{} ready on {}{} (cluster {}, generation {}, {})",
         replica.name(),
         replica.local_addr(),
         http(replica),
-        config.cluster.name,
+        replica.cluster_name(),
         replica.generation().0,
         if replica.shards() == 1 { "1 shard".to_owned() } else { format!("{} shards", replica.shards()) },
     )

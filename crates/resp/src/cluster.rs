@@ -4,7 +4,7 @@
 //!
 //! Invariants:
 //! - each slot is assigned to one node, also if nodes are down;
-//! - all nodes with the same configuration give the same answer while the same nodes are down;
+//! - all nodes with the same topology give the same answer while the same nodes are down;
 //! - the slots of a node that is down are assigned to the next live one, in the order of the node numbers; all others keep
 //!   theirs.
 //!
@@ -65,6 +65,18 @@ impl ClusterMap {
         endpoints.push(own);
         endpoints.sort_by_key(|endpoint| endpoint.node);
         ClusterMap { cluster, own: node, endpoints }
+    }
+
+    /// The map of this node with other endpoints, among which its own may be missing. Unchanged if there are none.
+    #[must_use]
+    pub fn with_endpoints(&self, mut endpoints: Vec<ClusterEndpoint>) -> ClusterMap {
+        endpoints.sort_by_key(|endpoint| endpoint.node);
+        if endpoints.is_empty() { self.clone() } else { ClusterMap { endpoints, ..*self } }
+    }
+
+    /// The endpoint of `node`.
+    pub fn endpoint(&self, node: NodeId) -> Option<&ClusterEndpoint> {
+        self.endpoints.iter().find(|endpoint| endpoint.node == node)
     }
 
     /// The division of the ring among the nodes.

@@ -67,6 +67,8 @@ enum Closing {
 #[derive(Debug)]
 pub struct Connection {
     settings: Arc<Settings>,
+    /// Whether the nodes have changed since the client connected or last asked for them here.
+    has_outdated_slots: bool,
     peer: Peer,
     session: Session,
     last: LastResults,
@@ -90,6 +92,7 @@ impl Connection {
         let flow = FlowControl::new(&settings.limits);
         Connection {
             settings,
+            has_outdated_slots: false,
             peer,
             session,
             last: LastResults::default(),

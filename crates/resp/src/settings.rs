@@ -63,7 +63,7 @@ pub struct ServerInfo {
     pub partitions_held: usize,
     /// The sync policy as a value of Redis' `appendfsync`.
     pub appendfsync: &'static str,
-    /// The names of all nodes in the configuration.
+    /// The names of the members.
     pub names: BTreeMap<NodeId, String>,
 }
 

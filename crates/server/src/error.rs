@@ -2,10 +2,12 @@
 
 use std::io;
 use std::path::PathBuf;
+use std::time::Duration;
 
 use quorate_node::TopologyInvalid;
 use quorate_store::DiskError;
 use quorate_transport::TransportError;
+use quorate_wire::ChangeRefused;
 use thiserror::Error;
 
 /// Why a node did not start. It does not listen, the data directory is unchanged, and its lock is released.
@@ -45,6 +47,9 @@ pub enum StartError {
         /// Why.
         source: TopologyInvalid,
     },
+    /// It can't take part in the cluster.
+    #[error(transparent)]
+    Join(#[from] JoinError),
     /// The listener's address is unknown.
     #[error("can't get the address of the listener at {addr}")]
     AddressUnknown {
@@ -62,4 +67,63 @@ pub enum StartError {
     /// A thread or its runtime could not be started.
     #[error("can't start a thread")]
     Thread(#[source] io::Error),
+}
+
+/// Why a node can't take part in a cluster.
+#[derive(Debug, Error)]
+#[non_exhaustive]
+pub enum JoinError {
+    /// Neither the data directory nor the configuration has the members.
+    #[error("{} has no data, and there are no seeds", dir.display())]
+    NoSeeds {
+        /// The data directory.
+        dir: PathBuf,
+    },
+    /// The data directory is of a release that saved no members.
+    #[error("{} was written by an older release and has no members", dir.display())]
+    ListMissing {
+        /// The data directory.
+        dir: PathBuf,
+    },
+    /// No seed has confirmed the node in time. It may have been added.
+    #[error("can't join within join_timeout = {after:?}: {why}")]
+    TimedOut {
+        /// `cluster.join_timeout`.
+        after: Duration,
+        /// The last failure at each seed.
+        why: String,
+    },
+    /// A seed has another cluster name.
+    #[error("{seed} belongs to cluster {theirs:?}, and this node is configured for {ours:?}")]
+    OtherCluster {
+        /// Its address.
+        seed: String,
+        /// The configured name.
+        ours: String,
+        /// The seed's.
+        theirs: String,
+    },
+    /// The node was a cluster of its own.
+    #[error("the data directory belongs to another cluster than {seed}, and clusters can't be merged")]
+    Separate {
+        /// The address of a seed.
+        seed: String,
+    },
+    /// The node was to found a cluster, but is a member of one.
+    #[error("can't found a cluster: this node is a member of the running cluster {cluster:?}")]
+    ClusterExists {
+        /// Its name.
+        cluster: String,
+    },
+    /// Another process has the node's name.
+    #[error("a node {node} is running at {addr}")]
+    NodeRunning {
+        /// The name.
+        node: String,
+        /// The address of that process.
+        addr: String,
+    },
+    /// The node's settings don't fit the cluster.
+    #[error("can't join: {0}")]
+    Refused(ChangeRefused),
 }

@@ -27,7 +27,7 @@
 //! ```
 //!
 //! The protocol is not here: `quorate-node` and `quorate-coordinator` decide what a request means and which replicas must answer.
-//! The nodes are those of the configuration.
+//! Members and keyspaces are those of the agreed topology; the configuration or a seed gives the first one.
 //!
 //! # Modules
 //!
@@ -35,7 +35,7 @@
 //!
 //! | module | |
 //! |---|---|
-//! | `start` | starts, reloads and ends a node |
+//! | `start` | starts a node, joins a cluster, reloads, ends |
 //! | `listen` | accepts connections |
 //! | `shard` | the event loop of a shard, and what only its thread uses |
 //! | `report` | status, readiness, metrics |
@@ -75,7 +75,7 @@ mod state;
 #[cfg(test)]
 mod tests;
 
-pub use error::StartError;
+pub use error::{JoinError, StartError};
 pub use quorate_store::DiskError;
 pub use release_memory::{Pace, ReleaseMemory};
 pub use start::process::{Ended, Process};

@@ -2,10 +2,14 @@
 //!
 //! Invariant: a start that fails leaves no thread behind. In the data directory only the generation may have changed.
 
+mod differences;
+mod join;
+mod linking;
 pub(crate) mod process;
 mod reload;
 pub(crate) mod replica;
 mod retry;
+mod seed;
 mod settings;
 mod setup;
 pub(crate) mod shard_thread;
@@ -17,7 +21,7 @@ use std::sync::mpsc;
 use quorate_http::Frontend;
 use quorate_http::NodeEvent;
 use quorate_node::{AgreementStart, Shard, Topology};
-use quorate_store::disk::{self, Checkpoints, OpenOptions, Opened, Reserve};
+use quorate_store::disk::{self, Checkpoints, FirstTopology, OpenOptions, Opened, Reserve};
 use quorate_store::hints::{HintLogs, HintOptions};
 use quorate_store::{DiskError, Store};
 use quorate_wal::Io;
@@ -35,6 +39,7 @@ use crate::listen::faults::NodeFaults;
 use crate::listen::http::HttpThread;
 use crate::listen::http_node::HttpNode;
 use crate::listen::recovering::Recovering;
+use crate::start::join::Membership;
 use crate::start::replica::{Replica, StartOptions, Threads};
 use crate::start::retry::StartRetry;
 use crate::start::setup::NodeSetup;
@@ -72,7 +77,7 @@ struct Starter<'a> {
     config: &'a Config,
     setup: NodeSetup,
     io: &'a Arc<dyn Io>,
-    initial: Arc<Topology>,
+    initial: Option<Arc<Topology>>,
     /// Disk space that a start may use if the disk is full.
     reserve: Arc<Reserve>,
 }
@@ -90,9 +95,19 @@ impl Replica {
         let listeners = attempts.retry(|| BoundListeners::bind(&setup));
         let recovering =
             listeners.as_ref().ok().map(|listeners| listeners.recovering(&setup.name)).transpose()?;
+        let (Membership { cluster_name, initial, report }, listeners) =
+            match join::known(config, &setup, &**io)? {
+                Some(known) => (known, listeners),
+                None => listeners.and_then(|bound| Ok((join::join(config, &setup, &**io)?, Ok(bound))))?,
+            };
+        let config = &mut config.clone();
+        config.cluster.name = cluster_name;
         let reserve = Arc::new(Reserve::of(Arc::clone(io), &setup.data_dir));
-        let starter = Starter { config, setup, io, initial: config.first_topology(&config.nodes), reserve };
+        let starter = Starter { config, setup, io, initial, reserve };
         let (mut opened, agreement) = attempts.retry(|| starter.open())?;
+        if starter.initial.is_none() {
+            join::check_not_separate(config, agreement.topology())?;
+        }
         let hint_logs = starter.on_full_disk(|| starter.hint_logs())?;
         // Checked only now: if this node runs already, "data directory locked" explains more than "address in use".
         let BoundListeners { native, resp, http, admin } = listeners?;
@@ -103,16 +118,33 @@ impl Replica {
         let listeners = starter.listeners(&state, resp)?;
         // If a later step fails, dropping `replica` ends its threads, which hold the lock of the data directory.
         let mut replica = Replica {
-            state,
+            state: Arc::clone(&state),
             addr: native,
             resp_addrs,
             options: options.clone(),
             threads: Threads::default(),
         };
+        state.events.publish(&NodeEvent::Started);
+        state.first_dials.more(1);
+        let clients = state.first_dials.pending();
+        if let Some(report) = report {
+            seed::deliver(&state, report);
+        }
         let commands =
             starter.start_threads(&mut replica, shards, opened.checkpoints, hint_logs, listeners)?;
-        let Replica { state, threads, .. } = &mut replica;
-        state.events.publish(&NodeEvent::Started);
+        replica.serve_http(http, admin, commands)?;
+        linking::wait(&state, clients)?;
+        Ok(replica)
+    }
+
+    fn serve_http(
+        &mut self,
+        http: Option<Bound>,
+        admin: Option<Bound>,
+        commands: AdminCommands,
+    ) -> Result<(), StartError> {
+        let Replica { state, threads, .. } = self;
+        let config = &state.info.config;
         let node = |pauses| Arc::new(HttpNode { state: Arc::clone(state), pauses });
         if let Some(bound) = http {
             let (info, limits) = settings::http(config, &state.identity, &bound);
@@ -127,7 +159,7 @@ impl Replica {
                 .with_faults(faults);
             threads.admin = Some(HttpThread::start("admin", state, bound, frontend)?);
         }
-        Ok(replica)
+        Ok(())
     }
 }
 
@@ -145,7 +177,11 @@ impl Starter<'_> {
             wal: wal.make_room(Arc::new(move || reserve.spend())),
         };
         let configured = config.configured_keyspaces();
-        let first = AgreementStart::first(setup.node, disk_id, initial, &configured);
+        let first = match initial {
+            Some(initial) => AgreementStart::first(setup.node, disk_id, initial, &configured),
+            // Not used: the directory has a topology.
+            None => FirstTopology { in_empty: Vec::new(), beside_data: Vec::new() },
+        };
         let open = || {
             disk::open_with_topology(
                 Arc::clone(io),
@@ -166,7 +202,7 @@ impl Starter<'_> {
             tail = ?report.tail,
             "recovered"
         );
-        if has_no_keys(&opened.stores) {
+        if has_no_keys(&opened.stores) && config.has_member_list() {
             warn!(
                 node = setup.name,
                 data_dir = %std::path::absolute(&setup.data_dir).unwrap_or_default().display(),
@@ -176,9 +212,11 @@ impl Starter<'_> {
         }
         let saved = opened.topology.as_deref().expect("the options have a default");
         let agreement =
-            AgreementStart::new(saved, report.last_lsn.get(), spare_id, Some(initial), &configured).map_err(
-                |source| StartError::Topology { path: disk::topology_path(&setup.data_dir), source },
-            )?;
+            AgreementStart::new(saved, report.last_lsn.get(), spare_id, initial.as_ref(), &configured)
+                .map_err(|source| StartError::Topology {
+                    path: disk::topology_path(&setup.data_dir),
+                    source,
+                })?;
         Ok((opened, agreement))
     }
 
@@ -205,7 +243,7 @@ impl Starter<'_> {
     /// Such a node starts, but the others never reach it.
     fn warn_if_hidden(&self, local_addr: SocketAddr) {
         let addr = &self.setup.addr;
-        if self.config.nodes.len() > 1 && is_hidden(addr, local_addr.ip()) {
+        if self.config.has_peers() && is_hidden(addr, local_addr.ip()) {
             warn!(
                 addr,
                 %local_addr,

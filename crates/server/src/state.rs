@@ -8,6 +8,7 @@ pub(crate) mod disk_space;
 pub(crate) mod events;
 pub(crate) mod fault;
 pub(crate) mod first_dials;
+mod gossip_watch;
 pub(crate) mod heartbeats;
 pub(crate) mod limits;
 pub(crate) mod log_limiter;
@@ -27,7 +28,7 @@ use std::sync::{Arc, Condvar, Mutex, PoisonError};
 use std::time::{Duration, Instant};
 
 use quorate_coordinator::Origin;
-use quorate_http::NodeEvent;
+use quorate_http::{Names, NodeEvent};
 use quorate_node::{ActiveTopology, Drain, Event, PeerChange};
 use quorate_types::{ClusterId, Generation, NodeId, SessionId};
 use tokio::sync::{Semaphore, oneshot, watch};
@@ -46,6 +47,7 @@ use descriptors::Descriptors;
 use events::Events;
 use fault::FaultState;
 use first_dials::FirstDials;
+use gossip_watch::GossipWatch;
 use heartbeats::Heartbeats;
 use node_info::NodeInfo;
 use peer_health::{PeerHealth, PeerTransition};
@@ -84,6 +86,9 @@ pub(crate) struct NodeState {
     pub(crate) redis_password: watch::Sender<Option<Vec<u8>>>,
     /// The file that it was last read from, for the start after an injected failure.
     pub(crate) redis_password_file: watch::Sender<PathBuf>,
+    /// Of the current members and keyspaces, for HTTP requests.
+    pub(crate) names: watch::Sender<Arc<Names>>,
+    gossip: watch::Sender<GossipWatch>,
     appends: AtomicU64,
     statuses: StatusQueue,
     scrapes: Arc<Semaphore>,
@@ -133,6 +138,8 @@ impl NodeState {
             redis_clients: RedisClients::default(),
             release_memory,
             redis_password: watch::Sender::default(),
+            names: watch::Sender::new(Arc::new(Names::of_topology(active.topology.view()))),
+            gossip: watch::Sender::default(),
             appends: AtomicU64::new(0),
             statuses: StatusQueue::default(),
             scrapes: Arc::new(Semaphore::new(SCRAPES_MAX)),
@@ -161,6 +168,10 @@ impl NodeState {
         self.peer_health.on_topology(self.clock.mono(), active);
         let old = self.info.active.send_replace(active.clone());
         topology_log::log_changes(&self.identity, &old, active);
+        if old.topology != active.topology {
+            self.names.send_replace(Arc::new(Names::of_topology(active.topology.view())));
+            self.events.publish(&NodeEvent::of_topology(active.topology.view()));
+        }
     }
 
     /// Counts records appended to the log.

@@ -1,6 +1,9 @@
 //! `CLUSTER`, if it is enabled by `resp.cluster`.
 
+use std::sync::Arc;
+
 use super::Connection;
+use crate::Settings;
 use crate::cluster::{ClusterView, slot};
 use crate::effects::{DriverRequest, Effects};
 use crate::parse::Args;
@@ -10,6 +13,12 @@ use crate::table::Verb;
 pub(super) const DISABLED: &str = "ERR This instance has cluster support disabled";
 
 impl Connection {
+    /// Replaces the settings after a change of members or keyspaces.
+    pub fn set_settings(&mut self, settings: Arc<Settings>) {
+        self.has_outdated_slots |= settings.cluster != self.settings.cluster;
+        self.settings = settings;
+    }
+
     pub(super) fn cluster(&mut self, verb: Verb, args: &Args<'_>, effects: &mut Effects) {
         let Some(map) = &self.settings.cluster else { return self.error(DISABLED, effects) };
         let view = match verb {
@@ -23,6 +32,7 @@ impl Connection {
             Verb::ClusterKeySlot => return self.reply_number(u64::from(slot(args.at(2)))),
             _ => ClusterView::Summary,
         };
+        self.has_outdated_slots &= view == ClusterView::Summary;
         self.request_from_driver(DriverRequest::Down, ReplyFormat::Cluster(view), effects);
     }
 

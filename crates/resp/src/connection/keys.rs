@@ -1,6 +1,7 @@
 //! Commands on keys.
 
 use bytes::Bytes;
+use quorate_types::Token;
 use quorate_wire::{ExpiryRequest, RequestBody};
 
 use super::Connection;
@@ -149,6 +150,10 @@ impl Connection {
             at += 2;
         }
         let sections = self.settings.cluster.as_ref().map_or(RingSections::WHOLE, ClusterMap::sections);
+        // Without redirects, a client may not know of new nodes, and would miss their sections.
+        if self.has_outdated_slots {
+            wanted.cursor.get_or_insert(Cursor { from: Token(0), rest: sections.count - 1, is_long: false });
+        }
         let RequestOptions { keyspace, read, .. } = self.request_options();
         let scan = Scan::new(keyspace, self.settings.hash_seed, read, wanted, sections);
         self.begin_ring_command(Work::Scan(Box::new(scan)), effects);

@@ -95,7 +95,7 @@ fn addresses(config: &Config, found: &mut Vec<Located>) {
 /// `addr`.
 fn is_advertised(config: &Config, node: &NodeConfig, key: &str) -> bool {
     match key {
-        "addr" => config.nodes.len() > 1 || !config.has_member_list(),
+        "addr" => config.has_peers(),
         "resp_addr" => {
             config.resp.cluster && Address::of(&node.addr).is_some_and(|addr| addr.host.is_unspecified())
         }

@@ -237,7 +237,7 @@ pub enum ProblemKind {
         found: String,
     },
     /// The file has no node.
-    #[error("no node; add at least one [[node]] with id and addr")]
+    #[error("no node; add at least one [[node]] with id and addr, or seeds in [cluster]")]
     NoNodes,
     /// More nodes than a ring can have.
     #[error("{nodes} nodes; a cluster has at most {MEMBERS_MAX}")]

@@ -2,8 +2,10 @@
 
 use std::fmt;
 
-use quorate_types::Level;
+use quorate_resp::ClusterEndpoint;
+use quorate_types::{Level, NodeId};
 
+use super::address::Address;
 use super::setting::{Setting, Written};
 
 /// One listener: `127.0.0.1:7379`, or `127.0.0.1:7378 read=ONE write=QUORUM`.
@@ -22,6 +24,13 @@ pub struct RespListener {
 pub struct RespListeners(pub Vec<RespListener>);
 
 impl RespListener {
+    /// Where cluster clients reach this listener of `node`: if it listens on all addresses, at the host of `node_addr`.
+    pub(crate) fn endpoint(&self, node: NodeId, node_addr: &str) -> Option<ClusterEndpoint> {
+        let Address { host, port } = Address::of(&self.addr)?;
+        let host = if host.is_unspecified() { Address::of(node_addr)?.host } else { host };
+        Some(ClusterEndpoint { node, host: host.to_string(), port })
+    }
+
     fn from_text(text: &str) -> Option<RespListener> {
         let mut words = text.split_whitespace();
         let mut listener = RespListener { addr: words.next()?.to_owned(), ..RespListener::default() };
@@ -71,6 +80,15 @@ impl Setting for RespListeners {
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn a_listener_on_all_addresses_is_reached_at_the_host_of_its_node() {
+        let reached = |text| {
+            RespListener::from_text(text)?.endpoint(NodeId(1), "db1:7381").map(|at| (at.host, at.port))
+        };
+        assert_eq!(reached("0.0.0.0:7378 read=ONE"), Some(("db1".to_owned(), 7378)));
+        assert_eq!(reached("[::1]:7379"), Some(("::1".to_owned(), 7379)));
+    }
 
     #[test]
     fn listeners_are_read_as_they_are_written_and_what_is_no_level_is_refused() {

@@ -7,6 +7,7 @@ use std::time::Duration;
 
 use quorate_types::limits::{REPLICAS_MAX, SHARDS_MAX, VALUE_BYTES_DEFAULT, VALUE_BYTES_MAX};
 use quorate_types::{KeyspaceId, Level, NodeId, ReadRepairPolicy};
+use quorate_wire::{PROTOCOL_MAX, PROTOCOL_TRACED};
 
 use super::hosts::HostNames;
 use super::listeners::RespListeners;
@@ -89,6 +90,9 @@ section! {
         seeds: Seeds = Seeds::default();
         /// How long a node tries to join before it exits.
         join_timeout: Duration = secs(60), millis(0) => secs(86_400);
+        /// Newest protocol for other nodes until the cluster is founded. With 2, that of release 0.1.0, an upgraded cluster is not
+        /// founded yet, and its members can't change.
+        protocol_max: u16 = PROTOCOL_MAX, PROTOCOL_TRACED => PROTOCOL_MAX;
     }
 }
 

@@ -1,11 +1,12 @@
 //! What a configuration says about members and keyspaces. Once the cluster is founded, its topology has priority.
 
 use std::sync::Arc;
+use std::time::Duration;
 
 use quorate_node::Topology;
 use quorate_ring::{Member, Ring};
 use quorate_types::KeyspacePolicy;
-use quorate_wire::{Endpoints, KeyspaceSpec};
+use quorate_wire::{Endpoints, IS_FOUNDED, KeyspaceSpec, PROTOCOL_MAX};
 
 use super::{Config, KeyspaceConfig, NodeConfig, Origin};
 
@@ -56,6 +57,21 @@ impl Config {
     pub(crate) fn configured_keyspaces(&self) -> Vec<KeyspaceSpec> {
         let has_entries = self.origins.keys().any(|path| path.starts_with("keyspace."));
         if has_entries || self.has_member_list() { self.keyspace_specs() } else { Vec::new() }
+    }
+
+    /// Whether other nodes must be able to connect to these.
+    pub(crate) fn has_peers(&self) -> bool {
+        self.nodes.len() > 1 || !self.has_member_list()
+    }
+
+    /// The time after which a peer that is dialled has noticed the end of this node's last process.
+    pub(crate) fn seen_down_within(&self) -> Duration {
+        self.liveness.silent_after + Duration::from_secs(2)
+    }
+
+    /// The newest protocol for links to peers, as a hello has it.
+    pub(crate) fn peer_protocol(&self, topology: &Topology) -> u16 {
+        if topology.is_founded() { PROTOCOL_MAX | IS_FOUNDED } else { self.join.protocol_max }
     }
 
     /// Whether the file, a variable or a flag sets `path`.

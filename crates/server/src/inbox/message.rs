@@ -63,6 +63,8 @@ pub(crate) enum ShardMessage {
     Event(Box<Event>),
     /// From shard 0: the topology or the addresses of members have changed.
     Topology(Box<ActiveTopology>),
+    /// Sent every second.
+    Heartbeat,
     CheckpointSlice(SliceRequest),
     /// Add this shard's part to a status.
     Status(Arc<StatusRequest>),

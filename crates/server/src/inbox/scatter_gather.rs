@@ -9,7 +9,7 @@ use quorate_coordinator::Origin;
 use quorate_node::ShardStatus;
 use quorate_status::Requests;
 use quorate_types::NodeId;
-use quorate_wire::RepairView;
+use quorate_wire::{GossipRow, RepairView};
 use tokio::sync::{OwnedSemaphorePermit, oneshot};
 
 use crate::inbox::request_counts::RequestCounts;
@@ -64,6 +64,8 @@ pub(crate) struct ShardMetrics {
     pub(crate) connections: u64,
     /// The queued bytes of each link, with its peer.
     pub(crate) links: Vec<(NodeId, u64)>,
+    /// Empty except in shard 0.
+    pub(crate) gossip: Vec<GossipRow>,
 }
 
 /// Where the metrics of all shards go.

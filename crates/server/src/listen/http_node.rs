@@ -2,7 +2,9 @@
 
 use std::sync::Arc;
 
-use quorate_http::{BoxFuture, Counter, Feed, InFlight, MetricsError, MetricsFuture, Node, TopologyStatus};
+use quorate_http::{
+    BoxFuture, Counter, Feed, InFlight, MetricsError, MetricsFuture, Names, Node, TopologyStatus,
+};
 use quorate_status::ClusterStatus;
 use quorate_types::{SpanId, Trace};
 use quorate_wire::{Request, Response};
@@ -34,6 +36,10 @@ impl Node for HttpNode {
 
     fn cluster(&self) -> BoxFuture<'_, Option<ClusterStatus>> {
         Box::pin(async { Some(cluster::status(&self.state).await) })
+    }
+
+    fn names(&self) -> Arc<Names> {
+        Arc::clone(&self.state.names.borrow())
     }
 
     fn new_span(&self) -> Option<SpanId> {

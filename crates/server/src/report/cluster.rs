@@ -21,6 +21,7 @@ pub(crate) async fn status(state: &NodeState) -> ClusterStatus {
     ClusterStatus {
         view,
         ring: Some(Arc::clone(active.topology.ring())),
+        topology: Some(active.topology),
         statuses,
         seen_by: Some(node),
         repairs: repair.map(|repair| (node, repair)).into_iter().collect(),

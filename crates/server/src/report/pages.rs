@@ -26,6 +26,7 @@ fn heading(group: Group) -> &'static str {
         Group::Coordinator => "Coordinating",
         Group::Replica => "Replica",
         Group::Peers => "Peers",
+        Group::Topology => "Topology",
         Group::Clocks => "Clocks",
         Group::Log => "Log and checkpoints",
         Group::Store => "Store",

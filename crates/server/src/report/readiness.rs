@@ -1,7 +1,7 @@
 //! Whether the node should get requests.
 //!
 //! It is ready if
-//! - it is a member, does not drain, and its log works;
+//! - it is a member that others can connect to, does not drain, and its log works;
 //! - its copies are complete, and no shard is stalled;
 //! - writes are not refused because its clock is ahead of most nodes' clocks;
 //! - for *every* partition, enough replicas are alive for the default levels of all keyspaces. Load balancers do not know the
@@ -27,6 +27,7 @@ pub(crate) fn reasons(state: &NodeState) -> Vec<String> {
         .chain(failed)
         .chain(stalled)
         .chain(no_member(&state.identity, &state.info.topology()))
+        .chain(state.unreached())
         .chain(clock_ahead(state))
         .chain(catching_up(state))
         .chain(too_few(state))
@@ -63,7 +64,7 @@ fn shortages(keyspace: Placement<'_>, down: &[NodeId], nodes_alive: usize, names
     let (name, policy) = (&keyspace.entry.spec.name, keyspace.policy());
     let shortage = |(what, level): (&str, Level)| {
         let required = |n| level.required(n).unwrap_or(n);
-        let has_stand_ins = policy.sloppy && !matches!(level, Level::All | Level::Linearizable);
+        let has_stand_ins = policy.is_sloppy_at(level);
         let is_short = |set: &[NodeId]| {
             let alive = set.iter().filter(|node| !down.contains(node)).count();
             required(set.len()) > if has_stand_ins { alive.max(nodes_alive) } else { alive }
@@ -95,7 +96,7 @@ mod tests {
     const NODES: [NodeId; 4] = [NodeId(1), NodeId(2), NodeId(3), NodeId(4)];
 
     fn keyspace(n: usize, read_level: Level, write_level: Level) -> KeyspaceSpec {
-        KeyspaceSpec::new("k", KeyspacePolicy { read_level, write_level, ..KeyspacePolicy::quorum(n) })
+        KeyspaceSpec::new("k", KeyspacePolicy { read_level, write_level, n, ..KeyspacePolicy::default() })
     }
 
     fn said(keyspace: &KeyspaceSpec, down: &[NodeId]) -> Vec<String> {

@@ -2,7 +2,7 @@
 
 use std::borrow::Cow;
 
-use quorate_wire::{KeyspaceRepair, KeyspaceStatus};
+use quorate_wire::{KeyspaceRepair, KeyspaceStatus, MemberState};
 
 use super::snapshot::{PeerMetrics, Sample, Snapshot, Value};
 use super::table::Source::{Counter, Counters, Found};
@@ -12,6 +12,7 @@ use crate::inbox::request_counts::AnswerCount;
 use crate::inbox::request_labels::Protocol;
 use crate::report::repair;
 use crate::state::limits::LIMITS;
+use crate::state::topology_log::partitions_to_move;
 
 fn bare(value: impl Into<Value>) -> Vec<Sample> {
     vec![Sample::bare(value)]
@@ -80,6 +81,18 @@ fn node(snapshot: &Snapshot) -> Vec<Sample> {
         labels: vec![status.name.clone(), snapshot.cluster_name.clone(), status.generation.0.to_string()],
         value: Value::Whole(1),
     }]
+}
+
+fn members(snapshot: &Snapshot) -> Vec<Sample> {
+    use MemberState::{Absent, Active, Leaving, Lost};
+    let count =
+        |state| snapshot.topology.members().iter().filter(|member| member.state == state).count() as u64;
+    let states = [("active", Active), ("leaving", Leaving), ("lost", Lost), ("absent", Absent)];
+    states.map(|(label, state)| Sample::of(label, count(state))).into()
+}
+
+fn suspicion(snapshot: &Snapshot) -> Vec<Sample> {
+    snapshot.gossip.iter().map(|(name, row)| Sample::of(name, row.phi_milli as f64 / 1e3)).collect()
 }
 
 fn maybe<V: Into<Value>>(value: Option<V>) -> Vec<Sample> {
@@ -172,8 +185,20 @@ metrics! {
         "Partitions whose copies here are incomplete after the loss of a disk. Other replicas answer reads of them.";
     Store Gauge "quorate_catch_up_seconds_left" = Found(|s| bare(s.counter("catch_up_seconds_left"))),
         "Estimated time until these copies are complete.";
-    Node Gauge "quorate_topology_epoch" = Found(|s| bare(s.counter("topology_epoch"))),
+    Topology Gauge "quorate_topology_epoch" = Found(|s| bare(s.counter("topology_epoch"))),
         "Epoch of the topology that the members have agreed on; 1: the cluster is not founded.";
+    Topology Gauge "quorate_topology_members" ["state"] = Found(members),
+        "Members that are active, leaving, lost or absent.";
+    Topology Gauge "quorate_topology_partitions_to_move" = Found(|s| bare(partitions_to_move(&s.topology))),
+        "Partitions of the cluster that are not yet where they belong; each keyspace counts separately.";
+    Topology Counter "quorate_topology_copies_moved" = Found(|s| bare(s.topology.view().copies_moved)),
+        "Copies of partitions that have moved in the cluster since its founding.";
+    Topology Gauge "quorate_surplus_copies" = Found(|s| bare(s.counter("surplus_copies"))),
+        "Copies of partitions that this node must still hand over or drop.";
+    Topology Gauge "quorate_stand_in_records" = Found(|s| bare(s.counter("stand_in_records"))),
+        "Records that this node holds for replicas that were down (sloppy quorum).";
+    Peers Gauge "quorate_peer_suspicion" ["peer"] = Found(suspicion),
+        "Phi of the failure detector, from the peer's heartbeats; above 8 the peer is suspected.";
     Hints Gauge "quorate_hints_durable" ["target"] = Found(|s| per_target(s, |hints| Some(hints.durable))),
         "Hints on disk that wait for their target.";
     Hints Gauge "quorate_hints_bytes" ["target"] = Found(|s| per_target(s, |hints| Some(hints.bytes))),

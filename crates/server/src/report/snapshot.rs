@@ -1,12 +1,13 @@
 //! The data of one scrape, from which the metrics are read.
 
 use std::collections::BTreeMap;
+use std::sync::Arc;
 
 use quorate_http::InFlight;
-use quorate_node::ShardStatus;
+use quorate_node::{ShardStatus, Topology};
 use quorate_types::NodeId;
 use quorate_wal::{Marks, Stats};
-use quorate_wire::{NodeStatus, RepairView};
+use quorate_wire::{GossipRow, NodeStatus, RepairView};
 
 use super::process::Process;
 use crate::inbox::request_counts::RequestCounts;
@@ -79,6 +80,9 @@ pub(crate) struct Snapshot {
     pub(crate) peers: Vec<PeerMetrics>,
     /// Hints by target, with the target's name.
     pub(crate) hints: Vec<(String, quorate_wire::HintStatus)>,
+    pub(crate) topology: Arc<Topology>,
+    /// The peers that have sent a heartbeat, with their names.
+    pub(crate) gossip: Vec<(String, GossipRow)>,
     pub(crate) clients: [u64; 3],
     pub(crate) partial_commands_bytes: u64,
     pub(crate) http: InFlight,
@@ -92,17 +96,21 @@ impl Snapshot {
     pub(crate) fn new(state: &NodeState, parts: Vec<ShardMetrics>, http: InFlight) -> Snapshot {
         let mut requests = RequestCounts::new();
         let (mut connections, mut links, mut statuses) = (0, Vec::new(), Vec::new());
-        let mut repairs = Vec::new();
+        let (mut repairs, mut gossip) = (Vec::new(), Vec::new());
         for part in parts {
             requests.add(&part.requests);
             connections += part.connections;
             links.extend(part.links);
             statuses.push(part.status);
+            gossip.extend(part.gossip);
             repairs.push(part.repair);
         }
         let mut status = merged(state, &statuses);
         let name = |node| state.info.name_of(node);
+        gossip.retain(|row| row.node != state.identity.node && row.heartbeat.is_some());
         Snapshot {
+            topology: state.info.topology(),
+            gossip: gossip.into_iter().map(|row| (name(row.node), row)).collect(),
             counters: std::mem::take(&mut status.counters).into_iter().collect(),
             cluster_name: state.identity.cluster_name.clone(),
             repair: repair::merged(repairs),

@@ -25,6 +25,7 @@ pub(crate) enum Group {
     Coordinator,
     Replica,
     Peers,
+    Topology,
     Clocks,
     Log,
     Store,
@@ -82,6 +83,9 @@ impl Group {
     fn of_counter(name: &str, otherwise: Group) -> Group {
         const PREFIXES: &[(&str, Group)] = &[
             ("hint", Group::Hints),
+            ("stand_in", Group::Topology),
+            ("handed_over", Group::Topology),
+            ("records_dropped", Group::Topology),
             ("purged", Group::Repair),
             ("clock", Group::Clocks),
             ("resp_", Group::RedisClients),

@@ -13,9 +13,7 @@ use std::time::Duration;
 use quorate_node::{ActiveTopology, DialFailure, Direction, LinkPeer};
 use quorate_transport::{Dialer, RedialHandle, RedialOptions, Transport, TransportError, handshake};
 use quorate_types::NodeId;
-use quorate_wire::{
-    HandshakeRefusal, Hello, IS_FOUNDED, LinkEpoch, PROTOCOL_MAX, PROTOCOL_MIN, Role, Welcome,
-};
+use quorate_wire::{HandshakeRefusal, Hello, LinkEpoch, PROTOCOL_MIN, Role, Welcome};
 use tokio::sync::{oneshot, watch};
 use tokio::task::JoinSet;
 use tracing::{info, warn};
@@ -174,7 +172,7 @@ impl LocalShard {
         let (identity, topology) = (&self.state.identity, self.state.info.topology());
         Hello {
             protocol_min: PROTOCOL_MIN,
-            protocol_max: PROTOCOL_MAX | if topology.is_founded() { IS_FOUNDED } else { 0 },
+            protocol_max: self.state.info.config.peer_protocol(&topology),
             cluster: Some(identity.cluster),
             cluster_name: identity.cluster_name.clone(),
             dialled: Some(peer.node),
@@ -224,13 +222,15 @@ impl LocalShard {
     }
 
     fn dial_failed(&self, peer: &Peer, addr: &str, failure: &TransportError) {
-        if let TransportError::HandshakeRefused {
-            refusal: HandshakeRefusal::NoSuchShard { shards, .. },
-            ..
-        } = failure
-        {
-            peer.set_shards(*shards);
-            return;
+        let refusal =
+            if let TransportError::HandshakeRefused { refusal, .. } = failure { Some(refusal) } else { None };
+        match refusal {
+            Some(HandshakeRefusal::NoSuchShard { shards, .. }) => {
+                peer.set_shards(*shards);
+                return;
+            }
+            Some(HandshakeRefusal::NodeRunning { addr }) => self.state.info.set_other_process(addr),
+            _ => {}
         }
         self.state.counters.dials_failed.increment();
         let why =
@@ -239,7 +239,7 @@ impl LocalShard {
         let is_first = peer.addresses.borrow().first().is_some_and(|first| first == addr);
         if is_first && self.state.info.is_new_dial_failure(peer.node, &why) {
             let name = self.state.info.name_of(peer.node);
-            if let TransportError::HandshakeRefused { .. } = failure {
+            if refusal.is_some() {
                 warn!(peer = name, addr, why, "no link");
             } else {
                 info!(peer = name, addr, why, "no link");

@@ -4,3 +4,4 @@ mod client;
 pub(crate) mod connections;
 pub(crate) mod last_reply;
 mod reader;
+mod settings;

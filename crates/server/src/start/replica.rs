@@ -80,7 +80,7 @@ pub(super) struct Threads {
 impl Replica {
     /// Starts node `node` of `config`: recovers its data, listens, and dials its peers. Returns when it serves.
     ///
-    /// Blocks during recovery. Must not be called within an async runtime.
+    /// Blocks while it joins and recovers. Must not be called within an async runtime.
     pub fn start(config: &Config, node: &str, options: &StartOptions) -> Result<Replica, StartError> {
         Replica::start_on(config, node, options, &StdIo::shared())
     }
@@ -108,6 +108,11 @@ impl Replica {
     /// Its id in the configuration.
     pub fn name(&self) -> &str {
         &self.state.identity.name
+    }
+
+    /// The name of its cluster.
+    pub fn cluster_name(&self) -> &str {
+        &self.state.identity.cluster_name
     }
 
     /// Its number, a hash of the id.

@@ -10,10 +10,9 @@ use quorate_resp::{ClusterEndpoint, ClusterMap, Settings};
 use quorate_store::disk::Identity;
 use quorate_transport::{Tcp, TcpOptions, Transport};
 use quorate_types::limits::{KEY_BYTES_MAX, VALUE_BYTES_MAX};
-use quorate_types::{KeyspaceId, NodeId, PartitionId, decode_text};
+use quorate_types::{KeyspaceId, NodeId, decode_text};
 use quorate_wal as wal;
 
-use crate::config::address::Address;
 use crate::config::{Config, NodeConfig, RespListener, SyncPolicy};
 use crate::error::StartError;
 use crate::listen::bound::Bound;
@@ -91,18 +90,13 @@ pub(crate) fn transport(config: &Config) -> Arc<dyn Transport> {
 /// stays open.
 const ARGUMENT_SLACK_BYTES: u64 = 64 << 10;
 
-/// The settings of the listener for Redis clients at `port`.
+/// The settings of the listener for Redis clients at `port`, without what each shard adds from the topology.
 pub(crate) fn resp(state: &NodeState, listener: &RespListener, port: u16) -> Result<Settings, StartError> {
-    let (config, identity, ring) =
-        (&state.info.config, &state.identity, Arc::clone(state.info.topology().ring()));
-    let keyspace = config.keyspace(&config.resp.keyspace);
-    let (name, replicas) =
-        keyspace.map_or((String::new(), 1), |keyspace| (keyspace.name.clone(), keyspace.n));
-    let held = PartitionId::all().filter(|&at| ring.replicas(at, replicas).contains(&identity.node)).count();
+    let (config, identity) = (&state.info.config, &state.identity);
     Ok(Settings {
         limits: resp_limits(config),
         keyspace: KeyspaceId::of_name(&config.resp.keyspace),
-        hash_seed: ring.seed(),
+        hash_seed: identity.cluster.0,
         read: listener.read,
         write: listener.write,
         password: password(&config.resp.password_file)?,
@@ -112,34 +106,23 @@ pub(crate) fn resp(state: &NodeState, listener: &RespListener, port: u16) -> Res
             cluster: identity.cluster_name.clone(),
             version: env!("CARGO_PKG_VERSION").to_owned(),
             port,
-            keyspace: name,
-            replicas,
-            partitions_held: held,
+            keyspace: config.resp.keyspace.clone(),
+            replicas: 1,
             appendfsync: match config.wal.sync {
                 SyncPolicy::Always => "always",
                 SyncPolicy::Interval => "everysec",
                 SyncPolicy::Os => "no",
             },
-            names: config.nodes.iter().map(|node| (node.number(), node.id.clone())).collect(),
+            ..quorate_resp::ServerInfo::default()
         },
     })
 }
 
-/// For each node, its listener with the same levels as `listener`, which is this node's at `port`.
+/// The map with only `listener`, which is this node's at `port`.
 fn cluster_map(config: &Config, identity: &NodeIdentity, listener: &RespListener, port: u16) -> ClusterMap {
-    let listener_of = |node: &NodeConfig, at: &RespListener| {
-        let Address { host, port } = Address::of(&at.addr)?;
-        // A node that listens on all addresses is reached at the host of `addr`.
-        let host = if host.is_unspecified() { Address::of(&node.addr)?.host } else { host };
-        Some(ClusterEndpoint { node: node.number(), host: host.to_string(), port })
-    };
-    let alike = |other: &&RespListener| (other.read, other.write) == (listener.read, listener.write);
-    let others = config.nodes.iter().filter(|node| node.number() != identity.node);
-    let others = others.filter_map(|node| listener_of(node, node.resp_addr.0.iter().find(alike)?)).collect();
-    let own = config.nodes.iter().find(|node| node.number() == identity.node);
-    let host = own.and_then(|node| listener_of(node, listener)).map_or_else(String::new, |found| found.host);
-    let own = ClusterEndpoint { node: identity.node, host, port };
-    ClusterMap::new(config.cluster_id(), own, others)
+    let own = config.node(&identity.name).and_then(|node| listener.endpoint(identity.node, &node.addr));
+    let host = own.map_or_else(String::new, |found| found.host);
+    ClusterMap::new(identity.cluster, ClusterEndpoint { node: identity.node, host, port }, Vec::new())
 }
 
 fn resp_limits(config: &Config) -> quorate_resp::Limits {
@@ -181,8 +164,6 @@ pub(crate) fn http(
         cluster: identity.cluster_name.clone(),
         version: env!("CARGO_PKG_VERSION").to_owned(),
         generation: identity.generation.0,
-        names: config.nodes.iter().map(|node| (node.number(), node.id.clone())).collect(),
-        keyspaces: config.keyspaces.iter().map(|keyspace| keyspace.name.clone()).collect(),
         keyspace: http.keyspace.clone(),
         hosts: hosts(config, bound),
     };
@@ -219,48 +200,7 @@ pub(crate) fn password(path: &Path) -> Result<Option<Vec<u8>>, StartError> {
 
 #[cfg(test)]
 mod tests {
-    use quorate_types::{ClusterId, Generation};
-
     use super::*;
-
-    #[test]
-    fn cluster_clients_get_the_listeners_with_the_same_levels_of_all_nodes() {
-        let node = |k: u8, resp: &str| {
-            format!("[[node]]\nid = \"n{k}\"\naddr = \"10.0.0.{k}:7381\"\nresp_addr = \"{resp}\"\n")
-        };
-        let nodes = [
-            node(1, "0.0.0.0:7379, 0.0.0.0:7378 read=ONE"),
-            node(2, "0.0.0.0:7388 read=ONE, 0.0.0.0:7389"),
-            node(3, "[::1]:7379"),
-            node(4, ""),
-        ];
-        let text = format!("[cluster]\nname = \"c\"\n{}", nodes.concat());
-        let config = Config::parse(&text, Path::new(".")).unwrap();
-        let identity = NodeIdentity {
-            node: NodeId::of_name("n1"),
-            name: "n1".to_owned(),
-            cluster: config.cluster_id(),
-            cluster_name: "c".to_owned(),
-            generation: Generation(1),
-        };
-        let listener_of = |name: &str, host: &str, port| ClusterEndpoint {
-            node: NodeId::of_name(name),
-            host: host.to_owned(),
-            port,
-        };
-        let map = |own: ClusterEndpoint, others| ClusterMap::new(ClusterId::of_name("c"), own, others);
-        let listeners = &config.nodes[0].resp_addr.0;
-        let plain = vec![listener_of("n2", "10.0.0.2", 7389), listener_of("n3", "::1", 7379)];
-        assert_eq!(
-            cluster_map(&config, &identity, &listeners[0], 7379),
-            map(listener_of("n1", "10.0.0.1", 7379), plain)
-        );
-        let at_one = vec![listener_of("n2", "10.0.0.2", 7388)];
-        assert_eq!(
-            cluster_map(&config, &identity, &listeners[1], 7378),
-            map(listener_of("n1", "10.0.0.1", 7378), at_one)
-        );
-    }
 
     #[test]
     fn the_limit_of_one_command_is_at_most_that_of_all() {

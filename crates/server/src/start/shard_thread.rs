@@ -30,7 +30,7 @@ use crate::shard::log::ShardLog;
 use crate::shard::peer_links::PeerLinks;
 use crate::shard::redis::connections::RedisConnections;
 use crate::shard::slow_log::SlowLog;
-use crate::start::settings;
+use crate::start::{differences, seed, settings};
 use crate::state::NodeState;
 use crate::state::heartbeats::wake_regularly;
 use crate::state::thread::runtime;
@@ -70,6 +70,12 @@ impl ShardThread {
             let inbox = Arc::clone(&self.state.inboxes[self.index]);
             tokio::spawn(wake_regularly(Arc::clone(&inbox)));
             tokio::spawn(report_pace(move |pace| inbox.push(ShardMessage::ReleaseMemory(pace))));
+            if self.index == 0 {
+                tokio::spawn(differences::log_when_known(Arc::clone(&self.state)));
+                if !self.state.info.config.has_member_list() {
+                    tokio::spawn(seed::ask_without_majority(Arc::clone(&self.state), Arc::clone(&transport)));
+                }
+            }
             self.into_loop(&transport).run().await;
         });
     }

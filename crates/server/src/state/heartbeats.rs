@@ -10,6 +10,7 @@ use std::time::Duration;
 use quorate_types::Mono;
 
 use crate::inbox::Inbox;
+use crate::inbox::message::ShardMessage;
 
 const HEARTBEAT_EVERY: Duration = Duration::from_secs(1);
 /// Without a tick for this long, the node is not ready.
@@ -48,9 +49,10 @@ impl Heartbeats {
 /// Makes the shard of `inbox` do a tick every [`HEARTBEAT_EVERY`]. Runs on the shard's thread, and never returns.
 pub(crate) async fn wake_regularly(inbox: Arc<Inbox>) {
     let mut interval = tokio::time::interval(HEARTBEAT_EVERY);
+    interval.set_missed_tick_behavior(tokio::time::MissedTickBehavior::Delay);
     loop {
         interval.tick().await;
-        inbox.wake();
+        inbox.push(ShardMessage::Heartbeat);
     }
 }
 

@@ -2,7 +2,7 @@
 
 use std::collections::BTreeMap;
 use std::sync::atomic::{AtomicU64, Ordering};
-use std::sync::{Arc, Mutex, PoisonError};
+use std::sync::{Arc, Mutex, OnceLock, PoisonError};
 
 use quorate_node::{ActiveTopology, Topology};
 use quorate_store::disk::Manifest;
@@ -31,6 +31,7 @@ pub(crate) struct NodeInfo {
     dials: Mutex<BTreeMap<NodeId, String>>,
     /// The process that answered the last successful dial to a peer, and its address.
     reached: Mutex<BTreeMap<NodeId, (Generation, String)>>,
+    other_process: OnceLock<String>,
 }
 
 impl NodeInfo {
@@ -45,6 +46,7 @@ impl NodeInfo {
             replay_lsn: AtomicU64::new(0),
             dials: Mutex::default(),
             reached: Mutex::default(),
+            other_process: OnceLock::new(),
         }
     }
 
@@ -72,6 +74,19 @@ impl NodeInfo {
     /// The generation and the address of `peer` at the last successful dial.
     pub(crate) fn reached(&self, peer: NodeId) -> Option<(Generation, String)> {
         self.reached.lock().unwrap_or_else(PoisonError::into_inner).get(&peer).cloned()
+    }
+
+    /// Records that a peer is linked to a process of this node's name at `addr`.
+    pub(crate) fn set_other_process(&self, addr: &str) {
+        self.other_process.get_or_init(|| addr.to_owned());
+    }
+
+    /// The address of that process, as long as no peer has accepted this one.
+    pub(crate) fn other_process(&self) -> Option<String> {
+        self.other_process
+            .get()
+            .filter(|_| self.reached.lock().unwrap_or_else(PoisonError::into_inner).is_empty())
+            .cloned()
     }
 
     /// The current topology. Takes a lock; do not keep the result.

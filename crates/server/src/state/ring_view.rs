@@ -4,13 +4,13 @@ use std::collections::BTreeMap;
 
 use quorate_node::{ActiveTopology, Topology};
 use quorate_types::{NodeId, PartitionId};
-use quorate_wire::{KeyspaceEntry, MemberState, RingKeyspace, RingNode, RingView, TopologyMember};
+use quorate_wire::{KeyspaceEntry, RingKeyspace, RingNode, RingView, TopologyMember};
 
 use crate::config::Config;
 use crate::state::NodeState;
 
 impl NodeState {
-    /// The active members with their vnodes: where copies are once all moves have ended.
+    /// The members with their vnodes: where copies are once all moves have ended. Only active members have vnodes.
     pub(crate) fn ring_view(&self, active: &ActiveTopology) -> RingView {
         let (ring, down) = (active.topology.ring(), self.peer_health.down());
         let node = |member: &TopologyMember| RingNode {
@@ -23,7 +23,7 @@ impl NodeState {
             vnodes: member.vnodes.clone(),
             owned_partitions: 0,
         };
-        let members = active.topology.members().iter().filter(|member| member.state == MemberState::Active);
+        let members = active.topology.members().iter();
         let mut nodes: BTreeMap<NodeId, RingNode> =
             members.map(|member| (member.node, node(member))).collect();
         for partition in PartitionId::all() {

@@ -120,7 +120,10 @@ impl ShardLoop {
                 taken.messages += self.take_redis_requests(now);
                 self.drain(now, drain);
             }
-            ShardMessage::DrainTimeout(_) => {}
+            ShardMessage::Heartbeat if self.index == 0 => {
+                self.state.on_gossip_table(&self.shard.gossip_table(now.mono))
+            }
+            ShardMessage::DrainTimeout(_) | ShardMessage::Heartbeat => {}
             ShardMessage::ReleaseMemory(pace) => self.release_memory(pace),
         }
     }
@@ -309,6 +312,7 @@ impl ShardLoop {
             requests: self.meter.counts().clone(),
             connections: self.connections.clients(),
             links: self.connections.links(),
+            gossip: self.shard.gossip_table(now.mono),
         };
         if let Some(parts) = request.add(metrics) {
             request.requester.send(parts);

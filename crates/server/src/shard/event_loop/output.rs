@@ -15,6 +15,8 @@ use crate::shard::trace_log;
 impl ShardLoop {
     /// Carries out all effects but those for the log.
     pub(super) fn carry_out(&mut self) {
+        // First: whoever hears of a change may use it at once, through any shard.
+        self.carry_out_topology();
         for (link, message) in self.effects.sends.drain(..) {
             self.connections.send(link, &message);
         }
@@ -39,7 +41,6 @@ impl ShardLoop {
         for message in std::mem::take(&mut self.effects.siblings) {
             self.send_to_other_shards(&message);
         }
-        self.carry_out_topology();
         for link in self.effects.close.drain(..) {
             self.connections.close(ConnectionId(link.0));
         }
@@ -89,6 +90,7 @@ impl ShardLoop {
     /// Updates what this thread derives from the topology.
     pub(super) fn follow_topology(&mut self, active: &ActiveTopology) {
         self.links.follow(active);
+        self.redis.follow_topology();
         self.meter.set_keyspaces(&self.state.info.keyspaces());
     }
 

@@ -4,7 +4,7 @@ use std::io;
 use std::sync::Arc;
 
 use bytes::{Buf, BytesMut};
-use quorate_resp::Connection;
+use quorate_resp::{Connection, Settings};
 use quorate_types::Mono;
 use tokio::net::TcpStream;
 use tokio::net::tcp::OwnedWriteHalf;
@@ -21,6 +21,8 @@ const OUTPUT_KEPT_BYTES: usize = 16 << 10;
 
 pub(super) struct RedisClient {
     pub(super) machine: Connection,
+    /// The settings of its listener when it connected.
+    pub(super) listener: Arc<Settings>,
     pub(super) socket: Arc<OwnedWriteHalf>,
     pub(super) reader: AbortHandle,
     pub(super) read_control: Arc<ReadControl>,

@@ -27,6 +27,7 @@ use tracing::{debug, info, warn};
 use super::client::{Blocked, Closing, RedisClient};
 use super::last_reply::send_last;
 use super::reader::{ReadControl, Reader};
+use super::settings::CurrentSettings;
 use crate::inbox::connection_id::ConnectionId;
 use crate::inbox::message::ShardMessage;
 use crate::inbox::new_connection::NewRedisClient;
@@ -49,6 +50,7 @@ pub(crate) struct RedisConnections {
     open: HashMap<u64, RedisClient, BuildHasherDefault<NumberHasher>>,
     /// Clients with replies to send.
     dirty: Vec<ConnectionId>,
+    settings: CurrentSettings,
     effects: Effects,
     requests: Vec<(Origin, Request)>,
     timeout_check: TimeoutCheck,
@@ -66,6 +68,7 @@ impl RedisConnections {
             now: Now::default(),
             open: HashMap::default(),
             dirty: Vec::new(),
+            settings: CurrentSettings::default(),
             effects: Effects::default(),
             requests: Vec::new(),
             timeout_check: TimeoutCheck::default(),
@@ -77,6 +80,14 @@ impl RedisConnections {
     /// Sets the time of this tick.
     pub(crate) fn set_time(&mut self, now: Now) {
         self.now = now;
+    }
+
+    /// Gives all clients the current members and keyspace.
+    pub(crate) fn follow_topology(&mut self) {
+        self.settings = CurrentSettings::default();
+        for client in self.open.values_mut() {
+            client.machine.set_settings(self.settings.of(&client.listener, &self.state));
+        }
     }
 
     /// Whether something is left for the next tick.
@@ -112,7 +123,7 @@ impl RedisConnections {
             Err(failure) => return debug!(%failure, "connection closed before its shard had it"),
         };
         let (read, write) = stream.into_split();
-        let machine = Connection::new(settings, peer, self.now);
+        let machine = Connection::new(self.settings.of(&settings, &self.state), peer, self.now);
         let clients = &self.state.redis_clients;
         clients.set(id, machine.client_info());
         let read_control = Arc::new(ReadControl::default());
@@ -120,6 +131,7 @@ impl RedisConnections {
         let reader = Reader { id, inbox, control: Arc::clone(&read_control) };
         let client = RedisClient {
             machine,
+            listener: settings,
             socket: Arc::new(write),
             reader: tokio::spawn(reader.run(read)).abort_handle(),
             read_control,

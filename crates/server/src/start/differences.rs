@@ -1,0 +1,76 @@
+//! Where the configuration differs from the topology, which has priority, and the commands that would change the topology.
+
+use std::sync::Arc;
+
+use quorate_node::Topology;
+use quorate_wire::{KeyspaceSettings, MemberState};
+use tracing::warn;
+
+use crate::config::Config;
+use crate::state::NodeState;
+
+/// Logs each difference, once the cluster is founded and edited keyspaces are applied.
+pub(super) async fn log_when_known(state: Arc<NodeState>) {
+    let mut changes = state.info.active.subscribe();
+    let known = changes.wait_for(|active| active.topology.is_founded() && !active.has_pending_edits);
+    if let Ok(topology) = known.await.map(|active| Arc::clone(&active.topology)) {
+        log(&state.info.config, &topology);
+    }
+}
+
+fn log(config: &Config, topology: &Topology) {
+    for (difference, command) in
+        of_members(config, topology).into_iter().chain(of_keyspaces(config, topology))
+    {
+        warn!(
+            difference,
+            command,
+            "the configuration differs from the cluster and is ignored in this: update it, or change the cluster with the command"
+        );
+    }
+    let nodes = topology.ring().members().len();
+    for keyspace in topology.keyspaces().filter(|keyspace| keyspace.policy().n > nodes) {
+        let (n, keyspace) = (keyspace.policy().n, &keyspace.entry.spec.name);
+        warn!(keyspace, n, nodes, "keys have fewer than n copies until more nodes have joined");
+    }
+}
+
+fn of_members(config: &Config, topology: &Topology) -> Vec<(String, String)> {
+    let mut found = Vec::new();
+    let mut add = |difference, verb: String| found.push((difference, format!("kvctl topology {verb}")));
+    for node in &config.nodes {
+        let id = &node.id;
+        let Some(member) = topology.member(node.number()) else {
+            add(format!("{id} is not a member"), format!("add {id} --addr {}", node.addr));
+            continue;
+        };
+        let is_given = |key| config.has_member_list() || config.is_set(&format!("node.{id}.{key}"));
+        if is_given("capacity") && member.capacity != node.capacity.into() {
+            add(
+                format!("{id} has capacity {}", member.capacity.value()),
+                format!("set {id} --capacity {}", node.capacity),
+            );
+        }
+        let zone = member.zone.as_deref().unwrap_or_default();
+        if is_given("zone") && zone != node.zone {
+            add(format!("{id} has zone '{zone}'"), format!("set {id} --zone '{}'", node.zone));
+        }
+    }
+    let active = topology.members().iter().filter(|member| member.state == MemberState::Active);
+    for member in active.filter(|member| config.has_member_list() && config.node(&member.name).is_none()) {
+        add(format!("{} is a member and not listed", member.name), format!("remove {}", member.name));
+    }
+    found
+}
+
+fn of_keyspaces(config: &Config, topology: &Topology) -> impl Iterator<Item = (String, String)> {
+    config.configured_keyspaces().into_iter().filter_map(|spec| {
+        let name = &spec.name;
+        let Some(keyspace) = topology.keyspace(spec.id) else {
+            return Some((format!("there is no keyspace {name}"), format!("kvctl keyspace create {name}")));
+        };
+        let actual = KeyspaceSettings::between(Some(spec.policy), keyspace.policy());
+        (keyspace.policy() != spec.policy)
+            .then(|| (format!("keyspace {name} has {actual}"), format!("kvctl keyspace alter {name}")))
+    })
+}
