@@ -42,7 +42,7 @@ const CRATES: &[Crate] = &[
     entry("wire", Kind::Pure, &["types"]),
     entry("membership", Kind::Pure, &["types", "ring", "wire"]),
     entry("resp", Kind::Pure, &["types", "wire"]),
-    entry("status", Kind::Pure, &["types", "ring", "wire"]),
+    entry("status", Kind::Pure, &["types", "ring", "wire", "membership"]),
     entry("http", Kind::Driver, &["types", "wire", "status"]),
     entry("store", Kind::Disk, &["types", "wal"]),
     entry("coordinator", Kind::Pure, &["types", "ring", "wire", "membership"]),

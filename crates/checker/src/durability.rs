@@ -22,13 +22,14 @@ pub(super) fn check(findings: &mut Findings, register: &Register<'_>) {
     let copies = register.final_copies();
     let mut newest: Vec<Option<Version>> = copies.iter().map(|copy| register.newest_of(copy)).collect();
     newest.sort_unstable();
-    let unread = usize::from(register.promise.n).saturating_sub(newest.len());
+    let unread = register.quorums.n().saturating_sub(newest.len());
     let reads = ReadIndex::new(register);
     // If the newest write is lost, so are the older ones that it replaced: that is one violation.
     for write in newest_first(register) {
         let (Some(version), Some(ack)) = (write.version(), write.first_ack()) else { continue };
         let lost_disks = register.losses.count_between(write.begun, Mono(u64::MAX));
-        let needed = ack.required.saturating_sub(lost_disks);
+        // Stand-ins have handed their copies over by the end.
+        let needed = ack.required.max(1).saturating_sub(lost_disks);
         let survival = reads.survival(register, write);
         let check_copies = needed > 0 && !copies.is_empty();
         if survival == Survival::NeverRead && !check_copies {
@@ -100,7 +101,7 @@ struct ByVersion {
 
 impl ReadIndex {
     pub(super) fn new(register: &Register<'_>) -> ReadIndex {
-        let n = usize::from(register.promise.n);
+        let n = register.quorums.n();
         let mut by_losses: Vec<Vec<&Read<'_>>> = vec![Vec::new(); register.losses.count() + 1];
         for read in &register.reads {
             by_losses[register.losses.count_between(Mono(0), read.ended)].push(read);
@@ -121,7 +122,7 @@ impl ReadIndex {
         // Each disk that was lost since the write began leaves one replica less to overlap with.
         let since = self.by_losses.iter().skip(register.losses.count_before(write.begun));
         for (by_required, copies) in since.zip((1..=required).rev()) {
-            let needed = usize::from(register.promise.n) + 1 - copies;
+            let needed = register.quorums.n() + 1 - copies;
             let Some(reads) = by_required.get(needed) else { continue };
             let index = reads.versions.partition_point(|read| *read < Some(version));
             missed = missed.max(after(reads.last_before[index]));

@@ -32,7 +32,7 @@ pub(super) fn acknowledged(register: &Register<'_>) -> Vec<Replicated> {
 }
 
 pub(super) fn check(findings: &mut Findings, register: &Register<'_>) {
-    let n = usize::from(register.promise.n);
+    let n = register.quorums.n();
     let acknowledged = acknowledged(register);
     let Some(copies_max) = acknowledged.iter().map(|known| known.copies).max() else { return };
     findings.checked(register.reads.iter().filter(|read| read.required + copies_max > n).count());

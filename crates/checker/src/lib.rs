@@ -49,6 +49,7 @@ mod losses;
 mod overlap;
 mod phantoms;
 mod queues;
+mod quorums;
 mod register;
 mod replicas;
 mod replies;

@@ -30,6 +30,11 @@ impl DiskLosses {
         DiskLosses(self.0.iter().filter(|(_, lost)| nodes.contains(lost)).copied().collect())
     }
 
+    /// Each counted so many times.
+    pub(super) fn repeated(&self, times: usize) -> DiskLosses {
+        DiskLosses(self.0.iter().flat_map(|loss| std::iter::repeat_n(*loss, times)).collect())
+    }
+
     pub(super) fn first(&self) -> Option<Mono> {
         self.0.first().map(|(at, _)| *at)
     }

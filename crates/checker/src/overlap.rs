@@ -34,7 +34,7 @@ pub(super) fn for_each_stale<'a, 'b>(
 ) where
     'a: 'b,
 {
-    let n = usize::from(register.promise.n);
+    let n = register.quorums.n();
     replicated.sort_by_key(|known| known.from);
     let mut replicated = replicated.into_iter().peekable();
     let mut losses = register.losses.times().peekable();

@@ -10,6 +10,7 @@ use std::time::Duration;
 use quorate_types::{Level, Mono, NodeId, Timestamp, TruncationMark, Version};
 
 use super::losses::DiskLosses;
+use super::quorums::Quorums;
 use crate::history::{
     Answer, CopyTime, History, KeyNumber, NodeEventKind, Op, OpKind, Outcome, Promise, ReplicaCopy,
     StoredRecord, Value,
@@ -25,6 +26,7 @@ pub(super) struct Register<'a> {
     pub(super) key: KeyNumber,
     pub(super) history: &'a History,
     pub(super) promise: &'a Promise,
+    pub(super) quorums: Quorums,
     /// Lost disks of its replicas; of all nodes, if the history does not tell which are its replicas.
     pub(super) losses: DiskLosses,
     /// Lost disks of all nodes.
@@ -146,11 +148,12 @@ pub(super) fn registers<'a>(
     let mut locations = locations(history);
     // Stable: within a key the order of time stays.
     locations.sort_by_key(|(key, _)| *key);
-    let mut from = 0;
+    let (mut from, quorums) = (0, Quorums::of(history));
     std::iter::from_fn(move || {
         let (key, _) = *locations.get(from)?;
         let end = from + locations[from..].partition_point(|(other, _)| *other == key);
-        let register = Register::new(key, &locations[from..end], history, losses);
+        let quorums = quorums[history.keys()[key as usize].keyspace];
+        let register = Register::new(key, &locations[from..end], history, losses, quorums);
         from = end;
         Some(register)
     })
@@ -179,12 +182,14 @@ impl<'a> Register<'a> {
         locations: &[(KeyNumber, Location)],
         history: &'a History,
         losses: &'a DiskLosses,
+        quorums: Quorums,
     ) -> Register<'a> {
         let mut register = Register {
             key,
             history,
             promise: history.promise_of(key),
-            losses: losses.clone(),
+            quorums,
+            losses: losses.repeated(quorums.copies_per_disk()),
             all_losses: losses,
             writes: Vec::new(),
             reads: Vec::new(),
@@ -213,7 +218,7 @@ impl<'a> Register<'a> {
     fn find_purges(&mut self) {
         let events = &self.history.observed().nodes;
         let clocks_moved = events.iter().any(|event| event.what == NodeEventKind::ClockMoved);
-        let delays = if self.promise.n == 1 { 1 } else { 2 };
+        let delays = if self.quorums.n_min == 1 { 1 } else { 2 };
         let after = if clocks_moved { Duration::ZERO } else { delays * PURGE_DELAY_MIN };
         let purged = |write: &&Write<'_>| (write.value.is_none() || write.expires) && write.may_exist;
         let purge = |write: &Write<'_>| (write.begun + after, write.version().unwrap_or(UNKNOWN_VERSION));
@@ -252,7 +257,7 @@ impl<'a> Register<'a> {
     /// Its replicas, if all of them were read at the end; `None`: the history does not tell.
     fn replicas(&self) -> Option<Vec<NodeId>> {
         let nodes: Vec<NodeId> = self.final_copies().iter().map(|copy| copy.node).collect();
-        (nodes.len() == usize::from(self.promise.n)).then_some(nodes)
+        (nodes.len() == self.quorums.n() && !self.quorums.has_moved).then_some(nodes)
     }
 
     fn add_op(&mut self, at: usize, op: &'a Op) {
@@ -286,7 +291,7 @@ impl<'a> Register<'a> {
         kind: ReadKind,
     ) {
         let op = &self.history.ops()[at];
-        let Some(required) = self.promise.required(op.level) else { return };
+        let Some(required) = self.quorums.required(op.level) else { return };
         let (begun, ended, level) = (op.begun, answer.at, op.level);
         self.reads.push(Read { op: at, begun, ended, level, required, version, purged: None, record, kind });
     }
@@ -297,7 +302,7 @@ impl<'a> Register<'a> {
             self.writes.push(Write::new(at, op));
             self.writes.len() - 1
         });
-        let required = self.promise.required(op.level);
+        let required = self.quorums.required(op.level);
         let write = &mut self.writes[index];
         let refused = op.answers.iter().filter(|answer| answer.outcome.is_refusal()).count();
         write.may_exist |= refused == 0 || refused < op.answers.len() || refused <= op.duplicates as usize;

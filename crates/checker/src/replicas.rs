@@ -2,7 +2,7 @@
 //!
 //! From one observation of a replica to the next, the newest version of a key's copy and the version of its value only
 //! increase, and one version always has one value. A copy is in memory only if its log record is on disk, so what was
-//! seen once stays, unless the disk was lost, or the value was deleted or expired, and was purged.
+//! seen once stays, unless the disk was lost, the partition moved away, or the value was deleted or expired, and was purged.
 //!
 //! Source: equal versions decided by order of arrival (CASSANDRA-16453).
 
@@ -12,14 +12,16 @@ use quorate_types::{Mono, NodeId};
 
 use super::register::Register;
 use super::verdict::Findings;
-use crate::history::{ReplicaCopy, StoredRecord};
+use crate::history::{CopyTime, ReplicaCopy, StoredRecord};
 
 pub(super) fn check(findings: &mut Findings, register: &Register<'_>) {
     let mut last: BTreeMap<NodeId, &ReplicaCopy> = BTreeMap::new();
     for copy in &register.copies {
         findings.checked(1);
         let Some(before) = last.insert(copy.node, copy) else { continue };
-        let Some(record) = &before.record else { continue };
+        let Some(record) = before.record.as_ref().filter(|_| copy.time != CopyTime::Dropped) else {
+            continue;
+        };
         if register.losses.of_node(copy.node, before.at, copy.at) || register.may_be_purged(record, copy) {
             continue;
         }

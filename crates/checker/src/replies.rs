@@ -8,6 +8,7 @@
 
 use quorate_types::{Mono, NodeId};
 
+use super::quorums::Quorums;
 use super::verdict::{Findings, Invariant, Verdict};
 use crate::history::{History, Op, OpKind, Outcome};
 
@@ -18,9 +19,10 @@ pub(super) fn check(history: &History) -> Verdict {
             format!("an answer, {}, to #{}, which was never requested", answer.outcome.kind(), answer.id)
         });
     }
+    let quorums = Quorums::of(history);
     for (at, op) in history.ops().iter().enumerate() {
         findings.checked(1);
-        if let Some(what) = violation(history, op) {
+        if let Some(what) = violation(history, op, quorums[op.keyspace]) {
             findings.violation(op.key(), &[at], || format!("#{}: {what}", op.id));
         }
     }
@@ -30,7 +32,7 @@ pub(super) fn check(history: &History) -> Verdict {
     findings.verdict()
 }
 
-fn violation(history: &History, op: &Op) -> Option<String> {
+fn violation(history: &History, op: &Op, quorums: Quorums) -> Option<String> {
     let copies = 1 + op.duplicates as usize;
     if op.answers.len() > copies {
         return Some(format!("{} answers to {copies} copies of the request", op.answers.len()));
@@ -38,14 +40,14 @@ fn violation(history: &History, op: &Op) -> Option<String> {
     if op.answers.is_empty() && must_be_answered(history, op) {
         return Some("no answer, and its coordinator did not stop".to_owned());
     }
-    let n = usize::from(history.header().keyspaces[op.keyspace].n);
+    let n = quorums.n_max;
     op.answers.iter().find_map(|answer| match &answer.outcome {
         outcome if !fits(op, outcome) => {
             Some(format!("an answer to another kind of request: {}", outcome.kind()))
         }
         Outcome::Written { acked, required, .. } => {
-            let needed = op.level.required(n).ok();
-            let enough = acked >= required && needed == Some(usize::from(*required));
+            let is_needed = |n| op.level.required(n).ok() == Some(usize::from(*required));
+            let enough = acked >= required && (quorums.n_min..=n).any(is_needed);
             (!enough).then(|| {
                 format!("written with {acked} of {required} acknowledgements at {} of n = {n}", op.level)
             })

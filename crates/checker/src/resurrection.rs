@@ -16,6 +16,7 @@ use super::freshness::acknowledged;
 use super::overlap::{Replicated, for_each_stale};
 use super::register::Register;
 use super::verdict::Findings;
+use crate::history::CopyTime;
 
 pub(super) fn check(findings: &mut Findings, register: &Register<'_>) {
     let is_delete = |op: usize| {
@@ -40,6 +41,9 @@ pub(super) fn check(findings: &mut Findings, register: &Register<'_>) {
 fn check_copies(findings: &mut Findings, register: &Register<'_>) {
     let mut tombstones: BTreeMap<NodeId, (Mono, Version)> = BTreeMap::new();
     for copy in &register.copies {
+        if copy.time == CopyTime::Dropped {
+            tombstones.remove(&copy.node);
+        }
         let Some(record) = &copy.record else { continue };
         let before = tombstones.get(&copy.node).copied();
         if record.value.is_none() {
@@ -61,7 +65,7 @@ fn check_copies(findings: &mut Findings, register: &Register<'_>) {
 
 fn check_end(findings: &mut Findings, register: &Register<'_>, delete: Replicated) {
     let copies = register.final_copies();
-    if copies.len() < usize::from(register.promise.n) || register.losses.count() > 0 {
+    if copies.len() < register.quorums.n() || register.losses.count() > 0 {
         return;
     }
     let newest = copies.iter().filter_map(|copy| copy.record.as_ref()).max_by_key(|record| record.version);

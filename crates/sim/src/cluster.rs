@@ -17,6 +17,7 @@ mod disks;
 mod inspect;
 mod invariants;
 mod links;
+mod members;
 mod network;
 mod replica;
 mod spec;
@@ -30,10 +31,9 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use bytes::Bytes;
-use quorate_node::LinkId;
-use quorate_ring::{Member, Ring};
+use quorate_node::{LinkId, Topology};
 use quorate_transport::memory::{Endpoint, LinkFaults, Network};
-use quorate_types::{KeyspaceId, Mono, NodeId, Now, PARTITIONS, PartitionId};
+use quorate_types::{BucketId, KeyspaceId, Mono, NodeId, Now, PARTITIONS, PartitionId};
 use quorate_wire::Response;
 
 use crate::clocks::ClockError;
@@ -50,6 +50,8 @@ pub use disks::DiskImage;
 pub(crate) use inspect::counter_names;
 use invariants::Invariants;
 use links::Links;
+pub use members::Membership;
+pub(crate) use members::listed;
 use replica::SimReplica;
 pub(crate) use spec::REPAIR_INTERVAL_MS;
 pub use spec::{ClusterSpec, KeyspaceSpec, Tuning};
@@ -58,7 +60,9 @@ use tasks::Task;
 /// A simulated cluster with its network and clock.
 pub struct Cluster {
     spec: ClusterSpec,
-    ring: Arc<Ring>,
+    membership: Membership,
+    /// All topologies that nodes have had, by epoch.
+    topologies: BTreeMap<u64, Arc<Topology>>,
     kernel: Kernel<Task>,
     replicas: Vec<SimReplica>,
     links: Links,
@@ -109,10 +113,21 @@ impl Cluster {
     /// # Panics
     /// As [`Cluster::start`].
     pub fn start_in(seed: u64, spec: ClusterSpec, faults: LinkFaults) -> Cluster {
-        spec.check().expect("a specification that was checked");
+        Cluster::start_with(seed, spec, Membership::default(), faults)
+    }
+
+    /// [`Cluster::start_in`] with nodes that are not members yet.
+    ///
+    /// # Panics
+    /// If `spec` is invalid, with or without the spares.
+    pub fn start_with(seed: u64, spec: ClusterSpec, membership: Membership, faults: LinkFaults) -> Cluster {
+        let founders = membership.founders(&spec);
+        spec.check().and(founders.check()).expect("a specification that was checked");
+        let listed = listed(seed, &founders);
         let streams = Streams::new(seed);
         let mut cluster = Cluster {
-            ring: Arc::new(ring(seed, &spec)),
+            membership,
+            topologies: BTreeMap::from([(listed.epoch(), Arc::new(listed))]),
             kernel: Kernel::new(streams, spec.order, Mono(1_000_000_000)),
             replicas: (1..=spec.nodes).map(|k| SimReplica::new(k, streams, &spec)).collect(),
             links: Links::default(),
@@ -130,10 +145,12 @@ impl Cluster {
             changes: None,
             spec,
         };
-        for k in 1..=cluster.spec.nodes {
-            cluster.restart(k);
+        for nodes in [1..=founders.nodes, founders.nodes + 1..=cluster.spec.nodes] {
+            if !nodes.is_empty() {
+                nodes.for_each(|k| cluster.restart(k));
+                cluster.run_for(Duration::from_secs(3));
+            }
         }
-        cluster.run_for(Duration::from_secs(3));
         cluster
     }
 
@@ -183,14 +200,12 @@ impl Cluster {
 
     /// The replicas of `key` in keyspace number `space`, in the order of the ring, as node numbers from 1.
     pub fn replicas_in(&self, space: usize, key: &[u8]) -> Vec<usize> {
-        let partition = self.ring.token(key).partition();
-        let n = self.spec.keyspaces[space].n;
-        self.ring.replicas(partition, n).iter().map(|id| self.number_of(*id)).collect()
+        self.topology().replicas(self.bucket_of(space, key)).iter().map(|id| self.number_of(*id)).collect()
     }
 
     /// The partition of `key`.
     pub fn partition_of(&self, key: &[u8]) -> PartitionId {
-        self.ring.token(key).partition()
+        self.topology().ring().token(key).partition()
     }
 
     /// The replicas of `key` in the first keyspace.
@@ -202,13 +217,15 @@ impl Cluster {
     /// one.
     pub fn converged(&self) -> bool {
         self.replicas.iter().all(SimReplica::is_up)
-            && self.spec.keyspaces.iter().all(|space| {
-                (0..PARTITIONS as u16).map(PartitionId).all(|at| self.agrees(space.id(), space.n, at))
-            })
+            && self
+                .spec
+                .keyspaces
+                .iter()
+                .all(|space| (0..PARTITIONS as u16).map(PartitionId).all(|at| self.agrees(space.id(), at)))
     }
 
-    fn agrees(&self, keyspace: KeyspaceId, n: usize, partition: PartitionId) -> bool {
-        let owners = self.ring.replicas(partition, n);
+    fn agrees(&self, keyspace: KeyspaceId, partition: PartitionId) -> bool {
+        let owners = self.topology().replicas(BucketId { keyspace, partition });
         let mut digests =
             owners.iter().flat_map(|id| self.replicas[self.number_of(*id) - 1].digests(keyspace, partition));
         let first = digests.next();
@@ -346,14 +363,6 @@ impl fmt::Debug for Cluster {
 /// The id of node `k`.
 pub fn node_id(k: usize) -> NodeId {
     NodeId::of_name(&format!("n{k}"))
-}
-
-/// The ring of a cluster with a valid specification.
-pub(crate) fn ring(seed: u64, spec: &ClusterSpec) -> Ring {
-    let members: Vec<_> = (1..=spec.nodes).map(|k| Member::new(node_id(k), 1.0, None)).collect();
-    let keyspaces: Vec<_> = spec.keyspaces.iter().map(|space| (space.id(), space.n)).collect();
-    let hash_seed = Streams::new(seed).number("ring", &[]);
-    Ring::build(hash_seed, &members, &keyspaces).expect("a checked specification makes a ring")
 }
 
 /// The network's address of a shard.

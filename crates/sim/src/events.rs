@@ -6,7 +6,7 @@ use base64::prelude::{BASE64_STANDARD, Engine as _};
 use quorate_types::PartitionId;
 use serde_json::{Value, json};
 
-use crate::cluster::{node_id, ring};
+use crate::cluster::{listed, node_id};
 use crate::observe::{MessageEvent, Observer, RunEvent};
 use crate::plan::Plan;
 use crate::run::Report;
@@ -60,14 +60,14 @@ impl<W: Write> EventWriter<W> {
 
 /// For each partition its replicas at the largest `n`, as indexes into the nodes: one byte each, in base64.
 fn replica_table(plan: &Plan) -> String {
-    let ring = ring(plan.seed, &plan.cluster);
+    let listed = listed(plan.seed, &plan.membership.founders(&plan.cluster));
     let n = plan.cluster.keyspaces.iter().map(|space| space.n).max().unwrap_or(0);
     let ids: Vec<_> = (1..=plan.cluster.nodes).map(node_id).collect();
     let mut table = Vec::new();
     for partition in PartitionId::all() {
         let index =
             |replica: &_| ids.iter().position(|id| id == replica).expect("a node of the cluster") as u8;
-        table.extend(ring.replicas(partition, n).iter().map(index));
+        table.extend(listed.ring().replicas(partition, n).iter().map(index));
     }
     BASE64_STANDARD.encode(table)
 }

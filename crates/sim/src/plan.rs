@@ -5,6 +5,7 @@
 //! - removing a step changes no other step;
 //! - a plan in a file is all that is needed to repeat the run.
 
+mod changes;
 mod combinations;
 mod crash_points;
 mod disks;
@@ -22,8 +23,9 @@ use quorate_types::{Level, TomlFault, toml_faults};
 use serde::{Deserialize, Serialize};
 use toml::de::DeTable;
 
-use crate::cluster::ClusterSpec;
+use crate::cluster::{ClusterSpec, Membership};
 use crate::history::text;
+pub use changes::Change;
 pub use draw::Shape;
 pub use expect::{Condition, Expect};
 pub use fault::{Fault, Restart, Weather};
@@ -53,6 +55,9 @@ pub struct Plan {
     /// The cluster.
     #[serde(default)]
     pub cluster: ClusterSpec,
+    /// Its first members.
+    #[serde(default, skip_serializing_if = "Membership::is_default")]
+    pub membership: Membership,
     /// Keys with given replicas.
     #[serde(default, rename = "key", skip_serializing_if = "Vec::is_empty")]
     pub keys: Vec<PlacedKey>,
@@ -93,6 +98,13 @@ pub enum Action {
     Fault(Fault),
     /// A client sends a request.
     Ask(ClientRequest),
+    /// An operator requests a change, and repeats that through other nodes until it is applied or refused.
+    Change {
+        /// The node that receives the first request.
+        by: usize,
+        /// The change.
+        what: Change,
+    },
     /// The request with this id is sent a second time.
     Again(u64),
     /// Waits until a condition holds. All later steps are delayed by that time.
@@ -250,11 +262,12 @@ impl Plan {
         })
     }
 
-    /// Whether hints alone must make all copies equal: no process stops, no disk fails and no hint expires.
+    /// Whether hints alone must make all copies equal: no process stops, no disk fails, no copy moves and no hint expires.
     pub fn converges_by_hints(&self) -> bool {
         let tuning = &self.cluster.tuning;
         let expires_hints = |fault: &Fault| fault.clock_error_ms(self.run_ms) > tuning.hint_window_ms / 3;
         tuning.hint_bytes_per_target_max > 100_000
+            && !self.has_changes()
             && self.run_ms * 2 < tuning.hint_window_ms
             && !self.faults().any(|(_, fault)| fault.may_lose_state() || expires_hints(fault))
     }

@@ -7,6 +7,7 @@ mod checks;
 mod conditions;
 mod disks;
 mod faults;
+mod operator;
 mod quiesce;
 mod recorder;
 mod report;
@@ -15,10 +16,11 @@ mod requests;
 use std::cell::Cell;
 use std::collections::{BTreeMap, BTreeSet};
 use std::panic::{self, AssertUnwindSafe, catch_unwind};
-use std::sync::Once;
+use std::sync::{Arc, Once};
 use std::thread;
 use std::time::Duration;
 
+use quorate_transport::memory::LinkFaults;
 use quorate_types::Mono;
 
 use crate::cluster::{Cluster, DiskImage};
@@ -34,6 +36,7 @@ struct Run<'a> {
     plan: Plan,
     cluster: Cluster,
     recorder: Recorder,
+    operator: operator::Operator,
     observer: Option<&'a mut dyn Observer>,
     tally: Tally,
     violations: Vec<Violation>,
@@ -124,7 +127,8 @@ pub fn silence_panics() {
 
 impl<'a> Run<'a> {
     fn new(plan: Plan, observer: Option<&'a mut dyn Observer>) -> Run<'a> {
-        let mut cluster = Cluster::start(plan.seed, plan.cluster.clone());
+        let mut cluster =
+            Cluster::start_with(plan.seed, plan.cluster.clone(), plan.membership, LinkFaults::default());
         let nodes = plan.cluster.nodes;
         let begin = cluster.now().mono;
         let mut recorder = Recorder::new(&plan, begin);
@@ -139,6 +143,7 @@ impl<'a> Run<'a> {
             begin,
             is_quiescent: false,
             key_names: key_names(&plan, &cluster),
+            operator: operator::Operator::new(Arc::clone(cluster.topology())),
             cluster,
             recorder,
             observer,
@@ -171,6 +176,7 @@ impl<'a> Run<'a> {
             match &step.action {
                 Action::Fault(fault) => self.fault(fault),
                 Action::Ask(request) => self.request(request),
+                Action::Change { by, what } => self.change(*by, what),
                 Action::Again(id) => self.duplicate(*id),
                 Action::Until { wanted, within_ms } => later += self.wait_until(wanted, *within_ms),
                 Action::Throughout { wanted, for_ms } => later += self.check_throughout(wanted, *for_ms),
@@ -185,14 +191,16 @@ impl<'a> Run<'a> {
     /// Runs until a time, and handles everything that happens before.
     fn run_to(&mut self, until: Mono) {
         while self.cluster.now().mono < until {
-            let ends = self.fault_ends.iter().map(|(at, _)| *at);
+            let ends = self.fault_ends.iter().map(|(at, _)| *at).chain(self.operator.next_timer());
             let next = ends.chain(self.restarts.iter().flatten().map(|(at, _)| *at)).min();
             self.cluster.run_until_event(next.map_or(until, |at| at.min(until)));
+            self.record_topologies();
             self.take_answers();
             self.take_crashes();
             self.recorder.sample_copies(&self.cluster);
             self.end_faults();
             self.restart_stopped();
+            self.request_changes();
             self.report_events();
         }
     }

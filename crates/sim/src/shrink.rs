@@ -5,7 +5,8 @@
 //! Random streams have names, so removing a step does not change the others.
 
 use crate::cluster::{ClusterSpec, KeyspaceSpec, Tuning};
-use crate::plan::{Action, Plan, Step};
+use crate::plan::Change::Alter;
+use crate::plan::{Action, ClientRequest, Plan};
 
 /// The outcome of shrinking.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -137,14 +138,12 @@ fn with_defaults(space: &KeyspaceSpec) -> KeyspaceSpec {
 fn without_space(plan: &Plan, gone: usize) -> Plan {
     let mut plan = plan.clone();
     plan.cluster.keyspaces.remove(gone);
-    plan.steps.retain(|step| !matches!(&step.action, Action::Ask(ask) if ask.space == gone));
-    for Step { action, .. } in &mut plan.steps {
-        if let Action::Ask(ask) = action
-            && ask.space > gone
-        {
-            ask.space -= 1;
+    plan.steps.retain_mut(|step| match &mut step.action {
+        Action::Ask(ClientRequest { space, .. }) | Action::Change { what: Alter { space, .. }, .. } => {
+            std::mem::replace(space, *space - usize::from(*space > gone)) != gone
         }
-    }
+        _ => true,
+    });
     plan
 }
 

@@ -67,6 +67,8 @@ pub enum Event {
     Duplicate(Duplicate),
     /// A node crashed, started, lost its disk…
     Node(NodeEvent),
+    /// A keyspace got other replicas or settings.
+    Placement(PlacementEvent),
     /// A replica's copy of a key.
     Copy(CopyEvent),
     /// A replica's digests of a bucket.
@@ -254,6 +256,22 @@ pub enum CopyTime {
     Underway,
     /// At its end, when the copy does not change any more.
     Final,
+    /// After the node has given up the key's partition: this is a new copy, or none.
+    Dropped,
+}
+
+/// A change of members, or of a keyspace's settings.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(deny_unknown_fields)]
+pub struct PlacementEvent {
+    pub at_ns: u64,
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub keyspace: Option<String>,
+    /// The replicas of a key once all copies have moved.
+    pub n: u8,
+    /// Whether stand-ins count for levels other than ALL and LINEARIZABLE.
+    #[serde(default, skip_serializing_if = "text::is_default")]
+    pub sloppy: bool,
 }
 
 /// A replica's digests of a bucket at the end.
@@ -402,6 +420,7 @@ impl Event {
             | Event::Requests(RequestCounts { at_ns, .. })
             | Event::Sometimes(Counter { at_ns, .. })
             | Event::Settled { at_ns }
+            | Event::Placement(PlacementEvent { at_ns, .. })
             | Event::Drained { at_ns } => *at_ns,
         }
     }

@@ -7,8 +7,8 @@ use quorate_types::{Key, Level, Mono, NodeId};
 
 use super::{
     BucketDigests, Complete, CopyEvent, CopyTime, Counter, Event, EventRejected, Header, HintCounts, Initial,
-    Invoke, Limits, NetworkCounts, NodeEvent, NodeState, Outcome, Promise, QueueDepth, Request,
-    RequestCounts, StoredRecord, Value,
+    Invoke, Limits, NetworkCounts, NodeEvent, NodeState, Outcome, PlacementEvent, Promise, QueueDepth,
+    Request, RequestCounts, StoredRecord, Value,
 };
 
 /// A key's index in [`History::keys`].
@@ -143,6 +143,8 @@ pub struct Observed {
     pub states: Vec<NodeState>,
     /// Hints.
     pub hints: Vec<HintCounts>,
+    /// Changes of keyspaces, each with the keyspace's index.
+    pub placements: Vec<(usize, PlacementEvent)>,
     /// Queues.
     pub queues: Vec<QueueDepth>,
     /// Messages.
@@ -202,6 +204,10 @@ impl History {
                 }
             }
             Event::Copy(copy) => self.add_copy(copy)?,
+            Event::Placement(event) => {
+                let keyspace = self.keyspace(event.keyspace.as_deref())?;
+                self.observed.placements.push((keyspace, event));
+            }
             Event::Node(event) => observed.nodes.push(event),
             Event::Bucket(digests) => observed.buckets.push(digests),
             Event::State(state) => observed.states.push(state),

@@ -38,8 +38,7 @@ impl Cluster {
         let Some(mut changes) = self.changes.take() else { return };
         let id = (space, key.to_owned());
         if changes.copies.len() < TRACKED_KEYS_MAX && !changes.copies.contains_key(&id) {
-            let replicas = self.replicas_in(space, key.as_bytes());
-            changes.copies.insert(id, replicas.into_iter().map(|k| (k, None)).collect());
+            changes.copies.insert(id, (1..=self.spec.nodes).map(|k| (k, None)).collect());
             let keyspace = self.spec.keyspaces[space].name.clone();
             let partition = self.partition_of(key.as_bytes()).0;
             changes.found.push((self.kernel.now(), Change::Key { keyspace, key: key.to_owned(), partition }));

@@ -125,7 +125,7 @@ impl Cluster {
         })
     }
 
-    fn request(&mut self, body: RequestBody) -> Request {
+    pub(super) fn request(&mut self, body: RequestBody) -> Request {
         self.numbers += 1;
         Request { number: self.numbers, time_left_ms: 2_000, want_receipt: true, body }
     }
@@ -151,6 +151,7 @@ impl Cluster {
             number: request.number,
             tag: Tag::new(self.kernel.now(), 0),
         };
+        self.note_request(session, &request);
         self.feed(k, shard, Event::Request { origin, request });
     }
 
@@ -170,8 +171,8 @@ impl Cluster {
             | RequestBody::Put { key, .. }
             | RequestBody::Delete { key, .. }
             | RequestBody::Expire { key, .. }
-            | RequestBody::Explain { key, .. } => self.ring.token(key).partition(),
-            RequestBody::Truncate { .. } => return 0,
+            | RequestBody::Explain { key, .. } => self.topology().ring().token(key).partition(),
+            RequestBody::Truncate { .. } | RequestBody::Admin(_) => return 0,
             RequestBody::Outline { bucket, .. } => bucket.partition,
             RequestBody::Status | RequestBody::Ring | RequestBody::Repair { .. } => {
                 panic!("not a request for a shard")

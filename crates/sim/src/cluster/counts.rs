@@ -7,7 +7,7 @@ use std::collections::BTreeMap;
 
 use quorate_node::{Queue, Shard};
 use quorate_store::hints::HintLogs;
-use quorate_types::PartitionId;
+use quorate_types::{BucketId, PartitionId};
 use xxhash_rust::xxh3::xxh3_64;
 
 use super::replica::Running;
@@ -130,7 +130,7 @@ impl Cluster {
         let mut seen = Vec::new();
         for (place, space) in self.spec.keyspaces.iter().enumerate() {
             for partition in PartitionId::all() {
-                let owners = self.ring.replicas(partition, space.n);
+                let owners = self.topology().replicas(BucketId { keyspace: space.id(), partition });
                 let digests = owners.iter().map(|node| {
                     (*node, self.replicas[self.number_of(*node) - 1].digests(space.id(), partition))
                 });

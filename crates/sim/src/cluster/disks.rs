@@ -224,7 +224,6 @@ impl Cluster {
 
     /// Appends the records of a tick. A full log counts as a failed one.
     pub(super) fn append_log(&mut self, k: usize, shard: usize, out: &Effects) {
-        self.check_log(k, out);
         let running = self.replica(k).running_mut();
         if running.failed || out.log.is_empty() {
             return;

@@ -68,7 +68,7 @@ impl Cluster {
 
     /// The copy of `key` in keyspace number `space` at replica `k`, which must run.
     pub fn copy_in(&self, space: usize, k: usize, key: &[u8]) -> Option<Record> {
-        let token = self.ring.token(key);
+        let token = self.topology().ring().token(key);
         let running = self.running(k);
         let shard = &running.shards[token.partition().shard(running.shards.len())];
         shard

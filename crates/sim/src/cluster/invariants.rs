@@ -1,19 +1,27 @@
-//! Invariants of topologies and repair that are checked all the time:
+//! Invariants that are checked after every tick, from messages and log records alone.
 //!
-//! - all nodes have the same topology of one epoch;
-//! - an incomplete copy only answers reads that ask every replica;
-//! - it is complete only after every other replica has answered its pull;
-//! - a bucket is purged only after all its replicas were sealed for `purge_delay`, which outlasts every request.
+//! | | | |
+//! |---|---|---|
+//! | T1 | all nodes have the same topology of one epoch | here |
+//! | T2 | an acknowledged write has its level in every replica set; no read is answered across a change of replicas | [`requests`] |
+//! | T3 | a copy is complete only after pulls from all replicas that are not lost; only a node in no set drops its copy | [`copies`] |
+//! | T4 | a step is decided by a majority of the disks that the topology names, or by all members | [`votes`] |
+//! | T5 | an incomplete copy only answers reads that ask every replica | [`requests`] |
+//! | P1 | a bucket is purged only after all its replicas were sealed for `purge_delay`; no pull outlasts that | [`copies`] |
 
-use std::collections::{BTreeMap, BTreeSet};
-use std::time::Duration;
+mod copies;
+mod requests;
+mod votes;
 
-use quorate_node::{ActiveTopology, Effects, LinkId};
-use quorate_store::log::{self, KIND_PURGE, KIND_SEAL, LogEntry, PartitionMark};
-use quorate_types::{BucketId, Mono, NodeId, PartitionId, Timestamp};
-use quorate_wire::{Outlined, PageResult, PeerMessage, ReadResult};
+use std::collections::BTreeMap;
+use std::sync::Arc;
 
-use super::{Cluster, node_id};
+use quorate_node::{ActiveTopology, Effects, LinkId, TopologyUpdate};
+use quorate_store::log::{self, LogEntry};
+use quorate_wire::PeerMessage;
+
+use super::Cluster;
+use super::links::ShardId;
 
 /// A link and the id of a read on it.
 type ReadId = (LinkId, u64);
@@ -21,18 +29,11 @@ type ReadId = (LinkId, u64);
 /// See the module.
 #[derive(Default)]
 pub(super) struct Invariants {
-    /// The hash of each topology, by epoch.
-    topologies: BTreeMap<u64, u64>,
-    /// Partitions that are read from incomplete copies, by requests that do not ask every replica.
-    asked: BTreeMap<ReadId, PartitionId>,
     /// The last topology of each replica, with its incarnation.
     active: BTreeMap<usize, (u64, ActiveTopology)>,
-    /// Unanswered requests of pulls.
-    pulls: BTreeMap<ReadId, BucketId>,
-    /// Which replica got an answer for which bucket from which other one.
-    pulled: BTreeSet<(usize, BucketId, NodeId)>,
-    /// The seals of each copy, and when they were logged.
-    seals: BTreeMap<(NodeId, BucketId), Vec<(Timestamp, Mono)>>,
+    copies: copies::Copies,
+    requests: requests::Requests,
+    votes: votes::Votes,
     violated: Vec<String>,
 }
 
@@ -43,13 +44,61 @@ impl Cluster {
     }
 
     pub(super) fn violated(&mut self, what: String) {
-        self.invariants.violated.push(what);
+        /// One bug often shows in every partition.
+        const KEPT_MAX: usize = 16;
+        if self.invariants.violated.len() < KEPT_MAX {
+            self.invariants.violated.push(what);
+        }
+    }
+
+    /// Checks the effects of a tick that a shard began in `epoch`.
+    pub(super) fn check_effects(&mut self, shard: ShardId, epoch: u64, out: &Effects) {
+        let k = shard.0;
+        for update in &out.topology_updates {
+            if let TopologyUpdate::Active(active) = update {
+                self.check_topology(k, active);
+            }
+        }
+        for (link, message) in &out.sends {
+            let Some((to, _)) = self.links.other_end(*link, shard) else { continue };
+            self.check_read(*link, k, message);
+            self.check_pull(*link, shard, to, message);
+            self.check_decision(k, message);
+        }
+        for record in out.log.records() {
+            match log::decode(record.kind, record.bytes) {
+                Ok(LogEntry::Mutation { keyspace, key, record }) => {
+                    self.note_write(k, keyspace, key, record.newest())
+                }
+                Ok(LogEntry::Seal(mark)) => self.note_seal(k, mark),
+                Ok(LogEntry::Purge(mark)) => self.check_purge(k, mark),
+                Ok(LogEntry::Drop(bucket)) => self.check_drop(shard, bucket),
+                Ok(_) => {}
+                Err(why) => self.violated(format!("n{k} logs an invalid record: {why}")),
+            }
+        }
+        for (origin, response) in &out.answers {
+            self.check_answer(shard, epoch, origin, response);
+        }
+    }
+
+    /// A message arrives at a running shard.
+    pub(super) fn check_arrival(&mut self, link: LinkId, to: ShardId, message: &PeerMessage) {
+        self.note_read(link, to, message);
+        if let (PeerMessage::Vote(vote), Some(from)) = (message, self.links.sender(link, to)) {
+            self.note_vote(from, vote);
+        }
     }
 
     pub(super) fn check_topology(&mut self, k: usize, active: &ActiveTopology) {
-        let (epoch, hash) = (active.topology.epoch(), active.topology.hash());
-        if *self.invariants.topologies.entry(epoch).or_insert(hash) != hash {
-            self.violated(format!("n{k} has another topology of epoch {epoch} than other nodes"));
+        let (topology, epoch) = (&active.topology, active.topology.epoch());
+        match self.topologies.get(&epoch) {
+            Some(known) if known == topology => {}
+            Some(_) => self.violated(format!("n{k} has another topology of epoch {epoch} than other nodes")),
+            None => {
+                self.topologies.insert(epoch, Arc::clone(topology));
+                self.check_moves(topology);
+            }
         }
         let incarnation = self.incarnation(k);
         if let Some((of, before)) = self.invariants.active.insert(k, (incarnation, active.clone()))
@@ -57,99 +106,8 @@ impl Cluster {
             && before.is_disk_registered
         {
             for partition in before.behind.iter().filter(|partition| !active.behind.contains(*partition)) {
-                self.check_caught_up(k, partition);
+                self.check_caught_up(k, topology, partition);
             }
-        }
-    }
-
-    fn check_caught_up(&mut self, k: usize, partition: PartitionId) {
-        let own = node_id(k);
-        for &(keyspace, n) in self.ring.keyspaces() {
-            let (bucket, replicas) = (BucketId { keyspace, partition }, self.ring.replicas(partition, n));
-            let mut others = replicas.iter().filter(|other| **other != own);
-            if replicas.contains(&own)
-                && !others.all(|other| self.invariants.pulled.remove(&(k, bucket, *other)))
-            {
-                let what = format!("n{k} has caught up on partition {partition} without one of its replicas");
-                return self.invariants.violated.push(what);
-            }
-        }
-    }
-
-    /// Checks the records that replica `k` appends to its log.
-    pub(super) fn check_log(&mut self, k: usize, out: &Effects) {
-        for record in out.log.records().filter(|record| matches!(record.kind, KIND_SEAL | KIND_PURGE)) {
-            match log::decode(record.kind, record.bytes) {
-                Ok(LogEntry::Seal(PartitionMark { keyspace, partition, through })) => {
-                    let copy = (node_id(k), BucketId { keyspace, partition });
-                    self.invariants.seals.entry(copy).or_default().push((through, self.kernel.now()));
-                }
-                Ok(LogEntry::Purge(mark)) => self.check_purge(k, mark),
-                _ => self.violated(format!("n{k} logs an invalid seal or purge")),
-            }
-        }
-    }
-
-    fn check_purge(&mut self, k: usize, PartitionMark { keyspace, partition, through }: PartitionMark) {
-        let replicas = self.ring.replicas(partition, self.ring.n(keyspace).unwrap_or(1));
-        let (now, delay) = (self.kernel.now(), Duration::from_millis(self.spec.tuning.purge_delay_ms));
-        let is_sealed = |node: &NodeId| {
-            let seals = self.invariants.seals.get(&(*node, BucketId { keyspace, partition }));
-            seals.into_iter().flatten().any(|&(sealed, at)| sealed >= through && at + delay <= now)
-        };
-        if replicas.len() > 1 && !replicas.iter().all(is_sealed) {
-            self.violated(format!(
-                "n{k} purges partition {partition} before all replicas were sealed for purge_delay"
-            ));
-        }
-    }
-
-    /// Checks a message from replica `from` to replica `to`.
-    pub(super) fn check_message(&mut self, link: LinkId, from: usize, to: usize, message: &PeerMessage) {
-        match message {
-            PeerMessage::Read { id, ring_hash, key, .. } => {
-                let partition = self.partition_of(key);
-                self.check_read((link, *id), from, to, *ring_hash, partition);
-            }
-            PeerMessage::ReadPage { id, ring_hash, partition, .. } => {
-                self.check_read((link, *id), from, to, *ring_hash, *partition);
-            }
-            PeerMessage::ReadReply { id, result: ReadResult::Refused(_) }
-            | PeerMessage::PageReply { id, result: PageResult::Refused(_) } => {
-                self.invariants.asked.remove(&(link, *id));
-            }
-            PeerMessage::ReadReply { id, .. } | PeerMessage::PageReply { id, .. } => {
-                self.check_read_answer((link, *id), from);
-            }
-            PeerMessage::Outline(request) => {
-                self.invariants.pulls.insert((link, request.id), request.bucket);
-            }
-            // A request that was refused may be answered too, if the network duplicates it.
-            PeerMessage::Outlined { id, result: Outlined::Ranges { .. } | Outlined::Keys { .. } } => {
-                let answered = self.invariants.pulls.remove(&(link, *id));
-                self.invariants.pulled.extend(answered.map(|bucket| (to, bucket, node_id(from))));
-            }
-            _ => {}
-        }
-    }
-
-    fn check_read(&mut self, read: ReadId, by: usize, of: usize, tag: u64, partition: PartitionId) {
-        if !self.is_up(of) || !self.is_up(by) {
-            return;
-        }
-        // Either of them may know a newer topology than the other.
-        let marks = [by, of].map(|k| !self.active_topology(k).topology.tag_for(self.ring.hash()));
-        if self.active_topology(of).behind.contains(partition) && !marks.contains(&tag) {
-            self.invariants.asked.insert(read, partition);
-        }
-    }
-
-    fn check_read_answer(&mut self, read: ReadId, by: usize) {
-        let Some(partition) = self.invariants.asked.remove(&read) else { return };
-        if self.active_topology(by).behind.contains(partition) {
-            self.violated(format!(
-                "n{by} answers a read of partition {partition}, of which its copy is incomplete"
-            ));
         }
     }
 }

@@ -45,7 +45,7 @@ impl Links {
     }
 
     /// The node at the other end of `link`, which may have stopped.
-    fn sender(&self, link: LinkId, place: ShardId) -> Option<usize> {
+    pub fn sender(&self, link: LinkId, place: ShardId) -> Option<usize> {
         let gone = self.half_open.get(&link).filter(|(_, end)| *end == place).map(|(node, _)| *node);
         gone.or_else(|| self.other_end(link, place).map(|(node, _)| node))
     }
@@ -63,6 +63,9 @@ impl Cluster {
         let gone = |cluster: &Cluster, place: ShardId| place.1 >= cluster.replicas[place.0 - 1].shards;
         if !self.replica(from.0).is_up() || gone(self, from) || self.links.between(from, to).is_some() {
             return;
+        }
+        if self.topology_of(from).member(super::node_id(to.0)).is_none() {
+            return self.redial(from, to); // it may become a member
         }
         if !self.replica(to.0).is_up() {
             let why = DialFailure::Refused;
@@ -179,6 +182,7 @@ impl Cluster {
             if is_late || self.links.up.contains_key(&link) {
                 let Ok(Message::Peer(message)) = message else { panic!("{message:?} between nodes") };
                 self.replica(k).late_messages += u64::from(is_late);
+                self.check_arrival(link, (k, shard), &message);
                 self.feed(k, shard, Event::Peer { link, message });
             }
         }

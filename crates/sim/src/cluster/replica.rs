@@ -4,8 +4,9 @@ use std::collections::VecDeque;
 use std::path::Path;
 use std::sync::Arc;
 
-use quorate_node::{AgreementStart, Effects, Event, HintBacklog, Shard, TopologyState};
-use quorate_ring::Ring;
+use quorate_node::{
+    AgreementStart, Effects, Event, HintBacklog, Shard, ShardConfig, Topology, TopologyState,
+};
 use quorate_store::DiskError;
 use quorate_store::disk::{self, Checkpoints, Identity, OpenOptions, RecoveryReport};
 use quorate_store::hints::HintLogs;
@@ -16,7 +17,7 @@ use quorate_wal::{Io, Lsn, Maintenance, Options, Underway, Wal};
 use super::checkpoint::Checkpoint;
 use super::counts::Counts;
 use super::crash_points::Points;
-use super::{Cluster, ClusterSpec, node_id};
+use super::{Cluster, ClusterSpec, Membership, node_id};
 use crate::clocks::WallClock;
 use crate::random::{Stream, Streams};
 
@@ -203,14 +204,26 @@ impl SimReplica {
         [store.digest(keyspace, partition), store.recomputed_digest(keyspace, partition)].map(|it| it.0)
     }
 
-    fn start(&mut self, spec: &ClusterSpec, ring: &Arc<Ring>, now: Now) -> Result<(), DiskError> {
-        let started = self.with_points(|this| this.open(spec, ring, now));
+    fn start(
+        &mut self,
+        spec: &ClusterSpec,
+        membership: Membership,
+        initial: &Arc<Topology>,
+        now: Now,
+    ) -> Result<(), DiskError> {
+        let started = self.with_points(|this| this.open(spec, membership, initial, now));
         self.crash_now();
         // After a crash this returns the error of a disk without power.
-        started.unwrap_or_else(|| self.open(spec, ring, now))
+        started.unwrap_or_else(|| self.open(spec, membership, initial, now))
     }
 
-    fn open(&mut self, spec: &ClusterSpec, ring: &Arc<Ring>, now: Now) -> Result<(), DiskError> {
+    fn open(
+        &mut self,
+        spec: &ClusterSpec,
+        membership: Membership,
+        initial: &Arc<Topology>,
+        now: Now,
+    ) -> Result<(), DiskError> {
         let dir = Path::new(DIR);
         let io: Arc<dyn Io> = Arc::new(self.disk.clone());
         let identity = Identity {
@@ -224,8 +237,8 @@ impl SimReplica {
             .record_bytes_max(spec.tuning.record_bytes_max())
             .maintenance(Maintenance::Inline);
         let (disk, spare) = (disk::new_disk_id(&*io)?, disk::new_disk_id(&*io)?);
-        let first = AgreementStart::first(self.id, disk, ring);
-        let options = OpenOptions { identity, shards: self.shards, hash_seed: ring.seed(), wal };
+        let first = AgreementStart::first(self.id, disk, initial, &[]);
+        let options = OpenOptions { identity, shards: self.shards, hash_seed: initial.ring().seed(), wal };
         let opened = disk::open_with_topology(Arc::clone(&io), dir, options, first, now.wall_ms)?;
         let hints = HintLogs::open(io, dir, spec.tuning.hints())?;
         self.report = Some(opened.report);
@@ -233,11 +246,13 @@ impl SimReplica {
         self.generation = opened.generation;
         self.incarnation += 1;
         let topology = opened.topology.expect("the options have one for an empty disk");
-        let agreement = AgreementStart::new(&topology, opened.report.last_lsn.get(), spare, ring);
+        let agreement =
+            AgreementStart::new(&topology, opened.report.last_lsn.get(), spare, Some(initial), &[]);
         let agreement = agreement.expect("its checksum is right, so a node wrote it");
         let shard = |(shard, store)| {
             let config = spec.shard_config(self.id, opened.generation, shard, self.shards);
-            Shard::new(config, Arc::clone(ring), store, opened.clock_start).with_agreement(&agreement)
+            let config = ShardConfig { membership: membership.config(), ..config };
+            Shard::with_agreement(config, &agreement, store, opened.clock_start)
         };
         let shards: Vec<Shard> = opened.stores.into_iter().enumerate().map(shard).collect();
         self.inboxes = shards.iter().map(|s| Inbox { timer: s.next_timer(), ..Inbox::default() }).collect();
@@ -286,14 +301,15 @@ impl Cluster {
     /// # Errors
     /// If its disk fails or is corrupt.
     pub fn try_restart(&mut self, k: usize) -> Result<(), DiskError> {
-        let (spec, ring, now) = (self.spec.clone(), Arc::clone(&self.ring), self.now_at(k));
+        let (initial, now) = (self.initial_topology(k), self.now_at(k));
         self.record(
             k,
             0,
             "start",
             [self.replicas[k - 1].incarnation, self.replicas[k - 1].disk.operations()],
         );
-        self.replica(k).start(&spec, &ring, now)?;
+        self.replicas[k - 1].start(&self.spec, self.membership, &initial, now)?;
+        self.check_topology(k, &self.active_topology(k).clone());
         let replica = &self.replicas[k - 1];
         let running = replica.running.as_ref().expect("just started");
         let found: Vec<_> = running.hints.targets().into_iter().map(|t| (t, running.backlog(t))).collect();

@@ -116,7 +116,7 @@ pub struct Tuning {
     pub hint_page_bytes_max: u32,
     /// Larger values are first compared by hash.
     pub digest_above_bytes: u32,
-    /// The version of the protocol between nodes. Before 3, there is no agreement on the topology.
+    /// The version of the protocol between nodes. Before 4, there is no agreement on the topology.
     pub protocol: u16,
     /// `repair_interval`. By default it is longer than any run, to test hints and read repair alone. Random plans have
     /// a few seconds.
@@ -180,7 +180,7 @@ impl KeyspaceSpec {
         KeyspaceId::of_name(&self.name)
     }
 
-    fn policy(&self) -> KeyspacePolicy {
+    pub(super) fn policy(&self) -> KeyspacePolicy {
         KeyspacePolicy {
             n: self.n,
             read_level: Level::Quorum,
@@ -188,6 +188,7 @@ impl KeyspaceSpec {
             read_repair: self.read_repair,
             hinted_handoff: self.hinted_handoff,
             protect: false,
+            sloppy: false,
         }
     }
 }
@@ -236,7 +237,6 @@ impl ClusterSpec {
     ) -> ShardConfig {
         let tuning = &self.tuning;
         let mut coordinator = CoordinatorConfig::new(node);
-        coordinator.keyspaces = self.keyspaces.iter().map(|space| (space.id(), space.policy())).collect();
         coordinator.digest_above_bytes = tuning.digest_above_bytes;
         coordinator.slow_after = Some(super::ticks::SLOW_AFTER);
         let mut config = ShardConfig::new(coordinator, generation, shard, shards);

@@ -9,7 +9,7 @@ use quorate_coordinator::Origin;
 use quorate_node::{Effects, Event, HintCommand};
 use quorate_store::DiskError;
 use quorate_types::Mono;
-use quorate_wire::Response;
+use quorate_wire::{Response, ResponseBody};
 use std::time::Duration;
 
 use super::replica::{HintAppend, SimReplica};
@@ -50,7 +50,9 @@ impl Cluster {
         }
         let now = self.now_at(k);
         let mut out = Effects::new();
+        let epoch = if self.is_up(k) { self.topology_of((k, shard)).epoch() } else { 0 };
         if self.replica(k).with_points(|this| this.run_tick(shard, now, &mut out)) == Some(true) {
+            self.check_effects((k, shard), epoch, &out);
             self.find_changes(k);
             self.carry_out(k, shard, &mut out);
             self.replica(k).crash_now();
@@ -108,7 +110,6 @@ impl Cluster {
         let now = self.kernel.now();
         for (link, message) in out.sends.drain(..) {
             let Some((to, to_shard)) = self.links.other_end(link, (k, shard)) else { continue };
-            self.check_message(link, k, to, &message);
             let frame = quorate_wire::frame_of(&message).expect("within the frame's limit");
             if let Some(messages) = &mut self.messages {
                 let (kind, bytes) = (message.kind(), frame.len());
@@ -174,7 +175,9 @@ impl Cluster {
 /// Checks that each slow response, and no other, has a record of what it waited for, in the same order.
 fn check_slow_requests(now: Mono, out: &mut Effects) {
     let mut records = out.slow.drain(..).peekable();
-    for (origin, response) in &out.answers {
+    for (origin, response) in
+        out.answers.iter().filter(|(_, response)| !matches!(response.body, ResponseBody::Admin(_)))
+    {
         let elapsed = origin.tag.elapsed(now);
         let slow = records.next_if(|slow| slow.origin == *origin);
         assert_eq!(

@@ -6,9 +6,10 @@
 use std::path::Path;
 use std::time::Duration;
 
-use quorate_node::{ActiveTopology, Effects, Event, TopologyUpdate};
+use quorate_node::{ActiveTopology, Effects, Event, Topology};
 use quorate_store::disk::publish_topology;
 
+use super::links::ShardId;
 use super::replica::DIR;
 use super::{Cluster, Task};
 
@@ -21,11 +22,13 @@ impl Cluster {
         self.running(k).shards[0].active_topology()
     }
 
+    /// The topology of a running shard.
+    pub(super) fn topology_of(&self, (k, shard): ShardId) -> &Topology {
+        &self.running(k).shards[shard].active_topology().topology
+    }
+
     pub(super) fn carry_out_agreement(&mut self, k: usize, shard: usize, out: &mut Effects) {
         for update in out.topology_updates.drain(..) {
-            if let TopologyUpdate::Active(active) = &update {
-                self.check_topology(k, active);
-            }
             for sibling in (0..self.replicas[k - 1].shards).filter(|&sibling| sibling != shard) {
                 self.feed(k, sibling, Event::TopologyUpdate(update.clone()));
             }

@@ -5,8 +5,8 @@
 use quorate_types::Level;
 
 use super::{
-    Action, ClientRequest, Fault, Plan, RequestKind, Restart, Step, Weather, combinations, crash_points,
-    disks, inspections,
+    Action, ClientRequest, Fault, Plan, RequestKind, Restart, Step, Weather, changes, combinations,
+    crash_points, disks, inspections,
 };
 use crate::clocks::ClockError;
 use crate::cluster::{ClusterSpec, KeyspaceSpec, ReadRepairPolicy, Tuning};
@@ -54,6 +54,7 @@ const STAGES: &[(&str, Stage)] = &[
     ("plan: two phases", combinations::two_phases),
     ("plan: duplicate acks", combinations::duplicate_acks),
     ("plan: repair", repair),
+    ("plan: changes", changes::changes),
 ];
 
 impl Plan {

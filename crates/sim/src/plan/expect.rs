@@ -86,6 +86,19 @@ pub enum Condition {
     Equal,
     /// A node runs.
     Up(usize),
+    /// Exactly these nodes are on the ring, every copy is where it belongs, and all running nodes know that.
+    Members(Vec<usize>),
+    /// Nodes 1, 2… have these percentages of the copies of the first keyspace, give or take two.
+    Shares(Vec<usize>),
+    /// A key has these replicas.
+    Replicas {
+        /// The key.
+        key: String,
+        /// The replicas.
+        nodes: Vec<usize>,
+    },
+    /// Every other running node suspects exactly these members.
+    Suspected(Vec<usize>),
 }
 
 impl Condition {
@@ -95,6 +108,10 @@ impl Condition {
             Condition::Up(node) => vec![*node],
             Condition::HintsAt { node, target, .. } => [*node].into_iter().chain(*target).collect(),
             Condition::Counter { node, .. } => node.iter().copied().collect(),
+            Condition::Members(nodes) | Condition::Replicas { nodes, .. } | Condition::Suspected(nodes) => {
+                nodes.clone()
+            }
+            Condition::Shares(shares) => vec![shares.len()],
             Condition::Hints(_)
             | Condition::Happened { .. }
             | Condition::Copies { .. }
@@ -117,7 +134,10 @@ impl Condition {
 
 /// Consequences of faults that a run counts.
 const CONSEQUENCES: &[&str] = &[
+    "change applied",
+    "change refused",
     "checkpoint recovered",
+    "copies moved",
     "crashed at a point",
     "number of shards changed",
     "recovery interrupted",
@@ -189,6 +209,10 @@ impl fmt::Display for Condition {
             Condition::Tombstones { key, count } => write!(f, "{count} replicas of {key} hold a tombstone"),
             Condition::Equal => f.write_str("all copies are equal"),
             Condition::Up(node) => write!(f, "n{node} is up"),
+            Condition::Members(nodes) => write!(f, "the members are {nodes:?}, and nothing moves"),
+            Condition::Shares(shares) => write!(f, "the nodes have {shares:?} percent of the copies"),
+            Condition::Replicas { key, nodes } => write!(f, "the replicas of {key} are {nodes:?}"),
+            Condition::Suspected(nodes) => write!(f, "all other nodes suspect {nodes:?}"),
         }
     }
 }

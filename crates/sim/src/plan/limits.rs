@@ -81,6 +81,8 @@ const LIMITS: &[Limit] = &[
     ("hint_page_bytes_max", 1, 1 << 30),
     ("repair_interval_ms", 1, MS),
     ("purge_delay_ms", 1, MS),
+    ("replace_after_ms", 1, MS),
+    ("moves_max", 1, MILLION),
 ];
 
 impl Plan {

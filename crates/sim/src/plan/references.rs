@@ -5,7 +5,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use quorate_types::Key;
 
 use super::{
-    Action, ClientRequest, Condition, Expect, Load, PlacedKey, Plan, PlanInvalid, RequestKind, Step,
+    Action, Change, ClientRequest, Condition, Expect, Load, PlacedKey, Plan, PlanInvalid, RequestKind, Step,
 };
 use crate::cluster::ClusterSpec;
 
@@ -16,7 +16,9 @@ impl Plan {
     /// Checks that it can be run.
     pub(crate) fn check(&self) -> Result<(), PlanInvalid> {
         self.cluster.check().map_err(PlanInvalid::Cluster)?;
-        self.keys.iter().try_for_each(|key| key.check(&self.cluster)).map_err(PlanInvalid::Cluster)?;
+        let founders = self.membership.founders(&self.cluster);
+        founders.check().map_err(|why| PlanInvalid::Cluster(format!("without the spares, {why}")))?;
+        self.keys.iter().try_for_each(|key| key.check(&founders)).map_err(PlanInvalid::Cluster)?;
         for (place, load) in (1..).zip(&self.loads) {
             load.check(self.cluster.nodes).map_err(|what| PlanInvalid::Load { place, what })?;
         }
@@ -65,6 +67,10 @@ impl EarlierRequests {
                 wanted.unknown_name().map_or(Ok(()), Err)?;
                 wanted.nodes()
             }
+            Action::Change { what: Change::Alter { space, .. }, .. } if *space >= cluster.keyspaces.len() => {
+                return Err(format!("there is no keyspace {space}"));
+            }
+            Action::Change { by, what } => [what.nodes(), vec![*by]].concat(),
             Action::Again(_) | Action::Say(_) => Vec::new(),
         };
         self.missing(action).map_or(Ok(()), Err)?;

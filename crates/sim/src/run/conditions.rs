@@ -2,7 +2,7 @@
 
 use std::time::Duration;
 
-use quorate_types::Record;
+use quorate_types::{BucketId, PartitionId, Record};
 
 use super::Run;
 use super::recorder::Key;
@@ -14,6 +14,10 @@ use crate::plan::{Action, Condition, Expect};
 
 /// How often a condition is checked.
 const CHECK_INTERVAL: Duration = Duration::from_millis(10);
+
+fn are_same(nodes: &[usize], others: &[usize]) -> bool {
+    nodes.len() == others.len() && nodes.iter().all(|node| others.contains(node))
+}
 
 impl Run<'_> {
     /// The key for a name in the plan.
@@ -71,7 +75,41 @@ impl Run<'_> {
             Condition::Tombstones { ref key, count } => exactly(self.tombstones(key) as u64, count as u64),
             Condition::Equal => (!self.cluster.converged()).then(|| "they are not".to_owned()),
             Condition::Up(node) => (!self.cluster.is_up(node)).then(|| "it is not".to_owned()),
+            Condition::Members(ref nodes) => {
+                let ring = self.cluster.topology().ring();
+                let members: Vec<usize> =
+                    (1..=self.plan.cluster.nodes).filter(|k| ring.contains(node_id(*k))).collect();
+                if are_same(&members, nodes) {
+                    self.cluster.unbalanced()
+                } else {
+                    Some(format!("they are {members:?}"))
+                }
+            }
+            Condition::Shares(ref wanted) => {
+                let shares: Vec<usize> = (1..=wanted.len()).map(|k| self.percent_of(k)).collect();
+                shares
+                    .iter()
+                    .zip(wanted)
+                    .any(|(is, wanted)| is.abs_diff(*wanted) > 2)
+                    .then(|| format!("they have {shares:?}"))
+            }
+            Condition::Replicas { ref key, ref nodes } => {
+                let replicas = self.cluster.replicas_of(self.key(0, key).name.as_bytes());
+                (!are_same(&replicas, nodes)).then(|| format!("they are {replicas:?}"))
+            }
+            Condition::Suspected(ref nodes) => self.running().filter(|k| !nodes.contains(k)).find_map(|k| {
+                let suspected = self.cluster.suspected_by(k);
+                (!are_same(&suspected, nodes)).then(|| format!("n{k} suspects {suspected:?}"))
+            }),
         }
+    }
+
+    /// The share of node `k` in the copies of the first keyspace.
+    fn percent_of(&self, k: usize) -> usize {
+        let (topology, keyspace, node) = (self.cluster.topology(), self.cluster.keyspace(), node_id(k));
+        let copies =
+            || PartitionId::all().flat_map(|partition| topology.replicas(BucketId { keyspace, partition }));
+        100 * copies().filter(|holder| **holder == node).count() / copies().count()
     }
 
     fn running(&self) -> impl Iterator<Item = usize> {

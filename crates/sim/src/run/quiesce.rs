@@ -38,6 +38,9 @@ impl Run<'_> {
         let settled = self.cluster.now().mono + Duration::from_secs(8);
         self.run_to(settled.max(stalled_until + Duration::from_secs(3)));
         self.wait_for_hints();
+        if self.plan.has_changes() {
+            self.wait_until_balanced();
+        }
     }
 
     fn wait_for_hints(&mut self) {

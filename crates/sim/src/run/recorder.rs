@@ -199,11 +199,19 @@ impl Recorder {
         if version == self.copies[k].get(key).copied() {
             return;
         }
+        let is_dropped = version < self.copies[k].get(key).copied()
+            && cluster.has_dropped(k, cluster.bucket_of(key.space, key.name.as_bytes()));
         match version {
             Some(version) => self.copies[k].insert(key.clone(), version),
             None => self.copies[k].remove(key),
         };
-        self.push_copy(cluster, k, key, record.as_ref(), CopyTime::Underway);
+        self.push_copy(
+            cluster,
+            k,
+            key,
+            record.as_ref(),
+            if is_dropped { CopyTime::Dropped } else { CopyTime::Underway },
+        );
     }
 
     /// Records the copies of all keys at all their replicas, as the final ones.
@@ -211,6 +219,9 @@ impl Recorder {
         let keys = std::mem::take(&mut self.keys);
         for key in &keys {
             for k in cluster.replicas_in(key.space, key.name.as_bytes()) {
+                if cluster.has_dropped(k, cluster.bucket_of(key.space, key.name.as_bytes())) {
+                    self.record_copy(cluster, k, key);
+                }
                 let record = cluster.copy_in(key.space, k, key.name.as_bytes());
                 self.push_copy(cluster, k, key, record.as_ref(), CopyTime::Final);
             }

@@ -6,7 +6,7 @@ use quorate_wire::{ExpiryRequest, Request, RequestBody, ResponseBody};
 
 use super::Run;
 use super::recorder::{Key, retry_version};
-use crate::cluster::{ClientResponse, node_id};
+use crate::cluster::ClientResponse;
 use crate::history::{self, Outcome, Value};
 use crate::plan::{ClientRequest, RequestKind};
 
@@ -76,8 +76,8 @@ impl Op {
 pub(super) struct Sent {
     by: usize,
     incarnation: u64,
-    session: u64,
-    request: Request,
+    pub session: u64,
+    pub request: Request,
 }
 
 impl Run<'_> {
@@ -131,7 +131,13 @@ impl Run<'_> {
         (op, sent)
     }
 
-    fn next_request(&mut self, client: u64, by: usize, time_left_ms: u32, body: RequestBody) -> Sent {
+    pub(super) fn next_request(
+        &mut self,
+        client: u64,
+        by: usize,
+        time_left_ms: u32,
+        body: RequestBody,
+    ) -> Sent {
         self.requests_sent += 1;
         let request = Request { number: self.requests_sent, time_left_ms, want_receipt: false, body };
         let incarnation = self.cluster.incarnation(by);
@@ -172,11 +178,13 @@ impl Run<'_> {
         match &response.body {
             ResponseBody::Explain(explanation) => {
                 self.count("explained");
-                let replicas = self.cluster.replicas_in(key.space, key.name.as_bytes());
-                let replicas: Vec<_> = replicas.into_iter().map(node_id).collect();
                 let named: Vec<_> = explanation.replicas.iter().map(|view| view.node).collect();
-                if named != replicas {
-                    self.violation(Some(key), format!("explained by {named:?}, not by {replicas:?}"));
+                if !self.cluster.were_replicas(self.cluster.bucket_of(key.space, key.name.as_bytes()), &named)
+                {
+                    self.violation(
+                        Some(key),
+                        format!("explained by {named:?}, which never were its replicas"),
+                    );
                 }
             }
             ResponseBody::Refused(_) => {}
@@ -199,6 +207,9 @@ impl Run<'_> {
     /// Records new answers, and retries indeterminate writes with their version.
     pub(super) fn take_answers(&mut self) {
         for answer in self.cluster.take_responses() {
+            if self.take_operator_answer(&answer) {
+                continue;
+            }
             if let Some(key) = self.explains.remove(&(answer.session, answer.number)) {
                 self.check_explanation(&key, &answer);
                 continue;

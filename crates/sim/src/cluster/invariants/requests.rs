@@ -1,0 +1,123 @@
+//! T2 and T5: which replicas may answer a read, and which must have an acknowledged write.
+
+use std::collections::{BTreeMap, BTreeSet};
+
+use bytes::Bytes;
+use quorate_coordinator::Origin;
+use quorate_node::{LinkId, Placement, Topology};
+use quorate_types::{BucketId, DiskId, KeyspaceId, Level, NodeId, PartitionId, Version, WriteOutcome};
+use quorate_wire::{PageResult, PeerMessage, ReadResult, Request, RequestBody, Response, ResponseBody};
+
+use super::ReadId;
+use crate::cluster::links::ShardId;
+use crate::cluster::{Cluster, node_id};
+
+#[derive(Default)]
+pub(super) struct Requests {
+    /// Reads that were sent and have not arrived.
+    sent: BTreeSet<ReadId>,
+    /// Reads that arrived after a change of their replicas.
+    outdated: BTreeMap<ReadId, PartitionId>,
+    /// Reads that arrived at an incomplete copy, of requests that do not ask every replica.
+    too_early: BTreeMap<ReadId, PartitionId>,
+    /// Clients' writes by session and number; `None` once answered.
+    writes: BTreeMap<(u64, u64), Option<(KeyspaceId, Bytes, Level)>>,
+    /// The newest version of each key that each node has logged.
+    logged: BTreeMap<(KeyspaceId, Bytes), BTreeMap<NodeId, Version>>,
+}
+
+impl Cluster {
+    pub(in crate::cluster) fn note_request(&mut self, session: u64, request: &Request) {
+        if let RequestBody::Put { keyspace, key, level: Some(level), .. }
+        | RequestBody::Delete { keyspace, key, level: Some(level), .. } = &request.body
+        {
+            let write = self.invariants.requests.writes.entry((session, request.number));
+            write.or_insert_with(|| Some((*keyspace, key.clone(), *level)));
+        }
+    }
+
+    pub(super) fn note_write(&mut self, k: usize, keyspace: KeyspaceId, key: &[u8], version: Version) {
+        let nodes =
+            self.invariants.requests.logged.entry((keyspace, Bytes::copy_from_slice(key))).or_default();
+        nodes.entry(node_id(k)).and_modify(|newest| *newest = version.max(*newest)).or_insert(version);
+    }
+
+    /// Checks an answer of a tick that began in `epoch`.
+    pub(super) fn check_answer(&mut self, by: ShardId, epoch: u64, origin: &Origin, response: &Response) {
+        let write = self.invariants.requests.writes.get_mut(&(origin.session.0, origin.number));
+        let Some((keyspace, key, level)) = write.and_then(Option::take) else { return };
+        let ResponseBody::Write(WriteOutcome::Written { version, .. }) = response.body else { return };
+        let partition = self.partition_of(&key);
+        let logged = self.invariants.requests.logged.get(&(keyspace, key));
+        let has_it = |node: &&NodeId| logged.and_then(|logged| logged.get(node)) >= Some(&version);
+        let has_level = |set: &[NodeId]| {
+            level.required(set.len()).is_ok_and(|least| set.iter().filter(has_it).count() >= least)
+        };
+        let is_met = |keyspace: Placement<'_>| {
+            (keyspace.entry.was_sloppy && !matches!(level, Level::All | Level::Linearizable))
+                || keyspace.replica_sets(partition).sets().all(has_level)
+        };
+        let topologies = self.topologies.range(epoch..=self.topology_of(by).epoch());
+        if !topologies.filter_map(|(_, topology)| topology.keyspace(keyspace)).any(is_met) {
+            self.violated(format!("n{} acknowledges {version} without {level} in every replica set", by.0));
+        }
+    }
+
+    /// A message arrives. If it is a read, finds out whether it must be refused.
+    pub(super) fn note_read(&mut self, link: LinkId, at: ShardId, message: &PeerMessage) {
+        let (id, tag, keyspace, partition) = match *message {
+            PeerMessage::Read { id, ring_hash, keyspace, ref key, .. } => {
+                (id, ring_hash, keyspace, self.partition_of(key))
+            }
+            PeerMessage::ReadPage { id, ring_hash, keyspace, partition, .. } => {
+                (id, ring_hash, keyspace, partition)
+            }
+            _ => return,
+        };
+        if !self.invariants.requests.sent.remove(&(link, id)) {
+            return;
+        }
+        let (ours, bucket) = (self.topology_of(at), BucketId { keyspace, partition });
+        // A request that asks every replica has the complement of its tag.
+        let Some(theirs) = ours.epoch_of(tag).and_then(|epoch| self.topologies.get(&epoch)) else { return };
+        if theirs.epoch() < ours.epoch() && disks(theirs, bucket) != disks(ours, bucket) {
+            self.invariants.requests.outdated.insert((link, id), partition);
+        } else if self.active_topology(at.0).behind.contains(partition) {
+            self.invariants.requests.too_early.insert((link, id), partition);
+        }
+    }
+
+    /// Node `k` sends a message.
+    pub(super) fn check_read(&mut self, link: LinkId, k: usize, message: &PeerMessage) {
+        let requests = &mut self.invariants.requests;
+        let (id, is_refused) = match message {
+            PeerMessage::Read { id, .. } | PeerMessage::ReadPage { id, .. } => {
+                return requests.sent.extend([(link, *id)]);
+            }
+            PeerMessage::ReadReply { id, result } => (*id, matches!(result, ReadResult::Refused(_))),
+            PeerMessage::PageReply { id, result } => (*id, matches!(result, PageResult::Refused(_))),
+            _ => return,
+        };
+        let (partition, why) =
+            match (requests.outdated.remove(&(link, id)), requests.too_early.remove(&(link, id))) {
+                _ if is_refused => return,
+                (Some(partition), _) => (partition, "its replicas have changed since the reader's epoch"),
+                (_, Some(partition)) if self.is_behind(k, partition) => (partition, "its copy is incomplete"),
+                _ => return,
+            };
+        self.violated(format!("n{k} answers a read of partition {partition}, though {why}"));
+    }
+
+    fn is_behind(&self, k: usize, partition: PartitionId) -> bool {
+        self.running(k).shards.iter().all(|shard| shard.active_topology().behind.contains(partition))
+    }
+}
+
+/// The disks of each replica set of a bucket.
+fn disks(topology: &Topology, bucket: BucketId) -> Vec<BTreeSet<DiskId>> {
+    let sets = topology
+        .keyspace(bucket.keyspace)
+        .into_iter()
+        .flat_map(|one| one.replica_sets(bucket.partition).sets());
+    sets.map(|set| set.iter().filter_map(|node| topology.member(*node)?.disk).collect()).collect()
+}
