@@ -162,10 +162,17 @@ fn operators(tools: &Path) -> Result<(), Failed> {
         url: format!("http://{}:7382", node.host),
         examples: &examples().unwrap_or_else(|| "10".to_owned()),
         phases: ALL_PHASES,
-        selection: &["--include-path-regex", "^/api/v1/admin/", "--exclude-operation-id", "drain"],
+        // A node would connect to the random addresses of new members.
+        selection: &[
+            "--include-path-regex",
+            "^/api/v1/admin/",
+            "--exclude-operation-id-regex",
+            "^(drain|changeMembers)$",
+        ],
         // Faults are disabled, so all requests for them are refused.
         covers: |method, path| {
             path.contains("/admin/")
+                && path != "/api/v1/admin/topology"
                 && !matches!((method, path), ("post", "/api/v1/admin/drain" | "/api/v1/admin/fault"))
         },
     };

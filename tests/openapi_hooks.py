@@ -48,6 +48,9 @@ def before_call(ctx, case, kwargs):
         case.query.pop("expires-at-ms", None)
     if case.path.startswith("/api/v1/store") or case.path == "/api/v1/explain":
         key_once(case)
+    if case.path == "/api/v1/admin/keyspace" and case.query.get("do") != "drop":
+        kept = {name: case.query[name] for name in ("dry-run", "id", "sloppy", "read-repair") if name in case.query}
+        case.query = {**kept, "do": "alter", "name": "default", "n": 1}
     if case.path == "/api/v1/admin/log" and case.method == "POST":
         made_up = str(case.query.get("filter", ""))
         case.query["filter"] = (*FILTERS, made_up)[len(made_up) % 4]

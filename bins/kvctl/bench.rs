@@ -5,6 +5,7 @@ mod events;
 mod load;
 mod mixed;
 mod pace;
+mod placements;
 mod record;
 mod report;
 mod tally;
@@ -15,13 +16,14 @@ use std::sync::Arc;
 use std::time::{Duration, Instant};
 
 use quorate_client::{Client, ClientConfig, Options};
-use quorate_server::config::Config;
+use quorate_server::config::{Config, SyncPolicy};
 use tokio::task::JoinSet;
 
 use crate::answer::{Answer, Ended, Screen};
 use crate::bench::events::Events;
 use crate::bench::load::{Plan, Work, WorkerGroup};
 use crate::bench::pace::Pace;
+use crate::bench::placements::Placements;
 use crate::bench::record::{Recorder, UNIQUE_BYTES};
 use crate::bench::report::{ReadBack, Run, cpu_time};
 use crate::bench::tally::Tally;
@@ -43,7 +45,7 @@ const LAST_ANSWERS_MAX: Duration = Duration::from_secs(1);
 /// Runs the bench and prints its report.
 pub fn run(args: &Bench, global: &Global, here: &Path, screen: &mut Screen<'_>) -> Ended {
     let found = endpoints::find(global, here)?;
-    // Nodes don't send all settings of a keyspace; the configuration has the others.
+    // Nodes of release 0.1.0 don't send all settings of a keyspace; the configuration has the others.
     let config = found.cluster.is_some().then(|| endpoints::config_file(global, here)).flatten();
     let config = config.and_then(|file| Config::load(&file).ok());
     let mut answer = runtime()?.block_on(measure(args, global, config.as_ref(), found))?;
@@ -72,12 +74,13 @@ async fn measure(
     found: Endpoints,
 ) -> Result<Answer, Answer> {
     let first = Session::open(found.clone(), global.timeout).await?;
-    let recorder = recorder(args, config, &first)?.map(Arc::new);
-    let groups = groups(args, global, first, found).await?;
+    let (recorder, placements) = recorder(args, config, &first).await?.unzip();
+    let groups = groups(args, global, &first, found).await?;
     let input = || io::BufReader::new(io::stdin());
-    let events = recorder.as_ref().filter(|_| args.events).map(|recorder| Events::read(recorder, input()));
+    let events =
+        recorder.as_ref().filter(|_| args.events).map(|recorder| Events::read(recorder, input(), &first));
     let plan = Arc::new(Plan::new(args, recorder, events));
-    let run = load_and_run(args, &groups, &plan).await;
+    let run = load_and_run(args, &groups, &plan, placements).await;
     let mut answer = run.map_or_else(|answer| answer, |run| report::render(args, &run));
     // With --events, the caller reads the keys after the run.
     if !(args.keep || args.no_load || args.events) {
@@ -86,7 +89,14 @@ async fn measure(
     Ok(answer)
 }
 
-async fn load_and_run(args: &Bench, groups: &[WorkerGroup], plan: &Arc<Plan>) -> Result<Run, Answer> {
+async fn load_and_run(
+    args: &Bench,
+    groups: &[WorkerGroup],
+    plan: &Arc<Plan>,
+    placements: Option<Placements>,
+) -> Result<Run, Answer> {
+    let watch =
+        placements.zip(plan.recorder.clone()).map(|(placements, recorder)| placements.watch(recorder));
     if !args.no_load && !matches!(args.preset, Preset::Write | Preset::Mixed) {
         let work = Work::Load { keys: args.keys };
         let (tally, ..) = drive(groups, plan, work, "loading", None).await;
@@ -107,6 +117,9 @@ async fn load_and_run(args: &Bench, groups: &[WorkerGroup], plan: &Arc<Plan>) ->
     let workers = groups.iter().map(|group| group.workers).sum();
     let cpu = cpu_time().zip(cpu).map(|(after, before)| after.saturating_sub(before));
     let read_back = read_back(args, groups, plan).await;
+    if let Some(watch) = watch {
+        watch.await;
+    }
     let history = plan.recorder.as_deref().map(Recorder::finish).transpose();
     if let Some(why) = plan.events.as_ref().and_then(Events::error) {
         return Err(report::not_an_event(&why));
@@ -139,14 +152,33 @@ async fn read_back(args: &Bench, groups: &[WorkerGroup], plan: &Arc<Plan>) -> Op
 }
 
 /// The recorder of `--history`, if that is given.
-fn recorder(args: &Bench, config: Option<&Config>, session: &Session) -> Result<Option<Recorder>, Answer> {
+async fn recorder(
+    args: &Bench,
+    config: Option<&Config>,
+    session: &Session,
+) -> Result<Option<(Arc<Recorder>, Placements)>, Answer> {
     let Some(file) = &args.history else { return Ok(None) };
     if (args.value_size as usize) < UNIQUE_BYTES {
         return Err(report::too_small(UNIQUE_BYTES));
     }
     let header = session.view.as_ref().and_then(|view| record::header(args, view, config));
-    let Some((header, levels)) = header else { return Err(report::no_ring()) };
-    Recorder::create(file, &header, levels).map(Some).map_err(|error| report::not_recorded(args, &error))
+    let Some((mut header, levels)) = header else { return Err(report::no_ring()) };
+    let (promise, options) = (&mut header.keyspaces[0], Options::default());
+    let mut placements = Placements::new(session, &promise.name);
+    let policy = placements.poll().await;
+    promise.read_repair = policy.map(|policy| policy.read_repair).or(promise.read_repair);
+    if session
+        .client
+        .status(&options)
+        .await
+        .is_ok_and(|status| status.value.wal.sync != SyncPolicy::Always.to_string())
+    {
+        promise.sync = quorate_checker::history::Sync::Later;
+    }
+    let recorder = Arc::new(
+        Recorder::create(file, &header, levels).map_err(|error| report::not_recorded(args, &error))?,
+    );
+    Ok(Some((recorder, placements)))
 }
 
 /// Clients with one connection to each node. With fewer connections than nodes: one client per connection, each for one
@@ -154,7 +186,7 @@ fn recorder(args: &Bench, config: Option<&Config>, session: &Session) -> Result<
 async fn groups(
     args: &Bench,
     global: &Global,
-    first: Session,
+    first: &Session,
     found: Endpoints,
 ) -> Result<Vec<WorkerGroup>, Answer> {
     let options = |level| first.options(&args.request, level);
@@ -169,7 +201,13 @@ async fn groups(
         let pinned = |options: &Options| node.into_iter().fold(options.clone(), Options::coordinator);
         let width = if node.is_some() { 1 } else { nodes.len() };
         let workers = args.in_flight as usize * width;
-        groups.push(WorkerGroup { client, read: pinned(&read), write: pinned(&write), workers });
+        groups.push(WorkerGroup {
+            client,
+            read: pinned(&read),
+            write: pinned(&write),
+            unpinned: node.map(|_| (read.clone(), write.clone())),
+            workers,
+        });
     }
     Ok(groups)
 }

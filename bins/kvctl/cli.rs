@@ -1,5 +1,7 @@
 //! The command line: verbs, flags and help texts.
 
+pub mod topology;
+
 use std::ffi::{OsStr, OsString};
 use std::path::PathBuf;
 use std::time::Duration;
@@ -56,7 +58,9 @@ pub fn matches<T: Into<OsString> + Clone>(
 impl Cli {
     /// Parses `words`, the program's name first.
     pub fn of<T: Into<OsString> + Clone>(words: impl IntoIterator<Item = T>) -> Result<Self, clap::Error> {
-        Self::from_arg_matches(&matches(grammar(), words)?)
+        let matches = matches(grammar(), words)?;
+        let has_timeout = matches.value_source("timeout") == Some(ValueSource::CommandLine);
+        Ok(Cli { has_timeout, ..Self::from_arg_matches(&matches)? })
     }
 }
 
@@ -68,6 +72,9 @@ pub struct Cli {
     pub global: Global,
     #[command(subcommand)]
     pub verb: Verb,
+    /// Whether `--timeout` is on the command line.
+    #[arg(skip)]
+    pub has_timeout: bool,
 }
 
 /// The global flags.
@@ -77,7 +84,7 @@ pub struct Global {
     /// /etc/quorate/cluster.toml, 127.0.0.1:7381
     #[arg(long, global = true, env = "KV_ENDPOINTS", value_delimiter = ',', value_name = "HOST:PORT")]
     pub endpoints: Vec<String>,
-    /// Configuration of the cluster; its nodes are the endpoints
+    /// Configuration of the cluster; its nodes and seeds are the endpoints
     #[arg(long, global = true, env = "KV_CONFIG", value_parser = Unquoted(PathBufValueParser::new()), value_name = "FILE")]
     pub config: Option<PathBuf>,
     /// Output format
@@ -206,6 +213,12 @@ pub enum Request {
     Diff(Diff),
     /// Shows the replicas of a key and their copies
     Explain(Get),
+    /// Shows the members and the progress of moves; adds, removes and replaces nodes
+    Topology(topology::Topology),
+    /// Lists, creates, changes and drops keyspaces
+    Keyspace(topology::Keyspace),
+    /// Shows the heartbeats that one node has of all members
+    Gossip(topology::AskedNode),
 }
 
 /// `get` and `explain`

@@ -4,9 +4,10 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use quorate_client::{Client, Options, Round, ring_of};
-use quorate_status::{ClusterStatus, NodeHealth};
+use quorate_status::moves::is_settled;
+use quorate_status::{ClusterStatus, NodeHealth, Topology, counter};
 use quorate_types::NodeId;
-use quorate_wire::{RingNode, RingView};
+use quorate_wire::{NodeStatus, RingNode, RingView};
 
 use crate::answer::Answer;
 use crate::failure::RequestInfo;
@@ -24,16 +25,17 @@ pub async fn gather(session: &Session, verb: &'static str) -> Result<ClusterStat
     let view = session.call(request, session.client.ring(&options)).await?.value;
     let ask = |client: Client, _, options| async move { Some(client.status(&options).await.ok()?.value) };
     let statuses = ask_each(session, &view, ask).await;
-    let ring = ring_of(&view).map(Arc::new);
-    Ok(ClusterStatus::new(view, ring, statuses))
+    let first = ClusterStatus::new(view.clone(), ring_of(&view).map(Arc::new), statuses);
+    let mut cluster = newest_placement(session, &first).await;
+    if !cluster.view.nodes.iter().map(|one| one.node).eq(view.nodes.iter().map(|one| one.node)) {
+        cluster.statuses = ask_each(session, &cluster.view, ask).await;
+    }
+    Ok(cluster)
 }
 
 /// The next status after `last`, with that of the repair. Succeeds even if no node answers.
 pub async fn refresh(session: &Session, last: &ClusterStatus) -> ClusterStatus {
-    let (view, ring) = match changed_ring(session, last).await {
-        Some(view) => (view.clone(), ring_of(&view).map(Arc::new)),
-        None => (last.view.clone(), last.ring.clone()),
-    };
+    let cluster = newest_placement(session, last).await;
     let down = last.lines().into_iter().filter(|line| line.health == NodeHealth::Down && line.down.is_some());
     let down: Vec<NodeId> = down.map(|line| line.node.node).collect();
     let ask = |client: Client, node, options: Options| {
@@ -44,22 +46,34 @@ pub async fn refresh(session: &Session, last: &ClusterStatus) -> ClusterStatus {
             Some((status.ok()?.value, repair.ok().map(|repair| (node, repair.value))))
         }
     };
-    let replies = ask_each(session, &view, ask).await;
+    let replies = ask_each(session, &cluster.view, ask).await;
     let (statuses, repairs): (_, Vec<_>) = replies.into_iter().map(Option::unzip).unzip();
-    ClusterStatus {
-        repairs: repairs.into_iter().flatten().flatten().collect(),
-        ..ClusterStatus::new(view, ring, statuses)
-    }
+    ClusterStatus { statuses, repairs: repairs.into_iter().flatten().flatten().collect(), ..cluster }
 }
 
-/// The nodes' ring, if none of them has the known one any more.
-async fn changed_ring(session: &Session, last: &ClusterStatus) -> Option<RingView> {
-    if last.rings().contains_key(&last.view.ring_hash) {
-        return None;
+/// `last` with the ring and topology of the node that had the newest epoch, or of any if none answered.
+async fn newest_placement(session: &Session, last: &ClusterStatus) -> ClusterStatus {
+    let mut cluster = last.clone();
+    let peers_up = |status: &NodeStatus| status.peers.iter().filter(|peer| peer.alive).count();
+    let newest = last
+        .statuses
+        .iter()
+        .flatten()
+        .max_by_key(|status| (counter(status, "topology_epoch"), peers_up(status)));
+    let options = Options::default().deadline(NODE_TIMEOUT).without_retries();
+    let options = newest.map(|status| status.node).into_iter().fold(options, Options::coordinator);
+    let Ok(reply) = session.client.ring(&options).await else { return cluster };
+    cluster.view = reply.value;
+    let is_same_ring = cluster.view.ring_hash == last.view.ring_hash;
+    if !is_same_ring {
+        cluster.ring = ring_of(&cluster.view).map(Arc::new);
     }
-    let node = last.statuses.iter().flatten().next()?.node;
-    let options = Options::default().deadline(NODE_TIMEOUT).without_retries().coordinator(node);
-    Some(session.client.ring(&options).await.ok()?.value)
+    let epoch = newest.and_then(|status| counter(status, "topology_epoch"));
+    let is_current = |known: &Arc<Topology>| Some(known.epoch()) == epoch && is_settled(known.view());
+    if !(is_same_ring && last.topology.as_ref().is_some_and(is_current)) {
+        cluster.topology = session.topology(&options).await.or(cluster.topology);
+    }
+    cluster
 }
 
 /// Sends a request to each node in parallel, without retries. `None`: no answer.

@@ -1,7 +1,8 @@
 //! Completion by Tab: of a system's shell, and of the one of the demo, by one grammar.
 //!
-//! Names of nodes and keyspaces come from the configuration; where there is none, from the cluster, if it answers soon.
+//! Names of nodes and keyspaces come from the cluster if it answers soon, else from the configuration.
 
+use std::collections::BTreeSet;
 use std::ffi::OsString;
 use std::io::{self, Write as _};
 use std::path::{Path, PathBuf};
@@ -72,14 +73,17 @@ fn known() -> Option<Known> {
     let typed = std::env::args_os().skip_while(|word| word != "--").skip(1);
     let typed = grammar().ignore_errors(true).try_get_matches_from(typed).ok()?;
     let found = endpoints::find(&Global::from_arg_matches(&typed).ok()?, Path::new("")).ok()?;
-    if found.cluster.is_some() {
-        return Config::load(Path::new(&found.source)).ok().as_ref().map(Known::of);
-    }
-    let session = runtime().ok()?.block_on(Session::open(found, NAMES_TIMEOUT)).ok()?;
-    let view = session.view?;
+    let file = PathBuf::from(&found.source);
+    let asked = async {
+        tokio::time::timeout(NAMES_TIMEOUT, Session::open(found, NAMES_TIMEOUT)).await.ok()?.ok()?.view
+    };
+    let Some(view) = runtime().ok()?.block_on(asked) else {
+        return Config::load(&file).ok().as_ref().map(Known::of);
+    };
+    let sorted = |names: BTreeSet<String>| Vec::from_iter(names);
     Some(Known {
-        nodes: view.nodes.into_iter().map(|node| node.name).collect(),
-        keyspaces: view.keyspaces.into_iter().map(|keyspace| keyspace.name).collect(),
+        nodes: sorted(view.nodes.into_iter().map(|node| node.name).collect()),
+        keyspaces: sorted(view.keyspaces.into_iter().map(|keyspace| keyspace.name).collect()),
     })
 }
 

@@ -76,6 +76,17 @@ fn problem_json(origin: &Origin, wrong: &ProblemKind) -> Value {
 
 fn checked(config: &Config) -> Answer {
     let file = config.file().map_or_else(String::new, |file| file.display().to_string());
+    if !config.has_member_list() {
+        let text = format!(
+            "ok  {file}: members and keyspaces are those of the cluster at {}\n",
+            config.seeds().join(", ")
+        );
+        return Answer::new(
+            Exit::Ok,
+            text,
+            json!({ "verb": "config check", "result": "valid", "seeds": config.seeds() }),
+        );
+    }
     let keyspaces: Vec<String> = config
         .keyspaces
         .iter()

@@ -23,7 +23,16 @@ pub async fn get(session: &Session, args: &Get) -> Result<Answer, Answer> {
     let request = RequestInfo { verb: "get", key: Some(key), level };
     let started = Instant::now();
     let reply = session.call(request, session.client.get(key.clone(), &options)).await?;
-    Ok(got(key, &reply, &session.names, micros(started.elapsed())))
+    let mut answer = got(key, &reply, &session.names, micros(started.elapsed()));
+    let stand_ins = session.names.list(reply.receipt.iter().flat_map(|receipt| receipt.stand_ins()));
+    if !stand_ins.is_empty() {
+        answer.note.extend([
+            "kvctl: ",
+            &stand_ins,
+            " stood in for replicas that are down; those may have a newer value\n",
+        ]);
+    }
+    Ok(answer)
 }
 
 /// The JSON fields that all replies have.
@@ -84,7 +93,8 @@ fn found(key: &[u8], record: &Record, names: &Names, mut fields: Value) -> Answe
 
 fn not_found(key: &[u8], expired: Option<Version>, receipt: Option<&Receipt>, names: &Names) -> String {
     let who = receipt.map_or_else(String::new, |receipt| {
-        let (answered, replicas) = (receipt.answered.len(), receipt.replicas.len());
+        let (answered, replicas) =
+            (receipt.answered.len() - receipt.stand_ins().count(), receipt.replicas.len());
         format!(" ({answered} of {replicas} replicas answered, none has it)")
     });
     match expired {
@@ -146,11 +156,12 @@ fn written_text(reply: &Reply<Written>, names: &Names, us: u64) -> String {
     let Some(receipt) = reply.receipt.as_deref() else {
         return format!("ok  {acked} acks ({required} needed) in {}\n", elapsed(us));
     };
-    let receipt::Text { queried, answered, hinted } = receipt::text(receipt, names);
-    let asked = if queried.is_empty() { String::new() } else { format!("asked {queried}; ") };
-    let hints = if hinted.is_empty() { String::new() } else { format!("; hint for {hinted}") };
+    let receipt::Text { queried, answered, stand_ins, hinted } = receipt::text(receipt, names);
+    let parts = [("asked ", queried), ("", answered), ("stand-in ", stand_ins), ("hint for ", hinted)];
+    let parts = parts.iter().filter(|(_, nodes)| !nodes.is_empty());
+    let nodes = parts.map(|(label, nodes)| format!("{label}{nodes}")).collect::<Vec<_>>().join("; ");
     let (replicas, by) = (receipt.replicas.len(), names.name(reply.coordinator));
-    format!("ok  {acked}/{replicas} acks in {} by {by} ({asked}{answered}{hints})\n", elapsed(us))
+    format!("ok  {acked}/{replicas} acks in {} by {by} ({nodes})\n", elapsed(us))
 }
 
 /// Deletes keys, one after the other.

@@ -7,14 +7,16 @@ use std::collections::BTreeMap;
 use std::fmt::Write;
 
 use bytes::Bytes;
-use quorate_client::{Client, ClientError, CopyOutline, Options, ring_of};
-use quorate_types::{AsOf, BucketId, Cut, NodeId, PartitionId, Timestamp};
-use quorate_wire::{CopyView, Outline, Outlined, RingView};
+use quorate_client::{Client, ClientError, CopyOutline, Options};
+use quorate_status::ClusterStatus;
+use quorate_types::{AsOf, BucketId, Cut, NodeId, PartitionId, Refusal, Timestamp};
+use quorate_wire::{CopyView, Outline, Outlined};
 use serde_json::{Value, json};
 use tokio::task::JoinSet;
 
 use crate::answer::Answer;
 use crate::cli::Diff;
+use crate::cluster_status::gather;
 use crate::exit::Exit;
 use crate::explain::{copy_json, copy_text};
 use crate::failure::RequestInfo;
@@ -64,22 +66,22 @@ pub async fn diff(session: &Session, args: &Diff) -> Result<Answer, Answer> {
     let options = Options::default().deadline(session.timeout);
     let pair = Pair { client: session.client.clone(), nodes, options };
     let request = RequestInfo { verb: "diff", key: None, level: None };
-    let view = session.call(request, pair.client.ring(&pair.options)).await?.value;
-    let common = common(&view, nodes, args.keyspace.as_deref());
+    let cluster = gather(session, "diff").await?;
+    let common = common(&cluster, nodes, args.keyspace.as_deref());
     if common.is_empty() {
         return Err(rejected("the two nodes have no partition in common, so there is nothing to compare"));
     }
-    let names = Names::of(&view);
+    let names = Names::of(&cluster.view);
     Ok(render(args, &names, &session.call(request, pair.find(common, &names)).await?))
 }
 
 /// The buckets of which both nodes are replicas.
-fn common(view: &RingView, nodes: [NodeId; 2], only: Option<&str>) -> Vec<BucketId> {
-    let Some(ring) = ring_of(view) else { return Vec::new() };
-    let keyspaces = view.keyspaces.iter().filter(|keyspace| only.is_none_or(|name| name == keyspace.name));
+fn common(cluster: &ClusterStatus, nodes: [NodeId; 2], only: Option<&str>) -> Vec<BucketId> {
+    let keyspaces =
+        cluster.view.keyspaces.iter().filter(|keyspace| only.is_none_or(|name| name == keyspace.name));
     let buckets = keyspaces.flat_map(|keyspace| {
         let is_common = |partition: &PartitionId| {
-            nodes.iter().all(|node| ring.is_replica(*partition, keyspace.n.into(), *node))
+            nodes.iter().all(|node| cluster.holders(keyspace, *partition).contains(node))
         };
         let partitions = PartitionId::all().filter(is_common);
         partitions.map(|partition| BucketId { keyspace: keyspace.id, partition }).collect::<Vec<_>>()
@@ -118,7 +120,11 @@ impl Pair {
                 asking.spawn(async move { pair.differs(bucket).await });
             }
             let Some(answer) = asking.join_next().await else { break };
-            differing.extend(answer.expect("it is not aborted and does not panic")?);
+            match answer.expect("it is not aborted and does not panic") {
+                // The copy has moved meanwhile.
+                Err(ClientError::Rejected { reason: Refusal::NotReplica, .. }) => {}
+                answer => differing.extend(answer?),
+            }
         }
         differing.sort_unstable();
         Ok(differing)

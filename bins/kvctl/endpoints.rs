@@ -4,7 +4,7 @@
 use std::net::Ipv6Addr;
 use std::path::{Path, PathBuf};
 
-use quorate_server::config::{Config, ConfigError, default_file};
+use quorate_server::config::{Config, ConfigError, Origin, default_file};
 use quorate_types::ClusterId;
 
 use crate::cli::Global;
@@ -38,9 +38,16 @@ pub fn find(global: &Global, here: &Path) -> Result<Endpoints, ConfigError> {
         return Ok(Endpoints { addrs: vec![DEFAULT_ENDPOINT.to_owned()], cluster: None, source });
     };
     let config = Config::load(&file)?;
+    // With seeds, a node learns the name from its cluster.
+    let is_named = config.has_member_list() || config.origin("cluster.name") != Origin::Default;
     Ok(Endpoints {
-        addrs: config.nodes.iter().map(|node| node.addr.clone()).collect(),
-        cluster: Some((config.cluster_id(), config.cluster.name.clone())),
+        addrs: config
+            .nodes
+            .iter()
+            .map(|node| node.addr.clone())
+            .chain(config.seeds().iter().cloned())
+            .collect(),
+        cluster: is_named.then(|| (config.cluster_id(), config.cluster.name.clone())),
         source: file.display().to_string(),
     })
 }

@@ -2,7 +2,7 @@
 
 use std::fmt::Write;
 
-use quorate_client::{Attempt, ClientError, DataState, Failure, Trail};
+use quorate_client::{Attempt, ChangeRefusedKind, ClientError, DataState, Failure, Trail};
 use quorate_types::{Level, NodeId, Refusal};
 use serde_json::{Value, json};
 
@@ -40,7 +40,7 @@ pub fn with_advice(
     advice: &str,
 ) -> Answer {
     let mut note = format!("error: {}\n", headline(request, error, names, down));
-    if let Some(trail) = error.trail() {
+    if let Some(trail) = error.trail().filter(|_| !matches!(error, ClientError::ChangeRefused { .. })) {
         write_attempts(trail, names, &mut note);
     }
     let _ = writeln!(note, "  state: {}", state(error, names));
@@ -52,6 +52,9 @@ pub fn with_advice(
 pub fn exit(error: &ClientError) -> Exit {
     match error {
         ClientError::NotConnected { .. } => Exit::NotConnected,
+        ClientError::ChangeRefused { reason, .. } if reason.kind == ChangeRefusedKind::Unavailable => {
+            Exit::Unavailable
+        }
         ClientError::Unavailable { .. }
         | ClientError::Overloaded { .. }
         | ClientError::Rejected {
@@ -61,11 +64,13 @@ pub fn exit(error: &ClientError) -> Exit {
         ClientError::Indeterminate { .. }
         | ClientError::Unheard { .. }
         | ClientError::ReadTimedOut { .. }
-        | ClientError::NoAnswer { .. } => Exit::Unknown,
+        | ClientError::NoAnswer { .. }
+        | ClientError::ChangeUndecided { .. } => Exit::Unknown,
         ClientError::Rejected { .. }
         | ClientError::Key(_)
         | ClientError::Unencodable(_)
-        | ClientError::UnknownCoordinator { .. } => Exit::Usage,
+        | ClientError::UnknownCoordinator { .. }
+        | ClientError::ChangeRefused { .. } => Exit::Usage,
         _ => Exit::Bug,
     }
 }
@@ -75,13 +80,16 @@ pub fn kind(error: &ClientError) -> &'static str {
     match error {
         ClientError::NotConnected { .. } => "not_connected",
         ClientError::Unavailable { .. } => "unavailable",
+        ClientError::ChangeRefused { .. } if exit(error) == Exit::Unavailable => "unavailable",
+        ClientError::ChangeUndecided { .. } => "undecided",
         ClientError::Overloaded { .. } => "overloaded",
         ClientError::Indeterminate { .. } | ClientError::Unheard { .. } => "indeterminate",
         ClientError::ReadTimedOut { .. } | ClientError::NoAnswer { .. } => "timed_out",
         ClientError::Rejected { .. }
         | ClientError::Key(_)
         | ClientError::Unencodable(_)
-        | ClientError::UnknownCoordinator { .. } => "rejected",
+        | ClientError::UnknownCoordinator { .. }
+        | ClientError::ChangeRefused { .. } => "rejected",
         _ => "bug",
     }
 }
@@ -109,6 +117,8 @@ fn headline(request: RequestInfo<'_>, error: &ClientError, names: &Names, down: 
         }
         ClientError::Unheard { .. } => "the coordinator did not answer the write".to_owned(),
         ClientError::NoAnswer { .. } => "no answer".to_owned(),
+        ClientError::ChangeRefused { reason, .. } => reason.problem.clone(),
+        ClientError::ChangeUndecided { .. } => "the members did not decide in time".to_owned(),
         other => other.to_string(),
     }
 }
@@ -130,8 +140,10 @@ fn write_attempts(trail: &Trail, names: &Names, note: &mut String) {
         let _ = writeln!(note, "  tried: {attempt}{often}");
     }
     let Some(receipt) = &trail.receipt else { return };
-    let receipt::Text { queried, answered, hinted } = receipt::text(receipt, names);
-    for (label, nodes) in [("asked", queried), ("answered", answered), ("hinted", hinted)] {
+    let receipt::Text { queried, answered, stand_ins, hinted } = receipt::text(receipt, names);
+    for (label, nodes) in
+        [("asked", queried), ("answered", answered), ("stand-ins", stand_ins), ("hinted", hinted)]
+    {
         if !nodes.is_empty() {
             let _ = writeln!(note, "  {label}: {nodes}");
         }
@@ -159,6 +171,7 @@ fn state(error: &ClientError, names: &Names) -> String {
         (ClientError::Indeterminate { version: Some(version), .. }, _) => {
             format!("unknown: the write may survive, as version {}", names.version(*version))
         }
+        (ClientError::ChangeUndecided { .. }, _) => "unknown: the change may still be made".to_owned(),
         _ => "unknown: the write may survive".to_owned(),
     }
 }
@@ -181,7 +194,7 @@ fn advice(request: RequestInfo<'_>, error: &ClientError) -> String {
         | ClientError::Unavailable { .. }
         | ClientError::ReadTimedOut { .. }
         | ClientError::NoAnswer { .. }
-            if request.verb == "repair" =>
+            if matches!(request.verb, "repair" | "topology" | "keyspace" | "gossip") =>
         {
             "again when all nodes are up; `kvctl status` shows who is down".to_owned()
         }
@@ -208,42 +221,45 @@ fn advice(request: RequestInfo<'_>, error: &ClientError) -> String {
             "again, with a longer --timeout or a lower level; `kvctl status` shows who is down".to_owned()
         }
         ClientError::UnknownCoordinator { .. } => "one of the nodes that `kvctl nodes` shows".to_owned(),
+        ClientError::ChangeRefused { reason, .. } => reason.advice.clone(),
+        ClientError::ChangeUndecided { .. } => "`kvctl topology` shows the last change; repeat it if it is missing".to_owned(),
         ClientError::Rejected { reason: Refusal::LevelUnmeetable { n, .. }, .. } => {
             format!("a level of at most {n} ({level_flag} quorum), or a keyspace with a larger n")
         }
-        ClientError::Rejected { reason: Refusal::ValueTooLarge { .. }, .. } => {
-            "a smaller value, or a larger value_bytes_max in the nodes' configuration".to_owned()
+        ClientError::Rejected { reason, .. } => refusal_advice(request.verb, reason).to_owned(),
+        ClientError::Key(_) | ClientError::Unencodable(_) => LIMITS_ADVICE.to_owned(),
+        _ => "report this as a bug".to_owned(),
+    }
+}
+
+const LIMITS_ADVICE: &str =
+    "a request within the limits; `kvctl config show` prints those of the configuration";
+
+fn refusal_advice(verb: &str, reason: &Refusal) -> &'static str {
+    match reason {
+        Refusal::ValueTooLarge { .. } => {
+            "a smaller value, or a larger value_bytes_max in the nodes' configuration"
         }
-        ClientError::Rejected { reason: Refusal::Protected, .. } => {
-            "--force to delete its keys anyway".to_owned()
+        Refusal::Protected => "--force to delete its keys anyway",
+        Refusal::PeerTooOld { .. } => match verb {
+            "diff" => "again when both nodes run this release; `kvctl explain KEY` compares one key",
+            "truncate" => {
+                "again when all nodes run this release; until then `kvctl scan --keys-only` and `kvctl del`"
+            }
+            _ => "again when all nodes run this release",
+        },
+        Refusal::UnknownKeyspace => "one of the keyspaces that `kvctl status` shows",
+        Refusal::RingMismatch { .. } => "again; `kvctl gossip` shows the epoch of each node",
+        Refusal::NotReplica => "again when the copies have moved: `kvctl topology wait`",
+        Refusal::NewestUnknown { .. } => "again, with a longer --timeout; `kvctl status` shows who is down",
+        Refusal::ClockAhead { .. } => {
+            "another node (--coordinator NODE), and correct the clock of this one: it then accepts writes again"
         }
-        ClientError::Rejected { reason: Refusal::PeerTooOld { .. }, .. } if request.verb == "diff" => {
-            "again when both nodes run this release; `kvctl explain KEY` compares one key".to_owned()
-        }
-        ClientError::Rejected { reason: Refusal::PeerTooOld { .. }, .. } => {
-            "again when all nodes run this release; until then `kvctl scan --keys-only` and `kvctl del`".to_owned()
-        }
-        ClientError::Rejected { reason: Refusal::UnknownKeyspace, .. } => {
-            "one of the keyspaces that `kvctl status` shows".to_owned()
-        }
-        ClientError::Rejected { reason: Refusal::RingMismatch { .. }, .. } => {
-            "again when all nodes have the same configuration; `kvctl status` compares their rings".to_owned()
-        }
-        ClientError::Rejected { reason: Refusal::NewestUnknown { .. }, .. } => {
-            "again, with a longer --timeout; `kvctl status` shows who is down".to_owned()
-        }
-        ClientError::Rejected { reason: Refusal::ClockAhead { .. }, .. } => {
-            "another node (--coordinator NODE), and correct the clock of this one: it then accepts writes again".to_owned()
-        }
-        ClientError::Rejected { reason: Refusal::ClockBehind { .. } | Refusal::ClockSkew { .. }, .. } => {
+        Refusal::ClockBehind { .. } | Refusal::ClockSkew { .. } => {
             "another node (--coordinator NODE), and check the clocks of this one and of the last writer \
              (`kvctl explain`)"
-                .to_owned()
         }
-        ClientError::Rejected { .. } | ClientError::Key(_) | ClientError::Unencodable(_) => {
-            "a request within the limits; `kvctl config show` prints those of the configuration".to_owned()
-        }
-        _ => "report this as a bug".to_owned(),
+        _ => LIMITS_ADVICE,
     }
 }
 

@@ -7,6 +7,7 @@ mod cli;
 mod cluster_status;
 mod completion;
 mod config_verbs;
+mod confirm;
 mod dashboard;
 mod data;
 mod demo;
@@ -30,6 +31,7 @@ mod table;
 mod terminal;
 mod text;
 mod top;
+mod topology;
 mod truncate;
 mod verbs;
 mod wal_verbs;
@@ -78,6 +80,6 @@ fn run(cli: &Cli, screen: &mut Screen<'_>) -> Ended {
         Verb::Top(args) => top::run(args, &cli.global, here, screen),
         Verb::Check(args) => Ok(screen.show(&check::run(args)?)?),
         Verb::Bench(args) => bench::run(args, &cli.global, here, screen),
-        Verb::Request(request) => verbs::run(request, &cli.global, here, screen),
+        Verb::Request(request) => verbs::run(request, cli, here, screen),
     }
 }

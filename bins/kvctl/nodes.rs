@@ -4,6 +4,7 @@ use std::fmt::Write;
 
 use anstyle::Style;
 use quorate_client::ring_of;
+use quorate_status::moves::state_name;
 use quorate_status::{ClusterStatus, NodeSummary, counter};
 use quorate_types::PARTITIONS;
 use quorate_wire::{NodeStatus, RingView};
@@ -50,7 +51,7 @@ fn render_nodes(cluster: &ClusterStatus, terminal: Option<Terminal>) -> Answer {
         table.row(node_row(line));
     }
     let text = format!(
-        "{}S = Up/Suspect/Down + Normal; HINTS for the node on others; RTT from its peers\n",
+        "{}S = Up/Suspect/Down + Normal/Leaving; HINTS for the node on others; RTT from its peers\n",
         table.fitted(terminal, &OPTIONAL_COLUMNS)
     );
     let text = terminal.map_or_else(|| text.clone(), |terminal| painted(&text, terminal));
@@ -62,8 +63,8 @@ fn render_nodes(cluster: &ClusterStatus, terminal: Option<Terminal>) -> Answer {
 /// Colours the lines of nodes that are not up.
 pub fn painted(text: &str, terminal: Terminal) -> String {
     let style = |line: &str| match line.split(' ').next() {
-        Some("DN") => BAD,
-        Some("SN") => WARNING,
+        Some("DN" | "DL") => BAD,
+        Some("SN" | "SL") => WARNING,
         _ => Style::new(),
     };
     text.lines().map(|line| terminal.paint(style(line), line) + "\n").collect()
@@ -73,7 +74,7 @@ fn node_row(line: &NodeSummary<'_>) -> Vec<String> {
     let cell = |what: fn(&NodeStatus) -> String| line.status.map_or_else(|| DASH.to_owned(), what);
     let since = line.down.as_ref().map_or_else(|| DASH.to_owned(), |(ms, _)| format!("(down {})", age(*ms)));
     vec![
-        line.health.code().to_owned(),
+        line.health.code(line.membership),
         line.node.name.clone(),
         line.node.addr.clone(),
         line.node.zone.clone().unwrap_or_else(|| DASH.to_owned()),
@@ -109,6 +110,7 @@ pub fn node_json(line: &NodeSummary<'_>) -> Value {
         "zone": line.node.zone,
         "capacity": line.node.capacity.value(),
         "state": line.health.name(),
+        "membership": state_name(line.membership),
         "hints_for_it": line.hints,
     });
     if let Some((ms, why)) = &line.down {
@@ -155,7 +157,9 @@ fn wal_json(status: &NodeStatus) -> Value {
 /// Shows each node's share of the ring.
 pub async fn ring(session: &Session, args: &Ring, terminal: Option<Terminal>) -> Result<Answer, Answer> {
     args.node.as_deref().map(|name| session.node(name)).transpose()?;
-    Ok(render_ring(&gather(session, "ring").await?.view, args, terminal))
+    let cluster = gather(session, "ring").await?;
+    let note = cluster.progress().map(|progress| format!("kvctl: these are the shares after {progress}\n"));
+    Ok(render_ring(&cluster.view, args, terminal).with_note(note.unwrap_or_default()))
 }
 
 fn render_ring(view: &RingView, args: &Ring, terminal: Option<Terminal>) -> Answer {

@@ -9,6 +9,7 @@ use crate::text::{Names, elapsed};
 pub struct Text {
     pub queried: String,
     pub answered: String,
+    pub stand_ins: String,
     pub hinted: String,
 }
 
@@ -16,7 +17,9 @@ pub fn text(receipt: &Receipt, names: &Names) -> Text {
     let one = |of: &NodeTiming| format!("{} {}", names.name(of.node), elapsed(of.elapsed_us.into()));
     let list = |timings: &[NodeTiming]| timings.iter().map(one).collect::<Vec<_>>().join(", ");
     let hinted = names.list(receipt.hinted.iter().copied());
-    Text { queried: list(&receipt.queried), answered: list(&receipt.answered), hinted }
+    let (replicas, stand_ins): (Vec<NodeTiming>, _) =
+        receipt.answered.iter().cloned().partition(|timing| receipt.replicas.contains(&timing.node));
+    Text { queried: list(&receipt.queried), answered: list(&replicas), stand_ins: list(&stand_ins), hinted }
 }
 
 pub fn json(receipt: &Receipt, names: &Names) -> Value {
@@ -37,6 +40,7 @@ pub fn json(receipt: &Receipt, names: &Names) -> Value {
         "replicas": receipt.replicas.iter().map(name).collect::<Vec<_>>(),
         "queried": receipt.queried.iter().map(timing).collect::<Vec<_>>(),
         "answered": receipt.answered.iter().map(timing).collect::<Vec<_>>(),
+        "stand_ins": receipt.stand_ins().map(|node| name(&node)).collect::<Vec<_>>(),
         "hinted": receipt.hinted.iter().map(name).collect::<Vec<_>>(),
         "refused": receipt.refused.iter().map(|(node, why)| json!({ "node": names.name(*node), "reason": why.to_string() })).collect::<Vec<_>>(),
         "repaired": repaired,

@@ -64,11 +64,11 @@ async fn compare_now(session: &Session, only: Option<&str>, wait: Duration) -> R
         let copies = RepairStatus::gather(session, round).await?;
         if copies.are_identical_since(&since, only) || started.elapsed() >= wait {
             drop(bar);
-            let answer = render(&copies, &session.names, only);
+            let answer = render(&copies, &Names::of(&copies.cluster.view), only);
             return Ok(with_pulled(&begun, answer, &copies, started.elapsed()));
         }
         // A node that did not answer at first counts from now on.
-        since = since.into_iter().zip(copies.clocks()).map(|(since, now)| since.or(now)).collect();
+        since = copies.clocks().into_iter().chain(since).collect();
         let (part, pulls) = (identical_part(&copies, only), counted(copies.total.pulls, "pull"));
         bar.show(part, &format!("of the partitions are identical; {pulls} in progress"));
     }
@@ -114,6 +114,7 @@ fn render(copies: &RepairStatus, names: &Names, only: Option<&str>) -> Answer {
     for (name, why) in without_status(copies) {
         let _ = writeln!(text, "{name} {why}");
     }
+    text.extend(copies.cluster.progress().map(|progress| progress + "\n"));
     let RepairView { pulls, pulled_records, pulled_bytes, .. } = copies.total;
     let _ = writeln!(
         text,

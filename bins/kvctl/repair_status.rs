@@ -1,5 +1,7 @@
 //! The repair status of all nodes: which copies are identical.
 
+use std::collections::BTreeMap;
+
 use quorate_client::{Client, ClientError, Round};
 use quorate_status::{ClusterStatus, NodeHealth};
 use quorate_types::{NodeId, PARTITIONS, Refusal};
@@ -73,34 +75,35 @@ impl RepairStatus {
         self.keyspaces(only).iter().all(|(keyspace, repair)| keyspace.n < 2 || is_identical(repair))
     }
 
-    /// Whether all partitions were found identical at `since` or later, by each node's clock. `None`: the node has not
-    /// answered yet.
-    pub fn are_identical_since(&self, since: &[Option<u64>], only: Option<&str>) -> bool {
+    /// Whether all partitions were found identical at `since` or later, by each node's clock.
+    pub fn are_identical_since(&self, since: &BTreeMap<NodeId, u64>, only: Option<&str>) -> bool {
         let known = self.keyspaces(only);
-        let is_fresh = |(reply, since): (&RepairReply, &Option<u64>)| {
-            let RepairReply::View(view) = reply else { return true };
+        let is_fresh = |(node, view): (NodeId, &RepairView)| {
+            let since = since.get(&node).copied();
             let is_wanted =
                 |repair: &&KeyspaceRepair| known.iter().any(|(known, _)| known.id == repair.keyspace);
             let mut compared = view.keyspaces.iter().filter(is_wanted).filter(|repair| repair.compared > 0);
-            compared.all(|repair| since.is_some() && repair.identical_ms >= *since)
+            compared.all(|repair| since.is_some() && repair.identical_ms >= since)
         };
-        self.are_identical(only) && self.replies.iter().zip(since).all(is_fresh)
+        self.are_identical(only) && self.views().all(is_fresh)
+    }
+
+    fn views(&self) -> impl Iterator<Item = (NodeId, &RepairView)> {
+        self.cluster.view.nodes.iter().zip(&self.replies).filter_map(|(node, reply)| match reply {
+            RepairReply::View(view) => Some((node.node, view)),
+            _ => None,
+        })
     }
 
     /// When each node answered, by its own clock.
-    pub fn clocks(&self) -> Vec<Option<u64>> {
-        let clock =
-            |reply: &RepairReply| if let RepairReply::View(view) = reply { Some(view.wall_ms) } else { None };
-        self.replies.iter().map(clock).collect()
+    pub fn clocks(&self) -> BTreeMap<NodeId, u64> {
+        self.views().map(|(node, view)| (node, view.wall_ms)).collect()
     }
 
     /// By how much the counter `of` has risen on all nodes since `begun`.
     pub fn rise(&self, begun: &RepairStatus, of: fn(&RepairView) -> u64) -> u64 {
-        let rise = |(now, then): (&RepairReply, &RepairReply)| match (now, then) {
-            (RepairReply::View(now), RepairReply::View(then)) => of(now).saturating_sub(of(then)),
-            _ => 0,
-        };
-        self.replies.iter().zip(&begun.replies).map(rise).sum()
+        let then: BTreeMap<_, _> = begun.views().collect();
+        self.views().filter_map(|(node, now)| Some(of(now).saturating_sub(of(then.get(&node)?)))).sum()
     }
 
     /// How long a node has been down, in milliseconds; `None` if it is up.

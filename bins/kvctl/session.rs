@@ -1,8 +1,10 @@
 //! A connected client with the ring, the names in it, and the timeout of requests.
 
+use std::sync::Arc;
 use std::time::Duration;
 
 use quorate_client::{Client, ClientConfig, ClientError, Options};
+use quorate_status::Topology;
 use quorate_types::{Level, NodeId};
 use quorate_wire::{NodeStatus, RingView};
 
@@ -23,6 +25,8 @@ pub struct Session {
     pub names: Names,
     pub view: Option<RingView>,
     pub timeout: Duration,
+    /// How long to wait for a change of the topology, if the command line limits that.
+    pub wait_max: Option<Duration>,
     /// In the demo: how to restart a node, for error texts.
     pub restart: Option<&'static str>,
 }
@@ -48,7 +52,20 @@ impl Session {
         let options = Options::default().deadline(timeout);
         let view = client.ring(&options).await.ok().map(|reply| reply.value);
         let names = view.as_ref().map(Names::of).unwrap_or_default();
-        Session { client, names, view, timeout, restart: None }
+        Session { client, names, view, timeout, wait_max: None, restart: None }
+    }
+
+    /// Fetches the names again; keeps the old ones without a quick answer.
+    pub async fn refresh(&mut self) {
+        let options = Options::default().deadline(DETAILS_TIMEOUT);
+        if let Ok(reply) = self.client.ring(&options).await {
+            (self.names, self.view) = (Names::of(&reply.value), Some(reply.value));
+        }
+    }
+
+    /// The agreed topology; `None` without an answer, or from nodes of release 0.1.0.
+    pub async fn topology(&self, options: &Options) -> Option<Arc<Topology>> {
+        Topology::of_view(self.client.topology(options).await.ok()?.value.topology, None).ok().map(Arc::new)
     }
 
     /// The options of a request at `level`, or an error for an unknown node or keyspace.

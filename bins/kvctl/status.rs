@@ -113,12 +113,13 @@ fn text(cluster: &ClusterStatus, health: ClusterHealth) -> String {
     for warning in cluster.warnings() {
         let _ = writeln!(text, "WARN  {warning}");
     }
+    text.extend(cluster.progress().map(|progress| format!("NOTE  {progress}   -> kvctl topology\n")));
     let empty = cluster.started_empty();
     let empty: Vec<_> = empty.iter().map(|(name, ms)| format!("{name} {} ago", age(*ms))).collect();
     if !empty.is_empty() {
         let _ = writeln!(
             text,
-            "NOTE  started without data: {}. Normal in a new cluster; lost keys are copied from \
+            "NOTE  started without data: {}. Normal in a new cluster or node; lost keys are copied from \
              other replicas: see `kvctl repair`",
             empty.join(", ")
         );
@@ -131,8 +132,8 @@ fn text(cluster: &ClusterStatus, health: ClusterHealth) -> String {
 fn rings_text(cluster: &ClusterStatus) -> String {
     let rings = cluster.rings();
     let answered: usize = rings.values().sum();
-    match rings.iter().next() {
-        Some((hash, agreed)) if rings.len() == 1 => {
+    match rings.iter().max_by_key(|(_, agreed)| **agreed) {
+        Some((hash, agreed)) if !cluster.has_ring_conflict() => {
             format!("ring {hash:016x} (agreed by {agreed} of {answered})")
         }
         Some(_) => format!("{} DIFFERENT RINGS among {answered} nodes", rings.len()),
@@ -147,7 +148,7 @@ fn coverage_text(cluster: &ClusterStatus, text: &mut String) {
             None => ("OK  ", "all partitions have enough replicas for its levels".to_owned()),
             Some(shortage) => ("WARN", shortage),
         };
-        let fewer = match covered.reduced() {
+        let fewer = match covered.reduced {
             0 => String::new(),
             reduced => format!("; {} have fewer than {} up", count(reduced as u64), keyspace.n),
         };
@@ -189,8 +190,8 @@ fn fields(cluster: &ClusterStatus, health: ClusterHealth) -> Value {
                 "read": covered.keyspace.read.to_string(),
                 "write": covered.keyspace.write.to_string(),
                 "partitions": PARTITIONS,
-                "partitions_lacking": covered.lacking(),
-                "partitions_reduced": covered.reduced(),
+                "partitions_lacking": covered.lacking,
+                "partitions_reduced": covered.reduced,
             })
         })
         .collect::<Vec<_>>();
@@ -199,6 +200,7 @@ fn fields(cluster: &ClusterStatus, health: ClusterHealth) -> Value {
         "verb": "status",
         "cluster": cluster.view.cluster_name,
         "verdict": health.name(),
+        "progress": cluster.progress(),
         "rings": rings,
         "nodes": nodes,
         "keyspaces": keyspaces,

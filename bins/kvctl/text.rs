@@ -6,22 +6,10 @@ use std::time::{Duration, SystemTime, UNIX_EPOCH};
 
 use base64::prelude::{BASE64_STANDARD, Engine as _};
 use quorate_server::config::Config;
-pub use quorate_status::text::{age, count, counted};
+pub use quorate_status::text::{age, bytes, count, counted};
 use quorate_types::{KeyspaceId, NodeId, TruncationMark, Version};
 use quorate_wire::RingView;
 use serde_json::{Value, json};
-
-/// Bytes in the largest unit that leaves at least 1: `24 B`, `1.9 KiB`.
-pub fn bytes(bytes: u64) -> String {
-    let units = ["B", "KiB", "MiB", "GiB", "TiB"];
-    let mut value = bytes as f64;
-    let mut unit = 0;
-    while value >= 1024.0 && unit + 1 < units.len() {
-        value /= 1024.0;
-        unit += 1;
-    }
-    if unit == 0 { format!("{bytes} B") } else { format!("{value:.1} {}", units[unit]) }
-}
 
 /// A measured duration: `740us`, `1.2ms`, `3.41s`.
 pub fn elapsed(us: u64) -> String {

@@ -1,6 +1,5 @@
 //! `truncate`: deletes all keys of a keyspace, after its name is typed again.
 
-use std::io::{self, IsTerminal as _};
 use std::time::Instant;
 
 use quorate_client::{Force, Options};
@@ -8,6 +7,7 @@ use serde_json::json;
 
 use crate::answer::{Answer, Ended, Screen};
 use crate::cli::Truncate;
+use crate::confirm::confirm;
 use crate::exit::Exit;
 use crate::failure::RequestInfo;
 use crate::session::Session;
@@ -17,13 +17,8 @@ use crate::text::{counted, elapsed, micros};
 pub async fn truncate(session: &Session, args: &Truncate, screen: &mut Screen<'_>) -> Ended {
     session.check_keyspace(&args.name)?;
     if !args.yes {
-        if !io::stdin().is_terminal() {
-            return Err(unconfirmed("standard input is not a terminal; add --yes").into());
-        }
         let warning = format!("All keys of keyspace {} will be deleted, on all nodes.", args.name);
-        if screen.prompt(&format!("{warning} Type its name to confirm: "))? != args.name {
-            return Err(unconfirmed("the names differ").into());
-        }
+        confirm("truncate", &format!("{warning} Type its name to confirm: "), &args.name, screen)?;
     }
     let mut options = Options::default().deadline(session.timeout).keyspace(&args.name);
     if let Some(level) = args.write {
@@ -53,10 +48,4 @@ pub async fn truncate(session: &Session, args: &Truncate, screen: &mut Screen<'_
         "elapsed_us": us,
     });
     Ok(screen.show(&Answer::new(Exit::Ok, text, fields))?)
-}
-
-fn unconfirmed(why: &str) -> Answer {
-    let note = format!("error: not confirmed: {why}\n  state: nothing was sent\n");
-    let fields = json!({ "verb": "truncate", "result": "not_confirmed", "state": "nothing_sent" });
-    Answer::failure(Exit::Usage, fields, note)
 }

@@ -4,15 +4,18 @@ use std::io;
 use std::path::Path;
 
 use crate::answer::{Ended, Screen};
-use crate::cli::{Global, Request};
+use crate::cli::{Cli, Request};
 use crate::session::Session;
-use crate::{data, diff, endpoints, explain, nodes, repair, scan, status, truncate};
+use crate::{data, diff, endpoints, explain, nodes, repair, scan, status, topology, truncate};
 
-/// Connects to the cluster of `global` and runs `request`.
-pub fn run(request: &Request, global: &Global, here: &Path, screen: &mut Screen<'_>) -> Ended {
-    let found = endpoints::find(global, here)?;
-    runtime()?
-        .block_on(async { perform(&Session::open(found, global.timeout).await?, request, screen).await })
+/// Connects to the cluster that `cli` names and runs `request`.
+pub fn run(request: &Request, cli: &Cli, here: &Path, screen: &mut Screen<'_>) -> Ended {
+    let (found, timeout) = (endpoints::find(&cli.global, here)?, cli.global.timeout);
+    runtime()?.block_on(async {
+        let session =
+            Session { wait_max: cli.has_timeout.then_some(timeout), ..Session::open(found, timeout).await? };
+        perform(&session, request, screen).await
+    })
 }
 
 /// A runtime on the calling thread.
@@ -35,6 +38,9 @@ pub async fn perform(session: &Session, request: &Request, screen: &mut Screen<'
         Request::Hints => nodes::hints(session).await,
         Request::Repair(args) => repair::repair(session, args).await,
         Request::Diff(args) => diff::diff(session, args).await,
+        Request::Topology(args) => return topology::topology(session, args, screen).await,
+        Request::Keyspace(args) => return topology::keyspace(session, args, screen).await,
+        Request::Gossip(args) => return topology::gossip(session, args, screen).await,
         Request::Explain(args) => explain::explain(session, args).await,
     };
     Ok(screen.show(&answer?)?)

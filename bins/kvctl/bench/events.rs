@@ -2,24 +2,31 @@
 //!
 //! The end of the input ends the run, so that faults and load end together however long the faults take.
 
+use std::collections::BTreeSet;
 use std::io::BufRead;
 use std::sync::Arc;
 use std::thread;
 
 use quorate_checker::history::NodeEventKind;
+use quorate_client::{NodeId, Options};
+use tokio::runtime::Handle;
 use tokio::sync::watch;
 
 use crate::bench::record::Recorder;
+use crate::session::Session;
 
 /// The result of reading the input; `None` until its end.
 pub struct Events(watch::Receiver<Option<Result<(), String>>>);
 
 impl Events {
     /// Records all of `input` from now on, in a thread of its own.
-    pub fn read(recorder: &Arc<Recorder>, input: impl BufRead + Send + 'static) -> Events {
+    pub fn read(recorder: &Arc<Recorder>, input: impl BufRead + Send + 'static, session: &Session) -> Events {
         let (sender, result) = watch::channel(None);
         let recorder = Arc::clone(recorder);
-        thread::spawn(move || sender.send_replace(Some(record_all(&recorder, input))));
+        let (session, runtime) = (session.clone(), Handle::current());
+        let is_known =
+            move |name: &str| session.node(name).is_ok() || runtime.block_on(has_joined(&session, name));
+        thread::spawn(move || sender.send_replace(Some(record_all(&recorder, input, is_known))));
         Events(result)
     }
 
@@ -34,13 +41,29 @@ impl Events {
     }
 }
 
-fn record_all(recorder: &Recorder, input: impl BufRead) -> Result<(), String> {
+/// Whether `name` is a member or is named in a recent change. Assumed if the cluster does not answer.
+async fn has_joined(session: &Session, name: &str) -> bool {
+    let Some(topology) = session.topology(&Options::default()).await else { return true };
+    let mut words = topology.view().history.iter().flat_map(|change| change.description.split([' ', ',']));
+    topology.member(NodeId::of_name(name)).is_some() || words.any(|word| word == name)
+}
+
+fn record_all(
+    recorder: &Recorder,
+    input: impl BufRead,
+    is_known: impl Fn(&str) -> bool,
+) -> Result<(), String> {
+    let mut checked = BTreeSet::new();
     for (number, line) in (1..).zip(input.lines()) {
         let line = line.map_err(|error| format!("line {number}: {error}"))?;
         if !line.trim().is_empty() {
             let wrong = |why: String| format!("line {number}, {line:?}: {why}");
             let (node, what) = parse(&line).map_err(wrong)?;
-            recorder.node(node, what).map_err(wrong)?;
+            // Before the check, which takes time.
+            recorder.node(NodeId::of_name(node), what);
+            if checked.insert(node.to_owned()) && !is_known(node) {
+                return Err(wrong(format!("the cluster has no node {node:?}")));
+            }
         }
     }
     Ok(())

@@ -25,6 +25,8 @@ pub struct WorkerGroup {
     pub client: Client,
     pub read: Options,
     pub write: Options,
+    /// If `read` and `write` name a node to spread the load: the options for when it is removed.
+    pub unpinned: Option<(Options, Options)>,
     pub workers: usize,
 }
 
@@ -234,6 +236,20 @@ impl Worker {
     }
 
     async fn perform(&mut self, op: Op, key: u64, overrides: Overrides) -> Result<&'static str, ClientError> {
+        loop {
+            let result = self.send(op, key, overrides).await;
+            match self
+                .group
+                .unpinned
+                .take_if(|_| matches!(result, Err(ClientError::UnknownCoordinator { .. })))
+            {
+                Some(options) => (self.group.read, self.group.write) = options,
+                None => return result,
+            }
+        }
+    }
+
+    async fn send(&mut self, op: Op, key: u64, overrides: Overrides) -> Result<&'static str, ClientError> {
         if op != Op::Get {
             self.plan.note_written(key);
         }

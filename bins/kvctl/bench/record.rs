@@ -15,11 +15,11 @@ use std::time::{Instant, SystemTime, UNIX_EPOCH};
 use bytes::Bytes;
 use quorate_checker::history::{
     Complete, Event, FORMAT_VERSION, Header, Initial, Invoke, NodeEvent, NodeEventKind, NodeName, Outcome,
-    Promise, Request, Sync, Writer,
+    PlacementEvent, Promise, Request, Sync, Writer,
 };
 use quorate_client::{ClientError, DataState, Read, Reply, Written};
 use quorate_server::config::{self, Config};
-use quorate_types::{Key, Level};
+use quorate_types::{Key, KeyspacePolicy, Level, NodeId};
 use quorate_wire::RingView;
 
 use crate::bench::mixed::Overrides;
@@ -36,7 +36,6 @@ pub struct Recorder {
     levels: Levels,
     /// What the keys of this run begin with.
     prefix: String,
-    nodes: Vec<NodeName>,
     file: PathBuf,
     state: Mutex<State>,
 }
@@ -64,7 +63,6 @@ impl Recorder {
             started: Instant::now(),
             levels,
             prefix: format!("bench-{:x}-", since.as_nanos()),
-            nodes: header.nodes.clone(),
             file: file.to_owned(),
             state: Mutex::new(State { writer, operations: 0, failed: None }),
         })
@@ -101,14 +99,18 @@ impl Recorder {
         })
     }
 
-    /// Something happened to the node called `name`; or why that can't be recorded.
-    pub fn node(&self, name: &str, what: NodeEventKind) -> Result<(), String> {
-        let known = self.nodes.iter().find(|known| known.name == name);
-        let node = known.ok_or_else(|| format!("the cluster has no node {name:?}"))?.node;
+    /// Something happened to `node`.
+    pub fn node(&self, node: NodeId, what: NodeEventKind) {
         let mut state = self.state();
         let at_ns = self.now();
         state.write(&Event::Node(NodeEvent { at_ns, node, what }));
-        Ok(())
+    }
+
+    /// Copies of the keyspace move, or it has other settings.
+    pub fn placement(&self, policy: KeyspacePolicy) {
+        let mut state = self.state();
+        let (at_ns, n, sloppy) = (self.now(), policy.n as u8, policy.sloppy);
+        state.write(&Event::Placement(PlacementEvent { at_ns, keyspace: None, n, sloppy }));
     }
 
     /// A read is answered.

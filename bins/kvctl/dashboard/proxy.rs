@@ -4,7 +4,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use quorate_client::{Client, ClientError, DataState, Options};
-use quorate_http::{BoxFuture, Feed, Frontend, Node, ServerInfo};
+use quorate_http::{BoxFuture, Feed, Frontend, Names, Node, ServerInfo};
 use quorate_status::{ClusterStatus, NodeHealth};
 use quorate_types::{NodeId, ReadOutcome, Trace, WriteOutcome};
 use quorate_wire::{CopyView, Explanation, Request, RequestBody, Response, ResponseBody};
@@ -16,15 +16,9 @@ use crate::text::wall_ms;
 
 /// The front end for the cluster of `session`, whose last status is `cluster`.
 pub fn frontend(session: Session, cluster: ClusterStatus, feed: Arc<Feed>) -> Frontend {
-    let ring = &cluster.view;
-    let keyspaces: Vec<String> = ring.keyspaces.iter().map(|keyspace| keyspace.name.clone()).collect();
-    let default = keyspaces.iter().find(|name| *name == "default").or(keyspaces.first());
-    let info = ServerInfo {
-        names: ring.nodes.iter().map(|node| (node.node, node.name.clone())).collect(),
-        keyspace: default.cloned().unwrap_or_default(),
-        keyspaces,
-        ..super::server_info()
-    };
+    let keyspaces = || cluster.view.keyspaces.iter().map(|keyspace| &keyspace.name);
+    let default = keyspaces().find(|name| *name == "default").or(keyspaces().next());
+    let info = ServerInfo { keyspace: default.cloned().unwrap_or_default(), ..super::server_info() };
     let last = watch::Sender::new((coordinator(&cluster), Arc::new(cluster)));
     Frontend::for_dashboard(Arc::new(Proxy { session, last, feed }), info)
 }
@@ -79,6 +73,10 @@ impl Node for Proxy {
             self.last.send_replace((coordinator(&cluster), Arc::new(cluster.clone())));
             Some(cluster)
         })
+    }
+
+    fn names(&self) -> Arc<Names> {
+        Arc::new(Names::of_ring(&self.last.borrow().1.view))
     }
 
     fn wall_ms(&self) -> u64 {

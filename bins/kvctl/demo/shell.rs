@@ -29,7 +29,7 @@ const HELP: &str = "  get KEY      put KEY VALUE [--ttl 30s]      del KEY...    
                -r LEVEL, -w LEVEL: one, two, three, quorum, all, linearizable
                --coordinator NODE, -o json
   explain KEY  where it lives, what each replica has
-  status  nodes  ring  hints  repair  top
+  status  nodes  ring  hints  repair  top  topology  keyspace  gossip
   fault kill NODE      its threads stop, nothing is flushed, its sockets are reset
   fault restart NODE   back from its disk
   fault pause NODE     its threads stop, its sockets stay open;  fault resume NODE
@@ -156,11 +156,12 @@ impl<'a> Shell<'a> {
         }
         let is_given = |flag| typed.value_source(flag) == Some(ValueSource::CommandLine);
         let is_elsewhere = is_given("endpoints") || is_given("config");
-        let Cli { global, verb } = Cli::from_arg_matches(typed).map_err(io::Error::other)?;
+        let Cli { global, verb, .. } = Cli::from_arg_matches(typed).map_err(io::Error::other)?;
         match verb {
             Verb::Demo(_) => writeln!(screen.err, "error: this is the shell of a demo\n  try:   help")?,
             Verb::Request(request) if !is_elsewhere => {
                 self.session.timeout = if is_given("timeout") { global.timeout } else { self.timeout };
+                self.session.wait_max = is_given("timeout").then_some(global.timeout);
                 let format = if is_given("output") { global.output } else { screen.format };
                 self.request(request, &mut screen.with_format(format))?;
             }
@@ -182,7 +183,13 @@ impl<'a> Shell<'a> {
             let Some(text) = self.lines.rest()? else { return Ok(()) };
             put.value = if text.starts_with('@') { format!("@{text}") } else { text };
         }
-        let ended = self.background.unless_interrupted(perform(&self.session, &request, screen));
+        let ended = self.background.unless_interrupted(async {
+            let ended = perform(&self.session, &request, screen).await;
+            if matches!(request, Request::Topology(_) | Request::Keyspace(_)) {
+                self.session.refresh().await;
+            }
+            ended
+        });
         match ended.map(|ended| screen.finish(ended)).transpose()? {
             Some(_) => Ok(()),
             None if matches!(request, Request::Put(_) | Request::Del(_)) => {

@@ -3,14 +3,14 @@
 use std::fmt::Write;
 use std::time::{Duration, Instant};
 
-use quorate_client::{ClientError, CopyOutline, Options, Round, ring_of};
+use quorate_client::{ClientError, CopyOutline, Options, Round};
 use quorate_types::{AsOf, BucketId, Cut, NodeId, PartitionId, Timestamp};
 use quorate_wire::Outline;
 use serde_json::json;
 
 use crate::answer::Answer;
+use crate::cluster_status::gather;
 use crate::exit::Exit;
-use crate::failure::RequestInfo;
 use crate::session::{Session, rejected};
 use crate::text::Names;
 
@@ -25,14 +25,14 @@ pub(super) async fn repair(
     wait: Duration,
 ) -> Result<Answer, Answer> {
     let options = Options::default().deadline(session.timeout.min(crate::cli::TIMEOUT));
-    let request = RequestInfo { verb: "repair", key: None, level: None };
-    let view = session.call(request, session.client.ring(&options)).await?.value;
-    let ring = ring_of(&view).ok_or_else(|| rejected("this kvctl can't read the cluster's ring"))?;
-    let (names, started) = (Names::of(&view), Instant::now());
+    let cluster = gather(session, "repair").await?;
+    cluster.ring.as_ref().ok_or_else(|| rejected("this kvctl can't read the cluster's ring"))?;
+    let view = &cluster.view;
+    let (names, started) = (Names::of(view), Instant::now());
     let (mut text, mut keyspaces, mut exit) = (String::new(), Vec::new(), Exit::Ok);
     for keyspace in view.keyspaces.iter().filter(|keyspace| only.is_none_or(|name| name == keyspace.name)) {
         let bucket = BucketId { keyspace: keyspace.id, partition };
-        let nodes = ring.replicas(partition, keyspace.n.into());
+        let nodes = cluster.holders(keyspace, partition);
         let replicas = Replicas { session, options: &options, names: &names, bucket, nodes };
         let mut result = replicas.compare().await;
         while result.is_err() && started.elapsed() < wait {

@@ -98,10 +98,10 @@ fn copies_are_identical_since_a_moment_when_all_were_compared_after_it() {
         views[3].keyspaces[0].identical_ms = Some(as_of);
         RepairStatus::of(cluster(4, &[]), views.map(RepairReply::View).into())
     };
-    let mut since = vec![Some(NOW - 8_000); 4];
+    let mut since = of(NOW).clocks().into_keys().map(|node| (node, NOW - 8_000)).collect();
     assert!(of(NOW - 8_000).are_identical_since(&since, None));
     assert!(!of(NOW - 8_001).are_identical_since(&since, None));
-    since[1] = None;
+    since.pop_first();
     assert!(!of(NOW - 8_000).are_identical_since(&since, None), "one has not begun yet");
     assert!(of(NOW - 8_001).are_identical(Some("default")));
 }

@@ -17,7 +17,7 @@ const NO_TERMINAL: Terminal = Terminal { columns: 80, colours: false, moves: fal
 const FIGURES: [&str; 8] = ["REQ/S", "ERR/S", "P50", "P99", "KEYS", "SYNC", "HINTS", "SINCE"];
 /// Columns that a narrow terminal leaves out, in this order.
 const OPTIONAL_COLUMNS: [&str; 6] = ["SYNC", "P50", "SINCE", "KEYS", "ERR/S", "HINTS"];
-const LEGEND: &str = "UN up  SN suspect  DN down  HINTS writes kept for the node by others";
+const LEGEND: &str = "UN up  SN suspect  DN down  UL leaving  HINTS writes kept for the node by others";
 /// Reasons on the screen; the rest is counted.
 const REASONS_MAX: usize = 3;
 
@@ -112,7 +112,9 @@ impl Sample {
     }
 
     fn reasons(&self) -> impl Iterator<Item = String> {
-        self.view.verdict.reasons.iter().map(|reason| format!("WARN  {}", plain(reason.as_bytes())))
+        let warnings =
+            self.view.verdict.reasons.iter().map(|reason| format!("WARN  {}", plain(reason.as_bytes())));
+        warnings.chain(self.view.topology.progress.iter().map(|progress| format!("NOTE  {progress}")))
     }
 
     fn summary(&self, terminal: Terminal) -> Vec<String> {
@@ -169,7 +171,7 @@ impl Sample {
                 cell(node.since_ms, age),
             ];
             table.row(
-                [node.state.code().to_owned(), node.id.clone()]
+                [node.state.code(node.membership), node.id.clone()]
                     .into_iter()
                     .chain(rate_cells(rates))
                     .chain(rest),

@@ -59,6 +59,9 @@ fn node_text(record: &Record<'_>, names: &Names) -> String {
         Ok(LogEntry::ClockCeiling(ceiling)) => format!("clock  ceiling {}", time(ceiling.wall_ms())),
         Ok(LogEntry::Seal(mark)) => format!("seal  {}", mark_text(mark, names)),
         Ok(LogEntry::Purge(mark)) => format!("purge  {}", mark_text(mark, names)),
+        Ok(LogEntry::Drop(bucket)) => {
+            format!("drop  partition {}  keyspace {}", bucket.partition, names.keyspace(bucket.keyspace))
+        }
         Ok(LogEntry::Truncation { keyspace, mark }) => {
             format!("truncate  keyspace {}  up to {}", names.keyspace(keyspace), time(mark.0.wall_ms()))
         }
@@ -104,6 +107,11 @@ fn add_entry(fields: &mut Value, record: &Record<'_>) {
         }
         Ok(LogEntry::Seal(mark)) => add_mark(fields, "seal", mark),
         Ok(LogEntry::Purge(mark)) => add_mark(fields, "purge", mark),
+        Ok(LogEntry::Drop(bucket)) => {
+            fields["entry"] = json!("drop");
+            fields["keyspace"] = json!(bucket.keyspace.to_string());
+            fields["partition"] = json!(bucket.partition.0);
+        }
         Ok(LogEntry::Truncation { keyspace, mark }) => {
             fields["entry"] = json!("truncate");
             fields["keyspace"] = json!(keyspace.to_string());

@@ -5,12 +5,16 @@
 //! - once a write has a version, every failure of it is `Indeterminate` with that version;
 //! - no attempt starts after the deadline, and the first attempt of a read leaves time for a second one.
 
+use std::sync::Arc;
 use std::time::Duration;
 
 use quorate_transport::TransportError;
 use quorate_types::{NodeId, Refusal, Version};
-use quorate_wire::{ExpiryRequest, PROTOCOL_REPAIR, Request, RequestBody, Response, ResponseBody};
-use tokio::time::{Instant, sleep_until};
+use quorate_wire::{
+    Admin, ChangeRefusedKind, ExpiryRequest, PROTOCOL_REPAIR, PROTOCOL_TOPOLOGY, Request, RequestBody,
+    Response, ResponseBody,
+};
+use tokio::time::{Instant, sleep_until, timeout};
 
 use crate::Reply;
 use crate::connection::CallError;
@@ -26,7 +30,7 @@ const ATTEMPT_MIN: Duration = Duration::from_millis(50);
 
 /// A request in progress.
 pub(crate) struct Call<'a> {
-    client: &'a Inner,
+    client: &'a Arc<Inner>,
     options: &'a Options,
     target: Target,
     request: Request,
@@ -54,7 +58,7 @@ enum Step {
 
 impl<'a> Call<'a> {
     pub(crate) fn new(
-        client: &'a Inner,
+        client: &'a Arc<Inner>,
         target: Target,
         body: RequestBody,
         options: &'a Options,
@@ -76,6 +80,9 @@ impl<'a> Call<'a> {
 
     /// Runs attempts until one succeeds or no retry is allowed.
     pub(crate) async fn run(mut self) -> Result<Reply<ResponseBody>, ClientError> {
+        if self.options.coordinator.is_some_and(|node| self.client.routing().node(node).is_none()) {
+            self.refresh().await;
+        }
         loop {
             let mode = match self.attempt().await {
                 Step::Done(reply) => return Ok(reply),
@@ -89,9 +96,22 @@ impl<'a> Call<'a> {
         }
     }
 
+    /// Fetches the ring, in at most half of the time left. Boxed, so that the future of every request stays small.
+    async fn refresh(&self) {
+        let _ = Box::pin(timeout(
+            self.until.saturating_duration_since(Instant::now()) / 2,
+            self.client.refresh(),
+        ))
+        .await;
+    }
+
     async fn attempt(&mut self) -> Step {
         let routing = self.client.routing();
         let Some(node) = self.pick(&routing) else {
+            if !self.trail.attempts.is_empty() {
+                // The coordinator was removed after an attempt that may have been applied.
+                return Step::Failed(self.failure());
+            }
             let node = self.options.coordinator.unwrap_or(NodeId(0));
             return Step::Failed(ClientError::UnknownCoordinator { node });
         };
@@ -102,6 +122,13 @@ impl<'a> Call<'a> {
         if needs_repair(&self.request.body) && connection.protocol < PROTOCOL_REPAIR {
             let refusal = Refusal::PeerTooOld { node: node.addr().to_owned() };
             return self.ended_at(&node, Failure::Refused(refusal));
+        }
+        if matches!(self.request.body, RequestBody::Admin(_)) && connection.protocol < PROTOCOL_TOPOLOGY {
+            let failure = Failure::Refused(Refusal::PeerTooOld { node: node.addr().to_owned() });
+            if self.options.coordinator.is_some() || self.tried.len() + 1 >= routing.nodes().len() {
+                return self.ended_at(&node, failure);
+            }
+            return self.failed_at(&node, RetryMode::OtherNode, failure);
         }
         let attempt_until = self.attempt_until(routing.nodes().len());
         let left = attempt_until.saturating_duration_since(Instant::now());
@@ -164,8 +191,11 @@ impl<'a> Call<'a> {
 
     fn is_over(&self, mode: RetryMode) -> bool {
         let attempts = &self.trail.attempts;
-        let second =
-            attempts.iter().filter(|attempt| matches!(attempt.fate, Failure::Unavailable { .. })).count() > 1;
+        let second = attempts
+            .iter()
+            .filter(|attempt| matches!(attempt.fate, Failure::Unavailable { .. } | Failure::ChangeRefused(_)))
+            .count()
+            > 1;
         self.options.retry == Retries::Never
             || attempts.len() as u32 >= self.client.config().attempts_max
             || (mode == RetryMode::OtherNodeOnce && (second || self.options.coordinator.is_some()))
@@ -177,8 +207,11 @@ impl<'a> Call<'a> {
         if let RetryMode::SameVersion { version, expires_at_ms } = mode {
             set_version(&mut self.request.body, version, expires_at_ms);
         }
-        let everywhere =
-            self.tried.len() >= self.client.routing().nodes().len() || self.options.coordinator.is_some();
+        if self.needs_addresses() {
+            self.refresh().await;
+        }
+        let everywhere = self.options.coordinator.is_some()
+            || self.client.routing().nodes().iter().all(|node| self.tried.contains(&node.index));
         if everywhere {
             self.tried.clear();
         }
@@ -188,7 +221,16 @@ impl<'a> Call<'a> {
         }
     }
 
-    fn pick(&self, routing: &crate::routing::Routing) -> Option<std::sync::Arc<Node>> {
+    /// Whether the second attempt has found no node either, and no other is connected: the addresses may be outdated.
+    fn needs_addresses(&self) -> bool {
+        matches!(
+            self.trail.attempts[..],
+            [_, Attempt { fate: Failure::NotReached(_) | Failure::DialTimedOut, .. }]
+        ) && (self.options.coordinator.is_some()
+            || !self.client.routing().nodes().iter().any(|node| node.is_connected()))
+    }
+
+    fn pick(&self, routing: &crate::routing::Routing) -> Option<Arc<Node>> {
         if let Some(number) = self.options.coordinator {
             return routing.node(number).cloned();
         }
@@ -278,7 +320,18 @@ impl<'a> Call<'a> {
     fn error_of(&self, failure: Option<Failure>, trail: Box<Trail>) -> ClientError {
         let unanswered =
             trail.attempts.iter().any(|attempt| matches!(attempt.fate, Failure::Lost | Failure::Silent));
+        let may_be_decided = matches!(&self.request.body, RequestBody::Admin(admin) if matches!(**admin, Admin::Apply { .. }))
+            && (unanswered
+                || trail.attempts.iter().any(|attempt| matches!(attempt.fate, Failure::Undecided)));
         match failure {
+            // Other refusals may come from a node that has not learnt of an earlier attempt yet.
+            Some(Failure::ChangeRefused(reason))
+                if !may_be_decided || reason.kind == ChangeRefusedKind::Invalid =>
+            {
+                ClientError::ChangeRefused { reason, trail }
+            }
+            Some(Failure::ChangeRefused(_)) => ClientError::ChangeUndecided { trail },
+            _ if may_be_decided => ClientError::ChangeUndecided { trail },
             Some(_) if unanswered && self.is_write() => match self.given_version() {
                 Some((version, expires_at_ms)) => ClientError::Indeterminate {
                     acked: 0,
@@ -302,7 +355,7 @@ impl<'a> Call<'a> {
                 ClientError::Overloaded { reason, trail }
             }
             Some(Failure::Refused(reason)) => ClientError::Rejected { reason, trail },
-            Some(Failure::Lost | Failure::Silent) => ClientError::NoAnswer { trail },
+            Some(Failure::Lost | Failure::Silent | Failure::Undecided) => ClientError::NoAnswer { trail },
             Some(Failure::NotReached(_) | Failure::DialTimedOut | Failure::Unsent) | None => {
                 ClientError::NotConnected { trail }
             }

@@ -1,5 +1,6 @@
 //! The client and its requests.
 
+use std::sync::atomic::Ordering;
 use std::sync::{Arc, PoisonError};
 
 use bytes::Bytes;
@@ -8,8 +9,10 @@ use quorate_types::{
     Key, KeyspaceId, NodeId, PartitionId, ReadOutcome, Receipt, Record, Version, WriteOutcome,
 };
 use quorate_wire::{Explanation, NodeStatus, PageOutcome, RequestBody, ResponseBody, RingView};
+use tokio::task::AbortHandle;
 
 use crate::call::Call;
+use crate::discovery::follow;
 use crate::error::ClientError;
 use crate::inner::Inner;
 use crate::options::Options;
@@ -23,6 +26,15 @@ const DEFAULT_KEYSPACE: &str = "default";
 #[derive(Clone)]
 pub struct Client {
     pub(crate) inner: Arc<Inner>,
+    _follower: Arc<AbortOnDrop>,
+}
+
+struct AbortOnDrop(AbortHandle);
+
+impl Drop for AbortOnDrop {
+    fn drop(&mut self) {
+        self.0.abort();
+    }
 }
 
 /// A result with its receipt.
@@ -113,11 +125,9 @@ impl Client {
         config: ClientConfig,
     ) -> Result<Client, ClientError> {
         let inner = Arc::new(Inner::new(transport, config));
-        let first = Inner::reach_any(&inner).await?;
-        // Routing works without the ring: any node takes any request.
-        first.is_first_use();
-        let _ = inner.fetch_ring(&first).await;
-        Ok(Client { inner })
+        inner.connect_any(inner.routing().nodes().to_vec()).await?;
+        let follower = tokio::spawn(follow(Arc::downgrade(&inner), Arc::clone(&inner.discovery.wake)));
+        Ok(Client { inner, _follower: Arc::new(AbortOnDrop(follower.abort_handle())) })
     }
 
     /// The newest value of `key` on the replicas that the level requires.
@@ -226,7 +236,9 @@ impl Client {
     /// The ring as a node sees it: the one that `options` names, or any.
     pub async fn ring(&self, options: &Options) -> Result<Reply<RingView>, ClientError> {
         let value = |body| if let ResponseBody::Ring(view) = body { Some(*view) } else { None };
-        self.call(Target::Anywhere, RequestBody::Ring, options, value).await
+        let reply = self.call(Target::Anywhere, RequestBody::Ring, options, value).await?;
+        self.inner.adopt(&reply.value, None);
+        Ok(reply)
     }
 
     /// Sends a request of the wire protocol as it is, for proxies. Keyspace, level, expiry and version are those of `body`.
@@ -255,6 +267,9 @@ impl Client {
 
     /// Closes all connections, also those of clones. Requests in progress fail.
     pub async fn close(&self) {
+        self.inner.discovery.is_paused.store(true, Ordering::Relaxed);
+        // A refresh in progress may open a connection.
+        drop(self.inner.discovery.running.acquire().await);
         self.inner.routing().nodes().iter().for_each(|node| node.close());
         let mut drivers = {
             let mut drivers = self.inner.dialler.drivers.lock().unwrap_or_else(PoisonError::into_inner);

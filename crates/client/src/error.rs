@@ -5,7 +5,7 @@ use std::sync::Arc;
 
 use quorate_transport::TransportError;
 use quorate_types::{KeyInvalid, NodeId, Receipt, Refusal, Version};
-use quorate_wire::WireError;
+use quorate_wire::{ChangeRefused, WireError};
 use thiserror::Error;
 
 /// A failed attempt at one node.
@@ -49,6 +49,10 @@ pub enum Failure {
         /// Needed.
         required: u8,
     },
+    /// The node refused a change of members or keyspaces.
+    ChangeRefused(ChangeRefused),
+    /// The members did not decide on a change in time.
+    Undecided,
 }
 
 impl Failure {
@@ -67,6 +71,8 @@ impl fmt::Display for Failure {
             Failure::Lost => f.write_str("connection closed before the response"),
             Failure::Silent => f.write_str("response timed out"),
             Failure::Refused(refusal) => write!(f, "{refusal}"),
+            Failure::ChangeRefused(why) => f.write_str(&why.problem),
+            Failure::Undecided => f.write_str("no decision in time"),
             Failure::Unavailable { required, alive } => {
                 write!(f, "replicas needed: {required}, alive: {alive}; nothing was sent")
             }
@@ -203,6 +209,20 @@ pub enum ClientError {
         /// The node.
         addr: String,
     },
+    /// A change of members or keyspaces was refused; nothing was changed.
+    #[error("{reason}")]
+    ChangeRefused {
+        /// Why, and what to do.
+        reason: ChangeRefused,
+        /// All attempts.
+        trail: Box<Trail>,
+    },
+    /// A change of members or keyspaces may still be made; the history in the topology shows it if so.
+    #[error("the change was not decided in time and may still be made: {}", attempts_text(trail))]
+    ChangeUndecided {
+        /// All attempts.
+        trail: Box<Trail>,
+    },
 }
 
 fn attempts_text(trail: &Trail) -> String {
@@ -220,10 +240,11 @@ impl ClientError {
             | ClientError::Key(_)
             | ClientError::Unencodable(_)
             | ClientError::UnknownCoordinator { .. } => DataState::NothingSent,
-            ClientError::Rejected { .. } => DataState::NotApplied,
+            ClientError::Rejected { .. } | ClientError::ChangeRefused { .. } => DataState::NotApplied,
             ClientError::ReadTimedOut { .. } | ClientError::NoAnswer { .. } => DataState::NothingChanged,
             ClientError::Indeterminate { .. }
             | ClientError::Unheard { .. }
+            | ClientError::ChangeUndecided { .. }
             | ClientError::Nonsense { .. } => DataState::Unknown,
         }
     }
@@ -244,6 +265,8 @@ impl ClientError {
             | ClientError::Unheard { trail }
             | ClientError::ReadTimedOut { trail, .. }
             | ClientError::NoAnswer { trail }
+            | ClientError::ChangeRefused { trail, .. }
+            | ClientError::ChangeUndecided { trail }
             | ClientError::Rejected { trail, .. } => Some(trail),
             _ => None,
         }

@@ -1,26 +1,26 @@
 //! What all clones of a client share: nodes, routing and random numbers.
 
 use std::sync::atomic::{AtomicU64, AtomicUsize, Ordering};
-use std::sync::{Arc, Mutex, PoisonError, RwLock};
+use std::sync::{Arc, Mutex, OnceLock, PoisonError, RwLock};
 use std::time::Duration;
 
 use quorate_transport::Transport;
-use quorate_wire::{Hello, PROTOCOL_MAX, PROTOCOL_MIN, Request, RequestBody, ResponseBody, Role};
+use quorate_types::NodeId;
+use quorate_wire::{Request, RequestBody, ResponseBody, RingNode, RingView};
 use tokio::task::JoinSet;
-use tokio::time::{Instant, sleep};
+use tokio::time::{Instant, timeout_at};
 
 use crate::ClientConfig;
 use crate::connection::Connection;
-use crate::error::{Attempt, ClientError, Failure, Trail};
+use crate::discovery::Discovery;
+use crate::error::Failure;
 use crate::node::{Dialler, Node};
 use crate::routing::Routing;
-
-/// The delay after which the next endpoint is tried too, while connecting.
-const NEXT_ENDPOINT_DELAY: Duration = Duration::from_millis(150);
 
 /// See the module.
 pub(crate) struct Inner {
     pub(crate) dialler: Dialler,
+    pub(crate) discovery: Discovery,
     routing: RwLock<Arc<Routing>>,
     node_count: AtomicUsize,
     rotation: AtomicUsize,
@@ -29,15 +29,7 @@ pub(crate) struct Inner {
 
 impl Inner {
     pub(crate) fn new(transport: Arc<dyn Transport>, config: ClientConfig) -> Inner {
-        let cluster = config.cluster.clone();
-        let hello = Hello {
-            protocol_min: PROTOCOL_MIN,
-            protocol_max: PROTOCOL_MAX,
-            cluster: cluster.as_ref().map(|(id, _)| *id),
-            cluster_name: cluster.map(|(_, name)| name).unwrap_or_default(),
-            dialled: None,
-            role: Role::Client {},
-        };
+        let cluster = config.cluster.clone().map_or_else(OnceLock::new, OnceLock::from);
         let nodes: Vec<_> = config
             .endpoints
             .iter()
@@ -48,7 +40,8 @@ impl Inner {
         Inner {
             node_count: AtomicUsize::new(nodes.len()),
             routing: RwLock::new(Arc::new(Routing::of_endpoints(nodes))),
-            dialler: Dialler { transport, hello, config, drivers: Mutex::new(JoinSet::new()) },
+            dialler: Dialler { transport, cluster, config, drivers: Mutex::new(JoinSet::new()) },
+            discovery: Discovery::default(),
             rotation: AtomicUsize::new(seed as usize),
             jitter: AtomicU64::new(seed),
         }
@@ -85,61 +78,51 @@ impl Inner {
     }
 
     /// A connection to `node`. Fetches the ring if the node has another one.
-    pub(crate) async fn connection(&self, node: &Node, until: Instant) -> Result<Arc<Connection>, Failure> {
-        let connection = node.connection(&self.dialler, until).await?;
+    pub(crate) async fn connection(
+        &self,
+        node: &Arc<Node>,
+        until: Instant,
+    ) -> Result<Arc<Connection>, Failure> {
+        if self.discovery.is_paused.load(Ordering::Relaxed) {
+            self.discovery.is_paused.store(false, Ordering::Relaxed);
+        }
+        let connection =
+            node.connection(&self.dialler, until).await.inspect_err(|_| self.discovery.wake.notify_one())?;
         if connection.is_first_use() && self.routing().hash() != Some(connection.ring_hash) {
-            let _ = self.fetch_ring(&connection).await;
+            let _ = timeout_at(until, self.fetch_ring(node, &connection)).await;
         }
         Ok(connection)
     }
 
-    /// A connection to the endpoint that responds first. They are tried with a delay between them.
-    pub(crate) async fn reach_any(inner: &Arc<Inner>) -> Result<Arc<Connection>, ClientError> {
-        let mut dials = JoinSet::new();
-        for (position, node) in inner.routing().nodes().iter().cloned().enumerate() {
-            let inner = Arc::clone(inner);
-            dials.spawn(async move {
-                sleep(NEXT_ENDPOINT_DELAY * position as u32).await;
-                let until = Instant::now() + inner.config().connect_timeout;
-                let reached = node.connection(&inner.dialler, until).await;
-                reached.map_err(|failure| Attempt { addr: node.addr().to_owned(), node: None, fate: failure })
-            });
-        }
-        let mut trail = Trail::default();
-        while let Some(dialled) = dials.join_next().await {
-            match dialled {
-                Ok(Ok(connection)) => return Ok(connection),
-                Ok(Err(attempt)) => trail.attempts.push(attempt),
-                Err(_) => {}
-            }
-        }
-        Err(ClientError::NotConnected { trail: Box::new(trail) })
-    }
-
     /// Fetches the ring and uses it for routing.
-    pub(crate) async fn fetch_ring(&self, connection: &Connection) -> Option<()> {
+    pub(crate) async fn fetch_ring(&self, node: &Arc<Node>, connection: &Connection) -> Option<()> {
         let timeout = self.config().connect_timeout;
         let time_left_ms = u32::try_from(timeout.as_millis()).unwrap_or(u32::MAX);
         let mut request = Request { number: 0, time_left_ms, want_receipt: false, body: RequestBody::Ring };
         let response = connection.call(&mut request, Instant::now() + timeout).await.ok()?;
         let ResponseBody::Ring(view) = response.body else { return None };
-        let make = |shown: &quorate_wire::RingNode| {
-            let index = self.node_count.fetch_add(1, Ordering::Relaxed);
-            Arc::new(Node::new(
-                shown.addr.clone(),
-                index,
-                Some(shown.node),
-                self.config().connections_per_node,
-            ))
-        };
-        let routing = Arc::new(self.routing().of_view(&view, make));
-        *self.routing.write().unwrap_or_else(PoisonError::into_inner) = routing;
+        self.adopt(&view, Some(node));
         Some(())
+    }
+
+    /// Routes by `view`, which came from `source`.
+    pub(crate) fn adopt(&self, view: &RingView, source: Option<&Arc<Node>>) {
+        // Later handshakes name the cluster: another one may get the address of a removed node.
+        self.dialler.cluster.get_or_init(|| (view.cluster, view.cluster_name.clone()));
+        let make = |shown: &RingNode| self.new_node(&shown.addr, Some(shown.node));
+        if let Some(routing) = self.routing().of_view(view, source, make) {
+            *self.routing.write().unwrap_or_else(PoisonError::into_inner) = Arc::new(routing);
+        }
+    }
+
+    pub(crate) fn new_node(&self, addr: &str, number: Option<NodeId>) -> Arc<Node> {
+        let index = self.node_count.fetch_add(1, Ordering::Relaxed);
+        Arc::new(Node::new(addr.to_owned(), index, number, self.config().connections_per_node))
     }
 }
 
 /// A random number.
-fn system_seed() -> u64 {
+pub(crate) fn system_seed() -> u64 {
     use std::hash::{BuildHasher, Hasher};
     std::hash::RandomState::new().build_hasher().finish()
 }

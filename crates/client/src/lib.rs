@@ -37,6 +37,12 @@
 //! | no response from the coordinator | another node | never, unless it has a version |
 //! | rejected | never | never |
 //!
+//! # Changes of the cluster
+//!
+//! The client fetches members, addresses and keyspaces every 5 s, and when a node can't be reached. Until then an outdated ring
+//! costs one more hop. If no known node responds, it tries its endpoints again, but never connects to a cluster of another name.
+//! [`Client::change`] adds and removes members and keyspaces.
+//!
 //! # Guaranteed
 //! - A write is applied at most once, with one version, also after retries.
 //! - [`ClientError::data_state`] is exact: *nothing sent* means that no replica got the request.
@@ -52,10 +58,12 @@
 
 #![forbid(unsafe_code)]
 
+mod admin;
 mod call;
 mod client;
 mod config;
 mod connection;
+mod discovery;
 mod error;
 mod inner;
 mod node;
@@ -75,9 +83,12 @@ pub use error::{Attempt, ClientError, DataState, Failure, Trail};
 pub use options::{Options, Receipts, Retries};
 pub use quorate_transport::TransportError;
 pub use quorate_types::{
-    ClusterId, KeyInvalid, Level, NodeId, PartitionId, Receipt, Record, Refusal, Version,
+    ClusterId, KeyInvalid, Level, NodeId, PartitionId, ReadRepairPolicy, Receipt, Record, Refusal, Version,
 };
-pub use quorate_wire::{Explanation, NodeStatus, RingView, WireError};
+pub use quorate_wire::{
+    Change, ChangeRefused, ChangeRefusedKind, ChangeReport, ClusterReport, Explanation, KeyspaceSettings,
+    MemberState, NodeSettings, NodeStatus, RingView, WireError,
+};
 pub use repair::{CopyOutline, Round};
 pub use routing::ring_of;
 pub use scan::{Cursor, Scan, ScanOptions, ScanPage};

@@ -5,8 +5,8 @@ use std::sync::{Arc, Mutex, OnceLock, PoisonError, RwLock};
 use std::time::Duration;
 
 use quorate_transport::{Transport, TransportError, handshake::initiate};
-use quorate_types::NodeId;
-use quorate_wire::Hello;
+use quorate_types::{ClusterId, NodeId};
+use quorate_wire::{Hello, PROTOCOL_MAX, PROTOCOL_MIN, Role};
 use tokio::sync::Semaphore;
 use tokio::task::JoinSet;
 use tokio::time::{Instant, timeout_at};
@@ -22,7 +22,8 @@ const BACKOFF_MAX: Duration = Duration::from_secs(5);
 /// Opens connections.
 pub(crate) struct Dialler {
     pub(crate) transport: Arc<dyn Transport>,
-    pub(crate) hello: Hello,
+    /// The configured cluster, or else the first that responded.
+    pub(crate) cluster: OnceLock<(ClusterId, String)>,
     pub(crate) config: ClientConfig,
     /// The drivers of all connections.
     pub(crate) drivers: Mutex<JoinSet<()>>,
@@ -84,7 +85,11 @@ impl Node {
     }
 
     pub(crate) fn is_connected(&self) -> bool {
-        self.slots.iter().any(|slot| slot.open().is_some())
+        self.open_connection().is_some()
+    }
+
+    pub(crate) fn open_connection(&self) -> Option<Arc<Connection>> {
+        self.slots.iter().find_map(Slot::open)
     }
 
     /// An open connection, or a new one, by `until` and within `connect_timeout`.
@@ -117,7 +122,15 @@ impl Node {
         if let Some(connection) = slot.open() {
             return Ok(connection);
         }
-        let hello = Hello { dialled: self.number(), ..dialler.hello.clone() };
+        let (cluster, name) = dialler.cluster.get().cloned().unzip();
+        let hello = Hello {
+            protocol_min: PROTOCOL_MIN,
+            protocol_max: PROTOCOL_MAX,
+            cluster,
+            cluster_name: name.unwrap_or_default(),
+            dialled: self.number(),
+            role: Role::Client {},
+        };
         let mut wire = dialler.transport.dial(&self.addr).await?;
         let welcome = initiate(&mut wire, &hello, dialler.config.connect_timeout).await?;
         let _ = self.number.set(welcome.node);

@@ -4,7 +4,7 @@
 //! others have written since.
 
 use quorate_types::{ReadOutcome, Refusal, Version, WriteOutcome};
-use quorate_wire::{PageOutcome, ResponseBody};
+use quorate_wire::{AdminReply, ChangeRefusedKind, PageOutcome, ResponseBody};
 
 use crate::error::Failure;
 use crate::pipeline::{Lost, NoAnswer};
@@ -70,6 +70,19 @@ pub(crate) fn after_response(body: &ResponseBody) -> Decision {
         | ResponseBody::Read(ReadOutcome::Rejected { ref reason })
         | ResponseBody::Page(PageOutcome::Rejected { ref reason })
         | ResponseBody::Refused(ref reason) => after_refusal(reason),
+        ResponseBody::Admin(ref reply) => after_admin(reply),
+        _ => Decision::Done,
+    }
+}
+
+/// A change keeps its id, so any node can take it again.
+fn after_admin(reply: &AdminReply) -> Decision {
+    match reply {
+        AdminReply::Undecided => Decision::Retry(RetryMode::AfterPause, Failure::Undecided),
+        AdminReply::Refused(why) if why.kind == ChangeRefusedKind::Unavailable => {
+            Decision::Retry(RetryMode::OtherNodeOnce, Failure::ChangeRefused(why.clone()))
+        }
+        AdminReply::Refused(why) => Decision::Fail(Failure::ChangeRefused(why.clone())),
         _ => Decision::Done,
     }
 }

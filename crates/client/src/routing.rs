@@ -25,6 +25,8 @@ struct KnownRing {
     /// The hash that the nodes compute.
     hash: u64,
     by_number: BTreeMap<NodeId, usize>,
+    /// The addresses that the cluster reported, in the order of the nodes.
+    addrs: Vec<String>,
 }
 
 /// The data that a request is for.
@@ -44,28 +46,46 @@ impl Routing {
         Routing { nodes, ring: None }
     }
 
-    /// For the ring in `view`. Nodes known by number or address are kept, `make` creates the others.
-    pub(crate) fn of_view(&self, view: &RingView, make: impl Fn(&RingNode) -> Arc<Node>) -> Routing {
-        let known = |shown: &RingNode| {
-            let by_number = self.nodes.iter().find(|node| node.number() == Some(shown.node));
-            by_number.or_else(|| self.nodes.iter().find(|node| node.addr() == shown.addr)).cloned()
-        };
+    /// For the ring in `view`, which came from `source`; `None` if nothing changes. `make` creates the new nodes.
+    pub(crate) fn of_view(
+        &self,
+        view: &RingView,
+        source: Option<&Arc<Node>>,
+        make: impl Fn(&RingNode) -> Arc<Node>,
+    ) -> Option<Routing> {
         let of = |shown: &RingNode| {
-            let node = known(shown).unwrap_or_else(|| make(shown));
+            let source = source.filter(|source| source.number() == Some(shown.node));
+            let node = source.or_else(|| self.known(shown)).cloned().unwrap_or_else(|| make(shown));
             node.set_number(shown.node);
-            if !shown.alive {
-                node.note_reported_down();
-            }
             node
         };
         let nodes: Vec<_> = view.nodes.iter().map(of).collect();
-        let by_number = view.nodes.iter().enumerate().map(|(index, shown)| (shown.node, index)).collect();
-        let ring = ring_of(view).map(|ring| KnownRing { ring, hash: view.ring_hash, by_number });
-        if nodes.is_empty() {
-            Routing { nodes: self.nodes.clone(), ring: None }
-        } else {
-            Routing { nodes, ring }
+        let addrs: Vec<_> = view.nodes.iter().map(|shown| shown.addr.clone()).collect();
+        let is_same =
+            self.ring.as_ref().is_some_and(|known| known.hash == view.ring_hash && known.addrs == addrs)
+                && nodes.iter().zip(&self.nodes).all(|(new, old)| Arc::ptr_eq(new, old));
+        if is_same || nodes.is_empty() {
+            return None;
         }
+        for (node, _) in
+            nodes.iter().zip(&view.nodes).filter(|(node, shown)| !shown.alive && !node.is_connected())
+        {
+            node.note_reported_down();
+        }
+        let by_number = view.nodes.iter().enumerate().map(|(index, shown)| (shown.node, index)).collect();
+        let ring = ring_of(view).map(|ring| KnownRing { ring, hash: view.ring_hash, by_number, addrs });
+        Some(Routing { nodes, ring })
+    }
+
+    /// The node for `shown`, unless its address has changed. An endpoint keeps its own, which may be a forwarded port.
+    fn known(&self, shown: &RingNode) -> Option<&Arc<Node>> {
+        let Some(ring) = &self.ring else {
+            let by_addr =
+                || self.nodes.iter().find(|node| node.number().is_none() && node.addr() == shown.addr);
+            return self.node(shown.node).or_else(by_addr);
+        };
+        let at = *ring.by_number.get(&shown.node)?;
+        (ring.addrs[at] == shown.addr).then(|| &self.nodes[at])
     }
 
     /// The hash that nodes with this ring compute, `None` without a ring.
@@ -118,7 +138,7 @@ impl Routing {
     }
 }
 
-/// The ring that `view` describes; `None` if it is invalid.
+/// The ring that `view` describes, where copies are once all moves have ended; `None` if it is invalid.
 pub fn ring_of(view: &RingView) -> Option<Ring> {
     let member = |node: &RingNode| Member {
         id: node.node,
@@ -126,7 +146,10 @@ pub fn ring_of(view: &RingView) -> Option<Ring> {
         zone: node.zone.clone(),
         tokens: node.vnodes.clone(),
     };
-    let members: Vec<Member> = view.nodes.iter().map(member).collect();
+    // Members that leave have no vnodes.
+    let is_placed = view.nodes.iter().any(|node| !node.vnodes.is_empty());
+    let members: Vec<Member> =
+        view.nodes.iter().filter(|node| !is_placed || !node.vnodes.is_empty()).map(member).collect();
     let keyspaces: Vec<_> =
         view.keyspaces.iter().map(|keyspace| (keyspace.id, usize::from(keyspace.n))).collect();
     Ring::build(view.hash_seed, &members, &keyspaces).ok()

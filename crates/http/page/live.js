@@ -18,6 +18,8 @@ const VIEW_TIMEOUT_MS = 5000;
 let view;
 /** @type {ReplicaTable} */
 let table = [];
+/** Identifies the placement that the table has. */
+let tablePlacement = "";
 /** @type {KeyCopies | undefined} */
 let copies;
 /** @type {Sample[]} */
@@ -42,8 +44,13 @@ async function update() {
   /** @type {LiveView} */
   const next = await requestJson("view", { after: view?.cursor }, options);
   if (next.schema !== SCHEMA || next.recording) throw new Error("the server has changed; reload the page");
-  if (next.ring !== view?.ring || next.topology?.epoch !== view.topology?.epoch) {
-    table = decodeTable(await requestJson("replicas"));
+  const ids = next.nodes.map(({ id }) => id).join();
+  const placement = [next.ring, next.topology?.epoch, next.topology?.progress, ids].join();
+  if (placement !== tablePlacement) {
+    /** @type {{nodes: string[], replicas: string, index_bytes: number} | null} */
+    const encoded = await requestJson("replicas").catch(() => null);
+    // The members may change between the two requests.
+    [table, tablePlacement] = encoded?.nodes.join() === ids ? [decodeTable(encoded), placement] : [[], ""];
   }
   // Behind a load balancer, each change of the node returns all its events again.
   const events = [...(view?.events ?? []), ...next.events];

@@ -15,9 +15,10 @@ export function decodeTable({ replicas, index_bytes = 1 }) {
   const n = bytes.byteLength / index_bytes / PARTITIONS;
   /** @param {number} at */
   const index = (at) => (index_bytes === 1 ? bytes.getUint8(at) : bytes.getUint16(2 * at));
-  return Array.from({ length: PARTITIONS }, (_, partition) =>
-    Array.from({ length: n }, (_, k) => index(partition * n + k)),
-  );
+  // A partition with fewer than n replicas repeats them.
+  return Array.from({ length: PARTITIONS }, (_, partition) => [
+    ...new Set(Array.from({ length: n }, (_, k) => index(partition * n + k))),
+  ]);
 }
 
 /** For each partition, how many of its replicas are up. @param {ReplicaTable} table @param {NodeView[]} nodes */

@@ -23,7 +23,7 @@ export function ringPanel(view, table, copies) {
   const radius = nodes.length === 1 ? 0 : isLarge(view) ? 160 : 114;
   const places = nodes.map((_, index) => point(radius, index / nodes.length));
   const holders = copies?.replicas.map((replica) => replica.node) ?? [];
-  const [up, n] = [replicasUp(table, nodes), table[0]?.length];
+  const [up, n] = [replicasUp(table, nodes), Math.max(...table.map((replicas) => replicas.length))];
   const picture = element(
     "svg",
     { viewBox: "-200 -200 400 400", role: "img", "aria-label": `Ring of ${plural(nodes.length, "node")}` },

@@ -1,4 +1,4 @@
-// Draws the topology and the keyspaces.
+// Draws the topology, its moves, and the keyspaces.
 
 import { item } from "./dom.js";
 import { plural } from "./format.js";
@@ -16,5 +16,8 @@ export function topologyItems({ topology, nodes, keyspaces }) {
   const settings = keyspaces.map(({ name, n, read, write }) =>
     item("muted", `${name}: ${plural(n, "replica")}${read ? `, read ${read}, write ${write}` : ""}`),
   );
-  return [epoch, ...settings];
+  const inactive = nodes
+    .filter(({ membership }) => membership && membership !== "active")
+    .map(({ id, membership }) => item(membership === "leaving" ? "accent" : "warn", `${id} is ${membership}`));
+  return [epoch, topology?.progress && item("accent", topology.progress), ...inactive, ...settings];
 }

@@ -20,7 +20,7 @@ interface View {
   hints: { holder: string; target: string; durable: number }[];
   events: ClusterEvent[];
   repair?: { pulls: number; keyspaces: KeyspaceRepair[] };
-  topology?: { epoch: number | null; agreed: boolean };
+  topology?: { epoch: number | null; agreed: boolean; progress: string | null };
   /** What only a recording knows: the links with recent messages, and how many keys have different copies. */
   recorded?: { busy: number[][]; differing: number };
 }
@@ -48,6 +48,7 @@ interface NodeView {
   requests: number[] | null;
   latency: number[] | null;
   repairs: number[] | null;
+  membership?: "active" | "leaving" | "lost" | "absent";
   addr?: string;
   zone?: string | null;
   fault?: { kind: Exclude<FaultAction, "recover">; until_ms: number | null } | null;

@@ -78,7 +78,7 @@ fn log_filter(frontend: &Frontend, admin: &dyn Admin) -> Response {
 
 /// Browsers send `Origin` with every POST. No web page may send these requests, not even one whose host name resolves to this
 /// machine.
-fn refuse_web_page(request: &Request) -> Result<(), Problem> {
+pub(crate) fn refuse_web_page(request: &Request) -> Result<(), Problem> {
     if !request.headers().contains_key(header::ORIGIN) {
         return Ok(());
     }

@@ -57,7 +57,7 @@ pub(crate) async fn batch(State(frontend): Shared, request: Request) -> Result<R
     let (parts, body) = request.into_parts();
     let params = Params::parse(parts.uri.query(), params::BATCH)?;
     let options = BatchOptions {
-        keyspace: params.keyspace(&frontend.info)?,
+        keyspace: params.keyspace(&frontend)?,
         level: params.level()?,
         deadline_ms: params.deadline_ms()?,
     };

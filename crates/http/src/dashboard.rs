@@ -100,7 +100,7 @@ pub(crate) async fn replicas(State(frontend): Shared, request: Request) -> Resul
     Params::parse(request.uri().query(), params::REPLICAS)?;
     let Snapshot { cluster, view } = &*snapshot(&frontend).await?;
     let indexes = cluster.replicas().ok_or_else(|| {
-        let detail = "the ring has members that are not in this node's configuration";
+        let detail = "the members have just changed";
         Problem::failed(StatusCode::SERVICE_UNAVAILABLE, "unavailable", detail).retry_soon()
     })?;
     let index_bytes = if view.nodes.len() > 256 { 2 } else { 1 };

@@ -13,8 +13,10 @@ use std::collections::VecDeque;
 use std::sync::{Mutex, MutexGuard, PoisonError};
 
 use bytes::Bytes;
+use quorate_status::moves::is_settled;
 use quorate_status::text::counted;
 use quorate_status::{Event, EventKind, EventLog, NodeHealth};
+use quorate_wire::TopologyView;
 use serde_json::{Value, json};
 use tokio::sync::watch;
 
@@ -45,6 +47,17 @@ pub enum NodeEvent {
         durable: u64,
         /// Their bytes on disk.
         bytes: u64,
+    },
+    /// Another epoch is active on this node.
+    Topology {
+        /// Its number. A node that was not connected skips some.
+        epoch: u64,
+        /// The change of members or keyspaces that led to it; `None` for other steps, such as moves.
+        change: Option<String>,
+        /// The number of members.
+        members: usize,
+        /// Whether all copies are where they belong.
+        settled: bool,
     },
     /// A limit was reached.
     LimitHit {
@@ -78,15 +91,27 @@ pub enum NodeEvent {
 }
 
 impl NodeEvent {
-    /// As the dashboard lists it.
-    fn described(&self, at_ms: u64) -> Event {
+    /// `topology` has become active.
+    pub fn of_topology(topology: &TopologyView) -> NodeEvent {
+        let change = topology.history.last().filter(|change| change.epoch == topology.epoch);
+        NodeEvent::Topology {
+            epoch: topology.epoch,
+            change: change.map(|change| change.description.clone()),
+            members: topology.members.len(),
+            settled: is_settled(topology),
+        }
+    }
+
+    /// As the dashboard lists it. It finds changes of the topology by comparing views.
+    fn described(&self, at_ms: u64) -> Option<Event> {
         let text = match self {
-            NodeEvent::PeerUp { peer } => return Event::of_state(at_ms, peer, NodeHealth::Up, None),
+            NodeEvent::Topology { .. } => return None,
+            NodeEvent::PeerUp { peer } => return Some(Event::of_state(at_ms, peer, NodeHealth::Up, None)),
             NodeEvent::PeerDown { peer, why } => {
-                return Event::of_state(at_ms, peer, NodeHealth::Down, Some(why));
+                return Some(Event::of_state(at_ms, peer, NodeHealth::Down, Some(why)));
             }
             NodeEvent::HintBacklog { target, durable, .. } => {
-                return Event::of_hints(at_ms, target, *durable);
+                return Some(Event::of_hints(at_ms, target, *durable));
             }
             NodeEvent::Started => "this node started".to_owned(),
             NodeEvent::LimitHit { limit, hits, .. } => {
@@ -99,16 +124,17 @@ impl NodeEvent {
             NodeEvent::Failed { why } => format!("this node takes no more writes: {why}"),
             NodeEvent::DrainBegun => "this node drains and reports no more events".to_owned(),
         };
-        Event { at_ms, kind: EventKind::Node, node: None, text }
+        Some(Event { at_ms, kind: EventKind::Node, node: None, text })
     }
 
     /// The names of all events.
     #[cfg(test)]
-    pub(crate) const KINDS: [&'static str; 9] = [
+    pub(crate) const KINDS: [&'static str; 10] = [
         "started",
         "peer-up",
         "peer-down",
         "hint-backlog",
+        "topology",
         "limit-hit",
         "checkpoint-published",
         "checkpoint-failed",
@@ -182,7 +208,9 @@ impl Feed {
             return;
         }
         kept.closed = *event == NodeEvent::DrainBegun;
-        kept.log.push(event.described(at_ms));
+        if let Some(described) = event.described(at_ms) {
+            kept.log.push(described);
+        }
         kept.newest += 1;
         let number = kept.newest;
         kept.events.push_back(message(body["type"].as_str().unwrap_or_default(), &self.id(number), &body));

@@ -51,6 +51,7 @@ mod key;
 mod limit_hits;
 mod limits;
 mod listener;
+mod names;
 mod node;
 mod outcome;
 mod page;
@@ -64,6 +65,7 @@ mod retry;
 mod routes;
 mod scan;
 mod store;
+mod topology;
 mod trace;
 mod truncate;
 mod views;
@@ -76,6 +78,7 @@ pub use frontend::Frontend;
 pub use hosts::Hosts;
 pub use limits::Limits;
 pub use listener::accept_backlog;
+pub use names::Names;
 pub use node::{
     Admin, BoxFuture, Checkpointed, Counter, Draining, InFlight, MetricsError, MetricsFuture, Node,
     ServerInfo, TopologyStatus,

@@ -1,16 +1,16 @@
 //! What the front end needs of the node.
 
-use std::collections::BTreeMap;
 use std::pin::Pin;
 use std::sync::Arc;
 
 use quorate_status::ClusterStatus;
-use quorate_types::{NodeId, SpanId, Trace};
+use quorate_types::{SpanId, Trace};
 use quorate_wire::{Request, Response};
 use tokio::sync::oneshot;
 
 use crate::feed::Feed;
 use crate::hosts::Hosts;
+use crate::names::Names;
 
 /// The node that executes the requests: the server in production, a map in tests.
 ///
@@ -22,6 +22,9 @@ pub trait Node: Send + Sync + 'static {
 
     /// The status of the cluster, with the answers that arrive within about a second. `None`: there is no cluster.
     fn cluster(&self) -> BoxFuture<'_, Option<ClusterStatus>>;
+
+    /// The current members and keyspaces. Called for every request.
+    fn names(&self) -> Arc<Names>;
 
     /// A span id that is unique among all nodes; `None`: requests are not traced.
     fn new_span(&self) -> Option<SpanId> {
@@ -193,19 +196,8 @@ pub struct ServerInfo {
     pub version: String,
     /// The incarnation of the process.
     pub generation: u64,
-    /// The ids of all nodes in the configuration, by number.
-    pub names: BTreeMap<NodeId, String>,
-    /// The names of the keyspaces.
-    pub keyspaces: Vec<String>,
     /// The keyspace of requests that name none.
     pub keyspace: String,
     /// Host names that requests may name.
     pub hosts: Hosts,
-}
-
-impl ServerInfo {
-    /// The id of `node`, or its number if it is unknown.
-    pub(crate) fn name(&self, node: NodeId) -> String {
-        self.names.get(&node).cloned().unwrap_or_else(|| node.to_string())
-    }
 }

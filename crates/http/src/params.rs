@@ -1,11 +1,14 @@
 //! Query parameters: unknown and repeated ones are refused.
 
+use std::fmt::Display;
+use std::str::FromStr;
+
 use bytes::Bytes;
 use quorate_types::{KeyspaceId, Level};
 use quorate_wire::{ExpiryRequest, RequestBody};
 
+use crate::frontend::Frontend;
 use crate::key::{self, Plus, percent_decoded};
-use crate::node::ServerInfo;
 use crate::problem::Problem;
 use crate::retry::Retry;
 
@@ -68,17 +71,33 @@ impl Params {
 
     /// The level.
     pub(crate) fn level(&self) -> Result<Option<Level>, Problem> {
-        let level = |text: &str| text.parse().map_err(|invalid| bad("level", &format!("{invalid}")));
-        self.text("level")?.map(level).transpose()
+        self.parsed("level")
     }
 
-    /// The keyspace, `info`'s default if none is named.
-    pub(crate) fn keyspace(&self, info: &ServerInfo) -> Result<KeyspaceId, Problem> {
-        let name = self.text("keyspace")?.unwrap_or(&info.keyspace);
-        if info.keyspaces.iter().any(|known| known == name) {
+    /// A parameter of any type that can be parsed.
+    pub(crate) fn parsed<T: FromStr<Err: Display>>(&self, name: &str) -> Result<Option<T>, Problem> {
+        self.text(name)?.map(|text| text.parse().map_err(|why| bad(name, &format!("{why}")))).transpose()
+    }
+
+    /// A parameter that must be given.
+    pub(crate) fn required(&self, name: &str) -> Result<&str, Problem> {
+        self.text(name)?.ok_or_else(|| bad(name, "it is missing"))
+    }
+
+    /// A list with commas; empty if absent.
+    pub(crate) fn list(&self, name: &str) -> Result<Vec<String>, Problem> {
+        Ok(self.text(name)?.iter().flat_map(|text| text.split(',')).map(str::to_owned).collect())
+    }
+
+    /// The keyspace, the listener's default if none is named.
+    pub(crate) fn keyspace(&self, frontend: &Frontend) -> Result<KeyspaceId, Problem> {
+        let (name, names) =
+            (self.text("keyspace")?.unwrap_or(&frontend.info.keyspace), frontend.node.names());
+        if names.keyspaces.contains(name) {
             return Ok(KeyspaceId::of_name(name));
         }
-        let detail = format!("unknown keyspace {name:?}; the keyspaces are {}", info.keyspaces.join(", "));
+        let known: Vec<&str> = names.keyspaces.iter().map(String::as_str).collect();
+        let detail = format!("unknown keyspace {name:?}; the keyspaces are {}", known.join(", "));
         Err(Problem::bad("unknown-keyspace", detail))
     }
 

@@ -14,6 +14,7 @@ use tokio::sync::oneshot;
 use crate::dashboard::SCHEMA;
 use crate::feed::Feed;
 use crate::frontend::{Frontend, Role};
+use crate::names::Names;
 use crate::node::{BoxFuture, Node, ServerInfo};
 use crate::reply;
 use crate::routes::Routes;
@@ -44,6 +45,10 @@ impl Node for NoCluster {
 
     fn cluster(&self) -> BoxFuture<'_, Option<ClusterStatus>> {
         Box::pin(async { None })
+    }
+
+    fn names(&self) -> Arc<Names> {
+        Arc::default()
     }
 
     fn wall_ms(&self) -> u64 {

@@ -8,7 +8,7 @@ use quorate_wire::{KeyspaceRepair, RepairView, RequestBody, ResponseBody};
 use serde_json::{Value, json};
 
 use crate::frontend::{Frontend, Shared};
-use crate::node::ServerInfo;
+use crate::names::Names;
 use crate::outcome;
 use crate::problem::Problem;
 use crate::reply;
@@ -18,14 +18,14 @@ use crate::views::view;
 /// `GET`.
 pub(crate) async fn repair(State(frontend): Shared, request: Request) -> Result<Response, Problem> {
     let view = comparison(&frontend, request.uri(), RequestBody::Repair { start: false }).await?;
-    Ok(reply::json(StatusCode::OK, &to_json(&view, &frontend.info)))
+    Ok(reply::json(StatusCode::OK, &to_json(&view, &frontend)))
 }
 
 /// `POST`: starts a comparison; 202.
 pub(crate) async fn start(State(frontend): Shared, request: Request) -> Result<Response, Problem> {
     refuse_conditions(request.headers())?;
     let view = comparison(&frontend, request.uri(), RequestBody::Repair { start: true }).await?;
-    Ok(reply::json(StatusCode::ACCEPTED, &to_json(&view, &frontend.info)))
+    Ok(reply::json(StatusCode::ACCEPTED, &to_json(&view, &frontend)))
 }
 
 async fn comparison(frontend: &Frontend, uri: &Uri, body: RequestBody) -> Result<RepairView, Problem> {
@@ -35,23 +35,24 @@ async fn comparison(frontend: &Frontend, uri: &Uri, body: RequestBody) -> Result
     }
 }
 
-fn to_json(view: &RepairView, info: &ServerInfo) -> Value {
-    let name = |id| info.keyspaces.iter().find(|name| KeyspaceId::of_name(name) == id);
+fn to_json(view: &RepairView, frontend: &Frontend) -> Value {
+    let names = frontend.node.names();
+    let name = |id| names.keyspaces.iter().find(|name| KeyspaceId::of_name(name) == id);
     let named = view.keyspaces.iter().filter_map(|repair| Some((name(repair.keyspace)?, repair)));
     json!({
-        "node": info.node,
+        "node": frontend.info.node,
         "wall_ms": view.wall_ms,
-        "keyspaces": named.map(|(name, repair)| keyspace(name, repair, info)).collect::<Vec<_>>(),
+        "keyspaces": named.map(|(name, repair)| keyspace(name, repair, &names)).collect::<Vec<_>>(),
         "pulls": view.pulls,
         "pulled_records": view.pulled_records,
         "pulled_bytes": view.pulled_bytes,
     })
 }
 
-fn keyspace(name: &str, repair: &KeyspaceRepair, info: &ServerInfo) -> Value {
+fn keyspace(name: &str, repair: &KeyspaceRepair, names: &Names) -> Value {
     let replicas = repair.differing.iter().map(|replica| {
         json!({
-            "node": info.name(replica.node),
+            "node": names.name(replica.node),
             "partitions": replica.partitions,
             "since_ms": replica.since_ms,
         })

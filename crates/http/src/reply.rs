@@ -11,12 +11,13 @@ use serde::Serialize;
 
 use crate::context::Context;
 use crate::key::BASE64URL;
-use crate::node::ServerInfo;
+use crate::names::Names;
 
 pub(crate) const CONTEXT: HeaderName = HeaderName::from_static("x-kv-context");
 pub(crate) const COORDINATOR: HeaderName = HeaderName::from_static("x-kv-coordinator");
 pub(crate) const ABSENT: HeaderName = HeaderName::from_static("x-kv-absent");
 const REPLICAS: HeaderName = HeaderName::from_static("x-kv-replicas");
+const STAND_INS: HeaderName = HeaderName::from_static("x-kv-stand-ins");
 const TIMESTAMP: HeaderName = HeaderName::from_static("x-kv-timestamp");
 const EXPIRES: HeaderName = HeaderName::from_static("x-kv-expires-at-ms");
 const SERVER_TIMING: HeaderName = HeaderName::from_static("server-timing");
@@ -139,18 +140,27 @@ pub(crate) fn add_expiry(headers: &mut HeaderMap, at_ms: Option<u64>) {
     }
 }
 
-/// Adds the receipt: how many replicas answered, how long each took, and which have hints.
-pub(crate) fn add_receipt(headers: &mut HeaderMap, info: &ServerInfo, receipt: &Receipt) {
-    add(headers, REPLICAS, &format!("{}/{}", receipt.answered.len(), receipt.replicas.len()));
+/// Adds the receipt: how many replicas and which stand-ins answered, how long each took, and which have hints.
+pub(crate) fn add_receipt(headers: &mut HeaderMap, names: &Names, receipt: &Receipt) {
+    let stand_ins: Vec<String> = receipt.stand_ins().map(|node| names.name(node)).collect();
+    add(
+        headers,
+        REPLICAS,
+        &format!("{}/{}", receipt.answered.len() - stand_ins.len(), receipt.replicas.len()),
+    );
+    if !stand_ins.is_empty() {
+        add(headers, STAND_INS, &stand_ins.join(", "));
+    }
     let timings = receipt.queried.iter().map(|timing| ("-query", timing));
     let timings = timings.chain(receipt.answered.iter().map(|timing| ("", timing)));
     let entry = |(suffix, timing): (&str, &quorate_types::NodeTiming)| {
         let ms = f64::from(timing.elapsed_us) / 1e3;
-        format!("{}{suffix};dur={ms:.3}", metric_name(&info.name(timing.node)))
+        let role = if receipt.replicas.contains(&timing.node) { "" } else { ";desc=\"stand-in\"" };
+        format!("{}{suffix};dur={ms:.3}{role}", metric_name(&names.name(timing.node)))
     };
     let mut entries: Vec<String> = timings.map(entry).collect();
     entries.extend(
-        receipt.hinted.iter().map(|node| format!("{};desc=\"hint\"", metric_name(&info.name(*node)))),
+        receipt.hinted.iter().map(|node| format!("{};desc=\"hint\"", metric_name(&names.name(*node)))),
     );
     add(headers, SERVER_TIMING, &entries.join(", "));
 }

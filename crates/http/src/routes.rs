@@ -16,7 +16,7 @@ use crate::problem::Problem;
 use crate::trace::{self, RequestTrace, TRACEPARENT};
 use crate::{
     admin, batch, dashboard, events, fault, head, health, page, recording, repair, reply, scan, store,
-    truncate, views,
+    topology, truncate, views,
 };
 
 /// The OpenAPI document; a test compares it with [`table`].
@@ -29,8 +29,10 @@ pub(crate) type Routes = Vec<(&'static str, MethodRouter<Arc<Frontend>>)>;
 pub(crate) fn table(role: &Role) -> Routes {
     let fault = vec![("/api/v1/admin/fault", post(fault::fault))];
     match role {
-        Role::Clients => [page_routes(), view_routes(), key_routes(), client_routes()].concat(),
-        Role::Admin(_) => [page_routes(), view_routes(), admin_routes(), fault].concat(),
+        Role::Clients => {
+            [page_routes(), view_routes(), key_routes(), node_routes(), client_routes()].concat()
+        }
+        Role::Admin(_) => [page_routes(), view_routes(), node_routes(), admin_routes(), fault].concat(),
         Role::Dashboard => [page_routes(), view_routes(), key_routes(), fault].concat(),
         Role::Recording(file) => [page_routes(), recording::routes(file.clone())].concat(),
     }
@@ -55,6 +57,16 @@ fn key_routes() -> Routes {
     ]
 }
 
+fn node_routes() -> Routes {
+    vec![
+        ("/api/v1/topology", get(topology::topology)),
+        ("/api/v1/gossip", get(topology::gossip)),
+        ("/health/live", get(health::live)),
+        ("/health/ready", get(health::ready)),
+        ("/version", get(health::version)),
+    ]
+}
+
 fn client_routes() -> Routes {
     vec![
         ("/api/v1/batch", post(batch::batch)),
@@ -66,10 +78,7 @@ fn client_routes() -> Routes {
         ("/api/v1/ring", get(views::ring)),
         ("/api/v1/hints", get(views::hints)),
         ("/api/v1/events", get(events::events)),
-        ("/health/live", get(health::live)),
-        ("/health/ready", get(health::ready)),
         ("/metrics", get(health::metrics)),
-        ("/version", get(health::version)),
     ]
 }
 
@@ -78,9 +87,8 @@ fn admin_routes() -> Routes {
         ("/api/v1/admin/checkpoint", post(admin::checkpoint)),
         ("/api/v1/admin/drain", get(admin::draining).post(admin::drain)),
         ("/api/v1/admin/log", get(admin::log).post(admin::set_log)),
-        ("/health/live", get(health::live)),
-        ("/health/ready", get(health::ready)),
-        ("/version", get(health::version)),
+        ("/api/v1/admin/topology", post(topology::change_members)),
+        ("/api/v1/admin/keyspace", post(topology::change_keyspace)),
     ]
 }
 

@@ -61,7 +61,7 @@ pub(crate) async fn get(State(frontend): Shared, request: Request) -> Result<Res
     let key = named_key(&parts, &params)?.ok_or_else(no_key)?;
     let format = accept::format(&parts.headers)?;
     let context = context(&parts.headers)?;
-    let target = KeyRef { keyspace: params.keyspace(&frontend.info)?, key };
+    let target = KeyRef { keyspace: params.keyspace(&frontend)?, key };
     let (keyspace, key) = (target.keyspace, target.key.clone());
     let body = RequestBody::Get { keyspace, key, level: params.level()? };
     let reply = frontend.call(body, RequestOptions::with_receipt(params.deadline_ms()?)).await?;
@@ -73,7 +73,7 @@ pub(crate) async fn get(State(frontend): Shared, request: Request) -> Result<Res
         reply::add_version(response.headers_mut(), target.keyspace, &target.key, version);
     }
     if let Some(receipt) = reply.receipt {
-        reply::add_receipt(response.headers_mut(), &frontend.info, &receipt);
+        reply::add_receipt(response.headers_mut(), &frontend.node.names(), &receipt);
     }
     Ok(response)
 }
@@ -143,7 +143,7 @@ pub(crate) async fn put(State(frontend): Shared, request: Request) -> Result<Res
     refuse_conditions(&parts.headers)?;
     let body = body::read(&frontend, body).await?;
     let (key, value) = put_parts(&body, named, media)?;
-    let target = KeyRef { keyspace: params.keyspace(&frontend.info)?, key };
+    let target = KeyRef { keyspace: params.keyspace(&frontend)?, key };
     let write_body = RequestBody::Put {
         keyspace: target.keyspace,
         key: target.key.clone(),
@@ -190,7 +190,7 @@ pub(crate) async fn delete(State(frontend): Shared, request: Request) -> Result<
     let named = named_key(&parts, &params)?;
     refuse_conditions(&parts.headers)?;
     let key = one_key(named, body_key(&frontend, body).await?)?.ok_or_else(no_key)?;
-    let target = KeyRef { keyspace: params.keyspace(&frontend.info)?, key };
+    let target = KeyRef { keyspace: params.keyspace(&frontend)?, key };
     let write_body = RequestBody::Delete {
         keyspace: target.keyspace,
         key: target.key.clone(),
@@ -237,7 +237,7 @@ async fn write(
     reply::add_version(response.headers_mut(), target.keyspace, &target.key, version);
     reply::add_expiry(response.headers_mut(), expires_at_ms);
     if let Some(receipt) = reply.receipt {
-        reply::add_receipt(response.headers_mut(), &frontend.info, &receipt);
+        reply::add_receipt(response.headers_mut(), &frontend.node.names(), &receipt);
     }
     Ok(response)
 }

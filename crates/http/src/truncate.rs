@@ -23,7 +23,7 @@ pub(crate) async fn truncate(State(frontend): Shared, request: Request) -> Resul
             "missing parameter: ?keyspace=NAME, the keyspace to delete all keys of; nothing was changed";
         return Err(Problem::bad("keyspace-missing", detail));
     };
-    let keyspace = params.keyspace(&frontend.info)?;
+    let keyspace = params.keyspace(&frontend)?;
     let (level, force) = (params.level()?, params.flag("force")?);
     let body = params.with_version(RequestBody::Truncate { keyspace, level, version: None, force })?;
     let options = RequestOptions::with_receipt(params.deadline_ms()?);

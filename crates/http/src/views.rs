@@ -8,7 +8,8 @@ use quorate_wire::{CopyView, Explanation, NodeStatus, RequestBody, ResponseBody,
 use serde_json::{Value, json};
 
 use crate::frontend::{Frontend, RequestOptions, Shared};
-use crate::node::{ServerInfo, TopologyStatus};
+use crate::names::Names;
+use crate::node::TopologyStatus;
 use crate::outcome;
 use crate::params::{self, Params};
 use crate::problem::Problem;
@@ -66,7 +67,7 @@ pub(crate) async fn hints(State(frontend): Shared, request: Request) -> Result<R
     let status = status_of(&frontend, request.uri()).await?;
     let hint = |hint: &quorate_wire::HintStatus| {
         json!({
-            "target": frontend.info.name(hint.target),
+            "target": frontend.node.names().name(hint.target),
             "durable": hint.durable,
             "bytes": hint.bytes,
             "oldest_wall_ms": hint.oldest_wall_ms,
@@ -81,9 +82,9 @@ pub(crate) async fn explain(State(frontend): Shared, request: Request) -> Result
     let params = Params::parse(request.uri().query(), params::EXPLAIN)?;
     let key =
         params.key()?.ok_or_else(|| Problem::bad("key-missing", "missing parameter: ?key= or ?key64="))?;
-    let body = RequestBody::Explain { keyspace: params.keyspace(&frontend.info)?, key };
+    let body = RequestBody::Explain { keyspace: params.keyspace(&frontend)?, key };
     match frontend.call(body, RequestOptions::without_receipt(params.deadline_ms()?)).await?.body {
-        ResponseBody::Explain(explanation) => Ok(ok(&explained(&explanation, &frontend.info))),
+        ResponseBody::Explain(explanation) => Ok(ok(&explained(&explanation, &frontend.node.names()))),
         other => Err(outcome::failure(&other)),
     }
 }
@@ -141,10 +142,10 @@ fn keyspaces_of(ring: &RingView) -> Vec<Value> {
     ring.keyspaces.iter().map(keyspace).collect()
 }
 
-fn explained(explanation: &Explanation, info: &ServerInfo) -> Value {
+fn explained(explanation: &Explanation, names: &Names) -> Value {
     let replica = |view: &quorate_wire::ReplicaView| {
         json!({
-            "node": info.name(view.node),
+            "node": names.name(view.node),
             "alive": view.alive,
             "elapsed_us": view.elapsed_us,
             "hints_here": view.hints_here,

@@ -3,12 +3,14 @@
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
+use quorate_membership::Topology;
 use quorate_ring::Ring;
-use quorate_types::{NodeId, PARTITIONS, PartitionId};
-use quorate_wire::{NodeStatus, PeerStatus, RepairView, RingKeyspace, RingNode, RingView};
+use quorate_types::NodeId;
+use quorate_wire::{MemberState, NodeStatus, PeerStatus, RepairView, RingNode, RingView};
 use serde::Serialize;
 
 use crate::fault::Fault;
+use crate::moves;
 
 /// The ring and the status of each node.
 #[derive(Clone, Debug)]
@@ -17,6 +19,8 @@ pub struct ClusterStatus {
     pub view: RingView,
     /// The placement; `None` if `view` is invalid.
     pub ring: Option<Arc<Ring>>,
+    /// Where the copies are while they move; `None` if the node asked runs release 0.1.0.
+    pub topology: Option<Arc<Topology>>,
     /// In the order of the ring's nodes; `None`: no answer.
     pub statuses: Vec<Option<NodeStatus>>,
     /// The only node that was asked; `None`: all were.
@@ -35,6 +39,8 @@ pub struct NodeSummary<'a> {
     pub status: Option<&'a NodeStatus>,
     /// Whether it is up.
     pub health: NodeHealth,
+    /// Whether copies belong on it.
+    pub membership: MemberState,
     /// Whether it counts as a replica: it is up, or only clients get no answer, as after a drain.
     pub serves_peers: bool,
     /// Its injected fault, if that is known.
@@ -71,20 +77,13 @@ pub enum ClusterHealth {
     Impaired,
 }
 
-/// Partitions of a keyspace by how many of their replicas are up.
-pub struct Coverage<'a> {
-    /// The keyspace.
-    pub keyspace: &'a RingKeyspace,
-    /// `up[k]`: partitions with k replicas up.
-    pub up: Vec<usize>,
-}
-
 impl ClusterStatus {
     /// The result of asking all nodes for their status.
     pub fn new(view: RingView, ring: Option<Arc<Ring>>, statuses: Vec<Option<NodeStatus>>) -> ClusterStatus {
         ClusterStatus {
             view,
             ring,
+            topology: None,
             statuses,
             seen_by: None,
             repairs: BTreeMap::new(),
@@ -133,7 +132,9 @@ impl ClusterStatus {
         // Peers take a moment to detect a fault.
         let is_reached = health == NodeHealth::Suspect && down.is_none() && fault.is_none();
         let serves_peers = health == NodeHealth::Up || is_reached;
-        NodeSummary { node, status, health, serves_peers, fault, hints, down, seen }
+        let member = self.topology.as_ref().and_then(|topology| topology.member(node.node));
+        let membership = member.map_or(MemberState::Active, |member| member.state);
+        NodeSummary { node, status, health, membership, serves_peers, fault, hints, down, seen }
     }
 
     /// The nodes whose reports about others count. An isolated node sees all others down, which says nothing about them.
@@ -150,16 +151,6 @@ impl ClusterStatus {
     /// The largest number of replicas of a keyspace.
     pub fn n(&self) -> usize {
         self.view.keyspaces.iter().map(|keyspace| usize::from(keyspace.n)).max().unwrap_or(1)
-    }
-
-    /// The [`n`](Self::n) replicas of each partition, in order, as indexes into [`lines`](Self::lines). `None` if the
-    /// ring is invalid or has members without a name.
-    pub fn replicas(&self) -> Option<Vec<u16>> {
-        let (ring, n) = (self.ring.as_ref()?, self.n());
-        let indexes: BTreeMap<NodeId, u16> =
-            self.lines().iter().map(|line| line.node.node).zip(0..).collect();
-        let replicas = PartitionId::all().flat_map(|partition| ring.replicas(partition, n));
-        replicas.map(|node| indexes.get(node).copied()).collect()
     }
 
     /// The nodes that started without data, and how many milliseconds ago.
@@ -199,34 +190,27 @@ impl ClusterStatus {
         rings
     }
 
-    /// For each keyspace: its partitions by the number of replicas that are up.
-    pub fn coverage(&self) -> Vec<Coverage<'_>> {
-        let Some(ring) = &self.ring else { return Vec::new() };
-        let lines = self.lines();
-        // A node that is behind answers no reads of some partitions; its status does not list them.
-        let behind: Vec<&str> = self.behind().into_iter().map(|(name, ..)| name).collect();
-        let answers = |line: &&NodeSummary<'_>| line.serves_peers && !behind.contains(&&*line.node.name);
-        let up: Vec<NodeId> = lines.iter().filter(answers).map(|line| line.node.node).collect();
-        let count = |keyspace: &RingKeyspace| {
-            let n = usize::from(keyspace.n);
-            let mut counts = vec![0; n + 1];
-            for partition in PartitionId::all() {
-                let alive = ring.replicas(partition, n).iter().filter(|node| up.contains(node)).count();
-                counts[alive.min(n)] += 1;
-            }
-            counts
-        };
-        self.view.keyspaces.iter().map(|keyspace| Coverage { keyspace, up: count(keyspace) }).collect()
+    /// Whether the nodes were configured with different rings. Once founded, they differ only while an epoch spreads.
+    pub fn has_ring_conflict(&self) -> bool {
+        self.rings().len() > 1 && !self.topology.as_ref().is_some_and(|topology| topology.is_founded())
+    }
+
+    /// The last change and the progress of the moves; `None` if nothing moves.
+    pub fn progress(&self) -> Option<String> {
+        let topology = self.topology.as_ref().filter(|topology| !moves::is_settled(topology.view()))?;
+        let progress = moves::progress(topology.view(), &topology.moves(|_| None, 0))?;
+        let change = topology.view().undo.as_ref().map_or("rebalancing", |(description, _)| description);
+        Some(format!("{change}: {progress}"))
     }
 
     /// The health of the cluster.
     pub fn health(&self) -> ClusterHealth {
         let coverage = self.coverage();
-        if coverage.iter().any(|covered| covered.lacking() > 0) {
+        if coverage.iter().any(|covered| covered.lacking > 0) {
             return ClusterHealth::Impaired;
         }
         let all_up = self.lines().iter().all(|line| line.health == NodeHealth::Up);
-        if all_up && self.warnings().is_empty() && self.rings().len() == 1 {
+        if all_up && self.warnings().is_empty() && !self.rings().is_empty() && !self.has_ring_conflict() {
             ClusterHealth::Healthy
         } else {
             ClusterHealth::Degraded
@@ -237,21 +221,6 @@ impl ClusterStatus {
 /// The counter `name` of a node, if it reports one.
 pub fn counter(status: &NodeStatus, name: &str) -> Option<u64> {
     status.counters.iter().find(|(known, _)| known == name).map(|(_, value)| *value)
-}
-
-impl Coverage<'_> {
-    /// Partitions with fewer replicas up than the keyspace's levels need.
-    pub fn lacking(&self) -> usize {
-        let n = usize::from(self.keyspace.n);
-        let needs = |level: quorate_types::Level| level.required(n).unwrap_or(n);
-        let required = needs(self.keyspace.read).max(needs(self.keyspace.write));
-        self.up.iter().take(required).sum()
-    }
-
-    /// Partitions with a replica down.
-    pub fn reduced(&self) -> usize {
-        PARTITIONS - self.up.last().copied().unwrap_or(0)
-    }
 }
 
 impl ClusterHealth {
@@ -266,13 +235,9 @@ impl ClusterHealth {
 }
 
 impl NodeHealth {
-    /// The code in `kvctl nodes`: U, S or D, then N for normal.
-    pub fn code(self) -> &'static str {
-        match self {
-            NodeHealth::Up => "UN",
-            NodeHealth::Suspect => "SN",
-            NodeHealth::Down => "DN",
-        }
+    /// The code in `kvctl nodes`: U, S or D, then N for an active member or L for one whose copies go to others.
+    pub fn code(self, membership: MemberState) -> String {
+        self.name()[..1].to_uppercase() + if membership == MemberState::Active { "N" } else { "L" }
     }
 
     /// Its name in texts and JSON.

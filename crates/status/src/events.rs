@@ -40,7 +40,7 @@ pub enum EventKind {
     Hints,
     /// Whether copies are equal.
     Repair,
-    /// A new epoch.
+    /// A change of members or keyspaces.
     Topology,
     /// Starts, checkpoints, limits and failures of a node.
     Node,
@@ -111,10 +111,15 @@ impl View {
                 add(EventKind::Repair, format!("copies of keyspace {} {what}", now.name));
             }
         }
-        if let (Some(old), Some(new)) = (before.topology.epoch, self.topology.epoch)
-            && new > old
+        // Moves take many epochs, which would displace all other events.
+        let (old, new) = (&before.topology, &self.topology);
+        for change in
+            new.history.iter().filter(|change| old.history.iter().all(|known| known.epoch < change.epoch))
         {
-            add(EventKind::Topology, format!("topology changed to epoch {new}"));
+            add(EventKind::Topology, format!("epoch {}: {}", change.epoch, change.description));
+        }
+        if old.progress.is_some() && new.progress.is_none() {
+            add(EventKind::Topology, "all copies have moved".to_owned());
         }
         events
     }

@@ -5,6 +5,7 @@
 //! ```text
 //! ring, status of each node ─► ClusterStatus ─► View ─┬─ JSON of /api/v1/view
 //!                                                     └─ two views ─► Rates, events
+//! report of one node ─► texts (`moves`) and JSON (`admin_json`) of `kvctl topology` and /api/v1/topology
 //! ```
 //!
 //! ```
@@ -24,9 +25,13 @@
 
 #![forbid(unsafe_code)]
 
+pub mod admin_json;
 mod cluster;
+mod coverage;
 mod events;
 mod fault;
+pub mod moves;
+mod node_settings;
 mod reasons;
 mod requests;
 pub mod sample;
@@ -35,8 +40,11 @@ mod tests;
 pub mod text;
 mod view;
 
-pub use cluster::{ClusterHealth, ClusterStatus, Coverage, NodeHealth, NodeSummary, counter};
+pub use cluster::{ClusterHealth, ClusterStatus, NodeHealth, NodeSummary, counter};
+pub use coverage::Coverage;
 pub use events::{Event, EventKind, EventLog};
 pub use fault::{Fault, FaultAction};
+pub use node_settings::node_settings;
+pub use quorate_membership::Topology;
 pub use requests::{LATENCY_BOUNDS_US, Rates, Requests};
 pub use view::{NodeView, View};

@@ -2,7 +2,8 @@
 
 use quorate_types::PARTITIONS;
 
-use crate::cluster::{ClusterStatus, Coverage, NodeHealth, NodeSummary};
+use crate::cluster::{ClusterStatus, NodeHealth, NodeSummary};
+use crate::coverage::Coverage;
 use crate::text::{age, count, counted};
 
 impl ClusterStatus {
@@ -18,11 +19,11 @@ impl ClusterStatus {
         }));
         reasons.extend(self.warnings());
         let rings = self.rings().len();
-        reasons.extend((rings > 1).then(|| format!("the nodes have {rings} different rings")));
+        reasons.extend(self.has_ring_conflict().then(|| format!("the nodes have {rings} different rings")));
         reasons
     }
 
-    /// The nodes that answer, but refuse writes or reads.
+    /// The nodes that answer, but refuse writes or reads; and those that are declared lost.
     pub fn warnings(&self) -> Vec<String> {
         let mut warnings = Vec::new();
         for status in self.statuses.iter().flatten() {
@@ -36,6 +37,9 @@ impl ClusterStatus {
             warnings.push(format!(
                 "{name} takes no writes: its clock is {ahead} ahead of most nodes'; correct it"
             ));
+        }
+        for line in self.lines().iter().filter(|line| line.membership.is_lost()) {
+            warnings.push(format!("{} is declared lost: see `kvctl topology`", line.node.name));
         }
         for (name, partitions, left) in self.behind() {
             let left =
@@ -72,7 +76,7 @@ impl NodeSummary<'_> {
 impl Coverage<'_> {
     /// How many partitions are unavailable; `None` if none is.
     pub fn shortage(&self) -> Option<String> {
-        let (lacking, all) = (self.lacking() as u64, count(PARTITIONS as u64));
+        let (lacking, all) = (self.lacking as u64, count(PARTITIONS as u64));
         (lacking > 0)
             .then(|| format!("{} of {all} partitions have too few replicas for its levels", count(lacking)))
     }

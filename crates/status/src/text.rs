@@ -28,3 +28,15 @@ pub fn age(ms: u64) -> String {
         _ => format!("{}d {}h", s / 86_400, s % 86_400 / 3_600),
     }
 }
+
+/// Bytes in the largest unit that leaves at least 1: `24 B`, `1.9 KiB`.
+pub fn bytes(bytes: u64) -> String {
+    let units = ["B", "KiB", "MiB", "GiB", "TiB"];
+    let mut value = bytes as f64;
+    let mut unit = 0;
+    while value >= 1024.0 && unit + 1 < units.len() {
+        value /= 1024.0;
+        unit += 1;
+    }
+    if unit == 0 { format!("{bytes} B") } else { format!("{value:.1} {}", units[unit]) }
+}

@@ -5,11 +5,13 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use quorate_types::{NodeId, PARTITIONS};
-use quorate_wire::{KeyspaceRepair, NodeStatus, RepairView, RingKeyspace};
-use serde::Serialize;
+use quorate_wire::{KeyspaceRepair, MemberState, NodeStatus, PastChange, RepairView, RingKeyspace};
+use serde::{Serialize, Serializer};
 
-use crate::cluster::{ClusterHealth, ClusterStatus, Coverage, NodeHealth, NodeSummary, counter};
+use crate::cluster::{ClusterHealth, ClusterStatus, NodeHealth, NodeSummary, counter};
+use crate::coverage::Coverage;
 use crate::fault::{Fault, FaultAction};
+use crate::moves::state_name;
 use crate::requests::{BUCKETS, Requests};
 
 /// See the module.
@@ -52,6 +54,8 @@ pub struct NodeView {
     pub addr: String,
     pub zone: Option<String>,
     pub state: NodeHealth,
+    #[serde(serialize_with = "by_name")]
+    pub membership: MemberState,
     pub serves_peers: bool,
     pub since_ms: Option<u64>,
     pub why: Option<String>,
@@ -105,10 +109,13 @@ pub struct Differing {
     pub since_ms: u64,
 }
 
-#[derive(Clone, Copy, Debug, Serialize)]
+#[derive(Clone, Debug, Serialize)]
 pub struct Topology {
     pub epoch: Option<u64>,
     pub agreed: bool,
+    pub progress: Option<String>,
+    #[serde(skip)]
+    pub(crate) history: Vec<PastChange>,
 }
 
 impl View {
@@ -133,9 +140,23 @@ impl View {
                 .flat_map(|status| hints(cluster, status))
                 .collect(),
             repair: repair(cluster),
-            topology: Topology { epoch: epochs.last().copied(), agreed: epochs.len() < 2 },
+            topology: Topology {
+                epoch: epochs.last().copied(),
+                agreed: epochs.len() < 2,
+                progress: cluster.progress(),
+                history: cluster
+                    .topology
+                    .iter()
+                    .flat_map(|topology| topology.view().history.clone())
+                    .collect(),
+            },
         }
     }
+}
+
+#[expect(clippy::trivially_copy_pass_by_ref, reason = "serde passes a reference")]
+fn by_name<S: Serializer>(state: &MemberState, to: S) -> Result<S::Ok, S::Error> {
+    to.serialize_str(state_name(*state))
 }
 
 fn name(cluster: &ClusterStatus, node: NodeId) -> String {
@@ -149,8 +170,8 @@ fn keyspace(covered: &Coverage<'_>) -> Keyspace {
         n: covered.keyspace.n,
         read: covered.keyspace.read.to_string(),
         write: covered.keyspace.write.to_string(),
-        partitions_lacking: covered.lacking(),
-        partitions_reduced: covered.reduced(),
+        partitions_lacking: covered.lacking,
+        partitions_reduced: covered.reduced,
     }
 }
 
@@ -165,6 +186,7 @@ fn node(cluster: &ClusterStatus, line: &NodeSummary<'_>) -> NodeView {
         addr: node.addr.clone(),
         zone: node.zone.clone(),
         state: line.health,
+        membership: line.membership,
         serves_peers: line.serves_peers,
         since_ms: match line.health {
             NodeHealth::Up => line.seen.iter().map(|peer| peer.since_ms).max().or(uptime_ms),

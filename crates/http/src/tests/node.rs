@@ -14,6 +14,7 @@ use tokio::sync::oneshot;
 
 use crate::feed::Feed;
 use crate::hosts::Hosts;
+use crate::names::Names;
 use crate::node::{
     BoxFuture, Counter, InFlight, MetricsError, MetricsFuture, Node, ServerInfo, TopologyStatus,
 };
@@ -76,8 +77,6 @@ pub(crate) fn info() -> ServerInfo {
         cluster: "demo".to_owned(),
         version: "0.1.0".to_owned(),
         generation: 3,
-        names: BTreeMap::from([(N1, "n1".to_owned())]),
-        keyspaces: vec!["default".to_owned(), "other".to_owned()],
         keyspace: "default".to_owned(),
         hosts: Hosts::new([127, 0, 0, 1].into(), ["h", "a"]),
     }
@@ -180,6 +179,13 @@ impl Node for FakeNode {
             *self.views.lock().unwrap() += 1;
             tokio::task::yield_now().await;
             Some(sample::cluster(4, &[3]))
+        })
+    }
+
+    fn names(&self) -> Arc<Names> {
+        Arc::new(Names {
+            nodes: [(N1, "n1".to_owned())].into(),
+            keyspaces: ["default", "other"].map(str::to_owned).into(),
         })
     }
 

@@ -1,0 +1,184 @@
+//! The arguments of `topology`, `keyspace` and `gossip`.
+
+use clap::{Args, Subcommand};
+use quorate_types::{Level, ReadRepairPolicy};
+
+use super::{level, read_repair};
+
+/// `topology`
+#[derive(Args, Debug)]
+pub struct Topology {
+    #[command(subcommand)]
+    pub verb: Option<TopologyVerb>,
+    #[command(flatten)]
+    pub asked: AskedNode,
+}
+
+/// `keyspace`
+#[derive(Args, Debug)]
+pub struct Keyspace {
+    #[command(subcommand)]
+    pub verb: Option<KeyspaceVerb>,
+    #[command(flatten)]
+    pub asked: AskedNode,
+}
+
+/// The node that gets the request.
+#[derive(Args, Debug, Default)]
+pub struct AskedNode {
+    /// Send the request to this node only
+    #[arg(long, global = true, value_name = "NODE")]
+    pub coordinator: Option<String>,
+}
+
+/// The flags of all changes.
+#[derive(Args, Debug, Clone, Copy)]
+pub struct ChangeArgs {
+    /// Show what would move, and change nothing
+    #[arg(long)]
+    pub dry_run: bool,
+    /// Wait until all copies have moved, or for --timeout if that is given
+    #[arg(long)]
+    pub wait: bool,
+    /// Don't ask before data is given up
+    #[arg(long)]
+    pub yes: bool,
+}
+
+#[derive(Subcommand, Debug)]
+pub enum TopologyVerb {
+    /// Adds nodes, running or not; `replica --join` does this by itself
+    Add {
+        /// Their names
+        #[arg(required = true, value_delimiter = ',', value_name = "NEW")]
+        nodes: Vec<String>,
+        /// The address of each, comma-separated [default: what it reports when it starts]
+        #[arg(long, value_delimiter = ',', value_name = "HOST:PORT")]
+        addr: Vec<String>,
+        #[command(flatten)]
+        share: Share,
+        #[command(flatten)]
+        how: ChangeArgs,
+    },
+    /// Moves the copies of members to the others, then removes them
+    Remove {
+        /// The members
+        #[arg(required = true, value_delimiter = ',', value_name = "NODE")]
+        nodes: Vec<String>,
+        /// Their data is gone: copy from the other replicas only
+        #[arg(long)]
+        lost: bool,
+        #[command(flatten)]
+        how: ChangeArgs,
+    },
+    /// Gives the copies, capacity and zone of a member to a new node; start that node afterwards
+    Replace {
+        /// The member
+        #[arg(value_name = "NODE")]
+        node: String,
+        /// The name of the new node
+        #[arg(long, value_name = "NEW")]
+        with: String,
+        /// Its address [default: what it reports when it starts]
+        #[arg(long, value_name = "HOST:PORT")]
+        addr: Option<String>,
+        /// The member's data is gone: copy from the other replicas only
+        #[arg(long)]
+        lost: bool,
+        #[command(flatten)]
+        share: Share,
+        #[command(flatten)]
+        how: ChangeArgs,
+    },
+    /// Changes the capacity or zone of members
+    Set {
+        /// The members
+        #[arg(required = true, value_delimiter = ',', value_name = "NODE")]
+        nodes: Vec<String>,
+        #[command(flatten)]
+        share: Share,
+        #[command(flatten)]
+        how: ChangeArgs,
+    },
+    /// Takes back the last change that moved copies, finished or not
+    Undo(ChangeArgs),
+    /// Goes on without a majority that is gone for good; acknowledged writes may be lost
+    #[command(
+        after_help = "Make sure that the lost members are stopped. If they are only cut off, there are two clusters afterwards."
+    )]
+    Force {
+        /// All members that can't be reached, comma-separated
+        #[arg(long, required = true, num_args = 1.., value_delimiter = ',', value_name = "NODE")]
+        lost: Vec<String>,
+        #[command(flatten)]
+        how: ChangeArgs,
+    },
+    /// Waits until all copies have moved, or for --timeout if that is given
+    Wait,
+}
+
+/// What decides the copies of a node.
+#[derive(Args, Debug)]
+pub struct Share {
+    /// Share of the data, relative to the other members'
+    #[arg(long, value_name = "NUMBER")]
+    pub capacity: Option<f64>,
+    /// Failure domain: one for all, or one for each, comma-separated; '' for none
+    #[arg(long, value_delimiter = ',')]
+    pub zone: Vec<String>,
+}
+
+#[derive(Subcommand, Debug)]
+pub enum KeyspaceVerb {
+    /// Lists the keyspaces with their settings
+    List,
+    /// Creates a keyspace
+    #[command(
+        after_help = "Defaults: -n 3 (or the number of nodes), quorum, blocking read repair, hinted handoff"
+    )]
+    Create(KeyspaceChange),
+    /// Changes settings of a keyspace; another n moves copies
+    Alter(KeyspaceChange),
+    /// Deletes a keyspace with all its keys; this can't be undone
+    Drop {
+        /// The keyspace
+        #[arg(value_name = "NAME")]
+        name: String,
+        /// Drop it even if it is protected
+        #[arg(long)]
+        force: bool,
+        #[command(flatten)]
+        how: ChangeArgs,
+    },
+}
+
+/// `keyspace create` and `keyspace alter`
+#[derive(Args, Debug)]
+pub struct KeyspaceChange {
+    /// The keyspace
+    #[arg(value_name = "NAME")]
+    pub name: String,
+    /// Replicas of each key
+    #[arg(short, long = "replicas", alias = "n")]
+    pub n: Option<usize>,
+    /// Level of reads that name none
+    #[arg(short, long, value_parser = level, value_name = "LEVEL")]
+    pub read: Option<Level>,
+    /// Level of writes that name none
+    #[arg(short, long, value_parser = level, value_name = "LEVEL")]
+    pub write: Option<Level>,
+    /// How reads repair stale replicas
+    #[arg(long, value_parser = read_repair(), ignore_case = true, value_name = "POLICY")]
+    pub read_repair: Option<ReadRepairPolicy>,
+    /// Keep the writes that a replica misses, and deliver them later
+    #[arg(long, num_args = 0..=1, default_missing_value = "true", value_name = "BOOL")]
+    pub hinted_handoff: Option<bool>,
+    /// Let other nodes stand in for replicas that are down; reads may then miss writes
+    #[arg(long, num_args = 0..=1, default_missing_value = "true", value_name = "BOOL")]
+    pub sloppy: Option<bool>,
+    /// Refuse truncate and drop without --force
+    #[arg(long, num_args = 0..=1, default_missing_value = "true", value_name = "BOOL")]
+    pub protect: Option<bool>,
+    #[command(flatten)]
+    pub how: ChangeArgs,
+}

@@ -1,0 +1,114 @@
+//! Follows the members of the cluster: fetches the ring periodically, and after a node could not be reached.
+//!
+//! Invariant: concurrent requests share one refresh.
+
+use std::sync::atomic::{AtomicBool, Ordering};
+use std::sync::{Arc, Mutex, PoisonError, Weak};
+use std::time::Duration;
+
+use tokio::sync::{Notify, Semaphore};
+use tokio::task::JoinSet;
+use tokio::time::{Instant, sleep, timeout};
+
+use crate::connection::Connection;
+use crate::error::{Attempt, ClientError, Trail};
+use crate::inner::Inner;
+use crate::node::Node;
+
+/// The delay after which the next address is tried too, while connecting.
+const NEXT_ADDRESS_DELAY: Duration = Duration::from_millis(150);
+/// The time between two refreshes in the background, and the least after a failed connection.
+const REFRESH_INTERVAL: Duration = Duration::from_secs(5);
+const REFRESH_INTERVAL_MIN: Duration = Duration::from_millis(250);
+
+/// See the module.
+pub(crate) struct Discovery {
+    /// Starts a refresh in the background.
+    pub(crate) wake: Arc<Notify>,
+    /// Set from `close` until the next request.
+    pub(crate) is_paused: AtomicBool,
+    /// Held during a refresh.
+    pub(crate) running: Semaphore,
+    /// When the last complete refresh began.
+    refreshed: Mutex<Option<Instant>>,
+}
+
+impl Default for Discovery {
+    fn default() -> Discovery {
+        Discovery {
+            wake: Arc::default(),
+            is_paused: AtomicBool::new(false),
+            running: Semaphore::new(1),
+            refreshed: Mutex::default(),
+        }
+    }
+}
+
+/// Refreshes the ring while the client exists, even if it is idle: all nodes that it knows could be replaced meanwhile.
+pub(crate) async fn follow(client: Weak<Inner>, wake: Arc<Notify>) {
+    loop {
+        let _ = timeout(REFRESH_INTERVAL, wake.notified()).await;
+        let Some(client) = client.upgrade() else { return };
+        client.refresh().await;
+        drop(client);
+        sleep(REFRESH_INTERVAL_MIN).await;
+    }
+}
+
+impl Inner {
+    /// Fetches the ring over an open connection, or else from any known address.
+    pub(crate) async fn refresh(self: &Arc<Inner>) {
+        let refreshed = || self.discovery.refreshed.lock().unwrap_or_else(PoisonError::into_inner);
+        let requested = Instant::now();
+        let _running = self.discovery.running.acquire().await;
+        if *refreshed() > Some(requested) || self.discovery.is_paused.load(Ordering::Relaxed) {
+            return;
+        }
+        let began = Instant::now();
+        if self.fetch_from_connected().await.is_none() {
+            // The endpoints may be host names that now lead to other nodes.
+            let endpoints = self.config().endpoints.iter().map(|addr| self.new_node(addr, None));
+            let routing = self.routing();
+            let known = routing.nodes().iter().filter(|node| !node.is_connected()).cloned();
+            let _ = self.connect_any(endpoints.chain(known).collect()).await;
+        }
+        *refreshed() = Some(began);
+    }
+
+    /// Asks the nodes in turn, so that an outdated ring of one is not kept.
+    async fn fetch_from_connected(&self) -> Option<()> {
+        let (routing, now) = (self.routing(), Instant::now());
+        let nodes = routing.nodes().iter().filter(|node| !node.is_in_backoff(now));
+        let open: Vec<_> = nodes.filter_map(|node| Some((node, node.open_connection()?))).collect();
+        let (node, connection) = open.get(self.next_rotation() % open.len().max(1))?;
+        self.fetch_ring(node, connection).await
+    }
+
+    /// Fetches the ring from the first of `nodes` that responds. The next is tried after a failure or a delay.
+    pub(crate) async fn connect_any(self: &Arc<Inner>, nodes: Vec<Arc<Node>>) -> Result<(), ClientError> {
+        let (mut nodes, mut dials, mut trail) = (nodes.into_iter(), JoinSet::new(), Trail::default());
+        loop {
+            if let Some(node) = nodes.next() {
+                dials.spawn(Arc::clone(self).dial(node));
+            }
+            match timeout(NEXT_ADDRESS_DELAY, dials.join_next()).await {
+                Ok(Some(Ok(Ok((node, connection))))) => {
+                    connection.is_first_use();
+                    // Routing works without the ring: any node takes any request.
+                    let _ = self.fetch_ring(&node, &connection).await;
+                    return Ok(());
+                }
+                Ok(Some(Ok(Err(attempt)))) => trail.attempts.push(attempt),
+                Ok(None) => return Err(ClientError::NotConnected { trail: Box::new(trail) }),
+                Ok(Some(Err(_))) | Err(_) => {}
+            }
+        }
+    }
+
+    async fn dial(self: Arc<Inner>, node: Arc<Node>) -> Result<(Arc<Node>, Arc<Connection>), Attempt> {
+        match node.connection(&self.dialler, Instant::now() + self.config().connect_timeout).await {
+            Ok(connection) => Ok((node, connection)),
+            Err(fate) => Err(Attempt { addr: node.addr().to_owned(), node: None, fate }),
+        }
+    }
+}

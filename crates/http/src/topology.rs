@@ -1,0 +1,182 @@
+//! Shows the topology on all listeners of a node; changes it on that of operators.
+//!
+//! Invariant: a change that gives up data repeats the names of its nodes or keyspace in `confirm`.
+
+use std::hash::{BuildHasher as _, RandomState};
+
+use axum::extract::{Request, State};
+use axum::http::{StatusCode, Uri};
+use axum::response::Response;
+use quorate_status::{admin_json, node_settings};
+use quorate_wire::{
+    Admin, AdminReply, Change, ChangeRefused, ChangeRefusedKind, ClusterReport, KeyspaceSettings,
+    RequestBody, ResponseBody,
+};
+use xxhash_rust::xxh3::xxh3_64;
+
+use crate::admin::refuse_web_page;
+use crate::frontend::{Frontend, RequestOptions, Shared};
+use crate::params::{Params, bad};
+use crate::problem::Problem;
+use crate::views::view;
+use crate::{outcome, reply};
+
+/// The values of `do`, each with its parameters beside [`COMMON`].
+type Actions = [(&'static str, &'static [&'static str])];
+
+const COMMON: &[&str] = &["do", "dry-run", "id", "deadline"];
+const OF_MEMBERS: &Actions = &[
+    ("add", &["node", "addr", "capacity", "zone"]),
+    ("remove", &["node", "lost", "confirm"]),
+    ("replace", &["node", "with", "addr", "capacity", "zone", "lost", "confirm"]),
+    ("set", &["node", "capacity", "zone"]),
+    ("force", &["node", "confirm"]),
+    ("undo", &[]),
+];
+const SETTINGS: &[&str] =
+    &["name", "n", "read", "write", "read-repair", "hinted-handoff", "sloppy", "protect"];
+const OF_KEYSPACES: &Actions =
+    &[("create", SETTINGS), ("alter", SETTINGS), ("drop", &["name", "force", "confirm"])];
+
+/// `GET /api/v1/topology`.
+pub(crate) async fn topology(State(frontend): Shared, request: Request) -> Result<Response, Problem> {
+    Ok(reply::json(StatusCode::OK, &admin_json::topology(&report(&frontend, request.uri()).await?)))
+}
+
+/// `GET /api/v1/gossip`.
+pub(crate) async fn gossip(State(frontend): Shared, request: Request) -> Result<Response, Problem> {
+    Ok(reply::json(StatusCode::OK, &admin_json::gossip(&report(&frontend, request.uri()).await?)))
+}
+
+async fn report(frontend: &Frontend, uri: &Uri) -> Result<ClusterReport, Problem> {
+    match admin_reply(view(frontend, uri, RequestBody::Admin(Box::new(Admin::Show))).await?)? {
+        AdminReply::Cluster(report) => Ok(*report),
+        _ => Err(outcome::read_lost()),
+    }
+}
+
+fn admin_reply(body: ResponseBody) -> Result<AdminReply, Problem> {
+    if let ResponseBody::Admin(reply) = body { Ok(*reply) } else { Err(outcome::failure(&body)) }
+}
+
+/// `POST /api/v1/admin/topology?do=ACTION`.
+pub(crate) async fn change_members(State(frontend): Shared, request: Request) -> Result<Response, Problem> {
+    let (action, params) = parse(&request, OF_MEMBERS)?;
+    let names = || params.required("node").and_then(|_| params.list("node"));
+    let settings = |names: &[String]| {
+        node_settings(names, &params.list("addr")?, &params.list("zone")?, params.parsed("capacity")?)
+            .map_err(|why| Problem::bad("bad-parameter", why))
+    };
+    let is_lost = params.flag("lost")?;
+    let change = match action {
+        "add" => Change::Add(settings(&names()?)?),
+        "remove" => Change::Remove { names: names()?, is_lost },
+        "replace" => {
+            let with = settings(&[params.required("with")?.to_owned()])?.remove(0);
+            Change::Replace { name: params.required("node")?.to_owned(), with, is_lost }
+        }
+        "set" => Change::Set(settings(&names()?)?),
+        "force" => Change::Force(names()?),
+        _ => Change::Undo,
+    };
+    if is_lost || action == "force" {
+        check_confirmed(&params, params.required("node")?)?;
+    }
+    submit(&frontend, &params, change).await
+}
+
+/// `POST /api/v1/admin/keyspace?do=ACTION&name=NAME`.
+pub(crate) async fn change_keyspace(State(frontend): Shared, request: Request) -> Result<Response, Problem> {
+    let (action, params) = parse(&request, OF_KEYSPACES)?;
+    let name = params.required("name")?.to_owned();
+    let read_repair =
+        params.text("read-repair")?.map(|text| serde_json::from_value(text.to_lowercase().into()));
+    let settings = KeyspaceSettings {
+        n: params.parsed("n")?,
+        read_level: params.parsed("read")?,
+        write_level: params.parsed("write")?,
+        read_repair: read_repair
+            .transpose()
+            .map_err(|_| bad("read-repair", "use blocking, background or off"))?,
+        hinted_handoff: params.parsed("hinted-handoff")?,
+        protect: params.parsed("protect")?,
+        sloppy: params.parsed("sloppy")?,
+    };
+    let change = match action {
+        "create" => Change::CreateKeyspace { name, settings },
+        "alter" => Change::AlterKeyspace { name, settings },
+        _ => {
+            check_confirmed(&params, &name)?;
+            Change::DropKeyspace { name, is_forced: params.flag("force")? }
+        }
+    };
+    submit(&frontend, &params, change).await
+}
+
+/// The action of `request` and its parameters. Those of other actions are refused.
+fn parse(request: &Request, actions: &Actions) -> Result<(&'static str, Params), Problem> {
+    let mut all: Vec<&str> = actions.iter().flat_map(|(_, known)| *known).chain(COMMON).copied().collect();
+    all.sort_unstable();
+    all.dedup();
+    let params = Params::parse(request.uri().query(), &all)?;
+    refuse_web_page(request)?;
+    let wanted = params.text("do")?;
+    let Some((action, known)) = actions.iter().find(|(action, _)| Some(*action) == wanted) else {
+        let names: Vec<&str> = actions.iter().map(|(action, _)| *action).collect();
+        return Err(bad("do", &format!("use one of {}", names.join(", "))));
+    };
+    Ok((action, Params::parse(request.uri().query(), &[COMMON, known].concat())?))
+}
+
+fn check_confirmed(params: &Params, names: &str) -> Result<(), Problem> {
+    if params.flag("dry-run")? || params.text("confirm")? == Some(names) {
+        return Ok(());
+    }
+    let detail = format!(
+        "this gives up the data of {names}: add confirm={names}, or dry-run=true; nothing was changed"
+    );
+    Err(Problem::bad("confirmation-missing", detail).with("parameter", "confirm"))
+}
+
+async fn submit(frontend: &Frontend, params: &Params, change: Change) -> Result<Response, Problem> {
+    let id =
+        params.text("id")?.map_or_else(|| format!("{:016x}", RandomState::new().hash_one(())), str::to_owned);
+    let is_dry_run = params.flag("dry-run")?;
+    let admin = if is_dry_run {
+        Admin::DryRun(change)
+    } else {
+        // With the change in the hash, an id that is used again for another change is not taken for a repetition.
+        Admin::Apply { id: xxh3_64(format!("{id} {change:?}").as_bytes()), change }
+    };
+    let pending = frontend.submit(
+        RequestBody::Admin(Box::new(admin)),
+        RequestOptions::without_receipt(params.deadline_ms()?),
+    )?;
+    match pending.reply().await.map_or(Ok(AdminReply::Undecided), |response| admin_reply(response.body))? {
+        AdminReply::Planned(report) => {
+            Ok(reply::json(StatusCode::OK, &admin_json::change("planned", &report)))
+        }
+        AdminReply::Applied(report) => {
+            Ok(reply::json(StatusCode::OK, &admin_json::change("applied", &report)))
+        }
+        AdminReply::Refused(why) => Err(refused(&why)),
+        _ if is_dry_run => Err(outcome::read_lost()),
+        _ => {
+            let detail = format!("no decision in time: the change may still be made; repeat it with id={id}");
+            Err(Problem::unknown("change-undecided", detail).with("id", id))
+        }
+    }
+}
+
+fn refused(why: &ChangeRefused) -> Problem {
+    let detail = why.to_string();
+    match why.kind {
+        ChangeRefusedKind::Invalid => Problem::bad("change-invalid", detail),
+        ChangeRefusedKind::NotFound => Problem::rejected(StatusCode::NOT_FOUND, "no-such-name", detail),
+        ChangeRefusedKind::Exists => Problem::rejected(StatusCode::CONFLICT, "name-exists", detail),
+        ChangeRefusedKind::Conflict => Problem::rejected(StatusCode::CONFLICT, "change-conflict", detail),
+        ChangeRefusedKind::Unavailable => {
+            Problem::failed(StatusCode::SERVICE_UNAVAILABLE, "unavailable", detail).retry_soon()
+        }
+    }
+}

@@ -1,0 +1,108 @@
+//! Topology, gossip and changes as JSON, the same in `kvctl` and over HTTP. Described in crates/http/openapi.json.
+
+use quorate_wire::{ChangeReport, ClusterReport, KeyspaceSpec, MemberMoves, Moves, PastChange, TopologyView};
+use serde_json::{Value, json};
+
+use crate::moves::{self, MemberReport};
+
+/// Members, keyspaces and the progress of moves.
+pub fn topology(report: &ClusterReport) -> Value {
+    let topology = &report.topology;
+    let past = |change: &PastChange| json!({ "epoch": change.epoch, "description": change.description });
+    let fields = json!({
+        "seen_by": moves::name_of(topology, report.node),
+        "epoch": topology.epoch,
+        "founded": !topology.lineage.is_empty(),
+        "settled": moves::is_settled(topology),
+        "votes_required": report.votes_required,
+        "votes_reachable": report.votes_reachable,
+        "copies_moved": moves::copies_moved(topology),
+        "copies_moved_total": topology.copies_moved,
+        "members": MemberReport::all(report).iter().map(member).collect::<Value>(),
+        "keyspaces": keyspaces(topology),
+        "history": topology.history.iter().map(past).collect::<Value>(),
+        "undo": topology.undo.as_ref().map(|(description, _)| description),
+        "obstacles": moves::obstacles(report),
+    });
+    with_moves(fields, &report.moves)
+}
+
+/// A change whose `result` is `planned` or `applied`.
+pub fn change(result: &str, report: &ChangeReport) -> Value {
+    let mut members: Vec<&MemberMoves> = report.moves.members.iter().collect();
+    members.sort_by_key(|member| &member.name);
+    let fields = json!({
+        "result": result,
+        "epoch": report.epoch,
+        "description": report.description,
+        "members": members.into_iter().map(copies).collect::<Value>(),
+    });
+    with_moves(fields, &report.moves)
+}
+
+fn with_moves(mut fields: Value, moves: &Moves) -> Value {
+    fields["copies_left"] = json!(moves.copies());
+    fields["bytes_left"] = json!(moves.bytes);
+    fields["seconds_left"] = json!(moves.seconds);
+    fields["partitions_left"] = json!(moves.partitions);
+    fields["partitions_moving"] = json!(moves.partitions_moving);
+    fields["partitions_at_risk"] = json!(moves.partitions_at_risk);
+    fields["partitions_lost"] = json!(moves.partitions_lost);
+    fields
+}
+
+fn copies(moves: &MemberMoves) -> Value {
+    json!({ "node": moves.name, "copies": moves.copies, "incoming": moves.incoming, "outgoing": moves.outgoing })
+}
+
+fn member(one: &MemberReport<'_>) -> Value {
+    let mut fields = copies(one.moves);
+    fields["addr"] = json!(one.addr());
+    fields["state"] = json!(moves::state_name(one.member.state));
+    fields["up"] = json!(one.gossip.is_linked);
+    fields["zone"] = json!(one.member.zone);
+    fields["capacity"] = json!(one.member.capacity.value());
+    fields
+}
+
+/// The keyspaces by name, with their settings named as in the configuration.
+pub fn keyspaces(topology: &TopologyView) -> Vec<Value> {
+    let mut specs: Vec<&KeyspaceSpec> = topology.keyspaces.iter().map(|entry| &entry.spec).collect();
+    specs.sort_by_key(|spec| &spec.name);
+    let keyspace = |KeyspaceSpec { name, policy, .. }: &KeyspaceSpec| {
+        json!({
+            "name": name,
+            "n": policy.n,
+            "read": policy.read_level.to_string(),
+            "write": policy.write_level.to_string(),
+            "read_repair": policy.read_repair,
+            "hinted_handoff": policy.hinted_handoff,
+            "sloppy": policy.sloppy,
+            "protect": policy.protect,
+        })
+    };
+    specs.into_iter().map(keyspace).collect()
+}
+
+/// The heartbeat table.
+pub fn gossip(report: &ClusterReport) -> Value {
+    let row = |one: &MemberReport<'_>| {
+        let (row, heartbeat) = (one.gossip, one.gossip.heartbeat.as_ref());
+        json!({
+            "node": one.member.name,
+            "addr": one.addr(),
+            "up": row.is_linked,
+            "incarnation": heartbeat.map(|heartbeat| heartbeat.incarnation),
+            "heartbeat": heartbeat.map(|heartbeat| heartbeat.count),
+            "epoch": heartbeat.map(|heartbeat| heartbeat.epoch),
+            "age_ms": row.silent_ms,
+            "phi": row.phi_milli as f64 / 1e3,
+            "suspected": row.is_suspected,
+            "disk": row.disk.map(|disk| disk.to_string()),
+        })
+    };
+    json!({
+        "seen_by": moves::name_of(&report.topology, report.node),
+        "members": MemberReport::all(report).iter().map(row).collect::<Value>(),
+    })
+}

@@ -1,0 +1,79 @@
+//! Where the copies are now, and how many partitions have enough replicas up.
+
+use std::collections::BTreeMap;
+
+use quorate_membership::ReplicaSets;
+use quorate_types::{Level, NodeId, PartitionId};
+use quorate_wire::RingKeyspace;
+
+use crate::cluster::{ClusterStatus, NodeSummary};
+
+/// The availability of a keyspace.
+pub struct Coverage<'a> {
+    /// The keyspace.
+    pub keyspace: &'a RingKeyspace,
+    /// Partitions with fewer replicas up than the keyspace's levels need. Stand-ins count where the levels allow them.
+    pub lacking: usize,
+    /// Partitions with a replica down.
+    pub reduced: usize,
+}
+
+impl ClusterStatus {
+    /// The nodes that have the data of a partition. While copies move, they differ from those of the ring.
+    pub fn holders(&self, keyspace: &RingKeyspace, partition: PartitionId) -> &[NodeId] {
+        self.replica_sets(keyspace, partition)[0]
+    }
+
+    /// The replicas before and after the exchange under way; the same twice if there is none.
+    fn replica_sets(&self, keyspace: &RingKeyspace, partition: PartitionId) -> [&[NodeId]; 2] {
+        let placement = self.topology.as_ref().and_then(|topology| topology.keyspace(keyspace.id));
+        match (placement.map(|placement| placement.replica_sets(partition)), &self.ring) {
+            (Some(ReplicaSets::Joint(old, new)), _) => [old, new],
+            (Some(ReplicaSets::Settled(replicas)), _) => [replicas; 2],
+            (None, Some(ring)) => [ring.replicas(partition, keyspace.n.into()); 2],
+            (None, None) => [&[]; 2],
+        }
+    }
+
+    /// [`n`](Self::n) replicas of each partition, in order, as indexes into [`lines`](Self::lines); those of a partition with
+    /// fewer are repeated. `None` if the ring is invalid or has members without a name.
+    pub fn replicas(&self) -> Option<Vec<u16>> {
+        self.ring.as_ref()?;
+        let widest = self.view.keyspaces.iter().max_by_key(|keyspace| keyspace.n)?;
+        let indexes: BTreeMap<NodeId, u16> =
+            self.lines().iter().map(|line| line.node.node).zip(0..).collect();
+        let of = |partition| self.holders(widest, partition).iter().cycle().take(widest.n.into());
+        PartitionId::all().flat_map(of).map(|node| indexes.get(node).copied()).collect()
+    }
+
+    /// The availability of each keyspace.
+    pub fn coverage(&self) -> Vec<Coverage<'_>> {
+        // A node that is behind answers no reads of some partitions; its status does not list them.
+        let behind: Vec<&str> = self.behind().into_iter().map(|(name, ..)| name).collect();
+        let answers = |line: &&NodeSummary<'_>| {
+            line.serves_peers && !line.membership.is_lost() && !behind.contains(&&*line.node.name)
+        };
+        let up: Vec<NodeId> = self.lines().iter().filter(answers).map(|line| line.node.node).collect();
+        let keyspaces = self.view.keyspaces.iter().filter(|_| self.ring.is_some());
+        keyspaces.map(|keyspace| self.covered(keyspace, &up)).collect()
+    }
+
+    fn covered<'a>(&self, keyspace: &'a RingKeyspace, up: &[NodeId]) -> Coverage<'a> {
+        let policy =
+            self.topology.as_ref().and_then(|topology| Some(topology.keyspace(keyspace.id)?.policy()));
+        let alive = |set: &[NodeId]| set.iter().filter(|node| up.contains(node)).count();
+        let is_met = |level: Level, set: &[NodeId]| {
+            let is_sloppy = policy.is_some_and(|policy| policy.is_sloppy_at(level));
+            level
+                .required(set.len())
+                .is_ok_and(|required| required <= if is_sloppy { up.len() } else { alive(set) })
+        };
+        let mut covered = Coverage { keyspace, lacking: 0, reduced: 0 };
+        for sets in PartitionId::all().map(|partition| self.replica_sets(keyspace, partition)) {
+            let is_served = sets.iter().all(|set| is_met(keyspace.read, set) && is_met(keyspace.write, set));
+            covered.lacking += usize::from(!is_served);
+            covered.reduced += usize::from(alive(sets[0]) < sets[0].len());
+        }
+        covered
+    }
+}

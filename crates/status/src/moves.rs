@@ -1,0 +1,170 @@
+//! The progress of a change of members or keyspaces, as text.
+
+use quorate_types::NodeId;
+use quorate_wire::{ClusterReport, GossipRow, MemberMoves, MemberState, Moves, TopologyMember, TopologyView};
+
+use crate::text::{age, bytes, count, counted};
+
+/// Whether all copies are where they belong, and all members that leave are removed.
+pub fn is_settled(topology: &TopologyView) -> bool {
+    topology.layouts.iter().all(|layout| layout.places.is_empty())
+        && topology.members.iter().all(|member| member.state != MemberState::Leaving)
+}
+
+/// The copies that the current or last rebalancing has moved.
+pub fn copies_moved(topology: &TopologyView) -> u64 {
+    topology.copies_moved.saturating_sub(topology.copies_moved_before)
+}
+
+/// The name of a state in texts and JSON.
+pub fn state_name(state: MemberState) -> &'static str {
+    match state {
+        MemberState::Active => "active",
+        MemberState::Leaving => "leaving",
+        MemberState::Lost => "lost",
+        MemberState::Absent => "absent",
+    }
+}
+
+/// One member in a report.
+pub struct MemberReport<'a> {
+    /// What was agreed on.
+    pub member: &'a TopologyMember,
+    /// Its copies.
+    pub moves: &'a MemberMoves,
+    /// Its heartbeat.
+    pub gossip: &'a GossipRow,
+}
+
+impl MemberReport<'_> {
+    /// The members of `report`, by name.
+    pub fn all(report: &ClusterReport) -> Vec<MemberReport<'_>> {
+        let rows = report.topology.members.iter().zip(&report.moves.members).zip(&report.gossip);
+        let mut all: Vec<_> =
+            rows.map(|((member, moves), gossip)| MemberReport { member, moves, gossip }).collect();
+        all.sort_by_key(|one| &one.member.name);
+        all
+    }
+
+    /// Its current address; empty if it is unknown.
+    pub fn addr(&self) -> &str {
+        self.gossip.contact.as_ref().map_or(&self.member.addr, |contact| &contact.endpoints.addr)
+    }
+
+    /// `up`, `down 40s` or `not started`.
+    pub fn link(&self) -> String {
+        match (self.gossip.is_linked, self.gossip.disk) {
+            (true, _) => "up".to_owned(),
+            (false, Some(_)) => format!("down {}", age(self.gossip.silent_ms)),
+            (false, None) => "not started".to_owned(),
+        }
+    }
+}
+
+/// The name of `node`, or its number if it is not a member.
+pub fn name_of(topology: &TopologyView, node: NodeId) -> String {
+    let member = topology.members.iter().find(|member| member.node == node);
+    member.map_or_else(|| node.to_string(), |member| member.name.clone())
+}
+
+fn sorted<'a>(names: impl Iterator<Item = &'a String>) -> String {
+    let mut names: Vec<&str> = names.map(String::as_str).collect();
+    names.sort_unstable();
+    names.join(", ")
+}
+
+fn receivers(moves: &Moves) -> String {
+    sorted(moves.members.iter().filter(|member| member.incoming > 0).map(|member| &member.name))
+}
+
+/// What a change moves: `2,458 of 12,288 copies move to n5, 3.1 GiB, at least 1m 40s at 32.0 MiB/s`.
+pub fn plan(moves: &Moves) -> String {
+    let sum = |of: fn(&MemberMoves) -> u64| moves.members.iter().map(of).sum::<u64>();
+    let (all, incoming, outgoing) = (sum(|one| one.copies), moves.copies(), sum(|one| one.outgoing));
+    match (incoming, outgoing) {
+        (0, 0) => return "nothing moves".to_owned(),
+        (0, _) => return format!("{} of {} copies are dropped", count(outgoing), count(all)),
+        _ => {}
+    }
+    let cost = moves.bytes.zip(moves.seconds).map(|(size, seconds)| {
+        format!(
+            ", {}, at least {} at {}/s",
+            bytes(size),
+            age(seconds.max(1) * 1000),
+            bytes(moves.bytes_per_second)
+        )
+    });
+    let all = count(all + incoming - outgoing);
+    format!("{} of {all} copies move to {}{}", count(incoming), receivers(moves), cost.unwrap_or_default())
+}
+
+/// `1,204 of 2,458 copies moved to n5; 1.6 GiB and at least 51s left`. `None` if the topology is settled.
+pub fn progress(topology: &TopologyView, moves: &Moves) -> Option<String> {
+    if moves.partitions == 0 {
+        let leaving = topology.members.iter().filter(|member| member.state == MemberState::Leaving);
+        let leaving = sorted(leaving.map(|member| &member.name));
+        return (!leaving.is_empty())
+            .then(|| format!("all copies have moved; waiting for the last handover of {leaving}"));
+    }
+    if moves.copies() == 0 {
+        return Some(format!("{} with a replica to remove", counted(moves.partitions, "partition")));
+    }
+    let left = moves.bytes.zip(moves.seconds);
+    let left = left
+        .map(|(size, seconds)| format!("; {} and at least {} left", bytes(size), age(seconds.max(1) * 1000)));
+    let (moved, all) = (copies_moved(topology), copies_moved(topology) + moves.copies());
+    Some(format!(
+        "{} of {} copies moved to {}{}",
+        count(moved),
+        count(all),
+        receivers(moves),
+        left.unwrap_or_default()
+    ))
+}
+
+/// The data that may be missing because members are lost.
+pub fn risks(moves: &Moves) -> Vec<String> {
+    let at_risk = moves.partitions_at_risk.saturating_sub(moves.partitions_lost);
+    let kinds = [
+        (moves.partitions_lost, "without any replica left: all their keys are lost"),
+        (at_risk, "may lack acknowledged writes that only the lost members had"),
+    ];
+    let kinds = kinds.into_iter().filter(|(partitions, _)| *partitions > 0);
+    kinds.map(|(partitions, what)| format!("{} {what}", counted(partitions, "partition"))).collect()
+}
+
+/// Why changes or moves can't go on, each with what to do.
+pub fn obstacles(report: &ClusterReport) -> Vec<String> {
+    let (topology, mut found) = (&report.topology, Vec::new());
+    if topology.lineage.is_empty() {
+        return vec!["no changes before all listed nodes have run this release together once".to_owned()];
+    }
+    if report.votes_reachable < report.votes_required {
+        found.push(format!(
+            "changes and moves need {} members, and {} reaches {}: start the others, or see `kvctl topology force --help`",
+            report.votes_required,
+            name_of(topology, report.node),
+            report.votes_reachable
+        ));
+    }
+    for one in MemberReport::all(report).iter().filter(|one| !one.gossip.is_linked) {
+        let (name, link) = (&one.member.name, one.link());
+        let what = match one.moves.needed_by {
+            0 if one.member.state != MemberState::Leaving => continue,
+            0 => "the removal".to_owned(),
+            partitions => counted(partitions, "partition"),
+        };
+        let lost = if one.member.disk.is_some() { " --lost" } else { "" };
+        found.push(format!(
+            "{what} waiting for {name} ({link}): start it, or `kvctl topology remove {name}{lost}`"
+        ));
+    }
+    let active = topology.members.iter().filter(|member| member.state == MemberState::Active).count();
+    for spec in topology.keyspaces.iter().map(|entry| &entry.spec).filter(|spec| spec.policy.n > active) {
+        let (name, n, nodes) = (&spec.name, spec.policy.n, counted(active as u64, "active member"));
+        found.push(format!(
+            "keyspace {name} has n = {n} and {nodes}: add nodes, or `kvctl keyspace alter {name} -n {active}`"
+        ));
+    }
+    found
+}
