@@ -13,6 +13,7 @@ mod openapi;
 mod repair;
 mod retry;
 mod store;
+mod topology;
 mod truncate;
 
 use std::fmt::Write as _;

@@ -46,7 +46,7 @@ impl ClusterStatus {
         PartitionId::all().flat_map(of).map(|node| indexes.get(node).copied()).collect()
     }
 
-    /// The availability of each keyspace.
+    /// The availability of each keyspace, by name.
     pub fn coverage(&self) -> Vec<Coverage<'_>> {
         // A node that is behind answers no reads of some partitions; its status does not list them.
         let behind: Vec<&str> = self.behind().into_iter().map(|(name, ..)| name).collect();
@@ -54,8 +54,9 @@ impl ClusterStatus {
             line.serves_peers && !line.membership.is_lost() && !behind.contains(&&*line.node.name)
         };
         let up: Vec<NodeId> = self.lines().iter().filter(answers).map(|line| line.node.node).collect();
-        let keyspaces = self.view.keyspaces.iter().filter(|_| self.ring.is_some());
-        keyspaces.map(|keyspace| self.covered(keyspace, &up)).collect()
+        let mut keyspaces: Vec<_> = self.view.keyspaces.iter().filter(|_| self.ring.is_some()).collect();
+        keyspaces.sort_by_key(|keyspace| &keyspace.name);
+        keyspaces.into_iter().map(|keyspace| self.covered(keyspace, &up)).collect()
     }
 
     fn covered<'a>(&self, keyspace: &'a RingKeyspace, up: &[NodeId]) -> Coverage<'a> {
@@ -75,5 +76,48 @@ impl ClusterStatus {
             covered.reduced += usize::from(alive(sets[0]) < sets[0].len());
         }
         covered
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use std::sync::Arc;
+
+    use quorate_types::{DiskId, KeyspacePolicy, Timestamp};
+    use quorate_wire::{Change, KeyspaceSettings, KeyspaceSpec, Step};
+
+    use super::*;
+    use crate::{ClusterHealth, Topology, sample};
+
+    /// Five nodes just after `change`: nothing has moved yet.
+    fn after(change: &Change, down: &[usize]) -> ClusterStatus {
+        let cluster = sample::cluster(5, down);
+        let describe =
+            |id| (cluster.view.nodes.iter().find(|one| one.node == id).unwrap().name.clone(), String::new());
+        let keyspaces = vec![KeyspaceSpec::new("default", KeyspacePolicy::default())];
+        let listed = Topology::listed(cluster.ring.clone().unwrap(), keyspaces, describe);
+        let mut goal = listed.goal();
+        goal.members.iter_mut().for_each(|member| member.disk = Some(DiskId(member.node.0.into())));
+        let (_, next) =
+            listed.after(&Step::Found(Box::new(goal))).unwrap().plan(1, change, Timestamp(0)).unwrap();
+        ClusterStatus { ring: Some(next.ring().clone()), topology: Some(Arc::new(next)), ..cluster }
+    }
+
+    #[test]
+    fn health_goes_by_where_the_copies_are_and_not_by_where_they_will_be() {
+        let remove = Change::Remove { names: vec!["n4".into(), "n5".into()], is_lost: false };
+        assert_eq!(after(&remove, &[4, 5]).health(), ClusterHealth::Impaired);
+        let mut moving = after(&remove, &[]);
+        moving.statuses[0].as_mut().unwrap().ring_hash += 1;
+        assert_eq!(moving.health(), ClusterHealth::Healthy, "also while the epoch spreads");
+        assert!(moving.progress().unwrap().starts_with("remove n4, n5: 0 of 4,9"));
+    }
+
+    #[test]
+    fn stand_ins_keep_a_sloppy_keyspace_available_while_enough_nodes_are_up() {
+        let settings = KeyspaceSettings { sloppy: Some(true), ..KeyspaceSettings::default() };
+        let sloppy = Change::AlterKeyspace { name: "default".into(), settings };
+        assert_eq!(after(&sloppy, &[3, 4, 5]).health(), ClusterHealth::Degraded);
+        assert_eq!(after(&sloppy, &[2, 3, 4, 5]).health(), ClusterHealth::Impaired);
     }
 }

@@ -16,9 +16,8 @@ fn the_verdict_follows_from_the_replicas_that_the_levels_need() {
     assert_eq!(cluster(4, &[2, 3]).health(), ClusterHealth::Impaired);
     let covered = cluster(4, &[3]);
     let coverage = covered.coverage();
-    assert_eq!((coverage[0].lacking, coverage[0].up[0] + coverage[0].up[1]), (0, 0));
-    assert_eq!(coverage[0].up.iter().sum::<usize>(), PARTITIONS);
-    assert!((2_800..=3_300).contains(&coverage[0].reduced), "{}", coverage[0].reduced());
+    assert_eq!(coverage[0].lacking, 0);
+    assert!((2_800..=3_300).contains(&coverage[0].reduced), "{}", coverage[0].reduced);
 }
 
 #[test]

@@ -25,11 +25,14 @@ pub enum Act {
     HangUp,
 }
 
+type SharedView = Arc<Mutex<RingView>>;
 type Script = dyn Fn(&Request) -> Act + Send + Sync;
 
 /// A cluster of nodes with scripted answers.
 pub struct Fakes {
     pub nodes: Vec<Fake>,
+    /// The ring that all of them report.
+    pub view: SharedView,
     fabric: Fabric,
     _tasks: JoinSet<()>,
 }
@@ -41,6 +44,8 @@ pub struct Fake {
     pub seen: Arc<Mutex<Seen>>,
     /// What it does instead of a handshake.
     pub unreachable: Arc<OnceLock<Act>>,
+    /// 1 by default.
+    pub protocol: Arc<OnceLock<u16>>,
     script: Arc<Mutex<Arc<Script>>>,
 }
 
@@ -114,6 +119,7 @@ impl Fakes {
                 addr: listener.local_addr(),
                 seen: Arc::default(),
                 unreachable: Arc::default(),
+                protocol: Arc::default(),
                 script,
             });
             listeners.push(listener);
@@ -122,10 +128,11 @@ impl Fakes {
         for node in view.nodes.iter_mut().filter(|node| node.name == down) {
             node.alive = false;
         }
+        let view = Arc::new(Mutex::new(view));
         for (fake, listener) in nodes.iter().cloned().zip(listeners) {
             tasks.spawn(serve(fake, listener, view.clone()));
         }
-        Fakes { nodes, fabric, _tasks: tasks }
+        Fakes { nodes, view, fabric, _tasks: tasks }
     }
 
     pub fn config(&self) -> ClientConfig {
@@ -164,7 +171,7 @@ fn ring_of(nodes: &[Fake]) -> Ring {
     Ring::build(5, &members, &[(KeyspaceId::of_name("default"), nodes.len().min(3))]).unwrap()
 }
 
-fn view_of(nodes: &[Fake]) -> RingView {
+pub fn view_of(nodes: &[Fake]) -> RingView {
     let ring = ring_of(nodes);
     let shown = |node: &Fake| {
         let vnodes = ring.vnodes().filter(|(_, holder)| *holder == node.number()).map(|(at, _)| at).collect();
@@ -195,14 +202,15 @@ fn view_of(nodes: &[Fake]) -> RingView {
     }
 }
 
-async fn serve(fake: Fake, listener: Box<dyn Listener>, view: RingView) {
+async fn serve(fake: Fake, listener: Box<dyn Listener>, view: SharedView) {
     let mut conversations = JoinSet::new();
     while let Ok(connection) = listener.accept().await {
         conversations.spawn(converse(fake.clone(), connection, view.clone()));
     }
 }
 
-async fn converse(fake: Fake, mut connection: Connection, view: RingView) {
+async fn converse(fake: Fake, mut connection: Connection, shared: SharedView) {
+    let view = shared.lock().unwrap().clone();
     match fake.unreachable.get() {
         Some(Act::Silence) => std::future::pending().await,
         Some(_) => return,
@@ -222,7 +230,7 @@ async fn converse(fake: Fake, mut connection: Connection, view: RingView) {
         return;
     }
     let welcome = Welcome {
-        protocol: 1,
+        protocol: *fake.protocol.get_or_init(|| 1),
         node: fake.number(),
         generation: Generation(1),
         shards: 1,
@@ -235,7 +243,7 @@ async fn converse(fake: Fake, mut connection: Connection, view: RingView) {
     let mut frames = Vec::new();
     while connection.source.recv(&mut frames).await.is_ok() {
         for frame in frames.drain(..) {
-            if !answer_frame(&fake, &connection, &view, frame) {
+            if !answer_frame(&fake, &connection, &shared.lock().unwrap(), frame) {
                 connection.sink.close();
                 return;
             }

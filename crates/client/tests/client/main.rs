@@ -3,6 +3,7 @@
 // A failure here is a failed test, wherever it happens.
 #![allow(clippy::unwrap_used)]
 
+mod changes;
 mod deadlines;
 mod fake;
 mod retries;

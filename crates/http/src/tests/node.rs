@@ -152,7 +152,7 @@ impl FakeNode {
     }
 }
 
-fn receipt() -> Receipt {
+pub(super) fn receipt() -> Receipt {
     Receipt {
         coordinator: N1,
         replicas: vec![N1, NodeId(2), NodeId(3)],

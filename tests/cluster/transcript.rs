@@ -1,0 +1,149 @@
+//! Replays the `console` blocks of a page with real processes, on a loopback network of its own.
+//!
+//! | line | meaning |
+//! |---|---|
+//! | `$ COMMAND` | run by bash; it must succeed, unless a line with `error:` is expected |
+//! | `$ COMMAND &` | a job; a replica is awaited until it is ready |
+//! | `$ kill [-9] %?TEXT…`, `$ wait %?TEXT`, `$ export …` | as in bash; the jobs are awaited |
+//! | other lines | must be in the output, in this order; `…` stands for anything |
+//!
+//! Commands that only show a state, or end in `# eventually`, are repeated until their output matches.
+
+use std::fs::File;
+use std::path::Path;
+use std::process::{Child, Command, Stdio};
+use std::time::{Duration, Instant};
+
+use rustix::process::{Pid, Signal, kill_process};
+
+use crate::harness::{Cluster, Spec};
+
+const COMMAND_TIMEOUT: Duration = Duration::from_mins(3);
+const POLL_INTERVAL: Duration = Duration::from_millis(50);
+const SHOWING: [&str; 4] = ["kvctl status", "kvctl gossip", "kvctl explain", "kvctl hints"];
+
+/// Dropping it kills the jobs.
+struct Shell {
+    /// For its folder and network only.
+    place: Cluster,
+    exports: String,
+    jobs: Vec<(String, Child)>,
+}
+
+/// `path` is relative to this file.
+pub fn replay(path: &str) {
+    let page = std::fs::read_to_string(format!("{}/tests/cluster/{path}", env!("CARGO_MANIFEST_DIR")))
+        .expect("a page");
+    let place = Cluster::prepare(&Spec::default());
+    // An empty file hides that of an installed package.
+    std::fs::write(place.config(), "").expect("written");
+    let page = page.replace("127.0.0.", &format!("{}.", place.subnet()));
+    let binaries = Path::new(env!("CARGO_BIN_EXE_kvctl")).parent().expect("a folder").display();
+    let exports = format!(
+        "export PATH='{binaries}':$PATH SOURCE='{}' KV_ENDPOINTS={} KV__WAL__SEGMENT_BYTES=4MiB no_proxy='*'\n",
+        env!("CARGO_MANIFEST_DIR"),
+        place.addr(1)
+    );
+    let mut shell = Shell { place, exports, jobs: Vec::new() };
+    let blocks = page.split("```console").skip(1).filter_map(|rest| rest.split("```").next());
+    let steps: Vec<&str> = blocks.flat_map(|block| block.split("\n$ ").skip(1)).collect();
+    assert!(!steps.is_empty(), "the page has no commands");
+    for step in steps {
+        let lines: Vec<&str> = step.lines().collect();
+        println!("$ {}", lines[0]);
+        shell.step(lines[0], &lines[1..]);
+    }
+}
+
+impl Shell {
+    fn step(&mut self, line: &str, expected: &[&str]) {
+        if let Some(job) = line.strip_suffix(" &") {
+            self.start(job);
+        } else if line.starts_with("export ") {
+            self.exports.extend([line, "\n"]);
+        } else if line.contains(" %?") {
+            self.end(line);
+        } else {
+            self.run(line, expected);
+        }
+    }
+
+    fn bash(&self, script: &str) -> Command {
+        let mut bash = Command::new("bash");
+        bash.args(["-c", &format!("{}exec {script} 2>&1", self.exports)])
+            .current_dir(self.place.folder())
+            .stdin(Stdio::null());
+        bash
+    }
+
+    fn start(&mut self, job: &str) {
+        let name: String = job.chars().filter(char::is_ascii_alphanumeric).take(40).collect();
+        let log = self.place.folder().join(name + ".log");
+        let child = self.bash(job).stdout(File::create(&log).expect("created")).spawn().expect("bash runs");
+        self.jobs.push((job.to_owned(), child));
+        let (started, child) = (Instant::now(), &mut self.jobs.last_mut().expect("just added").1);
+        let is_ready = |line: &str| line.contains(" ready on ");
+        while job.starts_with("replica ")
+            && !std::fs::read_to_string(&log).expect("text").lines().any(is_ready)
+        {
+            assert!(
+                started.elapsed() < COMMAND_TIMEOUT && matches!(child.try_wait(), Ok(None)),
+                "not ready: {job}"
+            );
+            std::thread::park_timeout(POLL_INTERVAL);
+        }
+    }
+
+    fn end(&mut self, line: &str) {
+        let signal = if line.contains(" -9 ") { Signal::KILL } else { Signal::TERM };
+        for text in line.split(" %?").skip(1) {
+            let at = self.jobs.iter().position(|(job, _)| job.contains(text)).expect("a job");
+            let (job, mut child) = self.jobs.remove(at);
+            if line.starts_with("kill ") {
+                kill_process(Pid::from_child(&child), signal).expect("sent");
+            }
+            assert!(child.wait().expect("reaped").success() || signal == Signal::KILL, "failed: {job}");
+        }
+    }
+
+    fn run(&self, line: &str, expected: &[&str]) {
+        let is_repeated = line == "kvctl topology"
+            || line.ends_with("# eventually")
+            || SHOWING.iter().any(|verb| line.starts_with(verb));
+        let must_fail = expected.iter().any(|line| line.starts_with("error:"));
+        let script = format!("timeout {} bash -e -o pipefail -c \"$STEP\"", COMMAND_TIMEOUT.as_secs());
+        let started = Instant::now();
+        loop {
+            let output = self.bash(&script).env("STEP", line).output().expect("bash runs");
+            let text = String::from_utf8_lossy(&output.stdout);
+            let mut lines = text.lines();
+            if output.status.success() != must_fail
+                && expected.iter().all(|pattern| lines.any(|line| matches(line, pattern)))
+            {
+                return print!("{text}");
+            }
+            let may_repeat = is_repeated && started.elapsed() < crate::harness::PATIENCE;
+            assert!(may_repeat, "$ {line}\n{text}{}; expected:\n{}", output.status, expected.join("\n"));
+            std::thread::park_timeout(4 * POLL_INTERVAL);
+        }
+    }
+}
+
+impl Drop for Shell {
+    fn drop(&mut self) {
+        if std::thread::panicking()
+            && let Ok(state) = self.bash("sh -c 'kvctl topology; tail -n 8 *.log'").output()
+        {
+            print!("{}", String::from_utf8_lossy(&state.stdout));
+        }
+        for (_, child) in &mut self.jobs {
+            let _ = child.kill().and_then(|()| child.wait());
+        }
+    }
+}
+
+fn matches(line: &str, pattern: &str) -> bool {
+    let Some((first, rest)) = pattern.split_once('…') else { return line == pattern };
+    line.strip_prefix(first)
+        .is_some_and(|line| (0..=line.len()).filter_map(|at| line.get(at..)).any(|end| matches(end, rest)))
+}
