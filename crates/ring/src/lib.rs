@@ -43,6 +43,8 @@
 //!   its part of the capacity, except where distinct nodes and zones make that impossible ([`Ring::ownership`]).
 //! - A join or leave moves at most 1.1 times the copies that any fair placement would have to move (a join that makes
 //!   its zone carry a copy of every partition may move more: 1.12 at six nodes in five zones).
+//! - So does another capacity of one node ([`Ring::with_changed`]). Another zone may move more: 1.17 at six nodes in three
+//!   zones. Taking all zones away moves as much as introducing them did.
 //!
 //! # Not guaranteed
 //! - That the owners of single keys are even: a hot key is hot on its replicas.

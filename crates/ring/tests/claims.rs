@@ -4,7 +4,7 @@
 use std::collections::BTreeSet;
 
 use proptest::prelude::*;
-use quorate_ring::{Member, Ring, movement};
+use quorate_ring::{Member, Ring, RingError, movement};
 use quorate_types::{KeyspaceId, NodeId, PARTITIONS, PartitionId, limits::REPLICAS_MAX};
 
 const SEED: u64 = 7;
@@ -171,5 +171,34 @@ fn a_cluster_grown_node_by_node_and_shrunk_again_stays_even() {
     for i in (start..end).map(|i| i * 7 % (end - start)) {
         current = current.leave(node(i)).unwrap();
         assert!(largest_load(&current) <= 1.05, "{} after n{i} left", largest_load(&current));
+    }
+}
+
+#[test]
+fn another_capacity_moves_few_copies_and_leaves_all_nodes_within_their_shares() {
+    for count in [4, 5, 8, 30] {
+        let old = ring(&(0..count).map(|i| Member::new(node(i), 1.0, None)).collect::<Vec<_>>());
+        for capacity in [0.25, 0.5, 1.0, 2.0, 4.0] {
+            let new = old.with_changed(&[Member::new(node(1), capacity, None)]).unwrap();
+            let least = (fair_share(&new, node(1)) - fair_share(&old, node(1))).abs();
+            let (moved, load) = (movement(&old, &new, N).len(), largest_load(&new));
+            assert!(
+                moved as f64 <= 1.1 * least && load <= 1.05,
+                "{count}, {capacity}: {moved} of {least}, {load}"
+            );
+        }
+    }
+}
+
+#[test]
+fn a_node_keeps_a_vnode_whatever_its_capacity_and_invalid_changes_are_refused() {
+    for count in [1, 2, 3, 4, 9] {
+        let old = ring(&(0..count).map(|i| Member::new(node(i), 1.0, None)).collect::<Vec<_>>());
+        let changed = |number, capacity| old.with_changed(&[Member::new(node(number), capacity, None)]);
+        for capacity in [1e-3, 1e6] {
+            assert!(changed(0, capacity).unwrap().members().iter().all(|member| !member.tokens.is_empty()));
+        }
+        assert_eq!(changed(99, 1.0), Err(RingError::NotAMember { id: node(99) }));
+        assert!(changed(0, f64::NAN).is_err());
     }
 }

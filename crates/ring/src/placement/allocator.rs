@@ -47,7 +47,10 @@ fn grown(nodes: &Topology, mut vnodes: Vnodes, joiner: u16, count: usize, before
 /// `vnodes` of `old` after the capacities or zones of `changed` have become those in `nodes`.
 pub(crate) fn resized(old: &Topology, mut vnodes: Vnodes, changed: &[u16], nodes: &Topology) -> Vnodes {
     let before = replicas(old, &vnodes, old.len());
-    for &node in changed {
+    // Nodes that grow come first: they choose their boundaries among those of the nodes that shrink.
+    let mut changed = changed.to_vec();
+    changed.sort_by_cached_key(|&node| vnodes_due(nodes, node) <= vnodes_due(old, node));
+    for node in changed {
         let held: Vec<usize> = (0..PARTITIONS).filter(|&p| vnodes[p] == node).collect();
         let due = vnodes_due(nodes, node).max(1);
         let Some(surplus) = held.len().checked_sub(due) else {

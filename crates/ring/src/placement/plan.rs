@@ -4,7 +4,7 @@
 //! share, over that share, plus [`WASTE`] for each copy that moves to a node other than the one that joins; and, an
 //! eighth as heavy, the deviation of vnodes, which evens out the first replicas where copies leave no choice.
 //!
-//! Invariants: `copies`, `held`, `wasted` and `cost` always follow from `vnodes`; only integers take part.
+//! Invariants: `walks`, `copies`, `held`, `wasted` and `cost` always follow from `vnodes`; only integers take part.
 
 use quorate_types::PARTITIONS;
 
@@ -18,7 +18,8 @@ const UNIT: i64 = 1 << 16;
 const FILLED_MAX: i64 = 1_040;
 /// Cost of a moved copy that need not move: worth it where giver and taker are more than 4 % apart.
 const WASTE: i64 = UNIT / 12;
-/// The work limit of a plan, in boundaries visited; a join at 200 nodes visits 2 million.
+/// The work limit of a plan, in boundaries visited; a join at 200 nodes visits 2 million. How they are counted
+/// must not change: nodes of different releases compute the first ring.
 const STEPS_MAX: u64 = 10_000_000;
 /// The same for the replicas of one partition, on average, at the start. Only a ring whose vnodes are out of all
 /// proportion to its zones has walks this long, and bad input must not hang a node.
@@ -51,12 +52,24 @@ impl Movement {
     }
 }
 
+/// The search for the replicas of one partition.
+#[derive(Clone, Copy)]
+struct Walk {
+    replicas: Replicas,
+    /// The distance to the furthest vnode looked at.
+    reach: usize,
+    /// Boundaries visited.
+    steps: u64,
+}
+
 pub(crate) struct Plan<'a> {
     nodes: &'a Topology,
     pub(crate) vnodes: Vnodes,
-    n: usize,
     /// How many zones have a first, second, third node.
     zones_by_round: [usize; TARGET_COPIES],
+    walks: Vec<Walk>,
+    /// The walks that the last `set` replaced, by partition.
+    replaced: Vec<(usize, Walk)>,
     copies: Tally,
     held: Tally,
     movement: Movement,
@@ -75,8 +88,9 @@ impl<'a> Plan<'a> {
         let mut plan = Plan {
             nodes,
             vnodes,
-            n,
             zones_by_round,
+            walks: Vec::with_capacity(PARTITIONS),
+            replaced: Vec::new(),
             copies: Tally::towards(&shares, 1),
             held: Tally::towards(&shares, n as u64),
             movement,
@@ -86,8 +100,10 @@ impl<'a> Plan<'a> {
         };
         for partition in 0..PARTITIONS {
             plan.held.add(plan.vnodes[partition], 1);
-            let replicas = plan.walk(partition).0;
-            plan.add(partition, replicas, 1);
+            let walk = plan.walk(partition);
+            plan.steps += walk.steps;
+            plan.walks.push(Walk { replicas: [UNASSIGNED; TARGET_COPIES], ..walk });
+            plan.replace(partition, walk);
         }
         plan.steps_max = if plan.steps < WALK_STEPS_MAX * PARTITIONS as u64 { STEPS_MAX } else { 0 };
         plan
@@ -109,35 +125,42 @@ impl<'a> Plan<'a> {
 
     /// Gives `boundary` to `node`, or to [`UNASSIGNED`]. O(partitions affected), few unless vnodes are sparse.
     pub(crate) fn set(&mut self, boundary: usize, node: u16) {
-        let old = self.vnodes[boundary];
-        if old == node {
+        self.replaced.clear();
+        if self.assign(boundary, node) == node {
             return;
         }
-        self.held.add(old, -1);
-        self.held.add(node, 1);
         for back in 0..PARTITIONS {
             let partition = (boundary + PARTITIONS - back) % PARTITIONS;
-            self.vnodes[boundary] = old;
-            let (was, reach_was) = self.walk(partition);
-            self.vnodes[boundary] = node;
-            let (is, reach_is) = self.walk(partition);
-            if reach_was.max(reach_is) < back {
-                return;
+            let was = self.walks[partition];
+            if was.reach < back {
+                return self.steps += 2 * was.steps;
             }
-            if was != is {
-                self.add(partition, was, -1);
-                self.add(partition, is, 1);
-            }
+            let is = self.walk(partition);
+            self.steps += was.steps + is.steps;
+            self.replace(partition, is);
+            self.replaced.push((partition, was));
         }
     }
 
-    /// The cost after `set`, without keeping the change.
+    /// The cost after `set`, without keeping the change. It counts as the work of two changes.
     pub(crate) fn cost_with(&mut self, boundary: usize, node: u16) -> i64 {
-        let old = self.vnodes[boundary];
+        let (old, steps) = (self.vnodes[boundary], self.steps);
         self.set(boundary, node);
         let cost = self.cost();
-        self.set(boundary, old);
+        self.assign(boundary, old);
+        while let Some((partition, was)) = self.replaced.pop() {
+            self.replace(partition, was);
+        }
+        self.steps += self.steps - steps;
         cost
+    }
+
+    /// Returns the previous holder.
+    fn assign(&mut self, boundary: usize, node: u16) -> u16 {
+        let old = std::mem::replace(&mut self.vnodes[boundary], node);
+        self.held.add(old, -1);
+        self.held.add(node, 1);
+        old
     }
 
     /// Hands boundaries of nodes that carry too much to nodes that carry too little, where that is worth its movement.
@@ -167,28 +190,35 @@ impl<'a> Plan<'a> {
         [least(&mut all.clone()), least(&mut all.filter(|&node| self.nodes.zone(node) == zone))]
     }
 
-    fn add(&mut self, partition: usize, replicas: Replicas, sign: i64) {
-        for node in replicas.into_iter().filter(|&node| node != UNASSIGNED) {
-            self.copies.add(node, sign);
-            if self.movement.has_cost(partition, node) {
-                self.wasted += sign;
+    fn replace(&mut self, partition: usize, walk: Walk) {
+        let was = std::mem::replace(&mut self.walks[partition], walk).replicas;
+        for (old, new) in was.into_iter().zip(walk.replicas) {
+            if old != new {
+                self.add(partition, old, -1);
+                self.add(partition, new, 1);
             }
         }
     }
 
-    /// The replicas of `partition`, and the distance from it to the furthest vnode looked at. The list is the first
-    /// [`TARGET_COPIES`] of [`crate::preference::table`], found by walking.
-    fn walk(&mut self, partition: usize) -> (Replicas, usize) {
-        let mut found = [UNASSIGNED; TARGET_COPIES];
-        let (mut count, mut reach) = (0, 0);
-        for round in 0..self.n {
-            let wanted = self.n.min(count + self.zones_by_round[round]);
+    fn add(&mut self, partition: usize, node: u16, sign: i64) {
+        self.copies.add(node, sign);
+        if node != UNASSIGNED && self.movement.has_cost(partition, node) {
+            self.wasted += sign;
+        }
+    }
+
+    /// Finds the first [`TARGET_COPIES`] of [`crate::preference::table`] by walking.
+    fn walk(&self, partition: usize) -> Walk {
+        let (n, mut found) = (TARGET_COPIES.min(self.nodes.len()), [UNASSIGNED; TARGET_COPIES]);
+        let (mut count, mut reach, mut steps) = (0, 0, 0);
+        for round in 0..n {
+            let wanted = n.min(count + self.zones_by_round[round]);
             let before_round = count;
             for distance in 0..PARTITIONS {
                 if count == wanted {
                     break;
                 }
-                self.steps += 1;
+                steps += 1;
                 reach = reach.max(distance);
                 let node = self.vnodes[(partition + distance) % PARTITIONS];
                 if node != UNASSIGNED && self.is_next(node, &found[..count], before_round) {
@@ -197,7 +227,7 @@ impl<'a> Plan<'a> {
                 }
             }
         }
-        (found, reach)
+        Walk { replicas: found, reach, steps }
     }
 
     /// Whether `node` comes next: not yet found, nor another of its zone in this round.
@@ -275,9 +305,9 @@ mod tests {
 
             let width = TARGET_COPIES.min(zones.len());
             let table = preference::table(&nodes, &vnodes, width);
-            let mut plan = Plan::new(&nodes, vnodes, Movement::Free);
+            let plan = Plan::new(&nodes, vnodes, Movement::Free);
             for (partition, row) in table.chunks(width).enumerate() {
-                prop_assert_eq!(&plan.walk(partition).0[..width], row);
+                prop_assert_eq!(&plan.walk(partition).replicas[..width], row);
             }
         }
 
