@@ -55,6 +55,7 @@
 //! - Applying is commutative, associative, idempotent; a digest equals the one computed again from the records.
 //! - Every durable log record is recovered after a power cut at any moment, around checkpoints too, with any number
 //!   of shards; the generation grows with each start, and no stamp below [`disk::Opened::clock_start`] is issued twice.
+//! - Seals, purges and drops of buckets are replayed in their order among the writes.
 //! - A synced hint survives restarts until it is delivered.
 //! - Corrupt, foreign, missing and outdated files are reported with location and remedy; nothing is overwritten.
 //!

@@ -271,6 +271,21 @@ mod tests {
     }
 
     #[test]
+    fn a_drop_is_a_keyspace_and_a_partition_and_nothing_else() {
+        let (mut bytes, bucket) =
+            (Vec::new(), BucketId { keyspace: KeyspaceId(7), partition: PartitionId(4095) });
+        encode_drop(&mut bytes, bucket);
+        assert_eq!(bytes, [7, 0, 0, 0, 0xff, 0x0f]);
+        assert_eq!(decode(5, &bytes), Ok(LogEntry::Drop(bucket)));
+        assert_eq!(decode(5, &bytes[..5]), Err(EntryInvalid::TooShort));
+        assert_eq!(decode(5, &[0; 7]), Err(EntryInvalid::TooLong { bytes: 1 }));
+        assert_eq!(
+            decode(5, &[7, 0, 0, 0, 0, 0x10]),
+            Err(EntryInvalid::Partition { partition: PartitionId(4096) })
+        );
+    }
+
+    #[test]
     fn what_no_release_wrote_is_refused_by_name() {
         let mut bytes = Vec::new();
         encode_mutation(&mut bytes, KeyspaceId(1), b"k", &Record::tombstone(at(1, 0, 1)));

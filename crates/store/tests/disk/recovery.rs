@@ -4,8 +4,8 @@ use std::collections::BTreeSet;
 
 use quorate_store::Store;
 use quorate_store::disk::Opened;
-use quorate_store::log::{self, KIND_CLOCK_CEILING, KIND_PURGE, KIND_SEAL, PartitionMark};
-use quorate_types::{Generation, Record, Timestamp, Token, TruncationMark};
+use quorate_store::log::{self, KIND_CLOCK_CEILING, KIND_DROP, KIND_PURGE, KIND_SEAL, PartitionMark};
+use quorate_types::{BucketId, Generation, Record, Timestamp, Token, TruncationMark};
 
 use crate::support::*;
 
@@ -180,6 +180,71 @@ fn seals_and_purges_are_replayed_in_their_place_among_the_writes_and_survive_the
     drop(node);
     let node = disk.open(1);
     assert_eq!((node.report.log_records, seals(&node.stores)), (0, BTreeSet::from(sealed)));
+}
+
+/// Logs and applies the drop of a key's bucket. Returns the number of its records.
+fn drop_bucket(node: &mut Opened, key: &[u8]) -> usize {
+    let bucket = BucketId { keyspace: KEYSPACE, partition: Token::of(key, SEED).partition() };
+    let mut payload = Vec::new();
+    log::encode_drop(&mut payload, bucket);
+    node.wal.append(KIND_DROP, &[&payload]).unwrap().wait().unwrap();
+    let shard = bucket.partition.shard(node.stores.len());
+    node.stores[shard].drop_bucket(bucket)
+}
+
+#[test]
+fn a_drop_removes_the_earlier_records_and_seal_of_its_bucket_wherever_a_checkpoint_falls() {
+    let steps: [fn(&mut Opened); 7] = [
+        |node| write(node, KEYSPACE, b"gone", &Record::put(version(9), "expires", Some(99))),
+        |node| write(node, KEYSPACE, b"back", &put(9, "newer")),
+        |node| write(node, REMOVED, b"gone", &put(9, "kept")),
+        |node| mark(node, KIND_SEAL, b"back", 8),
+        |node| truncate(node, KEYSPACE, TruncationMark(Timestamp(1))).unwrap(),
+        |node| assert_eq!([b"gone", b"back", b"none"].map(|key| drop_bucket(node, key)), [1, 1, 0]),
+        |node| write(node, KEYSPACE, b"back", &put(5, "older")),
+    ];
+    let expected =
+        [((KEYSPACE, b"back".to_vec()), put(5, "older")), ((REMOVED, b"gone".to_vec()), put(9, "kept"))];
+    for checkpoint_at in 0..=steps.len() {
+        let disk = Disk::real();
+        let mut node = disk.open(1);
+        steps[..checkpoint_at].iter().for_each(|step| step(&mut node));
+        drop(node);
+        let mut node = disk.open(2);
+        checkpoint(&mut node, Timestamp(0)).unwrap();
+        steps[checkpoint_at..].iter().for_each(|step| step(&mut node));
+        drop(node);
+        let stores = disk.open(3).stores;
+        assert_eq!((contents(&stores), seals(&stores)), (expected.clone().into(), BTreeSet::new()));
+        let keys: u64 = stores.iter().flat_map(Store::stats).map(|(_, totals)| totals.keys).sum();
+        let expiring: u64 = stores.iter().flat_map(Store::expiring).map(|(_, count)| count).sum();
+        assert_eq!((keys, expiring), (2, 0), "checkpoint after {checkpoint_at} steps");
+    }
+}
+
+#[test]
+fn buckets_that_are_dropped_during_the_walk_of_a_checkpoint_stay_dropped() {
+    let disk = Disk::real();
+    let mut node = disk.open(1);
+    (0..200).for_each(|i| write(&mut node, KEYSPACE, &key(i), &put(1, "v")));
+    let run = node.checkpoints.begin(1).unwrap();
+    let mut writer = run.part_with(0, node.wal.durable_lsn(), &node.stores[0].preamble()).unwrap();
+    let (mut walk, mut dropped) = (node.stores[0].begin_walk(), 0);
+    for i in 0..200 {
+        dropped += drop_bucket(&mut node, &key(i));
+        let mut slice = Vec::new();
+        let more = walk.next_slice(&node.stores[0], &mut slice, 100);
+        writer.write(&slice).unwrap();
+        if !more {
+            break;
+        }
+    }
+    node.checkpoints.publish(run, vec![writer.finish().unwrap()], &node.wal, Timestamp(0)).unwrap();
+    let expected = contents(&node.stores);
+    drop(node);
+    let node = disk.open(2);
+    assert!(expected.len() == 200 - dropped && node.report.checkpoint_records as usize > expected.len());
+    assert_eq!(contents(&node.stores), expected);
 }
 
 fn raise(node: &mut Opened, ceiling: Timestamp) {
