@@ -44,6 +44,8 @@
 //! - A step is decided by a majority of the registered disks, or by every member ([`Topology::is_decided_by`]). The
 //!   founding, which registers the first disks, needs every member.
 //! - Nothing is sent before the state that it depends on is durable.
+//! - With R + W > n, no read misses an acknowledged write while partitions move, if nodes check [`Topology::admits`] and
+//!   pull from every old replica. `src/tests/moves.rs` searches all orders of events for one partition.
 //! - A node that missed steps gets the topology from any peer.
 //!
 //! # Not guaranteed

@@ -25,8 +25,6 @@ pub(crate) enum Mutant {
     AdmittedUnnoticed,
     /// Requests sent by an older topology are served.
     OlderServed,
-    /// While there are two replica sets, only the first is counted.
-    OneSetCounted,
 }
 
 /// The simulator plants some of them too.

@@ -16,10 +16,9 @@ impl PartitionSet {
     /// The empty set.
     pub const EMPTY: PartitionSet = PartitionSet([0; WORDS]);
 
-    /// The partitions of which `node` is a replica in any keyspace, without those that are still moving to it.
+    /// The partitions of which `node` has or is getting a copy in any keyspace: the move may have ended in a newer topology.
     pub fn held_by(node: NodeId, topology: &Topology) -> PartitionSet {
-        let is_held =
-            |partition| topology.keyspaces().any(|keyspace| keyspace.replicas(partition).contains(&node));
+        let is_held = |partition| topology.keyspaces().any(|keyspace| keyspace.is_held_by(partition, node));
         PartitionId::all().filter(|partition| is_held(*partition)).collect()
     }
 
@@ -127,11 +126,12 @@ mod tests {
 
     #[test]
     fn a_node_holds_the_partitions_in_whose_preference_lists_it_is() {
-        let ring = crate::tests::ring(5);
-        let held = PartitionSet::held_by(NodeId(2), &ring);
-        let expected = PartitionId::all().filter(|partition| ring.is_replica(*partition, 3, NodeId(2)));
+        let topology = crate::tests::listed(5);
+        let held = PartitionSet::held_by(NodeId(2), &topology);
+        let expected =
+            PartitionId::all().filter(|partition| topology.ring().is_replica(*partition, 3, NodeId(2)));
         assert!(held.iter().eq(expected));
         assert!((2_000..3_000).contains(&held.len()), "three fifths: {held:?}");
-        assert_eq!(PartitionSet::held_by(NodeId(9), &ring), PartitionSet::EMPTY);
+        assert_eq!(PartitionSet::held_by(NodeId(9), &topology), PartitionSet::EMPTY);
     }
 }

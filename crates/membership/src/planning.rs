@@ -4,8 +4,9 @@
 
 mod keyspaces;
 mod members;
+mod vnodes;
 
-use quorate_types::{NAME_BYTES_MAX, Timestamp, is_name};
+use quorate_types::{KeyspacePolicy, NAME_BYTES_MAX, Timestamp, is_name};
 use quorate_wire::ChangeRefusedKind::{Conflict, Invalid};
 use quorate_wire::{Change, ChangeRefused, Goal, GoalChange, MemberState, Step};
 
@@ -80,10 +81,21 @@ impl Planner<'_> {
             return Err(Conflict.because("there is nothing to undo", advice));
         };
         self.goal.members.clone_from(&before.members);
-        for spec in &mut self.goal.keyspaces {
-            let old = before.keyspaces.iter().find(|old| old.id == spec.id && old.policy.n != spec.policy.n);
-            spec.policy = old.map_or(spec.policy, |old| old.policy);
+        for member in &mut self.goal.members {
+            // The change that declared it lost is not the one that is undone.
+            if member.state == MemberState::Leaving && self.topology.is_lost(member.node) {
+                member.state = MemberState::Lost;
+            }
         }
+        for spec in &mut self.goal.keyspaces {
+            if let Some(old) =
+                before.keyspaces.iter().find(|old| old.id == spec.id && old.policy.n != spec.policy.n)
+            {
+                let KeyspacePolicy { n, read_level, write_level, .. } = old.policy;
+                spec.policy = KeyspacePolicy { n, read_level, write_level, ..spec.policy };
+            }
+        }
+        self.check_nodes_left()?;
         Ok(format!("undo {description}"))
     }
 }

@@ -4,8 +4,6 @@
 
 use quorate_types::NodeId;
 
-use crate::mutants::mutant;
-
 /// The replicas of a partition, nearest first.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum ReplicaSets<'a> {
@@ -42,13 +40,6 @@ impl<'a> ReplicaSets<'a> {
             ReplicaSets::Joint(old, new) => old.contains(&node) || new.contains(&node),
         }
     }
-
-    /// Whether at least `required` replicas of *every* set satisfy `answered`.
-    pub fn is_met(self, required: usize, answered: impl Fn(NodeId) -> bool) -> bool {
-        let is_met = |set: &[NodeId]| set.iter().filter(|node| answered(**node)).count() >= required;
-        mutant!(OneSetCounted => return self.sets().take(1).all(is_met));
-        self.sets().all(is_met)
-    }
 }
 
 #[cfg(test)]
@@ -59,16 +50,6 @@ mod tests {
     const B: NodeId = NodeId(2);
     const C: NodeId = NodeId(3);
     const D: NodeId = NodeId(4);
-
-    #[test]
-    fn a_level_is_met_only_when_it_is_met_in_both_sets() {
-        let place = ReplicaSets::Joint(&[A, B, C], &[D, B, C]);
-        assert!(!place.is_met(2, |node| [A, B].contains(&node)));
-        assert!(!place.is_met(2, |node| [D, B].contains(&node)));
-        assert!(place.is_met(2, |node| [B, C].contains(&node)));
-        assert!(place.is_met(2, |node| [A, B, D].contains(&node)));
-        assert!(ReplicaSets::Settled(&[A, B, C]).is_met(2, |node| [A, B].contains(&node)));
-    }
 
     #[test]
     fn a_replica_of_both_sets_is_named_once() {

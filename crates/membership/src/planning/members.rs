@@ -2,13 +2,12 @@
 
 use std::ops::RangeInclusive;
 
-use quorate_ring::{MEMBERS_MAX, Member, Ring, RingError};
+use quorate_ring::MEMBERS_MAX;
 use quorate_types::{NodeId, PartitionId};
 use quorate_wire::ChangeRefusedKind::{Conflict, Exists, Invalid, NotFound};
 use quorate_wire::{Capacity, ChangeRefused, MemberState, NodeSettings, TopologyMember};
 
 use super::{Planner, check_name, check_text, listed};
-use crate::topology::on_ring;
 
 const CAPACITIES: RangeInclusive<f64> = 0.001..=1_000_000.0;
 /// Most nodes in one change: placing each takes milliseconds of a shard's time.
@@ -27,9 +26,14 @@ impl Planner<'_> {
 
     pub(super) fn remove(&mut self, names: &[String], state: MemberState) -> Result<String, ChangeRefused> {
         check_count(names.len())?;
-        let before = self.active().count();
         names.iter().try_for_each(|name| self.deactivate(name, state))?;
-        let nodes = self.active().count();
+        self.check_nodes_left()?;
+        Ok(format!("remove {}{}", listed(names), remark(state)))
+    }
+
+    /// Refuses a goal with fewer active members than before, and than a keyspace needs.
+    pub(super) fn check_nodes_left(&self) -> Result<(), ChangeRefused> {
+        let (before, nodes) = (self.topology.ring().members().len(), self.active().count());
         if let Some(spec) = self.goal.keyspaces.iter().find(|spec| nodes < spec.policy.n.min(before)) {
             let problem =
                 format!("keyspace {} has n = {}, and {nodes} nodes would be left", spec.name, spec.policy.n);
@@ -37,7 +41,7 @@ impl Planner<'_> {
                 Conflict.because(problem, "add or replace a node, or lower n with `kvctl keyspace alter`")
             );
         }
-        Ok(format!("remove {}{}", listed(names), remark(state)))
+        Ok(())
     }
 
     pub(super) fn replace(
@@ -51,9 +55,9 @@ impl Planner<'_> {
                 "start the new machine under this name with an empty data directory: it catches up by itself";
             return Err(Invalid.because(format!("{name} can't replace itself"), advice));
         }
-        let TopologyMember { capacity, zone, vnodes, .. } = self.member(name)?.clone();
+        let TopologyMember { capacity, zone, .. } = self.member(name)?.clone();
         self.deactivate(name, state)?;
-        self.activate(with, capacity, zone)?.vnodes = vnodes;
+        self.activate(with, capacity, zone)?;
         Ok(format!("replace {name}{} with {}", remark(state), with.name))
     }
 
@@ -74,6 +78,9 @@ impl Planner<'_> {
 
     /// Members that were leaving stay: they may be all that is left.
     pub(super) fn force(&mut self, names: &[String]) -> Result<String, ChangeRefused> {
+        if names.is_empty() {
+            return Err(Invalid.because("no member is declared lost", "name the members that are gone"));
+        }
         names.iter().try_for_each(|name| self.deactivate(name, MemberState::Lost))?;
         let leaving = self.goal.members.iter_mut().filter(|member| member.state == MemberState::Leaving);
         leaving.for_each(|member| member.state = MemberState::Active);
@@ -119,7 +126,7 @@ impl Planner<'_> {
         settings: &NodeSettings,
         capacity: Capacity,
         zone: Option<String>,
-    ) -> Result<&mut TopologyMember, ChangeRefused> {
+    ) -> Result<(), ChangeRefused> {
         let name = &settings.name;
         check_name(name)?;
         if self.active().any(|member| member.name == *name) {
@@ -144,8 +151,7 @@ impl Planner<'_> {
         }
         let member = self.member(name)?;
         member.state = MemberState::Active;
-        configure(member, settings)?;
-        Ok(member)
+        configure(member, settings)
     }
 
     fn deactivate(&mut self, name: &str, state: MemberState) -> Result<(), ChangeRefused> {
@@ -153,52 +159,6 @@ impl Planner<'_> {
         member.state = if member.state.is_lost() { MemberState::Lost } else { state };
         member.vnodes.clear();
         Ok(())
-    }
-
-    /// Gives the active members their vnodes, so that few copies move.
-    pub(super) fn place_vnodes(&mut self) -> Result<(), ChangeRefused> {
-        let (with, without) =
-            (self.active().find(|one| one.zone.is_some()), self.active().find(|one| one.zone.is_none()));
-        if let (Some(with), Some(without)) = (with, without) {
-            let problem = format!("{} would have a zone and {} none", with.name, without.name);
-            return Err(
-                Invalid.because(problem, "give all members a zone, in one change if they have none yet")
-            );
-        }
-        let wanted: Vec<Member> = self.active().map(on_ring).collect();
-        let ring =
-            self.ring_for(&wanted).map_err(|why| Invalid.because(why.to_string(), "correct the request"))?;
-        let active = self.goal.members.iter_mut().filter(|member| member.state == MemberState::Active);
-        active.zip(ring.members()).for_each(|(member, placed)| member.vnodes.clone_from(&placed.tokens));
-        Ok(())
-    }
-
-    fn ring_for(&self, wanted: &[Member]) -> Result<Ring, RingError> {
-        let old = self.topology.ring();
-        let is_alike = |a: &Member, b: &Member| {
-            (a.id, a.capacity.to_bits(), &a.zone) == (b.id, b.capacity.to_bits(), &b.zone)
-        };
-        // The members before the last change get their vnodes back: copies that have not moved yet stay.
-        let before = self.topology.view().undo.iter().flat_map(|(_, goal)| &goal.members);
-        let before: Vec<Member> =
-            before.filter(|one| one.state == MemberState::Active).map(on_ring).collect();
-        if before.len() == wanted.len() && before.iter().zip(wanted).all(|(a, b)| is_alike(a, b)) {
-            return Ring::build(old.seed(), &before, &[]);
-        }
-        // A replacement has the vnodes of the member that it replaces.
-        let renamed = old.members().iter().map(|member| {
-            let holder = wanted.iter().find(|new| new.tokens == member.tokens);
-            Member { id: holder.unwrap_or(member).id, ..member.clone() }
-        });
-        let joining = wanted.iter().filter(|member| member.tokens.is_empty()).cloned();
-        let all: Vec<Member> = renamed.chain(joining).collect();
-        let mut ring = Ring::build(old.seed(), &all, &[])?;
-        for gone in all.iter().filter(|member| wanted.iter().all(|new| new.id != member.id)) {
-            ring = ring.leave(gone.id)?;
-        }
-        let changed = wanted.iter().filter(|new| !all.iter().any(|old| is_alike(old, new)));
-        let changed: Vec<Member> = changed.cloned().collect();
-        if changed.is_empty() { Ok(ring) } else { ring.with_changed(&changed) }
     }
 }
 

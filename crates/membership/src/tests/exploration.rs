@@ -7,10 +7,10 @@ const EVENTS: usize = 1000;
 
 /// The first of `seeds` whose run of `events` violates the rule that begins with `rule`.
 fn found(seeds: std::ops::Range<u64>, events: usize, rule: &str) -> Option<(u64, String)> {
-    let rings = [2, 3, 5, 5].map(super::ring);
+    let clusters = [2, 3, 5, 5].map(super::listed);
     seeds.into_iter().find_map(|seed| {
         let losses = [Losses::AllButOne, Losses::Minority][seed as usize / 8 % 2];
-        let mut world = World::new(seed, &rings[seed as usize / 2 % rings.len()], losses);
+        let mut world = World::new(seed, &clusters[seed as usize / 2 % clusters.len()], losses);
         (0..events).for_each(|_| world.step());
         world.settle();
         world.violation.filter(|what| what.starts_with(rule)).map(|what| (seed, what))
@@ -24,10 +24,10 @@ fn whatever_is_lost_repeated_or_crashes_there_is_one_topology_of_each_epoch() {
 
 #[test]
 fn disks_lost_one_by_one_are_all_admitted_in_the_end() {
-    let rings = [3, 4, 5].map(super::ring);
+    let clusters = [3, 4, 5].map(super::listed);
     let mut epochs = 0;
     for seed in 0..150 {
-        let mut world = World::new(seed, &rings[seed as usize / 2 % rings.len()], Losses::OneByOne);
+        let mut world = World::new(seed, &clusters[seed as usize / 2 % clusters.len()], Losses::OneByOne);
         (0..EVENTS).for_each(|_| world.step());
         world.settle();
         assert_eq!(world.violation, None, "seed {seed}");
@@ -40,7 +40,7 @@ fn disks_lost_one_by_one_are_all_admitted_in_the_end() {
 #[test]
 fn disks_lost_by_all_members_but_one_are_admitted_once_every_member_votes() {
     for count in [2, 3, 4, 5] {
-        let mut world = World::new(0, &super::ring(count), Losses::AllButOne);
+        let mut world = World::new(0, &super::listed(count), Losses::AllButOne);
         world.lose_all_but_the_first();
         world.settle();
         assert_eq!(
@@ -55,7 +55,7 @@ const DUELS: u64 = 1000;
 
 /// Nodes that propose different steps at the same time, with `mutant` planted: the first violation, with its seed.
 fn competed(mutant: Option<Mutant>) -> Option<(u64, String)> {
-    let worlds = [3, 5].map(|count| World::with_lost_disks(&super::ring(count)));
+    let worlds = [3, 5].map(|count| World::with_lost_disks(&super::listed(count)));
     let compete = |seed: u64| worlds[seed as usize % 2].clone().compete(seed, 150).map(|what| (seed, what));
     with(mutant, || (0..DUELS).find_map(compete))
 }

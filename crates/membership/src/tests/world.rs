@@ -3,7 +3,6 @@
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
 use std::sync::Arc;
 
-use quorate_ring::Ring;
 use quorate_types::{DiskId, NodeId};
 use quorate_wire::{Ballot, PeerMessage, Phase, Step, Vote};
 
@@ -47,7 +46,7 @@ pub(super) enum Losses {
 #[derive(Clone)]
 pub(super) struct World {
     random: Random,
-    ring: Arc<Ring>,
+    listed: Arc<Topology>,
     nodes: Vec<Node>,
     network: Vec<(NodeId, NodeId, PeerMessage)>,
     losses: Losses,
@@ -67,16 +66,16 @@ pub(super) struct World {
 }
 
 impl World {
-    pub(super) fn new(seed: u64, ring: &Arc<Ring>, losses: Losses) -> World {
-        let first = |at: usize| Saved::first(DiskId(at as u128 + 1), Arc::clone(ring));
-        let nodes: Vec<Node> = (0..ring.members().len()).map(|at| new_node(at, first(at))).collect();
+    pub(super) fn new(seed: u64, listed: &Arc<Topology>, losses: Losses) -> World {
+        let first = |at: usize| Saved::first(DiskId(at as u128 + 1), Arc::clone(listed));
+        let nodes: Vec<Node> = (0..listed.members().len()).map(|at| new_node(at, first(at))).collect();
         let topologies = BTreeMap::from([(1, Arc::clone(nodes[0].agreement.topology()))]);
         let disks = nodes.len() as u128;
-        let (mut random, ring, network) = (Random(seed), Arc::clone(ring), Vec::new());
+        let (mut random, listed, network) = (Random(seed), Arc::clone(listed), Vec::new());
         let lost_percent = [0, 2, 10][random.below(3)];
         let mut world = World {
             random,
-            ring,
+            listed,
             nodes,
             network,
             losses,
@@ -97,8 +96,8 @@ impl World {
     }
 
     /// A founded cluster in which a minority has lost its disks and has the topology.
-    pub(super) fn with_lost_disks(ring: &Arc<Ring>) -> World {
-        let mut world = World::new(0, ring, Losses::Minority);
+    pub(super) fn with_lost_disks(listed: &Arc<Topology>) -> World {
+        let mut world = World::new(0, listed, Losses::Minority);
         (0..world.nodes.len()).rev().for_each(|at| world.lose(at));
         world.deliver_all();
         world
@@ -248,7 +247,7 @@ impl World {
         let lost = self.nodes[at].durable.disk;
         self.lost.insert(lost);
         let fresh = self.fresh_disk();
-        let empty = Saved::first(fresh, Arc::clone(&self.ring));
+        let empty = Saved::first(fresh, Arc::clone(&self.listed));
         let node = &mut self.nodes[at];
         node.durable = if self.random.below(2) == 0 { empty } else { node.copy.clone() };
         self.start(at);
