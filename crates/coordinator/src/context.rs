@@ -31,6 +31,8 @@ const ASKED_LAST_FOR: Duration = Duration::from_secs(1);
 pub(crate) struct Shared {
     pub(crate) config: CoordinatorConfig,
     pub(crate) topology: Arc<Topology>,
+    /// Its members that are declared lost. They count as down even if they run: nothing is pulled from them.
+    pub(crate) lost: Vec<NodeId>,
     pub(crate) deadlines: Deadlines,
     pub(crate) counters: Counters,
     pub(crate) load: Load,
@@ -44,7 +46,8 @@ pub(crate) struct Shared {
 
 impl Shared {
     pub(crate) fn is_alive(&self, live: &dyn Liveness, node: NodeId) -> bool {
-        node == self.config.node || live.is_alive(node)
+        (node == self.config.node || live.is_alive(node))
+            && (self.lost.is_empty() || !self.lost.contains(&node))
     }
 
     pub(crate) fn alive(&self, live: &dyn Liveness, replicas: &Replicas) -> Members {
@@ -64,6 +67,10 @@ impl Shared {
     pub(crate) fn p99(&self, live: &dyn Liveness, node: NodeId) -> Option<Duration> {
         live.read_p99(node).or_else(|| self.latencies.p99(node))
     }
+}
+
+pub(crate) fn lost_members(topology: &Topology) -> Vec<NodeId> {
+    topology.members().iter().filter(|member| member.state.is_lost()).map(|member| member.node).collect()
 }
 
 /// The context of one call: the time, the shared state and the effects.

@@ -13,7 +13,7 @@ use quorate_types::{
 use quorate_wire::{PageOutcome, ResponseBody};
 
 use crate::config::CoordinatorConfig;
-use crate::context::{Context, Shared};
+use crate::context::{Context, Shared, lost_members};
 use crate::counters::Counters;
 use crate::deadlines::Deadlines;
 use crate::effect::Effect;
@@ -84,6 +84,7 @@ impl Coordinator {
     pub fn with_topology(config: CoordinatorConfig, topology: Arc<Topology>) -> Coordinator {
         let shared = Shared {
             config,
+            lost: lost_members(&topology),
             topology,
             deadlines: Deadlines::new(),
             counters: Counters::default(),
@@ -114,6 +115,7 @@ impl Coordinator {
         out: &mut Vec<Effect>,
     ) {
         let old = std::mem::replace(&mut self.shared.topology, Arc::clone(topology));
+        self.shared.lost = lost_members(topology);
         let has_changed = |bucket: BucketId| topology.has_changed_since(&old, bucket);
         let mut context = Context { now, shared: &mut self.shared, out };
         self.writes.replan(&mut context, live, has_changed);

@@ -76,6 +76,8 @@
 //!   answers don't count.
 //! - `Unavailable` and `Refused`: nothing was sent. `Rejected`: no replica has the write and none will get it.
 //! - With R + W > n, a read returns a version no older than any write acknowledged before it began.
+//! - While a partition moves, a request reaches its level in the old and in the new replica set. If the sets change, it
+//!   starts again ([`Coordinator::on_topology`]), and earlier answers don't count.
 //! - With `read_repair = "blocking"`, quorum reads of one key are monotonic across clients.
 //! - LINEARIZABLE requests make each key a linearizable register whatever the clocks show, provided that replicas
 //!   keep what they acknowledged and that timestamps are as [`Effect::Stamp`] requires.
@@ -84,6 +86,8 @@
 //! # Not guaranteed
 //! - Linearizability at other levels: versions order writes only as well as the nodes' clocks agree. A write at another
 //!   level may be stamped below a LINEARIZABLE one that was acknowledged before it, and is then lost silently.
+//! - That reads and writes overlap in a `sloppy` keyspace: stand-ins count as replicas, except at ALL, at LINEARIZABLE and
+//!   for pages.
 //! - A compare-and-set: other writes may come between the two phases of a LINEARIZABLE write.
 //! - That an `Indeterminate` write appears, or that it does not; it may do so at any later time.
 //! - Monotonic pages: a page merges what its replicas hold and repairs nothing.

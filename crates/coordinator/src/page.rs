@@ -89,6 +89,10 @@ impl Pages {
         let request = |task: PageTask| {
             context.shared.load.bytes -= task.held_bytes;
             let PageAsk { keyspace, partition, start, limit, deadline, .. } = task.ask;
+            task.tracker.report_if_slow(context, keyspace, || RequestTarget::Page {
+                partition,
+                start: start.clone(),
+            });
             ClientPage {
                 origin: task.tracker.origin,
                 keyspace,

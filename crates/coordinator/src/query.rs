@@ -113,9 +113,10 @@ impl Queries {
             Ok((version, mut plan)) => {
                 let Some(QueryTask { mut tracker, write, .. }) = self.release(context, slot) else { return };
                 // Those that just answered count as alive: they are a majority in any case.
-                let answered =
-                    tracker.answered.iter().filter_map(|m| plan.quorum.replicas.member(tracker.node(m)));
-                plan.alive = plan.alive.or(answered.collect());
+                let answered = tracker.answered.iter().map(|member| tracker.node(member));
+                let answered = answered.filter(|node| !context.shared.lost.contains(node));
+                plan.alive =
+                    plan.alive.or(answered.filter_map(|node| plan.quorum.replicas.member(node)).collect());
                 tracker.restart(context, &plan);
                 (tracker.started, tracker.refusals) = (context.now.mono, Vec::new());
                 context.shared.load.unanswered -= 1;
@@ -147,8 +148,12 @@ impl Queries {
         has_changed: impl Fn(BucketId) -> bool,
     ) -> Vec<UnstampedWrite> {
         let slots = self.slots_where(|task| task.phase == Phase::Asking && has_changed(task.plan.bucket));
-        let tasks = slots.into_iter().filter_map(|slot| self.release(context, slot));
-        tasks.map(|task| UnstampedWrite { level: Some(task.plan.level), ..task.write }).collect()
+        let withdraw = |slot| {
+            let QueryTask { tracker, write, plan, .. } = self.release(context, slot)?;
+            tracker.report_if_slow(context, write.keyspace, || RequestTarget::Key(write.key.clone()));
+            Some(UnstampedWrite { level: Some(plan.level), ..write })
+        };
+        slots.into_iter().filter_map(withdraw).collect()
     }
 
     fn proceed(&mut self, context: &mut Context, slot: Slot) {

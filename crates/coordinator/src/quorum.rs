@@ -89,8 +89,9 @@ mod tests {
 
     #[test]
     fn a_moving_partition_needs_the_level_in_both_sets_in_any_order_of_asking() {
-        let mut quorum = Quorum::new(ReplicaSets::Joint(&[1, 2, 3].map(NodeId), &[4, 2, 3].map(NodeId)), 2);
-        for order in [[1, 2, 3, 4], [3, 1, 4, 2]] {
+        let mut quorum =
+            Quorum::new(ReplicaSets::Joint(&[1, 2, 3].map(NodeId), &[4, 2, 3].map(NodeId)), Level::Quorum);
+        for order in [[1, 2, 3, 4], [3, 2, 1, 4]] {
             assert_eq!(quorum.replicas.as_slice(), order.map(NodeId));
             let is_met =
                 |by: &[u32]| quorum.is_met_by(quorum.replicas.members_where(|node| by.contains(&node.0)));
@@ -101,9 +102,26 @@ mod tests {
     }
 
     #[test]
+    fn while_n_changes_each_set_needs_the_level_of_its_own_size() {
+        let nodes = [0, 1, 2, 3, 4].map(NodeId);
+        for (old, new) in [(1, 2), (3, 4), (5, 1), (5, 3), (4, 2)] {
+            for level in [Level::One, Level::Two, Level::Quorum, Level::All] {
+                let quorum = Quorum::new(ReplicaSets::Joint(&nodes[..old], &nodes[..new]), level);
+                for bits in 0..32u32 {
+                    let among_first = |size: usize| (bits % (1 << size)).count_ones() as usize;
+                    let is_met =
+                        |size| level.required(size).is_ok_and(|required| among_first(size) >= required);
+                    let answered = quorum.replicas.members_where(|node| bits >> node.0 & 1 == 1);
+                    assert_eq!(quorum.is_met_by(answered), is_met(old) && is_met(new), "{quorum:?} {bits:b}");
+                }
+            }
+        }
+    }
+
+    #[test]
     fn the_largest_sets_fit_together() {
         let nodes: Vec<NodeId> = (0..8).map(NodeId).collect();
-        let quorum = Quorum::new(ReplicaSets::Joint(&nodes[..7], &nodes[1..]), 7);
+        let quorum = Quorum::new(ReplicaSets::Joint(&nodes[..7], &nodes[1..]), Level::All);
         assert!(quorum.is_met_by(quorum.replicas.all()));
         assert!(!quorum.is_met_by((0..7).collect()));
     }

@@ -104,7 +104,7 @@ impl Reads {
             has_changed(BucketId { keyspace: task.keyspace, partition: task.token.partition() })
         });
         let tasks = slots.into_iter().filter_map(|slot| self.remove(slot));
-        tasks.inspect(|task| task.release(context)).filter_map(ReadTask::into_unanswered).collect()
+        tasks.filter_map(|task| task.withdraw(context)).collect()
     }
 
     fn proceed(&mut self, context: &mut Context, slot: Slot) {

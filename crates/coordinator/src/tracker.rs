@@ -231,6 +231,18 @@ impl Tracker {
         if let Some(receipt) = &mut self.receipt {
             receipt.refused.extend_from_slice(&self.refusals);
         }
+        self.report_if_slow(context, keyspace, target);
+        self.receipt.take()
+    }
+
+    /// Reports the wait for these replicas if the request is slow by now.
+    #[inline]
+    pub(crate) fn report_if_slow(
+        &self,
+        context: &mut Context,
+        keyspace: KeyspaceId,
+        target: impl FnOnce() -> RequestTarget,
+    ) {
         if context.shared.config.is_slow(context.now.mono, self.origin.tag) {
             let receipt = self.receipt.as_deref().cloned().unwrap_or_else(|| self.receipt_so_far(context));
             let replies =
@@ -239,7 +251,6 @@ impl Tracker {
             let slow = SlowRequest { origin: self.origin, keyspace, target: target(), sent_after, replies };
             context.out.push(Effect::Slow(Box::new(slow)));
         }
-        self.receipt.take()
     }
 
     fn receipt_so_far(&self, context: &Context) -> Receipt {

@@ -4,9 +4,10 @@
 
 use std::collections::BTreeSet;
 
-use quorate_membership::Placement;
+use quorate_membership::{Placement, Topology};
 use quorate_types::{Level, NodeId, PartitionId, mutant};
 
+use crate::context::lost_members;
 use crate::quorum::required_of;
 
 /// The state of one truncation. It sends nothing: the caller asks the nodes and passes in their answers.
@@ -16,20 +17,30 @@ pub struct Truncation {
     required: u8,
     /// The replicas of the partitions, each set once.
     sets: BTreeSet<BTreeSet<NodeId>>,
+    /// Members that are declared lost: they don't count.
+    lost: Vec<NodeId>,
     acked: BTreeSet<NodeId>,
     refused: BTreeSet<NodeId>,
 }
 
 impl Truncation {
     /// A truncation of `keyspace` at `level`. O(partitions).
-    pub fn new(keyspace: Placement<'_>, level: Level) -> Truncation {
+    pub fn new(topology: &Topology, keyspace: Placement<'_>, level: Level) -> Truncation {
         let (required, sets) = (required_of(level, keyspace.policy().n), sets_of(keyspace));
-        Truncation { level, required, sets, acked: BTreeSet::new(), refused: BTreeSet::new() }
+        Truncation {
+            level,
+            required,
+            sets,
+            lost: lost_members(topology),
+            acked: BTreeSet::new(),
+            refused: BTreeSet::new(),
+        }
     }
 
-    /// The replicas have changed. Confirmations stay valid: a mark applies to all copies that a node has or gets.
-    pub fn replan(&mut self, keyspace: Placement<'_>) {
-        self.sets = sets_of(keyspace);
+    /// The topology has changed. The caller passes in again the confirmations that still count.
+    pub fn replan(&mut self, topology: &Topology, keyspace: Placement<'_>) {
+        (self.sets, self.lost) = (sets_of(keyspace), lost_members(topology));
+        self.acked.clear();
     }
 
     /// How many replicas of each key must confirm it.
@@ -41,7 +52,7 @@ impl Truncation {
     pub fn fewest(&self, is_one: impl Fn(NodeId) -> bool) -> u8 {
         let count = |set: &BTreeSet<NodeId>| {
             // While `n` changes, a set may need more or fewer than `required`.
-            let count = set.iter().filter(|node| is_one(**node)).count() as u8;
+            let count = set.iter().filter(|node| is_one(**node) && !self.lost.contains(node)).count() as u8;
             (count + self.required).saturating_sub(required_of(self.level, set.len()))
         };
         self.sets.iter().map(count).min().unwrap_or(0)
@@ -89,7 +100,7 @@ fn sets_of(keyspace: Placement<'_>) -> BTreeSet<BTreeSet<NodeId>> {
 #[cfg(test)]
 mod tests {
     use quorate_ring::{Member, Ring};
-    use quorate_types::KeyspaceId;
+    use quorate_types::{KeyspaceId, KeyspacePolicy};
 
     use super::*;
 
@@ -98,7 +109,8 @@ mod tests {
     fn truncation() -> Truncation {
         let members = NODES.map(|node| Member::new(node, 1.0, None));
         let ring = Ring::build(3, &members, &[(KeyspaceId(1), 3)]).unwrap();
-        Truncation::new(&Topology::of_ring(ring.into()), 3, 2)
+        let topology = Topology::unnamed(ring.into(), &[(KeyspaceId(1), KeyspacePolicy::default())].into());
+        Truncation::new(&topology, topology.keyspace(KeyspaceId(1)).unwrap(), Level::Quorum)
     }
 
     #[test]

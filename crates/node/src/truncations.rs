@@ -3,13 +3,15 @@
 //! Invariants:
 //! - a node counts as truncated when each of its shards has confirmed it, the coordinator's node included;
 //! - only marks at least as large as that of the truncation count;
+//! - a confirmation counts once this shard has the sender's epoch: a copy may have been pulled from the sender before it had
+//!   the mark. One from before the sender got its disk does not count;
 //! - a mark that other nodes hold first is *missed*: reads of its keyspace wait until it is applied here.
 
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::BTreeMap;
 
 use quorate_coordinator::{Origin, Truncation};
 use quorate_membership::Topology;
-use quorate_types::{Generation, KeyspaceId, Mono, NodeId, Refusal, TruncationMark, Version, WriteOutcome};
+use quorate_types::{KeyspaceId, Mono, NodeId, Refusal, TruncationMark, Version, WriteOutcome};
 
 use crate::event::LinkPeer;
 
@@ -27,8 +29,10 @@ pub(crate) struct Task {
     deadline: Mono,
     stamp: Version,
     replicas: Truncation,
-    /// The shards that confirmed it, by node.
-    shards: BTreeMap<NodeId, (Generation, BTreeSet<u16>)>,
+    /// The epoch by which `replicas` counts; 0 before the first count, as it may have waited for its timestamp.
+    epoch: u64,
+    /// The shards that confirmed it, each with its epoch, by node.
+    shards: BTreeMap<NodeId, (LinkPeer, BTreeMap<u16, u64>)>,
     refusals: Vec<(NodeId, Refusal)>,
     restamps_left: u8,
     /// Whether it was sent with this timestamp.
@@ -54,6 +58,7 @@ impl Task {
             deadline,
             stamp,
             replicas,
+            epoch: 0,
             shards: BTreeMap::new(),
             refusals: Vec::new(),
             restamps_left: RESTAMPS_MAX,
@@ -72,18 +77,30 @@ impl Task {
     }
 
     /// A shard has deleted everything up to `mark`.
-    fn on_held(&mut self, peer: LinkPeer, mark: TruncationMark) {
+    fn on_held(&mut self, peer: LinkPeer, epoch: u64, mark: TruncationMark) {
         if mark < self.mark() {
             return;
         }
-        let (generation, shards) =
-            self.shards.entry(peer.node).or_insert_with(|| (peer.generation, BTreeSet::new()));
-        if *generation != peer.generation {
-            (*generation, *shards) = (peer.generation, BTreeSet::new());
+        let (known, epochs) = self.shards.entry(peer.node).or_insert_with(|| (peer, BTreeMap::new()));
+        if known.generation != peer.generation {
+            (*known, *epochs) = (peer, BTreeMap::new());
         }
-        shards.insert(peer.shard);
-        if shards.len() >= usize::from(peer.shards) {
-            self.replicas.on_acked(peer.node);
+        epochs.insert(peer.shard, epoch);
+    }
+
+    /// Counts the confirmations that are valid in `topology`. In a new epoch all nodes are asked again.
+    fn count(&mut self, topology: &Topology) {
+        if self.epoch != topology.epoch()
+            && let Some(keyspace) = topology.keyspace(self.keyspace)
+        {
+            self.replicas.replan(topology, keyspace);
+            (self.epoch, self.is_sent) = (topology.epoch(), false);
+        }
+        for (peer, epochs) in self.shards.values() {
+            let valid = topology.member(peer.node).map_or(0, |member| member.since)..=topology.epoch();
+            if epochs.values().filter(|epoch| valid.contains(epoch)).count() >= usize::from(peer.shards) {
+                self.replicas.on_acked(peer.node);
+            }
         }
     }
 
@@ -159,11 +176,9 @@ impl Truncations {
         self.tasks.push(task);
     }
 
-    /// The replicas may have changed.
-    pub(crate) fn replan(&mut self, topology: &Topology) {
-        for task in &mut self.tasks {
-            topology.keyspace(task.keyspace).into_iter().for_each(|keyspace| task.replicas.replan(keyspace));
-        }
+    /// Counts the confirmations so far by the active topology.
+    pub(crate) fn count(&mut self, topology: &Topology) {
+        self.tasks.iter_mut().for_each(|task| task.count(topology));
     }
 
     /// Truncations to send now.
@@ -194,10 +209,10 @@ impl Truncations {
         ended.into_iter().filter_map(|(outcome, task)| Some((task, outcome?))).collect()
     }
 
-    /// A shard has deleted everything of `keyspace` up to `mark`.
-    pub(crate) fn on_held(&mut self, peer: LinkPeer, keyspace: KeyspaceId, mark: TruncationMark) {
+    /// A shard with this epoch has deleted everything of `keyspace` up to `mark`.
+    pub(crate) fn on_held(&mut self, peer: LinkPeer, epoch: u64, keyspace: KeyspaceId, mark: TruncationMark) {
         for task in self.tasks.iter_mut().filter(|task| task.keyspace == keyspace) {
-            task.on_held(peer, mark);
+            task.on_held(peer, epoch, mark);
         }
     }
 
@@ -250,6 +265,11 @@ impl Truncations {
         self.staged.clear();
     }
 
+    /// Whether a mark of `keyspace` waits for the log.
+    pub(crate) fn is_staged(&self, keyspace: KeyspaceId) -> bool {
+        self.staged.contains_key(&keyspace)
+    }
+
     /// Whether a read of `keyspace` could return records that are known to be deleted.
     pub(crate) fn is_missed(&self, keyspace: KeyspaceId) -> bool {
         self.staged.get(&keyspace).is_some_and(|staged| staged.is_missed)
@@ -267,3 +287,6 @@ pub(crate) enum Missed {
     Yes,
     No,
 }
+
+#[cfg(test)]
+mod tests;

@@ -108,7 +108,10 @@ impl sealed::Body for PeerMessage {
             PeerMessage::Truncate { keyspace, mark, time_left_ms } => {
                 out.put(&(keyspace, mark, time_left_ms))
             }
-            PeerMessage::Truncated { keyspace, mark, refused } => out.put(&(keyspace, mark, refused)),
+            PeerMessage::Truncated { keyspace, mark, refused, epoch } => {
+                out.put(&(keyspace, mark, refused))?;
+                epoch.map_or(Ok(()), |epoch| out.put(&epoch))
+            }
             PeerMessage::Compare(compare) => out.put(compare),
             PeerMessage::Compared { id, result } => out.put(&(id, result)),
             PeerMessage::Outline(request) => out.put(request),

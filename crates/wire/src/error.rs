@@ -114,6 +114,14 @@ pub enum WireError {
         /// The limit.
         bytes_max: u64,
     },
+    /// An admin request that is larger than any valid one. It was not decoded.
+    #[error("an admin request of {bytes} bytes, more than the {bytes_max} allowed; nothing was changed")]
+    AdminTooLarge {
+        /// Its length.
+        bytes: u64,
+        /// The limit.
+        bytes_max: u64,
+    },
     /// An invalid batch number or range.
     #[error("batches {first} to {last} in a {kind} message; batches count from 1, upwards")]
     BatchNumber {

@@ -44,6 +44,7 @@
 //!
 //! # Not guaranteed
 //! - That a message makes sense: indexes may lie beyond a batch, ranges may be as wide as `u64`, numbers may repeat.
+//! - That a [`TopologyView`] or a [`Step`] is valid, its partitions included: `quorate-membership` checks them.
 //! - That an older build reads a newer message: it refuses it, naming type and version.
 //!
 //! Sources: the postcard specification (postcard.jamesmunns.com); `FrameWriter` batches as Kafka's and Cassandra's

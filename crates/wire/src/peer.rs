@@ -122,6 +122,8 @@ pub enum PeerMessage {
         mark: TruncationMark,
         /// Why that `Truncate` was not applied and will not be.
         refused: Option<Refusal>,
+        /// The epoch of the sender's topology. `None` up to the founding, which takes no byte: protocol 3 lacks the field.
+        epoch: Option<u64>,
     },
     /// The sender's topology.
     Topology(Box<TopologyMessage>),

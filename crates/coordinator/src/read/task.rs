@@ -105,9 +105,15 @@ impl ReadTask {
         self.progress.alive = context.shared.alive(live, &self.tracker.quorum.replicas);
     }
 
-    /// The request, unless it is answered.
-    pub(super) fn into_unanswered(self) -> Option<ClientRead> {
-        matches!(self.phase, Phase::Asking | Phase::Repairing).then(|| ClientRead {
+    /// Ends it. Returns the request, unless it is answered.
+    pub(super) fn withdraw(mut self, context: &mut Context) -> Option<ClientRead> {
+        self.release(context);
+        if !matches!(self.phase, Phase::Asking | Phase::Repairing) {
+            return None;
+        }
+        self.tracker.silent = self.repairs.waiting;
+        self.tracker.report_if_slow(context, self.keyspace, || RequestTarget::Key(self.key.clone()));
+        Some(ClientRead {
             origin: self.tracker.origin,
             keyspace: self.keyspace,
             key: self.key,

@@ -61,8 +61,8 @@ pub(crate) struct WriteTask {
     missed: Members,
     /// Whether a replica that did not answer, or that got an earlier attempt, may have it.
     doubtful: bool,
-    /// Whether it was sent with another version before.
-    is_restamped: bool,
+    /// Whether it was sent before, with another version or by another plan.
+    is_resent: bool,
 }
 
 impl WriteTask {
@@ -86,7 +86,7 @@ impl WriteTask {
             newest_ms: None,
             missed: Members::NONE,
             doubtful: write.attempt == Attempt::Retry,
-            is_restamped: false,
+            is_resent: false,
         }
     }
 
@@ -146,10 +146,10 @@ impl WriteTask {
     /// The same write, to be sent again. Earlier results may still be read, but don't count.
     pub(super) fn replanned(mut self, context: &Context, plan: &Plan) -> WriteTask {
         let mut kept = Members::NONE;
-        mutant!(AcksKeptAfterReplanning if !self.is_restamped => kept = self.tracker.answered);
+        mutant!(AcksKeptAfterReplanning if !self.is_stamping() => kept = self.tracker.answered);
         self.tracker.restart(context, plan);
         self.tracker.answered = kept;
-        WriteTask { doubtful: true, newest_ms: None, phase: Phase::Open, ..self }
+        WriteTask { doubtful: true, is_resent: true, newest_ms: None, phase: Phase::Open, ..self }
     }
 
     /// The same write with a new timestamp. The old one may still be read from a replica.
@@ -164,7 +164,7 @@ impl WriteTask {
             *left -= 1;
         }
         self.tracker.refusals.retain(|(_, reason)| !reason.is_too_late());
-        WriteTask { stamp, is_restamped: true, ..self }
+        WriteTask { stamp, ..self }
     }
 
     /// Its plan by the active topology.
@@ -331,10 +331,10 @@ impl WriteTask {
         context.answer(self.tracker.origin, ResponseBody::Write(outcome), receipt);
     }
 
-    /// Whether exactly this many replicas answered, all with `too late`, for the only version of the write.
+    /// Whether exactly this many replicas answered, all with `too late`, the only time that it was sent.
     fn is_too_late_for(&self, replicas: usize) -> bool {
         replicas > 0
-            && !self.is_restamped
+            && !self.is_resent
             && self.tracker.refusals.len() == replicas
             && self.tracker.answered.is_empty()
             && self.tracker.refusals.iter().all(|(_, reason)| reason.is_too_late())

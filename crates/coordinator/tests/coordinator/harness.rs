@@ -19,7 +19,7 @@ use quorate_types::{
     SessionId, Timestamp, Token, Version, WriteOutcome,
 };
 use quorate_wire::{
-    FullIf, PageOutcome, PageResult, PeerRing, Purpose, ReadDigest, ReadResult, Response, ResponseBody,
+    FullIf, PageOutcome, PageResult, Purpose, ReadDigest, ReadResult, Response, ResponseBody,
 };
 
 pub const KEYSPACE: KeyspaceId = KeyspaceId(7);
@@ -29,8 +29,6 @@ pub const KEY: &[u8] = b"key";
 pub struct Beliefs {
     pub down: BTreeSet<NodeId>,
     pub p99: BTreeMap<NodeId, Duration>,
-    /// Nodes that were restarted with other keyspaces.
-    pub other_rings: BTreeMap<NodeId, PeerRing>,
 }
 
 impl Liveness for Beliefs {
@@ -40,10 +38,6 @@ impl Liveness for Beliefs {
 
     fn read_p99(&self, node: NodeId) -> Option<Duration> {
         self.p99.get(&node).copied()
-    }
-
-    fn other_ring(&self, node: NodeId) -> Option<&PeerRing> {
-        self.other_rings.get(&node)
     }
 }
 
@@ -64,7 +58,7 @@ pub struct Harness {
     pub receipt: Option<Box<Receipt>>,
     pub last_answer: Option<ResponseBody>,
     pub last_write: Option<Record>,
-    write: Option<WriteHandle>,
+    pub write: Option<WriteHandle>,
     read: Option<ReadHandle>,
     page: Option<PageHandle>,
     stamp: Option<StampHandle>,
@@ -363,7 +357,7 @@ impl Harness {
         self.coordinator.in_flight().is_idle()
     }
 
-    fn describe(&mut self, effects: Vec<Effect>) -> Vec<String> {
+    pub fn describe(&mut self, effects: Vec<Effect>) -> Vec<String> {
         effects.into_iter().map(|effect| self.text_of(effect)).collect()
     }
 
@@ -377,23 +371,26 @@ impl Harness {
     fn text_of(&mut self, effect: Effect) -> String {
         match effect {
             Effect::Write { to, handle, write, purpose, .. } => {
+                assert_eq!(write.keyspace == KEYSPACE.for_stand_ins(), purpose == Purpose::StandIn);
                 self.last_write = Some(write.record.clone());
                 self.write = Some(handle);
                 let verb = match purpose {
                     Purpose::Write => "write",
                     Purpose::Repair => "repair",
                     Purpose::Hint => "hint to",
+                    Purpose::StandIn => "stand-in",
                 };
                 format!("{verb} {} {}", self.name(to), text(&write.record))
             }
-            Effect::Read { to, handle, full, if_behind, .. } => {
+            Effect::Read { to, handle, keyspace, full, if_behind, .. } => {
                 self.read = Some(handle);
                 let behind = if if_behind == IfBehind::Answer { ", though behind" } else { "" };
                 let full = match full {
                     FullIf::Always => "whole".to_owned(),
                     FullIf::UpTo(bytes) => format!("up to {bytes}"),
                 };
-                format!("read {} {full}{behind}", self.name(to))
+                let role = if keyspace == KEYSPACE.for_stand_ins() { "stand-in " } else { "" };
+                format!("read {role}{} {full}{behind}", self.name(to))
             }
             Effect::ReadPage { to, handle, ask } => {
                 self.page = Some(handle);

@@ -2,7 +2,7 @@
 
 use quorate_coordinator::{Attempt, ClientWrite, KeyspacePolicy, RecordPart};
 use quorate_types::{Expiry, Level, NodeId, Record, Refusal, WriteOutcome};
-use quorate_wire::{PeerRing, ResponseBody};
+use quorate_wire::ResponseBody;
 
 use crate::harness::{Harness, Seat, at};
 
@@ -303,12 +303,11 @@ fn a_write_older_than_a_future_version_is_stamped_above_it_and_only_acks_of_that
 }
 
 #[test]
-fn a_write_that_is_stamped_again_goes_to_no_replica_that_has_lost_the_keyspace_since() {
+fn a_write_that_is_stamped_again_goes_to_no_replica_that_went_down_since() {
     let mut harness = harness();
     harness.put(Level::Quorum);
     harness.is_ahead(1, 900);
-    let without = PeerRing { hash: 1, placement_hash: 2, keyspaces: Vec::new() };
-    harness.live.other_rings.insert(harness.replicas[2], without);
+    harness.live.down.insert(harness.replicas[2]);
     assert_eq!(harness.stamp(Ok(901)), ["write r0 v5@901", "write r1 v5@901", "hint for r2 v5@901"]);
 }
 

@@ -64,9 +64,9 @@ impl Shard {
             PeerMessage::Outlined { id, result } => {
                 self.on_read_response(now, link, id, Answer::Outlined(result), out);
             }
-            PeerMessage::Truncated { keyspace, mark, refused } => {
+            PeerMessage::Truncated { .. } => {
                 let peer = self.links.outbound(link).map(|outbound| outbound.peer);
-                self.on_truncated(now, peer, keyspace, mark, refused, out);
+                self.on_truncated(now, peer, message, out);
             }
             PeerMessage::Topology(_) | PeerMessage::Vote(_) | PeerMessage::Gossip(_) => {
                 if let Some(peer) = self.links.outbound(link).map(|outbound| outbound.node()) {
@@ -141,8 +141,8 @@ impl Shard {
             PeerMessage::Truncate { keyspace, mark, time_left_ms } => {
                 self.on_truncate(now, link, keyspace, mark, time_left_ms, out);
             }
-            PeerMessage::Truncated { keyspace, mark, refused } => {
-                self.on_truncated(now, None, keyspace, mark, refused, out);
+            PeerMessage::Truncated { .. } => {
+                self.on_truncated(now, None, message, out);
             }
             PeerMessage::Traced(traced) => self.on_traced_peer_request(now, link, *traced, out),
             PeerMessage::Topology(_) | PeerMessage::Vote(_) | PeerMessage::Gossip(_) => {

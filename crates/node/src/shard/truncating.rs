@@ -16,6 +16,7 @@
 //!   larger timestamp (docs/adr/0009).
 
 use quorate_coordinator::{Liveness, Origin, Replies, RequestTarget, Truncation};
+use quorate_membership::EPOCH_FIRST;
 use quorate_types::{
     KeyspaceId, Level, Merge, Mono, NodeId, Now, Receipt, Refusal, Timestamp, TruncationMark, Version,
     WriteOutcome, crash_point, mutant,
@@ -110,7 +111,7 @@ impl Shard {
         }
         let level = request.level.unwrap_or(policy.write_level);
         level.required(policy.n)?;
-        Ok(Truncation::new(keyspace, level))
+        Ok(Truncation::new(self.topology.topology(), keyspace, level))
     }
 
     /// As [`Shard::check_retry`], for a whole keyspace.
@@ -126,6 +127,7 @@ impl Shard {
 
     /// Runs truncations at the end of a tick: sends new ones, answers finished ones, frees deleted records.
     pub(super) fn continue_truncations(&mut self, now: Now, out: &mut Effects) {
+        self.truncations.count(self.topology.topology());
         for (keyspace, mark, deadline) in self.truncations.take_unsent() {
             let order =
                 PeerMessage::Truncate { keyspace, mark, time_left_ms: time_left_ms(now.mono, deadline) };
@@ -133,7 +135,7 @@ impl Shard {
             out.sends.extend(links.map(|link| (link, order.clone())));
             out.siblings.push(order);
             if let Some(held) = self.replica.store.truncation(keyspace) {
-                self.truncations.on_held(self.own_shard(self.config.shard), keyspace, held);
+                self.confirm_own(keyspace, held);
             }
             match self.check_log() {
                 Ok(()) => self.append_mark(keyspace, mark, Missed::No, out),
@@ -188,7 +190,7 @@ impl Shard {
     pub(super) fn send_held_marks(&self, link: LinkId, out: &mut Effects) {
         mutant!(TruncationNotSent => return);
         let held = self.replica.store.truncations();
-        let held = held.map(|(keyspace, mark)| PeerMessage::Truncated { keyspace, mark, refused: None });
+        let held = held.map(|(keyspace, mark)| self.confirmation(keyspace, mark));
         out.sends.extend(held.map(|message| (link, message)));
     }
 
@@ -222,9 +224,9 @@ impl Shard {
                 let taken = self.try_append_mark(now, keyspace, mark, out);
                 self.reply_truncate(TruncateReplyTo::OwnShards, keyspace, mark, taken, out);
             }
-            PeerMessage::Truncated { keyspace, mark, refused } => {
+            PeerMessage::Truncated { .. } => {
                 let sibling = self.own_shard(shard);
-                self.on_truncated(now, Some(sibling), keyspace, mark, refused, out);
+                self.on_truncated(now, Some(sibling), message, out);
             }
             _ => self.counters.messages_unexpected += 1,
         }
@@ -274,8 +276,8 @@ impl Shard {
     ) {
         let held = self.replica.store.truncation(keyspace).filter(|held| *held >= mark);
         let reply = match (taken, held) {
-            (_, Some(held)) => PeerMessage::Truncated { keyspace, mark: held, refused: None },
-            (Err(why), None) => PeerMessage::Truncated { keyspace, mark, refused: Some(why) },
+            (_, Some(held)) => self.confirmation(keyspace, held),
+            (Err(why), None) => PeerMessage::Truncated { keyspace, mark, refused: Some(why), epoch: None },
             (Ok(()), None) => return,
         };
         match reply_to {
@@ -285,21 +287,19 @@ impl Shard {
     }
 
     /// A shard has confirmed or refused a truncation. `None`: a peer reported it on an inbound link.
-    #[expect(clippy::too_many_arguments, reason = "the fields of one message")]
     pub(super) fn on_truncated(
         &mut self,
         now: Now,
         from: Option<LinkPeer>,
-        keyspace: KeyspaceId,
-        mark: TruncationMark,
-        refused: Option<Refusal>,
+        message: PeerMessage,
         out: &mut Effects,
     ) {
+        let PeerMessage::Truncated { keyspace, mark, refused, epoch } = message else { return };
         let Some(why) = refused else {
             self.coordinator.on_truncated(keyspace, mark);
             self.append_mark(keyspace, mark, Missed::Yes, out);
             if let Some(from) = from {
-                self.truncations.on_held(from, keyspace, mark);
+                self.truncations.on_held(from, epoch.unwrap_or(EPOCH_FIRST), keyspace, mark);
             }
             return;
         };
@@ -332,8 +332,8 @@ impl Shard {
         let _ = self.stamps.observe(now, mark.0);
         self.coordinator.on_truncated(keyspace, mark);
         self.truncations.sweep_due.get_or_insert(now.mono);
-        self.truncations.on_held(self.own_shard(self.config.shard), keyspace, mark);
-        let message = PeerMessage::Truncated { keyspace, mark, refused: None };
+        self.confirm_own(keyspace, mark);
+        let message = self.confirmation(keyspace, mark);
         out.sends.extend(self.links.speaking(PROTOCOL_REPAIR).map(|link| (link, message.clone())));
         out.siblings.push(message);
         self.read_held_back(now, out);
@@ -347,6 +347,18 @@ impl Shard {
         for (keyspace, mark) in marks {
             self.append_mark(keyspace, mark, Missed::Yes, out);
         }
+    }
+
+    /// Without an epoch up to the founding, which moves no partition.
+    fn confirmation(&self, keyspace: KeyspaceId, mark: TruncationMark) -> PeerMessage {
+        let epoch = Some(self.topology.topology().epoch()).filter(|epoch| *epoch > EPOCH_FIRST + 1);
+        PeerMessage::Truncated { keyspace, mark, refused: None, epoch }
+    }
+
+    fn confirm_own(&mut self, keyspace: KeyspaceId, mark: TruncationMark) {
+        let topology = self.topology.topology();
+        self.truncations.on_held(self.own_shard(self.config.shard), topology.epoch(), keyspace, mark);
+        self.truncations.count(topology);
     }
 
     fn own_shard(&self, shard: usize) -> LinkPeer {

@@ -14,6 +14,8 @@ pub struct Disk {
     /// Appended by each shard and not synced yet, with its sequence number.
     staged: BTreeMap<usize, VecDeque<(u64, u8, Vec<u8>)>>,
     pub hints: BTreeMap<NodeId, HintLog>,
+    /// The payload of the file `topology`.
+    pub topology: Option<Vec<u8>>,
     /// The node's incarnation.
     pub generation: u64,
 }
@@ -61,6 +63,9 @@ impl Disk {
                 }
                 LogEntry::Purge(mark) => {
                     stores[mark.partition.shard(shards)].purge(mark.keyspace, mark.partition, mark.through);
+                }
+                LogEntry::Drop(bucket) => {
+                    stores[bucket.partition.shard(shards)].drop_bucket(bucket);
                 }
                 LogEntry::Truncation { keyspace, mark } => {
                     for store in &mut stores {

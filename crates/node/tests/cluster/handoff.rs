@@ -230,19 +230,22 @@ fn a_target_that_comes_back_gets_its_hints_at_once_however_long_the_pause_was_to
 #[test]
 fn a_hint_whose_target_is_no_replica_any_more_goes_to_the_current_owners() {
     // A hint for a node that is not on the ring goes to the current replicas of its key.
-    let mut cluster = Cluster::new(handoff_alone(1));
-    let replicas = cluster.replicas("k");
-    let stranger = quorate_types::NodeId::of_name("gone");
-    let version = quorate_types::Version::new(quorate_types::Timestamp(5), stranger);
-    let record = quorate_types::Record::put(version, "orphan", None);
-    let created_wall_ms = crate::harness::WALL_START_MS;
-    let hint = quorate_store::Hint { keyspace: keyspace(), key: "k".into(), record, created_wall_ms };
-    let log = cluster.nodes[replicas[0]].disk.hints.entry(stranger).or_default();
-    log.append(hint);
-    let backlog = log.backlog();
-    cluster.tell(replicas[0], &quorate_node::Event::HintsFound { target: stranger, backlog });
-    cluster.run(Duration::from_secs(1));
-    assert_eq!(cluster.copies("k"), vec![Some("orphan".to_owned()); 3]);
-    assert_eq!(cluster.counter(replicas[0], "hints_rerouted"), 1);
-    assert_eq!(cluster.writes_sent.get("repair"), Some(&2));
+    // With two shards, the holder's own copy belongs to the other shard for some keys.
+    for (shards, key) in [(1, "k"), (2, "a"), (2, "b"), (2, "c"), (2, "d")] {
+        let mut cluster = Cluster::new(handoff_alone(shards));
+        let replicas = cluster.replicas(key);
+        let stranger = quorate_types::NodeId::of_name("gone");
+        let version = quorate_types::Version::new(quorate_types::Timestamp(5), stranger);
+        let record = quorate_types::Record::put(version, "orphan", None);
+        let created_wall_ms = crate::harness::WALL_START_MS;
+        let hint = quorate_store::Hint { keyspace: keyspace(), key: key.into(), record, created_wall_ms };
+        let log = cluster.nodes[replicas[0]].disk.hints.entry(stranger).or_default();
+        log.append(hint);
+        let backlog = log.backlog();
+        cluster.tell(replicas[0], &quorate_node::Event::HintsFound { target: stranger, backlog });
+        cluster.run(Duration::from_secs(1));
+        assert_eq!(cluster.copies(key), vec![Some("orphan".to_owned()); 3]);
+        assert_eq!(cluster.counter(replicas[0], "hints_rerouted"), 1);
+        assert_eq!(cluster.writes_sent.get("hint"), Some(&2));
+    }
 }

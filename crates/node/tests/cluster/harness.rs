@@ -16,10 +16,11 @@ use quorate_types::{
     WriteOutcome,
 };
 use quorate_wire::{
-    ExpiryRequest, LinkEpoch, Message, PROTOCOL_MAX, Purpose, Request, RequestBody, Response, ResponseBody,
-    decode, frame_of,
+    ExpiryRequest, KeyspaceSpec, LinkEpoch, Message, PROTOCOL_MAX, Purpose, Request, RequestBody, Response,
+    ResponseBody, decode, frame_of,
 };
 
+mod agreement;
 mod clients;
 mod connections;
 mod copies;
@@ -48,6 +49,8 @@ pub struct Plan {
     pub protocol: u16,
     /// When an answer is slow: about half of all writes take longer than this.
     pub slow_after: Duration,
+    /// Whether the nodes agree on a topology; else it is fixed.
+    pub has_agreement: bool,
 }
 
 impl Plan {
@@ -61,6 +64,7 @@ impl Plan {
             tune: |_| (),
             protocol: PROTOCOL_MAX,
             slow_after: Duration::from_micros(450),
+            has_agreement: false,
         }
     }
 }
@@ -84,8 +88,7 @@ pub struct Node {
     pub log_stalled: bool,
     pub disk: Disk,
     /// Its configuration from its next start on.
-    pub keyspaces: Vec<(KeyspaceId, KeyspacePolicy)>,
-    ring: Arc<Ring>,
+    pub keyspaces: Vec<KeyspaceSpec>,
     held: Vec<Happening>,
 }
 
@@ -138,7 +141,7 @@ pub struct Cluster {
 impl Cluster {
     pub fn new(plan: Plan) -> Cluster {
         let ids = ["n1", "n2", "n3", "n4"].map(NodeId::of_name);
-        let keyspaces = vec![(keyspace(), plan.policy)];
+        let keyspaces = vec![KeyspaceSpec::new("default", plan.policy)];
         let ring = ring_of(&ids, &keyspaces);
         let nodes = ids.map(|id| Node {
             id,
@@ -150,7 +153,6 @@ impl Cluster {
             log_stalled: false,
             disk: Disk::default(),
             keyspaces: keyspaces.clone(),
-            ring: Arc::clone(&ring),
             held: Vec::new(),
         });
         let mut cluster = Cluster {
@@ -184,23 +186,18 @@ impl Cluster {
         let (stores, clock_start) = self.nodes[node].disk.recover(HASH_SEED, shards);
         self.nodes[node].disk.generation += 1;
         let generation = Generation(self.nodes[node].disk.generation);
-        let keyspaces: BTreeMap<_, _> = self.nodes[node].keyspaces.iter().copied().collect();
-        if keyspaces.iter().map(|(&id, policy)| (id, policy.n)).ne(self.nodes[node]
-            .ring
-            .keyspaces()
-            .iter()
-            .copied())
-        {
-            let ids: Vec<NodeId> = self.nodes.iter().map(|node| node.id).collect();
-            self.nodes[node].ring = ring_of(&ids, &self.nodes[node].keyspaces);
-        }
+        let keyspaces = [(keyspace(), self.plan.policy)].into();
+        let start = self.plan.has_agreement.then(|| self.agreement_start(node));
         let slow_after = Some(self.plan.slow_after);
         let own = CoordinatorConfig::new(self.nodes[node].id);
         let coordinator = CoordinatorConfig { keyspaces, slow_after, ..own };
         let machines = stores.into_iter().enumerate().map(|(index, store)| {
             let mut config = ShardConfig::new(coordinator.clone(), generation, index, shards);
             (self.plan.tune)(&mut config);
-            let shard = Shard::new(config, Arc::clone(&self.nodes[node].ring), store, clock_start);
+            let shard = match &start {
+                Some(start) => Shard::with_agreement(config, start, store, clock_start),
+                None => Shard::new(config, Arc::clone(&self.ring), store, clock_start),
+            };
             Machine { shard, effects: Effects::new() }
         });
         self.nodes[node].shards = machines.collect();
@@ -388,6 +385,10 @@ impl Cluster {
         }
         let Machine { shard, effects } = &mut self.nodes[place.node].shards[place.shard];
         shard.end_tick(now, effects);
+        // The agreement gets the progress of its own shard in the next tick.
+        if self.plan.has_agreement && shard.next_timer() <= Some(now.mono) {
+            shard.end_tick(now, effects);
+        }
         let timer = shard.next_timer();
         assert!(
             timer.is_none_or(|at| at > now.mono),
@@ -433,6 +434,7 @@ impl Cluster {
                         Purpose::Write => "write",
                         Purpose::Hint => "hint",
                         Purpose::Repair => "repair",
+                        Purpose::StandIn => "stand-in",
                     };
                     *self.writes_sent.entry(purpose).or_default() += 1;
                 }
@@ -444,6 +446,7 @@ impl Cluster {
             self.push_to(place, self.plan.sync, What::Synced(through));
         }
         self.take_slow(effects);
+        self.carry_out_agreement(place, effects);
         for (origin, response) in effects.answers.drain(..) {
             self.note(format!("{origin:?} {response:?}").as_bytes());
             let asked = ReadKind { session: origin.session.0, number: response.number };
@@ -524,9 +527,9 @@ impl Cluster {
     }
 }
 
-fn ring_of(nodes: &[NodeId], keyspaces: &[(KeyspaceId, KeyspacePolicy)]) -> Arc<Ring> {
+fn ring_of(nodes: &[NodeId], keyspaces: &[KeyspaceSpec]) -> Arc<Ring> {
     let members: Vec<Member> = nodes.iter().map(|&id| Member::new(id, 1.0, None)).collect();
-    let keyspaces: Vec<_> = keyspaces.iter().map(|&(id, policy)| (id, policy.n)).collect();
+    let keyspaces: Vec<_> = keyspaces.iter().map(|spec| (spec.id, spec.policy.n)).collect();
     Arc::new(Ring::build(HASH_SEED, &members, &keyspaces).expect("four nodes"))
 }
 

@@ -3,10 +3,10 @@
 use std::time::Duration;
 
 use quorate_coordinator::KeyspacePolicy;
-use quorate_types::{KeyspaceId, Level, ReadOutcome, Refusal, WriteOutcome};
-use quorate_wire::{RequestBody, ResponseBody};
+use quorate_types::{KeyspaceId, Level, ReadOutcome, WriteOutcome};
+use quorate_wire::{KeyspaceSpec, RequestBody, ResponseBody};
 
-use crate::harness::{Cluster, Plan, is_written, keyspace};
+use crate::harness::{Cluster, Plan, is_written};
 
 const KEYS: usize = 40;
 
@@ -18,10 +18,11 @@ fn policy(n: usize) -> KeyspacePolicy {
     KeyspacePolicy { n, ..KeyspacePolicy::default() }
 }
 
-/// Restarts `node` with these keyspaces, and waits until all see it.
-fn restart(cluster: &mut Cluster, node: usize, keyspaces: &[(KeyspaceId, KeyspacePolicy)]) {
+/// Restarts `node` with these keyspaces and their `n`, and waits until all see it.
+fn restart(cluster: &mut Cluster, node: usize, keyspaces: &[(&str, usize)]) {
     cluster.kill(node);
-    cluster.nodes[node].keyspaces = keyspaces.to_vec();
+    cluster.nodes[node].keyspaces =
+        keyspaces.iter().map(|&(name, n)| KeyspaceSpec::new(name, policy(n))).collect();
     if cluster.plan.policy.n > 2 {
         serves_the_old_keyspace(cluster, &format!("n{node} is down"));
     }
@@ -65,80 +66,50 @@ fn get_order(cluster: &mut Cluster, node: usize, key: &str) -> ReadOutcome {
     }
 }
 
+fn founded(shards: usize, n: usize) -> Cluster {
+    Cluster::new(Plan { policy: policy(n), has_agreement: true, ..Plan::new(shards) })
+}
+
+fn serves_orders(cluster: &mut Cluster, when: usize) {
+    for i in 0..KEYS {
+        let key = format!("order {when} {i}");
+        let written = put_order(cluster, i % 4, &key);
+        assert!(is_written(&written), "{key}: {written:?}");
+        let found = get_order(cluster, (i + 1) % 4, &key);
+        assert!(matches!(found, ReadOutcome::Found { .. }), "{key}: {found:?}");
+    }
+}
+
 #[test]
-fn a_new_keyspace_is_refused_by_name_until_enough_replicas_have_it_and_old_ones_go_on() {
+fn a_new_keyspace_is_served_by_all_nodes_after_the_first_restart_and_stays_when_its_entry_is_removed() {
     for shards in [1, 2] {
-        let mut cluster = Cluster::new(Plan::new(shards));
-        let (old, new) = ([(keyspace(), policy(3))], [(keyspace(), policy(3)), (orders(), policy(3))]);
-        assert_eq!(old[..], cluster.nodes[0].keyspaces);
-        let mut written = Vec::new();
-        for node in 0..4 {
-            restart(&mut cluster, node, &new);
-            for (i, by) in (0..KEYS).map(|i| (i, i % 4)) {
-                let key = format!("order {node} {i}");
-                let replicas = cluster.replicas(&key);
-                let knowing = replicas.iter().filter(|&&replica| replica <= node).count();
-                let outcome = put_order(&mut cluster, by, &key);
-                match (by <= node, knowing >= 2) {
-                    (false, _) => {
-                        let reason = Refusal::UnknownKeyspace;
-                        assert_eq!(outcome, WriteOutcome::Rejected { reason });
-                    }
-                    (true, false) => assert!(
-                        matches!(outcome, WriteOutcome::Rejected { reason: Refusal::RingMismatch { .. } }),
-                        "{outcome:?}"
-                    ),
-                    (true, true) => {
-                        assert!(is_written(&outcome), "{outcome:?}");
-                        let found = get_order(&mut cluster, by, &key);
-                        assert!(matches!(found, ReadOutcome::Found { .. }), "{found:?}");
-                        written.push(key);
-                        continue;
-                    }
-                }
-                assert!(replicas.iter().all(|&replica| cluster.copy_in(orders(), replica, &key).is_none()));
-            }
+        let mut cluster = founded(shards, 3);
+        let both = [("default", 3), ("orders", 3)];
+        for restarts in 0..8 {
+            restart(&mut cluster, restarts % 4, if restarts < 4 { &both } else { &both[..1] });
+            serves_orders(&mut cluster, restarts);
         }
-        // Replicas that did not have the keyspace get the missed writes as hints.
         cluster.run(Duration::from_secs(30));
-        for key in &written {
-            let replicas = cluster.replicas(key);
-            assert!(replicas.iter().all(|&node| cluster.copy_in(orders(), node, key).is_some()), "{key}");
-        }
         assert_eq!(cluster.differing(), []);
         assert_eq!(cluster.all_counters("hints_dropped"), 0);
     }
 }
 
 #[test]
-fn a_keyspace_that_is_removed_disturbs_no_other_and_its_hints_are_dropped() {
-    let mut cluster = Cluster::new(Plan::new(1));
-    let both = [(keyspace(), policy(3)), (orders(), policy(3))];
-    (0..4).for_each(|node| restart(&mut cluster, node, &both));
-    for node in 0..4 {
-        restart(&mut cluster, node, &both[..1]);
-        for i in 0..KEYS {
-            let (by, key) = (i % 4, format!("order {node} {i}"));
-            let outcome = put_order(&mut cluster, by, &key);
-            let having = cluster.replicas(&key).iter().filter(|&&replica| replica > node).count();
-            assert_eq!(is_written(&outcome), by > node && having >= 2, "{key} by n{by}: {outcome:?}");
+fn an_edited_n_makes_or_drops_the_copies_of_earlier_writes() {
+    for (shards, old, new) in [(1, 2, 3), (2, 4, 3)] {
+        let mut cluster = founded(shards, old);
+        let keys: Vec<String> = (0..KEYS).map(|i| format!("earlier {i}")).collect();
+        assert!(keys.iter().all(|key| is_written(&cluster.put(0, key, "v", Level::Quorum))));
+        (0..4).for_each(|node| restart(&mut cluster, node, &[("default", new)]));
+        cluster.plan.policy.n = new;
+        cluster.run(Duration::from_secs(30));
+        assert!((0..4).all(|a| (0..4).all(|b| cluster.hints_for(a, b) == 0)));
+        assert_eq!(cluster.differing(), []);
+        for key in &keys {
+            let is_as_placed =
+                |node| cluster.copy(node, key).is_some() == cluster.replicas(key).contains(&node);
+            assert!((0..4).all(is_as_placed), "{key} with n = {old} before");
         }
     }
-    cluster.run(Duration::from_secs(30));
-    assert_eq!(cluster.differing(), []);
-    assert!((0..4).all(|a| (0..4).all(|b| cluster.hints_for(a, b) == 0)));
-}
-
-#[test]
-fn a_keyspace_whose_n_grows_goes_on_and_its_third_copies_come_by_hints() {
-    let plan = Plan { policy: policy(2), ..Plan::new(1) };
-    let mut cluster = Cluster::new(plan);
-    for node in 0..4 {
-        restart(&mut cluster, node, &[(keyspace(), policy(3))]);
-    }
-    cluster.plan.policy.n = 3;
-    cluster.run(Duration::from_secs(30));
-    assert!((0..4).all(|a| (0..4).all(|b| cluster.hints_for(a, b) == 0)));
-    serves_the_old_keyspace(&mut cluster, "all have n = 3");
-    assert_eq!(cluster.differing(), []);
 }

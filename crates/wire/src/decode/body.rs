@@ -22,6 +22,10 @@ const WRITE_BYTES_MIN: usize = 9;
 const RECORD_SOME: [u8; 2] = [0, 1];
 /// How `ResponseBody::Read(ReadOutcome::Found { .. })` begins: the variants' numbers.
 const READ_FOUND: [u8; 2] = [1, 0];
+/// The number of the variant `RequestBody::Admin`.
+const REQUEST_ADMIN: u32 = 11;
+/// The largest admin request. Decoded, its lists take 24 times their bytes, and it is kept until it is decided.
+const ADMIN_BYTES_MAX: usize = 128 << 10;
 
 /// The undecoded rest of one message's body.
 pub(super) struct Body<'a> {
@@ -65,6 +69,7 @@ impl<'a> Body<'a> {
                 keyspace: self.take()?,
                 mark: self.take()?,
                 refused: self.take()?,
+                epoch: if self.rest.is_empty() { None } else { Some(self.take()?) },
             }),
             Kind::Compare => self.compare(),
             Kind::Compared => self.take().map(|(id, result)| PeerMessage::Compared { id, result }),
@@ -170,6 +175,12 @@ impl<'a> Body<'a> {
     }
 
     fn request(&mut self) -> Result<Request, WireError> {
+        if self.rest.len() > ADMIN_BYTES_MAX
+            && let Ok((.., REQUEST_ADMIN)) = postcard::from_bytes::<(u64, u32, bool, u32)>(self.rest)
+        {
+            let (bytes, bytes_max) = (self.rest.len() as u64, ADMIN_BYTES_MAX as u64);
+            return Err(WireError::AdminTooLarge { bytes, bytes_max });
+        }
         let Request { number, time_left_ms, want_receipt, body }: Request<&'a Slice> = self.take()?;
         Ok(Request { number, time_left_ms, want_receipt, body: self.request_body(&body)? })
     }

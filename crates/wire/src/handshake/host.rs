@@ -111,8 +111,6 @@ impl Hello {
 
 #[cfg(test)]
 mod tests {
-    use quorate_types::KeyspaceId;
-
     use super::*;
 
     const N1: NodeId = NodeId(1);
@@ -170,16 +168,20 @@ mod tests {
     }
 
     #[test]
-    fn a_peer_with_another_ring_is_shown_ours_if_it_can_compare_them() {
-        let ours = PeerRing { hash: 77, placement_hash: 5, keyspaces: vec![(KeyspaceId(1), 3)] };
-        let checked = |hello: &Hello| host().check_peer_hello(hello, SessionId(3), &ours);
-        let (welcome, shown) = checked(&peer(N1, 1, 78)).unwrap();
-        assert_eq!((welcome.ring_hash, shown), (77, Some(ours.clone())));
-        assert_eq!(checked(&peer(N1, 1, 77)).unwrap(), (welcome, None));
-        let mismatch = HandshakeRefusal::RingMismatch { ours: 77, theirs: 78 };
-        assert_eq!(checked(&Hello { protocol_max: 2, ..peer(N1, 1, 78) }), Err(mismatch));
+    fn any_ring_and_any_node_are_welcome_if_one_side_is_founded_and_both_exchange_topologies() {
+        let caller = |protocol_max| Hello { protocol_max, ..peer(NodeId(3), 1, 78) };
+        let listed = |hello| host().check_hello(&hello, SessionId(3)).map(|welcome| welcome.protocol);
+        let founded =
+            |hello| host().check_hello_as_founded(&hello, SessionId(3)).map(|welcome| welcome.protocol);
+        assert_eq!([listed(caller(4 | IS_FOUNDED)), founded(caller(4))], [Ok(4), Ok(4)]);
+        for refused in [listed(caller(4)), founded(caller(2)), founded(caller(3 | 1 << 15))] {
+            assert_eq!(refused, Err(HandshakeRefusal::NodeUnknown { ours: N2, theirs: NodeId(3) }));
+        }
+        assert_eq!(founded(peer(N1, 1, 77)), Ok(2));
         let no_shard = HandshakeRefusal::NoSuchShard { shard: 2, shards: 2 };
-        assert_eq!(checked(&peer(N1, 2, 78)), Err(no_shard));
+        assert_eq!(founded(Hello { protocol_max: 4, ..peer(N1, 2, 78) }), Err(no_shard));
+        let itself = HandshakeRefusal::NodeUnknown { ours: N2, theirs: N2 };
+        assert_eq!(founded(Hello { protocol_max: 4, ..peer(N2, 0, 77) }), Err(itself));
     }
 
     #[test]
@@ -191,8 +193,8 @@ mod tests {
     #[test]
     fn every_mismatch_is_refused_with_both_sides_values() {
         assert_eq!(
-            refusal(&Hello { protocol_min: 4, protocol_max: 4, ..peer(N1, 0, 77) }),
-            "no common protocol: it speaks 1 to 3, the caller 4 to 4; upgrade the older of the two"
+            refusal(&Hello { protocol_min: 5, protocol_max: 5, ..peer(N1, 0, 77) }),
+            "no common protocol: it speaks 1 to 4, the caller 5 to 5; upgrade the older of the two"
         );
         assert_eq!(
             refusal(&Hello {

@@ -5,7 +5,7 @@ use std::cell::Cell;
 
 use proptest::collection::vec;
 use proptest::prelude::*;
-use quorate_wire::{Kind, decode, frame_of};
+use quorate_wire::{Admin, Change, Kind, Request, RequestBody, WireError, decode, frame_of};
 
 use crate::frames::{framed, message};
 use crate::samples;
@@ -65,7 +65,9 @@ fn a_count_of_four_billion_elements_in_a_short_message_allocates_nothing_of_the_
         (Kind::Acks, [&[1, 1][..], &count].concat()),
         (Kind::PageReply, [&[1, 0][..], &count].concat()),
         (Kind::Traced, count.to_vec()),
-        (Kind::Topology, [&[2, 1][..], &count].concat()),
+        (Kind::Gossip, count.to_vec()),
+        (Kind::Request, [&[1, 1, 0, 11, 1, 0][..], &count].concat()),
+        (Kind::Topology, [&[2, 1, 0, 0, 0, 0][..], &count].concat()),
         (Kind::Topology, [&[2, 1, 0][..], &count].concat()),
         (Kind::Vote, [&[1, 1, 1, 1, 1, 1, 2, 0][..], &count].concat()),
         (Kind::Response, [&[1, 2, 0][..], &count].concat()),
@@ -76,6 +78,15 @@ fn a_count_of_four_billion_elements_in_a_short_message_allocates_nothing_of_the_
         let peak = peak_of_decoding(&input);
         assert!(peak <= allowed(&input), "{kind}: {peak} bytes for {}", input.len());
     }
+}
+
+#[test]
+fn an_admin_request_of_a_million_names_is_refused_before_it_is_decoded() {
+    let body = RequestBody::Admin(Box::new(Admin::DryRun(Change::Force(vec![String::new(); 1_000_000]))));
+    let frame = frame_of(&Request { number: 1, time_left_ms: 1, want_receipt: false, body }).unwrap();
+    assert!(peak_of_decoding(&frame[9..]) < 1_000);
+    let refused = WireError::AdminTooLarge { bytes: 1_000_009, bytes_max: 131_072 };
+    assert_eq!(decode(frame).next(), Some(Err(refused)));
 }
 
 proptest! {

@@ -108,7 +108,10 @@ fn a_connection_begins_with_the_magic_and_a_small_frame() {
 #[test]
 fn no_message_holds_bytes_that_are_read_one_by_one() {
     let sources = [
+        include_str!("../../src/admin.rs"),
+        include_str!("../../src/admin_reply.rs"),
         include_str!("../../src/explain.rs"),
+        include_str!("../../src/gossip.rs"),
         include_str!("../../src/handshake.rs"),
         include_str!("../../src/peer.rs"),
         include_str!("../../src/reading.rs"),
@@ -118,6 +121,7 @@ fn no_message_holds_bytes_that_are_read_one_by_one() {
         include_str!("../../src/ring_view.rs"),
         include_str!("../../src/status.rs"),
         include_str!("../../src/topology.rs"),
+        include_str!("../../src/topology_view.rs"),
         include_str!("../../src/traced.rs"),
     ];
     for source in sources {

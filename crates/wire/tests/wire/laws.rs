@@ -27,7 +27,8 @@ fn records() -> impl Strategy<Value = Record> {
 }
 
 fn writes() -> impl Strategy<Value = ReplicaWrite> {
-    let purpose = prop_oneof![Just(Purpose::Write), Just(Purpose::Hint), Just(Purpose::Repair)];
+    let purpose =
+        prop_oneof![Just(Purpose::Write), Just(Purpose::Hint), Just(Purpose::Repair), Just(Purpose::StandIn)];
     (any::<u32>(), vec(any::<u8>(), 1..50), records(), purpose, any::<u32>()).prop_map(
         |(keyspace, key, record, purpose, time_left_ms)| ReplicaWrite {
             purpose,
@@ -101,8 +102,8 @@ proptest! {
     }
 
     #[test]
-    fn what_any_body_decodes_to_encodes_again(kind in 0usize..13, body in vec(any::<u8>(), 0..100)) {
-        let kind = [1u8, 2, 16, 17, 18, 19, 20, 21, 22, 23, 24, 32, 33][kind];
+    fn what_any_body_decodes_to_encodes_again(kind in 0usize..16, body in vec(any::<u8>(), 0..100)) {
+        let kind = [1u8, 2, 16, 17, 18, 19, 20, 21, 22, 23, 24, 29, 30, 31, 32, 33][kind];
         let kind = quorate_wire::Kind::of_byte(kind).unwrap();
         for decoded in decode(framed(&message(kind, &body))).flatten() {
             let again: Vec<Result<Message, WireError>> = decode(frame_of(&decoded).unwrap()).collect();

@@ -2,20 +2,21 @@
 
 use bytes::Bytes;
 use quorate_types::{
-    ClusterId, DiskId, Expiry, Generation, KeyspaceId, Level, NodeId, NodeTiming, PageStart, PartitionId,
+    ClusterId, Expiry, Generation, KeyspaceId, Level, NodeId, NodeTiming, PageStart, PartitionId,
     ReadOutcome, ReadRepair, Receipt, Record, Refusal, SessionId, SpanId, Timestamp, Token, Trace, TraceId,
     TruncationMark, Version, WriteOutcome,
 };
 use quorate_wire::{
-    Acks, Ballot, BatchRange, Capacity, CopyView, DiskMark, DiskReport, ExpiryRequest, Explanation, FullIf,
-    HandshakeRefusal, Hello, HelloReply, HintStatus, KeyspaceStatus, LinkEpoch, Message, NodeStatus,
-    PageOutcome, PageResult, PartialBatch, PeerMessage, PeerRing, PeerStatus, Phase, PlacementView, Purpose,
-    ReadDigest, ReadResult, ReplicaView, ReplicaWrite, Request, RequestBody, Response, ResponseBody,
-    RingKeyspace, RingNode, RingView, Role, Step, TopologyMember, TopologyMessage, TopologyView, Traced,
-    Vote, WalStatus, Welcome, WriteBatch,
+    Acks, BatchRange, CopyView, ExpiryRequest, Explanation, FullIf, HandshakeRefusal, Hello, HelloReply,
+    HintStatus, KeyspaceStatus, LinkEpoch, Message, NodeStatus, PageOutcome, PageResult, PartialBatch,
+    PeerMessage, PeerStatus, Purpose, ReadDigest, ReadResult, ReplicaView, ReplicaWrite, Request,
+    RequestBody, Response, ResponseBody, RingKeyspace, RingNode, RingView, Role, Traced, WalStatus, Welcome,
+    WriteBatch,
 };
 
+mod admin;
 mod repair;
+mod topology;
 
 const KS: KeyspaceId = KeyspaceId(0x0102_0304);
 const N1: NodeId = NodeId(0xa1);
@@ -55,9 +56,15 @@ pub fn all() -> Vec<(String, Message)> {
     add("repair", repair::repairs().into_iter().map(Message::Peer).collect());
     add(
         "topology",
-        topologies().into_iter().map(|n| Message::Peer(PeerMessage::Topology(Box::new(n)))).collect(),
+        topology::topologies()
+            .into_iter()
+            .map(|n| Message::Peer(PeerMessage::Topology(Box::new(n))))
+            .collect(),
     );
-    add("vote", votes().into_iter().map(|vote| Message::Peer(PeerMessage::Vote(Box::new(vote)))).collect());
+    add(
+        "vote",
+        topology::votes().into_iter().map(|vote| Message::Peer(PeerMessage::Vote(Box::new(vote)))).collect(),
+    );
     add("request", requests().into_iter().map(Message::Request).collect());
     add("response", responses().into_iter().map(Message::Response).collect());
     add("truncate", truncates().into_iter().map(Message::Peer).collect());
@@ -65,6 +72,10 @@ pub fn all() -> Vec<(String, Message)> {
     add("truncate_refused", truncate_refusals().into_iter().map(Message::Response).collect());
     add("repair_request", repair::repair_requests().into_iter().map(Message::Request).collect());
     add("repair_response", repair::repair_responses().into_iter().map(Message::Response).collect());
+    add("stand_in", vec![Message::Peer(PeerMessage::Writes(stand_in_write()))]);
+    add("gossip", vec![Message::Peer(PeerMessage::Gossip(Box::new(topology::gossip())))]);
+    add("admin_request", admin::requests().into_iter().map(Message::Request).collect());
+    add("admin_response", admin::responses().into_iter().map(Message::Response).collect());
     named
 }
 
@@ -113,11 +124,10 @@ fn hello_replies() -> Vec<HelloReply> {
         HandshakeRefusal::NoSuchShard { shard: 3, shards: 2 },
         HandshakeRefusal::TooManyConnections { connections_max: 1024 },
         HandshakeRefusal::ShuttingDown,
+        HandshakeRefusal::NodeRunning { addr: "h:1".to_owned() },
     ];
-    let ring = PeerRing { hash: 0x88, placement_hash: 0x99, keyspaces: vec![(KS, 3), (KeyspaceId(2), 1)] };
-    std::iter::once(HelloReply::Welcome(welcome.clone()))
+    std::iter::once(HelloReply::Welcome(welcome))
         .chain(refusals.into_iter().map(HelloReply::Refused))
-        .chain([HelloReply::OtherRing(welcome, ring)])
         .collect()
 }
 
@@ -132,6 +142,11 @@ fn writes() -> WriteBatch {
         ..ReplicaWrite::from_record(KS, "k4".into(), record())
     };
     WriteBatch { epoch: epoch(), batch: 1, ring_hash: 0x77, writes: vec![put, plain, hint, repair] }
+}
+
+fn stand_in_write() -> WriteBatch {
+    let write = ReplicaWrite::from_record(KS.for_stand_ins(), "k1".into(), record());
+    WriteBatch { writes: vec![ReplicaWrite { purpose: Purpose::StandIn, ..write }], ..writes() }
 }
 
 /// One of each refusal: their numbers are frozen with the messages that carry them.
@@ -244,8 +259,9 @@ fn truncates() -> Vec<PeerMessage> {
     let (keyspace, mark) = (KS, TruncationMark(version(1000).timestamp));
     vec![
         PeerMessage::Truncate { keyspace, mark, time_left_ms: 2000 },
-        PeerMessage::Truncated { keyspace, mark, refused: None },
-        PeerMessage::Truncated { keyspace, mark, refused: Some(Refusal::LogFailed) },
+        PeerMessage::Truncated { keyspace, mark, refused: None, epoch: None },
+        PeerMessage::Truncated { keyspace, mark, refused: Some(Refusal::LogFailed), epoch: None },
+        PeerMessage::Truncated { keyspace, mark, refused: None, epoch: Some(3) },
     ]
 }
 
@@ -258,57 +274,6 @@ fn truncate_request() -> Request {
 fn truncate_refusals() -> Vec<Response> {
     let of = |(number, refusal)| Response { number, body: ResponseBody::Refused(refusal), receipt: None };
     [(31, Refusal::Protected), (32, Refusal::PeerTooOld { node: "n2".to_owned() })].map(of).into()
-}
-
-const DISK: DiskId = DiskId(0x0102_0304_0506_0708_090a_0b0c_0d0e_0f10);
-
-fn admit() -> Step {
-    Step::Admit { node: N2, disk: DiskId(7) }
-}
-
-fn topologies() -> Vec<TopologyMessage> {
-    let member = TopologyMember {
-        node: N1,
-        disk: Some(DISK),
-        since: 1,
-        capacity: Capacity::from(1.5),
-        zone: Some("z1".to_owned()),
-        vnodes: vec![PartitionId(0), PartitionId(4095)],
-    };
-    let unfounded = TopologyMember { node: N2, disk: None, zone: None, vnodes: Vec::new(), ..member.clone() };
-    let settled = PlacementView { partition: PartitionId(9), n: 1, since: 8, replicas: vec![N1], next: None };
-    let joint = PlacementView { partition: PartitionId(10), next: Some(vec![N2]), ..settled.clone() };
-    vec![
-        TopologyMessage::Current { epoch: 8, hash: 0x77 },
-        TopologyMessage::Decided { epoch: 2, parent: 0x77, step: Step::Found { disks: vec![(N1, DISK)] } },
-        TopologyMessage::Decided { epoch: 9, parent: 0x77, step: admit() },
-        TopologyMessage::Whole(TopologyView {
-            epoch: 8,
-            members: vec![member, unfounded],
-            places: vec![settled, joint],
-        }),
-        TopologyMessage::Disks(DiskReport {
-            epoch: 8,
-            hash: 0x77,
-            own: DiskMark { disk: DISK, generation: Generation(5), durable: 900 },
-            reported: Some(DiskMark { disk: DiskId(7), generation: Generation(4), durable: 300 }),
-            recorded: Some(DiskId(7)),
-            asks: true,
-        }),
-    ]
-}
-
-fn votes() -> Vec<Vote> {
-    let ballot = Ballot { round: 3, node: N1, disk: DISK };
-    let phases = [
-        Phase::Prepare,
-        Phase::Promise { accepted: None },
-        Phase::Promise { accepted: Some((ballot, admit())) },
-        Phase::Accept { step: admit() },
-        Phase::Accepted,
-        Phase::Nack { promised: Ballot { round: 4, node: N2, disk: DiskId(7) } },
-    ];
-    phases.map(|phase| Vote { epoch: 9, parent: 0x77, ballot, disk: DISK, phase }).into()
 }
 
 fn requests() -> Vec<Request> {

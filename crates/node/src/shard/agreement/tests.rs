@@ -4,7 +4,7 @@ use std::collections::BTreeMap;
 
 use bytes::Bytes;
 use quorate_coordinator::{CoordinatorConfig, KeyspacePolicy};
-use quorate_ring::Member;
+use quorate_ring::{Member, Ring};
 use quorate_store::{Store, StoreConfig};
 use quorate_types::{KeyspaceId, Refusal, Timestamp};
 use quorate_wire::{FullIf, LinkEpoch, PROTOCOL_MAX, ReadResult};
@@ -55,23 +55,26 @@ impl World {
         world
     }
 
+    fn listed(&self) -> Arc<Topology> {
+        let policy = KeyspacePolicy { n: self.ring.n(KEYSPACE).unwrap(), ..KeyspacePolicy::default() };
+        Arc::new(Topology::unnamed(Arc::clone(&self.ring), &[(KEYSPACE, policy)].into()))
+    }
+
     fn start_empty(&mut self, node: u32) {
         self.disks += 1;
-        let first = AgreementStart::first(NodeId(node), DiskId(self.disks), &self.ring);
+        let first = AgreementStart::first(NodeId(node), DiskId(self.disks), &self.listed(), &[]);
         self.start(node, first.in_empty, 0);
     }
 
     fn start(&mut self, node: u32, payload: Vec<u8>, log_end: u64) {
         self.starts += 1;
-        let own = CoordinatorConfig::new(NodeId(node));
-        let policy = KeyspacePolicy { n: self.ring.n(KEYSPACE).unwrap(), ..KeyspacePolicy::default() };
-        let coordinator = CoordinatorConfig { keyspaces: BTreeMap::from([(KEYSPACE, policy)]), ..own };
+        let coordinator = CoordinatorConfig::new(NodeId(node));
         let config = ShardConfig::new(coordinator, Generation(self.starts), 0, 1);
         let store = Store::new(StoreConfig { hash_seed: 7, shard: 0, shards: 1 });
         let spare = DiskId(1_000 + u128::from(self.starts));
-        let start = AgreementStart::new(&payload, log_end, spare, &self.ring).unwrap();
+        let start = AgreementStart::new(&payload, log_end, spare, Some(&self.listed()), &[]).unwrap();
         let disk = start.saved.disk;
-        let shard = Shard::new(config, Arc::clone(&self.ring), store, Timestamp(0)).with_agreement(&start);
+        let shard = Shard::with_agreement(config, &start, store, Timestamp(0));
         self.nodes.insert(node, Node { shard, payload, disk });
         for peer in self.nodes.keys().copied().filter(|peer| *peer != node).collect::<Vec<_>>() {
             self.link_up(node, peer);
@@ -143,6 +146,10 @@ impl World {
                 let mut out = Effects::new();
                 let shard = &mut self.nodes.get_mut(&node).unwrap().shard;
                 shard.end_tick(self.now, &mut out);
+                // The agreement gets the progress of its own shard in the next tick.
+                if shard.next_agreement() <= Some(self.now.mono) {
+                    shard.end_tick(self.now, &mut out);
+                }
                 assert!(shard.next_agreement().is_none_or(|at| at > self.now.mono), "a tick without end");
                 self.carry_out(node, out);
             }
@@ -198,9 +205,11 @@ fn members_that_are_all_linked_found_the_cluster_and_nothing_is_behind() {
 
 #[test]
 fn nobody_speaks_of_topologies_to_older_peers_and_nothing_is_founded() {
-    let mut world = World::new(3, PROTOCOL_REPAIR - 1);
+    let mut world = World::new(3, PROTOCOL_TOPOLOGY - 1);
     assert_eq!(world.epochs(), [1; 3]);
-    let is_of_it = |message: &PeerMessage| matches!(message, PeerMessage::Topology(_) | PeerMessage::Vote(_));
+    let is_of_it = |message: &PeerMessage| {
+        matches!(message, PeerMessage::Topology(_) | PeerMessage::Vote(_) | PeerMessage::Gossip(_))
+    };
     world.is_silent = true;
     world.run();
     assert!(!world.waiting.is_empty() && !world.waiting.iter().any(|(_, _, message)| is_of_it(message)));
@@ -210,7 +219,7 @@ fn nobody_speaks_of_topologies_to_older_peers_and_nothing_is_founded() {
 
 #[test]
 fn a_cluster_that_misses_a_member_is_not_founded_before_it_comes() {
-    let mut world = World::new(4, PROTOCOL_REPAIR - 1);
+    let mut world = World::new(4, PROTOCOL_TOPOLOGY - 1);
     world.protocol = PROTOCOL_MAX;
     let nodes: Vec<Node> = (1..=4).map(|node| world.stop(node)).collect();
     for (node, stopped) in (1..=3).zip(nodes) {
@@ -233,7 +242,7 @@ fn an_emptied_node_of_a_founded_cluster_is_admitted_and_refuses_reads_until_it_h
     world.run();
     assert_eq!(world.epochs(), [3, 3, 3, 3]);
     let topology = Arc::clone(&world.active_topology(node).topology);
-    let tag = topology.tag_for(old_tag);
+    let tag = topology.tag();
     assert_eq!(world.read(node, tag), Some(ReadResult::Refused(Refusal::CatchingUp)));
     assert_eq!(world.read(node, !tag), NOTHING, "every replica is asked");
     let mismatch = Refusal::RingMismatch { theirs: old_tag, ours: tag };

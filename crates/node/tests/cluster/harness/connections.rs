@@ -1,7 +1,5 @@
 //! Connections: dialling and closing.
 
-use quorate_node::peer_ring;
-
 use super::*;
 
 impl Cluster {
@@ -48,12 +46,10 @@ impl Cluster {
         let inbound = Event::LinkUp { link, peer: end(self, from), direction };
         self.push_to(to, Duration::ZERO, What::Event(inbound));
         let epoch = LinkEpoch { generation: Generation(self.generation(from.node)), connection };
-        let (ours, theirs) = (&self.nodes[from.node].ring, &self.nodes[to.node].ring);
-        let ring = (ours.hash() != theirs.hash()).then(|| peer_ring(theirs));
         vec![Event::LinkUp {
             link,
             peer: end(self, to),
-            direction: Direction::outbound(epoch, self.plan.protocol, ring),
+            direction: Direction::Outbound { epoch, protocol: self.plan.protocol },
         }]
     }
 
