@@ -22,7 +22,7 @@ use crate::shard::TopologyUpdate;
 pub struct LinkId(pub u64);
 
 /// Who dialled a link: that side sends the requests.
-#[derive(Clone, Debug, PartialEq, Eq)]
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Direction {
     /// This node: it sends pings, writes and reads on the link.
     Outbound {

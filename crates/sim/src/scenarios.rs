@@ -4,12 +4,6 @@
 //! Quorate and of other stores). `kvctl sim list` prints them; docs/simulation.md says how to add one.
 //!
 //! Known bugs of other stores that need a feature which Quorate does not have:
-//! - changes of membership: stale Merkle trees after a node rejoins, data lost when handoff and reaping meet (Riak);
-//!   hints for a node that leaves, that was replaced, or for a partition whose owner changes, cleanup racing the commit
-//!   log, bootstrap without a ring, inserts after a removal, equal tokens (ScyllaDB); a decommissioned node that comes
-//!   back, leaders with a partial view (Cassandra); quorums during a change of layout (Garage); two layouts at once, a
-//!   join that crashes at each step, a decommission with a replica down, a coordinator two layouts behind, read repair
-//!   to a node that joins, a wiped seed node;
 //! - compare-and-set: a second creation, a conditional delete, an update that is refused;
 //! - siblings: lost updates, and 10,000 blind writers of one key.
 

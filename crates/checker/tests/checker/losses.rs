@@ -1,8 +1,8 @@
-//! A lost disk only excuses later reads of keys that it held.
+//! A lost disk only excuses later reads of keys that it held, and a changed keyspace only what it no longer promises.
 
 use quorate_checker::history::{
-    Complete, CopyEvent, CopyTime, Event, Invoke, NodeEvent, NodeEventKind, Outcome, Request, StoredRecord,
-    Value,
+    Complete, CopyEvent, CopyTime, Event, Invoke, NodeEvent, NodeEventKind, Outcome, PlacementEvent, Request,
+    StoredRecord, Value,
 };
 use quorate_checker::{Invariant, Ruling, check};
 use quorate_types::{Key, Level, NodeId, Timestamp, Version};
@@ -110,4 +110,29 @@ fn disks_that_were_lost_after_a_read_do_not_excuse_what_it_missed() {
     assert_eq!(ruling(Invariant::Durability, &before), Ruling::Violated);
     let behind = [&first[..], &second, &wiped(5, 0), &wiped(6, 1), &get(7, 3, Level::Quorum, 1)];
     assert_ne!(ruling(Invariant::Durability, &behind), Ruling::Violated);
+}
+
+fn placed(at_ns: u64, n: u8) -> PlacementEvent {
+    PlacementEvent { at_ns, keyspace: None, n, sloppy: false }
+}
+
+#[test]
+fn while_n_changes_majorities_still_overlap_and_in_a_sloppy_keyspace_only_strict_levels() {
+    let judged = |change: PlacementEvent, level| {
+        let change = [Event::Placement(change)];
+        ruling(Invariant::Freshness, &[&put(1, 1, level), &put(3, 2, level), &change, &get(7, 3, level, 1)])
+    };
+    assert_eq!(judged(placed(5, 3), Level::Two), Ruling::Violated);
+    assert_ne!(judged(placed(5, 5), Level::Two), Ruling::Violated);
+    assert_eq!(judged(placed(5, 5), Level::Quorum), Ruling::Violated);
+    assert_ne!(judged(PlacementEvent { sloppy: true, ..placed(5, 3) }, Level::Quorum), Ruling::Violated);
+    assert_eq!(judged(PlacementEvent { sloppy: true, ..placed(5, 3) }, Level::All), Ruling::Violated);
+}
+
+#[test]
+fn a_write_to_stand_ins_must_reach_a_replica_in_the_end() {
+    let sloppy = [Event::Placement(PlacementEvent { sloppy: true, ..placed(0, 3) })];
+    let (first, second) = (put(1, 1, Level::Quorum), put(3, 2, Level::Quorum));
+    assert_eq!(ruling(Invariant::Durability, &[&sloppy, &first, &second, &finals(9, 1)]), Ruling::Violated);
+    assert_eq!(ruling(Invariant::Durability, &[&sloppy, &first, &second, &finals(9, 2)]), Ruling::Holds);
 }

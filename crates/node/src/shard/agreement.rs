@@ -306,6 +306,15 @@ impl AgreementDriver {
         voters.filter(|node| *node == self.machine.node() || self.linked.contains_key(node))
     }
 
+    /// The disk that a node has by its own word.
+    fn reported_disk(&self, node: NodeId) -> Option<DiskId> {
+        if node == self.machine.node() {
+            Some(self.machine.disk())
+        } else {
+            Some(self.machine.last_mark_of(node)?.disk)
+        }
+    }
+
     fn link_to(&self, peer: NodeId) -> Option<LinkId> {
         self.linked.get(&peer)?.links.last().copied()
     }

@@ -280,6 +280,12 @@ impl Shard {
             Err(why) => Outlined::Refused(why),
             Ok(()) => self.outlined(bucket, as_of, outline, ENTRIES_MAX as usize),
         };
+        // The copy is not complete without the truncations of its keyspace.
+        if matches!(result, Outlined::Ranges { .. })
+            && self.replica.store.truncation(bucket.keyspace).is_some()
+        {
+            self.send_held_marks(link, out);
+        }
         out.sends.push((link, PeerMessage::Outlined { id, result }));
     }
 

@@ -184,7 +184,7 @@ impl Shard {
                     self.deliver(now, self.config.node, write, Waiter::Handoff(slot), out);
                 }
                 Update::HintResult(slot, result) if self.hints.handoff.serves(slot.target) => {
-                    self.on_hint_result(slot, &result)
+                    self.on_hint_result(slot, &result);
                 }
                 Update::Hint(..) | Update::HintResult(..) => {}
             },
@@ -215,7 +215,7 @@ impl Shard {
         self.topology.is_report_due = true;
         self.links.all_outbound().for_each(|(_, outbound)| outbound.set_tag(now.mono, topology.tag()));
         self.coordinator.on_topology(now, &self.peers, &topology, &mut self.scratch.effects);
-        self.truncations.replan(&topology);
+        self.truncations.count(&topology);
         let members = topology.members().iter().map(|member| member.node);
         let rank = members.clone().filter(|node| *node < self.config.node).count();
         self.hints.handoff.set_rank(rank, members.len());

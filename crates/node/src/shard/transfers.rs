@@ -133,7 +133,9 @@ impl Shard {
                 buckets.entry(bucket).or_insert_with(new);
             }
         }
-        old.into_keys().for_each(|bucket| self.repair.machine.cancel_pulls(bucket));
+        for bucket in old.into_keys() {
+            self.repair.machine.cancel_pulls(bucket);
+        }
         let pending = buckets.values().filter(|transfer| transfer.phase != Phase::Complete).count();
         self.transfers = Transfers { buckets, pending, due: Mono(0) };
     }
@@ -205,8 +207,11 @@ impl Shard {
                     self.replica.log.append_seal(mark, NOBODY, &mut out.log);
                 }
             }
-            _ if sealed == Timestamp(0) && store.records_in(bucket) == 0 => {
-                self.complete_transfer(bucket, out)
+            _ if sealed == Timestamp(0)
+                && store.records_in(bucket) == 0
+                && !self.truncations.is_staged(keyspace) =>
+            {
+                self.complete_transfer(bucket, out);
             }
             _ => {
                 if purged > store.purged(keyspace, partition) {

@@ -90,8 +90,12 @@ pub(super) fn changes(draw: &mut Stream, plan: &mut Plan) {
     let founders = (nodes - pick(draw, &[0, 1, 1, 1, 2])).max(2);
     plan.membership.spares = nodes - founders;
     plan.membership.moves_max = pick(draw, &[None, Some(1_024), Some(4_096)]);
-    plan.cluster.keyspaces.iter_mut().for_each(|space| space.n = space.n.min(founders).min(nodes - 1));
     let (alters_n, is_sloppy, mut loses) = (draw.one_in(3), draw.one_in(4), draw.one_in(4));
+    let n_min = if loses { 2 } else { 1 };
+    plan.cluster
+        .keyspaces
+        .iter_mut()
+        .for_each(|space| space.n = space.n.clamp(n_min, founders.min(nodes - 1)));
     let (mut members, mut others): (Vec<usize>, Vec<usize>) = (1..=nodes).partition(|node| *node <= founders);
     if is_sloppy {
         plan.add_change(draw, 0, Change::Alter { space: 0, n: None, sloppy: Some(true) });
@@ -101,9 +105,11 @@ pub(super) fn changes(draw: &mut Stream, plan: &mut Plan) {
         let (node, space) = (pick(draw, &members), draw.below(plan.cluster.keyspaces.len() as u64) as usize);
         let can_shrink = plan.cluster.keyspaces.iter().all(|space| space.n < members.len());
         let change = match (draw.below(9), others.first().copied()) {
-            (0..3, _) if alters_n => {
-                Change::Alter { space, n: Some(1 + draw.below(members.len() as u64) as usize), sloppy: None }
-            }
+            (0..3, _) if alters_n => Change::Alter {
+                space,
+                n: Some(n_min.max(1 + draw.below(members.len() as u64) as usize)),
+                sloppy: None,
+            },
             (3, _) => Change::Set { node, capacity: pick(draw, &[1, 2, 3]) },
             (0 | 4 | 5, Some(with)) => Change::Replace { node, with, lost: loses },
             (1 | 6, _) | (_, None) if can_shrink => Change::Remove { node, lost: loses },
@@ -127,7 +133,7 @@ pub(super) fn changes(draw: &mut Stream, plan: &mut Plan) {
 }
 
 /// Stops a node that will be declared lost. It may come back with its data and its old topology, and then answers at ONE by
-/// itself: so clients ask for majorities.
+/// itself: so clients ask for majorities, of at least two replicas.
 fn lose(draw: &mut Stream, plan: &mut Plan, at_ms: u64, node: usize) {
     let back = Restart { after_ms: 500 + draw.below(6_000), ..Restart::default() };
     plan.add_fault(

@@ -104,7 +104,11 @@ pub(super) fn deletions(draw: &mut Stream, plan: &mut Plan, deadline_ms: u64) {
     }
     let at_ms = draw.below(plan.run_ms - away_ms - 1_000);
     let slow = Weather { least_us: 800 * deadline_ms, more_us: 20_000, ..Weather::default() };
-    Combinations { plan, ids: DELETION_IDS }.deletion(draw, at_ms, away_ms, slow);
+    let mut combinations = Combinations { plan, ids: DELETION_IDS };
+    combinations.deletion(draw, at_ms, away_ms, slow);
+    if is_quick {
+        combinations.late_pulls(draw);
+    }
 }
 
 struct Combinations<'a> {
@@ -197,6 +201,34 @@ impl Combinations<'_> {
             self.ask(back_ms + 150 + 30 * read, request(writer, key, Level::Quorum, RequestKind::Get));
         }
         self.plan.add_fault(back_ms + 3_500, link(Weather::default()));
+    }
+
+    /// Writes that reach one replica alone; some answers to the pulls of the others arrive after these keys are deleted and
+    /// purged. A purge needs all replicas for seconds, so this follows the other faults.
+    fn late_pulls(&mut self, draw: &mut Stream) {
+        let Some(space) = self.plan.cluster.keyspaces.iter().position(|space| !space.hinted_handoff) else {
+            return;
+        };
+        let (at_ms, writer) = (self.plan.run_ms + 3_000, self.plan.random_node(draw));
+        let (pulls_ms, deletes_ms) =
+            (at_ms + 3_000, at_ms + 3_300 + self.plan.cluster.tuning.repair_interval_ms);
+        let late = Weather { reordering: 150_000, reorder_by_us: 9_000_000, ..Weather::default() };
+        self.plan.add_fault(at_ms - 3_000, Fault::Weather(Weather::default()));
+        self.plan
+            .add_fault(at_ms, Fault::Cut { ways: Cut::Sides { side: vec![writer] }, ms: 100, flap_ms: 0 });
+        for node in 1..=self.plan.cluster.nodes {
+            self.plan.add_fault(at_ms - 3_000, Fault::Clock { node, error: ClockError::None });
+            self.plan.add_fault(pulls_ms, Fault::Link { from: writer, to: node, weather: late });
+        }
+        self.plan.add_fault(deletes_ms, Fault::Weather(Weather::default()));
+        for key in 0..32 {
+            let request = |level, what| ClientRequest {
+                space,
+                ..ClientRequest::new(0, writer, format!("pulled-{key}"), level, what)
+            };
+            self.ask(at_ms + 1 + key, request(Level::One, PUT));
+            self.ask(deletes_ms + 1 + key, request(Level::All, RequestKind::Delete));
+        }
     }
 
     /// Adds a request with the next id.

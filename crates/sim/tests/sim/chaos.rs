@@ -49,7 +49,6 @@ const RARE: &[&str] = &[
     "disk rotten under a running replica",
     "hints_dropped",
     "hints_expired",
-    "hints_rerouted",
     "limit_peer_bytes",
     "stragglers_cut",
     "background_skipped",

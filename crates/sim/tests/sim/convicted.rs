@@ -17,6 +17,7 @@ const BUGS: &[(&str, &str)] = &[
     ("monotonic-read-without-its-repair", "RepairNotAwaited"),
     ("ours-duplicated-put", "DuplicateRestamped"),
     ("overload-and-retries", "RetryRestamped"),
+    ("ring-add-remove", "FinishWithoutPull"),
     ("riak-lost-put-acks", "DuplicateRestamped"),
     ("riak-handoff-merge-order", "OverwrittenUncompared"),
     ("scylla-hints-drained-too-early", "HintsForgottenAtStart"),
@@ -24,6 +25,7 @@ const BUGS: &[(&str, &str)] = &[
     ("scylla-partial-replay-counted", "FailedHintIsDelivered"),
     ("scylla-tombstone-gc-needs-all-sources", "TombstonesNotInCheckpoint"),
     ("scylla-tombstone-gc-needs-all-sources", "TombstonesNotReplayed"),
+    ("sloppy-then-permanent", "DroppedWithoutHandover"),
     ("voldemort-no-hint-for-delete", "NoHintForDelete"),
     ("voldemort-quota-fail-no-hint", "NoHintForRefused"),
 ];

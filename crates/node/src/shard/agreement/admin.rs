@@ -167,7 +167,8 @@ impl Shard {
         let mut down: Vec<String> =
             down.filter_map(|node| Some(topology.member(*node)?.name.clone())).collect();
         down.sort();
-        let (votes, required, names) = (reachable.len(), topology.votes_required(), down.join(","));
+        let (votes, required, names) =
+            (self.reachable_votes(agreement), topology.votes_required(), down.join(","));
         let is_current =
             |node| agreement.linked.get(node).is_none_or(|linked| linked.topology_hash == topology.hash());
         let (kind, problem, advice) = match (change, votes >= required) {
@@ -196,7 +197,9 @@ impl Shard {
             (Change::Force(_), false) | (_, true) => return Ok(()),
             (_, false) => (
                 Unavailable,
-                format!("a change needs {required} members, and this node reaches {votes}"),
+                format!(
+                    "a change needs {required} members that still have their disks, and this node reaches {votes}"
+                ),
                 format!(
                     "start the others or, if they are gone for good, run `kvctl topology force --lost {names}`"
                 ),
@@ -209,6 +212,17 @@ impl Shard {
         agreement.linked_voters().filter(|node| self.peers.is_alive(*node)).collect()
     }
 
+    /// A member with a new disk has no vote, unless all members are reachable.
+    fn reachable_votes(&self, agreement: &AgreementDriver) -> usize {
+        let (topology, reachable) = (&agreement.active, self.reachable_voters(agreement));
+        let has_vote = |node: &&NodeId| {
+            let registered = topology.member(**node).and_then(|member| member.disk);
+            reachable.len() == topology.voters().len()
+                || registered == agreement.reported_disk(**node).or(registered)
+        };
+        reachable.iter().filter(has_vote).count()
+    }
+
     fn cluster_report(&self, now: Mono, agreement: &AgreementDriver) -> ClusterReport {
         ClusterReport {
             node: self.config.node,
@@ -216,7 +230,7 @@ impl Shard {
             moves: self.moves(&agreement.active),
             gossip: self.gossip_rows(now, agreement),
             votes_required: agreement.active.votes_required() as u32,
-            votes_reachable: self.reachable_voters(agreement).len() as u32,
+            votes_reachable: self.reachable_votes(agreement) as u32,
         }
     }
 

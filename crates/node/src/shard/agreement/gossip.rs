@@ -145,11 +145,7 @@ impl Shard {
                 is_suspected: table.is_suspected(now, node),
                 is_linked: self.peers.is_alive(node),
                 has_dialled: is_own || self.links.is_dialled_by(node),
-                disk: if is_own {
-                    Some(machine.disk())
-                } else {
-                    machine.last_mark_of(node).map(|mark| mark.disk).or(disk)
-                },
+                disk: agreement.reported_disk(node).or(disk),
                 contact: if is_own { Some(agreement.gossip.own_contact()) } else { contact() },
             }
         };
