@@ -114,6 +114,14 @@ groups:
         annotations:
           summary: "{{ $labels.instance }}: The node lost its disk, or was started with an older copy of it, and its copies are still incomplete."
           action: "Start the nodes that are down: it reads its partitions from all other replicas."
+      - alert: QuorateMovesWait
+        expr: "quorate_topology_partitions_to_move > 0 and increase(quorate_topology_copies_moved_total[15m]) == 0"
+        for: 15m
+        labels:
+          severity: warning
+        annotations:
+          summary: "{{ $labels.instance }}: Copies must move, and none has moved for 15 minutes."
+          action: "`kvctl topology` shows the member that they wait for. Start it, remove it with `--lost`, or run `kvctl topology undo`."
       - alert: QuorateFramesDropped
         expr: "rate(quorate_peer_frames_dropped_total[5m]) > 0"
         for: 5m

@@ -20,6 +20,9 @@ use serde_json::Value;
 use tempfile::TempDir;
 use tokio::runtime::Runtime;
 
+#[path = "harness/members.rs"]
+mod members;
+
 /// How long a condition may take to become true before the test fails.
 pub const PATIENCE: Duration = Duration::from_mins(1);
 
@@ -95,6 +98,8 @@ pub struct Launch {
     pub program: Option<PathBuf>,
     /// A wrapper command that prepares the environment and then executes the replica.
     pub before: Vec<OsString>,
+    /// Whether it gets its address by a flag, and no configuration file.
+    pub has_no_file: bool,
     /// Further arguments.
     pub arguments: Vec<OsString>,
     pub environment: Vec<(OsString, OsString)>,
@@ -211,7 +216,22 @@ impl Cluster {
 
     /// Starts replica `k` and returns when it says that it is ready.
     pub fn spawn(&mut self, k: usize) {
-        let mut child = self.command(k).stdout(Stdio::piped()).spawn().expect("replica starts");
+        self.spawn_together(&[k]);
+    }
+
+    /// The same for several replicas at once.
+    pub fn spawn_together(&mut self, ks: &[usize]) {
+        for &k in ks {
+            self.replicas[k - 1] =
+                Some(self.command(k).stdout(Stdio::piped()).spawn().expect("replica starts"));
+        }
+        for &k in ks {
+            self.await_ready_line(k);
+        }
+    }
+
+    fn await_ready_line(&mut self, k: usize) {
+        let mut child = self.replicas[k - 1].take().expect("the replica runs");
         let mut stdout = BufReader::new(child.stdout.take().expect("stdout is piped"));
         let (said, ready_line) = mpsc::channel();
         std::thread::spawn(move || {
@@ -230,11 +250,18 @@ impl Cluster {
 
     /// The command that runs replica `k`.
     pub fn command(&self, k: usize) -> Command {
-        let Launch { program, before, arguments, environment } = &self.launches[k - 1];
-        let replica = program.clone().unwrap_or_else(|| env!("CARGO_BIN_EXE_replica").into()).into();
+        let Launch { program, before, has_no_file, arguments, environment } = &self.launches[k - 1];
+        let replica = program.clone().unwrap_or_else(|| binary("replica")).into();
         let mut line = before.iter().cloned().chain([replica]);
         let mut command = Command::new(line.next().expect("the replica at least"));
-        command.args(line).arg("--config").arg(self.config()).args(["--node", &format!("n{k}")]);
+        command.args(line).args(["--node", &format!("n{k}")]);
+        if *has_no_file {
+            let data = self.folder().join("data");
+            std::fs::create_dir_all(&data).expect("a folder without cluster.toml");
+            command.current_dir(data).args(["--addr", &self.addr(k), "--data-dir"]).arg(self.data_dir(k));
+        } else {
+            command.arg("--config").arg(self.config());
+        }
         command.args(arguments).envs(environment.iter().map(|(name, value)| (name, value)));
         let log = std::fs::OpenOptions::new().create(true).append(true).open(self.log(k));
         command.stderr(Stdio::from(log.expect("log")));
@@ -290,7 +317,7 @@ impl Cluster {
         let is_offline = ["check", "wal"].contains(&args[0]);
         let config =
             if is_offline { Vec::new() } else { vec![OsString::from("--config"), self.config().into()] };
-        let mut child = Command::new(env!("CARGO_BIN_EXE_kvctl"))
+        let mut child = Command::new(binary("kvctl"))
             .args(config)
             .args(args)
             .env_remove("KV_ENDPOINTS")
@@ -421,6 +448,12 @@ impl Ran {
     pub fn json(&self) -> Value {
         serde_json::from_str(&self.stdout).unwrap_or_else(|e| panic!("{e}: {self:?}"))
     }
+}
+
+/// `replica` or `kvctl`: in the directory `TEST_BINARIES`, else the one that was built with the tests.
+pub fn binary(name: &str) -> PathBuf {
+    let built = || Path::new(env!("CARGO_BIN_EXE_replica")).with_file_name(name);
+    std::env::var_os("TEST_BINARIES").map_or_else(built, |dir| Path::new(&dir).join(name))
 }
 
 /// The number of node `k`.

@@ -1,5 +1,6 @@
 //! Clusters of real `replica` processes: kill them, freeze them, start them again.
 
+mod addresses;
 mod all_killed;
 mod bad_input;
 mod clocks;
@@ -13,13 +14,17 @@ mod hints;
 mod history;
 #[path = "../harness/http.rs"]
 mod http;
+mod joining;
 mod kvctl;
 mod logs;
+mod members;
 mod one_killed;
 mod process;
 mod released;
 mod repairing;
 mod rolling;
 mod service;
+mod topology_manual;
+mod transcript;
 mod truncating;
 mod upgrade;

@@ -5,7 +5,7 @@ use std::net::TcpStream;
 use std::sync::atomic::{AtomicBool, Ordering};
 
 use quorate_client::{Client, ClientConfig, ClientError, Options};
-use quorate_types::{Level, Refusal};
+use quorate_types::Level;
 
 use crate::harness::{Cluster, PATIENCE, Spec, node_id};
 
@@ -36,10 +36,9 @@ fn put_order(cluster: &Cluster, by: usize) -> Result<(), ClientError> {
 }
 
 #[test]
-fn a_rolling_restart_with_one_more_keyspace_refuses_no_write_of_the_others() {
-    let mut cluster = Cluster::start(&Spec::default());
-    let config = std::fs::read_to_string(cluster.config()).expect("written by the harness");
-    std::fs::write(cluster.config(), config + KEYSPACE).expect("written");
+fn a_rolling_restart_with_one_more_keyspace_and_another_capacity_refuses_no_write() {
+    let mut cluster = Cluster::with_keys(&Spec::default());
+    cluster.edit_config(|text| text + "capacity = 2\n" + KEYSPACE);
     let (addrs, done) = ((1..=4).map(|k| cluster.addr(k)).collect::<Vec<_>>(), AtomicBool::new(false));
     std::thread::scope(|scope| {
         let writer = scope.spawn(|| {
@@ -52,15 +51,9 @@ fn a_rolling_restart_with_one_more_keyspace_refuses_no_write_of_the_others() {
             cluster.spawn(k);
             cluster.await_whole();
             if k == 1 {
-                let refused = put_order(&cluster, 1).expect_err("no other node has the keyspace");
-                let ClientError::Rejected { reason: Refusal::RingMismatch { .. }, .. } = refused else {
-                    panic!("{refused:?}")
-                };
-                let refused = put_order(&cluster, 2).expect_err("n2 does not know it");
-                assert!(
-                    matches!(refused, ClientError::Rejected { reason: Refusal::UnknownKeyspace, .. }),
-                    "{refused:?}"
-                );
+                cluster.await_that("all nodes have the keyspace", || {
+                    (1..=4).all(|by| put_order(&cluster, by).is_ok())
+                });
             }
         }
         done.store(true, Ordering::Relaxed);

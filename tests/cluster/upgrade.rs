@@ -11,7 +11,7 @@ use quorate_client::{Client, ClientConfig, ClientError, Options, Read, Written};
 use quorate_types::{Level, Record, Refusal};
 
 use crate::founding::status_field;
-use crate::harness::{Cluster, Spec, node_id};
+use crate::harness::{Cluster, Launch, Spec, node_id};
 
 const NODES: usize = 4;
 const CLIENTS: usize = 4;
@@ -212,13 +212,13 @@ impl Load {
         }
     }
 
-    /// Restarts a node with this program, or with today's, and waits until clients have written with it.
-    fn restart(&self, cluster: &mut Cluster, k: usize, program: Option<PathBuf>) {
+    /// Restarts a node in this way, and waits until clients have written with it.
+    fn restart(&self, cluster: &mut Cluster, k: usize, launch: Launch) {
         self.restarts[k - 1].fetch_add(1, Ordering::SeqCst);
         assert_eq!(cluster.terminate(k), Some(0));
         (1..=NODES).filter(|&other| other != k).for_each(|other| cluster.await_peers_up(other, NODES - 2));
-        self.is_released[k - 1].store(program.is_some(), Ordering::SeqCst);
-        cluster.launch(k).program = program;
+        self.is_released[k - 1].store(launch.program.is_some(), Ordering::SeqCst);
+        *cluster.launch(k) = launch;
         cluster.spawn(k);
         cluster.await_whole();
         self.restarts[k - 1].fetch_add(1, Ordering::SeqCst);
@@ -238,9 +238,9 @@ fn block_on<T>(future: impl Future<Output = T>) -> T {
 }
 
 /// A cluster of the release, and clients that have written some keys at ALL.
-fn start_released(spec: &Spec) -> (Cluster, Load) {
+fn start_released(spec: &Spec, old: &Launch) -> (Cluster, Load) {
     let mut cluster = Cluster::prepare(spec);
-    (1..=NODES).for_each(|k| cluster.launch(k).program = Some(released()));
+    (1..=NODES).for_each(|k| *cluster.launch(k) = old.clone());
     cluster.start_all();
     let load = Load::new(&cluster);
     block_on(async {
@@ -255,7 +255,19 @@ fn start_released(spec: &Spec) -> (Cluster, Load) {
 #[test]
 #[ignore = "RELEASED_REPLICA must name a released `replica`: .ci/nightly builds one"]
 fn a_released_cluster_is_upgraded_under_load_without_a_stale_read_and_founds_its_topology() {
-    let (mut cluster, load) = start_released(&Spec { shards: 2, ..Spec::default() });
+    upgrade_and_grow(&Launch { program: Some(released()), ..Launch::default() });
+}
+
+#[test]
+fn a_cluster_that_speaks_protocol_2_is_upgraded_under_load_and_grows() {
+    upgrade_and_grow(&Launch {
+        environment: vec![("KV__CLUSTER__PROTOCOL_MAX".into(), "2".into())],
+        ..Launch::default()
+    });
+}
+
+fn upgrade_and_grow(old: &Launch) {
+    let (mut cluster, load) = start_released(&Spec { shards: 2, ..Spec::default() }, old);
     std::thread::scope(|scope| {
         let over = Over(&load);
         for number in 0..CLIENTS {
@@ -263,16 +275,19 @@ fn a_released_cluster_is_upgraded_under_load_without_a_stale_read_and_founds_its
             scope.spawn(move || block_on(load.run(number)));
         }
         load.await_writes(&cluster);
-        load.restart(&mut cluster, 1, None);
-        load.restart(&mut cluster, 2, None);
-        load.restart(&mut cluster, 2, Some(released()));
+        load.restart(&mut cluster, 1, Launch::default());
+        load.restart(&mut cluster, 2, Launch::default());
+        load.restart(&mut cluster, 2, old.clone());
         assert_eq!(status_field(&cluster, "topology_epoch")[0], 1, "two nodes know of no topology");
         for k in 2..=NODES {
-            load.restart(&mut cluster, k, None);
+            load.restart(&mut cluster, k, Launch::default());
         }
         cluster
             .await_that("the cluster is founded", || status_field(&cluster, "topology_epoch") == [2; NODES]);
         load.await_writes(&cluster);
+        let new = cluster.add_node("--join @.1:7381");
+        cluster.spawn(new);
+        cluster.await_members(&[1, 2, 3, 4, 5]);
         drop(over);
     });
     block_on(async {

@@ -26,6 +26,7 @@ mod network;
 mod proxied;
 mod proxy;
 mod settings;
+mod topology;
 mod verdict;
 
 #[allow(dead_code, reason = "shared: not every test uses all of it")]
@@ -67,6 +68,7 @@ const CASES: &[(&str, Case<Settings>)] = cases![
     disks::acknowledged_writes_survive_a_power_cut_of_all_replicas,
     disks::replicas_that_do_not_sync_are_detected_by_a_power_cut,
     clocks::clocks_that_jump_an_hour_break_no_promise,
+    topology::members_change_without_client_errors_and_few_copies_move,
 ];
 
 /// Network and PID namespaces, so that all processes end with this one; if not permitted, only a mount namespace.

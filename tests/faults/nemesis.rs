@@ -7,17 +7,17 @@
 
 use std::collections::BTreeMap;
 use std::fs::File;
-use std::io::Write;
+use std::io::{BufReader, Write};
 use std::path::{Path, PathBuf};
 use std::process::{Child, Command, Stdio};
 use std::time::{Duration, Instant};
 
 use libtest_mimic::Failed;
-use quorate_checker::history::NodeEventKind;
+use quorate_checker::history::{History, Limits, NodeEventKind, read};
 use quorate_wal::testkit::SplitMix;
 
 use crate::epilogue;
-use crate::harness::{Cluster, Spec};
+use crate::harness::{Cluster, Spec, binary};
 use crate::settings::Settings;
 use crate::tools::{PATIENCE, poll};
 use crate::verdict::{self, Judged};
@@ -159,8 +159,17 @@ impl Nemesis {
         Ok(violation)
     }
 
+    /// Ends the load, and returns what it has recorded.
+    pub fn load_history(&mut self) -> Result<History, Failed> {
+        self.end_load()?;
+        Ok(read(BufReader::new(File::open(&self.history)?), Limits::default())?)
+    }
+
     fn settle(&mut self) -> Result<(), Failed> {
-        self.cluster.await_whole();
+        let running = self.cluster.running();
+        for &k in &running {
+            self.cluster.await_peers_up(k, running.len() - 1);
+        }
         // On a slow machine the load continues until there is enough to check.
         self.cluster.await_that("the load has written enough", || self.keys() >= KEYS_MIN);
         self.end_load()?;
@@ -220,8 +229,14 @@ fn said(cluster: &Cluster) -> PathBuf {
 
 fn load(cluster: &Cluster, history: &Path, seed: u64, settings: &Settings) -> Result<Child, Failed> {
     let log = File::create(said(cluster))?;
-    let mut command = Command::new(env!("CARGO_BIN_EXE_kvctl"));
-    command.arg("--config").arg(cluster.config()).args(["--timeout", "1s", "bench", "--preset", "mixed"]);
+    let mut command = Command::new(binary("kvctl"));
+    command.arg("--config").arg(cluster.config()).args([
+        "--timeout",
+        settings.timeout,
+        "bench",
+        "--preset",
+        "mixed",
+    ]);
     command.args(["--duration", LOAD_TIME_MAX, "--keys", HOT_KEYS, "--value-size", "64"]);
     command.args(["--connections", "8", "--in-flight", "4", "-o", "json", "--events"]);
     command.args(["--rate", &settings.rate.to_string(), "--seed", &seed.to_string(), "--history"]);

@@ -15,6 +15,8 @@ pub struct Settings {
     pub rounds: u64,
     /// Requests per second.
     pub rate: u64,
+    /// The timeout of a request.
+    pub timeout: &'static str,
 }
 
 impl Settings {
@@ -25,6 +27,7 @@ impl Settings {
             nemesis: Duration::from_secs(number("FAULTS_SECONDS", 3)?),
             rounds: number("FAULTS_ROUNDS", 1)?,
             rate: number("FAULTS_RATE", 300)?,
+            timeout: "1s",
         })
     }
 
@@ -37,7 +40,7 @@ impl Settings {
 
 impl fmt::Display for Settings {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        let Settings { seed, nemesis, rounds, rate } = self;
+        let Settings { seed, nemesis, rounds, rate, .. } = self;
         let seconds = nemesis.as_secs();
         write!(f, "FAULTS_SEED={seed} FAULTS_SECONDS={seconds} FAULTS_ROUNDS={rounds} FAULTS_RATE={rate}")
     }

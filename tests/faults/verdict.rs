@@ -1,6 +1,6 @@
 //! The result of a round: the checker's verdict, and a one-line summary of the history.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, HashSet};
 use std::fmt;
 use std::fs::File;
 use std::io::{BufRead, BufReader};
@@ -85,7 +85,7 @@ fn without_one_write(lines: &str) -> Result<String, Failed> {
     let mut lines: Vec<Value> = lines.lines().map(serde_json::from_str).collect::<Result<_, _>>()?;
     let outcome =
         |line: &Value, kind: &str| Some(line.get("complete")?["outcome"].get(kind)?["version"].clone());
-    let written: Vec<Value> = lines.iter().filter_map(|line| outcome(line, "written")).collect();
+    let written: HashSet<Value> = lines.iter().filter_map(|line| outcome(line, "written")).collect();
     let shown = lines.iter().rposition(|line| outcome(line, "found").is_some_and(|v| written.contains(&v)));
     let shown = shown.ok_or("no acknowledged write is read in the end")?;
     lines[shown]["complete"]["outcome"] = json!({ "not_found": {} });

@@ -9,6 +9,7 @@ use super::*;
 
 mod addresses;
 mod saved;
+mod topology;
 
 const ONE_NODE: &str = "[[node]]\nid = \"n1\"\naddr = \"127.0.0.1:7381\"\n[[keyspace]]\nn = 1\n";
 
@@ -65,10 +66,6 @@ fn unsupported_features_are_refused_by_name() {
         (
             "conflict = \"siblings\"",
             "conflict = \"siblings\" is not supported by this version; write conflict = \"lww\": the newest version wins",
-        ),
-        (
-            "sloppy = true",
-            "a sloppy quorum is not supported by this version; remove `sloppy`; hinted handoff brings missed writes to their replicas",
         ),
         (
             "read = \"SERIAL\"",
@@ -206,7 +203,7 @@ fn nodes_and_replicas_must_go_together() {
     );
     assert_eq!(
         refused("[cluster]\nname = \"x\"\n"),
-        "cluster.toml: no node; add at least one [[node]] with id and addr"
+        "cluster.toml: no node; add at least one [[node]] with id and addr, or seeds in [cluster]"
     );
     assert_eq!(
         refused(&format!("{node}capacity = 0\n")),

@@ -12,7 +12,6 @@ use crate::inbox::request_counts::AnswerCount;
 use crate::inbox::request_labels::Protocol;
 use crate::report::repair;
 use crate::state::limits::LIMITS;
-use crate::state::topology_log::partitions_to_move;
 
 fn bare(value: impl Into<Value>) -> Vec<Sample> {
     vec![Sample::bare(value)]
@@ -189,7 +188,7 @@ metrics! {
         "Epoch of the topology that the members have agreed on; 1: the cluster is not founded.";
     Topology Gauge "quorate_topology_members" ["state"] = Found(members),
         "Members that are active, leaving, lost or absent.";
-    Topology Gauge "quorate_topology_partitions_to_move" = Found(|s| bare(partitions_to_move(&s.topology))),
+    Topology Gauge "quorate_topology_partitions_to_move" = Found(|s| bare(s.counter("partitions_to_move"))),
         "Partitions of the cluster that are not yet where they belong; each keyspace counts separately.";
     Topology Counter "quorate_topology_copies_moved" = Found(|s| bare(s.topology.view().copies_moved)),
         "Copies of partitions that have moved in the cluster since its founding.";

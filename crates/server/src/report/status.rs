@@ -9,6 +9,7 @@ use quorate_wire::{HintStatus, KeyspaceStatus, NodeStatus, PeerStatus};
 
 use crate::report::process;
 use crate::state::NodeState;
+use crate::state::topology_log::partitions_to_move;
 
 /// The status with the counts of requests, which metrics have in more detail.
 pub(crate) fn with_requests(state: &NodeState, parts: Vec<(ShardStatus, Requests)>) -> NodeStatus {
@@ -98,6 +99,7 @@ fn counters(state: &NodeState, parts: &[ShardStatus]) -> Vec<(String, u64)> {
     sums.insert("resp_connections_max".to_owned(), state.info.config.resp.connections_max as u64);
     sums.insert("started_empty".to_owned(), state.info.started_empty.into());
     sums.insert("topology_epoch".to_owned(), state.peer_health.epoch());
+    sums.insert("partitions_to_move".to_owned(), partitions_to_move(&state.info.topology()));
     sums.insert("partitions_behind".to_owned(), state.peer_health.partitions_behind());
     sums.insert("clock_ahead_ms".to_owned(), state.peer_health.clock_ahead_ms().unwrap_or_default());
     if let Some(left) = state.peer_health.catch_up_left(state.clock.mono()) {

@@ -23,6 +23,7 @@ const FIXED: &[&str] = &[
     "scrapes_max",
     "clock_parked_max",
     "stragglers_max",
+    "admin_requests_max",
     "background_max",
 ];
 

@@ -148,3 +148,25 @@ fn a_scan_covers_nodes_that_go_down_or_come_back_while_it_runs() {
     client.down = Vec::new();
     assert_eq!(client.scans(&cursor, "COUNT 10").0.len(), both - 1);
 }
+
+#[test]
+fn a_node_that_leaves_gives_its_slots_to_the_others() {
+    let mut client = TestClient::of_cluster();
+    client.set_members(&[3, 2]);
+    let entries = [slots_entry(0, 8_191, 2), slots_entry(8_192, 16_383, 3)];
+    assert_eq!(client.call("CLUSTER SLOTS"), format!("*2\r\n{}", entries.concat()));
+}
+
+#[test]
+fn a_client_that_does_not_know_of_a_new_node_misses_no_key_in_a_scan() {
+    let mut client = TestClient::of_cluster();
+    for k in 0..300 {
+        client.call(&format!("SET key:{k} v"));
+    }
+    client.goes_to(2);
+    client.set_members(&[1, 2, 3, 4]);
+    let found = |client: &mut TestClient| client.call("SCAN 0 COUNT 1000").matches("key:").count();
+    assert_eq!(found(&mut client), 300);
+    client.call("CLUSTER SLOTS");
+    assert!((55..95).contains(&found(&mut client)));
+}

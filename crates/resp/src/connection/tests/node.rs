@@ -54,6 +54,10 @@ pub fn now() -> Now {
     Now { wall_ms: WALL_MS, ..Now::default() }
 }
 
+fn endpoint(node: u32) -> ClusterEndpoint {
+    ClusterEndpoint { node: NodeId(node), host: format!("10.0.0.{node}"), port: 7379 }
+}
+
 impl TestClient {
     pub fn new() -> TestClient {
         TestClient::with(Limits::default(), None)
@@ -86,12 +90,17 @@ impl TestClient {
 
     /// From here on the client speaks to node `own` of these three.
     pub fn goes_to(&mut self, own: u32) {
-        let endpoint =
-            |node| ClusterEndpoint { node: NodeId(node), host: format!("10.0.0.{node}"), port: 7379 };
         let others = (1..=3).rev().filter(|node| *node != own).map(endpoint).collect();
         let cluster = Some(ClusterMap::new(ClusterId(0xc), endpoint(own), others));
         self.settings = Arc::new(Settings { cluster, ..(*self.settings).clone() });
         self.reconnect();
+    }
+
+    /// The members change while the client stays connected.
+    pub fn set_members(&mut self, nodes: &[u32]) {
+        let endpoints = nodes.iter().copied().map(endpoint).collect();
+        let cluster = self.settings.cluster.as_ref().map(|map| map.with_endpoints(endpoints));
+        self.connection.set_settings(Arc::new(Settings { cluster, ..(*self.settings).clone() }));
     }
 
     fn of(settings: Settings) -> TestClient {
@@ -264,7 +273,10 @@ impl TestClient {
             }
             RequestBody::Explain { key, .. } => ResponseBody::Explain(Box::new(self.explained(&key))),
             RequestBody::Status => ResponseBody::Status(Box::new(self.status())),
-            other @ (RequestBody::Ring | RequestBody::Repair { .. } | RequestBody::Outline { .. }) => {
+            other @ (RequestBody::Ring
+            | RequestBody::Repair { .. }
+            | RequestBody::Outline { .. }
+            | RequestBody::Admin(_)) => {
                 panic!("unexpected request: {other:?}")
             }
         }

@@ -1,0 +1,134 @@
+//! Nodes that found or join a cluster without a list, and starts that are refused.
+
+use std::process::Stdio;
+
+use crate::harness::{Cluster, Spec, node_id};
+
+/// Every key on each of `nodes` listed nodes.
+pub fn listed(nodes: usize) -> Cluster {
+    Cluster::with_keys(&Spec { nodes, n: nodes, ..Spec::default() })
+}
+
+/// Nodes without a file, all started at once with the same seeds.
+pub fn unlisted(nodes: usize) -> Cluster {
+    let mut cluster = Cluster::prepare(&Spec { nodes: 0, ..Spec::default() });
+    cluster.edit_config(|_| format!("[cluster]\nseeds = [\"{}.1:7381\"]\n", cluster.subnet()));
+    let all: Vec<usize> = (0..nodes).map(|_| cluster.add_node("--join @.2:7381,@.1:7381")).collect();
+    cluster.set_flags(1, "--join @.2:7381,@.1:7381 --bootstrap --cluster test");
+    cluster.spawn_together(&all);
+    cluster.await_members(&all);
+    cluster.write_keys();
+    cluster
+}
+
+/// scylladb#7726: the first seed is down. scylladb#14945: a restart fails for a seed that is gone.
+#[test]
+fn nodes_join_at_once_past_dead_seeds_and_restart_without_any() {
+    let mut cluster = listed(3);
+    let new = ["--join @.99:7381,@.4:7381,@.1:7381", "--join @.4:7381 --capacity 0.5"]
+        .map(|flags| cluster.add_node(flags));
+    cluster.set_variable(4, "KV__SERVER__SHARDS", "2");
+    cluster.spawn_together(&new);
+    cluster.await_members(&[1, 2, 3, 4, 5]);
+    let members = cluster.report(1).expect("it answers").topology.members;
+    assert_eq!(
+        members.iter().find(|member| member.node == node_id(5)).map(|n5| n5.capacity),
+        Some(0.5.into())
+    );
+    cluster.kill_all();
+    cluster.set_flags(4, "");
+    cluster.set_flags(5, "--join @.99:7381");
+    cluster.spawn_together(&new);
+    cluster.start_all();
+    cluster.assert_keys(5);
+    cluster.await_log(1, "n5 is a member and not listed");
+}
+
+/// scylladb#3889, scylla-operator#1349: an empty node that is its own seed founds a second cluster.
+#[test]
+fn the_first_node_founds_no_second_cluster_after_it_lost_its_disk() {
+    let mut cluster = unlisted(3);
+    cluster.destroy(1);
+    cluster.set_flags(1, "--bootstrap --cluster test");
+    cluster.assert_refused(1, 2, "this node is a member of the running cluster \"test\"");
+    cluster.set_flags(1, "--bootstrap --join @.1:7381,@.2:7381");
+    cluster.spawn(1);
+    cluster.await_members(&[1, 2, 3]);
+    cluster.assert_keys(1);
+}
+
+#[test]
+fn a_single_node_grows_by_a_file_with_seeds_and_is_then_removed() {
+    let mut cluster = listed(1);
+    cluster.edit_config(|_| format!("[cluster]\nseeds = \"{}\"\n", cluster.addr(1)));
+    cluster.add_node("--addr @.2:7381");
+    cluster.launch(2).has_no_file = false;
+    cluster.spawn(2);
+    cluster.change("topology remove n1");
+    cluster.await_members(&[2]);
+    cluster.kill_all();
+    cluster.spawn(2);
+    cluster.assert_keys(2);
+}
+
+#[test]
+fn a_join_that_fails_says_why_and_leaves_no_member() {
+    let mut cluster = listed(1);
+    cluster.add_node("");
+    cluster.set_variable(2, "KV__CLUSTER__JOIN_TIMEOUT", "0s");
+    for (flags, code, text) in [
+        ("", 2, "has no data, and there are no seeds"),
+        ("--join @.1", 2, "host:port"),
+        ("--join @.2:7381", 3, "the first node of a new cluster needs --bootstrap"),
+        ("--join @.1:7381 --cluster prod", 2, "belongs to cluster \"test\""),
+        ("--join @.1:7381 --zone a", 2, "n2 would have a zone and n1 none"),
+    ] {
+        cluster.set_flags(2, flags);
+        cluster.assert_refused(2, code, text);
+    }
+    cluster.set_flags(2, "--bootstrap --cluster test");
+    cluster.spawn(2);
+    cluster.kill(2);
+    cluster.set_flags(2, "--join @.1:7381");
+    cluster.assert_refused(2, 11, "clusters can't be merged");
+    std::fs::remove_dir_all(cluster.data_dir(2)).expect("removed");
+    std::fs::write(cluster.data_dir(2), "a file").expect("written");
+    cluster.assert_refused(2, 11, "data/n2");
+    assert_eq!(cluster.report(1).expect("it answers").topology.epoch, 2);
+}
+
+#[test]
+fn a_second_process_under_the_name_of_a_running_member_is_refused() {
+    let mut cluster = listed(2);
+    let running = format!("a node n2 is running at {}", cluster.addr(2));
+    cluster.set_variable(2, "KV__LIVENESS__SILENT_AFTER", "500ms");
+    let flags = format!("--addr @.9:7381 --data-dir {}", cluster.data_dir(9).display());
+    for seed in ["--join @.1:7381", ""] {
+        cluster.set_flags(2, &format!("{flags} {seed}"));
+        cluster.assert_refused(2, 3, &running);
+    }
+    assert_eq!(cluster.report(1).expect("it answers").topology.epoch, 2);
+    cluster.assert_keys(1);
+}
+
+/// scylladb#3554: a node that is restarted while it joins does not start again.
+#[test]
+fn a_join_ends_though_both_sides_are_killed_again_and_again() {
+    let mut cluster = Cluster::with_keys(&Spec { nodes: 2, n: 1, shards: 2, ..Spec::default() });
+    cluster.add_node("--join @.1:7381 --capacity 4");
+    let mut first = cluster.command(3).stdout(Stdio::null()).spawn().expect("it starts");
+    cluster.await_log(1, "add n3");
+    first.kill().and_then(|()| first.wait()).expect("killed");
+    cluster.spawn(3);
+    for victim in [3, 1, 3, 2, 3, 1] {
+        let left = || cluster.counter(victim, "partitions_to_move");
+        let before = left();
+        cluster.await_that("copies move", || left() < before || before == Some(0));
+        cluster.kill(victim);
+        cluster.spawn(victim);
+    }
+    cluster.await_members(&[1, 2, 3]);
+    cluster.assert_keys(3);
+    let copies = (1..=3).map(|k| cluster.status(k).expect("it answers").keyspaces[0].keys);
+    assert_eq!(copies.sum::<u64>(), 100);
+}

@@ -1,0 +1,146 @@
+//! What nodes do and show when members and keyspaces change.
+
+use std::io::{BufRead as _, BufReader, Read as _, Write as _};
+use std::net::TcpStream;
+
+use quorate_types::Level;
+
+use crate::harness::{Cluster, PATIENCE, Spec};
+use crate::http::request;
+use crate::joining::listed;
+
+fn connect(addr: &str) -> BufReader<TcpStream> {
+    let stream = TcpStream::connect(addr).expect("it listens");
+    stream.set_read_timeout(Some(PATIENCE)).expect("a timeout");
+    BufReader::new(stream)
+}
+
+/// The reply to a Redis command, as it is sent.
+fn redis(connection: &mut BufReader<TcpStream>, command: &str) -> String {
+    write!(connection.get_mut(), "{command}\r\nPING\r\n").expect("sent");
+    connection.lines().map(|line| line.expect("a reply")).take_while(|line| line != "+PONG").collect()
+}
+
+fn metrics(addr: &str) -> String {
+    let (mut connection, mut text) = (connect(addr), String::new());
+    write!(connection.get_mut(), "GET /metrics HTTP/1.0\r\nhost: {addr}\r\n\r\n").expect("sent");
+    connection.read_to_string(&mut text).expect("an answer");
+    text
+}
+
+#[test]
+fn a_removed_node_stays_out_and_is_not_ready_until_it_is_added() {
+    let mut cluster = listed(2);
+    cluster.add_node("--join @.1:7381 --http-addr @.3:7380");
+    let http = format!("{}.3:7380", cluster.subnet());
+    cluster.spawn(3);
+    cluster.await_members(&[1, 2, 3]);
+    cluster.kill(3);
+    (1..=2).for_each(|k| cluster.await_peers_up(k, 1));
+    cluster.change("topology remove n3 --lost --yes");
+    cluster.await_members(&[1, 2]);
+    cluster.spawn(3);
+    cluster.await_log(3, "kvctl topology add n3");
+    cluster.kill(3);
+    cluster.spawn(3);
+    let (status, body) = request(&http, "GET /health/ready");
+    assert!(status == 503 && body.to_string().contains("n3 is not a member"), "{body}");
+    cluster.change("topology add n3");
+    cluster.await_members(&[1, 2, 3]);
+    assert_eq!(request(&http, "GET /health/ready").0, 200);
+    cluster.assert_keys(3);
+}
+
+#[test]
+fn an_edited_list_changes_nothing_and_the_log_has_the_commands() {
+    let mut cluster = listed(2);
+    cluster.add_node("");
+    cluster.launch(3).has_no_file = false;
+    cluster.edit_config(|text| {
+        format!("{text}capacity = 2\n[[node]]\nid = \"n3\"\naddr = \"{}\"\n", cluster.addr(3))
+    });
+    cluster.kill(1);
+    cluster.spawn_together(&[1, 3]);
+    let add = format!("topology add n3 --addr {}", cluster.addr(3));
+    for k in [1, 3] {
+        cluster.await_log(k, &add);
+        cluster.await_log(k, "kvctl topology set n2 --capacity 2");
+    }
+    cluster.await_members(&[1, 2]);
+    cluster.assert_keys(1);
+    cluster.change(&add);
+    cluster.await_members(&[1, 2, 3]);
+    cluster.assert_keys(3);
+}
+
+#[test]
+fn open_redis_connections_http_and_metrics_follow_the_topology() {
+    let mut cluster = Cluster::prepare(&Spec {
+        nodes: 1,
+        n: 1,
+        shards: 2,
+        more: "[resp]\ncluster = true\n",
+        ..Spec::default()
+    });
+    cluster.set_flags(1, "--addr @.1:7381 --resp-addr @.1:7379 --http-addr @.1:7380");
+    cluster.spawn(1);
+    let subnet = cluster.subnet().to_owned();
+    let mut connections = [(); 2].map(|()| connect(&format!("{subnet}.1:7379")));
+    let mut await_reply = |cluster: &Cluster, command: &str, part: &str| {
+        cluster.await_that(part, || connections.iter_mut().all(|open| redis(open, command).contains(part)));
+    };
+    await_reply(&cluster, "CLUSTER INFO", "cluster_known_nodes:1");
+    cluster.add_node("--join @.1:7381");
+    cluster.set_variable(2, "KV__NODE__N2__RESP_ADDR", &format!("{subnet}.2:7378 read=ONE, {subnet}.2:7379"));
+    cluster.spawn(2);
+    await_reply(&cluster, "CLUSTER SLOTS", &format!("{subnet}.2:7379"));
+    cluster.await_members(&[1, 2]);
+    cluster.change("keyspace create carts -n 1 --coordinator n1");
+    let http = format!("{subnet}.1:7380");
+    let (status, body) = request(&http, "PUT /api/v1/store/k?keyspace=carts");
+    assert_eq!(status, 201, "{body}");
+    let text = metrics(&http);
+    for sample in [
+        "topology_members{state=\"active\"} 2",
+        "peer_suspicion{peer=\"n2\"}",
+        "store_keys{keyspace=\"carts\"}",
+        "topology_partitions_to_move 0",
+    ] {
+        assert!(text.contains(&format!("\nquorate_{sample}")), "{sample}: {text}");
+    }
+    cluster.change("topology remove n2");
+    await_reply(&cluster, "CLUSTER INFO", "cluster_known_nodes:1");
+}
+
+#[test]
+fn replace_after_makes_the_copies_of_a_missing_node_elsewhere_until_it_returns() {
+    let more = "[liveness]\ngossip_every = \"50ms\"\nreplace_after = \"1s\"\n";
+    let mut cluster = Cluster::with_keys(&Spec { nodes: 3, n: 2, more, ..Spec::default() });
+    cluster.kill(3);
+    cluster.await_log(1, "peer suspected");
+    cluster.await_log(1, "all moves have ended");
+    cluster.assert_keys(1);
+    cluster.spawn(3);
+    cluster.await_log(1, "add n3");
+    cluster.await_members(&[1, 2, 3]);
+    cluster.assert_keys(3);
+}
+
+#[test]
+fn a_sloppy_keyspace_takes_writes_without_their_replicas_and_hands_them_over() {
+    let mut cluster = Cluster::prepare(&Spec::default());
+    cluster.edit_config(|text| text.replace("n = 3\n", "n = 3\nsloppy = true\n"));
+    cluster.start_all();
+    cluster.await_members(&[1, 2, 3, 4]);
+    (3..=4).for_each(|k| cluster.kill(k));
+    cluster.await_peers_up(1, 1);
+    for i in 0..100 {
+        cluster.put(1, &format!("key-{i}"), &format!("value-{i}"), Level::Quorum).expect("written");
+    }
+    assert!(cluster.counter(2, "stand_in_records") > Some(0));
+    cluster.start_all();
+    cluster.await_that("all is handed over", || {
+        (1..=2).all(|k| cluster.counter(k, "stand_in_records") == Some(0))
+    });
+    cluster.assert_keys(3);
+}
