@@ -85,6 +85,10 @@ pub struct Agreement {
     is_disk_proven: bool,
     proposer: Option<Proposer>,
     wanted: Option<Step>,
+    /// The topology after the step that was last checked: usually that step is decided next.
+    next: Option<(Step, Topology)>,
+    /// The decision that led to the topology, for a peer that lacks only that.
+    last: Option<TopologyMessage>,
     /// Linked nodes. They get decisions even if they are no members: they may coordinate requests.
     peers: BTreeSet<NodeId>,
     /// The largest round seen.
@@ -102,6 +106,8 @@ impl Agreement {
             is_disk_proven: false,
             proposer: None,
             wanted: None,
+            next: None,
+            last: None,
             peers: BTreeSet::new(),
             round: 0,
             outbox,
@@ -235,7 +241,7 @@ impl Agreement {
         match update {
             TopologyMessage::Disks(DiskReport { epoch, hash: theirs, .. })
             | TopologyMessage::Current { epoch, hash: theirs } => match epoch.cmp(&ours) {
-                Ordering::Less => self.tell_whole(peer),
+                Ordering::Less => self.tell_newer(peer, theirs),
                 Ordering::Equal if theirs != hash => {
                     return Err(TopologyInvalid::Conflict { epoch, ours: hash, theirs });
                 }
@@ -244,7 +250,7 @@ impl Agreement {
             },
             TopologyMessage::Decided { epoch, parent, step } if epoch == ours + 1 => {
                 self.check_parent(parent)?;
-                self.adopt(self.topology().after(&step)?);
+                self.apply(step)?;
             }
             TopologyMessage::Decided { epoch, .. } if epoch > ours => self.tell_current(peer),
             TopologyMessage::Whole(view) if view.epoch > ours => {
@@ -265,6 +271,20 @@ impl Agreement {
         if theirs == ours { Ok(()) } else { Err(TopologyInvalid::Conflict { epoch, ours, theirs }) }
     }
 
+    fn after(&mut self, step: &Step) -> Result<Topology, TopologyInvalid> {
+        let known = self.next.take().filter(|(checked, _)| checked == step);
+        known.map_or_else(|| self.topology().after(step), |(_, next)| Ok(next))
+    }
+
+    /// `step` is decided.
+    fn apply(&mut self, step: Step) -> Result<(), TopologyInvalid> {
+        let (parent, next) = (self.topology().hash(), self.after(&step)?);
+        let epoch = next.epoch();
+        self.adopt(next);
+        self.last = Some(TopologyMessage::Decided { epoch, parent, step });
+        Ok(())
+    }
+
     fn adopt(&mut self, topology: Topology) {
         crash_point!("topology.adopted");
         self.state.behind = self.behind_after(&topology);
@@ -272,7 +292,7 @@ impl Agreement {
         Arc::make_mut(&mut self.state.contacts).retain(|node, _| topology.member(*node).is_some());
         self.state.topology = Arc::new(topology);
         self.state.acceptor = Acceptor::default();
-        self.wanted = None;
+        (self.wanted, self.next, self.last) = (None, None, None);
         // A node whose proposal lost keeps its round, so that it wins the next epoch.
         if self.proposer.take().is_none() {
             self.round = 0;
@@ -285,7 +305,7 @@ impl Agreement {
         match vote.epoch.cmp(&(self.topology().epoch() + 1)) {
             // A late vote needs no answer: its sender has the decision, or will request it.
             Ordering::Less if matches!(vote.phase, Phase::Prepare | Phase::Accept { .. }) => {
-                self.tell_whole(peer);
+                self.tell_newer(peer, vote.parent);
             }
             Ordering::Less => {}
             Ordering::Greater => self.tell_current(peer),
@@ -306,7 +326,7 @@ impl Agreement {
                 crash_point!("topology.promised");
             }
             Phase::Accept { step } => {
-                self.topology().after(&step)?;
+                self.next = Some((step.clone(), self.after(&step)?));
                 self.answer(peer, ballot, |acceptor| acceptor.accept(ballot, step));
                 crash_point!("topology.accepted");
             }
@@ -365,13 +385,10 @@ impl Agreement {
         let decided =
             self.proposer_of(ballot).and_then(|proposer| proposer.on_accepted(from, disk, &current));
         let Some(step) = decided else { return Ok(()) };
-        let (parent, next) = (current.hash(), current.after(&step)?);
-        let epoch = next.epoch();
         self.proposer = None;
-        self.adopt(next);
-        let update = TopologyMessage::Decided { epoch, parent, step };
+        self.apply(step)?;
         for peer in self.learners() {
-            self.send(peer, PeerMessage::Topology(Box::new(update.clone())));
+            self.tell_newer(peer, current.hash());
         }
         Ok(())
     }
@@ -397,6 +414,16 @@ impl Agreement {
     fn tell_current(&mut self, peer: NodeId) {
         let (epoch, hash) = (self.topology().epoch(), self.topology().hash());
         self.send(peer, PeerMessage::Topology(Box::new(TopologyMessage::Current { epoch, hash })));
+    }
+
+    /// Brings a peer up to date whose topology has the hash `theirs`.
+    fn tell_newer(&mut self, peer: NodeId, theirs: u64) {
+        match &self.last {
+            Some(last @ TopologyMessage::Decided { parent, .. }) if *parent == theirs => {
+                self.send(peer, PeerMessage::Topology(Box::new(last.clone())));
+            }
+            _ => self.tell_whole(peer),
+        }
     }
 
     fn tell_whole(&mut self, peer: NodeId) {

@@ -251,7 +251,11 @@ impl Shard {
             .or_else(|| self.automatic_step(now, &mut agreement, out));
         let step = step.or_else(|| self.moving_step(now.mono, &mut agreement));
         agreement.machine.want(step);
-        agreement.propose_if_due(now.mono);
+        let topology = agreement.machine.topology();
+        let is_joining =
+            topology.is_founded() && topology.member(self.config.node).is_some_and(|own| own.disk.is_none());
+        let due = agreement.machine.due().filter(|_| !is_joining || self.is_reachable(topology));
+        agreement.propose_if_due(now.mono, due);
         agreement.report_to_all(now.mono, out);
         agreement.carry_out(out);
         agreement.has_changed = false;
@@ -368,10 +372,10 @@ impl AgreementDriver {
     }
 
     /// Proposes what is due if a majority is linked, repeatedly, after a growing delay that differs between nodes.
-    fn propose_if_due(&mut self, now: Mono) {
+    fn propose_if_due(&mut self, now: Mono, due: Option<Due>) {
         let topology = self.machine.topology();
         let suffice = self.linked_voters().count() >= topology.votes_required();
-        let (node, due) = (self.machine.node(), self.machine.due().filter(|_| suffice));
+        let (node, due) = (self.machine.node(), due.filter(|_| suffice));
         // All nodes would found the cluster or finish a proposal at the same moment.
         let is_only_proposer = due == Some(Due::Wanted) || topology.voters() == [node];
         let backoff = self.backoff();

@@ -105,8 +105,8 @@ impl Shard {
         })
     }
 
-    /// Whether all members that this node reaches can reach it: a wrong address must not get any copy.
-    fn is_reachable(&self, topology: &Topology) -> bool {
+    /// Whether all members that this node reaches can reach it: a wrong address must not get any copy, nor a vote (etcd#6114).
+    pub(super) fn is_reachable(&self, topology: &Topology) -> bool {
         let mut others = topology.voters().iter().filter(|node| **node != self.config.node);
         others.all(|node| !self.peers.is_alive(*node) || self.links.is_dialled_by(*node))
     }
