@@ -51,7 +51,7 @@ fn render_nodes(cluster: &ClusterStatus, terminal: Option<Terminal>) -> Answer {
         table.row(node_row(line));
     }
     let text = format!(
-        "{}S = Up/Suspect/Down + Normal/Leaving; HINTS for the node on others; RTT from its peers\n",
+        "{}S = Up/Suspect/Down + Normal/Leaving; HINTS for it on others; RTT from peers\n",
         table.fitted(terminal, &OPTIONAL_COLUMNS)
     );
     let text = terminal.map_or_else(|| text.clone(), |terminal| painted(&text, terminal));

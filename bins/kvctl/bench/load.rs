@@ -25,7 +25,7 @@ pub struct WorkerGroup {
     pub client: Client,
     pub read: Options,
     pub write: Options,
-    /// If `read` and `write` name a node to spread the load: the options for when it is removed.
+    /// If `read` and `write` name a node to spread the load: the options after the run, or after its removal.
     pub unpinned: Option<(Options, Options)>,
     pub workers: usize,
 }
@@ -188,6 +188,11 @@ impl Worker {
 
     /// Keys are divided among the workers round-robin.
     pub async fn run(mut self, work: Arc<Work>) {
+        if let Some(options) =
+            self.group.unpinned.take_if(|_| matches!(*work, Work::ReadBack { .. } | Work::CleanUp { .. }))
+        {
+            (self.group.read, self.group.write) = options;
+        }
         let (first, step) = self.place;
         for at in (first..work.operations().unwrap_or(u64::MAX)).step_by(step as usize) {
             if self.shared.is_stopped() {

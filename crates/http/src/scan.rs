@@ -109,7 +109,7 @@ impl<'a> Scan<'a> {
         }
         let first = params.bytes("cursor").map_or(Ok(Cursor::before(0)), Cursor::from_text)?;
         let selection = Selection {
-            keyspace: params.keyspace(&frontend)?,
+            keyspace: params.keyspace(frontend)?,
             level: level(params)?,
             deadline_ms: params.deadline_ms()?,
             prefix: params.bytes("prefix").unwrap_or_default().to_vec(),

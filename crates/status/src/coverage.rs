@@ -14,7 +14,7 @@ pub struct Coverage<'a> {
     pub keyspace: &'a RingKeyspace,
     /// Partitions with fewer replicas up than the keyspace's levels need. Stand-ins count where the levels allow them.
     pub lacking: usize,
-    /// Partitions with a replica down.
+    /// Partitions with fewer than `n` replicas up.
     pub reduced: usize,
 }
 
@@ -73,7 +73,7 @@ impl ClusterStatus {
         for sets in PartitionId::all().map(|partition| self.replica_sets(keyspace, partition)) {
             let is_served = sets.iter().all(|set| is_met(keyspace.read, set) && is_met(keyspace.write, set));
             covered.lacking += usize::from(!is_served);
-            covered.reduced += usize::from(alive(sets[0]) < sets[0].len());
+            covered.reduced += usize::from(alive(sets[0]) < usize::from(keyspace.n));
         }
         covered
     }

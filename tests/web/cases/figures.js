@@ -55,8 +55,9 @@ export async function fifty_nodes_are_drawn_with_their_problems_first() {
   const table = Array.from({ length: 4096 }, (_, partition) => [0, 1, 2].map((k) => ((partition >> 3) + k) % 50));
   const page = await open(url, async (blank) => {
     const replicas = Buffer.from(table.flat()).toString("base64");
+    const nodes = view.nodes.map(({ id }) => id);
     await blank.route("**/api/v1/view*", (route) => route.fulfill({ json: view }));
-    await blank.route("**/api/v1/replicas", (route) => route.fulfill({ json: { replicas } }));
+    await blank.route("**/api/v1/replicas", (route) => route.fulfill({ json: { replicas, nodes } }));
   });
   await shows(page, "#nodes tbody th", /^n17\|n42\|n1\|.*\|n50$/);
   await shows(page, "#repair", /n1 is behind in 120 partitions, about 9 s left/);
