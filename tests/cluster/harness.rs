@@ -405,11 +405,15 @@ impl Cluster {
     }
 
     /// Polls `condition` until it holds; fails the test after [`PATIENCE`], with the replicas' logs.
-    pub fn await_that(&self, what: &str, mut condition: impl FnMut() -> bool) {
+    pub fn await_that(&self, what: &str, condition: impl FnMut() -> bool) {
+        self.poll(PACE, what, condition);
+    }
+
+    fn poll(&self, pace: Duration, what: &str, mut condition: impl FnMut() -> bool) {
         let start = Instant::now();
         while !condition() {
             assert!(start.elapsed() < PATIENCE, "not within {PATIENCE:?}: {what}\n{}", self.logs());
-            std::thread::park_timeout(PACE);
+            std::thread::park_timeout(pace);
         }
     }
 

@@ -3,6 +3,7 @@
 use std::process::Stdio;
 
 use crate::harness::{Cluster, Spec, node_id};
+use crate::http::request;
 
 /// Every key on each of `nodes` listed nodes.
 pub fn listed(nodes: usize) -> Cluster {
@@ -54,6 +55,31 @@ fn the_first_node_founds_no_second_cluster_after_it_lost_its_disk() {
     cluster.set_flags(1, "--bootstrap --join @.1:7381,@.2:7381");
     cluster.spawn(1);
     cluster.await_members(&[1, 2, 3]);
+    cluster.assert_keys(1);
+}
+
+#[test]
+fn a_node_that_lists_only_itself_and_lost_its_disk_is_not_ready_and_answers_for_no_copy() {
+    let mut cluster = listed(1);
+    cluster.add_node("--join @.1:7381");
+    cluster.spawn(2);
+    cluster.change("keyspace alter default -n 2");
+    cluster.await_members(&[1, 2]);
+    cluster.destroy(1);
+    cluster.set_flags(1, "--addr @.1:7381 --http-addr @.1:7380");
+    cluster.spawn(1);
+    let http = format!("{}.1:7380", cluster.subnet());
+    cluster.await_that("it is not ready", || {
+        request(&http, "GET /health/ready").1.to_string().contains("--join")
+    });
+    assert_ne!(
+        cluster.kvctl(&["--endpoints", &cluster.addr(2), "put", "k", "v", "--coordinator", "n2"]).code,
+        0
+    );
+    cluster.destroy(1);
+    cluster.set_flags(1, "--join @.2:7381");
+    cluster.spawn(1);
+    cluster.await_members(&[1, 2]);
     cluster.assert_keys(1);
 }
 

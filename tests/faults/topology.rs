@@ -129,10 +129,10 @@ fn outages(history: &History) -> Vec<(NodeId, RangeInclusive<u64>)> {
     for event in &history.observed().nodes {
         match event.what {
             NodeEventKind::Crash => {
-                drop(since.insert(event.node, event.at_ns.saturating_sub(EVENT_DELAY_NS)))
+                since.insert(event.node, event.at_ns.saturating_sub(EVENT_DELAY_NS));
             }
             NodeEventKind::Start | NodeEventKind::Stop => {
-                outages.extend(since.remove(&event.node).map(|from| (event.node, from..=event.at_ns)))
+                outages.extend(since.remove(&event.node).map(|from| (event.node, from..=event.at_ns)));
             }
             _ => {}
         }

@@ -88,6 +88,8 @@ pub(crate) struct NodeState {
     pub(crate) redis_password_file: watch::Sender<PathBuf>,
     /// Of the current members and keyspaces, for HTTP requests.
     pub(crate) names: watch::Sender<Arc<Names>>,
+    /// Whether the topology of a peer was refused since the start.
+    pub(crate) has_refused_topology: AtomicBool,
     gossip: watch::Sender<GossipWatch>,
     appends: AtomicU64,
     statuses: StatusQueue,
@@ -139,6 +141,7 @@ impl NodeState {
             release_memory,
             redis_password: watch::Sender::default(),
             names: watch::Sender::new(Arc::new(Names::of_topology(active.topology.view()))),
+            has_refused_topology: AtomicBool::new(false),
             gossip: watch::Sender::default(),
             appends: AtomicU64::new(0),
             statuses: StatusQueue::default(),

@@ -6,7 +6,7 @@ use quorate_client::Options;
 use quorate_types::Level;
 use quorate_wire::ClusterReport;
 
-use super::{Cluster, Launch, Spec, node_id};
+use super::{Cluster, Launch, PACE, Spec, node_id};
 
 const KEYS: usize = 100;
 
@@ -113,7 +113,7 @@ impl Cluster {
                 && registered.map(|(member, _)| &member.node).eq(&expected)
         };
         for &k in ks {
-            self.await_that(&format!("n{k} has settled with the members {ks:?}"), || {
+            self.poll(20 * PACE, &format!("n{k} has settled with the members {ks:?}"), || {
                 // A report takes milliseconds of the node's time, which would show in measured latencies.
                 let counters = ["partitions_to_move", "partitions_behind", "surplus_copies"];
                 counters.iter().all(|name| self.counter(k, name) == Some(0))

@@ -9,6 +9,8 @@
 //!
 //! A node that is not ready still answers all requests that it can. If too many nodes are down for all, none is ready.
 
+use std::sync::atomic::Ordering;
+
 use quorate_node::{Placement, ReplicaSets};
 use quorate_types::{Level, NodeId, PARTITIONS, PartitionId};
 
@@ -28,10 +30,21 @@ pub(crate) fn reasons(state: &NodeState) -> Vec<String> {
         .chain(stalled)
         .chain(no_member(&state.identity, &state.info.topology()))
         .chain(state.unreached())
+        .chain(separate(state))
         .chain(clock_ahead(state))
         .chain(catching_up(state))
         .chain(too_few(state))
         .collect()
+}
+
+/// A node that lists only itself founds a new cluster after the loss of its disk, even if others had joined it.
+fn separate(state: &NodeState) -> Option<String> {
+    let is_separate =
+        state.has_refused_topology.load(Ordering::Relaxed) && state.info.topology().members().len() == 1;
+    is_separate.then(|| {
+        "this node is a cluster of its own, but other nodes have it as a member; check data_dir; if its data is lost, \
+         start it with an empty directory and --join".to_owned()
+})
 }
 
 fn clock_ahead(state: &NodeState) -> Option<String> {

@@ -35,7 +35,7 @@ pub(crate) fn merged(state: &NodeState, parts: &[ShardStatus]) -> NodeStatus {
         ring_hash: state.info.topology().ring().hash(),
         peers: peers(state, parts, now),
         keyspaces: keyspaces(state, parts),
-        hints: hints(parts),
+        hints: hints(state, parts),
         wal: state.info.wal(),
         counters: counters(state, parts),
     }
@@ -83,14 +83,16 @@ fn keyspaces(state: &NodeState, parts: &[ShardStatus]) -> Vec<KeyspaceStatus> {
 }
 
 /// Every shard has the backlogs of all targets: the first part is enough.
-fn hints(parts: &[ShardStatus]) -> Vec<HintStatus> {
+fn hints(state: &NodeState, parts: &[ShardStatus]) -> Vec<HintStatus> {
     let status = |(target, backlog): &(_, quorate_node::HintBacklog)| HintStatus {
         target: *target,
         durable: backlog.durable,
         bytes: backlog.bytes,
         oldest_wall_ms: backlog.oldest_wall_ms,
     };
-    parts.first().map(|part| part.hints.iter().map(status).collect()).unwrap_or_default()
+    let (topology, all) =
+        (state.info.topology(), parts.iter().take(1).flat_map(|part| &part.hints).map(status));
+    all.filter(|hints| hints.durable > 0 || topology.member(hints.target).is_some()).collect()
 }
 
 fn counters(state: &NodeState, parts: &[ShardStatus]) -> Vec<(String, u64)> {

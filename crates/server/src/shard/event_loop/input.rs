@@ -121,7 +121,7 @@ impl ShardLoop {
                 self.drain(now, drain);
             }
             ShardMessage::Heartbeat if self.index == 0 => {
-                self.state.on_gossip_table(&self.shard.gossip_table(now.mono))
+                self.state.on_gossip_table(&self.shard.gossip_table(now.mono));
             }
             ShardMessage::DrainTimeout(_) | ShardMessage::Heartbeat => {}
             ShardMessage::ReleaseMemory(pace) => self.release_memory(pace),

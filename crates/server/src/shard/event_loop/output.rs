@@ -1,5 +1,7 @@
 //! Carries out the effects of a tick in batches.
 
+use std::sync::atomic::Ordering;
+
 use quorate_coordinator::Origin;
 use quorate_node::{ActiveTopology, Event, SlowAnswer, TopologyUpdate};
 use quorate_types::{Refusal, WriteOutcome};
@@ -83,6 +85,7 @@ impl ShardLoop {
             warn!(%why, "can't apply replace_after or an edited [[keyspace]] entry");
         }
         for (peer, why) in self.effects.topologies_refused.drain(..) {
+            self.state.has_refused_topology.store(true, Ordering::Relaxed);
             error!(peer = self.state.info.name_of(peer), %why, "refused the topology of a peer");
         }
     }
