@@ -96,7 +96,11 @@ impl Nemesis {
 
     /// Lets the load go on for a while.
     pub fn pause(&mut self, up_to_ms: u64) {
-        let end = Instant::now() + Duration::from_millis(self.chance.below(up_to_ms));
+        Nemesis::pause_for(Duration::from_millis(self.chance.below(up_to_ms)));
+    }
+
+    pub fn pause_for(time: Duration) {
+        let end = Instant::now() + time;
         while let left @ 1.. = end.saturating_duration_since(Instant::now()).as_millis() {
             std::thread::park_timeout(Duration::from_millis(left as u64));
         }

@@ -1,7 +1,7 @@
 //! Members change under load, and one node is killed in the middle of each change.
 //!
-//! It prints the p99 of the changes beside that of the `FAULTS_SECONDS` before them. To measure, with a third of the rate that
-//! `kvctl bench --preset mixed` reaches:
+//! It prints the p99 of each change beside that of a quiet time after it, a third of `FAULTS_SECONDS`. To measure, take a third
+//! of the rate that `kvctl bench --preset mixed` reaches:
 //!
 //! ```text
 //! TEST_BINARIES=$PWD/target/release FAULTS_RATE=10000 FAULTS_SECONDS=10 cargo test --test faults topology::
@@ -9,11 +9,11 @@
 
 use std::collections::BTreeMap;
 use std::ops::RangeInclusive;
-use std::time::Instant;
+use std::time::{Duration, Instant};
 
 use libtest_mimic::Failed;
 use quorate_checker::history::{self, Answer, History, NodeEventKind, Op};
-use quorate_types::{Level, NodeId, PARTITIONS};
+use quorate_types::{Level, PARTITIONS};
 
 use crate::cases::{Outcome, passed};
 use crate::harness::{Cluster, Spec, node_id};
@@ -45,9 +45,7 @@ pub fn members_change_without_client_errors_and_few_copies_move(
     let judged = rounds(settings, |seed| {
         let cluster = Cluster::with_keys(&Spec { more: CONFIG, ..Spec::default() });
         let mut nemesis = Nemesis::begin("topology", seed, settings, cluster)?;
-        while nemesis.rages() {
-            nemesis.pause(100);
-        }
+        let mut periods = Vec::new();
         let mut before: &[usize] = &[1, 2, 3, 4];
         for (command, victim, after) in CHANGES {
             let (began, least) = (Instant::now(), least_moved(before, after));
@@ -57,13 +55,21 @@ pub fn members_change_without_client_errors_and_few_copies_move(
             if moved as f64 > 1.1 * least {
                 return Err(line.into());
             }
-            figures.push(line);
+            let ended = Instant::now();
+            Nemesis::pause_for(settings.nemesis / 3);
+            periods.push((line, [began..=ended, ended..=Instant::now()]));
             before = after;
         }
+        let (end, history) = (Instant::now(), nemesis.load_history()?);
         nemesis.cluster.assert_keys(9);
-        let history = nemesis.load_history()?;
         check_errors(&history)?;
-        figures.push(latencies(&history, settings));
+        for (line, times) in periods {
+            let [changing, quiet] = times.map(|time| p99(&history, end, &time));
+            figures.push(format!(
+                "{line}; p99 {changing:.2?}, quiet {quiet:.2?}: {:.2} times",
+                changing.div_duration_f64(quiet)
+            ));
+        }
         nemesis.end()
     })?;
     passed(format!("{judged}\n{}", figures.join("\n")))
@@ -124,7 +130,7 @@ fn least_moved(before: &[usize], after: &[usize]) -> f64 {
 }
 
 /// When nodes were down: from each crash until the node was back or had no copies any more.
-fn outages(history: &History) -> Vec<(NodeId, RangeInclusive<u64>)> {
+fn outages(history: &History) -> Vec<RangeInclusive<u64>> {
     let (mut since, mut outages) = (BTreeMap::new(), Vec::new());
     for event in &history.observed().nodes {
         match event.what {
@@ -132,7 +138,7 @@ fn outages(history: &History) -> Vec<(NodeId, RangeInclusive<u64>)> {
                 since.insert(event.node, event.at_ns.saturating_sub(EVENT_DELAY_NS));
             }
             NodeEventKind::Start | NodeEventKind::Stop => {
-                outages.extend(since.remove(&event.node).map(|from| (event.node, from..=event.at_ns)));
+                outages.extend(since.remove(&event.node).map(|from| from..=event.at_ns));
             }
             _ => {}
         }
@@ -145,16 +151,16 @@ fn is_success(answer: &Answer) -> bool {
     matches!(answer.outcome, Written { .. } | Found(_) | Deleted { .. } | NotFound { .. })
 }
 
-/// A fixed cluster fails requests only while a node is down: those at ALL, and those that this node coordinated.
+/// A fixed cluster fails requests only while a node is down: those at ALL, and those whose connection broke.
 fn check_errors(history: &History) -> Result<(), Failed> {
     let outages = outages(history);
     let is_expected = |op: &Op| {
-        let answer = op.answers.last();
-        let (ended, coordinator) =
-            (answer.map_or(u64::MAX, |answer| answer.at.0), answer.and_then(|answer| answer.coordinator));
-        let mut during =
-            outages.iter().filter(|(_, time)| op.begun.0 <= *time.end() && *time.start() <= ended);
-        during.any(|(node, _)| op.level == Level::All || coordinator.or(op.coordinator) == Some(*node))
+        use history::Outcome::{Indeterminate, TimedOut};
+        let Some(answer) = op.answers.last() else { return false };
+        let is_disconnected =
+            matches!(answer.outcome, Indeterminate { required: 0, .. } | TimedOut { required: 0, .. });
+        (op.level == Level::All || is_disconnected)
+            && outages.iter().any(|time| op.begun.0 <= *time.end() && *time.start() <= answer.at.0)
     };
     let failed = history.ops().iter().filter(|op| !op.answers.iter().any(is_success));
     match &failed.filter(|op| !is_expected(op)).collect::<Vec<_>>()[..] {
@@ -168,17 +174,14 @@ fn check_errors(history: &History) -> Result<(), Failed> {
     }
 }
 
-fn latencies(history: &History, settings: &Settings) -> String {
-    let (quiet, changing) =
-        history.ops().iter().partition(|op| u128::from(op.begun.0) < settings.nemesis.as_nanos());
-    let [quiet, changing] = [quiet, changing].map(|ops: Vec<&Op>| {
-        let mut times: Vec<_> =
-            ops.iter().filter_map(|op| Some(op.answers.last()?.at.since(op.begun))).collect();
-        times.sort_unstable();
-        times.get(times.len() * 99 / 100).copied().unwrap_or_default()
-    });
-    format!(
-        "p99 {changing:.2?} during the changes, {quiet:.2?} before: {:.2} times",
-        changing.div_duration_f64(quiet)
-    )
+/// Of the requests that began in `time`; the last one of the history began at `end`.
+fn p99(history: &History, end: Instant, time: &RangeInclusive<Instant>) -> Duration {
+    let last = history.ops().last().unwrap().begun;
+    let ops = history
+        .ops()
+        .iter()
+        .filter(|op| end.checked_sub(last.since(op.begun)).is_some_and(|at| time.contains(&at)));
+    let mut latencies: Vec<_> = ops.filter_map(|op| Some(op.answers.last()?.at.since(op.begun))).collect();
+    latencies.sort_unstable();
+    latencies.get(latencies.len() * 99 / 100).copied().unwrap_or_default()
 }
