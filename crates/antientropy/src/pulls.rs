@@ -17,6 +17,8 @@ use crate::replica::Replica;
 
 /// Most active pulls.
 const ACTIVE_MAX: usize = 16;
+/// The same while clients come first. Each pull waits for its answers, so they slow down as the nodes get busier.
+const ACTIVE_YIELDING_MAX: usize = 2;
 /// Approximate size of an entry besides its key and value.
 const ENTRY_BYTES: usize = 32;
 
@@ -72,7 +74,7 @@ impl Pulls {
 
     /// Starts waiting pulls. `as_of` returns which records of a bucket are compared.
     pub(crate) fn begin(&mut self, replica: &dyn Replica, as_of: impl Fn(BucketId, PullScope) -> AsOf) {
-        while self.active.len() < ACTIVE_MAX {
+        while self.active.len() < if replica.should_yield() { ACTIVE_YIELDING_MAX } else { ACTIVE_MAX } {
             let is_free = |bucket: BucketId| self.active.values().all(|pull| pull.bucket != bucket);
             let free = self.waiting.keys().find(|(bucket, _)| is_free(*bucket)).copied();
             let Some((bucket, from)) = free else { return };

@@ -16,6 +16,11 @@ pub struct HeldRecord {
 
 /// The data of one shard, and its connections to other replicas. All calls answer at once, from memory.
 pub trait Replica {
+    /// Whether the latency of clients matters more than the speed of pulls.
+    fn should_yield(&self) -> bool {
+        false
+    }
+
     /// The buckets of this shard with more than one replica.
     fn replicated(&self) -> Vec<BucketId>;
 

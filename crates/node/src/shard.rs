@@ -398,6 +398,7 @@ impl Shard {
             self.on_link_down(now, link, LinkLoss::ClosedHere);
         }
         self.clients.sessions.on_tick(now.mono);
+        self.measure_load(now.mono);
         self.clear_recreated(out);
         self.topology.is_report_due = true;
     }

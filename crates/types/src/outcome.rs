@@ -127,10 +127,8 @@ pub enum Refusal {
         "the keyspace is protected (protect = true in its [[keyspace]] entry): only a forced truncation deletes it"
     )]
     Protected,
-    /// A member runs a release without truncation and would keep serving the deleted data. Nothing was deleted.
-    #[error(
-        "node {node} runs an older release, which can't truncate a keyspace: upgrade it, or delete the keys one by one"
-    )]
+    /// A node runs a release that does not know the request. Nothing was changed.
+    #[error("node {node} runs an older release, which does not support this request: upgrade it")]
     PeerTooOld {
         /// The member's name, or its number where only that is known.
         node: String,

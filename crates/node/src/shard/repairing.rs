@@ -43,6 +43,9 @@ const ENTRIES_MAX: u32 = 4_096;
 /// Most bytes of keys and values in a page.
 const PAGE_BYTES_MAX: u32 = 1 << 20;
 
+/// From this many requests and replica writes a second on, moves yield to clients.
+const BUSY_PER_SECOND: u128 = 200;
+
 /// The anti-entropy of a shard, and the peers that wait for its answers.
 #[derive(Debug)]
 pub(super) struct Repair {
@@ -53,6 +56,9 @@ pub(super) struct Repair {
     /// First requests of pulls that wait for this replica, and until when.
     waiting: Vec<(LinkId, OutlineRequest, Mono)>,
     effects: Vec<Effect>,
+    /// When the load was last measured, and the requests until then.
+    load: (Mono, u64),
+    is_busy: bool,
 }
 
 impl Repair {
@@ -64,6 +70,8 @@ impl Repair {
             last_request: 0,
             waiting: Vec::new(),
             effects: Vec::new(),
+            load: (Mono(0), 0),
+            is_busy: false,
         }
     }
 }
@@ -77,9 +85,15 @@ struct ShardReplica<'a> {
     links: &'a Links,
     transfers: &'a Transfers,
     is_clock_ahead: bool,
+    is_busy: bool,
 }
 
 impl Replica for ShardReplica<'_> {
+    /// Only moves yield: copies that are missing after the loss of a disk are urgent.
+    fn should_yield(&self) -> bool {
+        self.is_busy && !self.transfers.is_empty() && self.topology.are_all_readable()
+    }
+
     fn replicated(&self) -> Vec<BucketId> {
         let (shard, shards) = self.shard;
         let buckets = self.topology.topology().keyspaces().flat_map(|keyspace| {
@@ -172,6 +186,14 @@ impl Shard {
     pub(super) fn next_repair(&self) -> Option<Mono> {
         let may_repair = !self.is_ending() && !self.replica.log.has_failed();
         may_repair.then(|| self.repair.machine.next_timer())
+    }
+
+    /// Finds out whether clients have kept this shard busy since the last call.
+    pub(super) fn measure_load(&mut self, now: Mono) {
+        let requests = self.counters.requests + self.counters.peer_writes;
+        let (then, before) = std::mem::replace(&mut self.repair.load, (now, requests));
+        self.repair.is_busy =
+            u128::from(requests - before) * 1_000 > BUSY_PER_SECOND * now.since(then).as_millis();
     }
 
     /// Runs anti-entropy if it is due.
@@ -337,6 +359,7 @@ impl Shard {
             links: &self.links,
             transfers: &self.transfers,
             is_clock_ahead,
+            is_busy: self.repair.is_busy,
         };
         let mut effects = std::mem::take(&mut self.repair.effects);
         act(&mut self.repair.machine, &replica, &mut effects);
