@@ -67,7 +67,11 @@ fn a_node_that_lists_only_itself_and_lost_its_disk_is_not_ready_and_answers_for_
     cluster.await_members(&[1, 2]);
     cluster.destroy(1);
     cluster.set_flags(1, "--addr @.1:7381 --http-addr @.1:7380");
+    // If a member dials it before it has founded a cluster, it catches up.
+    cluster.signal(2, "STOP");
     cluster.spawn(1);
+    cluster.await_members(&[1]);
+    cluster.signal(2, "CONT");
     let http = format!("{}.1:7380", cluster.subnet());
     cluster.await_that("it is not ready", || {
         request(&http, "GET /health/ready").1.to_string().contains("--join")

@@ -54,6 +54,7 @@ impl Overlay {
         {
             if config.node(id).is_none() {
                 config.nodes.push(NodeConfig { id: id.to_owned(), ..NodeConfig::default() });
+                config.origins.insert(format!("node.{id}.id"), Origin::Flag(format!("--node {id}")));
                 config.has_unlisted_node = true;
             }
         }
