@@ -68,7 +68,7 @@ impl Cluster {
         for record in out.log.records() {
             match log::decode(record.kind, record.bytes) {
                 Ok(LogEntry::Mutation { keyspace, key, record }) => {
-                    self.note_write(k, keyspace, key, record.newest())
+                    self.note_write(k, keyspace, key, record.newest());
                 }
                 Ok(LogEntry::Seal(mark)) => self.note_seal(k, mark),
                 Ok(LogEntry::Purge(mark)) => self.check_purge(k, mark),

@@ -12,6 +12,8 @@ use super::ReadId;
 use crate::cluster::links::ShardId;
 use crate::cluster::{Cluster, node_id};
 
+type Write = (KeyspaceId, Bytes, Level);
+
 #[derive(Default)]
 pub(super) struct Requests {
     /// Reads that were sent and have not arrived.
@@ -21,7 +23,7 @@ pub(super) struct Requests {
     /// Reads that arrived at an incomplete copy, of requests that do not ask every replica.
     too_early: BTreeMap<ReadId, PartitionId>,
     /// Clients' writes by session and number; `None` once answered.
-    writes: BTreeMap<(u64, u64), Option<(KeyspaceId, Bytes, Level)>>,
+    writes: BTreeMap<(u64, u64), Option<Write>>,
     /// The newest version of each key that each node has logged.
     logged: BTreeMap<(KeyspaceId, Bytes), BTreeMap<NodeId, Version>>,
 }
