@@ -258,7 +258,9 @@ impl Pull {
             self.listed.extend(entries.iter().map(|listed| listed.key.clone()));
             if let (None, Some(range)) = (&last, ranges.last()) {
                 let listed = std::mem::take(&mut self.listed);
-                deleted = replica.keys(self.bucket, self.as_of, (*cut, *range));
+                // An expired value from a replica that has not purged it yet was not deleted: the purge here drops it.
+                let as_of = AsOf { purged: purged.max(self.as_of.purged), ..self.as_of };
+                deleted = replica.keys(self.bucket, as_of, (*cut, *range));
                 deleted.retain(|key| !listed.contains(key));
             }
         }
