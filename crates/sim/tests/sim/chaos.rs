@@ -47,6 +47,7 @@ fn whatever_fails_nothing_acknowledged_is_lost_and_every_promise_of_the_levels_h
 /// Events that so few seeds may miss, or that no plan reaches. `kvctl sim run --seeds` reports each.
 const RARE: &[&str] = &[
     "disk rotten under a running replica",
+    "member declared lost",
     "hints_dropped",
     "hints_expired",
     "limit_peer_bytes",

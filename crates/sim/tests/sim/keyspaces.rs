@@ -47,7 +47,7 @@ fn a_keyspace_created_again_is_empty_though_a_node_missed_the_drop_and_has_hints
         put_all(&mut cluster, "old");
         cluster.kill(4);
         put_all(&mut cluster, "hinted");
-        apply(&mut cluster, 2, 2, drop_default());
+        apply(&mut cluster, 1, 2, drop_default());
         cluster.run_for(Duration::from_millis(between_ms));
         apply(&mut cluster, 1, 3, create("default"));
         put_all(&mut cluster, "new");
