@@ -210,6 +210,8 @@ impl Cluster {
         replica.clear_points();
         replica.stalled_until = quorate_types::Mono(0);
         replica.disk.end_faults();
+        // The log tries a full disk again after a second by the clock of the disk, which does not run by itself.
+        replica.disk.advance(Duration::from_secs(1));
     }
 
     /// Replicas that lost power at a planned operation or point since the last call.
