@@ -17,7 +17,7 @@ use crate::shard::trace_log;
 impl ShardLoop {
     /// Carries out all effects but those for the log.
     pub(super) fn carry_out(&mut self) {
-        // First: whoever hears of a change may use it at once, through any shard.
+        // First: a client that sees a change may use it at once, through any shard.
         self.carry_out_topology();
         for (link, message) in self.effects.sends.drain(..) {
             self.connections.send(link, &message);
