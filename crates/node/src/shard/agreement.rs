@@ -49,6 +49,7 @@ const DOUBLINGS_MAX: u32 = 6;
 /// A node that is linked to this shard 0.
 #[derive(Debug, Default)]
 struct LinkedPeer {
+    /// Messages go to the last one: the newest, or that of its last message. Others may be closed at its end.
     links: Vec<LinkId>,
     /// Whether it has reported its disk since the first of these links came up.
     has_reported: bool,
@@ -206,9 +207,9 @@ impl Shard {
     }
 
     /// A `Topology`, `Vote` or `Gossip` message from a peer.
-    pub(super) fn on_agreement(&mut self, now: Now, peer: NodeId, message: PeerMessage, out: &mut Effects) {
-        let Some(agreement) =
-            self.agreement.as_mut().filter(|agreement| agreement.linked.contains_key(&peer))
+    pub(super) fn on_agreement(&mut self, now: Now, link: LinkId, message: PeerMessage, out: &mut Effects) {
+        let Some((peer, agreement)) =
+            self.agreement.as_mut().and_then(|agreement| Some((agreement.prefer(link)?, agreement)))
         else {
             return self.counters.messages_unexpected += 1;
         };
@@ -317,6 +318,13 @@ impl AgreementDriver {
         } else {
             Some(self.machine.last_mark_of(node)?.disk)
         }
+    }
+
+    /// Makes `link` the one for messages to its peer, and returns that.
+    fn prefer(&mut self, link: LinkId) -> Option<NodeId> {
+        let (peer, linked) = self.linked.iter_mut().find(|(_, linked)| linked.links.contains(&link))?;
+        linked.links.sort_by_key(|other| *other == link);
+        Some(*peer)
     }
 
     fn link_to(&self, peer: NodeId) -> Option<LinkId> {

@@ -69,9 +69,7 @@ impl Shard {
                 self.on_truncated(now, peer, message, out);
             }
             PeerMessage::Topology(_) | PeerMessage::Vote(_) | PeerMessage::Gossip(_) => {
-                if let Some(peer) = self.links.outbound(link).map(|outbound| outbound.node()) {
-                    self.on_agreement(now, peer, message, out);
-                }
+                self.on_agreement(now, link, message, out);
             }
             _ => self.counters.messages_unexpected += 1,
         }
@@ -146,9 +144,7 @@ impl Shard {
             }
             PeerMessage::Traced(traced) => self.on_traced_peer_request(now, link, *traced, out),
             PeerMessage::Topology(_) | PeerMessage::Vote(_) | PeerMessage::Gossip(_) => {
-                if let Some(peer) = self.links.inbound_peer(link) {
-                    self.on_agreement(now, peer, message, out);
-                }
+                self.on_agreement(now, link, message, out);
             }
             _ => self.counters.messages_unexpected += 1,
         }
