@@ -62,6 +62,7 @@ impl Cluster {
         for (link, message) in &out.sends {
             let Some((to, _)) = self.links.other_end(*link, shard) else { continue };
             self.check_read(*link, k, message);
+            self.note_sent_writes(shard, to, message);
             self.check_pull(*link, shard, to, message);
             self.check_decision(k, message);
         }

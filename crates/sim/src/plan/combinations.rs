@@ -4,6 +4,7 @@
 
 use quorate_types::Level;
 
+use super::draw::SHORT_DEADLINE_MS;
 use super::{Action, ClientRequest, Fault, Plan, RequestKind, Restart, Step, Weather};
 use crate::clocks::ClockError;
 use crate::cluster::Tuning;
@@ -20,6 +21,8 @@ const DELETION_IDS: u64 = 780_000;
 const DUPLICATE_ACKS_IDS: u64 = 790_000;
 /// The first id of the requests of [`missed_truncation`].
 const TRUNCATION_IDS: u64 = 795_000;
+/// The first id of the requests of [`writes_during_moves`].
+const MOVE_IDS: u64 = 796_000;
 const PUT: RequestKind = RequestKind::Put { ttl_ms: None, bytes: 0 };
 
 /// Adds combinations to the plan, if it has faults after which replicas may lose data.
@@ -69,6 +72,22 @@ pub(super) fn duplicate_acks(draw: &mut Stream, plan: &mut Plan) {
     for key in (0..6).map(|key| format!("twice-{key}")) {
         combinations.ask(at_ms + 5, ClientRequest::new(0, writer, key.clone(), Level::All, PUT));
         combinations.ask(at_ms + 300, ClientRequest::new(0, late, key, Level::One, RequestKind::Get));
+    }
+}
+
+/// At each change of members or keyspaces: writes at ALL that wait for one replica while their partitions move.
+pub(super) fn writes_during_moves(draw: &mut Stream, plan: &mut Plan) {
+    let changes = plan.steps.iter().filter(|step| matches!(step.action, Action::Change { .. }));
+    let times: Vec<u64> = changes.map(|step| step.at_ms).collect();
+    let mut combinations = Combinations { plan, ids: MOVE_IDS };
+    for at_ms in times {
+        let writer = combinations.plan.random_node(draw);
+        let slow = 1 + writer % combinations.plan.cluster.nodes;
+        combinations.plan.add_fault(at_ms, Fault::Clog { from: writer, to: slow, ms: 380 });
+        for key in 0..16 {
+            let request = ClientRequest::new(0, writer, format!("moving-{key}"), Level::All, PUT);
+            combinations.ask(at_ms + key, ClientRequest { time_left_ms: SHORT_DEADLINE_MS, ..request });
+        }
     }
 }
 

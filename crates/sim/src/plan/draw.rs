@@ -55,6 +55,7 @@ const STAGES: &[(&str, Stage)] = &[
     ("plan: duplicate acks", combinations::duplicate_acks),
     ("plan: repair", repair),
     ("plan: changes", changes::changes),
+    ("plan: writes during moves", combinations::writes_during_moves),
 ];
 
 impl Plan {
@@ -127,7 +128,7 @@ fn tuning(draw: &mut Stream) -> Tuning {
 }
 
 /// The longest deadline of requests in plans with quick purges.
-const SHORT_DEADLINE_MS: u32 = 400;
+pub(super) const SHORT_DEADLINE_MS: u32 = 400;
 
 /// Draws how often replicas are compared: at most some twenty times in a run, because that takes time. In half of these plans
 /// purges happen within the run. `purge_delay` must be longer than requests take and clocks differ, so these have small limits

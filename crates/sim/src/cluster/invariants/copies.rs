@@ -1,12 +1,13 @@
 //! T3 and P1: when a copy is complete, and when it may be purged or dropped.
 
 use std::collections::{BTreeMap, BTreeSet};
+use std::sync::Arc;
 use std::time::Duration;
 
 use quorate_node::{LinkId, Placement, Topology};
 use quorate_store::log::PartitionMark;
 use quorate_types::{BucketId, Mono, NodeId, PartitionId, Timestamp};
-use quorate_wire::{Outline, Outlined, PeerMessage};
+use quorate_wire::{Outline, Outlined, PeerMessage, Purpose};
 
 use super::ReadId;
 use crate::cluster::links::ShardId;
@@ -28,6 +29,8 @@ pub(super) struct Copies {
     /// The seals of each copy, and when they were logged.
     seals: BTreeMap<CopyId, Vec<(Timestamp, Mono)>>,
     dropped: BTreeSet<CopyId>,
+    /// The buckets of which a node has sent hints.
+    handed_over: BTreeSet<CopyId>,
 }
 
 impl Cluster {
@@ -59,6 +62,13 @@ impl Cluster {
             PeerMessage::Outlined { id, result: Outlined::Ranges { .. } } => {
                 let (answered, puller) = (copies.pulls.remove(&(link, *id)), self.replicas[to - 1].id);
                 copies.pulled.extend(answered.map(|bucket| (((puller, bucket), sender), epoch)));
+            }
+            PeerMessage::Writes(batch) => {
+                for hint in batch.writes.iter().filter(|write| write.purpose == Purpose::Hint) {
+                    let bucket =
+                        BucketId { keyspace: hint.keyspace, partition: self.partition_of(&hint.key) };
+                    self.invariants.copies.handed_over.insert((sender, bucket));
+                }
             }
             _ => {}
         }
@@ -113,11 +123,24 @@ impl Cluster {
 
     pub(super) fn check_drop(&mut self, by: ShardId, bucket: BucketId) {
         self.invariants.copies.dropped.insert((node_id(by.0), bucket));
+        self.check_handover(by, bucket);
         if self.topology_of(by).is_held_by(bucket, node_id(by.0)) {
             self.violated(format!(
                 "n{} drops partition {}, of which it is a replica",
                 by.0, bucket.partition
             ));
+        }
+    }
+
+    /// A stand-in drops its copies only after it has sent them.
+    fn check_handover(&mut self, by: ShardId, stored: BucketId) {
+        let (own, bucket) = (node_id(by.0), BucketId { keyspace: stored.keyspace.for_stand_ins(), ..stored });
+        let has_others = |topology: &Arc<Topology>| topology.replicas(bucket).iter().any(|node| *node != own);
+        if self.running(by.0).shards[by.1].store().records_in(stored) > 0
+            && self.topologies.values().all(has_others)
+            && !self.invariants.copies.handed_over.contains(&(own, bucket))
+        {
+            self.violated(format!("the stand-in n{} drops partition {} unsent", by.0, bucket.partition));
         }
     }
 

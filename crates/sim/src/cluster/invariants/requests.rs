@@ -26,6 +26,8 @@ pub(super) struct Requests {
     writes: BTreeMap<(u64, u64), Option<Write>>,
     /// The newest version of each key that each node has logged.
     logged: BTreeMap<(KeyspaceId, Bytes), BTreeMap<NodeId, Version>>,
+    /// The last epoch in which each coordinator has sent each key to each node.
+    sent_in: BTreeMap<(usize, Bytes, NodeId), u64>,
 }
 
 impl Cluster {
@@ -44,18 +46,34 @@ impl Cluster {
         nodes.entry(node_id(k)).and_modify(|newest| *newest = version.max(*newest)).or_insert(version);
     }
 
+    /// A shard sends a message to node `to`.
+    pub(super) fn note_sent_writes(&mut self, from: ShardId, to: usize, message: &PeerMessage) {
+        let PeerMessage::Writes(batch) = message else { return };
+        let (epoch, to) = (self.topology_of(from).epoch(), self.replicas[to - 1].id);
+        let sent = batch.writes.iter().map(|write| ((from.0, write.key.clone(), to), epoch));
+        self.invariants.requests.sent_in.extend(sent);
+    }
+
     /// Checks an answer of a tick that began in `epoch`.
     pub(super) fn check_answer(&mut self, by: ShardId, epoch: u64, origin: &Origin, response: &Response) {
         let write = self.invariants.requests.writes.get_mut(&(origin.session.0, origin.number));
         let Some((keyspace, key, level)) = write.and_then(Option::take) else { return };
         let ResponseBody::Write(WriteOutcome::Written { version, .. }) = response.body else { return };
         let partition = self.partition_of(&key);
-        let logged = self.invariants.requests.logged.get(&(keyspace, key));
-        let has_it = |node: &&NodeId| logged.and_then(|logged| logged.get(node)) >= Some(&version);
-        let has_level = |set: &[NodeId]| {
-            level.required(set.len()).is_ok_and(|least| set.iter().filter(has_it).count() >= least)
-        };
+        let Requests { logged, sent_in, .. } = &self.invariants.requests;
+        let logged = logged.get(&(keyspace, key.clone()));
         let is_met = |keyspace: Placement<'_>| {
+            // An acknowledgement from before the partition changed may be that of a lost disk.
+            let is_current = |node: NodeId| {
+                node == node_id(by.0)
+                    || sent_in.get(&(by.0, key.clone(), node)) >= Some(&keyspace.changed(partition))
+            };
+            let has_it = |node: &&NodeId| {
+                logged.and_then(|logged| logged.get(node)) >= Some(&version) && is_current(**node)
+            };
+            let has_level = |set: &[NodeId]| {
+                level.required(set.len()).is_ok_and(|least| set.iter().filter(has_it).count() >= least)
+            };
             (keyspace.entry.was_sloppy && !matches!(level, Level::All | Level::Linearizable))
                 || keyspace.replica_sets(partition).sets().all(has_level)
         };
