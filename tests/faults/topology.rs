@@ -1,7 +1,7 @@
 //! Members change under load, and one node is killed in the middle of each change.
 //!
-//! It prints the p99 of each change beside that of a quiet time after it, a third of `FAULTS_SECONDS`. To measure, take a third
-//! of the rate that `kvctl bench --preset mixed` reaches:
+//! It prints the p99 of each change beside those of the quiet times before and after it, each a third of `FAULTS_SECONDS`. To
+//! measure, take a third of the rate that `kvctl bench --preset mixed` reaches:
 //!
 //! ```text
 //! TEST_BINARIES=$PWD/target/release FAULTS_RATE=10000 FAULTS_SECONDS=10 cargo test --test faults topology::
@@ -47,6 +47,12 @@ pub fn members_change_without_client_errors_and_few_copies_move(
         let mut nemesis = Nemesis::begin("topology", seed, settings, cluster)?;
         let mut periods = Vec::new();
         let mut before: &[usize] = &[1, 2, 3, 4];
+        let pause = || {
+            let began = Instant::now();
+            Nemesis::pause_for(settings.nemesis / 3);
+            began..=Instant::now()
+        };
+        let mut quiet = pause();
         for (command, victim, after) in CHANGES {
             let (began, least) = (Instant::now(), least_moved(before, after));
             let moved = change(&mut nemesis, command, victim, after);
@@ -55,19 +61,20 @@ pub fn members_change_without_client_errors_and_few_copies_move(
             if moved as f64 > 1.1 * least {
                 return Err(line.into());
             }
-            let ended = Instant::now();
-            Nemesis::pause_for(settings.nemesis / 3);
-            periods.push((line, [began..=ended, ended..=Instant::now()]));
+            let times = [quiet, began..=Instant::now(), pause()];
+            quiet = times[2].clone();
+            periods.push((line, times));
             before = after;
         }
         let (end, history) = (Instant::now(), nemesis.load_history()?);
         nemesis.cluster.assert_keys(9);
         check_errors(&history)?;
         for (line, times) in periods {
-            let [changing, quiet] = times.map(|time| p99(&history, end, &time));
+            let [before, changing, after] = times.map(|time| p99(&history, end, &time));
             figures.push(format!(
-                "{line}; p99 {changing:.2?}, quiet {quiet:.2?}: {:.2} times",
-                changing.div_duration_f64(quiet)
+                "{line}; p99 {changing:.2?}, {:.2} times that before, {:.2} times that after",
+                changing.div_duration_f64(before),
+                changing.div_duration_f64(after)
             ));
         }
         nemesis.end()
