@@ -37,6 +37,8 @@ pub enum Effect {
         key: Bytes,
         /// The record.
         record: Record,
+        /// The newest chain of its key.
+        chain: Option<quorate_types::EncodedChain>,
     },
     /// Seal a bucket, through the log. Answered by [`AntiEntropy::on_sealed`](crate::AntiEntropy::on_sealed).
     Seal {
@@ -84,6 +86,8 @@ pub struct Pulled {
     pub sealed: Timestamp,
     /// Up to when it has purged the bucket; only for a pull of everything.
     pub purged: Timestamp,
+    /// The same for its votes.
+    pub votes_purged: Timestamp,
     /// Whether everything requested is in the store.
     pub is_complete: bool,
     /// Whether the replica refused because it is incomplete.

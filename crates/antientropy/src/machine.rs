@@ -5,7 +5,7 @@ use std::time::Duration;
 
 use bytes::Bytes;
 use quorate_types::{AsOf, BucketId, Mono, NodeId, Now, Refusal, Timestamp, mutant};
-use quorate_wire::{BucketSummary, Compare, Difference, DifferenceKind, Stage};
+use quorate_wire::{BucketSummary, Compare, Difference, DifferenceKind, ReadResult, Stage};
 
 use crate::answering::{SealedAnswer, SealedAnswers, compare};
 use crate::budget::Budget;
@@ -151,11 +151,17 @@ impl AntiEntropy {
             }
             (Some(Pending::Compare { stage, buckets, .. }), _) => self.on_not_compared(stage, &buckets),
             (Some(Pending::Pull { pull, key }), answer) => {
+                let (answer, mut chain) = match answer {
+                    Answer::Read(ReadResult::Chained(held)) => {
+                        (Answer::Read(ReadResult::Record(held.record)), held.chain)
+                    }
+                    other => (other, None),
+                };
                 let found = self.pulls.on_answer(now.mono, replica, pull, key, answer);
                 for (bucket, (key, record)) in
                     found.into_iter().flat_map(|(bucket, all)| all.into_iter().map(move |one| (bucket, one)))
                 {
-                    out.push(Effect::Apply { pull, bucket, key, record });
+                    out.push(Effect::Apply { pull, bucket, key, record, chain: chain.take() });
                 }
             }
             (None, _) => {}

@@ -35,6 +35,9 @@ pub(crate) struct Pull {
     /// Up to when it has purged the bucket, and whether that must still be asked.
     pub(crate) purged: Timestamp,
     lacks_purged: bool,
+    pub(crate) votes_purged: Timestamp,
+    /// Where the list of keys with votes continues, if it must be read: last, so that it covers all records.
+    votes: Option<PageStart>,
     as_of: AsOf,
     step: Step,
     /// Keys to be read, each with how its value is asked for.
@@ -83,6 +86,8 @@ impl Pull {
             sealed: Timestamp(0),
             purged: Timestamp(0),
             lacks_purged: false,
+            votes_purged: Timestamp(0),
+            votes: None,
             as_of,
             step,
             keys,
@@ -128,7 +133,23 @@ impl Pull {
                         None,
                     )
                 }
-                Step::Done => return None,
+                Step::Done => {
+                    let after = if let PageStart::After(key) = self.votes.as_ref()? {
+                        Some(key.clone())
+                    } else {
+                        None
+                    };
+                    let bucket = BucketId { keyspace: bucket.keyspace.for_votes(), ..bucket };
+                    let as_of = AsOf::stamped(Timestamp(u64::MAX), Timestamp(0));
+                    (
+                        Request::Outline {
+                            bucket,
+                            as_of,
+                            outline: Outline::Keys { cut: Cut::WHOLE, range: 0, after },
+                        },
+                        None,
+                    )
+                }
             },
         };
         self.open += 1;
@@ -143,8 +164,18 @@ impl Pull {
         answer: Answer,
     ) -> Vec<(Bytes, Record)> {
         self.open -= 1;
+        if matches!(answer, Answer::Outlined(Outlined::RangesWithVotes { .. }))
+            && self.scope != PullScope::Settled
+        {
+            self.votes = Some(PageStart::First);
+        }
         let found = match (answer, asked) {
-            (Answer::Outlined(Outlined::Ranges { digests, sealed }), None) => {
+            (
+                Answer::Outlined(
+                    Outlined::Ranges { digests, sealed } | Outlined::RangesWithVotes { digests, sealed },
+                ),
+                None,
+            ) => {
                 self.sealed = sealed;
                 self.lacks_purged = self.scope != PullScope::Settled && sealed > Timestamp(0);
                 self.on_ranges(replica, &digests)
@@ -155,7 +186,12 @@ impl Pull {
             }
             (Answer::Page(PageResult::Page { entries, done }), None) => {
                 let last = entries.last().filter(|_| !done).map(|(key, _)| key.clone());
-                self.step = last.map_or(Step::Done, |key| Step::Page(PageStart::After(key)));
+                let entries = self.on_page(entries, last, &[]);
+                self.unpurged(replica, entries)
+            }
+            (Answer::Page(PageResult::WithChanges { entries, done, changed }), None) => {
+                let last = entries.last().filter(|_| !done).map(|(key, _)| key.clone());
+                let entries = self.on_page(entries, last, &changed);
                 self.unpurged(replica, entries)
             }
             (Answer::Read(ReadResult::Record(record)), Some(key)) => {
@@ -178,6 +214,21 @@ impl Pull {
         };
         self.applying += found.len();
         found
+    }
+
+    /// The records of a page that were `changed` are read again, with their chains.
+    fn on_page(
+        &mut self,
+        mut entries: Vec<(Bytes, Record)>,
+        last: Option<Bytes>,
+        changed: &[u32],
+    ) -> Vec<(Bytes, Record)> {
+        self.step = last.map_or(Step::Done, |key| Step::Page(PageStart::After(key)));
+        let mut indexes = 0..;
+        let again = entries
+            .extract_if(.., |_| indexes.next().is_some_and(|index| changed.binary_search(&index).is_ok()));
+        self.keys.extend(again.map(|(key, _)| (key, FullIf::UpTo(SMALL_VALUE_BYTES))));
+        entries
     }
 
     /// The received records without those that are purged here, or about to be.
@@ -210,7 +261,10 @@ impl Pull {
 
     /// `Some` if it has ended: whether it is complete.
     pub(crate) fn ended(&self) -> Option<bool> {
-        let is_done = matches!(self.step, Step::Done) && self.keys.is_empty() && !self.lacks_purged;
+        let is_done = matches!(self.step, Step::Done)
+            && self.keys.is_empty()
+            && !self.lacks_purged
+            && self.votes.is_none();
         let is_quiet = self.open == 0 && self.applying == 0;
         (is_quiet && (is_done || self.has_failed)).then_some(!self.has_failed)
     }
@@ -248,6 +302,11 @@ impl Pull {
         last: Option<Bytes>,
         purged: Timestamp,
     ) -> Vec<(Bytes, Record)> {
+        if matches!(self.step, Step::Done) && !self.lacks_purged {
+            (self.votes, self.votes_purged) = (last.map(PageStart::After), purged);
+            self.keys.extend(entries.into_iter().map(|listed| (listed.key, FullIf::UpTo(SMALL_VALUE_BYTES))));
+            return Vec::new();
+        }
         (self.purged, self.lacks_purged) = (purged, false);
         if matches!(self.step, Step::Done) {
             return Vec::new();

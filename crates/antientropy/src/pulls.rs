@@ -131,9 +131,19 @@ impl Pulls {
     pub(crate) fn take_ended(&mut self, out: &mut Vec<Effect>) {
         self.active.retain(|_, pull| {
             let Some(is_complete) = pull.ended() else { return true };
-            let Pull { bucket, from, scope, records, sealed, purged, is_source_behind, .. } = *pull;
-            let pulled =
-                Pulled { bucket, from, scope, records, sealed, purged, is_complete, is_source_behind };
+            let Pull { bucket, from, scope, records, sealed, purged, votes_purged, is_source_behind, .. } =
+                *pull;
+            let pulled = Pulled {
+                bucket,
+                from,
+                scope,
+                records,
+                sealed,
+                purged,
+                votes_purged,
+                is_complete,
+                is_source_behind,
+            };
             out.push(Effect::Pulled(pulled));
             false
         });
@@ -144,12 +154,14 @@ fn bytes_of(answer: &Answer) -> usize {
     let record =
         |key: usize, record: &Record| ENTRY_BYTES + key + record.value.as_ref().map_or(0, Bytes::len);
     match answer {
-        Answer::Outlined(Outlined::Ranges { digests, .. }) => 16 * digests.len(),
+        Answer::Outlined(Outlined::Ranges { digests, .. } | Outlined::RangesWithVotes { digests, .. }) => {
+            16 * digests.len()
+        }
         Answer::Outlined(Outlined::Keys { entries, .. }) => {
             entries.iter().map(|listed| 18 + listed.key.len()).sum()
         }
         Answer::Read(ReadResult::Record(Some(held))) => record(0, held),
-        Answer::Page(PageResult::Page { entries, .. }) => {
+        Answer::Page(PageResult::Page { entries, .. } | PageResult::WithChanges { entries, .. }) => {
             entries.iter().map(|(key, held)| record(key.len(), held)).sum()
         }
         _ => ENTRY_BYTES,

@@ -37,6 +37,10 @@ pub struct CoordinatorConfig {
     pub keyspaces: BTreeMap<KeyspaceId, KeyspacePolicy>,
     /// Values above this many bytes are compared by hash before they are fetched from a second replica.
     pub digest_above_bytes: u32,
+    /// The largest value that a change may make.
+    pub value_bytes_max: u32,
+    /// How long a change can be sent again with its id. Replicas keep chains for longer.
+    pub repeat_within: Duration,
     /// Hedging of slow reads.
     pub hedge: HedgePolicy,
     /// Most requests that wait for their answer; above it: `Overloaded`.
@@ -67,6 +71,8 @@ impl CoordinatorConfig {
         CoordinatorConfig {
             node,
             keyspaces: BTreeMap::new(),
+            value_bytes_max: quorate_types::limits::VALUE_BYTES_MAX as u32,
+            repeat_within: Duration::from_secs(10),
             digest_above_bytes: 4096,
             hedge: HedgePolicy::default(),
             requests_max: 16_384,

@@ -10,8 +10,9 @@ use quorate_types::{
     BucketId, KeyspaceId, Level, Mono, NodeId, Now, ReadOutcome, Refusal, TruncationMark, Version,
     WriteOutcome, mutant,
 };
-use quorate_wire::{PageOutcome, ResponseBody};
+use quorate_wire::{ChainedRecord, PageOutcome, Promise, ReadResult, ResponseBody};
 
+use crate::change::{Changes, ClientChange};
 use crate::config::CoordinatorConfig;
 use crate::context::{Context, Shared, lost_members};
 use crate::counters::Counters;
@@ -25,8 +26,8 @@ use crate::plan::{NotServed, Operation, PlanError, PlanRequest, plan};
 use crate::query::Queries;
 use crate::read::Reads;
 use crate::request::{
-    ClientExplain, ClientPage, ClientRead, ClientWrite, Liveness, Origin, PageReply, ReadReply, StampHandle,
-    UnstampedWrite, WriteHandle,
+    ClientExplain, ClientPage, ClientRead, ClientWrite, Liveness, Origin, PageReply, ReadHandle, ReadReply,
+    StampHandle, UnstampedWrite, WriteHandle,
 };
 use crate::slab::{Kind, Slot};
 use crate::tracker::Tracker;
@@ -66,6 +67,7 @@ impl InFlight {
 pub struct Coordinator {
     shared: Shared,
     writes: Writes,
+    changes: Changes,
     queries: Queries,
     reads: Reads,
     pages: Pages,
@@ -97,6 +99,7 @@ impl Coordinator {
         Coordinator {
             shared,
             writes: Writes::new(),
+            changes: Changes::new(),
             queries: Queries::new(Kind::Query),
             reads: Reads::new(Kind::Read),
             pages: Pages::new(Kind::Page),
@@ -119,6 +122,7 @@ impl Coordinator {
         let has_changed = |bucket: BucketId| topology.has_changed_since(&old, bucket);
         let mut context = Context { now, shared: &mut self.shared, out };
         self.writes.replan(&mut context, live, has_changed);
+        self.changes.replan(&mut context, live, has_changed);
         let reads = self.reads.withdraw(&mut context, has_changed);
         let pages = self.pages.withdraw(&mut context, has_changed);
         let queries = self.queries.withdraw(&mut context, has_changed);
@@ -134,6 +138,35 @@ impl Coordinator {
         for write in queries {
             self.start_unstamped_write(now, live, write, out);
         }
+    }
+
+    /// Starts a change, or queues it behind the others of its key.
+    pub fn start_change(
+        &mut self,
+        now: Now,
+        live: &impl Liveness,
+        change: ClientChange,
+        out: &mut Vec<Effect>,
+    ) {
+        self.changes.start(&mut Context { now, shared: &mut self.shared, out }, live, change);
+    }
+
+    /// A replica's answer to [`Effect::Propose`].
+    pub fn on_propose_reply(
+        &mut self,
+        now: Now,
+        live: &impl Liveness,
+        (from, handle): (NodeId, ReadHandle),
+        result: Result<Promise, Refusal>,
+        out: &mut Vec<Effect>,
+    ) {
+        self.changes.on_reply(
+            &mut Context { now, shared: &mut self.shared, out },
+            live,
+            handle.slot(),
+            from,
+            result,
+        );
     }
 
     /// Starts a write: sends it to all live replicas and emits hints for the others.
@@ -218,6 +251,7 @@ impl Coordinator {
         let (mut context, slot) = (Context { now, shared: &mut self.shared, out }, handle.slot());
         match slot.kind() {
             Some(Kind::Write) => self.writes.on_stamp(&mut context, live, slot, stamp),
+            Some(Kind::ChangePhase) => self.changes.on_stamp(&mut context, live, slot, stamp),
             _ => self.queries.on_stamp(&mut context, live, slot, stamp, &mut self.writes),
         }
     }
@@ -308,6 +342,7 @@ impl Coordinator {
             Kind::Read => self.reads.get(slot).map(|task| task.tracker.origin),
             Kind::Explain => self.explains.get(slot).map(|task| task.tracker.origin),
             Kind::Page => self.pages.get(slot).map(|task| task.tracker.origin),
+            Kind::Change | Kind::ChangePhase => None,
             Kind::Query => self.queries.get(slot).map(|task| task.tracker.origin),
         }
     }
@@ -342,6 +377,21 @@ impl Coordinator {
         match slot.kind() {
             Some(Kind::Read) => self.reads.on_reply(&mut context, live, reply),
             Some(Kind::Explain) => self.explains.on_reply(&mut context, reply),
+            Some(Kind::ChangePhase) => {
+                let held = match reply.result {
+                    ReadResult::Record(record) => Ok(ChainedRecord { record, chain: None }),
+                    ReadResult::Chained(held) => Ok(*held),
+                    ReadResult::Refused(why) => Err(why),
+                    ReadResult::Digest(_) => return,
+                };
+                self.changes.on_reply(
+                    &mut context,
+                    live,
+                    slot,
+                    reply.from,
+                    held.map(|held| Promise { held, ..Promise::default() }),
+                );
+            }
             Some(Kind::Query) => self.queries.on_reply(&mut context, reply),
             _ => context.counters().answers_stale += 1,
         }
@@ -364,6 +414,7 @@ impl Coordinator {
     /// Writes to it are reported one by one ([`Self::on_write_result`]). O(reads and first phases in flight).
     pub fn on_peer_down(&mut self, now: Now, live: &impl Liveness, node: NodeId, out: &mut Vec<Effect>) {
         let mut context = Context { now, shared: &mut self.shared, out };
+        self.changes.on_peer_down(&mut context, live, node);
         self.queries.on_peer_down(&mut context, node);
         self.reads.on_peer_down(&mut context, live, node);
         self.pages.on_peer_down(&mut context, live, node);
@@ -382,7 +433,8 @@ impl Coordinator {
                 Some(Kind::Explain) => self.explains.on_timer(&mut context, slot),
                 Some(Kind::Page) => self.pages.on_timer(&mut context, live, slot),
                 Some(Kind::Query) => self.queries.on_timer(&mut context, slot),
-                None => {}
+                Some(Kind::Change) => self.changes.on_timer(&mut context, live, slot),
+                Some(Kind::ChangePhase) | None => {}
             }
         }
         self.due = due;

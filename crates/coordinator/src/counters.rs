@@ -37,6 +37,22 @@ counters! {
     writes_restamped,
     /// Requests started again because the replicas of their partition had changed.
     requests_replanned,
+    /// Changes that wrote.
+    changes_written,
+    /// Changes that wrote nothing because a condition was false.
+    changes_unmet,
+    /// Changes that were not decided.
+    changes_failed,
+    /// Changes that were sent again too late to know whether they were made.
+    changes_forgotten,
+    /// Paxos rounds begun for changes, each for up to 16 of one key.
+    change_rounds,
+    /// Phases of changes that began again, mostly because another node changed the key at the same time.
+    change_retries,
+    /// Reads that met an unfinished change of their key, and continued as one.
+    reads_as_changes,
+    /// Writes that a promise refused, and that continued as changes.
+    writes_as_changes,
     /// LINEARIZABLE writes that read the newest version before they got a timestamp.
     queries,
     /// LINEARIZABLE writes that got no timestamp: too few replicas answered, or the clock refused a larger one.

@@ -139,6 +139,7 @@ fn copy_of(result: ReadResult) -> CopyView {
         ReadResult::Record(None) => return CopyView::Absent,
         ReadResult::Refused(reason) => return CopyView::Refused(reason),
         ReadResult::Record(Some(record)) => ReadDigest::of(&record),
+        ReadResult::Chained(held) => return copy_of(ReadResult::Record(held.record)),
         ReadResult::Digest(digest) => digest,
     };
     let ReadDigest { version, expiry, value_bytes, tombstone, .. } = digest;

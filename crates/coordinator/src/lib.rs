@@ -96,6 +96,7 @@
 
 #![forbid(unsafe_code)]
 
+mod change;
 mod config;
 mod context;
 mod coordinator;
@@ -119,6 +120,7 @@ mod tracker;
 mod truncation;
 mod write;
 
+pub use change::{ChangeKind, ClientChange};
 pub use config::{CoordinatorConfig, HedgePolicy};
 pub use coordinator::{Coordinator, InFlight};
 pub use counters::Counters;

@@ -179,10 +179,13 @@ impl PageTask {
         let Some(member) = self.tracker.receive(context, from) else { return };
         match result {
             // It reports more entries but returns none to continue from: treated as no answer.
-            PageResult::Page { entries, done: false } if entries.is_empty() => {
+            PageResult::Page { entries, done: false }
+            | PageResult::WithChanges { entries, done: false, .. }
+                if entries.is_empty() =>
+            {
                 context.counters().answers_stale += 1;
             }
-            PageResult::Page { entries, done } => {
+            PageResult::Page { entries, done } | PageResult::WithChanges { entries, done, .. } => {
                 let bytes: u64 = entries.iter().map(entry_bytes).sum();
                 self.tracker.on_answer(context, member, None);
                 self.held_bytes += bytes;

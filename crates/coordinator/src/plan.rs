@@ -136,7 +136,7 @@ pub(crate) fn plan_explain(context: &Context, explain: &ClientExplain) -> Result
     Ok(Quorum::new(keyspace.replica_sets(explain.token.partition()), Level::All))
 }
 
-fn admit(context: &Context, deadline: Mono, bytes: u64) -> Result<(), Refusal> {
+pub(crate) fn admit(context: &Context, deadline: Mono, bytes: u64) -> Result<(), Refusal> {
     if deadline <= context.now.mono {
         return Err(Refusal::DeadlinePassed);
     }

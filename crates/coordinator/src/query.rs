@@ -216,6 +216,7 @@ impl QueryTask {
         let Some(member) = self.tracker.receive(context, from) else { return false };
         let newest = match result {
             ReadResult::Record(record) => record.as_ref().map(Record::newest),
+            ReadResult::Chained(held) => held.record.as_ref().map(Record::newest),
             ReadResult::Digest(digest) => Some(digest.newest()),
             ReadResult::Refused(reason) => {
                 self.tracker.on_refusal(member, reason);

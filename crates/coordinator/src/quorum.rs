@@ -62,6 +62,11 @@ impl Quorum {
         (self.sets, self.stand_ins) = (self.sets.map(moved), moved(self.stand_ins));
     }
 
+    /// The size of the old set.
+    pub(crate) fn n(&self) -> usize {
+        self.sets[0].len().into()
+    }
+
     /// From now on every replica must answer.
     pub(crate) fn require_all(&mut self) {
         self.sets = [self.replicas.all(); 2];

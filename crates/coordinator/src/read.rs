@@ -17,7 +17,7 @@
 //!
 //! Sources: Dynamo (SOSP 2007) §5; Dean and Barroso, The Tail at Scale (2013), for hedging.
 
-use quorate_types::{BucketId, NodeId};
+use quorate_types::{BucketId, NodeId, ReadOutcome, Record};
 
 use self::task::ReadTask;
 use crate::context::Context;
@@ -34,6 +34,17 @@ mod task;
 
 /// All reads in flight.
 pub(crate) type Reads = Slab<ReadTask>;
+
+/// What a client gets for the newest record of a key.
+#[inline]
+pub(crate) fn read_outcome(newest: Option<Record>, wall_ms: u64) -> ReadOutcome {
+    match newest {
+        None => ReadOutcome::NotFound { expired: None },
+        Some(Record { value: None, version, .. }) => ReadOutcome::Deleted { version },
+        Some(record) if record.is_expired(wall_ms) => ReadOutcome::NotFound { expired: Some(record.version) },
+        Some(record) => ReadOutcome::Found { record },
+    }
+}
 
 impl Reads {
     pub(crate) fn start(

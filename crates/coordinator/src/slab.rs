@@ -13,6 +13,8 @@ pub(crate) enum Kind {
     Explain = 3,
     Page = 4,
     Query = 5,
+    Change = 6,
+    ChangePhase = 7,
 }
 
 /// `guard << 32 | kind << 28 | index`.
@@ -35,6 +37,8 @@ impl Slot {
             3 => Some(Kind::Explain),
             4 => Some(Kind::Page),
             5 => Some(Kind::Query),
+            6 => Some(Kind::Change),
+            7 => Some(Kind::ChangePhase),
             _ => None,
         }
     }

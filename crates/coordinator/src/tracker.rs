@@ -14,7 +14,7 @@ use crate::request::Origin;
 use crate::slab::Slot;
 use crate::slow::{Replies, RequestTarget, SlowRequest};
 
-#[derive(Debug)]
+#[derive(Clone, Debug)]
 pub(crate) struct Tracker {
     pub(crate) origin: Origin,
     pub(crate) started: Mono,

@@ -17,6 +17,7 @@
 //! - after its answer the write stays until each replica has acknowledged or missed it; at most one hint per replica;
 //! - a replica may refuse a write because of the topology that it was planned by. If too few others accept it, it is sent to
 //!   all again with the same version, and only the new answers count: an earlier acknowledgement may be of a lost disk;
+//! - a write below the promise of a replica continues as a change ([`crate::change`]), so it is not lost under one;
 //! - a stand-in takes the position of a replica that is down, which gets its hint all the same;
 //! - a replica that holds a version of the key from the future refuses an older write (`ClockBehind`). Before its
 //!   answer, such a write gets a larger timestamp and is sent again, so that what is acknowledged is read. After the
@@ -190,6 +191,11 @@ impl Writes {
     /// Answers and emits hints as soon as possible, and ends the write when no replica is left to wait for.
     fn conclude(&mut self, context: &mut Context, slot: Slot) {
         let Some(task) = self.tasks.get_mut(slot) else { return };
+        if task.is_outbid(context.now.mono) {
+            let change = self.withdraw(context, slot).map(WriteTask::into_change);
+            context.counters().writes_as_changes += 1;
+            return context.out.extend(change.map(|change| Effect::Change(Box::new(change))));
+        }
         if let Some(above) = task.starts_restamping() {
             context.out.push(Effect::Stamp { handle: StampHandle::from(slot), above: Some(above) });
         }

@@ -38,6 +38,12 @@ pub struct ShardConfig {
 }
 
 impl ShardConfig {
+    /// The coordinator's settings, with those that follow from others.
+    pub(crate) fn for_coordinator(&self) -> CoordinatorConfig {
+        let (value_bytes_max, repeat_within) = (self.limits.value_bytes_max, self.repair.purge_delay / 3);
+        CoordinatorConfig { value_bytes_max, repeat_within, ..self.coordinator.clone() }
+    }
+
     /// The settings of shard `shard` of `shards` with every default.
     pub fn new(coordinator: CoordinatorConfig, generation: Generation, shard: usize, shards: usize) -> Self {
         ShardConfig {

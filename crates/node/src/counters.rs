@@ -86,6 +86,8 @@ counters! {
     stand_in_writes,
     /// Records sent to their replicas because this node is none: as a stand-in, or after it missed a move.
     handed_over,
+    /// Rounds that this replica began because a proposer left its own unfinished.
+    promises_recovered,
     /// Records dropped because their partition has moved, they were handed over, or their keyspace was dropped.
     records_dropped,
     /// Requests about the topology that were refused because `admin_requests_max` was reached.

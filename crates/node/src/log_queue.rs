@@ -9,7 +9,8 @@ use std::collections::VecDeque;
 
 use quorate_coordinator::WriteHandle;
 use quorate_store::log::{
-    self, KIND_CLOCK_CEILING, KIND_DROP, KIND_MUTATION, KIND_PURGE, KIND_SEAL, KIND_TRUNCATION, PartitionMark,
+    self, KIND_CLOCK_CEILING, KIND_DROP, KIND_MUTATION, KIND_PURGE, KIND_SEAL, KIND_TRUNCATION, KIND_VOTE,
+    PartitionMark,
 };
 use quorate_types::{BucketId, KeyedRecord, KeyspaceId, Timestamp, Token, TruncationMark};
 use quorate_wire::{LinkEpoch, Purpose};
@@ -17,6 +18,7 @@ use quorate_wire::{LinkEpoch, Purpose};
 use crate::effects::LogBuffer;
 use crate::event::LinkId;
 use crate::handoff::HintSlot;
+use crate::shard::PendingVote;
 
 /// Who waits for a local write.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
@@ -55,6 +57,7 @@ pub(crate) struct Mutation {
 #[derive(Debug)]
 pub(crate) enum Entry {
     Mutation(Mutation),
+    Vote(Box<PendingVote>),
     /// The truncation of a keyspace.
     Truncation(KeyspaceId, TruncationMark),
     /// The seal of a partition, with anti-entropy's ticket for it.
@@ -103,6 +106,16 @@ impl LogQueue {
             log::encode_mutation(out, *keyspace, key, record);
         });
         self.entries.push_back(Entry::Mutation(mutation));
+    }
+
+    /// Appends a vote, durable under every policy. Not after a failure.
+    pub(crate) fn append_vote(&mut self, pending: Box<PendingVote>, log: &mut LogBuffer) {
+        debug_assert!(!self.failed, "checked by the caller");
+        let KeyedRecord { keyspace, key, record: vote, .. } = &pending.vote;
+        log.push_durable(self.next_sequence(), KIND_VOTE, |out| {
+            log::encode_vote(out, *keyspace, key, vote, pending.record.as_ref())
+        });
+        self.entries.push_back(Entry::Vote(pending));
     }
 
     /// Appends the seal of a partition. Not after a failure.

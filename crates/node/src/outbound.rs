@@ -45,6 +45,7 @@ pub(crate) struct PendingRead {
 pub(crate) enum ReadKind {
     Key(ReadHandle),
     Page(PageHandle),
+    Proposal(ReadHandle),
     /// A request of anti-entropy.
     Repair(u64),
 }

@@ -13,7 +13,7 @@ use std::time::Duration;
 
 use quorate_coordinator::Origin;
 use quorate_types::{Mono, Receipt, SessionId, Version, WriteOutcome};
-use quorate_wire::{Response, ResponseBody};
+use quorate_wire::{Changed, CommandResult, Response, ResponseBody};
 
 /// What to do with an incoming write.
 #[derive(Debug, PartialEq, Eq)]
@@ -37,6 +37,7 @@ enum Slot {
         connection: u64,
     },
     Done(WriteOutcome, Option<Box<Receipt>>),
+    Changed(Box<Response>),
 }
 
 #[derive(Debug)]
@@ -46,6 +47,23 @@ struct Session {
     in_flight: usize,
     used: Mono,
     forget_at: Option<Mono>,
+}
+
+/// The answer to a duplicate of a change. Many results and large values are not kept.
+fn kept(changed: &Changed) -> Changed {
+    let is_large =
+        |result: &CommandResult| matches!(result, CommandResult::Value(Some(value)) if value.len() > 256);
+    let copied = |result: &CommandResult| match result {
+        CommandResult::Value(value) => {
+            CommandResult::Value(value.as_deref().map(bytes::Bytes::copy_from_slice))
+        }
+        other => other.clone(),
+    };
+    if changed.results.len() <= 4 && !changed.results.iter().any(is_large) {
+        return Changed { results: changed.results.iter().map(copied).collect(), ..*changed };
+    }
+    let number = changed.results.iter().find(|result| matches!(result, CommandResult::Integer(_)));
+    Changed { results: number.cloned().into_iter().collect(), is_repeated: true, ..*changed }
 }
 
 /// The sessions of one shard.
@@ -96,6 +114,11 @@ impl Sessions {
             ResponseBody::Write(outcome) if is_kept(outcome) => {
                 Slot::Done(outcome.clone(), response.receipt.clone())
             }
+            ResponseBody::Changed(changed) => Slot::Changed(Box::new(Response {
+                body: ResponseBody::Changed(Box::new(kept(changed))),
+                receipt: response.receipt.clone(),
+                ..*response
+            })),
             _ => Slot::Vacant,
         };
         session.in_flight -= 1;
@@ -181,6 +204,7 @@ impl Session {
                 let response = Response { number: origin.number, body, receipt: receipt.clone() };
                 return Admission::Answered(Box::new(response));
             }
+            Slot::Changed(response) => return Admission::Answered(response.clone()),
             Slot::Vacant | Slot::Done(..) => {}
         }
         *slot = Slot::InFlight { connection: origin.connection };

@@ -43,12 +43,14 @@ use traces::Traces;
 use transfers::Transfers;
 
 mod agreement;
+mod changing;
 mod connections;
 mod handover;
 mod hints;
 mod local;
 mod peer;
 mod progress;
+mod promises;
 mod purging;
 mod queues;
 mod read_first;
@@ -62,10 +64,12 @@ mod topology;
 mod traces;
 mod transfers;
 mod truncating;
+mod voting;
 
 pub use agreement::AgreementStart;
 pub use queues::Queue;
 pub use topology::{ActiveTopology, ShardUpdate, TopologyUpdate};
+pub(crate) use voting::PendingVote;
 
 /// One shard of one replica.
 pub struct Shard {
@@ -80,6 +84,7 @@ pub struct Shard {
     peers: Peers,
     clients: Clients,
     hints: Hints,
+    promises: promises::Promises,
     purges: Purges,
     repair: Repair,
     transfers: Transfers,
@@ -159,7 +164,7 @@ impl Shard {
         let limits = &config.limits;
         mutant!(ClockGoesBack => clock_start = Timestamp(0));
         let mut coordinator =
-            Coordinator::with_topology(config.coordinator.clone(), Arc::clone(&active.topology));
+            Coordinator::with_topology(config.for_coordinator(), Arc::clone(&active.topology));
         store.truncations().for_each(|(keyspace, mark)| coordinator.on_truncated(keyspace, mark));
         let sweep_due = store.is_sweeping().then_some(Mono(0));
         let truncations = Truncations::new(sweep_due);
@@ -185,6 +190,7 @@ impl Shard {
                 pending: 0,
                 results: Vec::new(),
             },
+            promises: promises::Promises::default(),
             purges: Purges::new(store.seals().map(|mark| mark.through).max().unwrap_or_default()),
             transfers: Transfers::default(),
             handover: Handover::default(),
@@ -262,7 +268,8 @@ impl Shard {
         self.carry_out(now, out);
         self.continue_truncations(now, out);
         self.continue_agreement(now, out);
-        // Both may have released pages that were held back.
+        self.poll_promises(now, out);
+        // These may have released pages that were held back, or begun changes.
         self.carry_out(now, out);
         self.answer_reads(now, out);
         self.poll_hints(now, out);
@@ -292,6 +299,7 @@ impl Shard {
             self.truncations.next_timer(),
             self.next_agreement(),
             hints,
+            self.next_promise(),
             self.next_purge(),
             self.next_repair(),
             self.next_transfer(),
@@ -352,7 +360,7 @@ impl Shard {
         let is_of_stand_in = |id: KeyspaceId| topology.keyspace(id.for_stand_ins()).is_some();
         let is_dropped =
             |id: KeyspaceId| [id, id.for_stand_ins()].iter().any(|id| topology.dropped().contains(id));
-        let is_shown = |id| !is_of_stand_in(id) && !is_dropped(id);
+        let is_shown = |id| !is_of_stand_in(id) && !is_dropped(id) && self.keyspace_of_votes(id).is_none();
         let of_stand_in = store.stats().filter(|(id, _)| is_of_stand_in(*id));
         ShardStatus {
             keyspaces: store.stats().filter(|(id, _)| is_shown(*id)).collect(),

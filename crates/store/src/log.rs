@@ -1,4 +1,4 @@
-//! Log entries: mutations, clock ceilings, seals, purges, drops and truncations, as payloads of [`quorate_wal`] records.
+//! Log entries: mutations, votes, clock ceilings, seals, purges, drops and truncations, as payloads of [`quorate_wal`] records.
 //!
 //! The byte layout is in docs/formats.md, "Log records", and frozen by golden files. Missing or trailing bytes are an
 //! error. The log checks integrity (a CRC per frame); this module checks the contents.
@@ -21,6 +21,8 @@ pub const KIND_SEAL: u8 = 3;
 pub const KIND_PURGE: u8 = 4;
 /// Kind of a record that drops a bucket: [`Store::drop_bucket`](crate::Store::drop_bucket).
 pub const KIND_DROP: u8 = 5;
+/// Kind of a record that holds a promise, or an accepted record with its chain.
+pub const KIND_VOTE: u8 = 6;
 /// Kind of a record that holds the truncation of a keyspace.
 pub const KIND_TRUNCATION: u8 = 7;
 /// Kind of a record of a hint log that holds a hint.
@@ -39,6 +41,17 @@ pub enum LogEntry<'a> {
         key: &'a [u8],
         /// The record.
         record: RecordRef<'a>,
+    },
+    /// A [`KeyVote`](quorate_types::KeyVote) to merge, and in the same step the record that was accepted.
+    Vote {
+        /// The keyspace of the key.
+        keyspace: KeyspaceId,
+        /// The key.
+        key: &'a [u8],
+        /// Promise and chain.
+        vote: RecordRef<'a>,
+        /// The record.
+        record: Option<RecordRef<'a>>,
     },
     /// Stamps below this may have been issued.
     ClockCeiling(Timestamp),
@@ -136,6 +149,21 @@ pub fn mutation_len(key: &[u8], record: RecordRef<'_>) -> usize {
     4 + packed::len(key, record)
 }
 
+/// Appends the payload of a vote.
+pub fn encode_vote(
+    out: &mut Vec<u8>,
+    keyspace: KeyspaceId,
+    key: &[u8],
+    vote: &Record,
+    record: Option<&Record>,
+) {
+    out.put_u32_le(mutation_len(key, vote.view()) as u32);
+    encode_mutation(out, keyspace, key, vote);
+    if let Some(record) = record {
+        packed::write(out, key, record.view());
+    }
+}
+
 /// Appends the payload of a clock ceiling.
 pub fn encode_ceiling(out: &mut Vec<u8>, ceiling: Timestamp) {
     out.put_u64_le(ceiling.0);
@@ -175,6 +203,7 @@ pub fn decode(kind: u8, payload: &[u8]) -> Result<LogEntry<'_>, EntryInvalid> {
             keyspace: KeyspaceId(packed::read_u32(payload)),
             mark: TruncationMark(Timestamp(packed::read_u64(&payload[4..]))),
         }),
+        KIND_VOTE => decode_vote(payload),
         KIND_SEAL => decode_partition_mark(payload).map(LogEntry::Seal),
         KIND_PURGE => decode_partition_mark(payload).map(LogEntry::Purge),
         KIND_DROP => decode_bucket(sized::<6>(payload)?).map(|(bucket, _)| LogEntry::Drop(bucket)),
@@ -186,6 +215,15 @@ pub(crate) fn decode_mutation(payload: &[u8]) -> Result<(KeyspaceId, &[u8], Reco
     let (keyspace, packed) = payload.split_at_checked(4).ok_or(EntryInvalid::TooShort)?;
     let (key, record) = packed::parse(packed)?;
     Ok((KeyspaceId(packed::read_u32(keyspace)), key, record))
+}
+
+fn decode_vote(payload: &[u8]) -> Result<LogEntry<'_>, EntryInvalid> {
+    let (bytes, rest) = payload.split_at_checked(4).ok_or(EntryInvalid::TooShort)?;
+    let (vote, rest) =
+        rest.split_at_checked(packed::read_u32(bytes) as usize).ok_or(EntryInvalid::TooShort)?;
+    let (keyspace, key, vote) = decode_mutation(vote)?;
+    let record = if rest.is_empty() { None } else { Some(packed::parse(rest)?.1) };
+    Ok(LogEntry::Vote { keyspace, key, vote, record })
 }
 
 /// A payload that has `BYTES` bytes.

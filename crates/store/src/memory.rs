@@ -12,8 +12,8 @@ use std::collections::BTreeMap;
 
 use bytes::Bytes;
 use quorate_types::{
-    BucketId, KeyspaceId, Merge, PARTITIONS, PageStart, PartitionId, Record, RecordRef, Timestamp, Token,
-    TruncationMark,
+    BucketId, KeyVote, KeyspaceId, Merge, PARTITIONS, PageStart, PartitionId, Record, RecordRef, Timestamp,
+    Token, TruncationMark,
 };
 
 use crate::bucket::{Bounds, Bucket, HashedKey, Totals};
@@ -122,10 +122,12 @@ impl Store {
         self.keyspace(keyspace).truncate(mark)
     }
 
-    /// Frees all records of a bucket and forgets its seal; returns their number. O(records).
+    /// Frees all records and votes of a bucket and forgets its seal; returns the number of records. O(records).
     pub fn drop_bucket(&mut self, BucketId { keyspace, partition }: BucketId) -> usize {
         let (slot, config) = (self.slot(partition), self.config);
-        self.keyspaces.get_mut(&keyspace).map_or(0, |keyspace| keyspace.clear(slot, config))
+        let mut clear = |id| self.keyspaces.get_mut(&id).map_or(0, |keyspace| keyspace.clear(slot, config));
+        clear(keyspace.for_votes());
+        clear(keyspace)
     }
 
     /// The keyspaces that were truncated, each with its last mark. O(keyspaces).
@@ -190,6 +192,11 @@ impl Store {
     /// [`Store::read`] without a copy: for callers that need the version or a digest only.
     pub fn view(&self, keyspace: KeyspaceId, token: Token, key: &[u8]) -> Access<Option<RecordRef<'_>>> {
         Access::Ready(self.find(keyspace, token, key))
+    }
+
+    /// `key`'s promise and chain, if it was changed recently.
+    pub fn vote(&self, keyspace: KeyspaceId, token: Token, key: &[u8]) -> Option<KeyVote<'_>> {
+        self.find(keyspace.for_votes(), token, key).map(KeyVote)
     }
 
     fn find(&self, keyspace: KeyspaceId, token: Token, key: &[u8]) -> Option<RecordRef<'_>> {

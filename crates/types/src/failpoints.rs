@@ -96,6 +96,9 @@ const TABLE: &[(&str, Kind, &str)] = &[
     ("transfer.durable", C, "a bucket is pulled from all replicas and durable, and that is not reported"),
     ("move.finishing", C, "the step that ends a move is about to be proposed"),
     ("handover.drop_queued", C, "the drop of a bucket is about to be logged"),
+    ("change.promised", C, "a promise is durable, and not answered"),
+    ("change.accepted", C, "a proposal is durable and applied, and not answered"),
+    ("change.decided", C, "a majority has accepted a proposal; its clients are not answered"),
     ("handover.dropped", C, "the drop of a bucket is durable and applied"),
 ];
 

@@ -81,6 +81,12 @@ impl KeyspaceId {
     pub fn for_stand_ins(self) -> KeyspaceId {
         KeyspaceId(!self.0)
     }
+
+    /// The number under which replicas store the promises and chains of this keyspace's keys. Its own inverse.
+    #[must_use]
+    pub fn for_votes(self) -> KeyspaceId {
+        KeyspaceId(self.0 ^ 1 << 31)
+    }
 }
 
 /// The random id stored in a data directory. It changes when the directory is emptied, or when a restore from a backup is

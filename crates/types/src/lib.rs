@@ -49,6 +49,7 @@ mod trace;
 mod truncation;
 mod units;
 mod version;
+mod vote;
 
 pub use clock::{ClockSkew, FutureStamps, Hlc, HlcExhausted};
 pub use ident::{
@@ -71,6 +72,7 @@ pub use trace::{HexId, SpanId, Trace, TraceId};
 pub use truncation::TruncationMark;
 pub use units::number_with_unit;
 pub use version::{Timestamp, Version, VersionInvalid};
+pub use vote::{EncodedChain, KeyVote};
 
 /// The former name of [`failpoints`].
 #[deprecated = "renamed to `failpoints`"]

@@ -143,6 +143,12 @@ pub enum Refusal {
         /// The seal, wall milliseconds.
         sealed_ms: u64,
     },
+    /// The replica has promised a higher ballot for the key. The coordinator makes the write as a change, or tries again.
+    #[error("a change of the key with version {version} is under way")]
+    Promised {
+        /// That ballot, or the key's version if that is higher.
+        version: Version,
+    },
 }
 
 impl From<LevelUnmeetable> for Refusal {
@@ -159,6 +165,8 @@ const TOO_LATE: &str = "repeating a write after its partition was purged (purge_
 
 /// The `limit` of [`Refusal::Overloaded`] for releases without [`Refusal::CatchingUp`].
 const CATCHING_UP: &str = "catching_up";
+/// The `limit` of [`Refusal::contended`].
+const CONTENDED: &str = "contention";
 
 impl Refusal {
     /// The node's disk is full: it takes no writes until there is room.
@@ -169,6 +177,11 @@ impl Refusal {
     /// The write is older than the last purge of its partition; the replica does not have it and never will.
     pub fn too_late() -> Refusal {
         Refusal::Unsupported { what: TOO_LATE.to_owned() }
+    }
+
+    /// Other changes of the key came first until the deadline.
+    pub fn contended() -> Refusal {
+        Refusal::Overloaded { limit: CONTENDED.to_owned() }
     }
 
     /// Whether it is [`Refusal::too_late`].
@@ -182,6 +195,7 @@ impl Refusal {
         match self {
             Refusal::CatchingUp => Refusal::Overloaded { limit: CATCHING_UP.to_owned() },
             Refusal::BelowSeal { .. } => Refusal::too_late(),
+            Refusal::Promised { .. } => Refusal::contended(),
             known => known,
         }
     }
@@ -196,6 +210,7 @@ fn overloaded(limit: &str) -> String {
     match limit {
         DISK_SPACE => "the node's disk is full; it takes writes again when there is room".to_owned(),
         CATCHING_UP => "the replicas of the key that answer are catching up after the loss of their disks; ask again later".to_owned(),
+        CONTENDED => "other changes of the key came first; try again, and send changes of one key to one node".to_owned(),
         _ => format!("overloaded: {limit} is exhausted"),
     }
 }

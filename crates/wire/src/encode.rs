@@ -116,6 +116,10 @@ impl sealed::Body for PeerMessage {
             PeerMessage::Compared { id, result } => out.put(&(id, result)),
             PeerMessage::Outline(request) => out.put(request),
             PeerMessage::Outlined { id, result } => out.put(&(id, result)),
+            PeerMessage::Propose { id, tag, proposal, time_left_ms } => {
+                out.put(&(id, tag, proposal, time_left_ms))
+            }
+            PeerMessage::ProposeReply { id, result } => out.put(&(id, result)),
             PeerMessage::Topology(update) => out.put(update),
             PeerMessage::Vote(vote) => out.put(vote),
             PeerMessage::Gossip(gossip) => out.put(gossip),

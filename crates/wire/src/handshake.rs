@@ -20,13 +20,15 @@ pub const HANDSHAKE_BYTES_MAX: usize = 4096;
 /// The oldest protocol that this build speaks.
 pub const PROTOCOL_MIN: u16 = 1;
 /// The newest protocol that this build speaks.
-pub const PROTOCOL_MAX: u16 = PROTOCOL_TOPOLOGY;
+pub const PROTOCOL_MAX: u16 = PROTOCOL_CHANGES;
 /// The first protocol with [`Traced`](crate::PeerMessage::Traced); older peers get requests without traces.
 pub const PROTOCOL_TRACED: u16 = 2;
 /// The first protocol in which nodes truncate keyspaces and compare their copies.
 pub const PROTOCOL_REPAIR: u16 = 3;
 /// The first protocol in which nodes agree on a topology, gossip, move copies and stand in for each other.
 pub const PROTOCOL_TOPOLOGY: u16 = 4;
+/// The first version with changes, siblings and sessions.
+pub const PROTOCOL_CHANGES: u16 = 5;
 /// A bit of [`Hello::protocol_max`]: the caller's cluster is founded, so the topology decides and not the configured ring.
 /// Older nodes ignore it, since they take the smaller of the two protocol numbers.
 pub const IS_FOUNDED: u16 = 1 << 14;

@@ -54,6 +54,7 @@
 
 mod admin;
 mod admin_reply;
+mod change;
 mod decode;
 mod encode;
 mod error;
@@ -63,6 +64,7 @@ mod gossip;
 mod handshake;
 mod message;
 mod peer;
+mod proposal;
 mod reading;
 mod repair;
 mod repair_view;
@@ -79,6 +81,7 @@ pub use admin::{Admin, Change, KeyspaceSettings, NodeSettings};
 pub use admin_reply::{
     AdminReply, ChangeRefused, ChangeRefusedKind, ChangeReport, ClusterReport, GossipRow, MemberMoves, Moves,
 };
+pub use change::{Changed, Command, CommandError, CommandResult, Condition};
 pub use decode::{Messages, decode};
 pub use encode::Encode;
 pub use error::{FirstBytes, WireError};
@@ -89,11 +92,12 @@ pub use frame::{
 };
 pub use gossip::{Contact, Endpoints, Gossip, Heartbeat};
 pub use handshake::{
-    HANDSHAKE_BYTES_MAX, HandshakeRefusal, Hello, HelloReply, Host, IS_FOUNDED, MAGIC, PROTOCOL_MAX,
-    PROTOCOL_MIN, PROTOCOL_REPAIR, PROTOCOL_TOPOLOGY, PROTOCOL_TRACED, Role, Welcome,
+    HANDSHAKE_BYTES_MAX, HandshakeRefusal, Hello, HelloReply, Host, IS_FOUNDED, MAGIC, PROTOCOL_CHANGES,
+    PROTOCOL_MAX, PROTOCOL_MIN, PROTOCOL_REPAIR, PROTOCOL_TOPOLOGY, PROTOCOL_TRACED, Role, Welcome,
 };
 pub use message::{Kind, Message};
 pub use peer::PeerMessage;
+pub use proposal::{CHAIN_BYTES_MAX, Chain, ChainedRecord, MadeChange, Promise, Proposal};
 pub use reading::{FullIf, PageResult, ReadDigest, ReadResult};
 pub use repair::{
     BucketSummary, Compare, Difference, DifferenceKind, Outline, OutlineRequest, Outlined, Stage,

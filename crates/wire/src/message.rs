@@ -58,6 +58,7 @@ kinds! {
     Gossip = 29,
     Topology = 30,
     Vote = 31,
+    Propose = 36, ProposeReply = 37,
     Truncate = 40, Truncated = 41,
 }
 

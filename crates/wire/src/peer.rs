@@ -12,8 +12,8 @@ use bytes::Bytes;
 use quorate_types::{KeyspaceId, PageStart, PartitionId, Refusal, TruncationMark};
 
 use crate::{
-    Acks, Compare, Difference, FullIf, Gossip, OutlineRequest, Outlined, PageResult, ReadResult,
-    TopologyMessage, Traced, Vote, WriteBatch,
+    Acks, Compare, Difference, FullIf, Gossip, OutlineRequest, Outlined, PageResult, Promise, Proposal,
+    ReadResult, TopologyMessage, Traced, Vote, WriteBatch,
 };
 
 /// One message between two nodes.
@@ -124,6 +124,24 @@ pub enum PeerMessage {
         refused: Option<Refusal>,
         /// The epoch of the sender's topology. `None` up to the founding, which takes no byte: protocol 3 lacks the field.
         epoch: Option<u64>,
+    },
+    /// Asks for a promise, or to accept.
+    Propose {
+        /// The id of the request.
+        id: u64,
+        /// The sender's topology tag.
+        tag: u64,
+        /// The proposal.
+        proposal: Box<Proposal>,
+        /// Time until the deadline, milliseconds.
+        time_left_ms: u32,
+    },
+    /// The answer, once it is durable.
+    ProposeReply {
+        /// The id of the request.
+        id: u64,
+        /// What the replica holds, or why it refuses.
+        result: Box<Result<Promise, Refusal>>,
     },
     /// The sender's topology.
     Topology(Box<TopologyMessage>),

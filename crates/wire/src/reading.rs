@@ -68,6 +68,8 @@ pub enum ReadResult {
     Digest(ReadDigest),
     /// The read was refused.
     Refused(Refusal),
+    /// The record of a key that was changed recently.
+    Chained(Box<crate::ChainedRecord>),
 }
 
 impl ReadResult {
@@ -95,6 +97,15 @@ pub enum PageResult {
     },
     /// The read was refused.
     Refused(Refusal),
+    /// As `Page`, if some records were made by recent changes.
+    WithChanges {
+        /// Keys with their records.
+        entries: Vec<(Bytes, Record)>,
+        /// Whether the partition ends here.
+        done: bool,
+        /// The indexes of those records, ascending. A pull reads them with their chains.
+        changed: Box<[u32]>,
+    },
 }
 
 #[cfg(test)]

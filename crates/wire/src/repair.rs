@@ -123,4 +123,11 @@ pub enum Outlined {
     },
     /// The request was refused.
     Refused(Refusal),
+    /// As `Ranges`, of a bucket that has or had votes. Their keys are listed under `KeyspaceId::for_votes`.
+    RangesWithVotes {
+        /// In the order of the ranges.
+        digests: Vec<u128>,
+        /// Up to when the bucket is sealed there.
+        sealed: Timestamp,
+    },
 }

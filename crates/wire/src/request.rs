@@ -10,7 +10,7 @@ use bytes::Bytes;
 use quorate_types::{AsOf, BucketId, KeyspaceId, Level, PageStart, PartitionId, Version};
 use serde::{Deserialize, Serialize};
 
-use crate::{Admin, Outline};
+use crate::{Admin, Command, Outline};
 
 /// The requested expiry of a value.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Hash, Serialize, Deserialize)]
@@ -148,4 +148,15 @@ pub enum RequestBody<B = Bytes> {
     },
     /// Shows or changes members and keyspaces. For shard 0; needs [`PROTOCOL_TOPOLOGY`](crate::PROTOCOL_TOPOLOGY).
     Admin(Box<Admin>),
+    /// Runs commands on one key, atomically and linearizably. Needs [`PROTOCOL_CHANGES`](crate::PROTOCOL_CHANGES).
+    Change {
+        /// The keyspace.
+        keyspace: KeyspaceId,
+        /// The key.
+        key: B,
+        /// The commands, in order.
+        commands: Vec<Command>,
+        /// The version in the indeterminate answer to an earlier attempt, if this is a retry.
+        id: Option<Version>,
+    },
 }

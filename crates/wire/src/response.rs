@@ -4,7 +4,7 @@ use bytes::Bytes;
 use quorate_types::{ReadOutcome, Receipt, Record, Refusal, Timestamp, WriteOutcome};
 use serde::{Deserialize, Serialize};
 
-use crate::{AdminReply, Explanation, NodeStatus, Outlined, RepairView, RingView};
+use crate::{AdminReply, Changed, Explanation, NodeStatus, Outlined, RepairView, RingView};
 
 /// The answer to one request. Exactly one is sent per request, in no particular order.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
@@ -45,6 +45,8 @@ pub enum ResponseBody {
     },
     /// To an admin request.
     Admin(Box<AdminReply>),
+    /// To a change that was decided.
+    Changed(Box<Changed>),
 }
 
 /// The outcome of a page read.

@@ -98,5 +98,9 @@ impl ReadTask {
         if matches!(result, WriteResult::Refused(Refusal::RingMismatch { .. })) {
             self.tracker.outdated.insert(member);
         }
+        if matches!(result, WriteResult::Refused(Refusal::Promised { .. })) && self.phase == Phase::Repairing
+        {
+            self.continue_as_change(context);
+        }
     }
 }

@@ -60,6 +60,8 @@ pub(crate) struct ReadTask {
     /// Bytes accounted for it besides the key.
     held_bytes: u64,
     in_background: bool,
+    /// The newest record that a recent change made.
+    changed: Option<quorate_types::Version>,
 }
 
 impl ReadTask {
@@ -91,6 +93,7 @@ impl ReadTask {
             repairs: Repairs::default(),
             held_bytes: 0,
             in_background: false,
+            changed: None,
         }
     }
 
@@ -169,6 +172,11 @@ impl ReadTask {
                 self.tracker.on_answer(context, member, record.as_ref().map(Record::newest));
                 self.merged.record(member, record);
             }
+            ReadResult::Chained(held) => {
+                self.changed = self.changed.max(held.chain.map(|chain| chain.ballot));
+                self.tracker.on_answer(context, member, held.record.as_ref().map(Record::newest));
+                self.merged.record(member, held.record);
+            }
             ReadResult::Digest(digest) if !self.progress.asked_for_value.contains(member) => {
                 self.tracker.on_answer(context, member, Some(digest.newest()));
                 self.merged.digest(member, digest);
@@ -228,7 +236,11 @@ impl ReadTask {
             return;
         }
         let behind = self.merged.behind(self.tracker.answered);
+        mutant!(ChangedReadAsIs if self.is_of_change() => self.policy = ReadRepairPolicy::Off);
         match self.policy {
+            ReadRepairPolicy::Blocking if !behind.is_empty() && self.is_of_change() => {
+                self.continue_as_change(context)
+            }
             ReadRepairPolicy::Blocking if !behind.is_empty() => self.repair_blocking(context, slot, behind),
             ReadRepairPolicy::Background => {
                 let newest = self.merged.newest().cloned();
@@ -240,6 +252,29 @@ impl ReadTask {
                 self.phase = Phase::Over;
             }
         }
+    }
+
+    /// Whether the newest record must not be written without its chain.
+    fn is_of_change(&self) -> bool {
+        self.changed.is_some() && self.changed == self.merged.newest().map(|record| record.version)
+    }
+
+    /// Only a round can bring the newest record to enough replicas.
+    pub(super) fn continue_as_change(&mut self, context: &mut Context) {
+        context.shared.load.unanswered -= 1;
+        context.counters().reads_as_changes += 1;
+        context.out.push(Effect::Change(Box::new(crate::ClientChange {
+            origin: self.tracker.origin,
+            keyspace: self.keyspace,
+            key: self.key.clone(),
+            token: self.token,
+            commands: Vec::new(),
+            kind: crate::ChangeKind::Read,
+            level: self.level,
+            deadline: self.timing.deadline,
+            want_receipt: self.tracker.has_receipt(),
+        })));
+        self.phase = Phase::Over;
     }
 
     /// Requests the value if the newest record is only known by its digest; false if it is not.
@@ -278,7 +313,7 @@ impl ReadTask {
             return;
         }
         let behind = self.merged.behind(self.tracker.answered);
-        if behind.is_empty() {
+        if behind.is_empty() || self.is_of_change() {
             self.phase = Phase::Over;
             return;
         }
@@ -381,15 +416,7 @@ impl ReadTask {
     /// Answers with the newest record, whose expiry is judged now.
     pub(super) fn answer(&mut self, context: &mut Context, newest: Option<Record>) {
         context.counters().reads_answered += 1;
-        let outcome = match newest {
-            None => ReadOutcome::NotFound { expired: None },
-            Some(Record { value: None, version, .. }) => ReadOutcome::Deleted { version },
-            Some(record) if record.is_expired(context.now.wall_ms) => {
-                ReadOutcome::NotFound { expired: Some(record.version) }
-            }
-            Some(record) => ReadOutcome::Found { record },
-        };
-        self.respond(context, outcome);
+        self.respond(context, super::read_outcome(newest, context.now.wall_ms));
     }
 
     /// Answers with the newest record, moved instead of copied: nothing else needs it.

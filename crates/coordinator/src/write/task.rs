@@ -3,9 +3,10 @@
 use quorate_types::{
     BucketId, KeyedRecord, Level, Mono, NodeId, Refusal, Timestamp, Version, WriteOutcome, mutant,
 };
-use quorate_wire::{Purpose, ResponseBody};
+use quorate_wire::{Command, Condition, ExpiryRequest, Purpose, ResponseBody};
 
 use super::WriteResult;
+use crate::change::{ChangeKind, ClientChange};
 use crate::context::Context;
 use crate::effect::Effect;
 use crate::plan::{Operation, Plan, choose_replicas};
@@ -115,6 +116,44 @@ impl WriteTask {
         let newest_ms = self.newest_ms.filter(|_| restamps && self.phase == Phase::Open)?;
         self.phase = Phase::Stamping;
         Some(Version::new(Timestamp::from_parts(newest_ms, u16::MAX), NodeId(u32::MAX)))
+    }
+
+    /// Whether it must continue as a change. At ONE, which a change makes less available, that is the last way.
+    #[inline]
+    pub(super) fn is_outbid(&self, now: Mono) -> bool {
+        self.tracker.refusals.iter().any(|(_, why)| matches!(why, Refusal::Promised { .. }))
+            && self.phase == Phase::Open
+            && now < self.deadline
+            && !self.tracker.is_met()
+            && (self.tracker.quorum.required > 1 || !self.tracker.can_be_met())
+    }
+
+    pub(super) fn into_change(self) -> ClientChange {
+        let KeyedRecord { keyspace, token, key, record } = self.write;
+        let expiry = record.expiry.at_ms.map_or(ExpiryRequest::Never, ExpiryRequest::AtMs);
+        let (condition, put) = (Condition::Always, ChangeKind::Put(self.stamp));
+        let (command, kind) = match record.value {
+            None => (Command::Delete(condition), put),
+            Some(_) if record.version != self.stamp => {
+                (Command::Expire(expiry), ChangeKind::Part(Some(self.stamp)))
+            }
+            Some(value) if record.expiry.version == self.stamp => {
+                (Command::Set { value, expiry, condition }, put)
+            }
+            Some(value) => (Command::Set { value, expiry: ExpiryRequest::Keep, condition }, put),
+        };
+        let (origin, want_receipt) = (self.tracker.origin, self.tracker.has_receipt());
+        ClientChange {
+            origin,
+            keyspace,
+            key,
+            token,
+            commands: vec![command],
+            kind,
+            level: self.level,
+            deadline: self.deadline,
+            want_receipt,
+        }
     }
 
     pub(super) fn is_stamping(&self) -> bool {
@@ -262,6 +301,9 @@ impl WriteTask {
 
     fn refused_by(&mut self, context: &mut Context, member: u8, reason: Refusal) {
         context.counters().write_refusals += 1;
+        if let Refusal::Promised { version } = reason {
+            mutant!(RefusedPutRestamped => return (self.newest_ms, self.if_newer) = (Some(version.timestamp.wall_ms()), IfNewer::Restamp(1)));
+        }
         if let Refusal::ClockBehind { newest_ms, .. } = reason {
             // A hint would not help: it has something newer. It may have applied one part of the record, value or expiry.
             self.newest_ms = self.newest_ms.max(Some(newest_ms));
@@ -350,7 +392,7 @@ impl WriteTask {
         let nowhere = self.is_too_late_for(usize::from(replicas))
             || (self.tracker.waiting.is_empty() && !self.may_exist());
         match self.tracker.refusals.first().filter(|_| nowhere) {
-            Some((_, reason)) => WriteOutcome::Rejected { reason: reason.clone() },
+            Some((_, reason)) => WriteOutcome::Rejected { reason: reason.clone().for_older() },
             None => WriteOutcome::Indeterminate { acked, required, version: Some(version), expires_at_ms },
         }
     }

@@ -19,8 +19,9 @@ impl Planner<'_> {
             );
         }
         let id = KeyspaceId::of_name(name);
-        let is_taken = [id, id.for_stand_ins()].iter().any(|id| self.topology.keyspace(*id).is_some());
-        if is_taken || self.topology.dropped().contains(&id.for_stand_ins()) {
+        let related = [id, id.for_stand_ins(), id.for_votes(), id.for_stand_ins().for_votes()];
+        let is_taken = related.iter().any(|id| self.topology.keyspace(*id).is_some());
+        if is_taken || related[1..].iter().any(|id| self.topology.dropped().contains(id)) {
             return Err(Conflict
                 .because(format!("{name} has the same hash as another keyspace"), "choose another name"));
         }

@@ -148,6 +148,7 @@ impl Shard {
         let mut shard =
             Shard::with_topology(config, agreement.update(&PartitionSet::EMPTY), store, clock_start);
         shard.agreement = (shard.config.shard == 0).then(|| Box::new(agreement));
+        shard.find_promises();
         shard.find_surplus();
         shard.plan_transfers();
         shard

@@ -142,7 +142,9 @@ impl Shard {
 
     fn is_in_use(&self, bucket: BucketId) -> bool {
         let store = &self.replica.store;
-        store.records_in(bucket) > 0 || store.sealed(bucket.keyspace, bucket.partition) > Timestamp(0)
+        self.has_votes(bucket)
+            || store.records_in(bucket) > 0
+            || store.sealed(bucket.keyspace, bucket.partition) > Timestamp(0)
     }
 
     /// The oldest write that a stand-in accepts: the replicas don't purge beyond what it has reported of this.
@@ -250,11 +252,13 @@ impl Shard {
         now: Now,
         (bucket, keyspace): (BucketId, KeyspaceId),
         owners: &[NodeId],
-        page: Page,
+        mut page: Page,
         out: &mut Effects,
     ) -> usize {
         let last = page.entries.last().filter(|_| !page.done).map(|(key, _)| PageStart::After(key.clone()));
         self.set_surplus_phase(bucket, last.map_or(Phase::Sent, Phase::Sending));
+        // If a majority accepted such a record, the replicas have it; if not, it must not spread without its chain.
+        page.entries.retain(|(key, record)| !self.is_of_change(bucket.keyspace, key, record));
         self.handover.open += page.entries.len() * owners.len();
         self.counters.handed_over += page.entries.len() as u64;
         let mut records = 1;

@@ -9,8 +9,10 @@ use std::sync::Arc;
 use bytes::Bytes;
 use quorate_coordinator::{IfBehind, PageAsk, PageHandle, PageReply, ReadHandle, ReadReply, WriteResult};
 use quorate_store::{Access, Page, Ticket};
-use quorate_types::{KeyedRecord, KeyspaceId, Merge, Now, Record, Refusal, Token, crash_point, mutant};
-use quorate_wire::{FullIf, PageResult, PeerMessage, ReadResult};
+use quorate_types::{
+    KeyVote, KeyedRecord, KeyspaceId, Merge, Now, Record, Refusal, Token, crash_point, mutant,
+};
+use quorate_wire::{ChainedRecord, FullIf, PageResult, PeerMessage, ReadResult};
 
 use super::Shard;
 use super::traces::SpanKey;
@@ -59,8 +61,12 @@ pub(super) enum Waiting {
 impl Shard {
     /// Appends a write of this shard's coordinator or hint dispatcher to the log.
     pub(super) fn write_local(&mut self, now: Now, mutation: Mutation, out: &mut Effects) {
-        let should_log =
-            self.check_log().and_then(|()| self.should_log(now, &mutation.write, mutation.purpose));
+        let mut promised = self.check_promise(&mutation.write, mutation.purpose);
+        mutant!(OwnCopyIgnoresPromise => promised = Ok(()));
+        let should_log = self
+            .check_log()
+            .and(promised)
+            .and_then(|()| self.should_log(now, &mutation.write, mutation.purpose));
         let result = match should_log {
             Ok(true) => {
                 self.replica.log.append(mutation, &mut out.log);
@@ -88,6 +94,7 @@ impl Shard {
                     Some(Entry::Truncation(keyspace, mark)) => {
                         self.apply_truncation(now, keyspace, mark, out);
                     }
+                    Some(Entry::Vote(vote)) => self.apply_vote(now, &vote, out),
                     Some(Entry::Seal(ticket)) => self.on_sealed(now, ticket, out),
                     Some(Entry::Purge(mark)) => self.purge(mark),
                     Some(Entry::Transferred(bucket)) => self.on_transfer_durable(bucket, out),
@@ -171,7 +178,15 @@ impl Shard {
     fn reply_read(&mut self, now: Now, order: &LocalRead, record: Option<Record>, out: &mut Effects) {
         let mut record = record;
         mutant!(ReplicaJudgesExpiry => record.take_if(|record| record.is_expired(now.wall_ms)));
-        self.reply_read_result(now, order, ReadResult::of(record, order.full), out);
+        let vote =
+            self.promises.are_used.then(|| self.replica.store.vote(order.keyspace, order.token, &order.key));
+        let result = match (ReadResult::of(record, order.full), vote.flatten().and_then(KeyVote::chain)) {
+            (ReadResult::Record(record), chain @ Some(_)) => {
+                ReadResult::Chained(Box::new(ChainedRecord { record, chain }))
+            }
+            (result, _) => result,
+        };
+        self.reply_read_result(now, order, result, out);
     }
 
     fn reply_read_result(&mut self, now: Now, order: &LocalRead, result: ReadResult, out: &mut Effects) {
@@ -186,8 +201,7 @@ impl Shard {
                 out.sends.push((link, PeerMessage::ReadReply { id, result }));
             }
             ReplyTo::Coordinator(handle) => {
-                let reply = ReadReply { from: self.config.node, handle, result };
-                self.coordinator.on_read_reply(now, &self.peers, reply, &mut self.scratch.effects);
+                self.pass_read_reply(now, ReadReply { from: self.config.node, handle, result });
             }
         }
     }
@@ -215,7 +229,7 @@ impl Shard {
             ReplyTo::Link(link, id) => {
                 let result = match result {
                     PageResult::Refused(why) => PageResult::Refused(self.refusal_for(link, why)),
-                    page @ PageResult::Page { .. } => page,
+                    page => self.with_changes(order.ask.keyspace, page),
                 };
                 out.sends.push((link, PeerMessage::PageReply { id, result }));
             }

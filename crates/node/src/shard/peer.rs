@@ -58,6 +58,19 @@ impl Shard {
             PeerMessage::PageReply { id, result } => {
                 self.on_read_response(now, link, id, Answer::Page(result), out);
             }
+            PeerMessage::ProposeReply { id, result } => {
+                if let Some(outbound) = self.links.outbound(link)
+                    && let Some(ReadKind::Proposal(handle)) = outbound.on_read_answered(id)
+                {
+                    self.coordinator.on_propose_reply(
+                        now,
+                        &self.peers,
+                        (outbound.node(), handle),
+                        *result,
+                        &mut self.scratch.effects,
+                    );
+                }
+            }
             PeerMessage::Compared { id, result } => {
                 self.on_read_response(now, link, id, Answer::Compared(result), out);
             }
@@ -136,6 +149,7 @@ impl Shard {
                 let checked = self.check_peer_request(tag, keyspace, partition, time_left_ms);
                 self.on_page_request(now, link, id, ask, checked, out);
             }
+            PeerMessage::Propose { .. } => self.on_propose(now, link, message, out),
             PeerMessage::Compare(compare) => self.on_compare(now, link, &compare, out),
             PeerMessage::Outline(request) => self.on_outline(now, link, *request, out),
             PeerMessage::Truncate { keyspace, mark, time_left_ms } => {
@@ -206,7 +220,7 @@ impl Shard {
         let effects = &mut self.scratch.effects;
         match (outbound.on_read_answered(id), answer) {
             (Some(ReadKind::Key(handle)), Answer::Read(result)) => {
-                self.coordinator.on_read_reply(now, &self.peers, ReadReply { from, handle, result }, effects);
+                self.pass_read_reply(now, ReadReply { from, handle, result });
             }
             (Some(ReadKind::Page(handle)), Answer::Page(result)) => {
                 self.coordinator.on_page_reply(now, &self.peers, PageReply { from, handle, result }, effects);
@@ -304,6 +318,7 @@ impl Shard {
         if matches!(purpose, Purpose::Write | Purpose::StandIn) {
             self.check_stamp(now, peer, write.record.version)?;
         }
+        self.check_promise(write, *purpose)?;
         self.should_log(now, write, *purpose)
     }
 
@@ -319,7 +334,7 @@ impl Shard {
         }
     }
 
-    fn check_share(&mut self, bytes: usize) -> Result<(), Refusal> {
+    pub(super) fn check_share(&mut self, bytes: usize) -> Result<(), Refusal> {
         let limits = &self.config.limits;
         if self.replica.peer_writes >= limits.peer_requests_max || rarely!("peer.overloaded") {
             self.counters.limit_peer_requests += 1;

@@ -153,7 +153,9 @@ impl Shard {
     /// A purge is durable: drops its records.
     pub(super) fn purge(&mut self, mark: PartitionMark) {
         let dropped = self.replica.store.purge(mark.keyspace, mark.partition, mark.through);
-        self.counters.purged += dropped as u64;
+        if self.keyspace_of_votes(mark.keyspace).is_none() {
+            self.counters.purged += dropped as u64;
+        }
         let purges = &mut self.purges;
         purges.dropped += dropped;
         purges.open -= 1;

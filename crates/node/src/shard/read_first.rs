@@ -12,9 +12,9 @@
 //!   from a fast clock;
 //! - nothing is written unless the read succeeded, and each request gets exactly one answer.
 
-use quorate_coordinator::{ClientRead, Origin, RecordPart};
+use quorate_coordinator::{ClientRead, Origin, ReadReply, RecordPart, Tag};
 use quorate_types::{Level, Now, ReadOutcome, Refusal, SessionId, WriteOutcome};
-use quorate_wire::{ExpiryRequest, ResponseBody};
+use quorate_wire::{ExpiryRequest, ReadResult, ResponseBody};
 
 use super::Shard;
 use super::requests::PendingWrite;
@@ -28,10 +28,9 @@ impl Shard {
     pub(super) fn read_first(&mut self, now: Now, pending: PendingWrite, level: Option<Level>) {
         let write = &pending.write;
         self.counters.reads_first += 1;
-        self.clients.read_first_number += 1;
-        let number = self.clients.read_first_number;
+        let origin = self.internal_origin(write.origin.tag);
         let read = ClientRead {
-            origin: Origin { connection: OURS, session: SessionId::NONE, number, tag: write.origin.tag },
+            origin,
             keyspace: write.keyspace,
             key: write.key.clone(),
             token: write.token,
@@ -39,11 +38,30 @@ impl Shard {
             deadline: write.deadline,
             want_receipt: false,
         };
-        self.clients.reading_first.insert(number, pending);
+        self.clients.reading_first.insert(origin.number, pending);
         self.coordinator.start_read(now, &self.peers, read, &mut self.scratch.effects);
     }
 
-    /// Whether `origin` is an internal read for a write.
+    /// The origin of a request that no client gets the answer to.
+    pub(super) fn internal_origin(&mut self, tag: Tag) -> Origin {
+        self.clients.read_first_number += 1;
+        Origin { connection: OURS, session: SessionId::NONE, number: self.clients.read_first_number, tag }
+    }
+
+    /// Passes a replica's answer to the coordinator. A write that reads the record of a change becomes one.
+    #[inline]
+    pub(super) fn pass_read_reply(&mut self, now: Now, reply: ReadReply) {
+        if matches!(&reply.result, ReadResult::Chained(held) if held.is_of_change())
+            && let Some(origin) =
+                self.coordinator.origin_of(reply.handle.raw()).filter(|origin| Shard::is_read_first(*origin))
+            && let Some(pending) = self.clients.reading_first.remove(&origin.number)
+        {
+            self.write_as_change(now, pending);
+        }
+        self.coordinator.on_read_reply(now, &self.peers, reply, &mut self.scratch.effects);
+    }
+
+    /// Whether `origin` is an internal one.
     pub(super) fn is_read_first(origin: Origin) -> bool {
         origin.connection == OURS
     }

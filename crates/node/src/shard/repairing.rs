@@ -17,8 +17,8 @@ use quorate_coordinator::WriteResult;
 use quorate_store::log::PartitionMark;
 use quorate_store::{Access, Store, key_digest};
 use quorate_types::{
-    AsOf, BucketId, Cut, KeyedRecord, Merge, Mono, NodeId, Now, PARTITIONS, PageStart, PartitionId, Refusal,
-    Timestamp, Version,
+    AsOf, BucketId, Cut, EncodedChain, KeyVote, KeyedRecord, Merge, Mono, NodeId, Now, PARTITIONS, PageStart,
+    PartitionId, Refusal, Timestamp, Version,
 };
 use quorate_wire::{
     Compare, Difference, Outline, OutlineRequest, Outlined, PROTOCOL_REPAIR, PeerMessage, Purpose, Stage,
@@ -28,6 +28,7 @@ use super::Shard;
 use super::route::RemoteRead;
 use super::topology::ShardTopology;
 use super::transfers::Transfers;
+use super::voting::VoteWaiter;
 use crate::effects::Effects;
 use crate::event::LinkId;
 use crate::links::Links;
@@ -295,7 +296,8 @@ impl Shard {
             return;
         }
         let OutlineRequest { id, bucket, as_of, ref outline, time_left_ms, .. } = request;
-        let checked = self.check_peer_request(tag, bucket.keyspace, bucket.partition, time_left_ms);
+        let keyspace = self.keyspace_of_votes(bucket.keyspace).unwrap_or(bucket.keyspace);
+        let checked = self.check_peer_request(tag, keyspace, bucket.partition, time_left_ms);
         let is_unproven = !self.active_topology().is_disk_verified && if_behind == IfBehind::Refuse;
         let checked = if is_unproven { checked.and(Err(Refusal::CatchingUp)) } else { checked };
         let result = match checked.and_then(|()| self.check_copy(bucket.partition, if_behind)) {
@@ -308,6 +310,12 @@ impl Shard {
         {
             self.send_held_marks(link, out);
         }
+        let result = match result {
+            Outlined::Ranges { digests, sealed } if self.has_votes(bucket) => {
+                Outlined::RangesWithVotes { digests, sealed }
+            }
+            other => other,
+        };
         out.sends.push((link, PeerMessage::Outlined { id, result }));
     }
 
@@ -384,9 +392,9 @@ impl Shard {
                 self.ask_remote(now, read, |id, ring_hash| message(id, ring_hash, request), out);
             }
             Effect::Reply { to, result } => self.reply_compared(to, result, out),
-            Effect::Apply { pull, bucket, key, record } => {
+            Effect::Apply { pull, bucket, key, record, chain } => {
                 let (keyspace, token) = (bucket.keyspace, self.topology.ring().token(&key));
-                self.append_pulled(now, pull, KeyedRecord { keyspace, token, key, record }, out);
+                self.append_pulled(now, pull, KeyedRecord { keyspace, token, key, record }, chain, out);
             }
             Effect::Seal { ticket, bucket, through } => {
                 let mark = PartitionMark { keyspace: bucket.keyspace, partition: bucket.partition, through };
@@ -419,19 +427,34 @@ impl Shard {
         }
     }
 
-    fn append_pulled(&mut self, now: Now, pull: u64, write: KeyedRecord, out: &mut Effects) {
+    fn append_pulled(
+        &mut self,
+        now: Now,
+        pull: u64,
+        write: KeyedRecord,
+        chain: Option<EncodedChain>,
+        out: &mut Effects,
+    ) {
         let waiter = Waiter::Pull(pull);
         if !self.topology.topology().is_held_by(write.bucket(), self.config.node) {
             return self.repair.machine.on_applied(pull, Applied::Never);
         }
-        if let Access::Ready(Some(mut held)) =
-            self.replica.store.view(write.keyspace, write.token, &write.key)
+        let ballot =
+            || self.replica.store.vote(write.keyspace, write.token, &write.key).and_then(KeyVote::ballot);
+        let chain = chain.filter(|chain| Some(chain.ballot) > ballot());
+        if chain.is_none()
+            && let Access::Ready(Some(mut held)) =
+                self.replica.store.view(write.keyspace, write.token, &write.key)
             && held.merge(write.record.view()) == Merge::Unchanged
         {
             return self.repair.machine.on_applied(pull, Applied::Unchanged);
         }
-        if let Err(why) = self.check_log() {
+        if let Err(why) = self.check_log().and_then(|()| self.check_promise(&write, Purpose::Hint)) {
             return self.settle(now, self.config.node, waiter, WriteResult::Refused(why));
+        }
+        if let Some(chain) = chain {
+            let vote = KeyedRecord { record: KeyVote::closed(chain.ballot, Some(chain)), ..write };
+            return self.append_vote(vote, Some(write.record), VoteWaiter::Pull(pull), out);
         }
         self.replica.log.append(Mutation { write, purpose: Purpose::Repair, waiter }, &mut out.log);
     }

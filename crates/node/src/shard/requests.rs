@@ -92,6 +92,9 @@ impl Shard {
             RequestBody::Put { .. } | RequestBody::Delete { .. } | RequestBody::Expire { .. } => {
                 self.begin_write(now, origin, Request { body, ..request }, deadline, out)?;
             }
+            RequestBody::Change { .. } => {
+                self.begin_change(now, origin, Request { body, ..request }, deadline, out)?
+            }
             RequestBody::Page { keyspace, partition, start, limit, level } => {
                 if !self.owns(partition) {
                     return Err(wrong_shard());
@@ -326,7 +329,7 @@ impl Shard {
     }
 
     /// The token of a client's key, if the key is valid and belongs to this shard.
-    fn checked_key(&self, key: &[u8]) -> Result<Token, Refusal> {
+    pub(super) fn checked_key(&self, key: &[u8]) -> Result<Token, Refusal> {
         check_key(key.len())?;
         let token = self.topology.ring().token(key);
         if self.owns(token.partition()) { Ok(token) } else { Err(wrong_shard()) }

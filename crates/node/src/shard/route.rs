@@ -99,6 +99,31 @@ impl Shard {
             Effect::Answer { origin, response } if Shard::is_read_first(origin) => {
                 self.on_read_first(now, origin.number, response.body, out);
             }
+            Effect::Propose { to, handle, token, proposal, .. } if to == self.config.node => {
+                self.vote(now, token, *proposal, ReplyTo::Coordinator(handle), out)
+            }
+            Effect::Propose { to, handle, token, proposal, deadline } => {
+                let (sent, time_left_ms) = (
+                    PendingRead { deadline, kind: ReadKind::Proposal(handle) },
+                    time_left_ms(now.mono, deadline),
+                );
+                let read = RemoteRead {
+                    to,
+                    partition: token.partition(),
+                    if_behind: IfBehind::Refuse,
+                    sent,
+                    trace: None,
+                };
+                self.ask_remote(
+                    now,
+                    read,
+                    |id, tag| PeerMessage::Propose { id, tag, proposal, time_left_ms },
+                    out,
+                );
+            }
+            Effect::Change(change) => {
+                self.coordinator.start_change(now, &self.peers, *change, &mut self.scratch.effects)
+            }
             Effect::Stamp { handle, above } => self.stamp(now, handle, above),
             Effect::Answer { origin, response } => self.answer(origin, response, out),
             Effect::Slow(slow) => self.record_slow(now, *slow),
@@ -181,7 +206,7 @@ impl Shard {
     pub(super) fn fail_read(&mut self, now: Now, from: NodeId, read: PendingRead) {
         let effects = &mut self.scratch.effects;
         match read.kind {
-            ReadKind::Key(handle) => {
+            ReadKind::Key(handle) | ReadKind::Proposal(handle) => {
                 let result = ReadResult::Refused(Refusal::Unreachable);
                 self.coordinator.on_read_reply(now, &self.peers, ReadReply { from, handle, result }, effects);
             }
@@ -195,7 +220,10 @@ impl Shard {
 
     fn answer(&mut self, mut origin: Origin, mut response: Response, out: &mut Effects) {
         match &mut response.body {
-            ResponseBody::Write(_) | ResponseBody::Refused(_) => {
+            ResponseBody::Write(_)
+            | ResponseBody::Changed(_)
+            | ResponseBody::Refused(_)
+            | ResponseBody::Read(ReadOutcome::NotFound { .. }) => {
                 self.clients.sessions.settle(&mut origin, &response);
             }
             ResponseBody::Explain(explanation) => {
@@ -216,9 +244,7 @@ impl Shard {
 
 /// Clients of older releases can't decode every refusal, and the client's release is unknown here.
 fn for_client(reason: &mut Refusal) {
-    if *reason == Refusal::CatchingUp {
-        *reason = Refusal::CatchingUp.for_older();
-    }
+    *reason = reason.clone().for_older();
 }
 
 fn page_message(now: Now, id: u64, tag: u64, ask: PageAsk) -> PeerMessage {

@@ -121,6 +121,7 @@ fn target(body: &RequestBody) -> Option<(KeyspaceId, RequestTarget)> {
         RequestBody::Get { keyspace, key, .. }
         | RequestBody::Put { keyspace, key, .. }
         | RequestBody::Delete { keyspace, key, .. }
+        | RequestBody::Change { keyspace, key, .. }
         | RequestBody::Expire { keyspace, key, .. }
         | RequestBody::Explain { keyspace, key } => Some((*keyspace, RequestTarget::Key(key.clone()))),
         RequestBody::Page { keyspace, partition, start, .. } => {

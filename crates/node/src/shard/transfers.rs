@@ -58,6 +58,7 @@ struct Transfer {
     /// Up to when the complete replicas refuse late writes, and have purged.
     sealed: Timestamp,
     purged: Timestamp,
+    votes_purged: Timestamp,
 }
 
 impl Transfer {
@@ -73,6 +74,7 @@ impl Transfer {
             sources,
             sealed: Timestamp(0),
             purged: Timestamp(0),
+            votes_purged: Timestamp(0),
         }
     }
 
@@ -178,6 +180,7 @@ impl Shard {
             transfer.phase = Phase::Pulling;
             transfer.sealed = transfer.sealed.max(pulled.sealed);
             transfer.purged = transfer.purged.max(pulled.purged);
+            transfer.votes_purged = transfer.votes_purged.max(pulled.votes_purged);
             transfer.sources.remove(&from);
             mutant!(CaughtUpFromOne => transfer.sources.clear());
         } else if let Some(other) = transfer.sources.get_mut(&from) {
@@ -195,7 +198,8 @@ impl Shard {
         let Some(transfer) = self.transfers.buckets.get(&bucket).filter(|_| self.check_log().is_ok()) else {
             return;
         };
-        let (BucketId { keyspace, partition }, &Transfer { phase, sealed, purged, .. }) = (bucket, transfer);
+        let (BucketId { keyspace, partition }, &Transfer { phase, sealed, purged, votes_purged, .. }) =
+            (bucket, transfer);
         let (store, mark) = (&self.replica.store, PartitionMark { keyspace, partition, through: sealed });
         let needs_seal = sealed > store.sealed(keyspace, partition);
         match phase {
@@ -207,7 +211,7 @@ impl Shard {
                     self.replica.log.append_seal(mark, NOBODY, &mut out.log);
                 }
             }
-            _ if sealed == Timestamp(0)
+            _ if sealed.max(votes_purged) == Timestamp(0)
                 && store.records_in(bucket) == 0
                 && !self.truncations.is_staged(keyspace) =>
             {
@@ -216,6 +220,13 @@ impl Shard {
             _ => {
                 if purged > store.purged(keyspace, partition) {
                     self.append_purge(PartitionMark { through: purged, ..mark }, out);
+                }
+                if votes_purged > self.votes_purged(bucket) {
+                    self.promises.are_used = true;
+                    self.append_purge(
+                        PartitionMark { keyspace: keyspace.for_votes(), partition, through: votes_purged },
+                        out,
+                    );
                 }
                 self.set_phase(bucket, Phase::Syncing(self.replica.log.next_sequence()));
                 self.seal(mark);

@@ -69,7 +69,8 @@ const RECORD_OVERHEAD_BYTES: usize = 4096;
 
 /// The options of the log in `dir`. A record with the largest key and value fits.
 pub(crate) fn wal(config: &Config, dir: PathBuf) -> wal::Options {
-    let record_bytes_max = VALUE_BYTES_MAX + KEY_BYTES_MAX + RECORD_OVERHEAD_BYTES;
+    let record_bytes_max =
+        VALUE_BYTES_MAX + 2 * KEY_BYTES_MAX + quorate_wire::CHAIN_BYTES_MAX + RECORD_OVERHEAD_BYTES;
     let policy = match config.wal.sync {
         SyncPolicy::Always => wal::SyncPolicy::Always,
         SyncPolicy::Interval => wal::SyncPolicy::Interval { every: config.wal.sync_interval },

@@ -240,6 +240,13 @@ impl Replay {
                 // Memory answers at once; a cold tier would queue the merge.
                 let _ = self.store_of(token.partition()).apply_view(keyspace, token, key, record);
             }
+            LogEntry::Vote { keyspace, key, vote, record } => {
+                mutant!(PromiseNotReplayed if record.is_none() => return);
+                self.entry(LogEntry::Mutation { keyspace: keyspace.for_votes(), key, record: vote });
+                if let Some(record) = record {
+                    self.entry(LogEntry::Mutation { keyspace, key, record });
+                }
+            }
             LogEntry::ClockCeiling(ceiling) => self.ceiling = self.ceiling.max(ceiling),
             LogEntry::Seal(mark) => {
                 self.store_of(mark.partition).seal(mark.keyspace, mark.partition, mark.through);

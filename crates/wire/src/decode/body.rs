@@ -75,6 +75,13 @@ impl<'a> Body<'a> {
             Kind::Compared => self.take().map(|(id, result)| PeerMessage::Compared { id, result }),
             Kind::Outline => self.outline(),
             Kind::Outlined => self.take().map(|(id, result)| PeerMessage::Outlined { id, result }),
+            Kind::Propose => Ok(PeerMessage::Propose {
+                id: self.take()?,
+                tag: self.take()?,
+                proposal: self.take()?,
+                time_left_ms: self.take()?,
+            }),
+            Kind::ProposeReply => self.take().map(|(id, result)| PeerMessage::ProposeReply { id, result }),
             Kind::Topology => self.take().map(PeerMessage::Topology),
             Kind::Gossip => self.take().map(PeerMessage::Gossip),
             Kind::Vote => self.take().map(|vote| PeerMessage::Vote(Box::new(vote))),
@@ -155,7 +162,7 @@ impl<'a> Body<'a> {
 
     fn page_reply(&mut self) -> Result<PeerMessage, WireError> {
         let (id, result): (u64, PageResult) = self.take()?;
-        if let PageResult::Page { entries, .. } = &result {
+        if let PageResult::Page { entries, .. } | PageResult::WithChanges { entries, .. } = &result {
             self.check_entries(entries)?;
         }
         Ok(PeerMessage::PageReply { id, result })
@@ -212,6 +219,9 @@ impl<'a> Body<'a> {
             RequestBody::Outline { bucket, as_of, ref outline } => {
                 self.partition(bucket.partition)?;
                 RequestBody::Outline { bucket, as_of, outline: outline.clone() }
+            }
+            RequestBody::Change { keyspace, key, ref commands, id } => {
+                RequestBody::Change { keyspace, key: self.key(key)?, commands: commands.clone(), id }
             }
             RequestBody::Admin(ref admin) => RequestBody::Admin(admin.clone()),
             RequestBody::Status => RequestBody::Status,

@@ -1,0 +1,140 @@
+//! Changes: single-decree Paxos on the record of one key, with its version as the ballot.
+//!
+//! ```text
+//!  reading ── a majority holds one record, and no command would write ───────────────────────► answer
+//!     └─► stamping ─► preparing ── a majority promised ─► accepting ── a majority accepted ──► answer
+//!            ▲────────────┴────────── refused or silent ─────┘
+//! ```
+//!
+//! Invariants:
+//! - a key has one round at a time here, for up to 16 requests in the order of their arrival. It begins again when the
+//!   replicas of the key change, so that promises need not move with a partition;
+//! - a request that may have been proposed is made only if the chain shows that it was not;
+//! - every answer rests on a record that a majority holds, also that a condition is false (CASSANDRA-12126);
+//! - a failure is `Indeterminate` once a proposal that writes for the request was sent.
+//!
+//! Source: Rystsov, CASPaxos: Replicated State Machines without logs (2018).
+
+mod commands;
+mod proposal;
+mod round;
+mod waiter;
+
+use std::collections::BTreeMap;
+use std::time::Duration;
+
+use bytes::Bytes;
+use quorate_types::{BucketId, KeyspaceId, NodeId, Refusal, Token, Version};
+use quorate_wire::Promise;
+
+use self::round::{Phases, Rounds, Step, plan_round};
+use self::waiter::Waiter;
+pub use self::waiter::{ChangeKind, ClientChange};
+use crate::context::Context;
+use crate::plan::{NotServed, admit};
+use crate::quorum::Quorum;
+use crate::request::Liveness;
+use crate::slab::{Kind, Slab, Slot};
+use crate::tracker::Tracker;
+
+/// All changes in flight.
+#[derive(Debug)]
+pub(crate) struct Changes {
+    rounds: Slab<Rounds>,
+    slots: BTreeMap<(Token, KeyspaceId, Bytes), Slot>,
+    phases: Phases,
+}
+
+impl Changes {
+    pub(crate) fn new() -> Changes {
+        let phases = Phases { handles: Slab::new(Kind::ChangePhase), round_time: Duration::ZERO };
+        Changes { rounds: Slab::new(Kind::Change), slots: BTreeMap::new(), phases }
+    }
+
+    pub(crate) fn start(&mut self, context: &mut Context, live: &dyn Liveness, change: ClientChange) {
+        let ClientChange { origin, keyspace, token, level, deadline, kind, .. } = change;
+        if let (ChangeKind::Change(_), Err(why)) = (kind, admit(context, deadline, change.bytes())) {
+            return context.refuse(origin, why);
+        }
+        let id = (token, keyspace, change.key.clone());
+        let waiter = Waiter::new(context, change);
+        if let Some(&slot) = self.slots.get(&id) {
+            context.wake(deadline, slot);
+            return self.step(context, live, slot, |rounds, _| rounds.push(waiter));
+        }
+        match plan_round(context, live, BucketId { keyspace, partition: token.partition() }, level) {
+            Ok(plan) => {
+                let slot = self.rounds.insert(Rounds::new(context, waiter, &plan));
+                self.slots.insert(id, slot);
+                context.wake(deadline, slot);
+                self.step(context, live, slot, Rounds::begin);
+            }
+            Err(why) => {
+                let nobody = Quorum::new(quorate_membership::ReplicaSets::Settled(&[]), level);
+                waiter.fail(context, &Tracker::new(context, origin, nobody), &NotServed::Rejected(why));
+            }
+        }
+    }
+
+    pub(crate) fn on_stamp(
+        &mut self,
+        context: &mut Context,
+        live: &dyn Liveness,
+        phase: Slot,
+        stamp: Result<Version, Refusal>,
+    ) {
+        if let Some(&slot) = self.phases.handles.get(phase) {
+            self.step(context, live, slot, |rounds, step| rounds.on_stamp(step, stamp));
+        }
+    }
+
+    pub(crate) fn on_reply(
+        &mut self,
+        context: &mut Context,
+        live: &dyn Liveness,
+        phase: Slot,
+        from: NodeId,
+        result: Result<Promise, Refusal>,
+    ) {
+        if let Some(&slot) = self.phases.handles.get(phase) {
+            self.step(context, live, slot, |rounds, step| rounds.on_reply(step, from, result));
+        }
+    }
+
+    pub(crate) fn on_timer(&mut self, context: &mut Context, live: &dyn Liveness, slot: Slot) {
+        self.step(context, live, slot, Rounds::on_timer);
+    }
+
+    pub(crate) fn on_peer_down(&mut self, context: &mut Context, live: &dyn Liveness, node: NodeId) {
+        for slot in self.rounds.slots_where(|rounds| rounds.tracker.on_peer_down(node).is_some()) {
+            self.step(context, live, slot, Rounds::proceed);
+        }
+    }
+
+    /// Begins the rounds of changed buckets again.
+    pub(crate) fn replan(
+        &mut self,
+        context: &mut Context,
+        live: &dyn Liveness,
+        has_changed: impl Fn(BucketId) -> bool,
+    ) {
+        for slot in self.rounds.slots_where(|rounds| has_changed(rounds.plan.bucket)) {
+            self.step(context, live, slot, Rounds::begin);
+        }
+    }
+
+    fn step(
+        &mut self,
+        context: &mut Context,
+        live: &dyn Liveness,
+        slot: Slot,
+        act: impl FnOnce(&mut Rounds, &mut Step),
+    ) {
+        let Some(rounds) = self.rounds.get_mut(slot) else { return };
+        act(rounds, &mut Step { context, live, phases: &mut self.phases, slot });
+        if rounds.is_over() {
+            self.slots.remove(&(rounds.token, rounds.plan.bucket.keyspace, std::mem::take(&mut rounds.key)));
+            self.rounds.end(slot);
+        }
+    }
+}

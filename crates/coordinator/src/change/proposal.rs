@@ -1,0 +1,204 @@
+//! Computes what a round proposes, from what the replicas hold and the requests that wait.
+
+use quorate_types::{Expiry, NodeId, Record, Timestamp, Version, mutant};
+use quorate_wire::{Chain, ChainedRecord, Changed, CommandResult, MadeChange, Promise};
+
+use super::commands::KeyState;
+use super::waiter::{ChangeKind, Waiter};
+use crate::context::Context;
+
+/// The changes that a chain lists.
+const CHANGES_MAX: usize = 32;
+
+/// Adds the answer of a replica to those of the others.
+pub(super) fn merge(newest: &mut Promise, Promise { held, purged }: Promise) {
+    newest.purged = newest.purged.max(purged);
+    match (&mut newest.held.record, held.record) {
+        (Some(ours), Some(theirs)) => drop(ours.merge(&theirs)),
+        (ours, theirs) => *ours = ours.take().or(theirs),
+    }
+    if held.chain.as_ref().map(|chain| chain.ballot) > newest.held.chain.as_ref().map(|chain| chain.ballot) {
+        newest.held.chain = held.chain;
+    }
+}
+
+/// A round after its commands have run.
+pub(super) struct Draft {
+    state: KeyState,
+    chain: Chain,
+    /// The version of the record before the round.
+    base: Option<Version>,
+    /// The indexes of the requests that were made in earlier rounds, and of those that write in this one; as bits.
+    made: u32,
+    writers: u32,
+}
+
+/// What a chain tells of a request.
+enum Earlier {
+    Made(Changed),
+    NotMade,
+    Unknown,
+}
+
+impl Draft {
+    /// Runs the commands of `batch`, and gives each request its result.
+    pub(super) fn new(context: &Context, newest: &Promise, batch: &mut [Waiter]) -> Draft {
+        let (record, wall_ms, config) =
+            (newest.held.record.as_ref(), context.now.wall_ms, &context.shared.config);
+        let mut chain = current_chain(newest);
+        let repeatable =
+            Timestamp::from_parts(wall_ms.saturating_sub(config.repeat_within.as_millis() as u64), 0);
+        chain.horizon = chain.horizon.max(chain.purged);
+        let live = record.filter(|record| record.value.is_some() && !record.is_expired(wall_ms));
+        let base = record.map(|record| record.version);
+        let state = KeyState {
+            value: live.and_then(|record| record.value.clone()),
+            expires_at_ms: live.and_then(|record| record.expiry.at_ms),
+            versions: chain.written.or(base).zip(base),
+            is_written: false,
+            wall_ms,
+            value_bytes_max: config.value_bytes_max,
+        };
+        let mut draft = Draft { state, chain, base, made: 0, writers: 0 };
+        for (index, waiter) in batch.iter_mut().enumerate() {
+            waiter.result = match draft.earlier(waiter, repeatable) {
+                Earlier::Made(changed) => {
+                    draft.made |= 1 << index;
+                    Some(changed)
+                }
+                Earlier::NotMade => Some(draft.run(index, waiter)),
+                Earlier::Unknown => None,
+            };
+        }
+        draft
+    }
+
+    pub(super) fn writes(&self) -> bool {
+        self.writers != 0
+    }
+
+    pub(super) fn has_made(&self) -> bool {
+        self.made != 0
+    }
+
+    fn earlier(&self, waiter: &Waiter, repeatable: Timestamp) -> Earlier {
+        mutant!(ChangeMadeAgain => return Earlier::NotMade);
+        let chain = &self.chain;
+        if let Some((_, changed)) = waiter.attempts.iter().find(|(ballot, _)| chain.rounds.contains(ballot)) {
+            return Earlier::Made(changed.clone());
+        }
+        let repeated = |version, number: Option<i64>| {
+            let results = number.map(CommandResult::Integer).into_iter().collect();
+            Earlier::Made(Changed {
+                results,
+                is_written: true,
+                is_repeated: true,
+                version: Some(version),
+                ..Changed::default()
+            })
+        };
+        match waiter.change.kind {
+            _ if waiter.id.is_some_and(|id| id.timestamp <= chain.purged) => Earlier::Unknown,
+            ChangeKind::Put(version) if Some(version) <= chain.last_put => repeated(version, None),
+            ChangeKind::Change(Some(id)) => match chain.changes.iter().find(|made| made.id == id) {
+                Some(made) => repeated(made.version.unwrap_or(id), made.number),
+                None if id.timestamp <= chain.horizon.max(repeatable) => Earlier::Unknown,
+                None => Earlier::NotMade,
+            },
+            _ => Earlier::NotMade,
+        }
+    }
+
+    fn run(&mut self, index: usize, waiter: &Waiter) -> Changed {
+        let state = &mut self.state;
+        let results = waiter.change.commands.iter().map(|command| state.run(command)).collect();
+        let is_written = std::mem::take(&mut state.is_written);
+        self.writers |= u32::from(is_written) << index;
+        if let ChangeKind::Put(version) = waiter.change.kind {
+            self.chain.last_put = Some(version);
+        }
+        // Corrected by `propose` if the round writes.
+        let version =
+            state.value.as_ref().map(|_| self.base.unwrap_or(Version::new(Timestamp(0), NodeId(0))));
+        Changed {
+            results,
+            is_written,
+            version,
+            based_on: self.base,
+            expires_at_ms: state.expires_at_ms,
+            ..Changed::default()
+        }
+    }
+
+    /// The record and chain of `ballot`, which follow `before`.
+    ///
+    /// Only the last request that writes gets the ballot as its version: a condition on that of an earlier one must fail.
+    pub(super) fn propose(
+        mut self,
+        ballot: Version,
+        before: Option<Record>,
+        batch: &mut [Waiter],
+    ) -> ChainedRecord {
+        let mut current = self.base;
+        for (index, waiter) in batch.iter_mut().enumerate() {
+            let Some(changed) = &mut waiter.result else { continue };
+            if self.made >> index & 1 == 0 {
+                changed.based_on = current;
+                if changed.is_written {
+                    let later = (self.writers >> index).count_ones() - 1;
+                    let version = Version::new(ballot.timestamp, NodeId(ballot.node.0.wrapping_sub(later)));
+                    self.remember(*waiter.id.get_or_insert(version), version, changed);
+                    current = Some(version);
+                }
+                changed.version = current.filter(|_| changed.is_written || changed.version.is_some());
+            }
+            // The value is still there: answer the version that it has from now on.
+            if !self.writes()
+                && changed.version.is_some()
+                && [self.base, self.chain.written].contains(&changed.version)
+            {
+                changed.version = Some(ballot);
+            }
+            waiter.attempts.push((ballot, changed.clone()));
+        }
+        let (value, at_ms) = match before {
+            Some(unchanged) if !self.writes() => (unchanged.value, unchanged.expiry.at_ms),
+            _ => (self.state.value, self.state.expires_at_ms),
+        };
+        let chain = &mut self.chain;
+        chain.rounds.retain(|round| round.node != ballot.node && round.timestamp > chain.purged);
+        chain.rounds.push(ballot);
+        let record = Record { version: ballot, value, expiry: Expiry { version: ballot, at_ms } };
+        ChainedRecord { record: Some(record), chain: Some(chain.encode(ballot)) }
+    }
+
+    fn remember(&mut self, id: Version, version: Version, changed: &Changed) {
+        let chain = &mut self.chain;
+        if chain.changes.len() >= CHANGES_MAX {
+            chain.horizon = chain.horizon.max(chain.changes.remove(0).id.timestamp);
+        }
+        let integer = |result: &CommandResult| {
+            if let CommandResult::Integer(number) = result { Some(*number) } else { None }
+        };
+        let number = changed.results.iter().find_map(integer);
+        chain.changes.push(MadeChange {
+            id,
+            version: Some(version).filter(|version| *version != id),
+            number,
+        });
+        chain.written = Some(version);
+    }
+}
+
+/// The newest chain, with the put that has written over its record. One that a replica would have purged may be outdated.
+fn current_chain(newest: &Promise) -> Chain {
+    let encoded = newest.held.chain.as_ref().filter(|chain| chain.ballot.timestamp > newest.purged);
+    let mut chain = encoded.map(Chain::decode).unwrap_or_default();
+    chain.purged = chain.purged.max(newest.purged);
+    chain.changes.retain(|made| made.id.timestamp > chain.purged);
+    let version = newest.held.record.as_ref().map(|record| record.version);
+    if version != encoded.map(|chain| chain.ballot) {
+        (chain.last_put, chain.written) = (chain.last_put.max(version), version);
+    }
+    chain
+}

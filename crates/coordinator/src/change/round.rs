@@ -1,0 +1,421 @@
+//! The rounds of one key, one at a time, while requests wait for it.
+
+use std::collections::VecDeque;
+use std::time::Duration;
+
+use bytes::Bytes;
+use quorate_types::{
+    BucketId, KeyedRecord, Level, Mono, NodeId, Record, Refusal, Token, Version, crash_point, mutant,
+};
+use quorate_wire::{ChainedRecord, FullIf, Promise, Proposal};
+
+use super::proposal::{Draft, merge};
+use super::waiter::Waiter;
+use crate::context::{Context, TOPOLOGY_SPREADS_WITHIN};
+use crate::effect::{Effect, IfBehind};
+use crate::plan::{NotServed, Operation, Plan, choose_replicas};
+use crate::replicas::Members;
+use crate::request::{Liveness, ReadHandle, StampHandle};
+use crate::slab::{Slab, Slot};
+use crate::tracker::Tracker;
+
+/// The requests in one round.
+const BATCH_MAX: usize = 16;
+/// A phase without enough answers begins again after this time, which doubles.
+const SILENCE_MAX: Duration = Duration::from_millis(250);
+/// The bounds of the estimated time of a round.
+const ROUND_MIN: Duration = Duration::from_millis(1);
+const ROUND_MAX: Duration = Duration::from_millis(100);
+
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+enum Phase {
+    /// Between two rounds.
+    Waiting,
+    Reading,
+    Stamping,
+    Preparing(Version),
+    Accepting,
+}
+
+/// What the rounds of all keys share.
+#[derive(Debug)]
+pub(super) struct Phases {
+    /// The key of each phase under way. Each phase has a handle of its own, so that late answers find nothing.
+    pub(super) handles: Slab<Slot>,
+    /// The average time of a round.
+    pub(super) round_time: Duration,
+}
+
+/// What a step of a round works with.
+pub(super) struct Step<'a, 'b> {
+    pub(super) context: &'a mut Context<'b>,
+    pub(super) live: &'a dyn Liveness,
+    pub(super) phases: &'a mut Phases,
+    pub(super) slot: Slot,
+}
+
+#[derive(Debug)]
+pub(super) struct Rounds {
+    pub(super) key: Bytes,
+    pub(super) token: Token,
+    pub(super) plan: Plan,
+    /// The requests of this round, and later ones.
+    batch: Vec<Waiter>,
+    queue: VecDeque<Waiter>,
+    /// When their deadlines were last checked: many timers are due at once.
+    checked: Mono,
+    phase: Phase,
+    handle: Option<Slot>,
+    /// When the phase stops waiting.
+    until: Mono,
+    pub(super) tracker: Tracker,
+    /// The merged answers; while accepting, the proposal.
+    newest: Promise,
+    /// The replicas that hold exactly that record.
+    holders: Members,
+    /// The highest version that a replica reported.
+    above: Option<Version>,
+    /// Rounds that failed in a row, and the last refusal.
+    failures: (u32, Option<Refusal>),
+}
+
+/// The replicas of a round for a request at `level`. Stand-ins never count.
+pub(super) fn plan_round(
+    context: &Context,
+    live: &dyn Liveness,
+    bucket: BucketId,
+    level: Level,
+) -> Result<Plan, Refusal> {
+    let majority = choose_replicas(context, live, bucket, Some(Level::Linearizable), Operation::Page)?;
+    if level.required(majority.policy.n)? <= usize::from(majority.quorum.required) && level != Level::All {
+        return Ok(majority);
+    }
+    choose_replicas(context, live, bucket, Some(level), Operation::Page)
+}
+
+impl Rounds {
+    pub(super) fn new(context: &Context, first: Waiter, plan: &Plan) -> Rounds {
+        Rounds {
+            key: first.change.key.clone(),
+            token: first.change.token,
+            plan: *plan,
+            tracker: Tracker::new(context, first.change.origin, plan.quorum),
+            batch: vec![first],
+            queue: VecDeque::new(),
+            checked: Mono(0),
+            phase: Phase::Waiting,
+            handle: None,
+            until: context.now.mono,
+            newest: Promise::default(),
+            holders: Members::NONE,
+            above: None,
+            failures: (0, None),
+        }
+    }
+
+    pub(super) fn push(&mut self, waiter: Waiter) {
+        self.queue.push_back(waiter);
+    }
+
+    pub(super) fn is_over(&self) -> bool {
+        self.batch.is_empty() && self.queue.is_empty()
+    }
+
+    /// Begins a round, in place of the one that is under way.
+    pub(super) fn begin(&mut self, step: &mut Step) {
+        self.end_phase(step);
+        while !self.is_over() {
+            if let Err(why) = self.choose_replicas(step) {
+                self.fail(step.context, &why);
+            } else if self.batch.iter().all(Waiter::may_only_read) {
+                return self.read(step);
+            } else {
+                return self.stamp(step);
+            }
+        }
+    }
+
+    /// Plans the next phase for the first request, and adds the requests that the same replicas can decide.
+    fn choose_replicas(&mut self, step: &Step) -> Result<(), NotServed> {
+        self.batch.extend(self.queue.pop_front_if(|_| self.batch.is_empty()));
+        let level = self.batch[0].change.level;
+        self.plan =
+            plan_round(step.context, step.live, self.plan.bucket, level).map_err(NotServed::Rejected)?;
+        self.fill_batch();
+        let (required, alive) = (self.plan.quorum.required, self.plan.quorum.count(self.plan.alive));
+        if alive >= required { Ok(()) } else { Err(NotServed::Unavailable { required, alive }) }
+    }
+
+    fn fill_batch(&mut self) {
+        let fits = |batch: &[Waiter], next: &Waiter| {
+            let needs = |waiter: &Waiter| {
+                Some(waiter.change.level)
+                    .filter(|level| !matches!(level, Level::One | Level::Quorum | Level::Linearizable))
+            };
+            // Of two requests with one id, the second finds the first in the chain.
+            batch.len() < BATCH_MAX
+                && batch
+                    .iter()
+                    .all(|one| needs(one) == needs(next) && (one.id.is_none() || one.id != next.id))
+        };
+        while let Some(next) = self.queue.pop_front_if(|next| fits(&self.batch, next)) {
+            self.batch.push(next);
+        }
+    }
+
+    fn end_phase(&mut self, step: &mut Step) {
+        self.handle.take().into_iter().for_each(|handle| step.phases.handles.end(handle));
+        self.phase = Phase::Waiting;
+    }
+
+    fn begin_phase(&mut self, step: &mut Step, phase: Phase) -> Slot {
+        self.end_phase(step);
+        (self.phase, self.until) = (phase, Mono(u64::MAX));
+        *self.handle.insert(step.phases.handles.insert(step.slot))
+    }
+
+    /// Ends the wait of this phase after `time` at the latest.
+    fn wait(&mut self, step: &mut Step, time: Duration) {
+        if step.context.now.mono + time < self.until {
+            self.until = step.context.now.mono + time;
+            step.context.wake(self.until, step.slot);
+        }
+    }
+
+    /// Begins a phase that asks all live replicas.
+    fn ask(&mut self, step: &mut Step, phase: Phase, request: impl Fn(NodeId, ReadHandle, Mono) -> Effect) {
+        let handle = ReadHandle::from(self.begin_phase(step, phase));
+        self.wait(step, SILENCE_MAX * (1 << self.failures.0.min(4)));
+        self.tracker = Tracker::new(step.context, self.batch[0].change.origin, self.plan.quorum);
+        self.tracker.ask(self.plan.alive);
+        (self.newest, self.holders) = (Promise::default(), Members::NONE);
+        self.batch.iter_mut().for_each(|waiter| waiter.round_trips += 1);
+        step.context.out.extend(
+            self.plan.alive.iter().map(|member| request(self.tracker.node(member), handle, self.until)),
+        );
+    }
+
+    fn read(&mut self, step: &mut Step) {
+        let (keyspace, key, token) = (self.plan.bucket.keyspace, self.key.clone(), self.token);
+        let (full, if_behind) = (FullIf::Always, IfBehind::Refuse);
+        let read = |to, handle, deadline| Effect::Read {
+            to,
+            handle,
+            keyspace,
+            key: key.clone(),
+            token,
+            full,
+            if_behind,
+            deadline,
+        };
+        self.ask(step, Phase::Reading, read);
+    }
+
+    fn stamp(&mut self, step: &mut Step) {
+        let handle = StampHandle::from(self.begin_phase(step, Phase::Stamping));
+        let above = self.batch.iter().map(|waiter| waiter.id).fold(self.above, Ord::max);
+        step.context.out.push(Effect::Stamp { handle, above });
+    }
+
+    pub(super) fn on_stamp(&mut self, step: &mut Step, stamp: Result<Version, Refusal>) {
+        match stamp {
+            Ok(ballot) => {
+                step.context.counters().change_rounds += 1;
+                self.propose(step, ballot, None);
+            }
+            Err(why) => {
+                self.fail(step.context, &NotServed::Rejected(why));
+                self.begin(step);
+            }
+        }
+    }
+
+    fn propose(&mut self, step: &mut Step, ballot: Version, accept: Option<ChainedRecord>) {
+        let (phase, token) =
+            (if accept.is_some() { Phase::Accepting } else { Phase::Preparing(ballot) }, self.token);
+        let proposal =
+            Proposal { keyspace: self.plan.bucket.keyspace, key: self.key.clone(), ballot, accept };
+        self.ask(step, phase, |to, handle, deadline| Effect::Propose {
+            to,
+            handle,
+            token,
+            proposal: Box::new(proposal.clone()),
+            deadline,
+        });
+        self.newest.held = proposal.accept.unwrap_or_default();
+        self.above = self.above.max(Some(ballot));
+    }
+
+    pub(super) fn on_reply(&mut self, step: &mut Step, from: NodeId, result: Result<Promise, Refusal>) {
+        let Some(member) = self.tracker.receive(step.context, from) else { return };
+        match result {
+            Ok(promise) => {
+                self.tracker.on_answer(step.context, member, None);
+                let versions = |promise: &Promise| {
+                    promise.held.record.as_ref().map(|record| (record.version, record.expiry))
+                };
+                let (before, theirs) = (versions(&self.newest), versions(&promise));
+                merge(&mut self.newest, promise);
+                if versions(&self.newest) != before {
+                    self.holders = Members::NONE;
+                }
+                if versions(&self.newest) == theirs {
+                    self.holders.insert(member);
+                }
+                self.above = self.above.max(self.newest.held.record.as_ref().map(Record::newest));
+            }
+            Err(why) => {
+                if let Refusal::Promised { version } = why {
+                    self.above = self.above.max(Some(version));
+                }
+                self.tracker.on_refusal(member, why);
+            }
+        }
+        self.proceed(step);
+    }
+
+    /// Fails the requests whose deadline has passed, and ends a wait that is over.
+    pub(super) fn on_timer(&mut self, step: &mut Step) {
+        let now = step.context.now.mono;
+        let is_late = |waiter: &mut Waiter| waiter.change.deadline <= now;
+        let mut late: Vec<Waiter> = self.batch.extract_if(.., is_late).collect();
+        if std::mem::replace(&mut self.checked, now) != now && self.queue.iter_mut().any(is_late) {
+            let mut queue = Vec::from(std::mem::take(&mut self.queue));
+            late.extend(queue.extract_if(.., is_late));
+            self.queue = queue.into();
+        }
+        for waiter in late {
+            let why = match (&self.failures.1, waiter.round_trips) {
+                (Some(why), _) => why.clone(),
+                (None, 0) => Refusal::contended(),
+                (None, _) => Refusal::NewestUnknown {
+                    answered: self.tracker.count(),
+                    required: self.plan.quorum.required,
+                },
+            };
+            waiter.fail(step.context, &self.tracker, &NotServed::Rejected(why));
+        }
+        if self.batch.is_empty() || (self.phase == Phase::Waiting && self.until <= now) {
+            self.begin(step);
+        } else if self.until <= now {
+            self.tracker.silent = std::mem::take(&mut self.tracker.waiting);
+            self.proceed(step);
+        }
+    }
+
+    /// Continues as far as the answers allow.
+    pub(super) fn proceed(&mut self, step: &mut Step) {
+        let is_outbid = self.tracker.refusals.iter().any(|(_, why)| matches!(why, Refusal::Promised { .. }));
+        mutant!(ConditionOnOneCopy if self.phase == Phase::Reading && self.tracker.count() > 0 => return self.judge(step));
+        match self.phase {
+            Phase::Waiting | Phase::Stamping => {}
+            Phase::Reading if self.plan.quorum.is_met_by(self.holders) => self.judge(step),
+            Phase::Reading if self.tracker.is_met() && self.tracker.waiting.is_empty() => self.stamp(step),
+            Phase::Preparing(ballot) if self.tracker.is_met() => self.accept(step, ballot),
+            Phase::Accepting if self.tracker.is_met() => self.decide(step),
+            _ if !self.tracker.can_be_met() => self.retry(step),
+            _ if is_outbid || self.tracker.is_met() => self.wait_briefly(step),
+            _ => {}
+        }
+    }
+
+    /// The last answers would save a round or a write, but a replica may be down.
+    fn wait_briefly(&mut self, step: &mut Step) {
+        self.wait(step, 2 * step.phases.round_time.max(ROUND_MIN));
+    }
+
+    /// A majority holds one record: answers if no request would write.
+    fn judge(&mut self, step: &mut Step) {
+        if Draft::new(step.context, &self.newest, &mut self.batch).writes() {
+            return self.stamp(step);
+        }
+        self.succeed(step);
+    }
+
+    fn accept(&mut self, step: &mut Step, ballot: Version) {
+        let draft = Draft::new(step.context, &self.newest, &mut self.batch);
+        mutant!(MadeWithoutMajority if draft.has_made() && !draft.writes() => return self.succeed(step));
+        let all = self.plan.quorum.replicas.all();
+        let proposed = if draft.writes() || self.tracker.answered.or(self.tracker.waiting) != all {
+            draft.propose(ballot, self.newest.held.record.take(), &mut self.batch)
+        } else if self.tracker.waiting.is_empty() {
+            // No replica has or will get an unfinished round above this record, so it keeps its version.
+            std::mem::take(&mut self.newest.held)
+        } else {
+            return self.wait_briefly(step);
+        };
+        self.propose(step, ballot, Some(proposed));
+    }
+
+    fn decide(&mut self, step: &mut Step) {
+        crash_point!("change.decided");
+        let took = (2 * step.context.now.mono.since(self.tracker.started)).min(ROUND_MAX);
+        step.phases.round_time = (7 * step.phases.round_time + took) / 8;
+        let down = self.plan.quorum.replicas.all().without(self.plan.alive);
+        for (member, record) in down
+            .iter()
+            .filter(|_| self.plan.policy.hinted_handoff)
+            .zip(self.newest.held.record.iter().cycle())
+        {
+            let hint = KeyedRecord {
+                keyspace: self.plan.bucket.keyspace,
+                token: self.token,
+                key: self.key.clone(),
+                record: record.clone(),
+            };
+            step.context.out.push(Effect::Hint { target: self.tracker.node(member), hint });
+            step.context.counters().hints_taken += 1;
+            self.tracker.on_hint(member);
+        }
+        self.succeed(step);
+    }
+
+    fn succeed(&mut self, step: &mut Step) {
+        for waiter in self.batch.drain(..) {
+            waiter.succeed(step.context, &self.tracker, self.newest.held.record.as_ref());
+        }
+        self.failures = (0, None);
+        self.begin(step);
+    }
+
+    fn fail(&mut self, context: &mut Context, why: &NotServed) {
+        self.batch.drain(..).for_each(|waiter| waiter.fail(context, &self.tracker, why));
+    }
+
+    /// The phase can't get enough answers.
+    fn retry(&mut self, step: &mut Step) {
+        let refusals = || self.tracker.refusals.iter().map(|(_, why)| why);
+        let why = refusals().find(|why| is_temporary(why)).or(refusals().next()).cloned();
+        let (failures, was_preparing) = (self.failures.0 + 1, matches!(self.phase, Phase::Preparing(_)));
+        let delay = match &why {
+            // A ballot that is stamped after a wait may be too low again, for ever.
+            Some(Refusal::Promised { .. }) if was_preparing && failures.is_multiple_of(3) => Duration::ZERO,
+            // Long enough for the other round to end, and different on each node.
+            Some(Refusal::Promised { version }) => {
+                let mixed = (version.timestamp.0 ^ u64::from(step.context.shared.config.node.0))
+                    .wrapping_mul(0x9e37_79b9_7f4a_7c15);
+                step.phases.round_time.max(ROUND_MIN) * (16 + (mixed >> 58) as u32 * failures.min(3)) / 16
+            }
+            Some(why) if is_temporary(why) => TOPOLOGY_SPREADS_WITHIN,
+            Some(why) if self.tracker.silent.is_empty() => {
+                self.fail(step.context, &NotServed::Rejected(why.clone()));
+                Duration::ZERO
+            }
+            _ => Duration::ZERO,
+        };
+        step.context.counters().change_retries += 1;
+        self.failures = (failures, why);
+        if delay.is_zero() {
+            return self.begin(step);
+        }
+        self.end_phase(step);
+        self.until = Mono(u64::MAX);
+        self.wait(step, delay);
+    }
+}
+
+fn is_temporary(why: &Refusal) -> bool {
+    use Refusal::{CatchingUp, Overloaded, Promised, RingMismatch, Unreachable};
+    matches!(why, Promised { .. } | RingMismatch { .. } | CatchingUp | Unreachable | Overloaded { .. })
+        && !why.is_disk_full()
+}
