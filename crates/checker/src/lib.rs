@@ -39,6 +39,7 @@
 #![forbid(unsafe_code)]
 
 mod accounting;
+pub mod atomic;
 mod convergence;
 mod durability;
 mod freshness;

@@ -5,6 +5,7 @@
 //! - removing a step changes no other step;
 //! - a plan in a file is all that is needed to repeat the run.
 
+mod atomic;
 mod changes;
 mod combinations;
 mod crash_points;
@@ -192,6 +193,23 @@ pub enum RequestKind {
     Explain,
     /// Truncate its keyspace.
     Truncate,
+    /// Write a value if the key has none.
+    Create,
+    /// Write a value if the key has one.
+    Update,
+    /// Write a value if the key has the version that a client last saw.
+    Swap,
+    /// Delete the key if it has a value.
+    DeleteIfExists,
+    /// Add a number.
+    Increment,
+}
+
+impl RequestKind {
+    /// Whether it reads and writes in one step.
+    pub fn is_atomic(&self) -> bool {
+        matches!(self, Self::Create | Self::Update | Self::Swap | Self::DeleteIfExists | Self::Increment)
+    }
 }
 
 /// Why a plan is invalid.
@@ -262,12 +280,20 @@ impl Plan {
         })
     }
 
+    /// The clients' requests.
+    pub fn requests(&self) -> impl Iterator<Item = &ClientRequest> {
+        self.steps
+            .iter()
+            .filter_map(|step| if let Action::Ask(request) = &step.action { Some(request) } else { None })
+    }
+
     /// Whether hints alone must make all copies equal: no process stops, no disk fails, no copy moves and no hint expires.
     pub fn converges_by_hints(&self) -> bool {
         let tuning = &self.cluster.tuning;
         let expires_hints = |fault: &Fault| fault.clock_error_ms(self.run_ms) > tuning.hint_window_ms / 3;
         tuning.hint_bytes_per_target_max > 100_000
             && !self.has_changes()
+            && !self.requests().any(|request| request.what.is_atomic())
             && self.run_ms * 2 < tuning.hint_window_ms
             && !self.faults().any(|(_, fault)| fault.may_lose_state() || expires_hints(fault))
     }

@@ -3,6 +3,7 @@
 //!
 //! A failed `assert!` of the code under test is caught and reported as a violation, with the plan.
 
+mod atomic;
 mod checks;
 mod conditions;
 mod disks;
@@ -36,6 +37,7 @@ struct Run<'a> {
     plan: Plan,
     cluster: Cluster,
     recorder: Recorder,
+    atomic: atomic::AtomicKeys,
     operator: operator::Operator,
     observer: Option<&'a mut dyn Observer>,
     tally: Tally,
@@ -146,6 +148,7 @@ impl<'a> Run<'a> {
             operator: operator::Operator::new(Arc::clone(cluster.topology())),
             cluster,
             recorder,
+            atomic: atomic::AtomicKeys::default(),
             observer,
             tally: Tally::new(),
             violations: Vec::new(),
@@ -170,6 +173,7 @@ impl<'a> Run<'a> {
     }
 
     fn run(&mut self) {
+        self.find_atomic_keys();
         let mut later = Duration::ZERO;
         for step in self.plan.steps.clone() {
             self.run_to(self.begin + Duration::from_millis(step.at_ms) + later);

@@ -2,10 +2,6 @@
 //!
 //! The files are in `scenarios/` (common use cases and a tour) and in the project's `tests/regressions/` (bugs of
 //! Quorate and of other stores). `kvctl sim list` prints them; docs/simulation.md says how to add one.
-//!
-//! Known bugs of other stores that need a feature which Quorate does not have:
-//! - compare-and-set: a second creation, a conditional delete, an update that is refused;
-//! - siblings: lost updates, and 10,000 blind writers of one key.
 
 use crate::plan::{Plan, PlanInvalid};
 
@@ -34,12 +30,13 @@ macro_rules! files {
 pub const NAMED: &[Scenario] = &files!("../scenarios/", false:
     "cap-two-nodes", "capacity-vnodes", "classic-four-two", "create-replicates", "delay", "delete-half",
     "drop", "duplicate", "fail-put-recover", "gossip-stale-heartbeat", "handoff-by-coordinating",
-    "majority-lost", "membership-half", "membership-loss-10", "membership-single", "merkle-minimal",
-    "partition-lww", "primary-down-forward", "read-invalid", "read-nonreplica-failed", "read-one-failed",
-    "read-repair-only", "read-stabilised", "read-two-failed", "recover-merge-newer", "replication-factor",
-    "ring-add-remove", "rwn-grid", "secondary-promotes", "sloppy-then-permanent", "snapshot-plus-log",
-    "stale-own-version", "three-of-four", "tombstone-not-revived", "update-nonreplica-failed",
-    "update-one-failed", "update-replicates", "update-two-failed", "wal-replay", "tour",
+    "lock-under-pauses", "majority-lost", "membership-half", "membership-loss-10", "membership-single",
+    "merkle-minimal", "partition-lww", "primary-down-forward", "read-invalid", "read-nonreplica-failed",
+    "read-one-failed", "read-repair-only", "read-stabilised", "read-two-failed", "recover-merge-newer",
+    "replication-factor", "ring-add-remove", "rwn-grid", "secondary-promotes", "sloppy-then-permanent",
+    "snapshot-plus-log", "stale-own-version", "three-of-four", "tombstone-not-revived", "update-invalid",
+    "update-nonreplica-failed", "update-one-failed", "update-replicates", "update-stabilised",
+    "update-two-failed", "wal-replay", "tour",
 );
 
 /// Bugs of Quorate and of other stores.
@@ -57,15 +54,15 @@ pub const REGRESSIONS: &[Scenario] = &files!("../regressions/", true:
     "join-crashes-at-each-step", "monotonic-read-without-its-repair", "old-disk-does-not-revive",
     "one-way-link", "ours-ceiling-outrun", "ours-delivered-hints-come-back", "ours-duplicated-put",
     "ours-expiry-without-its-value", "ours-hints-behind-a-failed-page", "ours-parked-while-ahead",
-    "ours-tombstone-repaired-below-a-seal", "overload-and-retries", "pause-of-30-s", "redis-raft-21",
-    "removed-node-comes-back", "riak-amnesia-then-repair", "riak-bad-crc-blocks-writes",
-    "riak-claim-same-node-twice", "riak-doomstone-crashed-primary", "riak-doomstone-fallback",
-    "riak-duplicate-actor-ids", "riak-handoff-merge-order", "riak-lost-clock-coordinator",
-    "riak-lost-put-acks", "scylla-commitlog-min-position", "scylla-digest-ignores-tombstones",
-    "scylla-hints-drained-too-early", "scylla-late-write-after-purge", "scylla-partial-replay-counted",
-    "scylla-removal-with-a-replica-down", "scylla-repair-beyond-cl", "scylla-shutdown-msg-vs-restart",
-    "scylla-tombstone-gc-needs-all-sources", "scylla-undo-with-a-node-down", "three-islands",
-    "truncation-lost-on-a-link", "truncation-missed-by-a-replica",
+    "ours-tombstone-repaired-below-a-seal", "overload-and-retries", "pause-of-30-s",
+    "proposer-dies-after-its-prepare", "redis-raft-21", "removed-node-comes-back", "riak-amnesia-then-repair",
+    "riak-bad-crc-blocks-writes", "riak-claim-same-node-twice", "riak-doomstone-crashed-primary",
+    "riak-doomstone-fallback", "riak-duplicate-actor-ids", "riak-handoff-merge-order",
+    "riak-lost-clock-coordinator", "riak-lost-put-acks", "scylla-commitlog-min-position",
+    "scylla-digest-ignores-tombstones", "scylla-hints-drained-too-early", "scylla-late-write-after-purge",
+    "scylla-partial-replay-counted", "scylla-removal-with-a-replica-down", "scylla-repair-beyond-cl",
+    "scylla-shutdown-msg-vs-restart", "scylla-tombstone-gc-needs-all-sources", "scylla-undo-with-a-node-down",
+    "three-islands", "truncation-lost-on-a-link", "truncation-missed-by-a-replica",
     "voldemort-hints-stuck-after-topology-change", "voldemort-no-hint-for-delete",
     "voldemort-quota-fail-no-hint", "voldemort-version-bump-on-restart", "wiped-node-reuses-its-id",
 );

@@ -305,7 +305,6 @@ impl Rounds {
 
     /// Continues as far as the answers allow.
     pub(super) fn proceed(&mut self, step: &mut Step) {
-        let is_outbid = self.tracker.refusals.iter().any(|(_, why)| matches!(why, Refusal::Promised { .. }));
         mutant!(ConditionOnOneCopy if self.phase == Phase::Reading && self.tracker.count() > 0 => return self.judge(step));
         match self.phase {
             Phase::Waiting | Phase::Stamping => {}
@@ -314,12 +313,16 @@ impl Rounds {
             Phase::Preparing(ballot) if self.tracker.is_met() => self.accept(step, ballot),
             Phase::Accepting if self.tracker.is_met() => self.decide(step),
             _ if !self.tracker.can_be_met() => self.retry(step),
-            _ if is_outbid || self.tracker.is_met() => self.wait_briefly(step),
+            _ if self.is_outbid() || self.tracker.is_met() => self.wait_briefly(step),
             _ => {}
         }
     }
 
-    /// The last answers would save a round or a write, but a replica may be down.
+    fn is_outbid(&self) -> bool {
+        self.tracker.refusals.iter().any(|(_, why)| matches!(why, Refusal::Promised { .. }))
+    }
+
+    /// The last answers may save a round, but a replica may be down.
     fn wait_briefly(&mut self, step: &mut Step) {
         self.wait(step, 2 * step.phases.round_time.max(ROUND_MIN));
     }
@@ -336,13 +339,17 @@ impl Rounds {
         let draft = Draft::new(step.context, &self.newest, &mut self.batch);
         mutant!(MadeWithoutMajority if draft.has_made() && !draft.writes() => return self.succeed(step));
         let all = self.plan.quorum.replicas.all();
+        // Rather than give the same value another version, which fails conditions on the old one some time later.
+        if !draft.writes() && self.is_outbid() && self.failures.0 < 3 {
+            return self.retry(step);
+        }
         let proposed = if draft.writes() || self.tracker.answered.or(self.tracker.waiting) != all {
             draft.propose(ballot, self.newest.held.record.take(), &mut self.batch)
         } else if self.tracker.waiting.is_empty() {
             // No replica has or will get an unfinished round above this record, so it keeps its version.
             std::mem::take(&mut self.newest.held)
         } else {
-            return self.wait_briefly(step);
+            return self.wait(step, ROUND_MAX / 2);
         };
         self.propose(step, ballot, Some(proposed));
     }

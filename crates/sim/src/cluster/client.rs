@@ -170,6 +170,7 @@ impl Cluster {
             RequestBody::Get { key, .. }
             | RequestBody::Put { key, .. }
             | RequestBody::Delete { key, .. }
+            | RequestBody::Change { key, .. }
             | RequestBody::Expire { key, .. }
             | RequestBody::Explain { key, .. } => self.topology().ring().token(key).partition(),
             RequestBody::Truncate { .. } | RequestBody::Admin(_) => return 0,

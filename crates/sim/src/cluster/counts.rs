@@ -113,6 +113,7 @@ impl Cluster {
         let records = shards
             .iter()
             .flat_map(|shard| shard.store().stats())
+            .filter(|(id, _)| self.topology().keyspace(id.for_votes()).is_none())
             .map(|(_, totals)| totals.keys + totals.tombstones);
         let mut digests = Vec::new();
         for space in &self.spec.keyspaces {

@@ -7,9 +7,11 @@
 //! | T3 | a copy is complete only after pulls from all replicas that are not lost; only a node in no set drops its copy | [`copies`] |
 //! | T4 | a step is decided by a majority of the disks that the topology names, or by all members | [`votes`] |
 //! | T5 | an incomplete copy only answers reads that ask every replica | [`requests`] |
+//! | C3 | a promise never falls, and no new write passes below it | [`promises`] |
 //! | P1 | a bucket is purged only after all its replicas were sealed for `purge_delay`; no pull outlasts that | [`copies`] |
 
 mod copies;
+mod promises;
 mod requests;
 mod votes;
 
@@ -32,6 +34,7 @@ pub(super) struct Invariants {
     /// The last topology of each replica, with its incarnation.
     active: BTreeMap<usize, (u64, ActiveTopology)>,
     copies: copies::Copies,
+    promises: promises::Promises,
     requests: requests::Requests,
     votes: votes::Votes,
     violated: Vec<String>,
@@ -63,15 +66,27 @@ impl Cluster {
             let Some((to, _)) = self.links.other_end(*link, shard) else { continue };
             self.check_read(*link, k, message);
             self.check_pull(*link, shard, to, message);
+            self.note_proposal(*link, k, message);
             self.check_decision(k, message);
         }
         for record in out.log.records() {
             match log::decode(record.kind, record.bytes) {
                 Ok(LogEntry::Mutation { keyspace, key, record }) => {
+                    self.check_write(k, keyspace, key, record.newest());
                     self.note_write(k, keyspace, key, record.newest());
                 }
                 Ok(LogEntry::Seal(mark)) => self.note_seal(k, mark),
-                Ok(LogEntry::Purge(mark)) => self.check_purge(k, mark),
+                Ok(LogEntry::Vote { keyspace, key, vote, record }) => {
+                    self.check_key_vote(k, keyspace, key, quorate_types::KeyVote(vote));
+                    if let Some(record) = record {
+                        self.note_write(k, keyspace, key, record.newest());
+                    }
+                }
+                Ok(LogEntry::Purge(mark))
+                    if self.topology().keyspace(mark.keyspace.for_votes()).is_none() =>
+                {
+                    self.check_purge(k, mark)
+                }
                 Ok(LogEntry::Drop(bucket)) => self.check_drop(shard, bucket),
                 Ok(_) => {}
                 Err(why) => self.violated(format!("n{k} logs an invalid record: {why}")),

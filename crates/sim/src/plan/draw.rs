@@ -53,6 +53,7 @@ const STAGES: &[(&str, Stage)] = &[
     ("plan: truncations", inspections::truncations),
     ("plan: two phases", combinations::two_phases),
     ("plan: duplicate acks", combinations::duplicate_acks),
+    ("plan: atomic", super::atomic::requests),
     ("plan: repair", repair),
     ("plan: changes", changes::changes),
 ];
@@ -134,11 +135,10 @@ const SHORT_DEADLINE_MS: u32 = 400;
 /// then.
 ///
 /// Anti-entropy hides bugs of hints and read repair, so a third of the plans have none, and neither have those in which hints
-/// alone must make the copies equal. Plans with truncations need it: a mark that a link loses leaves no hint.
+/// alone must make the copies equal. Plans with truncations need it: a mark that a link loses leaves no hint. Nor does a proposal.
 fn repair(draw: &mut Stream, plan: &mut Plan) {
-    let truncates =
-        |step: &Step| matches!(&step.action, Action::Ask(ask) if ask.what == RequestKind::Truncate);
-    if (draw.one_in(3) || plan.converges_by_hints()) && !plan.steps.iter().any(truncates) {
+    let needs_it = plan.requests().any(|ask| ask.what == RequestKind::Truncate || ask.what.is_atomic());
+    if (draw.one_in(3) || plan.converges_by_hints()) && !needs_it {
         return;
     }
     let tuning = &mut plan.cluster.tuning;

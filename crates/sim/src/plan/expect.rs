@@ -25,6 +25,8 @@ pub enum Expect {
     Rejected,
     /// Indeterminate: it may be applied or not.
     Indeterminate,
+    /// Nothing was written, because the condition was false.
+    Unmet,
     /// Any error.
     Fails,
 }
@@ -181,6 +183,7 @@ impl fmt::Display for Expect {
             Expect::Unavailable => f.write_str("unavailable, with nothing sent"),
             Expect::Rejected => f.write_str("rejected"),
             Expect::Indeterminate => f.write_str("indeterminate"),
+            Expect::Unmet => f.write_str("a false condition"),
             Expect::Fails => f.write_str("a typed failure"),
         }
     }

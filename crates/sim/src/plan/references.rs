@@ -120,7 +120,13 @@ impl EarlierRequests {
 
     fn add(&mut self, action: &Action) {
         if let Action::Ask(ask) = action {
-            self.ids.insert(ask.id, matches!(ask.what, RequestKind::Put { .. }));
+            self.ids.insert(
+                ask.id,
+                matches!(
+                    ask.what,
+                    RequestKind::Put { .. } | RequestKind::Create | RequestKind::Update | RequestKind::Swap
+                ),
+            );
         }
     }
 }

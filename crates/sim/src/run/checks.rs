@@ -20,6 +20,7 @@ impl Run<'_> {
     /// All checks. Their order matters, because some change the data that later ones look at.
     pub(super) fn check(&mut self) {
         self.check_expectations();
+        self.check_atomic_keys();
         self.wait_for_repair();
         let has_handoff = |space: &KeyspaceSpec| space.hinted_handoff;
         if self.plan.converges_by_hints() {

@@ -139,7 +139,8 @@ impl Run<'_> {
 
     /// The running replicas of a key that hold the value of a request.
     fn copies_of(&self, key: &str, request: u64) -> usize {
-        let Some(value) = self.value_of(request) else { return 0 };
+        let number = self.is_atomic(&self.key(0, key)).then(|| super::atomic::value_of(request).to_string());
+        let Some(value) = number.as_deref().or(self.value_of(request)) else { return 0 };
         let holds = |record: &&Record| record.value.as_deref() == Some(value.as_bytes());
         self.running_copies(key).iter().filter(holds).count()
     }
@@ -169,7 +170,7 @@ impl Run<'_> {
         let mut wrong = Vec::new();
         for step in &self.plan.steps {
             let Action::Ask(request) = &step.action else { continue };
-            let Some(expect) = request.expect else { continue };
+            let Some(expect) = request.expect.filter(|_| !self.atomic_was_sent(request)) else { continue };
             let outcome = self.op_of_request.get(&request.id).and_then(|op| self.recorder.outcome(*op));
             if !self.is_expected(expect, outcome) {
                 let actual = outcome.map_or("not answered", Outcome::kind);

@@ -138,6 +138,7 @@ impl Run<'_> {
     fn disk_lost(&mut self, k: usize, how: NodeEventKind) {
         self.record_node(k, how);
         self.recorder.forget_copies(k);
+        self.cluster.forget_promises(k);
         self.stopped[k] = None;
     }
 

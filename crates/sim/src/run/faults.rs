@@ -263,6 +263,7 @@ impl Run<'_> {
         self.record_node(k, NodeEventKind::Start);
         self.recorder.record_copies(&self.cluster, k);
         self.check_hints(k);
+        self.cluster.check_promises(k);
     }
 
     fn start_failed(&mut self, k: usize, error: &dyn std::fmt::Display) {

@@ -87,6 +87,7 @@ impl Run<'_> {
             return self.count("asked a node that was down");
         }
         let (intent, expiry) = match &request.what {
+            _ if self.atomic_request(request) => return,
             RequestKind::Explain => return self.explain(request),
             RequestKind::Put { ttl_ms, bytes } => {
                 let (value, expires) = (value("w", request.id, *bytes), ttl_ms.is_some());
@@ -96,6 +97,7 @@ impl Run<'_> {
             RequestKind::Truncate => (Intent::Truncate, ExpiryRequest::Never),
             RequestKind::Page { limit } => (Intent::Page { limit: *limit }, ExpiryRequest::Never),
             RequestKind::Get => (Intent::Get, ExpiryRequest::Never),
+            other => unreachable!("{other:?} makes its key an atomic one"),
         };
         let op = Op::new(self.key(request.space, &request.key), request.level, intent);
         let op = Op { client: request.client, by: request.by, ..op };
@@ -206,8 +208,9 @@ impl Run<'_> {
 
     /// Records new answers, and retries indeterminate writes with their version.
     pub(super) fn take_answers(&mut self) {
-        for answer in self.cluster.take_responses() {
-            if self.take_operator_answer(&answer) {
+        for mut answer in self.cluster.take_responses() {
+            self.omit_atomic_keys(&mut answer);
+            if self.take_operator_answer(&answer) || self.take_atomic_answer(&answer) {
                 continue;
             }
             if let Some(key) = self.explains.remove(&(answer.session, answer.number)) {

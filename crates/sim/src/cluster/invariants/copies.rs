@@ -56,7 +56,10 @@ impl Cluster {
                 }
             }
             // A request that was refused may be answered too, if the network duplicates it.
-            PeerMessage::Outlined { id, result: Outlined::Ranges { .. } } => {
+            PeerMessage::Outlined {
+                id,
+                result: Outlined::Ranges { .. } | Outlined::RangesWithVotes { .. },
+            } => {
                 let (answered, puller) = (copies.pulls.remove(&(link, *id)), self.replicas[to - 1].id);
                 copies.pulled.extend(answered.map(|bucket| (((puller, bucket), sender), epoch)));
             }

@@ -44,6 +44,10 @@ impl Cluster {
         nodes.entry(node_id(k)).and_modify(|newest| *newest = version.max(*newest)).or_insert(version);
     }
 
+    pub(super) fn newest_logged(&self, k: usize, key: &(KeyspaceId, Bytes)) -> Option<Version> {
+        self.invariants.requests.logged.get(key)?.get(&node_id(k)).copied()
+    }
+
     /// Checks an answer of a tick that began in `epoch`.
     pub(super) fn check_answer(&mut self, by: ShardId, epoch: u64, origin: &Origin, response: &Response) {
         let write = self.invariants.requests.writes.get_mut(&(origin.session.0, origin.number));
@@ -110,7 +114,7 @@ impl Cluster {
         self.violated(format!("n{k} answers a read of partition {partition}, though {why}"));
     }
 
-    fn is_behind(&self, k: usize, partition: PartitionId) -> bool {
+    pub(super) fn is_behind(&self, k: usize, partition: PartitionId) -> bool {
         self.running(k).shards.iter().all(|shard| shard.active_topology().behind.contains(partition))
     }
 }

@@ -1,0 +1,126 @@
+//! Linearizability of one key with conditional writes and increments: a search for an order of its operations.
+//!
+//! Source: Wing and Gong, Testing and Verifying Concurrent Objects (1993), with Lowe's cache of states (2017).
+
+use std::collections::BTreeSet;
+
+use quorate_types::Mono;
+
+/// Most operations of a key that are searched.
+pub const OPERATIONS_MAX: usize = 64;
+/// Most states of one search.
+const STATES_MAX: usize = 2_000_000;
+
+/// What an operation does to a key that has a number or nothing.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Action {
+    /// Returns the value.
+    Get,
+    /// Writes or deletes.
+    Put(Option<i64>),
+    /// Writes if there is no value.
+    Create(i64),
+    /// Writes or deletes if there is a value.
+    Update(Option<i64>),
+    /// Writes the second value if the key has the version that had the first. The value may have got another version since.
+    Swap(i64, i64),
+    /// Adds, and returns the sum.
+    Increment(i64),
+}
+
+/// What a client was told.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Answer {
+    /// It wrote.
+    Written,
+    /// Its condition was false.
+    Unmet,
+    /// The value, or the sum.
+    Value(Option<i64>),
+}
+
+/// An operation with all its attempts.
+#[derive(Clone, Copy, Debug)]
+pub struct Operation {
+    /// What it does.
+    pub action: Action,
+    /// When it was first sent.
+    pub begun: Mono,
+    /// `None`: it may take effect at any later time, once, or never.
+    pub answer: Option<(Mono, Answer)>,
+}
+
+impl Operation {
+    /// The value afterwards, and whether the answer fits `value`.
+    fn apply(&self, value: Option<i64>) -> (Option<i64>, bool) {
+        let told = self.answer.map(|(_, answer)| answer);
+        let (after, answer) = match self.action {
+            Action::Get => (value, Answer::Value(value)),
+            Action::Increment(by) => {
+                let sum = Some(value.unwrap_or(0).wrapping_add(by));
+                (sum, Answer::Value(sum))
+            }
+            Action::Put(new) => (new, Answer::Written),
+            Action::Create(new) if value.is_none() => (Some(new), Answer::Written),
+            Action::Update(new) if value.is_some() => (new, Answer::Written),
+            Action::Swap(old, new) if value == Some(old) && told != Some(Answer::Unmet) => {
+                (Some(new), Answer::Written)
+            }
+            Action::Create(_) | Action::Update(_) | Action::Swap(..) => (value, Answer::Unmet),
+        };
+        (after, told.is_none_or(|told| told == answer))
+    }
+}
+
+/// Whether an order of the operations on a new key agrees with time and explains all answers. `None`: too many to tell.
+pub fn is_linearizable(operations: &[Operation]) -> Option<bool> {
+    if operations.len() > OPERATIONS_MAX {
+        return None;
+    }
+    // The last is tried first: those with an answer, which must have a place.
+    let mut operations = operations.to_vec();
+    operations.sort_by_key(|operation| operation.answer.is_some());
+    let (mut open, mut seen) = (vec![(0_u64, None)], BTreeSet::new());
+    while let Some((done, value)) = open.pop() {
+        let left = || operations.iter().enumerate().filter(move |(index, _)| done >> index & 1 == 0);
+        let Some(first_end) = left().filter_map(|(_, operation)| Some(operation.answer?.0)).min() else {
+            return Some(true);
+        };
+        for (index, operation) in left().filter(|(_, operation)| operation.begun <= first_end) {
+            let (after, fits) = operation.apply(value);
+            let next = (done | 1 << index, after);
+            if fits && (operation.answer.is_some() || after != value) && seen.insert(next) {
+                open.push(next);
+            }
+        }
+        if seen.len() > STATES_MAX {
+            return None;
+        }
+    }
+    Some(false)
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    fn answered(begun: u64, ended: u64, action: Action, answer: Answer) -> Operation {
+        Operation { action, begun: Mono(begun), answer: Some((Mono(ended), answer)) }
+    }
+
+    #[test]
+    fn one_of_two_creations_wins() {
+        let both = |second| {
+            [answered(1, 5, Action::Create(1), Answer::Written), answered(2, 3, Action::Create(2), second)]
+        };
+        assert_eq!(is_linearizable(&both(Answer::Unmet)), Some(true));
+        assert_eq!(is_linearizable(&both(Answer::Written)), Some(false));
+    }
+
+    #[test]
+    fn an_unanswered_increment_counts_once_or_not_at_all() {
+        let unanswered = Operation { action: Action::Increment(1), begun: Mono(1), answer: None };
+        let read = |value| is_linearizable(&[unanswered, answered(2, 3, Action::Get, Answer::Value(value))]);
+        assert_eq!([None, Some(1), Some(2)].map(read), [Some(true), Some(true), Some(false)]);
+    }
+}

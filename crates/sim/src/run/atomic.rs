@@ -1,0 +1,325 @@
+//! All requests for keys with conditional writes or increments. Their values are numbers, and they have checks of their own:
+//!
+//! - C1: no other change lies between a change and the version that it was computed from;
+//! - C2, C4: each key is linearizable, with all attempts of a request as one operation. A counter with too many operations
+//!   for that has what was acknowledged, and no more than was sent;
+//! - C3: in the end no promise is open.
+
+use std::collections::BTreeMap;
+use std::time::Duration;
+
+use bytes::Bytes;
+use quorate_checker::atomic::{Action, Answer, OPERATIONS_MAX, Operation, is_linearizable};
+use quorate_types::{Level, Mono, ReadOutcome, Version, WriteOutcome};
+use quorate_wire::{
+    Changed, Command, CommandResult, Condition, ExpiryRequest, PageOutcome, RequestBody, ResponseBody,
+};
+
+use super::Run;
+use super::recorder::Key;
+use crate::cluster::ClientResponse;
+use crate::history::NodeEventKind;
+use crate::observe::RunEvent;
+use crate::plan::{ClientRequest, Expect, RequestKind};
+
+#[derive(Default)]
+pub(super) struct AtomicKeys {
+    keys: BTreeMap<Key, AtomicKey>,
+    /// The key and index of each unanswered request, by its number.
+    sent: BTreeMap<u64, (Key, usize)>,
+}
+
+#[derive(Default)]
+struct AtomicKey {
+    requests: Vec<Recorded>,
+    /// The last version and value that a client saw.
+    seen: Option<(Version, i64)>,
+    /// The version that each change was computed from, and the one that it wrote.
+    links: Vec<(Option<Version>, Version)>,
+}
+
+struct Recorded {
+    request: ClientRequest,
+    body: RequestBody,
+    operation: Operation,
+    /// How it ended, if not with an answer.
+    failure: Option<Expect>,
+}
+
+/// The value that a request writes: increments never reach that of another.
+pub(super) fn value_of(request: u64) -> i64 {
+    (request % (1 << 30) + 1).cast_signed() << 30
+}
+
+impl Run<'_> {
+    pub(super) fn find_atomic_keys(&mut self) {
+        let requests = self.plan.requests().filter(|request| request.what.is_atomic());
+        self.atomic.keys =
+            requests.map(|request| (self.key(request.space, &request.key), AtomicKey::default())).collect();
+    }
+
+    pub(super) fn is_atomic(&self, key: &Key) -> bool {
+        self.atomic.keys.contains_key(key)
+    }
+
+    pub(super) fn atomic_was_sent(&self, request: &ClientRequest) -> bool {
+        let known = self.atomic.keys.get(&self.key(request.space, &request.key));
+        known.is_some_and(|known| known.requests.iter().any(|sent| sent.request.id == request.id))
+    }
+
+    /// Sends a request if it is for such a key. Returns whether it is.
+    pub(super) fn atomic_request(&mut self, request: &ClientRequest) -> bool {
+        let name = self.key(request.space, &request.key);
+        let Some(known) = self.atomic.keys.get_mut(&name) else { return false };
+        let (keyspace, key) = (self.plan.cluster.keyspaces[name.space].id(), Bytes::from(name.name.clone()));
+        let (number, level, expiry) = (value_of(request.id), Some(request.level), ExpiryRequest::Never);
+        let (value, index) = (Bytes::from(number.to_string()), known.requests.len());
+        let change =
+            |command| RequestBody::Change { keyspace, key: key.clone(), commands: vec![command], id: None };
+        let set = |condition| change(Command::Set { value: value.clone(), expiry, condition });
+        let (action, body) = match (&request.what, known.seen) {
+            (RequestKind::Get, _) => (Action::Get, RequestBody::Get { keyspace, key, level }),
+            (RequestKind::Put { .. }, _) => (
+                Action::Put(Some(number)),
+                RequestBody::Put { keyspace, key, value, level, expiry, version: None },
+            ),
+            (RequestKind::Delete, _) => {
+                (Action::Put(None), RequestBody::Delete { keyspace, key, level, version: None })
+            }
+            (RequestKind::Swap, Some((version, old))) => {
+                (Action::Swap(old, number), set(Condition::Version(version)))
+            }
+            (RequestKind::Create | RequestKind::Swap, _) => (Action::Create(number), set(Condition::Absent)),
+            (RequestKind::Update, _) => (Action::Update(Some(number)), set(Condition::Exists)),
+            (RequestKind::DeleteIfExists, _) => {
+                (Action::Update(None), change(Command::Delete(Condition::Exists)))
+            }
+            (RequestKind::Increment, _) => {
+                (Action::Increment(1 << (index % 16)), change(Command::Increment(1 << (index % 16))))
+            }
+            _ => return false,
+        };
+        let operation = Operation { action, begun: self.cluster.now().mono, answer: None };
+        known.requests.push(Recorded { request: request.clone(), body, operation, failure: None });
+        self.cluster.track(name.space, &name.name);
+        self.send_atomic(name, index, request.by, request.time_left_ms);
+        true
+    }
+
+    fn send_atomic(&mut self, key: Key, index: usize, by: usize, time_left_ms: u32) {
+        let Recorded { request, body, .. } = &self.atomic.keys[&key].requests[index];
+        let sent = self.next_request(request.client, by, time_left_ms, body.clone());
+        self.atomic.sent.insert(sent.request.number, (key, index));
+        self.cluster.send_in(sent.session, by, sent.request);
+    }
+
+    /// Records an answer if it is for such a key. Returns whether it is.
+    pub(super) fn take_atomic_answer(&mut self, response: &ClientResponse) -> bool {
+        let Some((key, index)) = self.atomic.sent.remove(&response.number) else { return false };
+        let Some((known, answer)) = self.atomic.keys.get_mut(&key).zip(response.response.as_ref()) else {
+            return true;
+        };
+        let retry_by = known.record(index, response.at, &answer.body);
+        let Recorded { request, operation, failure, .. } = &known.requests[index];
+        let ended = operation
+            .answer
+            .map(|(_, answer)| format!("{answer:?}"))
+            .or(failure.map(|failure| failure.to_string()));
+        let text = format!("#{} {key}: {:?}: {}", request.id, operation.action, ended.unwrap_or_default());
+        self.report(RunEvent::Text(&text));
+        if matches!(&answer.body, ResponseBody::Changed(changed) if changed.is_repeated) {
+            self.count("repeated change found");
+        }
+        if let Some(by) = retry_by.filter(|by| self.cluster.is_up(*by)) {
+            self.send_atomic(key, index, by, (self.plan.cluster.tuning.purge_delay_ms / 3).min(2_000) as u32);
+        }
+        true
+    }
+
+    /// The history does not know these keys.
+    pub(super) fn omit_atomic_keys(&self, answer: &mut ClientResponse) {
+        if let Some(ResponseBody::Page(PageOutcome::Page { entries, .. })) =
+            answer.response.as_mut().map(|response| &mut response.body)
+        {
+            entries.retain(|(listed, _)| self.atomic.keys.keys().all(|key| key.name != *listed));
+        }
+    }
+
+    /// Reads each key once more, and checks all answers.
+    pub(super) fn check_atomic_keys(&mut self) {
+        let keys: Vec<Key> = self.atomic.keys.keys().cloned().collect();
+        if keys.is_empty() {
+            return;
+        }
+        for (index, key) in keys.iter().enumerate() {
+            let by = 1 + index % self.plan.cluster.nodes;
+            for level in [Level::Linearizable, Level::All] {
+                self.atomic_request(&ClientRequest {
+                    space: key.space,
+                    ..ClientRequest::new(0, by, key.name.clone(), level, RequestKind::Get)
+                });
+                self.run_for(Duration::from_millis(20));
+            }
+        }
+        for _ in 0..60 {
+            self.run_for(Duration::from_secs(2));
+            if !keys.iter().any(|key| self.cluster.has_open_promise(key.space, key.name.as_bytes())) {
+                break;
+            }
+        }
+        for key in &keys {
+            let known = &self.atomic.keys[key];
+            let mut wrong: Vec<String> = known.requests.iter().filter_map(Recorded::unexpected).collect();
+            wrong.extend(
+                self.cluster
+                    .has_open_promise(key.space, key.name.as_bytes())
+                    .then(|| "a promise stays open".to_owned()),
+            );
+            if self.must_be_linearizable(key, known) {
+                wrong.extend(known.interleaved().or_else(|| known.unexplained()));
+                self.count("key with changes checked");
+            }
+            for what in wrong {
+                self.violation(Some(key), what);
+            }
+        }
+    }
+
+    /// Changes survive the loss of one disk. Puts and older copies of disks are promised less, and truncations are not atomic.
+    fn must_be_linearizable(&self, key: &Key, known: &AtomicKey) -> bool {
+        let count =
+            |what| self.recorder.history.observed().nodes.iter().filter(|event| event.what == what).count();
+        let mut puts =
+            known.requests.iter().filter(|one| matches!(one.operation.action, Action::Put(_))).peekable();
+        let bucket = self.cluster.bucket_of(key.space, key.name.as_bytes());
+        let is_replicated =
+            self.cluster.topologies_after(0).all(|topology| topology.replicas(bucket).len() > 1);
+        count(NodeEventKind::Wipe) <= usize::from(is_replicated && puts.peek().is_none())
+            && count(NodeEventKind::OldDisk) == 0
+            && puts.all(|put| put.request.level == Level::Linearizable)
+            && !self
+                .plan
+                .requests()
+                .any(|request| request.what == RequestKind::Truncate && request.space == key.space)
+    }
+}
+
+impl AtomicKey {
+    /// Returns the node through which the request must be sent again.
+    fn record(&mut self, index: usize, at: Mono, body: &ResponseBody) -> Option<usize> {
+        let recorded = &mut self.requests[index];
+        let (answer, version) = match body {
+            ResponseBody::Changed(changed) => {
+                let Changed { is_written, is_repeated, version, based_on, .. } = **changed;
+                self.links.extend(
+                    version.filter(|_| is_written && !is_repeated).map(|version| (based_on, version)),
+                );
+                match changed.results[..] {
+                    [CommandResult::Integer(sum)] => (Answer::Value(Some(sum)), version),
+                    _ => (if is_written { Answer::Written } else { Answer::Unmet }, version),
+                }
+            }
+            ResponseBody::Write(WriteOutcome::Written { version, .. }) => (Answer::Written, Some(*version)),
+            ResponseBody::Read(ReadOutcome::Found { record }) => {
+                let number =
+                    record.value.as_deref().and_then(|value| str::from_utf8(value).ok()?.parse().ok());
+                (Answer::Value(number.or(Some(i64::MIN))), Some(record.version))
+            }
+            ResponseBody::Read(ReadOutcome::Deleted { .. } | ReadOutcome::NotFound { .. }) => {
+                (Answer::Value(None), None)
+            }
+            failure => return recorded.fail(failure),
+        };
+        (recorded.operation.answer, recorded.failure) = (Some((at, answer)), None);
+        let value = match answer {
+            Answer::Value(value) => value,
+            Answer::Written => Some(value_of(recorded.request.id)),
+            Answer::Unmet => None,
+        };
+        self.seen = version.zip(value).or(self.seen);
+        None
+    }
+
+    /// A key without a record may have had a tombstone that is purged.
+    fn interleaved(&self) -> Option<String> {
+        self.links.iter().find_map(|&(base, version)| {
+            let base = base?;
+            let (_, other) = self.links.iter().find(|(_, other)| base < *other && *other < version)?;
+            Some(format!("the change {version} was computed from {base}, though {other} came between"))
+        })
+    }
+
+    fn unexplained(&self) -> Option<String> {
+        let counts = |one: &&Recorded| match one.operation.action {
+            Action::Get => one.request.level == Level::Linearizable && one.operation.answer.is_some(),
+            _ => matches!(one.failure, None | Some(Expect::Indeterminate)),
+        };
+        let operations: Vec<Operation> =
+            self.requests.iter().filter(counts).map(|one| one.operation).collect();
+        if self.requests.len() > OPERATIONS_MAX / 2
+            && operations.iter().all(|one| matches!(one.action, Action::Get | Action::Increment(_)))
+        {
+            return miscounted(&operations);
+        }
+        match is_linearizable(&operations) {
+            Some(true) => None,
+            Some(false) => Some(format!("no order explains the answers: {operations:?}")),
+            None => Some(format!("{} operations are too many to check; use more keys", operations.len())),
+        }
+    }
+}
+
+/// Each value of a counter lies between the sum of what was acknowledged before it, and of what was sent.
+fn miscounted(operations: &[Operation]) -> Option<String> {
+    let sum = |counts: &dyn Fn(&Operation) -> bool| -> i64 {
+        operations
+            .iter()
+            .filter(|one| counts(one))
+            .map(|one| if let Action::Increment(by) = one.action { by } else { 0 })
+            .sum()
+    };
+    operations.iter().find_map(|operation| {
+        let (ended, Answer::Value(value)) = operation.answer? else { return None };
+        let bounds = sum(&|one| one.answer.is_some_and(|(at, _)| at < operation.begun))..=sum(&|one| {
+            one.begun <= ended
+        });
+        (!bounds.contains(&value.unwrap_or(0)))
+            .then(|| format!("the counter is not within {bounds:?}: {operation:?}"))
+    })
+}
+
+impl Recorded {
+    fn fail(&mut self, body: &ResponseBody) -> Option<usize> {
+        let (failure, first) = match body {
+            ResponseBody::Write(WriteOutcome::Indeterminate { version, .. }) => {
+                (Expect::Indeterminate, *version)
+            }
+            ResponseBody::Write(WriteOutcome::Unavailable { .. })
+            | ResponseBody::Read(ReadOutcome::Unavailable { .. }) => (Expect::Unavailable, None),
+            _ => (Expect::Rejected, None),
+        };
+        self.failure.get_or_insert(failure);
+        if let RequestBody::Change { id, .. }
+        | RequestBody::Put { version: id, .. }
+        | RequestBody::Delete { version: id, .. } = &mut self.body
+        {
+            *id = first;
+        }
+        first.and(self.request.retry_by.take())
+    }
+
+    fn unexpected(&self) -> Option<String> {
+        let (expect, answer) = (self.request.expect?, self.operation.answer.map(|(_, answer)| answer));
+        let is_met = match expect {
+            Expect::Written => answer.is_some_and(|answer| answer != Answer::Unmet),
+            Expect::Unmet => answer == Some(Answer::Unmet),
+            Expect::Sees(request) => answer == Some(Answer::Value(Some(value_of(request)))),
+            Expect::NotFound | Expect::Deleted => answer == Some(Answer::Value(None)),
+            Expect::Fails => self.failure.is_some(),
+            _ => self.failure == Some(expect),
+        };
+        (!is_met).then(|| {
+            format!("#{}: expected: {expect}; it was {answer:?}, {:?}", self.request.id, self.failure)
+        })
+    }
+}
