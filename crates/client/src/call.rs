@@ -11,8 +11,8 @@ use std::time::Duration;
 use quorate_transport::TransportError;
 use quorate_types::{NodeId, Refusal, Version};
 use quorate_wire::{
-    Admin, ChangeRefusedKind, ExpiryRequest, PROTOCOL_REPAIR, PROTOCOL_TOPOLOGY, Request, RequestBody,
-    Response, ResponseBody,
+    Admin, ChangeRefusedKind, ExpiryRequest, PROTOCOL_CHANGES, PROTOCOL_REPAIR, PROTOCOL_TOPOLOGY, Request,
+    RequestBody, Response, ResponseBody,
 };
 use tokio::time::{Instant, sleep_until, timeout};
 
@@ -119,7 +119,7 @@ impl<'a> Call<'a> {
             Ok(connection) => connection,
             Err(failure) => return self.failed_at(&node, RetryMode::OtherNode, failure),
         };
-        if needs_repair(&self.request.body) && connection.protocol < PROTOCOL_REPAIR {
+        if protocol_needed(&self.request.body).is_some_and(|needed| connection.protocol < needed) {
             let refusal = Refusal::PeerTooOld { node: node.addr().to_owned() };
             return self.ended_at(&node, Failure::Refused(refusal));
         }
@@ -279,6 +279,7 @@ impl<'a> Call<'a> {
         match &self.request.body {
             RequestBody::Put { version: None, .. }
             | RequestBody::Delete { version: None, .. }
+            | RequestBody::Change { id: None, .. }
             | RequestBody::Truncate { version: None, .. } => Repeat::Unsafe,
             _ => Repeat::Safe,
         }
@@ -287,7 +288,10 @@ impl<'a> Call<'a> {
     fn is_write(&self) -> bool {
         matches!(
             self.request.body,
-            RequestBody::Put { .. } | RequestBody::Delete { .. } | RequestBody::Truncate { .. }
+            RequestBody::Put { .. }
+                | RequestBody::Delete { .. }
+                | RequestBody::Change { .. }
+                | RequestBody::Truncate { .. }
         )
     }
 
@@ -369,17 +373,23 @@ impl<'a> Call<'a> {
                 let at_ms = if let ExpiryRequest::AtMs(at_ms) = expiry { Some(at_ms) } else { None };
                 version.map(|version| (version, at_ms))
             }
-            RequestBody::Delete { version, .. } | RequestBody::Truncate { version, .. } => {
-                version.map(|version| (version, None))
-            }
+            RequestBody::Delete { version, .. }
+            | RequestBody::Change { id: version, .. }
+            | RequestBody::Truncate { version, .. } => version.map(|version| (version, None)),
             _ => None,
         }
     }
 }
 
-/// Whether a node needs [`PROTOCOL_REPAIR`] for the request.
-fn needs_repair(body: &RequestBody) -> bool {
-    matches!(body, RequestBody::Truncate { .. } | RequestBody::Repair { .. } | RequestBody::Outline { .. })
+/// The protocol without which a node can't decode the request.
+fn protocol_needed(body: &RequestBody) -> Option<u16> {
+    match body {
+        RequestBody::Truncate { .. } | RequestBody::Repair { .. } | RequestBody::Outline { .. } => {
+            Some(PROTOCOL_REPAIR)
+        }
+        RequestBody::Change { .. } => Some(PROTOCOL_CHANGES),
+        _ => None,
+    }
 }
 
 /// Whether the refusal is temporary.
@@ -394,6 +404,7 @@ fn set_version(body: &mut RequestBody, first: Version, expires_at_ms: Option<u64
     }
     if let RequestBody::Put { version, .. }
     | RequestBody::Delete { version, .. }
+    | RequestBody::Change { id: version, .. }
     | RequestBody::Truncate { version, .. } = body
     {
         *version = Some(first);

@@ -254,6 +254,7 @@ impl Client {
             RequestBody::Get { keyspace, key, .. }
             | RequestBody::Put { keyspace, key, .. }
             | RequestBody::Delete { keyspace, key, .. }
+            | RequestBody::Change { keyspace, key, .. }
             | RequestBody::Explain { keyspace, key } => self.inner.routing().target_of(*keyspace, key),
             _ => Target::Anywhere,
         };
@@ -296,6 +297,6 @@ impl Client {
     }
 }
 
-fn keyspace(options: &Options) -> KeyspaceId {
+pub(crate) fn keyspace(options: &Options) -> KeyspaceId {
     options.keyspace.unwrap_or_else(|| KeyspaceId::of_name(DEFAULT_KEYSPACE))
 }

@@ -59,6 +59,7 @@
 #![forbid(unsafe_code)]
 
 mod admin;
+mod atomic;
 mod call;
 mod client;
 mod config;
@@ -74,6 +75,7 @@ mod retry;
 mod routing;
 mod scan;
 
+pub use atomic::Conditional;
 pub use bytes::Bytes;
 pub use client::{Client, Force, Page, PageRequest, Read, Reply, Written};
 pub use config::ClientConfig;
@@ -86,8 +88,9 @@ pub use quorate_types::{
     ClusterId, KeyInvalid, Level, NodeId, PartitionId, ReadRepairPolicy, Receipt, Record, Refusal, Version,
 };
 pub use quorate_wire::{
-    Change, ChangeRefused, ChangeRefusedKind, ChangeReport, ClusterReport, Explanation, KeyspaceSettings,
-    MemberState, NodeSettings, NodeStatus, RingView, WireError,
+    Change, ChangeRefused, ChangeRefusedKind, ChangeReport, Changed, ClusterReport, Command, CommandError,
+    CommandResult, Condition, ExpiryRequest, Explanation, KeyspaceSettings, MemberState, NodeSettings,
+    NodeStatus, RingView, WireError,
 };
 pub use repair::{CopyOutline, Round};
 pub use routing::ring_of;
