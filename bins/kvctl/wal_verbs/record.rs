@@ -3,6 +3,7 @@
 use std::io;
 
 use quorate_store::log::{KIND_HINT, KIND_HINTS_DELIVERED, LogEntry, PartitionMark, decode};
+use quorate_types::{KeyVote, KeyspaceId, RecordRef};
 use quorate_wal::Record;
 use serde_json::{Value, json};
 
@@ -46,15 +47,14 @@ fn bytes_text(record: &Record<'_>) -> String {
 fn node_text(record: &Record<'_>, names: &Names) -> String {
     match decode(record.kind, record.payload) {
         Ok(LogEntry::Mutation { keyspace, key, record }) => {
-            let value = record.value.map_or_else(|| "deleted".to_owned(), |value| bytes(value.len() as u64));
-            let expires =
-                record.expiry.at_ms.map_or_else(String::new, |at_ms| format!("  expires {}", time(at_ms)));
-            format!(
-                "write  {}  {value}  {}  keyspace {}{expires}",
-                quoted_key(key),
-                names.version(record.version),
-                names.keyspace(keyspace)
-            )
+            format!("write  {}", write_text(keyspace, key, record, names))
+        }
+        Ok(LogEntry::Vote { keyspace, key, record: Some(record), .. }) => {
+            format!("accept  {}", write_text(keyspace, key, record, names))
+        }
+        Ok(LogEntry::Vote { keyspace, key, vote, record: None }) => {
+            let promise = names.version(KeyVote(vote).promise());
+            format!("promise  {}  {promise}  keyspace {}", quoted_key(key), names.keyspace(keyspace))
         }
         Ok(LogEntry::ClockCeiling(ceiling)) => format!("clock  ceiling {}", time(ceiling.wall_ms())),
         Ok(LogEntry::Seal(mark)) => format!("seal  {}", mark_text(mark, names)),
@@ -69,6 +69,17 @@ fn node_text(record: &Record<'_>, names: &Names) -> String {
         Err(_) if record.kind == KIND_HINTS_DELIVERED => "hints delivered".to_owned(),
         Err(why) => format!("{}, no record of a node: {why}", bytes_text(record)),
     }
+}
+
+fn write_text(keyspace: KeyspaceId, key: &[u8], record: RecordRef<'_>, names: &Names) -> String {
+    let value = record.value.map_or_else(|| "deleted".to_owned(), |value| bytes(value.len() as u64));
+    let expires = record.expiry.at_ms.map_or_else(String::new, |at_ms| format!("  expires {}", time(at_ms)));
+    format!(
+        "{}  {value}  {}  keyspace {}{expires}",
+        quoted_key(key),
+        names.version(record.version),
+        names.keyspace(keyspace)
+    )
 }
 
 fn mark_text(mark: PartitionMark, names: &Names) -> String {
@@ -91,15 +102,17 @@ fn json(record: &Record<'_>, payloads: Payloads) -> Value {
 }
 
 fn add_entry(fields: &mut Value, record: &Record<'_>) {
-    let names = Names::default();
     match decode(record.kind, record.payload) {
         Ok(LogEntry::Mutation { keyspace, key, record }) => {
-            fields["entry"] = json!("write");
-            fields["keyspace"] = json!(keyspace.to_string());
-            fields["key"] = json_bytes(key);
-            fields["version"] = names.version_json(record.version);
-            fields["value"] = record.value.map_or(Value::Null, json_bytes);
-            fields["expires_at"] = record.expiry.at_ms.map(time).into();
+            add_key(fields, "write", keyspace, key);
+            add_record(fields, record);
+        }
+        Ok(LogEntry::Vote { keyspace, key, vote, record }) => {
+            add_key(fields, if record.is_some() { "accept" } else { "promise" }, keyspace, key);
+            fields["promise"] = Names::default().version_json(KeyVote(vote).promise());
+            if let Some(record) = record {
+                add_record(fields, record);
+            }
         }
         Ok(LogEntry::ClockCeiling(ceiling)) => {
             fields["entry"] = json!("clock_ceiling");
@@ -126,6 +139,18 @@ fn add_entry(fields: &mut Value, record: &Record<'_>) {
     }
 }
 
+fn add_key(fields: &mut Value, entry: &str, keyspace: KeyspaceId, key: &[u8]) {
+    fields["entry"] = json!(entry);
+    fields["keyspace"] = json!(keyspace.to_string());
+    fields["key"] = json_bytes(key);
+}
+
+fn add_record(fields: &mut Value, record: RecordRef<'_>) {
+    fields["version"] = Names::default().version_json(record.version);
+    fields["value"] = record.value.map_or(Value::Null, json_bytes);
+    fields["expires_at"] = record.expiry.at_ms.map(time).into();
+}
+
 fn add_mark(fields: &mut Value, entry: &str, mark: PartitionMark) {
     fields["entry"] = json!(entry);
     fields["keyspace"] = json!(mark.keyspace.to_string());
@@ -138,7 +163,7 @@ mod tests {
     use quorate_store::log::{
         KIND_MUTATION, KIND_PURGE, KIND_TRUNCATION, encode_mutation, encode_partition_mark, encode_truncation,
     };
-    use quorate_types::{KeyspaceId, NodeId, PartitionId, Timestamp, TruncationMark, Version};
+    use quorate_types::{NodeId, PartitionId, Timestamp, TruncationMark, Version};
     use quorate_wal::Lsn;
 
     use super::*;
