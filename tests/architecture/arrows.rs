@@ -10,6 +10,7 @@ use crate::{CRATES, Crate, Kind, folders, read, root, toml_of};
 
 /// Packages of others that a pure crate may name: they compute, and nothing else.
 const PURE_PACKAGES: &[&str] = &[
+    "base64",
     "bytes",
     "crc32fast",
     "hashbrown",

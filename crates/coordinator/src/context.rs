@@ -1,6 +1,6 @@
 //! The state that all tasks share, and the context of one call.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, VecDeque};
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -11,7 +11,7 @@ use quorate_wire::{Response, ResponseBody};
 use crate::config::CoordinatorConfig;
 use crate::counters::Counters;
 use crate::deadlines::Deadlines;
-use crate::effect::Effect;
+use crate::effect::{ChangeEffect, Effect};
 use crate::latency::Latencies;
 use crate::limits::{HedgeBudget, Load, REQUEST_BYTES_MAX, REQUESTS_MAX};
 use crate::plan::{NotServed, PlanError};
@@ -42,6 +42,7 @@ pub(crate) struct Shared {
     pub(crate) behind: BTreeMap<NodeId, Mono>,
     /// The truncation mark of each keyspace, as far as known.
     pub(crate) truncated: BTreeMap<KeyspaceId, TruncationMark>,
+pub(crate) change_effects: VecDeque<ChangeEffect>,
 }
 
 impl Shared {

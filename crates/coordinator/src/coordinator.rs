@@ -1,12 +1,12 @@
 //! The entry point: plans requests and passes events to the write, read, page and explain tasks.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, VecDeque};
 use std::sync::Arc;
 
 use bytes::Bytes;
 use quorate_membership::Topology;
 use quorate_ring::Ring;
-use quorate_types::{
+use quorate_types::{CausalContext, 
     BucketId, KeyspaceId, Level, Mono, NodeId, Now, ReadOutcome, Refusal, TruncationMark, Version,
     WriteOutcome, mutant,
 };
@@ -17,7 +17,7 @@ use crate::config::CoordinatorConfig;
 use crate::context::{Context, Shared, lost_members};
 use crate::counters::Counters;
 use crate::deadlines::Deadlines;
-use crate::effect::Effect;
+use crate::effect::{ChangeEffect, Effect};
 use crate::explain::Explains;
 use crate::latency::Latencies;
 use crate::limits::{HedgeBudget, Load};
@@ -94,7 +94,7 @@ impl Coordinator {
             hedges: HedgeBudget::default(),
             latencies: Latencies::default(),
             behind: BTreeMap::new(),
-            truncated: BTreeMap::new(),
+            truncated: BTreeMap::new(), change_effects: VecDeque::new(),
         };
         Coordinator {
             shared,
@@ -129,8 +129,7 @@ impl Coordinator {
         let withdrawn = reads.len() + pages.len() + queries.len();
         self.shared.load.unanswered -= withdrawn;
         self.shared.counters.requests_replanned += withdrawn as u64;
-        for read in reads {
-            self.start_read(now, live, read, out);
+        for (read, seen) in reads { self.start_causal_read(now, live, read, seen, out);
         }
         for page in pages {
             self.start_page(now, live, page, out);
@@ -151,7 +150,11 @@ impl Coordinator {
         self.changes.start(&mut Context { now, shared: &mut self.shared, out }, live, change);
     }
 
-    /// A replica's answer to [`Effect::Propose`].
+    /// The next action for a change. Any call may add some; they are carried out after its [`Effect`]s.
+#[inline]
+pub fn next_change_effect(&mut self) -> Option<ChangeEffect> { self.shared.change_effects.pop_front() }
+
+/// A replica's answer to [`ChangeEffect::Propose`].
     pub fn on_propose_reply(
         &mut self,
         now: Now,
@@ -217,14 +220,7 @@ impl Coordinator {
         write: UnstampedWrite,
         out: &mut Vec<Effect>,
     ) {
-        let request = PlanRequest {
-            keyspace: write.keyspace,
-            partition: write.token.partition(),
-            level: write.level,
-            operation: Operation::Write,
-            deadline: write.deadline,
-            bytes: write.bytes(),
-        };
+        let request = PlanRequest::of_write(&write);
         let mut context = Context { now, shared: &mut self.shared, out };
         self.writes.evict_stragglers(&mut context, request.bytes);
         match plan(&context, live, &request) {
@@ -239,7 +235,15 @@ impl Coordinator {
         }
     }
 
-    /// The result of an [`Effect::Stamp`]: a version larger than `above` and than all that the clock issued before,
+    /// Whether a write could start now. If not, it is answered as by [`Self::start_write`].
+pub fn admits_write(&mut self, now: Now, live: &impl Liveness, write: &UnstampedWrite, out: &mut Vec<Effect>) -> bool {
+let mut context = Context { now, shared: &mut self.shared, out };
+self.writes.evict_stragglers(&mut context, write.bytes());
+let planned = plan(&context, live, &PlanRequest::of_write(write));
+planned.map_err(|why| context.refuse_unserved(write.origin, why, declined_write)).is_ok()
+}
+
+/// The result of an [`Effect::Stamp`]: a version larger than `above` and than all that the clock issued before,
     /// or the reason why there is none.
     pub fn on_stamp(
         &mut self,
@@ -260,6 +264,12 @@ impl Coordinator {
     ///
     /// Answered at once, with nothing sent: as [`Self::start_write`].
     pub fn start_read(&mut self, now: Now, live: &impl Liveness, read: ClientRead, out: &mut Vec<Effect>) {
+self.start_causal_read(now, live, read, None, out);
+}
+
+/// With a context, the read goes on until the replicas have what was `seen`, and is answered with all siblings.
+#[inline]
+pub fn start_causal_read(&mut self, now: Now, live: &impl Liveness, read: ClientRead, seen: Option<Box<CausalContext>>, out: &mut Vec<Effect>) {
         let request = PlanRequest {
             keyspace: read.keyspace,
             partition: read.token.partition(),
@@ -271,7 +281,7 @@ impl Coordinator {
         let mut context = Context { now, shared: &mut self.shared, out };
         self.writes.evict_stragglers(&mut context, request.bytes);
         match plan(&context, live, &request) {
-            Ok(plan) => self.reads.start(&mut context, live, read, &plan),
+            Ok(plan) => self.reads.start(&mut context, live, read, seen, &plan),
             Err(why) => context.refuse_unserved(read.origin, why, |declined| {
                 ResponseBody::Read(match declined {
                     NotServed::Rejected(reason) => ReadOutcome::Rejected { reason },
@@ -382,7 +392,7 @@ impl Coordinator {
                     ReadResult::Record(record) => Ok(ChainedRecord { record, chain: None }),
                     ReadResult::Chained(held) => Ok(*held),
                     ReadResult::Refused(why) => Err(why),
-                    ReadResult::Digest(_) => return,
+                    ReadResult::Digest(_) | ReadResult::Purged(_) => return,
                 };
                 self.changes.on_reply(
                     &mut context,

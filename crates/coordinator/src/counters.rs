@@ -85,6 +85,12 @@ counters! {
     reads_timed_out,
     /// Reads refused by every replica that was asked.
     reads_rejected,
+    /// Reads of a session that asked all replicas because the first ones were behind it.
+    session_reads_waited,
+    /// Reads of a session that were refused because no replica had caught up with it at the deadline.
+    session_reads_failed,
+    /// Reads that were answered with more than one sibling.
+    sibling_reads,
     /// Extra requests because a replica was slow.
     reads_hedged,
     /// Extra requests not made because of the hedging budget.

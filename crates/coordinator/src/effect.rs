@@ -60,21 +60,6 @@ pub enum Effect {
         /// The page.
         ask: PageAsk,
     },
-    /// Ask a replica to promise or accept, then call `on_propose_reply`.
-    Propose {
-        /// The replica.
-        to: NodeId,
-        /// The handle for the answer.
-        handle: ReadHandle,
-        /// The key's token.
-        token: Token,
-        /// The proposal.
-        proposal: Box<quorate_wire::Proposal>,
-        /// Answers after this are ignored.
-        deadline: Mono,
-    },
-    /// A read or write has met a change of its key, and continues as one: call `start_change`.
-    Change(Box<crate::ClientChange>),
     /// Issue a version larger than `above`, then call `on_stamp` with it, or with the reason why there is none.
     Stamp {
         /// The handle for the answer.
@@ -98,6 +83,26 @@ pub enum Effect {
         /// The write.
         hint: KeyedRecord,
     },
+}
+
+/// An action for the node that only changes cause: see [`Coordinator::next_change_effect`](crate::Coordinator::next_change_effect).
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub enum ChangeEffect {
+    /// Ask a replica to promise or accept, then call `on_propose_reply`.
+    Propose {
+        /// The replica.
+        to: NodeId,
+        /// The handle for the answer.
+        handle: ReadHandle,
+        /// The key's token.
+        token: Token,
+        /// The proposal.
+        proposal: Box<quorate_wire::Proposal>,
+        /// Answers after this are ignored.
+        deadline: Mono,
+    },
+    /// A read or write has met a change of its key, and continues as one: call `start_change`.
+    Start(Box<crate::ClientChange>),
 }
 
 /// The page that a replica is asked for.

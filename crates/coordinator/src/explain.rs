@@ -3,9 +3,9 @@
 //! Invariants:
 //! - exactly one answer, at the latest after `explain_timeout`, with one view per replica in the ring's order;
 //! - replicas that are down are not asked; they are shown as not alive and silent;
-//! - nothing is repaired, no value is fetched (except empty ones), and expiry is not judged.
+//! - nothing is repaired, no value is fetched (except empty ones and siblings), and expiry is not judged.
 
-use quorate_types::{Mono, NodeId, Version};
+use quorate_types::{Siblings, Mono, NodeId, Version};
 use quorate_wire::{CopyView, Explanation, FullIf, ReadDigest, ReadResult, ReplicaView, ResponseBody};
 
 use crate::context::Context;
@@ -39,14 +39,16 @@ impl Explains {
         let slot = self.insert(task);
         let Some(task) = self.get_mut(slot) else { return };
         context.wake(deadline, slot);
-        for member in task.tracker.waiting.iter() {
+        let keyspace = context.shared.topology.keyspace(task.request.keyspace);
+let full = if keyspace.is_some_and(|it| it.policy().has_siblings()) { FullIf::Always } else { FullIf::UpTo(0) };
+for member in task.tracker.waiting.iter() {
             context.out.push(Effect::Read {
                 to: task.tracker.node(member),
                 handle: ReadHandle::from(slot),
                 keyspace: task.request.keyspace,
                 key: task.request.key.clone(),
                 token: task.request.token,
-                full: FullIf::UpTo(0),
+                full,
                 // Explain shows each replica as it is.
                 if_behind: IfBehind::Answer,
                 deadline,
@@ -138,7 +140,13 @@ fn copy_of(result: ReadResult) -> CopyView {
     let digest = match result {
         ReadResult::Record(None) => return CopyView::Absent,
         ReadResult::Refused(reason) => return CopyView::Refused(reason),
-        ReadResult::Record(Some(record)) => ReadDigest::of(&record),
+        ReadResult::Record(Some(record)) if record.view().has_siblings() => {
+let Siblings { values, context } = Siblings::of(record.view());
+let values = values.iter().map(|one| (one.version, one.value.len() as u32)).collect();
+return CopyView::Siblings { version: record.version, values, clock: context.clock() };
+}
+ReadResult::Purged(held) => return copy_of(ReadResult::Record(held.0.record)),
+ReadResult::Record(Some(record)) => ReadDigest::of(&record),
         ReadResult::Chained(held) => return copy_of(ReadResult::Record(held.record)),
         ReadResult::Digest(digest) => digest,
     };
@@ -152,7 +160,7 @@ fn copy_of(result: ReadResult) -> CopyView {
 
 fn version_of(copy: &CopyView) -> Option<Version> {
     match copy {
-        CopyView::Present { version, .. } | CopyView::Tombstone { version } => Some(*version),
+        CopyView::Present { version, .. } | CopyView::Siblings { version, .. } | CopyView::Tombstone { version } => Some(*version),
         CopyView::Absent | CopyView::Refused(_) | CopyView::Silent => None,
     }
 }

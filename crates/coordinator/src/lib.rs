@@ -124,7 +124,7 @@ pub use change::{ChangeKind, ClientChange};
 pub use config::{CoordinatorConfig, HedgePolicy};
 pub use coordinator::{Coordinator, InFlight};
 pub use counters::Counters;
-pub use effect::{Effect, IfBehind, PageAsk};
+pub use effect::{ChangeEffect, Effect, IfBehind, PageAsk};
 pub use limits::Load;
 pub use quorate_types::{KeyspacePolicy, ReadRepairPolicy};
 pub use request::{

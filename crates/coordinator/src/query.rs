@@ -217,7 +217,8 @@ impl QueryTask {
         let newest = match result {
             ReadResult::Record(record) => record.as_ref().map(Record::newest),
             ReadResult::Chained(held) => held.record.as_ref().map(Record::newest),
-            ReadResult::Digest(digest) => Some(digest.newest()),
+            ReadResult::Purged(held) => held.0.record.as_ref().map(Record::newest),
+ReadResult::Digest(digest) => Some(digest.newest()),
             ReadResult::Refused(reason) => {
                 self.tracker.on_refusal(member, reason);
                 return true;

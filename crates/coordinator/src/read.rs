@@ -13,11 +13,11 @@
 //!   reads of one key monotonic (CASSANDRA-10726, -14740);
 //! - expiry is judged here, by this node's wall clock at the moment of the answer; replicas return what they store;
 //! - repair writes emit no hints and last no longer than the read, or than `background_timeout` after it (CASSANDRA-15442);
-//! - a replica is asked once, and a second time only for a value of which it returned the digest.
+//! - a replica is asked once, and a second time only for a value of which it returned the digest, or for a session.
 //!
 //! Sources: Dynamo (SOSP 2007) §5; Dean and Barroso, The Tail at Scale (2013), for hedging.
 
-use quorate_types::{BucketId, NodeId, ReadOutcome, Record};
+use quorate_types::{CausalContext, Sibling, Siblings, TruncationMark, BucketId, NodeId, ReadOutcome, Record};
 
 use self::task::ReadTask;
 use crate::context::Context;
@@ -30,6 +30,7 @@ mod merged;
 mod progress;
 mod repair;
 
+mod session;
 mod task;
 
 /// All reads in flight.
@@ -46,12 +47,19 @@ pub(crate) fn read_outcome(newest: Option<Record>, wall_ms: u64) -> ReadOutcome 
     }
 }
 
+/// What a client that takes one value gets of a record with siblings: the newest, or a tombstone.
+#[cold]
+pub(crate) fn newest_sibling(record: &Record, wall_ms: u64, mark: Option<TruncationMark>) -> Record {
+let visible = Siblings::of(record.view()).visible(wall_ms, mark);
+visible.values.first().map_or(Record::tombstone(record.version), Sibling::to_record)
+}
+
 impl Reads {
     pub(crate) fn start(
         &mut self,
         context: &mut Context,
         live: &dyn Liveness,
-        read: ClientRead,
+        read: ClientRead, seen: Option<Box<CausalContext>>,
         plan: &Plan,
     ) {
         context.shared.load.enter(read.key.len() as u64);
@@ -59,7 +67,8 @@ impl Reads {
         context.shared.hedges.earn(&hedge);
         let slot = self.insert(ReadTask::new(context, live, read, plan));
         if let Some(task) = self.get_mut(slot) {
-            task.begin(context, slot);
+            task.session = seen.map(|seen| Box::new(session::Session::new(*seen)));
+task.begin(context, slot);
         }
     }
 
@@ -110,7 +119,7 @@ impl Reads {
         &mut self,
         context: &mut Context,
         has_changed: impl Fn(BucketId) -> bool,
-    ) -> Vec<ClientRead> {
+    ) -> Vec<(ClientRead, Option<Box<CausalContext>>)> {
         let slots = self.slots_where(|task| {
             has_changed(BucketId { keyspace: task.keyspace, partition: task.token.partition() })
         });

@@ -32,7 +32,7 @@ use quorate_types::{BucketId, NodeId, Refusal, Version, crash_point, mutant};
 
 use self::task::WriteTask;
 use crate::context::{Context, TOPOLOGY_SPREADS_WITHIN};
-use crate::effect::Effect;
+use crate::effect::{ChangeEffect, Effect};
 use crate::plan::Plan;
 use crate::replicas::Members;
 use crate::request::{ClientWrite, Liveness, StampHandle};
@@ -194,7 +194,7 @@ impl Writes {
         if task.is_outbid(context.now.mono) {
             let change = self.withdraw(context, slot).map(WriteTask::into_change);
             context.counters().writes_as_changes += 1;
-            return context.out.extend(change.map(|change| Effect::Change(Box::new(change))));
+            return context.shared.change_effects.extend(change.map(Box::new).map(ChangeEffect::Start));
         }
         if let Some(above) = task.starts_restamping() {
             context.out.push(Effect::Stamp { handle: StampHandle::from(slot), above: Some(above) });

@@ -96,6 +96,7 @@ fn keyspace_settings(words: &[&str]) -> KeyspaceSettings {
         n: value("n=").map(|text| text.parse().unwrap()),
         write_level: value("write=").map(|text| text.parse().unwrap()),
         protect: value("protect=").map(|text| text.parse().unwrap()),
+        conflict: value("conflict=").map(|text| text.parse().unwrap()),
         sloppy: value("sloppy=").map(|text| text.parse().unwrap()),
         ..KeyspaceSettings::default()
     }

@@ -92,6 +92,12 @@ counters! {
     records_dropped,
     /// Requests about the topology that were refused because `admin_requests_max` was reached.
     limit_admin_requests,
+    /// Puts refused because their key would have more values than `siblings_max`.
+    limit_siblings,
+    /// Puts refused because the values of their key would be larger than `sibling_bytes_max`.
+    limit_sibling_bytes,
+    /// Puts that left their key with 10 or more siblings.
+    siblings_warned,
     /// Writes to peers that were never answered, or whose link ended.
     writes_lost,
     /// Writes not sent because no link to the replica's shard was up.

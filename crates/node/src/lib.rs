@@ -77,6 +77,7 @@
 
 mod config;
 mod counters;
+mod dots;
 mod effects;
 mod event;
 mod handoff;

@@ -113,7 +113,7 @@ impl LogQueue {
         debug_assert!(!self.failed, "checked by the caller");
         let KeyedRecord { keyspace, key, record: vote, .. } = &pending.vote;
         log.push_durable(self.next_sequence(), KIND_VOTE, |out| {
-            log::encode_vote(out, *keyspace, key, vote, pending.record.as_ref())
+            log::encode_vote(out, *keyspace, key, vote, pending.record.as_ref());
         });
         self.entries.push_back(Entry::Vote(pending));
     }

@@ -37,7 +37,7 @@ enum Slot {
         connection: u64,
     },
     Done(WriteOutcome, Option<Box<Receipt>>),
-    Changed(Box<Response>),
+    Answered(Box<Response>),
 }
 
 #[derive(Debug)]
@@ -114,12 +114,13 @@ impl Sessions {
             ResponseBody::Write(outcome) if is_kept(outcome) => {
                 Slot::Done(outcome.clone(), response.receipt.clone())
             }
-            ResponseBody::Changed(changed) => Slot::Changed(Box::new(Response {
+            ResponseBody::Changed(changed) => Slot::Answered(Box::new(Response {
                 body: ResponseBody::Changed(Box::new(kept(changed))),
                 receipt: response.receipt.clone(),
                 ..*response
             })),
-            _ => Slot::Vacant,
+            ResponseBody::SiblingWritten { .. } => Slot::Answered(Box::new(response.clone())),
+_ => Slot::Vacant,
         };
         session.in_flight -= 1;
     }
@@ -204,7 +205,7 @@ impl Session {
                 let response = Response { number: origin.number, body, receipt: receipt.clone() };
                 return Admission::Answered(Box::new(response));
             }
-            Slot::Changed(response) => return Admission::Answered(response.clone()),
+            Slot::Answered(response) => return Admission::Answered(response.clone()),
             Slot::Vacant | Slot::Done(..) => {}
         }
         *slot = Slot::InFlight { connection: origin.connection };

@@ -43,6 +43,7 @@ use traces::Traces;
 use transfers::Transfers;
 
 mod agreement;
+mod causal;
 mod changing;
 mod connections;
 mod handover;
@@ -58,6 +59,7 @@ mod repair_view;
 mod repairing;
 mod requests;
 mod route;
+mod siblings;
 mod slow_requests;
 mod stamping;
 mod topology;
@@ -85,7 +87,8 @@ pub struct Shard {
     clients: Clients,
     hints: Hints,
     promises: promises::Promises,
-    purges: Purges,
+    siblings: siblings::SiblingWrites,
+purges: Purges,
     repair: Repair,
     transfers: Transfers,
     handover: Handover,
@@ -191,7 +194,8 @@ impl Shard {
                 results: Vec::new(),
             },
             promises: promises::Promises::default(),
-            purges: Purges::new(store.seals().map(|mark| mark.through).max().unwrap_or_default()),
+            siblings: siblings::SiblingWrites::new(&config),
+purges: Purges::new(store.seals().map(|mark| mark.through).max().unwrap_or_default()),
             transfers: Transfers::default(),
             handover: Handover::default(),
             repair: Repair::new(config.node, config.repair),
@@ -269,6 +273,7 @@ impl Shard {
         self.continue_truncations(now, out);
         self.continue_agreement(now, out);
         self.poll_promises(now, out);
+self.issue_unanswered_dots(now, out);
         // These may have released pages that were held back, or begun changes.
         self.carry_out(now, out);
         self.answer_reads(now, out);
@@ -300,6 +305,7 @@ impl Shard {
             self.next_agreement(),
             hints,
             self.next_promise(),
+self.siblings.unanswered.first().map(|_| Mono(0)),
             self.next_purge(),
             self.next_repair(),
             self.next_transfer(),
@@ -328,7 +334,7 @@ impl Shard {
     /// Whether the shard is draining and has no client request and no unsaved hint in flight; with
     /// [`Drain::All`], no log record either.
     pub fn quiescent(&self) -> bool {
-        let clients_idle = self.clients.parked.is_empty()
+        let clients_idle = self.clients.parked.is_empty() && self.siblings.waiting.is_empty()
             && self.coordinator.in_flight().is_idle()
             && self.truncations.len() == 0
             && self.hints.pending == 0;
@@ -389,11 +395,13 @@ impl Shard {
         let mut settled = std::mem::take(&mut self.scratch.settled);
         let mut lost = Vec::new();
         for (_, link) in self.links.all_outbound() {
-            // The coordinator has its own deadline; anti-entropy has none.
+            // The coordinator has its own deadline; the others have none.
             for read in link.expire(now.mono, &mut settled) {
-                if let ReadKind::Repair(ticket) = read.kind {
-                    self.repair.machine.on_unanswered(ticket);
-                }
+                match read.kind {
+ReadKind::Repair(ticket) => self.repair.machine.on_unanswered(ticket),
+ReadKind::Dot(number) => self.siblings.unanswered.push(number),
+_ => {}
+}
             }
             lost.extend(settled.drain(..).map(|write| (link.node(), write)));
         }
@@ -407,6 +415,7 @@ impl Shard {
         }
         self.clients.sessions.on_tick(now.mono);
         self.measure_load(now.mono);
+self.expire_dots(now);
         self.clear_recreated(out);
         self.topology.is_report_due = true;
     }

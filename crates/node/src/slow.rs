@@ -36,7 +36,7 @@ pub enum WaitedFor {
     ClockCeiling,
     /// The replicas, for the read that precedes the write.
     ReadFirst(Replies),
-    /// The first phase of a LINEARIZABLE write, or anything above that ended before the request was slow.
+    /// The first phase of a LINEARIZABLE write, a dot, or anything above that ended before the request was slow.
     Earlier,
     /// The replicas.
     Replicas(Replies),

@@ -17,6 +17,7 @@ mod inspections;
 mod limits;
 mod load;
 mod references;
+mod sessions;
 
 use std::time::Duration;
 
@@ -32,6 +33,7 @@ pub use expect::{Condition, Expect};
 pub use fault::{Fault, Restart, Weather};
 pub use limits::{RUN_MS_MAX, STEPS_MAX, VALUE_BYTES_MAX};
 pub use load::{Grid, Load};
+pub use sessions::SessionRequest;
 
 /// The names of the arrays of tables in a file.
 const LISTS: [&str; 3] = ["key", "load", "step"];
@@ -99,6 +101,8 @@ pub enum Action {
     Fault(Fault),
     /// A client sends a request.
     Ask(ClientRequest),
+    /// A client sends a request with the context of its session.
+    Session(SessionRequest),
     /// An operator requests a change, and repeats that through other nodes until it is applied or refused.
     Change {
         /// The node that receives the first request.

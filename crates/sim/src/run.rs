@@ -13,6 +13,7 @@ mod quiesce;
 mod recorder;
 mod report;
 mod requests;
+mod sessions;
 
 use std::cell::Cell;
 use std::collections::{BTreeMap, BTreeSet};
@@ -38,6 +39,7 @@ struct Run<'a> {
     cluster: Cluster,
     recorder: Recorder,
     atomic: atomic::AtomicKeys,
+    sessions: sessions::Sessions,
     operator: operator::Operator,
     observer: Option<&'a mut dyn Observer>,
     tally: Tally,
@@ -149,6 +151,7 @@ impl<'a> Run<'a> {
             cluster,
             recorder,
             atomic: atomic::AtomicKeys::default(),
+            sessions: sessions::Sessions::default(),
             observer,
             tally: Tally::new(),
             violations: Vec::new(),
@@ -181,6 +184,7 @@ impl<'a> Run<'a> {
                 Action::Fault(fault) => self.fault(fault),
                 Action::Ask(request) => self.request(request),
                 Action::Change { by, what } => self.change(*by, what),
+                Action::Session(request) => self.session_request(request),
                 Action::Again(id) => self.duplicate(*id),
                 Action::Until { wanted, within_ms } => later += self.wait_until(wanted, *within_ms),
                 Action::Throughout { wanted, for_ms } => later += self.check_throughout(wanted, *for_ms),

@@ -36,7 +36,8 @@ pub const NAMED: &[Scenario] = &files!("../scenarios/", false:
     "replication-factor", "ring-add-remove", "rwn-grid", "secondary-promotes", "sloppy-then-permanent",
     "snapshot-plus-log", "stale-own-version", "three-of-four", "tombstone-not-revived", "update-invalid",
     "update-nonreplica-failed", "update-one-failed", "update-replicates", "update-stabilised",
-    "update-two-failed", "wal-replay", "tour",
+    "update-two-failed", "wal-replay", "clock-diamond", "partition-siblings", "session-after-purge",
+    "session-at-one", "tour",
 );
 
 /// Bugs of Quorate and of other stores.
@@ -65,6 +66,7 @@ pub const REGRESSIONS: &[Scenario] = &files!("../regressions/", true:
     "three-islands", "truncation-lost-on-a-link", "truncation-missed-by-a-replica",
     "voldemort-hints-stuck-after-topology-change", "voldemort-no-hint-for-delete",
     "voldemort-quota-fail-no-hint", "voldemort-version-bump-on-restart", "wiped-node-reuses-its-id",
+    "riak-dots-counted-anew", "siblings-after-a-purge",
 );
 
 impl Scenario {

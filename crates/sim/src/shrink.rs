@@ -6,7 +6,7 @@
 
 use crate::cluster::{ClusterSpec, KeyspaceSpec, Membership, Tuning};
 use crate::plan::Change::Alter;
-use crate::plan::{Action, ClientRequest, Plan};
+use crate::plan::{Action, ClientRequest, Plan, SessionRequest};
 
 /// The outcome of shrinking.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -140,7 +140,9 @@ fn without_space(plan: &Plan, gone: usize) -> Plan {
     let mut plan = plan.clone();
     plan.cluster.keyspaces.remove(gone);
     plan.steps.retain_mut(|step| match &mut step.action {
-        Action::Ask(ClientRequest { space, .. }) | Action::Change { what: Alter { space, .. }, .. } => {
+        Action::Ask(ClientRequest { space, .. })
+        | Action::Session(SessionRequest { ask: ClientRequest { space, .. }, .. })
+        | Action::Change { what: Alter { space, .. }, .. } => {
             std::mem::replace(space, *space - usize::from(*space > gone)) != gone
         }
         _ => true,

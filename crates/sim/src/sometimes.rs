@@ -61,6 +61,8 @@ const COUNTERS: &[&str] = &[
     "reads_as_changes",
     "writes_as_changes",
     "promises_recovered",
+    "session_reads_waited",
+    "sibling_reads",
     "explained",
     "pages_answered",
     "explains_answered",

@@ -7,7 +7,7 @@
 //! - order (by token, then key) is made when asked for, never kept.
 
 use hashbrown::HashTable;
-use quorate_types::{Merge, PageStart, RecordRef, Timestamp, Token, TruncationMark, mutant};
+use quorate_types::{Record, Siblings, Merge, PageStart, RecordRef, Timestamp, Token, TruncationMark, mutant};
 
 use crate::digest::{BucketDigest, KeyDigest, record_digest};
 use crate::due::{self, Cells};
@@ -139,8 +139,13 @@ impl Bucket {
         };
         let packed = records.get(*slot);
         let (held, held_len) = (packed::record_of(packed), packed.len());
-        let mut merged = held;
-        let mut merge = merged.merge(incoming);
+        let siblings = (held.has_siblings() || incoming.has_siblings()).then(|| Siblings::merged(held, incoming));
+let (mut merged, mut incoming) = (held, incoming);
+let mut merge = match &siblings {
+None => merged.merge(incoming),
+Some(all) if all.view() == held => Merge::Unchanged,
+Some(all) => { (merged, incoming) = (all.view(), all.view()); Merge::Changed }
+};
         mutant!(OverwrittenUncompared => (merged, merge) = (incoming, Merge::Changed));
         if merge == Merge::Unchanged {
             return (Merge::Unchanged, None);
@@ -265,7 +270,9 @@ impl Bucket {
                 unused.push(*slot);
                 return false;
             };
-            self.digest.add(summand(KeyDigest::of(key), left));
+            let siblings = mark.over_siblings(left);
+let left = siblings.as_ref().map_or(left, Record::view);
+self.digest.add(summand(KeyDigest::of(key), left));
             counts.add(key, left);
             self.due = self.due.min(left.dead_from().unwrap_or(due::NEVER));
             if left != record {

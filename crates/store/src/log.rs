@@ -254,7 +254,7 @@ fn decode_partition_mark(payload: &[u8]) -> Result<PartitionMark, EntryInvalid> 
 #[cfg(test)]
 mod tests {
     use proptest::prelude::*;
-    use quorate_types::{Expiry, NodeId, Version};
+    use quorate_types::{EncodedChain, Expiry, KeyVote, NodeId, Version};
 
     use super::*;
     use crate::testing::records;
@@ -306,6 +306,27 @@ mod tests {
         assert_eq!(truncation, [7, 0, 0, 0, 1, 0, 0xd0, 7, 0, 0, 0, 0]);
         let entry = LogEntry::Truncation { keyspace: KeyspaceId(7), mark };
         assert_eq!(decode(KIND_TRUNCATION, &truncation), Ok(entry));
+    }
+
+    #[test]
+    fn a_vote_is_its_length_its_mutation_and_the_accepted_record() {
+        let (keyspace, key, ballot) = (KeyspaceId(7), &b"k"[..], at(0, 5, 9));
+        let version = &[5, 0, 0, 0, 0, 0, 0, 0, 9, 0, 0, 0][..];
+        let promised = [&[31, 0, 0, 0, 7, 0, 0, 0, 2][..], &[0; 12], version, b"\x01k"].concat();
+        let accepted =
+            [&[28, 0, 0, 0, 7, 0, 0, 0, 4], version, &[0; 8], b"\x01kc\0", version, b"\x01kv"].concat();
+        let closed = KeyVote::closed(ballot, Some(EncodedChain { ballot, bytes: "c".into() }));
+        for (vote, record, frozen) in [
+            (KeyVote::open(ballot), None, promised),
+            (closed, Some(Record::put(ballot, "v", None)), accepted),
+        ] {
+            let mut bytes = Vec::new();
+            encode_vote(&mut bytes, keyspace, key, &vote, record.as_ref());
+            assert_eq!(bytes, frozen);
+            let (vote, record) = (vote.view(), record.as_ref().map(Record::view));
+            assert_eq!(decode(6, &bytes), Ok(LogEntry::Vote { keyspace, key, vote, record }));
+            assert_eq!(decode(6, &bytes[..30]), Err(EntryInvalid::TooShort));
+        }
     }
 
     #[test]

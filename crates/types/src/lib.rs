@@ -27,6 +27,7 @@
 
 #![forbid(unsafe_code)]
 
+mod causal;
 mod clock;
 pub mod failpoints;
 mod ident;
@@ -40,6 +41,7 @@ mod outcome;
 mod page_start;
 mod read_repair;
 mod record;
+mod siblings;
 mod text;
 mod time;
 mod token;
@@ -51,18 +53,20 @@ mod units;
 mod version;
 mod vote;
 
+pub use causal::{Actor, CausalContext, ContextInvalid, Dot, DotRange};
 pub use clock::{ClockSkew, FutureStamps, Hlc, HlcExhausted};
 pub use ident::{
     ClusterId, DiskId, Generation, KeyspaceId, NAME_BYTES_MAX, NodeId, NumberInvalid, SessionId, is_name,
 };
 pub use key::{Key, KeyInvalid};
 pub use key_text::{key_from_text, key_to_text};
-pub use keyspace_policy::KeyspacePolicy;
+pub use keyspace_policy::{ConflictPolicy, KeyspacePolicy};
 pub use level::{Level, LevelInvalid, LevelUnmeetable};
 pub use outcome::{DISK_SPACE, NodeTiming, ReadOutcome, ReadRepair, Receipt, Refusal, WriteOutcome};
 pub use page_start::PageStart;
 pub use read_repair::ReadRepairPolicy;
 pub use record::{Expiry, KeyedRecord, Merge, Record, RecordRef, value_hash};
+pub use siblings::{Sibling, Siblings};
 pub use text::{NotText, bare_value, decode_text, line_and_column, lookalike};
 pub use time::{Mono, Now};
 pub use token::{PARTITIONS, PartitionId, Token};

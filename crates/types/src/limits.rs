@@ -12,3 +12,9 @@ pub const REPLICAS_MAX: usize = 7;
 pub const SHARDS_MAX: usize = 8;
 /// Largest frame on a link between nodes or from a client, bytes.
 pub const FRAME_BYTES_MAX: usize = 16 << 20;
+/// `siblings_max`: a put is refused if it would leave its key with more values.
+pub const SIBLINGS_MAX: usize = 64;
+/// From this many values of a key on, puts are counted and tools warn.
+pub const SIBLINGS_WARN: usize = 10;
+/// Most ranges of dots without a value that a key remembers.
+pub const PAST_RANGES_MAX: usize = 128;

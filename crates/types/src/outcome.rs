@@ -168,6 +168,12 @@ const CATCHING_UP: &str = "catching_up";
 /// The `limit` of [`Refusal::contended`].
 const CONTENDED: &str = "contention";
 
+/// The `limit` of [`Refusal::behind_session`].
+const BEHIND_SESSION: &str = "session";
+
+/// How the `what` of [`Refusal::too_many_siblings`] ends.
+const RESOLVE: &str = "nothing was written. Write with the context of a read (`kvctl resolve`), or delete the key";
+
 impl Refusal {
     /// The node's disk is full: it takes no writes until there is room.
     pub fn disk_full() -> Refusal {
@@ -184,7 +190,18 @@ impl Refusal {
         Refusal::Overloaded { limit: CONTENDED.to_owned() }
     }
 
-    /// Whether it is [`Refusal::too_late`].
+    /// Until the deadline, no replica had what the request's context has seen.
+pub fn behind_session() -> Refusal { Refusal::Overloaded { limit: BEHIND_SESSION.to_owned() } }
+
+/// A put would leave its key with more siblings, or bytes of them, than the `limit` of this name.
+pub fn too_many_siblings(limit: &str, max: usize) -> Refusal {
+Refusal::Unsupported { what: format!("values of one key beyond {limit} = {max}; {RESOLVE}") }
+}
+
+/// Whether it is [`Refusal::too_many_siblings`].
+pub fn is_too_many_siblings(&self) -> bool { matches!(self, Refusal::Unsupported { what } if what.ends_with(RESOLVE)) }
+
+/// Whether it is [`Refusal::too_late`].
     pub fn is_too_late(&self) -> bool {
         matches!(self, Refusal::Unsupported { what } if what == TOO_LATE)
     }
@@ -211,6 +228,7 @@ fn overloaded(limit: &str) -> String {
         DISK_SPACE => "the node's disk is full; it takes writes again when there is room".to_owned(),
         CATCHING_UP => "the replicas of the key that answer are catching up after the loss of their disks; ask again later".to_owned(),
         CONTENDED => "other changes of the key came first; try again, and send changes of one key to one node".to_owned(),
+        BEHIND_SESSION => "no replica that answers has what this session has seen of the key; try again, or without the session or context".to_owned(),
         _ => format!("overloaded: {limit} is exhausted"),
     }
 }

@@ -15,7 +15,7 @@ use bytes::Bytes;
 use serde::{Deserialize, Serialize};
 use xxhash_rust::xxh3::xxh3_128;
 
-use crate::{KeyspaceId, Timestamp, Token, Version};
+use crate::{Siblings, KeyspaceId, Timestamp, Token, Version};
 
 /// The hash by which nodes compare values: the low 64 bits of xxh3-128. One pass over the value.
 ///
@@ -41,7 +41,7 @@ impl Expiry {
     }
 }
 
-/// One key's state on one replica under `conflict = "lww"`.
+/// One key's state on one replica. Under `conflict = "siblings"` its value is encoded [`Siblings`].
 #[derive(Clone, Debug, PartialEq, Eq, Hash, Serialize, Deserialize)]
 pub struct Record {
     /// The write that set the value or deleted it.
@@ -97,8 +97,12 @@ impl Record {
         Record { version, value: None, expiry: Expiry { version, at_ms: None } }
     }
 
-    /// Merges in the newer parts of `other`.
-    pub fn merge(&mut self, other: &Record) -> Merge {
+    /// Merges in the newer parts of `other`, or its [`Siblings`].
+pub fn merge(&mut self, other: &Record) -> Merge {
+if self.view().has_siblings() || other.view().has_siblings() {
+let merged = Siblings::merged(self.view(), other.view());
+return if std::mem::replace(self, merged) == *self { Merge::Unchanged } else { Merge::Changed };
+}
         let value_wins = other.view().value_wins_over(self.view());
         let expiry_wins = other.expiry.wins_over(self.expiry);
         if value_wins {
@@ -151,7 +155,13 @@ impl<'a> RecordRef<'a> {
         RecordRef { version, value: None, expiry: Expiry { version, at_ms: None } }
     }
 
-    /// [`Record::merge`] without copying.
+    /// Whether a merge with `other` would change nothing.
+pub fn includes(mut self, other: RecordRef<'a>) -> bool {
+if self.has_siblings() || other.has_siblings() { return Siblings::merged(self, other).view() == self; }
+self.merge(other) == Merge::Unchanged
+}
+
+/// [`Record::merge`] without copying, for records without siblings.
     pub fn merge(&mut self, other: RecordRef<'a>) -> Merge {
         let value_wins = other.value_wins_over(*self);
         let expiry_wins = other.expiry.wins_over(self.expiry);

@@ -60,3 +60,24 @@ impl KeyVote<'_> {
         Some(EncodedChain { ballot: self.ballot()?, bytes: Bytes::copy_from_slice(self.0.value?) })
     }
 }
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn votes_merge_to_the_highest_promise_and_the_newest_chain_and_are_purged_only_when_closed() {
+        let [first, second] = [1, 2].map(|at| Version::new(Timestamp(at), NodeId(1)));
+        let chain = Some(EncodedChain { ballot: first, bytes: "c".into() });
+        let state = |record: &Record| {
+            let vote = KeyVote(record.view());
+            (vote.promise(), vote.is_open(), vote.chain(), vote.0.dead_from())
+        };
+        let open = KeyVote::open(second).merged(&KeyVote::closed(first, chain.clone()));
+        assert_eq!(state(&open), (second, true, chain.clone(), None));
+        assert_eq!(
+            state(&KeyVote::closed(second, None).merged(&open)),
+            (second, false, chain, Some(Timestamp(2)))
+        );
+    }
+}

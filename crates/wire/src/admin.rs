@@ -1,6 +1,6 @@
 //! Requests of operators that show or change members and keyspaces.
 
-use quorate_types::{KeyspacePolicy, Level, ReadRepairPolicy};
+use quorate_types::{ConflictPolicy, KeyspacePolicy, Level, ReadRepairPolicy};
 use serde::{Deserialize, Serialize};
 
 use crate::Capacity;
@@ -97,6 +97,7 @@ macro_rules! keyspace_settings {
     ($($field:ident: $type:ty = $key:literal,)*) => {
         /// Fields of a [`KeyspacePolicy`]; `None`: the default, or unchanged.
         #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Hash, Serialize, Deserialize)]
+        #[serde(from = "EncodedSettings", into = "EncodedSettings")]
         pub struct KeyspaceSettings {
             $(#[doc = concat!("`", $key, "`.")] pub $field: Option<$type>,)*
         }
@@ -133,4 +134,34 @@ keyspace_settings! {
     hinted_handoff: bool = "hinted_handoff",
     protect: bool = "protect",
     sloppy: bool = "sloppy",
+    conflict: ConflictPolicy = "conflict",
+}
+
+#[derive(Serialize, Deserialize)]
+struct EncodedSettings(Option<usize>, [Option<Level>; 2], Option<ReadRepairPolicy>, [Option<bool>; 2], LastSettings);
+
+/// Without `conflict` these are the bytes of protocol 4, where `sloppy` is the last field.
+#[derive(Serialize, Deserialize)]
+enum LastSettings { None, Sloppy(bool), Conflict(Option<bool>, ConflictPolicy) }
+
+impl From<KeyspaceSettings> for EncodedSettings {
+fn from(it: KeyspaceSettings) -> EncodedSettings {
+let last = match it.conflict {
+Some(conflict) => LastSettings::Conflict(it.sloppy, conflict),
+None => it.sloppy.map_or(LastSettings::None, LastSettings::Sloppy),
+};
+EncodedSettings(it.n, [it.read_level, it.write_level], it.read_repair, [it.hinted_handoff, it.protect], last)
+}
+}
+
+impl From<EncodedSettings> for KeyspaceSettings {
+fn from(encoded: EncodedSettings) -> KeyspaceSettings {
+let EncodedSettings(n, [read_level, write_level], read_repair, [hinted_handoff, protect], last) = encoded;
+let (sloppy, conflict) = match last {
+LastSettings::None => (None, None),
+LastSettings::Sloppy(sloppy) => (Some(sloppy), None),
+LastSettings::Conflict(sloppy, conflict) => (sloppy, Some(conflict)),
+};
+KeyspaceSettings { n, read_level, write_level, read_repair, hinted_handoff, protect, sloppy, conflict }
+}
 }

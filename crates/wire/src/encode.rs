@@ -120,7 +120,9 @@ impl sealed::Body for PeerMessage {
                 out.put(&(id, tag, proposal, time_left_ms))
             }
             PeerMessage::ProposeReply { id, result } => out.put(&(id, result)),
-            PeerMessage::Topology(update) => out.put(update),
+            PeerMessage::IssueDot { id, request } => out.put(&(id, request)),
+PeerMessage::DotIssued { id, result } => out.put(&(id, result)),
+PeerMessage::Topology(update) => out.put(update),
             PeerMessage::Vote(vote) => out.put(vote),
             PeerMessage::Gossip(gossip) => out.put(gossip),
         }

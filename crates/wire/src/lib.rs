@@ -56,6 +56,7 @@ mod admin;
 mod admin_reply;
 mod change;
 mod decode;
+mod dots;
 mod encode;
 mod error;
 mod explain;
@@ -81,8 +82,9 @@ pub use admin::{Admin, Change, KeyspaceSettings, NodeSettings};
 pub use admin_reply::{
     AdminReply, ChangeRefused, ChangeRefusedKind, ChangeReport, ClusterReport, GossipRow, MemberMoves, Moves,
 };
-pub use change::{Changed, Command, CommandError, CommandResult, Condition};
+pub use change::{BitField, Changed, Command, CommandError, CommandResult, Condition, ExpiryCondition, Overflow};
 pub use decode::{Messages, decode};
+pub use dots::{DotRequest, IssuedDot};
 pub use encode::Encode;
 pub use error::{FirstBytes, WireError};
 pub use explain::{CopyView, Explanation, ReplicaView};

@@ -59,6 +59,7 @@ kinds! {
     Topology = 30,
     Vote = 31,
     Propose = 36, ProposeReply = 37,
+    IssueDot = 38, DotIssued = 39,
     Truncate = 40, Truncated = 41,
 }
 

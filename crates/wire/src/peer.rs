@@ -11,7 +11,7 @@
 use bytes::Bytes;
 use quorate_types::{KeyspaceId, PageStart, PartitionId, Refusal, TruncationMark};
 
-use crate::{
+use crate::{DotRequest, IssuedDot, 
     Acks, Compare, Difference, FullIf, Gossip, OutlineRequest, Outlined, PageResult, Promise, Proposal,
     ReadResult, TopologyMessage, Traced, Vote, WriteBatch,
 };
@@ -143,7 +143,21 @@ pub enum PeerMessage {
         /// What the replica holds, or why it refuses.
         result: Box<Result<Promise, Refusal>>,
     },
-    /// The sender's topology.
+    /// Asks for the dot of a write.
+IssueDot {
+/// The id of the request.
+id: u64,
+/// The write.
+request: Box<DotRequest>,
+},
+/// The reply to an `IssueDot`.
+DotIssued {
+/// The id of the request.
+id: u64,
+/// The dot, or why there is none.
+result: Box<Result<IssuedDot, Refusal>>,
+},
+/// The sender's topology.
     Topology(Box<TopologyMessage>),
     /// A Paxos message about the next topology.
     Vote(Box<Vote>),

@@ -12,7 +12,7 @@ use quorate_wire::{ChainedRecord, FullIf, Promise, Proposal};
 use super::proposal::{Draft, merge};
 use super::waiter::Waiter;
 use crate::context::{Context, TOPOLOGY_SPREADS_WITHIN};
-use crate::effect::{Effect, IfBehind};
+use crate::effect::{ChangeEffect, Effect, IfBehind};
 use crate::plan::{NotServed, Operation, Plan, choose_replicas};
 use crate::replicas::Members;
 use crate::request::{Liveness, ReadHandle, StampHandle};
@@ -183,16 +183,15 @@ impl Rounds {
     }
 
     /// Begins a phase that asks all live replicas.
-    fn ask(&mut self, step: &mut Step, phase: Phase, request: impl Fn(NodeId, ReadHandle, Mono) -> Effect) {
+    /// Begins a phase. Returns its requests.
+fn ask<E>(&mut self, step: &mut Step, phase: Phase, request: impl Fn(NodeId, ReadHandle, Mono) -> E) -> Vec<E> {
         let handle = ReadHandle::from(self.begin_phase(step, phase));
         self.wait(step, SILENCE_MAX * (1 << self.failures.0.min(4)));
         self.tracker = Tracker::new(step.context, self.batch[0].change.origin, self.plan.quorum);
         self.tracker.ask(self.plan.alive);
         (self.newest, self.holders) = (Promise::default(), Members::NONE);
         self.batch.iter_mut().for_each(|waiter| waiter.round_trips += 1);
-        step.context.out.extend(
-            self.plan.alive.iter().map(|member| request(self.tracker.node(member), handle, self.until)),
-        );
+        self.plan.alive.iter().map(|member| request(self.tracker.node(member), handle, self.until)).collect()
     }
 
     fn read(&mut self, step: &mut Step) {
@@ -208,7 +207,8 @@ impl Rounds {
             if_behind,
             deadline,
         };
-        self.ask(step, Phase::Reading, read);
+        let reads = self.ask(step, Phase::Reading, read);
+step.context.out.extend(reads);
     }
 
     fn stamp(&mut self, step: &mut Step) {
@@ -235,14 +235,15 @@ impl Rounds {
             (if accept.is_some() { Phase::Accepting } else { Phase::Preparing(ballot) }, self.token);
         let proposal =
             Proposal { keyspace: self.plan.bucket.keyspace, key: self.key.clone(), ballot, accept };
-        self.ask(step, phase, |to, handle, deadline| Effect::Propose {
+        let proposals = self.ask(step, phase, |to, handle, deadline| ChangeEffect::Propose {
             to,
             handle,
             token,
             proposal: Box::new(proposal.clone()),
             deadline,
         });
-        self.newest.held = proposal.accept.unwrap_or_default();
+        step.context.shared.change_effects.extend(proposals);
+self.newest.held = proposal.accept.unwrap_or_default();
         self.above = self.above.max(Some(ballot));
     }
 

@@ -57,7 +57,7 @@ impl Progress {
         }
         tracker.ask(Members::one(member));
         self.asked_at[usize::from(member)] = now;
-        if full == FullIf::Always {
+        if !matches!(full, FullIf::UpTo(_)) {
             self.asked_for_value.insert(member);
         }
     }

@@ -1,7 +1,7 @@
 //! One write, from its version to the last replica's result.
 
 use quorate_types::{
-    BucketId, KeyedRecord, Level, Mono, NodeId, Refusal, Timestamp, Version, WriteOutcome, mutant,
+    BucketId, KeyedRecord, Level, Mono, NodeId, Refusal, Siblings, Timestamp, Version, WriteOutcome, mutant,
 };
 use quorate_wire::{Command, Condition, ExpiryRequest, Purpose, ResponseBody};
 
@@ -11,7 +11,7 @@ use crate::context::Context;
 use crate::effect::Effect;
 use crate::plan::{Operation, Plan, choose_replicas};
 use crate::replicas::Members;
-use crate::request::{Attempt, ClientWrite, Liveness, WriteHandle};
+use crate::request::{Attempt, ClientWrite, Liveness, RecordPart, WriteHandle};
 use crate::slab::Slot;
 use crate::slow::RequestTarget;
 use crate::tracker::Tracker;
@@ -46,6 +46,7 @@ enum IfNewer {
 const RESTAMPS_MAX: u8 = 8;
 
 #[derive(Debug)]
+#[expect(clippy::struct_excessive_bools, reason = "they are independent")]
 pub(crate) struct WriteTask {
     pub(crate) tracker: Tracker,
     /// The version of the write; the record may carry an older one for the part that it does not change.
@@ -64,6 +65,7 @@ pub(crate) struct WriteTask {
     doubtful: bool,
     /// Whether it was sent before, with another version or by another plan.
     is_resent: bool,
+    wants_context: bool,
 }
 
 impl WriteTask {
@@ -88,6 +90,7 @@ impl WriteTask {
             missed: Members::NONE,
             doubtful: write.attempt == Attempt::Retry,
             is_resent: false,
+            wants_context: matches!(write.part, RecordPart::Siblings { wants_context: true, .. }),
         }
     }
 
@@ -194,6 +197,11 @@ impl WriteTask {
     /// The same write with a new timestamp. The old one may still be read from a replica.
     pub(super) fn restamped(mut self, stamp: Version) -> WriteTask {
         let record = &mut self.write.record;
+        if record.view().has_siblings() {
+            let mut siblings = Siblings::of(record.view());
+            siblings.values.iter_mut().for_each(|sibling| sibling.version = stamp);
+            *record = siblings.into_record(stamp);
+        }
         for part in [&mut record.version, &mut record.expiry.version] {
             if *part == self.stamp {
                 *part = stamp;
@@ -370,7 +378,29 @@ impl WriteTask {
         }
         let receipt =
             self.tracker.finish(context, self.write.keyspace, || RequestTarget::Key(self.write.key.clone()));
-        context.answer(self.tracker.origin, ResponseBody::Write(outcome), receipt);
+        let body = if self.write.record.view().has_siblings() {
+            self.sibling_answer(outcome)
+        } else {
+            ResponseBody::Write(outcome)
+        };
+        context.answer(self.tracker.origin, body, receipt);
+    }
+
+    #[cold]
+    fn sibling_answer(&self, mut outcome: WriteOutcome) -> ResponseBody {
+        let mut written = Siblings::of(self.write.record.view());
+        written.prune();
+        let Siblings { values, mut context } = written;
+        if let WriteOutcome::Written { expires_at_ms, .. }
+        | WriteOutcome::Indeterminate { expires_at_ms, .. } = &mut outcome
+        {
+            *expires_at_ms = values.first().and_then(|sibling| sibling.expires_at_ms);
+        }
+        if !(self.wants_context && self.tracker.is_met()) {
+            return ResponseBody::Write(outcome);
+        }
+        context.set_key(self.write.keyspace, &self.write.key);
+        ResponseBody::SiblingWritten { outcome, context: Box::new(context) }
     }
 
     /// Whether exactly this many replicas answered, all with `too late`, the only time that it was sent.

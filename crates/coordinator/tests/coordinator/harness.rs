@@ -386,7 +386,7 @@ impl Harness {
                 self.read = Some(handle);
                 let behind = if if_behind == IfBehind::Answer { ", though behind" } else { "" };
                 let full = match full {
-                    FullIf::Always => "whole".to_owned(),
+                    FullIf::Always | FullIf::Session => "whole".to_owned(),
                     FullIf::UpTo(bytes) => format!("up to {bytes}"),
                 };
                 let role = if keyspace == KEYSPACE.for_stand_ins() { "stand-in " } else { "" };

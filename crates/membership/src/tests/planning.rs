@@ -95,6 +95,8 @@ fn a_change_of_keyspaces_is_refused_with_its_reason() {
         ("", "alter default", Invalid, "no setting is given"),
         ("create a n=1", "alter a n=2 write=TWO", Conflict, "TWO would fail"),
         ("create a n=1; alter a n=2", "alter a write=TWO", Conflict, "TWO would fail"),
+        ("", "alter default conflict=siblings", Conflict, "conflict = lww, which can't be changed"),
+        ("", "create a conflict=siblings write=LINEARIZABLE", Invalid, "can't be LINEARIZABLE"),
         ("", "drop default", Conflict, "default is the only keyspace"),
         ("create a protect=true", "drop a", Conflict, "keyspace a is protected"),
     ]);

@@ -287,7 +287,8 @@ impl Shard {
     /// A drop is durable.
     pub(super) fn drop_bucket(&mut self, bucket: BucketId) {
         self.counters.records_dropped += self.replica.store.drop_bucket(bucket) as u64;
-        crash_point!("handover.dropped");
+        self.siblings.dots.forget(bucket.partition);
+crash_point!("handover.dropped");
         if self.handover.buckets.get(&bucket).is_some_and(|surplus| surplus.phase == Phase::Dropping) {
             self.forget_surplus(bucket);
         }

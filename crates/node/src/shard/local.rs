@@ -181,7 +181,11 @@ impl Shard {
         let vote =
             self.promises.are_used.then(|| self.replica.store.vote(order.keyspace, order.token, &order.key));
         let result = match (ReadResult::of(record, order.full), vote.flatten().and_then(KeyVote::chain)) {
-            (ReadResult::Record(record), chain @ Some(_)) => {
+            (ReadResult::Record(record), chain) if order.full == FullIf::Session => {
+let purged = self.replica.store.purged(order.keyspace, order.token.partition());
+ReadResult::Purged(Box::new((ChainedRecord { record, chain }, purged)))
+}
+(ReadResult::Record(record), chain @ Some(_)) => {
                 ReadResult::Chained(Box::new(ChainedRecord { record, chain }))
             }
             (result, _) => result,

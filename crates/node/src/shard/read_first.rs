@@ -38,8 +38,9 @@ impl Shard {
             deadline: write.deadline,
             want_receipt: false,
         };
-        self.clients.reading_first.insert(origin.number, pending);
-        self.coordinator.start_read(now, &self.peers, read, &mut self.scratch.effects);
+        let seen = pending.causal.as_ref().map(|causal| Box::new(causal.context.clone()));
+self.clients.reading_first.insert(origin.number, pending);
+        self.coordinator.start_causal_read(now, &self.peers, read, seen, &mut self.scratch.effects);
     }
 
     /// The origin of a request that no client gets the answer to.
@@ -51,10 +52,16 @@ impl Shard {
     /// Passes a replica's answer to the coordinator. A write that reads the record of a change becomes one.
     #[inline]
     pub(super) fn pass_read_reply(&mut self, now: Now, reply: ReadReply) {
-        if matches!(&reply.result, ReadResult::Chained(held) if held.is_of_change())
+        let is_of_change = match &reply.result {
+ReadResult::Chained(held) => held.is_of_change(),
+ReadResult::Purged(answer) => answer.0.is_of_change(),
+_ => false,
+};
+if is_of_change
             && let Some(origin) =
                 self.coordinator.origin_of(reply.handle.raw()).filter(|origin| Shard::is_read_first(*origin))
-            && let Some(pending) = self.clients.reading_first.remove(&origin.number)
+            && self.clients.reading_first.get(&origin.number).is_some_and(PendingWrite::keeps_a_part)
+&& let Some(pending) = self.clients.reading_first.remove(&origin.number)
         {
             self.write_as_change(now, pending);
         }
@@ -69,10 +76,12 @@ impl Shard {
     /// The read before a write is answered: continues the write.
     pub(super) fn on_read_first(&mut self, now: Now, number: u64, body: ResponseBody, out: &mut Effects) {
         let Some(mut pending) = self.clients.reading_first.remove(&number) else { return };
-        let (origin, is_put) = (pending.write.origin, pending.expiry == ExpiryRequest::Keep);
+        if !pending.keeps_a_part() { return self.on_context_read(now, pending, body, out); }
+pending.above = pending.seen();
+let (origin, is_put) = (pending.write.origin, pending.expiry == ExpiryRequest::Keep);
         match body {
             ResponseBody::Read(ReadOutcome::Found { record }) => {
-                pending.above = Some(record.newest());
+                pending.above = pending.above.max(Some(record.newest()));
                 if is_put {
                     pending.write.part = RecordPart::Value { expiry: record.expiry };
                 } else {
@@ -91,7 +100,7 @@ impl Shard {
 }
 
 /// The answer to a put whose read failed.
-fn failed_put(outcome: ReadOutcome) -> ResponseBody {
+pub(super) fn failed_put(outcome: ReadOutcome) -> ResponseBody {
     match outcome {
         ReadOutcome::Unavailable { required, alive } => {
             ResponseBody::Write(WriteOutcome::Unavailable { required, alive })

@@ -16,8 +16,8 @@ use quorate_coordinator::IfBehind;
 use quorate_coordinator::WriteResult;
 use quorate_store::log::PartitionMark;
 use quorate_store::{Access, Store, key_digest};
-use quorate_types::{
-    AsOf, BucketId, Cut, EncodedChain, KeyVote, KeyedRecord, Merge, Mono, NodeId, Now, PARTITIONS, PageStart,
+use quorate_types::{Record, 
+    AsOf, BucketId, Cut, EncodedChain, KeyVote, KeyedRecord, Mono, NodeId, Now, PARTITIONS, PageStart,
     PartitionId, Refusal, Timestamp, Version,
 };
 use quorate_wire::{
@@ -169,7 +169,12 @@ impl Replica for ShardReplica<'_> {
         })
     }
 
-    fn sealed(&self, bucket: BucketId) -> Timestamp {
+    fn siblings(&self, bucket: BucketId, key: &[u8]) -> Option<Record> {
+let record = self.store.view(bucket.keyspace, self.topology.ring().token(key), key).ready()??;
+record.has_siblings().then(|| record.to_record())
+}
+
+fn sealed(&self, bucket: BucketId) -> Timestamp {
         self.store.sealed(bucket.keyspace, bucket.partition)
     }
 
@@ -443,13 +448,14 @@ impl Shard {
             || self.replica.store.vote(write.keyspace, write.token, &write.key).and_then(KeyVote::ballot);
         let chain = chain.filter(|chain| Some(chain.ballot) > ballot());
         if chain.is_none()
-            && let Access::Ready(Some(mut held)) =
+            && let Access::Ready(Some(held)) =
                 self.replica.store.view(write.keyspace, write.token, &write.key)
-            && held.merge(write.record.view()) == Merge::Unchanged
+            && held.includes(write.record.view())
         {
             return self.repair.machine.on_applied(pull, Applied::Unchanged);
         }
-        if let Err(why) = self.check_log().and_then(|()| self.check_promise(&write, Purpose::Hint)) {
+        let checked = self.check_log().and_then(|()| self.check_sibling_bytes(&write));
+if let Err(why) = checked.and_then(|()| self.check_promise(&write, Purpose::Hint)) {
             return self.settle(now, self.config.node, waiter, WriteResult::Refused(why));
         }
         if let Some(chain) = chain {

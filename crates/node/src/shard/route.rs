@@ -2,9 +2,9 @@
 
 use std::time::Duration;
 
-use quorate_coordinator::{Effect, IfBehind, Origin, PageAsk, PageReply, ReadReply, WriteResult};
+use quorate_coordinator::{ChangeEffect, Effect, IfBehind, Origin, PageAsk, PageReply, ReadReply, WriteResult};
 use quorate_types::{Mono, NodeId, Now, PartitionId, ReadOutcome, Refusal, Trace};
-use quorate_wire::{
+use quorate_wire::{FullIf, PROTOCOL_CHANGES, 
     PROTOCOL_REPAIR, PageOutcome, PageResult, PeerMessage, ReadResult, ReplicaWrite, Response, ResponseBody,
     Traced,
 };
@@ -31,7 +31,11 @@ pub(super) struct RemoteRead {
 impl Shard {
     /// Carries out the coordinator's effects, and those that follow from them, until there are none.
     pub(super) fn carry_out(&mut self, now: Now, out: &mut Effects) {
-        while !self.scratch.effects.is_empty() {
+        loop {
+if self.scratch.effects.is_empty() {
+let Some(effect) = self.coordinator.next_change_effect() else { return };
+self.carry_change(now, effect, out);
+}
             let spare = std::mem::take(&mut self.scratch.spare);
             let mut effects = std::mem::replace(&mut self.scratch.effects, spare);
             for effect in effects.drain(..) {
@@ -62,6 +66,8 @@ impl Shard {
                 let trace = self.trace_of(handle.raw());
                 if to != self.config.node {
                     let sent = PendingRead { deadline, kind: ReadKind::Key(handle) };
+let is_older = || self.links.speaking_to(to, token.partition(), PROTOCOL_CHANGES).is_none();
+let full = if full == FullIf::Session && is_older() { FullIf::Always } else { full };
                     let time_left_ms = time_left_ms(now.mono, deadline);
                     let message = |id, ring_hash| PeerMessage::Read {
                         id,
@@ -99,31 +105,6 @@ impl Shard {
             Effect::Answer { origin, response } if Shard::is_read_first(origin) => {
                 self.on_read_first(now, origin.number, response.body, out);
             }
-            Effect::Propose { to, handle, token, proposal, .. } if to == self.config.node => {
-                self.vote(now, token, *proposal, ReplyTo::Coordinator(handle), out)
-            }
-            Effect::Propose { to, handle, token, proposal, deadline } => {
-                let (sent, time_left_ms) = (
-                    PendingRead { deadline, kind: ReadKind::Proposal(handle) },
-                    time_left_ms(now.mono, deadline),
-                );
-                let read = RemoteRead {
-                    to,
-                    partition: token.partition(),
-                    if_behind: IfBehind::Refuse,
-                    sent,
-                    trace: None,
-                };
-                self.ask_remote(
-                    now,
-                    read,
-                    |id, tag| PeerMessage::Propose { id, tag, proposal, time_left_ms },
-                    out,
-                );
-            }
-            Effect::Change(change) => {
-                self.coordinator.start_change(now, &self.peers, *change, &mut self.scratch.effects)
-            }
             Effect::Stamp { handle, above } => self.stamp(now, handle, above),
             Effect::Answer { origin, response } => self.answer(origin, response, out),
             Effect::Slow(slow) => self.record_slow(now, *slow),
@@ -131,7 +112,25 @@ impl Shard {
         }
     }
 
-    /// Adds a write to this tick's batch for the replica's shard.
+    fn carry_change(&mut self, now: Now, effect: ChangeEffect, out: &mut Effects) {
+match effect {
+ChangeEffect::Propose { to, handle, token, proposal, .. } if to == self.config.node => {
+self.vote(now, token, *proposal, ReplyTo::Coordinator(handle), out);
+}
+ChangeEffect::Propose { to, handle, token, proposal, deadline } => {
+let sent = PendingRead { deadline, kind: ReadKind::Proposal(handle) };
+let (partition, time_left_ms) = (token.partition(), time_left_ms(now.mono, deadline));
+let read = RemoteRead { to, partition, if_behind: IfBehind::Refuse, sent, trace: None };
+let message = |id, tag| PeerMessage::Propose { id, tag, proposal, time_left_ms };
+self.ask_remote(now, read, message, out);
+}
+ChangeEffect::Start(change) => {
+self.coordinator.start_change(now, &self.peers, *change, &mut self.scratch.effects);
+}
+}
+}
+
+/// Adds a write to this tick's batch for the replica's shard.
     pub(super) fn write_remote(
         &mut self,
         now: Now,
@@ -214,14 +213,15 @@ impl Shard {
                 let result = PageResult::Refused(Refusal::Unreachable);
                 self.coordinator.on_page_reply(now, &self.peers, PageReply { from, handle, result }, effects);
             }
-            ReadKind::Repair(ticket) => self.on_repair_unanswered(ticket),
+            ReadKind::Dot(number) => self.siblings.unanswered.push(number),
+ReadKind::Repair(ticket) => self.on_repair_unanswered(ticket),
         }
     }
 
     fn answer(&mut self, mut origin: Origin, mut response: Response, out: &mut Effects) {
         match &mut response.body {
             ResponseBody::Write(_)
-            | ResponseBody::Changed(_)
+            | ResponseBody::Changed(_) | ResponseBody::SiblingWritten { .. }
             | ResponseBody::Refused(_)
             | ResponseBody::Read(ReadOutcome::NotFound { .. }) => {
                 self.clients.sessions.settle(&mut origin, &response);

@@ -28,11 +28,7 @@ impl Shard {
     /// Issues a version larger than `above`. `None`: the write must wait for a clock ceiling, behind earlier ones, so
     /// that a client's writes keep their order.
     pub(super) fn issue(&mut self, now: Now, above: Option<Version>) -> Result<Option<Version>, Refusal> {
-        if let Some(refusal) = self.clock_is_ahead(now) {
-            self.counters.clock_ahead_refused += 1;
-            self.counters.clock_skew_refused += 1;
-            return Err(refusal);
-        }
+        self.check_clock(now)?;
         let version = |stamp| Some(Version::new(stamp, self.config.node));
         if let Some(Version { timestamp: above, .. }) = above
             && above > self.stamps.latest()
@@ -47,7 +43,16 @@ impl Shard {
         Ok(self.stamps.issue(now).ok().and_then(version))
     }
 
-    pub(super) fn fastest_ms(&self, now: Now) -> u64 {
+    /// Refuses a new write, and counts it, while this node's clock is too far ahead.
+#[inline]
+pub(super) fn check_clock(&mut self, now: Now) -> Result<(), Refusal> {
+let Some(refusal) = self.clock_is_ahead(now) else { return Ok(()) };
+self.counters.clock_ahead_refused += 1;
+self.counters.clock_skew_refused += 1;
+Err(refusal)
+}
+
+pub(super) fn fastest_ms(&self, now: Now) -> u64 {
         self.peers.fastest_ms(now, self.skew_max_ms())
     }
 
@@ -164,7 +169,11 @@ impl Shard {
         if mutation.purpose != Purpose::Write || !is_suspect {
             return None;
         }
-        let Access::Ready(Some(held)) = self.replica.store.view(*keyspace, *token, key) else { return None };
+        if record.view().has_siblings() {
+let mark = self.replica.store.truncation(*keyspace)?.0;
+return (mark >= stamp.timestamp && mark.wall_ms() > bound_ms).then(|| self.behind(now, mark));
+}
+let Access::Ready(Some(held)) = self.replica.store.view(*keyspace, *token, key) else { return None };
         let parts = [(record.version, held.version), (record.expiry.version, held.expiry.version)];
         let newer = parts.into_iter().filter(|(part, held)| *part == stamp && *held > stamp);
         let newest = newer.map(|(_, held)| held.timestamp).max()?;

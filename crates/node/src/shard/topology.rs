@@ -52,7 +52,9 @@ impl ActiveTopology {
         }
     }
 
-    fn are_all_readable(&self) -> bool {
+    fn has_siblings(&self) -> bool { self.topology.keyspaces().any(|keyspace| keyspace.policy().has_siblings()) }
+
+fn are_all_readable(&self) -> bool {
         self.is_disk_verified && self.behind.is_empty()
     }
 }
@@ -97,6 +99,8 @@ pub(super) struct ShardTopology {
     active: ActiveTopology,
     /// Whether every partition may be read: the usual case, and then a read checks nothing else.
     are_all_readable: bool,
+/// Whether any keyspace has siblings.
+pub(super) has_siblings: bool,
     /// The last log record that was accepted under an older topology.
     older_writes: u64,
     pub(super) owed: Timestamp,
@@ -108,9 +112,7 @@ pub(super) struct ShardTopology {
 impl ShardTopology {
     pub(super) fn new(active: ActiveTopology) -> ShardTopology {
         let are_all_readable = active.are_all_readable();
-        ShardTopology {
-            active,
-            are_all_readable,
+        ShardTopology { has_siblings: active.has_siblings(), active, are_all_readable,
             older_writes: 0,
             owed: Timestamp(0),
             reported: None,
@@ -196,7 +198,8 @@ impl Shard {
         self.carry_out(now, out);
         self.answer_reads(now, out);
         self.topology.are_all_readable = active.are_all_readable();
-        let old = std::mem::replace(&mut self.topology.active, active);
+        self.topology.has_siblings = active.has_siblings();
+let old = std::mem::replace(&mut self.topology.active, active);
         let new = &self.topology.active;
         if new.topology != old.topology {
             self.begin_epoch(now, &old, out);

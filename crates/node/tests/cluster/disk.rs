@@ -72,6 +72,15 @@ impl Disk {
                         let _ = store.truncate(keyspace, mark);
                     }
                 }
+                LogEntry::Vote { keyspace, key, vote, record } => {
+                    let token = Token::of(key, hash_seed);
+                    for (keyspace, record) in
+                        [(keyspace.for_votes(), vote)].into_iter().chain(Some(keyspace).zip(record))
+                    {
+                        let _ =
+                            stores[token.partition().shard(shards)].apply_view(keyspace, token, key, record);
+                    }
+                }
                 LogEntry::Mutation { keyspace, key, record } => {
                     let token = Token::of(key, hash_seed);
                     let store = &mut stores[token.partition().shard(shards)];

@@ -15,6 +15,7 @@ mod repair_view;
 mod repairing;
 mod restarts;
 mod rolling;
+mod siblings;
 mod slow;
 mod traced;
 mod truncating;

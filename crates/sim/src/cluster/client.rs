@@ -171,6 +171,8 @@ impl Cluster {
             | RequestBody::Put { key, .. }
             | RequestBody::Delete { key, .. }
             | RequestBody::Change { key, .. }
+            | RequestBody::CausalGet { key, .. }
+            | RequestBody::CausalWrite { key, .. }
             | RequestBody::Expire { key, .. }
             | RequestBody::Explain { key, .. } => self.topology().ring().token(key).partition(),
             RequestBody::Truncate { .. } | RequestBody::Admin(_) => return 0,

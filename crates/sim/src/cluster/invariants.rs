@@ -85,7 +85,7 @@ impl Cluster {
                 Ok(LogEntry::Purge(mark))
                     if self.topology().keyspace(mark.keyspace.for_votes()).is_none() =>
                 {
-                    self.check_purge(k, mark)
+                    self.check_purge(k, mark);
                 }
                 Ok(LogEntry::Drop(bucket)) => self.check_drop(shard, bucket),
                 Ok(_) => {}

@@ -8,7 +8,7 @@ use std::time::Duration;
 use quorate_coordinator::{CoordinatorConfig, KeyspacePolicy};
 use quorate_node::ShardConfig;
 use quorate_store::hints::HintOptions;
-use quorate_types::{Generation, KeyspaceId, Level, NodeId, ReadRepairPolicy};
+use quorate_types::{ConflictPolicy, Generation, KeyspaceId, Level, NodeId, ReadRepairPolicy};
 use quorate_wire::PROTOCOL_MAX;
 use serde::{Deserialize, Serialize};
 
@@ -180,6 +180,11 @@ impl KeyspaceSpec {
         KeyspaceId::of_name(&self.name)
     }
 
+    /// Whether it has `conflict = "siblings"`: if its name begins with `siblings`.
+    pub fn has_siblings(&self) -> bool {
+        self.name.starts_with("siblings")
+    }
+
     pub(super) fn policy(&self) -> KeyspacePolicy {
         KeyspacePolicy {
             n: self.n,
@@ -187,8 +192,8 @@ impl KeyspaceSpec {
             write_level: Level::Quorum,
             read_repair: self.read_repair,
             hinted_handoff: self.hinted_handoff,
-            protect: false,
-            sloppy: false,
+            conflict: if self.has_siblings() { ConflictPolicy::Siblings } else { ConflictPolicy::Lww },
+            ..KeyspacePolicy::default()
         }
     }
 }
@@ -245,6 +250,7 @@ impl ClusterSpec {
         let record_bytes = u32::try_from(tuning.record_bytes_max()).unwrap_or(u32::MAX);
         limits.value_bytes_max =
             limits.value_bytes_max.min(record_bytes.saturating_sub(KEY_AND_OVERHEAD_BYTES));
+        limits.record_bytes_max = limits.value_bytes_max as usize;
         limits.session_numbers = tuning.session_numbers;
         limits.clock_parked_max = tuning.clock_parked_max;
         limits.hints_pending_max = tuning.hints_pending_max;

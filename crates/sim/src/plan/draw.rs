@@ -56,6 +56,7 @@ const STAGES: &[(&str, Stage)] = &[
     ("plan: atomic", super::atomic::requests),
     ("plan: repair", repair),
     ("plan: changes", changes::changes),
+    ("plan: sessions", super::sessions::requests),
 ];
 
 impl Plan {

@@ -22,6 +22,7 @@ impl Plan {
         for (place, load) in (1..).zip(&self.loads) {
             load.check(self.cluster.nodes).map_err(|what| PlanInvalid::Load { place, what })?;
         }
+        self.check_sessions()?;
         let mut earlier = EarlierRequests { loads: !self.loads.is_empty(), ..EarlierRequests::default() };
         for (place, Step { at_ms, action }) in (1..).zip(&self.steps) {
             let wrong = |what| PlanInvalid::Step { place, at_ms: *at_ms, what };
@@ -71,6 +72,7 @@ impl EarlierRequests {
                 return Err(format!("there is no keyspace {space}"));
             }
             Action::Change { by, what } => [what.nodes(), vec![*by]].concat(),
+            Action::Session(request) => request.ask.retry_by.into_iter().chain([request.ask.by]).collect(),
             Action::Again(_) | Action::Say(_) => Vec::new(),
         };
         self.missing(action).map_or(Ok(()), Err)?;

@@ -31,6 +31,7 @@ impl Run<'_> {
             self.check_convergence("all hints were delivered", has_handoff);
         }
         self.wait_for_repair();
+        self.check_sessions();
         self.recorder.record_final_copies(&self.cluster);
         for key in self.read_all() {
             self.violation(Some(&key), "reads at ALL fail after the faults".to_owned());

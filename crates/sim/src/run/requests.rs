@@ -210,7 +210,10 @@ impl Run<'_> {
     pub(super) fn take_answers(&mut self) {
         for mut answer in self.cluster.take_responses() {
             self.omit_atomic_keys(&mut answer);
-            if self.take_operator_answer(&answer) || self.take_atomic_answer(&answer) {
+            if self.take_operator_answer(&answer)
+                || self.take_atomic_answer(&answer)
+                || self.take_session_answer(&mut answer)
+            {
                 continue;
             }
             if let Some(key) = self.explains.remove(&(answer.session, answer.number)) {

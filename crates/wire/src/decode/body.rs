@@ -24,6 +24,8 @@ const RECORD_SOME: [u8; 2] = [0, 1];
 const READ_FOUND: [u8; 2] = [1, 0];
 /// The number of the variant `RequestBody::Admin`.
 const REQUEST_ADMIN: u32 = 11;
+/// The same of `RequestBody::Change`.
+const REQUEST_CHANGE: u32 = 12;
 /// The largest admin request. Decoded, its lists take 24 times their bytes, and it is kept until it is decided.
 const ADMIN_BYTES_MAX: usize = 128 << 10;
 
@@ -82,6 +84,8 @@ impl<'a> Body<'a> {
                 time_left_ms: self.take()?,
             }),
             Kind::ProposeReply => self.take().map(|(id, result)| PeerMessage::ProposeReply { id, result }),
+            Kind::IssueDot => self.take().map(|(id, request)| PeerMessage::IssueDot { id, request }),
+            Kind::DotIssued => self.take().map(|(id, result)| PeerMessage::DotIssued { id, result }),
             Kind::Topology => self.take().map(PeerMessage::Topology),
             Kind::Gossip => self.take().map(PeerMessage::Gossip),
             Kind::Vote => self.take().map(|vote| PeerMessage::Vote(Box::new(vote))),
@@ -188,6 +192,13 @@ impl<'a> Body<'a> {
             let (bytes, bytes_max) = (self.rest.len() as u64, ADMIN_BYTES_MAX as u64);
             return Err(WireError::AdminTooLarge { bytes, bytes_max });
         }
+        // A command of one byte takes a hundred when it is decoded. The node refuses smaller excesses by name.
+        if self.rest.len() > ADMIN_BYTES_MAX
+            && let Ok((.., REQUEST_CHANGE, _, _, ADMIN_BYTES_MAX..)) =
+                postcard::from_bytes::<(u64, u32, bool, u32, KeyspaceId, &Slice, usize)>(self.rest)
+        {
+            return Err(WireError::Body { kind: self.kind, source: postcard::Error::DeserializeBadEncoding });
+        }
         let Request { number, time_left_ms, want_receipt, body }: Request<&'a Slice> = self.take()?;
         Ok(Request { number, time_left_ms, want_receipt, body: self.request_body(&body)? })
     }
@@ -222,6 +233,21 @@ impl<'a> Body<'a> {
             }
             RequestBody::Change { keyspace, key, ref commands, id } => {
                 RequestBody::Change { keyspace, key: self.key(key)?, commands: commands.clone(), id }
+            }
+            RequestBody::CausalGet { keyspace, key, level, ref context } => {
+                RequestBody::CausalGet { keyspace, key: self.key(key)?, level, context: context.clone() }
+            }
+            RequestBody::CausalWrite { keyspace, key, value, level, expiry, version, ref context } => {
+                let (key, value) = (self.key(key)?, value.map(|value| self.value(value)).transpose()?);
+                RequestBody::CausalWrite {
+                    keyspace,
+                    key,
+                    value,
+                    level,
+                    expiry,
+                    version,
+                    context: context.clone(),
+                }
             }
             RequestBody::Admin(ref admin) => RequestBody::Admin(admin.clone()),
             RequestBody::Status => RequestBody::Status,

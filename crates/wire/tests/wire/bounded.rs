@@ -5,7 +5,8 @@ use std::cell::Cell;
 
 use proptest::collection::vec;
 use proptest::prelude::*;
-use quorate_wire::{Admin, Change, Kind, Request, RequestBody, WireError, decode, frame_of};
+use quorate_types::KeyspaceId;
+use quorate_wire::{Admin, Change, Command, Kind, Request, RequestBody, WireError, decode, frame_of};
 
 use crate::frames::{framed, message};
 use crate::samples;
@@ -87,6 +88,15 @@ fn an_admin_request_of_a_million_names_is_refused_before_it_is_decoded() {
     assert!(peak_of_decoding(&frame[9..]) < 1_000);
     let refused = WireError::AdminTooLarge { bytes: 1_000_009, bytes_max: 131_072 };
     assert_eq!(decode(frame).next(), Some(Err(refused)));
+}
+
+#[test]
+fn a_change_of_very_many_commands_is_refused_before_it_is_decoded() {
+    let commands = vec![Command::Get; 200_000];
+    let body = RequestBody::Change { keyspace: KeyspaceId(1), key: "k".into(), commands, id: None };
+    let frame = frame_of(&Request { number: 1, time_left_ms: 1, want_receipt: false, body }).unwrap();
+    assert!(peak_of_decoding(&frame[9..]) < 1_000);
+    assert!(matches!(decode(frame).next(), Some(Err(WireError::Body { .. }))));
 }
 
 proptest! {

@@ -110,6 +110,9 @@ fn no_message_holds_bytes_that_are_read_one_by_one() {
     let sources = [
         include_str!("../../src/admin.rs"),
         include_str!("../../src/admin_reply.rs"),
+        include_str!("../../src/change.rs"),
+        include_str!("../../src/dots.rs"),
+        include_str!("../../src/proposal.rs"),
         include_str!("../../src/explain.rs"),
         include_str!("../../src/gossip.rs"),
         include_str!("../../src/handshake.rs"),

@@ -102,8 +102,8 @@ proptest! {
     }
 
     #[test]
-    fn what_any_body_decodes_to_encodes_again(kind in 0usize..16, body in vec(any::<u8>(), 0..100)) {
-        let kind = [1u8, 2, 16, 17, 18, 19, 20, 21, 22, 23, 24, 29, 30, 31, 32, 33][kind];
+    fn what_any_body_decodes_to_encodes_again(kind in 0usize..20, body in vec(any::<u8>(), 0..100)) {
+        let kind = [1u8, 2, 16, 17, 18, 19, 20, 21, 22, 23, 24, 29, 30, 31, 32, 33, 36, 37, 38, 39][kind];
         let kind = quorate_wire::Kind::of_byte(kind).unwrap();
         for decoded in decode(framed(&message(kind, &body))).flatten() {
             let again: Vec<Result<Message, WireError>> = decode(frame_of(&decoded).unwrap()).collect();

@@ -15,7 +15,9 @@ use quorate_wire::{
 };
 
 mod admin;
+mod changes;
 mod repair;
+mod siblings;
 mod topology;
 
 const KS: KeyspaceId = KeyspaceId(0x0102_0304);
@@ -76,7 +78,18 @@ pub fn all() -> Vec<(String, Message)> {
     add("gossip", vec![Message::Peer(PeerMessage::Gossip(Box::new(topology::gossip())))]);
     add("admin_request", admin::requests().into_iter().map(Message::Request).collect());
     add("admin_response", admin::responses().into_iter().map(Message::Response).collect());
+    add("change", changes::of_clients());
+    add("proposal", changes::of_peers().into_iter().map(Message::Peer).collect());
+    add("siblings", siblings::messages());
     named
+}
+
+fn request(body: RequestBody) -> Message {
+    Message::Request(Request { number: 34, time_left_ms: 1500, want_receipt: false, body })
+}
+
+fn response(body: ResponseBody) -> Message {
+    Message::Response(Response { number: 34, body, receipt: None })
 }
 
 fn hellos() -> Vec<Hello> {

@@ -6,7 +6,7 @@ use std::sync::Arc;
 
 use quorate_coordinator::{Liveness, Origin};
 use quorate_membership::Topology;
-use quorate_types::{KeyspaceId, Mono, NodeId, Now, Refusal, Timestamp};
+use quorate_types::{ConflictPolicy, KeyspaceId, Mono, NodeId, Now, Refusal, Timestamp};
 use quorate_wire::ChangeRefusedKind::{Conflict, Unavailable};
 use quorate_wire::{
     Admin, AdminReply, Change, ChangeRefused, ChangeReport, ClusterReport, GoalChange, Moves, Response,
@@ -139,7 +139,10 @@ impl Shard {
         id: u64,
         change: &Change,
     ) -> Result<(GoalChange, Topology), ChangeRefused> {
-        let newest = match change {
+        if matches!(change, Change::CreateKeyspace { settings, .. } if settings.conflict == Some(ConflictPolicy::Siblings)) {
+self.check_protocol("siblings").map_err(|why| Unavailable.because(why.to_string(), "then try again"))?;
+}
+let newest = match change {
             Change::CreateKeyspace { name, .. } => self.replica.store.newest_of(KeyspaceId::of_name(name)),
             _ => Timestamp(0),
         };

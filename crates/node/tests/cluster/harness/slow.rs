@@ -28,6 +28,9 @@ pub(super) fn target(body: &RequestBody) -> RequestTarget {
         RequestBody::Get { key, .. }
         | RequestBody::Put { key, .. }
         | RequestBody::Delete { key, .. }
+        | RequestBody::CausalGet { key, .. }
+        | RequestBody::CausalWrite { key, .. }
+        | RequestBody::Change { key, .. }
         | RequestBody::Expire { key, .. }
         | RequestBody::Explain { key, .. } => RequestTarget::Key(key.clone()),
         RequestBody::Truncate { .. } => RequestTarget::Truncation,

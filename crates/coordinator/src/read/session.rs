@@ -1,0 +1,100 @@
+//! Reads with a context: all replicas are asked, again and again, until their answers include what the client has seen.
+//!
+//! A replica that has purged up to a time has seen all writes up to then, even if it has no record of them.
+//!
+//! Source: Terry et al., Session Guarantees for Weakly Consistent Replicated Data (1994).
+
+use std::time::Duration;
+
+use quorate_types::{CausalContext, Mono, Record, Refusal, Siblings, Timestamp, mutant};
+use quorate_wire::{FullIf, ResponseBody};
+
+use super::task::{Phase, ReadTask};
+use super::{newest_sibling, read_outcome};
+use crate::context::Context;
+use crate::replicas::Members;
+use crate::slab::Slot;
+
+/// The bounds of the time between two requests to a replica. Between them it is as long as the read has taken.
+const DELAY_MIN: Duration = Duration::from_millis(2);
+const DELAY_MAX: Duration = Duration::from_millis(200);
+
+#[derive(Debug)]
+pub(super) struct Session {
+    pub(super) seen: CausalContext,
+    /// The latest purge among the answers.
+    pub(super) purged: Timestamp,
+    /// When the replicas are asked again, once they were found behind.
+    again: Option<Mono>,
+}
+
+impl Session {
+    pub(super) fn new(seen: CausalContext) -> Session {
+        Session { seen, purged: Timestamp(0), again: None }
+    }
+}
+
+impl ReadTask {
+    /// Whether the answers so far are behind the session. Then the replicas are asked again when that is due.
+    pub(super) fn waits_for_session(&mut self, context: &mut Context, slot: Slot) -> bool {
+        mutant!(SessionReadAsIs => return false);
+        let (now, is_behind) = (context.now.mono, !self.includes_seen(context));
+        let Some(session) = self.session.as_mut().filter(|_| is_behind) else { return false };
+        if session.again.is_none_or(|at| at <= now) {
+            let again = now + now.since(self.tracker.started).clamp(DELAY_MIN, DELAY_MAX);
+            context.counters().session_reads_waited += u64::from(session.again.replace(again).is_none());
+            context.wake(again, slot);
+            self.tracker.refusals.clear();
+            self.tracker.behind = Members::NONE;
+            for member in self.progress.alive.without(self.tracker.waiting).iter() {
+                self.ask(context, slot, member, FullIf::Session);
+            }
+        }
+        true
+    }
+
+    fn includes_seen(&self, context: &Context) -> bool {
+        let Some(Session { seen, purged, .. }) = self.session.as_deref() else { return true };
+        let Some(version) = seen.version().filter(|version| version.timestamp > *purged) else { return true };
+        let Some(record) = self.merged.newest() else { return false };
+        let is_complete = self.tracker.answered == self.tracker.quorum.replicas.all();
+        if seen.ranges().is_empty() {
+            // A later expiry may be on an older value, while another replica has the one that was seen.
+            return record.version >= version
+                || record.expiry.version == version
+                || (is_complete && record.newest() > version);
+        }
+        let truncated = context.shared.truncated.get(&self.keyspace).map_or(Timestamp(0), |mark| mark.0);
+        let held = Siblings::of(record.view()).context;
+        let pruned = if is_complete { held.pruned() } else { Timestamp(0) };
+        version.timestamp <= truncated
+            || (record.version >= version && held.covers(seen, truncated.max(*purged).max(pruned)))
+    }
+
+    pub(super) fn has_waited_for_session(&self) -> bool {
+        self.session.as_ref().is_some_and(|session| session.again.is_some())
+    }
+
+    pub(super) fn fail_session(&mut self, context: &mut Context) {
+        context.counters().session_reads_failed += 1;
+        self.respond_with(context, ResponseBody::Refused(Refusal::behind_session()));
+        self.phase = Phase::Over;
+    }
+
+    /// The answer if the read has a context, or the record has siblings.
+    pub(super) fn causal_answer(&self, context: &mut Context, newest: Option<Record>) -> ResponseBody {
+        let (wall_ms, mark) = (context.now.wall_ms, context.shared.truncated.get(&self.keyspace).copied());
+        let keyspace = context.shared.topology.keyspace(self.keyspace);
+        if self.session.is_none() || keyspace.is_none_or(|keyspace| !keyspace.policy().has_siblings()) {
+            let one = |record: Record| {
+                if record.view().has_siblings() { newest_sibling(&record, wall_ms, mark) } else { record }
+            };
+            return ResponseBody::Read(read_outcome(newest.map(one), wall_ms));
+        }
+        let mut siblings =
+            newest.map(|record| Siblings::of(record.view()).visible(wall_ms, mark)).unwrap_or_default();
+        siblings.context.set_key(self.keyspace, &self.key);
+        context.counters().sibling_reads += u64::from(siblings.values.len() > 1);
+        ResponseBody::Siblings(Box::new(siblings))
+    }
+}

@@ -1,0 +1,105 @@
+//! Issues the dots of writes in keyspaces with siblings.
+//!
+//! A dot comes with the range back to this actor's last dot of the key, so that the ranges of a key join into one. If that
+//! last dot is not known for certain, the range has only the new one, which is always correct.
+//!
+//! Invariants:
+//! - no dot is issued twice, whatever becomes of disk and records: each start is a new actor (riak_kv#679), and its dots
+//!   grow over all keys, so a key that was purged does not count anew;
+//! - a range contains no other write of its key, except purged ones.
+
+use std::collections::BTreeMap;
+use std::time::Duration;
+
+use bytes::Bytes;
+use quorate_types::{Actor, CausalContext, DotRange, Generation, KeyspaceId, Mono, NodeId, Now, PartitionId, Timestamp, Token, mutant, value_hash};
+
+/// How long a dot is remembered if its write does not arrive in the store.
+const IN_FLIGHT_FOR: Duration = Duration::from_secs(5);
+/// A clock that goes back further begins a new actor, so that dots stay close to the time.
+const CLOCK_BACK_MS_MAX: u64 = 5_000;
+
+pub(crate) type KeyOfDots = (Token, KeyspaceId, Bytes);
+
+/// A dot whose write was not seen in the store yet.
+#[derive(Clone, Copy, Debug)]
+struct InFlight {
+    range: DotRange,
+    /// `None`: it is a delete.
+    value_bytes: Option<u32>,
+    until: Mono,
+}
+
+/// The dots of one shard.
+#[derive(Debug)]
+pub(crate) struct Dots {
+    actor: Actor,
+    /// Its last dot; 0 before the first.
+    last: Timestamp,
+    in_flight: BTreeMap<KeyOfDots, Vec<InFlight>>,
+    /// Dots up to this one may be neither in the store nor in `in_flight`.
+    forgotten: BTreeMap<PartitionId, Timestamp>,
+}
+
+impl Dots {
+    pub(crate) fn new(node: NodeId, generation: Generation) -> Dots {
+        let actor = Actor { node, incarnation: generation.0 };
+        Dots { actor, last: Timestamp(0), in_flight: BTreeMap::new(), forgotten: BTreeMap::new() }
+    }
+
+    /// The lengths of the values in flight that neither context has.
+    pub(crate) fn unseen(&self, key: &KeyOfDots, contexts: [&CausalContext; 2]) -> impl Iterator<Item = usize> {
+        let all = self.in_flight.get(key).into_iter().flatten();
+        let unseen = all.filter(move |one| !contexts.iter().any(|context| context.contains(one.range.last())));
+        unseen.filter_map(|one| Some(one.value_bytes? as usize))
+    }
+
+    /// The next dot of a key, given the context that the store has and the one that the write has seen.
+    pub(crate) fn issue(&mut self, now: Now, key: KeyOfDots, [held, seen]: [&CausalContext; 2], value_bytes: Option<u32>) -> DotRange {
+        let known = || held.ranges().iter().chain(seen.ranges());
+        // An invented context would replace writes that are still to come.
+        let is_taken = known().any(|range| range.actor == self.actor && range.through > self.last);
+        if self.last == Timestamp(0) || self.last.wall_ms() > now.wall_ms + CLOCK_BACK_MS_MAX || is_taken {
+            // A wiped or restored disk may repeat a generation, but not with these times.
+            let start = [self.actor.incarnation, now.wall_ms, now.mono.0, key.0.0].map(u64::to_le_bytes);
+            (self.actor.incarnation, self.last) = (value_hash(start.as_flattened()), Timestamp(0));
+            self.forgotten.clear();
+        }
+        let mut through = Timestamp(self.last.0 + 1).max(Timestamp::from_parts(now.wall_ms, 0));
+        mutant!(DotsCountedAnew => (self.actor.incarnation, through) = (0, Timestamp(self.last.0 + 1)));
+        self.last = through;
+        let (actor, forgotten) = (self.actor, self.forgotten.get(&key.0.partition()).copied());
+        let in_flight = self.in_flight.entry(key).or_default();
+        mutant!(DotsInFlightForgotten => in_flight.clear());
+        let latest = in_flight.last().map(|one| one.range);
+        let own = held.ranges().iter().chain(&latest).filter(|range| range.actor == actor);
+        let before = own.map(|range| range.through).max().filter(|at| Some(*at) > forgotten && *at > held.pruned());
+        let counters = known().chain(&latest).filter(|range| range.actor.node == actor.node);
+        let counter = counters.map(|range| range.counter).max().unwrap_or(0).saturating_add(1);
+        let range = DotRange { actor, after: before.unwrap_or(Timestamp(through.0 - 1)), through, counter };
+        in_flight.retain(|one| one.value_bytes.is_some() && !seen.contains(one.range.last()));
+        in_flight.push(InFlight { range, value_bytes, until: now.mono + IN_FLIGHT_FOR });
+        range
+    }
+
+    /// The store has dropped records of a partition that may exist elsewhere.
+    pub(crate) fn forget(&mut self, partition: PartitionId) {
+        if self.last > Timestamp(0) {
+            self.forgotten.insert(partition, self.last);
+        }
+    }
+
+    /// Removes the dots that have arrived in the store, whose contexts `held` returns, and those that are overdue.
+    pub(crate) fn expire(&mut self, now: Mono, held: impl Fn(&KeyOfDots) -> CausalContext) {
+        self.in_flight.retain(|key, dots| {
+            let held = held(key);
+            let is_missing = |one: &InFlight| !held.contains(one.range.last());
+            if let Some(last) = dots.last().filter(|last| last.until <= now && is_missing(last)) {
+                let forgotten = self.forgotten.entry(key.0.partition()).or_default();
+                *forgotten = last.range.through.max(*forgotten);
+            }
+            dots.retain(|one| now < one.until && is_missing(one));
+            !dots.is_empty()
+        });
+    }
+}

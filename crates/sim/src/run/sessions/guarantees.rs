@@ -1,0 +1,162 @@
+//! What sessions and siblings guarantee, checked from the clients' requests and answers alone, without dots.
+//!
+//! - S1: a value is gone only if a write has seen it, or by expiry or truncation;
+//! - S2: a value that a write has seen is gone with that write;
+//! - S3: a session reads nothing older than it has read or written, and its writes are newer.
+//!
+//! A read must reflect what its session has seen; the last read, every acknowledged write that no lost disk explains.
+
+use std::collections::{BTreeMap, BTreeSet};
+
+use quorate_types::{Level, Version};
+
+use crate::plan::{RequestKind, SessionRequest};
+
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(super) enum Ending {
+    /// With success, as the event of this number.
+    Answered(u64),
+    /// Nothing was written.
+    Failed,
+    Unknown,
+}
+
+pub(super) struct Operation {
+    pub request: SessionRequest,
+    begun: u64,
+    pub ending: Ending,
+    pub is_retried: bool,
+    /// The version that it wrote, or the newest that it read.
+    pub version: Option<Version>,
+    /// What it read, by the id of the put.
+    pub values: BTreeMap<u64, Version>,
+    pub clock: BTreeSet<(usize, u64)>,
+}
+
+/// What happened to a key's keyspace and replicas.
+pub(super) struct Circumstances {
+    pub has_siblings: bool,
+    pub lost_disks: usize,
+    /// The fewest that the key ever had.
+    pub replicas: usize,
+    pub was_sloppy: bool,
+    pub truncated: Option<Version>,
+}
+
+impl Operation {
+    pub fn new(request: SessionRequest, begun: u64) -> Operation {
+        let (values, clock) = Default::default();
+        Operation { request, begun, ending: Ending::Unknown, is_retried: false, version: None, values, clock }
+    }
+
+    fn id(&self) -> u64 {
+        self.request.ask.id
+    }
+
+    fn what(&self) -> &RequestKind {
+        &self.request.ask.what
+    }
+
+    fn may_write(&self) -> bool {
+        self.ending != Ending::Failed && matches!(self.what(), RequestKind::Put { .. } | RequestKind::Delete)
+    }
+
+    fn expires(&self) -> bool {
+        matches!(self.what(), RequestKind::Put { ttl_ms: Some(_), .. })
+    }
+
+    fn precedes(&self, other: &Operation) -> bool {
+        matches!(self.ending, Ending::Answered(at) if at < other.begun)
+    }
+
+    /// The operations whose answers are in its context.
+    fn past<'a>(&self, all: &'a [Operation]) -> impl Iterator<Item = &'a Operation> {
+        let own = all.iter().filter(|one| one.request.ask.client == self.request.ask.client);
+        own.filter(|one| one.precedes(self) && *one.what() != RequestKind::Truncate)
+    }
+
+    fn has_seen(&self, write: &Operation, all: &[Operation]) -> bool {
+        self.past(all).any(|one| one.begun == write.begun || one.values.contains_key(&write.id()))
+    }
+
+    /// A delete without a context deletes what it finds.
+    fn may_replace(&self, put: &Operation, all: &[Operation]) -> bool {
+        let deletes_all = *self.what() == RequestKind::Delete && self.past(all).next().is_none();
+        self.may_write() && (self.has_seen(put, all) || (deletes_all && !self.precedes(put)))
+    }
+
+    fn is_durable(&self, circumstances: &Circumstances) -> bool {
+        let level = self.request.ask.level;
+        let copies = if circumstances.was_sloppy && level != Level::All {
+            Ok(1)
+        } else {
+            level.required(circumstances.replicas)
+        };
+        matches!(self.ending, Ending::Answered(_))
+            && copies.is_ok_and(|copies| copies > circumstances.lost_disks)
+    }
+}
+
+/// The first guarantee that the operations of a key break. The last one is a read at ALL after the faults.
+pub(super) fn broken(all: &[Operation], circumstances: &Circumstances) -> Option<String> {
+    all.iter().filter(|one| matches!(one.ending, Ending::Answered(_))).find_map(|one| {
+        let is_written =
+            |id: &u64| all.iter().any(|put| put.may_write() && put.id() == *id && !one.precedes(put));
+        let what = match one.what() {
+            _ if !one.values.keys().all(is_written) => {
+                Some("returns a value that nobody has written".to_owned())
+            }
+            RequestKind::Truncate => None,
+            RequestKind::Get if circumstances.has_siblings => wrong_siblings(one, all, circumstances),
+            _ => goes_back(one, all, circumstances),
+        };
+        Some(format!("#{} of client {} {}", one.id(), one.request.ask.client, what?))
+    })
+}
+
+fn goes_back(operation: &Operation, all: &[Operation], circumstances: &Circumstances) -> Option<String> {
+    let seen = operation.past(all).filter_map(|one| one.version).max()?;
+    let may_be_purged = |one: &Operation| {
+        one.may_write()
+            && (one.expires() || *one.what() == RequestKind::Delete)
+            && one.version.is_none_or(|it| it >= seen)
+    };
+    let is_right = if operation.may_write() {
+        operation.version > Some(seen)
+    } else {
+        // Once its partition is purged, a session no longer waits for a write that was lost with its disks.
+        operation.version >= Some(seen)
+            || circumstances.lost_disks > 0
+            || (operation.values.is_empty() && all.iter().any(may_be_purged))
+    };
+    (!is_right).then(|| format!("has {:?}, though its session had seen {seen} (S3)", operation.version))
+}
+
+fn wrong_siblings(read: &Operation, all: &[Operation], circumstances: &Circumstances) -> Option<String> {
+    let is_last = all.last().is_some_and(|last| last.begun == read.begun);
+    let must_reflect = |write: &Operation| {
+        let is_durable = write.is_durable(circumstances);
+        read.values.contains_key(&write.id())
+            || (is_last && is_durable)
+            || (read.has_seen(write, all) && (is_durable || circumstances.lost_disks == 0))
+    };
+    let writes = || all.iter().filter(|one| one.may_write() && !read.precedes(one));
+    writes().filter(|put| *put.what() != RequestKind::Delete).find_map(|put| {
+        if let Some(version) = read.values.get(&put.id()) {
+            if is_last && Some(*version) <= circumstances.truncated {
+                return Some(format!("returns #{}, which is truncated (S2)", put.id()));
+            }
+            // A retry may get a second dot.
+            let later =
+                writes().find(|later| !put.is_retried && later.has_seen(put, all) && must_reflect(later))?;
+            return Some(format!("returns #{}, which #{} has replaced (S2)", put.id(), later.id()));
+        }
+        let version =
+            all.iter().filter_map(|one| one.values.get(&put.id()).copied()).chain(put.version).min();
+        let may_be_gone = put.expires()
+            || version <= circumstances.truncated
+            || writes().any(|later| later.may_replace(put, all));
+        (must_reflect(put) && !may_be_gone)
+            .then(|| format!("lacks #{}, which no write has seen (S1)", put.id()))
+    })
+}
