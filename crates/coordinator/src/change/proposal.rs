@@ -1,7 +1,9 @@
 //! Computes what a round proposes, from what the replicas hold and the requests that wait.
 
 use quorate_types::{Expiry, NodeId, Record, Timestamp, Version, mutant};
-use quorate_wire::{Chain, ChainedRecord, Changed, CommandResult, MadeChange, Promise};
+use quorate_wire::{
+    Chain, ChainedRecord, Changed, Command, CommandResult, ExpiryRequest, MadeChange, Promise,
+};
 
 use super::commands::KeyState;
 use super::waiter::{ChangeKind, Waiter};
@@ -97,21 +99,26 @@ impl Draft {
                 ..Changed::default()
             })
         };
-        match waiter.change.kind {
-            _ if waiter.id.is_some_and(|id| id.timestamp <= chain.purged) => Earlier::Unknown,
-            ChangeKind::Put(version) if Some(version) <= chain.last_put => repeated(version, None),
-            ChangeKind::Change(Some(id)) => match chain.changes.iter().find(|made| made.id == id) {
-                Some(made) => repeated(made.version.unwrap_or(id), made.number),
-                None if id.timestamp <= chain.horizon.max(repeatable) => Earlier::Unknown,
-                None => Earlier::NotMade,
-            },
-            _ => Earlier::NotMade,
+        if waiter.id.is_some_and(|id| id.timestamp <= chain.purged) {
+            return Earlier::Unknown;
+        }
+        let Some(id) = waiter.change.kind.id() else { return Earlier::NotMade };
+        let is_put = matches!(waiter.change.kind, ChangeKind::Put(_));
+        // A put that keeps the expiry may have begun as a change, and then has not set `last_put`.
+        let keeps_expiry =
+            matches!(waiter.change.commands[..], [Command::Set { expiry: ExpiryRequest::Keep, .. }]);
+        match chain.changes.iter().find(|made| made.id == id) {
+            Some(made) => repeated(made.version.unwrap_or(id), made.number),
+            None if is_put && Some(id) <= chain.last_put => repeated(id, None),
+            None if is_put && !keeps_expiry => Earlier::NotMade,
+            None if id.timestamp <= chain.horizon.max(repeatable) => Earlier::Unknown,
+            None => Earlier::NotMade,
         }
     }
 
     fn run(&mut self, index: usize, waiter: &Waiter) -> Changed {
         let state = &mut self.state;
-        let results = waiter.change.commands.iter().map(|command| state.run(command)).collect();
+        let results = state.run_all(&waiter.change.commands);
         let is_written = std::mem::take(&mut state.is_written);
         self.writers |= u32::from(is_written) << index;
         if let ChangeKind::Put(version) = waiter.change.kind {

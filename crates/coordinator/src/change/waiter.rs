@@ -4,7 +4,7 @@ use bytes::Bytes;
 use quorate_types::{KeyspaceId, Level, Mono, ReadOutcome, Record, Refusal, Token, Version, WriteOutcome};
 use quorate_wire::{Changed, Command, CommandResult, ResponseBody};
 
-use super::commands::{bytes_of, is_unconditional};
+use super::commands::is_unconditional;
 use crate::context::Context;
 use crate::plan::NotServed;
 use crate::quorum::required_of;
@@ -49,6 +49,17 @@ pub enum ChangeKind {
     Read,
 }
 
+impl ChangeKind {
+    /// The version with which the request was sent to replicas before.
+    pub(super) fn id(self) -> Option<Version> {
+        match self {
+            ChangeKind::Change(id) | ChangeKind::Part(id) => id,
+            ChangeKind::Put(version) => Some(version),
+            ChangeKind::Read => None,
+        }
+    }
+}
+
 #[derive(Debug)]
 pub(super) struct Waiter {
     pub(super) change: ClientChange,
@@ -64,18 +75,14 @@ pub(super) struct Waiter {
 
 impl ClientChange {
     pub(super) fn bytes(&self) -> u64 {
-        (self.key.len() + self.commands.iter().map(bytes_of).sum::<usize>()) as u64
+        (self.key.len() + self.commands.iter().map(Command::bytes).sum::<usize>()) as u64
     }
 }
 
 impl Waiter {
     pub(super) fn new(context: &mut Context, change: ClientChange) -> Waiter {
         context.shared.load.enter(change.bytes());
-        let id = match change.kind {
-            ChangeKind::Change(id) | ChangeKind::Part(id) => id,
-            ChangeKind::Put(version) => Some(version),
-            ChangeKind::Read => None,
-        };
+        let id = change.kind.id();
         Waiter { change, started: context.now.mono, id, attempts: Vec::new(), result: None, round_trips: 0 }
     }
 
@@ -120,6 +127,9 @@ impl Waiter {
         let required = self.required(tracker);
         context.counters().changes_failed += 1;
         let body = match (self.change.kind, self.id, why) {
+            (ChangeKind::Read, _, &NotServed::Unavailable { required, alive }) => {
+                ResponseBody::Read(ReadOutcome::Unavailable { required, alive })
+            }
             (ChangeKind::Read, ..) => ResponseBody::Read(ReadOutcome::TimedOut { answered: 0, required }),
             (_, version @ Some(_), _) => {
                 context.counters().writes_indeterminate += 1;

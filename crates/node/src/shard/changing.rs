@@ -21,6 +21,11 @@ impl Shard {
             unreachable!("called for changes only")
         };
         let token = self.checked_key(&key)?;
+        if commands.len() > Command::PER_CHANGE_MAX {
+            let what =
+                format!("a change of more than {} commands (change_commands_max)", Command::PER_CHANGE_MAX);
+            return Err(Refusal::Unsupported { what });
+        }
         for command in &commands {
             if let Command::Set { value, .. } = command {
                 self.check_value(value.len())?;
