@@ -1,22 +1,23 @@
 //! The entry point: plans requests and passes events to the write, read, page and explain tasks.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, VecDeque};
 use std::sync::Arc;
 
 use bytes::Bytes;
 use quorate_membership::Topology;
 use quorate_ring::Ring;
-use quorate_types::{
+use quorate_types::{CausalContext, 
     BucketId, KeyspaceId, Level, Mono, NodeId, Now, ReadOutcome, Refusal, TruncationMark, Version,
     WriteOutcome, mutant,
 };
-use quorate_wire::{PageOutcome, ResponseBody};
+use quorate_wire::{ChainedRecord, PageOutcome, Promise, ReadResult, ResponseBody};
 
+use crate::change::{Changes, ClientChange};
 use crate::config::CoordinatorConfig;
 use crate::context::{Context, Shared, lost_members};
 use crate::counters::Counters;
 use crate::deadlines::Deadlines;
-use crate::effect::Effect;
+use crate::effect::{ChangeEffect, Effect};
 use crate::explain::Explains;
 use crate::latency::Latencies;
 use crate::limits::{HedgeBudget, Load};
@@ -25,8 +26,8 @@ use crate::plan::{NotServed, Operation, PlanError, PlanRequest, plan};
 use crate::query::Queries;
 use crate::read::Reads;
 use crate::request::{
-    ClientExplain, ClientPage, ClientRead, ClientWrite, Liveness, Origin, PageReply, ReadReply, StampHandle,
-    UnstampedWrite, WriteHandle,
+    ClientExplain, ClientPage, ClientRead, ClientWrite, Liveness, Origin, PageReply, ReadHandle, ReadReply,
+    StampHandle, UnstampedWrite, WriteHandle,
 };
 use crate::slab::{Kind, Slot};
 use crate::tracker::Tracker;
@@ -66,6 +67,7 @@ impl InFlight {
 pub struct Coordinator {
     shared: Shared,
     writes: Writes,
+    changes: Changes,
     queries: Queries,
     reads: Reads,
     pages: Pages,
@@ -92,11 +94,12 @@ impl Coordinator {
             hedges: HedgeBudget::default(),
             latencies: Latencies::default(),
             behind: BTreeMap::new(),
-            truncated: BTreeMap::new(),
+            truncated: BTreeMap::new(), change_effects: VecDeque::new(),
         };
         Coordinator {
             shared,
             writes: Writes::new(),
+            changes: Changes::new(),
             queries: Queries::new(Kind::Query),
             reads: Reads::new(Kind::Read),
             pages: Pages::new(Kind::Page),
@@ -119,14 +122,14 @@ impl Coordinator {
         let has_changed = |bucket: BucketId| topology.has_changed_since(&old, bucket);
         let mut context = Context { now, shared: &mut self.shared, out };
         self.writes.replan(&mut context, live, has_changed);
+        self.changes.replan(&mut context, live, has_changed);
         let reads = self.reads.withdraw(&mut context, has_changed);
         let pages = self.pages.withdraw(&mut context, has_changed);
         let queries = self.queries.withdraw(&mut context, has_changed);
         let withdrawn = reads.len() + pages.len() + queries.len();
         self.shared.load.unanswered -= withdrawn;
         self.shared.counters.requests_replanned += withdrawn as u64;
-        for read in reads {
-            self.start_read(now, live, read, out);
+        for (read, seen) in reads { self.start_causal_read(now, live, read, seen, out);
         }
         for page in pages {
             self.start_page(now, live, page, out);
@@ -134,6 +137,39 @@ impl Coordinator {
         for write in queries {
             self.start_unstamped_write(now, live, write, out);
         }
+    }
+
+    /// Starts a change, or queues it behind the others of its key.
+    pub fn start_change(
+        &mut self,
+        now: Now,
+        live: &impl Liveness,
+        change: ClientChange,
+        out: &mut Vec<Effect>,
+    ) {
+        self.changes.start(&mut Context { now, shared: &mut self.shared, out }, live, change);
+    }
+
+    /// The next action for a change. Any call may add some; they are carried out after its [`Effect`]s.
+#[inline]
+pub fn next_change_effect(&mut self) -> Option<ChangeEffect> { self.shared.change_effects.pop_front() }
+
+/// A replica's answer to [`ChangeEffect::Propose`].
+    pub fn on_propose_reply(
+        &mut self,
+        now: Now,
+        live: &impl Liveness,
+        (from, handle): (NodeId, ReadHandle),
+        result: Result<Promise, Refusal>,
+        out: &mut Vec<Effect>,
+    ) {
+        self.changes.on_reply(
+            &mut Context { now, shared: &mut self.shared, out },
+            live,
+            handle.slot(),
+            from,
+            result,
+        );
     }
 
     /// Starts a write: sends it to all live replicas and emits hints for the others.
@@ -184,14 +220,7 @@ impl Coordinator {
         write: UnstampedWrite,
         out: &mut Vec<Effect>,
     ) {
-        let request = PlanRequest {
-            keyspace: write.keyspace,
-            partition: write.token.partition(),
-            level: write.level,
-            operation: Operation::Write,
-            deadline: write.deadline,
-            bytes: write.bytes(),
-        };
+        let request = PlanRequest::of_write(&write);
         let mut context = Context { now, shared: &mut self.shared, out };
         self.writes.evict_stragglers(&mut context, request.bytes);
         match plan(&context, live, &request) {
@@ -206,7 +235,15 @@ impl Coordinator {
         }
     }
 
-    /// The result of an [`Effect::Stamp`]: a version larger than `above` and than all that the clock issued before,
+    /// Whether a write could start now. If not, it is answered as by [`Self::start_write`].
+pub fn admits_write(&mut self, now: Now, live: &impl Liveness, write: &UnstampedWrite, out: &mut Vec<Effect>) -> bool {
+let mut context = Context { now, shared: &mut self.shared, out };
+self.writes.evict_stragglers(&mut context, write.bytes());
+let planned = plan(&context, live, &PlanRequest::of_write(write));
+planned.map_err(|why| context.refuse_unserved(write.origin, why, declined_write)).is_ok()
+}
+
+/// The result of an [`Effect::Stamp`]: a version larger than `above` and than all that the clock issued before,
     /// or the reason why there is none.
     pub fn on_stamp(
         &mut self,
@@ -218,6 +255,7 @@ impl Coordinator {
         let (mut context, slot) = (Context { now, shared: &mut self.shared, out }, handle.slot());
         match slot.kind() {
             Some(Kind::Write) => self.writes.on_stamp(&mut context, live, slot, stamp),
+            Some(Kind::ChangePhase) => self.changes.on_stamp(&mut context, live, slot, stamp),
             _ => self.queries.on_stamp(&mut context, live, slot, stamp, &mut self.writes),
         }
     }
@@ -226,6 +264,12 @@ impl Coordinator {
     ///
     /// Answered at once, with nothing sent: as [`Self::start_write`].
     pub fn start_read(&mut self, now: Now, live: &impl Liveness, read: ClientRead, out: &mut Vec<Effect>) {
+self.start_causal_read(now, live, read, None, out);
+}
+
+/// With a context, the read goes on until the replicas have what was `seen`, and is answered with all siblings.
+#[inline]
+pub fn start_causal_read(&mut self, now: Now, live: &impl Liveness, read: ClientRead, seen: Option<Box<CausalContext>>, out: &mut Vec<Effect>) {
         let request = PlanRequest {
             keyspace: read.keyspace,
             partition: read.token.partition(),
@@ -237,7 +281,7 @@ impl Coordinator {
         let mut context = Context { now, shared: &mut self.shared, out };
         self.writes.evict_stragglers(&mut context, request.bytes);
         match plan(&context, live, &request) {
-            Ok(plan) => self.reads.start(&mut context, live, read, &plan),
+            Ok(plan) => self.reads.start(&mut context, live, read, seen, &plan),
             Err(why) => context.refuse_unserved(read.origin, why, |declined| {
                 ResponseBody::Read(match declined {
                     NotServed::Rejected(reason) => ReadOutcome::Rejected { reason },
@@ -308,6 +352,7 @@ impl Coordinator {
             Kind::Read => self.reads.get(slot).map(|task| task.tracker.origin),
             Kind::Explain => self.explains.get(slot).map(|task| task.tracker.origin),
             Kind::Page => self.pages.get(slot).map(|task| task.tracker.origin),
+            Kind::Change | Kind::ChangePhase => None,
             Kind::Query => self.queries.get(slot).map(|task| task.tracker.origin),
         }
     }
@@ -342,6 +387,21 @@ impl Coordinator {
         match slot.kind() {
             Some(Kind::Read) => self.reads.on_reply(&mut context, live, reply),
             Some(Kind::Explain) => self.explains.on_reply(&mut context, reply),
+            Some(Kind::ChangePhase) => {
+                let held = match reply.result {
+                    ReadResult::Record(record) => Ok(ChainedRecord { record, chain: None }),
+                    ReadResult::Chained(held) => Ok(*held),
+                    ReadResult::Refused(why) => Err(why),
+                    ReadResult::Digest(_) | ReadResult::Purged(_) => return,
+                };
+                self.changes.on_reply(
+                    &mut context,
+                    live,
+                    slot,
+                    reply.from,
+                    held.map(|held| Promise { held, ..Promise::default() }),
+                );
+            }
             Some(Kind::Query) => self.queries.on_reply(&mut context, reply),
             _ => context.counters().answers_stale += 1,
         }
@@ -364,6 +424,7 @@ impl Coordinator {
     /// Writes to it are reported one by one ([`Self::on_write_result`]). O(reads and first phases in flight).
     pub fn on_peer_down(&mut self, now: Now, live: &impl Liveness, node: NodeId, out: &mut Vec<Effect>) {
         let mut context = Context { now, shared: &mut self.shared, out };
+        self.changes.on_peer_down(&mut context, live, node);
         self.queries.on_peer_down(&mut context, node);
         self.reads.on_peer_down(&mut context, live, node);
         self.pages.on_peer_down(&mut context, live, node);
@@ -382,7 +443,8 @@ impl Coordinator {
                 Some(Kind::Explain) => self.explains.on_timer(&mut context, slot),
                 Some(Kind::Page) => self.pages.on_timer(&mut context, live, slot),
                 Some(Kind::Query) => self.queries.on_timer(&mut context, slot),
-                None => {}
+                Some(Kind::Change) => self.changes.on_timer(&mut context, live, slot),
+                Some(Kind::ChangePhase) | None => {}
             }
         }
         self.due = due;

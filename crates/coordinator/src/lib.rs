@@ -96,6 +96,7 @@
 
 #![forbid(unsafe_code)]
 
+mod change;
 mod config;
 mod context;
 mod coordinator;
@@ -119,10 +120,11 @@ mod tracker;
 mod truncation;
 mod write;
 
+pub use change::{ChangeKind, ClientChange};
 pub use config::{CoordinatorConfig, HedgePolicy};
 pub use coordinator::{Coordinator, InFlight};
 pub use counters::Counters;
-pub use effect::{Effect, IfBehind, PageAsk};
+pub use effect::{ChangeEffect, Effect, IfBehind, PageAsk};
 pub use limits::Load;
 pub use quorate_types::{KeyspacePolicy, ReadRepairPolicy};
 pub use request::{

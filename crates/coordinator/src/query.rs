@@ -216,7 +216,9 @@ impl QueryTask {
         let Some(member) = self.tracker.receive(context, from) else { return false };
         let newest = match result {
             ReadResult::Record(record) => record.as_ref().map(Record::newest),
-            ReadResult::Digest(digest) => Some(digest.newest()),
+            ReadResult::Chained(held) => held.record.as_ref().map(Record::newest),
+            ReadResult::Purged(held) => held.0.record.as_ref().map(Record::newest),
+ReadResult::Digest(digest) => Some(digest.newest()),
             ReadResult::Refused(reason) => {
                 self.tracker.on_refusal(member, reason);
                 return true;

@@ -43,12 +43,15 @@ use traces::Traces;
 use transfers::Transfers;
 
 mod agreement;
+mod causal;
+mod changing;
 mod connections;
 mod handover;
 mod hints;
 mod local;
 mod peer;
 mod progress;
+mod promises;
 mod purging;
 mod queues;
 mod read_first;
@@ -56,16 +59,19 @@ mod repair_view;
 mod repairing;
 mod requests;
 mod route;
+mod siblings;
 mod slow_requests;
 mod stamping;
 mod topology;
 mod traces;
 mod transfers;
 mod truncating;
+mod voting;
 
 pub use agreement::AgreementStart;
 pub use queues::Queue;
 pub use topology::{ActiveTopology, ShardUpdate, TopologyUpdate};
+pub(crate) use voting::PendingVote;
 
 /// One shard of one replica.
 pub struct Shard {
@@ -80,7 +86,9 @@ pub struct Shard {
     peers: Peers,
     clients: Clients,
     hints: Hints,
-    purges: Purges,
+    promises: promises::Promises,
+    siblings: siblings::SiblingWrites,
+purges: Purges,
     repair: Repair,
     transfers: Transfers,
     handover: Handover,
@@ -159,7 +167,7 @@ impl Shard {
         let limits = &config.limits;
         mutant!(ClockGoesBack => clock_start = Timestamp(0));
         let mut coordinator =
-            Coordinator::with_topology(config.coordinator.clone(), Arc::clone(&active.topology));
+            Coordinator::with_topology(config.for_coordinator(), Arc::clone(&active.topology));
         store.truncations().for_each(|(keyspace, mark)| coordinator.on_truncated(keyspace, mark));
         let sweep_due = store.is_sweeping().then_some(Mono(0));
         let truncations = Truncations::new(sweep_due);
@@ -185,7 +193,9 @@ impl Shard {
                 pending: 0,
                 results: Vec::new(),
             },
-            purges: Purges::new(store.seals().map(|mark| mark.through).max().unwrap_or_default()),
+            promises: promises::Promises::default(),
+            siblings: siblings::SiblingWrites::new(&config),
+purges: Purges::new(store.seals().map(|mark| mark.through).max().unwrap_or_default()),
             transfers: Transfers::default(),
             handover: Handover::default(),
             repair: Repair::new(config.node, config.repair),
@@ -262,7 +272,9 @@ impl Shard {
         self.carry_out(now, out);
         self.continue_truncations(now, out);
         self.continue_agreement(now, out);
-        // Both may have released pages that were held back.
+        self.poll_promises(now, out);
+self.issue_unanswered_dots(now, out);
+        // These may have released pages that were held back, or begun changes.
         self.carry_out(now, out);
         self.answer_reads(now, out);
         self.poll_hints(now, out);
@@ -292,6 +304,8 @@ impl Shard {
             self.truncations.next_timer(),
             self.next_agreement(),
             hints,
+            self.next_promise(),
+self.siblings.unanswered.first().map(|_| Mono(0)),
             self.next_purge(),
             self.next_repair(),
             self.next_transfer(),
@@ -320,7 +334,7 @@ impl Shard {
     /// Whether the shard is draining and has no client request and no unsaved hint in flight; with
     /// [`Drain::All`], no log record either.
     pub fn quiescent(&self) -> bool {
-        let clients_idle = self.clients.parked.is_empty()
+        let clients_idle = self.clients.parked.is_empty() && self.siblings.waiting.is_empty()
             && self.coordinator.in_flight().is_idle()
             && self.truncations.len() == 0
             && self.hints.pending == 0;
@@ -352,7 +366,7 @@ impl Shard {
         let is_of_stand_in = |id: KeyspaceId| topology.keyspace(id.for_stand_ins()).is_some();
         let is_dropped =
             |id: KeyspaceId| [id, id.for_stand_ins()].iter().any(|id| topology.dropped().contains(id));
-        let is_shown = |id| !is_of_stand_in(id) && !is_dropped(id);
+        let is_shown = |id| !is_of_stand_in(id) && !is_dropped(id) && self.keyspace_of_votes(id).is_none();
         let of_stand_in = store.stats().filter(|(id, _)| is_of_stand_in(*id));
         ShardStatus {
             keyspaces: store.stats().filter(|(id, _)| is_shown(*id)).collect(),
@@ -381,11 +395,13 @@ impl Shard {
         let mut settled = std::mem::take(&mut self.scratch.settled);
         let mut lost = Vec::new();
         for (_, link) in self.links.all_outbound() {
-            // The coordinator has its own deadline; anti-entropy has none.
+            // The coordinator has its own deadline; the others have none.
             for read in link.expire(now.mono, &mut settled) {
-                if let ReadKind::Repair(ticket) = read.kind {
-                    self.repair.machine.on_unanswered(ticket);
-                }
+                match read.kind {
+ReadKind::Repair(ticket) => self.repair.machine.on_unanswered(ticket),
+ReadKind::Dot(number) => self.siblings.unanswered.push(number),
+_ => {}
+}
             }
             lost.extend(settled.drain(..).map(|write| (link.node(), write)));
         }
@@ -399,6 +415,7 @@ impl Shard {
         }
         self.clients.sessions.on_tick(now.mono);
         self.measure_load(now.mono);
+self.expire_dots(now);
         self.clear_recreated(out);
         self.topology.is_report_due = true;
     }

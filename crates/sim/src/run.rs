@@ -3,6 +3,7 @@
 //!
 //! A failed `assert!` of the code under test is caught and reported as a violation, with the plan.
 
+mod atomic;
 mod checks;
 mod conditions;
 mod disks;
@@ -12,6 +13,7 @@ mod quiesce;
 mod recorder;
 mod report;
 mod requests;
+mod sessions;
 
 use std::cell::Cell;
 use std::collections::{BTreeMap, BTreeSet};
@@ -36,6 +38,8 @@ struct Run<'a> {
     plan: Plan,
     cluster: Cluster,
     recorder: Recorder,
+    atomic: atomic::AtomicKeys,
+    sessions: sessions::Sessions,
     operator: operator::Operator,
     observer: Option<&'a mut dyn Observer>,
     tally: Tally,
@@ -146,6 +150,8 @@ impl<'a> Run<'a> {
             operator: operator::Operator::new(Arc::clone(cluster.topology())),
             cluster,
             recorder,
+            atomic: atomic::AtomicKeys::default(),
+            sessions: sessions::Sessions::default(),
             observer,
             tally: Tally::new(),
             violations: Vec::new(),
@@ -170,6 +176,7 @@ impl<'a> Run<'a> {
     }
 
     fn run(&mut self) {
+        self.find_atomic_keys();
         let mut later = Duration::ZERO;
         for step in self.plan.steps.clone() {
             self.run_to(self.begin + Duration::from_millis(step.at_ms) + later);
@@ -177,6 +184,7 @@ impl<'a> Run<'a> {
                 Action::Fault(fault) => self.fault(fault),
                 Action::Ask(request) => self.request(request),
                 Action::Change { by, what } => self.change(*by, what),
+                Action::Session(request) => self.session_request(request),
                 Action::Again(id) => self.duplicate(*id),
                 Action::Until { wanted, within_ms } => later += self.wait_until(wanted, *within_ms),
                 Action::Throughout { wanted, for_ms } => later += self.check_throughout(wanted, *for_ms),

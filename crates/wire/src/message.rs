@@ -58,6 +58,8 @@ kinds! {
     Gossip = 29,
     Topology = 30,
     Vote = 31,
+    Propose = 36, ProposeReply = 37,
+    IssueDot = 38, DotIssued = 39,
     Truncate = 40, Truncated = 41,
 }
 

@@ -7,10 +7,10 @@
 //!   configuration may be lower and is the node's to check.
 
 use bytes::Bytes;
-use quorate_types::{AsOf, BucketId, KeyspaceId, Level, PageStart, PartitionId, Version};
+use quorate_types::{CausalContext, AsOf, BucketId, KeyspaceId, Level, PageStart, PartitionId, Version};
 use serde::{Deserialize, Serialize};
 
-use crate::{Admin, Outline};
+use crate::{Admin, Command, Outline};
 
 /// The requested expiry of a value.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Hash, Serialize, Deserialize)]
@@ -148,4 +148,43 @@ pub enum RequestBody<B = Bytes> {
     },
     /// Shows or changes members and keyspaces. For shard 0; needs [`PROTOCOL_TOPOLOGY`](crate::PROTOCOL_TOPOLOGY).
     Admin(Box<Admin>),
+    /// Runs commands on one key, atomically and linearizably. Needs [`PROTOCOL_CHANGES`](crate::PROTOCOL_CHANGES).
+    Change {
+        /// The keyspace.
+        keyspace: KeyspaceId,
+        /// The key.
+        key: B,
+        /// The commands, in order.
+        commands: Vec<Command>,
+        /// The version in the indeterminate answer to an earlier attempt, if this is a retry.
+        id: Option<Version>,
+    },
+/// A get that returns nothing older than `context`, and all siblings. Needs [`PROTOCOL_CHANGES`](crate::PROTOCOL_CHANGES).
+CausalGet {
+/// The keyspace.
+keyspace: KeyspaceId,
+/// The key.
+key: B,
+/// How many replicas must answer.
+level: Option<Level>,
+/// What the client has seen of the key.
+context: Box<CausalContext>,
+},
+/// A put or delete that replaces what `context` has seen. Needs [`PROTOCOL_CHANGES`](crate::PROTOCOL_CHANGES).
+CausalWrite {
+/// The keyspace.
+keyspace: KeyspaceId,
+/// The key.
+key: B,
+/// The value; `None` deletes.
+value: Option<B>,
+/// How many replicas must have it on disk.
+level: Option<Level>,
+/// When the value expires.
+expiry: ExpiryRequest,
+/// The version of the first attempt, if this is a retry.
+version: Option<Version>,
+/// What the client has seen of the key.
+context: Box<CausalContext>,
+},
 }

@@ -1,10 +1,10 @@
 //! Responses to clients.
 
 use bytes::Bytes;
-use quorate_types::{ReadOutcome, Receipt, Record, Refusal, Timestamp, WriteOutcome};
+use quorate_types::{CausalContext, Siblings, ReadOutcome, Receipt, Record, Refusal, Timestamp, WriteOutcome};
 use serde::{Deserialize, Serialize};
 
-use crate::{AdminReply, Explanation, NodeStatus, Outlined, RepairView, RingView};
+use crate::{AdminReply, Changed, Explanation, NodeStatus, Outlined, RepairView, RingView};
 
 /// The answer to one request. Exactly one is sent per request, in no particular order.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
@@ -45,6 +45,17 @@ pub enum ResponseBody {
     },
     /// To an admin request.
     Admin(Box<AdminReply>),
+    /// To a change that was decided.
+    Changed(Box<Changed>),
+/// To a causal get in a keyspace with siblings, unless it failed.
+Siblings(Box<Siblings>),
+/// To a causal write in a keyspace with siblings, unless it failed.
+SiblingWritten {
+/// Always [`WriteOutcome::Written`].
+outcome: WriteOutcome,
+/// The context of the request with this write. It has no sibling that the client has not seen.
+context: Box<CausalContext>,
+},
 }
 
 /// The outcome of a page read.

@@ -1,16 +1,17 @@
 //! One write, from its version to the last replica's result.
 
 use quorate_types::{
-    BucketId, KeyedRecord, Level, Mono, NodeId, Refusal, Timestamp, Version, WriteOutcome, mutant,
+    BucketId, KeyedRecord, Level, Mono, NodeId, Refusal, Siblings, Timestamp, Version, WriteOutcome, mutant,
 };
-use quorate_wire::{Purpose, ResponseBody};
+use quorate_wire::{Command, Condition, ExpiryRequest, Purpose, ResponseBody};
 
 use super::WriteResult;
+use crate::change::{ChangeKind, ClientChange};
 use crate::context::Context;
 use crate::effect::Effect;
 use crate::plan::{Operation, Plan, choose_replicas};
 use crate::replicas::Members;
-use crate::request::{Attempt, ClientWrite, Liveness, WriteHandle};
+use crate::request::{Attempt, ClientWrite, Liveness, RecordPart, WriteHandle};
 use crate::slab::Slot;
 use crate::slow::RequestTarget;
 use crate::tracker::Tracker;
@@ -45,6 +46,7 @@ enum IfNewer {
 const RESTAMPS_MAX: u8 = 8;
 
 #[derive(Debug)]
+#[expect(clippy::struct_excessive_bools, reason = "they are independent")]
 pub(crate) struct WriteTask {
     pub(crate) tracker: Tracker,
     /// The version of the write; the record may carry an older one for the part that it does not change.
@@ -63,6 +65,7 @@ pub(crate) struct WriteTask {
     doubtful: bool,
     /// Whether it was sent before, with another version or by another plan.
     is_resent: bool,
+    wants_context: bool,
 }
 
 impl WriteTask {
@@ -87,6 +90,7 @@ impl WriteTask {
             missed: Members::NONE,
             doubtful: write.attempt == Attempt::Retry,
             is_resent: false,
+            wants_context: matches!(write.part, RecordPart::Siblings { wants_context: true, .. }),
         }
     }
 
@@ -115,6 +119,44 @@ impl WriteTask {
         let newest_ms = self.newest_ms.filter(|_| restamps && self.phase == Phase::Open)?;
         self.phase = Phase::Stamping;
         Some(Version::new(Timestamp::from_parts(newest_ms, u16::MAX), NodeId(u32::MAX)))
+    }
+
+    /// Whether it must continue as a change. At ONE, which a change makes less available, that is the last way.
+    #[inline]
+    pub(super) fn is_outbid(&self, now: Mono) -> bool {
+        self.tracker.refusals.iter().any(|(_, why)| matches!(why, Refusal::Promised { .. }))
+            && self.phase == Phase::Open
+            && now < self.deadline
+            && !self.tracker.is_met()
+            && (self.tracker.quorum.required > 1 || !self.tracker.can_be_met())
+    }
+
+    pub(super) fn into_change(self) -> ClientChange {
+        let KeyedRecord { keyspace, token, key, record } = self.write;
+        let expiry = record.expiry.at_ms.map_or(ExpiryRequest::Never, ExpiryRequest::AtMs);
+        let (condition, put) = (Condition::Always, ChangeKind::Put(self.stamp));
+        let (command, kind) = match record.value {
+            None => (Command::Delete(condition), put),
+            Some(_) if record.version != self.stamp => {
+                (Command::Expire(expiry), ChangeKind::Part(Some(self.stamp)))
+            }
+            Some(value) if record.expiry.version == self.stamp => {
+                (Command::Set { value, expiry, condition }, put)
+            }
+            Some(value) => (Command::Set { value, expiry: ExpiryRequest::Keep, condition }, put),
+        };
+        let (origin, want_receipt) = (self.tracker.origin, self.tracker.has_receipt());
+        ClientChange {
+            origin,
+            keyspace,
+            key,
+            token,
+            commands: vec![command],
+            kind,
+            level: self.level,
+            deadline: self.deadline,
+            want_receipt,
+        }
     }
 
     pub(super) fn is_stamping(&self) -> bool {
@@ -155,6 +197,11 @@ impl WriteTask {
     /// The same write with a new timestamp. The old one may still be read from a replica.
     pub(super) fn restamped(mut self, stamp: Version) -> WriteTask {
         let record = &mut self.write.record;
+        if record.view().has_siblings() {
+            let mut siblings = Siblings::of(record.view());
+            siblings.values.iter_mut().for_each(|sibling| sibling.version = stamp);
+            *record = siblings.into_record(stamp);
+        }
         for part in [&mut record.version, &mut record.expiry.version] {
             if *part == self.stamp {
                 *part = stamp;
@@ -262,6 +309,9 @@ impl WriteTask {
 
     fn refused_by(&mut self, context: &mut Context, member: u8, reason: Refusal) {
         context.counters().write_refusals += 1;
+        if let Refusal::Promised { version } = reason {
+            mutant!(RefusedPutRestamped => return (self.newest_ms, self.if_newer) = (Some(version.timestamp.wall_ms()), IfNewer::Restamp(1)));
+        }
         if let Refusal::ClockBehind { newest_ms, .. } = reason {
             // A hint would not help: it has something newer. It may have applied one part of the record, value or expiry.
             self.newest_ms = self.newest_ms.max(Some(newest_ms));
@@ -328,7 +378,29 @@ impl WriteTask {
         }
         let receipt =
             self.tracker.finish(context, self.write.keyspace, || RequestTarget::Key(self.write.key.clone()));
-        context.answer(self.tracker.origin, ResponseBody::Write(outcome), receipt);
+        let body = if self.write.record.view().has_siblings() {
+            self.sibling_answer(outcome)
+        } else {
+            ResponseBody::Write(outcome)
+        };
+        context.answer(self.tracker.origin, body, receipt);
+    }
+
+    #[cold]
+    fn sibling_answer(&self, mut outcome: WriteOutcome) -> ResponseBody {
+        let mut written = Siblings::of(self.write.record.view());
+        written.prune();
+        let Siblings { values, mut context } = written;
+        if let WriteOutcome::Written { expires_at_ms, .. }
+        | WriteOutcome::Indeterminate { expires_at_ms, .. } = &mut outcome
+        {
+            *expires_at_ms = values.first().and_then(|sibling| sibling.expires_at_ms);
+        }
+        if !(self.wants_context && self.tracker.is_met()) {
+            return ResponseBody::Write(outcome);
+        }
+        context.set_key(self.write.keyspace, &self.write.key);
+        ResponseBody::SiblingWritten { outcome, context: Box::new(context) }
     }
 
     /// Whether exactly this many replicas answered, all with `too late`, the only time that it was sent.
@@ -350,7 +422,7 @@ impl WriteTask {
         let nowhere = self.is_too_late_for(usize::from(replicas))
             || (self.tracker.waiting.is_empty() && !self.may_exist());
         match self.tracker.refusals.first().filter(|_| nowhere) {
-            Some((_, reason)) => WriteOutcome::Rejected { reason: reason.clone() },
+            Some((_, reason)) => WriteOutcome::Rejected { reason: reason.clone().for_older() },
             None => WriteOutcome::Indeterminate { acked, required, version: Some(version), expires_at_ms },
         }
     }

@@ -12,7 +12,7 @@ use quorate_types::limits::VALUE_BYTES_MAX;
 use quorate_types::{
     BucketId, KeyedRecord, KeyspaceId, Mono, NodeId, Now, PartitionId, Refusal, crash_point, mutant, rarely,
 };
-use quorate_wire::{Acks, PageResult, PeerMessage, Purpose, ReadResult, WriteBatch};
+use quorate_wire::{DotRequest, Acks, PageResult, PeerMessage, Purpose, ReadResult, WriteBatch};
 
 use super::Shard;
 use super::local::{LocalPage, LocalRead, ReplyTo};
@@ -58,7 +58,25 @@ impl Shard {
             PeerMessage::PageReply { id, result } => {
                 self.on_read_response(now, link, id, Answer::Page(result), out);
             }
-            PeerMessage::Compared { id, result } => {
+            PeerMessage::ProposeReply { id, result } => {
+                if let Some(outbound) = self.links.outbound(link)
+                    && let Some(ReadKind::Proposal(handle)) = outbound.on_read_answered(id)
+                {
+                    self.coordinator.on_propose_reply(
+                        now,
+                        &self.peers,
+                        (outbound.node(), handle),
+                        *result,
+                        &mut self.scratch.effects,
+                    );
+                }
+            }
+            PeerMessage::DotIssued { id, result } => {
+if let Some(ReadKind::Dot(number)) = self.links.outbound(link).and_then(|it| it.on_read_answered(id)) {
+self.on_dot(now, number, *result, out);
+}
+}
+PeerMessage::Compared { id, result } => {
                 self.on_read_response(now, link, id, Answer::Compared(result), out);
             }
             PeerMessage::Outlined { id, result } => {
@@ -113,8 +131,7 @@ impl Shard {
                     }
                     Err(why) => {
                         self.refuse_span(span, &why);
-                        let result = ReadResult::Refused(why);
-                        out.sends.push((link, PeerMessage::ReadReply { id, result }));
+                        out.sends.push((link, PeerMessage::ReadReply { id, result: ReadResult::Refused(why) }));
                     }
                 }
             }
@@ -134,7 +151,9 @@ impl Shard {
                 let checked = self.check_peer_request(tag, keyspace, partition, time_left_ms);
                 self.on_page_request(now, link, id, ask, checked, out);
             }
-            PeerMessage::Compare(compare) => self.on_compare(now, link, &compare, out),
+            PeerMessage::Propose { .. } => self.on_propose(now, link, message, out),
+            PeerMessage::IssueDot { id, request } => self.on_issue_dot(now, (link, id), *request, out),
+PeerMessage::Compare(compare) => self.on_compare(now, link, &compare, out),
             PeerMessage::Outline(request) => self.on_outline(now, link, *request, out),
             PeerMessage::Truncate { keyspace, mark, time_left_ms } => {
                 self.on_truncate(now, link, keyspace, mark, time_left_ms, out);
@@ -182,7 +201,12 @@ impl Shard {
         }
     }
 
-    fn on_acks(&mut self, now: Now, link: LinkId, acks: Acks) {
+    fn on_issue_dot(&mut self, now: Now, (link, id): (LinkId, u64), request: DotRequest, out: &mut Effects) {
+let result = Box::new(self.issue_dot(now, request));
+out.sends.push((link, PeerMessage::DotIssued { id, result }));
+}
+
+fn on_acks(&mut self, now: Now, link: LinkId, acks: Acks) {
         let mut settled = std::mem::take(&mut self.scratch.settled);
         if let Some(outbound) = self.links.outbound(link) {
             let from = outbound.node();
@@ -202,7 +226,7 @@ impl Shard {
         let effects = &mut self.scratch.effects;
         match (outbound.on_read_answered(id), answer) {
             (Some(ReadKind::Key(handle)), Answer::Read(result)) => {
-                self.coordinator.on_read_reply(now, &self.peers, ReadReply { from, handle, result }, effects);
+                self.pass_read_reply(now, ReadReply { from, handle, result });
             }
             (Some(ReadKind::Page(handle)), Answer::Page(result)) => {
                 self.coordinator.on_page_reply(now, &self.peers, PageReply { from, handle, result }, effects);
@@ -300,6 +324,7 @@ impl Shard {
         if matches!(purpose, Purpose::Write | Purpose::StandIn) {
             self.check_stamp(now, peer, write.record.version)?;
         }
+        self.check_promise(write, *purpose)?;
         self.should_log(now, write, *purpose)
     }
 
@@ -307,7 +332,7 @@ impl Shard {
     fn check_size(&self, mutation: &Mutation) -> Result<(), Refusal> {
         let bytes = mutation.write.record.value.as_ref().map_or(0, bytes::Bytes::len);
         match mutation.purpose {
-            Purpose::Write | Purpose::StandIn => self.check_value(bytes),
+            Purpose::Write | Purpose::StandIn if !mutation.write.record.view().has_siblings() => self.check_value(bytes),
             _ if bytes > VALUE_BYTES_MAX => {
                 Err(Refusal::ValueTooLarge { bytes: bytes as u64, bytes_max: VALUE_BYTES_MAX as u64 })
             }
@@ -315,7 +340,7 @@ impl Shard {
         }
     }
 
-    fn check_share(&mut self, bytes: usize) -> Result<(), Refusal> {
+    pub(super) fn check_share(&mut self, bytes: usize) -> Result<(), Refusal> {
         let limits = &self.config.limits;
         if self.replica.peer_writes >= limits.peer_requests_max || rarely!("peer.overloaded") {
             self.counters.limit_peer_requests += 1;

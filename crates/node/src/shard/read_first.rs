@@ -12,9 +12,9 @@
 //!   from a fast clock;
 //! - nothing is written unless the read succeeded, and each request gets exactly one answer.
 
-use quorate_coordinator::{ClientRead, Origin, RecordPart};
+use quorate_coordinator::{ClientRead, Origin, ReadReply, RecordPart, Tag};
 use quorate_types::{Level, Now, ReadOutcome, Refusal, SessionId, WriteOutcome};
-use quorate_wire::{ExpiryRequest, ResponseBody};
+use quorate_wire::{ExpiryRequest, ReadResult, ResponseBody};
 
 use super::Shard;
 use super::requests::PendingWrite;
@@ -28,10 +28,9 @@ impl Shard {
     pub(super) fn read_first(&mut self, now: Now, pending: PendingWrite, level: Option<Level>) {
         let write = &pending.write;
         self.counters.reads_first += 1;
-        self.clients.read_first_number += 1;
-        let number = self.clients.read_first_number;
+        let origin = self.internal_origin(write.origin.tag);
         let read = ClientRead {
-            origin: Origin { connection: OURS, session: SessionId::NONE, number, tag: write.origin.tag },
+            origin,
             keyspace: write.keyspace,
             key: write.key.clone(),
             token: write.token,
@@ -39,11 +38,37 @@ impl Shard {
             deadline: write.deadline,
             want_receipt: false,
         };
-        self.clients.reading_first.insert(number, pending);
-        self.coordinator.start_read(now, &self.peers, read, &mut self.scratch.effects);
+        let seen = pending.causal.as_ref().map(|causal| Box::new(causal.context.clone()));
+self.clients.reading_first.insert(origin.number, pending);
+        self.coordinator.start_causal_read(now, &self.peers, read, seen, &mut self.scratch.effects);
     }
 
-    /// Whether `origin` is an internal read for a write.
+    /// The origin of a request that no client gets the answer to.
+    pub(super) fn internal_origin(&mut self, tag: Tag) -> Origin {
+        self.clients.read_first_number += 1;
+        Origin { connection: OURS, session: SessionId::NONE, number: self.clients.read_first_number, tag }
+    }
+
+    /// Passes a replica's answer to the coordinator. A write that reads the record of a change becomes one.
+    #[inline]
+    pub(super) fn pass_read_reply(&mut self, now: Now, reply: ReadReply) {
+        let is_of_change = match &reply.result {
+ReadResult::Chained(held) => held.is_of_change(),
+ReadResult::Purged(answer) => answer.0.is_of_change(),
+_ => false,
+};
+if is_of_change
+            && let Some(origin) =
+                self.coordinator.origin_of(reply.handle.raw()).filter(|origin| Shard::is_read_first(*origin))
+            && self.clients.reading_first.get(&origin.number).is_some_and(PendingWrite::keeps_a_part)
+&& let Some(pending) = self.clients.reading_first.remove(&origin.number)
+        {
+            self.write_as_change(now, pending);
+        }
+        self.coordinator.on_read_reply(now, &self.peers, reply, &mut self.scratch.effects);
+    }
+
+    /// Whether `origin` is an internal one.
     pub(super) fn is_read_first(origin: Origin) -> bool {
         origin.connection == OURS
     }
@@ -51,10 +76,12 @@ impl Shard {
     /// The read before a write is answered: continues the write.
     pub(super) fn on_read_first(&mut self, now: Now, number: u64, body: ResponseBody, out: &mut Effects) {
         let Some(mut pending) = self.clients.reading_first.remove(&number) else { return };
-        let (origin, is_put) = (pending.write.origin, pending.expiry == ExpiryRequest::Keep);
+        if !pending.keeps_a_part() { return self.on_context_read(now, pending, body, out); }
+pending.above = pending.seen();
+let (origin, is_put) = (pending.write.origin, pending.expiry == ExpiryRequest::Keep);
         match body {
             ResponseBody::Read(ReadOutcome::Found { record }) => {
-                pending.above = Some(record.newest());
+                pending.above = pending.above.max(Some(record.newest()));
                 if is_put {
                     pending.write.part = RecordPart::Value { expiry: record.expiry };
                 } else {
@@ -73,7 +100,7 @@ impl Shard {
 }
 
 /// The answer to a put whose read failed.
-fn failed_put(outcome: ReadOutcome) -> ResponseBody {
+pub(super) fn failed_put(outcome: ReadOutcome) -> ResponseBody {
     match outcome {
         ReadOutcome::Unavailable { required, alive } => {
             ResponseBody::Write(WriteOutcome::Unavailable { required, alive })

@@ -20,6 +20,7 @@ impl Run<'_> {
     /// All checks. Their order matters, because some change the data that later ones look at.
     pub(super) fn check(&mut self) {
         self.check_expectations();
+        self.check_atomic_keys();
         self.wait_for_repair();
         let has_handoff = |space: &KeyspaceSpec| space.hinted_handoff;
         if self.plan.converges_by_hints() {
@@ -30,6 +31,7 @@ impl Run<'_> {
             self.check_convergence("all hints were delivered", has_handoff);
         }
         self.wait_for_repair();
+        self.check_sessions();
         self.recorder.record_final_copies(&self.cluster);
         for key in self.read_all() {
             self.violation(Some(&key), "reads at ALL fail after the faults".to_owned());

@@ -48,10 +48,18 @@ impl Cluster {
 
     /// A shard sends a message to node `to`.
     pub(super) fn note_sent_writes(&mut self, from: ShardId, to: usize, message: &PeerMessage) {
-        let PeerMessage::Writes(batch) = message else { return };
+        let keys = match message {
+            PeerMessage::Writes(batch) => batch.writes.iter().map(|write| &write.key).collect(),
+            PeerMessage::Propose { proposal, .. } => vec![&proposal.key],
+            _ => return,
+        };
         let (epoch, to) = (self.topology_of(from).epoch(), self.replicas[to - 1].id);
-        let sent = batch.writes.iter().map(|write| ((from.0, write.key.clone(), to), epoch));
+        let sent = keys.into_iter().map(|key| ((from.0, key.clone(), to), epoch));
         self.invariants.requests.sent_in.extend(sent);
+    }
+
+    pub(super) fn newest_logged(&self, k: usize, key: &(KeyspaceId, Bytes)) -> Option<Version> {
+        self.invariants.requests.logged.get(key)?.get(&node_id(k)).copied()
     }
 
     /// Checks an answer of a tick that began in `epoch`.
@@ -128,7 +136,7 @@ impl Cluster {
         self.violated(format!("n{k} answers a read of partition {partition}, though {why}"));
     }
 
-    fn is_behind(&self, k: usize, partition: PartitionId) -> bool {
+    pub(super) fn is_behind(&self, k: usize, partition: PartitionId) -> bool {
         self.running(k).shards.iter().all(|shard| shard.active_topology().behind.contains(partition))
     }
 }
