@@ -15,6 +15,9 @@ use quorate_sim::run::silence_panics;
 /// The default number of ranges.
 const RANGES: u64 = 5;
 
+/// It needs a backup, a purge and a restore in a row, which takes longer than a random plan: see tests/sim/convicted.rs.
+const FOUND_BY_REGRESSION: Mutant = Mutant::Cluster(quorate_types::mutants::Mutant::PurgedSiblingsRestored);
+
 /// The arguments.
 struct Args {
     mutants: Vec<Mutant>,
@@ -40,6 +43,7 @@ fn parse(mut words: impl Iterator<Item = String>) -> Result<Args, String> {
     }
     if args.mutants.is_empty() {
         args.mutants = Mutant::all();
+        args.mutants.retain(|mutant| *mutant != FOUND_BY_REGRESSION);
     }
     Ok(args)
 }

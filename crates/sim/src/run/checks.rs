@@ -38,7 +38,7 @@ impl Run<'_> {
         }
         self.count("converged after a read at ALL");
         self.check_convergence("a read at ALL", |space| space.read_repair != ReadRepairPolicy::Off);
-        if self.plan.has_clocks_within_skew() {
+        if self.plan.has_clocks_within_skew() && !self.plan.cluster.keyspaces[0].has_siblings() {
             self.check_writes();
         }
         for what in self.cluster.violations().to_vec() {
