@@ -1,6 +1,6 @@
 """Hooks for schemathesis: JSON lines are sent unchanged, and constraints that OpenAPI can't express are applied.
 
-A valid request names its key once, has one expiry, and has no version, cursor or context, which only a
+A valid request names its key once, has one expiry, and has no version, cursor, ETag or context, which only a
 node can make, and most of its log filters are valid (they have their own grammar); without that most requests would be
 refused before a node looks at the rest. Invalid requests
 are not changed. Each answer is a line in the file OPENAPI_TALLY: mode, status, operation.
@@ -39,7 +39,8 @@ def before_call(ctx, case, kwargs):
         return
     for name in HANDED_OUT:
         case.query.pop(name, None)
-    case.headers.pop("X-Kv-Context", None)
+    for name in ("X-Kv-Context", "If-Match", "If-None-Match"):
+        case.headers.pop(name, None)
     if case.path == "/":
         case.headers["Accept"] = "text/html"
     if case.path == "/dashboard/{name}":

@@ -1,5 +1,8 @@
 //! The command line: verbs, flags and help texts.
 
+mod bench;
+mod data;
+mod sim;
 pub mod topology;
 
 use std::ffi::{OsStr, OsString};
@@ -15,8 +18,10 @@ use clap::{Arg, ArgMatches, Args, Command, CommandFactory, FromArgMatches, Parse
 use quorate_server::config::duration_from_text;
 use quorate_types::{Level, ReadRepairPolicy, bare_value};
 
+pub use self::bench::{Bench, Check, Preset};
+pub use self::data::{Create, Del, Entry, Get, Incr, Put, Resolve, Scan, Truncate, Update};
+pub use self::sim::{SimReplay, SimRun, SimShape, SimShrink, SimVerb};
 use crate::exit::Exit;
-use crate::key::Key;
 use crate::wal_verbs::args::WalVerb;
 
 /// The default of `--timeout`.
@@ -192,6 +197,14 @@ pub enum Request {
     Get(Get),
     /// Sets the value of a key
     Put(Put),
+    /// Sets the value of a key if it has none; atomic, on a majority whatever the level
+    Create(Create),
+    /// Sets the value of a key if it has one; atomic, on a majority whatever the level
+    Update(Update),
+    /// Adds to a counter and prints it; atomic, on a majority whatever the level
+    Incr(Incr),
+    /// Replaces the siblings of a key by one value
+    Resolve(Resolve),
     /// Deletes keys
     #[command(visible_alias = "delete")]
     Del(Del),
@@ -221,74 +234,29 @@ pub enum Request {
     Gossip(topology::AskedNode),
 }
 
-/// `get` and `explain`
-#[derive(Args, Debug)]
-pub struct Get {
-    /// The key, as text or as kvctl prints it: '\xac\xed', '{"base64":"rO0="}'
-    pub key: Key,
-    #[command(flatten)]
-    pub request: RequestArgs,
-}
+impl Request {
+    /// The argument with the value to write.
+    pub fn value_mut(&mut self) -> Option<&mut String> {
+        match self {
+            Request::Put(Put { entry, .. }) | Request::Create(Create { entry, .. }) => Some(&mut entry.value),
+            Request::Update(args) => Some(&mut args.write.entry.value),
+            Request::Resolve(args) => args.value.as_mut(),
+            _ => None,
+        }
+    }
 
-/// `put`
-#[derive(Args, Debug)]
-pub struct Put {
-    /// The key, as text or as kvctl prints it: '\xac\xed', '{"base64":"rO0="}'
-    pub key: Key,
-    /// The value; - reads it from standard input, @FILE from a file, @@text is "@text"
-    #[arg(allow_hyphen_values = true)]
-    pub value: String,
-    /// Time to live of the value
-    #[arg(long, value_parser = positive_duration, value_name = "TIME")]
-    pub ttl: Option<Duration>,
-    #[command(flatten)]
-    pub request: RequestArgs,
-}
-
-/// `del`
-#[derive(Args, Debug)]
-pub struct Del {
-    /// The keys
-    #[arg(required = true)]
-    pub keys: Vec<Key>,
-    #[command(flatten)]
-    pub request: RequestArgs,
-}
-
-/// `truncate`
-#[derive(Args, Debug)]
-pub struct Truncate {
-    /// The keyspace
-    #[arg(value_name = "KEYSPACE")]
-    pub name: String,
-    /// Don't ask for confirmation
-    #[arg(long)]
-    pub yes: bool,
-    /// Truncate it even if it is protected (protect = true)
-    #[arg(long)]
-    pub force: bool,
-    /// Replicas of each key that must have it on disk [default: the keyspace's write level]
-    #[arg(short, long, value_parser = level, value_name = "LEVEL")]
-    pub write: Option<Level>,
-}
-
-/// `scan`
-#[derive(Args, Debug)]
-pub struct Scan {
-    /// Only keys with this prefix
-    #[arg(long, default_value = "", hide_default_value = true, value_name = "TEXT")]
-    pub prefix: Key,
-    /// Most keys to list
-    #[arg(long, default_value_t = 1000, value_name = "N")]
-    pub limit: u64,
-    /// Continue an earlier scan
-    #[arg(long, value_name = "CURSOR")]
-    pub cursor: Option<String>,
-    /// Don't print the values
-    #[arg(long)]
-    pub keys_only: bool,
-    #[command(flatten)]
-    pub request: RequestArgs,
+    /// Whether it writes single keys.
+    pub fn writes_keys(&self) -> bool {
+        matches!(
+            self,
+            Self::Put(_)
+                | Self::Create(_)
+                | Self::Update(_)
+                | Self::Incr(_)
+                | Self::Resolve(_)
+                | Self::Del(_)
+        )
+    }
 }
 
 /// `status`
@@ -384,170 +352,6 @@ pub struct Top {
     /// Print this many samples and exit [default: 1 if the output is not a terminal]
     #[arg(short = 'n', long, value_parser = clap::value_parser!(u64).range(1..), value_name = "N")]
     pub count: Option<u64>,
-}
-
-/// `bench`
-#[derive(Args, Debug, Clone)]
-pub struct Bench {
-    /// Workload
-    #[arg(long, value_enum, default_value_t = Preset::Write, ignore_case = true)]
-    pub preset: Preset,
-    /// Duration, without loading
-    #[arg(long, value_parser = duration, default_value = "10s", value_name = "TIME")]
-    pub duration: Duration,
-    /// Requests per second, sent at fixed times (open loop) [default: closed loop]
-    #[arg(long, value_name = "N")]
-    pub rate: Option<u64>,
-    /// Connections, spread over the nodes
-    #[arg(long, default_value_t = 64, value_parser = clap::value_parser!(u32).range(1..=4096))]
-    pub connections: u32,
-    /// Requests in flight on each connection
-    #[arg(long, default_value_t = 16, value_parser = clap::value_parser!(u32).range(1..=1024))]
-    pub in_flight: u32,
-    /// Distinct keys
-    #[arg(long, default_value_t = 100_000, value_parser = clap::value_parser!(u64).range(1..))]
-    pub keys: u64,
-    /// Bytes of each value
-    #[arg(long, default_value_t = 100, value_parser = clap::value_parser!(u32).range(0..=8_388_608))]
-    pub value_size: u32,
-    /// Seed of the random numbers
-    #[arg(long, default_value_t = 1)]
-    pub seed: u64,
-    /// Don't write the keys first and don't delete them: they exist already
-    #[arg(long)]
-    pub no_load: bool,
-    /// Don't delete the keys at the end, for runs with --no-load
-    #[arg(long)]
-    pub keep: bool,
-    /// Record requests and answers in this new file, for `kvctl check`; each run then has new keys and values
-    #[arg(long, value_name = "FILE")]
-    pub history: Option<PathBuf>,
-    /// Also record node events from standard input, lines `NODE EVENT` such as `n2 crash`; its end ends the run
-    #[arg(long, requires = "history")]
-    pub events: bool,
-    #[command(flatten)]
-    pub request: RequestArgs,
-}
-
-/// A workload. The letters are those of YCSB.
-#[derive(ValueEnum, Clone, Copy, Debug, PartialEq, Eq)]
-pub enum Preset {
-    /// Puts, uniform keys
-    Write,
-    /// Gets, uniform keys
-    Read,
-    /// Half gets, half puts, zipfian keys
-    A,
-    /// 95 % gets, 5 % puts, zipfian keys
-    B,
-    /// Gets, zipfian keys
-    C,
-    /// Half gets, half read-modify-writes (a get, then a put of the same key), zipfian keys
-    F,
-    /// Gets, puts, deletes and expiries, on uniform keys and new ones, at all levels unless one is given; for --history
-    Mixed,
-}
-
-/// `check`
-#[derive(Args, Debug)]
-pub struct Check {
-    /// The history (JSON Lines); - reads standard input
-    pub file: PathBuf,
-    /// Assume this read repair instead of that in the history
-    #[arg(long, value_parser = read_repair(), ignore_case = true, value_name = "POLICY")]
-    pub read_repair: Option<ReadRepairPolicy>,
-    /// Assume that these levels are linearizable instead of those in the history
-    #[arg(long, value_parser = level, value_delimiter = ',', value_name = "LEVEL")]
-    pub linearizable: Vec<Level>,
-    /// Allow values from before the history
-    #[arg(long)]
-    pub initial_unknown: bool,
-}
-
-/// `sim`
-#[derive(Subcommand, Debug)]
-pub enum SimVerb {
-    /// Runs a scenario, or random faults and requests, and checks the result
-    Run(SimRun),
-    /// Repeats the run of a seed or plan
-    Replay(SimReplay),
-    /// Reduces a failing plan to the steps that matter
-    Shrink(SimShrink),
-    /// Lists the scenarios
-    List,
-}
-
-/// `sim run`
-#[derive(Args, Debug)]
-pub struct SimRun {
-    /// A scenario (`kvctl sim list`) or a plan file [default: random faults and requests]
-    #[arg(value_name = "SCENARIO")]
-    pub scenario: Option<String>,
-    /// Run this seed
-    #[arg(long, value_name = "SEED", conflicts_with_all = ["seeds", "from"])]
-    pub seed: Option<u64>,
-    /// Run this many seeds
-    #[arg(long, value_name = "COUNT", value_parser = clap::value_parser!(u64).range(1..))]
-    pub seeds: Option<u64>,
-    /// The first of these seeds [default: 1]
-    #[arg(long, value_name = "SEED")]
-    pub from: Option<u64>,
-    /// Seeds that are run in parallel [default: the number of processors]
-    #[arg(long, value_name = "COUNT", value_parser = clap::value_parser!(u64).range(1..=256))]
-    pub jobs: Option<u64>,
-    #[command(flatten)]
-    pub shape: SimShape,
-    /// Write the events of the run to this new file (JSON Lines)
-    #[arg(long, value_name = "FILE")]
-    pub events: Option<PathBuf>,
-    /// Write the history to this new file, for `kvctl check`
-    #[arg(long, value_name = "FILE")]
-    pub history: Option<PathBuf>,
-    /// Afterwards, serve the dashboard with a recording of the run, until Ctrl-C
-    #[arg(long)]
-    pub watch: bool,
-    #[command(flatten)]
-    pub page: PageArgs,
-}
-
-/// The shape of random plans.
-#[derive(Args, Debug, Clone, Copy)]
-pub struct SimShape {
-    /// Virtual duration of a random run, at most 6h [default: 20s]
-    #[arg(long, value_parser = duration, value_name = "TIME")]
-    pub until: Option<Duration>,
-    /// Number of nodes in a random run [default: random]
-    #[arg(long, value_name = "COUNT", value_parser = clap::value_parser!(u64).range(3..=32))]
-    pub nodes: Option<u64>,
-}
-
-/// `sim replay`
-#[derive(Args, Debug)]
-pub struct SimReplay {
-    /// A seed, a scenario or a plan file
-    #[arg(value_name = "SEED|FILE")]
-    pub what: String,
-    /// Print the trace
-    #[arg(long)]
-    pub trace: bool,
-    #[command(flatten)]
-    pub shape: SimShape,
-}
-
-/// `sim shrink`
-#[derive(Args, Debug)]
-pub struct SimShrink {
-    /// A seed or a plan file
-    #[arg(value_name = "SEED|FILE")]
-    pub what: String,
-    /// Write the reduced plan to this new file [default: standard output]
-    #[arg(long, value_name = "FILE")]
-    pub into: Option<PathBuf>,
-    /// The largest number of runs
-    #[arg(long, default_value = "2000", value_name = "COUNT")]
-    pub runs: u64,
-    #[command(flatten)]
-    pub shape: SimShape,
 }
 
 /// `config`

@@ -3,18 +3,19 @@
 use std::io::Read as _;
 use std::time::Instant;
 
-use quorate_client::{Options, Read, Reply, Written};
+use quorate_client::{Bytes, CausalContext, Command, Condition, Options, Read, Reply, Written};
 use quorate_types::{Receipt, Record, Version};
 use serde_json::{Value, json};
 
 use crate::answer::Answer;
+use crate::atomic::Change;
 use crate::cli::{Del, Get, Put};
 use crate::exit::Exit;
 use crate::failure::RequestInfo;
-use crate::key::{Key, quoted_key};
-use crate::receipt;
-use crate::session::Session;
+use crate::key::quoted_key;
+use crate::session::{Session, rejected};
 use crate::text::{Names, bytes, elapsed, json_bytes, micros, plain, time};
+use crate::{receipt, siblings};
 
 /// Prints the value of a key.
 pub async fn get(session: &Session, args: &Get) -> Result<Answer, Answer> {
@@ -22,8 +23,11 @@ pub async fn get(session: &Session, args: &Get) -> Result<Answer, Answer> {
     let options = session.options(&args.request, level)?.with_receipt();
     let request = RequestInfo { verb: "get", key: Some(key), level };
     let started = Instant::now();
-    let reply = session.call(request, session.client.get(key.clone(), &options)).await?;
-    let mut answer = got(key, &reply, &session.names, micros(started.elapsed()));
+    let nothing = CausalContext::default();
+    let reply = session.call(request, session.client.get_all(key.clone(), &nothing, &options)).await?;
+    let newest =
+        got(key, &reply.clone().map(|values| values.newest), &session.names, micros(started.elapsed()));
+    let mut answer = siblings::answer(newest, key, &reply.value, &session.names);
     let stand_ins = session.names.list(reply.receipt.iter().flat_map(|receipt| receipt.stand_ins()));
     if !stand_ins.is_empty() {
         answer.note.extend([
@@ -36,7 +40,7 @@ pub async fn get(session: &Session, args: &Get) -> Result<Answer, Answer> {
 }
 
 /// The JSON fields that all replies have.
-fn reply_json<T>(verb: &str, key: &[u8], reply: &Reply<T>, names: &Names, us: u64) -> Value {
+pub fn reply_json<T>(verb: &str, key: &[u8], reply: &Reply<T>, names: &Names, us: u64) -> Value {
     json!({
         "verb": verb,
         "key": json_bytes(key),
@@ -48,7 +52,7 @@ fn reply_json<T>(verb: &str, key: &[u8], reply: &Reply<T>, names: &Names, us: u6
 }
 
 /// The answer to a get: four different results, and failures are a fifth.
-fn got(key: &[u8], reply: &Reply<Read>, names: &Names, us: u64) -> Answer {
+pub fn got(key: &[u8], reply: &Reply<Read>, names: &Names, us: u64) -> Answer {
     let mut fields = reply_json("get", key, reply, names, us);
     match &reply.value {
         Read::Found(record) => {
@@ -108,22 +112,43 @@ fn not_found(key: &[u8], expired: Option<Version>, receipt: Option<&Receipt>, na
 }
 
 /// Sets the value of a key.
-pub async fn put(session: &Session, args: &Put) -> Result<Answer, Answer> {
+pub async fn put(session: &Session, Put { entry: args, context }: &Put) -> Result<Answer, Answer> {
     let (key, level) = (&args.key.0, args.request.write_level());
     let options = session.options(&args.request, level)?.with_receipt();
     let options = args.ttl.into_iter().fold(options, Options::ttl);
-    let value = value_of(&args.value)?;
+    let value = value_of("put", &args.value)?;
     let request = RequestInfo { verb: "put", key: Some(key), level };
-    let started = Instant::now();
-    let reply = session.call(request, session.client.put(key.clone(), value, &options)).await?;
-    Ok(written("put", key, &reply, &session.names, micros(started.elapsed())))
+    write(session, request, Some(value.into()), context.as_ref(), &options).await
+}
+
+/// Writes `value` to the key of `request`; `None` deletes it.
+pub async fn write(
+    session: &Session,
+    request: RequestInfo<'_>,
+    value: Option<Bytes>,
+    context: Option<&CausalContext>,
+    options: &Options,
+) -> Result<Answer, Answer> {
+    let key = Bytes::copy_from_slice(request.key.unwrap_or_default());
+    let (client, started) = (&session.client, Instant::now());
+    let call = async {
+        match (value, context) {
+            (value, Some(seen)) => {
+                Ok(client.replace(key.clone(), value, seen, options).await?.map(|(written, _)| written))
+            }
+            (Some(value), None) => client.put(key.clone(), value, options).await,
+            (None, None) => client.delete(key.clone(), options).await,
+        }
+    };
+    let reply = session.call(request, Box::pin(call)).await?;
+    Ok(written(request.verb, &key, &reply, &session.names, micros(started.elapsed())))
 }
 
 /// What a value argument means: text, `-` standard input, `@file`, `@@text` a text that begins with @.
-fn value_of(argument: &str) -> Result<Vec<u8>, Answer> {
+pub fn value_of(verb: &str, argument: &str) -> Result<Vec<u8>, Answer> {
     let unreadable = |what: &str, error: std::io::Error| {
         let note = format!("error: can't read the value from {what}: {error}\n  state: nothing was sent\n");
-        let fields = json!({ "verb": "put", "result": "rejected", "error": note.lines().next(), "state": "nothing_sent" });
+        let fields = json!({ "verb": verb, "result": "rejected", "error": note.lines().next(), "state": "nothing_sent" });
         Answer::failure(Exit::Usage, fields, note)
     };
     if argument == "-" {
@@ -168,13 +193,19 @@ fn written_text(reply: &Reply<Written>, names: &Names, us: u64) -> String {
 pub async fn del(session: &Session, args: &Del) -> Result<Answer, Answer> {
     let options = session.options(&args.request, args.request.write_level())?.with_receipt();
     let mut answers = Vec::new();
-    for Key(key) in &args.keys {
-        let request = RequestInfo { verb: "del", key: Some(key), level: args.request.write_level() };
-        let started = Instant::now();
-        answers.push(match session.client.delete(key.clone(), &options).await {
-            Ok(reply) => written("del", key, &reply, &session.names, micros(started.elapsed())),
-            Err(error) => session.failed(request, &error).await,
-        });
+    if args.keys.len() > 1 && (args.if_version.or(args.id).is_some() || args.context.is_some()) {
+        return Err(rejected("--if-version, --id and --context are for one key"));
+    }
+    let condition = args.if_version.map(Condition::Version).or(args.if_exists.then_some(Condition::Exists));
+    for key in &args.keys {
+        let request = RequestInfo { verb: "del", key: Some(&key.0), level: args.request.write_level() };
+        let (Ok(answer) | Err(answer)) = match condition.clone().map(Command::Delete) {
+            Some(command) => {
+                Change { verb: "del", key, command, id: args.id }.run(session, &args.request).await
+            }
+            None => write(session, request, None, args.context.as_ref(), &options).await,
+        };
+        answers.push(answer);
     }
     Ok(merge_answers(answers))
 }
@@ -306,9 +337,9 @@ mod tests {
         let dir = tempfile::tempdir().unwrap();
         let file = dir.path().join("v");
         std::fs::write(&file, [0, 255]).unwrap();
-        assert_eq!(value_of("plain").unwrap(), b"plain");
-        assert_eq!(value_of("@@home").unwrap(), b"@home");
-        assert_eq!(value_of(&format!("@{}", file.display())).unwrap(), [0, 255]);
-        assert_eq!(value_of("@/does/not/exist").unwrap_err().exit, Exit::Usage);
+        assert_eq!(value_of("put", "plain").unwrap(), b"plain");
+        assert_eq!(value_of("put", "@@home").unwrap(), b"@home");
+        assert_eq!(value_of("put", &format!("@{}", file.display())).unwrap(), [0, 255]);
+        assert_eq!(value_of("put", "@/does/not/exist").unwrap_err().exit, Exit::Usage);
     }
 }

@@ -11,6 +11,7 @@ pub enum Exit {
     NotConnected,
     Unavailable,
     Unknown,
+    Siblings,
     Partial,
     Unhealthy,
     Deleted,
@@ -21,13 +22,14 @@ pub enum Exit {
     Interrupted,
 }
 
-const TABLE: [(Exit, u8, &str); 14] = [
+const TABLE: [(Exit, u8, &str); 15] = [
     (Exit::Ok, 0, "done; get: the key has a value, which may be empty"),
-    (Exit::No, 1, "get: not found; repair, diff: copies differ"),
+    (Exit::No, 1, "get: not found; create, update, del: the condition is false; repair, diff: copies differ"),
     (Exit::Usage, 2, "usage or configuration error, or the request was rejected; nothing was applied"),
     (Exit::NotConnected, 3, "no node could be reached; nothing was sent"),
     (Exit::Unavailable, 4, "too few replicas or members alive, or overloaded; nothing was written"),
     (Exit::Unknown, 5, "no sufficient answer in time; a write may survive, a change may go on"),
+    (Exit::Siblings, 6, "get: the key has several concurrent values"),
     (Exit::Partial, 8, "some keys of the command failed"),
     (Exit::Unhealthy, 9, "status --exit-code: the cluster is not healthy"),
     (Exit::Deleted, 10, "get: the key was deleted"),

@@ -58,9 +58,23 @@ fn is_current(replica: &ReplicaView, explanation: &Explanation) -> bool {
             Some(*version) == explanation.winner && Some(expiry.version) == newest_expiry(explanation)
         }
         CopyView::Tombstone { version } => Some(*version) == explanation.winner,
+        CopyView::Siblings { version, .. } => {
+            Some(*version) == explanation.winner
+                && explanation.replicas.iter().all(|other| includes(&replica.copy, &other.copy))
+        }
         CopyView::Absent => explanation.winner.is_none(),
         CopyView::Refused(_) | CopyView::Silent => false,
     }
+}
+
+/// Whether `copy` has seen all writes of `other`, as far as their vector clocks show.
+fn includes(copy: &CopyView, other: &CopyView) -> bool {
+    let (CopyView::Siblings { clock: ours, .. }, CopyView::Siblings { clock: theirs, .. }) = (copy, other)
+    else {
+        return true;
+    };
+    let is_seen = |&(node, counter): &(_, u64)| ours.iter().any(|own| own.0 == node && own.1 >= counter);
+    copy == other || (ours != theirs && theirs.iter().all(is_seen))
 }
 
 /// The newest version of the expiry. It has a version of its own, so the newest value may have an older one.
@@ -96,6 +110,10 @@ pub fn copy_text(copy: &CopyView, names: &Names) -> String {
             format!("present  {}  {}{expires}", names.version(*version), bytes(u64::from(*value_bytes)))
         }
         CopyView::Tombstone { version } => format!("deleted  {}", names.version(*version)),
+        CopyView::Siblings { version, values, clock } => {
+            let count = counted(values.len() as u64, "sibling");
+            format!("{count}  {}  clock {}", names.version(*version), names.clock_text(clock))
+        }
         CopyView::Absent => "absent".to_owned(),
         CopyView::Refused(why) => format!("refused  {why}"),
         CopyView::Silent => "no answer".to_owned(),
@@ -128,7 +146,7 @@ fn read_result(explanation: &Explanation, level: Level, names: &Names) -> String
             format!("fails without {}", names.list(silent.map(|replica| replica.node)))
         }
         _ if explanation.winner.is_none() => "finds nothing".to_owned(),
-        Ok(required) if required > behind => "returns it".to_owned(),
+        Ok(required) if required > behind || required == answering => "returns it".to_owned(),
         _ => "may miss it".to_owned(),
     }
 }
@@ -158,6 +176,16 @@ pub fn copy_json(copy: &CopyView, names: &Names) -> Value {
         }),
         CopyView::Tombstone { version } => {
             json!({ "copy": "deleted", "version": names.version_json(*version) })
+        }
+        CopyView::Siblings { version, values, clock } => {
+            let value =
+                |&(version, bytes)| json!({ "version": names.version_json(version), "value_bytes": bytes });
+            json!({
+                "copy": "siblings",
+                "version": names.version_json(*version),
+                "siblings": values.iter().map(value).collect::<Value>(),
+                "clock": names.clock(clock),
+            })
         }
         CopyView::Absent => json!({ "copy": "absent" }),
         CopyView::Refused(why) => json!({ "copy": "refused", "reason": why.to_string() }),

@@ -109,6 +109,9 @@ fn headline(request: RequestInfo<'_>, error: &ClientError, names: &Names, down: 
             let are = if *alive == 1 { "is" } else { "are" };
             format!("{who} needs {}, {alive} {are} alive{down}", replicas(*required))
         }
+        ClientError::Indeterminate { required: 0, .. } => {
+            format!("the repeated {} failed{down}", request.verb)
+        }
         ClientError::Indeterminate { acked, required, .. } => {
             format!("{who} needs {}, {acked} acknowledged in time{down}", replicas(*required))
         }
@@ -188,7 +191,7 @@ fn was_refused(trail: &Trail) -> bool {
 }
 
 fn advice(request: RequestInfo<'_>, error: &ClientError) -> String {
-    let level_flag = if matches!(request.verb, "put" | "del" | "truncate") { "-w" } else { "-r" };
+    let level_flag = if matches!(request.verb, "put" | "del" | "resolve" | "truncate") { "-w" } else { "-r" };
     match error {
         ClientError::NotConnected { .. }
         | ClientError::Unavailable { .. }
@@ -239,6 +242,10 @@ fn refusal_advice(verb: &str, reason: &Refusal) -> &'static str {
     match reason {
         Refusal::ValueTooLarge { .. } => {
             "a smaller value, or a larger value_bytes_max in the nodes' configuration"
+        }
+        many if many.is_too_many_siblings() => "`kvctl get` to see the siblings",
+        Refusal::Unsupported { .. } => {
+            "`kvctl keyspace` shows the settings of the keyspace, `kvctl status` the nodes"
         }
         Refusal::Protected => "--force to delete its keys anyway",
         Refusal::PeerTooOld { .. } => match verb {

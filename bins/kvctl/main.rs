@@ -1,6 +1,7 @@
 //! `kvctl`: talks to a Quorate cluster, runs one to try, measures it, looks into its files.
 
 mod answer;
+mod atomic;
 mod bench;
 mod check;
 mod cli;
@@ -25,6 +26,7 @@ mod repair;
 mod repair_status;
 mod scan;
 mod session;
+mod siblings;
 mod sim_verbs;
 mod status;
 mod table;

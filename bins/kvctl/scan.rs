@@ -1,8 +1,9 @@
 //! `scan`: lists keys and values as they arrive.
 
+use std::collections::BTreeMap;
 use std::io;
 
-use quorate_client::{Cursor, ScanOptions};
+use quorate_client::{CausalContext, Client, ClientError, Cursor, Options, ScanOptions, ScanPage, Values};
 use quorate_types::{PARTITIONS, PartitionId, Record};
 use serde_json::{Value, json};
 
@@ -10,26 +11,31 @@ use crate::answer::{Answer, Ended, SCHEMA, Screen};
 use crate::cli::{Format, Scan};
 use crate::exit::Exit;
 use crate::failure::RequestInfo;
-use crate::key;
 use crate::session::Session;
 use crate::terminal::{Terminal, begin, width};
 use crate::text::{Names, bytes, json_bytes, plain, time};
+use crate::{key, siblings};
 
 /// Lists what `args` asks for.
 pub async fn scan(session: &Session, args: &Scan, screen: &mut Screen<'_>) -> Ended {
     let options = session.options(&args.request, args.request.read_level())?;
     let from = args.cursor.as_deref().map(read_cursor).transpose()?;
+    let request = RequestInfo { verb: "scan", key: None, level: args.request.read_level() };
+    let has_siblings =
+        !args.keys_only && session.call(request, has_siblings(&session.client, args, &options)).await?;
     let page_limit = u32::try_from(args.limit.clamp(1, 1000)).unwrap_or(1000);
     let mut walk = session
         .client
         .scan(ScanOptions { from: from.clone(), page_limit, ..ScanOptions::default() }, &options);
     let mut listing = Listing::new(args, &session.names, from);
     while !listing.is_full() {
-        match walk.next().await {
-            None => break,
-            Some(Ok(page)) => listing.page(page.entries, page.next, screen)?,
-            Some(Err(error)) => {
-                let request = RequestInfo { verb: "scan", key: None, level: args.request.read_level() };
+        let Some(mut page) = walk.next().await else { break };
+        if has_siblings && let Ok(found) = page {
+            page = listing.read_siblings(&session.client, found, &options).await;
+        }
+        match page {
+            Ok(page) => listing.page(page.entries, page.next, screen)?,
+            Err(error) => {
                 let mut answer = session.failed(request, &error).await;
                 answer.note.push_str(&listing.go_on_text());
                 listing.end(screen)?;
@@ -42,6 +48,15 @@ pub async fn scan(session: &Session, args: &Scan, screen: &mut Screen<'_>) -> En
     Ok(Exit::Ok)
 }
 
+async fn has_siblings(client: &Client, args: &Scan, options: &Options) -> Result<bool, ClientError> {
+    let name = args.request.keyspace.as_deref().unwrap_or("default");
+    let keyspaces = match client.topology(options).await {
+        Err(ClientError::Rejected { .. }) => return Ok(false), // Release 0.1.0 has no topology.
+        reply => reply?.value.topology.keyspaces,
+    };
+    Ok(keyspaces.iter().any(|entry| entry.spec.name == name && entry.spec.policy.has_siblings()))
+}
+
 /// What has been listed, and where to go on.
 struct Listing<'a> {
     args: &'a Scan,
@@ -49,6 +64,8 @@ struct Listing<'a> {
     listed: u64,
     /// For `-o json`, which is one object.
     entries: Vec<Value>,
+    /// Of the keys of this page, in a keyspace with siblings.
+    siblings: BTreeMap<bytes::Bytes, Values>,
     next: Option<Cursor>,
     /// Whether some value is not shown whole.
     is_cut: bool,
@@ -57,11 +74,38 @@ struct Listing<'a> {
 impl<'a> Listing<'a> {
     fn new(args: &'a Scan, names: &'a Names, from: Option<Cursor>) -> Listing<'a> {
         let next = from.or(Some(Cursor { partition: PartitionId(0), after: None }));
-        Listing { args, names, listed: 0, entries: Vec::new(), next, is_cut: false }
+        Listing {
+            args,
+            names,
+            listed: 0,
+            entries: Vec::new(),
+            siblings: BTreeMap::new(),
+            next,
+            is_cut: false,
+        }
     }
 
     fn is_full(&self) -> bool {
         self.listed >= self.args.limit
+    }
+
+    /// Reads the keys of `page`, which has only their newest values.
+    async fn read_siblings(
+        &mut self,
+        client: &Client,
+        mut page: ScanPage,
+        options: &Options,
+    ) -> Result<ScanPage, ClientError> {
+        self.siblings.clear();
+        for (key, _) in std::mem::take(&mut page.entries)
+            .into_iter()
+            .filter(|(key, _)| key.starts_with(&self.args.prefix.0))
+        {
+            let values = client.get_all(key.clone(), &CausalContext::default(), options).await?.value;
+            page.entries.extend(values.records().next().map(|newest| (key.clone(), newest.clone())));
+            self.siblings.insert(key, values);
+        }
+        Ok(page)
     }
 
     fn page(
@@ -79,6 +123,11 @@ impl<'a> Listing<'a> {
             if key.starts_with(&self.args.prefix.0) {
                 self.listed += 1;
                 self.entry(&key, &record, screen)?;
+                if let (Some(values), Format::Table | Format::Raw) =
+                    (self.siblings.remove(&key), screen.format)
+                {
+                    values.older.iter().try_for_each(|older| self.entry(&key, older, screen))?;
+                }
             }
         }
         self.next = next;
@@ -118,6 +167,9 @@ impl<'a> Listing<'a> {
         });
         if !self.args.keys_only {
             entry["value"] = json_bytes(record.value.as_deref().unwrap_or_default());
+        }
+        if let Some(values) = self.siblings.get(key) {
+            siblings::add_fields(&mut entry, values, self.names);
         }
         entry
     }

@@ -139,7 +139,7 @@ impl Session {
     }
 
     /// The nodes that are down according to any node; empty without an answer.
-    async fn down(&self) -> Down {
+    pub async fn down(&self) -> Down {
         let status = self.client.status(&Options::default().deadline(DETAILS_TIMEOUT)).await;
         let Ok(NodeStatus { peers, .. }) = status.map(|reply| reply.value) else { return Vec::new() };
         let dead = peers.iter().filter(|peer| !peer.alive);

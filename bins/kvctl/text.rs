@@ -120,11 +120,28 @@ impl Names {
         format!("{}/{} {origin}", time(stamp.wall_ms()), stamp.counter())
     }
 
+    /// A vector clock with names, ordered by them.
+    pub fn clock(&self, clock: &[(NodeId, u64)]) -> Vec<(String, u64)> {
+        let mut pairs: Vec<_> = clock.iter().map(|&(node, counter)| (self.name(node), counter)).collect();
+        pairs.sort();
+        pairs
+    }
+
+    /// A vector clock for people: `(n1, 2) (n3, 1)`.
+    pub fn clock_text(&self, clock: &[(NodeId, u64)]) -> String {
+        self.clock(clock)
+            .iter()
+            .map(|(node, counter)| format!("({node}, {counter})"))
+            .collect::<Vec<_>>()
+            .join(" ")
+    }
+
     /// A version for programs.
     pub fn version_json(&self, version: Version) -> Value {
         let stamp = version.timestamp;
         json!({
             "time": time(stamp.wall_ms()),
+            "text": version.to_string(),
             "wall_ms": stamp.wall_ms(),
             "counter": stamp.counter(),
             "node": self.name(version.node),

@@ -57,6 +57,7 @@ pub async fn keyspace(session: &Session, args: &Keyspace, screen: &mut Screen<'_
         hinted_handoff: args.hinted_handoff,
         protect: args.protect,
         sloppy: args.sloppy,
+        conflict: args.conflict,
     };
     let (change, how) = match args.verb.as_ref().unwrap_or(&KeyspaceVerb::List) {
         KeyspaceVerb::List => return Ok(screen.show(&tables::keyspaces(&admin.newest().await?.topology))?),

@@ -6,7 +6,9 @@ use std::path::Path;
 use crate::answer::{Ended, Screen};
 use crate::cli::{Cli, Request};
 use crate::session::Session;
-use crate::{data, diff, endpoints, explain, nodes, repair, scan, status, topology, truncate};
+use crate::{
+    atomic, data, diff, endpoints, explain, nodes, repair, scan, siblings, status, topology, truncate,
+};
 
 /// Connects to the cluster that `cli` names and runs `request`.
 pub fn run(request: &Request, cli: &Cli, here: &Path, screen: &mut Screen<'_>) -> Ended {
@@ -29,6 +31,10 @@ pub async fn perform(session: &Session, request: &Request, screen: &mut Screen<'
     let answer = match request {
         Request::Get(args) => data::get(session, args).await,
         Request::Put(args) => data::put(session, args).await,
+        Request::Create(args) => atomic::create(session, args).await,
+        Request::Update(args) => atomic::update(session, args).await,
+        Request::Incr(args) => atomic::incr(session, args).await,
+        Request::Resolve(args) => siblings::resolve(session, args).await,
         Request::Del(args) => data::del(session, args).await,
         Request::Truncate(args) => return truncate::truncate(session, args, screen).await,
         Request::Scan(args) => return scan::scan(session, args, screen).await,

@@ -4,6 +4,7 @@ mod addresses;
 mod all_killed;
 mod bad_input;
 mod clocks;
+mod concurrency;
 mod configs;
 mod dashboard;
 mod emptied;

@@ -24,7 +24,6 @@ const SHOWING: [&str; 4] = ["kvctl status", "kvctl gossip", "kvctl explain", "kv
 
 /// Dropping it kills the jobs.
 struct Shell {
-    /// For its folder and network only.
     place: Cluster,
     exports: String,
     jobs: Vec<(String, Child)>,
@@ -32,11 +31,16 @@ struct Shell {
 
 /// `path` is relative to this file.
 pub fn replay(path: &str) {
-    let page = std::fs::read_to_string(format!("{}/tests/cluster/{path}", env!("CARGO_MANIFEST_DIR")))
-        .expect("a page");
     let place = Cluster::prepare(&Spec::default());
     // An empty file hides that of an installed package.
     std::fs::write(place.config(), "").expect("written");
+    replay_on(place, path);
+}
+
+/// The same beside the nodes of `place`.
+pub fn replay_on(place: Cluster, path: &str) {
+    let page = std::fs::read_to_string(format!("{}/tests/cluster/{path}", env!("CARGO_MANIFEST_DIR")))
+        .expect("a page");
     let page = page.replace("127.0.0.", &format!("{}.", place.subnet()));
     let binaries = Path::new(env!("CARGO_BIN_EXE_kvctl")).parent().expect("a folder").display();
     let exports = format!(

@@ -266,6 +266,52 @@ fn a_cluster_that_speaks_protocol_2_is_upgraded_under_load_and_grows() {
     });
 }
 
+/// `PROTOCOL_4_REPLICA` may name an older build.
+#[test]
+fn changes_are_refused_until_all_nodes_speak_protocol_5() {
+    let mut cluster = Cluster::prepare(&Spec::default());
+    let old = Launch {
+        program: std::env::var_os("PROTOCOL_4_REPLICA").map(Into::into),
+        environment: vec![("KV__CLUSTER__PROTOCOL_MAX".into(), "4".into())],
+        ..Launch::default()
+    };
+    (1..=NODES).for_each(|k| *cluster.launch(k) = old.clone());
+    cluster.start_all();
+    cluster.await_that("the cluster is founded", || status_field(&cluster, "topology_epoch") == [2; NODES]);
+    for k in 1..=NODES {
+        assert_only_changes_are_refused(&cluster);
+        assert_eq!(cluster.terminate(k), Some(0));
+        *cluster.launch(k) = Launch::default();
+        cluster.start_all();
+    }
+    assert_changes_work(&cluster);
+}
+
+/// Through n1, which is upgraded first, and through n4, which is last.
+fn assert_only_changes_are_refused(cluster: &Cluster) {
+    for node in ["n1", "n4"] {
+        let kvctl =
+            |line: &str| cluster.kvctl(&line.split(' ').chain(["--coordinator", node]).collect::<Vec<_>>());
+        assert_eq!(kvctl("put counter 10").code, 0);
+        for line in ["incr counter", "keyspace create carts --conflict siblings"] {
+            let refused = kvctl(line);
+            assert!(
+                [2, 4].contains(&refused.code) && refused.stderr.contains("release"),
+                "{line} at {node}: {refused:?}"
+            );
+        }
+        let read = kvctl("get counter -r all");
+        assert_eq!(read.stdout, "10\n", "{read:?}");
+    }
+}
+
+fn assert_changes_work(cluster: &Cluster) {
+    for k in 1..=NODES {
+        let counted = cluster.kvctl(&["incr", "counter", "--coordinator", &format!("n{k}")]);
+        assert_eq!(counted.stdout, format!("1{k}\n"), "{counted:?}");
+    }
+}
+
 fn upgrade_and_grow(old: &Launch) {
     let (mut cluster, load) = start_released(&Spec { shards: 2, ..Spec::default() }, old);
     std::thread::scope(|scope| {
@@ -280,11 +326,13 @@ fn upgrade_and_grow(old: &Launch) {
         load.restart(&mut cluster, 2, old.clone());
         assert_eq!(status_field(&cluster, "topology_epoch")[0], 1, "two nodes know of no topology");
         for k in 2..=NODES {
+            assert_only_changes_are_refused(&cluster);
             load.restart(&mut cluster, k, Launch::default());
         }
         cluster
             .await_that("the cluster is founded", || status_field(&cluster, "topology_epoch") == [2; NODES]);
         load.await_writes(&cluster);
+        assert_changes_work(&cluster);
         let new = cluster.add_node("--join @.1:7381");
         cluster.spawn(new);
         cluster.await_members(&[1, 2, 3, 4, 5]);

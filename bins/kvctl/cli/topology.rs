@@ -1,7 +1,7 @@
 //! The arguments of `topology`, `keyspace` and `gossip`.
 
 use clap::{Args, Subcommand};
-use quorate_types::{Level, ReadRepairPolicy};
+use quorate_types::{ConflictPolicy, Level, ReadRepairPolicy};
 
 use super::{level, read_repair};
 
@@ -179,6 +179,9 @@ pub struct KeyspaceChange {
     /// Refuse truncate and drop without --force
     #[arg(long, num_args = 0..=1, default_missing_value = "true", value_name = "BOOL")]
     pub protect: Option<bool>,
+    /// Concurrent writes: lww keeps the last one, siblings keeps all; fixed at creation [default: lww]
+    #[arg(long, value_name = "POLICY")]
+    pub conflict: Option<ConflictPolicy>,
     #[command(flatten)]
     pub how: ChangeArgs,
 }

@@ -76,7 +76,13 @@ impl Node for Proxy {
     }
 
     fn names(&self) -> Arc<Names> {
-        Arc::new(Names::of_ring(&self.last.borrow().1.view))
+        let cluster = &self.last.borrow().1;
+        Arc::new(
+            cluster
+                .topology
+                .as_ref()
+                .map_or_else(|| Names::of_ring(&cluster.view), |agreed| Names::of_topology(agreed.view())),
+        )
     }
 
     fn wall_ms(&self) -> u64 {
@@ -135,7 +141,10 @@ async fn add_isolated_copies(
 /// The response with the meaning of `error`.
 fn outcome(request: &RequestBody, error: ClientError) -> Option<ResponseBody> {
     let unavailable = |required, alive| match request {
-        RequestBody::Put { .. } | RequestBody::Delete { .. } => {
+        RequestBody::Put { .. }
+        | RequestBody::Delete { .. }
+        | RequestBody::Change { .. }
+        | RequestBody::CausalWrite { .. } => {
             ResponseBody::Write(WriteOutcome::Unavailable { required, alive })
         }
         _ => ResponseBody::Read(ReadOutcome::Unavailable { required, alive }),

@@ -28,6 +28,7 @@ use crate::verbs::perform;
 const HELP: &str = "  get KEY      put KEY VALUE [--ttl 30s]      del KEY...      scan [--prefix P]
                -r LEVEL, -w LEVEL: one, two, three, quorum, all, linearizable
                --coordinator NODE, -o json
+  create KEY VALUE      update KEY VALUE      incr KEY      resolve KEY VALUE
   explain KEY  where it lives, what each replica has
   status  nodes  ring  hints  repair  top  topology  keyspace  gossip
   fault kill NODE      its threads stop, nothing is flushed, its sockets are reset
@@ -176,12 +177,12 @@ impl<'a> Shell<'a> {
     }
 
     fn request(&mut self, mut request: Request, screen: &mut Screen<'_>) -> io::Result<()> {
-        if let Request::Put(put) = &mut request
-            && put.value == "-"
+        if let Some(value) = request.value_mut()
+            && value == "-"
             && self.lines.are_typed()
         {
             let Some(text) = self.lines.rest()? else { return Ok(()) };
-            put.value = if text.starts_with('@') { format!("@{text}") } else { text };
+            *value = if text.starts_with('@') { format!("@{text}") } else { text };
         }
         let ended = self.background.unless_interrupted(async {
             let ended = perform(&self.session, &request, screen).await;
@@ -192,7 +193,7 @@ impl<'a> Shell<'a> {
         });
         match ended.map(|ended| screen.finish(ended)).transpose()? {
             Some(_) => Ok(()),
-            None if matches!(request, Request::Put(_) | Request::Del(_)) => {
+            None if request.writes_keys() => {
                 writeln!(screen.err, "\ninterrupted: the write may survive; `explain KEY` shows who has it")
             }
             None => writeln!(screen.err),

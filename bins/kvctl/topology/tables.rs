@@ -57,7 +57,8 @@ pub(super) fn topology(report: &ClusterReport, terminal: Option<Terminal>) -> An
 }
 
 pub(super) fn keyspaces(topology: &TopologyView) -> Answer {
-    let columns = ["NAME", "N", "READ", "WRITE", "READ_REPAIR", "HINTED_HANDOFF", "SLOPPY", "PROTECT"];
+    let columns =
+        ["NAME", "N", "READ", "WRITE", "READ_REPAIR", "HINTED_HANDOFF", "SLOPPY", "PROTECT", "CONFLICT"];
     let (mut table, rows) = (Table::new(&columns.map(|name| (name, Left))), admin_json::keyspaces(topology));
     let cell = |value: &Value| value.as_str().map_or_else(|| value.to_string(), str::to_owned);
     for row in &rows {

@@ -3,7 +3,7 @@
 use std::io;
 
 use quorate_store::log::{KIND_HINT, KIND_HINTS_DELIVERED, LogEntry, PartitionMark, decode};
-use quorate_types::{KeyVote, KeyspaceId, RecordRef};
+use quorate_types::{KeyVote, KeyspaceId, RecordRef, Siblings};
 use quorate_wal::Record;
 use serde_json::{Value, json};
 
@@ -11,7 +11,7 @@ use super::args::Payloads;
 use crate::answer::Screen;
 use crate::cli::Format;
 use crate::key::quoted_key;
-use crate::text::{Names, bytes, json_bytes, quoted, time};
+use crate::text::{Names, bytes, counted, json_bytes, quoted, time};
 
 /// Of a payload that nobody can read for us, a line shows so many bytes; JSON has all of them.
 const SHOWN_BYTES: usize = 200;
@@ -72,7 +72,11 @@ fn node_text(record: &Record<'_>, names: &Names) -> String {
 }
 
 fn write_text(keyspace: KeyspaceId, key: &[u8], record: RecordRef<'_>, names: &Names) -> String {
-    let value = record.value.map_or_else(|| "deleted".to_owned(), |value| bytes(value.len() as u64));
+    let value = match record.value {
+        _ if record.has_siblings() => counted(Siblings::of(record).values.len() as u64, "sibling"),
+        Some(value) => bytes(value.len() as u64),
+        None => "deleted".to_owned(),
+    };
     let expires = record.expiry.at_ms.map_or_else(String::new, |at_ms| format!("  expires {}", time(at_ms)));
     format!(
         "{}  {value}  {}  keyspace {}{expires}",
@@ -147,7 +151,11 @@ fn add_key(fields: &mut Value, entry: &str, keyspace: KeyspaceId, key: &[u8]) {
 
 fn add_record(fields: &mut Value, record: RecordRef<'_>) {
     fields["version"] = Names::default().version_json(record.version);
-    fields["value"] = record.value.map_or(Value::Null, json_bytes);
+    if record.has_siblings() {
+        fields["siblings"] = Siblings::of(record).values.iter().map(|one| json_bytes(&one.value)).collect();
+    } else {
+        fields["value"] = record.value.map_or(Value::Null, json_bytes);
+    }
     fields["expires_at"] = record.expiry.at_ms.map(time).into();
 }
 

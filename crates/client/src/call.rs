@@ -11,8 +11,8 @@ use std::time::Duration;
 use quorate_transport::TransportError;
 use quorate_types::{NodeId, Refusal, Version};
 use quorate_wire::{
-    Admin, ChangeRefusedKind, ExpiryRequest, PROTOCOL_CHANGES, PROTOCOL_REPAIR, PROTOCOL_TOPOLOGY, Request,
-    RequestBody, Response, ResponseBody,
+    Admin, Change, ChangeRefusedKind, ExpiryRequest, PROTOCOL_CHANGES, PROTOCOL_REPAIR, PROTOCOL_TOPOLOGY,
+    Request, RequestBody, Response, ResponseBody,
 };
 use tokio::time::{Instant, sleep_until, timeout};
 
@@ -119,13 +119,19 @@ impl<'a> Call<'a> {
             Ok(connection) => connection,
             Err(failure) => return self.failed_at(&node, RetryMode::OtherNode, failure),
         };
-        if protocol_needed(&self.request.body).is_some_and(|needed| connection.protocol < needed) {
-            let refusal = Refusal::PeerTooOld { node: node.addr().to_owned() };
-            return self.ended_at(&node, Failure::Refused(refusal));
+        if connection.protocol < PROTOCOL_CHANGES {
+            drop_empty_context(&mut self.request.body);
         }
-        if matches!(self.request.body, RequestBody::Admin(_)) && connection.protocol < PROTOCOL_TOPOLOGY {
+        if protocol_needed(&self.request.body).is_some_and(|needed| connection.protocol < needed) {
             let failure = Failure::Refused(Refusal::PeerTooOld { node: node.addr().to_owned() });
-            if self.options.coordinator.is_some() || self.tried.len() + 1 >= routing.nodes().len() {
+            let needs_one_new_node = matches!(
+                self.request.body,
+                RequestBody::Admin(_) | RequestBody::CausalGet { .. } | RequestBody::CausalWrite { .. }
+            );
+            if !needs_one_new_node
+                || self.options.coordinator.is_some()
+                || self.tried.len() + 1 >= routing.nodes().len()
+            {
                 return self.ended_at(&node, failure);
             }
             return self.failed_at(&node, RetryMode::OtherNode, failure);
@@ -279,6 +285,7 @@ impl<'a> Call<'a> {
         match &self.request.body {
             RequestBody::Put { version: None, .. }
             | RequestBody::Delete { version: None, .. }
+            | RequestBody::CausalWrite { version: None, .. }
             | RequestBody::Change { id: None, .. }
             | RequestBody::Truncate { version: None, .. } => Repeat::Unsafe,
             _ => Repeat::Safe,
@@ -290,6 +297,7 @@ impl<'a> Call<'a> {
             self.request.body,
             RequestBody::Put { .. }
                 | RequestBody::Delete { .. }
+                | RequestBody::CausalWrite { .. }
                 | RequestBody::Change { .. }
                 | RequestBody::Truncate { .. }
         )
@@ -306,6 +314,10 @@ impl<'a> Call<'a> {
                 expires_at_ms,
                 trail,
             };
+        }
+        // The caller repeats a change: a refusal says nothing about its first attempt.
+        if let RequestBody::Change { id: version @ Some(_), .. } = self.request.body {
+            return ClientError::Indeterminate { acked: 0, required: 0, version, expires_at_ms: None, trail };
         }
         let sent = |attempt: &&Attempt| {
             !matches!(attempt.fate, Failure::NotReached(_) | Failure::DialTimedOut | Failure::Unsent)
@@ -369,7 +381,7 @@ impl<'a> Call<'a> {
     /// The version in the options, and its expiry.
     fn given_version(&self) -> Option<(Version, Option<u64>)> {
         match self.request.body {
-            RequestBody::Put { version, expiry, .. } => {
+            RequestBody::Put { version, expiry, .. } | RequestBody::CausalWrite { version, expiry, .. } => {
                 let at_ms = if let ExpiryRequest::AtMs(at_ms) = expiry { Some(at_ms) } else { None };
                 version.map(|version| (version, at_ms))
             }
@@ -387,8 +399,29 @@ fn protocol_needed(body: &RequestBody) -> Option<u16> {
         RequestBody::Truncate { .. } | RequestBody::Repair { .. } | RequestBody::Outline { .. } => {
             Some(PROTOCOL_REPAIR)
         }
-        RequestBody::Change { .. } => Some(PROTOCOL_CHANGES),
+        RequestBody::Admin(admin) if sets_conflict(admin) => Some(PROTOCOL_CHANGES),
+        RequestBody::Admin(_) => Some(PROTOCOL_TOPOLOGY),
+        RequestBody::Change { .. } | RequestBody::CausalGet { .. } | RequestBody::CausalWrite { .. } => {
+            Some(PROTOCOL_CHANGES)
+        }
         _ => None,
+    }
+}
+
+fn sets_conflict(admin: &Admin) -> bool {
+    let (Admin::Apply { change, .. } | Admin::DryRun(change)) = admin else { return false };
+    let (Change::CreateKeyspace { settings, .. } | Change::AlterKeyspace { settings, .. }) = change else {
+        return false;
+    };
+    settings.conflict.is_some()
+}
+
+/// Makes a plain get of one that has seen nothing: a cluster with an older node has no siblings.
+fn drop_empty_context(body: &mut RequestBody) {
+    if let RequestBody::CausalGet { keyspace, key, level, context } = body
+        && context.version().is_none()
+    {
+        *body = RequestBody::Get { keyspace: *keyspace, key: key.clone(), level: *level };
     }
 }
 
@@ -399,10 +432,11 @@ fn is_temporary(refusal: &Refusal) -> bool {
 
 /// Sets the version and the absolute expiry of a repeated write.
 fn set_version(body: &mut RequestBody, first: Version, expires_at_ms: Option<u64>) {
-    if let RequestBody::Put { expiry, .. } = body {
+    if let RequestBody::Put { expiry, .. } | RequestBody::CausalWrite { expiry, .. } = body {
         *expiry = expires_at_ms.map_or(ExpiryRequest::Never, ExpiryRequest::AtMs);
     }
     if let RequestBody::Put { version, .. }
+    | RequestBody::CausalWrite { version, .. }
     | RequestBody::Delete { version, .. }
     | RequestBody::Change { id: version, .. }
     | RequestBody::Truncate { version, .. } = body

@@ -50,6 +50,14 @@ pub struct Reply<T> {
     pub attempts: u32,
 }
 
+impl<T> Reply<T> {
+    /// The same reply with another result.
+    pub fn map<U>(self, convert: impl FnOnce(T) -> U) -> Reply<U> {
+        let Reply { value, receipt, coordinator, attempts } = self;
+        Reply { value: convert(value), receipt, coordinator, attempts }
+    }
+}
+
 /// The result of a get.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Read {
@@ -67,6 +75,17 @@ pub enum Read {
     },
 }
 
+impl Read {
+    pub(crate) fn of(body: ResponseBody) -> Option<Read> {
+        match body {
+            ResponseBody::Read(ReadOutcome::Found { record }) => Some(Read::Found(record)),
+            ResponseBody::Read(ReadOutcome::Deleted { version }) => Some(Read::Deleted { version }),
+            ResponseBody::Read(ReadOutcome::NotFound { expired }) => Some(Read::NotFound { expired }),
+            _ => None,
+        }
+    }
+}
+
 /// A write that is durable on as many replicas as the level requires.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Written {
@@ -78,6 +97,13 @@ pub struct Written {
     pub acked: u8,
     /// Replicas required by the level.
     pub required: u8,
+}
+
+impl Written {
+    pub(crate) fn of(outcome: &WriteOutcome) -> Option<Written> {
+        let WriteOutcome::Written { version, expires_at_ms, acked, required } = *outcome else { return None };
+        Some(Written { version, expires_at_ms, acked, required })
+    }
 }
 
 /// Whether to truncate a protected keyspace.
@@ -130,21 +156,15 @@ impl Client {
         Ok(Client { inner, _follower: Arc::new(AbortOnDrop(follower.abort_handle())) })
     }
 
-    /// The newest value of `key` on the replicas that the level requires.
+    /// The newest value of `key` on the replicas that the level requires. [`Client::get_all`] also has its siblings.
     pub async fn get(&self, key: impl Into<Bytes>, options: &Options) -> Result<Reply<Read>, ClientError> {
         let (keyspace, key) = (keyspace(options), Key::new(key)?.into_bytes());
         let target = self.inner.routing().target_of(keyspace, &key);
         let body = RequestBody::Get { keyspace, key, level: options.level };
-        let value = |body| match body {
-            ResponseBody::Read(ReadOutcome::Found { record }) => Some(Read::Found(record)),
-            ResponseBody::Read(ReadOutcome::Deleted { version }) => Some(Read::Deleted { version }),
-            ResponseBody::Read(ReadOutcome::NotFound { expired }) => Some(Read::NotFound { expired }),
-            _ => None,
-        };
-        self.call(target, body, options, value).await
+        self.call(target, body, options, Read::of).await
     }
 
-    /// Sets the value of `key`, and its expiry.
+    /// Sets the value of `key`, and its expiry. In a keyspace with siblings it adds one: see [`Client::replace`].
     pub async fn put(
         &self,
         key: impl Into<Bytes>,
@@ -188,9 +208,7 @@ impl Client {
         options: &Options,
     ) -> Result<Reply<Written>, ClientError> {
         let value = |body| match body {
-            ResponseBody::Write(WriteOutcome::Written { version, expires_at_ms, acked, required }) => {
-                Some(Written { version, expires_at_ms, acked, required })
-            }
+            ResponseBody::Write(outcome) => Written::of(&outcome),
             _ => None,
         };
         self.call(target, body, options, value).await
@@ -209,7 +227,7 @@ impl Client {
         self.call(target, body, options, value).await
     }
 
-    /// All live records, in the order of (token, key), page by page.
+    /// All live records, in the order of (token, key), page by page. Of siblings, only the newest.
     pub fn scan(&self, scan: ScanOptions, options: &Options) -> Scan {
         Scan::new(self.clone(), scan, options.clone())
     }
@@ -254,6 +272,8 @@ impl Client {
             RequestBody::Get { keyspace, key, .. }
             | RequestBody::Put { keyspace, key, .. }
             | RequestBody::Delete { keyspace, key, .. }
+            | RequestBody::CausalGet { keyspace, key, .. }
+            | RequestBody::CausalWrite { keyspace, key, .. }
             | RequestBody::Change { keyspace, key, .. }
             | RequestBody::Explain { keyspace, key } => self.inner.routing().target_of(*keyspace, key),
             _ => Target::Anywhere,

@@ -14,7 +14,7 @@ use std::time::Duration;
 use bytes::Bytes;
 use quorate_transport::{Connection as Wire, FrameSink, SendError};
 use quorate_types::NodeId;
-use quorate_wire::{Message, Request, RequestBody, Response, Welcome, WireError, decode};
+use quorate_wire::{Command, Message, Request, RequestBody, Response, Welcome, WireError, decode};
 use tokio::sync::{Notify, Semaphore, SemaphorePermit};
 use tokio::time::{Instant, MissedTickBehavior, interval, timeout_at};
 
@@ -159,7 +159,11 @@ impl Shared {
 }
 
 fn payload_bytes(body: &RequestBody) -> usize {
-    if let RequestBody::Put { value, .. } = body { value.len() } else { 0 }
+    match body {
+        RequestBody::Put { value, .. } | RequestBody::CausalWrite { value: Some(value), .. } => value.len(),
+        RequestBody::Change { commands, .. } => commands.iter().map(Command::bytes).sum(),
+        _ => 0,
+    }
 }
 
 /// Waits for a response. Dropping it abandons the request.

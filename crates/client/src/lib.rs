@@ -1,7 +1,8 @@
 //! The client of a Quorate cluster: requests in, typed outcomes out.
 //!
 //! It keeps connections to all nodes, sends concurrent requests as one frame, sends each request to the first replica of its key,
-//! and retries where that is safe. It has no cache and no transactions. Each request can set its consistency level.
+//! and retries where that is safe. It has no cache and no transactions over several keys.
+//! Each request can set its consistency level.
 //!
 //! It needs a tokio runtime. The types in its requests and replies are re-exported, so it is the only crate of Quorate that a
 //! program needs. `quorate-testkit` starts a cluster for tests.
@@ -25,6 +26,12 @@
 //! }
 //! # Ok(()) }
 //! ```
+//!
+//! | for | use |
+//! |---|---|
+//! | locks, counters, compare-and-set | [`Client::create`], [`Client::update`], [`Client::delete_if`], [`Client::increment`] |
+//! | reading your own writes at any level | [`Session`] |
+//! | concurrent values | [`Client::get_all`], [`Client::replace`], [`Client::resolve`] |
 //!
 //! # Retries
 //!
@@ -61,6 +68,7 @@
 mod admin;
 mod atomic;
 mod call;
+mod causal;
 mod client;
 mod config;
 mod connection;
@@ -74,9 +82,11 @@ mod repair;
 mod retry;
 mod routing;
 mod scan;
+mod session;
 
 pub use atomic::Conditional;
 pub use bytes::Bytes;
+pub use causal::Values;
 pub use client::{Client, Force, Page, PageRequest, Read, Reply, Written};
 pub use config::ClientConfig;
 #[expect(deprecated, reason = "aliases for programs written against release 0.1.0")]
@@ -85,13 +95,15 @@ pub use error::{Attempt, ClientError, DataState, Failure, Trail};
 pub use options::{Options, Receipts, Retries};
 pub use quorate_transport::TransportError;
 pub use quorate_types::{
-    ClusterId, KeyInvalid, Level, NodeId, PartitionId, ReadRepairPolicy, Receipt, Record, Refusal, Version,
+    CausalContext, ClusterId, ConflictPolicy, KeyInvalid, Level, NodeId, PartitionId, ReadRepairPolicy,
+    Receipt, Record, Refusal, Version,
 };
 pub use quorate_wire::{
-    Change, ChangeRefused, ChangeRefusedKind, ChangeReport, Changed, ClusterReport, Command, CommandError,
-    CommandResult, Condition, ExpiryRequest, Explanation, KeyspaceSettings, MemberState, NodeSettings,
-    NodeStatus, RingView, WireError,
+    BitField, Change, ChangeRefused, ChangeRefusedKind, ChangeReport, Changed, ClusterReport, Command,
+    CommandError, CommandResult, Condition, ExpiryCondition, ExpiryRequest, Explanation, KeyspaceSettings,
+    MemberState, NodeSettings, NodeStatus, Overflow, RingView, WireError,
 };
 pub use repair::{CopyOutline, Round};
 pub use routing::ring_of;
 pub use scan::{Cursor, Scan, ScanOptions, ScanPage};
+pub use session::Session;

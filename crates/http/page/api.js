@@ -18,7 +18,7 @@ export class RequestError extends Error {
 }
 
 /**
- * The response, if it is a success or a key without a value. Else it throws a {@link RequestError}.
+ * The response, if it is a success or a key without a value or with several. Else it throws a {@link RequestError}.
  * @param {string} path below `api/v1/`
  * @param {Record<string, string | Bytes | undefined>} query empty parameters are left out
  * @param {RequestInit} options
@@ -37,7 +37,7 @@ export async function request(path, query = {}, options = {}) {
     throw new RequestError(error.name === "TimeoutError" ? "the request timed out" : "the connection failed");
   });
   if (response.type === "opaqueredirect") throw new RequestError("a proxy redirects the request; reload the page");
-  if (response.ok || response.headers.has("x-kv-absent")) return response;
+  if (response.ok || response.headers.has("x-kv-absent") || response.headers.has("x-kv-siblings")) return response;
   // The error pages of proxies are not JSON.
   const problem = await response.json().catch(() => ({}));
   const advice = problem.type?.endsWith(":cross-site") ? ". A proxy must pass the Host header on" : "";

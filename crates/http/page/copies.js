@@ -1,7 +1,7 @@
 // Draws the copy of the selected key on each of its replicas.
 
 import { badge, columnHead, element } from "./dom.js";
-import { duration, shorten, size } from "./format.js";
+import { duration, plural, shorten, size } from "./format.js";
 
 /** @param {View} view @param {KeyCopies} [copies] */
 export function copiesTable(view, copies) {
@@ -14,13 +14,15 @@ export function copiesTable(view, copies) {
   const heads = ["Replica", "Copy", view.recorded ? "Value" : "Size", "Version"].map((title) => columnHead(title));
   const rows = copies.replicas.map(({ node, copy }) => {
     const isDown = view.nodes.some(({ id, state }) => id === node && state === "down");
-    const note = isDown ? "node is down" : (copy.reason ?? expiry(copy, view.at_ms));
+    const clock = copy.clock?.map((pair) => `(${pair.join(", ")})`).join(" ");
+    const bytes = copy.siblings?.reduce((sum, one) => sum + one.value_bytes, 0) ?? copy.value_bytes;
+    const note = isDown ? "node is down" : (copy.reason ?? clock ?? expiry(copy, view.at_ms));
     return element(
       "tr",
       { "data-id": node },
       element("th", { scope: "row" }, node),
       element("td", {}, status(copy, copies.winner), note && element("small", {}, note)),
-      element("td", { class: "value" }, copy.value ?? size(copy.value_bytes)),
+      element("td", { class: "value" }, copy.value ?? size(bytes)),
       element("td", { class: "version muted" }, copy.version ?? "–"),
     );
   });
@@ -34,11 +36,12 @@ export function copiesTable(view, copies) {
 }
 
 /** @param {Copy} copy @param {KeyCopies["winner"]} winner the newest version */
-function status({ state, version }, winner) {
+function status({ state, version, siblings }, winner) {
   if (state === "silent") return badge("bad", "no answer");
   if (state === "refused") return badge("bad", "refused");
   if (state === "absent") return winner ? badge("warn", "missing") : badge("muted", "none");
   if (version !== winner) return badge("warn", "outdated");
+  if (siblings) return badge(siblings.length > 1 ? "warn" : "muted", plural(siblings.length, "sibling"));
   return state === "tombstone" ? badge("muted", "deleted") : badge("good", "newest");
 }
 

@@ -1,7 +1,7 @@
 // The form that gets, puts and deletes keys.
 
 import { RequestError, request } from "./api.js";
-import { escapeBytes, textOf, toBase64Url, unescapeBytes, utf8 } from "./bytes.js";
+import { escapeBytes, fromBase64, textOf, toBase64Url, unescapeBytes, utf8 } from "./bytes.js";
 import { confirmed } from "./dialog.js";
 import { badge, byId, element, field, onButton, render } from "./dom.js";
 import { messageOf, shorten, size } from "./format.js";
@@ -15,7 +15,10 @@ const BINARY = "application/octet-stream";
 
 /** Answers to earlier operations are not shown. @type {Operation} */
 let latest;
-let downloadUrl = "";
+/** @type {string[]} */
+const downloadUrls = [];
+/** The last key that was read in a keyspace with siblings: a write of it replaces those that were shown. */
+let seen = { place: "", context: "" };
 
 /** @param {LiveView} view */
 export function updateKeyForm({ may, keyspaces }) {
@@ -64,15 +67,20 @@ export function enableKeys(select) {
 async function send(operation, select) {
   const { method, keyspace, key, level, body, version } = operation;
   const query = { keyspace, level, version, key64: toBase64Url(key), return: method === "GET" ? "" : "minimal" };
+  const place = `${keyspace} ${query.key64}`;
+  const replaces = method !== "GET" && seen.place === place;
   latest = operation;
+  for (const url of downloadUrls.splice(0)) URL.revokeObjectURL(url);
   render("answer", badge("muted", "waiting"));
   try {
     const response = await request("store", query, {
       method,
       body,
-      headers: { accept: BINARY, "content-type": BINARY },
+      headers: { accept: BINARY, "content-type": BINARY, ...(replaces && { "x-kv-context": seen.context }) },
     });
     const value = new Uint8Array(await response.arrayBuffer());
+    if (latest === operation && (replaces || response.headers.has("x-kv-siblings")))
+      seen = { place, context: response.headers.get("x-kv-context") ?? "" };
     if (latest === operation) render("answer", success(method, response.headers, value));
   } catch (error) {
     const problem = error instanceof RequestError ? error.problem : {};
@@ -87,6 +95,12 @@ function success(method, headers, value) {
   const [replicas, absent] = [headers.get("x-kv-replicas")?.replace("/", " of "), headers.get("x-kv-absent")];
   const receipt = replicas && ` Answered after ${replicas} replicas.`;
   if (absent) return [badge("muted", "not found"), ` (${absent})`, receipt];
+  if (Number(headers.get("x-kv-siblings")) > 1) {
+    /** @type {{value: string, encoding?: string}[]} */
+    const siblings = JSON.parse(textOf(value) ?? "").siblings;
+    const shown = siblings.flatMap((one) => shownValue(one.encoding ? fromBase64(one.value) : utf8(one.value)));
+    return [badge("warn", `${siblings.length} siblings`), receipt, " Put a value to replace them.", ...shown];
+  }
   if (method === "GET") return [badge("good", "found"), receipt, ...shownValue(value)];
   return [badge("good", method === "PUT" ? "written" : "deleted"), receipt];
 }
@@ -97,8 +111,8 @@ function shownValue(value) {
   const text = textOf(value);
   const isText = text !== undefined && !/(?![\t\n\r])\p{Cc}/u.test(text);
   const shown = isText ? text.slice(0, SHOWN_LENGTH_MAX) : escapeBytes(value.subarray(0, SHOWN_LENGTH_MAX));
-  URL.revokeObjectURL(downloadUrl);
-  downloadUrl = URL.createObjectURL(new Blob([value], { type: BINARY }));
+  const downloadUrl = URL.createObjectURL(new Blob([value], { type: BINARY }));
+  downloadUrls.push(downloadUrl);
   return [
     !isText && " The value is binary.",
     (isText ? text : value).length > SHOWN_LENGTH_MAX && " Only the beginning is shown.",

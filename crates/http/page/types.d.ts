@@ -86,10 +86,12 @@ interface KeyCopies {
 }
 
 interface Copy {
-  state: "present" | "tombstone" | "absent" | "refused" | "silent";
+  state: "present" | "siblings" | "tombstone" | "absent" | "refused" | "silent";
   version?: string;
   value?: string;
   value_bytes?: number;
+  siblings?: { version: string; value_bytes: number }[];
+  clock?: [string, number][];
   expires_at_ms?: number | null;
   reason?: string;
 }

@@ -8,24 +8,26 @@
 
 use std::borrow::Cow;
 use std::collections::VecDeque;
+use std::sync::Arc;
 
 use axum::extract::{Request, State};
 use axum::http::StatusCode;
 use axum::response::Response;
 use bytes::Bytes;
-use quorate_types::{KeyspaceId, Level, decode_text};
-use quorate_wire::{ExpiryRequest, RequestBody};
+use quorate_types::{KeyspaceId, Level, Version, decode_text};
+use quorate_wire::{ExpiryRequest, RequestBody, ResponseBody};
 use serde_json::{Value, json};
 
-use crate::body;
+use crate::condition::refuse_conditions;
 use crate::frontend::{PendingRequest, RequestOptions, Shared};
 use crate::json_request::{self, JsonRequest, Op};
+use crate::names::Names;
 use crate::outcome::{self, Read};
 use crate::params::{self, Params};
 use crate::problem::Problem;
 use crate::reply::{ReadBody, Text};
 use crate::scan::{ndjson, push_line};
-use crate::store::refuse_conditions;
+use crate::{body, siblings};
 
 /// Operations of one batch that run concurrently.
 const CONCURRENT_MAX: usize = 64;
@@ -39,6 +41,7 @@ struct BatchOptions {
     keyspace: KeyspaceId,
     level: Option<Level>,
     deadline_ms: u32,
+    names: Arc<Names>,
 }
 
 /// An operation that was started.
@@ -60,6 +63,7 @@ pub(crate) async fn batch(State(frontend): Shared, request: Request) -> Result<R
         keyspace: params.keyspace(&frontend)?,
         level: params.level()?,
         deadline_ms: params.deadline_ms()?,
+        names: frontend.node.names(),
     };
     refuse_conditions(&parts.headers)?;
     let body = body::read(&frontend, body).await?;
@@ -88,7 +92,7 @@ pub(crate) async fn batch(State(frontend): Shared, request: Request) -> Result<R
             let key = request.as_ref().ok().map(|(_, key, _)| key.clone());
             let same = |one: &Line<'_>| one.1.as_ref().is_ok_and(|one| Some(&one.key) == key.as_ref());
             while running.len() >= CONCURRENT_MAX || running.iter().any(same) {
-                finish_oldest(&mut running, &mut answers).await;
+                finish_oldest(&mut running, &mut answers, &options.names).await;
             }
             let started = request.and_then(|(op, key, body)| {
                 check_size(&answers)?;
@@ -99,7 +103,7 @@ pub(crate) async fn batch(State(frontend): Shared, request: Request) -> Result<R
         }
     }
     while !running.is_empty() {
-        finish_oldest(&mut running, &mut answers).await;
+        finish_oldest(&mut running, &mut answers, &options.names).await;
     }
     Ok(ndjson(answers))
 }
@@ -117,32 +121,42 @@ fn too_large(what: &str) -> Problem {
 }
 
 /// Waits for the oldest operation and adds its answer.
-async fn finish_oldest(running: &mut VecDeque<Line<'_>>, answers: &mut Vec<u8>) {
+async fn finish_oldest(running: &mut VecDeque<Line<'_>>, answers: &mut Vec<u8>, names: &Names) {
     let Some((number, first)) = running.pop_front() else { return };
     let answer = match first {
-        Ok(one) => answered(one).await,
+        Ok(one) => answered(one, names).await,
         Err(problem) => Err(problem),
     };
     push_line(answers, &answer.unwrap_or_else(|problem| problem.with("line", number).document()));
 }
 
-async fn answered(Operation { op, attempt, pending, .. }: Operation<'_>) -> Result<Value, Problem> {
+async fn answered(
+    Operation { op, attempt, pending, .. }: Operation<'_>,
+    names: &Names,
+) -> Result<Value, Problem> {
     let body = pending.reply().await?.body;
     if op != Op::Get {
         let written = outcome::written(&attempt, body)?;
         let (status, message) = if op == Op::Put { (201, "key store") } else { (204, "deleted") };
         return Ok(json!({ "status": status, "message": message, "version": written.version.to_string() }));
     }
-    match outcome::read(body)? {
-        Read::Found(record) => {
-            let value = Text::of(record.value.as_deref().unwrap_or_default());
-            let mut line = json!(ReadBody { message: "found", value });
-            line["status"] = 200.into();
-            line["version"] = record.version.to_string().into();
-            Ok(line)
-        }
-        _ => Ok(json!({ "status": 404, "message": "not found", "value": "" })),
-    }
+    let found = |value: &[u8], version: Version| {
+        let mut line = json!(ReadBody { message: "found", value: Text::of(value) });
+        line["status"] = 200.into();
+        line["version"] = version.to_string().into();
+        line
+    };
+    let line = match body {
+        ResponseBody::Siblings(all) => all
+            .values
+            .first()
+            .map(|newest| siblings::with_members(found(&newest.value, newest.version), &all, names)),
+        body => match outcome::read(body)? {
+            Read::Found(record) => Some(found(&record.value.unwrap_or_default(), record.version)),
+            _ => None,
+        },
+    };
+    Ok(line.unwrap_or_else(|| json!({ "status": 404, "message": "not found", "value": "" })))
 }
 
 /// The request for a line.
@@ -154,6 +168,9 @@ fn to_request(operation: JsonRequest, options: &BatchOptions) -> Result<(Op, Byt
     let invalid = |why| Err(Problem::bad("bad-json", format!("{why}: {EXPECTED}")));
     let (keyspace, key, level) = (options.keyspace, named.clone(), options.level);
     let request = match (op, value, ttl_ms) {
+        (Op::Get, None, None) if options.names.with_siblings.contains(&keyspace) => {
+            RequestBody::CausalGet { keyspace, key, level, context: Box::default() }
+        }
         (Op::Get, None, None) => RequestBody::Get { keyspace, key, level },
         (Op::Delete, None, None) => RequestBody::Delete { keyspace, key, level, version: None },
         (Op::Put, Some(value), ttl_ms) if ttl_ms != Some(0) => {

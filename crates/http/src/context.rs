@@ -1,23 +1,54 @@
 //! The causal context: the version of a key that a client has read or written, as opaque text that it sends back.
 //!
 //! Invariants:
-//! - a write with a context gets a newer version than the context's, so that it replaces the value that the client read. The
-//!   node waits until its clock has passed that version;
+//! - a write with a context gets a newer version than the context's, so that it replaces the value that the client read;
 //! - a read with a context of the same key never returns an older version.
 //!
 //! Format, as base64url without padding: 1 byte format (1), 8 hash of keyspace and key, 8 timestamp, 4 node, 4 CRC-32
-//! of the bytes before it; big-endian.
+//! of the bytes before it; big-endian. Keyspaces with siblings use the text of [`CausalContext`].
 
+use axum::http::HeaderMap;
 use base64::Engine as _;
-use quorate_types::{KeyspaceId, NodeId, Timestamp, Version};
+use quorate_types::{CausalContext, KeyspaceId, NodeId, Timestamp, Version};
 use xxhash_rust::xxh3::xxh3_64_with_seed;
 
 use crate::key::BASE64URL;
 use crate::problem::Problem;
+use crate::reply;
 
 const FORMAT: u8 = 1;
 const BYTES: usize = 25;
 const CHECKED: usize = BYTES - 4;
+
+/// What `X-Kv-Context` says about the key of its request.
+pub(crate) enum Seen {
+    Nothing,
+    /// A version of another key.
+    Other(Version),
+    Key(Box<CausalContext>),
+}
+
+impl Seen {
+    pub(crate) fn of(headers: &HeaderMap, keyspace: KeyspaceId, key: &[u8]) -> Result<Seen, Problem> {
+        let Some(text) = headers.get(reply::CONTEXT) else { return Ok(Seen::Nothing) };
+        match text.to_str().unwrap_or_default().parse::<CausalContext>() {
+            Ok(context) if context.is_of(keyspace, key) => Ok(Seen::Key(Box::new(context))),
+            Ok(_) => Err(Problem::bad(
+                "bad-context",
+                "X-Kv-Context is of another key or keyspace; nothing was done",
+            )),
+            Err(_) => Ok(match Context::from_text(text.as_bytes())? {
+                context if context.is_of(keyspace, key) => Seen::Key(Box::new(context.version.into())),
+                context => Seen::Other(context.version),
+            }),
+        }
+    }
+
+    /// The newest version that was seen of the key itself.
+    pub(crate) fn version(&self) -> Option<Version> {
+        if let Seen::Key(context) = self { context.version() } else { None }
+    }
+}
 
 /// See the module.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]

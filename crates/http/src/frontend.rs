@@ -8,6 +8,7 @@ use std::sync::Arc;
 use axum::extract::State;
 use axum::http::StatusCode;
 use bytes::Bytes;
+use quorate_types::KeyspaceId;
 use quorate_wire::{Request, RequestBody, Response};
 use tokio::sync::{OwnedSemaphorePermit, Semaphore, SemaphorePermit, oneshot};
 
@@ -131,6 +132,10 @@ impl Frontend {
         }
     }
 
+    pub(crate) fn has_siblings(&self, keyspace: KeyspaceId) -> bool {
+        self.node.names().with_siblings.contains(&keyspace)
+    }
+
     pub(crate) fn count(&self, counter: Counter) {
         self.node.count(counter);
     }
@@ -163,7 +168,11 @@ impl Frontend {
         })?;
         let is_write = matches!(
             body,
-            RequestBody::Put { .. } | RequestBody::Delete { .. } | RequestBody::Truncate { .. }
+            RequestBody::Put { .. }
+                | RequestBody::Delete { .. }
+                | RequestBody::Truncate { .. }
+                | RequestBody::Change { .. }
+                | RequestBody::CausalWrite { .. }
         );
         let lost = if is_write { outcome::write_lost } else { outcome::read_lost };
         let RequestOptions { deadline_ms, want_receipt } = options;

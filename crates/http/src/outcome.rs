@@ -50,9 +50,11 @@ impl Read {
 /// The result of the write `attempt`.
 pub(crate) fn written(attempt: &RequestBody, body: ResponseBody) -> Result<Written, Problem> {
     match body {
-        ResponseBody::Write(WriteOutcome::Written { version, expires_at_ms, .. }) => {
-            Ok(Written { version, expires_at_ms })
-        }
+        ResponseBody::Write(WriteOutcome::Written { version, expires_at_ms, .. })
+        | ResponseBody::SiblingWritten {
+            outcome: WriteOutcome::Written { version, expires_at_ms, .. },
+            ..
+        } => Ok(Written { version, expires_at_ms }),
         ResponseBody::Write(WriteOutcome::Indeterminate { acked, required, version, expires_at_ms }) => {
             let detail = format!(
                 "{acked} of {required} required replicas acknowledged in time; the write may be applied. Repeat it with this \
@@ -70,6 +72,16 @@ pub(crate) fn written(attempt: &RequestBody, body: ResponseBody) -> Result<Writt
         }
         other => Err(failure(&other)),
     }
+}
+
+/// `problem`, unless `attempt` repeats a conditional write: a failure then says nothing about the first attempt.
+pub(crate) fn keep_unknown(attempt: &RequestBody, problem: Problem) -> Problem {
+    let RequestBody::Change { id: Some(id), .. } = attempt else { return problem };
+    let detail = format!(
+        "the first attempt may be applied: repeat it, or read the key. This attempt: {}",
+        problem.detail()
+    );
+    Problem::unknown("write-unacknowledged", detail).with("version", Retry::of(attempt, *id, None).to_text())
 }
 
 /// The result of a get.
@@ -164,6 +176,9 @@ fn refused(refusal: &Refusal) -> Problem {
             rejected(StatusCode::BAD_REQUEST, "level-unmeetable").with("needed", *required).with("n", *n)
         }
         Refusal::UnknownKeyspace => rejected(StatusCode::BAD_REQUEST, "unknown-keyspace"),
+        many if many.is_too_many_siblings() => {
+            Problem::rejected(StatusCode::CONFLICT, "too-many-siblings", many.to_string())
+        }
         Refusal::Unsupported { .. } => rejected(StatusCode::NOT_IMPLEMENTED, "unsupported"),
         Refusal::Protected => rejected(StatusCode::FORBIDDEN, "protected"),
         Refusal::PeerTooOld { .. } => rejected(StatusCode::NOT_IMPLEMENTED, "peer-too-old"),

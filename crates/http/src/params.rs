@@ -15,7 +15,7 @@ use crate::retry::Retry;
 // The parameters of each request.
 pub(crate) const READ: &[&str] = &["key", "key64", "level", "deadline", "keyspace"];
 pub(crate) const WRITE: &[&str] =
-    &["key", "key64", "level", "deadline", "keyspace", "ttl", "expires-at-ms", "version", "return"];
+    &["key", "key64", "level", "deadline", "keyspace", "ttl", "expires-at-ms", "version", "return", "create"];
 pub(crate) const DELETE: &[&str] = &["key", "key64", "level", "deadline", "keyspace", "version", "return"];
 pub(crate) const SCAN: &[&str] = &["prefix", "limit", "cursor", "level", "deadline", "keyspace"];
 pub(crate) const BATCH: &[&str] = &["level", "deadline", "keyspace"];
@@ -110,18 +110,20 @@ impl Params {
     /// The expiry of a value.
     pub(crate) fn expiry(&self) -> Result<ExpiryRequest, Problem> {
         let at = self.number("expires-at-ms")?;
-        match (self.duration_ms("ttl")?, at, self.bytes("version").is_some()) {
-            (Some(_), _, true) => Err(bad("ttl", "with version, use expires-at-ms from the first answer")),
-            (Some(_), Some(_), false) => Err(bad("ttl", "send either ttl or expires-at-ms, not both")),
-            (Some(ms), None, false) => Ok(ExpiryRequest::TtlMs(ms)),
-            (None, Some(at), _) => Ok(ExpiryRequest::AtMs(at)),
-            (None, None, _) => Ok(ExpiryRequest::Never),
+        match (self.duration_ms("ttl")?, at) {
+            (Some(_), Some(_)) => Err(bad("ttl", "send either ttl or expires-at-ms, not both")),
+            (Some(ms), None) => Ok(ExpiryRequest::TtlMs(ms)),
+            (None, Some(at)) => Ok(ExpiryRequest::AtMs(at)),
+            (None, None) => Ok(ExpiryRequest::Never),
         }
     }
 
     /// `write`, with the version of the first attempt if the request repeats it.
     pub(crate) fn with_version(&self, write: RequestBody) -> Result<RequestBody, Problem> {
         let Some(text) = self.text("version")? else { return Ok(write) };
+        if self.bytes("ttl").is_some() && !matches!(write, RequestBody::Change { .. }) {
+            return Err(bad("ttl", "with version, use expires-at-ms from the first answer"));
+        }
         Retry::from_text(text)?.apply(write)
     }
 

@@ -7,12 +7,12 @@ use quorate_types::KeyspaceId;
 use quorate_wire::{KeyspaceRepair, RepairView, RequestBody, ResponseBody};
 use serde_json::{Value, json};
 
+use crate::condition::refuse_conditions;
 use crate::frontend::{Frontend, Shared};
 use crate::names::Names;
 use crate::outcome;
 use crate::problem::Problem;
 use crate::reply;
-use crate::store::refuse_conditions;
 use crate::views::view;
 
 /// `GET`.

@@ -9,6 +9,8 @@ use bytes::Bytes;
 use quorate_types::{KeyspaceId, Receipt, Version};
 use serde::Serialize;
 
+use crate::accept::Format;
+use crate::condition::etag;
 use crate::context::Context;
 use crate::key::BASE64URL;
 use crate::names::Names;
@@ -100,14 +102,12 @@ pub(crate) fn with_type(status: StatusCode, bytes: Bytes, media_type: &'static s
     response
 }
 
-/// The version as a weak validator: JSON and raw bytes of a value share it (RFC 9110 §8.8.3).
-fn etag(version: Version) -> String {
-    format!("W/\"{version}\"")
-}
-
-/// Whether `If-None-Match` names `version`.
-pub(crate) fn is_known(headers: &HeaderMap, version: Version) -> bool {
-    headers.contains_key(header::IF_NONE_MATCH) && has_etag(headers, &etag(version))
+/// 404 for a key without a value.
+pub(crate) fn absent(why: &str) -> Response {
+    let mut response =
+        json(StatusCode::NOT_FOUND, &ReadBody { message: "not found", value: Text::Plain { value: "" } });
+    add(response.headers_mut(), ABSENT, why);
+    response
 }
 
 /// Whether `If-None-Match` names `etag`.
@@ -120,15 +120,15 @@ pub(crate) fn has_etag(headers: &HeaderMap, etag: &str) -> bool {
     })
 }
 
-/// Whether `If-Match` fails. It is compared strongly (RFC 9110 §13.1.1) and the validators are weak, so only `*` succeeds.
-pub(crate) fn is_unmatched(headers: &HeaderMap) -> bool {
-    let mut values = headers.get_all(header::IF_MATCH).iter().peekable();
-    values.peek().is_some() && !values.any(|value| value.as_bytes().trim_ascii() == b"*")
-}
-
 /// Adds the headers for the version and the context of a key.
-pub(crate) fn add_version(headers: &mut HeaderMap, keyspace: KeyspaceId, key: &[u8], version: Version) {
-    add(headers, header::ETAG, &etag(version));
+pub(crate) fn add_version(
+    headers: &mut HeaderMap,
+    keyspace: KeyspaceId,
+    key: &[u8],
+    version: Version,
+    format: Format,
+) {
+    add(headers, header::ETAG, &etag(version, format));
     add(headers, TIMESTAMP, &version.timestamp.wall_ms().to_string());
     add(headers, CONTEXT, &Context::new(keyspace, key, version).to_text());
 }

@@ -7,11 +7,11 @@
 //!   with one version.
 //!
 //! Format: `VERSION~HASH`, the hash as 16 hexadecimal digits: xxh3 (64 bits, seed 1) over 1 byte operation (1 put, 2 delete,
-//! 3 truncate), 4 keyspace, 4 length of the key, the key, 1 whether it expires, 8 when (wall milliseconds), the value;
-//! big-endian.
+//! 3 truncate, 4 conditional put, 5 conditional delete), 4 keyspace, 4 length of the key, the key, 1 whether it expires,
+//! 8 when (wall milliseconds), the value; big-endian. A conditional write is made once, so its expiry is left out.
 
 use quorate_types::{KeyspaceId, Version};
-use quorate_wire::{ExpiryRequest, RequestBody};
+use quorate_wire::{Command, ExpiryRequest, RequestBody};
 use xxhash_rust::xxh3::Xxh3;
 
 use crate::problem::Problem;
@@ -60,6 +60,8 @@ impl Retry {
         }
         if let RequestBody::Put { version, .. }
         | RequestBody::Delete { version, .. }
+        | RequestBody::CausalWrite { version, .. }
+        | RequestBody::Change { id: version, .. }
         | RequestBody::Truncate { version, .. } = &mut write
         {
             *version = Some(self.version);
@@ -71,15 +73,22 @@ impl Retry {
 /// The hash of a write. `expires_at_ms` overrides the expiry of the request, which may be relative.
 fn content_hash(attempt: &RequestBody, expires_at_ms: Option<u64>) -> u64 {
     let (operation, (keyspace, key), expires_at_ms, value) = match attempt {
-        RequestBody::Put { keyspace, key, value, expiry, .. } => {
+        RequestBody::Put { keyspace, key, value, expiry, .. }
+        | RequestBody::CausalWrite { keyspace, key, value: Some(value), expiry, .. } => {
             let at = expires_at_ms.or(match expiry {
                 ExpiryRequest::AtMs(at) => Some(*at),
                 _ => None,
             });
             (1, (*keyspace, &key[..]), at, &value[..])
         }
-        RequestBody::Delete { keyspace, key, .. } => (2, (*keyspace, &key[..]), None, &b""[..]),
+        RequestBody::Delete { keyspace, key, .. } | RequestBody::CausalWrite { keyspace, key, .. } => {
+            (2, (*keyspace, &key[..]), None, &b""[..])
+        }
         RequestBody::Truncate { keyspace, .. } => (3, (*keyspace, &b""[..]), None, &b""[..]),
+        RequestBody::Change { keyspace, key, commands, .. } => match commands.first() {
+            Some(Command::Set { value, .. }) => (4, (*keyspace, &key[..]), None, &value[..]),
+            _ => (5, (*keyspace, &key[..]), None, &b""[..]),
+        },
         // Unreachable: no other request has a version.
         _ => (0, (KeyspaceId(0), &b""[..]), None, &b""[..]),
     };

@@ -20,10 +20,10 @@ use tokio::time::Instant;
 
 use crate::frontend::{Frontend, PendingRequest, RequestOptions, Shared};
 use crate::key::{self, BASE64URL};
-use crate::outcome;
 use crate::params::{self, Params};
 use crate::problem::Problem;
 use crate::reply::{self, KeyText, Text};
+use crate::{outcome, siblings};
 
 /// Records of an answer by default.
 const LIMIT_DEFAULT: u64 = 1_000;
@@ -74,6 +74,17 @@ struct Line<'a> {
     version: String,
     #[serde(skip_serializing_if = "Option::is_none")]
     expires_at_ms: Option<u64>,
+}
+
+impl<'a> Line<'a> {
+    fn of(key: &'a [u8], record: &'a Record) -> Line<'a> {
+        Line {
+            key: KeyText::of(key),
+            value: Text::of(record.value.as_deref().unwrap_or_default()),
+            version: record.version.to_string(),
+            expires_at_ms: record.expiry.at_ms,
+        }
+    }
 }
 
 pub(crate) async fn scan(State(frontend): Shared, request: Request) -> Result<Response, Problem> {
@@ -151,7 +162,7 @@ impl<'a> Scan<'a> {
             ResponseBody::Page(PageOutcome::Page { entries, next }) => (entries, next),
             other => return Err(outcome::failure(&other)),
         };
-        let Some(next) = self.take(&at, &entries, after) else { return self.following() };
+        let Some(next) = self.take(&at, &entries, after).await? else { return self.following() };
         if self.left > 0 {
             let page = self.request(&next)?;
             self.pending.push_front((next.clone(), page));
@@ -177,30 +188,47 @@ impl<'a> Scan<'a> {
     }
 
     /// Adds `entries`, as far as the limit allows. Returns where the partition continues, if it does.
-    fn take(&mut self, at: &Cursor, entries: &[(Bytes, Record)], after: Option<Bytes>) -> Option<Cursor> {
+    async fn take(
+        &mut self,
+        at: &Cursor,
+        entries: &[(Bytes, Record)],
+        after: Option<Bytes>,
+    ) -> Result<Option<Cursor>, Problem> {
         let within = |after| Cursor { partition: at.partition, after };
+        let has_siblings = self.frontend.has_siblings(self.selection.keyspace);
         let mut last = at.after.clone();
         for (key, record) in entries {
-            if self.left == 0 {
-                return Some(within(last));
+            if self.left == 0 || (has_siblings && self.lines.len() >= ANSWER_BYTES_MAX) {
+                return Ok(Some(within(last)));
             }
-            self.line(key, record);
             last = Some(key.clone());
+            if record.value.is_none() || !key.starts_with(&self.selection.prefix) {
+                continue;
+            }
+            if has_siblings {
+                self.push_siblings(key).await?;
+            } else {
+                self.push(&Line::of(key, record));
+            }
         }
-        after.map(|after| within(Some(after)))
+        Ok(after.map(|after| within(Some(after))))
     }
 
-    fn line(&mut self, key: &[u8], record: &Record) {
-        let Some(value) = record.value.as_deref().filter(|_| key.starts_with(&self.selection.prefix)) else {
-            return;
-        };
-        let line = Line {
-            key: KeyText::of(key),
-            value: Text::of(value),
-            version: record.version.to_string(),
-            expires_at_ms: record.expiry.at_ms,
-        };
-        push_line(&mut self.lines, &line);
+    /// Reads the key, as a page has only its newest value.
+    async fn push_siblings(&mut self, key: &Bytes) -> Result<(), Problem> {
+        let Selection { keyspace, level, deadline_ms, .. } = self.selection;
+        let body = RequestBody::CausalGet { keyspace, key: key.clone(), level, context: Box::default() };
+        let reply = self.frontend.call(body, RequestOptions::without_receipt(deadline_ms)).await?;
+        let ResponseBody::Siblings(all) = reply.body else { return Err(outcome::failure(&reply.body)) };
+        if let Some(newest) = all.values.first() {
+            let line = serde_json::json!(Line::of(key, &newest.to_record()));
+            self.push(&siblings::with_members(line, &all, &self.frontend.node.names()));
+        }
+        Ok(())
+    }
+
+    fn push(&mut self, line: &impl Serialize) {
+        push_line(&mut self.lines, line);
         self.left -= 1;
     }
 }

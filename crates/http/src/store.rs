@@ -7,19 +7,19 @@ use axum::extract::{Request, State};
 use axum::http::{HeaderMap, StatusCode, header, request};
 use axum::response::Response;
 use bytes::Bytes;
-use quorate_types::{KeyspaceId, Version};
-use quorate_wire::RequestBody;
+use quorate_types::{CausalContext, KeyspaceId, Record, Refusal, Version};
+use quorate_wire::{Command, RequestBody, ResponseBody};
 
 use crate::accept::{self, Format};
 use crate::body::{self, BufferedBody, Media};
-use crate::context::Context;
+use crate::context::Seen;
 use crate::frontend::{Frontend, RequestOptions, Shared};
 use crate::json_request::{self, JsonRequest};
-use crate::key;
 use crate::outcome::{self, Read, Written};
 use crate::params::{self, Params};
 use crate::problem::Problem;
 use crate::reply::{self, KeyText, ReadBody, Text, WriteBody};
+use crate::{condition, key, siblings};
 
 /// The path before a key.
 const PREFIX: &str = "/api/v1/store/";
@@ -60,77 +60,78 @@ pub(crate) async fn get(State(frontend): Shared, request: Request) -> Result<Res
     let params = Params::parse(parts.uri.query(), params::READ)?;
     let key = named_key(&parts, &params)?.ok_or_else(no_key)?;
     let format = accept::format(&parts.headers)?;
-    let context = context(&parts.headers)?;
     let target = KeyRef { keyspace: params.keyspace(&frontend)?, key };
-    let (keyspace, key) = (target.keyspace, target.key.clone());
-    let body = RequestBody::Get { keyspace, key, level: params.level()? };
+    let (keyspace, key, level) = (target.keyspace, target.key.clone(), params.level()?);
+    let seen = Seen::of(&parts.headers, keyspace, &key)?;
+    let body = match causal_context(&frontend, keyspace, &seen) {
+        Some(context) => RequestBody::CausalGet { keyspace, key, level, context },
+        None => RequestBody::Get { keyspace, key, level },
+    };
     let reply = frontend.call(body, RequestOptions::with_receipt(params.deadline_ms()?)).await?;
-    let read = outcome::read(reply.body)?;
-    check_not_stale(&target, &read, context)?;
-    check_if_match(&read, &parts.headers)?;
-    let mut response = read_response(&read, format, &parts.headers);
-    if let Some(version) = read.version() {
-        reply::add_version(response.headers_mut(), target.keyspace, &target.key, version);
-    }
+    let names = frontend.node.names();
+    let mut response = match reply.body {
+        ResponseBody::Siblings(found)
+            if !found.values.is_empty() && condition::is_not_modified(&parts.headers, None)? =>
+        {
+            reply::empty(StatusCode::NOT_MODIFIED)
+        }
+        ResponseBody::Siblings(found) => siblings::response(&found, format, &names),
+        ResponseBody::Refused(why) if why == Refusal::behind_session() => return Err(stale(&seen)),
+        body => read_response(&target, &outcome::read(body)?, format, &parts.headers)?,
+    };
     if let Some(receipt) = reply.receipt {
-        reply::add_receipt(response.headers_mut(), &frontend.node.names(), &receipt);
+        reply::add_receipt(response.headers_mut(), &names, &receipt);
     }
     Ok(response)
 }
 
-fn read_response(read: &Read, format: Format, headers: &HeaderMap) -> Response {
-    let absent = match read {
-        Read::Found(record) => {
-            let mut response =
-                found(record.value.clone().unwrap_or_default(), record.version, format, headers);
-            reply::add_expiry(response.headers_mut(), record.expiry.at_ms);
-            reply::add(response.headers_mut(), header::VARY, "accept");
-            return response;
-        }
-        Read::Deleted(_) => "deleted",
-        Read::Expired(_) => "expired",
-        Read::Absent => "never written",
-    };
-    let body = ReadBody { message: "not found", value: Text::Plain { value: "" } };
-    let mut response = reply::json(StatusCode::NOT_FOUND, &body);
-    reply::add(response.headers_mut(), reply::ABSENT, absent);
-    response
+/// The context for the node, unless a plain request is enough.
+fn causal_context(frontend: &Frontend, keyspace: KeyspaceId, seen: &Seen) -> Option<Box<CausalContext>> {
+    match seen {
+        Seen::Key(context) => Some(context.clone()),
+        _ => frontend.has_siblings(keyspace).then(Box::default),
+    }
 }
 
-fn found(value: Bytes, version: Version, format: Format, headers: &HeaderMap) -> Response {
-    if reply::is_known(headers, version) {
-        return reply::empty(StatusCode::NOT_MODIFIED);
+/// Without a value, conditions are ignored (RFC 9110 §13.2.1).
+fn read_response(
+    target: &KeyRef,
+    read: &Read,
+    format: Format,
+    headers: &HeaderMap,
+) -> Result<Response, Problem> {
+    let mut response = match read {
+        Read::Found(record) => found(record, format, headers)?,
+        Read::Deleted(_) => reply::absent("deleted"),
+        Read::Expired(_) => reply::absent("expired"),
+        Read::Absent => reply::absent("never written"),
+    };
+    if let Some(version) = read.version() {
+        reply::add_version(response.headers_mut(), target.keyspace, &target.key, version, format);
     }
-    match format {
+    Ok(response)
+}
+
+fn found(record: &Record, format: Format, headers: &HeaderMap) -> Result<Response, Problem> {
+    let value = record.value.clone().unwrap_or_default();
+    let mut response = match format {
+        _ if condition::is_not_modified(headers, Some(record.version))? => {
+            reply::empty(StatusCode::NOT_MODIFIED)
+        }
         Format::Raw => reply::raw(value),
         Format::Json => reply::json(StatusCode::OK, &ReadBody { message: "found", value: Text::of(&value) }),
-    }
-}
-
-/// Checks `If-Match` if there is a value; else the answer is 404 (RFC 9110 §13.2.1).
-fn check_if_match(read: &Read, headers: &HeaderMap) -> Result<(), Problem> {
-    if !matches!(read, Read::Found(_)) || !reply::is_unmatched(headers) {
-        return Ok(());
-    }
-    let detail =
-        "If-Match never matches weak ETags, except *: compare the ETag of the answer, or use If-None-Match";
-    Err(Problem::rejected(StatusCode::PRECONDITION_FAILED, "precondition-failed", detail))
-}
-
-/// Refuses an answer that is older than what the client has seen of this key.
-fn check_not_stale(target: &KeyRef, read: &Read, context: Option<Context>) -> Result<(), Problem> {
-    let Some(context) = context.filter(|context| context.is_of(target.keyspace, &target.key)) else {
-        return Ok(());
     };
-    if read.version() >= Some(context.version) {
-        return Ok(());
-    }
-    let detail =
-        "the replicas that answered have an older version than the context: try again, or at a higher level";
-    Err(Problem::failed(StatusCode::SERVICE_UNAVAILABLE, "stale-read", detail)
-        .with("seen", context.version.to_string())
-        .with("held", read.version().map(|version| version.to_string()))
-        .retry_soon())
+    reply::add_expiry(response.headers_mut(), record.expiry.at_ms);
+    reply::add(response.headers_mut(), header::VARY, "accept");
+    Ok(response)
+}
+
+fn stale(seen: &Seen) -> Problem {
+    let detail = "the replicas that answer have an older version than the context: try again, or without it";
+    Problem::failed(StatusCode::SERVICE_UNAVAILABLE, "stale-read", detail)
+        .with("seen", seen.version().map(|version| version.to_string()))
+        .with("held", serde_json::Value::Null)
+        .retry_soon()
 }
 
 /// `PUT` and `POST`: 201 when the value is durable at the level; 204 with `return=minimal`.
@@ -140,19 +141,10 @@ pub(crate) async fn put(State(frontend): Shared, request: Request) -> Result<Res
     let named = named_key(&parts, &params)?;
     let media = put_media(&parts.headers, named.as_ref())?;
     let wanted = requested_return(&parts.headers, &params)?;
-    refuse_conditions(&parts.headers)?;
     let body = body::read(&frontend, body).await?;
     let (key, value) = put_parts(&body, named, media)?;
     let target = KeyRef { keyspace: params.keyspace(&frontend)?, key };
-    let write_body = RequestBody::Put {
-        keyspace: target.keyspace,
-        key: target.key.clone(),
-        value: value.clone(),
-        level: params.level()?,
-        expiry: params.expiry()?,
-        version: None,
-    };
-    let mut response = write(&frontend, &parts, &params, &target, write_body).await?;
+    let mut response = write(&frontend, &parts, &params, &target, Some(value.clone())).await?;
     if wanted != Some(Returning::Minimal) {
         let body = WriteBody { message: "key store", key: KeyText::of(&target.key), value: Text::of(&value) };
         response = with_headers_of(reply::json(StatusCode::CREATED, &body), response);
@@ -188,17 +180,11 @@ pub(crate) async fn delete(State(frontend): Shared, request: Request) -> Result<
     let (parts, body) = request.into_parts();
     let params = Params::parse(parts.uri.query(), params::DELETE)?;
     let named = named_key(&parts, &params)?;
-    refuse_conditions(&parts.headers)?;
+    let wanted = requested_return(&parts.headers, &params)?;
     let key = one_key(named, body_key(&frontend, body).await?)?.ok_or_else(no_key)?;
     let target = KeyRef { keyspace: params.keyspace(&frontend)?, key };
-    let write_body = RequestBody::Delete {
-        keyspace: target.keyspace,
-        key: target.key.clone(),
-        level: params.level()?,
-        version: None,
-    };
-    let mut response = write(&frontend, &parts, &params, &target, write_body).await?;
-    if requested_return(&parts.headers, &params)? == Some(Returning::Representation) {
+    let mut response = write(&frontend, &parts, &params, &target, None).await?;
+    if wanted == Some(Returning::Representation) {
         let value = Text::Plain { value: "" };
         let body = WriteBody { message: "key store", key: KeyText::of(&target.key), value };
         response = with_headers_of(reply::json(StatusCode::OK, &body), response);
@@ -215,31 +201,67 @@ async fn body_key(frontend: &Frontend, body: Body) -> Result<Option<Bytes>, Prob
     JsonRequest::of_body(&body.bytes, KEY_EXPECTED, &[])?.key()
 }
 
-/// Writes `target`; answers 204 with the version, the context and the receipt.
+/// Writes `value`, or deletes `target`; answers 204 with the version, the context and the receipt.
 async fn write(
     frontend: &Frontend,
     parts: &request::Parts,
     params: &Params,
     target: &KeyRef,
-    body: RequestBody,
+    value: Option<Bytes>,
 ) -> Result<Response, Problem> {
     let deadline_ms = params.deadline_ms()?;
-    let body = params.with_version(body)?;
-    let attempt = body.clone();
-    let context = context(&parts.headers)?;
-    if let Some(context) = context {
-        wait_for_clock(frontend, context, deadline_ms).await;
+    let seen = Seen::of(&parts.headers, target.keyspace, &target.key)?;
+    let context = causal_context(frontend, target.keyspace, &seen);
+    let attempt = params.with_version(write_request(parts, params, target, value, context)?)?;
+    if let Seen::Other(version) = seen {
+        wait_for_clock(frontend, version, deadline_ms).await;
     }
-    let reply = frontend.call(body, RequestOptions::with_receipt(deadline_ms)).await?;
-    let Written { version, expires_at_ms } = outcome::written(&attempt, reply.body)?;
-    check_newer(target, version, context)?;
+    let failed = |problem| outcome::keep_unknown(&attempt, problem);
+    let reply =
+        frontend.call(attempt.clone(), RequestOptions::with_receipt(deadline_ms)).await.map_err(failed)?;
+    let Written { version, expires_at_ms } = match &reply.body {
+        ResponseBody::Changed(changed) => match changed.version {
+            Some(version) if changed.is_written => Written { version, expires_at_ms: changed.expires_at_ms },
+            present => return Err(condition::unmet(&parts.headers, present)),
+        },
+        body => outcome::written(&attempt, body.clone()).map_err(failed)?,
+    };
     let mut response = reply::empty(StatusCode::NO_CONTENT);
-    reply::add_version(response.headers_mut(), target.keyspace, &target.key, version);
+    if let ResponseBody::SiblingWritten { context, .. } = reply.body {
+        reply::add(response.headers_mut(), reply::CONTEXT, &context.to_string());
+    } else {
+        check_newer(version, &seen)?;
+        reply::add_version(response.headers_mut(), target.keyspace, &target.key, version, Format::Raw);
+    }
     reply::add_expiry(response.headers_mut(), expires_at_ms);
     if let Some(receipt) = reply.receipt {
         reply::add_receipt(response.headers_mut(), &frontend.node.names(), &receipt);
     }
     Ok(response)
+}
+
+fn write_request(
+    parts: &request::Parts,
+    params: &Params,
+    target: &KeyRef,
+    value: Option<Bytes>,
+    context: Option<Box<CausalContext>>,
+) -> Result<RequestBody, Problem> {
+    let (keyspace, key, version) = (target.keyspace, target.key.clone(), None);
+    let (level, expiry) = (params.level()?, params.expiry()?);
+    let command = |condition| match value.clone() {
+        Some(value) => Command::Set { value, expiry, condition },
+        None => Command::Delete(condition),
+    };
+    let commands: Vec<_> = condition::of_write(parts, params)?.into_iter().map(command).collect();
+    Ok(match (value, context) {
+        _ if !commands.is_empty() => RequestBody::Change { keyspace, key, commands, id: None },
+        (value, Some(context)) => {
+            RequestBody::CausalWrite { keyspace, key, value, level, expiry, version, context }
+        }
+        (Some(value), None) => RequestBody::Put { keyspace, key, value, level, expiry, version },
+        (None, None) => RequestBody::Delete { keyspace, key, level, version },
+    })
 }
 
 fn with_headers_of(mut response: Response, other: Response) -> Response {
@@ -250,10 +272,9 @@ fn with_headers_of(mut response: Response, other: Response) -> Response {
 /// Longest wait until the clock has passed the version of a context.
 const CLOCK_WAIT_MS_MAX: u64 = 5_000;
 
-/// Waits until the clock has passed the version of the context, so that the write gets a newer one. Versions further in the
-/// future were written with a wrong clock; replicas that have them make the coordinator assign a newer version.
-async fn wait_for_clock(frontend: &Frontend, context: Context, deadline_ms: u32) {
-    let ahead_ms = (context.version.timestamp.wall_ms() + 1).saturating_sub(frontend.node.wall_ms());
+/// Waits until the clock has passed `seen`, so that the write gets a newer version, unless that is too far in the future.
+async fn wait_for_clock(frontend: &Frontend, seen: Version, deadline_ms: u32) {
+    let ahead_ms = (seen.timestamp.wall_ms() + 1).saturating_sub(frontend.node.wall_ms());
     let bound_ms =
         if deadline_ms == 0 { CLOCK_WAIT_MS_MAX } else { u64::from(deadline_ms).min(CLOCK_WAIT_MS_MAX) };
     if (1..=bound_ms).contains(&ahead_ms) {
@@ -261,28 +282,11 @@ async fn wait_for_clock(frontend: &Frontend, context: Context, deadline_ms: u32)
     }
 }
 
-/// A write can get an older version than its context if the replicas that took it do not have that version.
-fn check_newer(target: &KeyRef, written: Version, context: Option<Context>) -> Result<(), Problem> {
-    let is_older =
-        |context: &Context| context.is_of(target.keyspace, &target.key) && written < context.version;
-    let Some(context) = context.filter(is_older) else { return Ok(()) };
+/// A repeated or conditional write can have an older version than its context.
+fn check_newer(written: Version, seen: &Seen) -> Result<(), Problem> {
+    let Some(seen) = seen.version().filter(|seen| written < *seen) else { return Ok(()) };
     let detail = "the write got an older version than the context, which may replace it: read the key at ALL, and write again";
-    Err(Problem::unknown("clock-behind", detail).with("seen", context.version.to_string()))
-}
-
-fn context(headers: &HeaderMap) -> Result<Option<Context>, Problem> {
-    headers.get(reply::CONTEXT).map(|value| Context::from_text(value.as_bytes())).transpose()
-}
-
-/// Refuses conditional writes, as the check would not be atomic with the write. Conditions on dates are ignored, as RFC 9110
-/// §13.1.3 and §13.1.4 require where there is no modification date.
-pub(crate) fn refuse_conditions(headers: &HeaderMap) -> Result<(), Problem> {
-    let conditions = [header::IF_MATCH, header::IF_NONE_MATCH];
-    let Some(name) = conditions.into_iter().find(|name| headers.contains_key(name)) else { return Ok(()) };
-    let detail = format!(
-        "{name} is not supported on writes, as it could not be checked atomically; nothing was written"
-    );
-    Err(Problem::rejected(StatusCode::NOT_IMPLEMENTED, "conditional-writes-not-atomic", detail))
+    Err(Problem::unknown("clock-behind", detail).with("seen", seen.to_string()))
 }
 
 /// Whether the answer to a write has a body.

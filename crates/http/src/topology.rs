@@ -34,7 +34,7 @@ const OF_MEMBERS: &Actions = &[
     ("undo", &[]),
 ];
 const SETTINGS: &[&str] =
-    &["name", "n", "read", "write", "read-repair", "hinted-handoff", "sloppy", "protect"];
+    &["name", "n", "read", "write", "read-repair", "hinted-handoff", "sloppy", "protect", "conflict"];
 const OF_KEYSPACES: &Actions =
     &[("create", SETTINGS), ("alter", SETTINGS), ("drop", &["name", "force", "confirm"])];
 
@@ -101,6 +101,7 @@ pub(crate) async fn change_keyspace(State(frontend): Shared, request: Request) -
         hinted_handoff: params.parsed("hinted-handoff")?,
         protect: params.parsed("protect")?,
         sloppy: params.parsed("sloppy")?,
+        conflict: params.parsed("conflict")?,
     };
     let change = match action {
         "create" => Change::CreateKeyspace { name, settings },

@@ -6,12 +6,12 @@ use axum::response::Response;
 use quorate_wire::RequestBody;
 use serde_json::json;
 
+use crate::condition::refuse_conditions;
 use crate::frontend::{RequestOptions, Shared};
 use crate::outcome;
 use crate::params::{self, Params};
 use crate::problem::Problem;
 use crate::reply;
-use crate::store::refuse_conditions;
 
 /// `POST`: 200 when it is durable at the level.
 pub(crate) async fn truncate(State(frontend): Shared, request: Request) -> Result<Response, Problem> {

@@ -3,7 +3,7 @@
 use axum::extract::{Request, State};
 use axum::http::{StatusCode, Uri};
 use axum::response::Response;
-use quorate_types::Expiry;
+use quorate_types::{Expiry, Version};
 use quorate_wire::{CopyView, Explanation, NodeStatus, RequestBody, ResponseBody, RingNode, RingView};
 use serde_json::{Value, json};
 
@@ -13,7 +13,7 @@ use crate::node::TopologyStatus;
 use crate::outcome;
 use crate::params::{self, Params};
 use crate::problem::Problem;
-use crate::reply;
+use crate::{reply, siblings};
 
 /// `GET /api/v1/cluster`.
 pub(crate) async fn cluster(State(frontend): Shared, request: Request) -> Result<Response, Problem> {
@@ -149,7 +149,7 @@ fn explained(explanation: &Explanation, names: &Names) -> Value {
             "alive": view.alive,
             "elapsed_us": view.elapsed_us,
             "hints_here": view.hints_here,
-            "copy": copy(&view.copy),
+            "copy": copy(&view.copy, names),
         })
     };
     json!({
@@ -161,7 +161,7 @@ fn explained(explanation: &Explanation, names: &Names) -> Value {
     })
 }
 
-fn copy(copy: &CopyView) -> Value {
+fn copy(copy: &CopyView, names: &Names) -> Value {
     match copy {
         CopyView::Present { version, expiry: Expiry { at_ms, .. }, value_bytes } => json!({
             "state": "present",
@@ -170,6 +170,15 @@ fn copy(copy: &CopyView) -> Value {
             "value_bytes": value_bytes,
         }),
         CopyView::Tombstone { version } => json!({ "state": "tombstone", "version": version.to_string() }),
+        CopyView::Siblings { version, values, clock } => {
+            let value = |(version, bytes): &(Version, u32)| json!({ "version": version.to_string(), "value_bytes": bytes });
+            json!({
+                "state": "siblings",
+                "version": version.to_string(),
+                "siblings": values.iter().map(value).collect::<Value>(),
+                "clock": siblings::clock(clock, names),
+            })
+        }
         CopyView::Absent => json!({ "state": "absent" }),
         CopyView::Refused(refusal) => json!({ "state": "refused", "reason": refusal.to_string() }),
         CopyView::Silent => json!({ "state": "silent" }),

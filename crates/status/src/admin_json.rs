@@ -79,6 +79,7 @@ pub fn keyspaces(topology: &TopologyView) -> Vec<Value> {
             "hinted_handoff": policy.hinted_handoff,
             "sloppy": policy.sloppy,
             "protect": policy.protect,
+        "conflict": policy.conflict.to_string(),
         })
     };
     specs.into_iter().map(keyspace).collect()

@@ -1,6 +1,7 @@
 // Keys and values of any content.
 
 import assert from "node:assert/strict";
+import { execFileSync } from "node:child_process";
 import fs from "node:fs";
 import { eventually, open, put, shows, submit, text } from "../browser.js";
 import { kvctl, replica } from "../processes.js";
@@ -79,4 +80,19 @@ export async function values_are_unchanged_and_large_ones_are_downloaded() {
   await submit(page, "get", /binary\. Only the beginning is shown\. Download 1 MiB\\xff\\x00A.{1,16384}$/);
   const [download] = await Promise.all([page.waitForEvent("download"), page.click("#answer a")]);
   assert.ok(large.equals(fs.readFileSync(await download.path())));
+}
+
+export async function all_siblings_are_shown_and_a_put_replaces_them() {
+  const { config } = await replica();
+  for (const line of ["keyspace create carts --conflict siblings", "put -k carts ann a", "put -k carts ann b"])
+    await eventually(async () => void execFileSync(process.env.KVCTL ?? "", ["--config", config, ...line.split(" ")]));
+  const page = await open(await kvctl("dashboard", "--config", config));
+  await page.selectOption("#keyspace", "carts");
+  await page.fill("#key", "ann");
+  await submit(page, "get", /^2 siblings/);
+  await shows(page, "#answer pre", "b|a");
+  await shows(page, "#copies", /2 siblings.*\(n1, 2\)/);
+  await put(page, "ann", "ab");
+  await submit(page, "get", /^found/);
+  await shows(page, "#answer pre", "ab");
 }

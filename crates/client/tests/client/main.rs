@@ -9,3 +9,4 @@ mod fake;
 mod retries;
 mod routing;
 mod scanning;
+mod sessions;

@@ -136,3 +136,17 @@ async fn a_read_with_too_few_answers_says_that_nothing_has_changed() {
     assert!(matches!(error, ClientError::ReadTimedOut { answered: 1, required: 2, .. }), "{error:?}");
     assert_eq!(error.data_state(), DataState::NothingChanged);
 }
+
+#[tokio::test(start_paused = true)]
+async fn an_indeterminate_increment_goes_again_with_its_id_and_a_refusal_leaves_it_unknown() {
+    let fakes = Fakes::new(3).await;
+    let (client, version) = (fakes.client().await, Some(stamp(70)));
+    let unknown = WriteOutcome::Indeterminate { acked: 0, required: 2, version, expires_at_ms: None };
+    fakes.primary("k").says(move |_| Act::Answer(ResponseBody::Write(unknown.clone())));
+    fakes.replica("k", 1).says(|_| Act::Answer(ResponseBody::Refused(Refusal::UnknownKeyspace)));
+    let error = client.increment("k", 1, &Options::default()).await.unwrap_err();
+    assert!(matches!(error, ClientError::Indeterminate { version: id, .. } if id == version), "{error:?}");
+    assert!(
+        matches!(fakes.replica("k", 1).requests()[0].body, RequestBody::Change { id, .. } if id == version)
+    );
+}

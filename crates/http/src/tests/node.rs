@@ -110,7 +110,8 @@ impl FakeNode {
                 };
                 ResponseBody::Read(outcome)
             }
-            RequestBody::Put { keyspace, key, value, expiry, .. } => {
+            RequestBody::Put { keyspace, key, value, expiry, .. }
+            | RequestBody::CausalWrite { keyspace, key, value: Some(value), expiry, .. } => {
                 let at = match expiry {
                     ExpiryRequest::TtlMs(ms) => Some(WALL_MS + ms),
                     ExpiryRequest::AtMs(at) => Some(at),
@@ -186,6 +187,7 @@ impl Node for FakeNode {
         Arc::new(Names {
             nodes: [(N1, "n1".to_owned())].into(),
             keyspaces: ["default", "other"].map(str::to_owned).into(),
+            ..Names::default()
         })
     }
 

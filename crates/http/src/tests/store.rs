@@ -1,8 +1,10 @@
 //! Get, put and delete: bodies, statuses and headers.
 
 use bytes::Bytes;
-use quorate_types::{KeyspaceId, Level, NodeId, SpanId, Timestamp, Trace, TraceId, Version};
-use quorate_wire::{ExpiryRequest, RequestBody};
+use quorate_types::{
+    KeyspaceId, Level, NodeId, Refusal, SpanId, Timestamp, Trace, TraceId, Version, WriteOutcome,
+};
+use quorate_wire::{ExpiryRequest, RequestBody, ResponseBody};
 
 use super::TestServer;
 use super::node::WALL_MS;
@@ -113,7 +115,7 @@ async fn answers_have_version_context_receipt_and_coordinator() {
         )
         .await;
     let version = format!("{WALL_MS}.0@1f2e3d4c");
-    assert_eq!(reply.header("etag"), Some(format!("W/\"{version}\"").as_str()));
+    assert_eq!(reply.header("etag"), Some(format!("\"{version}\"").as_str()));
     assert_eq!(reply.header("x-kv-timestamp"), Some(WALL_MS.to_string().as_str()));
     assert_eq!(reply.header("x-kv-replicas"), Some("1/3"));
     assert_eq!(reply.header("x-kv-coordinator"), Some("n1"));
@@ -126,11 +128,10 @@ async fn answers_have_version_context_receipt_and_coordinator() {
     let etag = format!("if-none-match: \"1.0@00000001\", W/\"{version}\"");
     let known = server.send("GET /api/v1/store/k", &etag, "").await;
     assert_eq!((known.status, known.text()), (304, ""));
-    assert_eq!(known.header("etag"), reply.header("etag"));
+    assert_eq!(known.header("etag"), Some(format!("\"{version}.json\"").as_str()));
     let other = server.send("GET /api/v1/store/k", "if-none-match: \"1.0@00000001\"", "").await;
     assert_eq!(other.status, 200);
 
-    // The bytes and the JSON form are equivalent and not equal: their validator is weak, and works for both.
     let raw = server.send("GET /api/v1/store/k", "accept: application/octet-stream", "").await;
     assert_eq!((raw.text(), raw.header("etag")), ("v", reply.header("etag")));
     let round_trip =
@@ -139,18 +140,18 @@ async fn answers_have_version_context_receipt_and_coordinator() {
 }
 
 #[tokio::test(start_paused = true)]
-async fn if_match_on_a_get_is_met_by_a_star_and_never_by_a_weak_tag() {
+async fn if_match_on_a_get_is_met_by_a_star_and_by_any_tag_of_the_version() {
     let server = TestServer::new();
     let put = server.send("PUT /api/v1/store/k", "", "v").await;
-    let weak = format!("if-match: {}", put.header("etag").unwrap());
+    let weak = format!("if-match: W/{}", put.header("etag").unwrap());
     let strong = weak.replace("W/", "");
     for (condition, key, status) in
-        [("if-match: *", "k", 200), (&weak, "k", 412), (&strong, "k", 412), (&weak, "absent", 404)]
+        [("if-match: *", "k", 200), (&weak, "k", 200), (&strong, "k", 200), (&weak, "absent", 404)]
     {
         let reply = server.send(&format!("GET /api/v1/store/{key}"), condition, "").await;
         assert_eq!(reply.status, status, "{condition} {key}: {}", reply.text());
     }
-    let failed = server.send("GET /api/v1/store/k", &strong, "").await;
+    let failed = server.send("GET /api/v1/store/k", "if-match: \"1.0@00000001\"", "").await;
     assert_eq!(failed.problem(), ("precondition-failed".into(), "rejected".into()));
 }
 
@@ -186,6 +187,7 @@ async fn a_read_older_than_its_context_is_no_answer_and_a_write_waits_until_it_i
         let version = Version::new(Timestamp::from_parts(WALL_MS + ahead_ms, 0), NodeId(7));
         format!("x-kv-context: {}", Context::new(keyspace, key, version).to_text())
     };
+    server.node.respond_with(ResponseBody::Refused(Refusal::behind_session()));
     let stale = server.send("GET /api/v1/store/k", &seen(b"k", 40), "").await;
     assert_eq!((stale.status, stale.problem()), (503, ("stale-read".into(), "failed".into())));
     // The context of another key does not apply.
@@ -252,4 +254,20 @@ async fn metrics_have_the_requested_format_or_an_error_with_the_reason() {
         let refused = server.send("GET /metrics", "", "").await;
         assert_eq!((refused.status, refused.problem()), (status, (kind.into(), "failed".into())));
     }
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_repeated_conditional_write_has_its_id_and_stays_unknown_if_it_is_refused() {
+    let (server, version) = (TestServer::new(), Some(Version::new(Timestamp(7), NodeId(1))));
+    let unknown = WriteOutcome::Indeterminate { acked: 0, required: 2, version, expires_at_ms: None };
+    server.node.respond_with(ResponseBody::Write(unknown));
+    let line = "POST /api/v1/store/k?create=true&ttl=9s";
+    let first: serde_json::Value = serde_json::from_slice(&server.send(line, "", "v").await.body).unwrap();
+    let again = format!("{line}&version={}", first["version"].as_str().unwrap());
+    server.node.respond_with(ResponseBody::Refused(Refusal::ShuttingDown));
+    assert_eq!(server.send(&again, "", "v").await.problem().1, "unknown");
+    assert!(matches!(server.node.last().body, RequestBody::Change { id, .. } if id == version));
+    assert_eq!(server.send(&again, "", "w").await.problem().0, "retry-differs");
+    let plain = again.replace("create=true&ttl=9s&", "");
+    assert_eq!(server.send(&plain, "", "v").await.problem().0, "retry-differs");
 }

@@ -1,0 +1,151 @@
+//! The arguments of the verbs that read and write keys.
+
+use std::time::Duration;
+
+use clap::Args;
+use quorate_types::{CausalContext, Level, Version};
+
+use super::{RequestArgs, level, positive_duration};
+use crate::key::Key;
+
+/// `get` and `explain`
+#[derive(Args, Debug)]
+pub struct Get {
+    /// The key, as text or as kvctl prints it: '\xac\xed', '{"base64":"rO0="}'
+    pub key: Key,
+    #[command(flatten)]
+    pub request: RequestArgs,
+}
+
+/// A value to write.
+#[derive(Args, Debug)]
+pub struct Entry {
+    /// The key, as text or as kvctl prints it: '\xac\xed', '{"base64":"rO0="}'
+    pub key: Key,
+    /// The value; - reads it from standard input, @FILE from a file, @@text is "@text"
+    #[arg(allow_hyphen_values = true)]
+    pub value: String,
+    /// Time to live of the value
+    #[arg(long, value_parser = positive_duration, value_name = "TIME")]
+    pub ttl: Option<Duration>,
+    #[command(flatten)]
+    pub request: RequestArgs,
+}
+
+/// `put`
+#[derive(Args, Debug)]
+pub struct Put {
+    #[command(flatten)]
+    pub entry: Entry,
+    /// Replace the siblings that `kvctl get` printed with this context
+    #[arg(long)]
+    pub context: Option<CausalContext>,
+}
+
+/// `create`
+#[derive(Args, Debug)]
+pub struct Create {
+    #[command(flatten)]
+    pub entry: Entry,
+    /// Repeat the command whose unknown outcome printed this id: it is made once
+    #[arg(long)]
+    pub id: Option<Version>,
+}
+
+/// `update`
+#[derive(Args, Debug)]
+pub struct Update {
+    #[command(flatten)]
+    pub write: Create,
+    /// Only if the value has this version, as create and update print it; version.text of `get -o json`
+    #[arg(long, value_name = "VERSION")]
+    pub if_version: Option<Version>,
+}
+
+/// `incr`
+#[derive(Args, Debug)]
+pub struct Incr {
+    /// The key; without a value it counts as 0
+    pub key: Key,
+    /// The integer to add
+    #[arg(default_value_t = 1, allow_negative_numbers = true)]
+    pub by: i64,
+    /// Repeat the command whose unknown outcome printed this id: it is made once
+    #[arg(long)]
+    pub id: Option<Version>,
+    #[command(flatten)]
+    pub request: RequestArgs,
+}
+
+/// `resolve`
+#[derive(Args, Debug)]
+pub struct Resolve {
+    /// The key
+    pub key: Key,
+    /// The value that replaces all siblings, as for put
+    #[arg(required_unless_present = "newest", allow_negative_numbers = true)]
+    pub value: Option<String>,
+    /// Keep the newest sibling, with its expiry
+    #[arg(long, conflicts_with = "value")]
+    pub newest: bool,
+    #[command(flatten)]
+    pub request: RequestArgs,
+}
+
+/// `del`
+#[derive(Args, Debug)]
+pub struct Del {
+    /// The keys
+    #[arg(required = true)]
+    pub keys: Vec<Key>,
+    /// Exit with 1 if the key has no value; atomic
+    #[arg(long, group = "condition")]
+    pub if_exists: bool,
+    /// Only if the value has this version; atomic
+    #[arg(long, group = "condition", value_name = "VERSION")]
+    pub if_version: Option<Version>,
+    /// Repeat the command whose unknown outcome printed this id: it is made once
+    #[arg(long, requires = "condition")]
+    pub id: Option<Version>,
+    /// Delete only the siblings that `kvctl get` printed with this context
+    #[arg(long, conflicts_with = "condition")]
+    pub context: Option<CausalContext>,
+    #[command(flatten)]
+    pub request: RequestArgs,
+}
+
+/// `truncate`
+#[derive(Args, Debug)]
+pub struct Truncate {
+    /// The keyspace
+    #[arg(value_name = "KEYSPACE")]
+    pub name: String,
+    /// Don't ask for confirmation
+    #[arg(long)]
+    pub yes: bool,
+    /// Truncate it even if it is protected (protect = true)
+    #[arg(long)]
+    pub force: bool,
+    /// Replicas of each key that must have it on disk [default: the keyspace's write level]
+    #[arg(short, long, value_parser = level, value_name = "LEVEL")]
+    pub write: Option<Level>,
+}
+
+/// `scan`
+#[derive(Args, Debug)]
+pub struct Scan {
+    /// Only keys with this prefix
+    #[arg(long, default_value = "", hide_default_value = true, value_name = "TEXT")]
+    pub prefix: Key,
+    /// Most keys to list
+    #[arg(long, default_value_t = 1000, value_name = "N")]
+    pub limit: u64,
+    /// Continue an earlier scan
+    #[arg(long, value_name = "CURSOR")]
+    pub cursor: Option<String>,
+    /// Don't print the values
+    #[arg(long)]
+    pub keys_only: bool,
+    #[command(flatten)]
+    pub request: RequestArgs,
+}
