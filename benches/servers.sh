@@ -1,4 +1,4 @@
-# Servers on loopback for run.sh, which sources this: free ports, start, readiness, CPU time, end.
+# Servers on loopback for the scripts that source this: free ports, start, readiness, CPU time, end.
 # `here` is the folder benches.
 # shellcheck shell=bash disable=SC2154
 
@@ -73,6 +73,11 @@ end() { # name
 # CPU time of all processes of a server so far, in clock ticks.
 spent() { # name
     for process in ${processes[$1]}; do sed 's/.*) //' "/proc/$process/stat"; done | awk '{ sum += $12 + $13 } END { print sum }'
+}
+
+# Of the numbers on standard input, one a line.
+quantile() { # share
+    sort -g | awk -v share="$1" '{ of[NR] = $1 } END { print of[int(share * (NR - 1) + 1.5)] }'
 }
 
 fetch() { # port, path

@@ -20,6 +20,7 @@ saved_caches_directory: $folder/saved_caches
 hints_directory: $folder/hints
 cdc_raw_directory: $folder/cdc
 commitlog_sync: batch
+paxos_variant: v2
 listen_address: $host
 rpc_address: $host
 storage_port: 7000

@@ -4,10 +4,13 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"sync"
 	"time"
 
 	"github.com/gocql/gocql"
 )
+
+var tables sync.Once
 
 // A prepared statement at QUORUM over a connection of its own, to a node that coordinates all of its requests.
 func cassandra(address string) (client, error) {
@@ -22,7 +25,8 @@ func cassandra(address string) (client, error) {
 	if err != nil {
 		return nil, err
 	}
-	if err := makeTable(session); err != nil {
+	tables.Do(func() { err = makeTable(session) })
+	if err != nil {
 		return nil, err
 	}
 	switch *load {
@@ -30,6 +34,18 @@ func cassandra(address string) (client, error) {
 		return func(ctx context.Context, key, value string) error {
 			return session.Query("INSERT INTO bench.kv (k, v) VALUES (?, ?)", key, value).WithContext(ctx).Exec()
 		}, nil
+	case "incr":
+		return incrementBy(func(ctx context.Context, key string, expected int64) (bool, int64, error) {
+			var old *int64
+			if expected > 0 {
+				old = &expected
+			}
+			row := map[string]any{}
+			applied, err := session.Query("UPDATE bench.counters SET v = ? WHERE k = ? IF v = ?", expected+1, key, old).
+				WithContext(ctx).MapScanCAS(row)
+			found, _ := row["v"].(int64)
+			return applied, found, err
+		}), nil
 	case "get":
 		return func(ctx context.Context, key, _ string) error {
 			var value string
@@ -40,7 +56,7 @@ func cassandra(address string) (client, error) {
 			return err
 		}, nil
 	}
-	return nil, fmt.Errorf("-load is put or get for Cassandra, not %q", *load)
+	return nil, fmt.Errorf("-load is put, incr or get for Cassandra, not %q", *load)
 }
 
 // Three copies of each row.
@@ -48,6 +64,7 @@ func makeTable(session *gocql.Session) error {
 	for _, statement := range []string{
 		"CREATE KEYSPACE IF NOT EXISTS bench WITH replication = {'class': 'SimpleStrategy', 'replication_factor': 3}",
 		"CREATE TABLE IF NOT EXISTS bench.kv (k text PRIMARY KEY, v text)",
+		"CREATE TABLE IF NOT EXISTS bench.counters (k text PRIMARY KEY, v bigint)",
 	} {
 		if err := session.Query(statement).Exec(); err != nil {
 			return err

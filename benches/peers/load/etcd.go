@@ -3,6 +3,7 @@ package main
 import (
 	"context"
 	"fmt"
+	"strconv"
 	"time"
 
 	clientv3 "go.etcd.io/etcd/client/v3"
@@ -30,10 +31,20 @@ func etcd(address string) (client, error) {
 			_, err := connection.Put(ctx, key, value)
 			return err
 		}, nil
+	case "incr":
+		// The version of a key counts its puts, so it equals the value.
+		return incrementBy(func(ctx context.Context, key string, expected int64) (bool, int64, error) {
+			reply, err := connection.Txn(ctx).If(clientv3.Compare(clientv3.Version(key), "=", expected)).
+				Then(clientv3.OpPut(key, strconv.FormatInt(expected+1, 10))).Else(clientv3.OpGet(key)).Commit()
+			if err != nil || reply.Succeeded {
+				return err == nil, 0, err
+			}
+			return false, reply.Responses[0].GetResponseRange().Kvs[0].Version, nil
+		}), nil
 	case "get":
 		return get(), nil
 	case "get-serializable":
 		return get(clientv3.WithSerializable()), nil
 	}
-	return nil, fmt.Errorf("-load is put, get or get-serializable for etcd, not %q", *load)
+	return nil, fmt.Errorf("-load is put, incr, get or get-serializable for etcd, not %q", *load)
 }

@@ -1,4 +1,4 @@
-// Puts or gets of random keys on a cluster of etcd or Cassandra, each client waiting for its answer before it asks again:
+// Puts, gets or increments of random keys on etcd, Cassandra or a Redis port, each client waiting for its answer before it asks again:
 // what `redis-benchmark -P 1` does with replicas. One line: operations per second, median and 99 % in ms, failed.
 package main
 
@@ -15,12 +15,12 @@ import (
 )
 
 var (
-	store     = flag.String("store", "etcd", "etcd or cassandra")
+	store     = flag.String("store", "etcd", "etcd, cassandra or redis")
 	endpoints = flag.String("endpoints", "127.0.0.1:2379", "addresses, with commas; client i uses one of them, in turn")
 	clients   = flag.Int("clients", 64, "connections, each with one request under way")
 	keys      = flag.Int("keys", 1_000_000, "different keys")
 	size      = flag.Int("size", 100, "bytes of a value")
-	load      = flag.String("load", "put", "put, get (etcd: linearizable, Cassandra: QUORUM) or get-serializable (etcd)")
+	load      = flag.String("load", "put", "put, incr, get (etcd: linearizable, Cassandra: QUORUM) or get-serializable (etcd)")
 	duration  = flag.Duration("duration", 8*time.Second, "how long")
 )
 
@@ -30,14 +30,14 @@ type seen struct {
 	failed int
 }
 
-// One connection to one node, which puts or gets as -load says.
+// One connection to one node, which does what -load says.
 type client func(ctx context.Context, key, value string) error
 
 func main() {
 	flag.Parse()
-	connect := map[string]func(address string) (client, error){"etcd": etcd, "cassandra": cassandra}[*store]
+	connect := map[string]func(address string) (client, error){"etcd": etcd, "cassandra": cassandra, "redis": redis}[*store]
 	if connect == nil {
-		log.Fatalf("-store is etcd or cassandra, not %q", *store)
+		log.Fatalf("-store is etcd, cassandra or redis, not %q", *store)
 	}
 	addresses := strings.Split(*endpoints, ",")
 	connections := make([]client, *clients)
@@ -89,6 +89,10 @@ func report(results []seen, elapsed time.Duration) {
 	for _, client := range results {
 		took = append(took, client.took...)
 		failed += client.failed
+	}
+	if len(took) == 0 && *keys == 1 {
+		fmt.Println(0, 0, 0, failed) // Contention can prevent all progress.
+		return
 	}
 	if len(took) == 0 {
 		log.Fatalf("nothing was answered, %d requests failed", failed)
