@@ -35,7 +35,7 @@ groups:
           summary: "{{ $labels.instance }}: More than 1 % of the requests did not get enough responses before their deadline."
           action: "Compare quorate_peer_rtt_seconds and the sync times of the nodes: one of them is slow."
       - alert: QuorateSlow
-        expr: "histogram_quantile(0.99, sum by (instance, door, verb, le) (rate(quorate_request_duration_seconds_bucket{verb=~\"get|put|delete\"}[5m]))) > 0.25"
+        expr: "histogram_quantile(0.99, sum by (instance, door, verb, le) (rate(quorate_request_duration_seconds_bucket{verb=~\"get|put|delete|change\"}[5m]))) > 0.25"
         for: 10m
         labels:
           severity: warning
@@ -43,13 +43,21 @@ groups:
           summary: "{{ $labels.instance }}: 1 % of the requests take longer than 250 ms."
           action: "The log lines \"slow request\" show what the requests waited for, and the slow replica."
       - alert: QuorateLimitHit
-        expr: "sum by (instance, limit) (rate(quorate_limit_hits_total{limit!~\"key_bytes_max|value_bytes_max|value_bytes_warn|clock_skew_.*|hint_window|hints_bytes_per_target_max|hedge_percent_max|stragglers_max|background_max\"}[5m])) > 0"
+        expr: "sum by (instance, limit) (rate(quorate_limit_hits_total{limit!~\"key_bytes_max|value_bytes_max|value_bytes_warn|sibling.*|change_.*|transaction_size_max|keys_listed_max|session_keys_max|clock_skew_.*|hint_window|hints_bytes_per_target_max|hedge_percent_max|stragglers_max|background_max\"}[5m])) > 0"
         for: 5m
         labels:
           severity: warning
         annotations:
           summary: "{{ $labels.instance }}: Requests are refused because a limit is reached."
           action: "Raise the limit of this name if the machine has the resources; else distribute the load or add nodes."
+      - alert: QuorateSiblings
+        expr: "sum by (instance, limit) (rate(quorate_limit_hits_total{limit=~\"sibling.*\"}[5m])) > 0"
+        for: 5m
+        labels:
+          severity: warning
+        annotations:
+          summary: "{{ $labels.instance }}: Keys have ten or more siblings; at 64 their writes are refused."
+          action: "Clients must write with the context of a read. `kvctl resolve` replaces the siblings of a key."
       - alert: QuorateLogFailed
         expr: "quorate_wal_failed == 1"
         for: 0m

@@ -13,10 +13,9 @@ use std::io;
 use libtest_mimic::Failed;
 use proptest::test_runner::{Config, RngAlgorithm, TestCaseError, TestRng, TestRunner};
 
+use self::alike::same_keys;
 use self::connection::{Command, Connection};
-use self::differences::{
-    AS_IN_7_2, DIFFERENCES, Difference, LONG_NAME, REFUSED, REFUSED_OF, is_our_own, is_refused, reason,
-};
+use self::differences::{AS_IN_7_2, DIFFERENCES, Difference, LONG_NAME, is_our_own, reason};
 use self::generator::{KEYS, Sequence, Step, generated, sequence};
 use self::peer::{NOT_INSTALLED, Peer};
 use crate::reply::Reply;
@@ -41,7 +40,7 @@ pub fn sequences(endpoint: &str, settings: &Settings) -> Result<Option<String>, 
     seed[..8].copy_from_slice(&settings.seed.to_le_bytes());
     let config = Config { cases: settings.sequences, failure_persistence: None, ..Config::default() };
     let mut runner = TestRunner::new_with_rng(config, TestRng::from_seed(RngAlgorithm::ChaCha, &seed));
-    let ran = runner.run(&sequence(), |sequence| {
+    let ran = runner.run(&sequence(&peer), |sequence| {
         let both = Both { endpoint, peer: &peer, tally: &tally };
         both.agree_on(&sequence).map_err(TestCaseError::fail)
     });
@@ -71,26 +70,28 @@ impl Both<'_> {
         let mut theirs = emptied(&self.peer.addr).map_err(connection_error(REDIS))?;
         let our_replies =
             replies_to(&mut ours, &sequence.steps, sequence.pipelined).map_err(connection_error(QUORATE))?;
-        let (mut steps, mut replies) = (Vec::new(), Vec::new());
-        for (step, reply) in sequence.steps.iter().zip(our_replies) {
-            let command = step.commands.last().expect("a step has commands");
-            if is_refused(command, &reply) {
-                *self.tally.borrow_mut().differing.entry(REFUSED).or_default() += 1;
-            } else {
-                steps.push(step.clone());
-                replies.push(reply);
-            }
-        }
         let their_replies =
-            replies_to(&mut theirs, &steps, sequence.pipelined).map_err(connection_error(REDIS))?;
-        for ((step, ours), theirs) in steps.iter().zip(&replies).zip(&their_replies) {
-            self.compare(step.commands.last().expect("a step has commands"), ours, theirs)?;
+            replies_to(&mut theirs, &sequence.steps, sequence.pipelined).map_err(connection_error(REDIS))?;
+        let mut replies = our_replies.iter().zip(&their_replies);
+        for Step { commands, replies: count } in &sequence.steps {
+            for (command, both) in commands[commands.len() - count..].iter().zip(&mut replies) {
+                match both {
+                    (Reply::Array(ours), Reply::Array(theirs))
+                        if command.word(0) == "EXEC" && ours.len() == theirs.len() =>
+                    {
+                        for (queued, (ours, theirs)) in commands[1..].iter().zip(ours.iter().zip(theirs)) {
+                            self.compare(queued, ours, theirs)?;
+                        }
+                    }
+                    (ours, theirs) => self.compare(command, ours, theirs)?,
+                }
+            }
         }
         self.compare_remaining_keys([&mut ours, &mut theirs], sequence)
     }
 
     fn compare(&self, command: &Command, ours: &Reply, theirs: &Reply) -> Result<(), String> {
-        if ours == theirs {
+        if ours == theirs || command.word(0) == "KEYS" && same_keys(ours, theirs) {
             self.tally.borrow_mut().same += 1;
             return Ok(());
         }
@@ -216,10 +217,8 @@ fn names(about: &Reply) -> Vec<String> {
 /// The rows of the table in docs/redis.md and the differences that the tests allow are the same.
 pub fn every_difference_is_a_row_and_every_row_a_difference() -> Result<(), Failed> {
     let allowed = DIFFERENCES.iter().map(|difference| (difference.commands, difference.reason));
-    let allowed: BTreeSet<(Vec<String>, String)> = allowed
-        .chain([(REFUSED_OF, REFUSED)])
-        .map(|(commands, reason)| (named(commands), reason.to_owned()))
-        .collect();
+    let allowed: BTreeSet<(Vec<String>, String)> =
+        allowed.map(|(commands, reason)| (named(commands), reason.to_owned())).collect();
     let page = include_str!("../../docs/redis.md");
     let (_, table) = page.split_once("| commands | what differs, or why |\n|---|---|\n").ok_or("no table")?;
     let rows = table.lines().take_while(|line| line.starts_with('|'));
@@ -252,7 +251,9 @@ pub fn every_difference_is_still_there() -> Result<Option<String>, Failed> {
     let Some(peer) = Peer::start(2, &[])? else { return Ok(Some(NOT_INSTALLED.to_owned())) };
     let (_cluster, endpoint) = crate::endpoints::start(1, "");
     let is_shown = |difference: &&Difference| {
-        !difference.shown_by.is_empty() && (difference.reason != AS_IN_7_2 || peer.is_before(7, 2))
+        !difference.shown_by.is_empty()
+            && difference.shown_by.iter().all(|line| peer.knows(line))
+            && (difference.reason != AS_IN_7_2 || peer.is_before(7, 2))
     };
     for Difference { reason: wanted, shown_by, .. } in DIFFERENCES.iter().filter(is_shown) {
         let (mut ours, mut theirs) = (Connection::new(&endpoint)?, Connection::new(&peer.addr)?);

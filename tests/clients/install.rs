@@ -68,7 +68,7 @@ fn folder(client: &Client) -> PathBuf {
 /// The inputs of the installation; if they change, it is made again.
 fn wanted(client: &Client) -> String {
     let manifest = match client.language {
-        Language::Python | Language::Shell => return client.requires.to_owned(),
+        Language::Python | Language::Ruby | Language::Shell => return client.requires.to_owned(),
         Language::Go => "go.mod",
         Language::Java => "pom.xml",
         Language::Node => "package.json",
@@ -86,6 +86,12 @@ fn install(client: &Client, folder: &Path) -> Result<(), Missing> {
     if client.language == Language::Shell {
         return fetched(Command::new(client.requires).arg("--version"));
     }
+    if client.language == Language::Ruby {
+        let libraries = client.requires.split(' ').map(|library| format!("-r{library}"));
+        let loaded = done(Command::new("ruby").args(libraries).args(["-e", ""]), FETCH_MAX);
+        return loaded
+            .map_err(|_| Missing::Skipped(format!("ruby with {} is not installed", client.requires)));
+    }
     fs::create_dir_all(folder).map_err(|why| Missing::Skipped(format!("{}: {why}", folder.display())))?;
     if !marked(client, folder) {
         fetch(client, folder)?;
@@ -98,11 +104,11 @@ fn install(client: &Client, folder: &Path) -> Result<(), Missing> {
 fn fetch(client: &Client, folder: &Path) -> Result<(), Missing> {
     let from = sources(client.language);
     match client.language {
-        Language::Shell => Ok(()),
+        Language::Shell | Language::Ruby => Ok(()),
         Language::Python => {
             fetched(Command::new("python3").args(["-m", "venv"]).arg(folder))?;
-            let pip = ["install", "--quiet", "--disable-pip-version-check", client.requires];
-            fetched(Command::new(folder.join("bin/pip")).args(pip))
+            let pip = ["install", "--quiet", "--disable-pip-version-check"];
+            fetched(Command::new(folder.join("bin/pip")).args(pip).args(client.requires.split(' ')))
         }
         Language::Node => {
             copied(&from, folder)?;
@@ -125,7 +131,7 @@ fn fetch(client: &Client, folder: &Path) -> Result<(), Missing> {
 fn build(language: Language, folder: &Path) -> Result<(), Missing> {
     let from = sources(language);
     match language {
-        Language::Shell | Language::Python => Ok(()),
+        Language::Shell | Language::Python | Language::Ruby => Ok(()),
         // Modules are looked for beside the program.
         Language::Node => copied(&from, folder),
         Language::Go => {
@@ -140,8 +146,8 @@ fn build(language: Language, folder: &Path) -> Result<(), Missing> {
             let mut command = Command::new("javac");
             command.arg("-cp").arg(format!("{}/*", folder.join("jars").display()));
             command.arg("-d").arg(folder.join("classes"));
-            let programs =
-                ["Suite", "JedisSuite", "LettuceSuite"].map(|name| from.join(format!("{name}.java")));
+            let programs = ["Suite", "JedisSuite", "LettuceSuite", "SpringCache"]
+                .map(|name| from.join(format!("{name}.java")));
             built(command.args(programs))
         }
     }
@@ -154,6 +160,11 @@ fn command(client: &Client, folder: &Path) -> Command {
         Language::Python => {
             let mut command = Command::new(folder.join("bin/python"));
             command.arg("-B").arg(from.join(format!("{}.py", client.program)));
+            command
+        }
+        Language::Ruby => {
+            let mut command = Command::new("ruby");
+            command.arg(from.join(format!("{}.rb", client.program)));
             command
         }
         Language::Node => {

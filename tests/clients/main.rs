@@ -4,6 +4,7 @@
 //!   the result of each case;
 //! - **handshakes**: the recorded handshakes are replayed, and must get the same replies;
 //! - **spreading**: cluster clients on four nodes, of which one is killed;
+//! - **applications**: cache back ends, a lock and a rate limiter, likewise;
 //! - **differential**: random commands to a node and to a `redis-server`; the replies must be the same.
 //!
 //! A client or server that is not available is *ignored* with the reason, never counted as passed. Plain
@@ -44,7 +45,7 @@ use libtest_mimic::{Arguments, Completion, Conclusion, Failed, Trial};
 
 use crate::endpoints::Endpoints;
 use crate::install::Installations;
-use crate::roster::CLIENTS;
+use crate::roster::{APPLICATIONS, CLIENTS};
 use crate::runs::Runs;
 use crate::settings::Settings;
 
@@ -65,7 +66,9 @@ fn main() -> ExitCode {
         (endpoints, Some(processes))
     };
     let mut suite = Suite { settings, endpoints, skip_list: SkipList::default(), runs: Vec::new() };
-    let mut trials = suite.of_clients();
+    let installations = Installations::default();
+    let mut trials = suite.of_clients(&installations);
+    trials.extend(suite.of_applications(&installations));
     trials.extend(suite.of_handshakes());
     trials.extend(suite.of_redis());
     let conclusion = libtest_mimic::run(&arguments, trials);
@@ -87,8 +90,7 @@ struct Suite {
 }
 
 impl Suite {
-    fn of_clients(&mut self) -> Vec<Trial> {
-        let installations = Installations::default();
+    fn of_clients(&mut self, installations: &Installations) -> Vec<Trial> {
         let mut trials = Vec::new();
         for client in CLIENTS {
             let name = client.name;
@@ -97,7 +99,7 @@ impl Suite {
                 trials.push(Trial::test(title, || Ok(())).with_ignored_flag(true));
                 continue;
             }
-            let runs = Runs::new(client, &self.endpoints, &installations);
+            let runs = Runs::new(client, &self.endpoints, installations);
             self.runs.push(runs.clone());
             for case in client.cases {
                 let runs = runs.clone();
@@ -111,6 +113,19 @@ impl Suite {
             let (endpoint, records) = (self.endpoints.open.clone(), self.settings.records);
             let title = format!("{name}::handshake_of_{}", client.program);
             trials.push(self.trial(name, title, move || handshakes::live(&runs, &endpoint, records)));
+        }
+        trials
+    }
+
+    fn of_applications(&self, installations: &Installations) -> Vec<Trial> {
+        let mut trials = Vec::new();
+        for client in APPLICATIONS {
+            for case in client.cases {
+                let runs = Runs::new(client, &self.endpoints, installations);
+                let title = format!("applications::{}::{case}_outlives_a_node", client.name);
+                let trial = self.trial(client.name, title, move || spreading::application(&runs, case));
+                trials.push(trial.with_ignored_flag(!self.settings.wants(client)));
+            }
         }
         trials
     }

@@ -7,6 +7,8 @@ pub enum Language {
     Java,
     Node,
     Python,
+    /// With the libraries of the system.
+    Ruby,
     Rust,
     /// Programs of the system, driven by a shell script.
     Shell,
@@ -40,9 +42,9 @@ const CASES: &[&str] = &[
     "password",
     "wrong_password",
     "quit",
-    "refused_lock",
-    "refused_counter",
-    "refused_transaction",
+    "lock",
+    "counter",
+    "transaction",
 ];
 
 const fn client(
@@ -85,4 +87,17 @@ pub const CLIENTS: &[Client] = &[
     client("redis-rs", Language::Rust, "redis-rs", ""),
     client("fred", Language::Rust, "fred", ""),
     client("rustis", Language::Rust, "rustis", ""),
+];
+
+/// Users of atomic commands. Each case gets four nodes of its own, and kills one while it uses all.
+pub const APPLICATIONS: &[Client] = &[
+    Client {
+        cases: &["cache", "lock", "rate_limiter"],
+        ..cheap(client("django", Language::Python, "applications", "django==5.2.7 redis==8.1.0"))
+    },
+    Client {
+        cases: &["cache"],
+        ..cheap(client("rails", Language::Ruby, "rails_cache", "active_support redis"))
+    },
+    Client { cases: &["cache"], ..client("spring", Language::Java, "SpringCache", "") },
 ];

@@ -3,7 +3,7 @@
 use std::env::{self, VarError};
 
 use crate::install;
-use crate::roster::{CLIENTS, Client};
+use crate::roster::{APPLICATIONS, CLIENTS, Client};
 
 /// See the module.
 #[derive(Clone, Debug)]
@@ -56,10 +56,12 @@ fn number<N: std::str::FromStr<Err: std::fmt::Display>>(name: &str, default: N) 
 }
 
 fn known(names: Vec<String>) -> Result<Vec<String>, String> {
-    match names.iter().find(|name| *name != "all" && !CLIENTS.iter().any(|client| client.name == **name)) {
+    match names.iter().find(|name| {
+        *name != "all" && !CLIENTS.iter().chain(APPLICATIONS).any(|client| client.name == **name)
+    }) {
         None => Ok(names),
         Some(unknown) => {
-            let all: Vec<&str> = CLIENTS.iter().map(|client| client.name).collect();
+            let all: Vec<&str> = CLIENTS.iter().chain(APPLICATIONS).map(|client| client.name).collect();
             Err(format!("CLIENTS: there is no {unknown}; there are all, {}", all.join(", ")))
         }
     }

@@ -1,4 +1,4 @@
-//! Cluster clients at four nodes: their requests go to all of them, and they go on when one is killed.
+//! Cluster clients and applications at four nodes: their requests go to all of them, and they go on when one is killed.
 
 use libtest_mimic::Failed;
 
@@ -27,6 +27,17 @@ pub fn live(runs: &Runs) -> Result<Option<String>, Failed> {
         all_took_their_share(case, &taken)?;
     }
     Ok(None)
+}
+
+/// A case of an application. The nodes have consecutive ports, and it kills the last.
+pub fn application(runs: &Runs, case: &str) -> Result<Option<String>, Failed> {
+    let (cluster, endpoint) = endpoints::start(NODES, "");
+    match runs.spread(&endpoint, case, cluster.pid(NODES).ok_or("no victim")?) {
+        Ok(ran) => ran?,
+        Err(Missing::Skipped(why)) => return Ok(Some(why)),
+        Err(Missing::Broken(why)) => return Err(why.into()),
+    }
+    if commands(&cluster).len() == NODES - 1 { Ok(None) } else { Err("three nodes should be left".into()) }
 }
 
 /// The commands that each node has counted, from its metrics; unknown for a killed node.

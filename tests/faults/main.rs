@@ -11,12 +11,14 @@
 //! ```text
 //! cargo test --test faults                                      # small: every technique once, some seconds each
 //! FAULTS_SECONDS=60 FAULTS_ROUNDS=10 cargo test --release --test faults
+//! FAULTS_PAUSE_SECONDS=30 FAULTS_ROUNDS=20 cargo test --test faults atomic::
 //! FAULTS_SEED=7 cargo test --test faults kills::                # random choices follow the seed
 //! ```
 
 // clippy's `allow-unwrap-in-tests` does not cover the plain functions of a test crate.
 #![allow(clippy::unwrap_used)]
 
+mod atomic;
 mod clocks;
 mod disks;
 mod epilogue;
@@ -59,6 +61,8 @@ const CASES: &[(&str, Case<Settings>)] = cases![
     kills::acknowledged_writes_survive_sigkill_of_one_replica_after_the_other,
     kills::acknowledged_writes_survive_sigkill_of_all_replicas_at_once,
     kills::a_coordinator_frozen_in_the_middle_of_its_writes_breaks_no_promise,
+    atomic::a_counter_has_every_acknowledged_increment_once,
+    atomic::a_lock_has_one_holder_while_nodes_and_holders_pause,
     network::one_way_cuts_and_partitions_break_no_promise,
     proxied::delay_and_cut_connections_break_no_promise,
     proxied::corrupted_bytes_are_noticed_and_no_wrong_value_is_ever_read,

@@ -11,6 +11,8 @@ pub struct Settings {
     pub seed: u64,
     /// For how long faults are planted in one round.
     pub nemesis: Duration,
+    /// For how long a node and the holder of a lock are paused.
+    pub pause: Duration,
     /// How often each case is run, with the next seed each time.
     pub rounds: u64,
     /// Requests per second.
@@ -25,6 +27,7 @@ impl Settings {
         Ok(Settings {
             seed: number("FAULTS_SEED", 1)?,
             nemesis: Duration::from_secs(number("FAULTS_SECONDS", 3)?),
+            pause: Duration::from_secs(number("FAULTS_PAUSE_SECONDS", 2)?),
             rounds: number("FAULTS_ROUNDS", 1)?,
             rate: number("FAULTS_RATE", 300)?,
             timeout: "1s",
@@ -41,8 +44,11 @@ impl Settings {
 impl fmt::Display for Settings {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         let Settings { seed, nemesis, rounds, rate, .. } = self;
-        let seconds = nemesis.as_secs();
-        write!(f, "FAULTS_SEED={seed} FAULTS_SECONDS={seconds} FAULTS_ROUNDS={rounds} FAULTS_RATE={rate}")
+        let (seconds, pause) = (nemesis.as_secs(), self.pause.as_secs());
+        write!(
+            f,
+            "FAULTS_SEED={seed} FAULTS_SECONDS={seconds} FAULTS_PAUSE_SECONDS={pause} FAULTS_ROUNDS={rounds} FAULTS_RATE={rate}"
+        )
     }
 }
 

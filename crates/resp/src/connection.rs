@@ -15,22 +15,23 @@
 //! - after `QUIT` or a protocol error nothing is executed, and the connection closes after the last reply. After the end of the
 //!   input, all complete commands are executed first.
 
+mod atomic;
 mod client;
 mod cluster;
 mod dispatch;
-mod expiry;
 mod flush;
 mod introspection;
 mod keys;
 mod kv;
 mod multi_key;
 mod replies;
+mod ring;
 mod wait;
 
 #[cfg(test)]
 pub(crate) use client::NAME_BYTES_MAX;
 #[cfg(test)]
-pub(crate) use keys::SCAN_COUNT_MAX;
+pub(crate) use ring::SCAN_COUNT_MAX;
 
 use std::sync::Arc;
 
@@ -47,6 +48,7 @@ use crate::limits::{AuthState, Limits};
 use crate::order::KeyOrder;
 use crate::parse::Args;
 use crate::pending::{Flush, Pending, PendingCommand, ReplyFormat, Work, command_and_request, number};
+use crate::seen::SeenKeys;
 use crate::session::{LastResults, ReplyMode, Session};
 use crate::settings::{ClientInfo, Peer, Settings};
 
@@ -135,12 +137,13 @@ impl Connection {
         let Some(entry) = self.pending.at(position) else { return };
         match &mut entry.work {
             Work::One(one) => {
+                self.last.seen.record(one, &body, &mut effects.counts);
                 if let Some(body) = one.on_response(body) {
                     self.submit(id, body, effects);
                 } else {
                     self.flow.finish(one, &self.settings.limits);
                     self.last.writes.record(one, self.settings.about.replicas);
-                    self.order.release(one.token, one.mode, &mut effects.asks);
+                    self.order.release(one.token, one.order_mode(), &mut effects.asks);
                 }
             }
             Work::MultiKey(_) => self.on_multi_key_response(position, request, body, effects),
@@ -154,10 +157,7 @@ impl Connection {
                     self.request_pages(position, pages, effects);
                 }
             }
-            Work::Status { answer, .. } => {
-                *answer = Some(Box::new(body));
-                self.flow.remove_barrier();
-            }
+            Work::Status { .. } => self.on_status(position, body, effects),
             Work::Flush(flush) => {
                 *flush = Flush::Answered(Box::new(body));
                 self.flow.remove_barrier();
@@ -317,7 +317,7 @@ impl Connection {
 
     /// Buffered bytes of commands that were not started.
     pub fn kept_bytes(&self) -> usize {
-        self.input.kept_bytes()
+        self.input.kept_bytes() + self.session.transaction.as_ref().map_or(0, |open| open.bytes())
     }
 
     /// The limits of the connection.
@@ -357,8 +357,18 @@ impl Connection {
             && self.output.len() + self.flow.buffered() < limits.output_pause_bytes
     }
 
-    /// Executes received commands, as far as flow control allows.
+    /// Executes received commands, as far as flow control allows. Every event that causes requests ends here.
     fn execute(&mut self, effects: &mut Effects) {
+        self.start_commands(effects);
+        if !self.last.seen.is_empty() {
+            self.last.seen.add_contexts(&mut effects.asks, self.settings.hash_seed);
+            if !self.session.is_causal && self.pending.is_empty() {
+                self.last.seen = SeenKeys::default();
+            }
+        }
+    }
+
+    fn start_commands(&mut self, effects: &mut Effects) {
         while self.closing == Closing::No && self.can_start_command() {
             let limits = self.settings.limits;
             let limits = match self.session.auth {
@@ -421,7 +431,11 @@ impl Connection {
         self.reply(|w| w.status("OK"));
     }
 
+    /// Replies with an error, which aborts an open transaction.
     fn error(&mut self, text: &str, effects: &mut Effects) {
+        if let Some(open) = &mut self.session.transaction {
+            open.abort(None);
+        }
         effects.counts.errors += 1;
         self.reply(|w| w.error(text));
     }
@@ -432,6 +446,7 @@ impl Connection {
             Work::Ready(reply) => self.flow.buffer(reply.len()),
             Work::MultiKey(_)
             | Work::Scan(_)
+            | Work::Deferred(_)
             | Work::Status { .. }
             | Work::Driver(..)
             | Work::Wait(_)
@@ -450,6 +465,7 @@ impl Connection {
             read: self.session.read.or(self.settings.read),
             write: self.session.write.or(self.settings.write),
             version: None,
+            is_in_session: self.session.is_causal,
         }
     }
 
@@ -473,7 +489,7 @@ impl Connection {
         let token = self.token(&key);
         let body = body(key);
         let request = KeyRequest::new(operation, token, kept, &body, options);
-        let mode = request.mode;
+        let mode = request.order_mode();
         self.push(Work::One(request));
         let want_receipt = self.session.receipts;
         let first = Request { number: number(position, 0), want_receipt, time_left_ms: 0, body };

@@ -31,6 +31,10 @@ fn page() -> String {
         ("output_bytes_max", kib(limits.output_bytes_max)),
         ("name_bytes_max", format!("{NAME_BYTES_MAX} B")),
         ("scan_count_max", SCAN_COUNT_MAX.to_string()),
+        ("keys_listed_max", crate::scan::KEYS_LISTED_MAX.to_string()),
+        ("change_commands_max", quorate_wire::Command::PER_CHANGE_MAX.to_string()),
+        ("transaction_bytes_max", kib(crate::transaction::TRANSACTION_BYTES_MAX)),
+        ("session_keys_max", crate::seen::SESSION_KEYS_MAX.to_string()),
         ("commands", commands()),
         ("unsupported", unsupported()),
     ]
@@ -59,8 +63,10 @@ fn row(command: &Command, text: &mut String) {
 fn heading(group: Group) -> &'static str {
     match group {
         Group::String => "Values",
+        Group::Bitmap => "Bits",
+        Group::Transactions => "Transactions on one key",
         Group::Generic => "Keys",
-        Group::Quorate => "Levels and receipts",
+        Group::Quorate => "Levels, sessions and receipts",
         Group::Connection => "The connection",
         Group::Server => "The server",
     }

@@ -92,6 +92,12 @@ pub struct Counts {
     pub misses: u64,
     /// Commands refused because their reply would have been too large.
     pub replies_too_large: u64,
+    /// Transactions above `transaction_size_max`.
+    pub transactions_too_large: u64,
+    /// `KEYS` commands above `keys_listed_max`.
+    pub too_many_keys: u64,
+    /// Keys that sessions forgot: `session_keys_max`.
+    pub session_keys_forgotten: u64,
     /// Commands that exceeded `command_timeout`.
     pub overdue: u64,
     /// Wrong passwords.

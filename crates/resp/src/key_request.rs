@@ -4,9 +4,10 @@
 //! and then sets the expiry. Other operations on the key wait until the last one is answered.
 
 use bytes::Bytes;
-use quorate_types::{KeyspaceId, Level, ReadOutcome, Record, Version, WriteOutcome};
-use quorate_wire::{CopyView, ExpiryRequest, Explanation, RequestBody, ResponseBody};
+use quorate_types::{CausalContext, KeyspaceId, Level, ReadOutcome, Record, Version, WriteOutcome};
+use quorate_wire::{Command, CommandResult, CopyView, ExpiryRequest, Explanation, RequestBody, ResponseBody};
 
+use crate::change::Change;
 use crate::encode::Writer;
 use crate::order::Mode;
 use crate::outcome;
@@ -50,6 +51,7 @@ pub(crate) enum Operation {
     Persist {
         expires: bool,
     },
+    Change(Box<Change>),
     GetMeta,
     Explain,
     /// A read from as many replicas as should have the key, then an explanation to count those that do.
@@ -61,7 +63,11 @@ pub(crate) enum Operation {
 impl Operation {
     /// Whether the first response can have a value, whose size is unknown.
     pub(crate) fn reads(&self) -> bool {
-        !matches!(self, Operation::Set | Operation::PutMeta | Operation::Unlink | Operation::Expire)
+        match self {
+            Operation::Set | Operation::PutMeta | Operation::Unlink | Operation::Expire => false,
+            Operation::Change(change) => change.commands().any(|command| *command == Command::Get),
+            _ => true,
+        }
     }
 
     /// Whether a second request on the key may follow.
@@ -72,6 +78,7 @@ impl Operation {
                 | Operation::GetEx { .. }
                 | Operation::Persist { .. }
                 | Operation::Held { .. }
+                | Operation::Change(_)
         )
     }
 }
@@ -84,20 +91,55 @@ pub(crate) struct RequestOptions {
     pub(crate) write: Option<Level>,
     /// The version of the first attempt, if this repeats a write.
     pub(crate) version: Option<Version>,
+    /// Whether requests get the contexts of the session.
+    pub(crate) is_in_session: bool,
 }
 
 impl RequestOptions {
     pub(crate) fn get(self, key: Bytes) -> RequestBody {
+        if self.is_in_session {
+            return self.causal_get(key, Box::default());
+        }
         RequestBody::Get { keyspace: self.keyspace, key, level: self.read }
     }
 
     pub(crate) fn put(self, key: Bytes, value: Bytes, expiry: ExpiryRequest) -> RequestBody {
+        if self.is_in_session {
+            return self.causal_write(key, Some(value), expiry, Box::default());
+        }
         let RequestOptions { keyspace, write: level, version, .. } = self;
         RequestBody::Put { keyspace, key, value, level, expiry, version }
     }
 
     pub(crate) fn delete(self, key: Bytes) -> RequestBody {
+        if self.is_in_session {
+            return self.causal_write(key, None, ExpiryRequest::Never, Box::default());
+        }
         RequestBody::Delete { keyspace: self.keyspace, key, level: self.write, version: self.version }
+    }
+
+    pub(crate) fn causal_get(self, key: Bytes, context: Box<CausalContext>) -> RequestBody {
+        RequestBody::CausalGet { keyspace: self.keyspace, key, level: self.read, context }
+    }
+
+    pub(crate) fn causal_write(
+        self,
+        key: Bytes,
+        value: Option<Bytes>,
+        expiry: ExpiryRequest,
+        context: Box<CausalContext>,
+    ) -> RequestBody {
+        let RequestOptions { keyspace, write: level, version, .. } = self;
+        RequestBody::CausalWrite { keyspace, key, value, level, expiry, version, context }
+    }
+
+    pub(crate) fn change(self, key: Bytes, change: &Change, id: Option<Version>) -> RequestBody {
+        RequestBody::Change {
+            keyspace: self.keyspace,
+            key,
+            commands: change.commands().cloned().collect(),
+            id,
+        }
     }
 
     pub(crate) fn expire(self, key: Bytes, expiry: ExpiryRequest) -> RequestBody {
@@ -147,10 +189,26 @@ impl KeyRequest {
             | Operation::Expire
             | Operation::Del { .. }
             | Operation::GetEx { .. }
-            | Operation::Persist { .. } => Mode::Write,
+            | Operation::Persist { .. }
+            | Operation::Change(_) => Mode::Write,
         };
-        let sent_bytes = if let RequestBody::Put { value, .. } = body { value.len() as u32 } else { 0 };
+        let sent_bytes = match body {
+            RequestBody::Put { value, .. } | RequestBody::CausalWrite { value: Some(value), .. } => {
+                value.len() as u32
+            }
+            RequestBody::Change { commands, .. } => commands.iter().map(Command::bytes).sum::<usize>() as u32,
+            _ => 0,
+        };
         KeyRequest { operation, token, mode, key, options, sent_bytes, answer: None }
+    }
+
+    pub(crate) fn is_in_session(&self) -> bool {
+        self.options.is_in_session
+    }
+
+    /// In a session, reads of a key wait for each other too: a later one must not return an older value.
+    pub(crate) fn order_mode(&self) -> Mode {
+        if self.is_in_session() { Mode::Write } else { self.mode }
     }
 
     pub(crate) fn is_done(&self) -> bool {
@@ -163,7 +221,20 @@ impl KeyRequest {
 
     /// Bytes of the value for the reply.
     pub(crate) fn value_bytes(&self) -> usize {
-        self.value().map_or(0, Bytes::len)
+        if let Some(ResponseBody::Siblings(siblings)) = &self.answer {
+            return siblings.values.iter().map(|sibling| sibling.value.len()).sum();
+        }
+        let bytes = |result: &_| if let CommandResult::Value(Some(value)) = result { value.len() } else { 0 };
+        self.value().map_or_else(|| self.results().iter().map(bytes).sum(), Bytes::len)
+    }
+
+    fn results(&self) -> &[CommandResult] {
+        if let Some(ResponseBody::Changed(changed)) = &self.answer { &changed.results } else { &[] }
+    }
+
+    /// Whether it is a change whose outcome a majority has.
+    pub(crate) fn is_decided(&self) -> bool {
+        matches!(self.answer, Some(ResponseBody::Changed(_)))
     }
 
     /// Drops the value, as the reply does not need it.
@@ -178,7 +249,19 @@ impl KeyRequest {
     }
 
     /// Processes a response; returns the second request if one is needed.
-    pub(crate) fn on_response(&mut self, body: ResponseBody) -> Option<RequestBody> {
+    pub(crate) fn on_response(&mut self, mut body: ResponseBody) -> Option<RequestBody> {
+        if let Operation::Change(change) = &mut self.operation
+            && let id @ Some(_) = change.on_response(&mut body)
+        {
+            return Some(self.options.change(self.key.clone(), change, id));
+        }
+        if let ResponseBody::Siblings(siblings) = &body
+            && !matches!(self.operation, Operation::GetMeta)
+        {
+            let newest =
+                siblings.values.first().map(|newest| ReadOutcome::Found { record: newest.to_record() });
+            body = ResponseBody::Read(newest.unwrap_or(ReadOutcome::NotFound { expired: None }));
+        }
         if let ResponseBody::Read(outcome) = &body {
             let readable = outcome::error(&body).is_none();
             match (&mut self.operation, outcome) {
@@ -218,18 +301,27 @@ impl KeyRequest {
 
     /// The error, if it failed.
     pub(crate) fn error(&self) -> Option<String> {
-        self.answer.as_ref().and_then(outcome::error)
+        let answer = self.answer.as_ref()?;
+        if let Operation::Change(change) = &self.operation {
+            change.error(answer)
+        } else {
+            outcome::error(answer)
+        }
     }
 
-    /// Whether a write changed nothing, as the key does not exist.
+    /// Whether a write changed nothing, as the key does not exist or a condition was false.
     pub(crate) fn changed_nothing(&self) -> bool {
         matches!(&self.answer, Some(ResponseBody::Read(_))) && self.error().is_none()
+            || matches!(&self.answer, Some(ResponseBody::Changed(changed)) if !changed.is_written)
     }
 
     /// The number of replicas that have the write or, for an explanation, the newest version. `None` for reads and errors.
     pub(crate) fn acked(&self) -> Option<u8> {
         match &self.answer {
-            Some(ResponseBody::Write(WriteOutcome::Written { acked, .. })) => Some(*acked),
+            Some(
+                ResponseBody::Write(WriteOutcome::Written { acked, .. })
+                | ResponseBody::SiblingWritten { outcome: WriteOutcome::Written { acked, .. }, .. },
+            ) => Some(*acked),
             Some(ResponseBody::Explain(explanation)) => Some(holders(explanation)),
             _ => None,
         }
@@ -238,6 +330,7 @@ impl KeyRequest {
     /// For successful reads, whether the key exists.
     pub(crate) fn hit(&self) -> Option<bool> {
         match (&self.answer, self.mode) {
+            (Some(ResponseBody::Siblings(siblings)), _) => Some(!siblings.values.is_empty()),
             (Some(ResponseBody::Read(outcome)), Mode::Read) => match outcome {
                 ReadOutcome::Found { .. } => Some(true),
                 ReadOutcome::Deleted { .. } | ReadOutcome::NotFound { .. } => Some(false),
@@ -289,6 +382,7 @@ impl KeyRequest {
                 Some(value) => w.count(usage(*key_bytes, value.len())),
                 None => w.null(),
             },
+            Operation::Change(change) => change.reply(self.results(), wall_ms, w),
             Operation::Set => w.status("OK"),
             Operation::Held { .. } => w.count(self.acked().unwrap_or(0).into()),
             Operation::Expire | Operation::Persist { .. } => w.integer(i64::from(self.acked().is_some())),
@@ -298,7 +392,11 @@ impl KeyRequest {
 
     fn reply_kv(&self, about: &ServerInfo, w: &mut Writer<'_>) {
         match &self.answer {
-            Some(ResponseBody::Write(outcome)) => crate::kv_replies::written(outcome, w),
+            Some(ResponseBody::Write(outcome)) => crate::kv_replies::written(outcome, None, w),
+            Some(ResponseBody::SiblingWritten { outcome, context }) => {
+                crate::kv_replies::written(outcome, Some(context), w);
+            }
+            Some(ResponseBody::Siblings(siblings)) => crate::kv_replies::siblings(siblings, about, w),
             Some(ResponseBody::Read(outcome)) => crate::kv_replies::read(outcome, w),
             Some(ResponseBody::Explain(explanation)) => crate::kv_replies::explained(explanation, about, w),
             _ => w.null(),
@@ -306,13 +404,24 @@ impl KeyRequest {
     }
 }
 
-/// The number of replicas with the newest value and expiry.
+/// The number of replicas with the newest value and expiry, or with all siblings.
 fn holders(explanation: &Explanation) -> u8 {
-    let held = explanation.replicas.iter().filter_map(|replica| match &replica.copy {
+    let copies = || explanation.replicas.iter().map(|replica| &replica.copy);
+    let clocks = || {
+        copies()
+            .filter_map(|copy| if let CopyView::Siblings { clock, .. } = copy { Some(clock) } else { None })
+    };
+    if clocks().next().is_some() {
+        let has = |own: &[_], (node, counter): &(_, u64)| {
+            own.iter().any(|(of, count)| of == node && count >= counter)
+        };
+        return clocks().filter(|own| clocks().flatten().all(|entry| has(own, entry))).count() as u8;
+    }
+    let held = copies().filter_map(|copy| match copy {
         CopyView::Present { version, expiry, .. } => Some(Some((*version).max(expiry.version))),
         CopyView::Tombstone { version } => Some(Some(*version)),
         CopyView::Absent => Some(None),
-        CopyView::Refused(_) | CopyView::Silent => None,
+        CopyView::Siblings { .. } | CopyView::Refused(_) | CopyView::Silent => None,
     });
     let held: Vec<Option<Version>> = held.collect();
     let newest = held.iter().max();
@@ -320,7 +429,7 @@ fn holders(explanation: &Explanation) -> u8 {
 }
 
 /// `value` from `start` to `end` inclusive; negative positions count from the end.
-fn range(value: &[u8], start: i64, end: i64) -> &[u8] {
+pub(crate) fn range(value: &[u8], start: i64, end: i64) -> &[u8] {
     let len = signed(value.len() as u64);
     let place = |at: i64| if at < 0 { (len + at).max(0) } else { at };
     if start < 0 && end < 0 && start > end {
@@ -332,8 +441,11 @@ fn range(value: &[u8], start: i64, end: i64) -> &[u8] {
 
 /// The time from `wall_ms` to the expiry; -1 if there is none.
 fn ttl(record: &Record, unit: TimeUnit, wall_ms: u64) -> i64 {
-    let Some(at) = record.expiry.at_ms else { return -1 };
-    let left = at.saturating_sub(wall_ms);
+    record.expiry.at_ms.map_or(-1, |at_ms| time_left(at_ms, unit, wall_ms))
+}
+
+pub(crate) fn time_left(at_ms: u64, unit: TimeUnit, wall_ms: u64) -> i64 {
+    let left = at_ms.saturating_sub(wall_ms);
     signed(match unit {
         // Rounded as in Redis.
         TimeUnit::Seconds => left.saturating_add(500) / 1_000,

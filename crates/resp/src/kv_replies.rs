@@ -1,19 +1,44 @@
 //! Replies of the `KV.` commands.
 
-use quorate_types::{NodeId, ReadOutcome, ReadRepair, Receipt, WriteOutcome};
+use quorate_types::{CausalContext, NodeId, ReadOutcome, ReadRepair, Receipt, Siblings, WriteOutcome};
 use quorate_wire::{CopyView, Explanation};
 
 use crate::encode::Writer;
 use crate::settings::ServerInfo;
 
 /// `KV.PUT … META`, `KV.DEL … META`.
-pub(crate) fn written(outcome: &WriteOutcome, w: &mut Writer<'_>) {
+pub(crate) fn written(outcome: &WriteOutcome, context: Option<&CausalContext>, w: &mut Writer<'_>) {
     let WriteOutcome::Written { version, expires_at_ms, acked, required } = outcome else { return w.null() };
-    w.map(4);
+    w.map(4 + usize::from(context.is_some()));
     w.field("version", version.to_string());
     w.count_field("acked", *acked);
     w.count_field("required", *required);
     optional(w, "expires_at_ms", *expires_at_ms);
+    if let Some(context) = context {
+        w.field("context", context.to_string());
+    }
+}
+
+/// `KV.GET … META` in a keyspace with siblings.
+pub(crate) fn siblings(Siblings { values, context }: &Siblings, about: &ServerInfo, w: &mut Writer<'_>) {
+    w.map(4);
+    w.field("result", if values.is_empty() { "not found" } else { "found" });
+    w.bulk(b"siblings");
+    w.array(values.len());
+    for sibling in values {
+        w.map(3);
+        w.field("value", &sibling.value);
+        w.field("version", sibling.version.to_string());
+        optional(w, "expires_at_ms", sibling.expires_at_ms);
+    }
+    let clock = context.clock();
+    w.bulk(b"clock");
+    w.array(clock.len());
+    for (node, counter) in clock {
+        w.array(2);
+        w.count_field(&about.name(node), counter);
+    }
+    w.field("context", context.to_string());
 }
 
 /// `KV.GET … META`.
@@ -57,18 +82,23 @@ pub(crate) fn explained(explanation: &Explanation, about: &ServerInfo, w: &mut W
         w.map(5);
         w.field("node", about.named(replica.node));
         w.field("alive", if replica.alive { "yes" } else { "no" });
-        w.field("copy", copy(&replica.copy));
+        w.field("copy", copy(&replica.copy, about));
         w.count_field("elapsed_us", replica.elapsed_us);
         w.count_field("hints_here", replica.hints_here);
     }
 }
 
-fn copy(copy: &CopyView) -> String {
+fn copy(copy: &CopyView, about: &ServerInfo) -> String {
     match copy {
         CopyView::Present { version, expiry, value_bytes } => {
             let expires =
                 expiry.at_ms.map_or(String::new(), |at| format!(", expires at {at} ({})", expiry.version));
             format!("present {version}, {value_bytes} bytes{expires}")
+        }
+        CopyView::Siblings { values, clock, .. } => {
+            let pairs: Vec<_> =
+                clock.iter().map(|(node, counter)| format!("({}, {counter})", about.name(*node))).collect();
+            format!("siblings: {}, clock {}", values.len(), pairs.join(" "))
         }
         CopyView::Tombstone { version } => format!("deleted {version}"),
         CopyView::Absent => "absent".to_owned(),

@@ -3,7 +3,7 @@
 //!
 //! This crate is internal to Quorate: its API may change in any release.
 //!
-//! Values are strings with an expiry. Commands that an eventually consistent store can't execute correctly are refused with
+//! Values are strings with an expiry. Commands that must be atomic over several keys, and other types, are refused with
 //! the reason (docs/redis.md, rendered from the table of commands). There are no sockets here: `quorate-server` reads, writes
 //! and forwards requests.
 //!
@@ -40,12 +40,13 @@
 //!
 //! # Not guaranteed
 //! - Atomicity of commands on several keys: each key is a request of its own.
-//! - An exact `DBSIZE`, or that `SCAN` returns each key once while keys change.
+//! - An exact `DBSIZE` of a large store, or that `SCAN` returns each key once while keys change.
 //!
 //! Sources: the RESP specification and command reference (redis.io); recorded handshakes of client libraries.
 
 #![forbid(unsafe_code)]
 
+mod change;
 mod cluster;
 mod connection;
 mod cursor;
@@ -61,15 +62,18 @@ mod key_request;
 mod kv_replies;
 mod limits;
 mod multi_key;
+mod options;
 mod order;
 mod outcome;
 mod parse;
 mod pending;
 mod scan;
 mod sections;
+mod seen;
 mod session;
 mod settings;
 mod table;
+mod transaction;
 mod unreplicated_writes;
 mod wait;
 

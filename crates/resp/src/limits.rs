@@ -9,6 +9,8 @@ pub struct Limits {
     pub arguments_max: u32,
     /// Bytes of one argument; above, the connection is closed.
     pub argument_bytes_max: u32,
+    /// Bytes of a value.
+    pub value_bytes_max: usize,
     /// Bytes of one command with all its arguments.
     pub command_bytes_max: u32,
     /// Bytes of an inline command.
@@ -41,6 +43,7 @@ impl Default for Limits {
         Limits {
             arguments_max: 1_048_576,
             argument_bytes_max: (1 << 20) + (64 << 10),
+            value_bytes_max: 1 << 20,
             command_bytes_max: 512 << 20,
             inline_bytes_max: 64 << 10,
             pipeline_max: 1_024,

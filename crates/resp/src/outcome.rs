@@ -6,6 +6,7 @@
 //! | `NOREPLICAS` | too few replicas are alive; nothing was sent |
 //! | `TRYAGAIN` | overloaded, shutting down, or past the deadline; nothing was sent |
 //! | `WRITETIMEOUT` | too few replicas acknowledged; the write may be applied |
+//! | `NORESULT` | a change was applied, but its result is not known |
 //! | `READTIMEOUT` | too few replicas answered; nothing was changed |
 //! | `MISCONF` | disk full or log failure; nothing was written |
 //! | `ERR` | refused; nothing was changed |
@@ -62,6 +63,10 @@ fn unavailable(what: &str, required: u8, alive: u8) -> String {
 fn refused(refusal: &Refusal) -> String {
     match refusal {
         full if full.is_disk_full() => format!("MISCONF {full}: nothing was written"),
+        behind if *behind == Refusal::behind_session() => format!("READTIMEOUT {behind}"),
+        many if many.is_too_many_siblings() => {
+            format!("ERR {many}. KV.GET key META returns the context, KV.PUT takes it as CONTEXT")
+        }
         Refusal::Overloaded { .. }
         | Refusal::DeadlinePassed
         | Refusal::ShuttingDown

@@ -164,15 +164,21 @@ impl<'a> Args<'a> {
         OwnedArgs { frame: self.frame.clone(), base: self.base, spans: self.spans.into() }
     }
 
+    /// A copy of the command, and the positions of its arguments there. It does not keep the whole buffer alive.
+    pub(crate) fn copied(&self) -> (Bytes, &'a [Span]) {
+        let end = self.spans.last().map_or(0, |(_, to)| *to as usize);
+        (Bytes::copy_from_slice(&self.frame[self.base..self.base + end]), self.spans)
+    }
+
     /// The first `len` arguments.
     pub(crate) fn upto(&self, len: usize) -> Args<'a> {
         Args { spans: &self.spans[..len.min(self.spans.len())], ..*self }
     }
 
-    /// The positions in the buffer of all arguments except those in `positions`, for [`Args::with`].
+    /// The positions in the buffer of all arguments except those in `positions`, which ascend, for [`Args::with`].
     pub(crate) fn spans_except(&self, positions: &[usize]) -> Vec<Span> {
         let spans = self.spans.iter().enumerate();
-        spans.filter(|(at, _)| !positions.contains(at)).map(|(_, span)| *span).collect()
+        spans.filter(|(at, _)| positions.binary_search(at).is_err()).map(|(_, span)| *span).collect()
     }
 
     /// Other arguments of the same buffer.

@@ -50,6 +50,8 @@ pub(crate) enum Work {
     One(KeyRequest),
     /// Requests on several keys.
     MultiKey(Box<MultiKey>),
+    /// A scan or status request that waits for earlier commands.
+    Deferred(Box<Work>),
     /// A scan.
     Scan(Box<Scan>),
     /// A request for the node's status, on a node that replaces `taken_over` others.
@@ -108,7 +110,7 @@ impl Work {
     pub(crate) fn is_done(&self) -> bool {
         match self {
             Work::Ready(_) | Work::Receipt | Work::Count(_) => true,
-            Work::Wait(_) => false,
+            Work::Wait(_) | Work::Deferred(_) => false,
             Work::Flush(flush) => matches!(flush, Flush::Answered(_)),
             Work::One(request) => request.is_done(),
             Work::MultiKey(command) => command.is_done(),

@@ -5,6 +5,8 @@
 //! - a call ends at the start of a place (the resolution of cursors), so that no key of a place is skipped;
 //! - a call ends after `COUNT` keys, at the end of the ring, or after [`TIME_MAX`]. So one call returns all keys of a small store,
 //!   as in Redis, and calls that find nothing are short.
+//!
+//! `KEYS` and `DBSIZE` are one call without a time limit, which must reach the end of the ring.
 
 use std::time::Duration;
 
@@ -13,6 +15,7 @@ use quorate_types::{KeyspaceId, Level, Mono, PageStart, PartitionId, Token};
 use quorate_wire::{PageOutcome, RequestBody, ResponseBody};
 
 use crate::cursor::Cursor;
+use crate::effects::Counts;
 use crate::encode::Writer;
 use crate::sections::RingSections;
 use crate::{glob, outcome};
@@ -23,6 +26,9 @@ const TIME_MAX: Duration = Duration::from_millis(500);
 const WINDOW_MAX: usize = 64;
 /// Entries of one page; `COUNT` may ask for fewer.
 const PAGE_ENTRIES_MAX: u32 = 1_000;
+/// The most keys that `KEYS` examines, and the bytes of found keys after which a call ends.
+pub(crate) const KEYS_LISTED_MAX: usize = 100_000;
+const FOUND_BYTES_MAX: usize = 64 << 20;
 
 /// One call of `SCAN`.
 #[derive(Debug)]
@@ -45,6 +51,7 @@ pub(crate) struct Scan {
     /// When the call ends.
     until: Mono,
     found: Vec<Bytes>,
+    found_bytes: usize,
     seen: usize,
     end: Option<Result<u64, String>>,
 }
@@ -59,6 +66,25 @@ pub(crate) struct ScanOptions {
     pub(crate) count: usize,
     /// Whether `TYPE` is absent or `string`.
     pub(crate) strings: bool,
+    pub(crate) reply: ScanReply,
+}
+
+/// What a scan is for.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) enum ScanReply {
+    /// `SCAN`.
+    Page,
+    /// `KEYS`.
+    Keys,
+    /// `DBSIZE`, with its reply if the scan fails.
+    Count { estimate: u64 },
+}
+
+impl ScanOptions {
+    /// All keys of a small store.
+    pub(crate) fn all(reply: ScanReply) -> ScanOptions {
+        ScanOptions { cursor: None, pattern: None, count: KEYS_LISTED_MAX + 1, strings: true, reply }
+    }
 }
 
 impl Scan {
@@ -88,6 +114,7 @@ impl Scan {
             page_entries,
             until: Mono::default(),
             found: Vec::new(),
+            found_bytes: 0,
             seen: 0,
             end: None,
         }
@@ -162,13 +189,13 @@ impl Scan {
                 return self.stop_in_time(now);
             }
             for key in keys {
-                self.add(key);
+                self.add(&key);
             }
             if !self.next_partition() {
                 self.end = Some(Ok(0));
                 return;
             }
-            if self.seen >= self.wanted.count {
+            if self.has_enough() {
                 return self.stop();
             }
         }
@@ -176,8 +203,12 @@ impl Scan {
         self.stop_in_time(now);
     }
 
+    fn has_enough(&self) -> bool {
+        self.seen >= self.wanted.count || self.found_bytes > FOUND_BYTES_MAX
+    }
+
     fn stop_in_time(&mut self, now: Mono) {
-        if now >= self.until {
+        if now >= self.until && self.wanted.reply == ScanReply::Page {
             self.stop();
         }
     }
@@ -201,19 +232,19 @@ impl Scan {
         let end = self.place(&last);
         if end <= self.at.from {
             for key in keys {
-                self.add(key);
+                self.add(&key);
             }
             self.after = Some(last);
             return;
         }
         for key in keys {
             if self.place(&key) < end {
-                self.add(key);
+                self.add(&key);
             }
         }
         (self.at.from, self.after) = (end, None);
         // Pages with many deleted keys have few live ones.
-        if self.seen >= self.wanted.count {
+        if self.has_enough() {
             self.stop();
         } else {
             self.page_entries = (self.page_entries * 4).min(PAGE_ENTRIES_MAX);
@@ -224,11 +255,13 @@ impl Scan {
         self.at.place(Token::of(key, self.hash_seed))
     }
 
-    fn add(&mut self, key: Bytes) {
+    fn add(&mut self, key: &[u8]) {
         self.seen += 1;
         let pattern = self.wanted.pattern.as_ref();
-        if self.wanted.strings && pattern.is_none_or(|pattern| glob::matches(pattern, &key)) {
-            self.found.push(key);
+        if self.wanted.strings && pattern.is_none_or(|pattern| glob::matches(pattern, key)) {
+            self.found_bytes += key.len();
+            // A copy, as the key may share its buffer with the values of its page.
+            self.found.push(Bytes::copy_from_slice(key));
         }
     }
 
@@ -237,24 +270,34 @@ impl Scan {
     }
 
     pub(crate) fn reply(&self, w: &mut Writer<'_>) {
-        match &self.end {
-            Some(Ok(cursor)) => {
+        match (&self.end, self.wanted.reply) {
+            (Some(Ok(0)), ScanReply::Count { .. }) => w.count(self.seen as u64),
+            (_, ScanReply::Count { estimate }) => w.count(estimate),
+            (Some(Ok(0)), ScanReply::Keys) => w.bulks(self.found.iter()),
+            (Some(Ok(_)), ScanReply::Keys) => w.error(&format!(
+                "ERR KEYS examines at most {KEYS_LISTED_MAX} keys and returns at most {FOUND_BYTES_MAX} bytes \
+                 (keys_listed_max), and there are more. Use SCAN with MATCH."
+            )),
+            (Some(Ok(cursor)), ScanReply::Page) => {
                 w.array(2);
                 w.bulk(cursor.to_string().as_bytes());
                 w.bulks(self.found.iter());
             }
-            Some(Err(error)) => w.error(error),
-            None => w.error("ERR the scan is not finished"),
+            (Some(Err(error)), _) => w.error(error),
+            (None, _) => w.error("ERR the scan is not finished"),
         }
     }
 
     /// Bytes of the keys found.
     pub(crate) fn found_bytes(&self) -> usize {
-        self.found.iter().map(Bytes::len).sum()
+        self.found_bytes
     }
 
-    /// Whether it failed.
-    pub(crate) fn failed(&self) -> bool {
-        matches!(self.end, Some(Err(_)))
+    pub(crate) fn count(&self, counts: &mut Counts) {
+        let too_many = matches!((&self.end, self.wanted.reply), (Some(Ok(1..)), ScanReply::Keys));
+        let failed =
+            matches!((&self.end, self.wanted.reply), (Some(Err(_)), ScanReply::Page | ScanReply::Keys));
+        counts.too_many_keys += u64::from(too_many);
+        counts.errors += u64::from(too_many || failed);
     }
 }

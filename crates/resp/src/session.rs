@@ -1,9 +1,11 @@
 //! Settings of a connection that commands change. Changes apply to later commands only.
 
-use quorate_types::{Level, Mono, Receipt};
+use quorate_types::{Level, Receipt};
 
 use crate::Proto;
 use crate::limits::AuthState;
+use crate::seen::SeenKeys;
+use crate::transaction::Transaction;
 use crate::unreplicated_writes::UnreplicatedWrites;
 
 /// The mode of `CLIENT REPLY`.
@@ -28,10 +30,14 @@ pub(crate) struct Session {
     pub(crate) read: Option<Level>,
     /// The same for writes.
     pub(crate) write: Option<Level>,
+    /// Set by `KV.SESSION`.
+    pub(crate) is_causal: bool,
     pub(crate) receipts: bool,
     pub(crate) reply: ReplyMode,
-    /// When a `MULTI` was refused whose transaction has not ended.
-    pub(crate) refused_multi: Option<Mono>,
+    /// Between `MULTI` and `EXEC`.
+    pub(crate) transaction: Option<Box<Transaction>>,
+    /// Whether a `WATCH` was refused since the last `MULTI` or `UNWATCH`.
+    pub(crate) has_refused_watch: bool,
     pub(crate) since_ms: u64,
 }
 
@@ -39,6 +45,7 @@ pub(crate) struct Session {
 #[derive(Debug, Default)]
 pub(crate) struct LastResults {
     pub(crate) writes: UnreplicatedWrites,
+    pub(crate) seen: SeenKeys,
     pub(crate) receipt: Option<Box<Receipt>>,
     /// The number of commands and the time at the last `INFO`.
     pub(crate) info: Option<(u64, u64)>,

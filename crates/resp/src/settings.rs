@@ -59,6 +59,8 @@ pub struct ServerInfo {
     pub keyspace: String,
     /// How many replicas a key has.
     pub replicas: usize,
+    /// Whether the keyspace keeps concurrent writes as siblings.
+    pub has_siblings: bool,
     /// Partitions of which the node holds a copy.
     pub partitions_held: usize,
     /// The sync policy as a value of Redis' `appendfsync`.
@@ -68,6 +70,11 @@ pub struct ServerInfo {
 }
 
 impl ServerInfo {
+    /// The name of `node`, or else its number.
+    pub(crate) fn name(&self, node: NodeId) -> String {
+        self.names.get(&node).cloned().unwrap_or_else(|| node.to_string())
+    }
+
     /// The name and number of `node`.
     pub(crate) fn named(&self, node: NodeId) -> String {
         self.names.get(&node).map_or_else(|| node.to_string(), |name| format!("{name} {node}"))

@@ -15,13 +15,22 @@ pub(crate) enum Group {
     Server,
     Generic,
     String,
+    Bitmap,
+    Transactions,
     Quorate,
 }
 
 impl Group {
     #[cfg(test)]
-    pub(crate) const ALL: [Group; 5] =
-        [Group::String, Group::Generic, Group::Quorate, Group::Connection, Group::Server];
+    pub(crate) const ALL: [Group; 7] = [
+        Group::String,
+        Group::Bitmap,
+        Group::Generic,
+        Group::Transactions,
+        Group::Quorate,
+        Group::Connection,
+        Group::Server,
+    ];
 
     /// The name in `COMMAND DOCS`.
     pub(crate) fn word(self) -> &'static str {
@@ -30,6 +39,8 @@ impl Group {
             Group::Server => "server",
             Group::Generic => "generic",
             Group::String => "string",
+            Group::Bitmap => "bitmap",
+            Group::Transactions => "transactions",
             Group::Quorate => "quorate",
         }
     }
@@ -87,6 +98,7 @@ pub(crate) struct Command {
 /// The implementation.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum Verb {
+    Atomic(Atomic),
     Auth,
     Client,
     ClientGetName,
@@ -116,7 +128,9 @@ pub(crate) enum Verb {
     DbSize,
     Flush,
     Del,
+    Discard,
     Echo,
+    Exec,
     Exists,
     Expire(ExpireUnit),
     ExpireTime(TimeUnit),
@@ -126,16 +140,19 @@ pub(crate) enum Verb {
     Hello,
     Help,
     Info,
+    Keys,
     KvConsistency,
     KvDel,
     KvExplain,
     KvGet,
     KvPut,
     KvReceipt,
+    KvSession,
     Memory,
     MemoryUsage,
     MGet,
     MSet,
+    Multi,
     NoOp,
     Persist,
     Ping,
@@ -151,6 +168,22 @@ pub(crate) enum Verb {
     Type,
     Unlink,
     Wait,
+}
+
+/// A command that always runs as a change.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) enum Atomic {
+    Append,
+    Bit,
+    BitField,
+    Decr,
+    DelEx,
+    GetDel,
+    GetSet,
+    Incr,
+    IncrByFloat,
+    SetNx,
+    SetRange,
 }
 
 /// The unit of a time.
@@ -172,10 +205,10 @@ pub(crate) enum ExpireUnit {
 /// Why a command of Redis is not supported.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum RefusalReason {
-    /// Needs compare-and-set.
-    ReadModifyWrite,
-    /// Transactions.
-    Transaction,
+    /// Atomic over several keys.
+    SeveralKeys,
+    /// Optimistic locking.
+    Watch,
     /// Scripts.
     Script,
     /// Publish and subscribe.
@@ -198,16 +231,17 @@ impl RefusalReason {
     /// The error text after `NAME is not offered: `.
     pub(crate) fn text(self) -> &'static str {
         match self {
-            RefusalReason::ReadModifyWrite => {
-                "it needs compare-and-set, which does not exist here: the newest write wins, and locks or counters would \
-                 break under concurrent clients. Use GET and SET, or KV.PUT, with one writer per key"
+            RefusalReason::SeveralKeys => {
+                "commands on several keys are not atomic, as each key has its own replicas. Use one command or MULTI per \
+                 key, or a plain pipeline (redis-py: pipeline(transaction=False))"
             }
-            RefusalReason::Transaction => {
-                "commands on several keys are not atomic. Use a plain pipeline: commands on the same key keep their order \
-                 (redis-py: pipeline(transaction=False))"
+            RefusalReason::Watch => {
+                "a node does not see the writes that other nodes take. Use GET, then SET key new IFEQ old, and repeat \
+                 both if the reply is nil"
             }
             RefusalReason::Script => {
-                "scripts can't run atomically, as every node takes writes for all keys. Use code in the client"
+                "scripts can't run atomically, as each key has its own replicas. Use DELEX key IFEQ token to release a \
+                 lock, SET key token IFEQ token PX ms to extend it, and MULTI for several commands on one key"
             }
             RefusalReason::PubSub => "there is no publish/subscribe. Use a message broker",
             RefusalReason::OtherType => {
@@ -303,7 +337,7 @@ impl Command {
         if matches!(self.verb, Verb::Auth | Verb::Hello | Verb::Quit | Verb::Reset) {
             flags.push("no_auth");
         }
-        if self.keys == ONE || self.keys == NONE {
+        if self.keys == ONE || self.keys == NONE && self.verb != Verb::Keys {
             flags.push("fast");
         }
         flags
@@ -348,7 +382,7 @@ mod tests {
             assert!(command.syntax.starts_with(&command.name.to_uppercase()), "{}", command.name);
             assert!(command.summary.ends_with('.'), "{}", command.name);
         }
-        assert_eq!(refused(b"SetNX"), Some(RefusalReason::ReadModifyWrite));
+        assert_eq!(refused(b"MSetNX"), Some(RefusalReason::SeveralKeys));
         assert!(command(b"nope").is_none() && refused(b"get").is_none());
     }
 

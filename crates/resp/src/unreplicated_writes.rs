@@ -33,7 +33,7 @@ impl UnreplicatedWrites {
         if self.settled {
             *self = UnreplicatedWrites::default();
         }
-        let acked = request.acked().unwrap_or(0);
+        let acked = if request.is_decided() { replicas as u8 / 2 + 1 } else { request.acked().unwrap_or(0) };
         if usize::from(acked) >= replicas {
             return;
         }

@@ -20,6 +20,57 @@ pub enum Condition {
     Version(Version),
     /// The key has this value.
     Equals(Bytes),
+    /// The key has another value, or none.
+    Differs(Bytes),
+}
+
+/// What must hold for an expiry to be replaced. No expiry counts as later than any.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub enum ExpiryCondition {
+    /// The value has no expiry.
+    Absent,
+    /// The value has an expiry.
+    Exists,
+    /// The new expiry is later.
+    Later,
+    /// The new expiry is earlier.
+    Earlier,
+    /// The value has an expiry, and the new one is earlier.
+    ExistsAndEarlier,
+}
+
+/// An integer within a value, highest bit first. Bits beyond the value are 0.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct BitField {
+    /// The number of bits before it.
+    pub offset: u32,
+    /// Its width: 1 to 64 if it is signed, else 1 to 63.
+    pub bits: u8,
+    /// Whether it is in two's complement.
+    pub is_signed: bool,
+}
+
+impl BitField {
+    /// Whether its width is valid.
+    pub fn is_valid(self) -> bool {
+        (1..=63 + u8::from(self.is_signed)).contains(&self.bits)
+    }
+
+    /// The length of the shortest value that contains it, bytes.
+    pub fn end(self) -> usize {
+        (u64::from(self.offset) + u64::from(self.bits)).div_ceil(8) as usize
+    }
+}
+
+/// What becomes of a number that does not fit into its [`BitField`].
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub enum Overflow {
+    /// Its low bits are written.
+    Wrap,
+    /// The nearest number that fits is written.
+    Saturate,
+    /// The field stays as it is, and the result is [`CommandResult::Unmet`].
+    Fail,
 }
 
 /// One step of a change.
@@ -36,12 +87,50 @@ pub enum Command {
         /// When to write it.
         condition: Condition,
     },
-    /// Deletes the key.
+    /// Deletes the key. Under a condition other than `Always`, only if it has a value.
     Delete(Condition),
     /// Adds to a decimal integer, 0 if there is no value, and returns the sum. Keeps the expiry.
     Increment(i64),
     /// Sets the expiry of the value, if there is one.
     Expire(ExpiryRequest),
+    /// As `Expire`, under a condition.
+    ExpireIf(ExpiryRequest, ExpiryCondition),
+    /// Returns when the value expires, wall milliseconds; -1 if never, -2 if there is no value.
+    ExpiresAt,
+    /// Adds this decimal fraction, and returns the sum as a value. This and the following keep the expiry.
+    IncrementFloat(Bytes),
+    /// Appends to the value, and returns its length.
+    Append(Bytes),
+    /// Overwrites the value from this byte on, padded with zeros, and returns its length.
+    SetRange(u32, Bytes),
+    /// Returns the number in a field.
+    GetBits(BitField),
+    /// Writes a number into a field, and returns the old one.
+    SetBits(BitField, i64, Overflow),
+    /// Adds to the number in a field, and returns the sum.
+    IncrementBits(BitField, i64, Overflow),
+}
+
+impl Command {
+    /// The limit `change_commands_max`.
+    pub const PER_CHANGE_MAX: usize = 1024;
+
+    /// The memory that it takes, with its values.
+    pub fn bytes(&self) -> usize {
+        let compared = |condition: &Condition| match condition {
+            Condition::Equals(value) | Condition::Differs(value) => value.len(),
+            _ => 0,
+        };
+        size_of::<Command>()
+            + match self {
+                Command::Set { value, condition, .. } => value.len() + compared(condition),
+                Command::Delete(condition) => compared(condition),
+                Command::IncrementFloat(part) | Command::Append(part) | Command::SetRange(_, part) => {
+                    part.len()
+                }
+                _ => 0,
+            }
+    }
 }
 
 /// The result of one [`Command`].
@@ -72,6 +161,18 @@ pub enum CommandError {
     /// The value would be larger than this `value_bytes_max`.
     #[error("the value would have more than value_bytes_max = {0} bytes")]
     TooLarge(u32),
+    /// The value or the increment is not a decimal fraction.
+    #[error("value is not a valid float")]
+    NotAFloat,
+    /// The sum is not finite.
+    #[error("increment would produce NaN or Infinity")]
+    NotFinite,
+    /// The width of a [`BitField`] is invalid.
+    #[error("Invalid bitfield type. Use something like i16 u8. Note that u64 is not supported but i64 is.")]
+    InvalidBitField,
+    /// Earlier commands have returned too much.
+    #[error("a change returns at most 8 MiB (change_result_bytes_max); its writes were made, read the key")]
+    ResultsTooLarge,
 }
 
 /// The answer to a change that was decided. One that was not is answered as a write.

@@ -10,6 +10,12 @@ pub fn same_type(_: &Command, ours: &Reply, theirs: &Reply) -> bool {
     !matches!(ours, Reply::Error(_)) && std::mem::discriminant(ours) == std::mem::discriminant(theirs)
 }
 
+/// The same keys in any order.
+pub fn same_keys(ours: &Reply, theirs: &Reply) -> bool {
+    let (Reply::Array(ours), Reply::Array(theirs)) = (ours, theirs) else { return false };
+    ours.len() == theirs.len() && theirs.iter().all(|key| ours.contains(key))
+}
+
 /// A cursor and a page.
 pub fn same_shape(ours: &Reply, theirs: &Reply) -> bool {
     let parts = |reply: &Reply| match reply {

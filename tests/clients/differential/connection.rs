@@ -40,11 +40,6 @@ impl Command {
         if FAMILIES.contains(&name.as_str()) && !sub.is_empty() { format!("{name} {sub}") } else { name }
     }
 
-    /// Whether one of its arguments is one of `options`.
-    pub fn has(&self, options: &[&str]) -> bool {
-        (1..self.0.len()).any(|at| options.contains(&self.word(at).as_str()))
-    }
-
     fn bytes(&self) -> Vec<u8> {
         let mut bytes = format!("*{}\r\n", self.0.len()).into_bytes();
         for word in &self.0 {

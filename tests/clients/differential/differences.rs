@@ -17,7 +17,7 @@ pub struct Difference {
     pub commands: &'static [&'static str],
     /// As docs/redis.md has it.
     pub reason: &'static str,
-    /// Commands whose last reply always differs; empty: the difference depends on time or chance.
+    /// Commands whose last reply always differs; empty: the difference depends on time, chance or the version of Redis.
     pub shown_by: &'static [&'static str],
     pub explains: Explains,
 }
@@ -30,10 +30,6 @@ const fn difference(
 ) -> Difference {
     Difference { commands, reason, shown_by, explains }
 }
-
-/// Refused commands are not sent to Redis: see [`is_refused`].
-pub const REFUSED: &str = "options that need compare-and-set are refused";
-pub const REFUSED_OF: &[&str] = &["SET", "EXPIRE", "PEXPIRE", "EXPIREAT", "PEXPIREAT"];
 
 /// Applies only in a comparison with a Redis before 7.2.
 pub const AS_IN_7_2: &str = "as in Redis 7.2, unlike older versions";
@@ -59,7 +55,7 @@ pub const DIFFERENCES: &[Difference] = &[
     ),
     difference(
         &["HELLO"],
-        "the version that is emulated, and the number of the connection",
+        "the version that is emulated, no modules, and the number of the connection",
         &["HELLO 2"],
         |_, ours, theirs| stable_hello(ours) == stable_hello(theirs),
     ),
@@ -71,6 +67,10 @@ pub const DIFFERENCES: &[Difference] = &[
     ),
     difference(&[], "a key has at least one byte", &["GET "], |_, ours, _| {
         is_error(ours, "the key has 0 bytes")
+    }),
+    difference(&[], "errors are worded as in Redis 7", &[], |_, ours, theirs| match theirs {
+        Reply::Error(text) if text.starts_with("ERR unknown command") => is_error(ours, text),
+        _ => false,
     }),
     difference(&[], "errors do not quote unprintable bytes", &["EXPIRE a 100 \x01"], repeats_no_text),
     difference(
@@ -114,7 +114,36 @@ pub const DIFFERENCES: &[Difference] = &[
     difference(&["COMMAND GETKEYS"], AS_IN_7_2, &["COMMAND GETKEYS PING"], |_, ours, theirs| {
         matches!(ours, Reply::Error(_)) && is_error(theirs, "wrong number of arguments")
     }),
-    difference(&["DBSIZE"], "an estimate", &[], same_type),
+    difference(
+        &["DBSIZE"],
+        "an estimate in a large store, and keys may count for a moment after they expire",
+        &[],
+        same_type,
+    ),
+    difference(
+        &["APPEND", "BITFIELD", "SETBIT", "SETRANGE"],
+        "the error for too large a value names `value_bytes_max`",
+        &["SETRANGE a 2000000 v"],
+        |_, ours, theirs| {
+            is_error(ours, "value_bytes_max")
+                && (is_error(theirs, "maximum allowed size") || is_error(theirs, "bit offset"))
+        },
+    ),
+    difference(
+        &["INCRBYFLOAT"],
+        "exact to 17 decimal places below 10^21 and a 64-bit float above, without hexadecimal numbers",
+        &["DEL a", "INCRBYFLOAT a 0x10"],
+        |command, ours, _| command.word(2).starts_with("0X") && is_error(ours, "not a valid float"),
+    ),
+    difference(
+        &["SET", "DELEX"],
+        "`IFDEQ` and `IFDNE` are not offered, and a wrong condition is an error also if the key does not exist",
+        &["DEL a", "DELEX a IFDEQ 0123456789abcdef"],
+        |_, ours, theirs| {
+            is_error(ours, "Invalid condition")
+                && (is_error(theirs, "Invalid condition") || *theirs == Reply::Integer(0))
+        },
+    ),
     difference(&["MEMORY USAGE"], "an estimate of other memory", &["SET a v", "MEMORY USAGE a"], same_memory),
     difference(&["CLIENT ID", "CLIENT LIST", "INFO", "TIME"], "another server", &["CLIENT LIST"], same_type),
     difference(&["CLIENT INFO"], "another connection", &["CLIENT INFO"], same_client_info),
@@ -143,16 +172,6 @@ pub const DIFFERENCES: &[Difference] = &[
 /// Whether the command of this name is one of ours that Redis does not have.
 pub fn is_our_own(name: &str) -> bool {
     name.starts_with("KV.")
-}
-
-/// Whether the command was refused, as expected.
-pub fn is_refused(command: &Command, ours: &Reply) -> bool {
-    let options: &[&str] = match command.word(0).as_str() {
-        "SET" => &["NX", "XX", "GET"],
-        "EXPIRE" | "PEXPIRE" | "EXPIREAT" | "PEXPIREAT" => &["NX", "XX", "GT", "LT"],
-        _ => return false,
-    };
-    matches!(ours, Reply::Error(text) if text.contains("is not offered: ")) && command.has(options)
 }
 
 /// Why both replies may differ as they do.
@@ -187,7 +206,7 @@ fn near(_: &Command, ours: &Reply, theirs: &Reply) -> bool {
 
 fn stable_hello(reply: &Reply) -> Reply {
     let mut greeting = reply.clone();
-    for varying in ["version", "id"] {
+    for varying in ["version", "id", "modules"] {
         if let Some(value) = greeting.value_of(varying) {
             *value = Reply::Null;
         }

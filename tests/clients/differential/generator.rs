@@ -7,6 +7,7 @@ use proptest::prelude::*;
 use proptest::sample::{Index, select};
 
 use super::connection::Command;
+use super::peer::Peer;
 
 /// Few keys, so that commands use the same ones.
 pub const KEYS: [&[u8]; 6] = [b"a", b"b", b"key:1", b"key:2", b"k\x00\xff\r\n", b"KEY:1"];
@@ -41,6 +42,10 @@ const FIXED: &str = "PING|PING x|PING a b|ECHO x|ECHO|ECHO a b|SELECT 0|SELECT 1
     SELECT 9223372036854775808|HELLO|HELLO 2|HELLO 3|HELLO 3 SETNAME me|HELLO 3 SETNAME a¤b|HELLO 2 SETNAME a¤b AUTH default x|CLIENT SETNAME a¤b|HELLO 3 SETNAME|HELLO 4|HELLO x|HELLO 3 BOGUS|\
     HELLO 2 AUTH default x|HELLO 2 AUTH nobody x|HELLO 3 AUTH default|AUTH x|AUTH default x|AUTH nobody x|AUTH|AUTH a b c|\
     RESET|RESET x|READONLY|READWRITE|READONLY x|TIME|TIME x|DBSIZE|DBSIZE x|\
+    EXEC|EXEC x|DISCARD|DISCARD x|MULTI x|KEYS|KEYS *|KEYS key:?|BITFIELD a|BITFIELD a OVERFLOW x|BITFIELD a GET u8|\
+    GETBIT a -1|GETBIT a #1|SETBIT a 4294967296 1|SETBIT a 4294967295 1|BITFIELD a SET u8 0 1 SET u8 #2000000 1|\
+    COMMAND INFO append bitfield bitfield_ro decr decrby getbit getdel getset incr incrby incrbyfloat setbit setnx setrange|\
+    COMMAND DOCS append bitfield decr getdel incrbyfloat setbit keys multi exec discard|COMMAND INFO keys multi exec discard|\
     FLUSHALL|FLUSHALL async|FLUSHALL x|FLUSHDB|FLUSHDB SYNC|FLUSHDB SYNC ASYNC|\
     CLIENT|CLIENT BOGUS|CLIENT ID|CLIENT ID x|CLIENT GETNAME|CLIENT SETNAME me|CLIENT SETNAME|CLIENT SETNAME <me>|\
     CLIENT INFO|CLIENT INFO x|CLIENT LIST|CLIENT LIST BOGUS|CLIENT LIST TYPE normal|CLIENT LIST TYPE bogus|\
@@ -65,7 +70,7 @@ const FIXED: &str = "PING|PING x|PING a b|ECHO x|ECHO|ECHO a b|SELECT 0|SELECT 1
     NOSUCH|nosuch a b|NOSUCH ''|GET|get|MSET a|MSET a 1 b|mget|del|SUBSTR a 0|EXPIRE a|EXPIRE a 1000000 BOGUS|\
     EXPIRE nobody x|GETEX|GETEX a EX|TTL|TTL a b|PERSIST|TYPE|STRLEN a b|SETEX a  v|EXPIRE a |GET |SETEX a 1000000|PSETEX a";
 
-/// Some commands at once, and how many of them are replied to.
+/// Some commands at once, and how many of the last ones are replied to.
 #[derive(Clone, Debug)]
 pub struct Step {
     pub commands: Vec<Command>,
@@ -100,7 +105,8 @@ fn fixed() -> Vec<Command> {
     FIXED.split('|').map(words).map(command).collect()
 }
 
-/// Commands on data by how often each is generated: `K` a key, `V` a value, `N` a number, `I` a small one, `T` an expiry.
+/// Commands on data by how often each is generated: `K` a key, `V` a value, `N` a number, `I` a small one, `B` the type of a
+/// bit field, `O` its offset, `a/b` one of these words. Fractions are binary, as Redis rounds others by its processor.
 const DATA: &[(u32, &str)] = &[
     (12, "SET K V"),
     (2, "SET K V EX N"),
@@ -152,6 +158,34 @@ const DATA: &[(u32, &str)] = &[
     (2, "EXPIRETIME K"),
     (2, "PEXPIRETIME K"),
     (1, "MEMORY USAGE K"),
+    (4, "SET K I"),
+    (2, "SET K N"),
+    (3, "SET K I NX/XX GET/KEEPTTL"),
+    (2, "SET K V PXAT N NX/XX GET"),
+    (4, "SET K 1/2 IFEQ/IFNE 1/2"),
+    (2, "SET K 1/2 GET/KEEPTTL/NX IFEQ/IFNE 1/2"),
+    (1, "DELEX K"),
+    (4, "DELEX K IFEQ/IFNE 1/2"),
+    (2, "SETNX K V"),
+    (2, "GETSET K 1/2"),
+    (2, "GETDEL K"),
+    (4, "INCR K"),
+    (2, "DECR K"),
+    (2, "INCRBY K N"),
+    (2, "DECRBY K N"),
+    (4, "INCRBYFLOAT K 0.5/-1.5/5e2/+.5/-0/inf/nan/x/"),
+    (3, "APPEND K V"),
+    (3, "SETRANGE K I V"),
+    (1, "SETRANGE K N V"),
+    (3, "SETBIT K O 0/1/1/2"),
+    (2, "GETBIT K O"),
+    (4, "BITFIELD K SET/INCRBY B O N GET B O"),
+    (6, "BITFIELD K OVERFLOW WRAP/SAT/FAIL SET/INCRBY B O I INCRBY B O N"),
+    (1, "BITFIELD_RO K GET B O"),
+    (1, "BITFIELD_RO K SET B O I"),
+    (4, "PEXPIREAT K 5/3000000000000/3000009000000 NX/XX/GT/LT"),
+    (2, "EXPIREAT K N XX GT/LT"),
+    (2, "EXPIRE K N NX/XX"),
 ];
 
 fn word(template: &'static str) -> BoxedStrategy<Vec<u8>> {
@@ -165,6 +199,11 @@ fn word(template: &'static str) -> BoxedStrategy<Vec<u8>> {
         .boxed(),
         "N" => number().boxed(),
         "I" => (-14_i64..14).prop_map(|number| number.to_string().into_bytes()).boxed(),
+        "B" => word("u1/u5/u8/u16/u63/i1/i4/i8/i33/i63/i64/u64/i0"),
+        "O" => word("0/0/1/7/8/13/100/#0/#2/-1"),
+        choice if choice.contains('/') => {
+            select(choice.split('/').map(Vec::from).collect::<Vec<_>>()).boxed()
+        }
         name => any::<bool>()
             .prop_map(move |lower| {
                 if lower { name.to_ascii_lowercase() } else { name.to_owned() }.into_bytes()
@@ -184,9 +223,12 @@ fn words(template: &'static str) -> BoxedStrategy<Words> {
     template.split(' ').map(word).collect::<Vec<_>>().boxed()
 }
 
-fn data() -> BoxedStrategy<Words> {
+fn data(is_wanted: impl Fn(&str) -> bool) -> BoxedStrategy<Words> {
     proptest::strategy::Union::new_weighted(
-        DATA.iter().map(|(weight, line)| (*weight, words(line))).collect(),
+        DATA.iter()
+            .filter(|(_, line)| is_wanted(line))
+            .map(|(weight, line)| (*weight, words(line)))
+            .collect(),
     )
     .boxed()
 }
@@ -198,20 +240,43 @@ fn mutated() -> impl Strategy<Value = Words> {
         number(),
         select(&KEYS[..]).prop_map(<[u8]>::to_vec),
     ];
-    (data(), any::<Index>(), 0..3_u8, other).prop_map(|(mut words, at, how, other)| {
-        match how {
-            0 => drop(words.pop()),
-            1 => words.push(other),
-            _ => {
-                let at = 1 + at.index(words.len() - 1);
-                words[at] = other;
+    // Not where the result would depend on Redis' limit for bit offsets, on its rounding, or on its version.
+    (
+        data(|line| !["BIT", "FLOAT", "DELEX", " IF"].iter().any(|word| line.contains(word))),
+        any::<Index>(),
+        0..3_u8,
+        other,
+    )
+        .prop_map(|(mut words, at, how, other)| {
+            match how {
+                0 => drop(words.pop()),
+                1 => words.push(other),
+                _ => {
+                    let at = 1 + at.index(words.len() - 1);
+                    words[at] = other;
+                }
             }
+            words
+        })
+}
+
+/// `MULTI`, commands on one key, and `EXEC` or `DISCARD`.
+fn transaction(peer: &Peer) -> impl Strategy<Value = Step> + use<> {
+    let queued = prop_oneof![
+        15 => data(|line| peer.knows(line) && !line.starts_with("MEMORY")),
+        1 => select(vec!["PING", "ECHO V", "SELECT 0", "NOSUCH", "INCR"]).prop_flat_map(words),
+    ];
+    (word("K"), vec(queued, 0..6), words("EXEC/EXEC/EXEC/DISCARD")).prop_map(|(key, mut queued, end)| {
+        for word in queued.iter_mut().flatten().filter(|word| KEYS.contains(&&word[..])) {
+            word.clone_from(&key);
         }
-        words
+        let all = [vec![b"MULTI".to_vec()]].into_iter().chain(queued).chain([end]);
+        let commands: Vec<Command> = all.map(Command).collect();
+        Step { replies: commands.len(), commands }
     })
 }
 
-fn step() -> impl Strategy<Value = Step> {
+fn step(peer: &Peer) -> impl Strategy<Value = Step> + use<> {
     let one = |commands: BoxedStrategy<Words>| {
         commands.prop_map(|words| Step { commands: vec![Command(words)], replies: 1 })
     };
@@ -223,11 +288,12 @@ fn step() -> impl Strategy<Value = Step> {
         let end = if mode == "OFF" { Command::of(&["CLIENT", "REPLY", "ON"]) } else { Command(second) };
         Step { commands: vec![begin, Command(first), end], replies: 1 }
     });
-    prop_oneof![20 => one(data()), 4 => one(mutated().boxed()), 5 => one(fixed), 1 => silent]
+    let data = data(|line| peer.knows(line));
+    prop_oneof![20 => one(data), 4 => one(mutated().boxed()), 5 => one(fixed), 1 => silent, 3 => transaction(peer)]
 }
 
 /// See the module.
-pub fn sequence() -> impl Strategy<Value = Sequence> {
+pub fn sequence(peer: &Peer) -> impl Strategy<Value = Sequence> + use<> {
     let patterns = vec!["*", "key:*", "KEY:?", "[a-b]", "[^a]*", "k*\\\n", "?", "key:[2-9]", "nope", ""];
     let scan = (select(patterns), select(vec!["1", "3", "10", "1000"]), select(vec!["", "string", "hash"]));
     let scan = scan.prop_map(|(pattern, count, kind)| {
@@ -235,6 +301,6 @@ pub fn sequence() -> impl Strategy<Value = Sequence> {
         options.extend(if kind.is_empty() { vec![] } else { vec!["TYPE", kind] });
         options.into_iter().map(str::to_owned).collect()
     });
-    (vec(step(), 1..40), any::<bool>(), proptest::option::weighted(0.1, scan), any::<bool>())
+    (vec(step(peer), 1..40), any::<bool>(), proptest::option::weighted(0.1, scan), any::<bool>())
         .prop_map(|(steps, pipelined, scan, quits)| Sequence { steps, pipelined, scan, quits })
 }

@@ -43,6 +43,8 @@ impl Peer {
             ("--save", ""),
             ("--appendonly", "no"),
             ("--databases", "1"),
+            // The default of `value_bytes_max`.
+            ("--proto-max-bulk-len", "1mb"),
         ];
         let folder = tempfile::tempdir()?;
         let mut command = Command::new("redis-server");
@@ -70,6 +72,11 @@ impl Peer {
 }
 
 impl Peer {
+    /// Whether its version has the command and options in `line`.
+    pub fn knows(&self, line: &str) -> bool {
+        !self.is_before(8, 4) || !(line.starts_with("DELEX") || line.contains(" IF"))
+    }
+
     /// Whether its version is below `major.minor`.
     pub fn is_before(&self, major: u32, minor: u32) -> bool {
         let mut numbers = self.version.split('.').map(|number| number.parse().unwrap_or(0));

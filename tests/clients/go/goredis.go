@@ -90,14 +90,17 @@ var goRedisCases = []testCase{
 	}},
 	// Its Quit is not implemented: the command is sent as it is.
 	{"quit", goRedis(func(c *redis.Client) error { return expect(c.Do(ctx, "QUIT").Val(), "OK") })},
-	{"refused_lock", goRedis(func(c *redis.Client) error {
-		return expectError(c.SetNX(ctx, k, "v", 100e9).Err(), "compare-and-set")
+	{"lock", goRedis(func(c *redis.Client) error {
+		taken := c.SetNX(ctx, k+"lock", "v", 100e9).Val()
+		again, err := c.SetNX(ctx, k+"lock", "v", 100e9).Result()
+		return first(err, expect(taken, true), expect(again, false))
 	})},
-	{"refused_counter", goRedis(func(c *redis.Client) error {
-		return expectError(c.Incr(ctx, k).Err(), "compare-and-set")
-	})},
-	{"refused_transaction", goRedis(func(c *redis.Client) error {
-		_, err := c.TxPipelined(ctx, func(batch redis.Pipeliner) error { return batch.Set(ctx, k, "v", 0).Err() })
-		return expectError(err, "is not offered: commands on several keys")
+	{"counter", goRedis(func(c *redis.Client) error { return expect(c.Incr(ctx, k+"counter").Val(), int64(1)) })},
+	{"transaction", goRedis(func(c *redis.Client) error {
+		batch := c.TxPipeline()
+		batch.Set(ctx, k, "41", 0)
+		sum := batch.Incr(ctx, k)
+		_, err := batch.Exec(ctx)
+		return first(err, expect(sum.Val(), int64(42)))
 	})},
 }

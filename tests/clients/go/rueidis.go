@@ -117,17 +117,17 @@ var rueidisCases = []testCase{
 		found, err := c.Do(ctx, c.B().Quit().Build()).ToString()
 		return first(err, expect(found, "OK"))
 	})},
-	{"refused_lock", rueidisDo(func(c rueidis.Client) error {
-		return expectError(c.Do(ctx, c.B().Set().Key(k).Value("v").Nx().Build()).Error(), "compare-and-set")
+	{"lock", rueidisDo(func(c rueidis.Client) error {
+		take := func() error { return c.Do(ctx, c.B().Set().Key(k+"lock").Value("v").Nx().Build()).Error() }
+		return first(take(), expect(rueidis.IsRedisNil(take()), true))
 	})},
-	{"refused_counter", rueidisDo(func(c rueidis.Client) error {
-		return expectError(c.Do(ctx, c.B().Incr().Key(k).Build()).Error(), "compare-and-set")
+	{"counter", rueidisDo(func(c rueidis.Client) error {
+		sum, err := c.Do(ctx, c.B().Incr().Key(k+"counter").Build()).AsInt64()
+		return first(err, expect(sum, int64(1)))
 	})},
-	{"refused_transaction", rueidisDo(func(c rueidis.Client) error {
+	{"transaction", rueidisDo(func(c rueidis.Client) error {
 		replies := c.DoMulti(ctx, c.B().Multi().Build(), c.B().Set().Key(k).Value("v").Build(), c.B().Exec().Build())
-		return first(
-			expectError(replies[0].Error(), "is not offered: commands on several keys"),
-			expectError(replies[2].Error(), "is not offered: commands on several keys"),
-		)
+		results, err := replies[2].AsStrSlice()
+		return first(err, expect(results, []string{"OK"}))
 	})},
 }

@@ -90,15 +90,17 @@ final class JedisSuite {
                 // Its own method is gone: the command is sent as it is.
                 entry("quit", with(c -> Suite.expect(
                         new String((byte[]) c.sendCommand(() -> "QUIT".getBytes())), "OK"))),
-                entry("refused_lock", with(c -> Suite.expectError(
-                        "compare-and-set", () -> c.set(k, "v", SetParams.setParams().nx())))),
-                entry("refused_counter", with(c -> Suite.expectError("compare-and-set", () -> c.incr(k)))),
-                entry("refused_transaction", with(c -> Suite.expectError(
-                        "is not offered: commands on several keys", () -> {
-                            try (Transaction batch = c.multi()) {
-                                batch.set(k, "v");
-                                batch.exec();
-                            }
-                        })))));
+                entry("lock", with(c -> {
+                    Suite.expect(c.set(k + "lock", "v", SetParams.setParams().nx()), "OK");
+                    Suite.expect(c.set(k + "lock", "v", SetParams.setParams().nx()), null);
+                })),
+                entry("counter", with(c -> Suite.expect(c.incr(k + "counter"), 1L))),
+                entry("transaction", with(c -> {
+                    try (Transaction batch = c.multi()) {
+                        batch.set(k, "41");
+                        batch.incr(k);
+                        Suite.expect(batch.exec(), List.of("OK", 42L));
+                    }
+                }))));
     }
 }

@@ -108,9 +108,16 @@ final class LettuceSuite {
                     Suite.expectError("NOAUTH", () -> at(Suite.LOCKED, null, c -> c.get(k)));
                 }),
                 entry("quit", with(c -> Suite.expect(c.quit(), "OK"))),
-                entry("refused_lock", with(c -> Suite.expectError(
-                        "compare-and-set", () -> c.set(k, "v", SetArgs.Builder.nx())))),
-                entry("refused_counter", with(c -> Suite.expectError("compare-and-set", () -> c.incr(k)))),
-                entry("refused_transaction", with(c -> Suite.expectError("MULTI is not offered", () -> c.multi())))));
+                entry("lock", with(c -> {
+                    Suite.expect(c.set(k + "lock", "v", SetArgs.Builder.nx()), "OK");
+                    Suite.expect(c.set(k + "lock", "v", SetArgs.Builder.nx()), null);
+                })),
+                entry("counter", with(c -> Suite.expect(c.incr(k + "counter"), 1L))),
+                entry("transaction", with(c -> {
+                    c.multi();
+                    c.set(k, "41");
+                    c.incr(k);
+                    Suite.expect(c.exec().stream().toList(), List.of("OK", 42L));
+                }))));
     }
 }

@@ -15,5 +15,10 @@
       <artifactId>lettuce-core</artifactId>
       <version>7.1.0.RELEASE</version>
     </dependency>
+    <dependency>
+      <groupId>org.springframework.data</groupId>
+      <artifactId>spring-data-redis</artifactId>
+      <version>4.0.0</version>
+    </dependency>
   </dependencies>
 </project>

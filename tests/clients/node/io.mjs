@@ -92,9 +92,14 @@ export async function suite(name, Redis) {
         expect(await c.quit(), "OK");
         await ended;
       },
-      refused_lock: () => within((c) => expectError(c.set(K, "v", "NX"), /compare-and-set/)),
-      refused_counter: () => within((c) => expectError(c.incr(K), /compare-and-set/)),
-      refused_transaction: () => within((c) => expectError(c.multi().set(K, "v").exec(), /is not offered: commands on several keys/)),
+      lock: () => within(async (c) => {
+        for (const wanted of ["OK", null]) expect(await c.set(`${K}lock`, "v", "NX"), wanted);
+      }),
+      counter: () => within(async (c) => expect(await c.incr(`${K}counter`), 1)),
+      transaction: () => within(async (c) => {
+        expect(await c.multi().set(K, "41").incr(K).exec(), [[null, "OK"], [null, 42]]);
+        await expectError(c.multi().incr(K).incr(`${K}counter`).exec(), /more than one key/);
+      }),
     },
     Redis.Cluster && {
       spread: () => cluster(async (c) => {

@@ -3,9 +3,9 @@
 import importlib.metadata
 
 import coredis
-from coredis.exceptions import RedisError, ResponseError
+from coredis.exceptions import RedisError
 from suite import (
-    ALL_BYTES, ENDPOINT, LOCKED, PASSWORD, PREFIX, WRONG, expect, expect_between, expect_error, run, scan_keys,
+    ALL_BYTES, ENDPOINT, LOCKED, PASSWORD, PREFIX, WRONG, expect, expect_between, run, scan_keys,
 )
 
 K = PREFIX + "k"
@@ -100,27 +100,22 @@ async def quit():
         expect(await c.quit(), True)
 
 
-async def refused_lock():
+async def lock() -> None:
     async with client() as c:
-        await expect_error(c.set(K, "v", condition=coredis.PureToken.NX), ResponseError, "compare-and-set")
+        expect([await c.set(K + "lock", "v", condition=coredis.PureToken.NX) for _ in range(2)], [True, False])
 
 
-async def refused_counter():
+async def counter() -> None:
     async with client() as c:
-        await expect_error(c.incr(K), ResponseError, "compare-and-set")
+        expect(await c.incr(K + "counter"), 1)
 
 
-async def refused_transaction():
-    # It hides the refusal: between MULTI and EXEC it accepts no reply but QUEUED.
-    try:
-        async with client() as c, c.pipeline(transaction=True) as batch:
-            batch.set(K, "v")
-    except (RedisError, ExceptionGroup) as error:
-        words = " ".join(flat(error))
-        if "is not offered" not in words and "Abnormal response in pipeline" not in words:
-            raise AssertionError(words) from error
-    else:
-        raise AssertionError("no error")
+async def transaction() -> None:
+    async with client() as c:
+        async with c.pipeline(transaction=True) as batch:
+            batch.set(K, "41")
+            total = batch.incr(K)
+        expect(await total, 42)
 
 
 set_.__name__ = "set"
@@ -129,6 +124,6 @@ run(
     hello,
     [
         connect, set_, get, mget, expire, scan, pipeline, password, wrong_password, quit,
-        refused_lock, refused_counter, refused_transaction,
+        lock, counter, transaction,
     ],
 )

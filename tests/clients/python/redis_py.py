@@ -101,20 +101,20 @@ def quit():
     c.close()
 
 
-def refused_lock():
+def lock() -> None:
     with client() as c:
-        refused(lambda: c.set(K, "v", nx=True), "compare-and-set")
+        expect([c.set(K + "lock", "v", nx=True) for _ in range(2)], [True, None])
 
 
-def refused_counter():
+def counter() -> None:
     with client() as c:
-        refused(lambda: c.incr(K), "compare-and-set")
+        expect(c.incr(K + "counter"), 1)
 
 
-def refused_transaction():
+def transaction() -> None:
     one, other = PREFIX + "in-transaction", PREFIX + "in-transaction-too"
     with client() as c, c.pipeline(transaction=True) as batch:
-        c.set(one, "before")
+        expect(batch.set(one, "before").get(one).execute(), [True, b"before"])
         refused(lambda: batch.set(one, "v").set(other, "v").execute(), "is not offered: commands on several keys")
         expect(c.mget(one, other), [b"before", None])
 
@@ -158,7 +158,7 @@ run(
     hello,
     [
         connect, set_, get, mget, expire, scan, pipeline, password, wrong_password, quit,
-        refused_lock, refused_counter, refused_transaction,
+        lock, counter, transaction,
     ],
     [spread, outlive],
 )

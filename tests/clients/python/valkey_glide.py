@@ -110,22 +110,22 @@ async def quit():
         expect(await c.custom_command(["QUIT"]), "OK")
 
 
-async def refused_lock():
+async def lock() -> None:
     async with client() as c:
         change = ConditionalChange.ONLY_IF_DOES_NOT_EXIST
-        await expect_error(c.set(K, "v", conditional_set=change), RequestError, "compare-and-set")
+        expect([await c.set(K + "lock", "v", conditional_set=change) for _ in range(2)], ["OK", None])
 
 
-async def refused_counter():
+async def counter() -> None:
     async with client() as c:
-        await expect_error(c.incr(K), RequestError, "compare-and-set")
+        expect(await c.incr(K + "counter"), 1)
 
 
-async def refused_transaction():
+async def transaction() -> None:
     async with client() as c:
-        batch = Batch(is_atomic=True)
-        batch.set(K, "v")
-        await expect_error(c.exec(batch, raise_on_error=True), RequestError, "is not offered: commands on several keys")
+        expect(await c.exec(Batch(is_atomic=True).set(K, "41").incr(K), raise_on_error=True), ["OK", 42])
+        two_keys = Batch(is_atomic=True).incr(K).incr(K + "counter")
+        await expect_error(c.exec(two_keys, raise_on_error=True), RequestError, "more than one key")
 
 
 set_.__name__ = "set"
@@ -134,6 +134,6 @@ run(
     hello,
     [
         connect, set_, get, mget, expire, scan, pipeline, password, wrong_password, quit,
-        refused_lock, refused_counter, refused_transaction,
+        lock, counter, transaction,
     ],
 )

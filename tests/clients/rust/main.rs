@@ -24,9 +24,9 @@ const CASES: [&str; 13] = [
     "password",
     "wrong_password",
     "quit",
-    "refused_lock",
-    "refused_counter",
-    "refused_transaction",
+    "lock",
+    "counter",
+    "transaction",
 ];
 
 const WRONG: &str = "not-the-password";
@@ -123,10 +123,13 @@ async fn attempt<C: Client>(case: &str, settings: &Settings) -> Outcome<()> {
             expect(c.set_and_get_at_once(&k, &numbers).await?, numbers)
         }
         "quit" => c.quit().await,
-        "refused_lock" => expect_error("compare-and-set", c.lock(&k).await),
-        "refused_counter" => expect_error("compare-and-set", c.count(&k).await),
-        "refused_transaction" => {
-            expect_error("is not offered: commands on several keys", c.set_in_transaction(&k).await)
+        "lock" => {
+            expect([c.lock(&settings.key(case)).await?, c.lock(&settings.key(case)).await?], [true, false])
+        }
+        "counter" => expect(c.count(&settings.key(case)).await?, 1),
+        "transaction" => {
+            c.set_in_transaction(&settings.key(case)).await?;
+            expect(c.get(&settings.key(case)).await?, Some(b"v".to_vec()))
         }
         _ => Err("unknown case".into()),
     }

@@ -79,7 +79,8 @@ impl Client for Fred {
     }
 
     async fn lock(&mut self, key: &str) -> Outcome<bool> {
-        Ok(self.0.set(key, "v", None, Some(SetOptions::NX), false).await?)
+        let reply: Option<String> = self.0.set(key, "v", None, Some(SetOptions::NX), false).await?;
+        Ok(reply.is_some())
     }
 
     async fn count(&mut self, key: &str) -> Outcome<i64> {

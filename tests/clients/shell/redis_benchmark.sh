@@ -14,6 +14,6 @@ run() { # NAME ARGUMENTS...
 if [ "${1:-}" = hello ]; then
     exec redis-benchmark -h "${ENDPOINT%:*}" -p "${ENDPOINT##*:}" -n 1 -c 1 -t set,get -q >/dev/null
 fi
-run unpipelined -t ping,set,get,mset
-run pipelined -t ping,set,get,mset -P 16 -r 1000
-run resp3 -t ping,set,get,mset -3
+run unpipelined -t ping,set,get,incr,mset
+run pipelined -t ping,set,get,incr,mset -P 16 -r 1000
+run resp3 -t ping,set,get,incr,mset -3

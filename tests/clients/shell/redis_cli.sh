@@ -53,11 +53,9 @@ wrong_password() {
         expect_contains "$(redis-cli "${locked[@]}" get "$k" 2>&1)" NOAUTH
 }
 quit() { expect "$(cli quit)" OK; }
-refused_lock() { expect_contains "$(cli set "$k" v nx)" 'ERR SET NX is not offered'; }
-refused_counter() {
-    expect_contains "$(cli incr "$k")" 'ERR INCR is not offered' && ! cli -e incr "$k" >/dev/null 2>&1
-}
-refused_transaction() { expect_contains "$(cli multi)" 'ERR MULTI is not offered'; }
+lock() { expect "$(cli set "${k}lock" v nx)" OK && expect "$(cli --no-raw set "${k}lock" v nx)" '(nil)'; }
+counter() { expect "$(cli incr "${k}counter")" 1; }
+transaction() { expect "$(printf '%s\n' multi "set $k 41" "incr $k" exec | cli | xargs)" 'OK QUEUED QUEUED OK 42'; }
 
 redis-cli --version | sed 's/redis-cli \([^ ]*\).*/version \1/'
 if [ "${1:-}" = hello ]; then
@@ -65,7 +63,7 @@ if [ "${1:-}" = hello ]; then
     exit
 fi
 for case in connect set_ get mget expire scan pipeline password wrong_password quit \
-    refused_lock refused_counter refused_transaction; do
+    lock counter transaction; do
     why="a step failed"
     if "$case"; then echo "ok ${case%_}"; else echo "FAILED ${case%_}: $why"; fi
 done

@@ -1,29 +1,19 @@
 //! Dispatches commands by name.
 
-use std::time::Duration;
-
-use quorate_types::Mono;
-
 use super::{Closing, Connection};
 use crate::effects::Effects;
 use crate::key_request::Operation;
 use crate::limits::AuthState;
 use crate::multi_key::ForEach;
+use crate::options;
 use crate::parse::Args;
 use crate::table::{self, Command, Verb};
 
 /// Bytes of an unknown command that its error quotes.
 const QUOTED_BYTES_MAX: usize = 128;
-/// Commands after a refused `MULTI` are refused for this long; later ones close the connection.
-const REFUSED_MULTI_MAX: Duration = Duration::from_secs(1);
 
 impl Connection {
     pub(super) fn dispatch(&mut self, args: &Args<'_>, effects: &mut Effects) {
-        if let Some(since) = self.session.refused_multi
-            && self.refuse_after_multi(since, args, effects)
-        {
-            return;
-        }
         let name = args.at(0);
         let Some(command) = table::command(name) else { return self.unsupported(args, effects) };
         let (command, of) = if command.subcommands.is_empty() || args.len() < 2 {
@@ -37,14 +27,16 @@ impl Connection {
         if self.session.auth == AuthState::Unauthenticated && !command.flags().contains(&"no_auth") {
             return self.error("NOAUTH Authentication required.", effects);
         }
-        if !command.takes(args.len()) {
+        if !command.takes(args.len()) && command.verb != Verb::Exec {
             let named = of.map_or_else(
                 || command.name.to_owned(),
                 |container| format!("{}|{}", container.name, command.name),
             );
             return self.wrong_arity(&named, effects);
         }
-        self.run(command, args, effects);
+        if !self.queue(command, args, effects) {
+            self.run(command, args, effects);
+        }
     }
 
     fn run(&mut self, command: &Command, args: &Args<'_>, effects: &mut Effects) {
@@ -64,12 +56,17 @@ impl Connection {
             Verb::Expire(unit) => self.expire(unit, args, effects),
             Verb::Persist => self.read(Operation::Persist { expires: false }, args.bytes(1), effects),
             Verb::GetEx => self.get_ex(args, effects),
+            Verb::Atomic(_) => self.atomic(command.verb, args, effects),
+            Verb::Multi | Verb::Exec | Verb::Discard => self.transaction(command.verb, args, effects),
+            Verb::Keys => self.keys(args, effects),
+            Verb::DbSize => self.db_size(effects),
             Verb::Scan => self.scan(args, effects),
             Verb::KvGet => self.kv_get(args, effects),
             Verb::KvPut => self.kv_put(args, effects),
             Verb::KvDel => self.kv_del(args, effects),
             Verb::KvConsistency => self.kv_consistency(args, effects),
             Verb::KvExplain => self.kv_explain(args, effects),
+            Verb::KvSession => self.kv_session(args, effects),
             Verb::KvReceipt => self.kv_receipt(args, effects),
             Verb::Command
             | Verb::CommandCount
@@ -77,7 +74,7 @@ impl Connection {
             | Verb::CommandGetKeys
             | Verb::CommandInfo
             | Verb::CommandList => self.describe_commands(command.verb, args, effects),
-            Verb::Info | Verb::DbSize | Verb::ConfigGet | Verb::Config | Verb::Memory | Verb::Time => {
+            Verb::Info | Verb::ConfigGet | Verb::Config | Verb::Memory | Verb::Time => {
                 self.server(command.verb, args, effects);
             }
             Verb::Wait => self.wait(args, effects),
@@ -104,8 +101,8 @@ impl Connection {
             return self.error("NOAUTH Authentication required.", effects);
         }
         if let Some(why) = table::refused(name) {
-            if args.is(0, "MULTI") {
-                self.session.refused_multi.get_or_insert(self.now.mono);
+            if why == table::RefusalReason::Watch && self.session.transaction.is_none() {
+                self.session.has_refused_watch = args.is(0, "WATCH");
             }
             let name = args.text(0).to_uppercase();
             return self.error(&format!("ERR {name} is not offered: {}.", why.text()), effects);
@@ -120,46 +117,6 @@ impl Connection {
         }
         let name = clipped(name, QUOTED_BYTES_MAX);
         self.error(&format!("ERR unknown command '{name}', with args beginning with: {beginning}"), effects);
-    }
-
-    /// Refuses a command between a refused `MULTI` and the end of the transaction; returns whether it was answered.
-    ///
-    /// Many clients send a whole transaction at once: its commands must not be executed without `MULTI`. Others read the
-    /// refusal and return the connection to a pool. So the connection is closed after [`REFUSED_MULTI_MAX`], and the pool
-    /// opens a new one.
-    #[cold]
-    fn refuse_after_multi(&mut self, since: Mono, args: &Args<'_>, effects: &mut Effects) -> bool {
-        if ["MULTI", "RESET", "QUIT"].iter().any(|word| args.is(0, word)) || is_http(args) {
-            return false;
-        }
-        let ends = args.is(0, "EXEC") || args.is(0, "DISCARD");
-        if ends {
-            self.session.refused_multi = None;
-        }
-        if args.is(0, "DISCARD") {
-            self.ok();
-            return true;
-        }
-        effects.counts.refused += 1;
-        let name = clipped(args.at(0), QUOTED_BYTES_MAX).to_uppercase();
-        let text = if ends {
-            let why = table::RefusalReason::Transaction.text();
-            format!("EXECABORT Transaction discarded, nothing was executed: MULTI is not offered: {why}.")
-        } else if self.now.mono.since(since) >= REFUSED_MULTI_MAX {
-            self.closing = Closing::DiscardInput;
-            format!(
-                "ERR {name} was not executed: it follows a refused MULTI without EXEC, DISCARD or RESET within {} s. The \
-                 connection is closed: connect again.",
-                REFUSED_MULTI_MAX.as_secs()
-            )
-        } else {
-            format!(
-                "ERR {name} was not executed: it follows a refused MULTI. End the transaction with EXEC, DISCARD or RESET, and \
-                 use a plain pipeline (redis-py: pipeline(transaction=False))."
-            )
-        };
-        self.error(&text, effects);
-        true
     }
 
     /// Closes the connection of an HTTP client without a reply, as Redis does. Otherwise a web page could send commands in the
@@ -186,17 +143,17 @@ impl Connection {
 
     #[cold]
     pub(super) fn wrong_arity(&mut self, named: &str, effects: &mut Effects) {
-        self.error(&format!("ERR wrong number of arguments for '{named}' command"), effects);
+        self.error(&options::wrong_arity(named), effects);
     }
 
     #[cold]
     pub(super) fn syntax_error(&mut self, effects: &mut Effects) {
-        self.error("ERR syntax error", effects);
+        self.error(options::SYNTAX_ERROR, effects);
     }
 
     #[cold]
     pub(super) fn not_a_number(&mut self, effects: &mut Effects) {
-        self.error("ERR value is not an integer or out of range", effects);
+        self.error(options::NOT_A_NUMBER, effects);
     }
 }
 

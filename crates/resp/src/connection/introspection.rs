@@ -92,9 +92,9 @@ impl Connection {
         match verb {
             Verb::Info => {
                 let names = (1..args.len()).map(|at| args.text(at).to_lowercase()).collect();
-                self.request_status(StatusReply::Info(Sections::new(names)), effects);
+                let reply = StatusReply::Info(Sections::new(names));
+                self.begin_ring_command(Work::Status { reply, taken_over: 0, answer: None }, effects);
             }
-            Verb::DbSize => self.request_status(StatusReply::DbSize, effects),
             Verb::ConfigGet => self.config_get(args),
             Verb::Time => {
                 let ms = self.now.wall_ms;
@@ -103,10 +103,6 @@ impl Connection {
             Verb::Config => self.wrong_arity("config", effects),
             _ => self.wrong_arity("memory", effects),
         }
-    }
-
-    fn request_status(&mut self, reply: StatusReply, effects: &mut Effects) {
-        self.begin_ring_command(Work::Status { reply, taken_over: 0, answer: None }, effects);
     }
 
     /// The settings that clients and load generators read.

@@ -1,25 +1,15 @@
 //! Commands on keys.
 
 use bytes::Bytes;
-use quorate_types::Token;
-use quorate_wire::{ExpiryRequest, RequestBody};
+use quorate_wire::{Condition, ExpiryRequest, RequestBody};
 
 use super::Connection;
-use crate::cluster::ClusterMap;
-use crate::cursor::Cursor;
 use crate::effects::Effects;
-use crate::key_request::{Operation, RequestOptions};
+use crate::key_request::Operation;
 use crate::multi_key::ForEach;
+use crate::options::{self, SetOptions};
 use crate::parse::Args;
-use crate::pending::Work;
-use crate::scan::{Scan, ScanOptions};
-use crate::sections::RingSections;
-use crate::table::{Command, TimeUnit, Verb};
-
-/// The default of `COUNT` in `SCAN`.
-const SCAN_COUNT_DEFAULT: usize = 10;
-/// The maximum of `COUNT`.
-pub(crate) const SCAN_COUNT_MAX: i64 = 100_000;
+use crate::table::{Command, ExpireUnit, TimeUnit, Verb};
 
 impl Connection {
     /// Starts an operation whose first request is a read.
@@ -37,34 +27,40 @@ impl Connection {
         if args.len() == 3 {
             return self.put(args.bytes(1), args.bytes(2), ExpiryRequest::Never, effects);
         }
-        let conditions = conditions(args);
-        if !conditions.is_empty() {
-            return self.conditional_set(&conditions, args, effects);
-        }
-        let Ok(expiry) = self.expiry_options(args, 3, "set", effects) else { return };
-        self.put(args.bytes(1), args.bytes(2), expiry.unwrap_or(ExpiryRequest::Never), effects);
-    }
-
-    /// Refuses a conditional `SET`. Other errors take precedence, as in Redis.
-    #[cold]
-    fn conditional_set(&mut self, conditions: &[usize], args: &Args<'_>, effects: &mut Effects) {
-        let has = |word: &str| conditions.iter().any(|at| args.is(*at, word));
-        if has("NX") && has("XX") {
-            return self.syntax_error(effects);
-        }
-        let rest = args.spans_except(conditions);
-        if self.expiry_options(&args.with(&rest), 3, "set", effects).is_ok() {
-            self.refuse_condition(&[args.text(0), args.text(conditions[0])], effects);
+        match options::of_set(args, self.now.wall_ms) {
+            Ok(SetOptions { expiry, condition: Condition::Always, returns_old: false }) => {
+                self.put(args.bytes(1), args.bytes(2), expiry, effects);
+            }
+            _ => self.atomic(Verb::Set, args, effects),
         }
     }
 
     pub(super) fn set_ex(&mut self, unit: TimeUnit, args: &Args<'_>, effects: &mut Effects) {
-        let name = if unit == TimeUnit::Seconds { "setex" } else { "psetex" };
-        let Some(time) = args.integer(2) else { return self.not_a_number(effects) };
-        let Some(ttl) = super::expiry::ttl(time, unit, self.now.wall_ms) else {
-            return self.invalid_expire_time(name, effects);
-        };
-        self.put(args.bytes(1), args.bytes(3), ttl, effects);
+        match options::ttl(args, 2, unit, self.now.wall_ms) {
+            Ok(ttl) => self.put(args.bytes(1), args.bytes(3), ttl, effects),
+            Err(error) => self.error(&error, effects),
+        }
+    }
+
+    pub(super) fn expire(&mut self, unit: ExpireUnit, args: &Args<'_>, effects: &mut Effects) {
+        if args.len() > 3 {
+            return self.atomic(Verb::Expire(unit), args, effects);
+        }
+        let (key, options) = (args.bytes(1), self.request_options());
+        match options::expire_time(args, unit, self.now.wall_ms) {
+            Ok(expiry) => {
+                self.begin(Operation::Expire, key, options, |key| options.expire(key, expiry), effects);
+            }
+            Err(error) => self.error(&error, effects),
+        }
+    }
+
+    pub(super) fn get_ex(&mut self, args: &Args<'_>, effects: &mut Effects) {
+        match options::expiry(args, 2, self.now.wall_ms) {
+            Ok(None) => self.read(Operation::Get, args.bytes(1), effects),
+            Ok(Some(expiry)) => self.read(Operation::GetEx { expiry, found: None }, args.bytes(1), effects),
+            Err(error) => self.error(&error, effects),
+        }
     }
 
     /// One request for each key.
@@ -120,55 +116,4 @@ impl Connection {
             effects,
         );
     }
-
-    pub(super) fn scan(&mut self, args: &Args<'_>, effects: &mut Effects) {
-        let cursor = std::str::from_utf8(args.at(1)).ok().and_then(|text| text.parse::<u64>().ok());
-        let known = cursor.and_then(Cursor::from_number);
-        if cursor != Some(0) && known.is_none() {
-            return self.error("ERR invalid cursor", effects);
-        }
-        let cursor = known.filter(|_| cursor != Some(0));
-        let mut wanted = ScanOptions { cursor, pattern: None, count: SCAN_COUNT_DEFAULT, strings: true };
-        let mut at = 2;
-        while at < args.len() {
-            if at + 1 == args.len() {
-                return self.syntax_error(effects);
-            }
-            if args.is(at, "MATCH") {
-                wanted.pattern = Some(args.bytes(at + 1)).filter(|pattern| &pattern[..] != b"*");
-            } else if args.is(at, "COUNT") {
-                match args.integer(at + 1) {
-                    None => return self.not_a_number(effects),
-                    Some(..1) => return self.syntax_error(effects),
-                    Some(count) => wanted.count = count.min(SCAN_COUNT_MAX) as usize,
-                }
-            } else if args.is(at, "TYPE") {
-                wanted.strings = args.is(at + 1, "string");
-            } else {
-                return self.syntax_error(effects);
-            }
-            at += 2;
-        }
-        let sections = self.settings.cluster.as_ref().map_or(RingSections::WHOLE, ClusterMap::sections);
-        // Without redirects, a client may not know of new nodes, and would miss their sections.
-        if self.has_outdated_slots {
-            wanted.cursor.get_or_insert(Cursor { from: Token(0), rest: sections.count - 1, is_long: false });
-        }
-        let RequestOptions { keyspace, read, .. } = self.request_options();
-        let scan = Scan::new(keyspace, self.settings.hash_seed, read, wanted, sections);
-        self.begin_ring_command(Work::Scan(Box::new(scan)), effects);
-    }
-}
-
-/// The positions of options of `SET` that need compare-and-set.
-fn conditions(args: &Args<'_>) -> Vec<usize> {
-    let (mut found, mut at) = (Vec::new(), 3);
-    while at < args.len() {
-        let is_one_of = |words: &[&str]| words.iter().any(|word| args.is(at, word));
-        if is_one_of(&["NX", "XX", "GET"]) {
-            found.push(at);
-        }
-        at += if is_one_of(&["EX", "PX", "EXAT", "PXAT"]) { 2 } else { 1 };
-    }
-    found
 }

@@ -1,13 +1,13 @@
-//! The `KV.` commands: consistency levels, versions, receipts.
+//! The `KV.` commands: consistency levels, versions, contexts, sessions, receipts.
 
 use std::fmt::Display;
 use std::str::FromStr;
 
-use quorate_types::{Level, Version};
+use bytes::Bytes;
+use quorate_types::{CausalContext, Level, Version};
 use quorate_wire::ExpiryRequest;
 
 use super::Connection;
-use super::expiry::Replied;
 use crate::effects::Effects;
 use crate::key_request::Operation;
 use crate::parse::Args;
@@ -18,11 +18,15 @@ use crate::table::Access;
 const RELATIVE_EXPIRY: &str =
     "ERR VERSION repeats a write: use PXAT with expires_at_ms of the first answer instead of EX or PX";
 
+/// The command was answered with an error.
+struct Replied;
+
 /// The options behind the fixed arguments of a `KV.` command.
 struct Options {
     level: Option<Level>,
     expiry: Option<ExpiryRequest>,
     version: Option<Version>,
+    context: Option<Box<CausalContext>>,
     meta: bool,
 }
 
@@ -35,7 +39,7 @@ impl Connection {
         access: Access,
         effects: &mut Effects,
     ) -> Result<Options, Replied> {
-        let mut options = Options { level: None, expiry: None, version: None, meta: false };
+        let mut options = Options { level: None, expiry: None, version: None, context: None, meta: false };
         let mut at = from;
         while at < args.len() {
             let has_more = at + 1 < args.len();
@@ -45,13 +49,19 @@ impl Connection {
             } else if args.is(at, "LEVEL") && has_more {
                 options.level = Some(self.parse(&args.text(at + 1), effects)?);
                 at += 2;
+            } else if args.is(at, "CONTEXT") && has_more {
+                options.context = Some(Box::new(self.parse(&args.text(at + 1), effects)?));
+                at += 2;
             } else if args.is(at, "VERSION") && has_more && access != Access::Read {
                 options.version = Some(self.parse(&args.text(at + 1), effects)?);
                 at += 2;
             } else if access == Access::Write && options.expiry.is_none() {
                 let len = if args.is(at, "KEEPTTL") { 1 } else { 2 };
                 let upto = args.upto(at + len);
-                options.expiry = self.expiry_options(&upto, at, "kv.put", effects)?;
+                options.expiry = crate::options::expiry(&upto, at, self.now.wall_ms).map_err(|error| {
+                    self.error(&error, effects);
+                    Replied
+                })?;
                 at += len;
             } else {
                 self.syntax_error(effects);
@@ -68,12 +78,22 @@ impl Connection {
         })
     }
 
+    /// The context of a request that needs one: only its response has siblings and a context for `META`.
+    fn context_of(&self, given: Options) -> Option<Box<CausalContext>> {
+        given.context.or_else(|| (given.meta && self.settings.about.has_siblings).then(Box::default))
+    }
+
     pub(super) fn kv_get(&mut self, args: &Args<'_>, effects: &mut Effects) {
         let Ok(given) = self.kv_options(args, 2, Access::Read, effects) else { return };
         let (key, mut options) = (args.bytes(1), self.request_options());
         options.read = given.level.or(options.read);
         let operation = if given.meta { Operation::GetMeta } else { Operation::Get };
-        self.begin(operation, key, options, |key| options.get(key), effects);
+        let context = self.context_of(given);
+        let body = |key| match context {
+            Some(context) => options.causal_get(key, context),
+            None => options.get(key),
+        };
+        self.begin(operation, key, options, body, effects);
     }
 
     pub(super) fn kv_put(&mut self, args: &Args<'_>, effects: &mut Effects) {
@@ -81,25 +101,40 @@ impl Connection {
         if given.version.is_some() && matches!(given.expiry, Some(ExpiryRequest::TtlMs(_))) {
             return self.error(RELATIVE_EXPIRY, effects);
         }
-        let (key, mut options) = (args.bytes(1), self.request_options());
-        (options.write, options.version) = (given.level.or(options.write), given.version);
-        let operation = if given.meta { Operation::PutMeta } else { Operation::Set };
-        self.begin(
-            operation,
-            key,
-            options,
-            |key| options.put(key, args.bytes(2), given.expiry.unwrap_or_default()),
-            effects,
-        );
+        self.kv_write(args.bytes(1), Some(args.bytes(2)), given, effects);
     }
 
     pub(super) fn kv_del(&mut self, args: &Args<'_>, effects: &mut Effects) {
         // `Access::None` excludes the options for expiry.
         let Ok(given) = self.kv_options(args, 2, Access::None, effects) else { return };
-        let (key, mut options) = (args.bytes(1), self.request_options());
+        self.kv_write(args.bytes(1), None, given, effects);
+    }
+
+    fn kv_write(&mut self, key: Bytes, value: Option<Bytes>, given: Options, effects: &mut Effects) {
+        let (mut options, expiry) = (self.request_options(), given.expiry.unwrap_or_default());
         (options.write, options.version) = (given.level.or(options.write), given.version);
         let operation = if given.meta { Operation::PutMeta } else { Operation::Set };
-        self.begin(operation, key, options, |key| options.delete(key), effects);
+        let context = self.context_of(given);
+        let body = |key| match (context, value) {
+            (Some(context), value) => options.causal_write(key, value, expiry, context),
+            (None, Some(value)) => options.put(key, value, expiry),
+            (None, None) => options.delete(key),
+        };
+        self.begin(operation, key, options, body, effects);
+    }
+
+    pub(super) fn kv_session(&mut self, args: &Args<'_>, effects: &mut Effects) {
+        match args.len() {
+            1 => {
+                let word = if self.session.is_causal { "ON" } else { "OFF" };
+                self.reply(|w| w.status(word));
+            }
+            2 if args.is(1, "ON") || args.is(1, "OFF") => {
+                self.session.is_causal = args.is(1, "ON");
+                self.ok();
+            }
+            _ => self.syntax_error(effects),
+        }
     }
 
     pub(super) fn kv_consistency(&mut self, args: &Args<'_>, effects: &mut Effects) {

@@ -1,12 +1,12 @@
 //! Commands of several requests, which are started as flow control allows.
 
-use quorate_wire::{Request, RequestBody, ResponseBody};
+use quorate_wire::{Request, ResponseBody};
 
 use super::Connection;
-use crate::effects::{DriverRequest, Effects};
+use crate::effects::Effects;
 use crate::multi_key::{ForEach, MultiKey};
 use crate::parse::Args;
-use crate::pending::{PendingCommand, Work, command_and_request, number};
+use crate::pending::{PendingCommand, Work, number};
 
 impl Connection {
     /// Starts a command that does `each` on all of its keys.
@@ -30,7 +30,7 @@ impl Connection {
             let Some(request) = command.request(at) else { return };
             self.flow.start(request);
             let first = Request { number: number(position, at), want_receipt, time_left_ms, body };
-            effects.asks.extend(self.order.admit(request.token, request.mode, first));
+            effects.asks.extend(self.order.admit(request.token, request.order_mode(), first));
         }
         if !command.is_barrier() {
             self.flow.remove_barrier();
@@ -49,7 +49,8 @@ impl Connection {
             return;
         };
         let Some(request) = command.request(at) else { return };
-        let (token, mode) = (request.token, request.mode);
+        let (token, mode) = (request.token, request.order_mode());
+        self.last.seen.record(request, &body, &mut effects.counts);
         if let Some(body) = request.on_response(body) {
             let (want_receipt, time_left_ms) = (self.session.receipts, command.time_left_ms());
             return effects.asks.push(Request {
@@ -68,38 +69,5 @@ impl Connection {
             self.flow.remove_barrier();
             self.continue_wait(position);
         }
-    }
-
-    /// Starts a command on all keys of this node's part of the ring. For cluster clients that depends on which nodes are down.
-    pub(super) fn begin_ring_command(&mut self, work: Work, effects: &mut Effects) {
-        let id = number(self.pending.next_position(), 0);
-        self.push(work);
-        if self.settings.cluster.is_some() {
-            effects.driver_requests.push((id, DriverRequest::Down));
-        } else {
-            self.continue_ring_command(id, 0, effects);
-        }
-    }
-
-    /// Continues such a command, if `id` is one, on a node that replaces `taken_over` others.
-    pub(super) fn continue_ring_command(
-        &mut self,
-        id: u64,
-        taken_over: usize,
-        effects: &mut Effects,
-    ) -> bool {
-        let position = command_and_request(id).0;
-        match self.pending.at(position).map(|entry| &mut entry.work) {
-            Some(Work::Scan(scan)) => {
-                let pages = scan.begin(self.now.mono, taken_over);
-                self.request_pages(position, pages, effects);
-            }
-            Some(Work::Status { taken_over: known, .. }) => {
-                *known = taken_over;
-                self.submit(id, RequestBody::Status, effects);
-            }
-            _ => return false,
-        }
-        true
     }
 }

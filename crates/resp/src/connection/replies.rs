@@ -18,12 +18,13 @@ use crate::session::LastResults;
 use crate::settings::Settings;
 
 impl Connection {
-    /// Writes replies up to `output_pause_bytes`, then starts a `WAIT` or flush that has become the oldest command.
+    /// Writes replies up to `output_pause_bytes`, then starts the oldest command if it has waited for the others.
     pub(super) fn advance(&mut self, effects: &mut Effects) {
         self.write_replies(effects);
         if self.flow.has_barrier() {
             self.begin_wait(effects);
             self.begin_flush(effects);
+            self.begin_deferred(effects);
         }
     }
 
@@ -70,12 +71,16 @@ impl Replies<'_> {
                 ResponseBody::Status(status) => self.status(reply, *taken_over, status, w),
                 other => w.error(outcome::error(other).as_deref().unwrap_or("ERR unexpected response type")),
             },
-            Work::Driver(_, None) | Work::Status { answer: None, .. } | Work::Wait(_) | Work::Flush(_) => {}
+            Work::Driver(_, None)
+            | Work::Status { answer: None, .. }
+            | Work::Wait(_)
+            | Work::Flush(_)
+            | Work::Deferred(_) => {}
         }
     }
 
     fn status(&mut self, reply: &StatusReply, taken_over: usize, status: &NodeStatus, w: &mut Writer<'_>) {
-        let (keys, expires) = self.estimated_keys(status, taken_over);
+        let (keys, expires) = estimated_keys(self.settings, status, taken_over);
         match reply {
             StatusReply::DbSize => w.count(keys),
             StatusReply::Info(sections) => {
@@ -94,20 +99,19 @@ impl Replies<'_> {
             }
         }
     }
+}
 
-    /// Estimates, from the copies on this node, the number of live keys in its part of the ring, and how many of them have an
-    /// expiry.
-    fn estimated_keys(&self, status: &NodeStatus, taken_over: usize) -> (u64, u64) {
-        let Settings { about, cluster, keyspace, .. } = self.settings;
-        let sections = cluster.as_ref().map_or(RingSections::WHOLE, ClusterMap::sections);
-        let covered = sections.covered(taken_over) as u64;
-        let estimate =
-            |copies: u64| (copies * covered).checked_div(about.partitions_held as u64).unwrap_or(0);
-        let held = status.keyspaces.iter().find(|held| held.id == *keyspace).map_or(0, |held| held.keys);
-        let expiring = info::counter(status, &info::expiring_counter(&about.keyspace));
-        let expired = info::counter(status, &info::expired_counter(&about.keyspace));
-        (estimate(held.saturating_sub(expired)), estimate(expiring.saturating_sub(expired)))
-    }
+/// Estimates, from the copies on this node, the number of live keys in its part of the ring, and how many of them have an
+/// expiry.
+pub(super) fn estimated_keys(settings: &Settings, status: &NodeStatus, taken_over: usize) -> (u64, u64) {
+    let Settings { about, cluster, keyspace, .. } = settings;
+    let sections = cluster.as_ref().map_or(RingSections::WHOLE, ClusterMap::sections);
+    let covered = sections.covered(taken_over) as u64;
+    let estimate = |copies: u64| (copies * covered).checked_div(about.partitions_held as u64).unwrap_or(0);
+    let held = status.keyspaces.iter().find(|held| held.id == *keyspace).map_or(0, |held| held.keys);
+    let expiring = info::counter(status, &info::expiring_counter(&about.keyspace));
+    let expired = info::counter(status, &info::expired_counter(&about.keyspace));
+    (estimate(held.saturating_sub(expired)), estimate(expiring.saturating_sub(expired)))
 }
 
 impl Counts {
@@ -115,7 +119,7 @@ impl Counts {
         match work {
             Work::One(request) => self.of(request),
             Work::MultiKey(command) => command.count(self),
-            Work::Scan(scan) => self.errors += u64::from(scan.failed()),
+            Work::Scan(scan) => scan.count(self),
             Work::Flush(Flush::Answered(answer)) => {
                 self.errors += u64::from(outcome::error(answer).is_some());
             }

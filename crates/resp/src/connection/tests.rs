@@ -1,5 +1,7 @@
 //! A connection with a fake node: replies, order, limits.
 
+mod atomic;
+mod causal;
 mod cluster;
 mod memory;
 mod node;
@@ -115,17 +117,17 @@ fn invalid_arguments_are_refused_with_the_errors_of_redis_and_not_sent() {
 }
 
 #[test]
-fn commands_that_need_compare_and_set_are_refused_with_a_reason() {
+fn unsupported_commands_are_refused_with_a_reason() {
     let mut client = TestClient::new();
-    for said in ["SETNX k v", "SET k v NX PX 100", "INCR k", "GETDEL k", "EXPIRE k 10 NX"] {
+    for said in ["MSETNX a 1 b 2", "RENAME a b", "RENAMENX a b", "COPY a b", "BITOP NOT a b"] {
         let reply = client.call(said);
-        assert!(reply.starts_with("-ERR ") && reply.contains("compare-and-set"), "{said}: {reply}");
+        assert!(reply.starts_with("-ERR ") && reply.contains("MULTI per key"), "{said}: {reply}");
     }
-    for said in ["GETBIT k 1", "LCS a b", "DIGEST k"] {
+    for said in ["BITPOS k 1", "LCS a b", "DIGEST k"] {
         assert!(client.call(said).contains("GET and process it in the client"), "{said}");
     }
     assert!(client.call("SLOWLOG GET").contains("log.slow_request"));
-    assert!(client.call("MULTI").contains("pipeline(transaction=False)"));
+    assert!(client.call("EVAL x 0").contains("DELEX key IFEQ token"));
     assert_eq!((client.asked, client.counts.refused), (0, 10));
 }
 
@@ -319,4 +321,20 @@ fn invalid_input_is_a_protocol_error() {
         client.sends(Bytes::copy_from_slice(garbage));
         assert!(client.output().starts_with("-ERR "), "{:?}", client.output());
     }
+}
+
+#[test]
+fn keys_sees_earlier_writes_of_its_pipeline_and_refuses_a_large_store() {
+    use quorate_wire::{PageOutcome, ResponseBody};
+    let mut client = TestClient::new();
+    client.sends("MSET a 1 b 2\r\nKEYS a*\r\n".into());
+    assert_eq!(client.waiting.len(), 2, "only the writes");
+    client.answer_all();
+    assert_eq!(client.output(), "+OK\r\n*1\r\n$1\r\na\r\n");
+    client.sends("KEYS a*\r\n".into());
+    let record = quorate_types::Record::tombstone("1.0@00000001".parse().unwrap());
+    let entries = vec![("b".into(), record); crate::scan::KEYS_LISTED_MAX + 1];
+    client.answer_with(ResponseBody::Page(PageOutcome::Page { entries, next: None }));
+    assert!(client.output().contains("(keys_listed_max), and there are more. Use SCAN"));
+    assert_eq!(client.counts.too_many_keys, 1);
 }

@@ -49,7 +49,13 @@ impl Connection {
             return self.advance(effects);
         };
         let read = Some(Level::Exactly(wait.wanted()));
-        let options = RequestOptions { keyspace: self.settings.keyspace, read, write: None, version: None };
+        let options = RequestOptions {
+            keyspace: self.settings.keyspace,
+            read,
+            write: None,
+            version: None,
+            is_in_session: false,
+        };
         entry.work =
             Work::MultiKey(Box::new(MultiKey::new(ForEach::Held(wait.checking(now)), keys, options)));
         self.continue_multi_key(effects);

@@ -2,7 +2,7 @@
 
 use super::ExpireUnit::{AtMilliseconds, AtSeconds, InMilliseconds, InSeconds};
 use super::TimeUnit::{Milliseconds, Seconds};
-use super::{ALL, Access, Command, Group, NONE, ONE, PAIRS, SECOND, Verb};
+use super::{ALL, Access, Atomic, Command, Group, NONE, ONE, PAIRS, SECOND, Verb};
 
 /// Rows of: name, arity, access, keys, group, version of Redis, verb, subcommands; then syntax and summary.
 macro_rules! commands {
@@ -24,9 +24,18 @@ macro_rules! commands {
 }
 
 pub(crate) const COMMANDS: &[Command] = commands! {
+    "append" 3 Write ONE String "2.0.0" Verb::Atomic(Atomic::Append), &[];
+        "APPEND key value"
+        "Appends to a value; its new length.";
     "auth" -2 None NONE Connection "1.0.0" Verb::Auth, &[];
         "AUTH [username] password"
         "Authenticates the connection.";
+    "bitfield" -2 Write ONE Bitmap "3.2.0" Verb::Atomic(Atomic::BitField), &[];
+        "BITFIELD key [GET type offset | SET type offset value | INCRBY type offset increment | OVERFLOW WRAP|SAT|FAIL ...]"
+        "Reads, writes and increments integers within a value.";
+    "bitfield_ro" -2 Read ONE Bitmap "6.0.0" Verb::Atomic(Atomic::BitField), &[];
+        "BITFIELD_RO key [GET type offset ...]"
+        "Integers within a value, read from a majority.";
     "client" -2 None NONE Connection "2.4.0" Verb::Client, CLIENT;
         "CLIENT subcommand"
         "About this connection and the others of this node.";
@@ -41,21 +50,36 @@ pub(crate) const COMMANDS: &[Command] = commands! {
         "The few settings that clients ask for.";
     "dbsize" 1 Read NONE Server "1.0.0" Verb::DbSize, &[];
         "DBSIZE"
-        "About how many keys the keyspace has: estimated from the share that this node holds; with resp.cluster, of its part of the ring.";
+        "How many keys the keyspace has; above about 10,000 keys or 16 MiB estimated from this node's share; with resp.cluster, of its part of the ring.";
+    "decr" 2 Write ONE String "1.0.0" Verb::Atomic(Atomic::Decr), &[];
+        "DECR key"
+        "Subtracts 1 from an integer; the result.";
+    "decrby" 3 Write ONE String "1.0.0" Verb::Atomic(Atomic::Decr), &[];
+        "DECRBY key decrement"
+        "Subtracts from an integer; the result.";
     "del" -2 Write ALL Generic "1.0.0" Verb::Del, &[];
         "DEL key [key ...]"
         "Deletes keys; how many of them existed, which takes a read of each.";
+    "delex" -2 Write ONE String "8.4.0" Verb::Atomic(Atomic::DelEx), &[];
+        "DELEX key [IFEQ value | IFNE value]"
+        "Deletes a key if it has this value, or another; 1 if it did.";
+    "discard" 1 None NONE Transactions "2.0.0" Verb::Discard, &[];
+        "DISCARD"
+        "Drops the commands since MULTI.";
     "echo" 2 None NONE Connection "1.0.0" Verb::Echo, &[];
         "ECHO message"
         "The message.";
+    "exec" 1 None NONE Transactions "1.2.0" Verb::Exec, &[];
+        "EXEC"
+        "Runs the commands since MULTI atomically.";
     "exists" -2 Read ALL Generic "1.0.0" Verb::Exists, &[];
         "EXISTS key [key ...]"
         "How many of the keys exist.";
     "expire" -3 Write ONE Generic "1.0.0" Verb::Expire(InSeconds), &[];
-        "EXPIRE key seconds"
+        "EXPIRE key seconds [NX | XX | GT | LT]"
         "Lets a key expire; its value keeps its own version, so that a racing write loses nothing.";
     "expireat" -3 Write ONE Generic "1.2.0" Verb::Expire(AtSeconds), &[];
-        "EXPIREAT key unix-time-seconds"
+        "EXPIREAT key unix-time-seconds [NX | XX | GT | LT]"
         "Lets a key expire at a time.";
     "expiretime" 2 Read ONE Generic "7.0.0" Verb::ExpireTime(Seconds), &[];
         "EXPIRETIME key"
@@ -69,36 +93,60 @@ pub(crate) const COMMANDS: &[Command] = commands! {
     "get" 2 Read ONE String "1.0.0" Verb::Get, &[];
         "GET key"
         "The value of a key.";
+    "getbit" 3 Read ONE Bitmap "2.2.0" Verb::Atomic(Atomic::Bit), &[];
+        "GETBIT key offset"
+        "A bit of a value, read from a majority.";
+    "getdel" 2 Write ONE String "6.2.0" Verb::Atomic(Atomic::GetDel), &[];
+        "GETDEL key"
+        "Deletes a key; its value.";
     "getex" -2 Write ONE String "6.2.0" Verb::GetEx, &[];
         "GETEX key [EX seconds | PX milliseconds | EXAT unix-time-seconds | PXAT unix-time-milliseconds | PERSIST]"
         "The value of a key, whose expiry is set: a read, then a write of the expiry.";
     "getrange" 4 Read ONE String "2.4.0" Verb::GetRange, &[];
         "GETRANGE key start end"
         "A part of the value of a key.";
+    "getset" 3 Write ONE String "1.0.0" Verb::Atomic(Atomic::GetSet), &[];
+        "GETSET key value"
+        "Sets the value of a key; the old one.";
     "hello" -1 None NONE Connection "6.0.0" Verb::Hello, &[];
         "HELLO [protover [AUTH username password] [SETNAME name]]"
         "Chooses the version of the protocol; what this server is.";
+    "incr" 2 Write ONE String "1.0.0" Verb::Atomic(Atomic::Incr), &[];
+        "INCR key"
+        "Adds 1 to an integer; the sum.";
+    "incrby" 3 Write ONE String "1.0.0" Verb::Atomic(Atomic::Incr), &[];
+        "INCRBY key increment"
+        "Adds to an integer; the sum.";
+    "incrbyfloat" 3 Write ONE String "2.6.0" Verb::Atomic(Atomic::IncrByFloat), &[];
+        "INCRBYFLOAT key increment"
+        "Adds to a decimal fraction; the sum.";
     "info" -1 None NONE Server "1.0.0" Verb::Info, &[];
         "INFO [section ...]"
         "Information and statistics of this node.";
+    "keys" 2 Read NONE Generic "1.0.0" Verb::Keys, &[];
+        "KEYS pattern"
+        "The matching keys of a small store (keys_listed_max); with resp.cluster, of this node's part of the ring.";
     "kv.consistency" -1 None NONE Quorate "0.1.0" Verb::KvConsistency, &[];
         "KV.CONSISTENCY [READ level] [WRITE level]"
         "Sets how many replicas must answer the reads and writes of this connection; without arguments, shows it.";
     "kv.del" -2 Write ONE Quorate "0.1.0" Verb::KvDel, &[];
-        "KV.DEL key [LEVEL level] [VERSION version] [META]"
+        "KV.DEL key [LEVEL level] [VERSION version] [CONTEXT context] [META]"
         "Deletes a key without reading it.";
     "kv.explain" 2 Read ONE Quorate "0.1.0" Verb::KvExplain, &[];
         "KV.EXPLAIN key"
         "The replicas of a key, and the version that each has.";
     "kv.get" -2 Read ONE Quorate "0.1.0" Verb::KvGet, &[];
-        "KV.GET key [LEVEL level] [META]"
-        "The value of a key; with META, its version and expiry too.";
+        "KV.GET key [LEVEL level] [CONTEXT context] [META]"
+        "The value of a key; with META, its version and expiry too, or all its siblings.";
     "kv.put" -3 Write ONE Quorate "0.1.0" Verb::KvPut, &[];
-        "KV.PUT key value [LEVEL level] [EX seconds | PX milliseconds | EXAT unix-time-seconds | PXAT unix-time-milliseconds | KEEPTTL] [VERSION version] [META]"
+        "KV.PUT key value [LEVEL level] [EX seconds | PX milliseconds | EXAT unix-time-seconds | PXAT unix-time-milliseconds | KEEPTTL] [VERSION version] [CONTEXT context] [META]"
         "Sets the value of a key; with META, the version that it got and how many replicas had acknowledged.";
     "kv.receipt" -1 None NONE Quorate "0.1.0" Verb::KvReceipt, &[];
         "KV.RECEIPT [ON | OFF]"
         "Turns receipts on or off, or shows that of the last read or write: which replicas answered when, and for which a hint was kept.";
+    "kv.session" -1 None NONE Quorate "0.2.0" Verb::KvSession, &[];
+        "KV.SESSION [ON | OFF]"
+        "Lets this connection read its own writes, and never an older value than before, at any level; without arguments, shows it.";
     "memory" -2 Read NONE Server "4.0.0" Verb::Memory, MEMORY;
         "MEMORY subcommand"
         "About memory.";
@@ -108,14 +156,17 @@ pub(crate) const COMMANDS: &[Command] = commands! {
     "mset" -3 Write PAIRS String "1.0.1" Verb::MSet, &[];
         "MSET key value [key value ...]"
         "Sets keys, each a write of its own: an error says which were not written.";
+    "multi" 1 None NONE Transactions "1.2.0" Verb::Multi, &[];
+        "MULTI"
+        "Begins a transaction on one key.";
     "persist" 2 Write ONE Generic "2.2.0" Verb::Persist, &[];
         "PERSIST key"
         "Removes the expiry of a key.";
     "pexpire" -3 Write ONE Generic "2.6.0" Verb::Expire(InMilliseconds), &[];
-        "PEXPIRE key milliseconds"
+        "PEXPIRE key milliseconds [NX | XX | GT | LT]"
         "Lets a key expire.";
     "pexpireat" -3 Write ONE Generic "2.6.0" Verb::Expire(AtMilliseconds), &[];
-        "PEXPIREAT key unix-time-milliseconds"
+        "PEXPIREAT key unix-time-milliseconds [NX | XX | GT | LT]"
         "Lets a key expire at a time.";
     "pexpiretime" 2 Read ONE Generic "7.0.0" Verb::ExpireTime(Milliseconds), &[];
         "PEXPIRETIME key"
@@ -148,11 +199,20 @@ pub(crate) const COMMANDS: &[Command] = commands! {
         "SELECT index"
         "There is database 0 only.";
     "set" -3 Write ONE String "1.0.0" Verb::Set, &[];
-        "SET key value [EX seconds | PX milliseconds | EXAT unix-time-seconds | PXAT unix-time-milliseconds | KEEPTTL]"
-        "Sets the value of a key. NX, XX and GET are refused: they need compare-and-set.";
+        "SET key value [NX | XX | IFEQ value | IFNE value] [GET] [EX seconds | PX milliseconds | EXAT unix-time-seconds | PXAT unix-time-milliseconds | KEEPTTL]"
+        "Sets the value of a key; nil if the condition is false, with GET the old value.";
+    "setbit" 4 Write ONE Bitmap "2.2.0" Verb::Atomic(Atomic::Bit), &[];
+        "SETBIT key offset 0|1"
+        "Sets a bit of a value; the old one.";
     "setex" 4 Write ONE String "2.0.0" Verb::SetEx(Seconds), &[];
         "SETEX key seconds value"
         "Sets the value of a key and its expiry.";
+    "setnx" 3 Write ONE String "1.0.0" Verb::Atomic(Atomic::SetNx), &[];
+        "SETNX key value"
+        "Sets a key that has no value; 1 if it did.";
+    "setrange" 4 Write ONE String "2.2.0" Verb::Atomic(Atomic::SetRange), &[];
+        "SETRANGE key offset value"
+        "Overwrites a part of a value; its new length.";
     "strlen" 2 Read ONE String "2.2.0" Verb::Strlen, &[];
         "STRLEN key"
         "The length of the value of a key.";

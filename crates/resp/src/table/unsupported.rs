@@ -4,12 +4,8 @@ use super::RefusalReason;
 
 /// The names of each reason, sorted.
 pub(crate) const UNSUPPORTED: [(RefusalReason, &str); 10] = [
-    (
-        RefusalReason::ReadModifyWrite,
-        "append bitfield bitop copy decr decrby delex getdel getset incr incrby incrbyfloat msetex msetnx \
-         rename renamenx setbit setnx setrange",
-    ),
-    (RefusalReason::Transaction, "discard exec multi unwatch watch"),
+    (RefusalReason::SeveralKeys, "bitop copy msetex msetnx rename renamenx"),
+    (RefusalReason::Watch, "unwatch watch"),
     (RefusalReason::Script, "eval eval_ro evalsha evalsha_ro fcall fcall_ro function script"),
     (
         RefusalReason::PubSub,
@@ -30,7 +26,7 @@ pub(crate) const UNSUPPORTED: [(RefusalReason, &str); 10] = [
          zrangebylex zrangebyscore zrangestore zrank zrem zremrangebylex zremrangebyrank zremrangebyscore \
          zrevrange zrevrangebylex zrevrangebyscore zrevrank zscan zscore zunion zunionstore",
     ),
-    (RefusalReason::AllKeys, "keys move randomkey swapdb"),
+    (RefusalReason::AllKeys, "move randomkey swapdb"),
     (
         RefusalReason::Administration,
         "acl asking bgrewriteaof bgsave debug dump failover lastsave migrate module monitor psync \
@@ -38,7 +34,7 @@ pub(crate) const UNSUPPORTED: [(RefusalReason, &str); 10] = [
     ),
     (RefusalReason::NotKept, "lolwut object"),
     (RefusalReason::SlowLog, "latency slowlog"),
-    (RefusalReason::PartOfValue, "bitcount bitfield_ro bitpos digest getbit lcs"),
+    (RefusalReason::PartOfValue, "bitcount bitpos digest lcs"),
 ];
 
 /// Subcommands of `CLUSTER` that manage slots.

@@ -3,8 +3,8 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use quorate_ring::MEMBERS_MAX;
-use quorate_types::is_name;
 use quorate_types::limits::KEY_BYTES_MAX;
+use quorate_types::{ConflictPolicy, Level, is_name};
 
 use super::address::{Address, Host};
 use super::error::{Origin, Problem, ProblemKind};
@@ -249,6 +249,21 @@ fn replication(config: &Config, keyspace: &KeyspaceConfig, found: &mut Vec<Locat
             .push((path("n"), ProblemKind::ReplicasAboveNodes { keyspace: keyspace.name.clone(), n, nodes }));
     }
     for (key, level) in [("read", keyspace.read), ("write", keyspace.write)] {
+        if let (Level::Linearizable, conflict @ ConflictPolicy::Siblings) =
+            (level, config.conflict(&keyspace.name))
+        {
+            let (other_value, rule) = (conflict.to_toml(), "concurrent values have no order");
+            found.push((
+                path(key),
+                ProblemKind::Contradiction {
+                    key,
+                    found: level.to_toml(),
+                    other: "conflict",
+                    other_value,
+                    rule,
+                },
+            ));
+        }
         if let Err(unmeetable) = level.required(n) {
             let (keyspace, required) = (keyspace.name.clone(), unmeetable.required);
             found.push((path(key), ProblemKind::LevelUnmeetable { keyspace, key, level, required, n }));

@@ -7,7 +7,7 @@
 use std::path::PathBuf;
 use std::time::Duration;
 
-use quorate_types::{Level, ReadRepairPolicy, number_with_unit};
+use quorate_types::{ConflictPolicy, Level, ReadRepairPolicy, number_with_unit};
 
 /// Which TOML types a setting may be written as.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -122,6 +122,9 @@ settings! {
     ReadRepairPolicy: Text "\"blocking\", \"background\" or \"off\"",
         |text| toml::Value::from(text.to_ascii_lowercase()).try_into().ok(),
         |policy| toml::Value::try_from(policy).expect("it is a word").to_string();
+    ConflictPolicy: Text "\"lww\" or \"siblings\"",
+        |text| text.to_ascii_lowercase().parse().ok(),
+        |policy| format!("\"{policy}\"");
     bool: Boolean "true or false",
         |text| match text.to_ascii_lowercase().as_str() {
             "true" | "yes" | "on" | "1" => Some(true),

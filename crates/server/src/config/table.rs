@@ -6,7 +6,7 @@ use std::path::PathBuf;
 use std::time::Duration;
 
 use quorate_types::limits::{REPLICAS_MAX, SHARDS_MAX, VALUE_BYTES_DEFAULT, VALUE_BYTES_MAX};
-use quorate_types::{KeyspaceId, Level, NodeId, ReadRepairPolicy};
+use quorate_types::{ConflictPolicy, KeyspaceId, Level, NodeId, ReadRepairPolicy};
 use quorate_wire::{PROTOCOL_MAX, PROTOCOL_TRACED};
 
 use super::hosts::HostNames;
@@ -55,7 +55,7 @@ word_setting! {
 }
 
 word_setting! {
-    /// How concurrent writes of a key are resolved.
+    /// The conflict resolution of release 0.1.0.
     pub enum ConflictRule {
         /// The last writer wins, by version.
         Lww = "lww",
@@ -132,8 +132,6 @@ section! {
         read: Level = Level::Quorum;
         /// Default consistency level of writes.
         write: Level = Level::Quorum;
-        /// How concurrent writes of a key are resolved.
-        conflict: ConflictRule = ConflictRule::Lww;
         /// How a read updates stale replicas. At LINEARIZABLE always "blocking".
         read_repair: ReadRepairPolicy = ReadRepairPolicy::Blocking;
         /// Whether a coordinator stores writes that a replica missed, and delivers them when it is back.
@@ -141,14 +139,21 @@ section! {
         /// Whether truncating it (FLUSHALL, FLUSHDB, kvctl truncate, HTTP) needs force.
         protect: bool = false;
     }
+    without_key {
+        /// Unused; for programs written against release 0.1.0. See [`Config::conflict`](super::Config::conflict).
+        conflict: ConflictRule = ConflictRule::Lww;
+    }
 }
 
 section! {
-    /// The kind of quorum; a part of `[[keyspace]]`.
+    /// The kind of quorum and of conflict resolution; a part of `[[keyspace]]`.
     pub struct QuorumConfig = "keyspace" {
         /// Whether other nodes stand in for replicas that are down. More writes succeed, but a read may miss an acknowledged one
         /// until it is handed over. Never at ALL and LINEARIZABLE.
         sloppy: bool = false;
+        /// What becomes of concurrent writes of a key: the newest wins, or all are kept until a client resolves them. Fixed when
+        /// the keyspace is created. Siblings exclude LINEARIZABLE, conditional writes and increments.
+        conflict: ConflictPolicy = ConflictPolicy::Lww;
     }
 }
 

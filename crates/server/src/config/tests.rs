@@ -61,15 +61,17 @@ fn a_misspelt_key_is_named_with_line_and_column_and_the_key_that_was_meant() {
 }
 
 #[test]
+fn siblings_exclude_linearizable_levels() {
+    let text = refused(&format!("{ONE_NODE}conflict = \"siblings\"\nread = \"LINEARIZABLE\"\n"));
+    assert!(text.contains("`read` = \"LINEARIZABLE\" conflicts with `conflict` = \"siblings\""), "{text}");
+}
+
+#[test]
 fn unsupported_features_are_refused_by_name() {
     let cases = [
         (
-            "conflict = \"siblings\"",
-            "conflict = \"siblings\" is not supported by this version; write conflict = \"lww\": the newest version wins",
-        ),
-        (
             "read = \"SERIAL\"",
-            "level SERIAL is not supported by this version; use LINEARIZABLE, at which each key is a register, without compare-and-set",
+            "level SERIAL is not supported by this version; use LINEARIZABLE, at which each key is a register",
         ),
         (
             "linearizable = true",
@@ -77,7 +79,7 @@ fn unsupported_features_are_refused_by_name() {
         ),
         (
             "compare_and_set = true",
-            "compare-and-set is not supported by this version; remove it; of two writes the one with the newer version wins",
+            "a switch for compare-and-set is not supported by this version; remove it; it is always on",
         ),
         (
             "cold_tier = true",

@@ -5,7 +5,7 @@ use std::time::Duration;
 
 use quorate_node::Topology;
 use quorate_ring::{Member, Ring};
-use quorate_types::KeyspacePolicy;
+use quorate_types::{ConflictPolicy, KeyspacePolicy};
 use quorate_wire::{Endpoints, IS_FOUNDED, KeyspaceSpec, PROTOCOL_MAX};
 
 use super::{Config, KeyspaceConfig, NodeConfig, Origin};
@@ -14,6 +14,12 @@ impl Config {
     /// `cluster.seeds`: addresses of nodes that know the members.
     pub fn seeds(&self) -> &[String] {
         &self.join.seeds.0
+    }
+
+    /// `conflict` of the keyspace with this name.
+    pub fn conflict(&self, keyspace: &str) -> ConflictPolicy {
+        let mut all = self.keyspaces.iter().zip(&self.quorums);
+        all.find(|(known, _)| known.name == keyspace).map(|(_, quorum)| quorum.conflict).unwrap_or_default()
     }
 
     /// Whether `nodes` are the first members of the cluster. If not, they are only settings of nodes that join it.
@@ -89,6 +95,7 @@ impl Config {
                 hinted_handoff: keyspace.hinted_handoff,
                 protect: keyspace.protect,
                 sloppy: self.quorums.get(index).is_some_and(|quorum| quorum.sloppy),
+                conflict: self.conflict(&keyspace.name),
             };
             KeyspaceSpec::new(&keyspace.name, policy)
         };

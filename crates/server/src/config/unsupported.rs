@@ -17,21 +17,14 @@ pub(super) fn section(name: &str) -> Option<ProblemKind> {
 /// The same for a key or its value.
 pub(super) fn value(section: &str, key: &str, text: &str) -> Option<ProblemKind> {
     let (what, instead) = match (section, key) {
-        ("keyspace", "conflict") if text.eq_ignore_ascii_case("siblings") => {
-            ("conflict = \"siblings\"", "write conflict = \"lww\": the newest version wins")
-        }
         ("keyspace", "read" | "write") if text.eq_ignore_ascii_case("serial") => {
-            ("level SERIAL", "use LINEARIZABLE, at which each key is a register, without compare-and-set")
+            ("level SERIAL", "use LINEARIZABLE, at which each key is a register")
         }
-        ("keyspace", "compare_and_set") => {
-            ("compare-and-set", "remove it; of two writes the one with the newer version wins")
-        }
+        ("keyspace", "compare_and_set") => ("a switch for compare-and-set", "remove it; it is always on"),
         ("keyspace", "linearizable") => {
             ("a switch for linearizability", "write read = \"LINEARIZABLE\" and write = \"LINEARIZABLE\"")
         }
-        ("keyspace", "siblings_max") => {
-            ("keeping siblings", "remove it; conflict = \"lww\" keeps the newest version")
-        }
+        ("keyspace", "siblings_max") => ("another limit of siblings", "remove it; a key has at most 64"),
         ("keyspace", "cold_tier") => (COLD_TIER, "remove it; all data lives in memory and in checkpoints"),
         ("limits", "memory_bytes_max") => ("evicting to a cold tier", "remove it; all data lives in memory"),
         ("checkpoint", "cold_tier") => (COLD_TIER, "remove it; checkpoints are full images"),

@@ -88,7 +88,7 @@ impl RequestCounts {
         let mut requests = Requests::default();
         let rows = self.latencies.iter().zip(self.answers.chunks(LEVELS.len() * OUTCOMES));
         for ((latency, answers), verb) in rows.zip(Verb::ALL.iter().cycle()) {
-            if matches!(verb, Verb::Get | Verb::Put | Verb::Delete | Verb::Expire) {
+            if matches!(verb, Verb::Get | Verb::Put | Verb::Delete | Verb::Expire | Verb::Change) {
                 let outcomes = answers.iter().zip(Outcome::ALL.iter().cycle());
                 let failed = outcomes.filter(|(_, outcome)| outcome.is_error()).map(|(count, _)| count).sum();
                 requests.add(&Requests { latency: latency.buckets, failed });
@@ -116,8 +116,9 @@ impl Meter {
     /// For these keyspaces, and listeners with levels of their own.
     pub(crate) fn new(keyspaces: &[RingKeyspace], listeners: &[(Option<Level>, Option<Level>)]) -> Meter {
         let mut meter = Meter { keyspaces: Vec::new(), counts: RequestCounts::new() };
-        meter.counts.usual =
-            [Verb::Explain, Verb::Status, Verb::Ring].map(|verb| Labels::new(verb, None)).into();
+        meter.counts.usual = [Verb::Change, Verb::Explain, Verb::Status, Verb::Ring]
+            .map(|verb| Labels::new(verb, None))
+            .into();
         meter.show_levels(listeners.iter().copied());
         meter.set_keyspaces(keyspaces);
         meter
@@ -149,12 +150,21 @@ impl Meter {
         let read = |id, named: Option<Level>| named.or_else(|| of(id).map(|(_, read, _)| *read));
         let write = |id, named: Option<Level>| named.or_else(|| of(id).map(|(_, _, write)| *write));
         let (verb, level) = match *body {
-            RequestBody::Get { keyspace, level, .. } => (Verb::Get, read(keyspace, level)),
+            RequestBody::Get { keyspace, level, .. } | RequestBody::CausalGet { keyspace, level, .. } => {
+                (Verb::Get, read(keyspace, level))
+            }
             RequestBody::Page { keyspace, level, .. } => (Verb::Page, read(keyspace, level)),
-            RequestBody::Put { keyspace, level, .. } => (Verb::Put, write(keyspace, level)),
-            RequestBody::Delete { keyspace, level, .. } => (Verb::Delete, write(keyspace, level)),
+            RequestBody::Put { keyspace, level, .. }
+            | RequestBody::CausalWrite { value: Some(_), keyspace, level, .. } => {
+                (Verb::Put, write(keyspace, level))
+            }
+            RequestBody::Delete { keyspace, level, .. }
+            | RequestBody::CausalWrite { value: None, keyspace, level, .. } => {
+                (Verb::Delete, write(keyspace, level))
+            }
             RequestBody::Expire { keyspace, write: level, .. } => (Verb::Expire, write(keyspace, level)),
             RequestBody::Truncate { keyspace, level, .. } => (Verb::Truncate, write(keyspace, level)),
+            RequestBody::Change { .. } => (Verb::Change, None),
             RequestBody::Explain { .. } => (Verb::Explain, None),
             RequestBody::Status => (Verb::Status, None),
             RequestBody::Ring => (Verb::Ring, None),
@@ -276,6 +286,7 @@ mod tests {
             ("expire", "QUORUM", 0),
             ("page", "ONE", 0),
             ("page", "TWO", 0),
+            ("change", "none", 0),
         ];
         assert_eq!(unavailable, expected);
         assert_eq!(counts.latencies().count(), PROTOCOLS * VERBS);

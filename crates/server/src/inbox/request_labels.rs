@@ -30,14 +30,14 @@ labels! {
     /// The kind of a request.
     Verb: Get = "get", Put = "put", Delete = "delete", Expire = "expire", Page = "page", Explain = "explain",
         Status = "status", Ring = "ring", Truncate = "truncate",
-        Repair = "repair", Outline = "outline", Admin = "admin"
+        Repair = "repair", Outline = "outline", Admin = "admin", Change = "change"
 }
 
 labels! {
     /// The result of a request.
     Outcome: Found = "found", Deleted = "deleted", NotFound = "not_found", Written = "written", Answered = "answered",
         Unavailable = "unavailable", TimedOut = "timed_out", Indeterminate = "indeterminate", Rejected = "rejected",
-        Overloaded = "overloaded", Refused = "refused", Duplicate = "duplicate"
+        Overloaded = "overloaded", Refused = "refused", Duplicate = "duplicate", Unchanged = "unchanged"
 }
 
 /// The label values of consistency levels; `none`: the verb has no level.
@@ -88,9 +88,14 @@ impl Protocol {
 impl Outcome {
     pub(crate) fn of(body: &ResponseBody) -> Outcome {
         match body {
-            ResponseBody::Write(WriteOutcome::Written { .. }) => Outcome::Written,
+            ResponseBody::Write(WriteOutcome::Written { .. }) | ResponseBody::SiblingWritten { .. } => {
+                Outcome::Written
+            }
             ResponseBody::Write(WriteOutcome::Indeterminate { .. }) => Outcome::Indeterminate,
-            ResponseBody::Read(ReadOutcome::Found { .. }) => Outcome::Found,
+            ResponseBody::Changed(changed) if changed.is_written => Outcome::Written,
+            ResponseBody::Changed(_) => Outcome::Unchanged,
+            ResponseBody::Siblings(siblings) if siblings.values.is_empty() => Outcome::NotFound,
+            ResponseBody::Read(ReadOutcome::Found { .. }) | ResponseBody::Siblings(_) => Outcome::Found,
             ResponseBody::Read(ReadOutcome::Deleted { .. }) => Outcome::Deleted,
             ResponseBody::Read(ReadOutcome::NotFound { .. }) => Outcome::NotFound,
             ResponseBody::Write(WriteOutcome::Unavailable { .. })
@@ -103,6 +108,7 @@ impl Outcome {
             | ResponseBody::Page(PageOutcome::Rejected { reason }) => {
                 Outcome::declined(reason, Outcome::Rejected)
             }
+            ResponseBody::Refused(reason) if *reason == Refusal::behind_session() => Outcome::TimedOut,
             ResponseBody::Refused(reason) => Outcome::declined(reason, Outcome::Refused),
             ResponseBody::Page(PageOutcome::Page { .. })
             | ResponseBody::Explain(_)
@@ -115,8 +121,8 @@ impl Outcome {
     }
 
     pub(crate) fn is_error(self) -> bool {
-        use Outcome::{Answered, Deleted, Duplicate, Found, NotFound, Written};
-        !matches!(self, Found | Deleted | NotFound | Written | Answered | Duplicate)
+        use Outcome::{Answered, Deleted, Duplicate, Found, NotFound, Unchanged, Written};
+        !matches!(self, Found | Deleted | NotFound | Written | Unchanged | Answered | Duplicate)
     }
 
     fn declined(reason: &Refusal, otherwise: Outcome) -> Outcome {
@@ -129,12 +135,15 @@ impl Verb {
     pub(crate) fn outcomes(self) -> &'static [Outcome] {
         use Outcome::{
             Answered, Deleted, Duplicate, Found, Indeterminate, NotFound, Overloaded, Refused, Rejected,
-            TimedOut, Unavailable, Written,
+            TimedOut, Unavailable, Unchanged, Written,
         };
         match self {
             Verb::Get => &[Found, Deleted, NotFound, Unavailable, TimedOut, Rejected, Overloaded, Refused],
             Verb::Put | Verb::Delete | Verb::Expire | Verb::Truncate => {
                 &[Written, Unavailable, Indeterminate, Rejected, Overloaded, Refused, Duplicate]
+            }
+            Verb::Change => {
+                &[Written, Unchanged, Unavailable, Indeterminate, Rejected, Overloaded, Refused, Duplicate]
             }
             Verb::Page => &[Answered, Unavailable, TimedOut, Rejected, Overloaded, Refused],
             Verb::Explain | Verb::Status | Verb::Ring | Verb::Repair | Verb::Outline | Verb::Admin => {

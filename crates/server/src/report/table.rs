@@ -83,6 +83,7 @@ impl Group {
     fn of_counter(name: &str, otherwise: Group) -> Group {
         const PREFIXES: &[(&str, Group)] = &[
             ("hint", Group::Hints),
+            ("changes_", Group::Coordinator),
             ("stand_in", Group::Topology),
             ("handed_over", Group::Topology),
             ("records_dropped", Group::Topology),

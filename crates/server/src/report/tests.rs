@@ -25,6 +25,14 @@ const FIXED: &[&str] = &[
     "stragglers_max",
     "admin_requests_max",
     "background_max",
+    "change_commands_max",
+    "change_result_bytes_max",
+    "transaction_size_max",
+    "keys_listed_max",
+    "session_keys_max",
+    "siblings_max",
+    "siblings_warn",
+    "sibling_bytes_max",
 ];
 
 #[test]

@@ -1,9 +1,9 @@
-//! Bounds the deadline of each client request, and logs large values.
+//! Bounds the deadline of each client request, logs large values, and counts the limits of changes.
 
 use std::time::Duration;
 
 use quorate_types::{Mono, key_to_text};
-use quorate_wire::{Request, RequestBody};
+use quorate_wire::{Command, CommandError, CommandResult, Request, RequestBody, ResponseBody};
 use tracing::warn;
 
 use crate::config::Config;
@@ -36,11 +36,23 @@ impl Admission {
             0 => self.deadline_ms,
             asked => asked.min(self.deadline_ms),
         };
-        if let RequestBody::Put { key, value, .. } = &request.body
-            && value.len() >= self.value_bytes_warn
-        {
+        let (key, value_bytes) = match &request.body {
+            RequestBody::Put { key, value, .. }
+            | RequestBody::CausalWrite { key, value: Some(value), .. } => (key, value.len()),
+            // The shard refuses it.
+            RequestBody::Change { commands, .. } if commands.len() > Command::PER_CHANGE_MAX => {
+                return counters.change_commands_max_hit.increment();
+            }
+            RequestBody::Change { key, commands, .. } => {
+                let set =
+                    |command: &_| if let Command::Set { value, .. } = command { value.len() } else { 0 };
+                (key, commands.iter().map(set).max().unwrap_or(0))
+            }
+            _ => return,
+        };
+        if value_bytes >= self.value_bytes_warn {
             counters.values_large.increment();
-            self.log_large(now, key, value.len());
+            self.log_large(now, key, value_bytes);
         }
     }
 
@@ -50,6 +62,20 @@ impl Admission {
             self.warned = Some(now);
             let key = key_to_text(key);
             warn!(key, value_bytes, "large value (value_bytes_warn): it delays other requests");
+        }
+    }
+}
+
+/// Counts the limits that the commands of a change have hit.
+pub(crate) fn count_limits(body: &ResponseBody, counters: &Counters) {
+    let ResponseBody::Changed(changed) = body else { return };
+    for result in &changed.results {
+        match result {
+            CommandResult::Failed(CommandError::TooLarge(_)) => counters.changes_too_large.increment(),
+            CommandResult::Failed(CommandError::ResultsTooLarge) => {
+                counters.change_result_bytes_max_hit.increment();
+            }
+            _ => {}
         }
     }
 }

@@ -70,7 +70,13 @@ fn of_keyspaces(config: &Config, topology: &Topology) -> impl Iterator<Item = (S
             return Some((format!("there is no keyspace {name}"), format!("kvctl keyspace create {name}")));
         };
         let actual = KeyspaceSettings::between(Some(spec.policy), keyspace.policy());
+        // `conflict` can't be altered.
+        let verb = if actual.conflict.is_some() {
+            format!("create NEW --conflict {}", spec.policy.conflict)
+        } else {
+            format!("alter {name}")
+        };
         (keyspace.policy() != spec.policy)
-            .then(|| (format!("keyspace {name} has {actual}"), format!("kvctl keyspace alter {name}")))
+            .then(|| (format!("keyspace {name} has {actual}"), format!("kvctl keyspace {verb}")))
     })
 }

@@ -58,6 +58,18 @@ counters! {
     resp_refused_draining,
     /// Commands of Redis clients refused because their reply would have been too large: `resp.output_bytes_max`.
     resp_output_bytes_max_hit,
+    /// Transactions of Redis clients refused: `transaction_size_max`.
+    resp_transaction_size_max_hit,
+    /// `KEYS` commands refused: `keys_listed_max`.
+    resp_keys_listed_max_hit,
+    /// Keys that sessions of Redis clients forgot: `session_keys_max`.
+    resp_session_keys_max_hit,
+    /// Changes refused: `change_commands_max`.
+    change_commands_max_hit,
+    /// Values that a change did not return: `change_result_bytes_max`.
+    change_result_bytes_max_hit,
+    /// Commands such as `APPEND` that failed because the value would have grown beyond `value_bytes_max`.
+    changes_too_large,
     /// Connections of Redis clients closed because they read none of their replies for `resp.write_timeout`.
     resp_write_timeout_hit,
     /// Connections of Redis clients closed because a command was not complete in time: `resp.command_timeout`.

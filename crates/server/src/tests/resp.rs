@@ -1,7 +1,9 @@
 //! Redis clients over real sockets.
 
+mod atomic;
 mod bounds;
 mod pipelines;
+mod siblings;
 
 use std::fmt::Write as _;
 use std::io::{Read, Write};

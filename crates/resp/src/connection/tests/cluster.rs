@@ -114,17 +114,17 @@ fn all_nodes_together_return_each_key_once_also_while_a_node_is_down() {
         client.call(&format!("SET {key} v"));
     }
     assert_eq!(scanned(&mut client, &[1, 2, 3]), keys);
-    let counted = |client: &mut TestClient, nodes: &[u32]| -> Vec<String> {
+    let counted = |client: &mut TestClient, nodes: &[u32]| -> u64 {
         let counts = nodes.iter().map(|node| {
             client.goes_to(*node);
-            client.call("DBSIZE")
+            client.call("DBSIZE")[1..].trim().parse::<u64>().unwrap()
         });
-        counts.collect()
+        counts.sum()
     };
-    assert_eq!(counted(&mut client, &[1, 2, 3]), [":100\r\n", ":99\r\n", ":99\r\n"], "estimates");
+    assert_eq!(counted(&mut client, &[1, 2, 3]), 300);
     client.down = vec![NodeId(2)];
     assert_eq!(scanned(&mut client, &[1, 3]), keys);
-    assert_eq!(counted(&mut client, &[1, 3]), [":100\r\n", ":199\r\n"]);
+    assert_eq!(counted(&mut client, &[1, 3]), 300);
     client.down = vec![NodeId(1), NodeId(3)];
     assert_eq!(scanned(&mut client, &[2]), keys);
     assert!(client.call("INFO keyspace").contains("db0:keys=300,expires=0\r\n"));

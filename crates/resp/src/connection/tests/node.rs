@@ -210,7 +210,18 @@ impl TestClient {
     pub fn answer(&mut self, at: usize) {
         let ask = self.waiting.remove(at).unwrap();
         let body = self.executed(ask.body);
-        let response = Response { number: ask.number, body, receipt: None };
+        self.respond(ask.number, body);
+    }
+
+    /// Answers the oldest request with `body`, and returns the request.
+    pub fn answer_with(&mut self, body: ResponseBody) -> RequestBody {
+        let ask = self.waiting.pop_front().unwrap();
+        self.respond(ask.number, body);
+        ask.body
+    }
+
+    fn respond(&mut self, number: u64, body: ResponseBody) {
+        let response = Response { number, body, receipt: None };
         let mut effects = Effects::default();
         self.connection.on_response(self.then(), response, &mut effects);
         self.take(effects);
@@ -220,6 +231,9 @@ impl TestClient {
         self.asked += effects.asks.len() as u64;
         self.waiting.extend(effects.asks);
         self.counts.refused += effects.counts.refused;
+        self.counts.transactions_too_large += effects.counts.transactions_too_large;
+        self.counts.too_many_keys += effects.counts.too_many_keys;
+        self.counts.session_keys_forgotten += effects.counts.session_keys_forgotten;
         self.counts.overdue += effects.counts.overdue;
         self.counts.replies_too_large += effects.counts.replies_too_large;
         self.counts.cross_protocol += effects.counts.cross_protocol;
@@ -275,6 +289,9 @@ impl TestClient {
             RequestBody::Status => ResponseBody::Status(Box::new(self.status())),
             other @ (RequestBody::Ring
             | RequestBody::Repair { .. }
+            | RequestBody::Change { .. }
+            | RequestBody::CausalGet { .. }
+            | RequestBody::CausalWrite { .. }
             | RequestBody::Outline { .. }
             | RequestBody::Admin(_)) => {
                 panic!("unexpected request: {other:?}")

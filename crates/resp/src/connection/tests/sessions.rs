@@ -1,6 +1,4 @@
-//! Authentication, settings, transactions and `WAIT`.
-
-use std::time::Duration;
+//! Authentication, settings and `WAIT`.
 
 use super::node::TestClient;
 use crate::Limits;
@@ -78,45 +76,6 @@ fn handshakes_of_client_libraries_are_accepted() {
 }
 
 #[test]
-fn a_connection_pooled_after_a_refused_multi_is_closed_by_the_first_command_a_second_later() {
-    let mut client = TestClient::new();
-    assert!(client.call("MULTI").starts_with("-ERR MULTI is not offered"));
-    assert!(client.call("SET k v").contains("End the transaction with EXEC, DISCARD or RESET"));
-    assert!(
-        client.call("MULTI").starts_with("-ERR MULTI is not offered"),
-        "which does not restart the timeout"
-    );
-    client.passed = Duration::from_secs(1);
-    let said = client.call("SET k v\r\nSET k w");
-    assert!(said.starts_with("-ERR SET was not executed") && said.ends_with("connect again.\r\n"), "{said}");
-    assert_eq!(said.lines().count(), 1, "what comes behind it is not heard: {said}");
-    assert!(client.connection.is_over());
-    client.reconnect();
-    assert_eq!(client.call("GET k"), "$-1\r\n", "nothing was written");
-}
-
-#[test]
-fn commands_after_a_refused_multi_are_not_executed_until_it_ends() {
-    let mut client = TestClient::new();
-    let said = client.call("MULTI\r\nSET k v\r\nNOSUCH\r\nPING\r\nEXEC\r\nGET k");
-    let replies: Vec<&str> = said.lines().collect();
-    assert!(replies[0].starts_with("-ERR MULTI is not offered"), "{said}");
-    for (reply, name) in replies[1..4].iter().zip(["SET", "NOSUCH", "PING"]) {
-        assert!(
-            reply.starts_with(&format!("-ERR {name} was not executed: it follows a refused MULTI")),
-            "{said}"
-        );
-    }
-    assert!(replies[4].starts_with("-EXECABORT Transaction discarded"), "{said}");
-    assert_eq!(&replies[5..], ["$-1"], "the end is the end, and nothing was written");
-    assert!(client.call("MULTI\r\nSET k v\r\nDISCARD\r\nGET k").ends_with("+OK\r\n$-1\r\n"));
-    assert!(client.call("MULTI\r\nMULTI\r\nSET k v\r\nRESET\r\nGET k").ends_with("+RESET\r\n$-1\r\n"));
-    assert!(client.call("EXEC").starts_with("-ERR EXEC is not offered"), "there is no transaction");
-    assert!(client.call("MULTI\r\nQUIT\r\nSET k v").ends_with("+OK\r\n"));
-    assert!(client.connection.is_over());
-}
-
-#[test]
 fn a_browser_is_cut_off_before_anything_of_its_page_is_executed() {
     for said in [
         "POST / HTTP/1.1\r\n\r\nSET k v",
@@ -126,7 +85,7 @@ fn a_browser_is_cut_off_before_anything_of_its_page_is_executed() {
         for password in [None, Some("secret")] {
             let mut client = TestClient::with(Limits::default(), password);
             let reply = client.call(said);
-            assert!(!reply.contains("OK") && client.connection.is_over(), "{said}: {reply}");
+            assert!(!reply.contains("QUEUED") && client.connection.is_over(), "{said}: {reply}");
             assert_eq!((client.asked, client.counts.cross_protocol), (0, 1), "{said}");
         }
     }

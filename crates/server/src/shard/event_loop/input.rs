@@ -384,6 +384,9 @@ fn owner(body: &RequestBody, state: &NodeState) -> Owner {
         | RequestBody::Put { key, .. }
         | RequestBody::Delete { key, .. }
         | RequestBody::Expire { key, .. }
+        | RequestBody::Change { key, .. }
+        | RequestBody::CausalGet { key, .. }
+        | RequestBody::CausalWrite { key, .. }
         | RequestBody::Explain { key, .. } => of_partition(Token::of(key, seed).partition()),
         RequestBody::Page { partition, .. } => of_partition(*partition),
         RequestBody::Outline { bucket, .. } => of_partition(bucket.partition),

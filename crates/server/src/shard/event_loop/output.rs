@@ -11,6 +11,7 @@ use tracing::{Span, error, info, warn};
 use crate::disk::hints::Commands;
 use crate::inbox::connection_id::ConnectionId;
 use crate::inbox::message::ShardMessage;
+use crate::shard::admission::count_limits;
 use crate::shard::event_loop::{SHARD_QUEUE_MAX, STATUS_REQUESTS_MAX, ShardLoop};
 use crate::shard::trace_log;
 
@@ -138,6 +139,7 @@ impl ShardLoop {
 
     /// Sends a response to a connection of this shard.
     pub(super) fn respond_here(&mut self, origin: Origin, response: Response) {
+        count_limits(&response.body, &self.state.counters);
         self.meter.answered(self.now.mono, &origin, &response.body);
         let connection = ConnectionId(origin.connection);
         if connection.is_http() {

@@ -30,6 +30,7 @@ fn derived(listener: &Settings, state: &NodeState, active: &ActiveTopology) -> S
     let (mut settings, members) = (listener.clone(), active.topology.members());
     settings.about.names = members.iter().map(|member| (member.node, member.name.clone())).collect();
     if let Some(keyspace) = active.topology.keyspace(listener.keyspace) {
+        settings.about.has_siblings = keyspace.policy().has_siblings();
         settings.about.replicas = keyspace.goal(PartitionId(0)).len();
         settings.about.partitions_held =
             PartitionId::all().filter(|at| keyspace.is_held_by(*at, state.identity.node)).count();

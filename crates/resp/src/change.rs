@@ -1,0 +1,99 @@
+//! A change: one Redis command or a transaction, run atomically on one key.
+//!
+//! Invariants:
+//! - after an unknown outcome it is sent once more with its id, so it is made at most once;
+//! - if that fails too, the outcome stays unknown, whatever the second failure says.
+
+mod bits;
+mod statement;
+
+use quorate_types::{Refusal, Version, WriteOutcome};
+use quorate_wire::{Command, CommandResult, ResponseBody};
+
+pub(crate) use self::statement::Statement;
+use crate::encode::Writer;
+use crate::outcome;
+
+/// See the module.
+#[derive(Debug)]
+pub(crate) struct Change {
+    statements: Vec<Statement>,
+    is_transaction: bool,
+    /// The first response, if it was sent again.
+    unknown: Option<ResponseBody>,
+}
+
+impl Change {
+    pub(crate) fn single(statement: Statement) -> Change {
+        Change { statements: vec![statement], is_transaction: false, unknown: None }
+    }
+
+    pub(crate) fn transaction(statements: Vec<Statement>) -> Change {
+        Change { statements, is_transaction: true, unknown: None }
+    }
+
+    pub(crate) fn commands(&self) -> impl Iterator<Item = &Command> {
+        self.statements.iter().flat_map(|statement| &statement.commands)
+    }
+
+    /// Returns the id with which to send it again, or else makes `body` the final response.
+    pub(crate) fn on_response(&mut self, body: &mut ResponseBody) -> Option<Version> {
+        match (&mut *body, self.unknown.take()) {
+            (ResponseBody::Changed(changed), _) if changed.is_repeated => {
+                changed.results = self.repeated_results(changed.results.pop()).unwrap_or_default();
+            }
+            (ResponseBody::Write(WriteOutcome::Indeterminate { version, .. }), None) => {
+                let id = *version;
+                self.unknown = Some(body.clone());
+                return id;
+            }
+            (ResponseBody::Changed(_), _) | (_, None) => {}
+            (_, Some(unknown)) => *body = unknown,
+        }
+        None
+    }
+
+    /// The results, if they follow from the first `integer` among them and from the fact that it wrote.
+    fn repeated_results(&self, integer: Option<CommandResult>) -> Option<Vec<CommandResult>> {
+        match self.commands().collect::<Vec<_>>()[..] {
+            [Command::Set { .. } | Command::Delete(_) | Command::Expire(_) | Command::ExpireIf(..)] => {
+                Some(vec![CommandResult::Done])
+            }
+            [_] => Some(vec![integer?]),
+            [Command::Increment(_), Command::Expire(_)] => Some(vec![integer?, CommandResult::Done]),
+            _ => None,
+        }
+    }
+
+    /// The error, if that is the whole reply.
+    pub(crate) fn error(&self, body: &ResponseBody) -> Option<String> {
+        match body {
+            ResponseBody::Changed(changed) if changed.results.len() != self.commands().count() => Some(
+                "NORESULT the command was applied, but its result was lost; do not repeat it, read the key"
+                    .into(),
+            ),
+            ResponseBody::Changed(_) if self.is_transaction => None,
+            ResponseBody::Changed(changed) => statement::error(&changed.results),
+            ResponseBody::Write(WriteOutcome::Indeterminate { required, .. }) => Some(format!(
+                "WRITETIMEOUT needed={required}: too few replicas acknowledged in time; the command may be applied, at most \
+                 once: read the key before repeating it"
+            )),
+            ResponseBody::Write(WriteOutcome::Rejected {
+                reason: Refusal::NewestUnknown { answered, required },
+            }) => Some(format!(
+                "TRYAGAIN {answered} of {required} replicas answered in time: nothing was written"
+            )),
+            other => outcome::error(other),
+        }
+    }
+
+    /// Writes the reply at time `wall_ms`, from a result for each command.
+    pub(crate) fn reply(&self, mut results: &[CommandResult], wall_ms: u64, w: &mut Writer<'_>) {
+        if self.is_transaction {
+            w.array(self.statements.len());
+        }
+        for statement in &self.statements {
+            statement.reply(results.split_off(..statement.commands.len()).unwrap_or_default(), wall_ms, w);
+        }
+    }
+}
