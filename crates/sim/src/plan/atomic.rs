@@ -1,8 +1,10 @@
 //! Random conditional writes and increments, with the reads and puts that race with them.
 
+use std::ops::RangeFrom;
+
 use quorate_types::Level;
 
-use super::{Action, ClientRequest, Fault, Plan, RequestKind, Step};
+use super::{Action, ClientRequest, Fault, Plan, RequestKind, Step, Weather};
 use crate::cuts::Cut;
 use crate::random::{Stream, pick};
 
@@ -16,11 +18,14 @@ pub(super) fn requests(draw: &mut Stream, plan: &mut Plan) {
     if !draw.one_in(3) || plan.converges_by_hints() && draw.one_in(2) {
         return;
     }
-    let mut ids = IDS..;
+    let (mut ids, is_reordered) = (IDS.., draw.one_in(2));
+    for _ in 0..4 {
+        overtaken_puts(draw, plan, &mut ids);
+    }
     for burst in 0..=plan.run_ms.isqrt() / 3 {
         let kinds: &[RequestKind] = match draw.below(4) {
             _ if burst == 0 => &[Increment],
-            0 => &[Increment, Increment, Get],
+            0 => &[Increment, Get, Get, Get],
             1 => &[Create, Create, Update, Swap, DeleteIfExists, Get],
             2 => &[Increment, Increment, PUT, Get],
             _ => &[Increment, Create, Swap, PUT, Delete, Get, Get],
@@ -29,13 +34,12 @@ pub(super) fn requests(draw: &mut Stream, plan: &mut Plan) {
             if burst == 0 { (200, 500) } else { (6 + draw.below(10), pick(draw, &[2, 20, 150, 600])) };
         let (from_ms, space) =
             (draw.below(plan.run_ms), draw.below(plan.cluster.keyspaces.len() as u64) as usize);
-        for _ in 0..draw.below(4) {
-            let (from, to, ms) = (plan.random_node(draw), plan.random_node(draw), 1 + draw.below(within_ms));
-            let cut = Fault::Cut { ways: Cut::OneWay { from, to }, ms, flap_ms: 0 };
-            plan.add_fault(
-                from_ms + draw.below(within_ms),
-                if draw.one_in(2) { cut } else { Fault::Clog { from, to, ms } },
-            );
+        if is_reordered {
+            let weather =
+                Weather { reordering: 300_000, reorder_by_us: 500 * within_ms, ..Weather::default() };
+            plan.add_fault(from_ms, Fault::Weather(weather));
+        } else {
+            block_links(draw, plan, from_ms, within_ms);
         }
         for id in ids.by_ref().take(count as usize) {
             // Some come after the chain or the tombstone is purged.
@@ -55,6 +59,35 @@ pub(super) fn requests(draw: &mut Stream, plan: &mut Plan) {
                 at_ms,
                 action: Action::Ask(ClientRequest { client: 14, space, retry_by, time_left_ms, ..request }),
             });
+        }
+    }
+}
+
+/// Cuts or clogs a few links during a burst.
+fn block_links(draw: &mut Stream, plan: &mut Plan, from_ms: u64, within_ms: u64) {
+    for _ in 0..draw.below(4) {
+        let (from, to, ms) = (plan.random_node(draw), plan.random_node(draw), 1 + draw.below(within_ms));
+        let cut = Fault::Cut { ways: Cut::OneWay { from, to }, ms, flap_ms: 0 };
+        let fault = if draw.one_in(2) { cut } else { Fault::Clog { from, to, ms } };
+        plan.add_fault(from_ms + draw.below(within_ms), fault);
+    }
+}
+
+/// Puts through a node with slow links. Between their two phases, another node increments their keys.
+fn overtaken_puts(draw: &mut Stream, plan: &mut Plan, ids: &mut RangeFrom<u64>) {
+    let (at_ms, slow) = (draw.below(plan.run_ms), plan.random_node(draw));
+    let other = 1 + slow % plan.cluster.nodes;
+    for to in 1..=plan.cluster.nodes {
+        let link = |weather| Fault::Link { from: slow, to, weather };
+        plan.add_fault(at_ms, link(Weather { least_us: 150_000, ..Weather::default() }));
+        plan.add_fault(at_ms + 400, link(Weather::default()));
+    }
+    for _ in 0..2 {
+        let key = format!("overtaken-{}", ids.start - IDS);
+        let requests = [(1, slow, PUT), (170, other, RequestKind::Increment)];
+        for ((after_ms, by, what), id) in requests.into_iter().zip(&mut *ids) {
+            let request = ClientRequest::new(id, by, key.clone(), Level::Linearizable, what);
+            plan.steps.push(Step { at_ms: at_ms + after_ms, action: Action::Ask(request) });
         }
     }
 }

@@ -15,6 +15,8 @@ use crate::history::{Event, NodeEventKind, StateTime};
 
 /// Longest virtual time until nothing is in flight after the last request.
 const IDLE_MAX: Duration = Duration::from_secs(30);
+/// Longest virtual time until a new disk has all its copies, with the smallest limits that plans have.
+const CATCH_UP_MAX: Duration = Duration::from_mins(1);
 
 impl Run<'_> {
     /// All checks. Their order matters, because some change the data that later ones look at.
@@ -67,8 +69,14 @@ impl Run<'_> {
             return;
         }
         let rounds_ms = 2 * tuning.repair_interval_ms + tuning.purge_delay_ms + 10_000;
-        let begun = self.cluster.now().mono;
+        let mut begun = self.cluster.now().mono;
+        let caught_up_by = begun + CATCH_UP_MAX;
         while !self.cluster.converged() {
+            // Incomplete copies take no part in rounds.
+            let is_behind = |k| self.cluster.is_up(k) && !self.cluster.active_topology(k).behind.is_empty();
+            if (1..=self.plan.cluster.nodes).any(is_behind) {
+                begun = self.cluster.now().mono.min(caught_up_by);
+            }
             if self.cluster.now().mono >= begun + Duration::from_millis(rounds_ms) {
                 let what = format!("copies still differ after {rounds_ms} ms without faults");
                 return self.violation(None, what);

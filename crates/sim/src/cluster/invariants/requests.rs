@@ -1,11 +1,14 @@
-//! T2 and T5: which replicas may answer a read, and which must have an acknowledged write.
+//! T2 and T5: which replicas may answer a read, and which must have an acknowledged write or the result of a
+//! LINEARIZABLE read.
 
 use std::collections::{BTreeMap, BTreeSet};
 
 use bytes::Bytes;
 use quorate_coordinator::Origin;
 use quorate_node::{LinkId, Placement, Topology};
-use quorate_types::{BucketId, DiskId, KeyspaceId, Level, NodeId, PartitionId, Version, WriteOutcome};
+use quorate_types::{
+    BucketId, DiskId, KeyspaceId, Level, NodeId, PartitionId, ReadOutcome, Version, WriteOutcome,
+};
 use quorate_wire::{PageResult, PeerMessage, ReadResult, Request, RequestBody, Response, ResponseBody};
 
 use super::ReadId;
@@ -22,7 +25,7 @@ pub(super) struct Requests {
     outdated: BTreeMap<ReadId, PartitionId>,
     /// Reads that arrived at an incomplete copy, of requests that do not ask every replica.
     too_early: BTreeMap<ReadId, PartitionId>,
-    /// Clients' writes by session and number; `None` once answered.
+    /// Clients' writes and LINEARIZABLE reads by session and number; `None` once answered.
     writes: BTreeMap<(u64, u64), Option<Write>>,
     /// The newest version of each key that each node has logged.
     logged: BTreeMap<(KeyspaceId, Bytes), BTreeMap<NodeId, Version>>,
@@ -33,7 +36,8 @@ pub(super) struct Requests {
 impl Cluster {
     pub(in crate::cluster) fn note_request(&mut self, session: u64, request: &Request) {
         if let RequestBody::Put { keyspace, key, level: Some(level), .. }
-        | RequestBody::Delete { keyspace, key, level: Some(level), .. } = &request.body
+        | RequestBody::Delete { keyspace, key, level: Some(level), .. }
+        | RequestBody::Get { keyspace, key, level: Some(level @ Level::Linearizable) } = &request.body
         {
             let write = self.invariants.requests.writes.entry((session, request.number));
             write.or_insert_with(|| Some((*keyspace, key.clone(), *level)));
@@ -66,14 +70,19 @@ impl Cluster {
     pub(super) fn check_answer(&mut self, by: ShardId, epoch: u64, origin: &Origin, response: &Response) {
         let write = self.invariants.requests.writes.get_mut(&(origin.session.0, origin.number));
         let Some((keyspace, key, level)) = write.and_then(Option::take) else { return };
-        let ResponseBody::Write(WriteOutcome::Written { version, .. }) = response.body else { return };
+        let (version, is_read) = match &response.body {
+            ResponseBody::Write(WriteOutcome::Written { version, .. }) => (*version, false),
+            ResponseBody::Read(ReadOutcome::Found { record }) => (record.version, true),
+            _ => return,
+        };
         let partition = self.partition_of(&key);
         let Requests { logged, sent_in, .. } = &self.invariants.requests;
         let logged = logged.get(&(keyspace, key.clone()));
         let is_met = |keyspace: Placement<'_>| {
             // An acknowledgement from before the partition changed may be that of a lost disk.
             let is_current = |node: NodeId| {
-                node == node_id(by.0)
+                is_read
+                    || node == node_id(by.0)
                     || sent_in.get(&(by.0, key.clone(), node)) >= Some(&keyspace.changed(partition))
             };
             let has_it = |node: &&NodeId| {
