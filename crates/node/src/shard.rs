@@ -88,7 +88,7 @@ pub struct Shard {
     hints: Hints,
     promises: promises::Promises,
     siblings: siblings::SiblingWrites,
-purges: Purges,
+    purges: Purges,
     repair: Repair,
     transfers: Transfers,
     handover: Handover,
@@ -195,7 +195,7 @@ impl Shard {
             },
             promises: promises::Promises::default(),
             siblings: siblings::SiblingWrites::new(&config),
-purges: Purges::new(store.seals().map(|mark| mark.through).max().unwrap_or_default()),
+            purges: Purges::new(store.seals().map(|mark| mark.through).max().unwrap_or_default()),
             transfers: Transfers::default(),
             handover: Handover::default(),
             repair: Repair::new(config.node, config.repair),
@@ -273,7 +273,7 @@ purges: Purges::new(store.seals().map(|mark| mark.through).max().unwrap_or_defau
         self.continue_truncations(now, out);
         self.continue_agreement(now, out);
         self.poll_promises(now, out);
-self.issue_unanswered_dots(now, out);
+        self.issue_unanswered_dots(now, out);
         // These may have released pages that were held back, or begun changes.
         self.carry_out(now, out);
         self.answer_reads(now, out);
@@ -284,6 +284,9 @@ self.issue_unanswered_dots(now, out);
         self.report_progress(now, out);
         self.poll_purges(now, out);
         self.reserve_stamps(now, out);
+        // That may have refused writes which the coordinator answers.
+        self.carry_out(now, out);
+        self.answer_reads(now, out);
         self.flush_links(now, out);
         self.traces.take_finished(out);
     }
@@ -305,7 +308,7 @@ self.issue_unanswered_dots(now, out);
             self.next_agreement(),
             hints,
             self.next_promise(),
-self.siblings.unanswered.first().map(|_| Mono(0)),
+            self.siblings.unanswered.first().map(|_| Mono(0)),
             self.next_purge(),
             self.next_repair(),
             self.next_transfer(),
@@ -334,7 +337,8 @@ self.siblings.unanswered.first().map(|_| Mono(0)),
     /// Whether the shard is draining and has no client request and no unsaved hint in flight; with
     /// [`Drain::All`], no log record either.
     pub fn quiescent(&self) -> bool {
-        let clients_idle = self.clients.parked.is_empty() && self.siblings.waiting.is_empty()
+        let clients_idle = self.clients.parked.is_empty()
+            && self.siblings.waiting.is_empty()
             && self.coordinator.in_flight().is_idle()
             && self.truncations.len() == 0
             && self.hints.pending == 0;
@@ -398,10 +402,10 @@ self.siblings.unanswered.first().map(|_| Mono(0)),
             // The coordinator has its own deadline; the others have none.
             for read in link.expire(now.mono, &mut settled) {
                 match read.kind {
-ReadKind::Repair(ticket) => self.repair.machine.on_unanswered(ticket),
-ReadKind::Dot(number) => self.siblings.unanswered.push(number),
-_ => {}
-}
+                    ReadKind::Repair(ticket) => self.repair.machine.on_unanswered(ticket),
+                    ReadKind::Dot(number) => self.siblings.unanswered.push(number),
+                    _ => {}
+                }
             }
             lost.extend(settled.drain(..).map(|write| (link.node(), write)));
         }
@@ -415,7 +419,7 @@ _ => {}
         }
         self.clients.sessions.on_tick(now.mono);
         self.measure_load(now.mono);
-self.expire_dots(now);
+        self.expire_dots(now);
         self.clear_recreated(out);
         self.topology.is_report_due = true;
     }

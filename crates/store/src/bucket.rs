@@ -7,7 +7,9 @@
 //! - order (by token, then key) is made when asked for, never kept.
 
 use hashbrown::HashTable;
-use quorate_types::{Record, Siblings, Merge, PageStart, RecordRef, Timestamp, Token, TruncationMark, mutant};
+use quorate_types::{
+    Merge, PageStart, Record, RecordRef, Siblings, Timestamp, Token, TruncationMark, mutant,
+};
 
 use crate::digest::{BucketDigest, KeyDigest, record_digest};
 use crate::due::{self, Cells};
@@ -66,12 +68,17 @@ impl Counts {
     }
 
     fn count(&mut self, record: RecordRef<'_>) -> &mut u64 {
-        if record.value.is_some() { &mut self.totals.keys } else { &mut self.totals.tombstones }
+        if has_value(record) { &mut self.totals.keys } else { &mut self.totals.tombstones }
     }
 }
 
+/// Deleted siblings count as a tombstone, though their context is stored as a value.
+fn has_value(record: RecordRef<'_>) -> bool {
+    record.value.is_some() && !(record.expiry.at_ms == Some(0) && record.has_siblings())
+}
+
 fn expires(record: RecordRef<'_>) -> bool {
-    record.value.is_some() && record.expiry.at_ms.is_some()
+    has_value(record) && record.expiry.at_ms.is_some()
 }
 
 fn bytes_of(key: &[u8], record: RecordRef<'_>) -> u64 {
@@ -139,13 +146,17 @@ impl Bucket {
         };
         let packed = records.get(*slot);
         let (held, held_len) = (packed::record_of(packed), packed.len());
-        let siblings = (held.has_siblings() || incoming.has_siblings()).then(|| Siblings::merged(held, incoming));
-let (mut merged, mut incoming) = (held, incoming);
-let mut merge = match &siblings {
-None => merged.merge(incoming),
-Some(all) if all.view() == held => Merge::Unchanged,
-Some(all) => { (merged, incoming) = (all.view(), all.view()); Merge::Changed }
-};
+        let siblings =
+            (held.has_siblings() || incoming.has_siblings()).then(|| Siblings::merged(held, incoming));
+        let (mut merged, mut incoming) = (held, incoming);
+        let mut merge = match &siblings {
+            None => merged.merge(incoming),
+            Some(all) if all.view() == held => Merge::Unchanged,
+            Some(all) => {
+                (merged, incoming) = (all.view(), all.view());
+                Merge::Changed
+            }
+        };
         mutant!(OverwrittenUncompared => (merged, merge) = (incoming, Merge::Changed));
         if merge == Merge::Unchanged {
             return (Merge::Unchanged, None);
@@ -271,8 +282,8 @@ Some(all) => { (merged, incoming) = (all.view(), all.view()); Merge::Changed }
                 return false;
             };
             let siblings = mark.over_siblings(left);
-let left = siblings.as_ref().map_or(left, Record::view);
-self.digest.add(summand(KeyDigest::of(key), left));
+            let left = siblings.as_ref().map_or(left, Record::view);
+            self.digest.add(summand(KeyDigest::of(key), left));
             counts.add(key, left);
             self.due = self.due.min(left.dead_from().unwrap_or(due::NEVER));
             if left != record {

@@ -102,6 +102,8 @@ fn without_a_context_a_put_adds_a_get_returns_the_newest_and_a_delete_removes_al
     let version = version_of(&cluster.delete(3, "k", Level::All));
     assert_eq!(cluster.get(0, "k", Level::One), ReadOutcome::Deleted { version });
     assert_eq!(cluster.scan(0, Level::One), [""; 0]);
+    let totals = cluster.shards(cluster.replicas("k")[0]).flat_map(|shard| shard.store().stats());
+    assert_eq!(totals.map(|(_, it)| (it.keys, it.tombstones)).max(), Some((0, 1)));
     cluster.put(1, "k", "c", Level::All);
     ask(
         &mut cluster,

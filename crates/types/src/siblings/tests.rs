@@ -14,7 +14,12 @@ fn put(node: u32, (after, at): (u64, u64), seen: Option<&Record>) -> Record {
     let range = DotRange { actor, after: Timestamp(after), through: Timestamp(at), counter: at };
     let mut context = seen.map(context_of).unwrap_or_default();
     context.extend([range]);
-    let sibling = Sibling { version: version(at), dot: range.last(), value: at.to_string().into(), expires_at_ms: None };
+    let sibling = Sibling {
+        version: version(at),
+        dot: range.last(),
+        value: at.to_string().into(),
+        expires_at_ms: None,
+    };
     Siblings { values: vec![sibling], context }.into_record(version(at))
 }
 
@@ -64,11 +69,11 @@ fn the_context_is_bounded_and_keeps_the_dots_of_values() {
     let (mut held, mut last) = (put(1, (0, 1), None), None);
     for at in 2..200 {
         let write = put(at as u32, (0, at), last.as_ref());
-held.merge(&write);
-last = Some(write);
+        held.merge(&write);
+        last = Some(write);
     }
     assert_eq!((values(&held), context_of(&held).ranges().len()), (vec![199, 1], PAST_RANGES_MAX + 2));
-    assert!(context_of(&held).covers(&context_of(&last.unwrap()), Timestamp(0)));
+    assert!(context_of(&held).covers(&context_of(&last.unwrap()), context_of(&held).pruned()));
     assert_eq!(values(&put(1, (1, 200), Some(&held)).merged(&held)), [200]);
 }
 
@@ -94,7 +99,8 @@ fn a_context_as_text_belongs_to_one_key_and_is_refused_if_cut_or_changed() {
     context.set_key(KeyspaceId(1), b"a");
     let text = context.to_string();
     assert_eq!(text.parse().as_ref(), Ok(&context));
-    let suits = [(1, b"a"), (1, b"b"), (2, b"a")].map(|(keyspace, key)| context.is_of(KeyspaceId(keyspace), key));
+    let suits =
+        [(1, b"a"), (1, b"b"), (2, b"a")].map(|(keyspace, key)| context.is_of(KeyspaceId(keyspace), key));
     assert_eq!(suits, [true, false, false]);
     for at in 0..text.len() {
         let other = if &text[at..=at] == "A" { "B" } else { "A" };

@@ -23,7 +23,10 @@ pub fn requests() -> Vec<Request> {
         Change::Undo,
         Change::Force(vec![name()]),
         Change::MarkAbsent(name()),
-        Change::CreateKeyspace { name: name(), settings: KeyspaceSettings::between(None, protected) },
+        Change::CreateKeyspace {
+            name: name(),
+            settings: KeyspaceSettings { conflict: None, ..KeyspaceSettings::between(None, protected) },
+        },
         Change::AlterKeyspace { name: name(), settings: KeyspaceSettings::between(Some(protected), sloppy) },
         Change::DropKeyspace { name: name(), is_forced: true },
     ];
