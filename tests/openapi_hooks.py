@@ -45,6 +45,7 @@ def before_call(ctx, case, kwargs):
         case.headers["Accept"] = "text/html"
     if case.path == "/dashboard/{name}":
         case.path_parameters["name"] = "style.css"
+    case.query.pop("create", None)  # Most keys exist already.
     if "ttl" in case.query:
         case.query.pop("expires-at-ms", None)
     if case.path.startswith("/api/v1/store") or case.path == "/api/v1/explain":

@@ -266,18 +266,19 @@ fn a_cluster_that_speaks_protocol_2_is_upgraded_under_load_and_grows() {
     });
 }
 
-/// `PROTOCOL_4_REPLICA` may name an older build.
+/// `OLDER_REPLICA` may name a build with protocol 4: `protocol_max` has no effect in a founded cluster.
 #[test]
 fn changes_are_refused_until_all_nodes_speak_protocol_5() {
     let mut cluster = Cluster::prepare(&Spec::default());
-    let old = Launch {
-        program: std::env::var_os("PROTOCOL_4_REPLICA").map(Into::into),
-        environment: vec![("KV__CLUSTER__PROTOCOL_MAX".into(), "4".into())],
-        ..Launch::default()
+    let old = match std::env::var_os("OLDER_REPLICA") {
+        Some(path) => Launch { program: Some(path.into()), ..Launch::default() },
+        None => Launch {
+            environment: vec![("KV__CLUSTER__PROTOCOL_MAX".into(), "3".into())],
+            ..Launch::default()
+        },
     };
     (1..=NODES).for_each(|k| *cluster.launch(k) = old.clone());
     cluster.start_all();
-    cluster.await_that("the cluster is founded", || status_field(&cluster, "topology_epoch") == [2; NODES]);
     for k in 1..=NODES {
         assert_only_changes_are_refused(&cluster);
         assert_eq!(cluster.terminate(k), Some(0));
