@@ -301,6 +301,12 @@ pub fn sequence(peer: &Peer) -> impl Strategy<Value = Sequence> + use<> {
         options.extend(if kind.is_empty() { vec![] } else { vec!["TYPE", kind] });
         options.into_iter().map(str::to_owned).collect()
     });
-    (vec(step(peer), 1..40), any::<bool>(), proptest::option::weighted(0.1, scan), any::<bool>())
-        .prop_map(|(steps, pipelined, scan, quits)| Sequence { steps, pipelined, scan, quits })
+    (vec(step(peer), 1..40), any::<bool>(), proptest::option::weighted(0.1, scan), any::<bool>()).prop_map(
+        |(steps, pipelined, scan, quits)| {
+            // Redis 8 omits the reply to a failed authentication while earlier replies are unsent.
+            let authenticates =
+                steps.iter().any(|step| step.commands[0].0.iter().any(|word| word == b"AUTH"));
+            Sequence { steps, pipelined: pipelined && !authenticates, scan, quits }
+        },
+    )
 }

@@ -38,8 +38,8 @@ pub(crate) fn shard_config(
     config.clock.skew_warn = clock.clock_skew_warn;
     config.clock.ahead = clock.clock_ahead;
     config.limits.value_bytes_max = limits.value_bytes_max.0 as u32;
-    let fitting = (all.wal.segment_bytes.0.min(hints.hint_segment_bytes.0) as usize / 2)
-        .saturating_sub(KEY_BYTES_MAX + 2 * RECORD_OVERHEAD_BYTES);
+    let fitting =
+        (all.wal.segment_bytes.0 as usize / 2).saturating_sub(KEY_BYTES_MAX + 2 * RECORD_OVERHEAD_BYTES);
     config.limits.record_bytes_max = fitting.min(VALUE_BYTES_MAX);
     config.limits.peer_requests_max = limits.peer_requests_max.div_ceil(shards);
     config.limits.hints_pending_max = hints.hints_pending_max.div_ceil(shards) as u64;
