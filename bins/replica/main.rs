@@ -138,7 +138,7 @@ fn run(process: Process, args: &Args) -> Result<ExitCode, Failure> {
         None => Config::parse_with(if args.single { SINGLE_CONFIG } else { "" }, Path::new(""), &overlay),
     };
     let config = read().map_err(|e| Failure::config(&e))?;
-    if args.flags.bootstrap && config.has_member_list() && config.nodes.len() > 1 {
+    if args.flags.bootstrap && config.has_member_list() {
         return Err(Failure::usage(
             "--bootstrap is for a cluster without a list, and the configuration file lists its nodes"
                 .to_owned(),

@@ -74,6 +74,22 @@ fn an_edited_list_changes_nothing_and_the_log_has_the_commands() {
 }
 
 #[test]
+fn a_late_restart_or_a_removed_entry_does_not_undo_an_altered_keyspace() {
+    let mut cluster = listed(3);
+    cluster.edit_config(|text| text.replacen("read = \"QUORUM\"", "read = \"ALL\"\nprotect = true", 1));
+    cluster.change("keyspace alter default --read=ONE");
+    cluster.kill(1);
+    cluster.spawn(1);
+    cluster.await_log(1, "kvctl keyspace alter default --read=ALL");
+    cluster.edit_config(|text| {
+        text.split_inclusive("\n\n").filter(|part| !part.contains("[[keyspace]]")).collect()
+    });
+    cluster.kill(1);
+    cluster.spawn(1);
+    cluster.await_log(1, "--protect=false");
+}
+
+#[test]
 fn open_redis_connections_http_and_metrics_follow_the_topology() {
     let mut cluster = Cluster::prepare(&Spec {
         nodes: 1,

@@ -7,7 +7,9 @@
 use std::collections::{BTreeSet, VecDeque};
 
 use bytes::Bytes;
-use quorate_types::{Siblings, mutant, AsOf, BucketId, Cut, ListedKey, NodeId, PageStart, Record, Refusal, Timestamp};
+use quorate_types::{
+    AsOf, BucketId, Cut, ListedKey, NodeId, PageStart, Record, Refusal, Siblings, Timestamp, mutant,
+};
 use quorate_wire::{FullIf, Outline, Outlined, PageResult, ReadResult};
 
 use crate::effect::{Answer, Applied, PullScope, Request, Source};
@@ -195,10 +197,13 @@ impl Pull {
                 self.unpurged(replica, entries)
             }
             (Answer::Read(ReadResult::Record(record)), Some(key)) => {
-                let deleted = self.without_purged_siblings(replica, &key, record.as_ref()).map(|left| (key.clone(), left));
-let mut found = self.unpurged(replica, record.map(|record| (key, record)).into_iter().collect());
-found.extend(deleted);
-found
+                let deleted = self
+                    .without_purged_siblings(replica, &key, record.as_ref())
+                    .map(|left| (key.clone(), left));
+                let mut found =
+                    self.unpurged(replica, record.map(|record| (key, record)).into_iter().collect());
+                found.extend(deleted);
+                found
             }
             (Answer::Read(ReadResult::Digest(_)), Some(key)) => {
                 self.keys.push_back((key, FullIf::Always));
@@ -346,22 +351,32 @@ found
         self.keys.extend(entries.into_iter().filter(lacks).map(|listed| (listed.key, full)));
         // A restored older disk holds records that all others have purged since: these were deleted.
         let deletion = |key: &Bytes| match replica.siblings(bucket, key) {
-Some(_) => self.without_purged_siblings(replica, key, None),
-None => replica.newest(bucket, key).filter(|newest| newest.timestamp <= purged).map(Record::tombstone),
-};
-deleted.into_iter().filter_map(|key| deletion(&key).map(|record| (key, record))).collect()
-}
+            Some(_) => self.without_purged_siblings(replica, key, None),
+            None => {
+                replica.newest(bucket, key).filter(|newest| newest.timestamp <= purged).map(Record::tombstone)
+            }
+        };
+        deleted.into_iter().filter_map(|key| deletion(&key).map(|record| (key, record))).collect()
+    }
 
-/// The record of a restored disk without the siblings that a complete replica has deleted and purged, if it has any.
-fn without_purged_siblings(&self, replica: &dyn Replica, key: &[u8], theirs: Option<&Record>) -> Option<Record> {
-mutant!(PurgedSiblingsRestored => return None);
-if self.scope != PullScope::Everything(Source::Complete) { return None; }
-let held = replica.siblings(self.bucket, key)?;
-let (mut ours, theirs) = (Siblings::of(held.view()), theirs.map(|record| Siblings::of(record.view())).unwrap_or_default());
-let before = ours.values.len();
-ours.values.retain(|one| one.version.timestamp > self.purged || theirs.context.contains(one.dot));
-(ours.values.len() < before).then(|| ours.into_record(held.version))
-}
+    /// The record of a restored disk without the siblings that a complete replica has deleted and purged, if it has any.
+    fn without_purged_siblings(
+        &self,
+        replica: &dyn Replica,
+        key: &[u8],
+        theirs: Option<&Record>,
+    ) -> Option<Record> {
+        mutant!(PurgedSiblingsRestored => return None);
+        if self.scope != PullScope::Everything(Source::Complete) {
+            return None;
+        }
+        let held = replica.siblings(self.bucket, key)?;
+        let (mut ours, theirs) =
+            (Siblings::of(held.view()), theirs.map(|record| Siblings::of(record.view())).unwrap_or_default());
+        let before = ours.values.len();
+        ours.values.retain(|one| one.version.timestamp > self.purged || theirs.context.contains(one.dot));
+        (ours.values.len() < before).then(|| ours.into_record(held.version))
+    }
 }
 
 #[cfg(test)]

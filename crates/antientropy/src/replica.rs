@@ -1,7 +1,7 @@
 //! The shard's data, as anti-entropy reads it.
 
 use bytes::Bytes;
-use quorate_types::{Record, AsOf, BucketId, Cut, NodeId, PartitionId, Timestamp, Version};
+use quorate_types::{AsOf, BucketId, Cut, NodeId, PartitionId, Record, Timestamp, Version};
 
 /// A summary of a stored record.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -65,9 +65,11 @@ pub trait Replica {
     fn held(&self, bucket: BucketId, key: &[u8]) -> Option<HeldRecord>;
 
     /// The stored record of `key`, if it has siblings.
-fn siblings(&self, _bucket: BucketId, _key: &[u8]) -> Option<Record> { None }
+    fn siblings(&self, _bucket: BucketId, _key: &[u8]) -> Option<Record> {
+        None
+    }
 
-/// Up to when it is sealed: older writes that are not stored are refused as too late.
+    /// Up to when it is sealed: older writes that are not stored are refused as too late.
     fn sealed(&self, bucket: BucketId) -> Timestamp;
 
     /// Up to when it was purged.

@@ -42,7 +42,7 @@ pub(crate) struct Shared {
     pub(crate) behind: BTreeMap<NodeId, Mono>,
     /// The truncation mark of each keyspace, as far as known.
     pub(crate) truncated: BTreeMap<KeyspaceId, TruncationMark>,
-pub(crate) change_effects: VecDeque<ChangeEffect>,
+    pub(crate) change_effects: VecDeque<ChangeEffect>,
 }
 
 impl Shared {

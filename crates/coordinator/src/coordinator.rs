@@ -6,9 +6,9 @@ use std::sync::Arc;
 use bytes::Bytes;
 use quorate_membership::Topology;
 use quorate_ring::Ring;
-use quorate_types::{CausalContext, 
-    BucketId, KeyspaceId, Level, Mono, NodeId, Now, ReadOutcome, Refusal, TruncationMark, Version,
-    WriteOutcome, mutant,
+use quorate_types::{
+    BucketId, CausalContext, KeyspaceId, Level, Mono, NodeId, Now, ReadOutcome, Refusal, TruncationMark,
+    Version, WriteOutcome, mutant,
 };
 use quorate_wire::{ChainedRecord, PageOutcome, Promise, ReadResult, ResponseBody};
 
@@ -94,7 +94,8 @@ impl Coordinator {
             hedges: HedgeBudget::default(),
             latencies: Latencies::default(),
             behind: BTreeMap::new(),
-            truncated: BTreeMap::new(), change_effects: VecDeque::new(),
+            truncated: BTreeMap::new(),
+            change_effects: VecDeque::new(),
         };
         Coordinator {
             shared,
@@ -129,7 +130,8 @@ impl Coordinator {
         let withdrawn = reads.len() + pages.len() + queries.len();
         self.shared.load.unanswered -= withdrawn;
         self.shared.counters.requests_replanned += withdrawn as u64;
-        for (read, seen) in reads { self.start_causal_read(now, live, read, seen, out);
+        for (read, seen) in reads {
+            self.start_causal_read(now, live, read, seen, out);
         }
         for page in pages {
             self.start_page(now, live, page, out);
@@ -151,10 +153,12 @@ impl Coordinator {
     }
 
     /// The next action for a change. Any call may add some; they are carried out after its [`Effect`]s.
-#[inline]
-pub fn next_change_effect(&mut self) -> Option<ChangeEffect> { self.shared.change_effects.pop_front() }
+    #[inline]
+    pub fn next_change_effect(&mut self) -> Option<ChangeEffect> {
+        self.shared.change_effects.pop_front()
+    }
 
-/// A replica's answer to [`ChangeEffect::Propose`].
+    /// A replica's answer to [`ChangeEffect::Propose`].
     pub fn on_propose_reply(
         &mut self,
         now: Now,
@@ -236,14 +240,20 @@ pub fn next_change_effect(&mut self) -> Option<ChangeEffect> { self.shared.chang
     }
 
     /// Whether a write could start now. If not, it is answered as by [`Self::start_write`].
-pub fn admits_write(&mut self, now: Now, live: &impl Liveness, write: &UnstampedWrite, out: &mut Vec<Effect>) -> bool {
-let mut context = Context { now, shared: &mut self.shared, out };
-self.writes.evict_stragglers(&mut context, write.bytes());
-let planned = plan(&context, live, &PlanRequest::of_write(write));
-planned.map_err(|why| context.refuse_unserved(write.origin, why, declined_write)).is_ok()
-}
+    pub fn admits_write(
+        &mut self,
+        now: Now,
+        live: &impl Liveness,
+        write: &UnstampedWrite,
+        out: &mut Vec<Effect>,
+    ) -> bool {
+        let mut context = Context { now, shared: &mut self.shared, out };
+        self.writes.evict_stragglers(&mut context, write.bytes());
+        let planned = plan(&context, live, &PlanRequest::of_write(write));
+        planned.map_err(|why| context.refuse_unserved(write.origin, why, declined_write)).is_ok()
+    }
 
-/// The result of an [`Effect::Stamp`]: a version larger than `above` and than all that the clock issued before,
+    /// The result of an [`Effect::Stamp`]: a version larger than `above` and than all that the clock issued before,
     /// or the reason why there is none.
     pub fn on_stamp(
         &mut self,
@@ -264,12 +274,19 @@ planned.map_err(|why| context.refuse_unserved(write.origin, why, declined_write)
     ///
     /// Answered at once, with nothing sent: as [`Self::start_write`].
     pub fn start_read(&mut self, now: Now, live: &impl Liveness, read: ClientRead, out: &mut Vec<Effect>) {
-self.start_causal_read(now, live, read, None, out);
-}
+        self.start_causal_read(now, live, read, None, out);
+    }
 
-/// With a context, the read goes on until the replicas have what was `seen`, and is answered with all siblings.
-#[inline]
-pub fn start_causal_read(&mut self, now: Now, live: &impl Liveness, read: ClientRead, seen: Option<Box<CausalContext>>, out: &mut Vec<Effect>) {
+    /// With a context, the read goes on until the replicas have what was `seen`, and is answered with all siblings.
+    #[inline]
+    pub fn start_causal_read(
+        &mut self,
+        now: Now,
+        live: &impl Liveness,
+        read: ClientRead,
+        seen: Option<Box<CausalContext>>,
+        out: &mut Vec<Effect>,
+    ) {
         let request = PlanRequest {
             keyspace: read.keyspace,
             partition: read.token.partition(),

@@ -5,7 +5,7 @@
 //! - replicas that are down are not asked; they are shown as not alive and silent;
 //! - nothing is repaired, no value is fetched (except empty ones and siblings), and expiry is not judged.
 
-use quorate_types::{Siblings, Mono, NodeId, Version};
+use quorate_types::{Mono, NodeId, Siblings, Version};
 use quorate_wire::{CopyView, Explanation, FullIf, ReadDigest, ReadResult, ReplicaView, ResponseBody};
 
 use crate::context::Context;
@@ -40,8 +40,12 @@ impl Explains {
         let Some(task) = self.get_mut(slot) else { return };
         context.wake(deadline, slot);
         let keyspace = context.shared.topology.keyspace(task.request.keyspace);
-let full = if keyspace.is_some_and(|it| it.policy().has_siblings()) { FullIf::Always } else { FullIf::UpTo(0) };
-for member in task.tracker.waiting.iter() {
+        let full = if keyspace.is_some_and(|it| it.policy().has_siblings()) {
+            FullIf::Always
+        } else {
+            FullIf::UpTo(0)
+        };
+        for member in task.tracker.waiting.iter() {
             context.out.push(Effect::Read {
                 to: task.tracker.node(member),
                 handle: ReadHandle::from(slot),
@@ -141,12 +145,12 @@ fn copy_of(result: ReadResult) -> CopyView {
         ReadResult::Record(None) => return CopyView::Absent,
         ReadResult::Refused(reason) => return CopyView::Refused(reason),
         ReadResult::Record(Some(record)) if record.view().has_siblings() => {
-let Siblings { values, context } = Siblings::of(record.view());
-let values = values.iter().map(|one| (one.version, one.value.len() as u32)).collect();
-return CopyView::Siblings { version: record.version, values, clock: context.clock() };
-}
-ReadResult::Purged(held) => return copy_of(ReadResult::Record(held.0.record)),
-ReadResult::Record(Some(record)) => ReadDigest::of(&record),
+            let Siblings { values, context } = Siblings::of(record.view());
+            let values = values.iter().map(|one| (one.version, one.value.len() as u32)).collect();
+            return CopyView::Siblings { version: record.version, values, clock: context.clock() };
+        }
+        ReadResult::Purged(held) => return copy_of(ReadResult::Record(held.0.record)),
+        ReadResult::Record(Some(record)) => ReadDigest::of(&record),
         ReadResult::Chained(held) => return copy_of(ReadResult::Record(held.record)),
         ReadResult::Digest(digest) => digest,
     };
@@ -160,7 +164,9 @@ ReadResult::Record(Some(record)) => ReadDigest::of(&record),
 
 fn version_of(copy: &CopyView) -> Option<Version> {
     match copy {
-        CopyView::Present { version, .. } | CopyView::Siblings { version, .. } | CopyView::Tombstone { version } => Some(*version),
+        CopyView::Present { version, .. }
+        | CopyView::Siblings { version, .. }
+        | CopyView::Tombstone { version } => Some(*version),
         CopyView::Absent | CopyView::Refused(_) | CopyView::Silent => None,
     }
 }

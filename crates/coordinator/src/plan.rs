@@ -6,7 +6,7 @@ use quorate_types::{BucketId, KeyspaceId, KeyspacePolicy, Level, Mono, NodeId, P
 use crate::context::Context;
 use crate::quorum::Quorum;
 use crate::replicas::Members;
-use crate::request::{UnstampedWrite, ClientExplain, Liveness};
+use crate::request::{ClientExplain, Liveness, UnstampedWrite};
 
 #[derive(Clone, Copy, Debug)]
 pub(crate) enum Operation {
@@ -27,11 +27,11 @@ pub(crate) struct PlanRequest {
 }
 
 impl PlanRequest {
-pub(crate) fn of_write(write: &UnstampedWrite) -> PlanRequest {
-let UnstampedWrite { keyspace, token, level, deadline, .. } = *write;
-let (partition, bytes) = (token.partition(), write.bytes());
-PlanRequest { keyspace, partition, level, operation: Operation::Write, deadline, bytes }
-}
+    pub(crate) fn of_write(write: &UnstampedWrite) -> PlanRequest {
+        let UnstampedWrite { keyspace, token, level, deadline, .. } = *write;
+        let (partition, bytes) = (token.partition(), write.bytes());
+        PlanRequest { keyspace, partition, level, operation: Operation::Write, deadline, bytes }
+    }
 }
 
 /// The plan of an accepted request.
@@ -103,10 +103,11 @@ pub(crate) fn choose_replicas(
         Operation::Page => policy.page_level(),
     });
     level.required(policy.n)?;
-if level == Level::Linearizable && policy.has_siblings() {
-let what = "LINEARIZABLE and compare-and-set in a keyspace with siblings; use one with conflict = lww";
-return Err(Refusal::Unsupported { what: what.to_owned() });
-}
+    if level == Level::Linearizable && policy.has_siblings() {
+        let what =
+            "LINEARIZABLE and compare-and-set in a keyspace with siblings; use one with conflict = lww";
+        return Err(Refusal::Unsupported { what: what.to_owned() });
+    }
     let quorum = Quorum::new(keyspace.replica_sets(bucket.partition), level);
     let mut plan =
         Plan { bucket, policy, level, quorum, alive: context.shared.alive(live, &quorum.replicas) };

@@ -218,7 +218,7 @@ impl QueryTask {
             ReadResult::Record(record) => record.as_ref().map(Record::newest),
             ReadResult::Chained(held) => held.record.as_ref().map(Record::newest),
             ReadResult::Purged(held) => held.0.record.as_ref().map(Record::newest),
-ReadResult::Digest(digest) => Some(digest.newest()),
+            ReadResult::Digest(digest) => Some(digest.newest()),
             ReadResult::Refused(reason) => {
                 self.tracker.on_refusal(member, reason);
                 return true;

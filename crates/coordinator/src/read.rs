@@ -17,7 +17,9 @@
 //!
 //! Sources: Dynamo (SOSP 2007) §5; Dean and Barroso, The Tail at Scale (2013), for hedging.
 
-use quorate_types::{CausalContext, Sibling, Siblings, TruncationMark, BucketId, NodeId, ReadOutcome, Record};
+use quorate_types::{
+    BucketId, CausalContext, NodeId, ReadOutcome, Record, Sibling, Siblings, TruncationMark,
+};
 
 use self::task::ReadTask;
 use crate::context::Context;
@@ -50,8 +52,8 @@ pub(crate) fn read_outcome(newest: Option<Record>, wall_ms: u64) -> ReadOutcome 
 /// What a client that takes one value gets of a record with siblings: the newest, or a tombstone.
 #[cold]
 pub(crate) fn newest_sibling(record: &Record, wall_ms: u64, mark: Option<TruncationMark>) -> Record {
-let visible = Siblings::of(record.view()).visible(wall_ms, mark);
-visible.values.first().map_or(Record::tombstone(record.version), Sibling::to_record)
+    let visible = Siblings::of(record.view()).visible(wall_ms, mark);
+    visible.values.first().map_or(Record::tombstone(record.version), Sibling::to_record)
 }
 
 impl Reads {
@@ -59,7 +61,8 @@ impl Reads {
         &mut self,
         context: &mut Context,
         live: &dyn Liveness,
-        read: ClientRead, seen: Option<Box<CausalContext>>,
+        read: ClientRead,
+        seen: Option<Box<CausalContext>>,
         plan: &Plan,
     ) {
         context.shared.load.enter(read.key.len() as u64);
@@ -68,7 +71,7 @@ impl Reads {
         let slot = self.insert(ReadTask::new(context, live, read, plan));
         if let Some(task) = self.get_mut(slot) {
             task.session = seen.map(|seen| Box::new(session::Session::new(*seen)));
-task.begin(context, slot);
+            task.begin(context, slot);
         }
     }
 

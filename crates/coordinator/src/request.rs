@@ -107,13 +107,13 @@ pub enum RecordPart {
         /// The version of the value that was read; the write's `value` contains that value.
         of: Version,
     },
-/// The write's `value` is that of a record with [`Siblings`](quorate_types::Siblings).
-Siblings {
-/// The expiry of that record.
-expiry: Expiry,
-/// Whether the answer includes its context.
-wants_context: bool,
-},
+    /// The write's `value` is that of a record with [`Siblings`](quorate_types::Siblings).
+    Siblings {
+        /// The expiry of that record.
+        expiry: Expiry,
+        /// Whether the answer includes its context.
+        wants_context: bool,
+    },
 }
 
 /// A validated put, delete or change of the expiry, with its version.
@@ -152,7 +152,9 @@ impl ClientWrite {
         let Some(value) = self.value.clone() else { return Record::tombstone(version) };
         match self.part {
             RecordPart::Both => Record::put(version, value, expires_at_ms),
-            RecordPart::Value { expiry } | RecordPart::Siblings { expiry, .. } => Record { version, value: Some(value), expiry },
+            RecordPart::Value { expiry } | RecordPart::Siblings { expiry, .. } => {
+                Record { version, value: Some(value), expiry }
+            }
             RecordPart::Expiry { of } => {
                 Record { version: of, value: Some(value), expiry: Expiry { version, at_ms: expires_at_ms } }
             }
@@ -218,7 +220,7 @@ impl UnstampedWrite {
     }
 
     /// Bytes of key and value.
-pub fn bytes(&self) -> u64 {
+    pub fn bytes(&self) -> u64 {
         (self.key.len() + self.value.as_ref().map_or(0, Bytes::len)) as u64
     }
 }

@@ -7,7 +7,7 @@ use axum::extract::{Request, State};
 use axum::http::{HeaderMap, StatusCode, header, request};
 use axum::response::Response;
 use bytes::Bytes;
-use quorate_types::{CausalContext, KeyspaceId, Record, Refusal, Version};
+use quorate_types::{CausalContext, KeyspaceId, Level, Record, Refusal, Version};
 use quorate_wire::{Command, RequestBody, ResponseBody};
 
 use crate::accept::{self, Format};
@@ -76,7 +76,9 @@ pub(crate) async fn get(State(frontend): Shared, request: Request) -> Result<Res
             reply::empty(StatusCode::NOT_MODIFIED)
         }
         ResponseBody::Siblings(found) => siblings::response(&found, format, &names),
-        ResponseBody::Refused(why) if why == Refusal::behind_session() => return Err(stale(&seen)),
+        ResponseBody::Refused(why) if why == Refusal::behind_session() => {
+            return Err(stale(&frontend, target, &seen).await);
+        }
         body => read_response(&target, &outcome::read(body)?, format, &parts.headers)?,
     };
     if let Some(receipt) = reply.receipt {
@@ -126,11 +128,16 @@ fn found(record: &Record, format: Format, headers: &HeaderMap) -> Result<Respons
     Ok(response)
 }
 
-fn stale(seen: &Seen) -> Problem {
+/// Reads once more, without the context, to say which version a replica has.
+async fn stale(frontend: &Frontend, KeyRef { keyspace, key }: KeyRef, seen: &Seen) -> Problem {
+    const DEADLINE_MS: u32 = 100;
+    let body = RequestBody::Get { keyspace, key, level: Some(Level::One) };
+    let reply = frontend.call(body, RequestOptions::without_receipt(DEADLINE_MS)).await;
+    let held = reply.and_then(|reply| outcome::read(reply.body)).ok().and_then(|read| read.version());
     let detail = "the replicas that answer have an older version than the context: try again, or without it";
     Problem::failed(StatusCode::SERVICE_UNAVAILABLE, "stale-read", detail)
         .with("seen", seen.version().map(|version| version.to_string()))
-        .with("held", serde_json::Value::Null)
+        .with("held", held.map(|version| version.to_string()))
         .retry_soon()
 }
 

@@ -77,7 +77,8 @@ impl Planner<'_> {
 
     fn undo(&mut self) -> Result<String, ChangeRefused> {
         let Some((description, before)) = &self.topology.view().undo else {
-            let advice = "only the last change of members or of an n can be undone, and only once";
+            let advice =
+                "only the last change of members or of an n can be undone: once, and before other changes";
             return Err(Conflict.because("there is nothing to undo", advice));
         };
         self.goal.members.clone_from(&before.members);
@@ -85,6 +86,11 @@ impl Planner<'_> {
             // The change that declared it lost is not the one that is undone.
             if member.state == MemberState::Leaving && self.topology.is_lost(member.node) {
                 member.state = MemberState::Lost;
+            }
+            // It was added again, and may have the only copy of a write.
+            let is_back = self.topology.member(member.node).is_some_and(|now| !now.state.is_lost());
+            if member.state.is_lost() && is_back {
+                member.state = MemberState::Leaving;
             }
         }
         for spec in &mut self.goal.keyspaces {

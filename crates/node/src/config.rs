@@ -92,8 +92,8 @@ impl Default for ClockConfig {
 pub struct ShardLimits {
     /// `value_bytes_max`: larger values are refused.
     pub value_bytes_max: u32,
-/// The largest value that fits into the log. `sibling_bytes_max` is this divided by `n` + 1.
-pub record_bytes_max: usize,
+    /// The largest value that fits into the log. `sibling_bytes_max` is this divided by `n` + 1.
+    pub record_bytes_max: usize,
     /// `peer_requests_max`: peers' writes that wait for the log.
     pub peer_requests_max: usize,
     /// `peer_bytes_max`: bytes of their keys and values.
@@ -119,7 +119,8 @@ pub record_bytes_max: usize,
 impl Default for ShardLimits {
     fn default() -> Self {
         ShardLimits {
-            value_bytes_max: VALUE_BYTES_DEFAULT as u32, record_bytes_max: VALUE_BYTES_MAX,
+            value_bytes_max: VALUE_BYTES_DEFAULT as u32,
+            record_bytes_max: VALUE_BYTES_MAX,
             peer_requests_max: 65_536,
             peer_bytes_max: 256 << 20,
             link_outstanding_bytes_max: 64 << 20,

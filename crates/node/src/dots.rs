@@ -12,7 +12,10 @@ use std::collections::BTreeMap;
 use std::time::Duration;
 
 use bytes::Bytes;
-use quorate_types::{Actor, CausalContext, DotRange, Generation, KeyspaceId, Mono, NodeId, Now, PartitionId, Timestamp, Token, mutant, value_hash};
+use quorate_types::{
+    Actor, CausalContext, DotRange, Generation, KeyspaceId, Mono, NodeId, Now, PartitionId, Timestamp, Token,
+    mutant, value_hash,
+};
 
 /// How long a dot is remembered if its write does not arrive in the store.
 const IN_FLIGHT_FOR: Duration = Duration::from_secs(5);
@@ -48,14 +51,25 @@ impl Dots {
     }
 
     /// The lengths of the values in flight that neither context has.
-    pub(crate) fn unseen(&self, key: &KeyOfDots, contexts: [&CausalContext; 2]) -> impl Iterator<Item = usize> {
+    pub(crate) fn unseen(
+        &self,
+        key: &KeyOfDots,
+        contexts: [&CausalContext; 2],
+    ) -> impl Iterator<Item = usize> {
         let all = self.in_flight.get(key).into_iter().flatten();
-        let unseen = all.filter(move |one| !contexts.iter().any(|context| context.contains(one.range.last())));
+        let unseen =
+            all.filter(move |one| !contexts.iter().any(|context| context.contains(one.range.last())));
         unseen.filter_map(|one| Some(one.value_bytes? as usize))
     }
 
     /// The next dot of a key, given the context that the store has and the one that the write has seen.
-    pub(crate) fn issue(&mut self, now: Now, key: KeyOfDots, [held, seen]: [&CausalContext; 2], value_bytes: Option<u32>) -> DotRange {
+    pub(crate) fn issue(
+        &mut self,
+        now: Now,
+        key: KeyOfDots,
+        [held, seen]: [&CausalContext; 2],
+        value_bytes: Option<u32>,
+    ) -> DotRange {
         let known = || held.ranges().iter().chain(seen.ranges());
         // An invented context would replace writes that are still to come.
         let is_taken = known().any(|range| range.actor == self.actor && range.through > self.last);
@@ -73,7 +87,8 @@ impl Dots {
         mutant!(DotsInFlightForgotten => in_flight.clear());
         let latest = in_flight.last().map(|one| one.range);
         let own = held.ranges().iter().chain(&latest).filter(|range| range.actor == actor);
-        let before = own.map(|range| range.through).max().filter(|at| Some(*at) > forgotten && *at > held.pruned());
+        let before =
+            own.map(|range| range.through).max().filter(|at| Some(*at) > forgotten && *at > held.pruned());
         let counters = known().chain(&latest).filter(|range| range.actor.node == actor.node);
         let counter = counters.map(|range| range.counter).max().unwrap_or(0).saturating_add(1);
         let range = DotRange { actor, after: before.unwrap_or(Timestamp(through.0 - 1)), through, counter };

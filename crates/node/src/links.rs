@@ -7,6 +7,7 @@
 
 use std::collections::BTreeMap;
 
+use quorate_membership::Topology;
 use quorate_types::{NodeId, PartitionId};
 use quorate_wire::LinkEpoch;
 
@@ -99,9 +100,12 @@ impl Links {
         self.inbound.insert(link, Inbound::new(peer, protocol));
     }
 
-    /// A peer that did not speak `protocol` on its last link.
-    pub(crate) fn older_than(&self, protocol: u16) -> Option<NodeId> {
-        self.protocols.iter().find(|(_, spoken)| **spoken < protocol).map(|(peer, _)| *peer)
+    /// A member that did not speak `protocol` on its last link.
+    pub(crate) fn older_than(&self, protocol: u16, topology: &Topology) -> Option<NodeId> {
+        self.protocols
+            .iter()
+            .find(|(peer, spoken)| **spoken < protocol && topology.member(**peer).is_some())
+            .map(|(peer, _)| *peer)
     }
 
     /// The outbound links to peers that speak `protocol`.

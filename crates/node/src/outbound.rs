@@ -46,8 +46,8 @@ pub(crate) enum ReadKind {
     Key(ReadHandle),
     Page(PageHandle),
     Proposal(ReadHandle),
-/// The dot of the write with this number.
-Dot(u64),
+    /// The dot of the write with this number.
+    Dot(u64),
     /// A request of anti-entropy.
     Repair(u64),
 }

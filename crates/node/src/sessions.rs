@@ -6,7 +6,7 @@
 //!   was executed is no longer known;
 //! - writes that were refused before anything was sent, or found too few live replicas, are forgotten: the client may
 //!   retry them under the same number;
-//! - a retry that carries a version is executed again unless the answer was `Written`; the same version makes that harmless.
+//! - a retry that carries a version is executed again unless it was written or decided; the same version makes that harmless.
 
 use std::collections::{BTreeMap, VecDeque};
 use std::time::Duration;
@@ -120,7 +120,7 @@ impl Sessions {
                 ..*response
             })),
             ResponseBody::SiblingWritten { .. } => Slot::Answered(Box::new(response.clone())),
-_ => Slot::Vacant,
+            _ => Slot::Vacant,
         };
         session.in_flight -= 1;
     }

@@ -61,11 +61,14 @@ pub(crate) enum Operation {
 }
 
 impl Operation {
-    /// Whether the first response can have a value, whose size is unknown.
+    /// Whether it fetches a value, whose size is unknown.
     pub(crate) fn reads(&self) -> bool {
         match self {
             Operation::Set | Operation::PutMeta | Operation::Unlink | Operation::Expire => false,
-            Operation::Change(change) => change.commands().any(|command| *command == Command::Get),
+            // A round holds the whole value, whatever it returns; that of a counter is small.
+            Operation::Change(change) => {
+                change.commands().any(|command| !matches!(command, Command::Increment(_)))
+            }
             _ => true,
         }
     }
@@ -196,7 +199,7 @@ impl KeyRequest {
             RequestBody::Put { value, .. } | RequestBody::CausalWrite { value: Some(value), .. } => {
                 value.len() as u32
             }
-            RequestBody::Change { commands, .. } => commands.iter().map(Command::bytes).sum::<usize>() as u32,
+            RequestBody::Change { commands, .. } => Command::memory_of(commands) as u32,
             _ => 0,
         };
         KeyRequest { operation, token, mode, key, options, sent_bytes, answer: None }

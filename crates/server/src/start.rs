@@ -217,7 +217,7 @@ impl Starter<'_> {
                     path: disk::topology_path(&setup.data_dir),
                     source,
                 })?;
-        Ok((opened, agreement))
+        Ok((opened, if config.has_keyspace_entries() { agreement } else { agreement.without_edits() }))
     }
 
     /// The result of `open`; if the disk is too full for it, of a second attempt without the reserve.

@@ -43,8 +43,10 @@ impl Keyspace {
         self.newest = self.newest.max(incoming.version.timestamp).max(incoming.expiry.version.timestamp);
         if let Some(mark) = self.mark {
             let Some(left) = mark.over(incoming) else { return Merge::Unchanged };
-            if let Some(newer) = mark.over_siblings(left) { return self.apply(bucket, hashed, newer.view(), config); }
-incoming = left;
+            if let Some(newer) = mark.over_siblings(left) {
+                return self.apply(bucket, hashed, newer.view(), config);
+            }
+            incoming = left;
             self.sweep_bucket(bucket, config);
         }
         let Keyspace { buckets, records, counts, .. } = self;

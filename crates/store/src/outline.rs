@@ -3,7 +3,7 @@
 //! Both are computed on demand, over the records up to a timestamp, so that writes in flight are not differences.
 
 use bytes::Bytes;
-use quorate_types::{Siblings, AsOf, BucketId, Cut, ListedKey, RecordRef, Token};
+use quorate_types::{AsOf, BucketId, Cut, ListedKey, RecordRef, Siblings, Token};
 
 use crate::digest::{BucketDigest, record_digest};
 use crate::memory::Store;
@@ -23,15 +23,17 @@ pub fn key_digest(key: &[u8], record: RecordRef<'_>) -> u64 {
 }
 
 fn has_later_sibling(record: RecordRef<'_>, as_of: AsOf) -> bool {
-record.has_siblings() && as_of.is_later(record.version.timestamp)
+    record.has_siblings() && as_of.is_later(record.version.timestamp)
 }
 
 /// A later write does not replace all siblings, so the earlier ones are still compared; 0 if there are none.
 fn digest_as_of(key: &[u8], record: RecordRef<'_>, as_of: AsOf) -> u128 {
-if !has_later_sibling(record, as_of) { return record_digest(key, record); }
-let siblings = Siblings::of(record).values.into_iter().map(|sibling| sibling.to_record());
-let earlier = siblings.filter(|sibling| as_of.includes(sibling.view()));
-earlier.fold(0, |sum, sibling| sum.wrapping_add(record_digest(key, sibling.view())))
+    if !has_later_sibling(record, as_of) {
+        return record_digest(key, record);
+    }
+    let siblings = Siblings::of(record).values.into_iter().map(|sibling| sibling.to_record());
+    let earlier = siblings.filter(|sibling| as_of.includes(sibling.view()));
+    earlier.fold(0, |sum, sibling| sum.wrapping_add(record_digest(key, sibling.view())))
 }
 
 impl Store {
@@ -40,7 +42,8 @@ impl Store {
     /// Reads every record of the bucket.
     pub fn outline(&self, bucket: BucketId, as_of: AsOf, cut: Cut) -> Vec<BucketDigest> {
         let mut digests = vec![BucketDigest::default(); cut.ranges()];
-        for (token, key, record) in self.records_as_of(bucket, as_of) { digests[usize::from(cut.range_of(token))].add(digest_as_of(key, record, as_of));
+        for (token, key, record) in self.records_as_of(bucket, as_of) {
+            digests[usize::from(cut.range_of(token))].add(digest_as_of(key, record, as_of));
         }
         digests
     }
@@ -78,7 +81,10 @@ impl Store {
         let mark = self.truncation(keyspace);
         let held = self.bucket(keyspace, partition).into_iter();
         let records = held.flat_map(move |(bucket, records)| bucket.visible(records, mark));
-        let included = records.filter(move |&(key, record)| as_of.includes(record) || (has_later_sibling(record, as_of) && digest_as_of(key, record, as_of) != 0));
+        let included = records.filter(move |&(key, record)| {
+            as_of.includes(record)
+                || (has_later_sibling(record, as_of) && digest_as_of(key, record, as_of) != 0)
+        });
         included.map(|(key, record)| (Token::of(key, self.config().hash_seed), key, record))
     }
 }

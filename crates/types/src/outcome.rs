@@ -172,7 +172,8 @@ const CONTENDED: &str = "contention";
 const BEHIND_SESSION: &str = "session";
 
 /// How the `what` of [`Refusal::too_many_siblings`] ends.
-const RESOLVE: &str = "nothing was written. Write with the context of a read (`kvctl resolve`), or delete the key";
+const RESOLVE: &str =
+    "nothing was written. Write with the context of a read (`kvctl resolve`), or delete the key";
 
 impl Refusal {
     /// The node's disk is full: it takes no writes until there is room.
@@ -191,17 +192,21 @@ impl Refusal {
     }
 
     /// Until the deadline, no replica had what the request's context has seen.
-pub fn behind_session() -> Refusal { Refusal::Overloaded { limit: BEHIND_SESSION.to_owned() } }
+    pub fn behind_session() -> Refusal {
+        Refusal::Overloaded { limit: BEHIND_SESSION.to_owned() }
+    }
 
-/// A put would leave its key with more siblings, or bytes of them, than the `limit` of this name.
-pub fn too_many_siblings(limit: &str, max: usize) -> Refusal {
-Refusal::Unsupported { what: format!("values of one key beyond {limit} = {max}; {RESOLVE}") }
-}
+    /// A put would leave its key with more siblings, or bytes of them, than the `limit` of this name.
+    pub fn too_many_siblings(limit: &str, max: usize) -> Refusal {
+        Refusal::Unsupported { what: format!("values of one key beyond {limit} = {max}; {RESOLVE}") }
+    }
 
-/// Whether it is [`Refusal::too_many_siblings`].
-pub fn is_too_many_siblings(&self) -> bool { matches!(self, Refusal::Unsupported { what } if what.ends_with(RESOLVE)) }
+    /// Whether it is [`Refusal::too_many_siblings`].
+    pub fn is_too_many_siblings(&self) -> bool {
+        matches!(self, Refusal::Unsupported { what } if what.ends_with(RESOLVE))
+    }
 
-/// Whether it is [`Refusal::too_late`].
+    /// Whether it is [`Refusal::too_late`].
     pub fn is_too_late(&self) -> bool {
         matches!(self, Refusal::Unsupported { what } if what == TOO_LATE)
     }

@@ -15,7 +15,7 @@ use bytes::Bytes;
 use serde::{Deserialize, Serialize};
 use xxhash_rust::xxh3::xxh3_128;
 
-use crate::{Siblings, KeyspaceId, Timestamp, Token, Version};
+use crate::{KeyspaceId, Siblings, Timestamp, Token, Version};
 
 /// The hash by which nodes compare values: the low 64 bits of xxh3-128. One pass over the value.
 ///
@@ -98,11 +98,11 @@ impl Record {
     }
 
     /// Merges in the newer parts of `other`, or its [`Siblings`].
-pub fn merge(&mut self, other: &Record) -> Merge {
-if self.view().has_siblings() || other.view().has_siblings() {
-let merged = Siblings::merged(self.view(), other.view());
-return if std::mem::replace(self, merged) == *self { Merge::Unchanged } else { Merge::Changed };
-}
+    pub fn merge(&mut self, other: &Record) -> Merge {
+        if self.view().has_siblings() || other.view().has_siblings() {
+            let merged = Siblings::merged(self.view(), other.view());
+            return if std::mem::replace(self, merged) == *self { Merge::Unchanged } else { Merge::Changed };
+        }
         let value_wins = other.view().value_wins_over(self.view());
         let expiry_wins = other.expiry.wins_over(self.expiry);
         if value_wins {
@@ -156,12 +156,14 @@ impl<'a> RecordRef<'a> {
     }
 
     /// Whether a merge with `other` would change nothing.
-pub fn includes(mut self, other: RecordRef<'a>) -> bool {
-if self.has_siblings() || other.has_siblings() { return Siblings::merged(self, other).view() == self; }
-self.merge(other) == Merge::Unchanged
-}
+    pub fn includes(mut self, other: RecordRef<'a>) -> bool {
+        if self.has_siblings() || other.has_siblings() {
+            return Siblings::merged(self, other).view() == self;
+        }
+        self.merge(other) == Merge::Unchanged
+    }
 
-/// [`Record::merge`] without copying, for records without siblings.
+    /// [`Record::merge`] without copying, for records without siblings.
     pub fn merge(&mut self, other: RecordRef<'a>) -> Merge {
         let value_wins = other.value_wins_over(*self);
         let expiry_wins = other.expiry.wins_over(self.expiry);

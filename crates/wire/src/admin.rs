@@ -114,13 +114,24 @@ macro_rules! keyspace_settings {
             pub fn applied_to(self, policy: KeyspacePolicy) -> KeyspacePolicy {
                 KeyspacePolicy { $($field: self.$field.unwrap_or(policy.$field),)* }
             }
+
+            /// The configuration key and the value of each.
+            pub fn given(self) -> impl Iterator<Item = (&'static str, String)> {
+                [$(self.$field.map(|value| ($key, value.to_string()))),*].into_iter().flatten()
+            }
+
+            /// Without the settings that `others` has.
+            #[must_use]
+            pub fn except(self, others: KeyspaceSettings) -> KeyspaceSettings {
+                KeyspaceSettings { $($field: self.$field.filter(|_| others.$field.is_none()),)* }
+            }
         }
 
         /// As in a configuration: `n = 5, write = ALL`.
         impl std::fmt::Display for KeyspaceSettings {
             fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
-                let given = [$(self.$field.map(|value| format!("{} = {value}", $key))),*];
-                f.write_str(&given.into_iter().flatten().collect::<Vec<_>>().join(", "))
+                let given = self.given().map(|(key, value)| format!("{key} = {value}"));
+                f.write_str(&given.collect::<Vec<_>>().join(", "))
             }
         }
     };
@@ -138,30 +149,56 @@ keyspace_settings! {
 }
 
 #[derive(Serialize, Deserialize)]
-struct EncodedSettings(Option<usize>, [Option<Level>; 2], Option<ReadRepairPolicy>, [Option<bool>; 2], LastSettings);
+struct EncodedSettings(
+    Option<usize>,
+    [Option<Level>; 2],
+    Option<ReadRepairPolicy>,
+    [Option<bool>; 2],
+    LastSettings,
+);
 
 /// Without `conflict` these are the bytes of protocol 4, where `sloppy` is the last field.
 #[derive(Serialize, Deserialize)]
-enum LastSettings { None, Sloppy(bool), Conflict(Option<bool>, ConflictPolicy) }
+enum LastSettings {
+    None,
+    Sloppy(bool),
+    Conflict(Option<bool>, ConflictPolicy),
+}
 
 impl From<KeyspaceSettings> for EncodedSettings {
-fn from(it: KeyspaceSettings) -> EncodedSettings {
-let last = match it.conflict {
-Some(conflict) => LastSettings::Conflict(it.sloppy, conflict),
-None => it.sloppy.map_or(LastSettings::None, LastSettings::Sloppy),
-};
-EncodedSettings(it.n, [it.read_level, it.write_level], it.read_repair, [it.hinted_handoff, it.protect], last)
-}
+    fn from(it: KeyspaceSettings) -> EncodedSettings {
+        let last = match it.conflict {
+            Some(conflict) => LastSettings::Conflict(it.sloppy, conflict),
+            None => it.sloppy.map_or(LastSettings::None, LastSettings::Sloppy),
+        };
+        EncodedSettings(
+            it.n,
+            [it.read_level, it.write_level],
+            it.read_repair,
+            [it.hinted_handoff, it.protect],
+            last,
+        )
+    }
 }
 
 impl From<EncodedSettings> for KeyspaceSettings {
-fn from(encoded: EncodedSettings) -> KeyspaceSettings {
-let EncodedSettings(n, [read_level, write_level], read_repair, [hinted_handoff, protect], last) = encoded;
-let (sloppy, conflict) = match last {
-LastSettings::None => (None, None),
-LastSettings::Sloppy(sloppy) => (Some(sloppy), None),
-LastSettings::Conflict(sloppy, conflict) => (sloppy, Some(conflict)),
-};
-KeyspaceSettings { n, read_level, write_level, read_repair, hinted_handoff, protect, sloppy, conflict }
-}
+    fn from(encoded: EncodedSettings) -> KeyspaceSettings {
+        let EncodedSettings(n, [read_level, write_level], read_repair, [hinted_handoff, protect], last) =
+            encoded;
+        let (sloppy, conflict) = match last {
+            LastSettings::None => (None, None),
+            LastSettings::Sloppy(sloppy) => (Some(sloppy), None),
+            LastSettings::Conflict(sloppy, conflict) => (sloppy, Some(conflict)),
+        };
+        KeyspaceSettings {
+            n,
+            read_level,
+            write_level,
+            read_repair,
+            hinted_handoff,
+            protect,
+            sloppy,
+            conflict,
+        }
+    }
 }

@@ -2,6 +2,7 @@
 
 use bytes::Bytes;
 use quorate_types::Version;
+use quorate_types::limits::VALUE_BYTES_MAX;
 use serde::{Deserialize, Serialize};
 use thiserror::Error;
 
@@ -130,6 +131,17 @@ impl Command {
                 }
                 _ => 0,
             }
+    }
+
+    /// The memory that a change needs: for its commands, and for the zeros with which they may pad a value.
+    pub fn memory_of(commands: &[Command]) -> usize {
+        let padded = commands.iter().map(|command| match command {
+            Command::SetRange(offset, _) => *offset as usize,
+            Command::SetBits(field, ..) | Command::IncrementBits(field, ..) => field.end(),
+            _ => 0,
+        });
+        let padded = padded.filter(|bytes| *bytes <= VALUE_BYTES_MAX).max().unwrap_or(0);
+        padded + commands.iter().map(Command::bytes).sum::<usize>()
     }
 }
 

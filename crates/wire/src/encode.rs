@@ -121,8 +121,8 @@ impl sealed::Body for PeerMessage {
             }
             PeerMessage::ProposeReply { id, result } => out.put(&(id, result)),
             PeerMessage::IssueDot { id, request } => out.put(&(id, request)),
-PeerMessage::DotIssued { id, result } => out.put(&(id, result)),
-PeerMessage::Topology(update) => out.put(update),
+            PeerMessage::DotIssued { id, result } => out.put(&(id, result)),
+            PeerMessage::Topology(update) => out.put(update),
             PeerMessage::Vote(vote) => out.put(vote),
             PeerMessage::Gossip(gossip) => out.put(gossip),
         }

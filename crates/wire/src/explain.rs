@@ -56,13 +56,13 @@ pub enum CopyView {
     Refused(Refusal),
     /// It did not answer in time.
     Silent,
-/// A key of a keyspace with siblings. Equal copies have equal views.
-Siblings {
-/// The version of its newest write.
-version: Version,
-/// The version and length of each value, newest first; none: deleted.
-values: Vec<(Version, u32)>,
-/// Its vector clock.
-clock: Vec<(NodeId, u64)>,
-},
+    /// A key of a keyspace with siblings. Equal copies have equal views.
+    Siblings {
+        /// The version of its newest write.
+        version: Version,
+        /// The version and length of each value, newest first; none: deleted.
+        values: Vec<(Version, u32)>,
+        /// Its vector clock.
+        clock: Vec<(NodeId, u64)>,
+    },
 }

@@ -82,7 +82,9 @@ pub use admin::{Admin, Change, KeyspaceSettings, NodeSettings};
 pub use admin_reply::{
     AdminReply, ChangeRefused, ChangeRefusedKind, ChangeReport, ClusterReport, GossipRow, MemberMoves, Moves,
 };
-pub use change::{BitField, Changed, Command, CommandError, CommandResult, Condition, ExpiryCondition, Overflow};
+pub use change::{
+    BitField, Changed, Command, CommandError, CommandResult, Condition, ExpiryCondition, Overflow,
+};
 pub use decode::{Messages, decode};
 pub use dots::{DotRequest, IssuedDot};
 pub use encode::Encode;

@@ -11,9 +11,9 @@
 use bytes::Bytes;
 use quorate_types::{KeyspaceId, PageStart, PartitionId, Refusal, TruncationMark};
 
-use crate::{DotRequest, IssuedDot, 
-    Acks, Compare, Difference, FullIf, Gossip, OutlineRequest, Outlined, PageResult, Promise, Proposal,
-    ReadResult, TopologyMessage, Traced, Vote, WriteBatch,
+use crate::{
+    Acks, Compare, Difference, DotRequest, FullIf, Gossip, IssuedDot, OutlineRequest, Outlined, PageResult,
+    Promise, Proposal, ReadResult, TopologyMessage, Traced, Vote, WriteBatch,
 };
 
 /// One message between two nodes.
@@ -144,20 +144,20 @@ pub enum PeerMessage {
         result: Box<Result<Promise, Refusal>>,
     },
     /// Asks for the dot of a write.
-IssueDot {
-/// The id of the request.
-id: u64,
-/// The write.
-request: Box<DotRequest>,
-},
-/// The reply to an `IssueDot`.
-DotIssued {
-/// The id of the request.
-id: u64,
-/// The dot, or why there is none.
-result: Box<Result<IssuedDot, Refusal>>,
-},
-/// The sender's topology.
+    IssueDot {
+        /// The id of the request.
+        id: u64,
+        /// The write.
+        request: Box<DotRequest>,
+    },
+    /// The reply to an `IssueDot`.
+    DotIssued {
+        /// The id of the request.
+        id: u64,
+        /// The dot, or why there is none.
+        result: Box<Result<IssuedDot, Refusal>>,
+    },
+    /// The sender's topology.
     Topology(Box<TopologyMessage>),
     /// A Paxos message about the next topology.
     Vote(Box<Vote>),

@@ -6,7 +6,7 @@
 //!   larger hash of two values under one version is that of the winner.
 
 use bytes::Bytes;
-use quorate_types::{Timestamp, Expiry, Record, Refusal, Version, value_hash};
+use quorate_types::{Expiry, Record, Refusal, Timestamp, Version, value_hash};
 use serde::{Deserialize, Deserializer, Serialize};
 
 /// When the answer to a read carries the value.
@@ -17,8 +17,8 @@ pub enum FullIf {
     /// If the value has at most this many bytes; a larger one is answered by a [`ReadDigest`]. 0: always a digest,
     /// but for tombstones, absent keys and empty values.
     UpTo(u32),
-/// Always, for a session that has seen a version that it waits for: see [`ReadResult::Purged`].
-Session,
+    /// Always, for a session that has seen a version that it waits for: see [`ReadResult::Purged`].
+    Session,
 }
 
 /// A record without its value.
@@ -72,8 +72,8 @@ pub enum ReadResult {
     Refused(Refusal),
     /// The record of a key that was changed recently.
     Chained(Box<crate::ChainedRecord>),
-/// To [`FullIf::Session`]: the record, and up to when its partition is purged. The replica has seen all writes up to then.
-Purged(Box<(crate::ChainedRecord, Timestamp)>),
+    /// To [`FullIf::Session`]: the record, and up to when its partition is purged. The replica has seen all writes up to then.
+    Purged(Box<(crate::ChainedRecord, Timestamp)>),
 }
 
 impl ReadResult {

@@ -7,7 +7,7 @@
 //!   configuration may be lower and is the node's to check.
 
 use bytes::Bytes;
-use quorate_types::{CausalContext, AsOf, BucketId, KeyspaceId, Level, PageStart, PartitionId, Version};
+use quorate_types::{AsOf, BucketId, CausalContext, KeyspaceId, Level, PageStart, PartitionId, Version};
 use serde::{Deserialize, Serialize};
 
 use crate::{Admin, Command, Outline};
@@ -159,32 +159,32 @@ pub enum RequestBody<B = Bytes> {
         /// The version in the indeterminate answer to an earlier attempt, if this is a retry.
         id: Option<Version>,
     },
-/// A get that returns nothing older than `context`, and all siblings. Needs [`PROTOCOL_CHANGES`](crate::PROTOCOL_CHANGES).
-CausalGet {
-/// The keyspace.
-keyspace: KeyspaceId,
-/// The key.
-key: B,
-/// How many replicas must answer.
-level: Option<Level>,
-/// What the client has seen of the key.
-context: Box<CausalContext>,
-},
-/// A put or delete that replaces what `context` has seen. Needs [`PROTOCOL_CHANGES`](crate::PROTOCOL_CHANGES).
-CausalWrite {
-/// The keyspace.
-keyspace: KeyspaceId,
-/// The key.
-key: B,
-/// The value; `None` deletes.
-value: Option<B>,
-/// How many replicas must have it on disk.
-level: Option<Level>,
-/// When the value expires.
-expiry: ExpiryRequest,
-/// The version of the first attempt, if this is a retry.
-version: Option<Version>,
-/// What the client has seen of the key.
-context: Box<CausalContext>,
-},
+    /// A get that returns nothing older than `context`, and all siblings. Needs [`PROTOCOL_CHANGES`](crate::PROTOCOL_CHANGES).
+    CausalGet {
+        /// The keyspace.
+        keyspace: KeyspaceId,
+        /// The key.
+        key: B,
+        /// How many replicas must answer.
+        level: Option<Level>,
+        /// What the client has seen of the key.
+        context: Box<CausalContext>,
+    },
+    /// A put or delete that replaces what `context` has seen. Needs [`PROTOCOL_CHANGES`](crate::PROTOCOL_CHANGES).
+    CausalWrite {
+        /// The keyspace.
+        keyspace: KeyspaceId,
+        /// The key.
+        key: B,
+        /// The value; `None` deletes.
+        value: Option<B>,
+        /// How many replicas must have it on disk.
+        level: Option<Level>,
+        /// When the value expires.
+        expiry: ExpiryRequest,
+        /// The version of the first attempt, if this is a retry.
+        version: Option<Version>,
+        /// What the client has seen of the key.
+        context: Box<CausalContext>,
+    },
 }

@@ -1,7 +1,9 @@
 //! Responses to clients.
 
 use bytes::Bytes;
-use quorate_types::{CausalContext, Siblings, ReadOutcome, Receipt, Record, Refusal, Timestamp, WriteOutcome};
+use quorate_types::{
+    CausalContext, ReadOutcome, Receipt, Record, Refusal, Siblings, Timestamp, WriteOutcome,
+};
 use serde::{Deserialize, Serialize};
 
 use crate::{AdminReply, Changed, Explanation, NodeStatus, Outlined, RepairView, RingView};
@@ -47,15 +49,15 @@ pub enum ResponseBody {
     Admin(Box<AdminReply>),
     /// To a change that was decided.
     Changed(Box<Changed>),
-/// To a causal get in a keyspace with siblings, unless it failed.
-Siblings(Box<Siblings>),
-/// To a causal write in a keyspace with siblings, unless it failed.
-SiblingWritten {
-/// Always [`WriteOutcome::Written`].
-outcome: WriteOutcome,
-/// The context of the request with this write. It has no sibling that the client has not seen.
-context: Box<CausalContext>,
-},
+    /// To a causal get in a keyspace with siblings, unless it failed.
+    Siblings(Box<Siblings>),
+    /// To a causal write in a keyspace with siblings, unless it failed.
+    SiblingWritten {
+        /// Always [`WriteOutcome::Written`].
+        outcome: WriteOutcome,
+        /// The context of the request with this write. It has no sibling that the client has not seen.
+        context: Box<CausalContext>,
+    },
 }
 
 /// The outcome of a page read.

@@ -182,9 +182,13 @@ impl Rounds {
         }
     }
 
-    /// Begins a phase that asks all live replicas.
-    /// Begins a phase. Returns its requests.
-fn ask<E>(&mut self, step: &mut Step, phase: Phase, request: impl Fn(NodeId, ReadHandle, Mono) -> E) -> Vec<E> {
+    /// Begins a phase that asks all live replicas. Returns its requests.
+    fn ask<E>(
+        &mut self,
+        step: &mut Step,
+        phase: Phase,
+        request: impl Fn(NodeId, ReadHandle, Mono) -> E,
+    ) -> Vec<E> {
         let handle = ReadHandle::from(self.begin_phase(step, phase));
         self.wait(step, SILENCE_MAX * (1 << self.failures.0.min(4)));
         self.tracker = Tracker::new(step.context, self.batch[0].change.origin, self.plan.quorum);
@@ -208,7 +212,7 @@ fn ask<E>(&mut self, step: &mut Step, phase: Phase, request: impl Fn(NodeId, Rea
             deadline,
         };
         let reads = self.ask(step, Phase::Reading, read);
-step.context.out.extend(reads);
+        step.context.out.extend(reads);
     }
 
     fn stamp(&mut self, step: &mut Step) {
@@ -243,7 +247,7 @@ step.context.out.extend(reads);
             deadline,
         });
         step.context.shared.change_effects.extend(proposals);
-self.newest.held = proposal.accept.unwrap_or_default();
+        self.newest.held = proposal.accept.unwrap_or_default();
         self.above = self.above.max(Some(ballot));
     }
 

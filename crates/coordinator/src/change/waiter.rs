@@ -75,7 +75,7 @@ pub(super) struct Waiter {
 
 impl ClientChange {
     pub(super) fn bytes(&self) -> u64 {
-        (self.key.len() + self.commands.iter().map(Command::bytes).sum::<usize>()) as u64
+        (self.key.len() + Command::memory_of(&self.commands)) as u64
     }
 }
 

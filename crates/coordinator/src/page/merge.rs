@@ -58,8 +58,8 @@ fn cut(newest: BTreeMap<Place, Record>, end: Option<Bytes>, bounds: &Bounds) -> 
     let (mut live, mut bytes, mut last) = (Vec::new(), 0, None);
     for ((_, key), mut record) in newest {
         if record.view().has_siblings() {
-record = crate::read::newest_sibling(&record, bounds.wall_ms, bounds.mark);
-} else if let Some(mark) = bounds.mark {
+            record = crate::read::newest_sibling(&record, bounds.wall_ms, bounds.mark);
+        } else if let Some(mark) = bounds.mark {
             record.merge(&mark.tombstone());
         }
         let visible = record.value.is_some() && !record.is_expired(bounds.wall_ms);

@@ -138,7 +138,9 @@ impl MergedRecord {
 /// Follows [`Record::merge`]. Values with equal hashes and different lengths must be fetched to be compared, and
 /// siblings to be merged.
 fn would_win(theirs: &ReadDigest, ours: &ReadDigest) -> bool {
-if [theirs, ours].iter().any(|digest| digest.expiry.marks_siblings(digest.version)) { return theirs != ours; }
+    if [theirs, ours].iter().any(|digest| digest.expiry.marks_siblings(digest.version)) {
+        return theirs != ours;
+    }
     let larger =
         theirs.hash > ours.hash || (theirs.hash == ours.hash && theirs.value_bytes != ours.value_bytes);
     theirs.version > ours.version || (theirs.version == ours.version && !ours.tombstone && larger)

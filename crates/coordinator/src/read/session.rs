@@ -66,9 +66,16 @@ impl ReadTask {
         }
         let truncated = context.shared.truncated.get(&self.keyspace).map_or(Timestamp(0), |mark| mark.0);
         let held = Siblings::of(record.view()).context;
-        let pruned = if is_complete { held.pruned() } else { Timestamp(0) };
-        version.timestamp <= truncated
-            || (record.version >= version && held.covers(seen, truncated.max(*purged).max(pruned)))
+        let mut forgotten = truncated.max(*purged);
+        if is_complete {
+            // A write is dropped by its version, and a retry has a later dot. Only a stand-in could still have it.
+            if context.shared.topology.keyspace(self.keyspace).is_some_and(|it| !it.entry.was_sloppy) {
+                let retried_ms = context.shared.config.repeat_within.as_millis() as u64;
+                forgotten = Timestamp::from_parts(forgotten.wall_ms() + retried_ms, u16::MAX);
+            }
+            forgotten = forgotten.max(held.pruned());
+        }
+        version.timestamp <= truncated || (record.version >= version && held.covers(seen, forgotten))
     }
 
     pub(super) fn has_waited_for_session(&self) -> bool {

@@ -3,8 +3,9 @@
 use std::time::Duration;
 
 use bytes::Bytes;
-use quorate_types::{CausalContext, 
-    KeyspaceId, Level, Mono, NodeId, ReadOutcome, Record, Refusal, Token, crash_point, mutant, rarely,
+use quorate_types::{
+    CausalContext, KeyspaceId, Level, Mono, NodeId, ReadOutcome, Record, Refusal, Token, crash_point, mutant,
+    rarely,
 };
 use quorate_wire::{ChainedRecord, FullIf, ReadResult, ResponseBody};
 
@@ -63,7 +64,7 @@ pub(crate) struct ReadTask {
     in_background: bool,
     /// The newest record that a recent change made.
     changed: Option<quorate_types::Version>,
-pub(super) session: Option<Box<Session>>,
+    pub(super) session: Option<Box<Session>>,
 }
 
 impl ReadTask {
@@ -95,7 +96,8 @@ impl ReadTask {
             repairs: Repairs::default(),
             held_bytes: 0,
             in_background: false,
-            changed: None, session: None,
+            changed: None,
+            session: None,
         }
     }
 
@@ -111,7 +113,10 @@ impl ReadTask {
     }
 
     /// Ends it. Returns the request, unless it is answered.
-    pub(super) fn withdraw(mut self, context: &mut Context) -> Option<(ClientRead, Option<Box<CausalContext>>)> {
+    pub(super) fn withdraw(
+        mut self,
+        context: &mut Context,
+    ) -> Option<(ClientRead, Option<Box<CausalContext>>)> {
         self.release(context);
         if !matches!(self.phase, Phase::Asking | Phase::Repairing) {
             return None;
@@ -125,8 +130,10 @@ impl ReadTask {
             token: self.token,
             level: Some(self.level),
             deadline: self.timing.deadline,
-            want_receipt: self.tracker.has_receipt(), };
-Some((read, self.session.map(|session| Box::new(session.seen)))) }
+            want_receipt: self.tracker.has_receipt(),
+        };
+        Some((read, self.session.map(|session| Box::new(session.seen))))
+    }
 
     fn ask_next(&mut self, context: &mut Context, slot: Slot, reason: Reason) -> bool {
         let Some(member) = self.progress.next(&self.tracker) else { return false };
@@ -174,11 +181,13 @@ Some((read, self.session.map(|session| Box::new(session.seen)))) }
                 self.merged.record(member, record);
             }
             ReadResult::Chained(held) => self.take_chained(context, member, *held),
-ReadResult::Purged(answer) => {
-let (held, purged) = *answer;
-if let Some(session) = &mut self.session { session.purged = session.purged.max(purged); }
-self.take_chained(context, member, held);
-}
+            ReadResult::Purged(answer) => {
+                let (held, purged) = *answer;
+                if let Some(session) = &mut self.session {
+                    session.purged = session.purged.max(purged);
+                }
+                self.take_chained(context, member, held);
+            }
             ReadResult::Digest(digest) if !self.progress.asked_for_value.contains(member) => {
                 self.tracker.on_answer(context, member, Some(digest.newest()));
                 self.merged.digest(member, digest);
@@ -201,12 +210,12 @@ self.take_chained(context, member, held);
     }
 
     fn take_chained(&mut self, context: &Context, member: u8, held: ChainedRecord) {
-self.changed = self.changed.max(held.chain.map(|chain| chain.ballot));
-self.tracker.on_answer(context, member, held.record.as_ref().map(Record::newest));
-self.merged.record(member, held.record);
-}
+        self.changed = self.changed.max(held.chain.map(|chain| chain.ballot));
+        self.tracker.on_answer(context, member, held.record.as_ref().map(Record::newest));
+        self.merged.record(member, held.record);
+    }
 
-fn account(&mut self, context: &mut Context) {
+    fn account(&mut self, context: &mut Context) {
         let held = self.merged.bytes();
         context.shared.load.bytes = context.shared.load.bytes + held - self.held_bytes;
         self.held_bytes = held;
@@ -240,14 +249,17 @@ fn account(&mut self, context: &mut Context) {
     }
 
     fn decide(&mut self, context: &mut Context, slot: Slot) {
-        if self.fetch_winner(context, slot) || (self.session.is_some() && self.waits_for_session(context, slot)) {
+        if self.fetch_winner(context, slot)
+            || (self.session.is_some() && self.waits_for_session(context, slot))
+        {
             return;
         }
         let behind = self.merged.behind(self.tracker.answered);
         mutant!(ChangedReadAsIs if self.is_of_change() => self.policy = ReadRepairPolicy::Off);
         match self.policy {
             ReadRepairPolicy::Blocking if !behind.is_empty() && self.is_of_change() => {
-                self.continue_as_change(context); }
+                self.continue_as_change(context);
+            }
             ReadRepairPolicy::Blocking if !behind.is_empty() => self.repair_blocking(context, slot, behind),
             ReadRepairPolicy::Background => {
                 let newest = self.merged.newest().cloned();
@@ -345,7 +357,7 @@ fn account(&mut self, context: &mut Context) {
         if self.timing.deadline <= context.now.mono {
             match self.phase {
                 Phase::Asking if self.has_waited_for_session() => self.fail_session(context),
-Phase::Asking => self.time_out(context, self.tracker.answered),
+                Phase::Asking => self.time_out(context, self.tracker.answered),
                 Phase::Repairing => self.time_out(context, self.repairs.holders),
                 Phase::Comparing => self.compare_answered(context, slot),
                 Phase::Finishing | Phase::Over => self.phase = Phase::Over,
@@ -425,10 +437,10 @@ Phase::Asking => self.time_out(context, self.tracker.answered),
     pub(super) fn answer(&mut self, context: &mut Context, newest: Option<Record>) {
         context.counters().reads_answered += 1;
         if self.session.is_some() || newest.as_ref().is_some_and(|record| record.view().has_siblings()) {
-let body = self.causal_answer(context, newest);
-return self.respond_with(context, body);
-}
-self.respond(context, super::read_outcome(newest, context.now.wall_ms));
+            let body = self.causal_answer(context, newest);
+            return self.respond_with(context, body);
+        }
+        self.respond(context, super::read_outcome(newest, context.now.wall_ms));
     }
 
     /// Answers with the newest record, moved instead of copied: nothing else needs it.
@@ -438,11 +450,11 @@ self.respond(context, super::read_outcome(newest, context.now.wall_ms));
     }
 
     fn respond(&mut self, context: &mut Context, outcome: ReadOutcome) {
-self.respond_with(context, ResponseBody::Read(outcome));
-}
+        self.respond_with(context, ResponseBody::Read(outcome));
+    }
 
-#[inline]
-pub(super) fn respond_with(&mut self, context: &mut Context, body: ResponseBody) {
+    #[inline]
+    pub(super) fn respond_with(&mut self, context: &mut Context, body: ResponseBody) {
         self.tracker.silent = self.repairs.waiting;
         let receipt = self.tracker.finish(context, self.keyspace, || RequestTarget::Key(self.key.clone()));
         context.answer(self.tracker.origin, body, receipt);

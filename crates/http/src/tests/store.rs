@@ -190,6 +190,7 @@ async fn a_read_older_than_its_context_is_no_answer_and_a_write_waits_until_it_i
     server.node.respond_with(ResponseBody::Refused(Refusal::behind_session()));
     let stale = server.send("GET /api/v1/store/k", &seen(b"k", 40), "").await;
     assert_eq!((stale.status, stale.problem()), (503, ("stale-read".into(), "failed".into())));
+    assert!(stale.text().contains(r#""held":""#), "{}", stale.text());
     // The context of another key does not apply.
     assert_eq!(server.send("GET /api/v1/store/k", &seen(b"other", 40), "").await.status, 200);
 

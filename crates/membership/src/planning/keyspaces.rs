@@ -1,7 +1,7 @@
 //! Plans changes of keyspaces.
 
 use quorate_types::limits::REPLICAS_MAX;
-use quorate_types::{Level, KeyspaceId, KeyspacePolicy};
+use quorate_types::{KeyspaceId, KeyspacePolicy, Level};
 use quorate_wire::ChangeRefusedKind::{Conflict, Exists, Invalid, NotFound};
 use quorate_wire::{ChangeRefused, KeyspaceSettings, KeyspaceSpec};
 
@@ -47,10 +47,10 @@ impl Planner<'_> {
         }
         let policy = settings.applied_to(old);
         if policy.conflict != old.conflict {
-let problem = format!("keyspace {name} has conflict = {}, which can't be changed", old.conflict);
-return Err(Conflict.because(problem, "create another keyspace, and copy the data"));
-}
-self.check_policy(policy, old.n)?;
+            let problem = format!("keyspace {name} has conflict = {}, which can't be changed", old.conflict);
+            return Err(Conflict.because(problem, "create another keyspace, and copy the data"));
+        }
+        self.check_policy(policy, old.n)?;
         let places = self.topology.keyspace(id).into_iter().flat_map(crate::Placement::misplaced);
         let fewest = places.map(|(_, place)| place.replicas.len()).fold(old.n, usize::min);
         let mut levels = [settings.read_level, settings.write_level].into_iter().flatten();
@@ -105,9 +105,9 @@ self.check_policy(policy, old.n)?;
                 .because(format!("n = {n} needs {n} nodes, and there are {nodes}"), "add nodes first"));
         }
         if policy.has_siblings() && [policy.read_level, policy.write_level].contains(&Level::Linearizable) {
-return Err(Invalid.because("a keyspace with siblings can't be LINEARIZABLE", "use QUORUM"));
-}
-match [policy.read_level, policy.write_level].into_iter().find(|level| level.required(n).is_err()) {
+            return Err(Invalid.because("a keyspace with siblings can't be LINEARIZABLE", "use QUORUM"));
+        }
+        match [policy.read_level, policy.write_level].into_iter().find(|level| level.required(n).is_err()) {
             Some(level) => {
                 Err(Invalid
                     .because(format!("level {level} can't be met with n = {n}"), "change the level too"))

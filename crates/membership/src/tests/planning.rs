@@ -139,6 +139,7 @@ fn undo_restores_the_members_and_n_and_nothing_else() {
         assert_eq!(members(&undone.then("settle")), "n1 n2 n3 n4");
     }
     assert_eq!(members(&four.then("remove n2; add n5; remove n2 lost; undo")), "n1 (n2:Lost) n3 n4");
+    assert!(!four.then("remove n2 lost; add n2; start; settle; undo").is_lost(node(2)));
 }
 
 #[test]

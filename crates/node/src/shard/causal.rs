@@ -15,7 +15,11 @@ use crate::effects::Effects;
 /// Far more ranges than the context of a read has.
 const CONTEXT_RANGES_MAX: usize = 2_048;
 
-pub(super) fn check_context(context: &CausalContext, keyspace: KeyspaceId, key: &[u8]) -> Result<(), Refusal> {
+pub(super) fn check_context(
+    context: &CausalContext,
+    keyspace: KeyspaceId,
+    key: &[u8],
+) -> Result<(), Refusal> {
     let what = if !context.is_of(keyspace, key) {
         "the context of another key".to_owned()
     } else if context.ranges().len() > CONTEXT_RANGES_MAX {
@@ -23,7 +27,9 @@ pub(super) fn check_context(context: &CausalContext, keyspace: KeyspaceId, key: 
     } else {
         return Ok(());
     };
-    Err(Refusal::Unsupported { what: format!("{what}; nothing was done. Read the key without it to get a new one") })
+    Err(Refusal::Unsupported {
+        what: format!("{what}; nothing was done. Read the key without it to get a new one"),
+    })
 }
 
 impl PendingWrite {
@@ -39,12 +45,18 @@ impl PendingWrite {
     }
 
     fn deletes_all(&self) -> bool {
-        self.write.value.is_none() && self.causal.as_ref().is_none_or(|causal| !causal.context.is_of_siblings())
+        self.write.value.is_none()
+            && self.causal.as_ref().is_none_or(|causal| !causal.context.is_of_siblings())
     }
 }
 
 impl Shard {
-    pub(super) fn begin_causal_write(&mut self, now: Now, mut pending: PendingWrite, out: &mut Effects) -> Result<(), Refusal> {
+    pub(super) fn begin_causal_write(
+        &mut self,
+        now: Now,
+        mut pending: PendingWrite,
+        out: &mut Effects,
+    ) -> Result<(), Refusal> {
         let is_ahead = pending.seen().is_some_and(|seen| {
             seen.timestamp > self.stamps.latest() && self.stamps.observe(now, seen.timestamp).is_err()
         });
@@ -57,14 +69,22 @@ impl Shard {
         self.write_after_context(now, pending, out)
     }
 
-    pub(super) fn on_context_read(&mut self, now: Now, mut pending: PendingWrite, body: ResponseBody, out: &mut Effects) {
+    pub(super) fn on_context_read(
+        &mut self,
+        now: Now,
+        mut pending: PendingWrite,
+        body: ResponseBody,
+        out: &mut Effects,
+    ) {
         let origin = pending.write.origin;
         match body {
             ResponseBody::Siblings(found) if pending.deletes_all() => {
                 pending.causal.get_or_insert_default().context = deleted_by(pending.version, *found);
             }
             ResponseBody::Siblings(_)
-            | ResponseBody::Read(ReadOutcome::Found { .. } | ReadOutcome::Deleted { .. } | ReadOutcome::NotFound { .. }) => {}
+            | ResponseBody::Read(
+                ReadOutcome::Found { .. } | ReadOutcome::Deleted { .. } | ReadOutcome::NotFound { .. },
+            ) => {}
             ResponseBody::Read(outcome) => return self.respond(origin, failed_put(outcome), out),
             other => return self.respond(origin, other, out),
         }
@@ -73,7 +93,12 @@ impl Shard {
         }
     }
 
-    fn write_after_context(&mut self, now: Now, mut pending: PendingWrite, out: &mut Effects) -> Result<(), Refusal> {
+    fn write_after_context(
+        &mut self,
+        now: Now,
+        mut pending: PendingWrite,
+        out: &mut Effects,
+    ) -> Result<(), Refusal> {
         if self.has_siblings(pending.write.keyspace) {
             return self.write_sibling(now, pending, out);
         }
@@ -84,7 +109,9 @@ impl Shard {
 
 /// The context of a delete of all that was `found`. A retry leaves what was written after its first attempt.
 fn deleted_by(retry: Option<Version>, found: Siblings) -> CausalContext {
-    let Some(retry) = retry.filter(|retry| Some(*retry) < found.context.version()) else { return found.context };
+    let Some(retry) = retry.filter(|retry| Some(*retry) < found.context.version()) else {
+        return found.context;
+    };
     let mut context = CausalContext::default();
     context.extend(found.values.iter().filter(|one| one.version < retry).map(|one| one.dot.into()));
     context

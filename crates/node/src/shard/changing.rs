@@ -56,7 +56,7 @@ impl Shard {
     pub(super) fn check_protocol(&self, feature: &str) -> Result<(), Refusal> {
         use quorate_coordinator::Liveness;
         let topology = self.topology.topology();
-        let older = self.links.older_than(PROTOCOL_CHANGES).and_then(|node| topology.member(node));
+        let older = self.links.older_than(PROTOCOL_CHANGES, topology).and_then(|node| topology.member(node));
         let unseen = || topology.members().iter().find(|member| !self.peers.is_alive(member.node));
         let Some(member) = older.or_else(|| (!topology.is_founded()).then(unseen)?) else { return Ok(()) };
         Err(Refusal::Unsupported {

@@ -288,7 +288,7 @@ impl Shard {
     pub(super) fn drop_bucket(&mut self, bucket: BucketId) {
         self.counters.records_dropped += self.replica.store.drop_bucket(bucket) as u64;
         self.siblings.dots.forget(bucket.partition);
-crash_point!("handover.dropped");
+        crash_point!("handover.dropped");
         if self.handover.buckets.get(&bucket).is_some_and(|surplus| surplus.phase == Phase::Dropping) {
             self.forget_surplus(bucket);
         }

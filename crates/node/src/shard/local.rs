@@ -12,7 +12,7 @@ use quorate_store::{Access, Page, Ticket};
 use quorate_types::{
     KeyVote, KeyedRecord, KeyspaceId, Merge, Now, Record, Refusal, Token, crash_point, mutant,
 };
-use quorate_wire::{ChainedRecord, FullIf, PageResult, PeerMessage, ReadResult};
+use quorate_wire::{ChainedRecord, FullIf, PROTOCOL_CHANGES, PageResult, PeerMessage, ReadResult};
 
 use super::Shard;
 use super::traces::SpanKey;
@@ -182,10 +182,10 @@ impl Shard {
             self.promises.are_used.then(|| self.replica.store.vote(order.keyspace, order.token, &order.key));
         let result = match (ReadResult::of(record, order.full), vote.flatten().and_then(KeyVote::chain)) {
             (ReadResult::Record(record), chain) if order.full == FullIf::Session => {
-let purged = self.replica.store.purged(order.keyspace, order.token.partition());
-ReadResult::Purged(Box::new((ChainedRecord { record, chain }, purged)))
-}
-(ReadResult::Record(record), chain @ Some(_)) => {
+                let purged = self.replica.store.purged(order.keyspace, order.token.partition());
+                ReadResult::Purged(Box::new((ChainedRecord { record, chain }, purged)))
+            }
+            (ReadResult::Record(record), chain @ Some(_)) => {
                 ReadResult::Chained(Box::new(ChainedRecord { record, chain }))
             }
             (result, _) => result,
@@ -200,6 +200,9 @@ ReadResult::Purged(Box::new((ChainedRecord { record, chain }, purged)))
                 crash_point!("peer.read");
                 let result = match result {
                     ReadResult::Refused(why) => ReadResult::Refused(self.refusal_for(link, why)),
+                    ReadResult::Chained(held) if !self.links.inbound_speaks(link, PROTOCOL_CHANGES) => {
+                        ReadResult::Record(held.record)
+                    }
                     answered => answered,
                 };
                 out.sends.push((link, PeerMessage::ReadReply { id, result }));
@@ -233,7 +236,10 @@ ReadResult::Purged(Box::new((ChainedRecord { record, chain }, purged)))
             ReplyTo::Link(link, id) => {
                 let result = match result {
                     PageResult::Refused(why) => PageResult::Refused(self.refusal_for(link, why)),
-                    page => self.with_changes(order.ask.keyspace, page),
+                    page if self.links.inbound_speaks(link, PROTOCOL_CHANGES) => {
+                        self.with_changes(order.ask.keyspace, page)
+                    }
+                    page => page,
                 };
                 out.sends.push((link, PeerMessage::PageReply { id, result }));
             }

@@ -12,7 +12,7 @@ use quorate_types::limits::VALUE_BYTES_MAX;
 use quorate_types::{
     BucketId, KeyedRecord, KeyspaceId, Mono, NodeId, Now, PartitionId, Refusal, crash_point, mutant, rarely,
 };
-use quorate_wire::{DotRequest, Acks, PageResult, PeerMessage, Purpose, ReadResult, WriteBatch};
+use quorate_wire::{Acks, DotRequest, PageResult, PeerMessage, Purpose, ReadResult, WriteBatch};
 
 use super::Shard;
 use super::local::{LocalPage, LocalRead, ReplyTo};
@@ -72,11 +72,13 @@ impl Shard {
                 }
             }
             PeerMessage::DotIssued { id, result } => {
-if let Some(ReadKind::Dot(number)) = self.links.outbound(link).and_then(|it| it.on_read_answered(id)) {
-self.on_dot(now, number, *result, out);
-}
-}
-PeerMessage::Compared { id, result } => {
+                if let Some(ReadKind::Dot(number)) =
+                    self.links.outbound(link).and_then(|it| it.on_read_answered(id))
+                {
+                    self.on_dot(now, number, *result, out);
+                }
+            }
+            PeerMessage::Compared { id, result } => {
                 self.on_read_response(now, link, id, Answer::Compared(result), out);
             }
             PeerMessage::Outlined { id, result } => {
@@ -131,7 +133,8 @@ PeerMessage::Compared { id, result } => {
                     }
                     Err(why) => {
                         self.refuse_span(span, &why);
-                        out.sends.push((link, PeerMessage::ReadReply { id, result: ReadResult::Refused(why) }));
+                        out.sends
+                            .push((link, PeerMessage::ReadReply { id, result: ReadResult::Refused(why) }));
                     }
                 }
             }
@@ -153,7 +156,7 @@ PeerMessage::Compared { id, result } => {
             }
             PeerMessage::Propose { .. } => self.on_propose(now, link, message, out),
             PeerMessage::IssueDot { id, request } => self.on_issue_dot(now, (link, id), *request, out),
-PeerMessage::Compare(compare) => self.on_compare(now, link, &compare, out),
+            PeerMessage::Compare(compare) => self.on_compare(now, link, &compare, out),
             PeerMessage::Outline(request) => self.on_outline(now, link, *request, out),
             PeerMessage::Truncate { keyspace, mark, time_left_ms } => {
                 self.on_truncate(now, link, keyspace, mark, time_left_ms, out);
@@ -202,11 +205,11 @@ PeerMessage::Compare(compare) => self.on_compare(now, link, &compare, out),
     }
 
     fn on_issue_dot(&mut self, now: Now, (link, id): (LinkId, u64), request: DotRequest, out: &mut Effects) {
-let result = Box::new(self.issue_dot(now, request));
-out.sends.push((link, PeerMessage::DotIssued { id, result }));
-}
+        let result = Box::new(self.issue_dot(now, request));
+        out.sends.push((link, PeerMessage::DotIssued { id, result }));
+    }
 
-fn on_acks(&mut self, now: Now, link: LinkId, acks: Acks) {
+    fn on_acks(&mut self, now: Now, link: LinkId, acks: Acks) {
         let mut settled = std::mem::take(&mut self.scratch.settled);
         if let Some(outbound) = self.links.outbound(link) {
             let from = outbound.node();
@@ -332,7 +335,9 @@ fn on_acks(&mut self, now: Now, link: LinkId, acks: Acks) {
     fn check_size(&self, mutation: &Mutation) -> Result<(), Refusal> {
         let bytes = mutation.write.record.value.as_ref().map_or(0, bytes::Bytes::len);
         match mutation.purpose {
-            Purpose::Write | Purpose::StandIn if !mutation.write.record.view().has_siblings() => self.check_value(bytes),
+            Purpose::Write | Purpose::StandIn if !mutation.write.record.view().has_siblings() => {
+                self.check_value(bytes)
+            }
             _ if bytes > VALUE_BYTES_MAX => {
                 Err(Refusal::ValueTooLarge { bytes: bytes as u64, bytes_max: VALUE_BYTES_MAX as u64 })
             }

@@ -178,15 +178,19 @@ impl Shard {
         purpose: Purpose,
     ) -> Result<bool, Refusal> {
         self.check_sibling_bytes(write)?;
-if purpose == Purpose::StandIn {
+        if purpose == Purpose::StandIn {
             return self.stand_in(now, write).map(|()| true);
         }
         if !self.transfers.is_empty() || !self.topology.are_all_readable() {
             self.check_unsealed(now, write, purpose)?;
         }
         let KeyedRecord { keyspace, token, key, record } = write;
-        let is_late = if record.view().has_siblings() { self.are_siblings_late(write, purpose) } else { record.version.timestamp <= self.purges.sealed
-            && self.replica.store.is_sealed(*keyspace, *token, key, record.version) };
+        let is_late = if record.view().has_siblings() {
+            self.are_siblings_late(write, purpose)
+        } else {
+            record.version.timestamp <= self.purges.sealed
+                && self.replica.store.is_sealed(*keyspace, *token, key, record.version)
+        };
         let sealed = || self.replica.store.sealed(*keyspace, token.partition());
         let is_dead_by = |time| record.view().dead_from().is_some_and(|from| from <= time);
         mutant!(PurgeUnsealed => return Ok(true));

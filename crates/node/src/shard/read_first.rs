@@ -39,7 +39,7 @@ impl Shard {
             want_receipt: false,
         };
         let seen = pending.causal.as_ref().map(|causal| Box::new(causal.context.clone()));
-self.clients.reading_first.insert(origin.number, pending);
+        self.clients.reading_first.insert(origin.number, pending);
         self.coordinator.start_causal_read(now, &self.peers, read, seen, &mut self.scratch.effects);
     }
 
@@ -53,15 +53,15 @@ self.clients.reading_first.insert(origin.number, pending);
     #[inline]
     pub(super) fn pass_read_reply(&mut self, now: Now, reply: ReadReply) {
         let is_of_change = match &reply.result {
-ReadResult::Chained(held) => held.is_of_change(),
-ReadResult::Purged(answer) => answer.0.is_of_change(),
-_ => false,
-};
-if is_of_change
+            ReadResult::Chained(held) => held.is_of_change(),
+            ReadResult::Purged(answer) => answer.0.is_of_change(),
+            _ => false,
+        };
+        if is_of_change
             && let Some(origin) =
                 self.coordinator.origin_of(reply.handle.raw()).filter(|origin| Shard::is_read_first(*origin))
             && self.clients.reading_first.get(&origin.number).is_some_and(PendingWrite::keeps_a_part)
-&& let Some(pending) = self.clients.reading_first.remove(&origin.number)
+            && let Some(pending) = self.clients.reading_first.remove(&origin.number)
         {
             self.write_as_change(now, pending);
         }
@@ -76,9 +76,11 @@ if is_of_change
     /// The read before a write is answered: continues the write.
     pub(super) fn on_read_first(&mut self, now: Now, number: u64, body: ResponseBody, out: &mut Effects) {
         let Some(mut pending) = self.clients.reading_first.remove(&number) else { return };
-        if !pending.keeps_a_part() { return self.on_context_read(now, pending, body, out); }
-pending.above = pending.seen();
-let (origin, is_put) = (pending.write.origin, pending.expiry == ExpiryRequest::Keep);
+        if !pending.keeps_a_part() {
+            return self.on_context_read(now, pending, body, out);
+        }
+        pending.above = pending.seen();
+        let (origin, is_put) = (pending.write.origin, pending.expiry == ExpiryRequest::Keep);
         match body {
             ResponseBody::Read(ReadOutcome::Found { record }) => {
                 pending.above = pending.above.max(Some(record.newest()));

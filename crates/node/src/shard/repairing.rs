@@ -16,12 +16,13 @@ use quorate_coordinator::IfBehind;
 use quorate_coordinator::WriteResult;
 use quorate_store::log::PartitionMark;
 use quorate_store::{Access, Store, key_digest};
-use quorate_types::{Record, 
+use quorate_types::{
     AsOf, BucketId, Cut, EncodedChain, KeyVote, KeyedRecord, Mono, NodeId, Now, PARTITIONS, PageStart,
-    PartitionId, Refusal, Timestamp, Version,
+    PartitionId, Record, Refusal, Timestamp, Version,
 };
 use quorate_wire::{
-    Compare, Difference, Outline, OutlineRequest, Outlined, PROTOCOL_REPAIR, PeerMessage, Purpose, Stage,
+    Compare, Difference, Outline, OutlineRequest, Outlined, PROTOCOL_CHANGES, PROTOCOL_REPAIR, PeerMessage,
+    Purpose, Stage,
 };
 
 use super::Shard;
@@ -170,11 +171,11 @@ impl Replica for ShardReplica<'_> {
     }
 
     fn siblings(&self, bucket: BucketId, key: &[u8]) -> Option<Record> {
-let record = self.store.view(bucket.keyspace, self.topology.ring().token(key), key).ready()??;
-record.has_siblings().then(|| record.to_record())
-}
+        let record = self.store.view(bucket.keyspace, self.topology.ring().token(key), key).ready()??;
+        record.has_siblings().then(|| record.to_record())
+    }
 
-fn sealed(&self, bucket: BucketId) -> Timestamp {
+    fn sealed(&self, bucket: BucketId) -> Timestamp {
         self.store.sealed(bucket.keyspace, bucket.partition)
     }
 
@@ -316,7 +317,9 @@ impl Shard {
             self.send_held_marks(link, out);
         }
         let result = match result {
-            Outlined::Ranges { digests, sealed } if self.has_votes(bucket) => {
+            Outlined::Ranges { digests, sealed }
+                if self.has_votes(bucket) && self.links.inbound_speaks(link, PROTOCOL_CHANGES) =>
+            {
                 Outlined::RangesWithVotes { digests, sealed }
             }
             other => other,
@@ -455,7 +458,7 @@ impl Shard {
             return self.repair.machine.on_applied(pull, Applied::Unchanged);
         }
         let checked = self.check_log().and_then(|()| self.check_sibling_bytes(&write));
-if let Err(why) = checked.and_then(|()| self.check_promise(&write, Purpose::Hint)) {
+        if let Err(why) = checked.and_then(|()| self.check_promise(&write, Purpose::Hint)) {
             return self.settle(now, self.config.node, waiter, WriteResult::Refused(why));
         }
         if let Some(chain) = chain {

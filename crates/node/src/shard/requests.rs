@@ -28,7 +28,7 @@ pub(super) struct PendingWrite {
     pub(super) version: Option<Version>,
     /// The version that was read before the write: the new one must be larger.
     pub(super) above: Option<Version>,
-pub(super) causal: Option<Box<Causal>>,
+    pub(super) causal: Option<Box<Causal>>,
 }
 
 /// A write that waits for a clock ceiling, and since when.
@@ -93,16 +93,26 @@ impl Shard {
                 self.coordinator.start_read(now, &self.peers, read, &mut self.scratch.effects);
             }
             RequestBody::CausalGet { keyspace, key, level, context } => {
-let token = self.checked_key(&key)?;
-check_context(&context, keyspace, &key)?;
-let read = ClientRead { origin, keyspace, key, token, level, deadline, want_receipt };
-self.coordinator.start_causal_read(now, &self.peers, read, Some(context), &mut self.scratch.effects);
-}
-RequestBody::Put { .. } | RequestBody::Delete { .. } | RequestBody::CausalWrite { .. } | RequestBody::Expire { .. } => {
+                let token = self.checked_key(&key)?;
+                check_context(&context, keyspace, &key)?;
+                let read = ClientRead { origin, keyspace, key, token, level, deadline, want_receipt };
+                self.coordinator.start_causal_read(
+                    now,
+                    &self.peers,
+                    read,
+                    Some(context),
+                    &mut self.scratch.effects,
+                );
+            }
+            RequestBody::Put { .. }
+            | RequestBody::Delete { .. }
+            | RequestBody::CausalWrite { .. }
+            | RequestBody::Expire { .. } => {
                 self.begin_write(now, origin, Request { body, ..request }, deadline, out)?;
             }
             RequestBody::Change { .. } => {
-                self.begin_change(now, origin, Request { body, ..request }, deadline, out)?; }
+                self.begin_change(now, origin, Request { body, ..request }, deadline, out)?;
+            }
             RequestBody::Page { keyspace, partition, start, limit, level } => {
                 if !self.owns(partition) {
                     return Err(wrong_shard());
@@ -149,17 +159,18 @@ RequestBody::Put { .. } | RequestBody::Delete { .. } | RequestBody::CausalWrite 
                 return Err(Refusal::Unsupported { what: "an expire that keeps the expiry".to_owned() });
             }
             RequestBody::Expire { read, .. } => Some(read),
-            RequestBody::Put { expiry: ExpiryRequest::Keep, .. } | RequestBody::CausalWrite { expiry: ExpiryRequest::Keep, value: Some(_), .. } => Some(None),
+            RequestBody::Put { expiry: ExpiryRequest::Keep, .. }
+            | RequestBody::CausalWrite { expiry: ExpiryRequest::Keep, value: Some(_), .. } => Some(None),
             _ => None,
         };
         let mut causal = None;
-let (keyspace, key, value, level, expiry, version) = match request.body {
-RequestBody::CausalWrite { keyspace, key, value, level, expiry, version, context } => {
-check_context(&context, keyspace, &key)?;
-causal = Some(Box::new(Causal { context: *context, wants_context: true, dot: None }));
-let expiry = if value.is_some() { expiry } else { ExpiryRequest::Never };
-(keyspace, key, value, level, expiry, version)
-}
+        let (keyspace, key, value, level, expiry, version) = match request.body {
+            RequestBody::CausalWrite { keyspace, key, value, level, expiry, version, context } => {
+                check_context(&context, keyspace, &key)?;
+                causal = Some(Box::new(Causal { context: *context, wants_context: true, dot: None }));
+                let expiry = if value.is_some() { expiry } else { ExpiryRequest::Never };
+                (keyspace, key, value, level, expiry, version)
+            }
             RequestBody::Put { keyspace, key, value, level, expiry, version } => {
                 (keyspace, key, Some(value), level, expiry, version)
             }
@@ -189,13 +200,18 @@ let expiry = if value.is_some() { expiry } else { ExpiryRequest::Never };
             want_receipt: request.want_receipt,
         };
         let pending = PendingWrite { write, expiry, version, above: None, causal };
-match (read_level, self.has_siblings(keyspace)) {
-(None, false) if pending.causal.is_none() => self.try_write(now, pending),
-(None, _) => self.begin_causal_write(now, pending, out),
-(Some(level), false) => { self.read_first(now, pending, level); Ok(()) }
-(Some(_), true) => Err(Refusal::Unsupported {
-what: "changing or keeping the expiry of siblings; write the value with its expiry".to_owned() }),
-}
+        match (read_level, self.has_siblings(keyspace)) {
+            (None, false) if pending.causal.is_none() => self.try_write(now, pending),
+            (None, _) => self.begin_causal_write(now, pending, out),
+            (Some(level), false) => {
+                self.read_first(now, pending, level);
+                Ok(())
+            }
+            (Some(_), true) => Err(Refusal::Unsupported {
+                what: "changing or keeping the expiry of siblings; write the value with its expiry"
+                    .to_owned(),
+            }),
+        }
     }
 
     /// Whether this write must be executed. A duplicate is answered or dropped here.
@@ -310,9 +326,11 @@ what: "changing or keeping the expiry of siblings; write the value with its expi
     }
 
     fn start_write(&mut self, now: Now, mut pending: PendingWrite, version: Version, attempt: Attempt) {
-let causal = pending.causal.take();
-let mut write = pending.started(now).stamped(version, attempt);
-if let Some(causal) = causal { causal.encode(&mut write); }
+        let causal = pending.causal.take();
+        let mut write = pending.started(now).stamped(version, attempt);
+        if let Some(causal) = causal {
+            causal.encode(&mut write);
+        }
         crash_point!("write.stamped");
         self.coordinator.start_write(now, &self.peers, write, &mut self.scratch.effects);
     }

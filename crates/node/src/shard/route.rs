@@ -2,11 +2,13 @@
 
 use std::time::Duration;
 
-use quorate_coordinator::{ChangeEffect, Effect, IfBehind, Origin, PageAsk, PageReply, ReadReply, WriteResult};
+use quorate_coordinator::{
+    ChangeEffect, Effect, IfBehind, Origin, PageAsk, PageReply, ReadReply, WriteResult,
+};
 use quorate_types::{Mono, NodeId, Now, PartitionId, ReadOutcome, Refusal, Trace};
-use quorate_wire::{FullIf, PROTOCOL_CHANGES, 
-    PROTOCOL_REPAIR, PageOutcome, PageResult, PeerMessage, ReadResult, ReplicaWrite, Response, ResponseBody,
-    Traced,
+use quorate_wire::{
+    FullIf, PROTOCOL_CHANGES, PROTOCOL_REPAIR, PageOutcome, PageResult, PeerMessage, ReadResult,
+    ReplicaWrite, Response, ResponseBody, Traced,
 };
 
 use super::Shard;
@@ -32,10 +34,10 @@ impl Shard {
     /// Carries out the coordinator's effects, and those that follow from them, until there are none.
     pub(super) fn carry_out(&mut self, now: Now, out: &mut Effects) {
         loop {
-if self.scratch.effects.is_empty() {
-let Some(effect) = self.coordinator.next_change_effect() else { return };
-self.carry_change(now, effect, out);
-}
+            if self.scratch.effects.is_empty() {
+                let Some(effect) = self.coordinator.next_change_effect() else { return };
+                self.carry_change(now, effect, out);
+            }
             let spare = std::mem::take(&mut self.scratch.spare);
             let mut effects = std::mem::replace(&mut self.scratch.effects, spare);
             for effect in effects.drain(..) {
@@ -66,8 +68,9 @@ self.carry_change(now, effect, out);
                 let trace = self.trace_of(handle.raw());
                 if to != self.config.node {
                     let sent = PendingRead { deadline, kind: ReadKind::Key(handle) };
-let is_older = || self.links.speaking_to(to, token.partition(), PROTOCOL_CHANGES).is_none();
-let full = if full == FullIf::Session && is_older() { FullIf::Always } else { full };
+                    let is_older =
+                        || self.links.speaking_to(to, token.partition(), PROTOCOL_CHANGES).is_none();
+                    let full = if full == FullIf::Session && is_older() { FullIf::Always } else { full };
                     let time_left_ms = time_left_ms(now.mono, deadline);
                     let message = |id, ring_hash| PeerMessage::Read {
                         id,
@@ -113,24 +116,27 @@ let full = if full == FullIf::Session && is_older() { FullIf::Always } else { fu
     }
 
     fn carry_change(&mut self, now: Now, effect: ChangeEffect, out: &mut Effects) {
-match effect {
-ChangeEffect::Propose { to, handle, token, proposal, .. } if to == self.config.node => {
-self.vote(now, token, *proposal, ReplyTo::Coordinator(handle), out);
-}
-ChangeEffect::Propose { to, handle, token, proposal, deadline } => {
-let sent = PendingRead { deadline, kind: ReadKind::Proposal(handle) };
-let (partition, time_left_ms) = (token.partition(), time_left_ms(now.mono, deadline));
-let read = RemoteRead { to, partition, if_behind: IfBehind::Refuse, sent, trace: None };
-let message = |id, tag| PeerMessage::Propose { id, tag, proposal, time_left_ms };
-self.ask_remote(now, read, message, out);
-}
-ChangeEffect::Start(change) => {
-self.coordinator.start_change(now, &self.peers, *change, &mut self.scratch.effects);
-}
-}
-}
+        match effect {
+            ChangeEffect::Propose { to, handle, token, proposal, .. } if to == self.config.node => {
+                self.vote(now, token, *proposal, ReplyTo::Coordinator(handle), out);
+            }
+            ChangeEffect::Propose { to, handle, token, proposal, deadline } => {
+                let sent = PendingRead { deadline, kind: ReadKind::Proposal(handle) };
+                if self.links.speaking_to(to, token.partition(), PROTOCOL_CHANGES).is_none() {
+                    return self.fail_read(now, to, sent);
+                }
+                let (partition, time_left_ms) = (token.partition(), time_left_ms(now.mono, deadline));
+                let read = RemoteRead { to, partition, if_behind: IfBehind::Refuse, sent, trace: None };
+                let message = |id, tag| PeerMessage::Propose { id, tag, proposal, time_left_ms };
+                self.ask_remote(now, read, message, out);
+            }
+            ChangeEffect::Start(change) => {
+                self.coordinator.start_change(now, &self.peers, *change, &mut self.scratch.effects);
+            }
+        }
+    }
 
-/// Adds a write to this tick's batch for the replica's shard.
+    /// Adds a write to this tick's batch for the replica's shard.
     pub(super) fn write_remote(
         &mut self,
         now: Now,
@@ -214,14 +220,15 @@ self.coordinator.start_change(now, &self.peers, *change, &mut self.scratch.effec
                 self.coordinator.on_page_reply(now, &self.peers, PageReply { from, handle, result }, effects);
             }
             ReadKind::Dot(number) => self.siblings.unanswered.push(number),
-ReadKind::Repair(ticket) => self.on_repair_unanswered(ticket),
+            ReadKind::Repair(ticket) => self.on_repair_unanswered(ticket),
         }
     }
 
     fn answer(&mut self, mut origin: Origin, mut response: Response, out: &mut Effects) {
         match &mut response.body {
             ResponseBody::Write(_)
-            | ResponseBody::Changed(_) | ResponseBody::SiblingWritten { .. }
+            | ResponseBody::Changed(_)
+            | ResponseBody::SiblingWritten { .. }
             | ResponseBody::Refused(_)
             | ResponseBody::Read(ReadOutcome::NotFound { .. }) => {
                 self.clients.sessions.settle(&mut origin, &response);

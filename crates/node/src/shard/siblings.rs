@@ -9,7 +9,9 @@ use bytes::Bytes;
 use quorate_coordinator::{ClientWrite, IfBehind, Liveness, RecordPart};
 use quorate_store::Store;
 use quorate_types::limits::{SIBLINGS_MAX, SIBLINGS_WARN};
-use quorate_types::{BucketId, CausalContext, Dot, KeyedRecord, KeyspaceId, NodeId, Now, Refusal, Sibling, Siblings, Token};
+use quorate_types::{
+    BucketId, CausalContext, Dot, KeyedRecord, KeyspaceId, NodeId, Now, Refusal, Sibling, Siblings, Token,
+};
 use quorate_wire::{DotRequest, IssuedDot, PROTOCOL_CHANGES, PeerMessage, Purpose};
 
 use super::Shard;
@@ -38,7 +40,8 @@ impl Causal {
         let (version, expires_at_ms) = (write.version, write.expires_at_ms);
         let values = write.value.take().map(|value| Sibling { version, dot, value, expires_at_ms });
         let record = Siblings { values: values.into_iter().collect(), context }.into_record(version);
-        (write.value, write.part) = (record.value, RecordPart::Siblings { expiry: record.expiry, wants_context });
+        (write.value, write.part) =
+            (record.value, RecordPart::Siblings { expiry: record.expiry, wants_context });
     }
 }
 
@@ -56,7 +59,13 @@ pub(super) struct SiblingWrites {
 impl SiblingWrites {
     pub(super) fn new(config: &ShardConfig) -> SiblingWrites {
         let dots = Dots::new(config.node, config.generation);
-        SiblingWrites { dots, waiting: BTreeMap::new(), waiting_bytes: 0, last_number: 0, unanswered: Vec::new() }
+        SiblingWrites {
+            dots,
+            waiting: BTreeMap::new(),
+            waiting_bytes: 0,
+            last_number: 0,
+            unanswered: Vec::new(),
+        }
     }
 }
 
@@ -77,15 +86,23 @@ fn dot_request(PendingWrite { write, version, causal, .. }: &PendingWrite) -> Do
 impl Shard {
     #[inline]
     pub(super) fn has_siblings(&self, keyspace: KeyspaceId) -> bool {
-        self.topology.has_siblings && self.topology.topology().keyspace(keyspace).is_some_and(|it| it.policy().has_siblings())
+        self.topology.has_siblings
+            && self.topology.topology().keyspace(keyspace).is_some_and(|it| it.policy().has_siblings())
     }
 
     /// Gets the dot of a write. What can be refused is refused first: an unused dot leaves a gap in the key's context.
-    pub(super) fn write_sibling(&mut self, now: Now, pending: PendingWrite, out: &mut Effects) -> Result<(), Refusal> {
+    pub(super) fn write_sibling(
+        &mut self,
+        now: Now,
+        pending: PendingWrite,
+        out: &mut Effects,
+    ) -> Result<(), Refusal> {
         self.check_protocol("siblings")?;
         self.check_log()?;
         if pending.version.is_some_and(|version| version.node == NodeId(0)) {
-            return Err(Refusal::Unsupported { what: "a retry with a version that no node has issued".to_owned() });
+            return Err(Refusal::Unsupported {
+                what: "a retry with a version that no node has issued".to_owned(),
+            });
         }
         self.check_clock(now)?;
         if !self.coordinator.admits_write(now, &self.peers, &pending.write, &mut self.scratch.effects) {
@@ -115,13 +132,20 @@ impl Shard {
 
     /// The first live replica, unless this node is one.
     fn remote_issuer(&self, bucket: BucketId) -> Option<NodeId> {
-        let replicas = Some(self.topology.topology().replicas(bucket)).filter(|all| !all.contains(&self.config.node))?;
+        let replicas =
+            Some(self.topology.topology().replicas(bucket)).filter(|all| !all.contains(&self.config.node))?;
         let is_linked = |node| self.links.speaking_to(node, bucket.partition, PROTOCOL_CHANGES).is_some();
         replicas.iter().copied().find(|node| self.peers.is_alive(*node) && is_linked(*node))
     }
 
     /// The answer of the replica that was asked for a dot.
-    pub(super) fn on_dot(&mut self, now: Now, number: u64, result: Result<IssuedDot, Refusal>, out: &mut Effects) {
+    pub(super) fn on_dot(
+        &mut self,
+        now: Now,
+        number: u64,
+        result: Result<IssuedDot, Refusal>,
+        out: &mut Effects,
+    ) {
         let Some(pending) = self.siblings.waiting.remove(&number) else { return };
         self.siblings.waiting_bytes -= pending.write.bytes();
         self.record_if_dot_slow(now, &pending.write);
@@ -142,7 +166,12 @@ impl Shard {
         }
     }
 
-    fn write_with_dot(&mut self, now: Now, mut pending: PendingWrite, issued: IssuedDot) -> Result<(), Refusal> {
+    fn write_with_dot(
+        &mut self,
+        now: Now,
+        mut pending: PendingWrite,
+        issued: IssuedDot,
+    ) -> Result<(), Refusal> {
         pending.above = issued.context.version();
         let causal = pending.causal.get_or_insert_default();
         (causal.context, causal.dot) = (issued.context, Some(issued.dot));
@@ -154,7 +183,8 @@ impl Shard {
         let DotRequest { keyspace, key, mut context, value_bytes, version } = request;
         let token = self.checked_key(&key)?;
         let n = self.topology.topology().keyspace(keyspace).ok_or(Refusal::UnknownKeyspace)?.policy().n;
-        let [own, stood_in] = [keyspace, keyspace.for_stand_ins()].map(|id| held(&self.replica.store, id, token, &key));
+        let [own, stood_in] =
+            [keyspace, keyspace.for_stand_ins()].map(|id| held(&self.replica.store, id, token, &key));
         let values = || own.values.iter().chain(&stood_in.values);
         if let Some(first) = values().find(|sibling| Some(sibling.version) == version) {
             context.extend([first.dot.into()]);
@@ -170,7 +200,10 @@ impl Shard {
             let mut stored = own.context.clone();
             stored.merge(&stood_in.context);
             let kept = values().filter(|one| !context.contains(one.dot)).map(|one| one.value.len());
-            let all: Vec<usize> = kept.chain(self.siblings.dots.unseen(&key, [&stored, &context])).chain([bytes as usize]).collect();
+            let all: Vec<usize> = kept
+                .chain(self.siblings.dots.unseen(&key, [&stored, &context]))
+                .chain([bytes as usize])
+                .collect();
             self.check_siblings(&all, n)?;
         }
         let range = self.siblings.dots.issue(now, key, [&own.context, &context], value_bytes);
@@ -195,7 +228,9 @@ impl Shard {
 
     pub(super) fn expire_dots(&mut self, now: Now) {
         let store = &self.replica.store;
-        self.siblings.dots.expire(now.mono, |(token, keyspace, key)| held(store, *keyspace, *token, key).context);
+        self.siblings
+            .dots
+            .expire(now.mono, |(token, keyspace, key)| held(store, *keyspace, *token, key).context);
     }
 
     /// Refuses siblings that the log can't take.

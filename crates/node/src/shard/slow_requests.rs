@@ -85,15 +85,15 @@ impl Shard {
     }
 
     /// The same for a write that waited for its dot.
-pub(super) fn record_if_dot_slow(&mut self, now: Now, write: &UnstampedWrite) {
-let UnstampedWrite { origin, keyspace, .. } = *write;
-if self.coordinator.config().is_slow(now.mono, origin.tag) {
-let slow = self.slow_requests.of(origin, keyspace, RequestTarget::Key(write.key.clone()));
-slow.waited(WaitedFor::Earlier, Duration::ZERO, origin.tag.elapsed(now.mono));
-}
-}
+    pub(super) fn record_if_dot_slow(&mut self, now: Now, write: &UnstampedWrite) {
+        let UnstampedWrite { origin, keyspace, .. } = *write;
+        if self.coordinator.config().is_slow(now.mono, origin.tag) {
+            let slow = self.slow_requests.of(origin, keyspace, RequestTarget::Key(write.key.clone()));
+            slow.waited(WaitedFor::Earlier, Duration::ZERO, origin.tag.elapsed(now.mono));
+        }
+    }
 
-/// The same for any request that waited for a clock ceiling.
+    /// The same for any request that waited for a clock ceiling.
     pub(super) fn record_if_ceiling_slow(
         &mut self,
         now: Now,
@@ -131,8 +131,9 @@ fn target(body: &RequestBody) -> Option<(KeyspaceId, RequestTarget)> {
         | RequestBody::Put { keyspace, key, .. }
         | RequestBody::Delete { keyspace, key, .. }
         | RequestBody::Change { keyspace, key, .. }
-        | RequestBody::CausalGet { keyspace, key, .. } | RequestBody::CausalWrite { keyspace, key, .. }
-| RequestBody::Expire { keyspace, key, .. }
+        | RequestBody::CausalGet { keyspace, key, .. }
+        | RequestBody::CausalWrite { keyspace, key, .. }
+        | RequestBody::Expire { keyspace, key, .. }
         | RequestBody::Explain { keyspace, key } => Some((*keyspace, RequestTarget::Key(key.clone()))),
         RequestBody::Page { keyspace, partition, start, .. } => {
             Some((*keyspace, RequestTarget::Page { partition: *partition, start: start.clone() }))

@@ -44,15 +44,15 @@ impl Shard {
     }
 
     /// Refuses a new write, and counts it, while this node's clock is too far ahead.
-#[inline]
-pub(super) fn check_clock(&mut self, now: Now) -> Result<(), Refusal> {
-let Some(refusal) = self.clock_is_ahead(now) else { return Ok(()) };
-self.counters.clock_ahead_refused += 1;
-self.counters.clock_skew_refused += 1;
-Err(refusal)
-}
+    #[inline]
+    pub(super) fn check_clock(&mut self, now: Now) -> Result<(), Refusal> {
+        let Some(refusal) = self.clock_is_ahead(now) else { return Ok(()) };
+        self.counters.clock_ahead_refused += 1;
+        self.counters.clock_skew_refused += 1;
+        Err(refusal)
+    }
 
-pub(super) fn fastest_ms(&self, now: Now) -> u64 {
+    pub(super) fn fastest_ms(&self, now: Now) -> u64 {
         self.peers.fastest_ms(now, self.skew_max_ms())
     }
 
@@ -170,10 +170,10 @@ pub(super) fn fastest_ms(&self, now: Now) -> u64 {
             return None;
         }
         if record.view().has_siblings() {
-let mark = self.replica.store.truncation(*keyspace)?.0;
-return (mark >= stamp.timestamp && mark.wall_ms() > bound_ms).then(|| self.behind(now, mark));
-}
-let Access::Ready(Some(held)) = self.replica.store.view(*keyspace, *token, key) else { return None };
+            let mark = self.replica.store.truncation(*keyspace)?.0;
+            return (mark >= stamp.timestamp && mark.wall_ms() > bound_ms).then(|| self.behind(now, mark));
+        }
+        let Access::Ready(Some(held)) = self.replica.store.view(*keyspace, *token, key) else { return None };
         let parts = [(record.version, held.version), (record.expiry.version, held.expiry.version)];
         let newer = parts.into_iter().filter(|(part, held)| *part == stamp && *held > stamp);
         let newest = newer.map(|(_, held)| held.timestamp).max()?;

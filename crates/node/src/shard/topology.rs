@@ -13,7 +13,7 @@ use quorate_coordinator::{IfBehind, WriteResult};
 use quorate_membership::{Contacts, PartitionSet, ReplicaSets, Topology};
 use quorate_ring::Ring;
 use quorate_types::{BucketId, KeyedRecord, NodeId, Now, PartitionId, Refusal, Timestamp, mutant};
-use quorate_wire::{ClusterReport, PROTOCOL_REPAIR, PROTOCOL_TOPOLOGY};
+use quorate_wire::{ClusterReport, PROTOCOL_CHANGES, PROTOCOL_REPAIR, PROTOCOL_TOPOLOGY};
 
 use super::Shard;
 use super::progress::Progress;
@@ -52,9 +52,11 @@ impl ActiveTopology {
         }
     }
 
-    fn has_siblings(&self) -> bool { self.topology.keyspaces().any(|keyspace| keyspace.policy().has_siblings()) }
+    fn has_siblings(&self) -> bool {
+        self.topology.keyspaces().any(|keyspace| keyspace.policy().has_siblings())
+    }
 
-fn are_all_readable(&self) -> bool {
+    fn are_all_readable(&self) -> bool {
         self.is_disk_verified && self.behind.is_empty()
     }
 }
@@ -99,8 +101,8 @@ pub(super) struct ShardTopology {
     active: ActiveTopology,
     /// Whether every partition may be read: the usual case, and then a read checks nothing else.
     are_all_readable: bool,
-/// Whether any keyspace has siblings.
-pub(super) has_siblings: bool,
+    /// Whether any keyspace has siblings.
+    pub(super) has_siblings: bool,
     /// The last log record that was accepted under an older topology.
     older_writes: u64,
     pub(super) owed: Timestamp,
@@ -112,7 +114,10 @@ pub(super) has_siblings: bool,
 impl ShardTopology {
     pub(super) fn new(active: ActiveTopology) -> ShardTopology {
         let are_all_readable = active.are_all_readable();
-        ShardTopology { has_siblings: active.has_siblings(), active, are_all_readable,
+        ShardTopology {
+            has_siblings: active.has_siblings(),
+            active,
+            are_all_readable,
             older_writes: 0,
             owed: Timestamp(0),
             reported: None,
@@ -199,7 +204,7 @@ impl Shard {
         self.answer_reads(now, out);
         self.topology.are_all_readable = active.are_all_readable();
         self.topology.has_siblings = active.has_siblings();
-let old = std::mem::replace(&mut self.topology.active, active);
+        let old = std::mem::replace(&mut self.topology.active, active);
         let new = &self.topology.active;
         if new.topology != old.topology {
             self.begin_epoch(now, &old, out);
@@ -279,6 +284,8 @@ let old = std::mem::replace(&mut self.topology.active, active);
 
     /// `refusal`, translated for peers that speak an older protocol.
     pub(super) fn refusal_for(&self, link: LinkId, refusal: Refusal) -> Refusal {
-        if self.links.inbound_speaks(link, PROTOCOL_REPAIR) { refusal } else { refusal.for_older() }
+        let since =
+            if matches!(refusal, Refusal::Promised { .. }) { PROTOCOL_CHANGES } else { PROTOCOL_REPAIR };
+        if self.links.inbound_speaks(link, since) { refusal } else { refusal.for_older() }
     }
 }

@@ -106,7 +106,7 @@ impl Shard {
         if policy.protect && !request.is_forced {
             return Err(Refusal::Protected);
         }
-        if let Some(node) = self.links.older_than(PROTOCOL_REPAIR) {
+        if let Some(node) = self.links.older_than(PROTOCOL_REPAIR, self.topology.topology()) {
             return Err(Refusal::PeerTooOld { node: node.to_string() });
         }
         let level = request.level.unwrap_or(policy.write_level);

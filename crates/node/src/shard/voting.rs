@@ -15,7 +15,7 @@
 
 use bytes::Bytes;
 use quorate_coordinator::{IfBehind, ReadHandle, WriteResult};
-use quorate_types::limits::VALUE_BYTES_MAX;
+use quorate_types::limits::{KEY_BYTES_MAX, VALUE_BYTES_MAX};
 use quorate_types::{
     BucketId, KeyVote, KeyedRecord, KeyspaceId, Merge, NodeId, Now, Record, RecordRef, Refusal, Timestamp,
     Token, Version, crash_point, mutant,
@@ -66,20 +66,7 @@ impl Shard {
         let Some(peer) = self.links.inbound_peer(link) else { return };
         let (token, reply) = (self.topology.ring().token(&proposal.key), ReplyTo::Link(link, id));
         let bytes = value_bytes(proposal.accept.as_ref().and_then(|accept| accept.record.as_ref()));
-        let chain_bytes = proposal
-            .accept
-            .iter()
-            .flat_map(|accept| &accept.chain)
-            .map(|chain| chain.bytes.len())
-            .sum::<usize>();
-        let too_large =
-            Refusal::ValueTooLarge { bytes: (bytes + chain_bytes) as u64, bytes_max: VALUE_BYTES_MAX as u64 };
-        let checked = if bytes > VALUE_BYTES_MAX || chain_bytes > CHAIN_BYTES_MAX {
-            Err(too_large)
-        } else {
-            check_key(proposal.key.len())
-        };
-        let checked = checked
+        let checked = check_key(proposal.key.len())
             .and_then(|()| self.check_peer_request(tag, proposal.keyspace, token.partition(), time_left_ms))
             .and_then(|()| self.check_share(bytes))
             .and_then(|()| self.check_stamp(now, peer, proposal.ballot));
@@ -97,6 +84,9 @@ impl Shard {
         reply: ReplyTo<ReadHandle>,
         out: &mut Effects,
     ) {
+        if let Err(why) = self.check_proposal_size(&proposal) {
+            return self.reply_vote(now, reply, Err(why), out);
+        }
         let Proposal { keyspace, key, ballot, accept } = proposal;
         let promise = KeyedRecord { keyspace, token, key, record: KeyVote::open(ballot) };
         match self.check_ballot(&promise, ballot) {
@@ -114,6 +104,18 @@ impl Shard {
             None => (promise, None),
         };
         self.append_vote(vote, record, VoteWaiter::Proposer(reply), out);
+    }
+
+    /// Refuses a proposal that does not fit into a record of the log, which has the key twice.
+    fn check_proposal_size(&self, Proposal { key, accept, .. }: &Proposal) -> Result<(), Refusal> {
+        let Some(ChainedRecord { record, chain }) = accept else { return Ok(()) };
+        let (value, chain) =
+            (value_bytes(record.as_ref()), chain.as_ref().map_or(0, |chain| chain.bytes.len()));
+        let room = (self.config.limits.record_bytes_max + KEY_BYTES_MAX).checked_sub(2 * key.len() + chain);
+        match room.filter(|_| chain <= CHAIN_BYTES_MAX).map(|room| room.min(VALUE_BYTES_MAX)) {
+            Some(room) if value <= room => Ok(()),
+            room => Err(Refusal::ValueTooLarge { bytes: value as u64, bytes_max: room.unwrap_or(0) as u64 }),
+        }
     }
 
     /// Whether `ballot` raises the promise. Two ballots never have one timestamp: a round uses other versions of it too.

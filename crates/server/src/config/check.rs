@@ -299,9 +299,9 @@ fn contradictions(config: &Config, found: &mut Vec<Located>) {
     // Without a list, only the cluster knows all keyspaces.
     let may_exist = |name| names.contains(name) || !config.has_member_list();
     let valid = may_exist(&resp.keyspace) || config.nodes.iter().all(|node| node.resp_addr.0.is_empty());
-    rule!(valid, resp.keyspace, "[[keyspace]] name" => names.join(", "), "the keyspace must exist");
+    rule!(valid, resp.keyspace, "[[keyspace]] name" => names.join(", "), "add a [[keyspace]] entry for it");
     let valid = may_exist(&http.keyspace) || config.nodes.iter().all(|node| node.http_addr.is_empty());
-    rule!(valid, http.keyspace, "[[keyspace]] name" => names.join(", "), "the keyspace must exist");
+    rule!(valid, http.keyspace, "[[keyspace]] name" => names.join(", "), "add a [[keyspace]] entry for it");
     let fits = limits.value_bytes_max <= resp.output_bytes_max;
     rule!(fits, resp.output_bytes_max, limits.value_bytes_max, "the largest value must fit a reply");
     let fits = http.body_bytes_max <= http.bodies_bytes_max;

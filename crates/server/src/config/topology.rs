@@ -61,8 +61,11 @@ impl Config {
 
     /// The keyspaces whose edits change the cluster. A node that joins without entries must not impose the defaults.
     pub(crate) fn configured_keyspaces(&self) -> Vec<KeyspaceSpec> {
-        let has_entries = self.origins.keys().any(|path| path.starts_with("keyspace."));
-        if has_entries || self.has_member_list() { self.keyspace_specs() } else { Vec::new() }
+        if self.has_keyspace_entries() || self.has_member_list() { self.keyspace_specs() } else { Vec::new() }
+    }
+
+    pub(crate) fn has_keyspace_entries(&self) -> bool {
+        self.origins.keys().any(|path| path.starts_with("keyspace."))
     }
 
     /// Whether other nodes must be able to connect to these.

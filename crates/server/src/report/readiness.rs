@@ -39,8 +39,12 @@ pub(crate) fn reasons(state: &NodeState) -> Vec<String> {
 
 /// A node that lists only itself founds a new cluster after the loss of its disk, even if others had joined it.
 fn separate(state: &NodeState) -> Option<String> {
-    let is_separate =
-        state.has_refused_topology.load(Ordering::Relaxed) && state.info.topology().members().len() == 1;
+    let topology = state.info.topology();
+    // After a change of its members, such as `force`, it is the others that are outdated.
+    let is_separate = topology.view().lineage.len() == 1
+        && topology.view().copies_moved == 0
+        && state.has_refused_topology.load(Ordering::Relaxed)
+        && topology.members().len() == 1;
     is_separate.then(|| {
         "this node is a cluster of its own, but other nodes have it as a member; check data_dir; if its data is lost, \
          start it with an empty directory and --join".to_owned()

@@ -67,16 +67,29 @@ fn of_keyspaces(config: &Config, topology: &Topology) -> impl Iterator<Item = (S
     config.configured_keyspaces().into_iter().filter_map(|spec| {
         let name = &spec.name;
         let Some(keyspace) = topology.keyspace(spec.id) else {
-            return Some((format!("there is no keyspace {name}"), format!("kvctl keyspace create {name}")));
+            let command = format!(
+                "kvctl keyspace create {name} {}",
+                flags(KeyspaceSettings::between(None, spec.policy))
+            );
+            return Some((format!("there is no keyspace {name}"), command));
         };
         let actual = KeyspaceSettings::between(Some(spec.policy), keyspace.policy());
         // `conflict` can't be altered.
         let verb = if actual.conflict.is_some() {
             format!("create NEW --conflict {}", spec.policy.conflict)
         } else {
-            format!("alter {name}")
+            format!("alter {name} {}", flags(KeyspaceSettings::between(Some(keyspace.policy()), spec.policy)))
         };
         (keyspace.policy() != spec.policy)
             .then(|| (format!("keyspace {name} has {actual}"), format!("kvctl keyspace {verb}")))
     })
+}
+
+/// As `kvctl keyspace` takes them.
+fn flags(settings: KeyspaceSettings) -> String {
+    let flag = |(key, value)| match key {
+        "n" => format!("-n {value}"),
+        _ => format!("--{}={value}", key.replace('_', "-")),
+    };
+    settings.given().map(flag).collect::<Vec<_>>().join(" ")
 }

@@ -139,10 +139,12 @@ impl Shard {
         id: u64,
         change: &Change,
     ) -> Result<(GoalChange, Topology), ChangeRefused> {
-        if matches!(change, Change::CreateKeyspace { settings, .. } if settings.conflict == Some(ConflictPolicy::Siblings)) {
-self.check_protocol("siblings").map_err(|why| Unavailable.because(why.to_string(), "then try again"))?;
-}
-let newest = match change {
+        if matches!(change, Change::CreateKeyspace { settings, .. } if settings.conflict == Some(ConflictPolicy::Siblings))
+        {
+            self.check_protocol("siblings")
+                .map_err(|why| Unavailable.because(why.to_string(), "then try again"))?;
+        }
+        let newest = match change {
             Change::CreateKeyspace { name, .. } => self.replica.store.newest_of(KeyspaceId::of_name(name)),
             _ => Timestamp(0),
         };

@@ -81,8 +81,8 @@ impl Shard {
 }
 
 impl AgreementDriver {
-    /// The change that applies the edits of an entry; `None`: the cluster has them. Settings that were not edited stay, so that
-    /// a file does not undo `kvctl keyspace alter`.
+    /// The change that applies the edits of an entry; `None`: the cluster has them. Settings that were not edited, or that
+    /// were changed in the cluster too, stay: a node that restarts weeks after the edit must not undo `kvctl keyspace alter`.
     fn change_for(&self, spec: &KeyspaceSpec) -> Result<Option<Change>, ChangeRefused> {
         let (name, before) = (spec.name.clone(), self.machine.configured(spec.id));
         if self.active.dropped().contains(&spec.id) {
@@ -95,7 +95,8 @@ impl AgreementDriver {
                 settings: KeyspaceSettings::between(None, spec.policy),
             }));
         };
-        let settings = KeyspaceSettings::between(before.or(Some(spec.policy)), spec.policy);
+        let changed_in = |policy| KeyspaceSettings::between(before.or(Some(spec.policy)), policy);
+        let settings = changed_in(spec.policy).except(changed_in(keyspace.policy()));
         let differs = settings.applied_to(keyspace.policy()) != keyspace.policy();
         Ok(differs.then_some(Change::AlterKeyspace { name, settings }))
     }

@@ -63,6 +63,12 @@ impl AgreementStart {
         Ok(AgreementStart { edits: edits.cloned().collect(), saved, log_end, spare })
     }
 
+    /// For a configuration without entries: removing the last one must not restore the defaults.
+    #[must_use]
+    pub fn without_edits(self) -> AgreementStart {
+        AgreementStart { edits: Vec::new(), ..self }
+    }
+
     /// The topology with which the node starts.
     pub fn topology(&self) -> &Arc<Topology> {
         &self.saved.topology
