@@ -79,7 +79,15 @@ impl Client {
         let target = self.inner.routing().target_of(keyspace, &key);
         let Options { level, expiry, version, .. } = *options;
         let context = Box::new(seen.clone());
-        let body = RequestBody::CausalWrite { keyspace, key, value, level, expiry, version, context };
+        let body = RequestBody::CausalWrite {
+            keyspace,
+            key,
+            value: value.map(Box::new),
+            level,
+            expiry,
+            version,
+            context,
+        };
         let written = |body| match body {
             ResponseBody::SiblingWritten { outcome, context } => Some((Written::of(&outcome)?, *context)),
             ResponseBody::Write(outcome) => {

@@ -160,9 +160,8 @@ impl Shared {
 
 fn payload_bytes(body: &RequestBody) -> usize {
     match body {
-        RequestBody::Put { value, .. } | RequestBody::CausalWrite { value: Some(value), .. } => value.len(),
         RequestBody::Change { commands, .. } => commands.iter().map(Command::bytes).sum(),
-        _ => 0,
+        other => other.value().map_or(0, bytes::Bytes::len),
     }
 }
 

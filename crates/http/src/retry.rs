@@ -73,13 +73,13 @@ impl Retry {
 /// The hash of a write. `expires_at_ms` overrides the expiry of the request, which may be relative.
 fn content_hash(attempt: &RequestBody, expires_at_ms: Option<u64>) -> u64 {
     let (operation, (keyspace, key), expires_at_ms, value) = match attempt {
-        RequestBody::Put { keyspace, key, value, expiry, .. }
-        | RequestBody::CausalWrite { keyspace, key, value: Some(value), expiry, .. } => {
+        RequestBody::Put { keyspace, key, expiry, .. }
+        | RequestBody::CausalWrite { keyspace, key, value: Some(_), expiry, .. } => {
             let at = expires_at_ms.or(match expiry {
                 ExpiryRequest::AtMs(at) => Some(*at),
                 _ => None,
             });
-            (1, (*keyspace, &key[..]), at, &value[..])
+            (1, (*keyspace, &key[..]), at, attempt.value().map_or(&b""[..], |value| value))
         }
         RequestBody::Delete { keyspace, key, .. } | RequestBody::CausalWrite { keyspace, key, .. } => {
             (2, (*keyspace, &key[..]), None, &b""[..])

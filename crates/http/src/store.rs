@@ -263,9 +263,15 @@ fn write_request(
     let commands: Vec<_> = condition::of_write(parts, params)?.into_iter().map(command).collect();
     Ok(match (value, context) {
         _ if !commands.is_empty() => RequestBody::Change { keyspace, key, commands, id: None },
-        (value, Some(context)) => {
-            RequestBody::CausalWrite { keyspace, key, value, level, expiry, version, context }
-        }
+        (value, Some(context)) => RequestBody::CausalWrite {
+            keyspace,
+            key,
+            value: value.map(Box::new),
+            level,
+            expiry,
+            version,
+            context,
+        },
         (Some(value), None) => RequestBody::Put { keyspace, key, value, level, expiry, version },
         (None, None) => RequestBody::Delete { keyspace, key, level, version },
     })

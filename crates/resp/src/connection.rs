@@ -441,6 +441,8 @@ impl Connection {
     }
 
     /// Adds the current command to the pending ones.
+    #[inline(always)]
+    #[expect(clippy::inline_always, reason = "a call copies the work once more")]
     fn push(&mut self, work: Work) {
         match &work {
             Work::Ready(reply) => self.flow.buffer(reply.len()),

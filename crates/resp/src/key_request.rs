@@ -133,7 +133,15 @@ impl RequestOptions {
         context: Box<CausalContext>,
     ) -> RequestBody {
         let RequestOptions { keyspace, write: level, version, .. } = self;
-        RequestBody::CausalWrite { keyspace, key, value, level, expiry, version, context }
+        RequestBody::CausalWrite {
+            keyspace,
+            key,
+            value: value.map(Box::new),
+            level,
+            expiry,
+            version,
+            context,
+        }
     }
 
     pub(crate) fn change(self, key: Bytes, change: &Change, id: Option<Version>) -> RequestBody {
@@ -196,11 +204,8 @@ impl KeyRequest {
             | Operation::Change(_) => Mode::Write,
         };
         let sent_bytes = match body {
-            RequestBody::Put { value, .. } | RequestBody::CausalWrite { value: Some(value), .. } => {
-                value.len() as u32
-            }
             RequestBody::Change { commands, .. } => Command::memory_of(commands) as u32,
-            _ => 0,
+            other => other.value().map_or(0, Bytes::len) as u32,
         };
         KeyRequest { operation, token, mode, key, options, sent_bytes, answer: None }
     }

@@ -63,8 +63,8 @@ pub const REGRESSIONS: &[Scenario] = &files!("../regressions/", true:
     "riak-lost-put-acks", "scylla-commitlog-min-position", "scylla-digest-ignores-tombstones",
     "scylla-hints-drained-too-early", "scylla-late-write-after-purge", "scylla-partial-replay-counted",
     "scylla-removal-with-a-replica-down", "scylla-repair-beyond-cl", "scylla-shutdown-msg-vs-restart",
-    "scylla-tombstone-gc-needs-all-sources", "scylla-undo-with-a-node-down", "siblings-after-a-purge",
-    "three-islands", "truncation-lost-on-a-link", "truncation-missed-by-a-replica",
+    "scylla-tombstone-gc-needs-all-sources", "scylla-undo-with-a-node-down", "session-retry-is-truncated",
+    "siblings-after-a-purge", "three-islands", "truncation-lost-on-a-link", "truncation-missed-by-a-replica",
     "voldemort-hints-stuck-after-topology-change", "voldemort-no-hint-for-delete",
     "voldemort-quota-fail-no-hint", "voldemort-version-bump-on-restart", "wiped-node-reuses-its-id",
 );

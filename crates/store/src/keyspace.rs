@@ -22,14 +22,23 @@ pub(crate) struct Keyspace {
     pub mark: Option<TruncationMark>,
     /// The newest stamp that was ever merged into it, its marks included.
     pub newest: Timestamp,
+    /// The latest seal of any bucket.
+    pub sealed: Timestamp,
+    /// For each bucket, the [`filter_bit`] of each of its keys and of some former ones. Unlike the buckets, it stays in the
+    /// processor's cache.
+    filter: Box<[u8]>,
     /// The buckets before this one are swept.
     swept: usize,
+}
+
+fn filter_bit(token: Token) -> u8 {
+    1 << (token.0 % 8)
 }
 
 impl Keyspace {
     pub fn new(shards: usize) -> Keyspace {
         let buckets = (0..PARTITIONS.div_ceil(shards)).map(|_| Bucket::default()).collect();
-        Keyspace { buckets, ..Keyspace::default() }
+        Keyspace { buckets, filter: vec![0; PARTITIONS.div_ceil(shards)].into(), ..Keyspace::default() }
     }
 
     /// Merges `incoming` into a key's record in the `bucket`-th bucket.
@@ -49,6 +58,7 @@ impl Keyspace {
             incoming = left;
             self.sweep_bucket(bucket, config);
         }
+        self.filter[bucket] |= filter_bit(hashed.token);
         let Keyspace { buckets, records, counts, .. } = self;
         let mut shared = Shared { records, counts, seed: config.hash_seed };
         let (merge, unused) = buckets[bucket].apply(hashed, incoming, &mut shared);
@@ -56,6 +66,11 @@ impl Keyspace {
             self.remove(slot, config);
         }
         merge
+    }
+
+    /// False for most absent keys if the keyspace is small.
+    pub fn may_contain(&self, bucket: usize, token: Token) -> bool {
+        self.filter[bucket] & filter_bit(token) != 0
     }
 
     /// The visible record of a key.
@@ -71,6 +86,9 @@ impl Keyspace {
         let Keyspace { buckets, records, counts, .. } = self;
         let mut shared = Shared { records, counts, seed: config.hash_seed };
         let unused = buckets[bucket].purge(through, &mut shared);
+        if buckets[bucket].len() == 0 {
+            self.filter[bucket] = 0;
+        }
         self.remove_all(unused, config)
     }
 

@@ -196,7 +196,14 @@ impl Store {
 
     /// `key`'s promise and chain, if it was changed recently.
     pub fn vote(&self, keyspace: KeyspaceId, token: Token, key: &[u8]) -> Option<KeyVote<'_>> {
-        self.find(keyspace.for_votes(), token, key).map(KeyVote)
+        let (votes, slot) = (self.keyspaces.get(&keyspace.for_votes())?, self.slot(token.partition()));
+        votes.may_contain(slot, token).then(|| votes.read(slot, HashedKey { token, key }))?.map(KeyVote)
+    }
+
+    /// No promise of a keyspace is later, and no purge of its votes.
+    #[inline]
+    pub fn newest_promise(&self, keyspace: KeyspaceId) -> Option<Timestamp> {
+        self.keyspaces.get(&keyspace.for_votes()).map(|votes| votes.newest.max(votes.sealed))
     }
 
     fn find(&self, keyspace: KeyspaceId, token: Token, key: &[u8]) -> Option<RecordRef<'_>> {

@@ -28,7 +28,9 @@ impl Store {
     /// Seals a partition up to `through`: see [`Store::is_sealed`]. An earlier seal changes nothing.
     pub fn seal(&mut self, keyspace: KeyspaceId, partition: PartitionId, through: Timestamp) {
         let slot = self.slot(partition);
-        let sealed = &mut self.keyspace(keyspace).buckets[slot].sealed;
+        let keyspace = self.keyspace(keyspace);
+        keyspace.sealed = through.max(keyspace.sealed);
+        let sealed = &mut keyspace.buckets[slot].sealed;
         *sealed = through.max(*sealed);
     }
 

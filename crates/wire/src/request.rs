@@ -176,8 +176,8 @@ pub enum RequestBody<B = Bytes> {
         keyspace: KeyspaceId,
         /// The key.
         key: B,
-        /// The value; `None` deletes.
-        value: Option<B>,
+        /// The value; `None` deletes. Boxed, so that all requests stay small.
+        value: Option<Box<B>>,
         /// How many replicas must have it on disk.
         level: Option<Level>,
         /// When the value expires.
@@ -187,4 +187,19 @@ pub enum RequestBody<B = Bytes> {
         /// What the client has seen of the key.
         context: Box<CausalContext>,
     },
+}
+
+// A request is moved five times on its way. Above this size each move is a call of `memcpy`.
+const _: () = assert!(size_of::<Request>() <= 128);
+
+impl<B> RequestBody<B> {
+    /// The value of a put, with or without a context.
+    #[inline]
+    pub fn value(&self) -> Option<&B> {
+        match self {
+            RequestBody::Put { value, .. } => Some(value),
+            RequestBody::CausalWrite { value, .. } => value.as_deref(),
+            _ => None,
+        }
+    }
 }

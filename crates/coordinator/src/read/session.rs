@@ -68,7 +68,7 @@ impl ReadTask {
         let held = Siblings::of(record.view()).context;
         let mut forgotten = truncated.max(*purged);
         if is_complete {
-            // A write is dropped by its version, and a retry has a later dot. Only a stand-in could still have it.
+            // A write is dropped by its version, and its dot may be later. Only a stand-in could still have it.
             if context.shared.topology.keyspace(self.keyspace).is_some_and(|it| !it.entry.was_sloppy) {
                 let retried_ms = context.shared.config.repeat_within.as_millis() as u64;
                 forgotten = Timestamp::from_parts(forgotten.wall_ms() + retried_ms, u16::MAX);

@@ -110,8 +110,9 @@ impl FakeNode {
                 };
                 ResponseBody::Read(outcome)
             }
-            RequestBody::Put { keyspace, key, value, expiry, .. }
-            | RequestBody::CausalWrite { keyspace, key, value: Some(value), expiry, .. } => {
+            RequestBody::Put { keyspace, key, expiry, .. }
+            | RequestBody::CausalWrite { keyspace, key, value: Some(_), expiry, .. } => {
+                let value = request.body.value().unwrap().clone();
                 let at = match expiry {
                     ExpiryRequest::TtlMs(ms) => Some(WALL_MS + ms),
                     ExpiryRequest::AtMs(at) => Some(at),

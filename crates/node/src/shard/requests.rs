@@ -169,7 +169,7 @@ impl Shard {
                 check_context(&context, keyspace, &key)?;
                 causal = Some(Box::new(Causal { context: *context, wants_context: true, dot: None }));
                 let expiry = if value.is_some() { expiry } else { ExpiryRequest::Never };
-                (keyspace, key, value, level, expiry, version)
+                (keyspace, key, value.map(|value| *value), level, expiry, version)
             }
             RequestBody::Put { keyspace, key, value, level, expiry, version } => {
                 (keyspace, key, Some(value), level, expiry, version)

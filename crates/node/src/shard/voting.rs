@@ -219,7 +219,9 @@ impl Shard {
     pub(super) fn check_promise(&self, write: &KeyedRecord, purpose: Purpose) -> Result<(), Refusal> {
         mutant!(PutIgnoresPromise if purpose != Purpose::Hint => return Ok(()));
         mutant!(HintIgnoresPromise if purpose == Purpose::Hint => return Ok(()));
-        if self.promises.are_used { self.check_votes(write, purpose) } else { Ok(()) }
+        let may_be_below = self.promises.are_used
+            && Some(write.record.version.timestamp) <= self.replica.store.newest_promise(write.keyspace);
+        if may_be_below { self.check_votes(write, purpose) } else { Ok(()) }
     }
 
     fn check_votes(&self, write: &KeyedRecord, purpose: Purpose) -> Result<(), Refusal> {

@@ -24,7 +24,15 @@ fn ask(cluster: &mut Cluster, node: usize, body: RequestBody) -> ResponseBody {
 
 fn put_body(value: &str, context: CausalContext, expiry: ExpiryRequest) -> RequestBody {
     let (keyspace, value, context) = (keyspace(), Some(value.to_owned().into()), Box::new(context));
-    RequestBody::CausalWrite { keyspace, key: "k".into(), value, level: None, expiry, version: None, context }
+    RequestBody::CausalWrite {
+        keyspace,
+        key: "k".into(),
+        value: value.map(Box::new),
+        level: None,
+        expiry,
+        version: None,
+        context,
+    }
 }
 
 fn put(cluster: &mut Cluster, node: usize, value: &str, context: CausalContext) -> CausalContext {

@@ -37,8 +37,8 @@ impl Admission {
             asked => asked.min(self.deadline_ms),
         };
         let (key, value_bytes) = match &request.body {
-            RequestBody::Put { key, value, .. }
-            | RequestBody::CausalWrite { key, value: Some(value), .. } => (key, value.len()),
+            RequestBody::Put { key, value, .. } => (key, value.len()),
+            RequestBody::CausalWrite { key, value: Some(value), .. } => (key, value.len()),
             // The shard refuses it.
             RequestBody::Change { commands, .. } if commands.len() > Command::PER_CHANGE_MAX => {
                 return counters.change_commands_max_hit.increment();

@@ -46,7 +46,15 @@ impl Run<'_> {
         let body = match ask.what {
             RequestKind::Get => RequestBody::CausalGet { keyspace, key, level, context },
             RequestKind::Truncate => RequestBody::Truncate { keyspace, level, version, force: false },
-            _ => RequestBody::CausalWrite { keyspace, key, value, level, expiry, version, context },
+            _ => RequestBody::CausalWrite {
+                keyspace,
+                key,
+                value: value.map(Box::new),
+                level,
+                expiry,
+                version,
+                context,
+            },
         };
         self.sessions.events += 1;
         let operations = self.sessions.keys.entry(name.clone()).or_default();

@@ -237,8 +237,11 @@ impl<'a> Body<'a> {
             RequestBody::CausalGet { keyspace, key, level, ref context } => {
                 RequestBody::CausalGet { keyspace, key: self.key(key)?, level, context: context.clone() }
             }
-            RequestBody::CausalWrite { keyspace, key, value, level, expiry, version, ref context } => {
-                let (key, value) = (self.key(key)?, value.map(|value| self.value(value)).transpose()?);
+            RequestBody::CausalWrite { keyspace, key, ref value, level, expiry, version, ref context } => {
+                let (key, value) = (
+                    self.key(key)?,
+                    value.as_deref().map(|value| self.value(value).map(Box::new)).transpose()?,
+                );
                 RequestBody::CausalWrite {
                     keyspace,
                     key,

@@ -44,7 +44,7 @@ pub fn messages() -> Vec<Message> {
         request(RequestBody::CausalWrite {
             keyspace,
             key: "k".into(),
-            value: Some("v".into()),
+            value: Some(Box::new("v".into())),
             level,
             expiry: ExpiryRequest::AtMs(5000),
             version: Some(version),
