@@ -49,7 +49,9 @@ impl SlowRequests {
     /// The request of `origin` is answered: reports it if it was slow.
     #[inline]
     pub(super) fn answered(&mut self, origin: Origin, out: &mut Effects) {
-        if let Some(slow) = self.forget(&origin) {
+        // Duplicates of a read that arrived together have one entry if they are planned again together.
+        let of_duplicate = || out.slow.iter().rfind(|slow| slow.origin == origin).cloned();
+        if let Some(slow) = self.forget(&origin).or_else(of_duplicate) {
             out.slow.push(SlowAnswer { origin, ..slow });
         }
     }
