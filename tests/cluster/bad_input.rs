@@ -36,7 +36,7 @@ fn an_invalid_config_is_refused_with_location_and_remedy() {
         (".2:7381", ".1:7381", &[".1:7381"]),
         ("data_dir = \"data/n2\"", "data_dir = \"data/n2\"\ncapacity = 0", &["capacity"]),
         ("read = \"quorum\"", "read = \"most\"", &["most"]),
-        ("n = 3", "n = 3\nconflict = \"siblings\"", &["siblings"]),
+        ("n = 3", "n = 3\nconflict = \"newest\"", &["siblings"]),
         ("n = 3", "n = 3\ncompare_and_set = true", &["compare-and-set"]),
     ];
     for (good, bad, named) in cases {

@@ -76,7 +76,7 @@ fn an_edited_list_changes_nothing_and_the_log_has_the_commands() {
 #[test]
 fn a_late_restart_or_a_removed_entry_does_not_undo_an_altered_keyspace() {
     let mut cluster = listed(3);
-    cluster.edit_config(|text| text.replacen("read = \"QUORUM\"", "read = \"ALL\"\nprotect = true", 1));
+    cluster.edit_config(|text| text.replacen("read = \"quorum\"", "read = \"ALL\"\nprotect = true", 1));
     cluster.change("keyspace alter default --read=ONE");
     cluster.kill(1);
     cluster.spawn(1);

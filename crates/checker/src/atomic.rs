@@ -28,7 +28,7 @@ pub enum Action {
     Increment(i64),
 }
 
-/// What a client was told.
+/// What a client received.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Answer {
     /// It wrote.
@@ -53,7 +53,7 @@ pub struct Operation {
 impl Operation {
     /// The value afterwards, and whether the answer fits `value`.
     fn apply(&self, value: Option<i64>) -> (Option<i64>, bool) {
-        let told = self.answer.map(|(_, answer)| answer);
+        let received = self.answer.map(|(_, answer)| answer);
         let (after, answer) = match self.action {
             Action::Get => (value, Answer::Value(value)),
             Action::Increment(by) => {
@@ -63,12 +63,12 @@ impl Operation {
             Action::Put(new) => (new, Answer::Written),
             Action::Create(new) if value.is_none() => (Some(new), Answer::Written),
             Action::Update(new) if value.is_some() => (new, Answer::Written),
-            Action::Swap(old, new) if value == Some(old) && told != Some(Answer::Unmet) => {
+            Action::Swap(old, new) if value == Some(old) && received != Some(Answer::Unmet) => {
                 (Some(new), Answer::Written)
             }
             Action::Create(_) | Action::Update(_) | Action::Swap(..) => (value, Answer::Unmet),
         };
-        (after, told.is_none_or(|told| told == answer))
+        (after, received.is_none_or(|received| received == answer))
     }
 }
 

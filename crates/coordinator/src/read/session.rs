@@ -66,15 +66,16 @@ impl ReadTask {
         }
         let truncated = context.shared.truncated.get(&self.keyspace).map_or(Timestamp(0), |mark| mark.0);
         let held = Siblings::of(record.view()).context;
-        let mut forgotten = truncated.max(*purged);
-        if is_complete {
-            // A write is dropped by its version, and its dot may be later. Only a stand-in could still have it.
-            if context.shared.topology.keyspace(self.keyspace).is_some_and(|it| !it.entry.was_sloppy) {
-                let retried_ms = context.shared.config.repeat_within.as_millis() as u64;
-                forgotten = Timestamp::from_parts(forgotten.wall_ms() + retried_ms, u16::MAX);
-            }
-            forgotten = forgotten.max(held.pruned());
-        }
+        // A write is dropped by its version. Its dot is earlier by a slow clock, and later in a retry: so near that time, only
+        // all replicas together can tell that it is gone, and only without stand-ins.
+        let dropped = truncated.max(*purged);
+        let near = Timestamp::from_parts(3 * context.shared.config.repeat_within.as_millis() as u64, 0).0;
+        let was_sloppy = context.shared.topology.keyspace(self.keyspace).is_none_or(|it| it.entry.was_sloppy);
+        let forgotten = match (is_complete, was_sloppy) {
+            (false, _) => Timestamp(dropped.0.saturating_sub(near)),
+            (true, true) => dropped.max(held.pruned()),
+            (true, false) => Timestamp(dropped.0.saturating_add(near)).max(held.pruned()),
+        };
         version.timestamp <= truncated || (record.version >= version && held.covers(seen, forgotten))
     }
 
