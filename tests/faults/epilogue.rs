@@ -33,7 +33,9 @@ const PACE: Duration = Duration::from_millis(20);
 pub fn append(cluster: &Cluster, file: &Path) -> Result<(), Failed> {
     let history = read(std::io::BufReader::new(std::fs::File::open(file)?), Limits::default())?;
     let client = cluster.client_of(&(1..=cluster.nodes()).collect::<Vec<_>>()).ok_or("nobody answers")?;
-    let lines = Arc::new(Mutex::new(Lines::after(&history)));
+    // Reading a long history takes long enough for a purge, which the checker allows only if that time has passed.
+    let pause = file.metadata()?.modified()?.elapsed().unwrap_or_default();
+    let lines = Arc::new(Mutex::new(Lines::after(&history, pause)));
     cluster.block_on(look_at_all(&client, &history, &lines))?;
     let mut lines = lines.lock().expect("nobody panicked with it");
     let at_ns = lines.now();
@@ -49,20 +51,20 @@ pub fn append(cluster: &Cluster, file: &Path) -> Result<(), Failed> {
 struct Lines {
     events: Vec<Event>,
     began: Instant,
-    /// The time of the last line that was there.
+    /// The time of the history at `began`.
     after_ns: u64,
     id: u64,
 }
 
 impl Lines {
-    fn after(history: &History) -> Lines {
+    fn after(history: &History, pause: Duration) -> Lines {
         let begun = history.ops().iter().map(|op| op.begun.0);
         let answered = history.ops().iter().flat_map(|op| op.answers.iter().map(|answer| answer.at.0));
         let nodes = history.observed().nodes.iter().map(|event| event.at_ns);
         Lines {
             events: Vec::new(),
             began: Instant::now(),
-            after_ns: begun.chain(answered).chain(nodes).max().unwrap_or(0),
+            after_ns: begun.chain(answered).chain(nodes).max().unwrap_or(0) + pause.as_nanos() as u64,
             id: history.ops().last().map_or(0, |op| op.id),
         }
     }
