@@ -30,7 +30,8 @@ impl Cluster {
             voted().count() == voters.len() || 2 * voted().filter(is_named).count() > voters.len()
         };
         let mut ballots = self.invariants.votes.get(&epoch).into_iter().flat_map(BTreeMap::values);
-        if voters != [node_id(k)] && !ballots.any(decide) {
+        // A single voter sends no vote; other nodes may pass its decision on.
+        if voters.len() > 1 && !ballots.any(decide) {
             self.violated(format!("n{k} decides epoch {epoch} without a majority of the registered disks"));
         }
     }
