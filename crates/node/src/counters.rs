@@ -92,6 +92,18 @@ counters! {
     records_dropped,
     /// Requests about the topology that were refused because `admin_requests_max` was reached.
     limit_admin_requests,
+    /// New keys refused because the index had reached `memory_bytes_max`.
+    limit_memory,
+    /// Reads refused because `disk_reads_max` waited for the disk.
+    limit_disk_reads,
+    /// Times that writes waited for a checkpoint, because too much had changed.
+    writes_stalled,
+    /// Reads refused because the value could not be read from disk.
+    values_unreadable,
+    /// Unreadable values that were copied from another replica.
+    values_restored,
+    /// Corrupt values that no other replica had: their records were removed.
+    values_given_up,
     /// Puts refused because their key would have more values than `siblings_max`.
     limit_siblings,
     /// Puts refused because the values of their key would be larger than `sibling_bytes_max`.

@@ -7,7 +7,7 @@
 
 use quorate_coordinator::Origin;
 use quorate_membership::TopologyInvalid;
-use quorate_store::{Hint, HintNumber};
+use quorate_store::{Fetch, Hint, HintNumber};
 use quorate_types::NodeId;
 use quorate_wire::{ChangeRefused, PeerMessage, Response};
 
@@ -34,6 +34,8 @@ pub struct Effects {
     pub unanswered: Vec<Origin>,
     /// Commands for the hint logs, in order.
     pub hints: Vec<HintCommand>,
+    /// Reads from disk, for any thread; each is answered by [`Event::Fetched`](crate::Event::Fetched).
+    pub fetches: Vec<Fetch>,
     /// Peers to dial now: a message came from them, but they count as down here.
     pub redial: Vec<NodeId>,
     /// Links to close. No `LinkDown` is needed for them.
@@ -69,6 +71,7 @@ impl Effects {
         self.spans.clear();
         self.unanswered.clear();
         self.hints.clear();
+        self.fetches.clear();
         self.redial.clear();
         self.close.clear();
         self.siblings.clear();
@@ -88,6 +91,7 @@ impl Effects {
             && self.spans.is_empty()
             && self.unanswered.is_empty()
             && self.hints.is_empty()
+            && self.fetches.is_empty()
             && self.redial.is_empty()
             && self.close.is_empty()
             && self.siblings.is_empty()

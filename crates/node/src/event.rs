@@ -11,7 +11,8 @@
 use std::fmt;
 
 use quorate_coordinator::Origin;
-use quorate_store::{Hint, HintNumber, Ticket};
+use quorate_store::disk::Runs;
+use quorate_store::{Fetched, Hint, HintNumber};
 use quorate_types::{Generation, NodeId, SessionId, Trace};
 use quorate_wire::{LinkEpoch, PROTOCOL_MIN, PeerMessage, Request};
 
@@ -221,11 +222,10 @@ pub enum Event {
         /// The node that they are for.
         target: NodeId,
     },
-    /// The store has finished an operation.
-    StoreReady {
-        /// The operation.
-        ticket: Ticket,
-    },
+    /// One of [`Effects::fetches`](crate::Effects::fetches) is done.
+    Fetched(Box<Fetched>),
+    /// A checkpoint or merge is published.
+    Runs(Box<Runs>),
     /// Time passed: send it when [`Shard::next_timer`](crate::Shard::next_timer) is due.
     Tick,
     /// Refuse new requests; those in flight are finished.

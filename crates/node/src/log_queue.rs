@@ -184,11 +184,22 @@ impl LogQueue {
 
     /// The next durable entry in log order.
     pub(crate) fn next_durable(&mut self) -> Option<Entry> {
-        if self.first > self.durable {
+        if !self.has_durable() {
             return None;
         }
         self.first += 1;
         Some(self.entries.pop_front().expect("durable records were appended"))
+    }
+
+    /// Whether [`LogQueue::next_durable`] has an entry.
+    pub(crate) fn has_durable(&self) -> bool {
+        self.first <= self.durable
+    }
+
+    /// The entry that was just handed out could not be applied: it is the next one again.
+    pub(crate) fn put_back(&mut self, entry: Entry) {
+        self.first -= 1;
+        self.entries.push_front(entry);
     }
 
     /// The log failed. Returns who waited for its records.
@@ -204,7 +215,7 @@ impl LogQueue {
         self.failed
     }
 
-    /// The last record handed out for applying.
+    /// The last record that is applied, or is being applied.
     pub(crate) fn applied_through(&self) -> u64 {
         self.first - 1
     }

@@ -50,6 +50,8 @@ pub(crate) enum ReadKind {
     Dot(u64),
     /// A request of anti-entropy.
     Repair(u64),
+    /// A read of a value that this replica has lost.
+    LostValue(u32),
 }
 
 #[derive(Debug)]

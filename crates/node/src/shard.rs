@@ -48,7 +48,10 @@ mod changing;
 mod connections;
 mod handover;
 mod hints;
+mod loading;
 mod local;
+mod lost_values;
+mod memory;
 mod peer;
 mod progress;
 mod promises;
@@ -107,13 +110,37 @@ struct Replica {
     is_disk_full: bool,
     /// Reads of this tick.
     reads: Vec<LocalRead>,
-    /// Operations that wait for the store.
+    /// Operations that wait for a value from disk.
     waiting: BTreeMap<Ticket, Waiting>,
+    /// Why durable records are not being applied.
+    stall: Option<local::Stall>,
+    memory: memory::MemoryState,
+    deferred: loading::Deferred,
+    restores: lost_values::Restores,
     /// Reads that wait for a missed truncation, or until this node's disk is verified.
     held_back: Vec<Waiting>,
     /// Writes of peers that wait for the log.
     peer_writes: usize,
     peer_bytes: usize,
+}
+
+impl Replica {
+    fn new(store: Store) -> Replica {
+        Replica {
+            memory: memory::MemoryState::new(&store),
+            store,
+            log: LogQueue::new(),
+            is_disk_full: false,
+            reads: Vec::new(),
+            waiting: BTreeMap::new(),
+            stall: None,
+            deferred: loading::Deferred::default(),
+            restores: lost_values::Restores::default(),
+            held_back: Vec::new(),
+            peer_writes: 0,
+            peer_bytes: 0,
+        }
+    }
 }
 
 /// Client sessions and requests that wait.
@@ -195,21 +222,12 @@ impl Shard {
             },
             promises: promises::Promises::default(),
             siblings: siblings::SiblingWrites::new(&config),
-            purges: Purges::new(store.seals().map(|mark| mark.through).max().unwrap_or_default()),
+            purges: Purges::new(store.latest_seal()),
             transfers: Transfers::default(),
             handover: Handover::default(),
             repair: Repair::new(config.node, config.repair),
             peers: Peers::new(config.node, members, config.liveness),
-            replica: Replica {
-                store,
-                log: LogQueue::new(),
-                is_disk_full: false,
-                reads: Vec::new(),
-                waiting: BTreeMap::new(),
-                held_back: Vec::new(),
-                peer_writes: 0,
-                peer_bytes: 0,
-            },
+            replica: Replica::new(store),
             traces: Traces::default(),
             slow_requests: SlowRequests::default(),
             truncations,
@@ -225,6 +243,14 @@ impl Shard {
         self.peers.on_time(now.mono);
         let now = self.peers.judge_clock(now, self.skew_max_ms());
         mutant!(HintsForgottenAtStart if matches!(event, Event::HintsFound { .. }) => return);
+        if self.replica.store.is_loading() {
+            self.handle_if_loaded(now, event, out);
+        } else {
+            self.handle(now, event, out);
+        }
+    }
+
+    fn handle(&mut self, now: Now, event: Event, out: &mut Effects) {
         match event {
             Event::Request { origin, request } => self.on_request(now, origin, request, out),
             Event::TracedRequest(traced) => self.on_traced_request(now, *traced, out),
@@ -250,7 +276,8 @@ impl Shard {
                 self.counters.hint_pages_failed += 1;
                 self.hints.handoff.on_page_failed(now.mono, target);
             }
-            Event::StoreReady { ticket } => self.on_store_ready(now, ticket, out),
+            Event::Fetched(fetched) => self.on_fetched(now, *fetched, out),
+            Event::Runs(runs) => self.replica.store.set_runs(*runs),
             Event::Tick => {}
             Event::Drain(drain) => self.clients.draining = self.clients.draining.max(Some(drain)),
         }
@@ -265,6 +292,9 @@ impl Shard {
             self.housekeeping_due = now.mono + self.config.liveness.ping_every / 2;
             self.run_periodic(now, out);
         }
+        if self.replica.stall.is_some() {
+            self.apply_durable(now, out);
+        }
         self.on_liveness_changes(now, out);
         if self.coordinator.next_timer().is_some_and(|at| at <= now.mono) {
             self.coordinator.on_tick(now, &self.peers, &mut self.scratch.effects);
@@ -278,16 +308,23 @@ impl Shard {
         self.carry_out(now, out);
         self.answer_reads(now, out);
         self.poll_hints(now, out);
-        self.continue_transfers(now, out);
-        self.poll_repair(now, out);
-        self.continue_handover(now, out);
+        // These pass over all partitions.
+        let is_loaded = !self.replica.store.is_loading();
+        if is_loaded {
+            self.continue_transfers(now, out);
+            self.poll_repair(now, out);
+            self.continue_handover(now, out);
+        }
         self.report_progress(now, out);
-        self.poll_purges(now, out);
+        if is_loaded {
+            self.poll_purges(now, out);
+        }
         self.reserve_stamps(now, out);
         // That may have refused writes which the coordinator answers.
         self.carry_out(now, out);
         self.answer_reads(now, out);
         self.flush_links(now, out);
+        self.maintain_store(out);
         self.traces.take_finished(out);
     }
 
@@ -301,6 +338,7 @@ impl Shard {
     pub fn next_timer(&self) -> Option<Mono> {
         let ready = |target| self.is_hint_target_ready(target);
         let hints = if self.is_ending() { None } else { self.hints.handoff.next_timer(ready) };
+        let background = [self.next_purge(), self.next_repair(), self.next_transfer(), self.next_handover()];
         let timers = [
             self.coordinator.next_timer(),
             self.peers.next_timer(),
@@ -309,10 +347,8 @@ impl Shard {
             hints,
             self.next_promise(),
             self.siblings.unanswered.first().map(|_| Mono(0)),
-            self.next_purge(),
-            self.next_repair(),
-            self.next_transfer(),
-            self.next_handover(),
+            background.into_iter().flatten().min().filter(|_| !self.replica.store.is_loading()),
+            self.replica.memory.has_work.then_some(Mono(0)),
             // Only housekeeping expires sessions: an earlier tick would do nothing.
             self.clients.sessions.next_timer().map(|at| at.max(self.housekeeping_due)),
         ];
@@ -338,6 +374,7 @@ impl Shard {
     /// [`Drain::All`], no log record either.
     pub fn quiescent(&self) -> bool {
         let clients_idle = self.clients.parked.is_empty()
+            && self.replica.deferred.is_empty()
             && self.siblings.waiting.is_empty()
             && self.coordinator.in_flight().is_idle()
             && self.truncations.len() == 0
@@ -404,6 +441,7 @@ impl Shard {
                 match read.kind {
                     ReadKind::Repair(ticket) => self.repair.machine.on_unanswered(ticket),
                     ReadKind::Dot(number) => self.siblings.unanswered.push(number),
+                    ReadKind::LostValue(number) => self.replica.restores.on_unanswered(number),
                     _ => {}
                 }
             }
@@ -420,6 +458,8 @@ impl Shard {
         self.clients.sessions.on_tick(now.mono);
         self.measure_load(now.mono);
         self.expire_dots(now);
+        self.restore_lost_values(now, out);
+        self.trim_store();
         self.clear_recreated(out);
         self.topology.is_report_due = true;
     }

@@ -1,88 +1,32 @@
 //! One bucket: the records of one partition of one keyspace, under one owner.
 //!
 //! Invariants:
-//! - the digest is the sum over exactly the records in the table;
+//! - the digest is the sum over exactly the records in the table, cold or not;
 //! - each slot's note is its record's cell of the timing wheel, and no record is dead before `due`;
 //! - no key is in the table twice: keys are compared whole, the hash only narrows the search;
 //! - order (by token, then key) is made when asked for, never kept.
 
 use hashbrown::HashTable;
 use quorate_types::{
-    Merge, PageStart, Record, RecordRef, Siblings, Timestamp, Token, TruncationMark, mutant,
+    KeyspaceId, Merge, PageStart, Record, RecordRef, Siblings, Timestamp, Token, TruncationMark, mutant,
 };
 
-use crate::digest::{BucketDigest, KeyDigest, record_digest};
+use crate::changes::Changes;
+use crate::counts::Counts;
+use crate::digest::{BucketDigest, KeyDigest};
 use crate::due::{self, Cells};
-use crate::expiries::Expiries;
+use crate::held::{self, Held, Residency, ValueNeeded};
 use crate::packed;
 use crate::slab::{Moved, Slab, Slot};
 
 /// The overhead of a record in a page or slice, bytes.
-pub(crate) const RECORD_FRAMING_BYTES: usize = 8;
+const RECORD_FRAMING_BYTES: usize = 8;
 
 /// A key with its token, both from the caller.
-#[derive(Clone, Copy)]
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub(crate) struct HashedKey<'a> {
     pub token: Token,
     pub key: &'a [u8],
-}
-
-/// Counts over the records of one keyspace.
-#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
-pub struct Totals {
-    /// Records with a value, expired ones included.
-    pub keys: u64,
-    /// Records that are tombstones.
-    pub tombstones: u64,
-    /// Bytes of all keys and values.
-    pub bytes: u64,
-}
-
-/// All counts over the records of one keyspace.
-#[derive(Clone, Debug, Default)]
-pub(crate) struct Counts {
-    pub totals: Totals,
-    /// Records with a value that expire, or have.
-    pub expiring: u64,
-    /// When they do.
-    pub expiries: Expiries,
-}
-
-impl Counts {
-    fn add(&mut self, key: &[u8], record: RecordRef<'_>) {
-        *self.count(record) += 1;
-        self.totals.bytes += bytes_of(key, record);
-        if expires(record) {
-            self.expiring += 1;
-            self.expiries.add(record.expiry);
-        }
-    }
-
-    fn subtract(&mut self, key: &[u8], record: RecordRef<'_>) {
-        *self.count(record) -= 1;
-        self.totals.bytes -= bytes_of(key, record);
-        if expires(record) {
-            self.expiring -= 1;
-            self.expiries.subtract(record.expiry);
-        }
-    }
-
-    fn count(&mut self, record: RecordRef<'_>) -> &mut u64 {
-        if has_value(record) { &mut self.totals.keys } else { &mut self.totals.tombstones }
-    }
-}
-
-/// Deleted siblings count as a tombstone, though their context is stored as a value.
-fn has_value(record: RecordRef<'_>) -> bool {
-    record.value.is_some() && !(record.expiry.at_ms == Some(0) && record.has_siblings())
-}
-
-fn expires(record: RecordRef<'_>) -> bool {
-    has_value(record) && record.expiry.at_ms.is_some()
-}
-
-fn bytes_of(key: &[u8], record: RecordRef<'_>) -> u64 {
-    (key.len() + record.value.map_or(0, <[u8]>::len)) as u64
 }
 
 /// The bounds of an ordered walk over a bucket.
@@ -116,6 +60,7 @@ impl Default for Bucket {
 
 /// The state shared by a keyspace's buckets, and the seed of the token hash.
 pub(crate) struct Shared<'a> {
+    pub keyspace: KeyspaceId,
     pub records: &'a mut Slab,
     pub counts: &'a mut Counts,
     pub seed: u64,
@@ -126,60 +71,74 @@ impl Bucket {
         self.table.len()
     }
 
-    /// Merges `incoming` into the record of a key. Also returns the freed slot, if any.
+    /// Merges `incoming` into the record of a key, and adds the result to `changes`. Also returns the freed slot, if any.
     pub fn apply(
         &mut self,
         hashed: HashedKey<'_>,
-        incoming: RecordRef<'_>,
+        incoming: Held<'_>,
         shared: &mut Shared<'_>,
-    ) -> (Merge, Option<Slot>) {
-        let Shared { records, counts, seed } = shared;
-        let hash = table_hash(hashed.token);
-        let Some(slot) = self.table.find_mut(hash, |&slot| packed::key_of(records.get(slot)) == hashed.key)
-        else {
-            let slot = packed::insert(records, hashed.key, incoming);
-            self.table.insert_unique(hash, slot, |&other| hash_of(records.get(other), *seed));
-            self.digest.add(summand(KeyDigest::of(hashed.key), incoming));
-            counts.add(hashed.key, incoming);
-            self.due = self.due.min(incoming.dead_from().unwrap_or(due::NEVER));
-            return (Merge::Changed, None);
+        changes: &mut Changes,
+    ) -> Result<(Merge, Option<Slot>), ValueNeeded> {
+        let Shared { keyspace, records, counts, .. } = shared;
+        let is_key = |&slot: &Slot| held::key_of(records.get(slot)) == hashed.key;
+        let Some(slot) = self.table.find_mut(table_hash(hashed.token), is_key) else {
+            let new = Held::new(incoming.record, incoming.residency, incoming.checkpoint);
+            changes.put(*keyspace, hashed, new);
+            self.insert(hashed, new, shared);
+            return Ok((Merge::Changed, None));
         };
-        let packed = records.get(*slot);
-        let (held, held_len) = (packed::record_of(packed), packed.len());
-        let siblings =
-            (held.has_siblings() || incoming.has_siblings()).then(|| Siblings::merged(held, incoming));
-        let (mut merged, mut incoming) = (held, incoming);
-        let mut merge = match &siblings {
-            None => merged.merge(incoming),
-            Some(all) if all.view() == held => Merge::Unchanged,
-            Some(all) => {
-                (merged, incoming) = (all.view(), all.view());
-                Merge::Changed
-            }
-        };
-        mutant!(OverwrittenUncompared => (merged, merge) = (incoming, Merge::Changed));
-        if merge == Merge::Unchanged {
-            return (Merge::Unchanged, None);
+        let stored = records.get(*slot);
+        let ((_, held), held_len, mut owned) = (Held::unpack(stored), stored.len(), None);
+        let mut merged = merged(held, incoming.record, &mut owned)?;
+        mutant!(OverwrittenUncompared => merged = Some(incoming.record));
+        let Some(merged) = merged else { return Ok((Merge::Unchanged, None)) };
+        let mut new = Held::new(merged, incoming.residency, incoming.checkpoint);
+        if held.residency == Residency::Cached {
+            new.heat = held.heat;
         }
         let key_digest = KeyDigest::of(hashed.key);
         self.digest.subtract(summand(key_digest, held));
-        self.digest.add(summand(key_digest, merged));
+        self.digest.add(summand(key_digest, new));
         counts.subtract(hashed.key, held);
-        counts.add(hashed.key, merged);
-        self.due = self.due.min(merged.dead_from().unwrap_or(due::NEVER));
-        let new = match overwriting(merged, incoming) {
-            Some(new) if packed::len(hashed.key, new) == held_len => {
-                packed::write(&mut records.get_mut(*slot), hashed.key, new);
-                slot.set_note(due::cell_of(new));
-                return (Merge::Changed, None);
-            }
-            Some(new) => packed::insert(records, hashed.key, new),
-            None => {
-                let kept = merged.to_record();
-                packed::insert(records, hashed.key, kept.view())
-            }
-        };
-        (Merge::Changed, Some(std::mem::replace(slot, new)))
+        counts.add(hashed.key, new);
+        self.due = self.due.min(new.dead_from().unwrap_or(due::NEVER));
+        changes.put(*keyspace, hashed, new);
+        if new.len(hashed.key) == held_len && new.pool() == slot.pool() {
+            new.write(records.get_mut(*slot), hashed.key);
+            slot.set_note(due::cell_of(new.record));
+            return Ok((Merge::Changed, None));
+        }
+        Ok((Merge::Changed, Some(std::mem::replace(slot, new.insert(records, hashed.key)))))
+    }
+
+    /// Adds the record of a key that has none.
+    pub fn insert(&mut self, hashed: HashedKey<'_>, new: Held<'_>, shared: &mut Shared<'_>) {
+        let Shared { records, counts, seed, .. } = shared;
+        let slot = new.insert(records, hashed.key);
+        self.table.insert_unique(table_hash(hashed.token), slot, |&other| hash_of(records.get(other), *seed));
+        self.digest.add(summand(KeyDigest::of(hashed.key), new));
+        counts.add(hashed.key, new);
+        self.due = self.due.min(new.dead_from().unwrap_or(due::NEVER));
+    }
+
+    /// Makes room for so many more records.
+    pub fn reserve(&mut self, more: usize, shared: &Shared<'_>) {
+        self.table.reserve(more, |&slot| hash_of(shared.records.get(slot), shared.seed));
+    }
+
+    /// Removes the record of a key, and returns its slot.
+    pub fn remove(&mut self, hashed: HashedKey<'_>, shared: &mut Shared<'_>) -> Option<Slot> {
+        let is_key = |&slot: &Slot| held::key_of(shared.records.get(slot)) == hashed.key;
+        let (slot, _) = self.table.find_entry(table_hash(hashed.token), is_key).ok()?.remove();
+        let (key, held) = Held::unpack(shared.records.get(slot));
+        self.digest.subtract(summand(KeyDigest::of(key), held));
+        shared.counts.subtract(key, held);
+        Some(slot)
+    }
+
+    /// The same record is now at `to`, with or without its value.
+    pub fn relocate(&mut self, token: Token, from: Slot, to: Slot) {
+        *self.table.find_mut(table_hash(token), |&slot| slot == from).expect("it was just found") = to;
     }
 
     /// Whether something may be dead through `through`.
@@ -190,11 +149,11 @@ impl Bucket {
     /// Removes the records that are dead at `through` and returns their slots.
     ///
     /// Looks at every slot, but only at those records that may be dead.
-    pub fn purge(&mut self, through: Timestamp, shared: &mut Shared<'_>) -> Vec<Slot> {
+    pub fn purge(&mut self, through: Timestamp, shared: &mut Shared<'_>, changes: &mut Changes) -> Vec<Slot> {
         if !self.is_due(through) {
             return Vec::new();
         }
-        let Shared { records, counts, seed } = shared;
+        let Shared { keyspace, records, counts, seed } = shared;
         let (candidates, mut others) = (Cells::between(self.due, through), Cells::default());
         let (mut due, mut dead) = (due::NEVER, Vec::new());
         self.table.retain(|slot| {
@@ -202,14 +161,15 @@ impl Bucket {
                 others.insert(slot.note());
                 return true;
             }
-            let (key, record) = packed::unpack(records.get(*slot));
-            let from = record.dead_from().unwrap_or(due::NEVER);
+            let (key, held) = Held::unpack(records.get(*slot));
+            let from = held.dead_from().unwrap_or(due::NEVER);
             if from > through {
                 due = due.min(from);
                 return true;
             }
-            self.digest.subtract(summand(KeyDigest::of(key), record));
-            counts.subtract(key, record);
+            self.digest.subtract(summand(KeyDigest::of(key), held));
+            counts.subtract(key, held);
+            changes.remove(*keyspace, HashedKey { token: Token::of(key, *seed), key });
             dead.push(*slot);
             false
         });
@@ -221,11 +181,11 @@ impl Bucket {
     }
 
     /// Removes all records, the seal and the purge mark. Returns the slots.
-    pub fn clear(&mut self, records: &Slab, counts: &mut Counts) -> Vec<Slot> {
+    pub fn clear(&mut self, shared: &mut Shared<'_>) -> Vec<Slot> {
         let old = std::mem::replace(self, Bucket { swept: self.swept, ..Bucket::default() });
         for &slot in &old.table {
-            let (key, record) = packed::unpack(records.get(slot));
-            counts.subtract(key, record);
+            let (key, held) = Held::unpack(shared.records.get(slot));
+            shared.counts.subtract(key, held);
         }
         old.table.into_iter().collect()
     }
@@ -236,9 +196,10 @@ impl Bucket {
         moved.follow(slot.expect("every record of the slab is in a table"));
     }
 
-    pub fn read<'a>(&self, hashed: HashedKey<'_>, records: &'a Slab) -> Option<RecordRef<'a>> {
-        let mut candidates = self.table.iter_hash(table_hash(hashed.token)).map(|&slot| records.get(slot));
-        candidates.find(|packed| packed::key_of(packed) == hashed.key).map(packed::record_of)
+    pub fn find(&self, hashed: HashedKey<'_>, records: &Slab) -> Option<Slot> {
+        self.table
+            .find(table_hash(hashed.token), |&slot| held::key_of(records.get(slot)) == hashed.key)
+            .copied()
     }
 
     /// Prefetches the table's header; the result is meaningless.
@@ -270,31 +231,32 @@ impl Bucket {
     }
 
     /// Removes the records that `mark` hides and adds the rest to the counts. Returns the previous number of records and
-    /// the freed slots.
+    /// the freed slots. This is no change for a checkpoint: the mark is applied to runs whenever they are loaded.
     pub fn sweep(&mut self, mark: TruncationMark, shared: &mut Shared<'_>) -> (usize, Vec<Slot>) {
-        let Shared { records, counts, seed } = shared;
-        let (held, mut unused) = (self.table.len(), Vec::new());
+        let Shared { records, counts, seed, .. } = shared;
+        let (before, mut unused) = (self.table.len(), Vec::new());
         (self.digest, self.due) = (BucketDigest::default(), due::NEVER);
         self.table.retain(|slot| {
-            let (key, record) = packed::unpack(records.get(*slot));
-            let Some(left) = mark.over(record) else {
+            let (key, held) = Held::unpack(records.get(*slot));
+            let Some(left) = held.over(Some(mark)) else {
                 unused.push(*slot);
                 return false;
             };
-            let siblings = mark.over_siblings(left);
-            let left = siblings.as_ref().map_or(left, Record::view);
+            let siblings = mark.over_siblings(left.record);
+            let left = Held { record: siblings.as_ref().map_or(left.record, Record::view), ..left };
             self.digest.add(summand(KeyDigest::of(key), left));
             counts.add(key, left);
             self.due = self.due.min(left.dead_from().unwrap_or(due::NEVER));
-            if left != record {
-                let (key, left) = (key.to_vec(), left.to_record());
-                unused.push(std::mem::replace(slot, packed::insert(records, &key, left.view())));
+            if left.record != held.record {
+                let (key, record) = (key.to_vec(), left.record.to_record());
+                let left = Held::new(record.view(), left.residency, left.checkpoint);
+                unused.push(std::mem::replace(slot, left.insert(records, &key)));
             }
             true
         });
         self.table.shrink_to_fit(|&slot| hash_of(records.get(slot), *seed));
         self.swept = Some(mark);
-        (held, unused)
+        (before, unused)
     }
 
     /// Its digest, without what `mark` hides.
@@ -303,7 +265,7 @@ impl Bucket {
     }
 
     pub fn recomputed_digest(&self, records: &Slab, mark: Option<TruncationMark>) -> BucketDigest {
-        let digests = self.visible(records, mark).map(|(key, record)| record_digest(key, record));
+        let digests = self.visible(records, mark).map(|(key, held)| held.digest(key));
         BucketDigest(digests.fold(0, u128::wrapping_add))
     }
 
@@ -312,34 +274,35 @@ impl Bucket {
         &self,
         records: &'a Slab,
         mark: Option<TruncationMark>,
-    ) -> impl Iterator<Item = (&'a [u8], RecordRef<'a>)> {
-        let all = self.table.iter().map(|&slot| packed::unpack(records.get(slot)));
-        all.filter_map(move |(key, record)| Some((key, mark.map_or(Some(record), |mark| mark.over(record))?)))
+    ) -> impl Iterator<Item = (&'a [u8], Held<'a>)> {
+        let all = self.table.iter().map(|&slot| Held::unpack(records.get(slot)));
+        all.filter_map(move |(key, held)| Some((key, held.over(mark)?)))
     }
 
-    /// Packed records in (token, key) order within `bounds`, at least one if any is left, and whether that was
-    /// all of them, without those that the mark hides. O(records in the bucket).
+    /// The visible records in (token, key) order within `bounds`, at least one if any is left, and whether that was
+    /// all of them. O(records in the bucket).
     pub fn ordered<'a>(
         &self,
         bounds: Bounds<'_>,
         records: &'a Slab,
         mark: Option<TruncationMark>,
         seed: u64,
-    ) -> (Vec<&'a [u8]>, bool) {
+    ) -> (Vec<(HashedKey<'a>, Held<'a>)>, bool) {
         // No key is empty, so the empty key sorts before all keys of its token.
         let after = match bounds.start {
             PageStart::First => None,
-            PageStart::After(key) => Some((Token::of(key, seed), key)),
-            PageStart::At(token) => Some((token, &[][..])),
+            PageStart::After(key) => Some(HashedKey { token: Token::of(key, seed), key }),
+            PageStart::At(token) => Some(HashedKey { token, key: &[] }),
         };
         let all = self.table.iter().map(|&slot| {
-            let packed = records.get(slot);
-            let key = packed::key_of(packed);
-            (Token::of(key, seed), key, packed)
+            let stored = records.get(slot);
+            let key = held::key_of(stored);
+            (HashedKey { token: Token::of(key, seed), key }, stored)
         });
-        let mut found: Vec<_> = all.filter(|&(token, key, _)| Some((token, key)) > after).collect();
-        if let Some(mark) = mark.filter(|mark| !self.is_swept(*mark)) {
-            found.retain(|(_, _, packed)| mark.over(packed::record_of(packed)).is_some());
+        let mut found: Vec<_> = all.filter(|&(hashed, _)| Some(hashed) > after).collect();
+        let visible = |stored| Held::unpack(stored).1.over(mark);
+        if mark.is_some_and(|mark| !self.is_swept(mark)) {
+            found.retain(|&(_, stored)| visible(stored).is_some());
         }
         let total = found.len();
         if total > bounds.limit {
@@ -347,25 +310,41 @@ impl Bucket {
             found.truncate(bounds.limit);
         }
         found.sort_unstable();
-        let fitting = fitting(&found, bounds.bytes_max);
-        (found[..fitting].iter().map(|&(_, _, packed)| packed).collect(), fitting == total)
+        let mut bytes = 0;
+        let found = found.into_iter().filter_map(|(hashed, stored)| Some((hashed, visible(stored)?)));
+        // One at least, so that a walk always goes on.
+        let fitting = found.take_while(|&(hashed, held)| {
+            let is_first = bytes == 0;
+            bytes += packed::len(hashed.key, RecordRef { value: None, ..held.record });
+            bytes += held.value_bytes() + RECORD_FRAMING_BYTES;
+            is_first || bytes <= bounds.bytes_max
+        });
+        let fitting: Vec<_> = fitting.collect();
+        let done = fitting.len() == total;
+        (fitting, done)
     }
 }
 
-/// `merged` borrowing only from `incoming`, if the incoming value won.
-fn overwriting<'a>(merged: RecordRef<'_>, incoming: RecordRef<'a>) -> Option<RecordRef<'a>> {
-    let is_incoming = merged.value.map(<[u8]>::as_ptr) == incoming.value.map(<[u8]>::as_ptr);
-    is_incoming.then_some(RecordRef { version: merged.version, value: incoming.value, expiry: merged.expiry })
-}
-
-/// How many of `found` fit into `bytes_max`; one at least, so that a walk always goes on.
-fn fitting(found: &[(Token, &[u8], &[u8])], bytes_max: usize) -> usize {
-    let mut bytes = 0;
-    let over = found.iter().position(|(_, _, packed)| {
-        bytes += packed.len() + RECORD_FRAMING_BYTES;
-        bytes > bytes_max
-    });
-    over.map_or(found.len(), |count| count.max(1))
+/// The merge of both; `None` if that is `held`. It borrows from `incoming`, or else from `owned`.
+#[inline]
+fn merged<'a>(
+    held: Held<'_>,
+    incoming: RecordRef<'a>,
+    owned: &'a mut Option<Record>,
+) -> Result<Option<RecordRef<'a>>, ValueNeeded> {
+    let Some(held) = held.resident() else { return held.merge_cold(incoming) };
+    if held.has_siblings() || incoming.has_siblings() {
+        let all: &Record = owned.insert(Siblings::merged(held, incoming));
+        return Ok(Some(all.view()).filter(|all| *all != held));
+    }
+    let mut merged = held;
+    if merged.merge(incoming) == Merge::Unchanged {
+        return Ok(None);
+    }
+    if merged.value.map(<[u8]>::as_ptr) == incoming.value.map(<[u8]>::as_ptr) {
+        return Ok(Some(RecordRef { version: merged.version, value: incoming.value, expiry: merged.expiry }));
+    }
+    Ok(Some(owned.insert(merged.to_record()).view()))
 }
 
 /// A hash for the table from the token's bits. All tokens of a bucket share their top 12 bits, and hashbrown
@@ -374,14 +353,14 @@ fn table_hash(token: Token) -> u64 {
     token.0 ^ (token.0 << 12)
 }
 
-fn hash_of(packed: &[u8], seed: u64) -> u64 {
-    table_hash(Token::of(packed::key_of(packed), seed))
+fn hash_of(stored: &[u8], seed: u64) -> u64 {
+    table_hash(Token::of(held::key_of(stored), seed))
 }
 
 /// A record's contribution to the incremental digest of its bucket.
-fn summand(key: KeyDigest, record: RecordRef<'_>) -> u128 {
-    mutant!(DigestSkipsTombstones if record.value.is_none() => return 0);
-    key.with(record)
+fn summand(key: KeyDigest, held: Held<'_>) -> u128 {
+    mutant!(DigestSkipsTombstones if held.record.value.is_none() => return 0);
+    key.with(held.record, held.value_hash())
 }
 
 #[cfg(test)]

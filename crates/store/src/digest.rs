@@ -33,7 +33,7 @@ const INPUT_BYTES: usize = 16 + 12 + 12 + 9 + 1 + 8;
 ///
 /// Reads key and value once; about 25 ns for 16 + 100 bytes.
 pub fn record_digest(key: &[u8], record: RecordRef<'_>) -> u128 {
-    KeyDigest::of(key).with(record)
+    KeyDigest::of(key).with(record, record.value.map(value_hash))
 }
 
 /// The part of a record's digest that does not change with the record.
@@ -45,8 +45,8 @@ impl KeyDigest {
         KeyDigest(xxh3_128(key).to_le_bytes())
     }
 
-    /// The digest of `record` under this key.
-    pub fn with(self, record: RecordRef<'_>) -> u128 {
+    /// The digest of `record` under this key. Of its value only the hash is used.
+    pub fn with(self, record: RecordRef<'_>, value_hash: Option<u64>) -> u128 {
         let mut input = [0u8; INPUT_BYTES];
         input[..16].copy_from_slice(&self.0);
         input[16..28].copy_from_slice(&version_bytes(record.version));
@@ -55,9 +55,9 @@ impl KeyDigest {
             input[40] = 1;
             input[41..49].copy_from_slice(&at_ms.to_le_bytes());
         }
-        if let Some(value) = record.value {
+        if let Some(hash) = value_hash {
             input[49] = 1;
-            input[50..].copy_from_slice(&value_hash(value).to_le_bytes());
+            input[50..].copy_from_slice(&hash.to_le_bytes());
         }
         xxh3_128(&input)
     }

@@ -2,39 +2,55 @@
 //!
 //! ```text
 //! identity               node and cluster id                           written once
-//! MANIFEST               log id, replay point, ceiling, generation     replaced as a whole
+//! MANIFEST               replay point, ceiling, generation, runs       replaced as a whole
 //! topology               disk id, agreed topology, own vote            replaced as a whole
 //! lock                   held while a process has the directory
 //! wal/                   the log (quorate-wal)
-//! checkpoints/N-S.part   checkpoint N's records of shard S
+//! runs/N-ID.run          what checkpoints up to N have changed         immutable
+//! checkpoints/N-S.part   a full image of release 0.1.0, until it is turned into runs
 //! hints/NODE/            hints kept for another node, each a log
 //! reserve                space freed when the disk is full
 //! ```
 //!
 //! Invariants:
-//! - [`open`] returns after identity, manifest and log agree and a new generation is durable, or changes nothing
+//! - [`open_lazily`] returns after identity, manifest and log agree and a new generation is durable, or changes nothing
 //!   that was there;
 //! - the number of shards may differ from start to start: records are placed by their keys;
 //! - a first start makes identity, log, manifest in this order, and a start that finds the first of them goes on; a
 //!   log with records, or a checkpoint, without a manifest is a loss, never a first start.
 
+mod catalog;
 mod checkpoints;
 mod envelope;
 mod identity;
+mod image;
 mod manifest;
+mod merge;
+mod migration;
 mod part;
 mod preamble;
 mod recovery;
 mod reserve;
+mod run;
+mod runs;
+mod scrub;
 mod topology;
 
-pub use checkpoints::{CheckpointRun, Checkpoints};
+pub use catalog::{Catalog, KeyspaceSummary, RunFile, runs_dir};
+pub use checkpoints::Checkpoints;
 pub use identity::Identity;
+pub use image::CheckpointRun;
 pub use manifest::{Manifest, PartSummary};
+pub use merge::{MergeStep, Merger, lock_checkpoints};
 pub use part::{BLOCK_BYTES_MAX, PartDone, PartWriter, SLICE_BYTES_MAX};
 pub use preamble::Preamble;
-pub use recovery::{OpenOptions, Opened, RecoveryReport, open, open_with_topology, wal_dir};
+pub use recovery::{OpenOptions, Opened, RecoveryReport, open, open_lazily, wal_dir};
 pub use reserve::{RESERVE_BYTES, Reserve};
+pub(crate) use run::Contents;
+pub use run::{RunDamage, RunOptions, verify_run};
+pub(crate) use runs::ValueReader;
+pub use runs::{Runs, for_each_record};
+pub use scrub::Scrub;
 pub use topology::{FirstTopology, new_disk_id, publish_topology, read_topology, topology_path};
 
 use std::io::ErrorKind;

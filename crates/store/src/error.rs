@@ -132,6 +132,30 @@ pub enum DiskError {
         /// The decoding error.
         source: EntryInvalid,
     },
+    /// The runs are sorted for another cluster. Nothing was changed.
+    #[error(
+        "the runs in {dir} are sorted by the hash seed {found:016x}, this cluster has {expected:016x}: they belong to a \
+         cluster of another name; nothing was changed"
+    )]
+    OtherSeed {
+        /// The data directory.
+        dir: PathBuf,
+        /// The seed of its runs.
+        found: u64,
+        /// That of the cluster.
+        expected: u64,
+    },
+    /// A value was corrupt, and no other replica has supplied it yet.
+    #[error(
+        "{dir} lacks the value of key {key:?}, which was corrupt on disk: write or delete the key, or let a running node \
+         copy it from another replica"
+    )]
+    ValueLost {
+        /// The data directory or snapshot.
+        dir: PathBuf,
+        /// The first such key.
+        key: String,
+    },
     /// A log error; its message gives the state of the data.
     #[error(transparent)]
     Wal(#[from] quorate_wal::Error),
@@ -156,6 +180,10 @@ impl DiskError {
     pub(crate) fn io(action: &'static str, path: impl Into<PathBuf>) -> impl FnOnce(io::Error) -> DiskError {
         let path = path.into();
         move |source| DiskError::Io { action, path, source: Arc::new(source) }
+    }
+
+    pub(crate) fn value_lost(dir: &Path, key: &[u8]) -> DiskError {
+        DiskError::ValueLost { dir: dir.into(), key: String::from_utf8_lossy(key).into_owned() }
     }
 
     pub(crate) fn entry(dir: &Path, lsn: Lsn) -> impl FnOnce(EntryInvalid) -> DiskError {

@@ -7,15 +7,20 @@
 
 use std::cmp::Reverse;
 
-use quorate_types::{Merge, PARTITIONS, RecordRef, Timestamp, Token, TruncationMark};
+use quorate_types::{
+    KeyspaceId, Merge, PARTITIONS, PartitionId, Record, RecordRef, Timestamp, Token, TruncationMark,
+};
 
-use crate::bucket::{Bucket, Counts, HashedKey, Shared};
+use crate::bucket::{Bucket, HashedKey, Shared};
+use crate::changes::Changes;
+use crate::counts::Counts;
+use crate::held::{self, Held, Residency, ValueNeeded};
 use crate::memory::StoreConfig;
-use crate::packed;
 use crate::slab::{Slab, Slot};
 
-#[derive(Default)]
 pub(crate) struct Keyspace {
+    id: KeyspaceId,
+    config: StoreConfig,
     pub buckets: Box<[Bucket]>,
     pub records: Slab,
     pub counts: Counts,
@@ -36,9 +41,20 @@ fn filter_bit(token: Token) -> u8 {
 }
 
 impl Keyspace {
-    pub fn new(shards: usize) -> Keyspace {
-        let buckets = (0..PARTITIONS.div_ceil(shards)).map(|_| Bucket::default()).collect();
-        Keyspace { buckets, filter: vec![0; PARTITIONS.div_ceil(shards)].into(), ..Keyspace::default() }
+    pub fn new(id: KeyspaceId, config: StoreConfig) -> Keyspace {
+        let buckets = PARTITIONS.div_ceil(config.shards);
+        Keyspace {
+            id,
+            config,
+            buckets: (0..buckets).map(|_| Bucket::default()).collect(),
+            records: Slab::default(),
+            counts: Counts::default(),
+            mark: None,
+            newest: Timestamp(0),
+            sealed: Timestamp(0),
+            filter: vec![0; buckets].into(),
+            swept: 0,
+        }
     }
 
     /// Merges `incoming` into a key's record in the `bucket`-th bucket.
@@ -46,26 +62,71 @@ impl Keyspace {
         &mut self,
         bucket: usize,
         hashed: HashedKey<'_>,
-        mut incoming: RecordRef<'_>,
-        config: StoreConfig,
-    ) -> Merge {
-        self.newest = self.newest.max(incoming.version.timestamp).max(incoming.expiry.version.timestamp);
+        mut incoming: Held<'_>,
+        changes: &mut Changes,
+    ) -> Result<Merge, ValueNeeded> {
+        self.newest = self.newest.max(incoming.newest().timestamp);
         if let Some(mark) = self.mark {
-            let Some(left) = mark.over(incoming) else { return Merge::Unchanged };
+            let Some(left) = mark.over(incoming.record) else { return Ok(Merge::Unchanged) };
             if let Some(newer) = mark.over_siblings(left) {
-                return self.apply(bucket, hashed, newer.view(), config);
+                return self.apply(bucket, hashed, Held { record: newer.view(), ..incoming }, changes);
             }
-            incoming = left;
-            self.sweep_bucket(bucket, config);
+            incoming.record = left;
+            self.sweep_bucket(bucket);
         }
         self.filter[bucket] |= filter_bit(hashed.token);
-        let Keyspace { buckets, records, counts, .. } = self;
-        let mut shared = Shared { records, counts, seed: config.hash_seed };
-        let (merge, unused) = buckets[bucket].apply(hashed, incoming, &mut shared);
+        let (bucket, mut shared) = self.split(bucket);
+        let (merge, unused) = bucket.apply(hashed, incoming, &mut shared, changes)?;
         if let Some(slot) = unused {
-            self.remove(slot, config);
+            self.free(slot);
         }
-        merge
+        Ok(merge)
+    }
+
+    /// Adds what the mark leaves of records whose keys have none, all of one partition.
+    pub fn insert<'a>(
+        &mut self,
+        partition: PartitionId,
+        records: impl Iterator<Item = (HashedKey<'a>, Held<'a>)>,
+    ) {
+        let (at, mark) = (self.bucket_of(partition), self.mark);
+        self.sweep_bucket(at);
+        let (bucket, mut shared) = self.split(at);
+        bucket.reserve(records.size_hint().1.filter(|_| mark.is_none()).unwrap_or(0), &shared);
+        let mut filter = 0;
+        for (hashed, held) in records {
+            let Some(left) = held.over(mark) else { continue };
+            let siblings = mark.and_then(|mark| mark.over_siblings(left.record));
+            let record = siblings.as_ref().map_or(left.record, Record::view);
+            bucket.insert(hashed, Held { record, ..left }, &mut shared);
+            filter |= filter_bit(hashed.token);
+        }
+        self.filter[at] |= filter;
+    }
+
+    /// Removes a key's record.
+    pub fn remove(&mut self, hashed: HashedKey<'_>) {
+        let at = self.bucket_of(hashed.token.partition());
+        self.sweep_bucket(at);
+        let (bucket, mut shared) = self.split(at);
+        if let Some(slot) = bucket.remove(hashed, &mut shared) {
+            self.free(slot);
+        }
+    }
+
+    /// Stores a key's record as `change` returns it: with the same versions, but with or without its value.
+    pub fn convert<'a>(
+        &mut self,
+        hashed: HashedKey<'_>,
+        change: impl FnOnce(Held<'_>) -> Option<Held<'a>>,
+    ) -> Option<()> {
+        let bucket = self.bucket_of(hashed.token.partition());
+        let from = self.buckets[bucket].find(hashed, &self.records)?;
+        let new = change(Held::unpack(self.records.get(from)).1)?;
+        let to = new.insert(&mut self.records, hashed.key);
+        self.buckets[bucket].relocate(hashed.token, from, to);
+        self.free(from);
+        Some(())
     }
 
     /// False for most absent keys if the keyspace is small.
@@ -74,29 +135,33 @@ impl Keyspace {
     }
 
     /// The visible record of a key.
-    pub fn read(&self, bucket: usize, hashed: HashedKey<'_>) -> Option<RecordRef<'_>> {
-        let held = self.buckets[bucket].read(hashed, &self.records);
-        let Some(mark) = self.mark else { return held };
-        Some(held.and_then(|held| mark.over(held)).unwrap_or(RecordRef::tombstone(mark.version())))
+    pub fn read(&self, bucket: usize, hashed: HashedKey<'_>) -> Option<Held<'_>> {
+        self.visible(self.buckets[bucket].find(hashed, &self.records))
+    }
+
+    /// The visible record of a key that has this slot, or none.
+    pub fn visible(&self, slot: Option<Slot>) -> Option<Held<'_>> {
+        let held = slot.and_then(|slot| Held::unpack(self.records.get(slot)).1.over(self.mark));
+        held.or_else(|| Some(Held::new(RecordRef::tombstone(self.mark?.version()), Residency::Pinned, 0)))
     }
 
     /// Drops the `bucket`-th bucket's records that are dead at `through`; returns their number.
-    pub fn purge(&mut self, bucket: usize, through: Timestamp, config: StoreConfig) -> usize {
-        self.sweep_bucket(bucket, config);
-        let Keyspace { buckets, records, counts, .. } = self;
-        let mut shared = Shared { records, counts, seed: config.hash_seed };
-        let unused = buckets[bucket].purge(through, &mut shared);
-        if buckets[bucket].len() == 0 {
+    pub fn purge(&mut self, bucket: usize, through: Timestamp, changes: &mut Changes) -> usize {
+        self.sweep_bucket(bucket);
+        let (purged, mut shared) = self.split(bucket);
+        let unused = purged.purge(through, &mut shared, changes);
+        if purged.len() == 0 {
             self.filter[bucket] = 0;
         }
-        self.remove_all(unused, config)
+        self.free_all(unused)
     }
 
     /// Empties the `bucket`-th bucket; returns the number of its records.
-    pub fn clear(&mut self, bucket: usize, config: StoreConfig) -> usize {
-        self.sweep_bucket(bucket, config);
-        let unused = self.buckets[bucket].clear(&self.records, &mut self.counts);
-        self.remove_all(unused, config)
+    pub fn clear(&mut self, bucket: usize) -> usize {
+        self.sweep_bucket(bucket);
+        let (bucket, mut shared) = self.split(bucket);
+        let unused = bucket.clear(&mut shared);
+        self.free_all(unused)
     }
 
     /// Hides everything up to `mark`, at once; unchanged if it is hidden already.
@@ -112,11 +177,11 @@ impl Keyspace {
     }
 
     /// Frees hidden records in the next buckets, visiting about `records_max`; returns the number visited.
-    pub fn sweep(&mut self, records_max: usize, config: StoreConfig) -> usize {
+    pub fn sweep(&mut self, records_max: usize) -> usize {
         let mut looked_at = 0;
         while self.is_sweeping() && looked_at < records_max {
             // An empty bucket has a cost, too.
-            looked_at += 1 + self.sweep_bucket(self.swept, config);
+            looked_at += 1 + self.sweep_bucket(self.swept);
             self.swept += 1;
         }
         looked_at
@@ -128,30 +193,38 @@ impl Keyspace {
     }
 
     /// Frees the hidden records of one bucket; returns the number visited.
-    fn sweep_bucket(&mut self, bucket: usize, config: StoreConfig) -> usize {
+    pub fn sweep_bucket(&mut self, bucket: usize) -> usize {
         let Some(mark) = self.mark.filter(|mark| !self.buckets[bucket].is_swept(*mark)) else { return 0 };
-        let Keyspace { buckets, records, counts, .. } = self;
-        let mut shared = Shared { records, counts, seed: config.hash_seed };
-        let (looked_at, unused) = buckets[bucket].sweep(mark, &mut shared);
-        self.remove_all(unused, config);
+        let (bucket, mut shared) = self.split(bucket);
+        let (looked_at, unused) = bucket.sweep(mark, &mut shared);
+        self.free_all(unused);
         looked_at
     }
 
+    pub fn bucket_of(&self, partition: PartitionId) -> usize {
+        usize::from(partition.0) / self.config.shards
+    }
+
+    fn split(&mut self, bucket: usize) -> (&mut Bucket, Shared<'_>) {
+        let Keyspace { id, config, buckets, records, counts, .. } = self;
+        (&mut buckets[bucket], Shared { keyspace: *id, records, counts, seed: config.hash_seed })
+    }
+
     /// Frees slots that no bucket refers to; returns their number.
-    fn remove_all(&mut self, mut unused: Vec<Slot>, config: StoreConfig) -> usize {
+    fn free_all(&mut self, mut unused: Vec<Slot>) -> usize {
         // Removal moves the last record of a size class. In descending order, no slot in `unused` is moved.
         unused.sort_unstable_by_key(|slot| Reverse(slot.index()));
         for &slot in &unused {
-            self.remove(slot, config);
+            self.free(slot);
         }
         unused.len()
     }
 
     /// Frees a slot that no bucket refers to.
-    fn remove(&mut self, unused: Slot, config: StoreConfig) {
+    fn free(&mut self, unused: Slot) {
         if let Some(moved) = self.records.remove(unused) {
-            let token = Token::of(packed::key_of(moved.bytes), config.hash_seed);
-            self.buckets[usize::from(token.partition().0) / config.shards].follow(token, &moved);
+            let token = Token::of(held::key_of(moved.bytes), self.config.hash_seed);
+            self.buckets[usize::from(token.partition().0) / self.config.shards].follow(token, &moved);
         }
     }
 }

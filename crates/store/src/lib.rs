@@ -72,14 +72,22 @@
 #![forbid(unsafe_code)]
 
 mod bucket;
+mod cache;
+mod changes;
+mod counts;
+mod damage;
 mod digest;
 pub mod disk;
 mod due;
+mod entry;
 mod error;
 mod expiries;
+mod fetch;
+mod held;
 mod hint;
 pub mod hints;
 mod keyspace;
+mod loading;
 pub mod log;
 mod memory;
 mod outline;
@@ -90,9 +98,14 @@ mod slab;
 mod testing;
 mod walk;
 
-pub use bucket::Totals;
+pub use cache::{MemoryLimits, MemoryUse};
+pub use changes::Changes;
+pub use counts::Totals;
+pub use damage::LostValue;
 pub use digest::{BucketDigest, record_digest};
 pub use error::{Damage, DiskError};
+pub use fetch::{Fetch, Fetched, Unreadable};
+pub use held::Held;
 pub use hint::{Hint, HintNumber};
 pub use memory::{Access, Page, Store, StoreConfig, Ticket};
 pub use outline::{Listing, key_digest};

@@ -16,18 +16,25 @@ use quorate_types::{
     Token, TruncationMark,
 };
 
-use crate::bucket::{Bounds, Bucket, HashedKey, Totals};
+use crate::bucket::{Bounds, Bucket, HashedKey};
+use crate::cache::{Cache, Heat};
+use crate::changes::Changes;
+use crate::counts::Totals;
+use crate::damage::DamageState;
 use crate::digest::BucketDigest;
+use crate::disk::Runs;
+use crate::fetch::{Fetches, Purpose, Wanted};
+use crate::held::{Held, Residency};
 use crate::keyspace::Keyspace;
-use crate::packed;
+use crate::loading::Loading;
 use crate::slab::Slab;
 
-/// The result of a store call: immediate from memory, possibly deferred from a cold tier.
+/// The result of a store call: immediate from memory, or deferred until a value is read from disk.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Access<T> {
     /// The answer.
     Ready(T),
-    /// The answer comes later, as an event that carries this ticket.
+    /// A value is on disk. Call again after the [`Fetched`](crate::Fetched) with this ticket.
     Pending(Ticket),
 }
 
@@ -44,6 +51,9 @@ impl<T> Access<T> {
 /// Identifies a deferred result.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub struct Ticket(pub u64);
+
+/// The ticket of calls that fetch nothing.
+const NO_FETCH: Ticket = Ticket(0);
 
 /// Which part of the ring a [`Store`] holds.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -67,17 +77,33 @@ pub struct Page {
 
 /// The records of one shard.
 pub struct Store {
-    config: StoreConfig,
+    pub(crate) config: StoreConfig,
     pub(crate) keyspaces: BTreeMap<KeyspaceId, Keyspace>,
-    newest: Timestamp,
+    pub(crate) newest: Timestamp,
+    pub(crate) runs: Runs,
+    pub(crate) changes: Changes,
+    pub(crate) cache: Cache,
+    pub(crate) fetches: Fetches,
+    pub(crate) loading: Loading,
+    pub(crate) damage: DamageState,
 }
 
 impl Store {
-    /// An empty store for the partitions of `config`.
+    /// An empty store for the partitions of `config`, which keeps everything in memory.
     pub fn new(config: StoreConfig) -> Store {
         let StoreConfig { shard, shards, .. } = config;
         assert!(shard < shards && shards <= PARTITIONS, "shard {shard} of {shards}");
-        Store { config, keyspaces: BTreeMap::new(), newest: Timestamp(0) }
+        Store {
+            config,
+            keyspaces: BTreeMap::new(),
+            newest: Timestamp(0),
+            runs: Runs::default(),
+            changes: Changes::default(),
+            cache: Cache::default(),
+            fetches: Fetches::default(),
+            loading: Loading::default(),
+            damage: DamageState::default(),
+        }
     }
 
     /// Its configuration.
@@ -88,6 +114,8 @@ impl Store {
     /// Merges `incoming` into `key`'s record; `token` is the key's.
     ///
     /// Copies the record into the slab. Allocates once in thousands of calls, and for each large record.
+    ///
+    /// [`Access::Pending`], with nothing applied, only if a cold value stays and its expiry changes, or it becomes a sibling.
     pub fn apply(
         &mut self,
         keyspace: KeyspaceId,
@@ -106,11 +134,72 @@ impl Store {
         key: &[u8],
         incoming: RecordRef<'_>,
     ) -> Access<Merge> {
-        let slot = self.slot(token.partition());
-        debug_assert_eq!(token, Token::of(key, self.config.hash_seed), "the token of another key");
-        self.newest = self.newest.max(incoming.version.timestamp).max(incoming.expiry.version.timestamp);
-        let config = self.config;
-        Access::Ready(self.keyspace(keyspace).apply(slot, HashedKey { token, key }, incoming, config))
+        let hashed = HashedKey { token, key };
+        match self.merge(keyspace, hashed, incoming, Residency::Cached) {
+            Some(merge) => Access::Ready(merge),
+            None => self.merge_with_value(keyspace, hashed, incoming),
+        }
+    }
+
+    /// Merges a [`KeyVote`] for a key of `keyspace`. Votes stay in memory.
+    pub fn apply_vote(&mut self, keyspace: KeyspaceId, token: Token, key: &[u8], vote: RecordRef<'_>) {
+        let merge = self.merge(keyspace.for_votes(), HashedKey { token, key }, vote, Residency::Pinned);
+        debug_assert!(merge.is_some(), "a vote is never cold");
+    }
+
+    /// `None`: it needs the value of a cold record.
+    #[inline]
+    fn merge(
+        &mut self,
+        id: KeyspaceId,
+        hashed: HashedKey<'_>,
+        record: RecordRef<'_>,
+        residency: Residency,
+    ) -> Option<Merge> {
+        let slot = self.slot(hashed.token.partition());
+        debug_assert_eq!(
+            hashed.token,
+            Token::of(hashed.key, self.config.hash_seed),
+            "the token of another key"
+        );
+        self.newest = self.newest.max(record.newest().timestamp);
+        let incoming = Held { record, residency, heat: Heat::default(), checkpoint: self.changes.checkpoint };
+        let keyspace = self.keyspaces.entry(id).or_insert_with(|| Keyspace::new(id, self.config));
+        let merge = keyspace.apply(slot, hashed, incoming, &mut self.changes).ok()?;
+        if merge == Merge::Changed {
+            self.damage.on_changed(id, hashed);
+        }
+        Some(merge)
+    }
+
+    #[cold]
+    fn merge_with_value(
+        &mut self,
+        id: KeyspaceId,
+        hashed: HashedKey<'_>,
+        incoming: RecordRef<'_>,
+    ) -> Access<Merge> {
+        let held = self.unchecked(id, hashed).expect("the merge found a cold record");
+        let (wanted, stub) = (Wanted::of(hashed, held), held.stub());
+        match self.fetches.at_hand(id, hashed, held) {
+            None => {
+                return Access::Pending(self.fetch_values(
+                    id,
+                    hashed.token.partition(),
+                    vec![wanted],
+                    Purpose::Once,
+                ));
+            }
+            Some(Ok(value)) => self.admit(id, hashed, wanted.hash, &value),
+            Some(Err(_)) if incoming.has_siblings() => self.replace(id, hashed, None),
+            Some(Err(_)) => {
+                let mut lost = held.with(&stub, Residency::Cold);
+                lost.record.expiry = incoming.expiry;
+                self.replace(id, hashed, Some(lost));
+                return Access::Ready(Merge::Changed);
+            }
+        }
+        self.apply_view(id, hashed.token, hashed.key, incoming)
     }
 
     /// Deletes all records of `keyspace` up to `mark`, including those that arrive later. Idempotent. O(1): records are
@@ -124,10 +213,14 @@ impl Store {
 
     /// Frees all records and votes of a bucket and forgets its seal; returns the number of records. O(records).
     pub fn drop_bucket(&mut self, BucketId { keyspace, partition }: BucketId) -> usize {
-        let (slot, config) = (self.slot(partition), self.config);
-        let mut clear = |id| self.keyspaces.get_mut(&id).map_or(0, |keyspace| keyspace.clear(slot, config));
+        let slot = self.slot(partition);
+        let mut clear = |id| {
+            let keyspace = self.keyspaces.get_mut(&id)?;
+            self.changes.raise_floor(BucketId { keyspace: id, partition });
+            Some(keyspace.clear(slot))
+        };
         clear(keyspace.for_votes());
-        clear(keyspace)
+        clear(keyspace).unwrap_or(0)
     }
 
     /// The keyspaces that were truncated, each with its last mark. O(keyspaces).
@@ -140,10 +233,9 @@ impl Store {
     ///
     /// About 0.2 µs per record. Until it is done, [`Store::stats`] omits the surviving records of unswept buckets.
     pub fn sweep(&mut self, records_max: usize) -> bool {
-        let config = self.config;
         let mut left = records_max;
         for keyspace in self.keyspaces.values_mut() {
-            left = left.saturating_sub(keyspace.sweep(left, config));
+            left = left.saturating_sub(keyspace.sweep(left));
         }
         self.is_sweeping()
     }
@@ -154,7 +246,7 @@ impl Store {
     }
 
     pub(crate) fn keyspace(&mut self, keyspace: KeyspaceId) -> &mut Keyspace {
-        self.keyspaces.entry(keyspace).or_insert_with(|| Keyspace::new(self.config.shards))
+        self.keyspaces.entry(keyspace).or_insert_with(|| Keyspace::new(keyspace, self.config))
     }
 
     /// The newest stamp that was ever merged into this store, of any key; recovery merges what was durable.
@@ -185,19 +277,43 @@ impl Store {
     }
 
     /// `key`'s record, even if it is a tombstone or expired; one allocation, for the value.
+    ///
+    /// A value on disk is [`Access::Pending`] and is not fetched: [`Store::get`] does that.
     pub fn read(&self, keyspace: KeyspaceId, token: Token, key: &[u8]) -> Access<Option<Record>> {
-        Access::Ready(self.find(keyspace, token, key).map(RecordRef::to_record))
+        match self.view(keyspace, token, key) {
+            Access::Ready(record) => Access::Ready(record.map(RecordRef::to_record)),
+            Access::Pending(ticket) => Access::Pending(ticket),
+        }
     }
 
-    /// [`Store::read`] without a copy: for callers that need the version or a digest only.
+    /// [`Store::read`] without a copy.
     pub fn view(&self, keyspace: KeyspaceId, token: Token, key: &[u8]) -> Access<Option<RecordRef<'_>>> {
-        Access::Ready(self.find(keyspace, token, key))
+        match self.held(keyspace, token, key) {
+            Some(held) if held.is_cold() => Access::Pending(NO_FETCH),
+            held => Access::Ready(held.map(|held| held.record)),
+        }
+    }
+
+    /// What is in memory of `key`'s record: its versions and digest always are.
+    pub fn held(&self, keyspace: KeyspaceId, token: Token, key: &[u8]) -> Option<Held<'_>> {
+        let slot = self.slot(token.partition());
+        self.keyspaces.get(&keyspace)?.read(slot, HashedKey { token, key })
+    }
+
+    /// [`Store::held`], also while the partition's log is replayed.
+    pub(crate) fn unchecked(&self, keyspace: KeyspaceId, hashed: HashedKey<'_>) -> Option<Held<'_>> {
+        let keyspace = self.keyspaces.get(&keyspace)?;
+        keyspace.read(keyspace.bucket_of(hashed.token.partition()), hashed)
     }
 
     /// `key`'s promise and chain, if it was changed recently.
     pub fn vote(&self, keyspace: KeyspaceId, token: Token, key: &[u8]) -> Option<KeyVote<'_>> {
         let (votes, slot) = (self.keyspaces.get(&keyspace.for_votes())?, self.slot(token.partition()));
-        votes.may_contain(slot, token).then(|| votes.read(slot, HashedKey { token, key }))?.map(KeyVote)
+        votes
+            .may_contain(slot, token)
+            .then(|| votes.read(slot, HashedKey { token, key }))??
+            .resident()
+            .map(KeyVote)
     }
 
     /// No promise of a keyspace is later, and no purge of its votes.
@@ -206,13 +322,10 @@ impl Store {
         self.keyspaces.get(&keyspace.for_votes()).map(|votes| votes.newest.max(votes.sealed))
     }
 
-    fn find(&self, keyspace: KeyspaceId, token: Token, key: &[u8]) -> Option<RecordRef<'_>> {
-        let slot = self.slot(token.partition());
-        self.keyspaces.get(&keyspace)?.read(slot, HashedKey { token, key })
-    }
-
     /// At most `limit` records from `start` on, in (token, key) order, until keys and values pass
     /// `bytes_max`; one at least unless the partition is done. O(records in the partition).
+    ///
+    /// With a value on disk it is [`Access::Pending`], and that is not fetched: [`Store::get_page`] does that.
     pub fn page(
         &self,
         keyspace: KeyspaceId,
@@ -221,12 +334,13 @@ impl Store {
         limit: usize,
         bytes_max: usize,
     ) -> Access<Page> {
-        let bounds = Bounds { start, limit: limit.max(1), bytes_max };
-        let Some((found, done)) = self.packed(keyspace, self.slot(partition), bounds) else {
-            return Access::Ready(Page { entries: Vec::new(), done: true });
+        let (found, done) =
+            self.ordered(keyspace, partition, Bounds { start, limit: limit.max(1), bytes_max });
+        let entry = |(hashed, held): (HashedKey<'_>, Held<'_>)| {
+            Some((Bytes::copy_from_slice(hashed.key), held.resident()?.to_record()))
         };
-        let mark = self.truncation(keyspace);
-        Access::Ready(Page { entries: found.into_iter().map(|packed| entry(packed, mark)).collect(), done })
+        let entries: Option<Vec<_>> = found.into_iter().map(entry).collect();
+        entries.map_or(Access::Pending(NO_FETCH), |entries| Access::Ready(Page { entries, done }))
     }
 
     /// The last truncation of `keyspace`.
@@ -253,7 +367,9 @@ impl Store {
 
     /// The keyspaces that hold anything, in order of their numbers, with their counts. O(keyspaces).
     pub fn stats(&self) -> impl Iterator<Item = (KeyspaceId, Totals)> {
-        self.keyspaces.iter().map(|(&id, keyspace)| (id, keyspace.counts.totals))
+        self.keyspaces
+            .iter()
+            .map(|(&id, keyspace)| (id, self.loading.estimate(id).unwrap_or(keyspace.counts.totals)))
     }
 
     /// The number of values with an expiry, past or future, by keyspace as in [`Store::stats`]. O(keyspaces).
@@ -261,15 +377,15 @@ impl Store {
         self.keyspaces.iter().map(|(&id, keyspace)| (id, keyspace.counts.expiring))
     }
 
-    /// Packed records of this shard's `slot`-th partition, without truncated ones; `None` past the last partition.
-    pub(crate) fn packed(
+    /// The visible records of a bucket within `bounds`, and whether it ends with them.
+    pub(crate) fn ordered(
         &self,
         keyspace: KeyspaceId,
-        slot: usize,
+        partition: PartitionId,
         bounds: Bounds<'_>,
-    ) -> Option<(Vec<&[u8]>, bool)> {
-        let Keyspace { buckets, records, mark, .. } = self.keyspaces.get(&keyspace)?;
-        Some(buckets.get(slot)?.ordered(bounds, records, *mark, self.config.hash_seed))
+    ) -> (Vec<(HashedKey<'_>, Held<'_>)>, bool) {
+        let Some((bucket, records)) = self.bucket(keyspace, partition) else { return (Vec::new(), true) };
+        bucket.ordered(bounds, records, self.truncation(keyspace), self.config.hash_seed)
     }
 
     pub(crate) fn bucket(&self, keyspace: KeyspaceId, partition: PartitionId) -> Option<(&Bucket, &Slab)> {
@@ -285,12 +401,7 @@ impl Store {
             shard,
             "partition {partition} is not of shard {shard} of {shards}"
         );
+        assert!(!self.loading.contains(partition), "partition {partition} is not loaded yet");
         usize::from(partition.0) / shards
     }
-}
-
-/// The key and the visible part of a record that `mark` does not hide completely.
-fn entry(packed: &[u8], mark: Option<TruncationMark>) -> (Bytes, Record) {
-    let (key, record) = packed::unpack(packed);
-    (Bytes::copy_from_slice(key), mark.and_then(|mark| mark.over(record)).unwrap_or(record).to_record())
 }

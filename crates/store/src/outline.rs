@@ -6,6 +6,7 @@ use bytes::Bytes;
 use quorate_types::{AsOf, BucketId, Cut, ListedKey, RecordRef, Siblings, Token};
 
 use crate::digest::{BucketDigest, record_digest};
+use crate::held::Held;
 use crate::memory::Store;
 
 /// The keys of one range with the digests of their records.
@@ -27,11 +28,11 @@ fn has_later_sibling(record: RecordRef<'_>, as_of: AsOf) -> bool {
 }
 
 /// A later write does not replace all siblings, so the earlier ones are still compared; 0 if there are none.
-fn digest_as_of(key: &[u8], record: RecordRef<'_>, as_of: AsOf) -> u128 {
-    if !has_later_sibling(record, as_of) {
-        return record_digest(key, record);
+fn digest_as_of(key: &[u8], held: Held<'_>, as_of: AsOf) -> u128 {
+    if !has_later_sibling(held.record, as_of) {
+        return held.digest(key);
     }
-    let siblings = Siblings::of(record).values.into_iter().map(|sibling| sibling.to_record());
+    let siblings = Siblings::of(held.record).values.into_iter().map(|sibling| sibling.to_record());
     let earlier = siblings.filter(|sibling| as_of.includes(sibling.view()));
     earlier.fold(0, |sum, sibling| sum.wrapping_add(record_digest(key, sibling.view())))
 }
@@ -39,7 +40,7 @@ fn digest_as_of(key: &[u8], record: RecordRef<'_>, as_of: AsOf) -> u128 {
 impl Store {
     /// The digest of each range of a bucket, over the records that `as_of` includes.
     ///
-    /// Reads every record of the bucket.
+    /// Reads every record of the bucket, from memory.
     pub fn outline(&self, bucket: BucketId, as_of: AsOf, cut: Cut) -> Vec<BucketDigest> {
         let mut digests = vec![BucketDigest::default(); cut.ranges()];
         for (token, key, record) in self.records_as_of(bucket, as_of) {
@@ -50,7 +51,7 @@ impl Store {
 
     /// The next keys of a bucket's `range`, following `after`, at most `limit` and one at least; over the same records.
     ///
-    /// Reads every record of the bucket.
+    /// Reads every record of the bucket, from memory.
     pub fn listing(
         &self,
         bucket: BucketId,
@@ -77,13 +78,13 @@ impl Store {
         &self,
         BucketId { keyspace, partition }: BucketId,
         as_of: AsOf,
-    ) -> impl Iterator<Item = (Token, &[u8], RecordRef<'_>)> {
+    ) -> impl Iterator<Item = (Token, &[u8], Held<'_>)> {
         let mark = self.truncation(keyspace);
         let held = self.bucket(keyspace, partition).into_iter();
         let records = held.flat_map(move |(bucket, records)| bucket.visible(records, mark));
-        let included = records.filter(move |&(key, record)| {
-            as_of.includes(record)
-                || (has_later_sibling(record, as_of) && digest_as_of(key, record, as_of) != 0)
+        let included = records.filter(move |&(key, held)| {
+            as_of.includes(held.record)
+                || (has_later_sibling(held.record, as_of) && digest_as_of(key, held, as_of) != 0)
         });
         included.map(|(key, record)| (Token::of(key, self.config().hash_seed), key, record))
     }

@@ -1,4 +1,4 @@
-//! The packed encoding of a key and record, used in buckets, the log, checkpoints and hints.
+//! The packed encoding of a key and record, used in buckets, the log, runs and hints.
 //!
 //! ```text
 //! flags u8 | version 12 | [expiry version 12] | [expires at u64] | key length varint | key | value to the end
@@ -13,9 +13,7 @@ use bytes::BufMut;
 use quorate_types::limits::{KEY_BYTES_MAX, VALUE_BYTES_MAX};
 use quorate_types::{Expiry, NodeId, RecordRef, Timestamp, Version};
 
-use crate::due;
 use crate::log::EntryInvalid;
-use crate::slab::{Slab, Slot};
 
 const TOMBSTONE: u8 = 1;
 const EXPIRY_VERSION: u8 = 2;
@@ -43,13 +41,6 @@ pub(crate) fn write(out: &mut impl BufMut, key: &[u8], record: RecordRef<'_>) {
     write_varint(out, key.len());
     out.put_slice(key);
     out.put_slice(record.value.unwrap_or_default());
-}
-
-/// Stores `record` under `key` in `slab`; the slot's note is its cell of the timing wheel.
-pub(crate) fn insert(slab: &mut Slab, key: &[u8], record: RecordRef<'_>) -> Slot {
-    let mut slot = slab.insert(len(key, record), |mut out| write(&mut out, key, record));
-    slot.set_note(due::cell_of(record));
-    slot
 }
 
 /// The key and record in `bytes`, from first to last byte.
@@ -83,11 +74,6 @@ pub(crate) fn parse(bytes: &[u8]) -> Result<(&[u8], RecordRef<'_>), EntryInvalid
 pub(crate) fn key_of(bytes: &[u8]) -> &[u8] {
     let rest = &bytes[head_len(bytes[0])..];
     split_key(rest).expect("a bucket holds only what this module packed").0
-}
-
-/// The record in `bytes` that [`write`] wrote.
-pub(crate) fn record_of(bytes: &[u8]) -> RecordRef<'_> {
-    unpack(bytes).1
 }
 
 /// The key and record in `bytes` that [`write`] wrote.

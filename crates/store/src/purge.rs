@@ -17,21 +17,33 @@ impl Store {
     ///
     /// Passes over each record, at about 1 ns, and reads those that may be dead.
     pub fn purge(&mut self, keyspace: KeyspaceId, partition: PartitionId, through: Timestamp) -> usize {
-        self.seal(keyspace, partition, through);
-        let (slot, config) = (self.slot(partition), self.config());
-        let keyspace = self.keyspace(keyspace);
-        let purged = &mut keyspace.buckets[slot].purged;
-        *purged = through.max(*purged);
-        keyspace.purge(slot, through, config)
+        self.raise_marks(BucketId { keyspace, partition }, through, through);
+        let slot = self.slot(partition);
+        self.keyspaces
+            .get_mut(&keyspace)
+            .map_or(0, |keyspace| keyspace.purge(slot, through, &mut self.changes))
     }
 
     /// Seals a partition up to `through`: see [`Store::is_sealed`]. An earlier seal changes nothing.
     pub fn seal(&mut self, keyspace: KeyspaceId, partition: PartitionId, through: Timestamp) {
-        let slot = self.slot(partition);
-        let keyspace = self.keyspace(keyspace);
-        keyspace.sealed = through.max(keyspace.sealed);
-        let sealed = &mut keyspace.buckets[slot].sealed;
-        *sealed = through.max(*sealed);
+        self.raise_marks(BucketId { keyspace, partition }, through, Timestamp(0));
+    }
+
+    fn raise_marks(&mut self, id: BucketId, sealed: Timestamp, purged: Timestamp) {
+        let slot = self.slot(id.partition);
+        let keyspace = self.keyspace(id.keyspace);
+        keyspace.sealed = sealed.max(keyspace.sealed);
+        let bucket = &mut keyspace.buckets[slot];
+        let marks = (sealed.max(bucket.sealed), purged.max(bucket.purged));
+        if marks != (bucket.sealed, bucket.purged) {
+            (bucket.sealed, bucket.purged) = marks;
+            self.changes.mark(id, marks.0, marks.1);
+        }
+    }
+
+    /// No partition of any keyspace is sealed beyond this time. O(keyspaces).
+    pub fn latest_seal(&self) -> Timestamp {
+        self.keyspaces.values().map(|keyspace| keyspace.sealed).max().unwrap_or_default()
     }
 
     /// Up to when a partition is sealed; 0: it is not.
@@ -73,9 +85,8 @@ impl Store {
         // A truncation is permanent, so a write below its mark is accepted and changes nothing.
         let is_truncated = || self.truncation(keyspace).is_some_and(|mark| version.timestamp <= mark.0);
         version.timestamp <= sealed && !is_truncated() && {
-            let held = self.view(keyspace, token, key).ready().flatten();
-            held.is_none_or(|held| {
-                held.version < version || held.dead_from().is_some_and(|from| from <= sealed)
+            self.held(keyspace, token, key).is_none_or(|held| {
+                held.version() < version || held.dead_from().is_some_and(|from| from <= sealed)
             })
         }
     }

@@ -6,6 +6,7 @@
 //! Invariants:
 //! - the slots of one size have no gaps: a removed record's place is taken by the last one, whose owner must then be
 //!   given its new slot. So the memory of what was removed is free at once;
+//! - values that can be evicted have a [`Pool`] of their own, so that eviction does not pass over the index;
 //! - a slot is valid until its record is removed or moved.
 
 mod chunk;
@@ -16,11 +17,12 @@ use memmap2::MmapMut;
 /// Slots are multiples of this, bytes.
 const STEP_BYTES: usize = 8;
 /// Records up to this size share chunks; a larger one has an allocation of its own.
-const SHARED_BYTES_MAX: usize = 1024;
+const SHARED_BYTES_MAX: usize = 2040;
 
 /// A record's address. Only six bytes, because there is one per record.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) struct Slot {
+    /// The highest bit is the pool.
     index: [u8; 4],
     /// Low bits: the length, or 0 for a separate allocation. High bits: [`Self::note`].
     len: [u8; 2],
@@ -29,16 +31,32 @@ pub(crate) struct Slot {
 /// Bits of a length up to [`SHARED_BYTES_MAX`].
 const LEN_BITS: u32 = 11;
 
+const POOL_BIT: u32 = 31;
+
+/// The two parts of a slab.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) enum Pool {
+    /// Records that can't become smaller.
+    Index,
+    /// Records whose values can be evicted.
+    Cache,
+}
+
 impl Slot {
-    fn new(index: usize, len: usize) -> Slot {
-        let index = u32::try_from(index).expect("fewer than 2^32 records of one size fit into memory");
+    fn new(pool: Pool, index: usize, len: usize) -> Slot {
+        assert!(index < 1 << POOL_BIT, "{index} records of one size in one keyspace of a shard");
+        let index = index as u32 | (pool as u32) << POOL_BIT;
         let len = if len <= SHARED_BYTES_MAX { len as u16 } else { 0 };
         Slot { index: index.to_le_bytes(), len: len.to_le_bytes() }
     }
 
     /// Its number among those of its size.
     pub fn index(self) -> usize {
-        u32::from_le_bytes(self.index) as usize
+        (u32::from_le_bytes(self.index) & !(1 << POOL_BIT)) as usize
+    }
+
+    pub fn pool(self) -> Pool {
+        if u32::from_le_bytes(self.index) >> POOL_BIT == 0 { Pool::Index } else { Pool::Cache }
     }
 
     fn shared_len(self) -> usize {
@@ -61,60 +79,99 @@ impl Slot {
     }
 }
 
-pub(crate) struct Slab {
+#[derive(Default)]
+pub(crate) struct Slab([Classes; 2]);
+
+/// The records of one pool.
+struct Classes {
     /// By size: the n-th has slots of n × [`STEP_BYTES`].
     shared: Box<[SizeClass]>,
     large: Vec<Box<[u8]>>,
+    /// Of all slots in use.
+    bytes: usize,
 }
 
-impl Default for Slab {
-    fn default() -> Slab {
+impl Default for Classes {
+    fn default() -> Classes {
         let shared = (0..=SHARED_BYTES_MAX / STEP_BYTES).map(|n| SizeClass::new(n * STEP_BYTES)).collect();
-        Slab { shared, large: Vec::new() }
+        Classes { shared, large: Vec::new(), bytes: 0 }
     }
+}
+
+/// A position in a pass over all records of [`Pool::Cache`].
+#[derive(Clone, Copy, Debug, Default)]
+pub(crate) struct Position {
+    class: usize,
+    index: usize,
 }
 
 impl Slab {
     /// Keeps `len` bytes, one at least, which `write` fills.
-    pub fn insert(&mut self, len: usize, write: impl FnOnce(&mut [u8])) -> Slot {
+    pub fn insert(&mut self, pool: Pool, len: usize, write: impl FnOnce(&mut [u8])) -> Slot {
         debug_assert!(len > 0, "a record has a head");
+        let classes = &mut self.0[pool as usize];
         let index = if len <= SHARED_BYTES_MAX {
-            self.shared[len.div_ceil(STEP_BYTES)].push(|slot| write(&mut slot[..len]))
+            classes.bytes += len.next_multiple_of(STEP_BYTES);
+            classes.shared[len.div_ceil(STEP_BYTES)].push(|slot| write(&mut slot[..len]))
         } else {
             let mut bytes = vec![0; len].into_boxed_slice();
             write(&mut bytes);
-            self.large.push(bytes);
-            self.large.len() - 1
+            classes.bytes += len;
+            classes.large.push(bytes);
+            classes.large.len() - 1
         };
-        Slot::new(index, len)
+        Slot::new(pool, index, len)
     }
 
     pub fn get(&self, slot: Slot) -> &[u8] {
+        let classes = &self.0[slot.pool() as usize];
         match slot.class() {
-            0 => &self.large[slot.index()],
-            class => &self.shared[class].slot(slot.index())[..slot.shared_len()],
+            0 => &classes.large[slot.index()],
+            class => &classes.shared[class].slot(slot.index())[..slot.shared_len()],
         }
     }
 
     pub fn get_mut(&mut self, slot: Slot) -> &mut [u8] {
+        let classes = &mut self.0[slot.pool() as usize];
         match slot.class() {
-            0 => &mut self.large[slot.index()],
-            class => &mut self.shared[class].slot_mut(slot.index())[..slot.shared_len()],
+            0 => &mut classes.large[slot.index()],
+            class => &mut classes.shared[class].slot_mut(slot.index())[..slot.shared_len()],
         }
     }
 
     /// Removes the record at `slot`. If another one was moved into its place, the caller must update its slot.
     pub fn remove(&mut self, slot: Slot) -> Option<Moved<'_>> {
-        let to = slot.index();
+        let (classes, to) = (&mut self.0[slot.pool() as usize], slot.index());
         let (from, bytes) = match slot.class() {
             0 => {
-                self.large.swap_remove(to);
-                (self.large.len(), self.large.get(to).map_or(&[][..], |record| record))
+                classes.bytes -= classes.large.swap_remove(to).len();
+                (classes.large.len(), classes.large.get(to).map_or(&[][..], |record| record))
             }
-            class => self.shared[class].swap_remove(to),
+            class => {
+                classes.bytes -= class * STEP_BYTES;
+                classes.shared[class].swap_remove(to)
+            }
         };
-        let from = Slot { index: (from as u32).to_le_bytes(), ..slot };
+        let from = Slot { len: slot.len, ..Slot::new(slot.pool(), from, 0) };
         (from != slot).then_some(Moved { from, to: slot.index, bytes })
+    }
+
+    /// The memory of a pool's records.
+    pub fn bytes(&self, pool: Pool) -> usize {
+        self.0[pool as usize].bytes
+    }
+
+    /// The next record of [`Pool::Cache`], possibly followed by padding; `None` after the last.
+    pub fn next_cached(&mut self, position: &mut Position) -> Option<&mut [u8]> {
+        let Classes { shared, large, .. } = &mut self.0[Pool::Cache as usize];
+        while position.index
+            >= if position.class == 0 { large.len() } else { shared.get(position.class)?.len }
+        {
+            *position = Position { class: position.class + 1, index: 0 };
+        }
+        let Position { class, index } = *position;
+        position.index += 1;
+        Some(if class == 0 { &mut large[index] } else { shared[class].slot_mut(index) })
     }
 }
 
@@ -209,14 +266,14 @@ mod tests {
     use super::*;
 
     fn insert(slab: &mut Slab, bytes: &[u8]) -> Slot {
-        slab.insert(bytes.len(), |out| out.copy_from_slice(bytes))
+        slab.insert(Pool::Cache, bytes.len(), |out| out.copy_from_slice(bytes))
     }
 
     #[test]
     fn a_slot_takes_six_bytes() {
         assert_eq!(size_of::<Slot>(), 6);
-        let slot = Slot::new(u32::MAX as usize, SHARED_BYTES_MAX);
-        assert_eq!((slot.index(), slot.shared_len()), (u32::MAX as usize, SHARED_BYTES_MAX));
+        let slot = Slot::new(Pool::Cache, i32::MAX as usize, SHARED_BYTES_MAX);
+        assert_eq!((slot.index(), slot.shared_len()), (i32::MAX as usize, SHARED_BYTES_MAX));
         let mut noted = slot;
         noted.set_note(31);
         assert_eq!((noted.note(), noted.index(), noted.shared_len()), (31, slot.index(), SHARED_BYTES_MAX));
@@ -228,16 +285,17 @@ mod tests {
     fn when_all_records_are_removed_no_chunk_is_left() {
         let mut slab = Slab::default();
         let slots: Vec<Slot> = (0..50_000).map(|_| insert(&mut slab, &[7; 100])).collect();
-        assert_eq!(slab.shared[13].chunks.len(), 3, "slots of 104 bytes, 20,164 in a chunk");
+        assert_eq!(slab.0[1].shared[13].chunks.len(), 3, "slots of 104 bytes, 20,164 in a chunk");
         for slot in slots.into_iter().rev() {
             assert!(slab.remove(slot).is_none(), "the last one leaves no gap");
         }
-        assert!(slab.shared.iter().all(|class| class.chunks.is_empty()));
+        assert!(slab.0[1].shared.iter().all(|class| class.chunks.is_empty()));
+        assert_eq!(slab.bytes(Pool::Cache), 0);
     }
 
     #[test]
     fn the_multiplication_finds_the_chunk_that_a_division_would() {
-        for class in &Slab::default().shared[1..] {
+        for class in &Classes::default().shared[1..] {
             let per_chunk = class.slots_per_chunk as usize;
             let last = u32::MAX as usize / per_chunk * per_chunk;
             for index in [0, 1, per_chunk - 1, per_chunk, per_chunk + 1, last - 1, last, u32::MAX as usize] {
@@ -266,7 +324,7 @@ mod tests {
                         prop_assert_eq!(owners.count(), 0);
                     }
                 } else {
-                    let bytes = vec![fill; [15, 16, 1024, 1025][size]];
+                    let bytes = vec![fill; [15, 16, 2040, 2041][size]];
                     held.push((insert(&mut slab, &bytes), bytes));
                 }
                 for (slot, bytes) in &held {

@@ -1,14 +1,15 @@
-//! The walk of a checkpoint: all records of one shard, slice by slice, while writes go on.
+//! The walk of a full image, the checkpoint of release 0.1.0: all records of one shard, slice by slice, while writes go on.
 //!
 //! Fuzzy by design: a record that was there when the walk began and did not change is in exactly one slice; one
 //! that changes during the walk is in it with its old or new state, and its change is in the log after the
 //! replay point. Merging the log on top gives the present state either way.
 
 use bytes::BufMut;
-use quorate_types::{KeyspaceId, mutant, rarely};
+use quorate_types::KeyspaceId;
 
 use crate::bucket::Bounds;
 use crate::disk::SLICE_BYTES_MAX;
+use crate::keyspace::Keyspace;
 use crate::memory::Store;
 use crate::packed;
 
@@ -32,8 +33,10 @@ impl Walk {
     /// Appends records to `out`, about `bytes_max` bytes (one record at least, [`SLICE_BYTES_MAX`] and one record
     /// at most); whether more may be left. 64 KiB keep the owner busy for about 0.1 ms. Keyspaces by number,
     /// partitions and tokens in ring order: equal contents, equal bytes.
+    ///
+    /// # Panics
+    /// If a value is not in memory, which it is in stores of [`Store::new`] and [`open`](crate::disk::open).
     pub fn next_slice(&mut self, store: &Store, out: &mut Vec<u8>, bytes_max: usize) -> bool {
-        let bytes_max = if rarely!("checkpoint.small_slice") { 1 } else { bytes_max };
         let (start, bytes_max) = (out.len(), bytes_max.min(SLICE_BYTES_MAX));
         while !self.done
             && let Some((&keyspace, _)) = store.keyspaces.range(self.keyspace..).next()
@@ -58,21 +61,19 @@ impl Walk {
     /// Appends records of the current partition and advances.
     fn take(&mut self, store: &Store, out: &mut Vec<u8>, bytes_max: usize) {
         let bounds = Bounds { start: self.after.as_deref().into(), limit: usize::MAX, bytes_max };
-        let Some((records, done)) = store.packed(self.keyspace, self.slot, bounds) else {
-            self.next_keyspace();
-            return;
-        };
-        let mut slice = records.iter();
-        mutant!(WalkSkipsRecords if self.after.is_some() => slice.next());
-        for packed in slice {
-            out.put_u32_le(4 + packed.len() as u32);
+        let Keyspace { buckets, records, mark, .. } = &store.keyspaces[&self.keyspace];
+        let Some(bucket) = buckets.get(self.slot) else { return self.next_keyspace() };
+        let (records, done) = bucket.ordered(bounds, records, *mark, store.config().hash_seed);
+        for (hashed, held) in &records {
+            let record = held.resident().expect("a full image is of a store that has all values in memory");
+            out.put_u32_le(4 + packed::len(hashed.key, record) as u32);
             out.put_u32_le(self.keyspace.0);
-            out.put_slice(packed);
+            packed::write(out, hashed.key, record);
         }
         if done {
             (self.slot, self.after) = (self.slot + 1, None);
         } else {
-            self.after = records.last().map(|packed| packed::key_of(packed).to_vec());
+            self.after = records.last().map(|(hashed, _)| hashed.key.to_vec());
         }
     }
 }

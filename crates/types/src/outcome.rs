@@ -160,6 +160,11 @@ impl From<LevelUnmeetable> for Refusal {
 /// The `limit` of [`Refusal::Overloaded`] when the node's disk is full.
 pub const DISK_SPACE: &str = "disk_space";
 
+/// The `limit` of [`Refusal::memory_full`].
+const MEMORY: &str = "memory_bytes_max";
+/// The `limit` of [`Refusal::value_unreadable`].
+const UNREADABLE: &str = "unreadable_value";
+
 /// The `what` of [`Refusal::Unsupported`] for a write that comes too late.
 const TOO_LATE: &str = "repeating a write after its partition was purged (purge_delay): it may have been deleted since; send it as a new write";
 
@@ -179,6 +184,21 @@ impl Refusal {
     /// The node's disk is full: it takes no writes until there is room.
     pub fn disk_full() -> Refusal {
         Refusal::Overloaded { limit: DISK_SPACE.to_owned() }
+    }
+
+    /// The keys of a replica fill its memory: it takes no new ones.
+    pub fn memory_full() -> Refusal {
+        Refusal::Overloaded { limit: MEMORY.to_owned() }
+    }
+
+    /// Whether it is [`Refusal::memory_full`].
+    pub fn is_memory_full(&self) -> bool {
+        matches!(self, Refusal::Overloaded { limit } if limit == MEMORY)
+    }
+
+    /// A replica can't read a value from its disk.
+    pub fn value_unreadable() -> Refusal {
+        Refusal::Overloaded { limit: UNREADABLE.to_owned() }
     }
 
     /// The write is older than the last purge of its partition; the replica does not have it and never will.
@@ -231,6 +251,8 @@ impl Refusal {
 fn overloaded(limit: &str) -> String {
     match limit {
         DISK_SPACE => "the node's disk is full; it takes writes again when there is room".to_owned(),
+        MEMORY => "the keys of a replica fill its memory_bytes_max, so it takes no new ones; overwrites and deletions work. Raise the limit, delete keys, or add nodes".to_owned(),
+        UNREADABLE => "a replica can't read a value from its disk; its log names the file and the key. Try again; if no other replica has the value, write or delete the key".to_owned(),
         CATCHING_UP => "the replicas of the key that answer are catching up after the loss of their disks; ask again later".to_owned(),
         CONTENDED => "other changes of the key came first; try again, and send changes of one key to one node".to_owned(),
         BEHIND_SESSION => "no replica that answers has what this session has seen of the key; try again, or without the session or context".to_owned(),

@@ -18,7 +18,7 @@ use std::time::Duration;
 
 use quorate_coordinator::{Liveness, WriteResult};
 use quorate_membership::Topology;
-use quorate_store::{Access, Page};
+use quorate_store::{Access, Page, Ticket};
 use quorate_types::limits::REPLICAS_MAX;
 use quorate_types::{
     BucketId, KeyedRecord, KeyspaceId, Mono, NodeId, Now, PageStart, Refusal, Timestamp, crash_point, mutant,
@@ -58,6 +58,8 @@ pub(super) struct Handover {
     buckets: BTreeMap<BucketId, Surplus>,
     /// Writes in flight.
     open: usize,
+    /// The page that waits for the disk, and its most records.
+    fetching: Option<(Ticket, BucketId, usize)>,
     /// The bucket with which the next step begins.
     next: Option<BucketId>,
     due: Mono,
@@ -140,9 +142,11 @@ impl Shard {
         self.handover.due = Mono(0);
     }
 
+    /// Whether a bucket may have anything.
     fn is_in_use(&self, bucket: BucketId) -> bool {
         let store = &self.replica.store;
-        self.has_votes(bucket)
+        !store.is_loaded(bucket.partition)
+            || self.has_votes(bucket)
             || store.records_in(bucket) > 0
             || store.sealed(bucket.keyspace, bucket.partition) > Timestamp(0)
     }
@@ -177,7 +181,8 @@ impl Shard {
 
     /// When the next step is due.
     pub(super) fn next_handover(&self) -> Option<Mono> {
-        let has_work = !self.handover.buckets.is_empty() && self.handover.open == 0;
+        let has_work =
+            !self.handover.buckets.is_empty() && self.handover.open == 0 && self.handover.fetching.is_none();
         (has_work && !self.is_ending()).then_some(self.handover.due)
     }
 
@@ -202,6 +207,16 @@ impl Shard {
         }
     }
 
+    /// Sends the page whose values were on disk, if `ticket` is theirs.
+    pub(super) fn on_handover_fetched(&mut self, now: Now, ticket: Ticket, out: &mut Effects) {
+        if let Some((_, bucket, records_max)) =
+            self.handover.fetching.take_if(|(wanted, ..)| *wanted == ticket)
+            && self.check_log().is_ok()
+        {
+            self.hand_over(now, bucket, records_max, out);
+        }
+    }
+
     /// Sends the next records of a bucket, or drops it. Returns how many records that counts as; 0: it must wait for others.
     fn hand_over(&mut self, now: Now, bucket: BucketId, records_max: usize, out: &mut Effects) -> usize {
         let Some(Surplus { phase, written, oldest }) = self.handover.buckets.get(&bucket) else { return 0 };
@@ -213,15 +228,20 @@ impl Shard {
             _ if *written > self.replica.log.applied_through() => return usize::from(oldest.is_none()),
             Phase::Sending(start) if records > 0 => {
                 let Some(owners) = self.owners_if_ready(bucket, keyspace) else { return 0 };
-                let page = self.replica.store.page(
-                    bucket.keyspace,
-                    bucket.partition,
+                return match self.replica.store.get_page(
+                    bucket,
                     start.as_deref(),
                     records_max,
                     records_max << 10,
-                );
-                let Access::Ready(page) = page else { return 0 };
-                return self.send_page(now, (bucket, keyspace), &owners, page, out);
+                ) {
+                    Access::Ready(Ok(page)) => self.send_page(now, (bucket, keyspace), &owners, page, out),
+                    // This node is no replica, so it has no use for a record that it can't send.
+                    Access::Ready(Err(lost)) => usize::from(self.give_up_value(&lost)),
+                    Access::Pending(ticket) => {
+                        self.handover.fetching = Some((ticket, bucket, records_max));
+                        records_max
+                    }
+                };
             }
             _ if self.is_in_use(bucket) => {
                 self.set_surplus_phase(bucket, Phase::Dropping);

@@ -234,6 +234,9 @@ impl Shard {
             (Some(ReadKind::Page(handle)), Answer::Page(result)) => {
                 self.coordinator.on_page_reply(now, &self.peers, PageReply { from, handle, result }, effects);
             }
+            (Some(ReadKind::LostValue(number)), Answer::Read(result)) => {
+                self.on_lost_value_read(number, result)
+            }
             (Some(ReadKind::Repair(ticket)), answer) => self.on_repair_answer(now, ticket, answer, out),
             _ => {}
         }

@@ -43,7 +43,7 @@ struct Watched {
 }
 
 impl Shard {
-    /// Finds the votes of the store at a start.
+    /// Finds the votes of the store at a start, and the open ones once it is loaded.
     pub(super) fn find_promises(&mut self) {
         let store = &self.replica.store;
         for keyspace in self.topology.topology().keyspaces().map(Placement::id) {
@@ -51,6 +51,9 @@ impl Shard {
                 continue;
             }
             self.promises.are_used = true;
+            if store.is_loading() {
+                return;
+            }
             let page = |partition| {
                 store.page(keyspace.for_votes(), partition, PageStart::First, usize::MAX, usize::MAX).ready()
             };
@@ -71,7 +74,7 @@ impl Shard {
 
     pub(super) fn next_promise(&self) -> Option<Mono> {
         let Promises { are_used, watched, purge_due } = &self.promises;
-        (*are_used && self.clients.draining.is_none())
+        (*are_used && self.clients.draining.is_none() && !self.replica.store.is_loading())
             .then(|| watched.front().map_or(*purge_due, |first| (first.due + CHECK_EVERY).min(*purge_due)))
     }
 
@@ -93,8 +96,7 @@ impl Shard {
         if !store.vote(keyspace, token, &key).is_some_and(|vote| vote.is_open() && vote.promise() == ballot) {
             return;
         }
-        let is_overwritten =
-            store.view(keyspace, token, &key).ready().flatten().is_some_and(|held| held.version >= ballot);
+        let is_overwritten = store.held(keyspace, token, &key).is_some_and(|held| held.version() >= ballot);
         let closed = KeyedRecord { keyspace, token, key, record: KeyVote::closed(ballot, None) };
         self.watch_promise(now, &closed);
         if self.check_log().is_err()

@@ -178,6 +178,7 @@ impl Shard {
         purpose: Purpose,
     ) -> Result<bool, Refusal> {
         self.check_sibling_bytes(write)?;
+        self.check_room(write)?;
         if purpose == Purpose::StandIn {
             return self.stand_in(now, write).map(|()| true);
         }

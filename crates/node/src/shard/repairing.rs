@@ -14,8 +14,8 @@ use quorate_antientropy::{
 };
 use quorate_coordinator::IfBehind;
 use quorate_coordinator::WriteResult;
+use quorate_store::Store;
 use quorate_store::log::PartitionMark;
-use quorate_store::{Access, Store, key_digest};
 use quorate_types::{
     AsOf, BucketId, Cut, EncodedChain, KeyVote, KeyedRecord, Mono, NodeId, Now, PARTITIONS, PageStart,
     PartitionId, Record, Refusal, Timestamp, Version,
@@ -156,16 +156,16 @@ impl Replica for ShardReplica<'_> {
     }
 
     fn newest(&self, bucket: BucketId, key: &[u8]) -> Option<Version> {
-        Some(self.store.view(bucket.keyspace, self.topology.ring().token(key), key).ready()??.newest())
+        Some(self.store.held(bucket.keyspace, self.topology.ring().token(key), key)?.newest())
     }
 
     fn held(&self, bucket: BucketId, key: &[u8]) -> Option<HeldRecord> {
         let token = self.topology.ring().token(key);
-        let record = self.store.view(bucket.keyspace, token, key).ready()??;
-        let is_of_one_write = record.version == record.expiry.version;
+        let record = self.store.held(bucket.keyspace, token, key)?;
+        let is_of_one_write = record.version() == record.expiry().version;
         Some(HeldRecord {
             newest: record.newest().timestamp,
-            digest: key_digest(key, record),
+            digest: record.digest(key) as u64,
             is_of_one_write,
         })
     }
@@ -451,13 +451,15 @@ impl Shard {
             || self.replica.store.vote(write.keyspace, write.token, &write.key).and_then(KeyVote::ballot);
         let chain = chain.filter(|chain| Some(chain.ballot) > ballot());
         if chain.is_none()
-            && let Access::Ready(Some(held)) =
-                self.replica.store.view(write.keyspace, write.token, &write.key)
+            && let Some(held) = self.replica.store.held(write.keyspace, write.token, &write.key)
             && held.includes(write.record.view())
         {
             return self.repair.machine.on_applied(pull, Applied::Unchanged);
         }
-        let checked = self.check_log().and_then(|()| self.check_sibling_bytes(&write));
+        let checked = self
+            .check_log()
+            .and_then(|()| self.check_sibling_bytes(&write))
+            .and_then(|()| self.check_room(&write));
         if let Err(why) = checked.and_then(|()| self.check_promise(&write, Purpose::Hint)) {
             return self.settle(now, self.config.node, waiter, WriteResult::Refused(why));
         }

@@ -220,6 +220,7 @@ impl Shard {
                 self.coordinator.on_page_reply(now, &self.peers, PageReply { from, handle, result }, effects);
             }
             ReadKind::Dot(number) => self.siblings.unanswered.push(number),
+            ReadKind::LostValue(number) => self.replica.restores.on_unanswered(number),
             ReadKind::Repair(ticket) => self.on_repair_unanswered(ticket),
         }
     }

@@ -7,10 +7,11 @@ use std::time::Duration;
 
 use bytes::Bytes;
 use quorate_coordinator::{ClientWrite, IfBehind, Liveness, RecordPart};
-use quorate_store::Store;
+use quorate_store::{Held, Store};
 use quorate_types::limits::{SIBLINGS_MAX, SIBLINGS_WARN};
 use quorate_types::{
-    BucketId, CausalContext, Dot, KeyedRecord, KeyspaceId, NodeId, Now, Refusal, Sibling, Siblings, Token,
+    BucketId, CausalContext, Dot, KeyedRecord, KeyspaceId, NodeId, Now, RecordRef, Refusal, Sibling,
+    Siblings, Token,
 };
 use quorate_wire::{DotRequest, IssuedDot, PROTOCOL_CHANGES, PeerMessage, Purpose};
 
@@ -70,7 +71,12 @@ impl SiblingWrites {
 }
 
 fn held(store: &Store, keyspace: KeyspaceId, token: Token, key: &[u8]) -> Siblings {
-    store.view(keyspace, token, key).ready().flatten().map(Siblings::of).unwrap_or_default()
+    let of = |held: Held<'_>| {
+        // Only a value from before the keyspace had siblings can be on disk, and only its version matters here.
+        let without_value = RecordRef { version: held.version(), value: Some(&[]), expiry: held.expiry() };
+        Siblings::of(held.resident().unwrap_or(without_value))
+    };
+    store.held(keyspace, token, key).map(of).unwrap_or_default()
 }
 
 fn dot_request(PendingWrite { write, version, causal, .. }: &PendingWrite) -> DotRequest {

@@ -14,7 +14,7 @@
 //!   coordinator retries with a larger timestamp.
 
 use quorate_coordinator::{StampHandle, UnstampedWrite};
-use quorate_store::Access;
+use quorate_store::Held;
 use quorate_types::{ClockSkew, KeyedRecord, Merge, NodeId, Now, Refusal, Timestamp, Version, crash_point};
 use quorate_wire::Purpose;
 
@@ -105,10 +105,7 @@ impl Shard {
     }
 
     fn newest_held(&self, write: &UnstampedWrite) -> Option<Version> {
-        match self.replica.store.view(write.keyspace, write.token, &write.key) {
-            Access::Ready(held) => held.map(|held| held.version.max(held.expiry.version)),
-            Access::Pending(_) => None,
-        }
+        self.replica.store.held(write.keyspace, write.token, &write.key).map(Held::newest)
     }
 
     /// Refuses the version of a client's retry if no node with a correct clock can have issued it: it must lie within
@@ -173,8 +170,8 @@ impl Shard {
             let mark = self.replica.store.truncation(*keyspace)?.0;
             return (mark >= stamp.timestamp && mark.wall_ms() > bound_ms).then(|| self.behind(now, mark));
         }
-        let Access::Ready(Some(held)) = self.replica.store.view(*keyspace, *token, key) else { return None };
-        let parts = [(record.version, held.version), (record.expiry.version, held.expiry.version)];
+        let held = self.replica.store.held(*keyspace, *token, key)?;
+        let parts = [(record.version, held.version()), (record.expiry.version, held.expiry().version)];
         let newer = parts.into_iter().filter(|(part, held)| *part == stamp && *held > stamp);
         let newest = newer.map(|(_, held)| held.timestamp).max()?;
         (newest.wall_ms() > bound_ms).then(|| self.behind(now, newest))

@@ -15,18 +15,20 @@
 
 use bytes::Bytes;
 use quorate_coordinator::{IfBehind, ReadHandle, WriteResult};
+use quorate_store::{Access, Held};
 use quorate_types::limits::{KEY_BYTES_MAX, VALUE_BYTES_MAX};
 use quorate_types::{
-    BucketId, KeyVote, KeyedRecord, KeyspaceId, Merge, NodeId, Now, Record, RecordRef, Refusal, Timestamp,
-    Token, Version, crash_point, mutant,
+    BucketId, KeyVote, KeyedRecord, KeyspaceId, Merge, NodeId, Now, Record, Refusal, Timestamp, Token,
+    Version, crash_point, mutant,
 };
 use quorate_wire::{CHAIN_BYTES_MAX, ChainedRecord, PageResult, PeerMessage, Promise, Proposal, Purpose};
 
 use super::Shard;
-use super::local::ReplyTo;
+use super::local::{ReplyTo, Waiting};
 use super::requests::check_key;
 use crate::effects::Effects;
 use crate::event::LinkId;
+use crate::log_queue::Entry;
 
 /// A vote that waits for the log.
 #[derive(Debug)]
@@ -89,11 +91,13 @@ impl Shard {
         }
         let Proposal { keyspace, key, ballot, accept } = proposal;
         let promise = KeyedRecord { keyspace, token, key, record: KeyVote::open(ballot) };
-        match self.check_ballot(&promise, ballot) {
+        let has_room =
+            if accept.is_none() { self.check_memory(keyspace, token, &promise.key) } else { Ok(()) };
+        match has_room.and_then(|()| self.check_ballot(&promise, ballot)) {
             Err(why) => return self.reply_vote(now, reply, Err(why), out),
             Ok(Merge::Unchanged) => {}
             Ok(Merge::Changed) => {
-                let _ = self.replica.store.apply(keyspace.for_votes(), token, &promise.key, &promise.record);
+                self.replica.store.apply_vote(keyspace, token, &promise.key, promise.record.view());
                 self.watch_promise(now, &promise);
             }
         }
@@ -155,30 +159,62 @@ impl Shard {
     }
 
     /// A vote is durable.
-    pub(super) fn apply_vote(&mut self, now: Now, pending: &PendingVote, out: &mut Effects) {
+    pub(super) fn apply_vote(&mut self, now: Now, pending: Box<PendingVote>, out: &mut Effects) {
         let KeyedRecord { keyspace, token, ref key, record: ref vote } = pending.vote;
-        let store = &mut self.replica.store;
-        let mut result = Ok(Promise::default());
         if KeyVote(vote.view()).is_open() {
             crash_point!("change.promised");
-            let record = store.read(keyspace, token, key).ready().flatten();
-            let chain = store.vote(keyspace, token, key).and_then(KeyVote::chain);
-            result = match record.as_ref().map(Record::newest) {
-                Some(version) if version.timestamp >= vote.newest().timestamp => {
-                    Err(Refusal::Promised { version })
-                }
-                _ => Ok(Promise {
+            return self.answer_promise(now, pending, out);
+        }
+        let store = &mut self.replica.store;
+        if let Some(Access::Pending(ticket)) =
+            pending.record.as_ref().map(|it| store.apply(keyspace, token, key, it))
+        {
+            return self.stall(Entry::Vote(pending), ticket);
+        }
+        store.apply_vote(keyspace, token, key, vote.view());
+        crash_point!("change.accepted");
+        self.end_vote(now, &pending, Ok(Promise::default()), out);
+    }
+
+    /// Answers a durable promise with the key's record, once its value is in memory.
+    fn answer_promise(&mut self, now: Now, pending: Box<PendingVote>, out: &mut Effects) {
+        let KeyedRecord { keyspace, token, ref key, record: ref vote } = pending.vote;
+        let result = match self.replica.store.get(keyspace, token, key) {
+            Access::Pending(ticket) => {
+                return drop(self.replica.waiting.insert(ticket, Waiting::Promise(pending)));
+            }
+            Access::Ready(Err(_)) => Err(self.unreadable()),
+            Access::Ready(Ok(Some(record))) if record.newest().timestamp >= vote.newest().timestamp => {
+                Err(Refusal::Promised { version: record.newest() })
+            }
+            Access::Ready(Ok(record)) => {
+                let chain = self.replica.store.vote(keyspace, token, key).and_then(KeyVote::chain);
+                Ok(Promise {
                     held: ChainedRecord { record, chain },
                     purged: self.votes_purged(pending.vote.bucket()),
-                }),
-            };
-        } else {
-            let _ = store.apply(keyspace.for_votes(), token, key, vote);
-            if let Some(record) = &pending.record {
-                let _ = store.apply(keyspace, token, key, record);
+                })
             }
-            crash_point!("change.accepted");
+        };
+        self.end_vote(now, &pending, result, out);
+    }
+
+    /// The value is read. The answer is that to a repeated prepare, if the promise still stands.
+    pub(super) fn answer_promise_again(&mut self, now: Now, pending: Box<PendingVote>, out: &mut Effects) {
+        match self.check_ballot(&pending.vote, pending.vote.record.newest()) {
+            Ok(Merge::Unchanged) => self.answer_promise(now, pending, out),
+            // Its bucket was dropped.
+            Ok(Merge::Changed) => self.end_vote(now, &pending, Err(Refusal::NotReplica), out),
+            Err(why) => self.end_vote(now, &pending, Err(why), out),
         }
+    }
+
+    fn end_vote(
+        &mut self,
+        now: Now,
+        pending: &PendingVote,
+        result: Result<Promise, Refusal>,
+        out: &mut Effects,
+    ) {
         if let VoteWaiter::Proposer(ReplyTo::Link(..)) = pending.waiter {
             self.replica.peer_writes -= 1;
             self.replica.peer_bytes -= pending.bytes();
@@ -233,18 +269,15 @@ impl Shard {
         if Some(record.version) >= promise.max(Some(purged)) {
             return Ok(());
         }
-        let held = store.view(*keyspace, *token, key).ready().flatten();
-        let newest = held.map(RecordRef::newest);
+        let held = store.held(*keyspace, *token, key);
+        let newest = held.map(Held::newest);
         // A new expiry carries its value, under the old version.
-        let version = if Some(record.version) == held.map(|held| held.version) {
-            record.newest()
-        } else {
-            record.version
-        };
+        let version =
+            if Some(record.version) == held.map(Held::version) { record.newest() } else { record.version };
         match (purpose, promise.filter(|promise| version < *promise)) {
-            _ if held == Some(record.view()) => Ok(()),
+            _ if held.is_some_and(|held| held.is(record.view())) => Ok(()),
             (Purpose::Hint, _)
-                if Some(version) <= held.map(|held| held.version)
+                if Some(version) <= held.map(Held::version)
                     || newest >= promise
                     || !vote.is_some_and(KeyVote::is_open) =>
             {

@@ -1,15 +1,15 @@
-//! Checkpoints: snapshots of all records, which allow the log to be truncated.
+//! Checkpoints: what has changed becomes a run, which allows the log to be truncated.
 //!
 //! The order that makes every crash safe:
-//! 1. each shard notes the LSN up to which it has applied everything, then its walk begins and its part is written
-//!    next to the current checkpoint;
-//! 2. parts are synced, then their directory; the log is synced up to the replay point, the least of those LSNs;
-//! 3. the manifest is replaced: the new checkpoint is now current;
-//! 4. the log is truncated up to the replay point, and the old parts are removed.
+//! 1. each shard hands over its changes, with the LSN up to which it has applied everything;
+//! 2. the run is written and synced, then its directory; the log is synced up to the replay point, the least of those LSNs;
+//! 3. the manifest is replaced: the run counts now;
+//! 4. the log is truncated up to the replay point, and files that the manifest no longer names are removed.
 //!
-//! A crash before 3 leaves the old checkpoint and a log that reaches back to it, one after it the new checkpoint
-//! and at worst a log longer than needed.
+//! A crash before 3 leaves the old runs and a log that reaches back to them, one after it the new runs and at worst a log longer
+//! than needed. A [merge](super::Merger) publishes its run in the same way.
 
+use std::ops::Range;
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
@@ -17,69 +17,57 @@ use quorate_types::{Timestamp, crash_point, mutant};
 use quorate_wal::io::LockGuard;
 use quorate_wal::{Io, Lsn, Wal};
 
+use super::catalog::{Catalog, RunFile, runs_dir};
 use super::manifest::Manifest;
-use super::part::{PartDone, PartId, PartWriter};
-use super::preamble::Preamble;
+use super::run::{Run, RunOptions, RunWriter};
+use super::runs::Runs;
+use crate::changes::Changes;
 use crate::error::DiskError;
 
 /// The checkpoints of one data directory, and its lock.
 pub struct Checkpoints {
-    io: Arc<dyn Io>,
-    dir: PathBuf,
-    manifest: Manifest,
-    begun: u64,
-    /// A checkpoint whose manifest may or may not have reached the disk.
-    in_doubt: Option<u64>,
+    pub(super) io: Arc<dyn Io>,
+    pub(super) dir: PathBuf,
+    pub(super) manifest: Manifest,
+    /// Empty while the manifest has version 1.
+    pub(super) catalog: Catalog,
+    pub(super) runs: Runs,
+    pub(super) options: RunOptions,
+    /// Of each shard, for the next checkpoint.
+    taken: Vec<Taken>,
+    /// Runs that are removed when the next manifest is durable.
+    pub(super) retired: Vec<PathBuf>,
+    bytes_written: u64,
+    pub(super) images: super::image::Images,
     _lock: Box<dyn LockGuard>,
 }
 
-/// A checkpoint in progress. Dropped without [`Checkpoints::publish`], it leaves files that the next one removes.
-pub struct CheckpointRun {
-    io: Arc<dyn Io>,
-    parts_dir: PathBuf,
-    number: u64,
-    shards: usize,
-}
-
-/// Where the parts of the data directory `dir` are.
-pub(crate) fn parts_dir(dir: &Path) -> PathBuf {
-    dir.join("checkpoints")
-}
-
-impl CheckpointRun {
-    /// [`Self::part_with`] of a store that was never truncated.
-    pub fn part(&self, shard: usize, applied: Lsn) -> Result<PartWriter, DiskError> {
-        self.part_with(shard, applied, &Preamble::default())
-    }
-
-    /// The file for one shard's walk. `applied`: the shard has applied all its records up to this LSN (nothing
-    /// outstanding: the log's durable LSN), and its preamble is taken and its walk begins *after* this was noted.
-    pub fn part_with(
-        &self,
-        shard: usize,
-        applied: Lsn,
-        preamble: &Preamble,
-    ) -> Result<PartWriter, DiskError> {
-        assert!(shard < self.shards, "shard {shard} of {}", self.shards);
-        let id = PartId { checkpoint: self.number, shard: shard as u16 };
-        PartWriter::create(&*self.io, &self.parts_dir, id, applied, preamble)
-    }
-
-    /// The checkpoint's number.
-    pub fn number(&self) -> u64 {
-        self.number
-    }
+struct Taken {
+    changes: Changes,
+    applied: Lsn,
+    ceiling: Timestamp,
 }
 
 impl Checkpoints {
-    pub(crate) fn new(
+    pub(super) fn new(
         io: Arc<dyn Io>,
         dir: &Path,
-        manifest: Manifest,
+        (manifest, catalog, runs): (Manifest, Catalog, Runs),
         lock: Box<dyn LockGuard>,
     ) -> Checkpoints {
-        let begun = manifest.checkpoint;
-        Checkpoints { io, dir: dir.into(), manifest, begun, in_doubt: None, _lock: lock }
+        Checkpoints {
+            io,
+            dir: dir.into(),
+            manifest,
+            catalog,
+            runs,
+            options: RunOptions::default(),
+            taken: Vec::new(),
+            retired: Vec::new(),
+            bytes_written: 0,
+            images: super::image::Images::default(),
+            _lock: lock,
+        }
     }
 
     /// The current manifest.
@@ -87,71 +75,109 @@ impl Checkpoints {
         &self.manifest
     }
 
-    /// Begins a checkpoint of `shards` shards, and removes the files of unfinished ones.
-    pub fn begin(&mut self, shards: usize) -> Result<CheckpointRun, DiskError> {
-        self.sweep()?;
-        crash_point!("checkpoint.begun");
-        self.begun += 1;
-        let (io, parts_dir) = (Arc::clone(&self.io), parts_dir(&self.dir));
-        Ok(CheckpointRun { io, parts_dir, number: self.begun, shards })
+    /// Its runs and keyspaces.
+    pub fn catalog(&self) -> &Catalog {
+        &self.catalog
     }
 
-    /// Makes `run` the current checkpoint, then truncates `wal` up to its replay point and removes the old parts.
+    /// Its runs, for [`Store::set_runs`](crate::Store::set_runs) after each checkpoint and merge.
+    pub fn runs(&self) -> &Runs {
+        &self.runs
+    }
+
+    /// The bytes of all runs that were published since the start.
+    pub fn bytes_written(&self) -> u64 {
+        self.bytes_written
+    }
+
+    /// Sets how further runs are written.
+    pub fn set_options(&mut self, options: RunOptions) {
+        self.options = options;
+    }
+
+    /// How many shards have added their changes to the next checkpoint.
+    pub fn added(&self) -> usize {
+        self.taken.len()
+    }
+
+    /// Adds the changes of the next shard. When they were taken, the shard had applied all its records up to `applied`, and had
+    /// logged no clock ceiling above `ceiling`.
+    pub fn add(&mut self, changes: Changes, applied: Lsn, ceiling: Timestamp) {
+        assert_eq!(changes.checkpoint, self.manifest.checkpoint + 1, "the changes of another checkpoint");
+        let mut is_partial = changes.is_partial;
+        mutant!(LogCutWhileLoading => is_partial = false);
+        self.taken.push(Taken { changes, applied: if is_partial { Lsn::ZERO } else { applied }, ceiling });
+    }
+
+    /// Writes and publishes the changes that all shards have added, then truncates `wal`. Returns them, as spare memory.
     ///
-    /// `ceiling`: at least every clock ceiling that the log holds up to the replay point. On an error the
-    /// old checkpoint or the new one is current, both are valid, and the log still reaches back to both.
-    pub fn publish(
-        &mut self,
-        run: CheckpointRun,
-        mut parts: Vec<PartDone>,
-        wal: &Wal,
-        ceiling: Timestamp,
-    ) -> Result<&Manifest, DiskError> {
-        let CheckpointRun { parts_dir, number, shards, .. } = run;
-        check_parts(&mut parts, number, shards);
-        let mut manifest = self.next_manifest(number, &parts, ceiling);
+    /// After an error, the old checkpoint or the new one is current, the log reaches back to both, and the changes are kept:
+    /// call it again.
+    pub fn write(&mut self, wal: &Wal) -> Result<Vec<Changes>, DiskError> {
+        crash_point!("checkpoint.begun");
+        let checkpoint = self.manifest.checkpoint + 1;
+        let least =
+            self.taken.iter().map(|taken| taken.applied).min().expect("all shards have added changes");
+        let ceilings = self.taken.iter().map(|taken| taken.ceiling);
+        let mut manifest = Manifest {
+            replay_point: least.max(self.manifest.replay_point),
+            clock_ceiling: ceilings.fold(self.manifest.clock_ceiling, Timestamp::max),
+            checkpoint,
+            ..self.manifest.clone()
+        };
         mutant!(LogCutTooEarly => manifest.replay_point = wal.durable_lsn());
         wal.sync_to(manifest.replay_point)?;
         crash_point!("checkpoint.log_synced");
-        self.sync_names(&parts_dir)?;
-        crash_point!("checkpoint.parts_named");
-        self.in_doubt = Some(number);
-        manifest.publish(&*self.io, &self.dir)?;
+        let mut catalog = Catalog { keyspaces: Vec::new(), ..self.catalog.clone() };
+        self.taken.iter().for_each(|taken| catalog.add(&taken.changes.keyspaces));
+        let mut changes: Vec<_> = self.taken.iter_mut().map(|taken| &mut taken.changes).collect();
+        let run = write_changes(&self.io, &self.dir, &mut changes, checkpoint, &self.options)?;
+        let end = self.runs.all.len();
+        self.publish_runs(manifest, catalog, end..end, run)?;
         crash_point!("checkpoint.published");
-        self.manifest = manifest;
-        self.in_doubt = None;
         wal.checkpoint(self.manifest.replay_point);
         crash_point!("checkpoint.log_cut");
-        self.sweep()?;
-        crash_point!("checkpoint.swept");
-        Ok(&self.manifest)
+        self.remove_retired();
+        Ok(self.taken.drain(..).map(|taken| taken.changes).collect())
     }
 
-    fn sync_names(&self, parts_dir: &Path) -> Result<(), DiskError> {
-        mutant!(PartNameNotSynced => return Ok(()));
-        self.io.sync_dir(parts_dir).map_err(DiskError::io("sync", parts_dir))
-    }
-
-    fn next_manifest(&self, checkpoint: u64, parts: &[PartDone], ceiling: Timestamp) -> Manifest {
-        let least = parts.iter().map(|part| part.applied).min().unwrap_or_default();
-        Manifest {
-            log_id: self.manifest.log_id,
-            // Every walk began after recovery had applied all up to the old replay point.
-            replay_point: least.max(self.manifest.replay_point),
-            clock_ceiling: ceiling.max(self.manifest.clock_ceiling),
-            generation: self.manifest.generation,
-            checkpoint,
-            parts: parts.iter().map(|part| part.part).collect(),
+    /// Replaces the manifest by one that has `run` instead of the runs at `replaced`.
+    pub(super) fn publish_runs(
+        &mut self,
+        manifest: Manifest,
+        mut catalog: Catalog,
+        replaced: Range<usize>,
+        run: Option<Run>,
+    ) -> Result<(), DiskError> {
+        let file = run.as_ref().map(|run| RunFile { verified_ms: self.io.unix_ms(), ..run.file });
+        catalog.runs.splice(replaced.clone(), file);
+        if let Err(error) = catalog.publish(&*self.io, &self.dir, &manifest) {
+            // The manifest on disk may name it.
+            self.retired.extend(run.map(|run| run.path));
+            return Err(error);
         }
+        let mut all = self.runs.all.to_vec();
+        self.retired.extend(all.splice(replaced, run.map(Arc::new)).map(|run| run.path.clone()));
+        self.runs = Runs { all: all.into(), checkpoint: manifest.checkpoint, hash_seed: catalog.hash_seed };
+        self.bytes_written += file.map_or(0, |file| file.bytes);
+        (self.manifest, self.catalog) = (manifest, catalog);
+        Ok(())
     }
 
-    /// Removes the parts that no manifest on disk can name.
-    pub fn sweep(&self) -> Result<(), DiskError> {
-        let dir = parts_dir(&self.dir);
+    /// Only after a manifest was published.
+    pub(super) fn remove_retired(&mut self) {
+        let is_left = |error: std::io::Error| error.kind() != std::io::ErrorKind::NotFound;
+        self.retired.retain(|path| self.io.remove(path).is_err_and(is_left));
+        crash_point!("checkpoint.swept");
+    }
+
+    /// Removes the runs that the manifest, which is durable, does not name. No run may be being written.
+    pub(super) fn remove_unnamed_runs(&self) -> Result<(), DiskError> {
+        let dir = runs_dir(&self.dir);
+        let named: Vec<String> = self.catalog.runs.iter().map(RunFile::name).collect();
         for name in super::names(&*self.io, &dir)? {
-            let number = PartId::checkpoint_of(&name);
-            if number.is_some() && number != Some(self.manifest.checkpoint) && number != self.in_doubt {
-                let path = dir.join(&name);
+            let path = dir.join(&name);
+            if path.extension().is_some_and(|it| it == "run") && !named.contains(&name) {
                 self.io.remove(&path).map_err(DiskError::io("remove", &path))?;
             }
         }
@@ -159,10 +185,24 @@ impl Checkpoints {
     }
 }
 
-/// Sorts the parts by shard; they must be one of each shard, all of this checkpoint.
-fn check_parts(parts: &mut [PartDone], checkpoint: u64, shards: usize) {
-    parts.sort_unstable_by_key(|part| part.id.shard);
-    let found: Vec<usize> = parts.iter().map(|part| usize::from(part.id.shard)).collect();
-    assert!(found.iter().copied().eq(0..shards), "parts of shards {found:?}, want each of {shards}");
-    assert!(parts.iter().all(|part| part.id.checkpoint == checkpoint), "a part of another checkpoint");
+/// Writes the changes of all shards, in the order of the shards, as the run of `checkpoint`; none if nothing has changed.
+pub(super) fn write_changes(
+    io: &Arc<dyn Io>,
+    dir: &Path,
+    changes: &mut [&mut Changes],
+    checkpoint: u64,
+    options: &RunOptions,
+) -> Result<Option<Run>, DiskError> {
+    let mut buckets: Vec<_> = changes.iter_mut().flat_map(|changes| changes.sort()).collect();
+    if buckets.is_empty() {
+        return Ok(None);
+    }
+    buckets.sort();
+    let mut writer = RunWriter::create(io, dir, checkpoint..=checkpoint, options)?;
+    let mut entries = Vec::new();
+    for bucket in buckets {
+        let is_floor = changes[bucket.partition.shard(changes.len())].entries(bucket, &mut entries);
+        writer.add(bucket, is_floor, &entries)?;
+    }
+    writer.finish()
 }

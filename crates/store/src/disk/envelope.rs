@@ -52,6 +52,16 @@ pub(crate) fn read<T>(
     kind: Kind,
     decode: fn(&[u8]) -> Option<T>,
 ) -> Result<Option<T>, DiskError> {
+    read_versions(io, path, kind, |_, payload| decode(payload))
+}
+
+/// The same for a file of any version from 1 to that of `kind`, which `decode` gets.
+pub(crate) fn read_versions<T>(
+    io: &dyn Io,
+    path: &Path,
+    kind: Kind,
+    decode: impl FnOnce(u32, &[u8]) -> Option<T>,
+) -> Result<Option<T>, DiskError> {
     let bytes = match io.read(path, kind.bytes_max) {
         Ok(bytes) => bytes,
         Err(e) if e.kind() == ErrorKind::NotFound => return Ok(None),
@@ -77,8 +87,10 @@ pub(crate) fn read<T>(
         return Err(corrupt(0, Damage::Checksum));
     }
     let version = read_u32(&bytes[8..]);
-    if version != kind.version {
+    if !(1..=kind.version).contains(&version) {
         return Err(DiskError::UnknownVersion { path: path.into(), version, known: kind.version });
     }
-    decode(&covered[HEAD_BYTES..]).map(Some).ok_or_else(|| corrupt(HEAD_BYTES as u64, Damage::Fields))
+    decode(version, &covered[HEAD_BYTES..])
+        .map(Some)
+        .ok_or_else(|| corrupt(HEAD_BYTES as u64, Damage::Fields))
 }

@@ -11,10 +11,13 @@ use bytes::{Buf, BufMut};
 use quorate_types::{Generation, Timestamp};
 use quorate_wal::{Io, LogId, Lsn};
 
+use super::catalog::Catalog;
 use super::envelope::{self, Kind};
 use crate::error::DiskError;
 
-const KIND: Kind = Kind { magic: *b"QRMANIF\n", version: 1, bytes_max: envelope::SMALL };
+const KIND: Kind = Kind { magic: *b"QRMANIF\n", version: 2, bytes_max: 64 << 20 };
+/// Without a catalog.
+const KIND_OF_IMAGE: Kind = Kind { version: 1, ..KIND };
 
 /// The contents of the manifest file.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -29,7 +32,7 @@ pub struct Manifest {
     pub generation: Generation,
     /// The checkpoint's number; 0 before the first.
     pub checkpoint: u64,
-    /// Its parts, by shard; as many as the node had shards then.
+    /// The parts of a full image, by shard; none if the manifest has a [`Catalog`] of runs.
     pub parts: Vec<PartSummary>,
 }
 
@@ -52,14 +55,20 @@ impl Manifest {
 
     /// The manifest of `dir`; `None` if it has none.
     pub fn read(io: &dyn Io, dir: &Path) -> Result<Option<Manifest>, DiskError> {
-        envelope::read(io, &Manifest::path(dir), KIND, Manifest::decode)
+        Ok(read(io, dir)?.map(|(manifest, _)| manifest))
     }
 
-    pub(crate) fn publish(&self, io: &dyn Io, dir: &Path) -> Result<(), DiskError> {
-        envelope::publish(io, &Manifest::path(dir), KIND, &self.encode())
+    pub(crate) fn publish(
+        &self,
+        io: &dyn Io,
+        dir: &Path,
+        catalog: Option<&Catalog>,
+    ) -> Result<(), DiskError> {
+        let kind = if catalog.is_some() { KIND } else { KIND_OF_IMAGE };
+        envelope::publish(io, &Manifest::path(dir), kind, &self.encode(catalog))
     }
 
-    fn encode(&self) -> Vec<u8> {
+    fn encode(&self, catalog: Option<&Catalog>) -> Vec<u8> {
         let mut out = Vec::new();
         out.put_u128_le(self.log_id.get());
         out.put_u64_le(self.replay_point.get());
@@ -72,10 +81,11 @@ impl Manifest {
             out.put_u64_le(part.records);
             out.put_u32_le(part.crc);
         }
+        catalog.inspect(|catalog| catalog.encode(&mut out));
         out
     }
 
-    fn decode(mut rest: &[u8]) -> Option<Manifest> {
+    fn decode(version: u32, mut rest: &[u8]) -> Option<(Manifest, Option<Catalog>)> {
         let log_id = LogId::new(rest.try_get_u128_le().ok()?);
         let mut number = || rest.try_get_u64_le().ok();
         let (replay_point, clock_ceiling) = (Lsn::new(number()?), Timestamp(number()?));
@@ -83,8 +93,14 @@ impl Manifest {
         let parts =
             (0..rest.try_get_u16_le().ok()?).map(|_| decode_part(&mut rest)).collect::<Option<_>>()?;
         let manifest = Manifest { log_id, replay_point, clock_ceiling, generation, checkpoint, parts };
-        rest.is_empty().then_some(manifest)
+        let catalog = if version == KIND.version { Some(Catalog::decode(&mut rest)?) } else { None };
+        rest.is_empty().then_some((manifest, catalog))
     }
+}
+
+/// The manifest of `dir`, with its catalog unless it has version 1.
+pub(super) fn read(io: &dyn Io, dir: &Path) -> Result<Option<(Manifest, Option<Catalog>)>, DiskError> {
+    envelope::read_versions(io, &Manifest::path(dir), KIND, Manifest::decode)
 }
 
 fn decode_part(rest: &mut &[u8]) -> Option<PartSummary> {
@@ -110,7 +126,7 @@ mod tests {
             ],
         };
         let golden = include_bytes!("../../tests/golden/manifest.bin");
-        assert_eq!(envelope::wrap(KIND, &manifest.encode()), golden);
-        assert_eq!(Manifest::decode(&manifest.encode()), Some(manifest));
+        assert_eq!(envelope::wrap(KIND_OF_IMAGE, &manifest.encode(None)), golden);
+        assert_eq!(Manifest::decode(1, &manifest.encode(None)), Some((manifest, None)));
     }
 }

@@ -1,4 +1,4 @@
-//! One file of a checkpoint: the records of one shard, in checksummed blocks.
+//! One file of a full image: the records of one shard, in checksummed blocks.
 //!
 //! ```text
 //! header  magic 8 | version u32 | checkpoint u64 | shard u16 | zero u16 | crc32 of the 24 bytes before u32
@@ -21,7 +21,6 @@ use std::sync::Arc;
 use bytes::BufMut;
 use crc32fast::Hasher;
 use quorate_types::limits::{KEY_BYTES_MAX, VALUE_BYTES_MAX};
-use quorate_types::{crash_point, mutant};
 use quorate_wal::io::{FileWriter, OpenMode};
 use quorate_wal::{Io, IoFile, Lsn};
 
@@ -120,7 +119,6 @@ impl PartWriter {
         if !preamble.is_empty() {
             writer.block(&[])?;
         }
-        crash_point!("checkpoint.part_begun");
         Ok(writer)
     }
 
@@ -134,7 +132,6 @@ impl PartWriter {
         self.records += std::iter::from_fn(|| take_prefixed(&mut rest)).count() as u64;
         assert!(rest.is_empty(), "a slice ends within a record");
         self.block(slice)?;
-        crash_point!("checkpoint.slice");
         Ok(())
     }
 
@@ -142,8 +139,7 @@ impl PartWriter {
     pub fn finish(mut self) -> Result<PartDone, DiskError> {
         self.block(&[])?;
         let crc = self.hasher.finalize();
-        let bytes = sync(self.file).map_err(DiskError::io("sync", &self.path))?;
-        crash_point!("checkpoint.part_synced");
+        let bytes = self.file.finish().map_err(DiskError::io("sync", &self.path))?;
         let part = PartSummary { bytes, records: self.records, crc };
         Ok(PartDone { id: self.id, applied: self.applied, part })
     }
@@ -161,12 +157,6 @@ impl PartWriter {
         self.hasher.update(bytes);
         self.file.write_all(bytes).map_err(DiskError::io("write", &self.path))
     }
-}
-
-/// Syncs the file and returns its length.
-fn sync(mut file: FileWriter) -> std::io::Result<u64> {
-    mutant!(PartNotSynced => return file.flush().map(|()| file.position()));
-    file.finish()
 }
 
 /// Reads the part `id` in `dir`, which must match `expected`: the preamble's entries, then the mutations.

@@ -3,7 +3,6 @@
 //! Its blocks come first in a part of version 2 and end with an empty one. A part without a preamble has version 1.
 
 use bytes::BufMut;
-use quorate_types::mutant;
 
 use crate::log::{self, EntryInvalid, KIND_PURGE, KIND_SEAL, KIND_TRUNCATION, LogEntry};
 use crate::memory::Store;
@@ -19,7 +18,6 @@ impl Store {
     /// The preamble for a walk that begins now.
     pub fn preamble(&self) -> Preamble {
         let mut preamble = Preamble::default();
-        mutant!(TruncationNotInCheckpoint => return preamble);
         for (keyspace, mark) in self.truncations() {
             preamble.push(KIND_TRUNCATION, |out| log::encode_truncation(out, keyspace, mark));
         }

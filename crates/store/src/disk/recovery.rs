@@ -1,17 +1,21 @@
-//! Recovery: loads the checkpoint, then replays the log.
+//! Recovery: opens the runs, then replays the log.
 
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
-use quorate_types::{Generation, PartitionId, Timestamp, Token, crash_point, mutant};
+use quorate_types::{Generation, Timestamp, Token, crash_point, mutant};
 use quorate_wal::{Io, Lsn, Options, Recovery, TailState, Wal};
 
-use super::checkpoints::{Checkpoints, parts_dir};
+use super::catalog::{Catalog, runs_dir};
+use super::checkpoints::Checkpoints;
 use super::identity::Identity;
-use super::manifest::Manifest;
-use super::part::{self, PartId};
+use super::image::{self, parts_dir};
+use super::manifest::{self, Manifest};
+use super::migration::migrate;
+use super::runs::Runs;
 use super::topology::{FirstTopology, ensure_topology};
 use super::{ensure_dir, lock, names};
+use crate::changes::Changes;
 use crate::error::DiskError;
 use crate::log::{self, LogEntry};
 use crate::memory::{Store, StoreConfig};
@@ -33,7 +37,7 @@ pub struct OpenOptions {
 pub struct Opened {
     /// The recovered data, one store per shard.
     pub stores: Vec<Store>,
-    /// The log; everything in it is applied.
+    /// The log; everything in it is applied, or will be when its partition is loaded.
     pub wal: Wal,
     /// Takes the next checkpoint; holds the manifest and the directory's lock: keep it.
     pub checkpoints: Checkpoints,
@@ -41,7 +45,7 @@ pub struct Opened {
     pub generation: Generation,
     /// No stamp at or above this was issued before: the clock's start.
     pub clock_start: Timestamp,
-    /// The payload of the file `topology`, after [`open_with_topology`].
+    /// The payload of the file `topology`, if [`open_lazily`] was asked for it.
     pub topology: Option<Vec<u8>>,
     /// Recovery statistics.
     pub report: RecoveryReport,
@@ -52,7 +56,7 @@ pub struct Opened {
 pub struct RecoveryReport {
     /// The checkpoint's number; 0 if there was none.
     pub checkpoint: u64,
-    /// Records read from it.
+    /// Its records.
     pub checkpoint_records: u64,
     /// Records of the log replayed on top.
     pub log_records: u64,
@@ -67,44 +71,68 @@ pub fn wal_dir(dir: &Path) -> PathBuf {
     dir.join("wal")
 }
 
-/// Opens or creates the data directory `dir`, and recovers all durable data.
+/// Opens or creates the data directory `dir`, and reads all durable data into memory. Its checkpoints are
+/// [full images](Checkpoints::begin).
 ///
-/// Reads the checkpoint and the log after it: O(records). On a [`DiskError`], nothing is overwritten. `wall_ms` only seeds
-/// the generation.
+/// O(records). On a [`DiskError`], nothing is overwritten. `wall_ms` only seeds the generation.
 pub fn open(io: Arc<dyn Io>, dir: &Path, options: OpenOptions, wall_ms: u64) -> Result<Opened, DiskError> {
-    open_files(io, dir, options, None, wall_ms)
+    let mut opened = open_files(io, dir, options, Format::AsFound, wall_ms)?;
+    for store in &mut opened.stores {
+        store.finish_fetches()?;
+        store.changes = Changes::default();
+        if let Some(lost) = store.lost_values().keys().next() {
+            return Err(DiskError::value_lost(dir, &lost.key));
+        }
+    }
+    if let Some(damage) = opened.checkpoints.runs.take_damage().into_iter().find(|it| it.bucket.is_some()) {
+        return Err(damage.error);
+    }
+    Ok(opened)
 }
 
-/// As [`open`], and reads the file `topology`, which is created from `first` if missing.
-pub fn open_with_topology(
-    io: Arc<dyn Io>,
-    dir: &Path,
-    options: OpenOptions,
-    first: FirstTopology,
-    wall_ms: u64,
-) -> Result<Opened, DiskError> {
-    open_files(io, dir, options, Some(first), wall_ms)
-}
-
-fn open_files(
+/// Opens or creates the data directory `dir`. The stores load their partitions through [`Store::take_fetches`], and their
+/// checkpoints are [incremental](Checkpoints::add).
+///
+/// Reads the directories of the runs, and the log after the replay point. A full image is first turned into runs, after which
+/// release 0.1.0 refuses the directory. With `topology`, it reads that file too, and creates it if it is missing.
+pub fn open_lazily(
     io: Arc<dyn Io>,
     dir: &Path,
     options: OpenOptions,
     topology: Option<FirstTopology>,
     wall_ms: u64,
 ) -> Result<Opened, DiskError> {
+    open_files(io, dir, options, Format::Runs(topology), wall_ms)
+}
+
+/// What a directory is to have after it was opened.
+enum Format {
+    AsFound,
+    Runs(Option<FirstTopology>),
+}
+
+fn open_files(
+    io: Arc<dyn Io>,
+    dir: &Path,
+    options: OpenOptions,
+    format: Format,
+    wall_ms: u64,
+) -> Result<Opened, DiskError> {
     let OpenOptions { identity, shards, hash_seed, wal } = options;
     assert_eq!(wal.dir(), wal_dir(dir), "the log lies in the data directory");
+    let topology = if let Format::Runs(topology) = &format { topology.as_ref() } else { None };
     ensure_dir(&*io, dir)?;
     let lock = lock(&*io, dir)?;
-    let old = check_directory(&*io, dir, &identity, topology.as_ref())?;
+    let found = check_directory(&*io, dir, &identity, topology)?;
+    let (mut old, mut catalog) = found.map_or((None, None), |(manifest, catalog)| (Some(manifest), catalog));
     crash_point!("start.surveyed");
-    ensure_dir(&*io, &parts_dir(dir))?;
     ensure_dir(&*io, &wal_dir(dir))?;
-    let mut replay = Replay::new(hash_seed, shards);
-    if let Some(manifest) = &old {
-        replay.checkpoint(&*io, dir, manifest)?;
+    if catalog.is_none() && matches!(format, Format::Runs(_)) {
+        ensure_dir(&*io, &runs_dir(dir))?;
+        let migrated = old.as_mut().map(|manifest| migrate(&io, dir, manifest, hash_seed)).transpose()?;
+        catalog = Some(migrated.unwrap_or(Catalog { hash_seed, ..Catalog::default() }));
     }
+    let mut replay = Replay::new(&*io, dir, (old.as_ref(), catalog.as_ref()), hash_seed, shards)?;
     crash_point!("start.checkpoint_loaded");
     let replay_point = old.as_ref().map_or(Lsn::ZERO, |manifest| manifest.replay_point);
     // Checked before the log is opened, because opening starts a new segment and seals the old end.
@@ -115,17 +143,18 @@ fn open_files(
     crash_point!("start.log_replayed");
     let topology = topology.map(|first| ensure_topology(&*io, dir, &first.beside_data)).transpose()?;
     let manifest = replay.manifest(old, &recovery, wall_ms);
-    manifest.publish(&*io, dir)?;
+    manifest.publish(&*io, dir, catalog.as_ref())?;
     crash_point!("start.published");
-    let Replay { mut stores, checkpoint_records, log_records, .. } = replay;
+    let Replay { mut stores, runs, checkpoint_records, log_records, .. } = replay;
     let Manifest { checkpoint, generation, clock_ceiling: clock_start, .. } = manifest;
     let (last_lsn, tail) = (recovery.last_lsn(), recovery.tail());
     let report = RecoveryReport { checkpoint, checkpoint_records, log_records, last_lsn, tail };
     for store in &mut stores {
         while store.sweep(usize::MAX) {}
     }
-    let checkpoints = Checkpoints::new(io, dir, manifest, lock);
+    let checkpoints = Checkpoints::new(io, dir, (manifest, catalog.unwrap_or_default(), runs), lock);
     checkpoints.sweep()?;
+    checkpoints.remove_unnamed_runs()?;
     Ok(Opened { stores, wal, checkpoints, generation, clock_start, topology, report })
 }
 
@@ -135,14 +164,14 @@ fn check_directory(
     dir: &Path,
     identity: &Identity,
     topology: Option<&FirstTopology>,
-) -> Result<Option<Manifest>, DiskError> {
+) -> Result<Option<(Manifest, Option<Catalog>)>, DiskError> {
     let found = Identity::read(io, dir)?;
     if let Some(found) = &found {
         identity.check(dir, found)?;
     }
-    let manifest = Manifest::read(io, dir)?;
+    let manifest = manifest::read(io, dir)?;
     let segment = first_with(io, &wal_dir(dir), ".seg")?;
-    let part = first_with(io, &parts_dir(dir), ".part")?;
+    let part = first_with(io, &parts_dir(dir), ".part")?.or(first_with(io, &runs_dir(dir), ".run")?);
     if found.is_none() {
         let manifest = manifest.as_ref().map(|_| Manifest::path(dir));
         if let Some(proof) = manifest.or(segment).or(part) {
@@ -190,6 +219,7 @@ fn behind(error: quorate_wal::Error) -> DiskError {
 /// The stores during recovery.
 struct Replay {
     stores: Vec<Store>,
+    runs: Runs,
     hash_seed: u64,
     ceiling: Timestamp,
     checkpoint_records: u64,
@@ -197,23 +227,39 @@ struct Replay {
 }
 
 impl Replay {
-    fn new(hash_seed: u64, shards: usize) -> Replay {
-        let stores = (0..shards).map(|shard| Store::new(StoreConfig { hash_seed, shard, shards })).collect();
-        Replay { stores, hash_seed, ceiling: Timestamp(0), checkpoint_records: 0, log_records: 0 }
-    }
-
-    fn checkpoint(&mut self, io: &dyn Io, dir: &Path, manifest: &Manifest) -> Result<(), DiskError> {
-        self.ceiling = manifest.clock_ceiling;
-        for (shard, &expected) in (0..).zip(&manifest.parts) {
-            let id = PartId { checkpoint: manifest.checkpoint, shard };
-            let apply = &mut |entry: LogEntry<'_>| {
-                mutant!(TombstonesNotInCheckpoint if is_tombstone(&entry) => return);
-                self.entry(entry);
-            };
-            part::load(io, &parts_dir(dir), id, expected, apply)?;
-            self.checkpoint_records += expected.records;
+    /// The stores as of the checkpoint.
+    fn new(
+        io: &dyn Io,
+        dir: &Path,
+        (manifest, catalog): (Option<&Manifest>, Option<&Catalog>),
+        hash_seed: u64,
+        shards: usize,
+    ) -> Result<Replay, DiskError> {
+        let (checkpoint, ceiling) =
+            manifest.map_or((0, Timestamp(0)), |it| (it.checkpoint, it.clock_ceiling));
+        let configs = (0..shards).map(|shard| StoreConfig { hash_seed, shard, shards });
+        let (stores, runs) = (Vec::new(), Runs::default());
+        let mut replay = Replay { stores, runs, hash_seed, ceiling, checkpoint_records: 0, log_records: 0 };
+        if let Some(catalog) = catalog {
+            if catalog.hash_seed != hash_seed {
+                return Err(DiskError::OtherSeed {
+                    dir: dir.into(),
+                    found: catalog.hash_seed,
+                    expected: hash_seed,
+                });
+            }
+            (replay.runs, replay.checkpoint_records) =
+                (Runs::open(io, dir, catalog, checkpoint)?, catalog.records());
+            replay.stores =
+                configs.map(|config| Store::over(config, replay.runs.clone(), &catalog.keyspaces)).collect();
+            return Ok(replay);
         }
-        Ok(())
+        replay.stores = configs.map(Store::new).collect();
+        if let Some(manifest) = manifest {
+            image::load(io, dir, manifest, &mut |entry| replay.entry(entry, (0, &[])))?;
+            replay.checkpoint_records = manifest.parts.iter().map(|part| part.records).sum();
+        }
+        Ok(replay)
     }
 
     fn log(&mut self, io: &dyn Io, dir: &Path, recovery: &Recovery, from: Lsn) -> Result<(), DiskError> {
@@ -223,7 +269,7 @@ impl Replay {
                 log::decode(record.kind, record.payload).map_err(DiskError::entry(&dir, record.lsn))?;
             self.log_records += 1;
             mutant!(TombstonesNotReplayed if is_tombstone(&entry) => return Ok(()));
-            self.entry(entry);
+            self.entry(entry, (record.kind, record.payload));
             Ok(())
         };
         // Without a thread to read ahead, the log is read by this one.
@@ -233,42 +279,25 @@ impl Replay {
         }
     }
 
-    fn entry(&mut self, entry: LogEntry<'_>) {
-        match entry {
-            LogEntry::Mutation { keyspace, key, record } => {
-                let token = Token::of(key, self.hash_seed);
-                // Memory answers at once; a cold tier would queue the merge.
-                let _ = self.store_of(token.partition()).apply_view(keyspace, token, key, record);
+    /// `encoded`: its kind and payload, which a partition that is not loaded keeps.
+    fn entry(&mut self, entry: LogEntry<'_>, encoded: (u8, &[u8])) {
+        let partition = match entry {
+            LogEntry::Mutation { key, .. } | LogEntry::Vote { key, .. } => {
+                Token::of(key, self.hash_seed).partition()
             }
-            LogEntry::Vote { keyspace, key, vote, record } => {
-                mutant!(PromiseNotReplayed if record.is_none() => return);
-                self.entry(LogEntry::Mutation { keyspace: keyspace.for_votes(), key, record: vote });
-                if let Some(record) = record {
-                    self.entry(LogEntry::Mutation { keyspace, key, record });
-                }
-            }
-            LogEntry::ClockCeiling(ceiling) => self.ceiling = self.ceiling.max(ceiling),
-            LogEntry::Seal(mark) => {
-                self.store_of(mark.partition).seal(mark.keyspace, mark.partition, mark.through);
-            }
-            LogEntry::Purge(mark) => {
-                self.store_of(mark.partition).purge(mark.keyspace, mark.partition, mark.through);
-            }
-            LogEntry::Drop(bucket) => {
-                self.store_of(bucket.partition).drop_bucket(bucket);
-            }
+            LogEntry::Seal(mark) | LogEntry::Purge(mark) => mark.partition,
+            LogEntry::Drop(bucket) => bucket.partition,
+            LogEntry::ClockCeiling(ceiling) => return self.ceiling = self.ceiling.max(ceiling),
             // Whichever shard logged it: a mark holds for the whole keyspace.
             LogEntry::Truncation { keyspace, mark } => {
                 for store in &mut self.stores {
                     let _ = store.truncate(keyspace, mark);
                 }
+                return;
             }
-        }
-    }
-
-    fn store_of(&mut self, partition: PartitionId) -> &mut Store {
+        };
         let shard = partition.shard(self.stores.len());
-        &mut self.stores[shard]
+        self.stores[shard].replay(partition, entry, encoded);
     }
 
     /// The manifest of this start: as `old`, with the next generation and all ceilings.

@@ -335,7 +335,7 @@ fn replaying_twice_is_replaying_once() {
 fn a_first_start_cut_off_at_any_step_never_passes_for_one_beside_data() {
     let first = FirstTopology { in_empty: b"empty".to_vec(), beside_data: b"older".to_vec() };
     let open = |disk: &Disk| {
-        disk::open_with_topology(Arc::clone(&disk.io), &disk.dir, disk.options(1), first.clone(), WALL_MS)
+        disk::open_lazily(Arc::clone(&disk.io), &disk.dir, disk.options(1), Some(first.clone()), WALL_MS)
     };
     for operations in 1.. {
         let sim = SimIo::new(operations);

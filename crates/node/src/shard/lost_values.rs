@@ -1,0 +1,136 @@
+//! Copies values that this replica can't read from its disk from the other replicas.
+//!
+//! Invariants:
+//! - a value is taken only if it has the hash that the own record names;
+//! - the record is given up only if its value is corrupt and every other replica has answered with an older one or none. Without
+//!   other replicas it stays, and reads of it are refused.
+
+use std::collections::BTreeMap;
+use std::ops::Bound;
+use std::time::Duration;
+
+use quorate_coordinator::IfBehind;
+use quorate_store::LostValue;
+use quorate_types::{NodeId, Now, Version};
+use quorate_wire::{FullIf, PeerMessage, ReadResult};
+
+use super::Shard;
+use super::route::RemoteRead;
+use crate::effects::Effects;
+use crate::outbound::{PendingRead, ReadKind};
+
+const ANSWER_WAIT: Duration = Duration::from_secs(5);
+/// Most values, and about the most bytes, that are asked for at a time.
+const VALUES_MAX: usize = 256;
+const BYTES_MAX: usize = 4 << 20;
+
+/// The values that are being asked for.
+#[derive(Debug, Default)]
+pub(super) struct Restores {
+    open: BTreeMap<u32, Restore>,
+    last_number: u32,
+    last: Option<LostValue>,
+}
+
+#[derive(Debug)]
+struct Restore {
+    lost: LostValue,
+    version: Version,
+    unanswered: usize,
+    /// Whether all answers so far were older.
+    are_all_older: bool,
+}
+
+impl Restores {
+    pub(super) fn on_unanswered(&mut self, number: u32) {
+        self.on_answered(number, None);
+    }
+
+    /// `version`: of the other replica's value, if it answered and has one. Returns the value if no replica has it.
+    fn on_answered(&mut self, number: u32, version: Option<Option<Version>>) -> Option<Restore> {
+        let restore = self.open.get_mut(&number)?;
+        restore.are_all_older &= version.is_some_and(|theirs| theirs < Some(restore.version));
+        restore.unanswered -= 1;
+        (restore.unanswered == 0).then(|| self.open.remove(&number))?.filter(|restore| restore.are_all_older)
+    }
+}
+
+impl Shard {
+    /// Rewrites a damaged bucket, and asks for the next lost values.
+    pub(super) fn restore_lost_values(&mut self, now: Now, out: &mut Effects) {
+        self.replica.store.check_damage();
+        let (store, restores) = (&self.replica.store, &mut self.replica.restores);
+        if !restores.open.is_empty() {
+            return;
+        }
+        let after = restores.last.take().map_or(Bound::Unbounded, Bound::Excluded);
+        let (next, mut bytes) = (store.lost_values().range((after, Bound::Unbounded)).take(VALUES_MAX), 0);
+        let loaded = next.filter(|(lost, _)| store.is_loaded(lost.token.partition()));
+        let held =
+            loaded.filter_map(|(lost, _)| Some((lost, store.held(lost.keyspace, lost.token, &lost.key)?)));
+        let fitting = held.take_while(|(_, held)| {
+            bytes += held.value_bytes();
+            bytes - held.value_bytes() < BYTES_MAX
+        });
+        let next: Vec<_> = fitting.map(|(lost, held)| (lost.clone(), held.version())).collect();
+        restores.last = next.last().map(|(lost, _)| lost.clone());
+        for (lost, version) in next {
+            self.ask_for_value(now, lost, version, out);
+        }
+    }
+
+    fn ask_for_value(&mut self, now: Now, lost: LostValue, version: Version, out: &mut Effects) {
+        let (topology, partition) = (self.topology.topology(), lost.token.partition());
+        let Some(placement) = topology.keyspace(lost.keyspace) else { return };
+        let others = placement.replica_sets(partition).replicas();
+        let others: Vec<NodeId> =
+            others.filter(|node| *node != self.config.node && !topology.is_lost(*node)).collect();
+        if others.is_empty() {
+            return;
+        }
+        let (restores, keyspace, key) = (&mut self.replica.restores, lost.keyspace, lost.key.clone());
+        restores.last_number = restores.last_number.wrapping_add(1);
+        let sent =
+            PendingRead { deadline: now.mono + ANSWER_WAIT, kind: ReadKind::LostValue(restores.last_number) };
+        restores.open.insert(
+            restores.last_number,
+            Restore { lost, version, unanswered: others.len(), are_all_older: true },
+        );
+        for to in others {
+            let (key, full, time_left_ms) = (key.clone(), FullIf::Always, ANSWER_WAIT.as_millis() as u32);
+            let read = RemoteRead { to, partition, if_behind: IfBehind::Refuse, sent, trace: None };
+            self.ask_remote(
+                now,
+                read,
+                |id, ring_hash| PeerMessage::Read { id, ring_hash, keyspace, key, full, time_left_ms },
+                out,
+            );
+        }
+    }
+
+    /// Another replica's answer. A newer record is left to anti-entropy.
+    pub(super) fn on_lost_value_read(&mut self, number: u32, result: ReadResult) {
+        let record = match result {
+            ReadResult::Record(record) => record,
+            ReadResult::Chained(chained) => chained.record,
+            _ => return self.replica.restores.on_unanswered(number),
+        };
+        let (store, restores) = (&mut self.replica.store, &mut self.replica.restores);
+        if let (Some(Restore { lost, .. }), Some(record)) = (restores.open.get(&number), &record) {
+            self.counters.values_restored += u64::from(store.restore_value(lost, record.view()));
+        }
+        if let Some(Restore { lost, version, .. }) =
+            restores.on_answered(number, Some(record.map(|it| it.version)))
+            && store.held(lost.keyspace, lost.token, &lost.key).is_some_and(|held| held.version() == version)
+        {
+            self.give_up_value(&lost);
+        }
+    }
+
+    /// Removes the record of a corrupt value; whether there was one.
+    pub(super) fn give_up_value(&mut self, lost: &LostValue) -> bool {
+        let is_removed = self.replica.store.give_up_value(lost);
+        self.counters.values_given_up += u64::from(is_removed);
+        is_removed
+    }
+}

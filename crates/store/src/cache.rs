@@ -1,0 +1,213 @@
+//! Which values stay in memory.
+//!
+//! A hand passes over the cached values, as in CLOCK, whenever memory is over its limit. A value starts *on probation*, and is
+//! evicted when the hand comes unless it was read meanwhile: then it is *protected*. Protected values age only while they fill
+//! nine tenths of the cache, so values that are read or written once, as in a scan, don't displace them. A value that is read
+//! soon after its eviction is protected at once.
+//!
+//! Invariant: a value is evicted only when a published run has it.
+//!
+//! Source: Yang et al., FIFO Queues are All You Need for Cache Eviction (SOSP 2023): S3-FIFO, with its three queues as marks in
+//! the records.
+
+use quorate_types::{KeyspaceId, Token, mutant};
+
+use crate::bucket::HashedKey;
+use crate::held::{self, Held, Residency};
+use crate::keyspace::Keyspace;
+use crate::memory::Store;
+use crate::slab::{Pool, Position};
+
+/// What a record takes in the table of its bucket, on average.
+const TABLE_BYTES: usize = 12;
+const READS_MAX: u8 = 3;
+const PROTECTED: u8 = 4;
+/// An epoch ends when half of the cache was evicted. They count from 1, in a circle.
+const EPOCHS: u8 = 63;
+
+/// Six bits of a record. In a cached one: its reads, and [`PROTECTED`]. In a cold one: the epoch of its eviction, or 0.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+pub(crate) struct Heat(pub u8);
+
+impl Heat {
+    pub fn after_read(self) -> Heat {
+        Heat(self.0 + u8::from(self.0 & READS_MAX < READS_MAX))
+    }
+}
+
+/// How much memory a store may use, bytes. The default is no limit.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub struct MemoryLimits {
+    /// Above this, values are evicted.
+    pub bytes_max: usize,
+    /// An index of this size [is full](Store::is_full).
+    pub index_bytes_max: usize,
+    /// With so many changes the store [waits for a checkpoint](Store::needs_checkpoint).
+    pub changes_bytes_max: usize,
+}
+
+impl Default for MemoryLimits {
+    fn default() -> MemoryLimits {
+        MemoryLimits { bytes_max: usize::MAX, index_bytes_max: usize::MAX, changes_bytes_max: usize::MAX }
+    }
+}
+
+/// The memory of a store, and how well it serves.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+pub struct MemoryUse {
+    /// What can't be evicted: keys and versions of cold records, tombstones, small values, siblings, votes.
+    pub index_bytes: usize,
+    /// Records whose values can be evicted, now or after the next checkpoint.
+    pub cache_bytes: usize,
+    /// Copies of changed records, for the next checkpoint.
+    pub changes_bytes: usize,
+    /// Reads of a value that was in memory.
+    pub hits: u64,
+    /// Reads of a value that was not.
+    pub misses: u64,
+    /// Values that were evicted.
+    pub evictions: u64,
+}
+
+#[derive(Debug, Default)]
+pub(crate) struct Cache {
+    pub limits: MemoryLimits,
+    pub hits: u64,
+    pub misses: u64,
+    evictions: u64,
+    /// The number of a keyspace, and the position in it.
+    hand: (u32, Position),
+    round: Round,
+    /// Whether protected values age in this round.
+    is_aging: bool,
+    /// Whether the last round found only values that no run has yet.
+    pub is_stuck: bool,
+    /// The epoch, less one, and the bytes evicted in it.
+    epoch: (u8, usize),
+}
+
+/// The bytes that the hand has passed in this round, without changed records.
+#[derive(Debug, Default)]
+struct Round {
+    seen: usize,
+    protected: usize,
+}
+
+impl Cache {
+    /// The heat of a value that comes back from disk.
+    pub fn heat_after_fetch(&self, Heat(evicted): Heat) -> Heat {
+        let is_recent = evicted > 0 && (self.epoch.0 + 1 + EPOCHS - evicted) % EPOCHS <= 1;
+        Heat(if is_recent { PROTECTED } else { 0 })
+    }
+
+    /// The heat of a value after the hand has passed; `None`: it is evicted.
+    fn pass(&mut self, Heat(heat): Heat, bytes: usize) -> Option<Heat> {
+        self.round.seen += bytes;
+        let kept = match heat & READS_MAX {
+            _ if heat & PROTECTED != 0 && !self.is_aging => heat,
+            0 => return None,
+            reads => PROTECTED | (reads - 1),
+        };
+        self.round.protected += bytes;
+        Some(Heat(kept))
+    }
+
+    fn end_round(&mut self) {
+        let Round { seen, protected } = std::mem::take(&mut self.round);
+        (self.is_aging, self.is_stuck) = (protected > seen / 10 * 9, seen == 0);
+        self.hand = Default::default();
+    }
+
+    /// Counts an eviction, and returns the heat of the cold record.
+    fn on_evicted(&mut self, bytes: usize, cache_bytes: usize) -> Heat {
+        self.evictions += 1;
+        self.epoch.1 += bytes;
+        if self.epoch.1 > cache_bytes / 2 {
+            self.epoch = ((self.epoch.0 + 1) % EPOCHS, 0);
+        }
+        Heat(self.epoch.0 + 1)
+    }
+}
+
+impl Keyspace {
+    /// Makes a cached record cold.
+    pub fn evict(&mut self, hashed: HashedKey<'_>, heat: Heat) {
+        let mut stub = [0; held::STUB_BYTES];
+        let stub = &mut stub;
+        self.convert(hashed, move |held| {
+            *stub = held.stub();
+            Some(Held { heat, ..held.with(stub, Residency::Cold) })
+        });
+    }
+}
+
+impl Store {
+    /// Sets the limits. [`Store::evict`] enforces them.
+    pub fn set_limits(&mut self, limits: MemoryLimits) {
+        self.cache.limits = limits;
+    }
+
+    /// Its memory. O(keyspaces).
+    pub fn memory(&self) -> MemoryUse {
+        let Cache { hits, misses, evictions, .. } = self.cache;
+        let changes_bytes = self.changes.bytes();
+        let mut used = MemoryUse { changes_bytes, hits, misses, evictions, ..MemoryUse::default() };
+        for Keyspace { records, counts, .. } in self.keyspaces.values() {
+            let tables = (counts.totals.keys + counts.totals.tombstones) as usize * TABLE_BYTES;
+            used.index_bytes += records.bytes(Pool::Index) + tables;
+            used.cache_bytes += records.bytes(Pool::Cache);
+        }
+        used
+    }
+
+    /// Whether the index has reached its limit, so that the caller should refuse new keys. O(keyspaces).
+    pub fn is_full(&self) -> bool {
+        self.memory().index_bytes >= self.cache.limits.index_bytes_max
+    }
+
+    /// Whether the changes have reached their limit, so that the caller should apply no more until they are taken.
+    #[inline]
+    pub fn needs_checkpoint(&self) -> bool {
+        self.changes.bytes() >= self.cache.limits.changes_bytes_max
+    }
+
+    /// Evicts values until the memory is within its limit, or `records_max` were looked at; whether more may be evicted now.
+    pub fn evict(&mut self, records_max: usize) -> bool {
+        let MemoryUse { index_bytes, cache_bytes, changes_bytes, .. } = self.memory();
+        let mut excess =
+            (index_bytes + cache_bytes + changes_bytes).saturating_sub(self.cache.limits.bytes_max);
+        let (cache, mut published, mut key) = (&mut self.cache, self.runs.checkpoint(), Vec::new());
+        mutant!(ChangedRecordEvicted => published = u64::MAX);
+        for _ in 0..records_max {
+            if excess == 0 || cache.is_stuck {
+                return false;
+            }
+            let Some((&id, keyspace)) = self.keyspaces.range_mut(KeyspaceId(cache.hand.0)..).next() else {
+                cache.end_round();
+                continue;
+            };
+            if id.0 != cache.hand.0 {
+                cache.hand = (id.0, Position::default());
+            }
+            let Some(stored) = keyspace.records.next_cached(&mut cache.hand.1) else {
+                match id.0.checked_add(1) {
+                    Some(next) => cache.hand = (next, Position::default()),
+                    None => cache.end_round(),
+                }
+                continue;
+            };
+            if held::checkpoint_of(stored) > published {
+                continue;
+            }
+            if let Some(heat) = cache.pass(held::heat_of(stored), stored.len()) {
+                held::set_heat(stored, heat);
+                continue;
+            }
+            excess = excess.saturating_sub(stored.len());
+            let heat = cache.on_evicted(stored.len(), cache_bytes);
+            held::key_of(stored).clone_into(&mut key);
+            keyspace.evict(HashedKey { token: Token::of(&key, self.config.hash_seed), key: &key }, heat);
+        }
+        true
+    }
+}

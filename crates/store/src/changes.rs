@@ -1,0 +1,157 @@
+//! What a shard has changed since its last checkpoint, as the entries of the next run.
+//!
+//! A change appends the key's new state to a buffer. A checkpoint takes the whole buffer, so it has the shard's exact state
+//! at that moment, and sorts it in its own thread.
+
+use std::collections::BTreeMap;
+
+use quorate_types::{BucketId, KeyspaceId, Timestamp, Token, crash_point, mutant};
+
+use crate::bucket::HashedKey;
+use crate::disk::KeyspaceSummary;
+use crate::entry::{self, Entry};
+use crate::held::Held;
+use crate::memory::Store;
+
+/// The changes of one shard between two checkpoints: see [`Store::take_changes`].
+#[derive(Debug, Default)]
+pub struct Changes {
+    /// The checkpoint that will have them; 0: this store records no changes.
+    pub(crate) checkpoint: u64,
+    bytes: Vec<u8>,
+    /// For each entry: keyspace u32, token u64, and the complement of its offset, so that they sort newest first.
+    places: Vec<u128>,
+    /// The buckets for which older runs no longer count, nor entries before this offset.
+    floors: BTreeMap<BucketId, usize>,
+    /// The keyspaces when the changes were taken.
+    pub(crate) keyspaces: Vec<KeyspaceSummary>,
+    /// Whether the store had not replayed all of the log by then.
+    pub(crate) is_partial: bool,
+}
+
+impl Changes {
+    /// Their memory.
+    pub fn bytes(&self) -> usize {
+        self.bytes.len() + size_of_val(&self.places[..])
+    }
+
+    /// Whether no record has changed.
+    pub fn is_empty(&self) -> bool {
+        self.places.is_empty() && self.floors.is_empty()
+    }
+
+    #[inline]
+    pub(crate) fn put(&mut self, keyspace: KeyspaceId, hashed: HashedKey<'_>, held: Held<'_>) {
+        self.push(keyspace, hashed.token, |out| entry::write_record(out, hashed.key, held));
+    }
+
+    pub(crate) fn remove(&mut self, keyspace: KeyspaceId, hashed: HashedKey<'_>) {
+        self.push(keyspace, hashed.token, |out| entry::write_removal(out, hashed.key));
+    }
+
+    pub(crate) fn mark(&mut self, bucket: BucketId, sealed: Timestamp, purged: Timestamp) {
+        self.push(bucket.keyspace, bucket.partition.first_token(), |out| {
+            entry::write_marks(out, sealed, purged)
+        });
+    }
+
+    /// From now on the bucket has only what is added after this.
+    pub(crate) fn raise_floor(&mut self, bucket: BucketId) {
+        if self.checkpoint > 0 {
+            self.floors.insert(bucket, self.bytes.len());
+            crash_point!("store.floor");
+        }
+    }
+
+    #[inline]
+    fn push(&mut self, keyspace: KeyspaceId, token: Token, write: impl FnOnce(&mut Vec<u8>)) {
+        if self.checkpoint > 0 {
+            let offset = u32::try_from(self.bytes.len()).expect("writes wait long before 4 GiB have changed");
+            self.places.push(u128::from(keyspace.0) << 96 | u128::from(token.0) << 32 | u128::from(!offset));
+            write(&mut self.bytes);
+        }
+    }
+
+    /// Sorts the entries, and returns the changed buckets in order.
+    pub(crate) fn sort(&mut self) -> Vec<BucketId> {
+        self.places.sort_unstable();
+        let mut buckets: Vec<BucketId> = self
+            .places
+            .chunk_by(|a, b| bucket_of(*a) == bucket_of(*b))
+            .map(|all| bucket_of(all[0]))
+            .collect();
+        buckets.extend(self.floors.keys());
+        buckets.sort_unstable();
+        buckets.dedup();
+        buckets
+    }
+
+    /// After [`Changes::sort`]: fills `entries` with the newest one of each key of a bucket, and returns whether it has a floor.
+    pub(crate) fn entries<'a>(&'a self, bucket: BucketId, entries: &mut Vec<Entry<'a>>) -> bool {
+        let floor = self.floors.get(&bucket).copied();
+        let places = &self.places[self.places.partition_point(|place| bucket_of(*place) < bucket)..];
+        let places = &places[..places.iter().take_while(|place| bucket_of(**place) == bucket).count()];
+        let offset = |place: u128| !(place as u32) as usize;
+        // Overlaps the cache misses.
+        std::hint::black_box(places.iter().fold(0, |sum, &place| sum ^ self.bytes[offset(place)]));
+        entries.clear();
+        for &place in places.iter().filter(|&&place| offset(place) >= floor.unwrap_or(0)) {
+            let (kind, key, bytes) =
+                Entry::split(&mut &self.bytes[offset(place)..]).expect("this store wrote it");
+            let hashed = HashedKey { token: Token((place >> 32) as u64), key };
+            if entries.last().is_none_or(|newer| newer.hashed != hashed) {
+                entries.push(Entry { hashed, kind, bytes, checkpoint: self.checkpoint });
+            }
+        }
+        // Only if two keys have one token.
+        if !entries.is_sorted_by(|a, b| a.hashed < b.hashed) {
+            entry::keep_first(entries);
+        }
+        mutant!(WalkSkipsRecords if entries.len() > 1 => entries.remove(1));
+        mutant!(FloorForgotten => return false);
+        floor.is_some()
+    }
+}
+
+fn bucket_of(place: u128) -> BucketId {
+    BucketId {
+        keyspace: KeyspaceId((place >> 96) as u32),
+        partition: Token((place >> 32) as u64).partition(),
+    }
+}
+
+impl Store {
+    /// The changes since the last call, for [`Checkpoints::add`](crate::disk::Checkpoints::add). O(keyspaces).
+    ///
+    /// The store goes on in the memory of `spare`.
+    ///
+    /// # Panics
+    /// If the store is not from [`open_lazily`](crate::disk::open_lazily).
+    pub fn take_changes(&mut self, mut spare: Changes) -> Changes {
+        assert!(self.changes.checkpoint > 0, "this store records no changes");
+        spare.checkpoint = self.changes.checkpoint + 1;
+        spare.bytes.clear();
+        spare.places.clear();
+        spare.floors.clear();
+        let changes = std::mem::replace(&mut self.changes, spare);
+        let summaries = self.stats().map(|(id, totals)| {
+            let keyspace = &self.keyspaces[&id];
+            let mut mark = keyspace.mark;
+            mutant!(TruncationNotInCheckpoint => mark = None);
+            KeyspaceSummary { id, mark, newest: keyspace.newest, sealed: keyspace.sealed, totals }
+        });
+        Changes { keyspaces: summaries.collect(), is_partial: self.is_loading(), ..changes }
+    }
+
+    /// What has changed since [`Store::take_changes`].
+    pub fn changes(&self) -> &Changes {
+        &self.changes
+    }
+
+    /// Frees the buffer of changes if it is empty.
+    pub fn trim(&mut self) {
+        if self.changes.is_empty() {
+            self.changes = Changes { checkpoint: self.changes.checkpoint, ..Changes::default() };
+        }
+    }
+}

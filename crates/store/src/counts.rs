@@ -1,0 +1,66 @@
+//! The numbers of a keyspace's records, kept up to date by every change.
+
+use quorate_types::RecordRef;
+
+use crate::expiries::Expiries;
+use crate::held::Held;
+
+/// Counts over the records of one keyspace.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+pub struct Totals {
+    /// Records with a value, expired ones included.
+    pub keys: u64,
+    /// Records that are tombstones.
+    pub tombstones: u64,
+    /// Bytes of all keys and values.
+    pub bytes: u64,
+}
+
+/// All counts over the records of one keyspace.
+#[derive(Clone, Debug, Default)]
+pub(crate) struct Counts {
+    pub totals: Totals,
+    /// Records with a value that expire, or have.
+    pub expiring: u64,
+    /// When they do.
+    pub expiries: Expiries,
+}
+
+impl Counts {
+    pub fn add(&mut self, key: &[u8], held: Held<'_>) {
+        let record = held.record;
+        *self.count(record) += 1;
+        self.totals.bytes += bytes_of(key, held);
+        if expires(record) {
+            self.expiring += 1;
+            self.expiries.add(record.expiry);
+        }
+    }
+
+    pub fn subtract(&mut self, key: &[u8], held: Held<'_>) {
+        let record = held.record;
+        *self.count(record) -= 1;
+        self.totals.bytes -= bytes_of(key, held);
+        if expires(record) {
+            self.expiring -= 1;
+            self.expiries.subtract(record.expiry);
+        }
+    }
+
+    fn count(&mut self, record: RecordRef<'_>) -> &mut u64 {
+        if has_value(record) { &mut self.totals.keys } else { &mut self.totals.tombstones }
+    }
+}
+
+/// Deleted siblings count as a tombstone, though their context is stored as a value.
+fn has_value(record: RecordRef<'_>) -> bool {
+    record.value.is_some() && !(record.expiry.at_ms == Some(0) && record.has_siblings())
+}
+
+fn expires(record: RecordRef<'_>) -> bool {
+    has_value(record) && record.expiry.at_ms.is_some()
+}
+
+fn bytes_of(key: &[u8], held: Held<'_>) -> u64 {
+    (key.len() + held.value_bytes()) as u64
+}

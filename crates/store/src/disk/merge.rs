@@ -1,0 +1,268 @@
+//! Merges: runs that are neighbours in age become one, without the entries that no longer count.
+//!
+//! | merged | when |
+//! |---|---|
+//! | 8 or more neighbours | none of them has more than a fifth of their bytes, so a byte is rewritten once for each growth by five |
+//! | one run | half of it is dead, by a sample |
+//! | one run | it has damage, and its damaged buckets were rewritten |
+//!
+//! Invariants:
+//! - the run of a merge covers the checkpoints of its inputs, so records in memory find their values without being told;
+//! - a removal, a floor or a truncated record is dropped only if no older run has its key or bucket;
+//! - a merge reads only published runs: it never asks a shard.
+
+use std::ops::Range;
+use std::sync::{Mutex, MutexGuard, PoisonError};
+
+use quorate_types::{BucketId, TruncationMark, crash_point, mutant};
+
+use super::catalog::{Catalog, runs_dir};
+use super::checkpoints::Checkpoints;
+use super::run::{Contents, RunWriter};
+use super::runs::Runs;
+use crate::entry::{Entry, Kind};
+use crate::error::DiskError;
+
+const NEIGHBOURS_MIN: usize = 8;
+const GROWTH_MIN: u64 = 5;
+/// Smaller runs count as this large.
+const RUN_BYTES_MIN: u64 = 64 << 10;
+/// Entries of a run from which its dead part is estimated.
+const SAMPLE_ENTRIES: usize = 512;
+/// Runs with less than this part of all bytes are left to be merged with their neighbours.
+const SAMPLED_PART_MIN: u64 = 8;
+
+/// Chooses and carries out the merges of a directory, step by step. A long merge pauses for those of newer runs.
+#[derive(Default)]
+pub struct Merger {
+    /// The last one goes on; each is of newer runs than the one before.
+    merges: Vec<Merge>,
+    /// Runs that are half dead, by id, each with the bytes that are not.
+    wasteful: Vec<(u64, u64)>,
+    samples: usize,
+}
+
+/// What a step has done.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum MergeStep {
+    /// No merge is due.
+    Idle,
+    /// A merge goes on.
+    Continued,
+    /// A merge has ended: the stores need the new [`Checkpoints::runs`].
+    Published,
+}
+
+struct Merge {
+    /// As of its beginning.
+    runs: Runs,
+    catalog: Catalog,
+    inputs: Range<usize>,
+    buckets: std::vec::IntoIter<BucketId>,
+    writer: RunWriter,
+}
+
+impl Merger {
+    /// Merges about `bytes_max`, one bucket at least. It locks `checkpoints` only to begin and to publish a merge.
+    ///
+    /// After an error that merge is given up, its file is removed, and the runs are as before.
+    pub fn step(&mut self, checkpoints: &Mutex<Checkpoints>, bytes_max: u64) -> Result<MergeStep, DiskError> {
+        let (io, dir, free_bytes_min) = {
+            let checkpoints = lock_checkpoints(checkpoints);
+            let begun = self.begin(&checkpoints)?;
+            self.merges.extend(begun);
+            (checkpoints.io.clone(), runs_dir(&checkpoints.dir), checkpoints.options.free_bytes_min)
+        };
+        let Some(mut merge) = self.merges.pop() else { return Ok(MergeStep::Idle) };
+        io.check_room(&dir, free_bytes_min).map_err(DiskError::io("merge runs in", &dir))?;
+        let mut bytes = 0;
+        while let Some(bucket) = merge.buckets.next() {
+            let Merge { runs, catalog, inputs, writer, .. } = &mut merge;
+            let add = |is_floor, entries: &[Entry<'_>]| writer.add(bucket, is_floor, entries);
+            survivors(
+                runs,
+                inputs.clone(),
+                (bucket, catalog.truncation(bucket.keyspace)),
+                Contents::Blocks,
+                add,
+            )?;
+            bytes += runs.sections(bucket, inputs.clone()).map(|(_, section)| section.bytes()).sum::<u64>();
+            if bytes >= bytes_max {
+                self.merges.push(merge);
+                return Ok(MergeStep::Continued);
+            }
+        }
+        merge.publish(checkpoints).map(|()| MergeStep::Published)
+    }
+
+    /// Samples the large runs for entries that no longer count. Some milliseconds: call it some seconds after changes.
+    pub fn find_waste(&mut self, checkpoints: &Mutex<Checkpoints>) {
+        let (runs, catalog) = {
+            let checkpoints = lock_checkpoints(checkpoints);
+            (checkpoints.runs.clone(), checkpoints.catalog.clone())
+        };
+        self.samples += 1;
+        let large =
+            (0..runs.all.len()).filter(|&at| catalog.runs[at].bytes >= catalog.bytes() / SAMPLED_PART_MIN);
+        let wasteful = large.filter_map(|at| {
+            // Damage is noted in its run, and dealt with first.
+            let (live, all) = sample(&runs, &catalog, at, self.samples).ok()?;
+            let file = catalog.runs[at];
+            let live_bytes = (u128::from(file.bytes) * u128::from(live) / u128::from(all.max(1))) as u64;
+            (live < all && live <= all / 2).then_some((file.id, live_bytes))
+        });
+        self.wasteful = wasteful.collect();
+    }
+
+    /// Begins the cheapest merge that is due and has room, of runs that are newer than those being merged.
+    fn begin(&mut self, checkpoints: &Checkpoints) -> Result<Option<Merge>, DiskError> {
+        let Checkpoints { io, dir, runs, catalog, options, .. } = checkpoints;
+        let busy = self.merges.last().map_or(0, |merge| merge.runs.all[merge.inputs.end - 1].file.last);
+        let first = catalog.runs.partition_point(|run| run.last <= busy);
+        let is_blocked: Vec<bool> =
+            (0..runs.all.len()).map(|at| runs.damaged_in(at).next().is_some()).collect();
+        let sizes: Vec<u64> = catalog.runs.iter().map(|run| run.bytes).collect();
+        let singles = (first..sizes.len()).filter(|&at| !is_blocked[at]).filter_map(|at| {
+            let live = self.wasteful.iter().find(|(id, _)| *id == catalog.runs[at].id).map(|(_, live)| *live);
+            Some((at..at + 1, live.or((!runs.all[at].damaged().is_empty()).then_some(sizes[at]))?))
+        });
+        let mut due: Vec<_> = singles.chain(neighbours(&sizes, &is_blocked, first)).collect();
+        due.sort_by_key(|(inputs, bytes)| bytes / inputs.len() as u64);
+        let has_room = |bytes: u64| io.check_room(dir, bytes + options.free_bytes_min);
+        let Some((inputs, _)) = due.iter().find(|(_, bytes)| has_room(*bytes).is_ok()).cloned() else {
+            let least = due.iter().map(|(_, bytes)| *bytes).min().filter(|_| self.merges.is_empty());
+            return least
+                .map_or(Ok(()), has_room)
+                .map(|()| None)
+                .map_err(DiskError::io("merge runs in", runs_dir(dir)));
+        };
+        let (oldest, mut newest) = (catalog.runs[inputs.start], catalog.runs[inputs.end - 1]);
+        mutant!(OldPlaceAfterMerge => newest = oldest);
+        let writer = RunWriter::create(io, dir, oldest.first..=newest.last, options)?;
+        let buckets = runs.buckets(inputs.clone()).into_iter();
+        Ok(Some(Merge { runs: runs.clone(), catalog: catalog.clone(), inputs, buckets, writer }))
+    }
+}
+
+impl Merge {
+    fn publish(self, checkpoints: &Mutex<Checkpoints>) -> Result<(), DiskError> {
+        let run = self.writer.finish()?;
+        crash_point!("merge.written");
+        let mut checkpoints = lock_checkpoints(checkpoints);
+        let (manifest, catalog) = (checkpoints.manifest.clone(), checkpoints.catalog.clone());
+        // Older runs don't change meanwhile, so the inputs are where they were.
+        assert_eq!(catalog.runs[self.inputs.start].id, self.catalog.runs[self.inputs.start].id);
+        checkpoints.publish_runs(manifest, catalog, self.inputs, run)?;
+        crash_point!("merge.published");
+        checkpoints.remove_retired();
+        Ok(())
+    }
+}
+
+/// Locks the checkpoints. They are changed only after their manifest, so a panic elsewhere leaves them valid.
+pub fn lock_checkpoints(checkpoints: &Mutex<Checkpoints>) -> MutexGuard<'_, Checkpoints> {
+    checkpoints.lock().unwrap_or_else(PoisonError::into_inner)
+}
+
+/// The ranges of neighbours from `first` on that are worth a merge, with their bytes.
+fn neighbours(sizes: &[u64], is_blocked: &[bool], first: usize) -> Vec<(Range<usize>, u64)> {
+    let mut due = Vec::new();
+    for start in first..sizes.len() {
+        let (mut bytes, mut weight, mut largest) = (0, 0, 0);
+        for end in (start..sizes.len()).take_while(|&at| !is_blocked[at]).take(8 * NEIGHBOURS_MIN) {
+            let counted = sizes[end].max(RUN_BYTES_MIN);
+            (bytes, weight, largest) = (bytes + sizes[end], weight + counted, largest.max(counted));
+            if end + 1 - start >= NEIGHBOURS_MIN && weight >= GROWTH_MIN * largest {
+                due.push((start..end + 1, bytes));
+            }
+        }
+    }
+    due
+}
+
+/// Calls `keep` with what a merge of `inputs` keeps of a bucket: whether it is a floor, and its entries.
+fn survivors(
+    runs: &Runs,
+    inputs: Range<usize>,
+    (bucket, mark): (BucketId, Option<TruncationMark>),
+    contents: Contents,
+    keep: impl FnOnce(bool, &[Entry<'_>]) -> Result<(), DiskError>,
+) -> Result<(), DiskError> {
+    if runs.has_floor(bucket, inputs.end..) {
+        return keep(false, &[]);
+    }
+    let mut read = inputs.clone();
+    mutant!(MergeSkipsNeighbour if read.len() > 1 => read.start += 1);
+    let (own, newer) =
+        (runs.read(bucket, read, contents)?, runs.read_either(bucket, inputs.end.., Contents::Index)?);
+    let (mut entries, newer) = (own.newest()?, newer.newest()?);
+    let has = |entries: &[Entry<'_>], entry: &Entry<'_>| {
+        entries.binary_search_by(|other| other.hashed.cmp(&entry.hashed)).is_ok()
+    };
+    entries.retain(|entry| !has(&newer, entry));
+    // Such an entry is needed only to hide an older one.
+    let is_negative = |entry: &Entry<'_>| {
+        entry.kind == Kind::Removed
+            || (mark.is_some() && entry.held().is_some_and(|held| held.over(mark).is_none()))
+    };
+    let index_bytes =
+        |range: Range<usize>| runs.sections(bucket, range).map(|(_, it)| it.index_bytes()).sum::<u64>();
+    let (is_floor, mut older_bytes) = (runs.has_floor(bucket, inputs.clone()), index_bytes(0..inputs.start));
+    let keeps_floor = is_floor && older_bytes > 0;
+    mutant!(RemovalDroppedEarly => older_bytes = 0);
+    if is_floor || older_bytes == 0 {
+        entries.retain(|entry| !is_negative(entry));
+    } else if entries.iter().any(is_negative) && older_bytes <= 4 * index_bytes(inputs.clone()) + 4096 {
+        // Larger indexes would cost a small merge more than it saves.
+        let older = runs.read_either(bucket, ..inputs.start, Contents::Index)?;
+        let older = older.newest()?;
+        entries.retain(|entry| !is_negative(entry) || has(&older, entry));
+    }
+    keep(keeps_floor, &entries)
+}
+
+/// The bytes that a merge of the `at`-th run would keep of some of its buckets, and all bytes of these.
+fn sample(runs: &Runs, catalog: &Catalog, at: usize, round: usize) -> Result<(u64, u64), DiskError> {
+    let weight = |entries: &[Entry<'_>]| {
+        let bytes =
+            entries.iter().map(|entry| entry.bytes.len() + entry.held().map_or(0, crate::Held::value_bytes));
+        bytes.sum::<usize>() as u64
+    };
+    let (sections, mut sums) = (&runs.all[at].sections, (0, 0));
+    let wanted = sections.len() * SAMPLE_ENTRIES / (runs.all[at].file.entries as usize).max(1);
+    let step = (sections.len() / wanted.max(8)).max(1);
+    for bucket in sections.iter().skip(round % step).step_by(step).map(|section| section.bucket) {
+        let count = |_, entries: &[Entry<'_>]| {
+            sums.0 += weight(entries);
+            Ok(())
+        };
+        survivors(runs, at..at + 1, (bucket, catalog.truncation(bucket.keyspace)), Contents::Index, count)?;
+        sums.1 += weight(&runs.read(bucket, at..=at, Contents::Index)?.newest()?);
+    }
+    Ok(sums)
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn many_checkpoints_leave_few_runs_and_rewrite_each_byte_few_times() {
+        for sizes_of in [|_: u64| 1 << 20, |i: u64| if i.is_multiple_of(8) { 50 << 20 } else { 100 }] {
+            let (mut sizes, mut added, mut rewritten, mut most) = (Vec::new(), 0, 0, 0);
+            for i in 0..20_000 {
+                sizes.push(sizes_of(i));
+                added += sizes_of(i);
+                while let Some((inputs, bytes)) = neighbours(&sizes, &vec![false; sizes.len()], 0)
+                    .into_iter()
+                    .min_by_key(|(inputs, bytes)| bytes / inputs.len() as u64)
+                {
+                    sizes.splice(inputs, [bytes]);
+                    rewritten += bytes;
+                }
+                most = most.max(sizes.len());
+            }
+            assert!(most <= 40 && rewritten <= 6 * added, "{most} runs, {} rewrites", rewritten / added);
+        }
+    }
+}

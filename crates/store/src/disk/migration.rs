@@ -1,0 +1,62 @@
+//! Turns the full image of a manifest of version 1 into runs, in bounded memory.
+//!
+//! The runs count only when a manifest of version 2 names them. Until then the directory is unchanged for older releases.
+
+use std::path::Path;
+use std::sync::Arc;
+
+use quorate_wal::Io;
+
+use super::catalog::{Catalog, RunFile};
+use super::checkpoints::write_changes;
+use super::image;
+use super::manifest::Manifest;
+use super::run::RunOptions;
+use super::runs::Runs;
+use crate::changes::Changes;
+use crate::error::DiskError;
+use crate::log::LogEntry;
+use crate::memory::{Store, StoreConfig};
+
+/// The bytes of records that become one run.
+const RUN_BYTES: usize = 32 << 20;
+
+/// Writes the runs, and returns their catalog; `manifest` gets the number of the last one instead of its parts.
+pub(super) fn migrate(
+    io: &Arc<dyn Io>,
+    dir: &Path,
+    manifest: &mut Manifest,
+    hash_seed: u64,
+) -> Result<Catalog, DiskError> {
+    let new_store = || Store::over(StoreConfig { hash_seed, shard: 0, shards: 1 }, Runs::default(), &[]);
+    let (mut catalog, mut checkpoint) = (Catalog { hash_seed, ..Catalog::default() }, manifest.checkpoint);
+    let mut write = |store: &mut Store| {
+        while store.sweep(usize::MAX) {}
+        let mut changes = std::mem::replace(store, new_store()).take_changes(Changes::default());
+        catalog.add(&changes.keyspaces);
+        if let Some(run) =
+            write_changes(io, dir, &mut [&mut changes], checkpoint + 1, &RunOptions::default())?
+        {
+            catalog.runs.push(RunFile { verified_ms: io.unix_ms(), ..run.file });
+            checkpoint += 1;
+        }
+        Ok(())
+    };
+    let (mut store, mut written) = (new_store(), Ok(()));
+    let loaded = image::load(&**io, dir, manifest, &mut |entry| {
+        if written.is_ok() {
+            let _ = store.apply_entry(entry);
+            // Not between the purge and the seal of a bucket, which are one entry of a run.
+            if matches!(entry, LogEntry::Mutation { .. }) && store.changes().bytes() >= RUN_BYTES {
+                written = write(&mut store);
+            }
+        }
+    });
+    if let Err(error) = loaded.and(written).and_then(|()| write(&mut store)) {
+        // The older release may need their space.
+        catalog.runs.iter().for_each(|run| drop(io.remove(&run.path(dir))));
+        return Err(error);
+    }
+    (manifest.checkpoint, manifest.parts) = (checkpoint, Vec::new());
+    Ok(catalog)
+}

@@ -1,0 +1,291 @@
+//! A run: an immutable file with what a range of checkpoints has changed, by keyspace, partition, token and key.
+//!
+//! Each bucket is a *section*: blocks of entries with their values, and an index of the same entries without them. The bytes are
+//! in docs/formats.md.
+//!
+//! Invariants:
+//! - the keys and versions of a section are there twice, apart from each other, and so is the directory of sections;
+//! - whoever finds damage notes it in the run, and uses none of the damaged bytes.
+
+mod block;
+mod directory;
+mod writer;
+
+use std::collections::BTreeMap;
+use std::io::ErrorKind;
+use std::ops::Range;
+use std::path::{Path, PathBuf};
+use std::sync::{Arc, Mutex, MutexGuard, OnceLock, PoisonError};
+
+use bytes::{Buf, BufMut};
+use quorate_types::{BucketId, Token};
+use quorate_wal::io::OpenMode;
+use quorate_wal::{Io, IoFile};
+
+use super::catalog::RunFile;
+use super::manifest::Manifest;
+use crate::entry::Entry;
+use crate::error::{Damage, DiskError};
+use crate::packed::read_u32;
+use block::BlockId;
+pub(crate) use directory::Section;
+pub use writer::RunOptions;
+pub(crate) use writer::RunWriter;
+
+const MAGIC: [u8; 8] = *b"QRRUN\r\n\0";
+const VERSION: u32 = 1;
+const HEADER_BYTES: u64 = 24;
+
+/// The two forms of a section's entries.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) enum Contents {
+    /// Without values that can be evicted.
+    Index,
+    /// With all values.
+    Blocks,
+}
+
+/// Damage in a run.
+#[derive(Clone, Debug)]
+pub struct RunDamage {
+    /// The bucket whose section has it; `None`: it is in the header or in one copy of the directory.
+    pub bucket: Option<BucketId>,
+    /// File, offset and kind.
+    pub error: DiskError,
+}
+
+/// A block of a section.
+#[derive(Clone, Copy, Debug)]
+pub(crate) struct BlockPlace {
+    /// The [`token_bits`] of its last entry.
+    pub last: u32,
+    /// Its length in the file.
+    bytes: u32,
+    /// Where it begins in the file.
+    at: u64,
+}
+
+/// The 32 bits of a token below its partition.
+pub(crate) fn token_bits(token: Token) -> u32 {
+    (token.0 >> 20) as u32
+}
+
+/// An open run.
+pub(crate) struct Run {
+    pub file: RunFile,
+    pub path: PathBuf,
+    handle: Arc<dyn IoFile>,
+    /// By bucket.
+    pub sections: Box<[Section]>,
+    /// Each with whether [`Run::take_damage`] has returned it.
+    damage: Mutex<BTreeMap<Option<BucketId>, (DiskError, bool)>>,
+}
+
+fn header(id: u64, version: u32) -> Vec<u8> {
+    let mut bytes = MAGIC.to_vec();
+    bytes.put_u32_le(version);
+    bytes.put_u64_le(id);
+    bytes.put_u32_le(crc32fast::hash(&bytes));
+    bytes
+}
+
+impl Run {
+    /// Opens a run of the data directory `dir`, and reads its directory.
+    pub fn open(io: &dyn Io, dir: &Path, file: RunFile) -> Result<Run, DiskError> {
+        let path = file.path(dir);
+        let handle = io.open(&path, OpenMode::Read).map_err(|error| match error.kind() {
+            ErrorKind::NotFound => DiskError::Lost { path: path.clone(), proof: Manifest::path(dir) },
+            _ => DiskError::io("open", &path)(error),
+        })?;
+        let mut run = Run { file, path, handle, sections: Box::default(), damage: Mutex::default() };
+        if let Err(error @ DiskError::UnknownVersion { .. }) = run.check_header() {
+            return Err(error);
+        }
+        run.sections = run.read_directory(0).or_else(|error| run.read_directory(1).map_err(|_| error))?;
+        Ok(run)
+    }
+
+    pub fn section(&self, bucket: BucketId) -> Option<&Section> {
+        Some(&self.sections[self.sections.binary_search_by_key(&bucket, |section| section.bucket).ok()?])
+    }
+
+    /// The entries of a section.
+    pub fn read(&self, section: &Section, contents: Contents) -> Result<Vec<u8>, DiskError> {
+        let mut entries = Vec::new();
+        match contents {
+            Contents::Blocks => {
+                self.read_blocks(Some(section.bucket), 0, section.blocks.clone(), &mut entries)?
+            }
+            Contents::Index => {
+                self.read_blocks(Some(section.bucket), block::INDEX, section.index.clone(), &mut entries)?;
+                let table = block_table(&entries).ok_or_else(|| self.invalid(section, Damage::Fields))?;
+                entries.drain(..4 + table.len());
+            }
+        }
+        Ok(entries)
+    }
+
+    /// The blocks of a section. The first call reads them from its index.
+    pub fn blocks<'a>(&self, section: &'a Section) -> Result<&'a [BlockPlace], DiskError> {
+        if let Some(places) = section.places.get() {
+            return Ok(places);
+        }
+        let mut index = Vec::new();
+        self.read_blocks(Some(section.bucket), block::INDEX, section.index.clone(), &mut index)?;
+        let table = block_table(&index).ok_or_else(|| self.invalid(section, Damage::Fields))?;
+        let mut end = section.blocks.start;
+        let places = table.chunks_exact(8).map(|row| {
+            let (at, bytes) = (end, read_u32(&row[4..]));
+            end += u64::from(bytes);
+            BlockPlace { last: read_u32(row), bytes, at }
+        });
+        let places = places.collect();
+        if end != section.blocks.end {
+            return Err(self.invalid(section, Damage::Fields));
+        }
+        Ok(section.places.get_or_init(|| places))
+    }
+
+    /// Appends the entries of a section's `number`-th block.
+    pub fn read_block(
+        &self,
+        section: &Section,
+        (number, place): (usize, BlockPlace),
+        out: &mut Vec<u8>,
+    ) -> Result<(), DiskError> {
+        self.read_blocks(
+            Some(section.bucket),
+            number as u32,
+            place.at..place.at + u64::from(place.bytes),
+            out,
+        )
+    }
+
+    /// Checks the header, the length and both directories.
+    pub fn verify_frame(&self) -> Result<(), DiskError> {
+        self.check_header()?;
+        let bytes = self.handle.len().map_err(DiskError::io("read", &self.path))?;
+        if let Some(extra @ 1..) = bytes.checked_sub(self.file.bytes) {
+            return Err(self.note(None, self.corrupt(self.file.bytes, Damage::Long { extra })));
+        }
+        self.read_directory(0).and(self.read_directory(1)).map(drop)
+    }
+
+    /// Checks the blocks and the index of a section.
+    pub fn verify_section(&self, section: &Section) -> Result<(), DiskError> {
+        for contents in [Contents::Blocks, Contents::Index] {
+            let entries = self.read(section, contents)?;
+            let mut rest = &entries[..];
+            while !rest.is_empty() {
+                Entry::split(&mut rest).map_err(|damage| self.invalid(section, damage))?;
+            }
+        }
+        Ok(())
+    }
+
+    /// The places with damage: buckets, and `None` for header and directory.
+    pub fn damaged(&self) -> Vec<Option<BucketId>> {
+        self.damage().keys().copied().collect()
+    }
+
+    /// The damage that was found since the last call.
+    pub fn take_damage(&self) -> Vec<RunDamage> {
+        let mut all = self.damage();
+        let new = all.iter_mut().filter_map(|(bucket, (error, is_taken))| {
+            (!std::mem::replace(is_taken, true)).then(|| RunDamage { bucket: *bucket, error: error.clone() })
+        });
+        new.collect()
+    }
+
+    /// Notes that a section's checksums are right, but its contents are not.
+    pub fn invalid(&self, section: &Section, damage: Damage) -> DiskError {
+        self.note(Some(section.bucket), self.corrupt(section.blocks.start, damage))
+    }
+
+    fn damage(&self) -> MutexGuard<'_, BTreeMap<Option<BucketId>, (DiskError, bool)>> {
+        self.damage.lock().unwrap_or_else(PoisonError::into_inner)
+    }
+
+    fn note(&self, bucket: Option<BucketId>, error: DiskError) -> DiskError {
+        self.damage().entry(bucket).or_insert_with(|| (error.clone(), false));
+        error
+    }
+
+    fn corrupt(&self, offset: u64, damage: Damage) -> DiskError {
+        DiskError::Corrupt { path: self.path.clone(), offset, damage }
+    }
+
+    fn check_header(&self) -> Result<(), DiskError> {
+        let check = || {
+            let found = self.read_range(0..HEADER_BYTES)?;
+            match read_u32(&found[8..]) {
+                version if found != header(self.file.id, version) => Err(self.corrupt(0, Damage::NotTheOne)),
+                VERSION => Ok(()),
+                version => {
+                    Err(DiskError::UnknownVersion { path: self.path.clone(), version, known: VERSION })
+                }
+            }
+        };
+        check().or_else(|_| check()).map_err(|error| self.note(None, error))
+    }
+
+    fn read_directory(&self, copy: u32) -> Result<Box<[Section]>, DiskError> {
+        let RunFile { bytes, directory_at, .. } = self.file;
+        let copy_bytes = bytes.saturating_sub(directory_at) / 2;
+        let (start, mut encoded) = (directory_at + u64::from(copy) * copy_bytes, Vec::new());
+        self.read_blocks(None, copy, start..start + copy_bytes, &mut encoded)?;
+        directory::decode(&encoded, directory_at)
+            .ok_or_else(|| self.note(None, self.corrupt(start, Damage::Fields)))
+    }
+
+    /// Appends the contents of the blocks in `range`, which are numbered from `first`. Only a failure that repeats is damage.
+    fn read_blocks(
+        &self,
+        bucket: Option<BucketId>,
+        first: u32,
+        range: Range<u64>,
+        out: &mut Vec<u8>,
+    ) -> Result<(), DiskError> {
+        let before = out.len();
+        let mut attempt = || {
+            out.truncate(before);
+            let stored = self.read_range(range.clone())?;
+            let (mut rest, mut id) = (&stored[..], BlockId { run: self.file.id, bucket, number: first });
+            while !rest.is_empty() {
+                let offset = range.end - rest.len() as u64;
+                block::take(&mut rest, id, out).map_err(|damage| self.corrupt(offset, damage))?;
+                id.number = id.number.wrapping_add(1);
+            }
+            Ok(())
+        };
+        attempt().or_else(|_: DiskError| attempt()).map_err(|error| self.note(bucket, error))
+    }
+
+    fn read_range(&self, range: Range<u64>) -> Result<Vec<u8>, DiskError> {
+        let mut bytes = vec![0; (range.end - range.start) as usize];
+        let filled = match self.handle.read_at_most(&mut bytes, range.start) {
+            Ok(filled) => filled,
+            Err(error) => return Err(DiskError::io("read", &self.path)(error)),
+        };
+        match (bytes.len() - filled) as u64 {
+            0 => Ok(bytes),
+            missing => Err(self.corrupt(range.start + filled as u64, Damage::Short { missing })),
+        }
+    }
+}
+
+/// The rows of the table at the beginning of an index.
+fn block_table(mut index: &[u8]) -> Option<&[u8]> {
+    let rows = index.try_get_u32_le().ok()? as usize;
+    index.get(..rows.checked_mul(8)?)
+}
+
+/// Checks every byte of a run of the data directory or snapshot `dir`.
+pub fn verify_run(io: &dyn Io, dir: &Path, file: &RunFile) -> Result<(), DiskError> {
+    let run = Run::open(io, dir, *file)?;
+    run.verify_frame()?;
+    run.sections.iter().try_for_each(|section| run.verify_section(section))
+}
+
+/// The cache of [`Run::blocks`].
+type Places = OnceLock<Box<[BlockPlace]>>;

@@ -1,0 +1,285 @@
+//! All runs of a directory, from the oldest to the newest, and what they say about a bucket.
+//!
+//! Invariants:
+//! - their ranges of checkpoints do not overlap;
+//! - for each key the newest run counts, and none below the bucket's newest floor.
+
+use std::collections::BTreeSet;
+use std::fmt;
+use std::ops::{ControlFlow, RangeBounds};
+use std::path::Path;
+use std::sync::Arc;
+
+use bytes::Bytes;
+use quorate_types::{BucketId, KeyspaceId, PARTITIONS, PartitionId, Record, RecordRef, mutant, value_hash};
+use quorate_wal::Io;
+
+use super::catalog::Catalog;
+use super::manifest::Manifest;
+use super::run::{Contents, Run, RunDamage, Section, token_bits};
+use crate::bucket::HashedKey;
+use crate::entry::{self, Entry, Kind};
+use crate::error::DiskError;
+use crate::fetch::Unreadable;
+
+/// The runs that one manifest names. A clone is cheap, and keeps them readable after a merge has removed their files.
+#[derive(Clone, Default)]
+pub struct Runs {
+    pub(super) all: Arc<[Arc<Run>]>,
+    pub(super) checkpoint: u64,
+    pub(super) hash_seed: u64,
+}
+
+impl fmt::Debug for Runs {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        write!(f, "{} runs through checkpoint {}", self.all.len(), self.checkpoint)
+    }
+}
+
+/// The sections of one bucket in some runs, newest first.
+pub(crate) struct Sections<'a> {
+    read: Vec<(&'a Run, &'a Section, Vec<u8>)>,
+    hash_seed: u64,
+}
+
+impl Sections<'_> {
+    /// The newest entry of each key, in order.
+    pub fn newest(&self) -> Result<Vec<Entry<'_>>, DiskError> {
+        let mut entries = Vec::new();
+        for (run, section, bytes) in &self.read {
+            let mut rest = &bytes[..];
+            while !rest.is_empty() {
+                let entry = Entry::take(&mut rest, section.bucket.partition, self.hash_seed, run.file.last);
+                entries.push(entry.map_err(|damage| run.invalid(section, damage))?);
+            }
+        }
+        if self.read.len() > 1 {
+            entry::keep_first(&mut entries);
+        }
+        Ok(entries)
+    }
+}
+
+impl Runs {
+    pub(crate) fn open(
+        io: &dyn Io,
+        dir: &Path,
+        catalog: &Catalog,
+        checkpoint: u64,
+    ) -> Result<Runs, DiskError> {
+        let all = catalog.runs.iter().map(|file| Run::open(io, dir, *file).map(Arc::new));
+        Ok(Runs { all: all.collect::<Result<_, _>>()?, checkpoint, hash_seed: catalog.hash_seed })
+    }
+
+    /// The last checkpoint that they have.
+    pub fn checkpoint(&self) -> u64 {
+        self.checkpoint
+    }
+
+    /// The damage that was found since the last call, by any read.
+    pub fn take_damage(&self) -> Vec<RunDamage> {
+        self.all.iter().flat_map(|run| run.take_damage()).collect()
+    }
+
+    /// Whether any run has damage that a merge has not removed yet.
+    pub fn has_damage(&self) -> bool {
+        self.all.iter().any(|run| !run.damaged().is_empty())
+    }
+
+    /// The buckets with a damaged section that still counts.
+    pub(crate) fn damaged_buckets(&self) -> BTreeSet<BucketId> {
+        (0..self.all.len()).flat_map(|at| self.damaged_in(at)).collect()
+    }
+
+    /// The same of one run.
+    pub(super) fn damaged_in(&self, at: usize) -> impl Iterator<Item = BucketId> {
+        self.all[at].damaged().into_iter().flatten().filter(move |bucket| !self.has_floor(*bucket, at + 1..))
+    }
+
+    /// The partitions that have a section.
+    pub(crate) fn partitions(&self) -> impl Iterator<Item = PartitionId> + use<> {
+        let mut is_used = vec![false; PARTITIONS];
+        for section in self.all.iter().flat_map(|run| &run.sections) {
+            is_used[usize::from(section.bucket.partition.0)] = true;
+        }
+        PartitionId::all().filter(move |partition| is_used[usize::from(partition.0)])
+    }
+
+    /// The buckets that have a section in the runs at `range`, in order.
+    pub(super) fn buckets(&self, range: impl RangeBounds<usize>) -> Vec<BucketId> {
+        let sections = self.slice(range).iter().flat_map(|run| &run.sections);
+        let mut buckets: Vec<BucketId> = sections.map(|section| section.bucket).collect();
+        buckets.sort();
+        buckets.dedup();
+        buckets
+    }
+
+    /// A bucket's sections in the runs at `range`, from the newest down to the first floor.
+    pub(super) fn sections(
+        &self,
+        bucket: BucketId,
+        range: impl RangeBounds<usize>,
+    ) -> impl Iterator<Item = (&Run, &Section)> {
+        let all = self.slice(range).iter().rev().filter_map(move |run| Some((&**run, run.section(bucket)?)));
+        let mut is_below_floor = false;
+        all.take_while(move |(_, section)| !std::mem::replace(&mut is_below_floor, section.is_floor))
+    }
+
+    pub(super) fn has_floor(&self, bucket: BucketId, range: impl RangeBounds<usize>) -> bool {
+        self.sections(bucket, range).any(|(_, section)| section.is_floor)
+    }
+
+    /// Reads [`Runs::sections`].
+    pub(super) fn read(
+        &self,
+        bucket: BucketId,
+        range: impl RangeBounds<usize>,
+        contents: Contents,
+    ) -> Result<Sections<'_>, DiskError> {
+        self.read_by(bucket, range, |run, section| run.read(section, contents))
+    }
+
+    /// The same, but with the other form of a section whose `preferred` one is damaged.
+    pub(crate) fn read_either(
+        &self,
+        bucket: BucketId,
+        range: impl RangeBounds<usize>,
+        preferred: Contents,
+    ) -> Result<Sections<'_>, DiskError> {
+        let other = if preferred == Contents::Index { Contents::Blocks } else { Contents::Index };
+        self.read_by(bucket, range, |run, section| {
+            run.read(section, preferred).or_else(|error| run.read(section, other).map_err(|_| error))
+        })
+    }
+
+    fn read_by(
+        &self,
+        bucket: BucketId,
+        range: impl RangeBounds<usize>,
+        read: impl Fn(&Run, &Section) -> Result<Vec<u8>, DiskError>,
+    ) -> Result<Sections<'_>, DiskError> {
+        let read = self.sections(bucket, range).map(|(run, section)| Ok((run, section, read(run, section)?)));
+        Ok(Sections { read: read.collect::<Result<_, DiskError>>()?, hash_seed: self.hash_seed })
+    }
+
+    fn slice(&self, range: impl RangeBounds<usize>) -> &[Arc<Run>] {
+        &self.all[(range.start_bound().cloned(), range.end_bound().cloned())]
+    }
+}
+
+/// Reads values of one bucket, in (token, key) order, with one read for each block.
+pub(crate) struct ValueReader<'a> {
+    runs: &'a Runs,
+    bucket: BucketId,
+    /// The last block that was read of each run.
+    blocks: Vec<OpenBlock>,
+}
+
+#[derive(Default)]
+struct OpenBlock {
+    run: usize,
+    number: Option<usize>,
+    entries: Vec<u8>,
+    /// The entries before this offset were passed.
+    passed: usize,
+}
+
+impl<'a> ValueReader<'a> {
+    pub fn new(runs: &'a Runs, bucket: BucketId) -> ValueReader<'a> {
+        ValueReader { runs, bucket, blocks: Vec::new() }
+    }
+
+    /// The value with this `hash` that `checkpoint` wrote for a key.
+    pub fn read(&mut self, hashed: HashedKey<'_>, checkpoint: u64, hash: u64) -> Result<Bytes, Unreadable> {
+        let at = self.runs.all.partition_point(|run| run.file.last < checkpoint);
+        let run = self.runs.all.get(at).ok_or(Unreadable::Corrupt)?;
+        let section = run.section(self.bucket).ok_or(Unreadable::Corrupt)?;
+        let known = self.blocks.iter().position(|block| block.run == at).unwrap_or_else(|| {
+            self.blocks.push(OpenBlock { run: at, ..OpenBlock::default() });
+            self.blocks.len() - 1
+        });
+        let value = self.blocks[known].read(run, section, hashed).map_err(|error| match error {
+            DiskError::Io { .. } => Unreadable::Io,
+            _ => Unreadable::Corrupt,
+        })?;
+        mutant!(RunNotChecked => return value.ok_or(Unreadable::Corrupt));
+        value.filter(|value| value_hash(value) == hash).ok_or(Unreadable::Corrupt)
+    }
+}
+
+impl OpenBlock {
+    fn read(
+        &mut self,
+        run: &Run,
+        section: &Section,
+        hashed: HashedKey<'_>,
+    ) -> Result<Option<Bytes>, DiskError> {
+        const ALL: Option<usize> = Some(usize::MAX);
+        let places = if self.number == ALL { None } else { run.blocks(section).ok() };
+        let Some(places) = places else {
+            // The index is damaged: all blocks are read as one.
+            if self.number != ALL {
+                (self.entries, self.number, self.passed) = (run.read(section, Contents::Blocks)?, ALL, 0);
+            }
+            return Ok(self.find(hashed));
+        };
+        let bits = token_bits(hashed.token);
+        for (number, place) in
+            places.iter().enumerate().skip(places.partition_point(|place| place.last < bits))
+        {
+            if self.number != Some(number) {
+                (self.number, self.passed) = (None, 0);
+                self.entries.clear();
+                run.read_block(section, (number, *place), &mut self.entries)?;
+                self.number = Some(number);
+            }
+            let value = self.find(hashed);
+            if value.is_some() || place.last > bits {
+                return Ok(value);
+            }
+        }
+        Ok(None)
+    }
+
+    fn find(&mut self, hashed: HashedKey<'_>) -> Option<Bytes> {
+        let mut rest = &self.entries[self.passed..];
+        let (kind, _, bytes) =
+            std::iter::from_fn(|| Entry::split(&mut rest).ok()).find(|it| it.1 == hashed.key)?;
+        self.passed = self.entries.len() - rest.len();
+        Entry { hashed, kind, bytes, checkpoint: 0 }.held()?.resident()?.value.map(Bytes::copy_from_slice)
+    }
+}
+
+/// Calls `visit` with each record of the runs in the data directory or snapshot `dir`, by keyspace, token and key. The log is not
+/// read. Holds one bucket in memory.
+///
+/// # Errors
+/// Also for damage in a section, and for a value that was lost.
+pub fn for_each_record(
+    io: &dyn Io,
+    dir: &Path,
+    mut visit: impl FnMut(KeyspaceId, &[u8], RecordRef<'_>) -> ControlFlow<()>,
+) -> Result<(), DiskError> {
+    let missing = || DiskError::io("read", Manifest::path(dir))(std::io::ErrorKind::NotFound.into());
+    let (manifest, catalog) = Catalog::read(io, dir)?.ok_or_else(missing)?;
+    let runs = Runs::open(io, dir, &catalog, manifest.checkpoint)?;
+    let mut lost = None;
+    for bucket in runs.buckets(..) {
+        let (sections, mark) =
+            (runs.read(bucket, .., Contents::Blocks)?, catalog.truncation(bucket.keyspace));
+        for entry in sections.newest()? {
+            let Some(held) = entry.held().and_then(|held| held.over(mark)) else { continue };
+            if entry.kind == Kind::Lost && held.is_cold() {
+                lost.get_or_insert_with(|| DiskError::value_lost(dir, entry.hashed.key));
+                continue;
+            }
+            let siblings = mark.and_then(|mark| mark.over_siblings(held.record));
+            if visit(bucket.keyspace, entry.hashed.key, siblings.as_ref().map_or(held.record, Record::view))
+                .is_break()
+            {
+                return Ok(());
+            }
+        }
+    }
+    lost.map_or(Ok(()), Err)
+}

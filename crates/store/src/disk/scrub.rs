@@ -1,0 +1,75 @@
+//! The scrub: reads every run again before its last check is older than an interval.
+//!
+//! The time of each run's last check is in the manifest, so restarts don't put the scrub off. Damage is noted in its run, as by
+//! any other read.
+
+use std::sync::{Arc, Mutex};
+use std::time::Duration;
+
+use super::checkpoints::Checkpoints;
+use super::merge::lock_checkpoints;
+use super::run::Run;
+use crate::error::DiskError;
+
+/// The position of the scrub of a directory.
+#[derive(Default)]
+pub struct Scrub {
+    /// The run that is being read, and its next section.
+    position: Option<(Arc<Run>, usize)>,
+}
+
+impl Scrub {
+    /// Reads about `bytes_max` of the run that was checked longest ago, if that is more than half of `interval` before `wall_ms`.
+    /// Returns the bytes read.
+    ///
+    /// # Errors
+    /// If the manifest can't be written.
+    pub fn step(
+        &mut self,
+        checkpoints: &Mutex<Checkpoints>,
+        (wall_ms, interval): (u64, Duration),
+        bytes_max: u64,
+    ) -> Result<u64, DiskError> {
+        let (run, mut next) = {
+            let checkpoints = lock_checkpoints(checkpoints);
+            let all = checkpoints.catalog.runs.iter().zip(&*checkpoints.runs.all);
+            let begun =
+                self.position.take().filter(|(run, _)| all.clone().any(|(file, _)| file.id == run.file.id));
+            let due = all.filter(|(file, _)| !is_within(file.verified_ms, wall_ms, interval / 2));
+            let oldest = || due.min_by_key(|(file, _)| file.verified_ms).map(|(_, run)| (Arc::clone(run), 0));
+            let Some(position) = begun.or_else(oldest) else { return Ok(0) };
+            position
+        };
+        let mut bytes = 1;
+        while let Some(section) = run.sections.get(next) {
+            if bytes > bytes_max {
+                self.position = Some((run, next));
+                return Ok(bytes);
+            }
+            let _ = run.verify_section(section);
+            (next, bytes) = (next + 1, bytes + section.bytes());
+        }
+        let _ = run.verify_frame();
+        let mut checkpoints = lock_checkpoints(checkpoints);
+        let (manifest, mut catalog) = (checkpoints.manifest.clone(), checkpoints.catalog.clone());
+        catalog
+            .runs
+            .iter_mut()
+            .filter(|file| file.id == run.file.id)
+            .for_each(|file| file.verified_ms = wall_ms);
+        checkpoints.publish_runs(manifest, catalog, 0..0, None).map(|()| bytes)
+    }
+}
+
+impl Checkpoints {
+    /// The bytes of the runs that were written or scrubbed within `interval` before `wall_ms`.
+    pub fn bytes_verified(&self, wall_ms: u64, interval: Duration) -> u64 {
+        let recent = self.catalog.runs.iter().filter(|run| is_within(run.verified_ms, wall_ms, interval));
+        recent.map(|run| run.bytes).sum()
+    }
+}
+
+/// A time far ahead, from a wrong clock, does not count.
+fn is_within(then_ms: u64, wall_ms: u64, interval: Duration) -> bool {
+    u128::from(then_ms.abs_diff(wall_ms)) < interval.as_millis()
+}

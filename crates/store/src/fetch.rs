@@ -1,0 +1,357 @@
+//! Reads from runs. The store asks for them, and its owner carries them out in any thread.
+//!
+//! ```text
+//! get ─► Pending(ticket)     take_fetches ─► Fetch::run ─► Fetched
+//!                                            on_fetched(Fetched) ─► get again ─► Ready     release_fetched
+//! ```
+//!
+//! Invariants:
+//! - a call is repeated on the state after the fetch, so its answer is never older than the moment at which it is given;
+//! - fetched values are at hand until [`Store::release_fetched`], however little memory there is;
+//! - a value is used only if it has the hash that the record names.
+
+use std::collections::VecDeque;
+
+use bytes::Bytes;
+use quorate_types::{BucketId, KeyspaceId, PageStart, PartitionId, Record, Token, rarely};
+
+use crate::bucket::{Bounds, HashedKey};
+use crate::cache::Heat;
+use crate::damage::LostValue;
+use crate::disk::{Contents, Runs, ValueReader};
+use crate::error::DiskError;
+use crate::held::{self, Held, Residency};
+use crate::loading::Loaded;
+use crate::memory::{Access, Page, Store, Ticket};
+
+/// Most bytes of values on their way from the disk; further fetches wait.
+const IN_FLIGHT_BYTES_MAX: usize = 8 << 20;
+/// What a fetch counts as at least.
+const FETCH_BYTES_MIN: usize = 4 << 10;
+
+/// Why a value can't be read from its run.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Unreadable {
+    /// Its bytes are corrupt.
+    Corrupt,
+    /// The disk reports an error, which may pass.
+    Io,
+}
+
+/// A cold value.
+#[derive(Clone, Debug)]
+pub(crate) struct Wanted {
+    pub token: Token,
+    pub key: Bytes,
+    pub checkpoint: u64,
+    pub hash: u64,
+    bytes: usize,
+}
+
+impl Wanted {
+    pub fn of(HashedKey { token, key }: HashedKey<'_>, held: Held<'_>) -> Wanted {
+        let (hash, bytes) = (held.value_hash().unwrap_or_default(), held.value_bytes());
+        Wanted { token, key: Bytes::copy_from_slice(key), checkpoint: held.checkpoint, hash, bytes }
+    }
+
+    pub fn hashed(&self) -> HashedKey<'_> {
+        HashedKey { token: self.token, key: &self.key }
+    }
+}
+
+/// What fetched values are for.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) enum Purpose {
+    /// A read of one key: the value is cached.
+    Read,
+    /// A page or a merge: it is not.
+    Once,
+    /// The rewrite of a damaged bucket.
+    Rewrite,
+}
+
+#[derive(Clone, Debug)]
+pub(crate) enum Job {
+    /// Of one bucket, in (token, key) order.
+    Values {
+        bucket: BucketId,
+        wanted: Vec<Wanted>,
+        purpose: Purpose,
+    },
+    Partition {
+        partition: PartitionId,
+        keyspaces: Vec<KeyspaceId>,
+        part: Contents,
+    },
+}
+
+/// A read from disk that a store waits for.
+#[derive(Debug)]
+pub struct Fetch {
+    ticket: Ticket,
+    bytes: usize,
+    runs: Runs,
+    job: Job,
+}
+
+/// The result of a [`Fetch`], for [`Store::on_fetched`].
+#[derive(Clone, Debug)]
+pub struct Fetched {
+    ticket: Ticket,
+    bytes: usize,
+    result: Outcome,
+}
+
+#[derive(Clone, Debug)]
+enum Outcome {
+    Values(Values),
+    Partition(Result<Loaded, DiskError>),
+}
+
+#[derive(Clone, Debug)]
+pub(crate) struct Values {
+    pub bucket: BucketId,
+    pub values: Vec<(Wanted, Result<Bytes, Unreadable>)>,
+    purpose: Purpose,
+}
+
+impl Fetch {
+    /// Reads from disk. Blocking. Damage is noted in its run: see [`Runs::take_damage`].
+    pub fn run(self) -> Fetched {
+        let Fetch { ticket, bytes, runs, job } = self;
+        let result = match job {
+            Job::Values { bucket, wanted, purpose } => {
+                let mut reader = ValueReader::new(&runs, bucket);
+                let values = wanted.into_iter().map(|wanted| {
+                    let value = reader.read(wanted.hashed(), wanted.checkpoint, wanted.hash);
+                    (wanted, value)
+                });
+                Outcome::Values(Values { bucket, values: values.collect(), purpose })
+            }
+            Job::Partition { partition, keyspaces, part } => {
+                Outcome::Partition(Loaded::read(&runs, partition, &keyspaces, part))
+            }
+        };
+        Fetched { ticket, bytes, result }
+    }
+}
+
+impl Fetched {
+    /// The ticket of the call that waits for it.
+    pub fn ticket(&self) -> Ticket {
+        self.ticket
+    }
+
+    /// Why a partition can't be loaded. Its keys are unknown, so the store can't go on.
+    pub fn failure(&self) -> Option<&DiskError> {
+        if let Outcome::Partition(Err(failure)) = &self.result { Some(failure) } else { None }
+    }
+}
+
+#[derive(Debug, Default)]
+pub(crate) struct Fetches {
+    queued: VecDeque<Fetch>,
+    in_flight_bytes: usize,
+    last_ticket: u64,
+    /// Between [`Store::on_fetched`] and [`Store::release_fetched`].
+    at_hand: Option<Values>,
+}
+
+impl Fetches {
+    /// The result of the last fetch, if it has the value of this cold record.
+    pub fn at_hand(
+        &self,
+        keyspace: KeyspaceId,
+        hashed: HashedKey<'_>,
+        held: Held<'_>,
+    ) -> Option<Result<Bytes, Unreadable>> {
+        let Values { values, .. } = self.at_hand.as_ref().filter(|it| it.bucket.keyspace == keyspace)?;
+        let (wanted, value) = &values[values.binary_search_by(|(it, _)| it.hashed().cmp(&hashed)).ok()?];
+        // A failure says nothing about the same value in a later run.
+        let is_current = value.is_ok() || wanted.checkpoint == held.checkpoint;
+        (is_current && Some(wanted.hash) == held.value_hash()).then(|| value.clone())
+    }
+
+    /// The record with its value, if that is in memory or at hand.
+    fn record(
+        &self,
+        keyspace: KeyspaceId,
+        hashed: HashedKey<'_>,
+        held: Held<'_>,
+    ) -> Option<Result<Record, Unreadable>> {
+        if let Some(record) = held.resident() {
+            return Some(Ok(record.to_record()));
+        }
+        let with = |value| Record { version: held.version(), value: Some(value), expiry: held.expiry() };
+        Some(self.at_hand(keyspace, hashed, held)?.map(with))
+    }
+}
+
+impl Store {
+    /// `key`'s record, even if it is a tombstone or expired. If its value is on disk, it is fetched: call again after
+    /// [`Store::on_fetched`].
+    pub fn get(
+        &mut self,
+        keyspace: KeyspaceId,
+        token: Token,
+        key: &[u8],
+    ) -> Access<Result<Option<Record>, Unreadable>> {
+        let (bucket, hashed) = (self.slot(token.partition()), HashedKey { token, key });
+        let Some(records) = self.keyspaces.get_mut(&keyspace) else { return Access::Ready(Ok(None)) };
+        let is_evictable =
+            |held: Held<'_>| held.residency == Residency::Cached && held.checkpoint <= self.runs.checkpoint();
+        if rarely!("store.pending") && records.read(bucket, hashed).is_some_and(is_evictable) {
+            records.evict(hashed, Heat::default());
+        }
+        let slot = records.buckets[bucket].find(hashed, &records.records);
+        let Some(held) = records.visible(slot) else { return Access::Ready(Ok(None)) };
+        let Some(record) = self.fetches.record(keyspace, hashed, held) else {
+            self.cache.misses += 1;
+            let wanted = vec![Wanted::of(hashed, held)];
+            return Access::Pending(self.fetch_values(keyspace, token.partition(), wanted, Purpose::Read));
+        };
+        self.cache.hits += u64::from(!held.is_cold());
+        let heat = held.heat.after_read();
+        if let Some(slot) = slot.filter(|_| held.residency == Residency::Cached && heat != held.heat) {
+            held::set_heat(records.records.get_mut(slot), heat);
+        }
+        Access::Ready(record.map(Some))
+    }
+
+    /// [`Store::page`], with values on disk fetched as by [`Store::get`], but not cached. An error names a key that can't be read.
+    pub fn get_page(
+        &mut self,
+        BucketId { keyspace, partition }: BucketId,
+        start: PageStart<&[u8]>,
+        limit: usize,
+        bytes_max: usize,
+    ) -> Access<Result<Page, LostValue>> {
+        let (found, done) =
+            self.ordered(keyspace, partition, Bounds { start, limit: limit.max(1), bytes_max });
+        let mut entries = Vec::with_capacity(found.len());
+        for &(hashed, held) in &found {
+            let key = Bytes::copy_from_slice(hashed.key);
+            match self.fetches.record(keyspace, hashed, held) {
+                Some(Ok(record)) => entries.push((key, record)),
+                Some(Err(_)) => return Access::Ready(Err(LostValue { keyspace, token: hashed.token, key })),
+                // Evicted during the fetch. A shorter page is as good.
+                None if self.fetches.at_hand.is_some() && !entries.is_empty() => {
+                    return Access::Ready(Ok(Page { entries, done: false }));
+                }
+                None => {
+                    let cold = found.iter().filter(|(_, held)| held.is_cold());
+                    let wanted = cold.map(|&(hashed, held)| Wanted::of(hashed, held)).collect();
+                    return Access::Pending(self.fetch_values(keyspace, partition, wanted, Purpose::Once));
+                }
+            }
+        }
+        Access::Ready(Ok(Page { entries, done }))
+    }
+
+    pub(crate) fn fetch_values(
+        &mut self,
+        keyspace: KeyspaceId,
+        partition: PartitionId,
+        wanted: Vec<Wanted>,
+        purpose: Purpose,
+    ) -> Ticket {
+        let bytes = wanted.iter().map(|wanted| wanted.bytes).sum();
+        self.fetch(Job::Values { bucket: BucketId { keyspace, partition }, wanted, purpose }, bytes)
+    }
+
+    pub(crate) fn fetch(&mut self, job: Job, bytes: usize) -> Ticket {
+        self.fetches.last_ticket += 1;
+        let (ticket, bytes) = (Ticket(self.fetches.last_ticket), bytes.max(FETCH_BYTES_MIN));
+        self.fetches.queued.push_back(Fetch { ticket, bytes, runs: self.runs.clone(), job });
+        ticket
+    }
+
+    /// Appends the reads that should begin now. Call it again when one has ended.
+    pub fn take_fetches(&mut self, out: &mut Vec<Fetch>) {
+        self.continue_loading();
+        let Fetches { queued, in_flight_bytes, .. } = &mut self.fetches;
+        while let Some(fetch) = queued.pop_front_if(|_| *in_flight_bytes < IN_FLIGHT_BYTES_MAX) {
+            *in_flight_bytes += fetch.bytes;
+            out.push(fetch);
+        }
+    }
+
+    /// Takes the result of a fetch. Then repeat the call that got its ticket, and call [`Store::release_fetched`].
+    pub fn on_fetched(&mut self, fetched: Fetched) {
+        self.release_fetched();
+        self.fetches.in_flight_bytes -= fetched.bytes;
+        match fetched.result {
+            Outcome::Partition(Ok(loaded)) => self.on_loaded(&loaded),
+            Outcome::Partition(Err(_)) => {}
+            Outcome::Values(values) => {
+                let (bucket, purpose) = (values.bucket, values.purpose);
+                self.note_lost(&values);
+                self.fetches.at_hand = Some(values);
+                if purpose == Purpose::Rewrite {
+                    self.finish_rewrite(bucket);
+                }
+                self.continue_replay(bucket.partition, Some(fetched.ticket));
+            }
+        }
+    }
+
+    /// Caches or frees the values of the last fetch.
+    pub fn release_fetched(&mut self) {
+        let Some(Values { bucket, values, purpose: Purpose::Read }) = self.fetches.at_hand.take() else {
+            return;
+        };
+        for (wanted, value) in values {
+            if let Ok(value) = value {
+                self.admit(bucket.keyspace, wanted.hashed(), wanted.hash, &value);
+            }
+        }
+    }
+
+    /// Caches `value` if the key's record is cold and has this hash.
+    pub(crate) fn admit(&mut self, keyspace: KeyspaceId, hashed: HashedKey<'_>, hash: u64, value: &[u8]) {
+        let Some(keyspace) = self.keyspaces.get_mut(&keyspace) else { return };
+        self.cache.is_stuck = false;
+        keyspace.convert(hashed, |held| {
+            let heat = self.cache.heat_after_fetch(held.heat);
+            let is_wanted = held.is_cold() && held.value_hash() == Some(hash);
+            is_wanted.then(|| Held { heat, ..held.with(value, Residency::Cached) })
+        });
+    }
+
+    /// The runs have changed, by a checkpoint or a merge.
+    pub fn set_runs(&mut self, runs: Runs) {
+        self.runs = runs;
+        self.cache.is_stuck = false;
+    }
+
+    /// Carries out all fetches in this thread, and loads all partitions. Blocking.
+    pub fn finish_fetches(&mut self) -> Result<(), DiskError> {
+        let mut fetches = Vec::new();
+        loop {
+            self.take_fetches(&mut fetches);
+            if fetches.is_empty() {
+                return Ok(());
+            }
+            for fetched in fetches.drain(..).map(Fetch::run) {
+                fetched.failure().cloned().map_or(Ok(()), Err)?;
+                self.on_fetched(fetched);
+            }
+        }
+    }
+
+    /// `key`'s record, with its value read in this thread if it is on disk. For tools and tests.
+    pub fn read_blocking(
+        &self,
+        keyspace: KeyspaceId,
+        token: Token,
+        key: &[u8],
+    ) -> Result<Option<Record>, Unreadable> {
+        let Some(held) = self.held(keyspace, token, key) else { return Ok(None) };
+        let Some(hash) = held.value_hash().filter(|_| held.is_cold()) else {
+            return Ok(Some(held.record.to_record()));
+        };
+        let mut reader = ValueReader::new(&self.runs, BucketId { keyspace, partition: token.partition() });
+        let value = reader.read(HashedKey { token, key }, held.checkpoint, hash)?;
+        Ok(Some(Record { version: held.version(), value: Some(value), expiry: held.expiry() }))
+    }
+}

@@ -1,0 +1,250 @@
+//! A record as a bucket holds it: with its value, or *cold*, with the value's hash and length only.
+//!
+//! ```text
+//! state u8 | checkpoint u40 | packed record; in a cold one the value is: hash u64 | length u24
+//! ```
+//!
+//! Invariants:
+//! - `checkpoint` is that of the record's last change: the run that covers this number has the record;
+//! - a *pinned* record is never cold: tombstones, small values, siblings and votes. Merging the last two needs their values.
+
+use bytes::BufMut;
+use quorate_types::limits::VALUE_BYTES_MAX;
+use quorate_types::{Expiry, Merge, RecordRef, Timestamp, TruncationMark, Version, value_hash};
+
+use crate::cache::Heat;
+use crate::digest::KeyDigest;
+use crate::slab::{Pool, Slab, Slot};
+use crate::{due, packed};
+
+const HEAD_BYTES: usize = 6;
+pub(crate) const STUB_BYTES: usize = 11;
+const _: () = assert!(VALUE_BYTES_MAX < 1 << 24, "a stub has three bytes for the length");
+/// Evicting a value up to this size would free nothing.
+const PINNED_BYTES_MAX: usize = 16;
+
+/// Where a record's value is.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) enum Residency {
+    /// In memory, for good.
+    Pinned,
+    /// In memory, until it is evicted.
+    Cached,
+    /// In a run only.
+    Cold,
+}
+
+/// A key's record, whose value may be on disk.
+#[derive(Clone, Copy, Debug)]
+pub struct Held<'a> {
+    /// If it is cold, its value is the stub.
+    pub(crate) record: RecordRef<'a>,
+    pub(crate) residency: Residency,
+    pub(crate) heat: Heat,
+    pub(crate) checkpoint: u64,
+}
+
+/// A merge needs the value of a cold record.
+#[derive(Clone, Copy, Debug)]
+pub(crate) struct ValueNeeded;
+
+impl<'a> Held<'a> {
+    /// The write that set the value or deleted it.
+    pub fn version(self) -> Version {
+        self.record.version
+    }
+
+    /// When it expires.
+    pub fn expiry(self) -> Expiry {
+        self.record.expiry
+    }
+
+    /// The newer of its two versions.
+    pub fn newest(self) -> Version {
+        self.record.newest()
+    }
+
+    /// As [`RecordRef::dead_from`].
+    pub fn dead_from(self) -> Option<Timestamp> {
+        self.record.dead_from()
+    }
+
+    /// Whether it is a deletion.
+    pub fn is_tombstone(self) -> bool {
+        self.record.value.is_none()
+    }
+
+    /// The whole record, if it is in memory. One with siblings always is.
+    pub fn resident(self) -> Option<RecordRef<'a>> {
+        (!self.is_cold()).then_some(self.record)
+    }
+
+    /// The length of its value; 0 for a tombstone.
+    pub fn value_bytes(self) -> usize {
+        match self.record.value {
+            Some(stub) if self.is_cold() => (packed::read_u32(&stub[STUB_BYTES - 4..]) >> 8) as usize,
+            value => value.map_or(0, <[u8]>::len),
+        }
+    }
+
+    /// The [`value_hash`] of its value; `None` for a tombstone.
+    pub fn value_hash(self) -> Option<u64> {
+        self.record.value.map(if self.is_cold() { packed::read_u64 } else { value_hash })
+    }
+
+    /// Its [`record_digest`](crate::record_digest).
+    pub fn digest(self, key: &[u8]) -> u128 {
+        KeyDigest::of(key).with(self.record, self.value_hash())
+    }
+
+    /// Whether it equals `other`; a cold value is compared by its hash.
+    pub fn is(self, other: RecordRef<'_>) -> bool {
+        if !self.is_cold() {
+            return self.record == other;
+        }
+        (self.version(), self.expiry()) == (other.version, other.expiry)
+            && self.value_hash() == other.value.map(value_hash)
+    }
+
+    /// Whether a merge with `other` is known to change nothing.
+    pub fn includes(self, other: RecordRef<'a>) -> bool {
+        if self.is_cold() { matches!(self.merge_cold(other), Ok(None)) } else { self.record.includes(other) }
+    }
+
+    /// `record`, as changed in `checkpoint`. It is pinned if it must be, or `residency` says so.
+    pub(crate) fn new(record: RecordRef<'a>, residency: Residency, checkpoint: u64) -> Held<'a> {
+        let is_small = record.value.is_none_or(|value| value.len() <= PINNED_BYTES_MAX);
+        let must_pin =
+            residency == Residency::Cached && (is_small || record.expiry.marks_siblings(record.version));
+        let residency = if must_pin { Residency::Pinned } else { residency };
+        Held { record, residency, heat: Heat::default(), checkpoint }
+    }
+
+    pub(crate) fn is_cold(self) -> bool {
+        self.residency == Residency::Cold
+    }
+
+    /// What stands for its value in a cold record.
+    pub(crate) fn stub(self) -> [u8; STUB_BYTES] {
+        let mut stub = [0; STUB_BYTES];
+        stub[..8].copy_from_slice(&self.value_hash().unwrap_or_default().to_le_bytes());
+        stub[8..].copy_from_slice(&self.value_bytes().to_le_bytes()[..3]);
+        stub
+    }
+
+    /// The same record with its value or its stub.
+    pub(crate) fn with(self, value: &[u8], residency: Residency) -> Held<'_> {
+        let RecordRef { version, expiry, .. } = self.record;
+        let record = RecordRef { version, value: Some(value), expiry };
+        Held { record, residency, heat: self.heat, checkpoint: self.checkpoint }
+    }
+
+    /// What `mark` leaves of it.
+    pub(crate) fn over(self, mark: Option<TruncationMark>) -> Option<Held<'a>> {
+        let Some(mark) = mark else { return Some(self) };
+        let record = mark.over(self.record)?;
+        let residency = if record.value.is_none() { Residency::Pinned } else { self.residency };
+        Some(Held { record, residency, ..self })
+    }
+
+    /// The merge of this cold record with `incoming`; `None` if that changes nothing.
+    pub(crate) fn merge_cold<'b>(
+        self,
+        incoming: RecordRef<'b>,
+    ) -> Result<Option<RecordRef<'b>>, ValueNeeded> {
+        if incoming.has_siblings() {
+            return Err(ValueNeeded);
+        }
+        let mut merged = RecordRef { value: None, ..self.record };
+        let _: Merge = merged.merge(RecordRef { value: None, ..incoming });
+        // As in `RecordRef::merge`: the version, then a tombstone, then the larger hash.
+        let by_content = || {
+            incoming
+                .value
+                .map_or(std::cmp::Ordering::Greater, |value| Some(value_hash(value)).cmp(&self.value_hash()))
+        };
+        let order = incoming.version.cmp(&self.version()).then_with(by_content);
+        if order.is_le() && merged.expiry == self.expiry() {
+            return Ok(None);
+        }
+        if order.is_lt() {
+            return Err(ValueNeeded);
+        }
+        Ok(Some(RecordRef { version: merged.version, value: incoming.value, expiry: merged.expiry }))
+    }
+
+    /// The key and record in `bytes` that [`Held::write`] wrote.
+    pub(crate) fn unpack(bytes: &'a [u8]) -> (&'a [u8], Held<'a>) {
+        let (key, record) = packed::unpack(&bytes[HEAD_BYTES..]);
+        let residency = match bytes[0] & 3 {
+            0 => Residency::Pinned,
+            1 => Residency::Cached,
+            _ => Residency::Cold,
+        };
+        (key, Held { record, residency, heat: heat_of(bytes), checkpoint: checkpoint_of(bytes) })
+    }
+
+    /// The bytes that [`Held::write`] will write.
+    pub(crate) fn len(self, key: &[u8]) -> usize {
+        HEAD_BYTES + packed::len(key, self.record)
+    }
+
+    pub(crate) fn write(self, mut out: &mut [u8], key: &[u8]) {
+        out.put_u8(self.residency as u8 | self.heat.0 << 2);
+        out.put_slice(&self.checkpoint.to_le_bytes()[..HEAD_BYTES - 1]);
+        packed::write(&mut out, key, self.record);
+    }
+
+    pub(crate) fn pool(self) -> Pool {
+        if self.residency == Residency::Cached { Pool::Cache } else { Pool::Index }
+    }
+
+    /// Stores it in `slab`; the slot's note is its cell of the timing wheel.
+    pub(crate) fn insert(self, slab: &mut Slab, key: &[u8]) -> Slot {
+        let mut slot = slab.insert(self.pool(), self.len(key), |out| self.write(out, key));
+        slot.set_note(due::cell_of(self.record));
+        slot
+    }
+}
+
+/// The key in `bytes` that [`Held::write`] wrote, which may be followed by padding.
+pub(crate) fn key_of(bytes: &[u8]) -> &[u8] {
+    packed::key_of(&bytes[HEAD_BYTES..])
+}
+
+pub(crate) fn checkpoint_of(bytes: &[u8]) -> u64 {
+    packed::read_u64(bytes) >> 8 & ((1 << 40) - 1)
+}
+
+pub(crate) fn heat_of(bytes: &[u8]) -> Heat {
+    Heat(bytes[0] >> 2)
+}
+
+pub(crate) fn set_heat(bytes: &mut [u8], heat: Heat) {
+    bytes[0] = bytes[0] & 3 | heat.0 << 2;
+}
+
+#[cfg(test)]
+mod tests {
+    use proptest::prelude::*;
+
+    use super::*;
+    use crate::testing::records;
+
+    proptest! {
+        #[test]
+        fn a_cold_record_merges_as_it_would_with_its_value(ours in records(), theirs in records()) {
+            prop_assume!(ours.value.is_some());
+            let resident = Held::new(ours.view(), Residency::Pinned, 1);
+            let stub = resident.stub();
+            let cold = resident.with(&stub, Residency::Cold);
+            prop_assert_eq!((cold.digest(b"k"), cold.value_bytes()), (resident.digest(b"k"), resident.value_bytes()));
+            prop_assert_eq!(cold.is(theirs.view()), ours == theirs);
+            let merged = ours.clone().merged(&theirs);
+            match cold.merge_cold(theirs.view()) {
+                Ok(changed) => prop_assert_eq!(changed, (merged != ours).then(|| merged.view())),
+                Err(ValueNeeded) => prop_assert!(merged.value == ours.value && merged.expiry != ours.expiry),
+            }
+        }
+    }
+}

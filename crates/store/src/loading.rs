@@ -1,0 +1,283 @@
+//! The lazy start: partitions are loaded from the runs one by one, those that are asked for first.
+//!
+//! Invariants:
+//! - a partition's records, seal and digest are used only when it is loaded;
+//! - its entries of the log wait until then, and are replayed in their order;
+//! - what concerns a whole keyspace is known from the start: its truncation, its newest stamp and its latest seal.
+
+use std::collections::BTreeMap;
+
+use bytes::BufMut;
+use quorate_types::{BucketId, KeyspaceId, PartitionId, RecordRef, Token, crash_point, mutant};
+
+use crate::bucket::HashedKey;
+use crate::changes::Changes;
+use crate::counts::Totals;
+use crate::disk::{Contents, KeyspaceSummary, Runs};
+use crate::entry::{Entry, Kind};
+use crate::error::DiskError;
+use crate::fetch::{Job, Unreadable};
+use crate::log::{self, LogEntry};
+use crate::memory::{Access, Store, StoreConfig, Ticket};
+use crate::packed::read_u32;
+
+/// Partitions that are read at a time without being asked for.
+const BACKGROUND_MAX: usize = 4;
+/// What a resident record takes beside key and value.
+const RECORD_BYTES: u64 = 40;
+
+#[derive(Debug, Default)]
+pub(crate) struct Loading {
+    unloaded: BTreeMap<PartitionId, Unloaded>,
+    /// No partition before this one is [`Phase::Waiting`].
+    next: u16,
+    reading: usize,
+    /// This shard's share of the counts at the last checkpoint.
+    estimates: BTreeMap<KeyspaceId, Totals>,
+}
+
+#[derive(Debug, Default)]
+struct Unloaded {
+    phase: Phase,
+    /// Entries of the log: kind u8 | length u32 | payload.
+    log: Vec<u8>,
+}
+
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+enum Phase {
+    #[default]
+    Waiting,
+    Reading,
+    /// Its records are in memory; the first entry of the log may wait for a value.
+    Replaying(Option<Ticket>),
+}
+
+impl Loading {
+    #[inline]
+    pub fn contains(&self, partition: PartitionId) -> bool {
+        !self.unloaded.is_empty() && self.unloaded.contains_key(&partition)
+    }
+
+    pub fn estimate(&self, keyspace: KeyspaceId) -> Option<Totals> {
+        self.estimates.get(&keyspace).copied().filter(|_| !self.unloaded.is_empty())
+    }
+}
+
+/// The newest entries of a partition.
+#[derive(Clone, Debug)]
+pub(crate) struct Loaded {
+    partition: PartitionId,
+    buckets: Vec<LoadedBucket>,
+}
+
+#[derive(Clone, Debug)]
+struct LoadedBucket {
+    keyspace: KeyspaceId,
+    bytes: Vec<u8>,
+    /// Token and checkpoint of each entry in `bytes`.
+    places: Vec<(Token, u64)>,
+}
+
+impl Loaded {
+    pub fn read(
+        runs: &Runs,
+        partition: PartitionId,
+        keyspaces: &[KeyspaceId],
+        part: Contents,
+    ) -> Result<Loaded, DiskError> {
+        let mut buckets = Vec::new();
+        for &keyspace in keyspaces {
+            let sections = runs.read_either(BucketId { keyspace, partition }, .., part)?;
+            let mut entries = sections.newest()?;
+            entries.retain(|entry| entry.kind != Kind::Removed);
+            mutant!(TombstonesNotInCheckpoint => entries.retain(|entry| entry.held().is_none_or(|held| !held.is_tombstone())));
+            let mut bytes = Vec::with_capacity(entries.iter().map(|entry| entry.bytes.len()).sum());
+            entries.iter().for_each(|entry| bytes.extend_from_slice(entry.bytes));
+            let places = entries.iter().map(|entry| (entry.hashed.token, entry.checkpoint)).collect();
+            buckets.extend((!bytes.is_empty()).then_some(LoadedBucket { keyspace, bytes, places }));
+        }
+        Ok(Loaded { partition, buckets })
+    }
+}
+
+impl LoadedBucket {
+    fn entries(&self) -> impl Iterator<Item = Entry<'_>> {
+        let mut rest = &self.bytes[..];
+        self.places.iter().map(move |&(token, checkpoint)| {
+            let (kind, key, bytes) = Entry::split(&mut rest).expect("it was parsed when it was read");
+            Entry { hashed: HashedKey { token, key }, kind, bytes, checkpoint }
+        })
+    }
+}
+
+impl Store {
+    /// A store that has what `runs` have, once it is loaded, and records its changes.
+    pub(crate) fn over(config: StoreConfig, runs: Runs, keyspaces: &[KeyspaceSummary]) -> Store {
+        let mut store = Store::new(config);
+        let own = runs.partitions().filter(|partition| partition.shard(config.shards) == config.shard);
+        store.loading.unloaded = own.map(|partition| (partition, Unloaded::default())).collect();
+        for &KeyspaceSummary { id, mark, newest, sealed, totals } in keyspaces {
+            let share = |all: u64| (all + (config.shards - 1 - config.shard) as u64) / config.shards as u64;
+            let Totals { keys, tombstones, bytes } = totals;
+            let totals = Totals { keys: share(keys), tombstones: share(tombstones), bytes: share(bytes) };
+            store.loading.estimates.insert(id, totals);
+            let keyspace = store.keyspace(id);
+            let _ = mark.map(|mark| keyspace.truncate(mark));
+            (keyspace.newest, keyspace.sealed) = (newest, sealed);
+            store.newest = store.newest.max(newest);
+        }
+        store.changes = Changes::default();
+        store.changes.checkpoint = runs.checkpoint() + 1;
+        store.runs = runs;
+        store
+    }
+
+    /// Whether some partitions are not loaded yet. Until then [`Store::stats`] has the counts of the last checkpoint.
+    #[inline]
+    pub fn is_loading(&self) -> bool {
+        !self.loading.unloaded.is_empty()
+    }
+
+    /// How many partitions are not loaded yet.
+    pub fn partitions_loading(&self) -> usize {
+        self.loading.unloaded.len()
+    }
+
+    /// Whether a partition may be used. Any other call for one that is not loaded panics.
+    pub fn is_loaded(&self, partition: PartitionId) -> bool {
+        !self.loading.contains(partition)
+    }
+
+    /// [`Store::is_loaded`]; if it is not, it is loaded next.
+    pub fn load(&mut self, partition: PartitionId) -> bool {
+        let Some(unloaded) = self.loading.unloaded.get_mut(&partition) else { return true };
+        if unloaded.phase == Phase::Waiting {
+            unloaded.phase = Phase::Reading;
+            self.loading.reading += 1;
+            let bytes = |all: &Totals| all.bytes + (all.keys + all.tombstones) * RECORD_BYTES;
+            let all_bytes: u64 = self.loading.estimates.values().map(bytes).sum();
+            // If all values fit, the node should not be slower than before its start.
+            let fits = all_bytes <= self.cache.limits.bytes_max as u64 / 4 * 3;
+            let part = if fits { Contents::Blocks } else { Contents::Index };
+            self.fetch(
+                Job::Partition { partition, keyspaces: self.keyspaces.keys().copied().collect(), part },
+                0,
+            );
+        }
+        false
+    }
+
+    pub(crate) fn continue_loading(&mut self) {
+        while self.is_loading() && self.loading.reading < BACKGROUND_MAX {
+            let rest = self.loading.unloaded.range(PartitionId(self.loading.next)..);
+            let Some(partition) = rest.map(|(partition, _)| *partition).next() else { return };
+            self.loading.next = partition.0 + 1;
+            self.load(partition);
+        }
+    }
+
+    pub(crate) fn on_loaded(&mut self, Loaded { partition, buckets }: &Loaded) {
+        self.loading.reading -= 1;
+        for loaded in buckets {
+            let keyspace = self.keyspace(loaded.keyspace);
+            if let Some(marks) = loaded.entries().next().and_then(Entry::marks) {
+                let bucket = &mut keyspace.buckets[keyspace.bucket_of(*partition)];
+                (bucket.sealed, bucket.purged) = marks;
+            }
+            let mut lost = Vec::new();
+            let entries = loaded
+                .entries()
+                .inspect(|entry| lost.extend((entry.kind == Kind::Lost).then_some(entry.hashed)));
+            keyspace.insert(*partition, entries.filter_map(|entry| Some((entry.hashed, entry.held()?))));
+            lost.into_iter()
+                .for_each(|hashed| self.damage.add_lost(loaded.keyspace, hashed, Unreadable::Corrupt));
+        }
+        self.cache.is_stuck = false;
+        crash_point!("store.loaded");
+        self.loading
+            .unloaded
+            .entry(*partition)
+            .and_modify(|unloaded| unloaded.phase = Phase::Replaying(None));
+        self.continue_replay(*partition, None);
+    }
+
+    /// Replays the log of a partition if it waits for `ticket`.
+    pub(crate) fn continue_replay(&mut self, partition: PartitionId, ticket: Option<Ticket>) {
+        if self.loading.unloaded.get(&partition).is_none_or(|it| it.phase != Phase::Replaying(ticket)) {
+            return;
+        }
+        let Unloaded { log, .. } = self.loading.unloaded.remove(&partition).unwrap_or_default();
+        let mut rest = &log[..];
+        while let Some((&kind, tail)) = rest.split_first() {
+            let (payload, tail) = tail[4..].split_at(read_u32(tail) as usize);
+            let entry = log::decode(kind, payload).expect("it was decoded when the log was read");
+            if let Access::Pending(ticket) = self.apply_entry(entry) {
+                let unloaded = Unloaded { phase: Phase::Replaying(Some(ticket)), log: rest.to_vec() };
+                self.loading.unloaded.insert(partition, unloaded);
+                return;
+            }
+            rest = tail;
+        }
+    }
+
+    /// Replays an entry of the log that concerns `partition`, now or when that is loaded.
+    pub(crate) fn replay(
+        &mut self,
+        partition: PartitionId,
+        entry: LogEntry<'_>,
+        (kind, payload): (u8, &[u8]),
+    ) {
+        let Some(Unloaded { log, .. }) = self.loading.unloaded.get_mut(&partition) else {
+            let applied = self.apply_entry(entry);
+            return assert_eq!(applied, Access::Ready(()), "a partition without runs has no cold value");
+        };
+        log.put_u8(kind);
+        log.put_u32_le(payload.len() as u32);
+        log.put_slice(payload);
+        match entry {
+            LogEntry::Mutation { keyspace, record, .. } => self.observe(keyspace, record),
+            LogEntry::Vote { keyspace, vote, record, .. } => {
+                self.observe(keyspace.for_votes(), vote);
+                record.into_iter().for_each(|record| self.observe(keyspace, record));
+            }
+            LogEntry::Seal(mark) | LogEntry::Purge(mark) => {
+                let keyspace = self.keyspace(mark.keyspace);
+                keyspace.sealed = keyspace.sealed.max(mark.through);
+            }
+            LogEntry::Drop(_) | LogEntry::ClockCeiling(_) | LogEntry::Truncation { .. } => {}
+        }
+    }
+
+    fn observe(&mut self, keyspace: KeyspaceId, record: RecordRef<'_>) {
+        let newest = record.newest().timestamp;
+        self.newest = self.newest.max(newest);
+        let keyspace = self.keyspace(keyspace);
+        keyspace.newest = keyspace.newest.max(newest);
+    }
+
+    /// Applies an entry of the log that concerns a loaded partition or a whole keyspace.
+    pub(crate) fn apply_entry(&mut self, entry: LogEntry<'_>) -> Access<()> {
+        let seed = self.config.hash_seed;
+        match entry {
+            LogEntry::Mutation { keyspace, key, record } => {
+                if let Access::Pending(ticket) = self.apply_view(keyspace, Token::of(key, seed), key, record)
+                {
+                    return Access::Pending(ticket);
+                }
+            }
+            LogEntry::Vote { keyspace, key, vote, record } => {
+                mutant!(PromiseNotReplayed if record.is_none() => return Access::Ready(()));
+                self.apply_vote(keyspace, Token::of(key, seed), key, vote);
+                if let Some(record) = record {
+                    return self.apply_entry(LogEntry::Mutation { keyspace, key, record });
+                }
+            }
+            LogEntry::Seal(mark) => self.seal(mark.keyspace, mark.partition, mark.through),
+            LogEntry::Purge(mark) => drop(self.purge(mark.keyspace, mark.partition, mark.through)),
+            LogEntry::Drop(bucket) => drop(self.drop_bucket(bucket)),
+            LogEntry::Truncation { keyspace, mark } => drop(self.truncate(keyspace, mark)),
+            LogEntry::ClockCeiling(_) => {}
+        }
+        Access::Ready(())
+    }
+}
