@@ -5,7 +5,7 @@
 //!
 //! The contract:
 //! - what was written is safe after [`IoFile::sync_data`] returned `Ok`, and not before;
-//! - a created, renamed or removed name, a directory's too, is safe after [`Io::sync_dir`] of the directory it is in
+//! - a created, linked, renamed or removed name, a directory's too, is safe after [`Io::sync_dir`] of the directory it is in
 //!   returned `Ok`, if that directory is safe itself;
 //! - after a failed file sync, all writes since the last successful one are in an unknown state, even if a later sync
 //!   returns `Ok`. (Names are journalled: a later successful directory sync does cover earlier changes.)
@@ -40,8 +40,19 @@ pub trait Io: Send + Sync {
     fn open(&self, path: &Path, mode: OpenMode) -> io::Result<Arc<dyn IoFile>>;
     /// Renames `from` to `to`, atomically replacing an existing file.
     fn rename(&self, from: &Path, to: &Path) -> io::Result<()>;
-    /// Removes a file's name.
+    /// Removes a file's name. Open handles and other links keep the file.
     fn remove(&self, path: &Path) -> io::Result<()>;
+    /// Gives the file `from` the second name `to` (a hard link), which is durable after an [`Io::sync_dir`] of its
+    /// directory. Does not sync the contents. If `to` exists: [`io::ErrorKind::AlreadyExists`]. The default is
+    /// [`io::ErrorKind::Unsupported`].
+    fn link(&self, _from: &Path, _to: &Path) -> io::Result<()> {
+        Err(io::ErrorKind::Unsupported.into())
+    }
+    /// Removes an empty directory, durably after an [`Io::sync_dir`] of its parent. If it has entries:
+    /// [`io::ErrorKind::DirectoryNotEmpty`]. The default is [`io::ErrorKind::Unsupported`].
+    fn remove_dir(&self, _dir: &Path) -> io::Result<()> {
+        Err(io::ErrorKind::Unsupported.into())
+    }
     /// The names in a directory, sorted.
     fn list(&self, dir: &Path) -> io::Result<Vec<String>>;
     /// Creates a directory unless it exists. A missing parent is [`io::ErrorKind::NotFound`]. Its name is not durable

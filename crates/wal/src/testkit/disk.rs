@@ -14,7 +14,7 @@ use std::time::Duration;
 use super::SplitMix;
 use super::faults::{Fired, Plan, RottenBit, count_down};
 use super::file::{Inode, SECTOR_BYTES, Write, overwrite, slice};
-use super::names::{DIR, EntryChange, NameChange, Names, forget_unreachable, is_dir};
+use super::names::{DIR, EntryChange, NameChange, Names, forget_unreachable, former_names, is_dir};
 use crate::io::OpenMode;
 
 #[derive(Clone, Debug)]
@@ -226,8 +226,9 @@ impl Disk {
     }
 
     pub(super) fn used(&self) -> u64 {
-        self.names
-            .values()
+        let named: BTreeSet<&u64> = self.names.values().collect();
+        named
+            .into_iter()
             .filter_map(|inode| self.inodes.get(inode))
             .map(|file| file.visible.len() as u64)
             .sum()
@@ -265,10 +266,49 @@ impl Disk {
     pub(super) fn rename(&mut self, from: &Path, to: &Path) -> io::Result<()> {
         self.change(Duration::from_micros(5))?;
         self.refuse_dir(from)?;
-        let inode = self.names.remove(from).ok_or(io::ErrorKind::NotFound)?;
-        self.names.insert(to.to_owned(), inode);
-        self.note_name(EntryChange::Renamed(to.to_owned(), inode));
+        let inode = *self.names.get(from).ok_or(io::ErrorKind::NotFound)?;
+        // POSIX: renaming a file to one of its own names does nothing.
+        if self.names.insert(to.to_owned(), inode) == Some(inode) {
+            return Ok(());
+        }
+        self.names.remove(from);
+        let former = former_names(&self.pending_names, from, inode);
+        self.note_name(EntryChange::Renamed { to: to.to_owned(), inode, former });
         Ok(())
+    }
+
+    pub(super) fn link(&mut self, from: &Path, to: &Path) -> io::Result<()> {
+        self.change(Duration::from_micros(5))?;
+        self.refuse_dir(from)?;
+        let inode = *self.names.get(from).ok_or(io::ErrorKind::NotFound)?;
+        self.find_parent(to)?;
+        if self.names.contains_key(to) {
+            return Err(io::ErrorKind::AlreadyExists.into());
+        }
+        self.names.insert(to.to_owned(), inode);
+        self.note_name(EntryChange::Made(to.to_owned(), inode));
+        Ok(())
+    }
+
+    pub(super) fn remove_dir(&mut self, dir: &Path) -> io::Result<()> {
+        self.change(Duration::from_micros(5))?;
+        if *self.names.get(dir).ok_or(io::ErrorKind::NotFound)? != DIR {
+            return Err(io::ErrorKind::NotADirectory.into());
+        }
+        if self.names.keys().any(|path| path.parent() == Some(dir)) {
+            return Err(io::ErrorKind::DirectoryNotEmpty.into());
+        }
+        self.names.remove(dir);
+        self.note_name(EntryChange::Removed(dir.to_owned(), DIR));
+        Ok(())
+    }
+
+    /// Makes the removal of an earlier directory of this name durable. Directories are known by path alone, so its
+    /// entries would otherwise reappear in the new one.
+    fn forget_earlier(&mut self, dir: &Path) {
+        let is_of_it = |path: &Path, inode: u64| path.starts_with(dir) && (path != dir || inode == DIR);
+        self.pending_names.retain(|change| !is_of_it(change.target().0, change.target().1));
+        self.durable_names.retain(|path, inode| !is_of_it(path, *inode));
     }
 
     pub(super) fn remove(&mut self, path: &Path) -> io::Result<()> {
@@ -303,12 +343,13 @@ impl Disk {
         }
         self.find_parent(dir)?;
         self.change(Duration::from_micros(5))?;
+        self.forget_earlier(dir);
         self.names.insert(dir.to_owned(), DIR);
         self.note_name(EntryChange::Made(dir.to_owned(), DIR));
         Ok(())
     }
 
-    /// Only files are renamed and removed.
+    /// `rename`, `link` and `remove` take only files.
     fn refuse_dir(&self, path: &Path) -> io::Result<()> {
         if is_dir(&self.names, path) { Err(io::ErrorKind::IsADirectory.into()) } else { Ok(()) }
     }

@@ -145,7 +145,7 @@ impl SimIo {
         self.disk().plan.reports_space = true;
     }
 
-    /// Bytes of file contents there are.
+    /// Bytes in the files that have a name. A file with several links counts once.
     pub fn used_bytes(&self) -> u64 {
         self.disk().used()
     }

@@ -44,15 +44,37 @@ pub(super) struct NameChange {
 #[derive(Clone, Debug)]
 pub(super) enum EntryChange {
     Made(PathBuf, u64),
-    Renamed(PathBuf, u64),
+    /// `former`: the names that the entry had since it was last durable. Other links to the file stay.
+    Renamed {
+        to: PathBuf,
+        inode: u64,
+        former: Vec<PathBuf>,
+    },
     Removed(PathBuf, u64),
 }
 
+/// `path`, and the names from which `pending` renames led to it.
+pub(super) fn former_names(pending: &[NameChange], path: &Path, inode: u64) -> Vec<PathBuf> {
+    let last = pending.iter().rev().find(|change| change.target() == (path, inode));
+    let mut names = match last.map(|change| &change.entry) {
+        Some(EntryChange::Renamed { former, .. }) => former.clone(),
+        _ => Vec::new(),
+    };
+    names.push(path.to_owned());
+    names
+}
+
 impl NameChange {
+    /// The name that changes, and its inode.
+    pub(super) fn target(&self) -> (&Path, u64) {
+        let (EntryChange::Made(path, inode)
+        | EntryChange::Renamed { to: path, inode, .. }
+        | EntryChange::Removed(path, inode)) = &self.entry;
+        (path, *inode)
+    }
+
     pub(super) fn is_in(&self, dir: &Path) -> bool {
-        let (EntryChange::Made(path, _) | EntryChange::Renamed(path, _) | EntryChange::Removed(path, _)) =
-            &self.entry;
-        path.parent().is_some_and(|parent| parent == dir || is_root(parent) && is_root(dir))
+        self.target().0.parent().is_some_and(|parent| parent == dir || is_root(parent) && is_root(dir))
     }
 
     pub(super) fn apply(self, names: &mut Names) {
@@ -60,8 +82,8 @@ impl NameChange {
             EntryChange::Made(path, inode) => {
                 names.insert(path, inode);
             }
-            EntryChange::Renamed(to, inode) => {
-                names.retain(|_, other| *other != inode);
+            EntryChange::Renamed { to, inode, former } => {
+                names.retain(|path, other| *other != inode || !former.contains(path));
                 names.insert(to, inode);
             }
             EntryChange::Removed(path, inode) => {

@@ -10,6 +10,7 @@ mod files;
 mod golden;
 mod hooks;
 mod inspection;
+mod links;
 #[cfg(feature = "mmap")]
 mod mapped;
 mod matrix;
