@@ -176,7 +176,7 @@ fn verify_once(io: &dyn Io, dir: &Path) -> Result<Option<Verdict>, Error> {
 }
 
 fn verify_span(io: &dyn Io, span: &Span) -> Result<SegmentVerdict, Error> {
-    let mut reader = SpanReader::open(io, span.clone())?;
+    let mut reader = SpanReader::open(io, span.clone(), span.header.first_lsn)?;
     let mut records = 0;
     while reader.advance()? {
         records += 1;

@@ -10,9 +10,12 @@ use crate::io::{Io, OpenMode};
 use crate::mutants::mutant;
 use crate::recovery::TailState;
 use crate::replay::Span;
-use crate::scan::{Scanner, SearchResult, Window, orphan_frame};
+use crate::scan::{Position, Scanner, SearchResult, Window, orphan_frame};
 use crate::segment::{BLANK_BYTES, Begun, FileRole, HeaderFault, SEGMENT_HEADER_BYTES, SegmentHeader};
 use crate::{Error, Lsn};
+
+/// The least distance between two positions that the scan of the newest segment keeps.
+const POSITION_STEP_BYTES: u64 = 64 << 10;
 
 /// A segment with a good header.
 #[derive(Clone, Debug)]
@@ -45,7 +48,7 @@ pub(crate) struct Headerless {
 }
 
 /// Where a segment ends.
-#[derive(Clone, Copy, Debug, Default)]
+#[derive(Clone, Debug, Default)]
 pub(crate) struct Tail {
     /// The end of the last intact frame.
     pub(crate) end: u64,
@@ -60,6 +63,8 @@ pub(crate) struct Tail {
     pub(crate) closed: bool,
     /// An incomplete or damaged frame follows `end`.
     pub(crate) torn: bool,
+    /// Ends of frames with records, [`POSITION_STEP_BYTES`] or more apart: what follows the scan need not repeat it.
+    pub(crate) positions: Vec<Position>,
 }
 
 pub(crate) fn corrupt(path: &Path, offset: u64, after_lsn: Lsn, proof: CorruptionProof) -> Error {
@@ -190,7 +195,7 @@ impl Layout {
         let ends = ends.map(|p| (p.end, p.last_lsn, p.chain_crc)).chain([(end, last_lsn, chain_crc)]);
         let spans = self.segments.iter().zip(ends).map(|(segment, (end, last_lsn, chain_crc))| {
             let Segment { path, header, .. } = segment.clone();
-            Span { path, header, end, last_lsn, chain_crc, holds: None }
+            Span { path, header, end, last_lsn, chain_crc, positions: Vec::new(), holds: None }
         });
         spans.collect()
     }
@@ -290,6 +295,14 @@ impl Tail {
                 self.lasting = (scanner.offset, frame.crc);
             }
             self.sealed = frame.kind == FrameKind::Seal;
+            let due = self.positions.last().map_or(0, |last| last.offset) + POSITION_STEP_BYTES;
+            if frame.kind == FrameKind::Records && scanner.offset >= due {
+                self.positions.push(Position {
+                    offset: scanner.offset,
+                    last_lsn: self.last_lsn,
+                    chain_crc: frame.crc,
+                });
+            }
         }
         self.end = scanner.offset;
         Ok(())

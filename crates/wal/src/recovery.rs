@@ -24,7 +24,7 @@ use crate::layout::{Layout, Segment, Tail, corrupt};
 use crate::machine::{Active, OldSegment};
 use crate::mutants::mutant;
 use crate::replay::{Replay, ReplayAhead, Span};
-use crate::scan::Window;
+use crate::scan::{Position, Window};
 use crate::segment::{Begun, FileRole, Predecessor, SEGMENT_HEADER_BYTES, SegmentHeader};
 use crate::space::{self, SpaceReclaimer};
 use crate::task::{fill_zero, fix_size};
@@ -159,7 +159,7 @@ pub(crate) fn recover(io: &Arc<dyn Io>, options: &Options) -> Result<(Active, Ve
     let mut layout = Layout::of(&**io, dir)?;
     let tail = layout.tail(&**io, dir)?;
     options.check_reach(tail.as_ref().map_or(Lsn::ZERO, |tail| tail.last_lsn))?;
-    mutant!(GoesOnInTheTornSegment => if let Some(tail) = tail.filter(|t| !t.sealed && t.last_lsn > Lsn::ZERO) {
+    mutant!(GoesOnInTheTornSegment => if let Some(tail) = tail.as_ref().filter(|t| !t.sealed && t.last_lsn > Lsn::ZERO) {
         let Segment { path, header, .. } = &layout.segments[layout.segments.len() - 1];
         let file = io.open(path, OpenMode::ReadWrite).map_err(Error::io("open", path))?;
         let active = Active { header: *header, file, offset: tail.end, chain_crc: tail.chain_crc };
@@ -176,7 +176,11 @@ pub(crate) fn recover(io: &Arc<dyn Io>, options: &Options) -> Result<(Active, Ve
     let (active, last_lsn) = builder.build(&mut layout, options.segment_bytes)?;
     let path = FileRole::Segment(plan.index).path(dir);
     layout.segments.push(Segment { path, header: active.header, file_bytes: active.header.segment_bytes });
-    let spans = layout.spans(active.offset, last_lsn, active.chain_crc);
+    let mut spans = layout.spans(active.offset, last_lsn, active.chain_crc);
+    // An empty newest segment was replaced, and has no positions.
+    if let (Some(tail), [.., scanned, _]) = (&tail, &mut spans[..]) {
+        scanned.positions.clone_from(&tail.positions);
+    }
     let tail = tail.map_or(TailState::Created, |tail| tail.state());
     let copied = last_lsn.get() - plan.previous.last_lsn.get();
     Ok((active, layout.free, Recovery { io: Arc::clone(io), spans, tail, copied }))
@@ -229,10 +233,11 @@ impl Plan {
 
     fn after(io: &dyn Io, newest: &Segment, tail: &Tail) -> Result<Self, Error> {
         let mut scanner = newest.scanner(io)?;
-        let mut last_lsn = newest.header.previous.last_lsn;
-        let (mut end, mut chain_crc) = (SEGMENT_HEADER_BYTES as u64, newest.header.crc());
         let mut trusted = tail.confirmed;
         mutant!(NoCopyAtRecovery => trusted = tail.last_lsn);
+        let Position { offset: mut end, mut last_lsn, mut chain_crc } =
+            Position::at_most(trusted, &tail.positions, &newest.header);
+        scanner.offset = end;
         while last_lsn < trusted {
             let Some(frame) = scanner.step()? else { break };
             (last_lsn, end, chain_crc) = (frame.last_lsn(), scanner.offset, frame.crc);
@@ -279,8 +284,25 @@ impl SegmentBuilder<'_> {
         let last_lsn = self.copy_tail(&mut active)?;
         mutant!(RecoveredSegmentNotSynced => return self.publish(&path).map(|()| (active, last_lsn)));
         active.file.sync_data().map_err(fail("sync"))?;
+        self.keep_prepared(layout)?;
         self.publish(&path)?;
         Ok((active, last_lsn))
+    }
+
+    /// Makes a spare of the prepared segment that the new one replaces. Freeing its blocks would delay opening, and
+    /// zeroing others would delay the first rotation.
+    fn keep_prepared(&self, layout: &mut Layout) -> Result<(), Error> {
+        let index = self.plan.index;
+        if layout.headerless.take_if(|prepared| prepared.index == index).is_none() {
+            return Ok(());
+        }
+        // A sealed segment needs a successor at all times: the `.new` file, from here on.
+        self.io.sync_dir(self.dir).map_err(Error::io("sync", self.dir))?;
+        let path = FileRole::Segment(index).path(self.dir);
+        self.io.rename(&path, &FileRole::Free(index).path(self.dir)).map_err(Error::io("rename", &path))?;
+        layout.free.retain(|free| *free != index);
+        layout.free.push(index);
+        Ok(())
     }
 
     fn publish(&self, path: &Path) -> Result<(), Error> {
@@ -348,7 +370,7 @@ impl SegmentBuilder<'_> {
             && file.len()? == bytes
         {
             if !Window::new(Arc::clone(&file), path)?.is_zero(0..bytes)? {
-                fill_zero(&*file, bytes)?;
+                fill_zero(&*file, bytes, FIRST_BYTES)?;
             }
             fix_size(&*file, bytes)?;
             return Ok(file);
@@ -358,7 +380,8 @@ impl SegmentBuilder<'_> {
 
     fn create_zeroed(&self, path: &Path, bytes: u64) -> io::Result<Arc<dyn IoFile>> {
         let file = self.io.open(path, OpenMode::Create)?;
-        fill_zero(&*file, bytes)?;
+        // Nothing else waits for the disk yet.
+        fill_zero(&*file, bytes, FIRST_BYTES)?;
         Ok(file)
     }
 
@@ -369,10 +392,11 @@ impl SegmentBuilder<'_> {
         let Some((ref segment, from, to)) = self.plan.copy else { return Ok(durable_lsn) };
         let fail = || Error::io("copy the tail of", &segment.path);
         let mut scanner = segment.scanner(self.io)?;
+        scanner.offset = from;
         let mut last = durable_lsn;
         while scanner.offset < to {
             let Some(frame) = scanner.step()? else { break };
-            if scanner.at < from || frame.kind != FrameKind::Records {
+            if frame.kind != FrameKind::Records {
                 continue;
             }
             let mut bytes = [&[0; FRAME_HEADER_BYTES], scanner.payload(&frame)?].concat();

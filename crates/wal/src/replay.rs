@@ -9,7 +9,7 @@ use crate::hold::Holds;
 use crate::io::Io;
 use crate::layout::corrupt;
 use crate::mutants::mutant;
-use crate::scan::{Scanner, Window};
+use crate::scan::{Position, Scanner, Window};
 use crate::segment::SegmentHeader;
 use crate::{Error, Lsn};
 
@@ -27,6 +27,8 @@ pub(crate) struct Span {
     pub(crate) last_lsn: Lsn,
     /// Checksum of that frame.
     pub(crate) chain_crc: u32,
+    /// Where reading may begin: opening the log has checked the frames before each.
+    pub(crate) positions: Vec<Position>,
     /// Allows mapping the file under a hold. `None`: it may change while it is read.
     pub(crate) holds: Option<Holds>,
 }
@@ -55,7 +57,7 @@ impl Replay {
         loop {
             if self.current.is_none() {
                 let Some(span) = self.spans.next() else { return Ok(None) };
-                self.current = Some(SpanReader::open(&*self.io, span)?);
+                self.current = Some(SpanReader::open(&*self.io, span, self.from)?);
             }
             let Some(reader) = &mut self.current else { return Ok(None) };
             match reader.advance() {
@@ -173,12 +175,15 @@ pub(crate) struct SpanReader {
 }
 
 impl SpanReader {
-    pub(crate) fn open(io: &dyn Io, span: Span) -> Result<Self, Error> {
+    /// A reader at or before record `from`.
+    pub(crate) fn open(io: &dyn Io, span: Span, from: Lsn) -> Result<Self, Error> {
         let window = Window::open(io, &span.path)?;
         #[cfg(feature = "mmap")]
         let window = window.mapped(span.holds.as_ref()).map_err(Error::io("open", &span.path))?;
-        let cursor = Cursor::new(window, &span.header);
-        let chain_crc = span.header.crc();
+        let Position { offset, last_lsn, chain_crc } =
+            Position::at_most(from.prev(), &span.positions, &span.header);
+        let mut cursor = Cursor::new(window, &span.header);
+        (cursor.scanner.offset, cursor.lsn) = (offset, last_lsn);
         Ok(Self { span, cursor, chain_crc, frames: 0 })
     }
 

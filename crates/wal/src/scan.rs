@@ -11,7 +11,7 @@ use std::sync::Arc;
 use crate::frame::{Binding, FRAME_ALIGN, FRAME_HEADER_BYTES, FrameHeader, is_filled};
 use crate::io::{Io, IoFile, OpenMode};
 use crate::mutants::mutant;
-use crate::segment::{SEGMENT_HEADER_BYTES, SegmentHeader, u32_at};
+use crate::segment::{SEGMENT_HEADER_BYTES, SegmentHeader, u32_at, u64_at};
 use crate::{CorruptionProof, Error, LogId, Lsn};
 
 /// Size of a read.
@@ -115,11 +115,16 @@ impl Window {
     /// As [`Window::view`], for bytes that were viewed just before.
     #[inline]
     pub(crate) fn held(&self, offset: u64, count: usize) -> Option<&[u8]> {
+        self.held_from(offset)?.get(..count)
+    }
+
+    /// All bytes in memory from `offset` on.
+    #[inline]
+    fn held_from(&self, offset: u64) -> Option<&[u8]> {
         let (bytes, start) = (&self.held[..], self.start);
         #[cfg(feature = "mmap")]
         let (bytes, start) = self.map.as_ref().map_or((bytes, start), |map| (map.bytes(), 0));
-        let from = usize::try_from(offset.checked_sub(start)?).ok()?;
-        bytes.get(from..from.checked_add(count)?)
+        bytes.get(usize::try_from(offset.checked_sub(start)?).ok()?..)
     }
 
     /// Whether `range`, up to the end of the file, is all zeros.
@@ -128,7 +133,7 @@ impl Window {
         let (mut offset, end) = (range.start, range.end.min(self.bytes));
         while offset < end {
             let piece = PIECE.min(end - offset);
-            if self.view(offset, piece as usize)?.is_none_or(|bytes| bytes.iter().any(|byte| *byte != 0)) {
+            if self.view(offset, piece as usize)?.is_none_or(|bytes| !is_zero(bytes)) {
                 return Ok(false);
             }
             offset += piece;
@@ -149,6 +154,33 @@ impl Window {
         self.held.truncate(filled);
         self.start = offset;
         Ok(())
+    }
+}
+
+/// Without an early exit, so that it compiles to vector instructions.
+fn is_zero(bytes: &[u8]) -> bool {
+    bytes.iter().fold(0, |bits, byte| bits | byte) == 0
+}
+
+/// A place between two frames, from which a segment can be read on.
+#[derive(Clone, Copy, Debug)]
+pub(crate) struct Position {
+    pub(crate) offset: u64,
+    /// The last record before it.
+    pub(crate) last_lsn: Lsn,
+    /// The checksum of the frame before it, of the header if there is none.
+    pub(crate) chain_crc: u32,
+}
+
+impl Position {
+    /// The last of `known` that has no record after `lsn` before it; else the start of the segment.
+    pub(crate) fn at_most(lsn: Lsn, known: &[Self], header: &SegmentHeader) -> Self {
+        let before = &known[..known.partition_point(|position| position.last_lsn <= lsn)];
+        before.last().copied().unwrap_or(Self {
+            offset: SEGMENT_HEADER_BYTES as u64,
+            last_lsn: header.previous.last_lsn,
+            chain_crc: header.crc(),
+        })
     }
 }
 
@@ -274,8 +306,9 @@ impl Scanner {
     /// The first intact frame of this segment after the damage that is `wanted`.
     pub(crate) fn search(&mut self, wanted: impl Fn(&FrameHeader) -> bool) -> Result<SearchResult, Error> {
         let binding = self.binding;
-        let bound = |head: &FrameHeader| (head.cookie == binding.cookie && wanted(head)).then_some(binding);
-        search(&mut self.window, self.offset + FRAME_ALIGN..self.limit, bound)
+        let bound = |head: &FrameHeader| wanted(head).then_some(binding);
+        let may_be = |head: &[u8]| u32_at(head, 28) == binding.cookie;
+        search(&mut self.window, self.offset + FRAME_ALIGN..self.limit, may_be, bound)
             .map_err(|error| self.window.read_error(error))
     }
 }
@@ -314,12 +347,11 @@ pub(crate) fn orphan_frame(
     last: Lsn,
 ) -> Result<SearchResult, Error> {
     let limit = window.file_bytes();
-    let reach = last.get().saturating_add(limit);
-    search(window, SEGMENT_HEADER_BYTES as u64..limit, |head| {
-        let near = head.first_lsn > last && head.first_lsn.get() <= reach;
-        near.then(|| Binding::new(log, index, head.cookie))
-    })
-    .map_err(|error| window.read_error(error))
+    // The first LSN is above `last`, by no more than the file has bytes.
+    let is_near = |head: &[u8]| u64_at(head, 8).wrapping_sub(last.get() + 1) < limit;
+    let bound = |head: &FrameHeader| Some(Binding::new(log, index, head.cookie));
+    search(window, SEGMENT_HEADER_BYTES as u64..limit, is_near, bound)
+        .map_err(|error| window.read_error(error))
 }
 
 /// The result of a search for a frame.
@@ -333,14 +365,16 @@ pub(crate) enum SearchResult {
     },
 }
 
-/// The first intact frame in `range` for which `bound` returns a binding.
+/// The first intact frame in `range` whose header bytes pass `may_be`, and for which `bound` returns a binding.
 fn search(
     window: &mut Window,
     range: Range<u64>,
+    may_be: impl Fn(&[u8]) -> bool,
     bound: impl Fn(&FrameHeader) -> Option<Binding>,
 ) -> io::Result<SearchResult> {
-    let (limit, mut checked_bytes) = (range.end, 0);
-    for offset in range.step_by(FRAME_ALIGN as usize) {
+    let (mut from, limit, mut checked_bytes) = (range.start, range.end, 0);
+    while let Some(offset) = candidate(window, from..limit, &may_be)? {
+        from = offset + FRAME_ALIGN;
         let Some(header) = header_at(window, offset, limit)? else { continue };
         let Some(binding) = bound(&header) else { continue };
         if checked_bytes + header.frame_bytes() > limit.saturating_mul(SEARCH_FACTOR) {
@@ -352,4 +386,37 @@ fn search(
         }
     }
     Ok(SearchResult::Nothing)
+}
+
+/// The first aligned offset in `range` whose 32 bytes pass `may_be`. Every open searches up to two segments with it.
+fn candidate(
+    window: &mut Window,
+    range: Range<u64>,
+    may_be: impl Fn(&[u8]) -> bool,
+) -> io::Result<Option<u64>> {
+    const STEP: usize = FRAME_ALIGN as usize;
+    /// Offsets that are tested together, without a branch for each.
+    const GROUP: usize = 16;
+    const GROUP_BYTES: usize = (GROUP - 1) * STEP + FRAME_HEADER_BYTES;
+    let mut offset = range.start;
+    while offset + FRAME_HEADER_BYTES as u64 <= range.end {
+        if window.view(offset, FRAME_HEADER_BYTES)?.is_none() {
+            break;
+        }
+        let held = window.held_from(offset).expect("the window has just shown this offset");
+        let mut rest = &held[..(held.len() as u64).min(range.end - offset) as usize];
+        while let Some(group) = rest.first_chunk::<GROUP_BYTES>()
+            && !(0..GROUP).fold(false, |found, n| found | may_be(&group[n * STEP..]))
+        {
+            rest = &rest[GROUP * STEP..];
+            offset += (GROUP * STEP) as u64;
+        }
+        for head in rest.windows(FRAME_HEADER_BYTES).step_by(STEP) {
+            if may_be(head) {
+                return Ok(Some(offset));
+            }
+            offset += FRAME_ALIGN;
+        }
+    }
+    Ok(None)
 }

@@ -117,7 +117,7 @@ fn blank_file(io: &dyn Io, path: &Path, bytes: u64) -> io::Result<Arc<dyn IoFile
     // Check first: a failing attempt would briefly take the remaining space from others.
     io.check_room(path.parent().unwrap_or(path), bytes)?;
     let file = io.open(path, OpenMode::Create)?;
-    if let Err(e) = fill_zero(&*file, bytes) {
+    if let Err(e) = fill_zero(&*file, bytes, ZERO_PIECE_BYTES as u64) {
         drop(file);
         // The file is not part of the log: free its space.
         drop(io.remove(path));
@@ -132,13 +132,16 @@ pub(crate) fn fix_size(file: &dyn IoFile, bytes: u64) -> io::Result<()> {
 }
 
 /// Overwrites the whole file with zeros and syncs it: later syncs then change no metadata, which makes them up to ten
-/// times as fast as in a growing file.
-pub(crate) fn fill_zero(file: &dyn IoFile, bytes: u64) -> io::Result<()> {
+/// times as fast as in a growing file. Syncs after each `sync_bytes`, a multiple of 1 MiB.
+pub(crate) fn fill_zero(file: &dyn IoFile, bytes: u64, sync_bytes: u64) -> io::Result<()> {
     let zeros = vec![0; ZERO_PIECE_BYTES.min(bytes as usize)];
     for offset in (0..bytes).step_by(ZERO_PIECE_BYTES) {
         let piece = zeros.len().min((bytes - offset) as usize);
         file.write_all_at(&zeros[..piece], offset)?;
-        file.sync_data()?;
+        let end = offset + piece as u64;
+        if end == bytes || end.is_multiple_of(sync_bytes) {
+            file.sync_data()?;
+        }
     }
     Ok(())
 }

@@ -40,7 +40,7 @@ struct Owner {
 impl Wal {
     /// Opens the log in the options' directory, or makes it; recovers what is there without changing it.
     ///
-    /// Cost: reads the newest segment, and zero-fills a new one unless one is ready.
+    /// Cost: reads the newest segment and the prepared one after it once each, and zero-fills a new one of at most 4 MiB.
     ///
     /// # Errors
     /// [`Error::Locked`], [`Error::Corrupt`], [`Error::Missing`], [`Error::Foreign`], [`Error::Behind`], [`Error::Option`],

@@ -72,7 +72,7 @@ impl ReplayAhead {
         for _ in 0..BLOCKS_AHEAD {
             spent.send(Block::default()).expect("the receiver is still in scope");
         }
-        let reader = Reader { io, block: Block::default(), blocks, empty };
+        let reader = Reader { io, from, block: Block::default(), blocks, empty };
         let spans = spans.into_iter().skip_while(move |span| span.last_lsn < from);
         let reader = Builder::new()
             .name("wal-reader".to_owned())
@@ -173,6 +173,7 @@ struct Disconnected;
 /// The thread that reads.
 struct Reader {
     io: Arc<dyn Io>,
+    from: Lsn,
     /// The frames of the piece that the span's window holds.
     block: Block,
     blocks: SyncSender<ReaderMessage>,
@@ -193,7 +194,7 @@ impl Reader {
 
     /// Reads a span to its end, or to where it is damaged; what lies before the damage is handed over.
     fn read(&mut self, span: Span) -> Result<Result<(), Error>, Disconnected> {
-        let mut span = match SpanReader::open(&*self.io, Span { holds: None, ..span }) {
+        let mut span = match SpanReader::open(&*self.io, Span { holds: None, ..span }, self.from) {
             Ok(span) => span,
             Err(error) => return Ok(Err(error)),
         };

@@ -18,6 +18,7 @@ mod matrix;
 mod measured;
 #[cfg(feature = "mutants")]
 mod mutants;
+mod opening;
 mod oracle;
 mod panicking;
 mod reading_ahead;
