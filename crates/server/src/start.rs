@@ -1,6 +1,7 @@
 //! Starts a node: creates its components one after the other and connects them.
 //!
-//! Invariant: a start that fails leaves no thread behind. In the data directory only the generation may have changed.
+//! Invariant: a start that fails leaves no thread behind. In the data directory only the generation may have changed,
+//! unless it fails on the hint logs: they are read while the node already serves.
 
 mod differences;
 mod join;
@@ -22,7 +23,6 @@ use quorate_http::Frontend;
 use quorate_http::NodeEvent;
 use quorate_node::{AgreementStart, Shard, Topology};
 use quorate_store::disk::{self, Checkpoints, FirstTopology, OpenOptions, Opened, Reserve};
-use quorate_store::hints::{HintLogs, HintOptions};
 use quorate_store::{DiskError, Store};
 use quorate_wal::Io;
 use tracing::{info, warn};
@@ -30,7 +30,7 @@ use tracing::{info, warn};
 use crate::config::Config;
 use crate::config::address::is_hidden;
 use crate::disk::checkpoints::CheckpointThread;
-use crate::disk::hints::HintThread;
+use crate::disk::hints::{HintThread, HintsOpening};
 use crate::disk::topology;
 use crate::error::StartError;
 use crate::listen::admin::AdminCommands;
@@ -108,7 +108,6 @@ impl Replica {
         if starter.initial.is_none() {
             join::check_not_separate(config, agreement.topology())?;
         }
-        let hint_logs = starter.on_full_disk(|| starter.hint_logs())?;
         // Checked only now: if this node runs already, "data directory locked" explains more than "address in use".
         let BoundListeners { native, resp, http, admin } = listeners?;
         starter.warn_if_hidden(native);
@@ -130,10 +129,10 @@ impl Replica {
         if let Some(report) = report {
             seed::deliver(&state, report);
         }
-        let commands =
-            starter.start_threads(&mut replica, shards, opened.checkpoints, hint_logs, listeners)?;
+        let (commands, hints) = starter.start_threads(&mut replica, shards, opened.checkpoints, listeners)?;
         replica.serve_http(http, admin, commands)?;
         linking::wait(&state, clients)?;
+        hints.wait()?;
         Ok(replica)
     }
 
@@ -231,15 +230,6 @@ impl Starter<'_> {
         }
     }
 
-    fn hint_logs(&self) -> Result<HintLogs, DiskError> {
-        let hints = &self.config.hints;
-        let options = HintOptions {
-            segment_bytes: hints.hint_segment_bytes.0,
-            bytes_per_target_max: hints.hints_bytes_per_target_max.0,
-        };
-        HintLogs::open(Arc::clone(self.io), &self.setup.data_dir, options)
-    }
-
     /// Such a node starts, but the others never reach it.
     fn warn_if_hidden(&self, local_addr: SocketAddr) {
         let addr = &self.setup.addr;
@@ -297,13 +287,13 @@ impl Starter<'_> {
         replica: &mut Replica,
         shards: Vec<Shard>,
         checkpoints: Checkpoints,
-        hint_logs: HintLogs,
         listeners: ListenerSetup,
-    ) -> Result<AdminCommands, StartError> {
+    ) -> Result<(AdminCommands, HintsOpening), StartError> {
         let Replica { state, threads, addr, .. } = replica;
         // The shards own the queues: when the last shard ends, so do these two threads.
-        let (hint_thread, hints) = HintThread::new(Arc::clone(state), hint_logs);
-        threads.others.push(("the hint thread", state.spawn("hints", move || hint_thread.run())?));
+        let (thread, hints, opening) =
+            HintThread::start(state, self.io, &self.setup.data_dir, &self.reserve)?;
+        threads.others.push(("the hint thread", thread));
         let (topology, states) = mpsc::channel();
         let (node, io, dir) = (Arc::clone(state), Arc::clone(self.io), self.setup.data_dir.clone());
         let save = move || topology::save_all(&node, &*io, &dir, &states);
@@ -320,7 +310,7 @@ impl Starter<'_> {
         }
         let thread = CheckpointThread::start(Arc::clone(state), checkpoints)?;
         let checkpoints = threads.checkpoints.insert(thread).requests.clone();
-        Ok(AdminCommands { state: Arc::clone(state), checkpoints })
+        Ok((AdminCommands { state: Arc::clone(state), checkpoints }, opening))
     }
 }
 

@@ -5,6 +5,7 @@ mod cluster;
 mod disk_fault;
 mod disk_full;
 mod events;
+mod hint_logs;
 mod http;
 mod log_failure;
 mod metrics;

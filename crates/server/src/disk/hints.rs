@@ -5,21 +5,31 @@
 //! - every `Append` and `ReadPage` gets a result, also if the disk fails;
 //! - every shard gets every change of a target's backlog.
 //!
+//! It first reads the logs, while the node already serves. Commands wait until then, and the shards know of no backlog.
+//!
 //! The queue is bounded by the shards: each has at most `hints_pending_max` appends and one page for each target in it.
 
 use std::collections::{BTreeMap, BTreeSet};
+use std::path::Path;
 use std::sync::Arc;
 use std::sync::mpsc;
+use std::thread::JoinHandle;
 
 use quorate_http::NodeEvent;
 use quorate_node::{Event, HintBacklog, HintCommand};
-use quorate_store::hints::{HintLogs, HintStatus};
+use quorate_store::disk::Reserve;
+use quorate_store::hints::{HintLogs, HintOptions, HintStatus};
 use quorate_store::{DiskError, Hint, HintNumber};
 use quorate_types::NodeId;
+use quorate_wal::Io;
 use tracing::{error, warn};
 
+use crate::error::StartError;
 use crate::inbox::message::ShardMessage;
 use crate::state::NodeState;
+
+/// More than one, because the running node may refill the reserve between its removal and the retry.
+const FULL_DISK_RETRIES: usize = 3;
 
 /// Sends commands to the thread, which ends when the last of these is dropped.
 pub(crate) type HintQueue = mpsc::Sender<Commands>;
@@ -29,6 +39,17 @@ pub(crate) type HintQueue = mpsc::Sender<Commands>;
 pub(crate) struct Commands {
     pub(crate) shard: usize,
     pub(crate) commands: Vec<HintCommand>,
+}
+
+/// The result of opening the logs, when the thread has it.
+pub(crate) struct HintsOpening(mpsc::Receiver<Result<(), DiskError>>);
+
+impl HintsOpening {
+    /// Blocks until the logs are read and their backlogs are sent to the shards.
+    pub(crate) fn wait(self) -> Result<(), StartError> {
+        let panicked = |_| StartError::Thread(std::io::ErrorKind::BrokenPipe.into());
+        Ok(self.0.recv().map_err(panicked)??)
+    }
 }
 
 /// The state of the thread.
@@ -67,16 +88,36 @@ struct Appends {
 }
 
 impl HintThread {
-    pub(crate) fn new(state: Arc<NodeState>, logs: HintLogs) -> (HintThread, HintQueue) {
-        let (sender, batches) = mpsc::channel();
+    /// Starts the thread, which opens the logs in `data_dir`. If that fails it ends, and the node must end too.
+    pub(crate) fn start(
+        state: &Arc<NodeState>,
+        io: &Arc<dyn Io>,
+        data_dir: &Path,
+        reserve: &Arc<Reserve>,
+    ) -> Result<(JoinHandle<()>, HintQueue, HintsOpening), StartError> {
+        let ((queue, batches), (report, opened)) = (mpsc::channel(), mpsc::channel());
+        let (node, io, dir, reserve) =
+            (Arc::clone(state), Arc::clone(io), data_dir.to_owned(), Arc::clone(reserve));
+        let run = move || match open(&node, &io, &dir, &reserve) {
+            Ok(logs) => {
+                let mut thread = HintThread::new(node, logs, batches);
+                thread.report_found();
+                drop(report.send(Ok(())));
+                thread.run();
+            }
+            Err(failure) => drop(report.send(Err(failure))),
+        };
+        Ok((state.spawn("hints", run)?, queue, HintsOpening(opened)))
+    }
+
+    fn new(state: Arc<NodeState>, logs: HintLogs, batches: mpsc::Receiver<Commands>) -> HintThread {
         let (changed, pages, full, published) =
             (BTreeMap::new(), Vec::new(), BTreeSet::new(), BTreeMap::new());
-        (HintThread { state, logs, batches, changed, pages, full, published }, sender)
+        HintThread { state, logs, batches, changed, pages, full, published }
     }
 
     /// Runs until every shard has dropped its queue. If the node is killed, the logs are not flushed.
-    pub(crate) fn run(mut self) {
-        self.report_found();
+    fn run(mut self) {
         while let Ok(first) = self.batches.recv() {
             if !self.state.run_state.may_run() && self.state.is_killed() {
                 return;
@@ -220,6 +261,26 @@ impl HintThread {
     fn notify(&self, shard: usize, event: Event) {
         self.state.inboxes[shard].push(ShardMessage::Event(Box::new(event)));
     }
+}
+
+/// Opens the logs, on a full disk with the space of the reserve.
+fn open(state: &NodeState, io: &Arc<dyn Io>, dir: &Path, reserve: &Reserve) -> Result<HintLogs, DiskError> {
+    let hints = &state.info.config.hints;
+    let options = HintOptions {
+        segment_bytes: hints.hint_segment_bytes.0,
+        bytes_per_target_max: hints.hints_bytes_per_target_max.0,
+    };
+    let open = || HintLogs::open(Arc::clone(io), dir, options);
+    for _ in 0..FULL_DISK_RETRIES {
+        match open() {
+            Err(failure) if failure.is_disk_full() => {
+                warn!(%failure, "disk full: opening the hint logs with the reserved disk space");
+                reserve.spend();
+            }
+            opened => return opened,
+        }
+    }
+    open()
 }
 
 fn backlog(status: &HintStatus) -> HintBacklog {

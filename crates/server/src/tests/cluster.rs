@@ -83,6 +83,11 @@ impl Cluster {
         self.addr(node).replace(":7381", ":7382").parse().unwrap()
     }
 
+    /// The data directory of `node`.
+    pub(super) fn data_dir(&self, node: &str) -> std::path::PathBuf {
+        self.dir.path().join("data").join(node)
+    }
+
     /// The configuration.
     pub(super) fn config(&self) -> Config {
         let mut text = format!(

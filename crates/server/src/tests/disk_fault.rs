@@ -21,6 +21,8 @@ struct Faults {
     broken: AtomicBool,
     space: DiskSpace,
     held: Mutex<bool>,
+    /// Only opening a file of a hint log waits while the disk is held.
+    holds_only_hints: AtomicBool,
     release: Condvar,
     lock_refusals: AtomicUsize,
 }
@@ -52,6 +54,12 @@ impl DiskSpace {
 impl Faults {
     /// Waits while the disk is held.
     fn wait(&self) {
+        if !self.holds_only_hints.load(Ordering::SeqCst) {
+            self.wait_for_release();
+        }
+    }
+
+    fn wait_for_release(&self) {
         drop(self.release.wait_while(self.held.lock().unwrap(), |held| *held).unwrap());
     }
 }
@@ -63,6 +71,11 @@ impl Faulty {
 
     pub(super) fn hold(&self) {
         *self.faults.held.lock().unwrap() = true;
+    }
+
+    pub(super) fn hold_hints(&self) {
+        self.faults.holds_only_hints.store(true, Ordering::SeqCst);
+        self.hold();
     }
 
     pub(super) fn release(&self) {
@@ -97,6 +110,9 @@ impl Faulty {
 impl Io for Faulty {
     fn open(&self, path: &Path, mode: OpenMode) -> io::Result<Arc<dyn IoFile>> {
         self.faults.wait();
+        if path.iter().any(|name| name == "hints") {
+            self.faults.wait_for_release();
+        }
         if mode == OpenMode::Create {
             self.faults.space.free(self.len_of(path));
         }
