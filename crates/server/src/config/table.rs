@@ -337,8 +337,8 @@ section! {
         sync: SyncPolicy = SyncPolicy::Always;
         /// Time between two syncs under sync = "interval".
         sync_interval: Duration = millis(10), millis(1) => secs(60);
-        /// Size of a segment. A record has at most half of it.
-        segment_bytes: ByteSize = mib(64), mib(1) => ByteSize(1 << 30);
+        /// Size of a segment. A record has at most half of it. A start reads two segments.
+        segment_bytes: ByteSize = mib(20), mib(1) => ByteSize(1 << 30);
         /// Size of the log that triggers a checkpoint.
         wal_bytes_max: ByteSize = ByteSize(1 << 30), mib(4) => ByteSize(1 << 40);
         /// If recent syncs took less, an idle shard syncs few records in its own thread instead of the flusher thread.

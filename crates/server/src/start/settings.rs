@@ -81,8 +81,16 @@ pub(crate) fn wal(config: &Config, dir: PathBuf) -> wal::Options {
     };
     wal::Options::new(dir)
         .segment_bytes(config.wal.segment_bytes.0)
+        .spare_segments_max(spare_segments_max(config.wal.segment_bytes.0))
         .record_bytes_max(record_bytes_max as u64)
         .sync(policy)
+}
+
+/// Spares of 256 MiB, so that a busy log reuses files between checkpoints instead of zeroing new ones. Small segments are
+/// chosen for small disks, and get few.
+fn spare_segments_max(segment_bytes: u64) -> usize {
+    let wanted = if segment_bytes < 16 << 20 { 0 } else { (256 << 20) / segment_bytes };
+    wal::SPARE_SEGMENTS_MAX.max(wanted as usize)
 }
 
 pub(crate) fn transport(config: &Config) -> Arc<dyn Transport> {
