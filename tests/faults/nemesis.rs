@@ -111,11 +111,23 @@ impl Nemesis {
         1 + self.chance.below(self.cluster.nodes() as u64) as usize
     }
 
-    /// Records that something happened to replica `k`.
+    /// Records that something happened to replica `k`, and returns when that has its time in the history.
     pub fn happened(&mut self, k: usize, what: NodeEventKind) {
-        // A load that has ended is noticed at the end of the round.
-        let _ = self.load.stdin.as_mut().map(|stdin| writeln!(stdin, "n{k} {}", what.name()));
+        self.send_line(&format!("n{k} {}\n", what.name()));
+        // The load reads this line only after it has recorded the first.
+        self.send_line("\n");
         self.count(what.name());
+    }
+
+    /// Waits until the load has read `line`. A load that has ended is noticed at the end of the round.
+    fn send_line(&mut self, line: &str) {
+        let Some(mut stdin) = self.load.stdin.take() else { return };
+        let _ = stdin.write_all(line.as_bytes());
+        poll(|| {
+            rustix::io::ioctl_fionread(&stdin).is_ok_and(|unread| unread == 0)
+                || !matches!(self.load.try_wait(), Ok(None))
+        });
+        self.load.stdin = Some(stdin);
     }
 
     /// Counts a fault that is not a node event.

@@ -57,12 +57,10 @@ impl Stamps {
     pub(super) fn check_restarts(self, findings: &mut Findings, history: &History) {
         for (node, mut stamps) in self.0 {
             stamps.sort_by_key(|stamp| stamp.answered);
-            let events = history.observed().nodes.iter();
-            for event in events.filter(|event| event.node == node && event.what == NodeEventKind::Start) {
-                let start = Mono(event.at_ns);
-                let before = stamps.iter().take_while(|stamp| stamp.answered < start);
+            for restart in restarts(history, node) {
+                let before = stamps.iter().take_while(|stamp| stamp.answered < restart);
                 let Some(newest) = before.max_by_key(|stamp| stamp.version) else { continue };
-                let is_behind = |stamp: &&Stamp| stamp.begun > start && stamp.version <= newest.version;
+                let is_behind = |stamp: &&Stamp| stamp.begun > restart && stamp.version <= newest.version;
                 if let Some(Stamp { version, op, .. }) = stamps.iter().find(is_behind) {
                     findings.violation(None, &[newest.op, *op], || {
                         let newest = newest.version;
@@ -74,6 +72,20 @@ impl Stamps {
             }
         }
     }
+}
+
+/// A moment between each two runs of `node`: when the first ended, if that is known. A start is recorded once the node
+/// serves, and by then its shards may have answered in any order.
+fn restarts(history: &History, node: NodeId) -> Vec<Mono> {
+    let (mut ended, mut restarts) = (None, Vec::new());
+    for event in history.observed().nodes.iter().filter(|event| event.node == node) {
+        if event.what == NodeEventKind::Start {
+            restarts.push(Mono(ended.take().unwrap_or(event.at_ns)));
+        } else if event.what.loses_requests() {
+            ended = Some(event.at_ns);
+        }
+    }
+    restarts
 }
 
 fn check_key(findings: &mut Findings, register: &Register<'_>, stamps: &[Stamp]) {

@@ -314,6 +314,19 @@ fn a_read_that_touches_the_write_is_concurrent_with_it() {
 }
 
 #[test]
+fn versions_are_compared_over_a_crash_but_not_over_the_late_record_of_a_start() {
+    let event =
+        |at, what| format!("{{\"node\":{{\"at_ns\":{at},\"node\":\"00000001\",\"what\":\"{what}\"}}}}");
+    let larger =
+        put(1, "QUORUM", (20, 30)).map(|line| line.replace("\"k\"", "\"other\"").replace("1.0@", "3.0@"));
+    let smaller = put(2, "QUORUM", (50, 60));
+    let after_both = [&[event(10, "crash")][..], &larger, &[event(40, "start")], &smaller];
+    assert_eq!(verdict(&check_lines(3, &after_both.concat()).1, Invariant::Stamps).ruling, Ruling::Holds);
+    let between = [&larger[..], &[event(40, "crash")], &smaller, &[event(70, "start")]];
+    assert_eq!(verdict(&check_lines(3, &between.concat()).1, Invariant::Stamps).ruling, Ruling::Violated);
+}
+
+#[test]
 fn a_violation_comes_with_the_table_of_its_key_the_seed_the_plan_and_the_command() {
     let lines =
         [put(1, "QUORUM", (10_000_000, 20_000_000)), get_nothing(2, "QUORUM", (21_000_000, 30_000_000))];
