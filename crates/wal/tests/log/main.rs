@@ -10,6 +10,7 @@ mod files;
 mod golden;
 mod hooks;
 mod inspection;
+mod links;
 #[cfg(feature = "mmap")]
 mod mapped;
 mod matrix;
@@ -17,6 +18,7 @@ mod matrix;
 mod measured;
 #[cfg(feature = "mutants")]
 mod mutants;
+mod opening;
 mod oracle;
 mod panicking;
 mod reading_ahead;
