@@ -91,7 +91,9 @@ fn after_admin(reply: &AdminReply) -> Decision {
 fn after_refusal(refusal: &Refusal) -> Decision {
     let failure = Failure::Refused(refusal.clone());
     match refusal {
-        full if full.is_disk_full() => Decision::Retry(RetryMode::OtherNode, failure),
+        full if full.is_disk_full() || full.is_memory_full() => {
+            Decision::Retry(RetryMode::OtherNode, failure)
+        }
         Refusal::Overloaded { .. } | Refusal::NewestUnknown { .. } => {
             Decision::Retry(RetryMode::AfterPause, failure)
         }

@@ -160,6 +160,9 @@ fn refused(refusal: &Refusal) -> Problem {
         full if full.is_disk_full() => {
             Problem::failed(StatusCode::INSUFFICIENT_STORAGE, "disk-full", detail.clone()).retry_soon()
         }
+        full if full.is_memory_full() => {
+            Problem::failed(StatusCode::INSUFFICIENT_STORAGE, "memory-full", detail.clone())
+        }
         Refusal::Overloaded { limit } => {
             Problem::failed(StatusCode::TOO_MANY_REQUESTS, "overloaded", detail.clone())
                 .with("limit", limit.clone())

@@ -63,6 +63,7 @@ fn unavailable(what: &str, required: u8, alive: u8) -> String {
 fn refused(refusal: &Refusal) -> String {
     match refusal {
         full if full.is_disk_full() => format!("MISCONF {full}: nothing was written"),
+        full if full.is_memory_full() => format!("OOM {full}: nothing was written"),
         behind if *behind == Refusal::behind_session() => format!("READTIMEOUT {behind}"),
         many if many.is_too_many_siblings() => {
             format!("ERR {many}. KV.GET key META returns the context, KV.PUT takes it as CONTEXT")

@@ -103,12 +103,14 @@ pub struct Config {
     pub(crate) join: table::JoinConfig,
     pub(crate) gossip: table::GossipConfig,
     /// One for each of `keyspaces`.
-    quorums: Vec<table::QuorumConfig>,
+    options: Vec<table::KeyspaceOptions>,
     /// Whether flags describe a node that is not in the file.
     has_unlisted_node: bool,
     pub(crate) may_bootstrap: bool,
     faults: table::FaultsConfig,
     stop: table::StopConfig,
+    memory: table::MemoryConfig,
+    scrub: table::ScrubConfig,
     file: Option<PathBuf>,
     origins: BTreeMap<String, Origin>,
 }
@@ -213,6 +215,22 @@ impl Config {
         self.stop.stop_delay
     }
 
+    /// `limits.memory_bytes_max`; 0: by the machine.
+    pub fn memory_bytes_max(&self) -> u64 {
+        self.memory.memory_bytes_max.0
+    }
+
+    /// `checkpoint.scrub_interval`: within which every run is read again.
+    pub fn scrub_interval(&self) -> Duration {
+        self.scrub.scrub_interval
+    }
+
+    /// Whether the values of a keyspace are compressed on disk.
+    pub fn is_compressed(&self, keyspace: &str) -> bool {
+        let mut all = self.keyspaces.iter().zip(&self.options);
+        !all.any(|(one, options)| one.name == keyspace && options.compression == table::Compression::None)
+    }
+
     /// Where a listener binds that others reach at `addr`.
     pub(crate) fn listen_addr(&self, addr: &str) -> String {
         match (Host::of(&self.server.listen_host), Address::of(addr)) {
@@ -262,7 +280,7 @@ impl Config {
         let mut tables: Vec<_> = self.singles().map(|table| (table.name().to_owned(), table)).collect();
         let nodes = self.nodes.iter().map(|node| (format!("node.{}", node.id), node as _));
         let keyspaces = self.keyspaces.iter().enumerate().flat_map(|(index, one)| {
-            let parts = [Some(one as &dyn AnySection), self.quorums.get(index).map(|quorum| quorum as _)];
+            let parts = [Some(one as &dyn AnySection), self.options.get(index).map(|options| options as _)];
             parts.into_iter().flatten().map(|part| (format!("keyspace.{}", one.name), part))
         });
         let at = tables.iter().take_while(|(name, _)| name == ClusterConfig::NAME).count();
@@ -277,7 +295,7 @@ impl Config {
             self.nodes.len() - 1
         } else {
             self.keyspaces.push(KeyspaceConfig::default());
-            self.quorums.push(table::QuorumConfig::default());
+            self.options.push(table::KeyspaceOptions::default());
             self.keyspaces.len() - 1
         }
     }
@@ -288,7 +306,7 @@ impl Config {
         } else {
             part_with(
                 key,
-                [self.keyspaces.get_mut(index)? as &mut dyn AnySection, self.quorums.get_mut(index)?],
+                [self.keyspaces.get_mut(index)? as &mut dyn AnySection, self.options.get_mut(index)?],
             )
         }
     }
@@ -309,10 +327,10 @@ macro_rules! singles {
         impl Config {
             fn empty(file: Option<&Path>) -> Config {
                 let (file, origins) = (file.map(Path::to_owned), BTreeMap::new());
-                let (nodes, keyspaces, quorums, has_unlisted_node, may_bootstrap) = Default::default();
+                let (nodes, keyspaces, options, has_unlisted_node, may_bootstrap) = Default::default();
                 Config {
                     $($field: Default::default(),)*
-                    nodes, keyspaces, quorums, has_unlisted_node, may_bootstrap, file, origins,
+                    nodes, keyspaces, options, has_unlisted_node, may_bootstrap, file, origins,
                 }
             }
 
@@ -328,8 +346,8 @@ macro_rules! singles {
     };
 }
 singles!(
-    cluster, join, server, stop, limits, resp, http, admin, faults, reads, liveness, gossip, clock, wal,
-    checkpoint, hints, repair, log
+    cluster, join, server, stop, limits, memory, resp, http, admin, faults, reads, liveness, gossip, clock,
+    wal, checkpoint, scrub, hints, repair, log
 );
 
 /// The struct of a section that has `key`, or else the most similar key.

@@ -2,4 +2,6 @@
 
 pub(crate) mod checkpoints;
 pub(crate) mod hints;
+mod merges;
+pub(crate) mod readers;
 pub(crate) mod topology;

@@ -12,7 +12,6 @@ use std::sync::{Mutex, MutexGuard, PoisonError};
 
 use tokio::sync::Notify;
 
-pub(crate) mod checkpoint_slice;
 pub(crate) mod connection_id;
 pub(crate) mod latency;
 pub(crate) mod message;

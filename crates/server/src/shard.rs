@@ -10,7 +10,6 @@
 //! | `checkpoint_walk` | the shard's part of a checkpoint |
 
 pub(crate) mod admission;
-pub(crate) mod checkpoint_walk;
 pub(crate) mod connections;
 pub(crate) mod cross_shard;
 pub(crate) mod event_loop;
@@ -21,4 +20,5 @@ pub(crate) mod peer_links;
 mod reader;
 pub(crate) mod redis;
 pub(crate) mod slow_log;
+pub(crate) mod storage;
 mod trace_log;

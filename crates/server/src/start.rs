@@ -22,7 +22,9 @@ use std::sync::mpsc;
 use quorate_http::Frontend;
 use quorate_http::NodeEvent;
 use quorate_node::{AgreementStart, Shard, Topology};
-use quorate_store::disk::{self, Checkpoints, FirstTopology, OpenOptions, Opened, Reserve};
+use quorate_store::disk::{
+    self, Catalog, Checkpoints, FirstTopology, Manifest, OpenOptions, Opened, Reserve,
+};
 use quorate_store::{DiskError, Store};
 use quorate_wal::Io;
 use tracing::{info, warn};
@@ -31,6 +33,7 @@ use crate::config::Config;
 use crate::config::address::is_hidden;
 use crate::disk::checkpoints::CheckpointThread;
 use crate::disk::hints::{HintThread, HintsOpening};
+use crate::disk::readers::Readers;
 use crate::disk::topology;
 use crate::error::StartError;
 use crate::listen::admin::AdminCommands;
@@ -39,6 +42,7 @@ use crate::listen::faults::NodeFaults;
 use crate::listen::http::HttpThread;
 use crate::listen::http_node::HttpNode;
 use crate::listen::recovering::Recovering;
+use crate::shard::storage::StoreDriver;
 use crate::start::join::Membership;
 use crate::start::replica::{Replica, StartOptions, Threads};
 use crate::start::retry::StartRetry;
@@ -48,6 +52,9 @@ use crate::state::clock::wall_ms;
 use crate::state::disk_space::DiskSpace;
 use crate::state::node_info::NodeInfo;
 use crate::state::{NodeIdentity, NodeState};
+
+/// The records and the bytes of runs up to which a node loads them before it serves, in some milliseconds.
+const LOADED_AT_ONCE: (u64, u64) = (50_000, 8 << 20);
 
 /// Listeners that are bound before the data is recovered: an address that is in use is found early, and clients that connect
 /// meanwhile get a reply.
@@ -182,15 +189,29 @@ impl Starter<'_> {
             None => FirstTopology { in_empty: Vec::new(), beside_data: Vec::new() },
         };
         let open = || {
-            disk::open_with_topology(
+            disk::open_lazily(
                 Arc::clone(io),
                 &setup.data_dir,
                 options.clone(),
-                first.clone(),
+                Some(first.clone()),
                 wall_ms(),
             )
         };
-        let opened = self.on_full_disk(open)?;
+        let has_image = Manifest::read(&***io, &setup.data_dir).is_ok_and(|found| found.is_some())
+            && Catalog::read(&***io, &setup.data_dir).is_ok_and(|found| found.is_none());
+        let mut opened = self.on_full_disk(open)?;
+        if has_image {
+            warn!(
+                node = setup.name,
+                "the data directory was converted to runs (manifest version 2), which older releases refuse: the only way \
+                 back is a copy from before this start, or an empty directory"
+            );
+        }
+        opened.checkpoints.set_options(settings::runs(config));
+        let catalog = opened.checkpoints.catalog();
+        if catalog.records() <= LOADED_AT_ONCE.0 && catalog.bytes() <= LOADED_AT_ONCE.1 {
+            opened.stores.iter_mut().try_for_each(Store::finish_fetches)?;
+        }
         let report = &opened.report;
         info!(
             node = setup.name,
@@ -298,18 +319,27 @@ impl Starter<'_> {
         let (node, io, dir) = (Arc::clone(state), Arc::clone(self.io), self.setup.data_dir.clone());
         let save = move || topology::save_all(&node, &*io, &dir, &states);
         threads.others.push(("the topology thread", state.spawn("topology", save)?));
+        let checkpoints =
+            threads.checkpoints.insert(CheckpointThread::start(state, checkpoints)?).requests.clone();
+        let driver =
+            StoreDriver::new(Readers::start(state, &mut threads.others)?, checkpoints.clone(), state);
         let mut listeners = Some(listeners);
         for (index, shard) in shards.into_iter().enumerate() {
             let (hints, topology, listeners) = (hints.clone(), topology.clone(), listeners.take());
-            let thread = ShardThread { index, state: Arc::clone(state), shard, hints, topology };
+            let thread = ShardThread {
+                index,
+                state: Arc::clone(state),
+                shard,
+                hints,
+                topology,
+                store_driver: driver.clone(),
+            };
             let (report, started) = mpsc::channel();
             let run = move || thread.run(listeners, &report);
             threads.others.push(("a shard", state.spawn(&format!("shard-{index}"), run)?));
             let panicked = |_| StartError::Thread(std::io::ErrorKind::BrokenPipe.into());
             *addr = started.recv().map_err(panicked)??.unwrap_or(*addr);
         }
-        let thread = CheckpointThread::start(Arc::clone(state), checkpoints)?;
-        let checkpoints = threads.checkpoints.insert(thread).requests.clone();
         Ok((AdminCommands { state: Arc::clone(state), checkpoints }, opening))
     }
 }

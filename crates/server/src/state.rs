@@ -12,6 +12,7 @@ mod gossip_watch;
 pub(crate) mod heartbeats;
 pub(crate) mod limits;
 pub(crate) mod log_limiter;
+mod memory_budget;
 pub(crate) mod node_info;
 pub(crate) mod partial_commands;
 pub(crate) mod peer_health;
@@ -19,6 +20,7 @@ pub(crate) mod redis_clients;
 pub(crate) mod ring_view;
 pub(crate) mod run_state;
 pub(crate) mod span_ids;
+pub(crate) mod storage;
 pub(crate) mod thread;
 pub(crate) mod topology_log;
 
@@ -54,6 +56,7 @@ use peer_health::{PeerHealth, PeerTransition};
 use redis_clients::RedisClients;
 use run_state::RunState;
 use span_ids::SpanIds;
+use storage::Storage;
 
 /// The names and numbers of a node.
 #[derive(Clone, Debug)]
@@ -74,6 +77,7 @@ pub(crate) struct NodeState {
     pub(crate) counters: Arc<Counters>,
     pub(crate) inboxes: Vec<Arc<Inbox>>,
     pub(crate) info: NodeInfo,
+    pub(crate) storage: Storage,
     pub(crate) peer_health: PeerHealth,
     pub(crate) first_dials: FirstDials,
     pub(crate) events: Events,
@@ -91,7 +95,6 @@ pub(crate) struct NodeState {
     /// Whether the topology of a peer was refused since the start.
     pub(crate) has_refused_topology: AtomicBool,
     gossip: watch::Sender<GossipWatch>,
-    appends: AtomicU64,
     statuses: StatusQueue,
     scrapes: Arc<Semaphore>,
     connections: AtomicU64,
@@ -122,6 +125,7 @@ impl NodeState {
             batches_max: info.config.limits.shard_queue_max,
         };
         let state = NodeState {
+            storage: Storage::new(&info.config, info.wal.clone(), shards),
             peer_health: PeerHealth::new(shards),
             first_dials: FirstDials::new(shards * peers_count),
             events: Events::new(identity.generation.0, info.config.http.events_kept_max),
@@ -143,7 +147,6 @@ impl NodeState {
             names: watch::Sender::new(Arc::new(Names::of_topology(active.topology.view()))),
             has_refused_topology: AtomicBool::new(false),
             gossip: watch::Sender::default(),
-            appends: AtomicU64::new(0),
             statuses: StatusQueue::default(),
             scrapes: Arc::new(Semaphore::new(SCRAPES_MAX)),
             connections: AtomicU64::new(0),
@@ -175,16 +178,6 @@ impl NodeState {
             self.names.send_replace(Arc::new(Names::of_topology(active.topology.view())));
             self.events.publish(&NodeEvent::of_topology(active.topology.view()));
         }
-    }
-
-    /// Counts records appended to the log.
-    pub(crate) fn appended(&self, records: usize) {
-        self.appends.fetch_add(records as u64, Ordering::Relaxed);
-    }
-
-    /// Records appended to the log since the start.
-    pub(crate) fn appends(&self) -> u64 {
-        self.appends.load(Ordering::Relaxed)
     }
 
     fn send_to_all(&self, message: impl Fn() -> ShardMessage) {

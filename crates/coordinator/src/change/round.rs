@@ -430,4 +430,6 @@ fn is_temporary(why: &Refusal) -> bool {
     use Refusal::{CatchingUp, Overloaded, Promised, RingMismatch, Unreachable};
     matches!(why, Promised { .. } | RingMismatch { .. } | CatchingUp | Unreachable | Overloaded { .. })
         && !why.is_disk_full()
+        && !why.is_memory_full()
+        && *why != Refusal::value_unreadable()
 }

@@ -316,7 +316,7 @@ impl WriteTask {
             // A hint would not help: it has something newer. It may have applied one part of the record, value or expiry.
             self.newest_ms = self.newest_ms.max(Some(newest_ms));
             self.doubtful = true;
-        } else if !reason.is_too_late() {
+        } else if !is_final(&reason) {
             self.missed.insert(member);
             mutant!(NoHintForRefused => self.missed.remove(member));
         }
@@ -363,10 +363,10 @@ impl WriteTask {
             return;
         }
         mutant!(WriteOneShort if self.tracker.count() + 1 == self.tracker.quorum.required => self.miscount(&WriteResult::Acked));
-        // If all replicas refuse it as too late it exists nowhere, so the last answer decides.
-        let may_be_too_late =
-            !self.tracker.waiting.is_empty() && self.is_too_late_for(self.tracker.refusals.len());
-        if !self.tracker.is_met() && (self.tracker.can_be_met() || may_be_too_late) {
+        // If all replicas refuse it for good it exists nowhere, so the last answer decides.
+        let may_be_refused =
+            !self.tracker.waiting.is_empty() && self.is_refused_by(self.tracker.refusals.len());
+        if !self.tracker.is_met() && (self.tracker.can_be_met() || may_be_refused) {
             return;
         }
         self.phase = Phase::Answered;
@@ -403,13 +403,13 @@ impl WriteTask {
         ResponseBody::SiblingWritten { outcome, context: Box::new(context) }
     }
 
-    /// Whether exactly this many replicas answered, all with `too late`, the only time that it was sent.
-    fn is_too_late_for(&self, replicas: usize) -> bool {
+    /// Whether exactly this many replicas answered, all with a [final](is_final) refusal, the only time that it was sent.
+    fn is_refused_by(&self, replicas: usize) -> bool {
         replicas > 0
             && !self.is_resent
             && self.tracker.refusals.len() == replicas
             && self.tracker.answered.is_empty()
-            && self.tracker.refusals.iter().all(|(_, reason)| reason.is_too_late())
+            && self.tracker.refusals.iter().all(|(_, reason)| is_final(reason))
     }
 
     fn outcome(&self) -> WriteOutcome {
@@ -419,11 +419,16 @@ impl WriteTask {
             return WriteOutcome::Written { version, expires_at_ms, acked, required };
         }
         let replicas = self.tracker.quorum.replicas.all().len();
-        let nowhere = self.is_too_late_for(usize::from(replicas))
+        let nowhere = self.is_refused_by(usize::from(replicas))
             || (self.tracker.waiting.is_empty() && !self.may_exist());
         match self.tracker.refusals.first().filter(|_| nowhere) {
             Some((_, reason)) => WriteOutcome::Rejected { reason: reason.clone().for_older() },
             None => WriteOutcome::Indeterminate { acked, required, version: Some(version), expires_at_ms },
         }
     }
+}
+
+/// Whether a hint would be refused too, and would hold up those behind it. A replica that has room again gets the key by repair.
+fn is_final(refusal: &Refusal) -> bool {
+    refusal.is_too_late() || refusal.is_memory_full()
 }

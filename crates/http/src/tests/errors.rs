@@ -25,6 +25,7 @@ async fn every_outcome_has_its_status_and_the_state_of_the_data() {
         (rejected(Refusal::LevelUnmeetable { required: 4, n: 3 }), 400, "level-unmeetable", "rejected"),
         (rejected(Refusal::LogFailed), 503, "log-failed", "failed"),
         (rejected(Refusal::disk_full()), 507, "disk-full", "failed"),
+        (rejected(Refusal::memory_full()), 507, "memory-full", "failed"),
         (rejected(Refusal::ClockSkew { ahead_ms: 9, skew_max_ms: 5 }), 503, "clock-skew", "failed"),
         (
             ResponseBody::Refused(Refusal::Overloaded { limit: "requests_max".into() }),

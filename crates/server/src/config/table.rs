@@ -64,6 +64,17 @@ word_setting! {
 }
 
 word_setting! {
+    /// How the blocks of runs are compressed.
+    pub enum Compression {
+        /// With LZ4, where that saves an eighth.
+        Lz4 = "lz4",
+        /// Not at all.
+        None = "none",
+    }
+    "\"lz4\" or \"none\""
+}
+
+word_setting! {
     /// How log lines are written.
     pub enum LogFormat {
         /// Plain text.
@@ -146,14 +157,16 @@ section! {
 }
 
 section! {
-    /// The kind of quorum and of conflict resolution; a part of `[[keyspace]]`.
-    pub struct QuorumConfig = "keyspace" {
+    /// The kind of quorum, conflict resolution and compression; a part of `[[keyspace]]`.
+    pub struct KeyspaceOptions = "keyspace" {
         /// Whether other nodes stand in for replicas that are down. More writes succeed, but a read may miss an acknowledged one
         /// until it is handed over. Never at ALL and LINEARIZABLE.
         sloppy: bool = false;
         /// What becomes of concurrent writes of a key: the newest wins, or all are kept until a client resolves them. Fixed when
         /// the keyspace is created. Siblings exclude LINEARIZABLE, conditional writes and increments.
         conflict: ConflictPolicy = ConflictPolicy::Lww;
+        /// How this node compresses its values on disk, from its next start on. Blocks that would not shrink stay as they are.
+        compression: Compression = Compression::Lz4;
     }
 }
 
@@ -200,6 +213,15 @@ section! {
         connections_max: usize = 4_096, 1 => 1_000_000;
         /// Batches in the queue of one shard from the others.
         shard_queue_max: usize = 1_024, 1 => 1_048_576;
+    }
+}
+
+section! {
+    /// The memory of a node; a part of `[limits]`.
+    pub struct MemoryConfig = "limits" {
+        /// Resident memory of the process, 32 MiB at least; 0: three quarters of the machine's memory or of its container's limit.
+        /// Values that don't fit are read from disk. If the keys alone fill it, new ones are refused.
+        memory_bytes_max: ByteSize = ByteSize(0), ByteSize(0) => ByteSize(1 << 50);
     }
 }
 
@@ -347,12 +369,20 @@ section! {
 }
 
 section! {
-    /// Checkpoints: images of the data on disk, after which the log is truncated.
+    /// Checkpoints write what has changed to sorted files, the runs, after which the log is truncated.
     pub struct CheckpointConfig = "checkpoint" {
-        /// Time between two checkpoints.
-        checkpoint_interval: Duration = secs(60), millis(100) => secs(86_400);
-        /// Bytes that a shard encodes for a checkpoint before it handles requests again.
+        /// Time between two checkpoints, if anything has changed. Many changes trigger one earlier.
+        checkpoint_interval: Duration = millis(500), millis(100) => secs(86_400);
+        /// Bytes of runs that a merge or the scrub reads in one step.
         checkpoint_slice_bytes: ByteSize = kib(256), kib(4) => mib(64);
+    }
+}
+
+section! {
+    /// The scrub; a part of `[checkpoint]`.
+    pub struct ScrubConfig = "checkpoint" {
+        /// Time within which every run is read and checked again.
+        scrub_interval: Duration = secs(7 * 86_400), secs(1) => secs(3_650 * 86_400);
     }
 }
 

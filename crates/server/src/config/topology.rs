@@ -18,7 +18,7 @@ impl Config {
 
     /// `conflict` of the keyspace with this name.
     pub fn conflict(&self, keyspace: &str) -> ConflictPolicy {
-        let mut all = self.keyspaces.iter().zip(&self.quorums);
+        let mut all = self.keyspaces.iter().zip(&self.options);
         all.find(|(known, _)| known.name == keyspace).map(|(_, quorum)| quorum.conflict).unwrap_or_default()
     }
 
@@ -97,7 +97,7 @@ impl Config {
                 read_repair: keyspace.read_repair,
                 hinted_handoff: keyspace.hinted_handoff,
                 protect: keyspace.protect,
-                sloppy: self.quorums.get(index).is_some_and(|quorum| quorum.sloppy),
+                sloppy: self.options.get(index).is_some_and(|options| options.sloppy),
                 conflict: self.conflict(&keyspace.name),
             };
             KeyspaceSpec::new(&keyspace.name, policy)

@@ -2,12 +2,14 @@
 
 use super::error::ProblemKind;
 
-const COLD_TIER: &str = "the cold tier (LSM)";
+const COLD_TIER: &str = "a separate cold tier";
+const INSTEAD_OF_COLD_TIER: &str =
+    "remove it; values that don't fit into `memory_bytes_max` are read from disk";
 
 /// The error for a section of this name, if it belongs to such a feature.
 pub(super) fn section(name: &str) -> Option<ProblemKind> {
     let (what, instead) = match name {
-        "cold" | "lsm" => (COLD_TIER, "remove the section; all data lives in memory and in checkpoints"),
+        "cold" | "lsm" => (COLD_TIER, INSTEAD_OF_COLD_TIER),
         "tls" => ("TLS", "remove the section; keep the cluster on a trusted network"),
         _ => return None,
     };
@@ -25,9 +27,7 @@ pub(super) fn value(section: &str, key: &str, text: &str) -> Option<ProblemKind>
             ("a switch for linearizability", "write read = \"LINEARIZABLE\" and write = \"LINEARIZABLE\"")
         }
         ("keyspace", "siblings_max") => ("another limit of siblings", "remove it; a key has at most 64"),
-        ("keyspace", "cold_tier") => (COLD_TIER, "remove it; all data lives in memory and in checkpoints"),
-        ("limits", "memory_bytes_max") => ("evicting to a cold tier", "remove it; all data lives in memory"),
-        ("checkpoint", "cold_tier") => (COLD_TIER, "remove it; checkpoints are full images"),
+        ("keyspace" | "checkpoint", "cold_tier") => (COLD_TIER, INSTEAD_OF_COLD_TIER),
         ("cluster", "vnodes") => {
             ("a number of vnodes", "remove it; it follows from the `capacity` of each node")
         }

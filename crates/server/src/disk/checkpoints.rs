@@ -1,239 +1,262 @@
-//! The thread that writes checkpoints: it requests the records of each shard in slices, writes them beside the last
-//! checkpoint, publishes the new one, and then truncates the log.
+//! The thread that writes checkpoints: it takes the changes of each shard, writes them as a run, and then truncates the log.
 //!
 //! Invariants:
-//! - one shard at a time, one slice at a time: a slow disk slows down the checkpoint, not the shards;
-//! - a failed checkpoint leaves the last one and the whole log in place; the next trigger tries again;
-//! - without new records, no checkpoint is written.
+//! - a slow disk slows down the checkpoint, not the shards, until their changes reach a limit;
+//! - a failed checkpoint leaves the last one and the whole log in place, and is tried again. If the disk is full, writes are refused
+//!   until it succeeds;
+//! - without changes, nothing is written.
 //!
 //! The order of the steps, which makes every crash safe, is in the store (`disk::Checkpoints`).
 
-use std::sync::Arc;
 use std::sync::mpsc::{self, RecvTimeoutError};
+use std::sync::{Arc, Mutex};
 use std::thread::JoinHandle;
 use std::time::{Duration, Instant};
 
 use quorate_http::{Checkpointed, NodeEvent};
-use quorate_store::DiskError;
-use quorate_store::disk::{CheckpointRun, Checkpoints, PartDone};
-use quorate_types::Timestamp;
+use quorate_node::Event;
+use quorate_store::disk::{Checkpoints, lock_checkpoints};
+use quorate_store::{Changes, DiskError};
 use thiserror::Error;
 use tokio::sync::oneshot;
-use tracing::{error, info, warn};
+use tracing::{error, info};
 
+use super::merges::MergeThread;
 use crate::error::StartError;
-use crate::inbox::checkpoint_slice::{Slice, SliceRequest};
-use crate::inbox::message::ShardMessage;
+use crate::inbox::message::{ChangesRequest, ShardMessage, TakenChanges};
 use crate::state::NodeState;
 use crate::state::disk_space::DiskSpaceMonitor;
 
-/// How often the thread checks the size of the log, and whether the node is stopped.
-const CHECK_EVERY: Duration = Duration::from_millis(200);
-
-/// The least time between two checkpoints that the log's size triggers, even if they truncate little.
-const SIZE_TRIGGER_EVERY: Duration = Duration::from_secs(1);
-
-/// The same after a failed checkpoint: the first value, and the maximum after further failures. On a full disk each attempt
-/// uses the last space.
-const AFTER_FAILURE: Duration = Duration::from_secs(10);
-const AFTER_FAILURES: Duration = Duration::from_mins(5);
+/// How often the thread checks the disk's space and the size of the log, and whether the node is stopped.
+const CHECK_EVERY: Duration = Duration::from_millis(250);
+/// The least time between two checkpoints that the log's size triggers, and after a failed one.
+const RETRY_AFTER: Duration = Duration::from_secs(1);
+/// Checkpoints that nobody asked for are logged and published as events this often.
+const REPORT_EVERY: Duration = Duration::from_mins(1);
+/// With so many runs, merges are behind or fail: time alone triggers no checkpoint.
+const RUNS_MAX: usize = 96;
 
 /// Why there is no new checkpoint. The last one and the log are unchanged.
 #[derive(Debug, Error)]
-pub(crate) enum CheckpointFailure {
+enum CheckpointFailure {
     #[error(transparent)]
     Disk(#[from] DiskError),
     #[error("the node was stopped")]
     Stopped,
 }
 
-/// The running thread.
+/// The running threads of checkpoints and merges.
 pub(crate) struct CheckpointThread {
     pub(crate) requests: CheckpointRequests,
-    thread: JoinHandle<()>,
+    threads: Vec<JoinHandle<()>>,
 }
 
-/// The new checkpoint, or why there is none.
-type CheckpointResult = Result<Checkpointed, String>;
-
-/// Requests checkpoints. The thread ends when the last of these is dropped.
+/// Requests checkpoints. The threads end when the last of these is dropped.
 #[derive(Clone)]
-pub(crate) struct CheckpointRequests(mpsc::Sender<Reply>);
+pub(crate) struct CheckpointRequests(mpsc::Sender<Option<AfterCheckpoint>>);
 
-type Reply = Box<dyn FnOnce(CheckpointResult) + Send>;
+type AfterCheckpoint = Box<dyn FnOnce(Result<&Checkpoints, String>) + Send>;
 
 impl CheckpointRequests {
-    /// Requests a checkpoint now. The sender is dropped without a result if the node is stopped.
-    pub(crate) fn request(&self) -> oneshot::Receiver<CheckpointResult> {
-        let (reply, result) = oneshot::channel();
+    /// Writes a checkpoint with every write that is applied by now, then calls `then` while no run can be removed. It is dropped
+    /// without a call if the node is stopped.
+    pub(crate) fn after_checkpoint(&self, then: impl FnOnce(Result<&Checkpoints, String>) + Send + 'static) {
         // Fails only if the thread has ended.
-        let _ = self.0.send(Box::new(move |checkpoint| drop(reply.send(checkpoint))));
+        let _ = self.0.send(Some(Box::new(then)));
+    }
+
+    /// Requests a checkpoint now. The sender is dropped without a result if the node is stopped.
+    pub(crate) fn request(&self) -> oneshot::Receiver<Result<Checkpointed, String>> {
+        let (reply, result) = oneshot::channel();
+        self.after_checkpoint(move |checkpoints| {
+            let _ = reply.send(checkpoints.map(Checkpoints::manifest).map(|manifest| Checkpointed {
+                checkpoint: manifest.checkpoint,
+                replay_lsn: manifest.replay_point.get(),
+            }));
+        });
         result
+    }
+
+    /// A shard has so many changes that it should not wait for the interval.
+    pub(crate) fn hurry(&self) {
+        let _ = self.0.send(None);
     }
 }
 
 impl CheckpointThread {
     pub(crate) fn start(
-        state: Arc<NodeState>,
+        state: &Arc<NodeState>,
         checkpoints: Checkpoints,
     ) -> Result<CheckpointThread, StartError> {
-        let (requests, received) = mpsc::channel();
+        state.storage.set_runs(&checkpoints);
+        let checkpoints = Arc::new(Mutex::new(checkpoints));
+        let ((requests, received), (published, publications)) = (mpsc::channel(), mpsc::channel());
+        let merges = MergeThread::new(Arc::clone(state), Arc::clone(&checkpoints));
+        let merges = state.spawn("merge", move || merges.run(&publications))?;
         let writer = Writer {
-            state,
+            state: Arc::clone(state),
             checkpoints,
+            published,
+            spares: Vec::new(),
             last: Instant::now(),
-            size_trigger_after: SIZE_TRIGGER_EVERY,
-            appends_covered: None,
+            reported: None,
+            is_hurried: false,
+            failure: None,
             disk_space: DiskSpaceMonitor::default(),
         };
-        let thread = Arc::clone(&writer.state).spawn("checkpoint", move || writer.run(&received))?;
-        Ok(CheckpointThread { requests: CheckpointRequests(requests), thread })
+        let writer = state.spawn("checkpoint", move || writer.run(&received))?;
+        Ok(CheckpointThread { requests: CheckpointRequests(requests), threads: vec![writer, merges] })
     }
 
     /// Begins the final checkpoint and waits until it is written, `timeout` at most. The returned function waits for its end,
     /// and returns whether it was written.
     pub(crate) fn write_within(&self, timeout: Duration) -> impl FnOnce() -> bool + use<> {
         let (done, written) = mpsc::channel();
-        // If the thread has ended, `done` is dropped.
-        let _ = self.requests.0.send(Box::new(move |checkpoint| {
+        self.requests.after_checkpoint(move |checkpoint| {
             let _ = done.send(checkpoint.is_ok());
-        }));
+        });
         let in_time = written.recv_timeout(timeout);
         move || in_time.or_else(|_| written.recv()).unwrap_or(false)
     }
 
-    /// Ends the thread and waits for it.
+    /// Ends the threads and waits for them.
     pub(crate) fn join(self) {
         drop(self.requests);
-        if self.thread.join().is_err() {
-            error!("the checkpoint thread panicked");
+        for thread in self.threads {
+            if thread.join().is_err() {
+                error!("the thread of checkpoints or merges panicked");
+            }
         }
+    }
+}
+
+/// Gives the shards the current runs. Called under the lock, so that they get them in order.
+pub(super) fn announce_runs(state: &NodeState, checkpoints: &Checkpoints) {
+    state.info.checkpointed(checkpoints.manifest());
+    state.storage.set_runs(checkpoints);
+    for inbox in &state.inboxes {
+        inbox.push(ShardMessage::Event(Box::new(Event::Runs(Box::new(checkpoints.runs().clone())))));
     }
 }
 
 struct Writer {
     state: Arc<NodeState>,
-    checkpoints: Checkpoints,
+    checkpoints: Arc<Mutex<Checkpoints>>,
+    published: mpsc::Sender<()>,
+    /// The memory of the last checkpoint's changes.
+    spares: Vec<Changes>,
     last: Instant,
-    /// How long after the last checkpoint the log's size may trigger the next.
-    size_trigger_after: Duration,
-    /// [`NodeState::appends`] when the last checkpoint began.
-    appends_covered: Option<u64>,
+    reported: Option<Instant>,
+    is_hurried: bool,
+    /// Of the last attempt.
+    failure: Option<DiskError>,
     disk_space: DiskSpaceMonitor,
 }
 
 impl Writer {
-    fn run(mut self, requests: &mpsc::Receiver<Reply>) {
-        loop {
-            if self.disk_space.check(&self.state) {
-                self.size_trigger_after = SIZE_TRIGGER_EVERY;
-            }
-            match requests.recv_timeout(CHECK_EVERY) {
-                Ok(reply) => reply(self.checkpoint()),
-                Err(RecvTimeoutError::Timeout) if self.is_due() => drop(self.write()),
+    fn run(mut self, requests: &mpsc::Receiver<Option<AfterCheckpoint>>) {
+        let interval = self.state.info.config.checkpoint.checkpoint_interval;
+        while !self.state.run_state.is_stopped() {
+            self.disk_space.check(&self.state, self.failure.as_ref());
+            let left = interval.checked_sub(self.last.elapsed());
+            match requests.recv_timeout(left.map_or(CHECK_EVERY, |left| left.min(CHECK_EVERY))) {
+                Ok(Some(then)) => {
+                    self.reported = None;
+                    let written = self.checkpoint().map_err(|failure| failure.to_string());
+                    then(
+                        written
+                            .map(|()| lock_checkpoints(&self.checkpoints))
+                            .as_deref()
+                            .map_err(String::clone),
+                    );
+                }
+                Ok(None) => self.is_hurried = true,
                 Err(RecvTimeoutError::Timeout) => {}
                 Err(RecvTimeoutError::Disconnected) => return,
             }
-            if self.state.run_state.is_stopped() {
-                return;
+            if self.is_due(interval) {
+                let _ = self.checkpoint();
             }
         }
     }
 
-    fn checkpoint(&mut self) -> CheckpointResult {
-        self.write().map_err(|failure| failure.to_string())?;
-        let manifest = self.checkpoints.manifest();
-        Ok(Checkpointed { checkpoint: manifest.checkpoint, replay_lsn: manifest.replay_point.get() })
-    }
-
-    fn is_due(&self) -> bool {
+    fn is_due(&self, interval: Duration) -> bool {
         let (since, info) = (self.last.elapsed(), &self.state.info);
+        if self.failure.is_some() {
+            return since >= RETRY_AFTER && info.wal.stopped().is_none();
+        }
         let is_large = || info.wal.stats().retained_bytes > info.config.wal.wal_bytes_max.0;
-        since >= info.config.checkpoint.checkpoint_interval
-            || since >= self.size_trigger_after && (is_large() || info.disk_space.is_low())
+        self.is_hurried
+            || since >= interval && lock_checkpoints(&self.checkpoints).catalog().runs.len() < RUNS_MAX
+            || since >= RETRY_AFTER && (is_large() || info.disk_space.is_low())
     }
 
-    fn write(&mut self) -> Result<(), CheckpointFailure> {
-        let begun = Instant::now();
-        let appends = self.state.appends();
-        self.last = begun;
-        if self.appends_covered == Some(appends) {
+    /// Afterwards the runs have every write that was applied before the call.
+    fn checkpoint(&mut self) -> Result<(), CheckpointFailure> {
+        self.last = Instant::now();
+        if self.failure.is_some() {
+            self.write()?;
+        }
+        self.is_hurried = false;
+        let covered = lock_checkpoints(&self.checkpoints).manifest().replay_point;
+        if self.state.info.wal.committed_lsn() <= covered && !self.state.storage.has_changes() {
+            self.spares.clear();
             return Ok(());
         }
-        let written = self.write_all();
-        self.size_trigger_after = match written {
-            Ok(()) => SIZE_TRIGGER_EVERY,
-            Err(_) => (self.size_trigger_after * 2).clamp(AFTER_FAILURE, AFTER_FAILURES),
-        };
-        match &written {
-            Ok(()) => {
-                self.appends_covered = Some(appends);
-                self.state.info.checkpointed(self.checkpoints.manifest());
-                self.state.counters.checkpoints_published.increment();
-                let checkpoint = self.checkpoints.manifest().checkpoint;
-                let took_ms = begun.elapsed().as_millis() as u64;
-                info!(checkpoint, took_ms, "checkpoint published");
-                self.state.events.publish(&NodeEvent::CheckpointPublished { checkpoint, took_ms });
+        let requests: Vec<_> =
+            (0..self.state.inboxes.len()).map(|shard| self.request_changes(shard)).collect();
+        for request in requests {
+            let TakenChanges { changes, applied, ceiling } = self.receive(&request)?;
+            lock_checkpoints(&self.checkpoints).add(changes, applied, ceiling);
+        }
+        self.write()
+    }
+
+    fn request_changes(&mut self, shard: usize) -> mpsc::Receiver<TakenChanges> {
+        let ((reply, taken), spare) = (mpsc::channel(), self.spares.pop().unwrap_or_default());
+        self.state.inboxes[shard].push(ShardMessage::TakeChanges(Box::new(ChangesRequest { spare, reply })));
+        taken
+    }
+
+    fn receive(&self, from: &mpsc::Receiver<TakenChanges>) -> Result<TakenChanges, CheckpointFailure> {
+        loop {
+            match from.recv_timeout(CHECK_EVERY) {
+                Ok(taken) => return Ok(taken),
+                Err(RecvTimeoutError::Timeout) if !self.state.run_state.is_stopped() => {}
+                Err(_) => return Err(CheckpointFailure::Stopped),
             }
-            Err(CheckpointFailure::Stopped) => {}
+        }
+    }
+
+    /// Writes the changes that were added.
+    fn write(&mut self) -> Result<(), CheckpointFailure> {
+        let (state, mut checkpoints) = (&self.state, lock_checkpoints(&self.checkpoints));
+        let mut written = checkpoints.write(&state.info.wal);
+        if written.as_ref().is_err_and(DiskError::is_disk_full) && state.info.disk_space.reserve.spend() {
+            written = checkpoints.write(&state.info.wal);
+        }
+        self.spares = match written {
+            Ok(spares) => spares,
             Err(failure) => {
-                self.state.counters.checkpoints_failed.increment();
-                error!(%failure, "checkpoint failed: the last one and the whole log are kept");
-                // The log may need the space of its files.
-                if let Err(failure) = self.checkpoints.sweep() {
-                    warn!(%failure, "can't delete the files of a failed checkpoint");
+                state.counters.checkpoints_failed.increment();
+                if self.failure.replace(failure.clone()).is_none() {
+                    error!(%failure, "checkpoint failed: the last one and the whole log are kept, and it is tried again");
+                    state.events.publish(&NodeEvent::CheckpointFailed { why: failure.to_string() });
                 }
-                self.state.events.publish(&NodeEvent::CheckpointFailed { why: failure.to_string() });
+                return Err(failure.into());
             }
+        };
+        announce_runs(state, &checkpoints);
+        let (checkpoint, took) = (checkpoints.manifest().checkpoint, self.last.elapsed());
+        state.storage.on_checkpoint(took);
+        state.counters.checkpoints_published.increment();
+        let _ = self.published.send(());
+        if self.failure.take().is_some() || self.reported.is_none_or(|at| at.elapsed() >= REPORT_EVERY) {
+            self.reported = Some(Instant::now());
+            let took_ms = took.as_millis() as u64;
+            info!(checkpoint, took_ms, "checkpoint published");
+            state.events.publish(&NodeEvent::CheckpointPublished { checkpoint, took_ms });
         }
-        written
-    }
-
-    fn write_all(&mut self) -> Result<(), CheckpointFailure> {
-        let shards = self.state.inboxes.len();
-        let run = self.checkpoints.begin(shards)?;
-        let mut ceiling = Timestamp(0);
-        let mut parts = Vec::with_capacity(shards);
-        for shard in 0..shards {
-            let (part, seen) = self.write_part(&run, shard)?;
-            parts.push(part);
-            ceiling = ceiling.max(seen);
-        }
-        self.checkpoints.publish(run, parts, &self.state.info.wal, ceiling)?;
         Ok(())
-    }
-
-    fn write_part(
-        &self,
-        run: &CheckpointRun,
-        shard: usize,
-    ) -> Result<(PartDone, Timestamp), CheckpointFailure> {
-        let (reply, slices) = mpsc::channel();
-        let request =
-            |step: SliceRequest| self.state.inboxes[shard].push(ShardMessage::CheckpointSlice(step));
-        request(SliceRequest { begin: true, buffer: Vec::new(), reply: reply.clone() });
-        let mut slice = self.next(&slices)?;
-        let (applied, ceiling) = slice.begun;
-        let mut part = run.part_with(shard, applied, &slice.preamble)?;
-        loop {
-            part.write(&slice.buffer)?;
-            if !slice.more {
-                return Ok((part.finish()?, ceiling));
-            }
-            let mut buffer = slice.buffer;
-            buffer.clear();
-            request(SliceRequest { begin: false, buffer, reply: reply.clone() });
-            slice = self.next(&slices)?;
-        }
-    }
-
-    fn next(&self, slices: &mpsc::Receiver<Slice>) -> Result<Slice, CheckpointFailure> {
-        loop {
-            match slices.recv_timeout(CHECK_EVERY) {
-                Ok(slice) => return Ok(slice),
-                Err(_) if self.state.run_state.is_stopped() => return Err(CheckpointFailure::Stopped),
-                Err(_) => {}
-            }
-        }
     }
 }

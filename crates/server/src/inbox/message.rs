@@ -1,16 +1,17 @@
 //! The messages to a shard.
 
-use std::sync::Arc;
+use std::sync::{Arc, mpsc};
 
 use bytes::Bytes;
 use quorate_coordinator::Origin;
 use quorate_node::{ActiveTopology, DialFailure, Drain, Event, LinkLoss};
-use quorate_types::{NodeId, Trace};
+use quorate_store::Changes;
+use quorate_types::{NodeId, Timestamp, Trace};
+use quorate_wal::Lsn;
 use quorate_wire::{Request, Response};
 use tokio::sync::oneshot;
 use tracing::Span;
 
-use crate::inbox::checkpoint_slice::SliceRequest;
 use crate::inbox::connection_id::ConnectionId;
 use crate::inbox::new_connection::{NewConnection, NewRedisClient};
 use crate::inbox::scatter_gather::{RepairRequest, ScrapeRequest, StatusRequest};
@@ -65,7 +66,8 @@ pub(crate) enum ShardMessage {
     Topology(Box<ActiveTopology>),
     /// Sent every second.
     Heartbeat,
-    CheckpointSlice(SliceRequest),
+    /// A checkpoint begins.
+    TakeChanges(Box<ChangesRequest>),
     /// Add this shard's part to a status.
     Status(Arc<StatusRequest>),
     /// Add this shard's part to a view of the repair.
@@ -78,6 +80,22 @@ pub(crate) enum ShardMessage {
     DrainTimeout(Drain),
     /// How busy the thread was; free memory can go back to the system.
     ReleaseMemory(Pace),
+}
+
+/// Requests what a shard has changed since the last checkpoint.
+#[derive(Debug)]
+pub(crate) struct ChangesRequest {
+    /// Memory for its next changes.
+    pub(crate) spare: Changes,
+    pub(crate) reply: mpsc::Sender<TakenChanges>,
+}
+
+/// The changes of a shard, with the LSN up to which it had applied its records, and its highest clock ceiling.
+#[derive(Debug)]
+pub(crate) struct TakenChanges {
+    pub(crate) changes: Changes,
+    pub(crate) applied: Lsn,
+    pub(crate) ceiling: Timestamp,
 }
 
 /// Where the response to an HTTP client goes.

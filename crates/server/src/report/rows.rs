@@ -180,6 +180,36 @@ metrics! {
         "Deletions in this node's copies.";
     Store Gauge "quorate_store_bytes" ["keyspace"] = Found(|s| per_keyspace(s, |keyspace| keyspace.bytes)),
         "Bytes of keys and values in this node's copies.";
+    Store Gauge "quorate_memory_max_bytes" = Found(|s| bare(s.storage.memory_bytes_max)),
+        "The memory that the process may use: `memory_bytes_max`, or what follows from the machine.";
+    Store Gauge "quorate_store_index_bytes" = Found(|s| bare(s.storage.index_bytes)),
+        "Memory that can't be evicted: keys and versions of values on disk, tombstones, small values, siblings.";
+    Store Gauge "quorate_store_cache_bytes" = Found(|s| bare(s.storage.cache_bytes)),
+        "Memory of the records whose values can be evicted.";
+    Store Gauge "quorate_store_changed_bytes" = Found(|s| bare(s.storage.changed_bytes)),
+        "Memory of the changes that wait for the next checkpoint.";
+    Store Counter "quorate_store_cache_hits" = Found(|s| bare(s.storage.hits)),
+        "Reads of a record that was in memory.";
+    Store Counter "quorate_store_cache_misses" = Found(|s| bare(s.storage.misses)),
+        "Reads of a value from disk.";
+    Store Counter "quorate_store_evictions" = Found(|s| bare(s.storage.evictions)),
+        "Values that were evicted from memory.";
+    Store Gauge "quorate_store_partitions_loading" = Found(|s| bare(s.storage.partitions_loading)),
+        "Partitions that are not loaded yet after the start. A request for one waits until it is.";
+    Store Gauge "quorate_store_runs" = Found(|s| bare(s.storage.runs)),
+        "Runs on disk.";
+    Store Gauge "quorate_store_runs_bytes" = Found(|s| bare(s.storage.run_bytes)),
+        "Bytes of the runs.";
+    Store Counter "quorate_store_written_bytes" = Found(|s| bare(s.storage.bytes_written)),
+        "Bytes written to the log and to runs.";
+    Store Gauge "quorate_store_scrubbed_percent" = Found(|s| bare(s.storage.scrub_percent)),
+        "Share of the runs' bytes that were written or checked within `scrub_interval`.";
+    Store Counter "quorate_store_damage_found" = Found(|s| bare(s.storage.damage_found)),
+        "Places in runs that were corrupt or could not be read.";
+    Store Gauge "quorate_store_damaged" = Found(|s| bare(u64::from(s.storage.has_damage))),
+        "1 until all damaged runs are written again.";
+    Store Gauge "quorate_store_lost_values" = Found(|s| bare(s.storage.lost_values)),
+        "Values that can't be read from disk, and that no other replica has supplied yet.";
     Store Gauge "quorate_partitions_behind" = Found(|s| bare(s.counter("partitions_behind"))),
         "Partitions whose copies here are incomplete after the loss of a disk. Other replicas answer reads of them.";
     Store Gauge "quorate_catch_up_seconds_left" = Found(|s| bare(s.counter("catch_up_seconds_left"))),

@@ -16,6 +16,7 @@ use crate::report::repair;
 use crate::report::status::merged;
 use crate::state::NodeState;
 use crate::state::clock::wall_ms;
+use crate::state::storage::StorageReport;
 
 /// One value of a metric with its labels.
 #[derive(Clone, Debug, PartialEq)]
@@ -89,6 +90,7 @@ pub(crate) struct Snapshot {
     pub(crate) wal: (Stats, Marks),
     pub(crate) wall_ms: u64,
     pub(crate) process: Process,
+    pub(crate) storage: StorageReport,
 }
 
 impl Snapshot {
@@ -123,6 +125,7 @@ impl Snapshot {
             wal: (state.info.wal.stats(), state.info.wal.marks()),
             wall_ms: wall_ms(),
             process: Process::read(),
+            storage: state.storage.report(),
             status,
         }
     }

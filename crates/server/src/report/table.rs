@@ -102,7 +102,10 @@ impl Group {
             ("slow_", Group::Requests),
             ("connections", Group::Requests),
             ("handshakes", Group::Requests),
-            ("values_", Group::Requests),
+            ("values_large", Group::Requests),
+            ("values_", Group::Store),
+            ("merges_", Group::Store),
+            ("writes_stalled", Group::Store),
         ];
         PREFIXES.iter().find(|(start, _)| name.starts_with(start)).map_or(otherwise, |(_, group)| *group)
     }

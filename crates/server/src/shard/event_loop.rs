@@ -27,7 +27,6 @@ use crate::disk::topology::TopologyQueue;
 use crate::inbox::message::ShardMessage;
 use crate::inbox::request_counts::Meter;
 use crate::shard::admission::Admission;
-use crate::shard::checkpoint_walk::CheckpointWalk;
 use crate::shard::connections::ConnectionTable;
 use crate::shard::cross_shard::CrossShard;
 use crate::shard::http_requests::HttpRequests;
@@ -35,6 +34,7 @@ use crate::shard::log::ShardLog;
 use crate::shard::peer_links::PeerLinks;
 use crate::shard::redis::connections::RedisConnections;
 use crate::shard::slow_log::SlowLog;
+use crate::shard::storage::StoreDriver;
 use crate::state::NodeState;
 
 mod input;
@@ -65,7 +65,7 @@ pub(crate) struct ShardLoop {
     pub(crate) http_requests: HttpRequests,
     pub(crate) cross_shard: CrossShard,
     pub(crate) admission: Admission,
-    pub(crate) checkpoint_walk: CheckpointWalk,
+    pub(crate) store_driver: StoreDriver,
     /// Taken from the inbox and not handled yet.
     pub(crate) messages: VecDeque<ShardMessage>,
     pub(crate) effects: Effects,
@@ -101,6 +101,7 @@ impl ShardLoop {
         while self.state.run_state.may_run() {
             let now = self.update_clock();
             self.update_disk_full(now);
+            self.store_driver.measure(now.mono, &self.state, self.index, &mut self.shard);
             let has_more = self.take_messages(now);
             self.finish_tick(now);
             self.state.counters.turns.increment();
@@ -157,7 +158,7 @@ impl ShardLoop {
     }
 
     fn report_durable(&mut self, now: Now) {
-        match self.log.newly_durable() {
+        match self.log.newly_durable(self.shard.applied_through()) {
             Ok(None) => {}
             Ok(Some(through)) => self.shard.on_event(now, Event::Logged { through }, &mut self.effects),
             Err(failure) => self.log_failed(now, &failure),
@@ -165,7 +166,6 @@ impl ShardLoop {
     }
 
     fn append(&mut self, now: Now) {
-        self.state.appended(self.effects.log.len());
         let appended = self.log.append(&self.effects.log);
         self.effects.log.clear();
         if let Err(failure) = appended {

@@ -28,6 +28,8 @@ pub(crate) struct ShardLog {
     wal: Wal,
     config: WalConfig,
     outstanding: VecDeque<Appended>,
+    /// Reported as durable; the shard may not have applied them.
+    reported: VecDeque<Appended>,
     /// Whether the shard must be woken when a commit of another thread is done.
     must_wake: Arc<AtomicBool>,
     failed: bool,
@@ -57,7 +59,15 @@ impl ShardLog {
             }
         }));
         let counters = Arc::clone(&state.counters);
-        ShardLog { wal, config, outstanding: VecDeque::new(), must_wake, failed: false, counters }
+        ShardLog {
+            wal,
+            config,
+            outstanding: VecDeque::new(),
+            reported: VecDeque::new(),
+            must_wake,
+            failed: false,
+            counters,
+        }
     }
 
     /// Appends the records of a tick. They are not on disk yet.
@@ -126,12 +136,13 @@ impl ShardLog {
         self.outstanding.front().is_some_and(|oldest| self.is_committed(oldest))
     }
 
-    /// The last sequence number that became durable since the last call.
-    pub(crate) fn newly_durable(&mut self) -> Result<Option<u64>, Error> {
+    /// The last sequence number that became durable since the last call. The shard has `applied` those up to this one.
+    pub(crate) fn newly_durable(&mut self, applied: u64) -> Result<Option<u64>, Error> {
+        while self.reported.pop_front_if(|oldest| oldest.through <= applied).is_some() {}
         let mut through = None;
         while let Some(oldest) = self.outstanding.front().filter(|oldest| self.is_committed(oldest)) {
             through = Some(oldest.through);
-            self.outstanding.pop_front();
+            self.reported.extend(self.outstanding.pop_front());
         }
         match self.wal_stopped() {
             Some(error) if through.is_none() => Err(error),
@@ -139,11 +150,12 @@ impl ShardLog {
         }
     }
 
-    /// All records of this shard up to this LSN were reported durable.
-    pub(crate) fn applied_through(&self) -> Lsn {
-        match self.outstanding.front() {
+    /// The LSN up to which the shard has applied all its records, if the last one that it has `applied` has this sequence number.
+    pub(crate) fn applied_lsn(&self, applied: u64) -> Lsn {
+        match self.reported.iter().find(|batch| batch.through > applied).or(self.outstanding.front()) {
             Some(oldest) => Lsn::new(oldest.first.get() - 1),
-            None => self.wal.durable_lsn(),
+            None if self.failed => self.wal.durable_lsn(),
+            None => self.wal.committed_lsn(),
         }
     }
 

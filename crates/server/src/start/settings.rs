@@ -7,7 +7,7 @@ use std::sync::Arc;
 use quorate_coordinator::CoordinatorConfig;
 use quorate_node::ShardConfig;
 use quorate_resp::{ClusterEndpoint, ClusterMap, Settings};
-use quorate_store::disk::Identity;
+use quorate_store::disk::{Identity, RunOptions};
 use quorate_transport::{Tcp, TcpOptions, Transport};
 use quorate_types::limits::{KEY_BYTES_MAX, VALUE_BYTES_MAX};
 use quorate_types::{KeyspaceId, NodeId, decode_text};
@@ -84,6 +84,14 @@ pub(crate) fn wal(config: &Config, dir: PathBuf) -> wal::Options {
         .spare_segments_max(spare_segments_max(config.wal.segment_bytes.0))
         .record_bytes_max(record_bytes_max as u64)
         .sync(policy)
+}
+
+pub(crate) fn runs(config: &Config) -> RunOptions {
+    let uncompressed = config.keyspaces.iter().filter(|keyspace| !config.is_compressed(&keyspace.name));
+    RunOptions {
+        uncompressed: uncompressed.map(|keyspace| KeyspaceId::of_name(&keyspace.name)).collect(),
+        free_bytes_min: 2 * config.wal.segment_bytes.0,
+    }
 }
 
 /// Spares of 256 MiB, so that a busy log reuses files between checkpoints instead of zeroing new ones. Small segments are

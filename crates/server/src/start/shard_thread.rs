@@ -21,7 +21,6 @@ use crate::listen::native::NativeListener;
 use crate::listen::redis::{RedisListener, RedisListenerShared};
 use crate::release_memory::report_pace;
 use crate::shard::admission::Admission;
-use crate::shard::checkpoint_walk::CheckpointWalk;
 use crate::shard::connections::ConnectionTable;
 use crate::shard::cross_shard::CrossShard;
 use crate::shard::event_loop::{Draining, ShardLoop};
@@ -30,6 +29,7 @@ use crate::shard::log::ShardLog;
 use crate::shard::peer_links::PeerLinks;
 use crate::shard::redis::connections::RedisConnections;
 use crate::shard::slow_log::SlowLog;
+use crate::shard::storage::StoreDriver;
 use crate::start::{differences, seed, settings};
 use crate::state::NodeState;
 use crate::state::heartbeats::wake_regularly;
@@ -42,6 +42,7 @@ pub(crate) struct ShardThread {
     pub(crate) shard: Shard,
     pub(crate) hints: HintQueue,
     pub(crate) topology: TopologyQueue,
+    pub(crate) store_driver: StoreDriver,
 }
 
 /// The listeners for shard 0 to open.
@@ -96,7 +97,7 @@ impl ShardThread {
 
     /// Must be called on the shard's runtime, since the links begin to dial.
     fn into_loop(self, transport: &Arc<dyn Transport>) -> ShardLoop {
-        let ShardThread { index, state, shard, hints, topology } = self;
+        let ShardThread { index, state, shard, hints, topology, store_driver } = self;
         let config = &state.info.config;
         let listeners = config.nodes.iter().flat_map(|node| &node.resp_addr.0);
         let levels: Vec<_> = listeners.map(|listener| (listener.read, listener.write)).collect();
@@ -113,7 +114,7 @@ impl ShardThread {
             cross_shard: CrossShard::new(index, &state.inboxes, config.limits.requests_max),
             admission: Admission::new(config),
             slow_log: SlowLog::default(),
-            checkpoint_walk: CheckpointWalk::new(config.checkpoint.checkpoint_slice_bytes.0 as usize),
+            store_driver,
             messages: VecDeque::new(),
             effects: Effects::new(),
             refused: Vec::new(),

@@ -136,6 +136,10 @@ counters! {
     hints_not_stored,
     /// Checkpoints published.
     checkpoints_published,
+    /// Merges of runs that have ended.
+    merges_published,
+    /// Merges that failed or found no room on the disk; the runs are unchanged.
+    merges_failed,
     /// Checkpoints that failed; the log was kept.
     checkpoints_failed,
 }

@@ -15,8 +15,8 @@ use tracing::warn;
 
 use crate::state::log_limiter::LogLimiter;
 
-/// Descriptors for segments, checkpoints, synced directories, health checks and operators.
-const FILES: u64 = 96;
+/// Descriptors for segments, runs, synced directories, health checks and operators.
+const FILES: u64 = 192;
 /// Handshakes at one time; further connections wait in the system's accept queue.
 pub(crate) const HANDSHAKES_MAX: usize = 256;
 /// Descriptors for the hints of each peer.

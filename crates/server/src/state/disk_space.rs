@@ -6,6 +6,7 @@
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 
+use quorate_store::DiskError;
 use quorate_store::disk::Reserve;
 use quorate_wal::Wal;
 use tracing::{info, warn};
@@ -45,11 +46,11 @@ pub(crate) struct DiskSpaceMonitor {
 }
 
 impl DiskSpaceMonitor {
-    /// Returns whether the disk was full at the last check and has space now.
-    pub(crate) fn check(&mut self, state: &NodeState) -> bool {
+    /// `failure`: that of the last checkpoint. If it waits for space, it gets it before the reserve.
+    pub(crate) fn check(&mut self, state: &NodeState, failure: Option<&DiskError>) {
         let disk_space = &state.info.disk_space;
         let is_due = |last: Instant| disk_space.reserve.is_spent() && last.elapsed() >= REFILL_EVERY;
-        if self.refilled.is_none_or(is_due) {
+        if !failure.is_some_and(DiskError::is_disk_full) && self.refilled.is_none_or(is_due) {
             if let Err(failure) = disk_space.reserve.refill() {
                 warn!(%failure, "can't reserve disk space");
             }
@@ -57,13 +58,12 @@ impl DiskSpaceMonitor {
         }
         let is_full = disk_space.is_full();
         if std::mem::replace(&mut self.was_full, is_full) == is_full {
-            return false;
+            return;
         }
         if is_full {
             warn!("{DISK_FULL}");
         } else {
             info!("the disk has space again: writes are accepted");
         }
-        !is_full
     }
 }

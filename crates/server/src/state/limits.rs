@@ -15,6 +15,8 @@ pub(crate) const LIMITS: &[(&str, &str)] = &[
     ("siblings_max", "limit_siblings"),
     ("siblings_warn", "siblings_warned"),
     ("sibling_bytes_max", "limit_sibling_bytes"),
+    ("memory_bytes_max", "limit_memory"),
+    ("disk_reads_max", "limit_disk_reads"),
     ("peer_requests_max", "limit_peer_requests"),
     ("peer_bytes_max", "limit_peer_bytes"),
     ("link_outstanding_bytes_max", "limit_link_outstanding"),

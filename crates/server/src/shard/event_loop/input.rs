@@ -107,8 +107,8 @@ impl ShardLoop {
                 self.follow_topology(&active);
                 self.event(now, Event::TopologyUpdate(TopologyUpdate::Active(*active)));
             }
-            ShardMessage::CheckpointSlice(request) => {
-                self.checkpoint_walk.send_slice(&self.shard, &self.log, request);
+            ShardMessage::TakeChanges(request) => {
+                self.store_driver.send_changes(&self.state, &mut self.shard, &self.log, *request);
             }
             ShardMessage::Status(request) => self.on_status(now, &request),
             ShardMessage::Repair(request) => self.on_repair(now, &request),

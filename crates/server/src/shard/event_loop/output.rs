@@ -20,6 +20,7 @@ impl ShardLoop {
     pub(super) fn carry_out(&mut self) {
         // First: a client that sees a change may use it at once, through any shard.
         self.carry_out_topology();
+        self.store_driver.carry_out(&self.state, self.index, &self.shard, &mut self.effects);
         for (link, message) in self.effects.sends.drain(..) {
             self.connections.send(link, &message);
         }

@@ -1,0 +1,165 @@
+//! The thread that merges runs, scrubs them, and reports their damage.
+//!
+//! It has a lower priority than the shards. The rules of a merge are in the store (`disk::Merger`).
+
+use std::sync::mpsc::{Receiver, RecvTimeoutError};
+use std::sync::{Arc, Mutex};
+use std::time::{Duration, Instant};
+
+use quorate_store::DiskError;
+use quorate_store::disk::{Checkpoints, MergeStep, Merger, RunDamage, Scrub, lock_checkpoints};
+use tracing::{error, warn};
+
+use super::checkpoints::announce_runs;
+use crate::state::NodeState;
+use crate::state::clock::wall_ms;
+
+/// How often it looks for damage and for runs to scrub.
+const CHECK_EVERY: Duration = Duration::from_secs(1);
+/// The least time between two samples for dead entries, and between two attempts after a failure.
+const RETRY_AFTER: Duration = Duration::from_secs(5);
+/// The scrub reads faster only if it would not end in time.
+const SCRUB_BYTES_PER_SECOND: f64 = (16 << 20) as f64;
+const NICENESS: i32 = 5;
+
+pub(super) struct MergeThread {
+    state: Arc<NodeState>,
+    checkpoints: Arc<Mutex<Checkpoints>>,
+    step_bytes: u64,
+    merger: Merger,
+    scrub: Scrub,
+    merge_due: Instant,
+    scrub_due: Instant,
+    /// When to sample, if the runs have changed since the last time.
+    sample_due: Option<Instant>,
+    /// Whether the last failure that was logged was a full disk.
+    last_failure: Option<bool>,
+}
+
+impl MergeThread {
+    pub(super) fn new(state: Arc<NodeState>, checkpoints: Arc<Mutex<Checkpoints>>) -> MergeThread {
+        // A start has the disk to itself at first.
+        let later = Instant::now() + CHECK_EVERY;
+        MergeThread {
+            step_bytes: state.info.config.checkpoint.checkpoint_slice_bytes.0,
+            state,
+            checkpoints,
+            merger: Merger::default(),
+            scrub: Scrub::default(),
+            merge_due: later,
+            scrub_due: later,
+            sample_due: Some(later + RETRY_AFTER),
+            last_failure: None,
+        }
+    }
+
+    /// `published` gets a message for each checkpoint; the thread ends with its sender.
+    pub(super) fn run(mut self, published: &Receiver<()>) {
+        lower_priority();
+        while self.state.run_state.may_run() {
+            let is_merging = self.merge();
+            self.scrub();
+            self.report_damage();
+            let until_scrub = self.scrub_due.saturating_duration_since(Instant::now());
+            match published.recv_timeout(if is_merging {
+                Duration::ZERO
+            } else {
+                until_scrub.min(CHECK_EVERY)
+            }) {
+                Ok(()) => self.sample_due = self.sample_due.or(Some(Instant::now() + RETRY_AFTER)),
+                Err(RecvTimeoutError::Timeout) => {}
+                Err(RecvTimeoutError::Disconnected) => return,
+            }
+        }
+    }
+
+    /// One step; whether another one may follow at once.
+    fn merge(&mut self) -> bool {
+        let now = Instant::now();
+        if now < self.merge_due {
+            return false;
+        }
+        if self.sample_due.take_if(|due| *due <= now).is_some() {
+            self.merger.find_waste(&self.checkpoints);
+        }
+        match self.merger.step(&self.checkpoints, self.step_bytes) {
+            Ok(MergeStep::Idle) => return false,
+            Ok(MergeStep::Continued) => {}
+            Ok(MergeStep::Published) => {
+                announce_runs(&self.state, &lock_checkpoints(&self.checkpoints));
+                self.state.counters.merges_published.increment();
+                self.sample_due.get_or_insert(now + RETRY_AFTER);
+                self.last_failure = None;
+            }
+            Err(failure) => {
+                self.state.counters.merges_failed.increment();
+                self.merge_due = now + RETRY_AFTER;
+                self.report_failure(
+                    "a merge failed: the runs are unchanged, and it is tried again",
+                    &failure,
+                );
+            }
+        }
+        true
+    }
+
+    fn scrub(&mut self) {
+        let (begun, interval) = (Instant::now(), self.state.info.config.scrub_interval());
+        if begun < self.scrub_due {
+            return;
+        }
+        let scrubbed = self.scrub.step(&self.checkpoints, (wall_ms(), interval), self.step_bytes);
+        let all_bytes = {
+            let checkpoints = lock_checkpoints(&self.checkpoints);
+            self.state.storage.set_runs(&checkpoints);
+            checkpoints.catalog().bytes()
+        };
+        let rate = SCRUB_BYTES_PER_SECOND.max(4.0 * all_bytes as f64 / interval.as_secs_f64());
+        self.scrub_due = match scrubbed {
+            Ok(0) => begun + CHECK_EVERY.min(interval / 4),
+            Ok(bytes) => begun + Duration::from_secs_f64(bytes as f64 / rate),
+            Err(failure) => {
+                self.report_failure("can't record the progress of the scrub", &failure);
+                begun + CHECK_EVERY * 60
+            }
+        };
+    }
+
+    fn report_damage(&self) {
+        let runs = lock_checkpoints(&self.checkpoints).runs().clone();
+        for RunDamage { bucket, error } in runs.take_damage() {
+            self.state.storage.on_damage();
+            let damage = match error {
+                DiskError::Corrupt { path, offset, damage } => {
+                    format!("{} is corrupt at byte {offset}: {damage}", path.display())
+                }
+                DiskError::Io { path, source, .. } => format!("can't read {}: {source}", path.display()),
+                other => other.to_string(),
+            };
+            let keyspace = bucket.map(|bucket| self.state.info.keyspace_name(bucket.keyspace));
+            error!(
+                damage,
+                keyspace,
+                partition = bucket.map(|bucket| bucket.partition.0),
+                "a run is damaged: none of these bytes are used, lost values are copied from other replicas, and the run \
+                 is written again. Check the disk"
+            );
+        }
+    }
+
+    fn report_failure(&mut self, what: &str, failure: &DiskError) {
+        let is_full = failure.is_disk_full();
+        // Damage has a line of its own.
+        if !matches!(failure, DiskError::Corrupt { .. })
+            && self.last_failure.replace(is_full) != Some(is_full)
+        {
+            warn!(%failure, "{what}");
+        }
+    }
+}
+
+/// Linux has a priority for each thread.
+fn lower_priority() {
+    #[cfg(target_os = "linux")]
+    let _ = rustix::process::nice(NICENESS);
+}

@@ -1,0 +1,128 @@
+//! What a shard does for its store: reads from disk, the limits of its memory, and its part of a checkpoint.
+
+use std::sync::Arc;
+use std::time::Duration;
+
+use quorate_node::{Effects, Shard};
+use quorate_types::Mono;
+use tracing::error;
+
+use crate::disk::checkpoints::CheckpointRequests;
+use crate::disk::readers::Readers;
+use crate::inbox::message::{ChangesRequest, TakenChanges};
+use crate::report::process::resident_bytes;
+use crate::shard::log::ShardLog;
+use crate::state::NodeState;
+use crate::state::storage::ShardStorage;
+
+/// How often the memory of the process is measured and that of the store is reported, at most.
+const MEASURE_EVERY: Duration = Duration::from_millis(50);
+/// How often lost values are logged, and how many of their keys.
+const LOG_LOST_EVERY: Duration = Duration::from_secs(30);
+const LOGGED_KEYS_MAX: usize = 10;
+
+/// See the module.
+#[derive(Clone)]
+pub(crate) struct StoreDriver {
+    readers: Arc<Readers>,
+    checkpoints: CheckpointRequests,
+    /// With so many bytes of changes a checkpoint is requested; `None`: it was.
+    hurry_at: Option<usize>,
+    has_changes: bool,
+    measure_due: Mono,
+    log_lost_due: Mono,
+}
+
+impl StoreDriver {
+    pub(crate) fn new(readers: Readers, checkpoints: CheckpointRequests, state: &NodeState) -> StoreDriver {
+        let (readers, hurry_at) = (Arc::new(readers), Some(hurry_at(state)));
+        StoreDriver {
+            readers,
+            checkpoints,
+            hurry_at,
+            has_changes: false,
+            measure_due: Mono(0),
+            log_lost_due: Mono(0),
+        }
+    }
+
+    /// At the beginning of a tick: sets the store's limits by what the process uses.
+    #[inline]
+    pub(crate) fn measure(&mut self, now: Mono, state: &NodeState, index: usize, shard: &mut Shard) {
+        if now < self.measure_due {
+            return;
+        }
+        self.measure_due = now + MEASURE_EVERY;
+        self.report(state, index, shard);
+        let other_bytes = resident_bytes().unwrap_or_default().saturating_sub(state.storage.store_bytes());
+        shard.set_memory_limits(state.storage.budget.limits(other_bytes));
+        let lost = shard.store().lost_values();
+        if !lost.is_empty() && now >= self.log_lost_due {
+            self.log_lost_due = now + LOG_LOST_EVERY;
+            let name = |lost: &quorate_store::LostValue| {
+                format!("{}/{}", state.info.keyspace_name(lost.keyspace), lost.key.escape_ascii())
+            };
+            let keys: Vec<String> = lost.keys().take(LOGGED_KEYS_MAX).map(name).collect();
+            error!(
+                values = lost.len(),
+                keys = keys.join(" "),
+                "values can't be read from disk: this replica refuses reads of them until another one has supplied them. If \
+                 none does, write or delete these keys"
+            );
+        }
+    }
+
+    /// At the end of a tick: starts the reads from disk, and requests a checkpoint if much has changed.
+    #[inline]
+    pub(crate) fn carry_out(
+        &mut self,
+        state: &NodeState,
+        index: usize,
+        shard: &Shard,
+        effects: &mut Effects,
+    ) {
+        if !effects.fetches.is_empty() {
+            self.readers.submit(index, &mut effects.fetches);
+        }
+        let changes = shard.store().changes();
+        if self.has_changes == changes.is_empty() {
+            self.report(state, index, shard);
+        }
+        if self.hurry_at.take_if(|bytes| changes.bytes() >= *bytes).is_some() {
+            self.checkpoints.hurry();
+        }
+    }
+
+    /// Hands the changes to the checkpoint thread.
+    pub(crate) fn send_changes(
+        &mut self,
+        state: &NodeState,
+        shard: &mut Shard,
+        log: &ShardLog,
+        request: ChangesRequest,
+    ) {
+        let (applied, ceiling) = (log.applied_lsn(shard.applied_through()), shard.clock_ceiling());
+        let changes = shard.take_changes(request.spare);
+        self.hurry_at = Some(hurry_at(state));
+        // Fails only if the node is stopped.
+        let _ = request.reply.send(TakenChanges { changes, applied, ceiling });
+    }
+
+    /// Updates this shard's part of the node's figures.
+    pub(crate) fn report(&mut self, state: &NodeState, index: usize, shard: &Shard) {
+        let store = shard.store();
+        self.has_changes = !store.changes().is_empty();
+        let storage = ShardStorage {
+            memory: store.memory(),
+            has_changes: self.has_changes,
+            partitions_loading: store.partitions_loading(),
+            lost_values: store.lost_values().len(),
+        };
+        state.storage.set_shard(index, storage);
+    }
+}
+
+/// Half of the changes at which writes wait.
+fn hurry_at(state: &NodeState) -> usize {
+    state.storage.budget.limits(0).changes_bytes_max / 2
+}

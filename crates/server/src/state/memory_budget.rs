@@ -1,0 +1,122 @@
+//! How much memory a node may use, and what that leaves for its stores.
+//!
+//! The budget is for the whole process. Whatever else is resident (buffers, connections, the allocator's free memory) is measured,
+//! and taken from the stores' share.
+
+use std::path::Path;
+
+use quorate_store::MemoryLimits;
+
+/// A smaller budget would not hold the process itself.
+const BYTES_MIN: u64 = 32 << 20;
+/// Most changes of all shards that wait for a checkpoint. A start replays up to twice as much.
+const CHANGES_BYTES_MAX: u64 = 64 << 20;
+
+/// See the module.
+#[derive(Clone, Copy, Debug)]
+pub(crate) struct MemoryBudget {
+    bytes: u64,
+    shards: u64,
+}
+
+impl MemoryBudget {
+    /// `configured`, or if that is 0, three quarters of the machine's memory or of its container's limit. Never more than seven
+    /// eighths of that limit, at which the process would be killed.
+    pub(crate) fn of_this_machine(configured: u64, shards: usize) -> MemoryBudget {
+        MemoryBudget::new(configured, shards, |path| std::fs::read_to_string(path).ok())
+    }
+
+    fn new(configured: u64, shards: usize, read: impl Fn(&Path) -> Option<String>) -> MemoryBudget {
+        let total = read(Path::new("/proc/meminfo")).and_then(|text| {
+            let kib = text.lines().find_map(|line| line.strip_prefix("MemTotal:"))?;
+            Some(kib.split_whitespace().next()?.parse::<u64>().ok()? << 10)
+        });
+        let container = container_limit(&read).unwrap_or(u64::MAX);
+        let bytes = match configured {
+            0 => total.unwrap_or(u64::MAX).min(container) / 4 * 3,
+            bytes => bytes.min(container / 8 * 7),
+        };
+        MemoryBudget { bytes: bytes.max(BYTES_MIN), shards: shards as u64 }
+    }
+
+    pub(crate) fn bytes(self) -> u64 {
+        self.bytes
+    }
+
+    /// The limits of each shard, if `other_bytes` of the process are not in a store.
+    pub(crate) fn limits(self, other_bytes: u64) -> MemoryLimits {
+        let changes = (self.bytes / 16).min(CHANGES_BYTES_MAX);
+        // Changed values stay in memory until their run is written. A burst of requests alone does not refuse new keys.
+        let reserved = (other_bytes + 2 * changes).min(self.bytes / 2);
+        let share = |bytes: u64| usize::try_from(bytes / self.shards).unwrap_or(usize::MAX);
+        MemoryLimits {
+            bytes_max: share(self.bytes.saturating_sub(other_bytes)),
+            index_bytes_max: share(self.bytes - reserved),
+            changes_bytes_max: share(changes),
+        }
+    }
+}
+
+/// The least memory limit of the process's control group and of those above it, in version 2 or 1.
+fn container_limit(read: impl Fn(&Path) -> Option<String>) -> Option<u64> {
+    let groups = read(Path::new("/proc/self/cgroup"))?;
+    let limits = groups.lines().filter_map(|line| {
+        let (controllers, group) = line.split_once(':')?.1.split_once(':')?;
+        let (root, files) = match controllers {
+            "" => ("/sys/fs/cgroup", &["memory.max", "memory.high"][..]),
+            _ if controllers.split(',').any(|name| name == "memory") => {
+                ("/sys/fs/cgroup/memory", &["memory.limit_in_bytes"][..])
+            }
+            _ => return None,
+        };
+        // In a container the root is often its own group, under another name.
+        let folders =
+            Path::new(group.trim_start_matches('/')).ancestors().map(|folder| Path::new(root).join(folder));
+        let paths = folders.flat_map(|folder| files.iter().map(move |file| folder.join(file)));
+        paths.filter_map(|path| read(&path)?.trim().parse::<u64>().ok()).min()
+    });
+    limits.min()
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    const GIB: u64 = 1 << 30;
+
+    fn budget(configured: u64, files: &[(&str, &str)]) -> u64 {
+        let all = [files, &[("/proc/meminfo", "MemTotal:       16777216 kB\nMemFree: 1 kB\n")]].concat();
+        let read = |path: &Path| Some(all.iter().find(|(name, _)| Path::new(name) == path)?.1.to_owned());
+        MemoryBudget::new(configured, 1, read).bytes()
+    }
+
+    #[test]
+    fn the_budget_follows_the_machine_or_the_smallest_limit_of_its_control_groups() {
+        assert_eq!(budget(0, &[]), 12 * GIB);
+        let nested = [
+            ("/proc/self/cgroup", "0::/pod/box\n"),
+            ("/sys/fs/cgroup/pod/box/memory.max", "max\n"),
+            ("/sys/fs/cgroup/pod/memory.max", "4294967296\n"),
+        ];
+        assert_eq!(
+            [0, GIB, 8 * GIB].map(|configured| budget(configured, &nested)),
+            [3 * GIB, GIB, 7 * GIB / 2]
+        );
+        let old = |limit| {
+            [
+                ("/proc/self/cgroup", "5:cpu:/a\n4:memory:/docker/f00\n"),
+                ("/sys/fs/cgroup/memory/memory.limit_in_bytes", limit),
+            ]
+        };
+        assert_eq!(budget(0, &old("4294967296\n")), 3 * GIB);
+        assert_eq!(budget(0, &old("9223372036854771712\n")), 12 * GIB, "version 1 without a limit");
+        assert_eq!(budget(1, &[]), BYTES_MIN);
+    }
+
+    #[test]
+    fn other_memory_shrinks_the_cache_but_leaves_half_for_the_index() {
+        let limits = |other_mib: u64| MemoryBudget { bytes: GIB, shards: 2 }.limits(other_mib << 20);
+        assert_eq!((limits(24).bytes_max >> 20, limits(24).index_bytes_max >> 20), (500, 436));
+        assert_eq!((limits(2_000).bytes_max, limits(2_000).index_bytes_max >> 20), (0, 256));
+    }
+}

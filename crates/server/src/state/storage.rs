@@ -1,0 +1,156 @@
+//! The memory and the runs of a node, as its shards and disk threads last reported them.
+
+use std::sync::{Mutex, MutexGuard, PoisonError};
+use std::time::{Duration, Instant};
+
+use quorate_store::MemoryUse;
+use quorate_store::disk::Checkpoints;
+use quorate_wal::Wal;
+
+use crate::config::Config;
+use crate::report::process::resident_bytes;
+use crate::state::clock::wall_ms;
+use crate::state::memory_budget::MemoryBudget;
+
+/// See the module.
+pub(crate) struct Storage {
+    pub(crate) budget: MemoryBudget,
+    scrub_interval: Duration,
+    wal: Wal,
+    shards: Vec<Mutex<ShardStorage>>,
+    disk: Mutex<DiskStorage>,
+}
+
+/// The part of one shard.
+#[derive(Clone, Copy, Debug, Default)]
+pub(crate) struct ShardStorage {
+    pub(crate) memory: MemoryUse,
+    pub(crate) has_changes: bool,
+    pub(crate) partitions_loading: usize,
+    pub(crate) lost_values: usize,
+}
+
+#[derive(Clone, Copy, Debug, Default)]
+struct DiskStorage {
+    runs: u64,
+    run_bytes: u64,
+    live_bytes: u64,
+    bytes_written: u64,
+    bytes_verified: u64,
+    has_damage: bool,
+    damage_found: u64,
+    last_checkpoint: Option<(Instant, Duration)>,
+}
+
+/// The figures of `kvctl info` and of the metrics. Counts are since the start.
+#[derive(Clone, Copy, Debug, Default)]
+pub(crate) struct StorageReport {
+    pub(crate) memory_bytes_max: u64,
+    /// Resident.
+    pub(crate) process_bytes: u64,
+    pub(crate) index_bytes: u64,
+    pub(crate) changed_bytes: u64,
+    pub(crate) cache_bytes: u64,
+    pub(crate) hits: u64,
+    pub(crate) misses: u64,
+    pub(crate) evictions: u64,
+    pub(crate) partitions_loading: u64,
+    pub(crate) lost_values: u64,
+    pub(crate) runs: u64,
+    pub(crate) run_bytes: u64,
+    /// Keys and values, as of the last checkpoint.
+    pub(crate) live_bytes: u64,
+    pub(crate) log_bytes: u64,
+    /// Of the records of the log.
+    pub(crate) bytes_accepted: u64,
+    /// To the log and to runs.
+    pub(crate) bytes_written: u64,
+    /// Of the runs that were written or read again within `scrub_interval`.
+    pub(crate) scrub_percent: u64,
+    /// Whether a run still has damage.
+    pub(crate) has_damage: bool,
+    pub(crate) damage_found: u64,
+    /// How long ago, and how long it took.
+    pub(crate) last_checkpoint: Option<(Duration, Duration)>,
+}
+
+fn lock<T>(mutex: &Mutex<T>) -> MutexGuard<'_, T> {
+    mutex.lock().unwrap_or_else(PoisonError::into_inner)
+}
+
+impl Storage {
+    pub(crate) fn new(config: &Config, wal: Wal, shards: usize) -> Storage {
+        Storage {
+            budget: MemoryBudget::of_this_machine(config.memory_bytes_max(), shards),
+            scrub_interval: config.scrub_interval(),
+            wal,
+            shards: (0..shards).map(|_| Mutex::default()).collect(),
+            disk: Mutex::default(),
+        }
+    }
+
+    pub(crate) fn set_shard(&self, index: usize, storage: ShardStorage) {
+        *lock(&self.shards[index]) = storage;
+    }
+
+    /// The memory of all stores.
+    pub(crate) fn store_bytes(&self) -> u64 {
+        self.sum(|it| it.memory.index_bytes + it.memory.cache_bytes + it.memory.changes_bytes)
+    }
+
+    /// Whether a shard has changes that no checkpoint has taken.
+    pub(crate) fn has_changes(&self) -> bool {
+        self.shards.iter().any(|shard| lock(shard).has_changes)
+    }
+
+    pub(crate) fn set_runs(&self, checkpoints: &Checkpoints) {
+        let (catalog, mut disk) = (checkpoints.catalog(), lock(&self.disk));
+        *disk = DiskStorage {
+            runs: catalog.runs.len() as u64,
+            run_bytes: catalog.bytes(),
+            live_bytes: catalog.keyspaces.iter().map(|keyspace| keyspace.totals.bytes).sum(),
+            bytes_written: checkpoints.bytes_written(),
+            bytes_verified: checkpoints.bytes_verified(wall_ms(), self.scrub_interval),
+            has_damage: checkpoints.runs().has_damage(),
+            ..*disk
+        };
+    }
+
+    pub(crate) fn on_checkpoint(&self, took: Duration) {
+        lock(&self.disk).last_checkpoint = Some((Instant::now(), took));
+    }
+
+    pub(crate) fn on_damage(&self) {
+        lock(&self.disk).damage_found += 1;
+    }
+
+    pub(crate) fn report(&self) -> StorageReport {
+        let (disk, log) = (*lock(&self.disk), self.wal.stats());
+        StorageReport {
+            memory_bytes_max: self.budget.bytes(),
+            process_bytes: resident_bytes().unwrap_or_default(),
+            index_bytes: self.sum(|it| it.memory.index_bytes),
+            changed_bytes: self.sum(|it| it.memory.changes_bytes),
+            cache_bytes: self.sum(|it| it.memory.cache_bytes),
+            hits: self.sum(|it| it.memory.hits as usize),
+            misses: self.sum(|it| it.memory.misses as usize),
+            evictions: self.sum(|it| it.memory.evictions as usize),
+            partitions_loading: self.sum(|it| it.partitions_loading),
+            lost_values: self.sum(|it| it.lost_values),
+            runs: disk.runs,
+            run_bytes: disk.run_bytes,
+            live_bytes: disk.live_bytes,
+            log_bytes: log.retained_bytes,
+            bytes_accepted: log.append_bytes,
+            bytes_written: log.batch_bytes + disk.bytes_written,
+            scrub_percent: (disk.bytes_verified * 100).checked_div(disk.run_bytes).unwrap_or(100),
+            has_damage: disk.has_damage,
+            damage_found: disk.damage_found,
+            last_checkpoint: disk.last_checkpoint.map(|(at, took)| (at.elapsed(), took)),
+        }
+    }
+
+    fn sum(&self, of: impl Fn(&ShardStorage) -> usize) -> u64 {
+        self.shards.iter().map(|shard| of(&lock(shard)) as u64).sum()
+    }
+}
