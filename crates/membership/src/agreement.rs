@@ -11,7 +11,7 @@
 //! - no message is sent before the state that it depends on is durable;
 //! - a node votes only once its disk is verified not to be an older copy. Disks that the topology does not contain
 //!   count only if every member votes ([`Topology::is_decided_by`]);
-//! - no epoch ever gets two topologies (T1), as long as one disk of the cluster survives.
+//! - no epoch ever gets two topologies (T1), as long as one disk that voted for the first survives.
 //!
 //! Source: Lamport, Paxos Made Simple (2001); one instance per epoch as in Reconfiguring a State Machine (2010).
 

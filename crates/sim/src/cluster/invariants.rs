@@ -22,8 +22,8 @@ use quorate_node::{ActiveTopology, Effects, LinkId, TopologyUpdate};
 use quorate_store::log::{self, LogEntry};
 use quorate_wire::PeerMessage;
 
-use super::Cluster;
 use super::links::ShardId;
+use super::{Cluster, node_id};
 
 /// A link and the id of a read on it.
 type ReadId = (LinkId, u64);
@@ -104,6 +104,19 @@ impl Cluster {
         if let (PeerMessage::Vote(vote), Some(from)) = (message, self.links.sender(link, to)) {
             self.note_vote(from, vote);
         }
+    }
+
+    /// The voters whose disks have the newest topology, whether they run or not.
+    pub(crate) fn voters_with_newest_topology(&self) -> impl Iterator<Item = usize> {
+        let newest = self.topology();
+        self.invariants.active.iter().filter_map(|(k, (_, active))| {
+            (active.topology == *newest && newest.voters().contains(&node_id(*k))).then_some(*k)
+        })
+    }
+
+    /// Node `k` lost its disk.
+    pub(crate) fn forget_topology(&mut self, k: usize) {
+        self.invariants.active.remove(&k);
     }
 
     pub(super) fn check_topology(&mut self, k: usize, active: &ActiveTopology) {

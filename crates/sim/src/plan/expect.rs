@@ -141,6 +141,7 @@ const CONSEQUENCES: &[&str] = &[
     "checkpoint recovered",
     "copies moved",
     "crashed at a point",
+    "last disk of an epoch spared",
     "number of shards changed",
     "recovery interrupted",
     "request sent twice",

@@ -1,6 +1,7 @@
 //! Disk faults, and whether they explain what a replica lost.
 //!
 //! Invariants:
+//! - no fault destroys the last intact disk that has the newest topology: no agreement survives that;
 //! - a replica that refuses to start from a corrupt disk gets an empty one;
 //! - a log that ends before what was durable counts as a lost disk if the disk was corrupt or returned old data.
 //!   Otherwise it is a violation.
@@ -42,6 +43,19 @@ pub(super) struct KnownFaults {
 }
 
 impl Run<'_> {
+    /// Whether `fault` may destroy the only intact disk of a voter that has the newest topology.
+    pub(super) fn would_erase_epoch(&self, fault: &Fault) -> bool {
+        let (Fault::Wipe { node, .. }
+        | Fault::OldDisk { node, .. }
+        | Fault::Rot { node, .. }
+        | Fault::RotAlive { node, .. }
+        | Fault::MisdirectWrite { node, .. }) = fault
+        else {
+            return false;
+        };
+        self.cluster.voters_with_newest_topology().filter(|k| !self.corrupt_disks.contains_key(k)).eq([*node])
+    }
+
     pub(super) fn disk_fault(&mut self, fault: &Fault) {
         match fault {
             Fault::CutPowerAfter { node, operations, back } => {
@@ -139,6 +153,7 @@ impl Run<'_> {
         self.record_node(k, how);
         self.recorder.forget_copies(k);
         self.cluster.forget_promises(k);
+        self.cluster.forget_topology(k);
         self.stopped[k] = None;
     }
 

@@ -51,6 +51,9 @@ impl Run<'_> {
         if fault.needs_running().is_some_and(|node| !self.cluster.is_up(node)) {
             return;
         }
+        if self.would_erase_epoch(fault) {
+            return self.count("last disk of an epoch spared");
+        }
         self.report(RunEvent::Fault(fault));
         let is_counted_later = matches!(
             fault,
