@@ -79,7 +79,8 @@ pub(crate) struct LogQueue {
     /// The sequence number of the first entry.
     first: u64,
     durable: u64,
-    failed: bool,
+    /// Once the log has failed: the last record that was applied.
+    failed: Option<u64>,
 }
 
 impl Entry {
@@ -90,7 +91,7 @@ impl Entry {
 
 impl LogQueue {
     pub(crate) fn new() -> LogQueue {
-        LogQueue { entries: VecDeque::new(), first: 1, durable: 0, failed: false }
+        LogQueue { entries: VecDeque::new(), first: 1, durable: 0, failed: None }
     }
 
     /// The number of the next record.
@@ -100,7 +101,7 @@ impl LogQueue {
 
     /// Appends a mutation. Not after a failure.
     pub(crate) fn append(&mut self, mutation: Mutation, log: &mut LogBuffer) {
-        debug_assert!(!self.failed, "checked by the caller");
+        debug_assert!(!self.has_failed(), "checked by the caller");
         let KeyedRecord { keyspace, key, record, .. } = &mutation.write;
         log.push(self.next_sequence(), KIND_MUTATION, |out| {
             log::encode_mutation(out, *keyspace, key, record);
@@ -110,7 +111,7 @@ impl LogQueue {
 
     /// Appends a vote, durable under every policy. Not after a failure.
     pub(crate) fn append_vote(&mut self, pending: Box<PendingVote>, log: &mut LogBuffer) {
-        debug_assert!(!self.failed, "checked by the caller");
+        debug_assert!(!self.has_failed(), "checked by the caller");
         let KeyedRecord { keyspace, key, record: vote, .. } = &pending.vote;
         log.push_durable(self.next_sequence(), KIND_VOTE, |out| {
             log::encode_vote(out, *keyspace, key, vote, pending.record.as_ref());
@@ -120,21 +121,21 @@ impl LogQueue {
 
     /// Appends the seal of a partition. Not after a failure.
     pub(crate) fn append_seal(&mut self, mark: PartitionMark, ticket: u64, log: &mut LogBuffer) {
-        debug_assert!(!self.failed, "checked by the caller");
+        debug_assert!(!self.has_failed(), "checked by the caller");
         log.push(self.next_sequence(), KIND_SEAL, |out| log::encode_partition_mark(out, mark));
         self.entries.push_back(Entry::Seal(ticket));
     }
 
     /// Appends the purge of a partition. Not after a failure.
     pub(crate) fn append_purge(&mut self, mark: PartitionMark, log: &mut LogBuffer) {
-        debug_assert!(!self.failed, "checked by the caller");
+        debug_assert!(!self.has_failed(), "checked by the caller");
         log.push(self.next_sequence(), KIND_PURGE, |out| log::encode_partition_mark(out, mark));
         self.entries.push_back(Entry::Purge(mark));
     }
 
     /// Appends the seal that ends a transfer, durable under every policy. Not after a failure.
     pub(crate) fn append_transferred(&mut self, mark: PartitionMark, log: &mut LogBuffer) {
-        debug_assert!(!self.failed, "checked by the caller");
+        debug_assert!(!self.has_failed(), "checked by the caller");
         log.push_durable(self.next_sequence(), KIND_SEAL, |out| log::encode_partition_mark(out, mark));
         self.entries
             .push_back(Entry::Transferred(BucketId { keyspace: mark.keyspace, partition: mark.partition }));
@@ -142,14 +143,14 @@ impl LogQueue {
 
     /// Appends the drop of a bucket, durable under every policy. Not after a failure.
     pub(crate) fn append_drop(&mut self, bucket: BucketId, log: &mut LogBuffer) {
-        debug_assert!(!self.failed, "checked by the caller");
+        debug_assert!(!self.has_failed(), "checked by the caller");
         log.push_durable(self.next_sequence(), KIND_DROP, |out| log::encode_drop(out, bucket));
         self.entries.push_back(Entry::Drop(bucket));
     }
 
     /// Appends a ceiling of the clock, durable under every policy. Not after a failure.
     pub(crate) fn append_ceiling(&mut self, ceiling: Timestamp, log: &mut LogBuffer) {
-        debug_assert!(!self.failed, "checked by the caller");
+        debug_assert!(!self.has_failed(), "checked by the caller");
         log.push_durable(self.next_sequence(), KIND_CLOCK_CEILING, |out| log::encode_ceiling(out, ceiling));
         self.entries.push_back(Entry::Ceiling);
     }
@@ -161,7 +162,7 @@ impl LogQueue {
         mark: TruncationMark,
         log: &mut LogBuffer,
     ) {
-        debug_assert!(!self.failed, "checked by the caller");
+        debug_assert!(!self.has_failed(), "checked by the caller");
         log.push(self.next_sequence(), KIND_TRUNCATION, |out| log::encode_truncation(out, keyspace, mark));
         self.entries.push_back(Entry::Truncation(keyspace, mark));
     }
@@ -204,7 +205,7 @@ impl LogQueue {
 
     /// The log failed. Returns who waited for its records.
     pub(crate) fn fail(&mut self) -> Vec<Waiter> {
-        self.failed = true;
+        self.failed = Some(self.applied_through());
         self.first = self.next_sequence();
         let entries = std::mem::take(&mut self.entries);
         entries.iter().filter_map(Entry::mutation).map(|mutation| mutation.waiter).collect()
@@ -212,12 +213,12 @@ impl LogQueue {
 
     /// Whether the log failed.
     pub(crate) fn has_failed(&self) -> bool {
-        self.failed
+        self.failed.is_some()
     }
 
     /// The last record that is applied, or is being applied.
     pub(crate) fn applied_through(&self) -> u64 {
-        self.first - 1
+        self.failed.unwrap_or(self.first - 1)
     }
 
     /// Records that wait for the log.

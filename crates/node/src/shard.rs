@@ -426,6 +426,11 @@ impl Shard {
         }
     }
 
+    /// Its counters, without those of the coordinator.
+    pub fn counters(&self) -> &NodeCounters {
+        &self.counters
+    }
+
     /// How often each limit was reached.
     pub fn limits_reached(&self) -> LimitsReached {
         LimitsReached::new(&self.counters, self.coordinator.counters())

@@ -8,7 +8,6 @@
 //! - a shard works in ticks as in production: all events that have arrived, then the end of the tick, then its effects.
 
 mod changes;
-mod checkpoint;
 pub mod client;
 mod counts;
 mod crash_points;
@@ -21,6 +20,7 @@ mod members;
 mod network;
 mod replica;
 mod spec;
+mod storage;
 mod tasks;
 mod ticks;
 mod topology;
@@ -47,6 +47,7 @@ pub use crash_points::Moment;
 #[doc(hidden)]
 pub use deprecated::*;
 pub use disks::DiskImage;
+pub(crate) use disks::is_run;
 pub(crate) use inspect::counter_names;
 use invariants::Invariants;
 use links::Links;
@@ -55,12 +56,15 @@ pub(crate) use members::listed;
 use replica::SimReplica;
 pub(crate) use spec::REPAIR_INTERVAL_MS;
 pub use spec::{ClusterSpec, KeyspaceSpec, Tuning};
+pub(crate) use storage::DiskEvent;
+pub use storage::Storage;
 use tasks::Task;
 
 /// A simulated cluster with its network and clock.
 pub struct Cluster {
     spec: ClusterSpec,
     membership: Membership,
+    storage: Storage,
     /// All topologies that nodes have had, by epoch.
     topologies: BTreeMap<u64, Arc<Topology>>,
     kernel: Kernel<Task>,
@@ -74,6 +78,10 @@ pub struct Cluster {
     power_losses: Vec<usize>,
     /// Nodes whose log has failed.
     log_failures: Vec<usize>,
+    /// Losses that nodes have found on their disks.
+    disk_events: Vec<(usize, DiskEvent)>,
+    /// All values that were logged, by hash, so that inspection never reads a disk.
+    values: BTreeMap<u64, Bytes>,
     /// How often each directed link is cut.
     cut: BTreeMap<(usize, usize), usize>,
     /// Directed links on which messages are held back.
@@ -127,6 +135,7 @@ impl Cluster {
         let streams = Streams::new(seed);
         let mut cluster = Cluster {
             membership,
+            storage: Storage::default(),
             topologies: BTreeMap::from([(listed.epoch(), Arc::new(listed))]),
             kernel: Kernel::new(streams, spec.order, Mono(1_000_000_000)),
             replicas: (1..=spec.nodes).map(|k| SimReplica::new(k, streams, &spec)).collect(),
@@ -136,6 +145,8 @@ impl Cluster {
             responses: Vec::new(),
             power_losses: Vec::new(),
             log_failures: Vec::new(),
+            disk_events: Vec::new(),
+            values: BTreeMap::new(),
             cut: BTreeMap::new(),
             clogged: BTreeSet::new(),
             unseen: BTreeSet::new(),
@@ -277,11 +288,14 @@ impl Cluster {
         }
     }
 
-    /// Runs until `until`, or until a client gets a response, a node loses power or a log fails.
+    /// Runs until `until`, or until a client gets a response, or a node loses power, its log or data.
     pub fn run_until_event(&mut self, until: Mono) {
         self.kernel.at(until, Task::Nothing);
         let quiet = |cluster: &Cluster| {
-            cluster.responses.is_empty() && cluster.power_losses.is_empty() && cluster.log_failures.is_empty()
+            cluster.responses.is_empty()
+                && cluster.power_losses.is_empty()
+                && cluster.log_failures.is_empty()
+                && cluster.disk_events.is_empty()
         };
         while self.kernel.now() < until && quiet(self) {
             self.step();
@@ -331,6 +345,9 @@ impl Cluster {
             Task::Dial { from, to } => self.dial(from, to),
             Task::Synced { k, incarnation } => self.log_synced(k, incarnation),
             Task::Checkpoint { k, incarnation } => self.continue_checkpoint(k, incarnation),
+            Task::Merge { k, incarnation } => self.continue_merge(k, incarnation),
+            Task::Interval { k, incarnation } => self.on_interval(k, incarnation),
+            Task::Fetch { k, incarnation, shard, number } => self.end_fetch(k, incarnation, shard, number),
             Task::SaveTopology { k, incarnation } => self.save_topology(k, incarnation),
             Task::HintsSynced { k, incarnation, target } => self.sync_hints(k, incarnation, target),
             Task::CloseHalfOpen { link } => self.close_half_open(link),

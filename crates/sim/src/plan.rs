@@ -25,7 +25,7 @@ use quorate_types::{Level, TomlFault, toml_faults};
 use serde::{Deserialize, Serialize};
 use toml::de::DeTable;
 
-use crate::cluster::{ClusterSpec, Membership};
+use crate::cluster::{ClusterSpec, Membership, Storage};
 use crate::history::text;
 pub use changes::Change;
 pub use draw::Shape;
@@ -61,6 +61,9 @@ pub struct Plan {
     /// Its first members.
     #[serde(default, skip_serializing_if = "Membership::is_default")]
     pub membership: Membership,
+    /// How its nodes use memory and disk.
+    #[serde(default, skip_serializing_if = "Storage::is_default")]
+    pub storage: Storage,
     /// Keys with given replicas.
     #[serde(default, rename = "key", skip_serializing_if = "Vec::is_empty")]
     pub keys: Vec<PlacedKey>,

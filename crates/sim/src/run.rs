@@ -61,6 +61,8 @@ struct Run<'a> {
     disk_images: BTreeMap<usize, DiskImage>,
     /// Disks with flipped bits or a misdirected write.
     corrupt_disks: BTreeMap<usize, disks::Corruption>,
+    /// Disks that ever had flipped bits.
+    ever_rotten: BTreeSet<usize>,
     /// Disk faults that are already taken into account.
     known_faults: Vec<disks::KnownFaults>,
     /// The ends of faults that last.
@@ -133,6 +135,7 @@ impl<'a> Run<'a> {
     fn new(plan: Plan, observer: Option<&'a mut dyn Observer>) -> Run<'a> {
         let mut cluster =
             Cluster::start_with(plan.seed, plan.cluster.clone(), plan.membership, LinkFaults::default());
+        cluster.set_storage(plan.storage);
         let nodes = plan.cluster.nodes;
         let begin = cluster.now().mono;
         let mut recorder = Recorder::new(&plan, begin);
@@ -162,6 +165,7 @@ impl<'a> Run<'a> {
             stopped: vec![None; nodes + 1],
             disk_images: BTreeMap::new(),
             corrupt_disks: BTreeMap::new(),
+            ever_rotten: BTreeSet::new(),
             known_faults: vec![disks::KnownFaults::default(); nodes + 1],
             fault_ends: Vec::new(),
             op_of_request: BTreeMap::new(),

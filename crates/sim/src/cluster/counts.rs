@@ -3,11 +3,11 @@
 //! Hints and requests are counted here when they enter and leave the shards. The shards count what they did with them.
 //! The checker compares both, so neither can lose one unnoticed.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 
 use quorate_node::{Queue, Shard};
 use quorate_store::hints::HintLogs;
-use quorate_types::{BucketId, PartitionId};
+use quorate_types::{BucketId, KeyspaceId, PartitionId};
 use xxhash_rust::xxh3::xxh3_64;
 
 use super::replica::Running;
@@ -109,16 +109,18 @@ impl Cluster {
 
     /// Everything that replica `k` holds in memory.
     pub fn state(&self, k: usize, at_ns: u64, moment: StateTime) -> NodeState {
-        let shards = &self.running(k).shards;
-        let records = shards
-            .iter()
-            .flat_map(|shard| shard.store().stats())
-            .filter(|(id, _)| self.topology().keyspace(id.for_votes()).is_none())
-            .map(|(_, totals)| totals.keys + totals.tombstones);
+        let running = self.running(k);
+        let stored: BTreeSet<KeyspaceId> =
+            running.shards.iter().flat_map(|shard| shard.store().stats()).map(|(id, _)| id).collect();
+        let records = stored
+            .into_iter()
+            .filter(|id| self.topology().keyspace(id.for_votes()).is_none())
+            .flat_map(|keyspace| PartitionId::all().map(move |partition| BucketId { keyspace, partition }))
+            .map(|bucket| running.store_of(bucket.partition).records_in(bucket) as u64);
         let mut digests = Vec::new();
         for space in &self.spec.keyspaces {
             for partition in PartitionId::all() {
-                let store = shards[partition.shard(shards.len())].store();
+                let store = running.store_of(partition);
                 digests.extend_from_slice(&store.digest(space.id(), partition).0.to_le_bytes());
             }
         }

@@ -53,8 +53,9 @@ impl Running {
         is_new.then_some(safe.through)
     }
 
-    /// The shard has applied its records up to `through`.
-    pub fn applied(&mut self, shard: usize, through: u64) {
+    /// Forgets the records that the shard has applied. Durable ones may still wait.
+    pub fn forget_applied(&mut self, shard: usize) {
+        let through = self.shards[shard].applied_through();
         while self.outstanding[shard].front().is_some_and(|oldest| oldest.through <= through) {
             self.outstanding[shard].pop_front();
         }
@@ -330,6 +331,11 @@ impl Cluster {
         }
         dark
     }
+}
+
+/// Whether a file is a run.
+pub(crate) fn is_run(path: &std::path::Path) -> bool {
+    path.extension().is_some_and(|it| it == "run")
 }
 
 /// The file and offset of a sector, by its index among those that are not empty, modulo their number. `None`: all are

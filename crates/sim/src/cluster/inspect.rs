@@ -2,12 +2,14 @@
 
 use std::collections::BTreeMap;
 
+use bytes::Bytes;
 use quorate_coordinator::Counters;
 use quorate_node::NodeCounters;
 use quorate_store::disk::RecoveryReport;
-use quorate_types::{NodeId, Record};
+use quorate_types::{NodeId, Record, RecordRef, value_hash};
 
 use super::Cluster;
+use super::replica::Running;
 
 /// Counters of the simulator.
 const HINT_SYNCS_FAILED: &str = "hint syncs failed";
@@ -69,13 +71,26 @@ impl Cluster {
     /// The copy of `key` in keyspace number `space` at replica `k`, which must run.
     pub fn copy_in(&self, space: usize, k: usize, key: &[u8]) -> Option<Record> {
         let token = self.topology().ring().token(key);
-        let running = self.running(k);
-        let shard = &running.shards[token.partition().shard(running.shards.len())];
-        shard
-            .store()
-            .read(self.spec.keyspaces[space].id(), token, key)
-            .ready()
-            .expect("memory answers at once")
+        let held =
+            self.running(k).store_of(token.partition()).held(self.spec.keyspaces[space].id(), token, key)?;
+        let cold = || {
+            let value = held.value_hash().and_then(|hash| self.values.get(&hash));
+            let value = value.expect("a value on disk was logged").clone();
+            Record { version: held.version(), value: Some(value), expiry: held.expiry() }
+        };
+        Some(held.resident().map_or_else(cold, RecordRef::to_record))
+    }
+
+    /// Keeps a value that is logged, for [`Cluster::copy_in`].
+    pub(super) fn keep_value(&mut self, record: RecordRef<'_>) {
+        if let Some(value) = record.value {
+            self.values.entry(value_hash(value)).or_insert_with(|| Bytes::copy_from_slice(value));
+        }
+    }
+
+    /// Whether replica `k` runs and has partitions that are not loaded yet.
+    pub fn is_loading(&self, k: usize) -> bool {
+        self.replicas[k - 1].running.as_ref().is_some_and(Running::is_loading)
     }
 
     /// The number of undelivered hints on disk at replica `k`.

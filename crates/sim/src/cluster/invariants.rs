@@ -73,6 +73,7 @@ impl Cluster {
         for record in out.log.records() {
             match log::decode(record.kind, record.bytes) {
                 Ok(LogEntry::Mutation { keyspace, key, record }) => {
+                    self.keep_value(record);
                     self.check_write(k, keyspace, key, record.newest());
                     self.note_write(k, keyspace, key, record.newest());
                 }
@@ -80,6 +81,7 @@ impl Cluster {
                 Ok(LogEntry::Vote { keyspace, key, vote, record }) => {
                     self.check_key_vote(k, keyspace, key, quorate_types::KeyVote(vote));
                     if let Some(record) = record {
+                        self.keep_value(record);
                         self.note_write(k, keyspace, key, record.newest());
                     }
                 }

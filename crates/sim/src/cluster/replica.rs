@@ -7,16 +7,16 @@ use std::sync::Arc;
 use quorate_node::{
     AgreementStart, Effects, Event, HintBacklog, Shard, ShardConfig, Topology, TopologyState,
 };
-use quorate_store::DiskError;
-use quorate_store::disk::{self, Checkpoints, Identity, OpenOptions, RecoveryReport};
+use quorate_store::disk::{self, Identity, OpenOptions, RecoveryReport};
 use quorate_store::hints::HintLogs;
+use quorate_store::{DiskError, MemoryLimits, Store};
 use quorate_types::{ClusterId, Generation, KeyspaceId, Mono, NodeId, Now, PartitionId};
 use quorate_wal::testkit::SimIo;
 use quorate_wal::{Io, Lsn, Maintenance, Options, Underway, Wal};
 
-use super::checkpoint::Checkpoint;
 use super::counts::Counts;
 use super::crash_points::Points;
+use super::storage::RunFiles;
 use super::{Cluster, ClusterSpec, Membership, node_id};
 use crate::clocks::WallClock;
 use crate::random::{Stream, Streams};
@@ -45,6 +45,7 @@ pub(super) struct SimReplica {
     /// The recovery report of its last start.
     pub report: Option<RecoveryReport>,
     pub paused: bool,
+    pub is_memory_full: bool,
     inboxes: Vec<Inbox>,
     /// For the durations of syncs.
     pub random: Stream,
@@ -67,8 +68,9 @@ pub(super) struct Running {
     pub batch: Option<Underway>,
     pub wal: Wal,
     pub shards: Vec<Shard>,
-    pub checkpoints: Checkpoints,
-    pub checkpoint: Option<Checkpoint>,
+    pub files: RunFiles,
+    /// While it loads: all its data, read from a copy of the disk. Only for inspection.
+    preview: Option<Store>,
     pub hints: HintLogs,
     /// The state of the agreement on the topology that is being saved.
     pub topology: Option<TopologyState>,
@@ -117,6 +119,7 @@ impl SimReplica {
             torn_hint_logs: 0,
             report: None,
             paused: false,
+            is_memory_full: false,
             inboxes: Vec::new(),
             random: streams.stream("sync", &[k as u64]),
             running: None,
@@ -175,11 +178,7 @@ impl SimReplica {
             return false;
         }
         for event in inbox.events.drain(..) {
-            let logged = if let Event::Logged { through } = event { Some(through) } else { None };
             running.shards[shard].on_event(now, event, out);
-            if let Some(through) = logged {
-                running.applied(shard, through);
-            }
         }
         let machine = &mut running.shards[shard];
         if machine.next_timer().is_some_and(|at| at <= now.mono) {
@@ -189,6 +188,8 @@ impl SimReplica {
         machine.end_tick(now, out);
         inbox.timer = machine.next_timer();
         running.counts.update_queues(machine);
+        running.forget_applied(shard);
+        running.update_preview(shard);
         true
     }
 
@@ -200,30 +201,19 @@ impl SimReplica {
     /// The digest of a bucket that the store maintains, and the one computed from its records.
     pub fn digests(&self, keyspace: KeyspaceId, partition: PartitionId) -> [u128; 2] {
         let running = self.running.as_ref().expect("convergence is judged with all replicas up");
-        let store = running.shards[partition.shard(running.shards.len())].store();
+        let store = running.store_of(partition);
         [store.digest(keyspace, partition), store.recomputed_digest(keyspace, partition)].map(|it| it.0)
     }
 
-    fn start(
-        &mut self,
-        spec: &ClusterSpec,
-        membership: Membership,
-        initial: &Arc<Topology>,
-        now: Now,
-    ) -> Result<(), DiskError> {
-        let started = self.with_points(|this| this.open(spec, membership, initial, now));
+    fn start(&mut self, start: &Start<'_>) -> Result<(), DiskError> {
+        let started = self.with_points(|this| this.open(start));
         self.crash_now();
         // After a crash this returns the error of a disk without power.
-        started.unwrap_or_else(|| self.open(spec, membership, initial, now))
+        started.unwrap_or_else(|| self.open(start))
     }
 
-    fn open(
-        &mut self,
-        spec: &ClusterSpec,
-        membership: Membership,
-        initial: &Arc<Topology>,
-        now: Now,
-    ) -> Result<(), DiskError> {
+    fn open(&mut self, start: &Start<'_>) -> Result<(), DiskError> {
+        let &Start { spec, membership, ref initial, limits, is_lazy, now } = start;
         let dir = Path::new(DIR);
         let io: Arc<dyn Io> = Arc::new(self.disk.clone());
         let identity = Identity {
@@ -239,7 +229,15 @@ impl SimReplica {
         let (disk, spare) = (disk::new_disk_id(&*io)?, disk::new_disk_id(&*io)?);
         let first = AgreementStart::first(self.id, disk, initial, &[]);
         let options = OpenOptions { identity, shards: self.shards, hash_seed: initial.ring().seed(), wal };
-        let opened = disk::open_with_topology(Arc::clone(&io), dir, options, first, now.wall_ms)?;
+        let mut opened = disk::open_lazily(Arc::clone(&io), dir, options.clone(), Some(first), now.wall_ms)?;
+        for store in &mut opened.stores {
+            store.set_limits(limits);
+            if !is_lazy {
+                store.finish_fetches()?;
+            }
+        }
+        let is_loading = opened.stores.iter().any(Store::is_loading);
+        let preview = is_loading.then(|| read_copy(&self.disk, options)).transpose()?;
         let hints = HintLogs::open(io, dir, spec.tuning.hints())?;
         self.report = Some(opened.report);
         (self.late_messages, self.torn_hint_logs) = (0, hints.torn());
@@ -261,8 +259,8 @@ impl SimReplica {
             batch: None,
             wal: opened.wal,
             shards,
-            checkpoints: opened.checkpoints,
-            checkpoint: None,
+            files: RunFiles::new(opened.checkpoints),
+            preview,
             hints,
             topology: None,
             unsynced_hints: Vec::new(),
@@ -276,7 +274,46 @@ impl SimReplica {
     }
 }
 
+/// All data on `disk`, read from a copy so that no planned fault is used up.
+fn read_copy(disk: &SimIo, options: OpenOptions) -> Result<Store, DiskError> {
+    let copy = disk.fork(0);
+    copy.kill();
+    copy.end_faults();
+    let options = OpenOptions { shards: 1, ..options };
+    let mut store = disk::open_lazily(Arc::new(copy), Path::new(DIR), options, None, 0)?.stores.remove(0);
+    store.finish_fetches().map(|()| store)
+}
+
+/// What a replica starts with.
+struct Start<'a> {
+    spec: &'a ClusterSpec,
+    membership: Membership,
+    initial: Arc<Topology>,
+    limits: MemoryLimits,
+    is_lazy: bool,
+    now: Now,
+}
+
 impl Running {
+    /// The store to inspect for a partition, whether it is loaded or not.
+    pub fn store_of(&self, partition: PartitionId) -> &Store {
+        let own = self.shards[partition.shard(self.shards.len())].store();
+        self.preview.as_ref().filter(|_| !own.is_loaded(partition)).unwrap_or(own)
+    }
+
+    pub fn is_loading(&self) -> bool {
+        self.preview.is_some()
+    }
+
+    /// Only a truncation changes a partition that is not loaded.
+    fn update_preview(&mut self, shard: usize) {
+        let Some(preview) = &mut self.preview else { return };
+        for (keyspace, mark) in self.shards[shard].store().truncations() {
+            let _ = preview.truncate(keyspace, mark);
+        }
+        self.preview.take_if(|_| !self.shards.iter().any(|shard| shard.store().is_loading()));
+    }
+
     pub fn backlog(&self, target: NodeId) -> HintBacklog {
         let status = self.hints.status().into_iter().find(|status| status.target == target);
         status.map_or_else(HintBacklog::default, |status| HintBacklog {
@@ -301,14 +338,22 @@ impl Cluster {
     /// # Errors
     /// If its disk fails or is corrupt.
     pub fn try_restart(&mut self, k: usize) -> Result<(), DiskError> {
-        let (initial, now) = (self.initial_topology(k), self.now_at(k));
         self.record(
             k,
             0,
             "start",
             [self.replicas[k - 1].incarnation, self.replicas[k - 1].disk.operations()],
         );
-        self.replicas[k - 1].start(&self.spec, self.membership, &initial, now)?;
+        let start = Start {
+            spec: &self.spec,
+            membership: self.membership,
+            initial: self.initial_topology(k),
+            limits: self.memory_limits(k),
+            is_lazy: self.storage.lazy_start,
+            now: self.now_at(k),
+        };
+        self.replicas[k - 1].start(&start)?;
+        self.schedule_interval(k);
         self.check_topology(k, &self.active_topology(k).clone());
         let replica = &self.replicas[k - 1];
         let running = replica.running.as_ref().expect("just started");
@@ -348,10 +393,11 @@ impl Cluster {
     fn stop(&mut self, k: usize, how: impl FnOnce(&SimIo)) {
         let replica = self.replica(k);
         // The disk first, so that the end of the process has no effects on it.
-        how(&replica.disk);
+        replica.disk.darken();
         if let Some(running) = replica.running.take() {
             replica.durable_at_stop = running.wal.durable_lsn();
         }
+        how(&replica.disk);
         replica.paused = false;
         replica.inboxes.clear();
         self.reset_links(k);

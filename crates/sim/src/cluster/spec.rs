@@ -90,9 +90,9 @@ pub struct Tuning {
     pub sync_us_most: u64,
     /// The time between the first event for a shard and its tick, which handles all events until then.
     pub turn_us: u64,
-    /// The size of a slice of a checkpoint.
+    /// A step of a merge reads four times this.
     pub slice_bytes: usize,
-    /// The time between two slices.
+    /// The time between two steps of a checkpoint or a merge.
     pub slice_us: u64,
     /// `session_numbers`.
     pub session_numbers: usize,

@@ -12,8 +12,14 @@ pub(crate) enum Task {
     Tick { k: usize, incarnation: u64, shard: usize },
     /// A sync of the log ends.
     Synced { k: usize, incarnation: u64 },
-    /// A checkpoint writes its next slice.
+    /// A checkpoint takes its next step.
     Checkpoint { k: usize, incarnation: u64 },
+    /// A merge takes its next step.
+    Merge { k: usize, incarnation: u64 },
+    /// A checkpoint interval ends.
+    Interval { k: usize, incarnation: u64 },
+    /// A read from the runs ends.
+    Fetch { k: usize, incarnation: u64, shard: usize, number: u64 },
     /// The state of the agreement on the topology is saved.
     SaveTopology { k: usize, incarnation: u64 },
     /// A sync of the hint logs ends.

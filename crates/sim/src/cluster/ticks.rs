@@ -13,7 +13,7 @@ use quorate_wire::{Response, ResponseBody};
 use std::time::Duration;
 
 use super::replica::{HintAppend, SimReplica};
-use super::{ClientResponse, Cluster, Moment, Task, with_link};
+use super::{ClientResponse, Cluster, DiskEvent, Moment, Task, with_link};
 use crate::observe::MessageEvent;
 
 /// Slower responses are slow requests. Every run has some.
@@ -51,7 +51,12 @@ impl Cluster {
         let now = self.now_at(k);
         let mut out = Effects::new();
         let epoch = if self.is_up(k) { self.topology_of((k, shard)).epoch() } else { 0 };
-        if self.replica(k).with_points(|this| this.run_tick(shard, now, &mut out)) == Some(true) {
+        let given_up = self.values_given_up(k, shard);
+        let has_run = self.replica(k).with_points(|this| this.run_tick(shard, now, &mut out)) == Some(true);
+        if self.values_given_up(k, shard) > given_up {
+            self.disk_events.push((k, DiskEvent::ValueGivenUp));
+        }
+        if has_run {
             self.check_effects((k, shard), epoch, &out);
             self.find_changes(k);
             self.carry_out(k, shard, &mut out);
@@ -64,6 +69,10 @@ impl Cluster {
         } else {
             self.detect_power_loss(k);
         }
+    }
+
+    fn values_given_up(&self, k: usize, shard: usize) -> u64 {
+        self.replicas[k - 1].running.as_ref().map_or(0, |it| it.shards[shard].counters().values_given_up)
     }
 
     /// Carries out the effects of a tick: first frames, then the log. It stops at a crash.
@@ -101,6 +110,12 @@ impl Cluster {
             }
         }
         self.carry_out_agreement(k, shard, out);
+        for fetch in out.fetches.drain(..) {
+            self.begin_fetch(k, shard, fetch);
+        }
+        if self.running(k).shards[shard].store().needs_checkpoint() {
+            self.begin_checkpoint(k);
+        }
         for link in out.close.drain(..) {
             self.close(link, (k, shard));
         }
@@ -213,7 +228,8 @@ fn describe(event: &Event) -> (&'static str, [u64; 2]) {
         Event::HintsFound { target, backlog } => ("hints found", [u64::from(target.0), backlog.durable]),
         Event::HintPage { target, hints } => ("hint page", [u64::from(target.0), hints.len() as u64]),
         Event::HintPageFailed { target } => ("hint page failed", [u64::from(target.0), 0]),
-        Event::StoreReady { .. } => ("store ready", [0, 0]),
+        Event::Fetched(fetched) => ("fetched", [fetched.ticket().0, 0]),
+        Event::Runs(runs) => ("runs", [runs.checkpoint(), 0]),
         Event::Sibling { shard, message } => ("sibling", [*shard as u64, message.kind() as u64]),
         Event::TopologyUpdate(_) => ("standing", [0, 0]),
         Event::TopologySaved { number } => ("topology saved", [*number, 0]),

@@ -7,11 +7,14 @@
 
 use std::time::Duration;
 
+use quorate_store::DiskError;
 use quorate_wal::TailState;
 
 use super::Run;
 use super::faults::FaultEnd;
+use crate::cluster::{DiskEvent, is_run};
 use crate::history::NodeEventKind;
+use crate::observe::RunEvent;
 use crate::plan::{Action, Fault, Restart};
 
 /// Whether the corruption of a disk can be noticed.
@@ -124,6 +127,7 @@ impl Run<'_> {
 
     fn flip_bits(&mut self, k: usize, bits: u64) {
         self.cluster.flip_bits(k, bits);
+        self.ever_rotten.insert(k);
         // The last batch of a hint log may be lost too: it can't be distinguished from a torn tail.
         self.stopped[k] = None;
         self.corrupt_disks.insert(k, Corruption::Visible);
@@ -140,6 +144,29 @@ impl Run<'_> {
         self.recorder.forget_copies(k);
         self.cluster.forget_promises(k);
         self.stopped[k] = None;
+    }
+
+    /// Handles the losses that replicas have found on their disks.
+    pub(super) fn take_disk_events(&mut self) {
+        for (k, event) in self.cluster.take_disk_events() {
+            if !self.had_bad_reads(k) {
+                self.violation(None, format!("n{k} loses data on a sound disk: {event:?}"));
+            }
+            match event {
+                DiskEvent::ValueGivenUp => self.disk_lost(k, NodeEventKind::OldDisk),
+                DiskEvent::LoadFailed(error) => {
+                    self.count("partition not loaded");
+                    self.record_node(k, NodeEventKind::Crash);
+                    self.report(RunEvent::Text(&format!("n{k} stops: {error}")));
+                    self.restart_later(k, Restart::default());
+                }
+            }
+        }
+    }
+
+    /// Whether a read of the disk of node `k` may ever have failed or returned wrong data.
+    pub(super) fn had_bad_reads(&self, k: usize) -> bool {
+        self.ever_rotten.contains(&k) || self.had_wrong_data(k) || self.cluster.fired(k).reads_failed > 0
     }
 
     /// Takes into account which disk faults happened so far: they say nothing about the next start.
@@ -167,8 +194,13 @@ impl Run<'_> {
 
     /// Why node `k`, which has power, did not start. After the end of all faults no disk fails any more, but data that
     /// was recovered from wrong reads stays.
-    pub(super) fn start_failure(&self, k: usize) -> StartFailure {
-        if self.is_visibly_corrupt(k) || self.is_quiescent && self.had_wrong_data(k) {
+    pub(super) fn start_failure(&self, k: usize, error: &DiskError) -> StartFailure {
+        // Not every start reads all of a run.
+        let is_in_run = matches!(error, DiskError::Corrupt { path, .. } if is_run(path));
+        if self.is_visibly_corrupt(k)
+            || is_in_run && self.ever_rotten.contains(&k)
+            || self.is_quiescent && self.had_wrong_data(k)
+        {
             StartFailure::Corrupt
         } else if !self.is_quiescent && self.has_planned_disk_fault(k) {
             StartFailure::Transient

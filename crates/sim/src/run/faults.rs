@@ -3,6 +3,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
+use quorate_store::DiskError;
 use quorate_types::{Mono, NodeId};
 use quorate_wal::TailState;
 
@@ -128,12 +129,13 @@ impl Run<'_> {
         }
     }
 
-    fn restart_later(&mut self, k: usize, back: Restart) {
+    pub(super) fn restart_later(&mut self, k: usize, back: Restart) {
         self.restarts[k] = Some((self.after(back.after_ms), back));
     }
 
     /// Handles planned crashes and failures of logs that have happened.
     pub(super) fn take_crashes(&mut self) {
+        self.take_disk_events();
         for k in self.cluster.take_power_losses() {
             let at_point = self.cluster.take_crash_point(k).is_some();
             self.count(if at_point { "crashed at a point" } else { "power went in the middle of something" });
@@ -266,7 +268,7 @@ impl Run<'_> {
         self.cluster.check_promises(k);
     }
 
-    fn start_failed(&mut self, k: usize, error: &dyn std::fmt::Display) {
+    fn start_failed(&mut self, k: usize, error: &DiskError) {
         self.count("recovery interrupted");
         if self.cluster.take_crash_point(k).is_some() {
             self.count("crashed at a point");
@@ -275,7 +277,7 @@ impl Run<'_> {
             self.lose_page_cache(k);
             StartFailure::PowerCut
         } else {
-            self.start_failure(k)
+            self.start_failure(k, error)
         };
         if failure == StartFailure::Unexplained {
             self.violation(None, format!("n{k} does not start again: {error}"));

@@ -32,8 +32,7 @@ impl Cluster {
     }
 
     fn store_of(&self, k: usize, key: &[u8]) -> &Store {
-        let shards = &self.running(k).shards;
-        shards[self.partition_of(key).shard(shards.len())].store()
+        self.running(k).store_of(self.partition_of(key))
     }
 
     fn has_moved_from(&self, k: usize, (keyspace, key): &KeyId) -> bool {
