@@ -23,10 +23,6 @@ use super::runs::Runs;
 use crate::entry::{Entry, Kind};
 use crate::error::DiskError;
 
-const NEIGHBOURS_MIN: usize = 8;
-const GROWTH_MIN: u64 = 5;
-/// Smaller runs count as this large.
-const RUN_BYTES_MIN: u64 = 64 << 10;
 /// Entries of a run from which its dead part is estimated.
 const SAMPLE_ENTRIES: usize = 512;
 /// Runs with less than this part of all bytes are left to be merged with their neighbours.
@@ -40,6 +36,22 @@ pub struct Merger {
     /// Runs that are half dead, by id, each with the bytes that are not.
     wasteful: Vec<(u64, u64)>,
     samples: usize,
+    tiers: Tiers,
+}
+
+/// When neighbours are merged.
+#[derive(Clone, Copy)]
+struct Tiers {
+    neighbours_min: usize,
+    growth_min: u64,
+    /// Smaller runs count as this large.
+    run_bytes_min: u64,
+}
+
+impl Default for Tiers {
+    fn default() -> Tiers {
+        Tiers { neighbours_min: 8, growth_min: 5, run_bytes_min: 64 << 10 }
+    }
 }
 
 /// What a step has done.
@@ -63,6 +75,11 @@ struct Merge {
 }
 
 impl Merger {
+    /// One that merges three runs, however small, so that a few records are enough for runs of many ages. For tests.
+    pub fn eager() -> Merger {
+        Merger { tiers: Tiers { neighbours_min: 3, growth_min: 2, run_bytes_min: 0 }, ..Merger::default() }
+    }
+
     /// Merges about `bytes_max`, one bucket at least. It locks `checkpoints` only to begin and to publish a merge.
     ///
     /// After an error that merge is given up, its file is removed, and the runs are as before.
@@ -126,7 +143,7 @@ impl Merger {
             let live = self.wasteful.iter().find(|(id, _)| *id == catalog.runs[at].id).map(|(_, live)| *live);
             Some((at..at + 1, live.or((!runs.all[at].damaged().is_empty()).then_some(sizes[at]))?))
         });
-        let mut due: Vec<_> = singles.chain(neighbours(&sizes, &is_blocked, first)).collect();
+        let mut due: Vec<_> = singles.chain(neighbours(&sizes, &is_blocked, first, self.tiers)).collect();
         due.sort_by_key(|(inputs, bytes)| bytes / inputs.len() as u64);
         let has_room = |bytes: u64| io.check_room(dir, bytes + options.free_bytes_min);
         let Some((inputs, _)) = due.iter().find(|(_, bytes)| has_room(*bytes).is_ok()).cloned() else {
@@ -165,14 +182,14 @@ pub fn lock_checkpoints(checkpoints: &Mutex<Checkpoints>) -> MutexGuard<'_, Chec
 }
 
 /// The ranges of neighbours from `first` on that are worth a merge, with their bytes.
-fn neighbours(sizes: &[u64], is_blocked: &[bool], first: usize) -> Vec<(Range<usize>, u64)> {
+fn neighbours(sizes: &[u64], is_blocked: &[bool], first: usize, tiers: Tiers) -> Vec<(Range<usize>, u64)> {
     let mut due = Vec::new();
     for start in first..sizes.len() {
         let (mut bytes, mut weight, mut largest) = (0, 0, 0);
-        for end in (start..sizes.len()).take_while(|&at| !is_blocked[at]).take(8 * NEIGHBOURS_MIN) {
-            let counted = sizes[end].max(RUN_BYTES_MIN);
+        for end in (start..sizes.len()).take_while(|&at| !is_blocked[at]).take(8 * tiers.neighbours_min) {
+            let counted = sizes[end].max(tiers.run_bytes_min);
             (bytes, weight, largest) = (bytes + sizes[end], weight + counted, largest.max(counted));
-            if end + 1 - start >= NEIGHBOURS_MIN && weight >= GROWTH_MIN * largest {
+            if end + 1 - start >= tiers.neighbours_min && weight >= tiers.growth_min * largest {
                 due.push((start..end + 1, bytes));
             }
         }
@@ -253,9 +270,10 @@ mod tests {
             for i in 0..20_000 {
                 sizes.push(sizes_of(i));
                 added += sizes_of(i);
-                while let Some((inputs, bytes)) = neighbours(&sizes, &vec![false; sizes.len()], 0)
-                    .into_iter()
-                    .min_by_key(|(inputs, bytes)| bytes / inputs.len() as u64)
+                while let Some((inputs, bytes)) =
+                    neighbours(&sizes, &vec![false; sizes.len()], 0, Tiers::default())
+                        .into_iter()
+                        .min_by_key(|(inputs, bytes)| bytes / inputs.len() as u64)
                 {
                     sizes.splice(inputs, [bytes]);
                     rewritten += bytes;
