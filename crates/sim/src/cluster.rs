@@ -9,6 +9,7 @@
 
 mod changes;
 pub mod client;
+mod contents;
 mod counts;
 mod crash_points;
 mod deprecated;
@@ -43,6 +44,7 @@ use crate::observe::MessageEvent;
 use crate::random::Streams;
 use changes::Changes;
 pub use client::{ClientResponse, WriteResult};
+pub(crate) use contents::Contents;
 pub use crash_points::Moment;
 #[doc(hidden)]
 pub use deprecated::*;

@@ -18,6 +18,7 @@ mod limits;
 mod load;
 mod references;
 mod sessions;
+mod storage;
 
 use std::time::Duration;
 

@@ -14,6 +14,7 @@ mod recorder;
 mod report;
 mod requests;
 mod sessions;
+mod storage;
 
 use std::cell::Cell;
 use std::collections::{BTreeMap, BTreeSet};

@@ -4,7 +4,7 @@
 //! 2002), and then simplifies the cluster: default settings, fewer keyspaces, shards and nodes. Each candidate is run.
 //! Random streams have names, so removing a step does not change the others.
 
-use crate::cluster::{ClusterSpec, KeyspaceSpec, Membership, Tuning};
+use crate::cluster::{ClusterSpec, KeyspaceSpec, Membership, Storage, Tuning};
 use crate::plan::Change::Alter;
 use crate::plan::{Action, ClientRequest, Plan, SessionRequest};
 
@@ -91,6 +91,7 @@ impl<F: FnMut(&Plan) -> bool> Search<F> {
 
     fn simplify_cluster(&mut self) {
         self.try_plan(Plan { membership: Membership::default(), ..self.best.clone() });
+        self.try_plan(Plan { storage: Storage::default(), ..self.best.clone() });
         for change in CHANGES {
             let mut plan = self.best.clone();
             change(&mut plan.cluster);

@@ -78,4 +78,11 @@ const COUNTERS: &[&str] = &[
     "peer_batches_too_old",
     "requests_rejected",
     "hint syncs failed",
+    "contents compared after a restart",
+    "value lost",
+    "values_unreadable",
+    "values_restored",
+    "values_given_up",
+    "writes_stalled",
+    "limit_memory",
 ];

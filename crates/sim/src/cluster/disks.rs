@@ -12,7 +12,7 @@ use std::time::Duration;
 use quorate_node::{Effects, Event};
 use quorate_types::NodeId;
 use quorate_wal::Lsn;
-use quorate_wal::testkit::{Fired, SimIo};
+use quorate_wal::testkit::{Fired, SimIo, SplitMix};
 
 use super::replica::{Appended, HintAppend, Running};
 use super::{Cluster, Task};
@@ -189,6 +189,18 @@ impl Cluster {
     /// Flips bits on the disk of replica `k`. Returns how many.
     pub fn flip_bits(&mut self, k: usize, bits: u64) -> usize {
         self.replica(k).disk.rot(bits).len()
+    }
+
+    /// Flips bits in the runs of replica `k`, if it has any. `place` decides which.
+    pub fn flip_bits_of_runs(&mut self, k: usize, bits: u64, place: u64) {
+        let (disk, mut random) = (&self.replica(k).disk, SplitMix::new(place));
+        let runs = disk.paths().into_iter().filter(|path| is_run(path));
+        let runs = runs.filter_map(|path| Some((disk.contents(&path)?.len() as u64, path)));
+        let runs: Vec<_> = runs.filter(|(bytes, _)| *bytes > 0).collect();
+        for _ in (0..bits).filter(|_| !runs.is_empty()) {
+            let (bytes, path) = &runs[random.below(runs.len() as u64) as usize];
+            disk.flip_bit(path, random.below(*bytes), random.below(8) as u8);
+        }
     }
 
     /// After a failed start: restores the power, if it was lost. Whether it was.

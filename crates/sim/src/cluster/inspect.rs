@@ -2,11 +2,10 @@
 
 use std::collections::BTreeMap;
 
-use bytes::Bytes;
 use quorate_coordinator::Counters;
 use quorate_node::NodeCounters;
 use quorate_store::disk::RecoveryReport;
-use quorate_types::{NodeId, Record, RecordRef, value_hash};
+use quorate_types::{NodeId, Record, RecordRef};
 
 use super::Cluster;
 use super::replica::Running;
@@ -79,13 +78,6 @@ impl Cluster {
             Record { version: held.version(), value: Some(value), expiry: held.expiry() }
         };
         Some(held.resident().map_or_else(cold, RecordRef::to_record))
-    }
-
-    /// Keeps a value that is logged, for [`Cluster::copy_in`].
-    pub(super) fn keep_value(&mut self, record: RecordRef<'_>) {
-        if let Some(value) = record.value {
-            self.values.entry(value_hash(value)).or_insert_with(|| Bytes::copy_from_slice(value));
-        }
     }
 
     /// Whether replica `k` runs and has partitions that are not loaded yet.

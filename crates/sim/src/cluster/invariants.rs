@@ -71,9 +71,12 @@ impl Cluster {
             self.check_decision(k, message);
         }
         for record in out.log.records() {
-            match log::decode(record.kind, record.bytes) {
+            let entry = log::decode(record.kind, record.bytes);
+            if let Ok(entry) = &entry {
+                self.note_logged(k, entry);
+            }
+            match entry {
                 Ok(LogEntry::Mutation { keyspace, key, record }) => {
-                    self.keep_value(record);
                     self.check_write(k, keyspace, key, record.newest());
                     self.note_write(k, keyspace, key, record.newest());
                 }
@@ -81,7 +84,6 @@ impl Cluster {
                 Ok(LogEntry::Vote { keyspace, key, vote, record }) => {
                     self.check_key_vote(k, keyspace, key, quorate_types::KeyVote(vote));
                     if let Some(record) = record {
-                        self.keep_value(record);
                         self.note_write(k, keyspace, key, record.newest());
                     }
                 }

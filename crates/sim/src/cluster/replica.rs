@@ -1,6 +1,6 @@
 //! A replica: its disk, clock, log, hint logs and shards.
 
-use std::collections::VecDeque;
+use std::collections::{BTreeSet, VecDeque};
 use std::path::Path;
 use std::sync::Arc;
 
@@ -10,7 +10,7 @@ use quorate_node::{
 use quorate_store::disk::{self, Identity, OpenOptions, RecoveryReport};
 use quorate_store::hints::HintLogs;
 use quorate_store::{DiskError, MemoryLimits, Store};
-use quorate_types::{ClusterId, Generation, KeyspaceId, Mono, NodeId, Now, PartitionId};
+use quorate_types::{BucketId, ClusterId, Generation, KeyspaceId, Mono, NodeId, Now, PartitionId};
 use quorate_wal::testkit::SimIo;
 use quorate_wal::{Io, Lsn, Maintenance, Options, Underway, Wal};
 
@@ -46,6 +46,8 @@ pub(super) struct SimReplica {
     pub report: Option<RecoveryReport>,
     pub paused: bool,
     pub is_memory_full: bool,
+    /// The buckets for which it has ever logged anything.
+    pub logged_buckets: BTreeSet<BucketId>,
     inboxes: Vec<Inbox>,
     /// For the durations of syncs.
     pub random: Stream,
@@ -120,6 +122,7 @@ impl SimReplica {
             report: None,
             paused: false,
             is_memory_full: false,
+            logged_buckets: BTreeSet::new(),
             inboxes: Vec::new(),
             random: streams.stream("sync", &[k as u64]),
             running: None,

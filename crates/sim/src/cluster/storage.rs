@@ -2,6 +2,7 @@
 //!
 //! Each is a chain of tasks with other events in between, as the threads of a server are.
 
+use std::collections::BTreeMap;
 use std::sync::{Mutex, MutexGuard};
 use std::time::Duration;
 
@@ -72,7 +73,7 @@ pub(super) struct RunFiles {
     is_merging: bool,
     scrub: Scrub,
     /// The reads that have begun, by number.
-    fetches: std::collections::BTreeMap<u64, Fetch>,
+    fetches: BTreeMap<u64, Fetch>,
     fetches_begun: u64,
 }
 
@@ -82,10 +83,10 @@ impl RunFiles {
             checkpoints: Mutex::new(checkpoints),
             is_checkpointing: false,
             spare: Vec::new(),
-            merger: Merger::default(),
+            merger: Merger::eager(),
             is_merging: false,
             scrub: Scrub::default(),
-            fetches: std::collections::BTreeMap::new(),
+            fetches: BTreeMap::new(),
             fetches_begun: 0,
         }
     }
@@ -323,6 +324,8 @@ impl Cluster {
 pub(crate) enum DiskEvent {
     /// It could not load a partition, and has stopped.
     LoadFailed(DiskError),
+    /// It could not read a value.
+    ValueLost,
     /// It has removed a record whose value no replica has.
     ValueGivenUp,
 }

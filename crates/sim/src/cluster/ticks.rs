@@ -51,11 +51,11 @@ impl Cluster {
         let now = self.now_at(k);
         let mut out = Effects::new();
         let epoch = if self.is_up(k) { self.topology_of((k, shard)).epoch() } else { 0 };
-        let given_up = self.values_given_up(k, shard);
+        let before = self.losses(k, shard);
         let has_run = self.replica(k).with_points(|this| this.run_tick(shard, now, &mut out)) == Some(true);
-        if self.values_given_up(k, shard) > given_up {
-            self.disk_events.push((k, DiskEvent::ValueGivenUp));
-        }
+        let after = self.losses(k, shard);
+        self.disk_events.extend((after.0 > before.0).then_some((k, DiskEvent::ValueLost)));
+        self.disk_events.extend((after.1 > before.1).then_some((k, DiskEvent::ValueGivenUp)));
         if has_run {
             self.check_effects((k, shard), epoch, &out);
             self.find_changes(k);
@@ -71,8 +71,11 @@ impl Cluster {
         }
     }
 
-    fn values_given_up(&self, k: usize, shard: usize) -> u64 {
-        self.replicas[k - 1].running.as_ref().map_or(0, |it| it.shards[shard].counters().values_given_up)
+    /// How many values of a shard are lost, and how many it has given up.
+    fn losses(&self, k: usize, shard: usize) -> (usize, u64) {
+        let Some(running) = &self.replicas[k - 1].running else { return (0, 0) };
+        let shard = &running.shards[shard];
+        (shard.store().lost_values().len(), shard.counters().values_given_up)
     }
 
     /// Carries out the effects of a tick: first frames, then the log. It stops at a crash.

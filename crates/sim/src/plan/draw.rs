@@ -58,6 +58,7 @@ const STAGES: &[(&str, Stage)] = &[
     ("plan: changes", changes::changes),
     ("plan: writes during moves", combinations::writes_during_moves),
     ("plan: sessions", super::sessions::requests),
+    ("plan: storage", super::storage::storage),
 ];
 
 impl Plan {

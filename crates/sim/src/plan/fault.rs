@@ -130,6 +130,16 @@ pub enum Fault {
     FailDirSync { node: usize, syncs: u64, back: Restart },
     /// `bits` bits of a disk flip while the replica runs. If its next start fails because of that, its disk is wiped.
     RotAlive { node: usize, bits: u64 },
+    /// `bits` bits of the runs of a replica flip, whether it runs or not.
+    RotRuns {
+        node: usize,
+        bits: u64,
+        /// Any number: it decides which bits.
+        #[serde(default)]
+        place: u64,
+    },
+    /// The memory of a replica is full, so it refuses new keys.
+    MemoryFull { node: usize, ms: u64 },
 }
 
 impl Fault {
@@ -163,6 +173,8 @@ impl Fault {
         "old disk back",
         "disk rotten",
         "disk rotten under a running replica",
+        "runs rotten",
+        "memory full",
         "sector unreadable",
         "sectors stale",
         "read failed",
@@ -205,6 +217,8 @@ impl Fault {
             Fault::OldDisk { .. } => "old disk back",
             Fault::Rot { .. } => "disk rotten",
             Fault::RotAlive { .. } => "disk rotten under a running replica",
+            Fault::RotRuns { .. } => "runs rotten",
+            Fault::MemoryFull { .. } => "memory full",
             Fault::FailReads { .. } => "sector unreadable",
             Fault::StaleReads { .. } => "sectors stale",
             Fault::MisdirectWrite { .. } => "write misdirected",
@@ -234,6 +248,7 @@ impl Fault {
                 | Fault::OldDisk { .. }
                 | Fault::Rot { .. }
                 | Fault::RotAlive { .. }
+                | Fault::RotRuns { .. }
                 | Fault::FailReads { .. }
                 | Fault::StaleReads { .. }
                 | Fault::MisdirectWrite { .. }
@@ -259,6 +274,8 @@ impl Fault {
             | Fault::Stall { .. }
             | Fault::FailReads { .. }
             | Fault::StaleReads { .. }
+            | Fault::RotRuns { .. }
+            | Fault::MemoryFull { .. }
             | Fault::Cut { .. }
             | Fault::Clog { .. }
             | Fault::Link { .. } => None,
@@ -286,6 +303,8 @@ impl Fault {
             | Fault::OldDisk { node, .. }
             | Fault::Rot { node, .. }
             | Fault::RotAlive { node, .. }
+            | Fault::RotRuns { node, .. }
+            | Fault::MemoryFull { node, .. }
             | Fault::FailReads { node, .. }
             | Fault::StaleReads { node, .. }
             | Fault::MisdirectWrite { node, .. }

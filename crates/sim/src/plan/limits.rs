@@ -83,6 +83,10 @@ const LIMITS: &[Limit] = &[
     ("purge_delay_ms", 1, MS),
     ("replace_after_ms", 1, MS),
     ("moves_max", 1, MILLION),
+    ("checkpoint_interval_ms", 1, MS),
+    ("scrub_interval_ms", 2, MS),
+    ("changes_bytes_max", 1, 1 << 30),
+    ("read_us_most", 1, HOUR_US),
 ];
 
 impl Plan {

@@ -46,9 +46,9 @@ struct Recorded {
     failure: Option<Expect>,
 }
 
-/// The value that a request writes: increments never reach that of another.
+/// The value that a request writes: increments never reach that of another. It has 19 digits, so it can be evicted.
 pub(super) fn value_of(request: u64) -> i64 {
-    (request % (1 << 30) + 1).cast_signed() << 30
+    (request % (1 << 30) + (1 << 30)).cast_signed() << 30
 }
 
 impl Run<'_> {

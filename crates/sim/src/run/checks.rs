@@ -134,6 +134,7 @@ impl Run<'_> {
                 continue;
             }
             self.recorder.record_state(&self.cluster, k, StateTime::BeforeStop);
+            let contents = self.cluster.has_applied_log(k).then(|| self.cluster.contents(k));
             for _ in 0..2 {
                 self.cluster.kill(k);
                 self.recorder.record_node(self.cluster.now().mono, k, NodeEventKind::Stop);
@@ -143,6 +144,9 @@ impl Run<'_> {
                 }
                 self.recorder.record_node(self.cluster.now().mono, k, NodeEventKind::Start);
                 self.recorder.record_state(&self.cluster, k, StateTime::AfterStart);
+                if let Some(contents) = &contents {
+                    self.check_contents(k, contents);
+                }
             }
         }
     }

@@ -12,9 +12,8 @@ use quorate_wal::TailState;
 
 use super::Run;
 use super::faults::FaultEnd;
-use crate::cluster::{DiskEvent, is_run};
+use crate::cluster::is_run;
 use crate::history::NodeEventKind;
-use crate::observe::RunEvent;
 use crate::plan::{Action, Fault, Restart};
 
 /// Whether the corruption of a disk can be noticed.
@@ -90,6 +89,10 @@ impl Run<'_> {
                 self.cluster.stale_reads(*node, (*sector, *sectors), *reads);
                 (ms, FaultEnd::Reads(fault.name(), *node))
             }
+            Fault::MemoryFull { node, ms } => {
+                self.cluster.set_memory_full(*node, true);
+                (ms, FaultEnd::MemoryFull(*node))
+            }
             Fault::Stall { node, ms } => {
                 self.cluster.stall_disk(*node, Duration::from_millis(*ms));
                 (ms, FaultEnd::Stall(*node))
@@ -120,6 +123,10 @@ impl Run<'_> {
                 self.kill(*node, *back);
                 self.flip_bits(*node, *bits);
             }
+            Fault::RotRuns { node, bits, place } => {
+                self.cluster.flip_bits_of_runs(*node, *bits, *place);
+                self.ever_rotten.insert(*node);
+            }
             Fault::RotAlive { node, bits } => self.flip_bits(*node, *bits),
             _ => {}
         }
@@ -139,34 +146,11 @@ impl Run<'_> {
         self.disk_lost(k, NodeEventKind::Wipe);
     }
 
-    fn disk_lost(&mut self, k: usize, how: NodeEventKind) {
+    pub(super) fn disk_lost(&mut self, k: usize, how: NodeEventKind) {
         self.record_node(k, how);
         self.recorder.forget_copies(k);
         self.cluster.forget_promises(k);
         self.stopped[k] = None;
-    }
-
-    /// Handles the losses that replicas have found on their disks.
-    pub(super) fn take_disk_events(&mut self) {
-        for (k, event) in self.cluster.take_disk_events() {
-            if !self.had_bad_reads(k) {
-                self.violation(None, format!("n{k} loses data on a sound disk: {event:?}"));
-            }
-            match event {
-                DiskEvent::ValueGivenUp => self.disk_lost(k, NodeEventKind::OldDisk),
-                DiskEvent::LoadFailed(error) => {
-                    self.count("partition not loaded");
-                    self.record_node(k, NodeEventKind::Crash);
-                    self.report(RunEvent::Text(&format!("n{k} stops: {error}")));
-                    self.restart_later(k, Restart::default());
-                }
-            }
-        }
-    }
-
-    /// Whether a read of the disk of node `k` may ever have failed or returned wrong data.
-    pub(super) fn had_bad_reads(&self, k: usize) -> bool {
-        self.ever_rotten.contains(&k) || self.had_wrong_data(k) || self.cluster.fired(k).reads_failed > 0
     }
 
     /// Takes into account which disk faults happened so far: they say nothing about the next start.

@@ -9,6 +9,7 @@ use quorate_wal::TailState;
 
 use super::Run;
 use super::disks::StartFailure;
+use crate::cluster::Contents;
 use crate::history::NodeEventKind;
 use crate::observe::RunEvent;
 use crate::plan::{Fault, Restart};
@@ -23,6 +24,8 @@ pub(super) struct Stopped {
     incarnation: u64,
     /// Its durable hints by target.
     hints: BTreeMap<NodeId, u64>,
+    /// What it held, if it had applied its whole log.
+    contents: Option<Contents>,
 }
 
 /// The end of a fault.
@@ -41,6 +44,7 @@ pub(super) enum FaultEnd {
     Clog(usize, usize),
     ShortWrites(usize),
     Full(usize),
+    MemoryFull(usize),
     /// Of failing or stale reads.
     Reads(&'static str, usize),
     /// A stall ends by itself.
@@ -203,6 +207,10 @@ impl Run<'_> {
                 self.cluster.set_free_space(k, None);
                 self.report(RunEvent::FaultEnd("disk full", &[k]));
             }
+            FaultEnd::MemoryFull(k) => {
+                self.cluster.set_memory_full(k, false);
+                self.report(RunEvent::FaultEnd("memory full", &[k]));
+            }
             FaultEnd::Stall(k) => self.report(RunEvent::FaultEnd("disk stalled", &[k])),
             FaultEnd::Reads(name, k) => {
                 self.cluster.end_read_faults(k);
@@ -264,7 +272,7 @@ impl Run<'_> {
         self.check_log_end(k, report.tail);
         self.record_node(k, NodeEventKind::Start);
         self.recorder.record_copies(&self.cluster, k);
-        self.check_hints(k);
+        self.check_recovered(k);
         self.cluster.check_promises(k);
     }
 
@@ -292,7 +300,9 @@ impl Run<'_> {
         self.add_counters(k);
         self.recorder.record_copies(&self.cluster, k);
         let (shards, incarnation) = (self.cluster.shards(k), self.cluster.incarnation(k));
-        self.stopped[k] = Some(Stopped { shards, incarnation, hints: self.cluster.durable_hints(k) });
+        let contents = self.cluster.has_applied_log(k).then(|| self.cluster.contents(k));
+        self.stopped[k] =
+            Some(Stopped { shards, incarnation, contents, hints: self.cluster.durable_hints(k) });
         self.note_disk_faults(k);
     }
 
@@ -303,11 +313,14 @@ impl Run<'_> {
         }
     }
 
-    /// Checks that hints which were durable before a stop are there after the start.
-    fn check_hints(&mut self, k: usize) {
-        let Some(Stopped { incarnation, hints, .. }) = self.stopped[k].clone() else { return };
+    /// Checks that the records and hints which were durable before a stop are there after the start.
+    fn check_recovered(&mut self, k: usize) {
+        let Some(Stopped { incarnation, hints, contents, .. }) = self.stopped[k].clone() else { return };
         if incarnation + 1 != self.cluster.incarnation(k) || self.had_wrong_data(k) {
             return; // it had another incarnation in between, or its disk returned wrong data
+        }
+        if let Some(contents) = contents {
+            self.check_contents(k, &contents);
         }
         let found = self.cluster.durable_hints(k);
         for (target, before) in hints {

@@ -17,6 +17,9 @@ use crate::observe::RunEvent;
 /// hints, and four pages are sent each second.
 const DELIVERY_MAX: Duration = Duration::from_mins(5);
 
+/// Slower reads from disk are a fault.
+const READ_US_MAX: u64 = 3_000;
+
 impl Run<'_> {
     pub(super) fn quiesce(&mut self) {
         self.is_quiescent = true;
@@ -32,11 +35,16 @@ impl Run<'_> {
         for k in 1..=self.plan.cluster.nodes {
             self.cluster.set_clock(k, ClockError::None);
             self.cluster.clear_disk_faults(k);
+            self.cluster.set_memory_full(k, false);
         }
+        let mut storage = self.plan.storage;
+        storage.read_us_most = storage.read_us_most.min(READ_US_MAX);
+        self.cluster.set_storage(storage);
         self.restart_corrupt();
         // A stalled sync does not end earlier because the fault is over.
         let settled = self.cluster.now().mono + Duration::from_secs(8);
         self.run_to(settled.max(stalled_until + Duration::from_secs(3)));
+        self.wait_for_sound_runs();
         self.wait_for_hints();
         if self.plan.has_changes() {
             self.wait_until_balanced();

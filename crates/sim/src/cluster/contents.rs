@@ -1,0 +1,75 @@
+//! What the stores of a replica hold, and what they have lost.
+
+use std::cmp::Ordering;
+use std::collections::BTreeMap;
+
+use bytes::Bytes;
+use quorate_store::log::LogEntry;
+use quorate_store::{Held, LostValue};
+use quorate_types::{BucketId, Timestamp, value_hash};
+
+use super::Cluster;
+
+/// The digest, seal and purge of each bucket that is in use, votes included.
+pub(crate) type Contents = BTreeMap<BucketId, (u128, Timestamp, Timestamp)>;
+
+impl Cluster {
+    /// Keeps the buckets and the value of an entry that replica `k` logs.
+    pub(super) fn note_logged(&mut self, k: usize, entry: &LogEntry<'_>) {
+        let (keyspace, partition, record) = match *entry {
+            LogEntry::Mutation { keyspace, key, record } => (keyspace, self.partition_of(key), Some(record)),
+            LogEntry::Vote { keyspace, key, record, .. } => (keyspace, self.partition_of(key), record),
+            LogEntry::Seal(mark) | LogEntry::Purge(mark) => (mark.keyspace, mark.partition, None),
+            _ => return,
+        };
+        let votes = matches!(entry, LogEntry::Vote { .. }).then(|| keyspace.for_votes());
+        let buckets = votes.into_iter().chain([keyspace]).map(|keyspace| BucketId { keyspace, partition });
+        self.replica(k).logged_buckets.extend(buckets);
+        if let Some(value) = record.and_then(|record| record.value) {
+            self.values.entry(value_hash(value)).or_insert_with(|| Bytes::copy_from_slice(value));
+        }
+    }
+
+    /// What replica `k`, which runs, holds.
+    pub(crate) fn contents(&self, k: usize) -> Contents {
+        let state = |&BucketId { keyspace, partition }: &BucketId| {
+            let store = self.running(k).store_of(partition);
+            (
+                store.digest(keyspace, partition).0,
+                store.sealed(keyspace, partition),
+                store.purged(keyspace, partition),
+            )
+        };
+        let all = self.replicas[k - 1].logged_buckets.iter().map(|bucket| (*bucket, state(bucket)));
+        all.filter(|(_, state)| *state != (0, Timestamp(0), Timestamp(0))).collect()
+    }
+
+    /// Whether the stores of replica `k`, which runs, have exactly what its log says.
+    pub(crate) fn has_applied_log(&self, k: usize) -> bool {
+        let running = self.running(k);
+        !running.failed
+            && running.outstanding.iter().all(std::collections::VecDeque::is_empty)
+            && running.shards.iter().all(|shard| shard.counters().values_given_up == 0)
+    }
+
+    /// The values that replica `k` could not read from its runs.
+    pub(crate) fn lost_values(&self, k: usize) -> Vec<LostValue> {
+        let shards = self.replicas[k - 1].running.iter().flat_map(|running| &running.shards);
+        shards.flat_map(|shard| shard.store().lost_values().keys().cloned()).collect()
+    }
+
+    /// How the copies that the other replicas can serve compare with one whose value replica `k` has lost.
+    pub(crate) fn readable_copies(&self, k: usize, lost: &LostValue) -> impl Iterator<Item = Ordering> {
+        let (keyspace, partition) = (lost.keyspace, lost.token.partition());
+        let version = move |k| {
+            self.running(k).store_of(partition).held(keyspace, lost.token, &lost.key).map(Held::version)
+        };
+        let replicas = self.topology().replicas(BucketId { keyspace, partition }).iter();
+        let others = replicas.map(|id| self.number_of(*id)).filter(move |other| {
+            self.is_up(*other)
+                && !self.is_behind(*other, partition)
+                && !self.lost_values(*other).contains(lost)
+        });
+        others.map(move |other| version(other).cmp(&version(k)))
+    }
+}

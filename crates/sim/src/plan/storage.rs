@@ -1,0 +1,54 @@
+//! Little memory, many checkpoints, slow reads and damaged runs.
+
+use super::{Action, Fault, Plan, RequestKind, Restart};
+use crate::random::{Stream, pick};
+
+/// Two fifths of the plans stress the storage engine. The others mostly load their data before they serve, which takes
+/// fewer events.
+pub(super) fn storage(draw: &mut Stream, plan: &mut Plan) {
+    if draw.below(5) >= 2 {
+        plan.storage.lazy_start = draw.one_in(4);
+        return;
+    }
+    let (storage, is_long) = (&mut plan.storage, plan.run_ms > 30_000);
+    storage.checkpoint_interval_ms = Some(pick(draw, &[30, 100, 100, 500]).max(plan.run_ms / 300));
+    storage.scrub_interval_ms = draw.one_in(2).then_some(2_000);
+    storage.memory_bytes_max = pick(draw, &[Some(0), Some(0), Some(0), Some(10_000), None]);
+    storage.changes_bytes_max = draw.one_in(3).then(|| if is_long { 4_000 } else { pick(draw, &[1, 400]) });
+    storage.read_us_most = pick(draw, &[100, 3_000, 30_000, if is_long { 100 } else { 150_000 }]);
+    storage.lazy_start = !draw.one_in(4);
+    for step in &mut plan.steps {
+        let what = match &mut step.action {
+            Action::Ask(ask) => &mut ask.what,
+            Action::Session(session) => &mut session.ask.what,
+            _ => continue,
+        };
+        // Values up to 16 bytes are never evicted.
+        if let RequestKind::Put { bytes: bytes @ 0, .. } = what {
+            *bytes = pick(draw, &[0, 20, 20, 20, 200]);
+        }
+    }
+    if draw.one_in(3) {
+        for _ in 0..=draw.below(3) {
+            let (node, ms) = (plan.random_node(draw), 100 + draw.below(4_000));
+            plan.add_fault(draw.below(plan.run_ms), Fault::MemoryFull { node, ms });
+        }
+    }
+    if plan.faults().any(|(_, fault)| fault.may_lose_state()) && draw.one_in(2) {
+        rot(draw, plan);
+    }
+}
+
+/// Bits of runs flip, under a running replica or while it is down.
+fn rot(draw: &mut Stream, plan: &mut Plan) {
+    let most = pick(draw, &[2, 8]);
+    for _ in 0..=draw.below(most) {
+        let (node, at_ms) = (plan.random_node(draw), draw.below(plan.run_ms));
+        if draw.one_in(3) {
+            let back = Restart { after_ms: 20 + draw.below(500), ..Restart::default() };
+            plan.add_fault(at_ms, Fault::Kill { node, back });
+        }
+        let (bits, place) = (pick(draw, &[1, 1, 3, 10]), draw.below(1 << 32));
+        plan.add_fault(at_ms, Fault::RotRuns { node, bits, place });
+    }
+}
