@@ -71,7 +71,11 @@ impl Cluster {
             self.check_decision(k, message);
         }
         for record in out.log.records() {
-            match log::decode(record.kind, record.bytes) {
+            let entry = log::decode(record.kind, record.bytes);
+            if let Ok(entry) = &entry {
+                self.note_logged(k, entry);
+            }
+            match entry {
                 Ok(LogEntry::Mutation { keyspace, key, record }) => {
                     self.check_write(k, keyspace, key, record.newest());
                     self.note_write(k, keyspace, key, record.newest());

@@ -8,10 +8,12 @@
 
 use std::time::Duration;
 
+use quorate_store::DiskError;
 use quorate_wal::TailState;
 
 use super::Run;
 use super::faults::FaultEnd;
+use crate::cluster::is_run;
 use crate::history::NodeEventKind;
 use crate::plan::{Action, Fault, Restart};
 
@@ -101,6 +103,10 @@ impl Run<'_> {
                 self.cluster.stale_reads(*node, (*sector, *sectors), *reads);
                 (ms, FaultEnd::Reads(fault.name(), *node))
             }
+            Fault::MemoryFull { node, ms } => {
+                self.cluster.set_memory_full(*node, true);
+                (ms, FaultEnd::MemoryFull(*node))
+            }
             Fault::Stall { node, ms } => {
                 self.cluster.stall_disk(*node, Duration::from_millis(*ms));
                 (ms, FaultEnd::Stall(*node))
@@ -131,6 +137,10 @@ impl Run<'_> {
                 self.kill(*node, *back);
                 self.flip_bits(*node, *bits);
             }
+            Fault::RotRuns { node, bits, place } => {
+                self.cluster.flip_bits_of_runs(*node, *bits, *place);
+                self.ever_rotten.insert(*node);
+            }
             Fault::RotAlive { node, bits } => self.flip_bits(*node, *bits),
             _ => {}
         }
@@ -138,6 +148,7 @@ impl Run<'_> {
 
     fn flip_bits(&mut self, k: usize, bits: u64) {
         self.cluster.flip_bits(k, bits);
+        self.ever_rotten.insert(k);
         // The last batch of a hint log may be lost too: it can't be distinguished from a torn tail.
         self.stopped[k] = None;
         self.corrupt_disks.insert(k, Corruption::Visible);
@@ -149,7 +160,7 @@ impl Run<'_> {
         self.disk_lost(k, NodeEventKind::Wipe);
     }
 
-    fn disk_lost(&mut self, k: usize, how: NodeEventKind) {
+    pub(super) fn disk_lost(&mut self, k: usize, how: NodeEventKind) {
         self.record_node(k, how);
         self.recorder.forget_copies(k);
         self.cluster.forget_promises(k);
@@ -182,8 +193,13 @@ impl Run<'_> {
 
     /// Why node `k`, which has power, did not start. After the end of all faults no disk fails any more, but data that
     /// was recovered from wrong reads stays.
-    pub(super) fn start_failure(&self, k: usize) -> StartFailure {
-        if self.is_visibly_corrupt(k) || self.is_quiescent && self.had_wrong_data(k) {
+    pub(super) fn start_failure(&self, k: usize, error: &DiskError) -> StartFailure {
+        // Not every start reads all of a run.
+        let is_in_run = matches!(error, DiskError::Corrupt { path, .. } if is_run(path));
+        if self.is_visibly_corrupt(k)
+            || is_in_run && self.ever_rotten.contains(&k)
+            || self.is_quiescent && self.had_wrong_data(k)
+        {
             StartFailure::Corrupt
         } else if !self.is_quiescent && self.has_planned_disk_fault(k) {
             StartFailure::Transient
