@@ -81,7 +81,7 @@ pub(crate) struct Cache {
     /// Whether protected values age in this round.
     is_aging: bool,
     /// Whether the last round found only values that no run has yet.
-    pub is_stuck: bool,
+    is_stuck: bool,
     /// The epoch, less one, and the bytes evicted in it.
     epoch: (u8, usize),
 }
@@ -91,9 +91,16 @@ pub(crate) struct Cache {
 struct Round {
     seen: usize,
     protected: usize,
+    /// Whether values behind the hand may have become evictable.
+    is_outdated: bool,
 }
 
 impl Cache {
+    /// There may be new values that can be evicted.
+    pub fn wake(&mut self) {
+        (self.is_stuck, self.round.is_outdated) = (false, true);
+    }
+
     /// The heat of a value that comes back from disk.
     pub fn heat_after_fetch(&self, Heat(evicted): Heat) -> Heat {
         let is_recent = evicted > 0 && (self.epoch.0 + 1 + EPOCHS - evicted) % EPOCHS <= 1;
@@ -113,8 +120,8 @@ impl Cache {
     }
 
     fn end_round(&mut self) {
-        let Round { seen, protected } = std::mem::take(&mut self.round);
-        (self.is_aging, self.is_stuck) = (protected > seen / 10 * 9, seen == 0);
+        let Round { seen, protected, is_outdated } = std::mem::take(&mut self.round);
+        (self.is_aging, self.is_stuck) = (protected > seen / 10 * 9, seen == 0 && !is_outdated);
         self.hand = Default::default();
     }
 
@@ -130,14 +137,17 @@ impl Cache {
 }
 
 impl Keyspace {
-    /// Makes a cached record cold.
-    pub fn evict(&mut self, hashed: HashedKey<'_>, heat: Heat) {
+    /// Makes a cached record cold, and returns the bytes that this has freed.
+    pub fn evict(&mut self, hashed: HashedKey<'_>, heat: Heat) -> usize {
+        let bytes = |it: &Keyspace| it.records.bytes(Pool::Index) + it.records.bytes(Pool::Cache);
+        let before = bytes(self);
         let mut stub = [0; held::STUB_BYTES];
         let stub = &mut stub;
         self.convert(hashed, move |held| {
             *stub = held.stub();
             Some(Held { heat, ..held.with(stub, Residency::Cold) })
         });
+        before.saturating_sub(bytes(self))
     }
 }
 
@@ -172,7 +182,12 @@ impl Store {
     }
 
     /// Evicts values until the memory is within its limit, or `records_max` were looked at; whether more may be evicted now.
+    ///
+    /// Only a store of [`open_lazily`](crate::disk::open_lazily) evicts.
     pub fn evict(&mut self, records_max: usize) -> bool {
+        if !self.changes.is_recording() {
+            return false;
+        }
         let MemoryUse { index_bytes, cache_bytes, changes_bytes, .. } = self.memory();
         let mut excess =
             (index_bytes + cache_bytes + changes_bytes).saturating_sub(self.cache.limits.bytes_max);
@@ -203,10 +218,10 @@ impl Store {
                 held::set_heat(stored, heat);
                 continue;
             }
-            excess = excess.saturating_sub(stored.len());
             let heat = cache.on_evicted(stored.len(), cache_bytes);
             held::key_of(stored).clone_into(&mut key);
-            keyspace.evict(HashedKey { token: Token::of(&key, self.config.hash_seed), key: &key }, heat);
+            let hashed = HashedKey { token: Token::of(&key, self.config.hash_seed), key: &key };
+            excess = excess.saturating_sub(keyspace.evict(hashed, heat));
         }
         true
     }

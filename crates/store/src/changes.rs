@@ -40,6 +40,12 @@ impl Changes {
         self.places.is_empty() && self.floors.is_empty()
     }
 
+    /// False in a store that keeps everything in memory.
+    #[inline]
+    pub(crate) fn is_recording(&self) -> bool {
+        self.checkpoint > 0
+    }
+
     #[inline]
     pub(crate) fn put(&mut self, keyspace: KeyspaceId, hashed: HashedKey<'_>, held: Held<'_>) {
         self.push(keyspace, hashed.token, |out| entry::write_record(out, hashed.key, held));
@@ -57,7 +63,7 @@ impl Changes {
 
     /// From now on the bucket has only what is added after this.
     pub(crate) fn raise_floor(&mut self, bucket: BucketId) {
-        if self.checkpoint > 0 {
+        if self.is_recording() {
             self.floors.insert(bucket, self.bytes.len());
             crash_point!("store.floor");
         }
@@ -65,7 +71,7 @@ impl Changes {
 
     #[inline]
     fn push(&mut self, keyspace: KeyspaceId, token: Token, write: impl FnOnce(&mut Vec<u8>)) {
-        if self.checkpoint > 0 {
+        if self.is_recording() {
             let offset = u32::try_from(self.bytes.len()).expect("writes wait long before 4 GiB have changed");
             self.places.push(u128::from(keyspace.0) << 96 | u128::from(token.0) << 32 | u128::from(!offset));
             write(&mut self.bytes);
@@ -128,7 +134,7 @@ impl Store {
     /// # Panics
     /// If the store is not from [`open_lazily`](crate::disk::open_lazily).
     pub fn take_changes(&mut self, mut spare: Changes) -> Changes {
-        assert!(self.changes.checkpoint > 0, "this store records no changes");
+        assert!(self.changes.is_recording(), "this store records no changes");
         spare.checkpoint = self.changes.checkpoint + 1;
         spare.bytes.clear();
         spare.places.clear();

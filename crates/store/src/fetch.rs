@@ -200,7 +200,10 @@ impl Store {
         let Some(records) = self.keyspaces.get_mut(&keyspace) else { return Access::Ready(Ok(None)) };
         let is_evictable =
             |held: Held<'_>| held.residency == Residency::Cached && held.checkpoint <= self.runs.checkpoint();
-        if rarely!("store.pending") && records.read(bucket, hashed).is_some_and(is_evictable) {
+        if rarely!("store.pending")
+            && self.changes.is_recording()
+            && records.read(bucket, hashed).is_some_and(is_evictable)
+        {
             records.evict(hashed, Heat::default());
         }
         let slot = records.buckets[bucket].find(hashed, &records.records);
@@ -310,7 +313,7 @@ impl Store {
     /// Caches `value` if the key's record is cold and has this hash.
     pub(crate) fn admit(&mut self, keyspace: KeyspaceId, hashed: HashedKey<'_>, hash: u64, value: &[u8]) {
         let Some(keyspace) = self.keyspaces.get_mut(&keyspace) else { return };
-        self.cache.is_stuck = false;
+        self.cache.wake();
         keyspace.convert(hashed, |held| {
             let heat = self.cache.heat_after_fetch(held.heat);
             let is_wanted = held.is_cold() && held.value_hash() == Some(hash);
@@ -321,7 +324,7 @@ impl Store {
     /// The runs have changed, by a checkpoint or a merge.
     pub fn set_runs(&mut self, runs: Runs) {
         self.runs = runs;
-        self.cache.is_stuck = false;
+        self.cache.wake();
     }
 
     /// Carries out all fetches in this thread, and loads all partitions. Blocking.

@@ -192,7 +192,7 @@ impl Store {
             lost.into_iter()
                 .for_each(|hashed| self.damage.add_lost(loaded.keyspace, hashed, Unreadable::Corrupt));
         }
-        self.cache.is_stuck = false;
+        self.cache.wake();
         crash_point!("store.loaded");
         self.loading
             .unloaded

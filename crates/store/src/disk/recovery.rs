@@ -79,7 +79,8 @@ pub fn open(io: Arc<dyn Io>, dir: &Path, options: OpenOptions, wall_ms: u64) -> 
     let mut opened = open_files(io, dir, options, Format::AsFound, wall_ms)?;
     for store in &mut opened.stores {
         store.finish_fetches()?;
-        store.changes = Changes::default();
+        // Open runs would keep their space after the next full image.
+        (store.changes, store.runs) = (Changes::default(), Runs::default());
         if let Some(lost) = store.lost_values().keys().next() {
             return Err(DiskError::value_lost(dir, &lost.key));
         }
