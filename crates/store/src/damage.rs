@@ -4,7 +4,8 @@
 //! be read is *lost*: its record stays, so the store never shows an older one, until the owner restores the value from another
 //! replica, or the key is written again.
 //!
-//! Invariant: a value is given up only if its checksum is wrong. After an I/O error, its run stays until it can be read or replaced.
+//! Invariant: after an I/O error, a value's run stays until it can be read or replaced. The exception is a write that needs the
+//! value, and holds up all later writes: it waits only for some seconds.
 
 use std::collections::BTreeMap;
 
@@ -77,7 +78,7 @@ impl Store {
     /// Takes a lost value from another replica's record; whether that has it.
     pub fn restore_value(&mut self, lost: &LostValue, other: RecordRef<'_>) -> bool {
         let is_same = |held: &Held<'_>| held.is_cold() && held.value_hash() == other.value.map(value_hash);
-        let held = self.held(lost.keyspace, lost.token, &lost.key).filter(is_same);
+        let held = self.unchecked(lost.keyspace, lost.hashed()).filter(is_same);
         let (Some(held), Some(value)) = (held, other.value) else { return false };
         self.replace(lost.keyspace, lost.hashed(), Some(held.with(value, Residency::Cached)));
         true
@@ -86,7 +87,7 @@ impl Store {
     /// Removes the record of a corrupt value that no replica has; whether there was one. The store may then get an older one.
     pub fn give_up_value(&mut self, lost: &LostValue) -> bool {
         let is_lost = self.damage.lost.get(lost) == Some(&Unreadable::Corrupt)
-            && self.held(lost.keyspace, lost.token, &lost.key).is_some_and(Held::is_cold);
+            && self.unchecked(lost.keyspace, lost.hashed()).is_some_and(Held::is_cold);
         if is_lost {
             self.replace(lost.keyspace, lost.hashed(), None);
         }
@@ -123,8 +124,9 @@ impl Store {
         }
     }
 
-    /// Begins to rewrite one damaged bucket, if there is one. Call it a few times a second.
+    /// Begins to rewrite one damaged bucket, if there is one, and retries the fetches of writes. Call it a few times a second.
     pub fn check_damage(&mut self) {
+        self.fetches.resume();
         let mut lost = std::mem::take(&mut self.damage.lost);
         // Purged, dropped or truncated since.
         lost.retain(|lost, _| self.unchecked(lost.keyspace, lost.hashed()).is_some_and(Held::is_cold));

@@ -28,6 +28,8 @@ use crate::memory::{Access, Page, Store, Ticket};
 const IN_FLIGHT_BYTES_MAX: usize = 8 << 20;
 /// What a fetch counts as at least.
 const FETCH_BYTES_MIN: usize = 4 << 10;
+/// How often a write that needs a value waits for the next [`Store::check_damage`] after an I/O error.
+const RETRIES_MAX: u32 = 20;
 
 /// Why a value can't be read from its run.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -151,6 +153,10 @@ impl Fetched {
 #[derive(Debug, Default)]
 pub(crate) struct Fetches {
     queued: VecDeque<Fetch>,
+    /// Retries, until [`Fetches::resume`].
+    delayed: Vec<Fetch>,
+    /// Since the last write that has stopped waiting for a value.
+    pub retries: u32,
     in_flight_bytes: usize,
     last_ticket: u64,
     /// Between [`Store::on_fetched`] and [`Store::release_fetched`].
@@ -158,6 +164,21 @@ pub(crate) struct Fetches {
 }
 
 impl Fetches {
+    /// Whether a write should wait for another attempt to read its value.
+    pub fn may_retry(&self) -> bool {
+        self.retries < RETRIES_MAX
+    }
+
+    /// Makes the last fetch a retry, which waits for [`Fetches::resume`].
+    pub fn delay_last(&mut self) {
+        self.retries += 1;
+        self.delayed.extend(self.queued.pop_back());
+    }
+
+    pub fn resume(&mut self) {
+        self.queued.extend(self.delayed.drain(..));
+    }
+
     /// The result of the last fetch, if it has the value of this cold record.
     pub fn at_hand(
         &self,
@@ -331,12 +352,16 @@ impl Store {
     pub fn finish_fetches(&mut self) -> Result<(), DiskError> {
         let mut fetches = Vec::new();
         loop {
+            self.fetches.resume();
             self.take_fetches(&mut fetches);
             if fetches.is_empty() {
+                self.release_fetched();
                 return Ok(());
             }
             for fetched in fetches.drain(..).map(Fetch::run) {
-                fetched.failure().cloned().map_or(Ok(()), Err)?;
+                if let Some(failure) = fetched.failure() {
+                    return Err(failure.clone());
+                }
                 self.on_fetched(fetched);
             }
         }

@@ -23,7 +23,7 @@ use crate::counts::Totals;
 use crate::damage::DamageState;
 use crate::digest::BucketDigest;
 use crate::disk::Runs;
-use crate::fetch::{Fetches, Purpose, Wanted};
+use crate::fetch::{Fetches, Purpose, Unreadable, Wanted};
 use crate::held::{Held, Residency};
 use crate::keyspace::Keyspace;
 use crate::loading::Loading;
@@ -116,6 +116,7 @@ impl Store {
     /// Copies the record into the slab. Allocates once in thousands of calls, and for each large record.
     ///
     /// [`Access::Pending`], with nothing applied, only if a cold value stays and its expiry changes, or it becomes a sibling.
+    /// After an I/O error it stays pending for up to 20 calls of [`Store::check_damage`]; then the value counts as lost.
     pub fn apply(
         &mut self,
         keyspace: KeyspaceId,
@@ -181,20 +182,22 @@ impl Store {
     ) -> Access<Merge> {
         let held = self.unchecked(id, hashed).expect("the merge found a cold record");
         let (wanted, stub) = (Wanted::of(hashed, held), held.stub());
-        match self.fetches.at_hand(id, hashed, held) {
-            None => {
-                return Access::Pending(self.fetch_values(
-                    id,
-                    hashed.token.partition(),
-                    vec![wanted],
-                    Purpose::Once,
-                ));
+        let mut lost = held.with(&stub, Residency::Cold);
+        lost.record.expiry = incoming.expiry;
+        let (partition, fetched) = (hashed.token.partition(), self.fetches.at_hand(id, hashed, held));
+        let is_retry = fetched == Some(Err(Unreadable::Io)) && self.fetches.may_retry();
+        let Some(fetched) = fetched.filter(|_| !is_retry) else {
+            let ticket = self.fetch_values(id, partition, vec![wanted], Purpose::Once);
+            if is_retry {
+                self.fetches.delay_last();
             }
-            Some(Ok(value)) => self.admit(id, hashed, wanted.hash, &value),
-            Some(Err(_)) if incoming.has_siblings() => self.replace(id, hashed, None),
-            Some(Err(_)) => {
-                let mut lost = held.with(&stub, Residency::Cold);
-                lost.record.expiry = incoming.expiry;
+            return Access::Pending(ticket);
+        };
+        self.fetches.retries = 0;
+        match fetched {
+            Ok(value) => self.admit(id, hashed, wanted.hash, &value),
+            Err(_) if incoming.has_siblings() => self.replace(id, hashed, None),
+            Err(_) => {
                 self.replace(id, hashed, Some(lost));
                 return Access::Ready(Merge::Changed);
             }
