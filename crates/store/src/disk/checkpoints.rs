@@ -39,7 +39,7 @@ pub struct Checkpoints {
     pub(super) retired: Vec<PathBuf>,
     bytes_written: u64,
     pub(super) images: super::image::Images,
-    _lock: Box<dyn LockGuard>,
+    _lock: Arc<dyn LockGuard>,
 }
 
 struct Taken {
@@ -53,7 +53,7 @@ impl Checkpoints {
         io: Arc<dyn Io>,
         dir: &Path,
         (manifest, catalog, runs): (Manifest, Catalog, Runs),
-        lock: Box<dyn LockGuard>,
+        lock: Arc<dyn LockGuard>,
     ) -> Checkpoints {
         Checkpoints {
             io,
@@ -170,19 +170,18 @@ impl Checkpoints {
         self.retired.retain(|path| self.io.remove(path).is_err_and(is_left));
         crash_point!("checkpoint.swept");
     }
+}
 
-    /// Removes the runs that the manifest, which is durable, does not name. No run may be being written.
-    pub(super) fn remove_unnamed_runs(&self) -> Result<(), DiskError> {
-        let dir = runs_dir(&self.dir);
-        let named: Vec<String> = self.catalog.runs.iter().map(RunFile::name).collect();
-        for name in super::names(&*self.io, &dir)? {
-            let path = dir.join(&name);
-            if path.extension().is_some_and(|it| it == "run") && !named.contains(&name) {
-                self.io.remove(&path).map_err(DiskError::io("remove", &path))?;
-            }
+/// Removes all runs but those that the manifest, which is durable, has `named`. No run may be being written.
+pub(super) fn remove_unnamed_runs(io: &dyn Io, dir: &Path, named: &[RunFile]) -> Result<(), DiskError> {
+    let (dir, named) = (runs_dir(dir), named.iter().map(RunFile::name).collect::<Vec<_>>());
+    for name in super::names(io, &dir)? {
+        let path = dir.join(&name);
+        if path.extension().is_some_and(|it| it == "run") && !named.contains(&name) {
+            io.remove(&path).map_err(DiskError::io("remove", &path))?;
         }
-        Ok(())
     }
+    Ok(())
 }
 
 /// Writes the changes of all shards, in the order of the shards, as the run of `checkpoint`; none if nothing has changed.

@@ -10,7 +10,7 @@ use quorate_types::Timestamp;
 use quorate_wal::{Io, Lsn, Wal};
 
 use super::catalog::Catalog;
-use super::checkpoints::Checkpoints;
+use super::checkpoints::{Checkpoints, remove_unnamed_runs};
 use super::manifest::Manifest;
 use super::part::{self, PartDone, PartId, PartWriter};
 use super::preamble::Preamble;
@@ -96,7 +96,7 @@ impl Checkpoints {
         self.images.in_doubt = None;
         wal.checkpoint(self.manifest.replay_point);
         self.sweep()?;
-        self.remove_unnamed_runs()?;
+        remove_unnamed_runs(&*self.io, &self.dir, &[])?;
         Ok(&self.manifest)
     }
 

@@ -5,10 +5,11 @@
 use std::path::Path;
 use std::sync::Arc;
 
+use quorate_types::{RecordRef, Token};
 use quorate_wal::Io;
 
 use super::catalog::{Catalog, RunFile};
-use super::checkpoints::write_changes;
+use super::checkpoints::{remove_unnamed_runs, write_changes};
 use super::image;
 use super::manifest::Manifest;
 use super::run::RunOptions;
@@ -28,6 +29,7 @@ pub(super) fn migrate(
     manifest: &mut Manifest,
     hash_seed: u64,
 ) -> Result<Catalog, DiskError> {
+    remove_runs(&**io, dir)?;
     let new_store = || Store::over(StoreConfig { hash_seed, shard: 0, shards: 1 }, Runs::default(), &[]);
     let (mut catalog, mut checkpoint) = (Catalog { hash_seed, ..Catalog::default() }, manifest.checkpoint);
     let mut write = |store: &mut Store| {
@@ -45,18 +47,32 @@ pub(super) fn migrate(
     let (mut store, mut written) = (new_store(), Ok(()));
     let loaded = image::load(&**io, dir, manifest, &mut |entry| {
         if written.is_ok() {
-            let _ = store.apply_entry(entry);
+            match entry {
+                LogEntry::Mutation { keyspace, key, record } if may_be_vote(record) => {
+                    store.apply_vote(keyspace.for_votes(), Token::of(key, hash_seed), key, record);
+                }
+                _ => drop(store.apply_entry(entry)),
+            }
             // Not between the purge and the seal of a bucket, which are one entry of a run.
             if matches!(entry, LogEntry::Mutation { .. }) && store.changes().bytes() >= RUN_BYTES {
                 written = write(&mut store);
             }
         }
     });
-    if let Err(error) = loaded.and(written).and_then(|()| write(&mut store)) {
-        // The older release may need their space.
-        catalog.runs.iter().for_each(|run| drop(io.remove(&run.path(dir))));
-        return Err(error);
-    }
+    loaded.and(written).and_then(|()| write(&mut store))?;
     (manifest.checkpoint, manifest.parts) = (checkpoint, Vec::new());
     Ok(catalog)
+}
+
+/// Removes the runs of a migration that has not ended. The next one, or the older release, may need their space.
+pub(super) fn remove_runs(io: &dyn Io, dir: &Path) -> Result<(), DiskError> {
+    // The manifest must be durable before it says what is not needed.
+    io.sync_dir(dir).map_err(DiskError::io("sync", dir))?;
+    if Catalog::read(io, dir)?.is_none() { remove_unnamed_runs(io, dir, &[]) } else { Ok(()) }
+}
+
+/// Votes must stay in memory, and an image does not say which keyspaces have votes. So all records of their shape stay, until
+/// they are written again: a [closed](quorate_types::KeyVote) one has expired at 0, an open one has a later promise.
+fn may_be_vote(RecordRef { version, expiry, .. }: RecordRef<'_>) -> bool {
+    expiry.at_ms == Some(0) || (expiry.at_ms.is_none() && expiry.version != version)
 }

@@ -4,14 +4,15 @@ use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
 use quorate_types::{Generation, Timestamp, Token, crash_point, mutant};
+use quorate_wal::io::LockGuard;
 use quorate_wal::{Io, Lsn, Options, Recovery, TailState, Wal};
 
 use super::catalog::{Catalog, runs_dir};
-use super::checkpoints::Checkpoints;
+use super::checkpoints::{Checkpoints, remove_unnamed_runs};
 use super::identity::Identity;
 use super::image::{self, parts_dir};
 use super::manifest::{self, Manifest};
-use super::migration::migrate;
+use super::migration::{self, migrate};
 use super::runs::Runs;
 use super::topology::{FirstTopology, ensure_topology};
 use super::{ensure_dir, lock, names};
@@ -76,7 +77,7 @@ pub fn wal_dir(dir: &Path) -> PathBuf {
 ///
 /// O(records). On a [`DiskError`], nothing is overwritten. `wall_ms` only seeds the generation.
 pub fn open(io: Arc<dyn Io>, dir: &Path, options: OpenOptions, wall_ms: u64) -> Result<Opened, DiskError> {
-    let mut opened = open_files(io, dir, options, Format::AsFound, wall_ms)?;
+    let mut opened = open_files(io, dir, options, &Format::AsFound, wall_ms)?;
     for store in &mut opened.stores {
         store.finish_fetches()?;
         // Open runs would keep their space after the next full image.
@@ -103,7 +104,7 @@ pub fn open_lazily(
     topology: Option<FirstTopology>,
     wall_ms: u64,
 ) -> Result<Opened, DiskError> {
-    open_files(io, dir, options, Format::Runs(topology), wall_ms)
+    open_files(io, dir, options, &Format::Runs(topology), wall_ms)
 }
 
 /// What a directory is to have after it was opened.
@@ -112,21 +113,48 @@ enum Format {
     Runs(Option<FirstTopology>),
 }
 
+impl Format {
+    fn topology(&self) -> Option<&FirstTopology> {
+        if let Format::Runs(topology) = self { topology.as_ref() } else { None }
+    }
+}
+
+/// A directory that is locked, and has the right identity.
+struct Found {
+    lock: Arc<dyn LockGuard>,
+    manifest: Option<Manifest>,
+    catalog: Option<Catalog>,
+}
+
 fn open_files(
     io: Arc<dyn Io>,
     dir: &Path,
     options: OpenOptions,
-    format: Format,
+    format: &Format,
     wall_ms: u64,
 ) -> Result<Opened, DiskError> {
-    let OpenOptions { identity, shards, hash_seed, wal } = options;
-    assert_eq!(wal.dir(), wal_dir(dir), "the log lies in the data directory");
-    let topology = if let Format::Runs(topology) = &format { topology.as_ref() } else { None };
+    assert_eq!(options.wal.dir(), wal_dir(dir), "the log lies in the data directory");
     ensure_dir(&*io, dir)?;
-    let lock = lock(&*io, dir)?;
-    let found = check_directory(&*io, dir, &identity, topology)?;
-    let (mut old, mut catalog) = found.map_or((None, None), |(manifest, catalog)| (Some(manifest), catalog));
+    let lock: Arc<dyn LockGuard> = lock(&*io, dir)?.into();
+    let found = check_directory(&*io, dir, &options.identity, format.topology())?;
+    let is_migration = matches!((&found, format), (Some((_, None)), Format::Runs(_)));
+    let (manifest, catalog) = found.map_or((None, None), |(manifest, catalog)| (Some(manifest), catalog));
     crash_point!("start.surveyed");
+    let found = Found { lock: Arc::clone(&lock), manifest, catalog };
+    let migrating = is_migration.then(|| Arc::clone(&io));
+    recover(io, dir, found, options, format, wall_ms).inspect_err(|_| {
+        let _ = migrating.map(|io| migration::remove_runs(&*io, dir));
+    })
+}
+
+fn recover(
+    io: Arc<dyn Io>,
+    dir: &Path,
+    Found { lock, manifest: mut old, mut catalog }: Found,
+    OpenOptions { shards, hash_seed, wal, .. }: OpenOptions,
+    format: &Format,
+    wall_ms: u64,
+) -> Result<Opened, DiskError> {
     ensure_dir(&*io, &wal_dir(dir))?;
     if catalog.is_none() && matches!(format, Format::Runs(_)) {
         ensure_dir(&*io, &runs_dir(dir))?;
@@ -142,7 +170,7 @@ fn open_files(
     check_log(dir, old.as_ref(), &recovery)?;
     replay.log(&*io, dir, &recovery, replay_point.next())?;
     crash_point!("start.log_replayed");
-    let topology = topology.map(|first| ensure_topology(&*io, dir, &first.beside_data)).transpose()?;
+    let topology = format.topology().map(|first| ensure_topology(&*io, dir, &first.beside_data)).transpose()?;
     let manifest = replay.manifest(old, &recovery, wall_ms);
     manifest.publish(&*io, dir, catalog.as_ref())?;
     crash_point!("start.published");
@@ -155,7 +183,7 @@ fn open_files(
     }
     let checkpoints = Checkpoints::new(io, dir, (manifest, catalog.unwrap_or_default(), runs), lock);
     checkpoints.sweep()?;
-    checkpoints.remove_unnamed_runs()?;
+    remove_unnamed_runs(&*checkpoints.io, dir, &checkpoints.catalog.runs)?;
     Ok(Opened { stores, wal, checkpoints, generation, clock_start, topology, report })
 }
 
