@@ -152,8 +152,7 @@ impl Checkpoints {
         let file = run.as_ref().map(|run| RunFile { verified_ms: self.io.unix_ms(), ..run.file });
         catalog.runs.splice(replaced.clone(), file);
         if let Err(error) = catalog.publish(&*self.io, &self.dir, &manifest) {
-            // The manifest on disk may name it.
-            self.retired.extend(run.map(|run| run.path));
+            run.into_iter().for_each(|run| self.discard(run));
             return Err(error);
         }
         let mut all = self.runs.all.to_vec();
@@ -162,6 +161,15 @@ impl Checkpoints {
         self.bytes_written += file.map_or(0, |file| file.bytes);
         (self.manifest, self.catalog) = (manifest, catalog);
         Ok(())
+    }
+
+    /// Removes a run whose manifest has failed, so that a retry has its space; later, if that manifest is in place all the same.
+    fn discard(&mut self, run: Run) {
+        let is_unnamed = |(_, catalog): (_, Catalog)| catalog.runs.iter().all(|file| file.id != run.file.id);
+        let is_unnamed = Catalog::read(&*self.io, &self.dir).is_ok_and(|found| found.is_some_and(is_unnamed));
+        if !is_unnamed || self.io.remove(&run.path).is_err() {
+            self.retired.push(run.path);
+        }
     }
 
     /// Only after a manifest was published.
