@@ -9,15 +9,16 @@
 //! A crash before 3 leaves the old runs and a log that reaches back to them, one after it the new runs and at worst a log longer
 //! than needed. A [merge](super::Merger) publishes its run in the same way.
 
+use std::collections::BTreeMap;
 use std::ops::Range;
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
-use quorate_types::{Timestamp, crash_point, mutant};
+use quorate_types::{KeyspaceId, Timestamp, TruncationMark, crash_point, mutant};
 use quorate_wal::io::LockGuard;
 use quorate_wal::{Io, Lsn, Wal};
 
-use super::catalog::{Catalog, RunFile, runs_dir};
+use super::catalog::{Catalog, KeyspaceSummary, RunFile, runs_dir};
 use super::manifest::Manifest;
 use super::run::{Run, RunOptions, RunWriter};
 use super::runs::Runs;
@@ -33,6 +34,8 @@ pub struct Checkpoints {
     pub(super) catalog: Catalog,
     pub(super) runs: Runs,
     pub(super) options: RunOptions,
+    /// Those that every shard has applied. A shard that has not may still read the values under a newer one.
+    pub(super) truncations: Truncations,
     /// Of each shard, for the next checkpoint.
     taken: Vec<Taken>,
     /// Runs that are removed when the next manifest is durable.
@@ -40,6 +43,19 @@ pub struct Checkpoints {
     bytes_written: u64,
     pub(super) images: super::image::Images,
     _lock: Arc<dyn LockGuard>,
+}
+
+/// The mark of each keyspace.
+pub(super) type Truncations = BTreeMap<KeyspaceId, Option<TruncationMark>>;
+
+/// The oldest mark of each keyspace.
+fn oldest_marks<'a>(summaries: impl Iterator<Item = &'a KeyspaceSummary>) -> Truncations {
+    let mut marks = Truncations::new();
+    for summary in summaries {
+        let mark = marks.entry(summary.id).or_insert(summary.mark);
+        *mark = summary.mark.min(*mark);
+    }
+    marks
 }
 
 struct Taken {
@@ -59,6 +75,7 @@ impl Checkpoints {
             io,
             dir: dir.into(),
             manifest,
+            truncations: oldest_marks(catalog.keyspaces.iter()),
             catalog,
             runs,
             options: RunOptions::default(),
@@ -134,6 +151,7 @@ impl Checkpoints {
         let run = write_changes(&self.io, &self.dir, &mut changes, checkpoint, &self.options)?;
         let end = self.runs.all.len();
         self.publish_runs(manifest, catalog, end..end, run)?;
+        self.truncations = oldest_marks(self.taken.iter().flat_map(|taken| &taken.changes.keyspaces));
         crash_point!("checkpoint.published");
         wal.checkpoint(self.manifest.replay_point);
         crash_point!("checkpoint.log_cut");
