@@ -3,9 +3,11 @@
 //! The time of each run's last check is in the manifest, so restarts don't put the scrub off. Damage is noted in its run, as by
 //! any other read.
 
+use std::collections::BTreeMap;
 use std::sync::{Arc, Mutex};
 use std::time::Duration;
 
+use super::catalog::RunFile;
 use super::checkpoints::Checkpoints;
 use super::merge::lock_checkpoints;
 use super::run::Run;
@@ -16,6 +18,8 @@ use crate::error::DiskError;
 pub struct Scrub {
     /// The run that is being read, and its next section.
     position: Option<(Arc<Run>, usize)>,
+    /// When runs with damage were checked, by id. Not in the manifest, because a restart forgets the damage.
+    damaged_ms: BTreeMap<u64, u64>,
 }
 
 impl Scrub {
@@ -35,14 +39,15 @@ impl Scrub {
             let all = checkpoints.catalog.runs.iter().zip(&*checkpoints.runs.all);
             let begun =
                 self.position.take().filter(|(run, _)| all.clone().any(|(file, _)| file.id == run.file.id));
-            let due = all.filter(|(file, _)| !is_within(file.verified_ms, wall_ms, interval / 2));
-            let oldest = || due.min_by_key(|(file, _)| file.verified_ms).map(|(_, run)| (Arc::clone(run), 0));
+            let checked_ms = |file: &RunFile| self.damaged_ms.get(&file.id).copied().unwrap_or(file.verified_ms);
+            let due = all.filter(|(file, _)| !is_within(checked_ms(file), wall_ms, interval / 2));
+            let oldest = || due.min_by_key(|(file, _)| checked_ms(file)).map(|(_, run)| (Arc::clone(run), 0));
             let Some(position) = begun.or_else(oldest) else { return Ok(0) };
             position
         };
         let mut bytes = 1;
         while let Some(section) = run.sections.get(next) {
-            if bytes > bytes_max {
+            if bytes > bytes_max.max(1) {
                 self.position = Some((run, next));
                 return Ok(bytes);
             }
@@ -50,6 +55,10 @@ impl Scrub {
             (next, bytes) = (next + 1, bytes + section.bytes());
         }
         let _ = run.verify_frame();
+        if !run.damaged().is_empty() {
+            self.damaged_ms.insert(run.file.id, wall_ms);
+            return Ok(bytes);
+        }
         let mut checkpoints = lock_checkpoints(checkpoints);
         let (manifest, mut catalog) = (checkpoints.manifest.clone(), checkpoints.catalog.clone());
         catalog
