@@ -5,7 +5,7 @@
 
 use std::collections::BTreeMap;
 
-use quorate_types::{BucketId, KeyspaceId, Timestamp, Token, crash_point, mutant};
+use quorate_types::{BucketId, KeyspaceId, PartitionId, Timestamp, Token, crash_point, mutant};
 
 use crate::bucket::HashedKey;
 use crate::disk::KeyspaceSummary;
@@ -25,8 +25,8 @@ pub struct Changes {
     floors: BTreeMap<BucketId, usize>,
     /// The keyspaces when the changes were taken.
     pub(crate) keyspaces: Vec<KeyspaceSummary>,
-    /// Whether the store had not replayed all of the log by then.
-    pub(crate) is_partial: bool,
+    /// The partitions whose log the store had not replayed by then, in order.
+    pub(crate) unloaded: Vec<PartitionId>,
 }
 
 impl Changes {
@@ -146,7 +146,7 @@ impl Store {
             mutant!(TruncationNotInCheckpoint => mark = None);
             KeyspaceSummary { id, mark, newest: keyspace.newest, sealed: keyspace.sealed, totals }
         });
-        Changes { keyspaces: summaries.collect(), is_partial: self.is_loading(), ..changes }
+        Changes { keyspaces: summaries.collect(), unloaded: self.loading.partitions(), ..changes }
     }
 
     /// What has changed since [`Store::take_changes`].

@@ -58,6 +58,10 @@ impl Loading {
         !self.unloaded.is_empty() && self.unloaded.contains_key(&partition)
     }
 
+    pub fn partitions(&self) -> Vec<PartitionId> {
+        self.unloaded.keys().copied().collect()
+    }
+
     pub fn estimate(&self, keyspace: KeyspaceId) -> Option<Totals> {
         self.estimates.get(&keyspace).copied().filter(|_| !self.unloaded.is_empty())
     }

@@ -3,8 +3,8 @@
 use std::path::{Path, PathBuf};
 
 use bytes::{Buf, BufMut};
-use quorate_types::{KeyspaceId, Timestamp, TruncationMark};
-use quorate_wal::Io;
+use quorate_types::{KeyspaceId, PartitionId, Timestamp, TruncationMark};
+use quorate_wal::{Io, Lsn};
 
 use super::manifest::{self, Manifest};
 use crate::counts::Totals;
@@ -19,6 +19,10 @@ pub struct Catalog {
     pub keyspaces: Vec<KeyspaceSummary>,
     /// From the oldest to the newest.
     pub runs: Vec<RunFile>,
+    /// Up to where the runs have the log's entries of partition p, at p modulo the length; empty if that is not known.
+    ///
+    /// It may be beyond the replay point. Replay skips these entries: a late write would undo a deletion that was purged since.
+    pub applied: Vec<Lsn>,
 }
 
 /// A keyspace as of a checkpoint.
@@ -93,6 +97,11 @@ impl Catalog {
         self.keyspaces.iter().map(|keyspace| keyspace.totals.keys + keyspace.totals.tombstones).sum()
     }
 
+    /// See [`Catalog::applied`].
+    pub(super) fn applied_of(&self, partition: PartitionId) -> Lsn {
+        self.applied.get(partition.shard(self.applied.len().max(1))).copied().unwrap_or(Lsn::ZERO)
+    }
+
     pub(crate) fn truncation(&self, keyspace: KeyspaceId) -> Option<TruncationMark> {
         self.keyspaces.iter().find(|summary| summary.id == keyspace)?.mark
     }
@@ -131,6 +140,10 @@ impl Catalog {
                 out.put_u64_le(number);
             }
         }
+        out.put_u32_le(self.applied.len() as u32);
+        for lsn in &self.applied {
+            out.put_u64_le(lsn.get());
+        }
     }
 
     pub(super) fn decode(rest: &mut &[u8]) -> Option<Catalog> {
@@ -147,7 +160,9 @@ impl Catalog {
             let [id, first, last, bytes, directory_at, entries, verified_ms] = numbers(rest)?;
             Some(RunFile { id, first, last, bytes, directory_at, entries, verified_ms })
         });
-        Some(Catalog { hash_seed, keyspaces, runs: runs.collect::<Option<_>>()? })
+        let runs = runs.collect::<Option<_>>()?;
+        let applied = (0..rest.try_get_u32_le().ok()?).map(|_| rest.try_get_u64_le().ok().map(Lsn::new));
+        Some(Catalog { hash_seed, keyspaces, runs, applied: applied.collect::<Option<_>>()? })
     }
 }
 

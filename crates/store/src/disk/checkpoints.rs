@@ -14,7 +14,7 @@ use std::ops::Range;
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
-use quorate_types::{KeyspaceId, Timestamp, TruncationMark, crash_point, mutant};
+use quorate_types::{KeyspaceId, PartitionId, Timestamp, TruncationMark, crash_point, mutant};
 use quorate_wal::io::LockGuard;
 use quorate_wal::{Io, Lsn, Wal};
 
@@ -121,9 +121,22 @@ impl Checkpoints {
     /// logged no clock ceiling above `ceiling`.
     pub fn add(&mut self, changes: Changes, applied: Lsn, ceiling: Timestamp) {
         assert_eq!(changes.checkpoint, self.manifest.checkpoint + 1, "the changes of another checkpoint");
-        let mut is_partial = changes.is_partial;
-        mutant!(LogCutWhileLoading => is_partial = false);
-        self.taken.push(Taken { changes, applied: if is_partial { Lsn::ZERO } else { applied }, ceiling });
+        self.taken.push(Taken { changes, applied, ceiling });
+    }
+
+    /// The next [`Catalog::applied`]: one for each shard, or for each partition while some are not loaded.
+    fn applied(&self) -> Vec<Lsn> {
+        let mut is_loading = self.taken.iter().any(|taken| !taken.changes.unloaded.is_empty());
+        mutant!(LogCutWhileLoading => is_loading = false);
+        if !is_loading {
+            return self.taken.iter().map(|taken| taken.applied).collect();
+        }
+        let of = |partition: PartitionId| {
+            let Taken { changes, applied, .. } = &self.taken[partition.shard(self.taken.len())];
+            let is_loaded = changes.unloaded.binary_search(&partition).is_err();
+            if is_loaded { *applied } else { self.catalog.applied_of(partition) }
+        };
+        PartitionId::all().map(of).collect()
     }
 
     /// Writes and publishes the changes that all shards have added, then truncates `wal`. Returns them, as spare memory.
@@ -133,8 +146,8 @@ impl Checkpoints {
     pub fn write(&mut self, wal: &Wal) -> Result<Vec<Changes>, DiskError> {
         crash_point!("checkpoint.begun");
         let checkpoint = self.manifest.checkpoint + 1;
-        let least =
-            self.taken.iter().map(|taken| taken.applied).min().expect("all shards have added changes");
+        let applied = self.applied();
+        let least = *applied.iter().min().expect("all shards have added changes");
         let ceilings = self.taken.iter().map(|taken| taken.ceiling);
         let mut manifest = Manifest {
             replay_point: least.max(self.manifest.replay_point),
@@ -145,7 +158,7 @@ impl Checkpoints {
         mutant!(LogCutTooEarly => manifest.replay_point = wal.durable_lsn());
         wal.sync_to(manifest.replay_point)?;
         crash_point!("checkpoint.log_synced");
-        let mut catalog = Catalog { keyspaces: Vec::new(), ..self.catalog.clone() };
+        let mut catalog = Catalog { keyspaces: Vec::new(), applied, ..self.catalog.clone() };
         self.taken.iter().for_each(|taken| catalog.add(&taken.changes.keyspaces));
         let mut changes: Vec<_> = self.taken.iter_mut().map(|taken| &mut taken.changes).collect();
         let run = write_changes(&self.io, &self.dir, &mut changes, checkpoint, &self.options)?;

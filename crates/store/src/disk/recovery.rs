@@ -3,7 +3,7 @@
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
-use quorate_types::{Generation, Timestamp, Token, crash_point, mutant};
+use quorate_types::{Generation, PartitionId, Timestamp, Token, crash_point, mutant};
 use quorate_wal::io::LockGuard;
 use quorate_wal::{Io, Lsn, Options, Recovery, TailState, Wal};
 
@@ -168,7 +168,11 @@ fn recover(
     let (wal, recovery) = Wal::open(&wal.at_least(replay_point), Arc::clone(&io)).map_err(behind)?;
     crash_point!("start.log_opened");
     check_log(dir, old.as_ref(), &recovery)?;
-    replay.log(&*io, dir, &recovery, replay_point.next())?;
+    // The log may have lost entries that the runs have. New ones will get their LSNs.
+    for applied in catalog.iter_mut().flat_map(|catalog| &mut catalog.applied) {
+        *applied = recovery.last_lsn().min(*applied);
+    }
+    replay.log(&*io, dir, &recovery, replay_point.next(), catalog.as_ref())?;
     crash_point!("start.log_replayed");
     let topology = format.topology().map(|first| ensure_topology(&*io, dir, &first.beside_data)).transpose()?;
     let manifest = replay.manifest(old, &recovery, wall_ms);
@@ -285,20 +289,21 @@ impl Replay {
         }
         replay.stores = configs.map(Store::new).collect();
         if let Some(manifest) = manifest {
-            image::load(io, dir, manifest, &mut |entry| replay.entry(entry, (0, &[])))?;
+            image::load(io, dir, manifest, &mut |entry| replay.entry(entry, (0, &[]), |_| false))?;
             replay.checkpoint_records = manifest.parts.iter().map(|part| part.records).sum();
         }
         Ok(replay)
     }
 
-    fn log(&mut self, io: &dyn Io, dir: &Path, recovery: &Recovery, from: Lsn) -> Result<(), DiskError> {
+    fn log(&mut self, io: &dyn Io, dir: &Path, recovery: &Recovery, from: Lsn, catalog: Option<&Catalog>) -> Result<(), DiskError> {
         let dir = wal_dir(dir);
         let apply = |record: quorate_wal::Record<'_>| {
             let entry =
                 log::decode(record.kind, record.payload).map_err(DiskError::entry(&dir, record.lsn))?;
             self.log_records += 1;
             mutant!(TombstonesNotReplayed if is_tombstone(&entry) => return Ok(()));
-            self.entry(entry, (record.kind, record.payload));
+            let is_in_runs = |partition| catalog.is_some_and(|it| record.lsn <= it.applied_of(partition));
+            self.entry(entry, (record.kind, record.payload), is_in_runs);
             Ok(())
         };
         // Without a thread to read ahead, the log is read by this one.
@@ -309,7 +314,7 @@ impl Replay {
     }
 
     /// `encoded`: its kind and payload, which a partition that is not loaded keeps.
-    fn entry(&mut self, entry: LogEntry<'_>, encoded: (u8, &[u8])) {
+    fn entry(&mut self, entry: LogEntry<'_>, encoded: (u8, &[u8]), is_in_runs: impl Fn(PartitionId) -> bool) {
         let partition = match entry {
             LogEntry::Mutation { key, .. } | LogEntry::Vote { key, .. } => {
                 Token::of(key, self.hash_seed).partition()
@@ -325,8 +330,10 @@ impl Replay {
                 return;
             }
         };
-        let shard = partition.shard(self.stores.len());
-        self.stores[shard].replay(partition, entry, encoded);
+        if !is_in_runs(partition) {
+            let shard = partition.shard(self.stores.len());
+            self.stores[shard].replay(partition, entry, encoded);
+        }
     }
 
     /// The manifest of this start: as `old`, with the next generation and all ceilings.
