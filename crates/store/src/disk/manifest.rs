@@ -110,7 +110,11 @@ fn decode_part(rest: &mut &[u8]) -> Option<PartSummary> {
 
 #[cfg(test)]
 mod tests {
+    use quorate_types::{KeyspaceId, TruncationMark};
+
     use super::*;
+    use crate::Totals;
+    use crate::disk::{KeyspaceSummary, RunFile};
 
     #[test]
     fn the_file_is_frozen_because_it_is_on_disk() {
@@ -128,5 +132,44 @@ mod tests {
         let golden = include_bytes!("../../tests/golden/manifest.bin");
         assert_eq!(envelope::wrap(KIND_OF_IMAGE, &manifest.encode(None)), golden);
         assert_eq!(Manifest::decode(1, &manifest.encode(None)), Some((manifest, None)));
+    }
+
+    #[test]
+    fn version_2_is_frozen_because_it_is_on_disk() {
+        let manifest = Manifest {
+            log_id: LogId::new(0x0102_0304_0506_0708_090a_0b0c_0d0e_0f10),
+            replay_point: Lsn::new(77),
+            clock_ceiling: Timestamp::from_parts(1_000, 5),
+            generation: Generation(9),
+            checkpoint: 4,
+            parts: Vec::new(),
+        };
+        let keyspace = KeyspaceSummary {
+            id: KeyspaceId(7),
+            mark: Some(TruncationMark(Timestamp(11))),
+            newest: Timestamp(13),
+            sealed: Timestamp(12),
+            totals: Totals { keys: 3, tombstones: 1, bytes: 500 },
+        };
+        let run = RunFile {
+            id: 0xabcd,
+            first: 2,
+            last: 4,
+            bytes: 900,
+            directory_at: 700,
+            entries: 6,
+            verified_ms: 2_000,
+        };
+        let catalog = Catalog {
+            hash_seed: 42,
+            keyspaces: vec![keyspace, KeyspaceSummary { id: KeyspaceId(8), mark: None, ..keyspace }],
+            runs: vec![run],
+            applied: vec![Lsn::new(77), Lsn::new(80)],
+        };
+        let payload = manifest.encode(Some(&catalog));
+        assert_eq!(envelope::wrap(KIND, &payload), include_bytes!("../../tests/golden/manifest2.bin"));
+        assert_eq!(Manifest::decode(2, &payload), Some((manifest, Some(catalog))));
+        assert!((0..payload.len()).all(|end| Manifest::decode(2, &payload[..end]).is_none()));
+        assert_eq!(run.name(), "0000000004-000000000000abcd.run");
     }
 }

@@ -174,7 +174,8 @@ fn recover(
     }
     replay.log(&*io, dir, &recovery, replay_point.next(), catalog.as_ref())?;
     crash_point!("start.log_replayed");
-    let topology = format.topology().map(|first| ensure_topology(&*io, dir, &first.beside_data)).transpose()?;
+    let topology =
+        format.topology().map(|first| ensure_topology(&*io, dir, &first.beside_data)).transpose()?;
     let manifest = replay.manifest(old, &recovery, wall_ms);
     manifest.publish(&*io, dir, catalog.as_ref())?;
     crash_point!("start.published");
@@ -295,7 +296,14 @@ impl Replay {
         Ok(replay)
     }
 
-    fn log(&mut self, io: &dyn Io, dir: &Path, recovery: &Recovery, from: Lsn, catalog: Option<&Catalog>) -> Result<(), DiskError> {
+    fn log(
+        &mut self,
+        io: &dyn Io,
+        dir: &Path,
+        recovery: &Recovery,
+        from: Lsn,
+        catalog: Option<&Catalog>,
+    ) -> Result<(), DiskError> {
         let dir = wal_dir(dir);
         let apply = |record: quorate_wal::Record<'_>| {
             let entry =

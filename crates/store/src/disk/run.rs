@@ -9,6 +9,8 @@
 
 mod block;
 mod directory;
+#[cfg(test)]
+mod tests;
 mod writer;
 
 use std::collections::BTreeMap;

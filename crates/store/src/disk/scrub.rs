@@ -39,7 +39,8 @@ impl Scrub {
             let all = checkpoints.catalog.runs.iter().zip(&*checkpoints.runs.all);
             let begun =
                 self.position.take().filter(|(run, _)| all.clone().any(|(file, _)| file.id == run.file.id));
-            let checked_ms = |file: &RunFile| self.damaged_ms.get(&file.id).copied().unwrap_or(file.verified_ms);
+            let checked_ms =
+                |file: &RunFile| self.damaged_ms.get(&file.id).copied().unwrap_or(file.verified_ms);
             let due = all.filter(|(file, _)| !is_within(checked_ms(file), wall_ms, interval / 2));
             let oldest = || due.min_by_key(|(file, _)| checked_ms(file)).map(|(_, run)| (Arc::clone(run), 0));
             let Some(position) = begun.or_else(oldest) else { return Ok(0) };

@@ -1,0 +1,98 @@
+//! What stays in memory.
+
+use quorate_store::{MemoryLimits, MemoryUse, Store, StoreConfig};
+
+use crate::node::*;
+
+const VALUE_BYTES: usize = 1_000;
+const CACHED: u32 = 300;
+
+fn key(number: u32) -> [u8; 4] {
+    number.to_be_bytes()
+}
+
+/// Without the log, which no test here needs.
+fn put(store: &mut Store, number: u32, bytes: usize) {
+    let key = key(number);
+    store.apply(KEYSPACE, token(&key), &key, &value_of(&key, 10, bytes));
+}
+
+fn used(store: &Store) -> usize {
+    let MemoryUse { index_bytes, cache_bytes, changes_bytes, .. } = store.memory();
+    index_bytes + cache_bytes + changes_bytes
+}
+
+/// Reads the keys and evicts after each; returns the misses.
+fn read(node: &mut Node, numbers: std::ops::Range<u32>) -> u64 {
+    let before = node.stores[0].memory().misses;
+    for key in numbers.map(key) {
+        assert_eq!(node.get(KEYSPACE, &key), Ok(Some(value_of(&key, 10, VALUE_BYTES))));
+        while node.stores[0].evict(1_000) {}
+    }
+    node.stores[0].memory().misses - before
+}
+
+/// Cold records, and room for [`CACHED`] of their values.
+fn cold_node() -> Node {
+    let (mut node, _) = Node::new(1);
+    (0..12 * CACHED).for_each(|number| put(&mut node.stores[0], number, VALUE_BYTES));
+    node.checkpoint();
+    let bytes_max = used(&node.stores[0]) + CACHED as usize * VALUE_BYTES;
+    node.stores[0].set_limits(MemoryLimits { bytes_max, ..NO_CACHE });
+    node
+}
+
+#[test]
+fn a_hot_set_survives_reads_of_ten_times_the_cache() {
+    let (mut node, hot) = (cold_node(), 0..CACHED * 2 / 3);
+    assert_eq!([(); 3].map(|()| read(&mut node, hot.clone())), [200, 0, 0]);
+    read(&mut node, CACHED..11 * CACHED);
+    assert_eq!(read(&mut node, hot), 0);
+}
+
+#[test]
+fn a_hot_set_survives_writes_of_ten_times_the_cache() {
+    let (mut node, hot) = (cold_node(), 0..CACHED / 3);
+    assert_eq!([(); 2].map(|()| read(&mut node, hot.clone())), [100, 0]);
+    for batch in 0..150 {
+        (0..20).for_each(|number| put(&mut node.stores[0], 10_000 + batch * 20 + number, VALUE_BYTES));
+        while node.stores[0].evict(1_000) {}
+        node.checkpoint();
+    }
+    assert_eq!(read(&mut node, hot), 0);
+}
+
+#[test]
+fn a_new_hot_set_replaces_the_old_one() {
+    let mut node = cold_node();
+    for hot in [0..CACHED * 2 / 3, CACHED..CACHED * 5 / 3, 2 * CACHED..CACHED * 8 / 3] {
+        let misses = [(); 8].map(|()| read(&mut node, hot.clone()));
+        assert!(misses[7] <= 10, "{misses:?}");
+    }
+}
+
+#[test]
+fn eviction_ends_within_the_limit() {
+    let (mut node, _) = Node::new(1);
+    (0..1_000).for_each(|number| put(&mut node.stores[0], number, 60));
+    node.stores[0].set_limits(MemoryLimits { bytes_max: 70_000, ..NO_CACHE });
+    node.checkpoint();
+    assert!((69_900..=70_000).contains(&used(&node.stores[0])), "{}", used(&node.stores[0]));
+}
+
+#[test]
+fn eviction_goes_on_if_a_checkpoint_ends_in_the_middle_of_a_round() {
+    let (mut node, _) = Node::new(1);
+    (0..100).for_each(|number| put(&mut node.stores[0], number, VALUE_BYTES));
+    assert!(node.stores[0].evict(100));
+    node.checkpoint();
+    assert_eq!(node.stores[0].memory().cache_bytes, 0);
+}
+
+#[test]
+fn a_store_without_runs_evicts_nothing() {
+    let mut store = Store::new(StoreConfig { hash_seed: SEED, shard: 0, shards: 1 });
+    store.set_limits(NO_CACHE);
+    put(&mut store, 1, VALUE_BYTES);
+    assert_eq!((store.evict(1_000), store.memory().evictions), (false, 0));
+}
