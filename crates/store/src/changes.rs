@@ -5,7 +5,7 @@
 
 use std::collections::BTreeMap;
 
-use quorate_types::{BucketId, KeyspaceId, Timestamp, Token, crash_point, mutant};
+use quorate_types::{BucketId, KeyspaceId, PartitionId, Timestamp, Token, crash_point, mutant};
 
 use crate::bucket::HashedKey;
 use crate::disk::KeyspaceSummary;
@@ -25,8 +25,8 @@ pub struct Changes {
     floors: BTreeMap<BucketId, usize>,
     /// The keyspaces when the changes were taken.
     pub(crate) keyspaces: Vec<KeyspaceSummary>,
-    /// Whether the store had not replayed all of the log by then.
-    pub(crate) is_partial: bool,
+    /// The partitions whose log the store had not replayed by then, in order.
+    pub(crate) unloaded: Vec<PartitionId>,
 }
 
 impl Changes {
@@ -38,6 +38,12 @@ impl Changes {
     /// Whether no record has changed.
     pub fn is_empty(&self) -> bool {
         self.places.is_empty() && self.floors.is_empty()
+    }
+
+    /// False in a store that keeps everything in memory.
+    #[inline]
+    pub(crate) fn is_recording(&self) -> bool {
+        self.checkpoint > 0
     }
 
     #[inline]
@@ -57,7 +63,7 @@ impl Changes {
 
     /// From now on the bucket has only what is added after this.
     pub(crate) fn raise_floor(&mut self, bucket: BucketId) {
-        if self.checkpoint > 0 {
+        if self.is_recording() {
             self.floors.insert(bucket, self.bytes.len());
             crash_point!("store.floor");
         }
@@ -65,7 +71,7 @@ impl Changes {
 
     #[inline]
     fn push(&mut self, keyspace: KeyspaceId, token: Token, write: impl FnOnce(&mut Vec<u8>)) {
-        if self.checkpoint > 0 {
+        if self.is_recording() {
             let offset = u32::try_from(self.bytes.len()).expect("writes wait long before 4 GiB have changed");
             self.places.push(u128::from(keyspace.0) << 96 | u128::from(token.0) << 32 | u128::from(!offset));
             write(&mut self.bytes);
@@ -128,7 +134,7 @@ impl Store {
     /// # Panics
     /// If the store is not from [`open_lazily`](crate::disk::open_lazily).
     pub fn take_changes(&mut self, mut spare: Changes) -> Changes {
-        assert!(self.changes.checkpoint > 0, "this store records no changes");
+        assert!(self.changes.is_recording(), "this store records no changes");
         spare.checkpoint = self.changes.checkpoint + 1;
         spare.bytes.clear();
         spare.places.clear();
@@ -140,7 +146,7 @@ impl Store {
             mutant!(TruncationNotInCheckpoint => mark = None);
             KeyspaceSummary { id, mark, newest: keyspace.newest, sealed: keyspace.sealed, totals }
         });
-        Changes { keyspaces: summaries.collect(), is_partial: self.is_loading(), ..changes }
+        Changes { keyspaces: summaries.collect(), unloaded: self.loading.partitions(), ..changes }
     }
 
     /// What has changed since [`Store::take_changes`].

@@ -9,15 +9,16 @@
 //! A crash before 3 leaves the old runs and a log that reaches back to them, one after it the new runs and at worst a log longer
 //! than needed. A [merge](super::Merger) publishes its run in the same way.
 
+use std::collections::BTreeMap;
 use std::ops::Range;
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
-use quorate_types::{Timestamp, crash_point, mutant};
+use quorate_types::{KeyspaceId, PartitionId, Timestamp, TruncationMark, crash_point, mutant};
 use quorate_wal::io::LockGuard;
 use quorate_wal::{Io, Lsn, Wal};
 
-use super::catalog::{Catalog, RunFile, runs_dir};
+use super::catalog::{Catalog, KeyspaceSummary, RunFile, runs_dir};
 use super::manifest::Manifest;
 use super::run::{Run, RunOptions, RunWriter};
 use super::runs::Runs;
@@ -33,13 +34,28 @@ pub struct Checkpoints {
     pub(super) catalog: Catalog,
     pub(super) runs: Runs,
     pub(super) options: RunOptions,
+    /// Those that every shard has applied. A shard that has not may still read the values under a newer one.
+    pub(super) truncations: Truncations,
     /// Of each shard, for the next checkpoint.
     taken: Vec<Taken>,
     /// Runs that are removed when the next manifest is durable.
     pub(super) retired: Vec<PathBuf>,
     bytes_written: u64,
     pub(super) images: super::image::Images,
-    _lock: Box<dyn LockGuard>,
+    _lock: Arc<dyn LockGuard>,
+}
+
+/// The mark of each keyspace.
+pub(super) type Truncations = BTreeMap<KeyspaceId, Option<TruncationMark>>;
+
+/// The oldest mark of each keyspace.
+fn oldest_marks<'a>(summaries: impl Iterator<Item = &'a KeyspaceSummary>) -> Truncations {
+    let mut marks = Truncations::new();
+    for summary in summaries {
+        let mark = marks.entry(summary.id).or_insert(summary.mark);
+        *mark = summary.mark.min(*mark);
+    }
+    marks
 }
 
 struct Taken {
@@ -53,12 +69,13 @@ impl Checkpoints {
         io: Arc<dyn Io>,
         dir: &Path,
         (manifest, catalog, runs): (Manifest, Catalog, Runs),
-        lock: Box<dyn LockGuard>,
+        lock: Arc<dyn LockGuard>,
     ) -> Checkpoints {
         Checkpoints {
             io,
             dir: dir.into(),
             manifest,
+            truncations: oldest_marks(catalog.keyspaces.iter()),
             catalog,
             runs,
             options: RunOptions::default(),
@@ -104,9 +121,22 @@ impl Checkpoints {
     /// logged no clock ceiling above `ceiling`.
     pub fn add(&mut self, changes: Changes, applied: Lsn, ceiling: Timestamp) {
         assert_eq!(changes.checkpoint, self.manifest.checkpoint + 1, "the changes of another checkpoint");
-        let mut is_partial = changes.is_partial;
-        mutant!(LogCutWhileLoading => is_partial = false);
-        self.taken.push(Taken { changes, applied: if is_partial { Lsn::ZERO } else { applied }, ceiling });
+        self.taken.push(Taken { changes, applied, ceiling });
+    }
+
+    /// The next [`Catalog::applied`]: one for each shard, or for each partition while some are not loaded.
+    fn applied(&self) -> Vec<Lsn> {
+        let mut is_loading = self.taken.iter().any(|taken| !taken.changes.unloaded.is_empty());
+        mutant!(LogCutWhileLoading => is_loading = false);
+        if !is_loading {
+            return self.taken.iter().map(|taken| taken.applied).collect();
+        }
+        let of = |partition: PartitionId| {
+            let Taken { changes, applied, .. } = &self.taken[partition.shard(self.taken.len())];
+            let is_loaded = changes.unloaded.binary_search(&partition).is_err();
+            if is_loaded { *applied } else { self.catalog.applied_of(partition) }
+        };
+        PartitionId::all().map(of).collect()
     }
 
     /// Writes and publishes the changes that all shards have added, then truncates `wal`. Returns them, as spare memory.
@@ -116,8 +146,8 @@ impl Checkpoints {
     pub fn write(&mut self, wal: &Wal) -> Result<Vec<Changes>, DiskError> {
         crash_point!("checkpoint.begun");
         let checkpoint = self.manifest.checkpoint + 1;
-        let least =
-            self.taken.iter().map(|taken| taken.applied).min().expect("all shards have added changes");
+        let applied = self.applied();
+        let least = *applied.iter().min().expect("all shards have added changes");
         let ceilings = self.taken.iter().map(|taken| taken.ceiling);
         let mut manifest = Manifest {
             replay_point: least.max(self.manifest.replay_point),
@@ -128,12 +158,13 @@ impl Checkpoints {
         mutant!(LogCutTooEarly => manifest.replay_point = wal.durable_lsn());
         wal.sync_to(manifest.replay_point)?;
         crash_point!("checkpoint.log_synced");
-        let mut catalog = Catalog { keyspaces: Vec::new(), ..self.catalog.clone() };
+        let mut catalog = Catalog { keyspaces: Vec::new(), applied, ..self.catalog.clone() };
         self.taken.iter().for_each(|taken| catalog.add(&taken.changes.keyspaces));
         let mut changes: Vec<_> = self.taken.iter_mut().map(|taken| &mut taken.changes).collect();
         let run = write_changes(&self.io, &self.dir, &mut changes, checkpoint, &self.options)?;
         let end = self.runs.all.len();
         self.publish_runs(manifest, catalog, end..end, run)?;
+        self.truncations = oldest_marks(self.taken.iter().flat_map(|taken| &taken.changes.keyspaces));
         crash_point!("checkpoint.published");
         wal.checkpoint(self.manifest.replay_point);
         crash_point!("checkpoint.log_cut");
@@ -152,8 +183,7 @@ impl Checkpoints {
         let file = run.as_ref().map(|run| RunFile { verified_ms: self.io.unix_ms(), ..run.file });
         catalog.runs.splice(replaced.clone(), file);
         if let Err(error) = catalog.publish(&*self.io, &self.dir, &manifest) {
-            // The manifest on disk may name it.
-            self.retired.extend(run.map(|run| run.path));
+            run.into_iter().for_each(|run| self.discard(run));
             return Err(error);
         }
         let mut all = self.runs.all.to_vec();
@@ -164,25 +194,33 @@ impl Checkpoints {
         Ok(())
     }
 
+    /// Removes a run whose manifest has failed, so that a retry has its space; later, if that manifest is in place all the same.
+    fn discard(&mut self, run: Run) {
+        let is_unnamed = |(_, catalog): (_, Catalog)| catalog.runs.iter().all(|file| file.id != run.file.id);
+        let is_unnamed = Catalog::read(&*self.io, &self.dir).is_ok_and(|found| found.is_some_and(is_unnamed));
+        if !is_unnamed || self.io.remove(&run.path).is_err() {
+            self.retired.push(run.path);
+        }
+    }
+
     /// Only after a manifest was published.
     pub(super) fn remove_retired(&mut self) {
         let is_left = |error: std::io::Error| error.kind() != std::io::ErrorKind::NotFound;
         self.retired.retain(|path| self.io.remove(path).is_err_and(is_left));
         crash_point!("checkpoint.swept");
     }
+}
 
-    /// Removes the runs that the manifest, which is durable, does not name. No run may be being written.
-    pub(super) fn remove_unnamed_runs(&self) -> Result<(), DiskError> {
-        let dir = runs_dir(&self.dir);
-        let named: Vec<String> = self.catalog.runs.iter().map(RunFile::name).collect();
-        for name in super::names(&*self.io, &dir)? {
-            let path = dir.join(&name);
-            if path.extension().is_some_and(|it| it == "run") && !named.contains(&name) {
-                self.io.remove(&path).map_err(DiskError::io("remove", &path))?;
-            }
+/// Removes all runs but those that the manifest, which is durable, has `named`. No run may be being written.
+pub(super) fn remove_unnamed_runs(io: &dyn Io, dir: &Path, named: &[RunFile]) -> Result<(), DiskError> {
+    let (dir, named) = (runs_dir(dir), named.iter().map(RunFile::name).collect::<Vec<_>>());
+    for name in super::names(io, &dir)? {
+        let path = dir.join(&name);
+        if path.extension().is_some_and(|it| it == "run") && !named.contains(&name) {
+            io.remove(&path).map_err(DiskError::io("remove", &path))?;
         }
-        Ok(())
     }
+    Ok(())
 }
 
 /// Writes the changes of all shards, in the order of the shards, as the run of `checkpoint`; none if nothing has changed.
