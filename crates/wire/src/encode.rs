@@ -5,7 +5,9 @@ use postcard::ser_flavors::Flavor;
 use quorate_types::Trace;
 use serde::Serialize;
 
-use crate::{Hello, HelloReply, Kind, Message, PeerMessage, Request, Response, Traced};
+use crate::{
+    Hello, HelloReply, Kind, Message, PeerMessage, Request, Response, StorageReply, StorageRequest, Traced,
+};
 
 /// A message that can be pushed into a frame.
 pub trait Encode: sealed::Body {}
@@ -75,7 +77,7 @@ macro_rules! whole {
     )*};
 }
 
-whole!(Hello, HelloReply, Request, Response);
+whole!(Hello, HelloReply, Request, Response, StorageRequest, StorageReply);
 
 impl sealed::Body for PeerMessage {
     fn body_kind(&self) -> Kind {
@@ -153,6 +155,8 @@ impl sealed::Body for Message {
             Message::Peer(message) => message.body(out),
             Message::Request(message) => message.body(out),
             Message::Response(message) => message.body(out),
+            Message::StorageRequest(message) => message.body(out),
+            Message::StorageReply(message) => message.body(out),
         }
     }
 }

@@ -72,6 +72,8 @@ pub enum Role {
     },
     /// A client.
     Client {},
+    /// An operator who sends [`StorageRequest`](crate::StorageRequest)s. A node without snapshots closes the connection.
+    Storage {},
 }
 
 /// The listener's handshake message.

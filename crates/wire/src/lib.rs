@@ -74,6 +74,7 @@ mod request;
 mod response;
 mod ring_view;
 mod status;
+mod storage;
 mod topology;
 mod topology_view;
 mod traced;
@@ -112,6 +113,9 @@ pub use request::{ExpiryRequest, Request, RequestBody};
 pub use response::{PageOutcome, Response, ResponseBody};
 pub use ring_view::{Capacity, RingKeyspace, RingNode, RingView};
 pub use status::{HintStatus, KeyspaceStatus, NodeStatus, PeerStatus, WalStatus};
+pub use storage::{
+    READ_BYTES_MAX, SnapshotSummary, StorageFailure, StorageFailureKind, StorageReply, StorageRequest,
+};
 pub use topology::{Ballot, DiskMark, DiskReport, GoalChange, Phase, Step, TopologyMessage, Vote};
 pub use topology_view::{
     Exchange, Goal, KeyspaceEntry, KeyspaceSpec, Layout, MemberState, PastChange, Place, PlaceId, Tags,

@@ -7,7 +7,7 @@
 
 use std::fmt;
 
-use crate::{Hello, HelloReply, PeerMessage, Request, Response, WireError};
+use crate::{Hello, HelloReply, PeerMessage, Request, Response, StorageReply, StorageRequest, WireError};
 
 /// Defines [`Kind`] and the mappings to it from one table: variants of [`Message`], then those of [`PeerMessage`].
 macro_rules! kinds {
@@ -46,7 +46,8 @@ macro_rules! kinds {
 // Each request with its reply.
 kinds! {
     Hello = 1, HelloReply = 2,
-    Request = 32, Response = 33;
+    Request = 32, Response = 33,
+    StorageRequest = 44, StorageReply = 45;
 
     Ping = 16, Pong = 17,
     Writes = 18, Acks = 19,
@@ -98,6 +99,10 @@ pub enum Message {
     Request(Request),
     /// To a client.
     Response(Response),
+    /// From an operator.
+    StorageRequest(StorageRequest),
+    /// To an operator.
+    StorageReply(StorageReply),
 }
 
 macro_rules! try_from_message {
@@ -118,3 +123,5 @@ macro_rules! try_from_message {
 try_from_message!(Peer, PeerMessage, "a message between nodes");
 try_from_message!(Request, Request, "a request");
 try_from_message!(Response, Response, "a response");
+try_from_message!(StorageRequest, StorageRequest, "a storage request");
+try_from_message!(StorageReply, StorageReply, "a storage reply");

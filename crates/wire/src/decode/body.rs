@@ -43,6 +43,8 @@ impl<'a> Body<'a> {
             Kind::HelloReply => Message::HelloReply(self.take()?),
             Kind::Request => Message::Request(self.request()?),
             Kind::Response => Message::Response(self.response()?),
+            Kind::StorageRequest => Message::StorageRequest(self.take()?),
+            Kind::StorageReply => Message::StorageReply(self.take()?),
             _ => Message::Peer(self.peer_message()?),
         };
         match self.rest.len() {
@@ -89,9 +91,12 @@ impl<'a> Body<'a> {
             Kind::Topology => self.take().map(PeerMessage::Topology),
             Kind::Gossip => self.take().map(PeerMessage::Gossip),
             Kind::Vote => self.take().map(|vote| PeerMessage::Vote(Box::new(vote))),
-            kind @ (Kind::Hello | Kind::HelloReply | Kind::Request | Kind::Response) => {
-                Err(WireError::Unexpected { kind, expected: "a message between nodes" })
-            }
+            kind @ (Kind::Hello
+            | Kind::HelloReply
+            | Kind::Request
+            | Kind::Response
+            | Kind::StorageRequest
+            | Kind::StorageReply) => Err(WireError::Unexpected { kind, expected: "a message between nodes" }),
         }
     }
 

@@ -18,6 +18,7 @@ mod admin;
 mod changes;
 mod repair;
 mod siblings;
+mod storage;
 mod topology;
 
 const KS: KeyspaceId = KeyspaceId(0x0102_0304);
@@ -81,6 +82,7 @@ pub fn all() -> Vec<(String, Message)> {
     add("change", changes::of_clients());
     add("proposal", changes::of_peers().into_iter().map(Message::Peer).collect());
     add("siblings", siblings::messages());
+    add("storage", storage::all());
     named
 }
 

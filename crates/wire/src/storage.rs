@@ -1,0 +1,125 @@
+//! Requests of operators about one node's storage: snapshots, their files, and statistics.
+//!
+//! They have connections of their own ([`Role::Storage`](crate::Role::Storage)), which no shard serves: a backup delays no
+//! client. Each request gets one reply, in order.
+
+use bytes::Bytes;
+use serde::{Deserialize, Serialize};
+use thiserror::Error;
+
+/// The most bytes that one [`StorageRequest::Read`] returns.
+pub const READ_BYTES_MAX: u32 = 1 << 20;
+
+/// A request to one node.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub enum StorageRequest {
+    /// Statistics of memory and disk.
+    Report,
+    /// All snapshots that have a name.
+    List,
+    /// Writes a checkpoint and keeps it as a snapshot.
+    Create {
+        /// Its name. `None`: the node chooses one, and deletes the snapshot when the connection closes.
+        name: Option<String>,
+    },
+    /// Deletes a snapshot.
+    Delete {
+        /// Its name.
+        name: String,
+    },
+    /// Checks every byte of one run of a snapshot.
+    Verify {
+        /// The snapshot.
+        name: String,
+        /// The index of the run in its manifest.
+        run: u32,
+    },
+    /// Reads a part of a snapshot's file, unchecked.
+    Read {
+        /// The snapshot.
+        name: String,
+        /// `MANIFEST`, `identity`, `topology`, `created` or `runs/NAME.run`.
+        file: String,
+        /// Where the part begins.
+        offset: u64,
+        /// Its length; cut at [`READ_BYTES_MAX`] and at the end of the file.
+        bytes: u32,
+    },
+}
+
+/// The answer to a [`StorageRequest`].
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub enum StorageReply {
+    /// To `Report`: numbers by name.
+    Report(Vec<(String, u64)>),
+    /// To `List`, by name.
+    Snapshots(Vec<SnapshotSummary>),
+    /// To `Create`.
+    Created(SnapshotSummary),
+    /// To `Delete` and `Verify`.
+    Done,
+    /// To `Read`.
+    Read {
+        /// The length of the whole file.
+        file_bytes: u64,
+        /// The part.
+        bytes: Bytes,
+    },
+    /// The request failed and changed nothing.
+    Failed(StorageFailure),
+}
+
+/// One snapshot on one node.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+pub struct SnapshotSummary {
+    /// Its name.
+    pub name: String,
+    /// When its checkpoint began, milliseconds since the Unix epoch.
+    pub created_ms: u64,
+    /// The epoch of the topology, which did not change during the checkpoint.
+    pub epoch: u64,
+    /// It has everything that the node had logged up to this LSN.
+    pub lsn: u64,
+    /// Its runs.
+    pub runs: u32,
+    /// The records in them, replaced and deleted ones included.
+    pub records: u64,
+    /// Their size.
+    pub bytes: u64,
+    /// Why it can't be read; the numbers are 0 then.
+    pub damage: Option<String>,
+}
+
+/// Why a [`StorageRequest`] failed.
+#[derive(Clone, Debug, PartialEq, Eq, Error, Serialize, Deserialize)]
+#[error("{problem}")]
+pub struct StorageFailure {
+    /// The kind of problem.
+    pub kind: StorageFailureKind,
+    /// What is wrong.
+    pub problem: String,
+}
+
+/// The kinds of [`StorageFailure`].
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub enum StorageFailureKind {
+    /// A name is invalid, or a limit is reached.
+    Invalid,
+    /// There is no such snapshot.
+    NotFound,
+    /// A snapshot of this name exists.
+    Exists,
+    /// A file is corrupt or missing.
+    Damaged,
+    /// The topology changed during each attempt.
+    TopologyChanging,
+    /// The disk is full or failed, or the node is busy or ending.
+    Unavailable,
+}
+
+impl StorageFailureKind {
+    /// A failure of this kind.
+    pub fn because(self, problem: impl Into<String>) -> StorageFailure {
+        StorageFailure { kind: self, problem: problem.into() }
+    }
+}
