@@ -64,6 +64,21 @@ impl Saved {
         Saved { behind, ..Saved::first(disk, topology) }
     }
 
+    /// The state of `node` after a restore from a backup to the new `disk`: as after a lost disk, it has no vote until the
+    /// disk is registered, and must compare all its partitions with the other replicas before it answers reads.
+    ///
+    /// Forgets the addresses of the members for which `is_listed` holds: they may be those of the cluster that was backed up.
+    #[must_use]
+    pub fn restored(self, disk: DiskId, node: NodeId, is_listed: impl Fn(NodeId) -> bool) -> Saved {
+        let mut contacts = Arc::unwrap_or_clone(self.contacts);
+        contacts.retain(|member, _| !is_listed(*member));
+        Saved {
+            configured: self.configured,
+            contacts: Arc::new(contacts),
+            ..Saved::empty(disk, node, self.topology)
+        }
+    }
+
     /// The payload of the file.
     ///
     /// # Errors

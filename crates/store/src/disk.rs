@@ -34,6 +34,7 @@ mod reserve;
 mod run;
 mod runs;
 mod scrub;
+pub mod snapshot;
 mod topology;
 
 pub use catalog::{Catalog, KeyspaceSummary, RunFile, runs_dir};

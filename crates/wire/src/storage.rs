@@ -82,7 +82,7 @@ pub struct SnapshotSummary {
     pub lsn: u64,
     /// Its runs.
     pub runs: u32,
-    /// The records in them, replaced and deleted ones included.
+    /// Its keys and tombstones.
     pub records: u64,
     /// Their size.
     pub bytes: u64,
