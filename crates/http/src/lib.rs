@@ -66,6 +66,7 @@ mod retry;
 mod routes;
 mod scan;
 mod siblings;
+mod snapshots;
 mod store;
 mod topology;
 mod trace;

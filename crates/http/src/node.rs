@@ -5,7 +5,7 @@ use std::sync::Arc;
 
 use quorate_status::ClusterStatus;
 use quorate_types::{SpanId, Trace};
-use quorate_wire::{Request, Response};
+use quorate_wire::{Request, Response, StorageReply, StorageRequest};
 use tokio::sync::oneshot;
 
 use crate::feed::Feed;
@@ -92,6 +92,11 @@ pub trait Admin: Send + Sync + 'static {
 
     /// Sets the log filter of the whole process. On error it is unchanged.
     fn set_log_filter(&self, filter: &str) -> Result<(), String>;
+
+    /// Lists, creates or deletes snapshots. If the sender is dropped, nothing was done.
+    fn storage(&self, _request: StorageRequest) -> oneshot::Receiver<StorageReply> {
+        oneshot::channel().1
+    }
 }
 
 /// The current checkpoint.

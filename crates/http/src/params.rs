@@ -22,6 +22,7 @@ pub(crate) const BATCH: &[&str] = &["level", "deadline", "keyspace"];
 pub(crate) const TRUNCATE: &[&str] = &["keyspace", "force", "level", "deadline", "version"];
 pub(crate) const ADMIN: &[&str] = &[];
 pub(crate) const DRAIN: &[&str] = &["confirm"];
+pub(crate) const SNAPSHOT: &[&str] = &["name"];
 pub(crate) const LOG: &[&str] = &["filter"];
 pub(crate) const EVENTS: &[&str] = &[];
 pub(crate) const VIEW: &[&str] = &["deadline"];

@@ -15,8 +15,8 @@ use crate::node::Counter;
 use crate::problem::Problem;
 use crate::trace::{self, RequestTrace, TRACEPARENT};
 use crate::{
-    admin, batch, dashboard, events, fault, head, health, page, recording, repair, reply, scan, store,
-    topology, truncate, views,
+    admin, batch, dashboard, events, fault, head, health, page, recording, repair, reply, scan, snapshots,
+    store, topology, truncate, views,
 };
 
 /// The OpenAPI document; a test compares it with [`table`].
@@ -87,6 +87,7 @@ fn admin_routes() -> Routes {
         ("/api/v1/admin/checkpoint", post(admin::checkpoint)),
         ("/api/v1/admin/drain", get(admin::draining).post(admin::drain)),
         ("/api/v1/admin/log", get(admin::log).post(admin::set_log)),
+        ("/api/v1/admin/snapshots", get(snapshots::list).post(snapshots::create).delete(snapshots::delete)),
         ("/api/v1/admin/topology", post(topology::change_members)),
         ("/api/v1/admin/keyspace", post(topology::change_keyspace)),
     ]

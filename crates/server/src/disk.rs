@@ -4,4 +4,5 @@ pub(crate) mod checkpoints;
 pub(crate) mod hints;
 mod merges;
 pub(crate) mod readers;
+pub(crate) mod snapshots;
 pub(crate) mod topology;

@@ -6,6 +6,7 @@
 //! | `redis` | Redis clients; runs in shard 0 |
 //! | `http`, `http_node` | HTTP clients and operators; a thread each |
 //! | `admin` | the commands of operators |
+//! | `storage` | operators who ask for snapshots; a thread each |
 //! | `recovering` | all of them while the node starts |
 
 pub(crate) mod admin;
@@ -16,3 +17,4 @@ pub(crate) mod http_node;
 pub(crate) mod native;
 pub(crate) mod recovering;
 pub(crate) mod redis;
+pub(crate) mod storage;

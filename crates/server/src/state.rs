@@ -21,6 +21,7 @@ pub(crate) mod ring_view;
 pub(crate) mod run_state;
 pub(crate) mod span_ids;
 pub(crate) mod storage;
+pub(crate) mod storage_queue;
 pub(crate) mod thread;
 pub(crate) mod topology_log;
 
@@ -80,6 +81,7 @@ pub(crate) struct NodeState {
     pub(crate) storage: Storage,
     pub(crate) peer_health: PeerHealth,
     pub(crate) first_dials: FirstDials,
+    pub(crate) storage_queue: storage_queue::StorageQueue,
     pub(crate) events: Events,
     pub(crate) descriptors: Descriptors,
     pub(crate) heartbeats: Heartbeats,
@@ -128,6 +130,7 @@ impl NodeState {
             storage: Storage::new(&info.config, info.wal.clone(), shards),
             peer_health: PeerHealth::new(shards),
             first_dials: FirstDials::new(shards * peers_count),
+            storage_queue: storage_queue::StorageQueue::default(),
             events: Events::new(identity.generation.0, info.config.http.events_kept_max),
             descriptors: Descriptors::new(shards),
             heartbeats: Heartbeats::new(shards),

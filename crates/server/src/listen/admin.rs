@@ -4,11 +4,13 @@ use std::sync::Arc;
 
 use quorate_http::{Admin, Checkpointed, Draining};
 use quorate_node::Drain;
+use quorate_wire::{StorageReply, StorageRequest};
 use tokio::sync::oneshot;
 
 use crate::disk::checkpoints::CheckpointRequests;
 use crate::logs;
 use crate::state::NodeState;
+use crate::state::storage_queue::StorageJob;
 
 /// See the module.
 pub(crate) struct AdminCommands {
@@ -19,6 +21,14 @@ pub(crate) struct AdminCommands {
 impl Admin for AdminCommands {
     fn checkpoint(&self) -> oneshot::Receiver<Result<Checkpointed, String>> {
         self.checkpoints.request()
+    }
+
+    fn storage(&self, request: StorageRequest) -> oneshot::Receiver<StorageReply> {
+        let (queue, (reply, result)) = (&self.state.storage_queue, oneshot::channel());
+        if let Some(permit) = queue.reserve() {
+            queue.push(StorageJob::Request(request, reply), permit);
+        }
+        result
     }
 
     fn drain(&self) {

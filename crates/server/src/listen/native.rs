@@ -15,7 +15,7 @@ use quorate_node::{Direction, LinkPeer};
 use quorate_transport::{Connection, Listener, TransportError, handshake};
 use quorate_types::SessionId;
 use quorate_wire::{HandshakeRefusal, Hello, Host, PROTOCOL_TOPOLOGY, Role, Welcome};
-use tokio::sync::Semaphore;
+use tokio::sync::{OwnedSemaphorePermit, Semaphore};
 use tokio::task::JoinSet;
 use tracing::{debug, info, warn};
 
@@ -25,6 +25,7 @@ use crate::inbox::new_connection::{NewConnection, Remote, Socket};
 use crate::listen::bound::ACCEPT_PAUSE;
 use crate::state::NodeState;
 use crate::state::descriptors::HANDSHAKES_MAX;
+use crate::state::storage_queue::{STORAGE_JOBS_MAX, StorageJob};
 
 /// How long a handshake may take.
 const HANDSHAKE_TIMEOUT: Duration = Duration::from_secs(5);
@@ -41,7 +42,13 @@ pub(crate) struct NativeListener {
 }
 
 /// A connection after its handshake.
-struct Accepted {
+enum Accepted {
+    Shard(ForShard),
+    /// With its place in the storage queue.
+    Storage(OwnedSemaphorePermit),
+}
+
+struct ForShard {
     id: ConnectionId,
     shard: usize,
     remote: Remote,
@@ -79,13 +86,17 @@ impl NativeListener {
     async fn accept(self: Arc<Self>, mut connection: Connection) {
         match self.handshake(&mut connection).await {
             // In a task that does not count as a handshake: peers must not wait behind many clients.
-            Ok(accepted @ Accepted { remote: Remote::Client(_), .. }) => {
+            Ok(Accepted::Shard(accepted @ ForShard { remote: Remote::Client(_), .. })) => {
                 tokio::spawn(async move {
                     self.state.first_dials.done().await;
                     self.pass_to_shard(connection, accepted);
                 });
             }
-            Ok(accepted) => self.pass_to_shard(connection, accepted),
+            Ok(Accepted::Shard(accepted)) => self.pass_to_shard(connection, accepted),
+            Ok(Accepted::Storage(permit)) => match connection.detach() {
+                Ok(detached) => self.state.storage_queue.push(StorageJob::Connection(detached), permit),
+                Err(failure) => debug!(%failure, "storage connection closed before its thread had it"),
+            },
             Err(HandshakeError::Refused(refusal)) => self.refuse(connection, refusal).await,
             Err(HandshakeError::Failed(failure)) => {
                 let (counters, peer_addr) = (&self.state.counters, &connection.peer_addr);
@@ -132,15 +143,24 @@ impl NativeListener {
         let shard = self.shard_for(&hello);
         let id = self.state.new_connection(shard);
         let welcome = self.check(&hello, SessionId(id.0)).map_err(Refused)?;
-        let remote = self.remote(&hello, welcome.protocol).map_err(Refused)?;
+        let accepted = if let Role::Storage {} = hello.role {
+            let full = HandshakeRefusal::TooManyConnections { connections_max: STORAGE_JOBS_MAX as u32 };
+            Accepted::Storage(self.state.storage_queue.reserve().ok_or(Refused(full))?)
+        } else {
+            Accepted::Shard(ForShard {
+                id,
+                shard,
+                remote: self.remote(&hello, welcome.protocol).map_err(Refused)?,
+            })
+        };
         handshake::welcome(connection, welcome).map_err(Failed)?;
-        Ok(Accepted { id, shard, remote })
+        Ok(accepted)
     }
 
     fn check(&self, hello: &Hello, session: SessionId) -> Result<Welcome, HandshakeRefusal> {
         let is_refused = match hello.role {
             Role::Client {} => self.state.is_draining(),
-            Role::Peer { .. } => self.state.is_ending(),
+            Role::Peer { .. } | Role::Storage {} => self.state.is_ending(),
         };
         if is_refused {
             return Err(HandshakeRefusal::ShuttingDown);
@@ -179,6 +199,7 @@ impl NativeListener {
         match hello.role {
             Role::Peer { to_shard, .. } => usize::from(to_shard) % shards,
             Role::Client {} => self.next_client.fetch_add(1, Ordering::Relaxed) % shards,
+            Role::Storage {} => 0,
         }
     }
 
@@ -197,7 +218,7 @@ impl NativeListener {
         permit.map(Remote::Client).map_err(|_| HandshakeRefusal::TooManyConnections { connections_max })
     }
 
-    fn pass_to_shard(&self, connection: Connection, Accepted { id, shard, remote }: Accepted) {
+    fn pass_to_shard(&self, connection: Connection, ForShard { id, shard, remote }: ForShard) {
         let socket = match shard {
             // This runs on the runtime of shard 0.
             0 => Socket::Attached(connection),

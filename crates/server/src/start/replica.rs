@@ -23,8 +23,10 @@ use tracing::{error, info, warn};
 
 use crate::config::Config;
 use crate::disk::checkpoints::CheckpointThread;
+use crate::disk::snapshots::Snapshots;
 use crate::error::StartError;
 use crate::listen::http::HttpThread;
+use crate::listen::storage::StorageThread;
 use crate::release_memory::ReleaseMemory;
 use crate::report::readiness;
 use crate::start::setup::NodeSetup;
@@ -73,6 +75,7 @@ pub(super) struct Threads {
     pub(super) http: Option<HttpThread>,
     pub(super) admin: Option<HttpThread>,
     pub(super) checkpoints: Option<CheckpointThread>,
+    storage: Option<StorageThread>,
     /// Shards, hints and topology, each with its name in log lines.
     pub(super) others: Vec<(&'static str, JoinHandle<()>)>,
 }
@@ -82,7 +85,15 @@ impl Replica {
     ///
     /// Blocks while it joins and recovers. Must not be called within an async runtime.
     pub fn start(config: &Config, node: &str, options: &StartOptions) -> Result<Replica, StartError> {
-        Replica::start_on(config, node, options, &StdIo::shared())
+        let (io, dir) = (StdIo::shared(), NodeSetup::new(config, node, options)?.data_dir);
+        let mut replica = Replica::start_on(config, node, options, &io)?;
+        let Replica { state, threads, .. } = &mut replica;
+        let checkpoints =
+            threads.checkpoints.as_ref().expect("a started node has the thread").requests.clone();
+        let node = Arc::clone(state);
+        threads.storage =
+            Some(StorageThread::start(state, move || Snapshots::open(node, checkpoints, io, dir))?);
+        Ok(replica)
     }
 
     /// The address of the listener for peers and native clients.
@@ -240,6 +251,7 @@ impl Threads {
     }
 
     fn join(&mut self) {
+        self.storage.take().into_iter().for_each(StorageThread::join);
         for (what, thread) in self.others.drain(..) {
             if thread.join().is_err() {
                 error!("{what} panicked; acknowledged writes are on disk");

@@ -1,0 +1,283 @@
+//! Executes the storage requests of operators. Every function blocks on the disk.
+//!
+//! Invariants:
+//! - only files of snapshots can be read;
+//! - a snapshot's topology was active during its whole checkpoint, so it has every copy that this topology places here.
+
+use std::io::ErrorKind;
+use std::path::PathBuf;
+use std::sync::atomic::{AtomicU64, Ordering};
+use std::sync::{Arc, Mutex, PoisonError, mpsc};
+
+use quorate_membership::Saved;
+use quorate_store::DiskError;
+use quorate_store::disk::snapshot::{self, SMALL_FILES, Snapshot};
+use quorate_store::disk::{self, Checkpoints, Identity};
+use quorate_types::is_name;
+use quorate_wal::Io;
+use quorate_wal::io::OpenMode;
+use quorate_wire::StorageFailureKind::{Damaged, Exists, Invalid, NotFound, TopologyChanging, Unavailable};
+use quorate_wire::{READ_BYTES_MAX, SnapshotSummary, StorageFailure, StorageReply, StorageRequest};
+use tracing::{error, info, warn};
+
+use crate::disk::checkpoints::CheckpointRequests;
+use crate::state::NodeState;
+use crate::state::clock::wall_ms;
+
+/// Most snapshots with a name. Each keeps runs on disk that merges have replaced.
+const SNAPSHOTS_MAX: usize = 256;
+/// How often a snapshot is attempted while the topology changes.
+const ATTEMPTS: usize = 3;
+/// How the names of temporary snapshots begin.
+const TEMPORARY: &str = ".backup-";
+
+/// The snapshots of a node.
+pub(crate) struct Snapshots {
+    state: Arc<NodeState>,
+    checkpoints: CheckpointRequests,
+    files: Files,
+    temporaries: AtomicU64,
+    /// Held while a snapshot is created or deleted.
+    changing: Mutex<()>,
+}
+
+#[derive(Clone)]
+struct Files {
+    io: Arc<dyn Io>,
+    dir: PathBuf,
+}
+
+impl Snapshots {
+    /// Those of the data directory `dir`. Deletes the temporary ones of an earlier process.
+    pub(crate) fn open(
+        state: Arc<NodeState>,
+        checkpoints: CheckpointRequests,
+        io: Arc<dyn Io>,
+        dir: PathBuf,
+    ) -> Snapshots {
+        if let Err(failure) = snapshot::sweep(&*io, &dir) {
+            warn!(%failure, "can't delete the temporary snapshots of an earlier start");
+        }
+        Snapshots {
+            state,
+            checkpoints,
+            files: Files { io, dir },
+            temporaries: AtomicU64::new(0),
+            changing: Mutex::new(()),
+        }
+    }
+
+    /// The reply to `request`. The caller deletes the temporary snapshots that it has created.
+    pub(crate) fn execute(&self, request: StorageRequest) -> StorageReply {
+        let reply = match request {
+            StorageRequest::Report => Ok(StorageReply::Report(self.report())),
+            StorageRequest::List => self.list().map(StorageReply::Snapshots),
+            StorageRequest::Create { name } => self.create(name).map(StorageReply::Created),
+            StorageRequest::Delete { name } => self.delete(&name).map(|()| StorageReply::Done),
+            StorageRequest::Verify { name, run } => self.verify(&name, run).map(|()| StorageReply::Done),
+            StorageRequest::Read { name, file, offset, bytes } => self.read(&name, &file, offset, bytes),
+        };
+        reply.unwrap_or_else(StorageReply::Failed)
+    }
+
+    fn report(&self) -> Vec<(String, u64)> {
+        let report = self.state.storage.report();
+        macro_rules! named {
+            ($($field:ident),*) => { vec![$((stringify!($field), report.$field)),*] };
+        }
+        let mut numbers = named![
+            memory_bytes_max,
+            process_bytes,
+            index_bytes,
+            changed_bytes,
+            cache_bytes,
+            hits,
+            misses,
+            partitions_loading,
+            lost_values,
+            runs,
+            run_bytes,
+            live_bytes,
+            log_bytes,
+            bytes_accepted,
+            bytes_written,
+            scrub_percent,
+            damage_found
+        ];
+        if let Some((ago, took)) = report.last_checkpoint {
+            numbers.push(("checkpoint_ago_us", ago.as_micros() as u64));
+            numbers.push(("checkpoint_took_us", took.as_micros() as u64));
+        }
+        numbers.extend(self.names().ok().map(|names| ("snapshots", names.len() as u64)));
+        numbers.into_iter().map(|(name, number)| (name.to_owned(), number)).collect()
+    }
+
+    fn names(&self) -> Result<Vec<String>, StorageFailure> {
+        snapshot::list(&*self.files.io, &self.files.dir).map_err(|failure| of_disk(&failure))
+    }
+
+    fn list(&self) -> Result<Vec<SnapshotSummary>, StorageFailure> {
+        let parent = snapshot::snapshots_dir(&self.files.dir);
+        let describe = |name: String| match Snapshot::read(&*self.files.io, &parent.join(&name)) {
+            Ok(snapshot) => summary(name, &snapshot),
+            Err(failure) => SnapshotSummary {
+                name,
+                damage: Some(snapshot::problem(&failure)),
+                ..SnapshotSummary::default()
+            },
+        };
+        Ok(self.names()?.into_iter().map(describe).collect())
+    }
+
+    fn create(&self, name: Option<String>) -> Result<SnapshotSummary, StorageFailure> {
+        let _changing = self.changing.lock().unwrap_or_else(PoisonError::into_inner);
+        let name = match name {
+            Some(name) => self.check_new(name)?,
+            None => format!("{TEMPORARY}{}", self.temporaries.fetch_add(1, Ordering::Relaxed)),
+        };
+        let mut attempts = (0..ATTEMPTS).map(|_| self.attempt(&name));
+        let created = attempts.find_map(Result::transpose).unwrap_or_else(|| {
+            Err(TopologyChanging.because("members or keyspaces changed during each attempt"))
+        });
+        match &created {
+            Ok(snapshot) => info!(name, bytes = snapshot.bytes(), "snapshot created"),
+            Err(failure) => warn!(name, %failure, "snapshot failed; the data is unchanged"),
+        }
+        Ok(summary(name, &created?))
+    }
+
+    fn check_new(&self, name: String) -> Result<String, StorageFailure> {
+        let names = self.names()?;
+        if !is_snapshot_name(&name) {
+            Err(invalid_name(&name))
+        } else if names.contains(&name) {
+            Err(Exists.because(format!("snapshot {name} exists")))
+        } else if names.len() >= SNAPSHOTS_MAX {
+            Err(Invalid
+                .because(format!("the node has {SNAPSHOTS_MAX} snapshots, which is the limit; delete one")))
+        } else {
+            Ok(name)
+        }
+    }
+
+    /// `None`: the topology changed meanwhile.
+    fn attempt(&self, name: &str) -> Result<Option<Snapshot>, StorageFailure> {
+        let (files, name, (reply, result)) = (self.files.clone(), name.to_owned(), mpsc::channel());
+        let begun = (wall_ms(), files.topology()?.1);
+        self.checkpoints.after_checkpoint(move |checkpoints| {
+            let written =
+                checkpoints.map_err(|why| Unavailable.because(format!("the checkpoint failed: {why}")));
+            let _ = reply.send(written.and_then(|checkpoints| files.keep(checkpoints, &name, begun)));
+        });
+        result.recv().unwrap_or_else(|_| Err(Unavailable.because("the node is shutting down")))
+    }
+
+    fn delete(&self, name: &str) -> Result<(), StorageFailure> {
+        let _changing = self.changing.lock().unwrap_or_else(PoisonError::into_inner);
+        self.path(name)?;
+        snapshot::delete(&*self.files.io, &self.files.dir, name).map_err(|failure| of_disk(&failure))?;
+        info!(name, "snapshot deleted");
+        Ok(())
+    }
+
+    fn verify(&self, name: &str, run: u32) -> Result<(), StorageFailure> {
+        let (io, dir) = (&*self.files.io, self.path(name)?);
+        let verified = Snapshot::read(io, &dir).and_then(|snapshot| {
+            snapshot.catalog.runs.get(run as usize).map(|run| disk::verify_run(io, &dir, run)).transpose()
+        });
+        let verified = verified.map_err(|failure| of_disk(&failure)).inspect_err(|failure| {
+            error!(name, %failure, "snapshot can't be restored");
+        });
+        verified?.ok_or_else(|| Invalid.because(format!("snapshot {name} has no run {run}")))
+    }
+
+    fn read(&self, name: &str, file: &str, offset: u64, bytes: u32) -> Result<StorageReply, StorageFailure> {
+        if !SMALL_FILES.contains(&file) && !file.strip_prefix("runs/").is_some_and(is_snapshot_name) {
+            return Err(Invalid.because("no snapshot has a file of this name"));
+        }
+        let path = self.path(name)?.join(file);
+        let read = || {
+            let file = self.files.io.open(&path, OpenMode::Read)?;
+            let file_bytes = file.len()?;
+            let mut part =
+                vec![0; file_bytes.saturating_sub(offset).min(bytes.min(READ_BYTES_MAX).into()) as usize];
+            file.read_exact_at(&mut part, offset)?;
+            Ok(StorageReply::Read { file_bytes, bytes: part.into() })
+        };
+        read().map_err(|error: std::io::Error| {
+            let kind = if error.kind() == ErrorKind::NotFound { Damaged } else { Unavailable };
+            kind.because(format!("could not read {}: {error}", path.display()))
+        })
+    }
+
+    /// The directory of a snapshot that exists.
+    fn path(&self, name: &str) -> Result<PathBuf, StorageFailure> {
+        if !is_snapshot_name(name.strip_prefix(TEMPORARY).unwrap_or(name)) {
+            return Err(invalid_name(name));
+        }
+        let path = snapshot::snapshots_dir(&self.files.dir).join(name);
+        match self.files.io.list(&path) {
+            Err(e) if e.kind() == ErrorKind::NotFound => Err(NotFound.because(format!("no snapshot {name}"))),
+            _ => Ok(path),
+        }
+    }
+}
+
+impl Files {
+    /// The payload of the file `topology`, and its epoch.
+    fn topology(&self) -> Result<(Vec<u8>, u64), StorageFailure> {
+        let payload = disk::read_topology(&*self.io, &self.dir)
+            .map_err(|failure| of_disk(&failure))?
+            .unwrap_or_default();
+        let saved = Saved::decode(&payload, None);
+        let saved =
+            saved.map_err(|why| Unavailable.because(format!("the topology is not saved yet: {why}")))?;
+        Ok((payload, saved.topology.epoch()))
+    }
+
+    /// Keeps the current checkpoint as a snapshot, if the epoch is still that of its beginning.
+    fn keep(
+        &self,
+        checkpoints: &Checkpoints,
+        name: &str,
+        (created_ms, epoch): (u64, u64),
+    ) -> Result<Option<Snapshot>, StorageFailure> {
+        let (topology, current) = self.topology()?;
+        if current != epoch {
+            return Ok(None);
+        }
+        let identity = Identity::read(&*self.io, &self.dir).map_err(|failure| of_disk(&failure))?;
+        let identity = identity.ok_or_else(|| Damaged.because("the data directory has no identity file"))?;
+        let (manifest, catalog) = (checkpoints.manifest().clone(), checkpoints.catalog().clone());
+        let snapshot = Snapshot { identity, manifest, catalog, topology, created_ms, epoch };
+        snapshot.create(&*self.io, &self.dir, name).map_err(|failure| of_disk(&failure))?;
+        Ok(Some(snapshot))
+    }
+}
+
+fn summary(name: String, snapshot: &Snapshot) -> SnapshotSummary {
+    SnapshotSummary {
+        name,
+        created_ms: snapshot.created_ms,
+        epoch: snapshot.epoch,
+        lsn: snapshot.manifest.replay_point.get(),
+        runs: snapshot.catalog.runs.len() as u32,
+        records: snapshot.catalog.records(),
+        bytes: snapshot.bytes(),
+        damage: None,
+    }
+}
+
+fn is_snapshot_name(name: &str) -> bool {
+    is_name(name) && !name.starts_with('.')
+}
+
+fn invalid_name(name: &str) -> StorageFailure {
+    let shown: String = name.chars().take(80).collect();
+    Invalid.because(format!("{shown:?} is not a valid name; use 1 to 64 letters, digits, dots, dashes or underscores, and no dot first"))
+}
+
+fn of_disk(failure: &DiskError) -> StorageFailure {
+    let kind = if snapshot::is_damage(failure) { Damaged } else { Unavailable };
+    kind.because(snapshot::problem(failure))
+}

@@ -1,0 +1,121 @@
+//! Serves the storage connections and requests of operators, each on a thread of its own, which may wait for the disk.
+//!
+//! Invariant: a temporary snapshot is deleted when its connection ends, for whatever reason.
+
+use std::sync::Arc;
+use std::thread::JoinHandle;
+use std::time::Duration;
+
+use quorate_transport::{Connection, Detached};
+use quorate_wire::{StorageReply, StorageRequest, decode, frame_of};
+use tracing::{debug, error, warn};
+
+use crate::disk::snapshots::Snapshots;
+use crate::error::StartError;
+use crate::state::NodeState;
+use crate::state::storage_queue::StorageJob;
+use crate::state::thread::runtime;
+
+/// A silent connection is closed after this time: its temporary snapshot keeps replaced runs on disk.
+const IDLE_TIMEOUT: Duration = Duration::from_hours(1);
+
+/// The thread that starts the others and waits for them.
+pub(crate) struct StorageThread {
+    state: Arc<NodeState>,
+    thread: JoinHandle<()>,
+}
+
+impl StorageThread {
+    pub(crate) fn start(
+        state: &Arc<NodeState>,
+        open: impl FnOnce() -> Snapshots + Send + 'static,
+    ) -> Result<StorageThread, StartError> {
+        let node = Arc::clone(state);
+        let thread = state.spawn("storage", move || run(&node, &open()))?;
+        Ok(StorageThread { state: Arc::clone(state), thread })
+    }
+
+    /// Closes the connections, and waits for the requests in progress.
+    pub(crate) fn join(self) {
+        self.state.storage_queue.close();
+        if self.thread.join().is_err() {
+            error!("the storage thread panicked");
+        }
+    }
+}
+
+fn run(state: &NodeState, snapshots: &Snapshots) {
+    std::thread::scope(|scope| {
+        while let Some((job, permit)) = state.storage_queue.pop() {
+            let work = move || {
+                match job {
+                    StorageJob::Connection(connection) => serve(state, snapshots, connection),
+                    StorageJob::Request(request, reply) => drop(reply.send(snapshots.execute(request))),
+                }
+                drop(permit);
+            };
+            if let Err(failure) = std::thread::Builder::new().spawn_scoped(scope, work) {
+                warn!(%failure, "no thread for a storage request; it was dropped");
+            }
+        }
+    });
+}
+
+fn serve(state: &NodeState, snapshots: &Snapshots, connection: Detached) {
+    let Ok(runtime) = runtime().inspect_err(|failure| warn!(%failure, "storage connection closed")) else {
+        return;
+    };
+    let mut session = Session { snapshots, temporary: None };
+    runtime.block_on(async {
+        tokio::select! {
+            biased;
+            () = state.storage_queue.closed() => None,
+            ended = async { session.run(connection.attach().ok()?).await } => ended,
+        }
+    });
+    session.delete_temporary();
+}
+
+struct Session<'a> {
+    snapshots: &'a Snapshots,
+    /// The last temporary snapshot; a new one replaces it.
+    temporary: Option<String>,
+}
+
+impl Session<'_> {
+    /// Answers requests until the connection fails.
+    async fn run(&mut self, mut connection: Connection) -> Option<()> {
+        loop {
+            let mut frames = Vec::new();
+            tokio::time::timeout(IDLE_TIMEOUT, connection.source.recv(&mut frames)).await.ok()?.ok()?;
+            for message in frames.into_iter().flat_map(decode) {
+                let request = message.and_then(StorageRequest::try_from);
+                let request =
+                    request.inspect_err(|why| debug!(%why, "closed: invalid storage request")).ok()?;
+                connection.sink.try_send(frame_of(&self.execute(request)).ok()?).ok()?;
+                connection.sink.flushed().await;
+                // A client that always has a request ready must not delay a shutdown.
+                tokio::task::yield_now().await;
+            }
+        }
+    }
+
+    fn execute(&mut self, request: StorageRequest) -> StorageReply {
+        let is_temporary = request == StorageRequest::Create { name: None };
+        if is_temporary {
+            self.delete_temporary();
+        }
+        let reply = self.snapshots.execute(request);
+        if let (true, StorageReply::Created(created)) = (is_temporary, &reply) {
+            self.temporary = Some(created.name.clone());
+        }
+        reply
+    }
+
+    fn delete_temporary(&mut self) {
+        let Some(name) = self.temporary.take() else { return };
+        if let StorageReply::Failed(failure) = self.snapshots.execute(StorageRequest::Delete { name }) {
+            warn!(%failure, "can't delete a temporary snapshot; the next start deletes it");
+        }
+    }
+}
