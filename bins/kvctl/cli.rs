@@ -3,6 +3,7 @@
 mod bench;
 mod data;
 mod sim;
+pub mod storage;
 pub mod topology;
 
 use std::ffi::{OsStr, OsString};
@@ -156,6 +157,8 @@ pub enum Verb {
     Demo(Demo),
     #[command(flatten)]
     Request(Request),
+    #[command(flatten)]
+    Storage(storage::StorageVerb),
     /// Serves the dashboard of a cluster or of a recording on 127.0.0.1
     Dashboard(Dashboard),
     /// Shows rates, latencies and the state of each node, continuously

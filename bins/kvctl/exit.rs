@@ -15,6 +15,7 @@ pub enum Exit {
     Partial,
     Unhealthy,
     Deleted,
+    Files,
     Corrupt,
     Violated,
     Undecided,
@@ -22,7 +23,7 @@ pub enum Exit {
     Interrupted,
 }
 
-const TABLE: [(Exit, u8, &str); 15] = [
+const TABLE: [(Exit, u8, &str); 16] = [
     (Exit::Ok, 0, "done; get: the key has a value, which may be empty"),
     (Exit::No, 1, "get: not found; create, update, del: the condition is false; repair, diff: copies differ"),
     (Exit::Usage, 2, "usage or configuration error, or the request was rejected; nothing was applied"),
@@ -33,7 +34,8 @@ const TABLE: [(Exit, u8, &str); 15] = [
     (Exit::Partial, 8, "some keys of the command failed"),
     (Exit::Unhealthy, 9, "status --exit-code: the cluster is not healthy"),
     (Exit::Deleted, 10, "get: the key was deleted"),
-    (Exit::Corrupt, 12, "wal: the log is corrupt or not a log"),
+    (Exit::Files, 11, "backup, restore: a directory on this machine is locked, full or unusable"),
+    (Exit::Corrupt, 12, "wal: the log is corrupt or not a log; snapshot, backup, restore: a file is damaged"),
     (Exit::Violated, 13, "check, sim: a promise was broken, or a scenario did not end as it says"),
     (
         Exit::Undecided,

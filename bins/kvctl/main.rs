@@ -29,6 +29,7 @@ mod session;
 mod siblings;
 mod sim_verbs;
 mod status;
+mod storage;
 mod table;
 mod terminal;
 mod text;
@@ -82,6 +83,7 @@ fn run(cli: &Cli, screen: &mut Screen<'_>) -> Ended {
         Verb::Top(args) => top::run(args, &cli.global, here, screen),
         Verb::Check(args) => Ok(screen.show(&check::run(args)?)?),
         Verb::Bench(args) => bench::run(args, &cli.global, here, screen),
+        Verb::Storage(verb) => storage::run(verb, cli, here, screen),
         Verb::Request(request) => verbs::run(request, cli, here, screen),
     }
 }

@@ -1,5 +1,5 @@
 # shellcheck shell=bash
-# The procedures of docs/operations/backup.md.
+# Copies of stopped nodes, as docs/operations/backup.md describes them.
 
 copies_of_all_stopped_nodes_restore_the_cluster() {
     export KV__SERVER__STOP_DELAY=0s

@@ -1,0 +1,123 @@
+//! The arguments of `snapshot`, `backup`, `restore` and `info`.
+
+use std::path::PathBuf;
+
+use clap::{Args, Subcommand};
+use quorate_types::is_name;
+
+/// A verb about the files of nodes.
+#[derive(Subcommand, Debug)]
+pub enum StorageVerb {
+    /// Shows the memory and disk of a node: index, cache, runs, checkpoints, scrub
+    Info {
+        /// The node
+        node: String,
+    },
+    /// Creates, lists, verifies, prints and deletes snapshots, which stay on the nodes
+    #[command(subcommand)]
+    Snapshot(SnapshotVerb),
+    /// Copies the data of all nodes to a directory on this machine while they serve; only what is not there yet
+    Backup(Backup),
+    /// Makes data directories of a backup, or writes its keys into a running cluster
+    Restore(Restore),
+}
+
+/// `snapshot`
+#[derive(Subcommand, Debug)]
+pub enum SnapshotVerb {
+    /// Keeps the current data of each node under a name; nothing is copied
+    Create(Named),
+    /// Lists the snapshots
+    #[command(alias = "ls")]
+    List(Nodes),
+    /// Checks every byte of a snapshot
+    Verify(Named),
+    /// Prints each key of a snapshot or backup once, as JSON lines
+    Dump(Dump),
+    /// Deletes a snapshot
+    Delete(Named),
+}
+
+/// The nodes that a verb asks.
+#[derive(Args, Debug, Default)]
+pub struct Nodes {
+    /// Only these nodes, comma-separated
+    #[arg(long = "node", value_delimiter = ',', value_name = "NODE")]
+    pub only: Vec<String>,
+    /// All nodes but these, comma-separated
+    #[arg(long, value_delimiter = ',', value_name = "NODE", conflicts_with = "only")]
+    pub skip: Vec<String>,
+}
+
+/// A snapshot on some nodes.
+#[derive(Args, Debug)]
+pub struct Named {
+    /// Name of the snapshot
+    #[arg(value_parser = snapshot_name)]
+    pub name: String,
+    #[command(flatten)]
+    pub nodes: Nodes,
+}
+
+/// `snapshot dump`
+#[derive(Args, Debug)]
+pub struct Dump {
+    /// Name of the snapshot
+    #[arg(value_parser = snapshot_name, required_unless_present = "from")]
+    pub name: Option<String>,
+    /// Read this backup or snapshot directory instead; needs no cluster
+    #[arg(long, value_name = "DIR", conflicts_with = "name")]
+    pub from: Option<PathBuf>,
+    /// Only this keyspace
+    #[arg(short, long, value_name = "NAME")]
+    pub keyspace: Option<String>,
+    #[command(flatten)]
+    pub nodes: Nodes,
+}
+
+/// `backup`
+#[derive(Args, Debug)]
+pub struct Backup {
+    /// The directory; a backup in it is replaced once the new one is complete
+    #[arg(long, value_name = "DIR")]
+    pub to: PathBuf,
+    /// Copy this snapshot instead of the current data
+    #[arg(long, value_parser = snapshot_name, value_name = "NAME")]
+    pub snapshot: Option<String>,
+    /// Leave out these nodes, comma-separated; each partition needs one replica that is not left out
+    #[arg(long, value_delimiter = ',', value_name = "NODE")]
+    pub skip: Vec<String>,
+}
+
+/// `restore`
+#[derive(Args, Debug)]
+pub struct Restore {
+    /// A backup, or a snapshot in a data directory
+    #[arg(long, value_name = "DIR")]
+    pub from: PathBuf,
+    /// Verify all files and show what would be done; write nothing
+    #[arg(long)]
+    pub dry_run: bool,
+    /// Only these nodes, comma-separated [default: the node that `replica` would run here, else all]
+    #[arg(long = "node", value_delimiter = ',', value_name = "NODE")]
+    pub nodes: Vec<String>,
+    /// Data directory of the one node, instead of the configured one
+    #[arg(long, value_name = "DIR")]
+    pub data_dir: Option<PathBuf>,
+    /// Move existing data aside; with --into, overwrite existing keys
+    #[arg(long)]
+    pub replace: bool,
+    /// Write the keys into the running cluster of this name, which may have other nodes
+    #[arg(long, value_name = "CLUSTER", conflicts_with_all = ["nodes", "data_dir"])]
+    pub into: Option<String>,
+    /// With --into: only this keyspace
+    #[arg(short, long, value_name = "NAME", requires = "into")]
+    pub keyspace: Option<String>,
+}
+
+fn snapshot_name(text: &str) -> Result<String, &'static str> {
+    let is_valid = is_name(text) && !text.starts_with('.');
+    is_valid
+        .then(|| text.to_owned())
+        .ok_or("use 1 to 64 letters, digits, dots, dashes or underscores, and no dot first")
+}

@@ -1,0 +1,107 @@
+//! `info`, `snapshot`, `backup` and `restore`. They block: each node has a thread with its own connection.
+
+mod archive;
+mod backup;
+mod dump;
+mod info;
+mod link;
+mod load;
+mod problem;
+mod records;
+mod restore;
+mod snapshot;
+mod source;
+
+use std::path::Path;
+use std::sync::Arc;
+
+use quorate_client::Options;
+
+use self::link::Link;
+use self::problem::Problem;
+use crate::answer::{Abort, Ended, Screen};
+use crate::cli::Cli;
+use crate::cli::storage::{Nodes, SnapshotVerb, StorageVerb};
+use crate::session::{Session, rejected};
+use crate::{endpoints, verbs};
+
+/// Runs `verb`.
+pub fn run(verb: &StorageVerb, cli: &Cli, here: &Path, screen: &mut Screen<'_>) -> Ended {
+    let links = |nodes: &Nodes| links(cli, here, nodes);
+    let answer = match verb {
+        StorageVerb::Info { node } => {
+            info::info(&links(&Nodes { only: vec![node.clone()], skip: Vec::new() })?[0])
+        }
+        StorageVerb::Snapshot(SnapshotVerb::Create(args)) => {
+            snapshot::create(&links(&args.nodes)?, &args.name)
+        }
+        StorageVerb::Snapshot(SnapshotVerb::List(nodes)) => Ok(snapshot::list(&links(nodes)?)),
+        StorageVerb::Snapshot(SnapshotVerb::Verify(args)) => {
+            Ok(snapshot::verify(&links(&args.nodes)?, &args.name))
+        }
+        StorageVerb::Snapshot(SnapshotVerb::Delete(args)) => {
+            Ok(snapshot::delete(&links(&args.nodes)?, &args.name))
+        }
+        StorageVerb::Snapshot(SnapshotVerb::Dump(args)) => {
+            let links = if args.from.is_some() { Vec::new() } else { links(&args.nodes)? };
+            return dump::dump(&links, args, screen);
+        }
+        StorageVerb::Backup(args) => {
+            backup::backup(&links(&Nodes { only: Vec::new(), skip: args.skip.clone() })?, args)
+        }
+        StorageVerb::Restore(args) => match &args.into {
+            Some(cluster) => return load::load(args, cluster, cli, screen),
+            None => restore::restore(args, &cli.global, here),
+        },
+    };
+    Ok(screen.show(&answer?)?)
+}
+
+/// The selected nodes, by name; at least one. Members that are lost or were never started only if they are named.
+fn links(cli: &Cli, here: &Path, nodes: &Nodes) -> Result<Vec<Arc<Link>>, Abort> {
+    let (found, timeout) = (endpoints::find(&cli.global, here)?, cli.global.timeout);
+    verbs::runtime()?.block_on(async {
+        let session = Session::open(found, timeout).await?;
+        let options = Options::default().deadline(timeout);
+        let request = crate::failure::RequestInfo { verb: "connect", key: None, level: None };
+        let view = session.call(request, session.client.ring(&options)).await?.value;
+        for name in nodes.only.iter().chain(&nodes.skip) {
+            session.node(name)?;
+        }
+        let (topology, dialled) = (session.topology(&options).await, session.client.nodes());
+        let has_data = |node| topology.as_deref().is_none_or(|topology| source::has_data(topology, node));
+        let mut links = Vec::new();
+        for node in &view.nodes {
+            let by_default = nodes.only.is_empty() && !nodes.skip.contains(&node.name) && has_data(node.node);
+            if by_default || nodes.only.contains(&node.name) {
+                let addr = dialled
+                    .iter()
+                    .find(|(id, _)| *id == Some(node.node))
+                    .map_or(&node.addr, |(_, addr)| addr);
+                links.push(Arc::new(Link::new(&node.name, addr, cli.has_timeout.then_some(timeout))));
+            }
+        }
+        links.sort_by(|a, b| a.node.cmp(&b.node));
+        if links.is_empty() { Err(rejected("--skip leaves no node").into()) } else { Ok(links) }
+    })
+}
+
+/// The results of `work` for all items, which run in parallel.
+fn each<I: Sync, T: Send>(items: &[I], work: impl Fn(&I) -> T + Sync) -> Vec<T> {
+    std::thread::scope(|scope| {
+        let threads: Vec<_> = items.iter().map(|item| scope.spawn(|| work(item))).collect();
+        let join = |thread: std::thread::ScopedJoinHandle<'_, T>| {
+            thread.join().unwrap_or_else(|panic| std::panic::resume_unwind(panic))
+        };
+        threads.into_iter().map(join).collect()
+    })
+}
+
+/// As [`each`]; fails with all problems if there is one.
+fn all<I: Sync, T: Send>(
+    items: &[I],
+    work: impl Fn(&I) -> Result<T, Problem> + Sync,
+) -> Result<Vec<T>, Problem> {
+    let (done, problem) = problem::partition(each(items, work));
+    problem.map_or(Ok(done), Err)
+}

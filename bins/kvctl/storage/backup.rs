@@ -1,0 +1,180 @@
+//! `backup`: copies a snapshot of each node over the network.
+//!
+//! Invariants:
+//! - all snapshots have one topology, so no partition is missed because it moved between two of them;
+//! - every run of a complete backup was verified in its directory by that backup, also those that were there before.
+
+use std::sync::Arc;
+use std::time::Instant;
+
+use quorate_store::disk::snapshot::{copy_run, sync_dir};
+use quorate_store::disk::{runs_dir, verify_run};
+use quorate_types::{NodeId, PartitionId};
+use quorate_wire::StorageRequest;
+use serde_json::{Value, json};
+
+use super::archive::{NextBackup, created_ms};
+use super::problem::{OTHER_REPLICAS, of_io};
+use super::source::{Source, has_data};
+use super::{Link, Problem, all, snapshot};
+use crate::answer::Answer;
+use crate::cli::storage::Backup;
+use crate::exit::Exit;
+use crate::table::{Side, Table};
+use crate::text::{bytes, count, counted, elapsed, micros, time};
+
+/// What was copied of one node.
+#[derive(Default)]
+struct Copied {
+    runs: u64,
+    bytes: u64,
+    /// Runs that were there, but damaged.
+    replaced: u64,
+}
+
+/// Backs up the nodes of `links`.
+pub fn backup(links: &[Arc<Link>], args: &Backup) -> Result<Answer, Answer> {
+    let started = Instant::now();
+    let mut next =
+        NextBackup::begin(&args.to).map_err(|problem| problem.answer("backup", "nothing was written"))?;
+    let state = match next.previous() {
+        Some(created) => format!("no new backup; that of {created} is unchanged"),
+        None => "no backup was made; runs that were copied are kept for the next attempt".to_owned(),
+    };
+    let (sources, copied) =
+        write(links, args, &mut next).map_err(|problem| problem.answer("backup", &state))?;
+    let mut answer = render(&sources, &copied, args, micros(started.elapsed()));
+    if let Err(problem) = next.prune(&[]) {
+        answer.note.extend(["kvctl: files of the previous backup remain: ", &problem.to_string(), "\n"]);
+    }
+    Ok(answer)
+}
+
+fn write(
+    links: &[Arc<Link>],
+    args: &Backup,
+    next: &mut NextBackup,
+) -> Result<(Vec<Source>, Vec<Copied>), Problem> {
+    let names: Vec<String> = match &args.snapshot {
+        Some(name) => vec![name.clone(); links.len()],
+        None => snapshot::create_on_all(links, None)?.into_iter().map(|created| created.name).collect(),
+    };
+    let named: Vec<_> = links.iter().zip(&names).collect();
+    let sources = all(&named, |(link, name)| {
+        Source::on_node(link, name).map_err(|why| why.if_damaged(OTHER_REPLICAS))
+    })?;
+    next.check_cluster(&sources[0])?;
+    check_complete(&sources, &args.skip)?;
+    next.prune(&sources)?;
+    let work: Vec<_> = named.into_iter().zip(&sources).collect();
+    let copied = all(&work, |((link, name), source)| copy(link, name, source, next))?;
+    next.publish(&sources)?;
+    Ok((sources, copied))
+}
+
+/// Refuses snapshots that together may lack a partition.
+fn check_complete(sources: &[Source], skipped: &[String]) -> Result<(), Problem> {
+    let topology = &sources[0].saved.topology;
+    if sources.iter().any(|source| source.saved.topology != *topology) {
+        return Err(Problem::refused(
+            "the snapshots are of different topologies",
+            "a new snapshot of all nodes",
+        ));
+    }
+    let is_copied = |node: &NodeId| sources.iter().any(|source| source.snapshot.identity.node == *node);
+    let mut members = topology.members().iter().filter(|member| has_data(topology, member.node));
+    if let Some(member) = members.find(|member| !is_copied(&member.node) && !skipped.contains(&member.name)) {
+        let error = format!("{} is a member in the snapshots, but has none", member.name);
+        return Err(Problem::new(Exit::Unavailable, error, "again, with a new snapshot"));
+    }
+    for keyspace in topology.view().keyspaces.iter().map(|entry| &entry.spec) {
+        let replicas =
+            |partition| topology.replicas(quorate_types::BucketId { keyspace: keyspace.id, partition });
+        let is_missing = |replicas: &&[NodeId]| {
+            !replicas.iter().any(is_copied) && replicas.iter().any(|node| has_data(topology, *node))
+        };
+        let missing = PartitionId::all().map(replicas).filter(is_missing).count() as u64;
+        if missing > 0 {
+            let error = format!(
+                "only skipped nodes have {} of keyspace {}",
+                counted(missing, "partition"),
+                keyspace.name
+            );
+            return Err(Problem::new(Exit::Unavailable, error, "skip fewer nodes"));
+        }
+    }
+    Ok(())
+}
+
+fn copy(link: &Link, name: &str, source: &Source, next: &NextBackup) -> Result<Copied, Problem> {
+    let (io, (dir, small), mut copied) = (&*next.io, next.dirs(source.node()), Copied::default());
+    io.ensure_dir(&runs_dir(&dir)).map_err(of_io("create", &dir))?;
+    for (index, run) in (0..).zip(&source.snapshot.catalog.runs) {
+        let is_there = run.path(&dir).exists();
+        if is_there && verify_run(io, &dir, run).is_ok() {
+            continue;
+        }
+        if let Err(failure) = copy_run((&*source.io, &source.dir), (io, &dir), run) {
+            let problem = Problem::from(failure);
+            if problem.exit != Exit::Corrupt {
+                return Err(problem);
+            }
+            link.execute(&StorageRequest::Verify { name: name.to_owned(), run: index })?;
+            let error = format!(
+                "{} does not read back as it was written; the node's file is intact",
+                run.path(&dir).display()
+            );
+            return Err(Problem::new(Exit::Corrupt, error, "check the disk and memory of this machine"));
+        }
+        copied.runs += 1;
+        copied.bytes += run.bytes;
+        copied.replaced += u64::from(is_there);
+    }
+    sync_dir(io, &runs_dir(&dir))?;
+    source.snapshot.write(io, &small)?;
+    Ok(copied)
+}
+
+fn render(sources: &[Source], copied: &[Copied], args: &Backup, us: u64) -> Answer {
+    let mut table = Table::new(&[
+        ("NODE", Side::Left),
+        ("RUNS", Side::Right),
+        ("SIZE", Side::Right),
+        ("COPIED", Side::Right),
+    ]);
+    let mut rows: Vec<Value> = Vec::new();
+    for (source, copied) in sources.iter().zip(copied) {
+        let (runs, size) = (source.snapshot.catalog.runs.len() as u64, source.snapshot.bytes());
+        table.row([source.node().to_owned(), count(runs), bytes(size), bytes(copied.bytes)]);
+        rows.push(json!({
+            "node": source.node(), "runs": runs, "bytes": size,
+            "copied_runs": copied.runs, "copied_bytes": copied.bytes, "replaced_runs": copied.replaced,
+        }));
+    }
+    let (cluster, created) = (&sources[0].snapshot.identity.cluster_name, time(created_ms(sources)));
+    let size: u64 = sources.iter().map(|source| source.snapshot.bytes()).sum();
+    let (new, replaced) = copied.iter().fold((0, 0), |sum, one| (sum.0 + one.bytes, sum.1 + one.replaced));
+    let text = format!(
+        "{}ok  cluster {cluster}, {}, {created}: {} verified, {} copied in {}\n",
+        table.render(),
+        counted(sources.len() as u64, "node"),
+        bytes(size),
+        bytes(new),
+        elapsed(us)
+    );
+    let mut notes = Vec::new();
+    if replaced > 0 {
+        notes.push(format!(
+            "kvctl: copied {} again that had become damaged in the backup; check its disk\n",
+            counted(replaced, "run")
+        ));
+    }
+    if !args.skip.is_empty() {
+        notes.push(format!("kvctl: writes that only {} had are not in the backup\n", args.skip.join(", ")));
+    }
+    let fields = json!({
+        "verb": "backup", "result": "complete", "cluster": cluster, "created": created, "bytes": size,
+        "copied_bytes": new, "nodes": rows, "skipped": args.skip, "elapsed_us": us,
+    });
+    Answer::new(Exit::Ok, text, fields).with_note(notes.concat())
+}
