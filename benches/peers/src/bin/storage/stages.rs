@@ -1,0 +1,184 @@
+//! The order of the benchmark for one size of values.
+//!
+//! 1. Load; kill.
+//! 2. For each amount of memory: restart, warm the cache, read, scan, overwrite; kill.
+//! 3. Before the last kill: churn. After it: restart with little memory, for the memory of a cold record.
+//!
+//! Engines take turns in every step, and another one begins each round.
+
+use std::path::{Path, PathBuf};
+use std::time::Duration;
+
+use anyhow::{Context, Result};
+
+use crate::engines::Kind;
+use crate::records::KEY_BYTES;
+use crate::report;
+use crate::usage::Usage;
+use crate::worker::{Command, Setup, Worker};
+
+/// Memory that every engine gets for each record, beside that for values: the index of `quorate-store` needs it.
+const INDEX_BYTES: u64 = 64;
+/// Load and churn take turns in this many parts.
+const PARTS: u32 = 10;
+
+/// The parameters of a run.
+pub struct Plan {
+    pub dir: PathBuf,
+    pub engines: Vec<Kind>,
+    pub records: u64,
+    pub value_bytes: usize,
+    pub memory_percents: Vec<u64>,
+    pub rounds: u32,
+    pub burst: Duration,
+    pub churn: Duration,
+}
+
+impl Plan {
+    /// Prints a table, row by row.
+    pub fn run(&self) -> Result<()> {
+        report::head(&self.engines);
+        let last = *self.memory_percents.last().context("no amount of memory")?;
+        self.load(last)?;
+        for (seed, &percent) in (1..).zip(&self.memory_percents) {
+            let mut workers = self.start(percent, seed)?;
+            self.serve(&mut workers, percent)?;
+            if seed == self.memory_percents.len() as u64 {
+                self.churn(&mut workers, percent)?;
+            }
+            // The kill interrupts writing.
+            each(&mut workers, Command::Set { time: self.burst, count: self.records / 20 })?;
+            each(&mut workers, Command::Save)?;
+        }
+        self.cold_memory()
+    }
+
+    fn start(&self, percent: u64, seed: u64) -> Result<Vec<Worker>> {
+        let Self { records, value_bytes, .. } = *self;
+        let memory_bytes = records * (INDEX_BYTES + value_bytes as u64 * percent / 100);
+        let setup = |kind: Kind| Setup {
+            kind,
+            dir: self.dir.join(kind.name()),
+            records,
+            value_bytes,
+            memory_bytes,
+            seed,
+        };
+        self.engines.iter().map(|kind| Worker::start(&setup(*kind))).collect()
+    }
+
+    fn load(&self, percent: u64) -> Result<()> {
+        let workers = &mut self.start(percent, 0)?;
+        each(workers, Command::Open)?;
+        let bound = |part: u32| self.records * u64::from(part) / u64::from(PARTS);
+        let loaded =
+            in_turn(workers, PARTS, |part| Command::Load { from: bound(part), to: bound(part + 1) })?;
+        let loaded = settled(workers, loaded)?;
+        report::rates(&format!("load, {percent} %"), &loaded);
+        self.written("load", &loaded)?;
+        each(workers, Command::Save).map(drop)
+    }
+
+    fn serve(&self, workers: &mut [Worker], percent: u64) -> Result<()> {
+        let opened = each(workers, Command::Open)?;
+        let finished = each(workers, Command::FinishOpening)?;
+        let ms = |usage: &Usage| usage.wall.as_secs_f64() * 1e3;
+        let times = opened
+            .iter()
+            .zip(finished)
+            .map(|(first, rest)| format!("{:.0}; {:.0}", ms(first), ms(&first.plus(rest))));
+        report::row(&format!("restart, {percent} %: ms to first read; to all loaded"), times);
+        each(workers, Command::Settle)?;
+        each(workers, Command::Warm)?;
+        for (name, command) in
+            [("uniform", Command::GetUniform(self.burst)), ("zipfian", Command::GetZipfian(self.burst))]
+        {
+            each(workers, command)?;
+            report::rates(&format!("GET {name}, {percent} %"), &in_turn(workers, self.rounds, |_| command)?);
+        }
+        report::rates(&format!("scan, {percent} %"), &each(workers, Command::Scan)?);
+        let set = in_turn(workers, self.rounds, |_| Command::Set { time: self.burst, count: u64::MAX })?;
+        let set = settled(workers, set)?;
+        report::rates(&format!("SET uniform, {percent} %"), &set);
+        let memory = set.iter().map(|usage| (usage.memory_bytes >> 20).to_string());
+        let given = self.records * (INDEX_BYTES + self.value_bytes as u64 * percent / 100);
+        report::row(&format!("MiB of memory, {percent} % ({} given)", given >> 20), memory);
+        Ok(())
+    }
+
+    /// Overwrites for long enough that merges and compactions take their share.
+    fn churn(&self, workers: &mut [Worker], percent: u64) -> Result<()> {
+        let part = Command::Set { time: self.churn / PARTS, count: 2 * self.records / u64::from(PARTS) };
+        let churned = in_turn(workers, PARTS, |_| part)?;
+        let churned = settled(workers, churned)?;
+        report::rates(&format!("churn, {percent} %"), &churned);
+        let per_record =
+            churned.iter().map(|usage| format!("{:.1}", usage.operations as f64 / self.records as f64));
+        report::row("churn: overwrites per record", per_record);
+        self.written("churn", &churned)
+    }
+
+    fn written(&self, name: &str, usages: &[Usage]) -> Result<()> {
+        let per_byte = |bytes: u64, records: u64| {
+            format!("{:.2}", bytes as f64 / (records * (KEY_BYTES + self.value_bytes) as u64) as f64)
+        };
+        let written = usages.iter().map(|usage| per_byte(usage.written_bytes, usage.operations));
+        report::row(&format!("{name}: bytes written per byte"), written);
+        let sizes: Result<Vec<_>> =
+            self.engines.iter().map(|kind| size(&self.dir.join(kind.name()))).collect();
+        report::row(
+            &format!("{name}: bytes on disk per byte"),
+            sizes?.into_iter().map(|bytes| per_byte(bytes, self.records)),
+        );
+        Ok(())
+    }
+
+    /// What opening adds to the process's memory, log replay included. Then checks all records a last time.
+    fn cold_memory(&self) -> Result<()> {
+        let workers = &mut self.start(0, u64::MAX)?;
+        let before = each(workers, Command::Nothing)?;
+        each(workers, Command::Open)?;
+        each(workers, Command::FinishOpening)?;
+        let after = each(workers, Command::Settle)?;
+        let grown = before
+            .iter()
+            .zip(after)
+            .map(|(before, after)| after.memory_bytes.saturating_sub(before.memory_bytes));
+        report::row("bytes of memory per cold record", grown.map(|bytes| (bytes / self.records).to_string()));
+        each(workers, Command::Scan).map(drop)
+    }
+}
+
+fn each(workers: &mut [Worker], command: Command) -> Result<Vec<Usage>> {
+    in_turn(workers, 1, |_| command)
+}
+
+/// The sum of each worker's rounds.
+fn in_turn(workers: &mut [Worker], rounds: u32, command: impl Fn(u32) -> Command) -> Result<Vec<Usage>> {
+    let mut sums = vec![Usage::default(); workers.len()];
+    for round in 0..rounds {
+        for at in (0..workers.len()).map(|nth| (nth + round as usize) % sums.len()).collect::<Vec<_>>() {
+            sums[at] = sums[at].plus(workers[at].ask(command(round))?);
+        }
+    }
+    Ok(sums)
+}
+
+/// Adds the CPU time and the bytes of the background work that the writes left, but not the wait for it.
+fn settled(workers: &mut [Worker], writes: Vec<Usage>) -> Result<Vec<Usage>> {
+    let rest = each(workers, Command::Settle)?;
+    Ok(writes
+        .into_iter()
+        .zip(rest)
+        .map(|(writes, rest)| writes.plus(Usage { wall: Duration::ZERO, ..rest }))
+        .collect())
+}
+
+/// Bytes of all files below `path`.
+fn size(path: &Path) -> Result<u64> {
+    if path.is_dir() {
+        std::fs::read_dir(path)?.map(|entry| size(&entry?.path())).sum()
+    } else {
+        Ok(path.metadata()?.len())
+    }
+}
