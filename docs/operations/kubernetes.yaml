@@ -122,8 +122,9 @@ spec:
             httpGet: {path: /health/live, port: http}
             timeoutSeconds: 5
           resources:
-            # All keys and values of a node are in memory.
+            # A node uses up to three quarters of its limit.
             requests: {cpu: 500m, memory: 1Gi}
+            limits: {memory: 1Gi}
           securityContext:
             allowPrivilegeEscalation: false
             readOnlyRootFilesystem: true

@@ -25,6 +25,7 @@ mod released;
 mod repairing;
 mod rolling;
 mod service;
+mod storage;
 mod topology_manual;
 mod transcript;
 mod truncating;

@@ -85,7 +85,7 @@ pub fn a_replica_whose_disk_is_full_reads_and_starts_and_writes_when_there_is_ro
     passed(judged.to_string())
 }
 
-fn fill(ballast: &Path) -> Result<(), Failed> {
+pub fn fill(ballast: &Path) -> Result<(), Failed> {
     let (mut file, zeros) = (File::create(ballast)?, vec![0; 64 << 10]);
     loop {
         match file.write(&zeros) {

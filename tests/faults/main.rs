@@ -27,6 +27,7 @@ mod nemesis;
 mod network;
 mod proxied;
 mod proxy;
+mod runs;
 mod settings;
 mod topology;
 mod verdict;
@@ -67,6 +68,7 @@ const CASES: &[(&str, Case<Settings>)] = cases![
     proxied::delay_and_cut_connections_break_no_promise,
     proxied::corrupted_bytes_are_noticed_and_no_wrong_value_is_ever_read,
     disks::a_replica_whose_disk_is_full_reads_and_starts_and_writes_when_there_is_room,
+    runs::a_disk_that_fills_during_a_merge_and_a_checkpoint_loses_nothing,
     disks::a_failed_sync_stops_one_replica_and_a_restart_brings_it_back,
     disks::acknowledged_writes_survive_a_power_cut_of_one_replica,
     disks::acknowledged_writes_survive_a_power_cut_of_all_replicas,

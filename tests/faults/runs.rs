@@ -1,0 +1,86 @@
+//! A disk that fills while runs are written.
+
+use libtest_mimic::Failed;
+use quorate_store::disk::{Catalog, runs_dir};
+use quorate_types::Level;
+use quorate_wal::StdIo;
+use quorate_wal::testkit::SplitMix;
+
+use crate::cases::{Outcome, passed, skipped};
+use crate::disk::{Mount, probe_tmpfs};
+use crate::disks::fill;
+use crate::folder::Folder;
+use crate::harness::{Cluster, Spec};
+use crate::settings::Settings;
+
+const VALUE_BYTES: usize = 100 << 10;
+
+fn value(number: usize) -> String {
+    let mut random = SplitMix::new(number as u64);
+    (0..VALUE_BYTES).map(|_| char::from(b'!' + random.below(90) as u8)).collect()
+}
+
+/// One node, most of whose values are on disk only. Its disk is filled when a merge has begun, and stays full for the next checkpoints.
+pub fn a_disk_that_fills_during_a_merge_and_a_checkpoint_loses_nothing(_: &Settings) -> Result<Outcome, Failed> {
+    if let Err(why) = probe_tmpfs() {
+        return skipped(why);
+    }
+    let more = "[limits]\nmemory_bytes_max = \"32MiB\"\n[checkpoint]\ncheckpoint_interval = \"100ms\"\n";
+    let mut cluster = Cluster::prepare(&Spec { nodes: 1, n: 1, more, ..Spec::default() });
+    let folder = Folder::make()?;
+    let (data, ballast) = (folder.path().join("small/data"), folder.path().join("small/ballast"));
+    let mount = Mount::tmpfs(&folder.path().join("small"), 256 << 20)?;
+    cluster.launch(1).arguments = vec!["--data-dir".into(), data.clone().into()];
+    cluster.start_all();
+    let count = |cluster: &Cluster, name| cluster.counter(1, name).unwrap_or_default();
+    let is_merging = || {
+        let Ok(Some((manifest, catalog))) = Catalog::read(&*StdIo::shared(), &data) else { return false };
+        let names = std::fs::read_dir(runs_dir(&data)).into_iter().flatten().flatten().map(|file| file.file_name());
+        let mut unnamed = names.filter(|name| catalog.runs.iter().all(|run| *name != *run.name()));
+        unnamed.any(|name| name.to_string_lossy()[..10].parse().is_ok_and(|last: u64| last <= manifest.checkpoint))
+    };
+    let (mut written, mut refusal) = (0, String::new());
+    let mut write = |cluster: &Cluster| match cluster.put(1, &format!("key-{written}"), &value(written), Level::One) {
+        Ok(_) => written += 1,
+        Err(why) => refusal = why.to_string(),
+    };
+    while count(&cluster, "merges_failed") == 0 {
+        cluster.await_that("a merge has begun", || {
+            write(&cluster);
+            is_merging()
+        });
+        cluster.signal(1, "STOP");
+        let is_caught = is_merging() && fill(&ballast).is_ok();
+        cluster.signal(1, "CONT");
+        cluster.await_that("the merge has ended", || !is_merging());
+        if is_caught && count(&cluster, "merges_failed") == 0 {
+            std::fs::remove_file(&ballast)?;
+        }
+    }
+    // What the merge and the reserve have freed.
+    cluster.await_that("a checkpoint fails, and writes are refused", || {
+        let _ = fill(&ballast.with_extension(count(&cluster, "requests").to_string()));
+        write(&cluster);
+        count(&cluster, "checkpoints_failed") > 0 && cluster.status(1).is_some_and(|it| it.wal.failed.is_some())
+    });
+    write(&cluster);
+    assert!(refusal.contains("disk is full"), "{refusal}");
+    let assert_all = |cluster: &Cluster| {
+        for i in 0..written {
+            assert!(cluster.get(1, &format!("key-{i}"), Level::One).expect("answered") == Some(value(i)), "key-{i}");
+        }
+    };
+    assert_all(&cluster);
+    for file in std::fs::read_dir(folder.path().join("small"))?.flatten().filter(|file| file.path() != data) {
+        std::fs::remove_file(file.path())?;
+    }
+    let merges = count(&cluster, "merges_published");
+    cluster.await_that("writes return", || cluster.put(1, "again", "v", Level::One).is_ok());
+    cluster.await_that("merges return", || count(&cluster, "merges_published") > merges);
+    cluster.kill(1);
+    cluster.spawn(1);
+    assert_all(&cluster);
+    drop((cluster, mount));
+    folder.done()?;
+    passed(format!("{written} values of {VALUE_BYTES} bytes, read while the disk was full and after a kill"))
+}
