@@ -295,6 +295,7 @@ impl Shard {
         if self.replica.stall.is_some() {
             self.apply_durable(now, out);
         }
+        self.expire_deferred(now, out);
         self.on_liveness_changes(now, out);
         if self.coordinator.next_timer().is_some_and(|at| at <= now.mono) {
             self.coordinator.on_tick(now, &self.peers, &mut self.scratch.effects);
@@ -348,6 +349,7 @@ impl Shard {
             self.next_promise(),
             self.siblings.unanswered.first().map(|_| Mono(0)),
             background.into_iter().flatten().min().filter(|_| !self.replica.store.is_loading()),
+            self.replica.deferred.next_timer(),
             self.replica.memory.has_work.then_some(Mono(0)),
             // Only housekeeping expires sessions: an earlier tick would do nothing.
             self.clients.sessions.next_timer().map(|at| at.max(self.housekeeping_due)),

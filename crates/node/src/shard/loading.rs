@@ -2,9 +2,12 @@
 //!
 //! Invariants:
 //! - such a request has no effect until its partitions are loaded, which happens next: it only arrives later;
-//! - requests of one partition keep their order, and so do all batches of writes from peers.
+//! - requests of clients keep their order, because a session drops a write that too many later ones have overtaken;
+//! - a request of a client waits only until its deadline;
+//! - reads of peers keep their order in each partition, and so do all their batches of writes.
 
 use std::collections::{BTreeMap, VecDeque};
+use std::time::Duration;
 
 use quorate_types::{Mono, Now, PARTITIONS, PartitionId};
 use quorate_wire::{PeerMessage, Request, RequestBody};
@@ -13,21 +16,39 @@ use super::Shard;
 use crate::effects::Effects;
 use crate::event::Event;
 
-/// The requests that wait, each with the time of its arrival.
+/// The requests that wait.
 #[derive(Debug, Default)]
 pub(super) struct Deferred {
-    by_partition: BTreeMap<PartitionId, Vec<(Mono, Event)>>,
+    /// Of clients, with the ends of their sessions.
+    requests: VecDeque<DeferredRequest>,
+    /// No deadline among them is earlier.
+    due: Option<Mono>,
+    by_partition: BTreeMap<PartitionId, Vec<Event>>,
     batches: VecDeque<Event>,
     comparisons: Vec<Event>,
 }
 
+#[derive(Debug)]
+struct DeferredRequest {
+    event: Event,
+    partition: Option<PartitionId>,
+    deadline: Option<Mono>,
+}
+
 impl Deferred {
     pub(super) fn is_empty(&self) -> bool {
-        self.by_partition.is_empty() && self.batches.is_empty() && self.comparisons.is_empty()
+        self.requests.is_empty()
+            && self.by_partition.is_empty()
+            && self.batches.is_empty()
+            && self.comparisons.is_empty()
+    }
+
+    pub(super) fn next_timer(&self) -> Option<Mono> {
+        self.due
     }
 }
 
-/// What an event needs of the store.
+/// What a message of a peer needs of the store.
 enum Needs {
     Partition(PartitionId),
     /// Those of a batch of writes.
@@ -40,14 +61,66 @@ impl Shard {
     pub(super) fn handle_if_loaded(&mut self, now: Now, event: Event, out: &mut Effects) {
         match self.needs(&event) {
             Some(Needs::Partition(partition)) if !self.load(&[partition]) => {
-                self.replica.deferred.by_partition.entry(partition).or_default().push((now.mono, event));
+                self.replica.deferred.by_partition.entry(partition).or_default().push(event);
             }
             Some(Needs::Partitions(all)) if !self.load(&all) || !self.replica.deferred.batches.is_empty() => {
                 self.replica.deferred.batches.push_back(event);
             }
             Some(Needs::All) => self.replica.deferred.comparisons.push(event),
+            None if is_ordered(&event) => self.defer_request(now, event, out),
             _ => self.handle(now, event, out),
         }
+    }
+
+    fn defer_request(&mut self, now: Now, mut event: Event, out: &mut Effects) {
+        let request = request_of(&mut event);
+        let partition = request.as_ref().and_then(|request| self.partition_for(&request.body));
+        let deadline = request.map(|request| now.mono + Duration::from_millis(request.time_left_ms.into()));
+        if self.load(partition.as_slice()) && self.replica.deferred.requests.is_empty() {
+            return self.handle(now, event, out);
+        }
+        let deferred = &mut self.replica.deferred;
+        deferred.due = deferred.due.into_iter().chain(deadline).min();
+        deferred.requests.push_back(DeferredRequest { event, partition, deadline });
+    }
+
+    /// Handles the first `overdue` requests of clients, and those after them whose partitions are loaded.
+    fn handle_requests(&mut self, now: Now, mut overdue: usize, out: &mut Effects) {
+        loop {
+            let (store, deferred) = (&self.replica.store, &mut self.replica.deferred);
+            let is_ready = |next: &mut DeferredRequest| {
+                overdue > 0 || next.partition.is_none_or(|partition| store.is_loaded(partition))
+            };
+            let Some(DeferredRequest { mut event, deadline, .. }) = deferred.requests.pop_front_if(is_ready)
+            else {
+                deferred.due.take_if(|_| deferred.requests.is_empty());
+                return;
+            };
+            if let Some((request, deadline)) = request_of(&mut event).zip(deadline) {
+                request.time_left_ms = deadline.since(now.mono).as_millis() as u32;
+            }
+            self.handle(now, event, out);
+            overdue = overdue.saturating_sub(1);
+        }
+    }
+
+    /// Ends the wait of the requests whose deadlines have passed, and of all before them.
+    pub(super) fn expire_deferred(&mut self, now: Now, out: &mut Effects) {
+        if self.replica.deferred.due.is_none_or(|due| now.mono < due) {
+            return;
+        }
+        let is_overdue = |request: &DeferredRequest| request.deadline.is_some_and(|at| at <= now.mono);
+        let overdue = self.replica.deferred.requests.iter().rposition(is_overdue).map_or(0, |last| last + 1);
+        self.handle_requests(now, overdue, out);
+        let deferred = &mut self.replica.deferred;
+        deferred.due = deferred.requests.iter().filter_map(|request| request.deadline).min();
+    }
+
+    /// Whether a request's partition, if it has one, is loaded.
+    #[inline]
+    pub(super) fn is_loaded_for(&self, body: &RequestBody) -> bool {
+        let store = &self.replica.store;
+        !store.is_loading() || self.partition_for(body).is_none_or(|partition| store.is_loaded(partition))
     }
 
     /// Handles the requests whose partitions are loaded now.
@@ -58,13 +131,10 @@ impl Shard {
         if !store.is_loading() {
             self.find_promises();
         }
-        for (arrived, mut event) in ready {
-            if let Some(request) = request_of(&mut event) {
-                let waited_ms = u32::try_from(now.mono.since(arrived).as_millis()).unwrap_or(u32::MAX);
-                request.time_left_ms = request.time_left_ms.saturating_sub(waited_ms);
-            }
+        for event in ready {
             self.handle(now, event, out);
         }
+        self.handle_requests(now, 0, out);
         while let Some(batch) = self.replica.deferred.batches.pop_front() {
             if matches!(self.needs(&batch), Some(Needs::Partitions(all)) if !self.load(&all)) {
                 return self.replica.deferred.batches.push_front(batch);
@@ -85,15 +155,10 @@ impl Shard {
     }
 
     fn needs(&self, event: &Event) -> Option<Needs> {
-        match event {
-            Event::Request { request, .. } => self.needs_of_request(&request.body),
-            Event::TracedRequest(traced) => self.needs_of_request(&traced.request.body),
-            Event::Peer { message, .. } => self.needs_of_message(message),
-            _ => None,
-        }
+        if let Event::Peer { message, .. } = event { self.needs_of_message(message) } else { None }
     }
 
-    fn needs_of_request(&self, body: &RequestBody) -> Option<Needs> {
+    fn partition_for(&self, body: &RequestBody) -> Option<PartitionId> {
         let partition = match body {
             RequestBody::Get { key, .. }
             | RequestBody::CausalGet { key, .. }
@@ -111,7 +176,7 @@ impl Shard {
             | RequestBody::Ring
             | RequestBody::Repair { .. } => return None,
         };
-        Some(Needs::Partition(partition))
+        Some(partition)
     }
 
     fn needs_of_message(&self, message: &PeerMessage) -> Option<Needs> {
@@ -132,6 +197,15 @@ impl Shard {
 
     fn partition_of(&self, key: &[u8]) -> PartitionId {
         self.topology.ring().token(key).partition()
+    }
+}
+
+/// Whether it is of a client's session. An operator's requests wait for nothing.
+fn is_ordered(event: &Event) -> bool {
+    match event {
+        Event::Request { request, .. } => !matches!(request.body, RequestBody::Admin(_)),
+        Event::TracedRequest(_) | Event::SessionClosed { .. } => true,
+        _ => false,
     }
 }
 

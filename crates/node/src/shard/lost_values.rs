@@ -98,7 +98,8 @@ impl Shard {
         );
         for to in others {
             let (key, full, time_left_ms) = (key.clone(), FullIf::Always, ANSWER_WAIT.as_millis() as u32);
-            let read = RemoteRead { to, partition, if_behind: IfBehind::Refuse, sent, trace: None };
+            // An incomplete replica may be unable to catch up until this value is restored or given up.
+            let read = RemoteRead { to, partition, if_behind: IfBehind::Answer, sent, trace: None };
             self.ask_remote(
                 now,
                 read,

@@ -69,6 +69,8 @@ impl Shard {
         self.record_if_slow(now, origin, &request.body);
         let started = if self.clients.draining.is_some() {
             Err(Refusal::ShuttingDown)
+        } else if !self.is_loaded_for(&request.body) {
+            Err(overloaded("loading"))
         } else {
             self.begin(now, origin, request, out)
         };

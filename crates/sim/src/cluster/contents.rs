@@ -58,18 +58,19 @@ impl Cluster {
         shards.flat_map(|shard| shard.store().lost_values().keys().cloned()).collect()
     }
 
-    /// How the copies that the other replicas can serve compare with one whose value replica `k` has lost.
-    pub(crate) fn readable_copies(&self, k: usize, lost: &LostValue) -> impl Iterator<Item = Ordering> {
+    /// How the copy of each other replica compares with one whose value replica `k` has lost; `None`: it can't answer.
+    pub(crate) fn other_copies(&self, k: usize, lost: &LostValue) -> Vec<Option<Ordering>> {
         let (keyspace, partition) = (lost.keyspace, lost.token.partition());
-        let version = move |k| {
-            self.running(k).store_of(partition).held(keyspace, lost.token, &lost.key).map(Held::version)
+        let version =
+            |k| self.running(k).store_of(partition).held(keyspace, lost.token, &lost.key).map(Held::version);
+        let topology = self.topology();
+        let replicas =
+            topology.keyspace(keyspace).into_iter().flat_map(|it| it.replica_sets(partition).replicas());
+        let others = replicas.filter(|id| !topology.is_lost(*id)).map(|id| self.number_of(id));
+        let compare = |other| {
+            (self.is_up(other) && !self.lost_values(other).contains(lost))
+                .then(|| version(other).cmp(&version(k)))
         };
-        let replicas = self.topology().replicas(BucketId { keyspace, partition }).iter();
-        let others = replicas.map(|id| self.number_of(*id)).filter(move |other| {
-            self.is_up(*other)
-                && !self.is_behind(*other, partition)
-                && !self.lost_values(*other).contains(lost)
-        });
-        others.map(move |other| version(other).cmp(&version(k)))
+        others.filter(|other| *other != k).map(compare).collect()
     }
 }

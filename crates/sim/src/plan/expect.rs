@@ -136,6 +136,8 @@ impl Condition {
 
 /// Consequences of faults that a run counts.
 const CONSEQUENCES: &[&str] = &[
+    "value lost",
+    "partition not loaded",
     "change applied",
     "change refused",
     "checkpoint recovered",

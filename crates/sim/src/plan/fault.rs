@@ -138,7 +138,7 @@ pub enum Fault {
         #[serde(default)]
         place: u64,
     },
-    /// The memory of a replica is full, so it refuses new keys.
+    /// The memory of a replica is full, so it refuses new keys. They leave no hints.
     MemoryFull { node: usize, ms: u64 },
 }
 
@@ -249,6 +249,7 @@ impl Fault {
                 | Fault::Rot { .. }
                 | Fault::RotAlive { .. }
                 | Fault::RotRuns { .. }
+                | Fault::MemoryFull { .. }
                 | Fault::FailReads { .. }
                 | Fault::StaleReads { .. }
                 | Fault::MisdirectWrite { .. }

@@ -28,13 +28,17 @@ pub(super) fn storage(draw: &mut Stream, plan: &mut Plan) {
             *bytes = pick(draw, &[0, 20, 20, 20, 200]);
         }
     }
+    // Otherwise hints alone must make the copies equal.
+    if !plan.faults().any(|(_, fault)| fault.may_lose_state()) {
+        return;
+    }
     if draw.one_in(3) {
         for _ in 0..=draw.below(3) {
             let (node, ms) = (plan.random_node(draw), 100 + draw.below(4_000));
             plan.add_fault(draw.below(plan.run_ms), Fault::MemoryFull { node, ms });
         }
     }
-    if plan.faults().any(|(_, fault)| fault.may_lose_state()) && draw.one_in(2) {
+    if draw.one_in(2) {
         rot(draw, plan);
     }
 }

@@ -5,6 +5,7 @@
 //! - after the faults all damage is repaired, unless no other replica has the value: then the disk is replaced;
 //! - a replica that had applied its whole log has the same records, seals and purges after its restart.
 
+use std::cmp::Ordering;
 use std::time::Duration;
 
 use super::Run;
@@ -99,12 +100,14 @@ impl Run<'_> {
             && cluster.lost_values(k).is_empty()
     }
 
-    /// Whether node `k` has lost a value that no other replica can return. Only anti-entropy brings a newer one.
+    /// Whether node `k` has lost a value that it can neither restore nor give up. Only anti-entropy brings a newer one.
     fn is_beyond_repair(&self, k: usize) -> bool {
         let has_repair = self.plan.cluster.tuning.repair_interval_ms != REPAIR_INTERVAL_MS;
         self.cluster.lost_values(k).iter().any(|lost| {
-            let mut others = self.cluster.readable_copies(k, lost);
-            !others.any(|order| order.is_eq() || order.is_gt() && has_repair)
+            let others = self.cluster.other_copies(k, lost);
+            let is_restored = others.iter().flatten().any(|it| it.is_eq() || it.is_gt() && has_repair);
+            let is_given_up = !others.is_empty() && others.iter().all(|it| it.is_some_and(Ordering::is_lt));
+            !is_restored && !is_given_up
         })
     }
 }

@@ -62,6 +62,7 @@ fn checkpoint_after_a_death_at(name: &str) -> u64 {
     let mut cluster = three();
     cluster.put(1, "key", "value", Level::All);
     cluster.checkpoint(1);
+    cluster.put(1, "other", "value", Level::All);
     cluster.crash_at(1, point(name), 1, Moment::There);
     cluster.begin_checkpoint(1);
     cluster.run_for(Duration::from_millis(50));

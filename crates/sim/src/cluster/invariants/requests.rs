@@ -145,7 +145,7 @@ impl Cluster {
         self.violated(format!("n{k} answers a read of partition {partition}, though {why}"));
     }
 
-    pub(in crate::cluster) fn is_behind(&self, k: usize, partition: PartitionId) -> bool {
+    pub(super) fn is_behind(&self, k: usize, partition: PartitionId) -> bool {
         self.running(k).shards.iter().all(|shard| shard.active_topology().behind.contains(partition))
     }
 }
