@@ -57,7 +57,7 @@ impl Changes {
 
     pub(crate) fn mark(&mut self, bucket: BucketId, sealed: Timestamp, purged: Timestamp) {
         self.push(bucket.keyspace, bucket.partition.first_token(), |out| {
-            entry::write_marks(out, sealed, purged)
+            entry::write_marks(out, sealed, purged);
         });
     }
 

@@ -13,7 +13,7 @@ use bytes::Bytes;
 use quorate_types::{BucketId, KeyspaceId, PageStart, RecordRef, Token, value_hash};
 
 use crate::bucket::{Bounds, HashedKey};
-use crate::fetch::{Purpose, Unreadable, Values, Wanted};
+use crate::fetch::{FetchedValues, Purpose, Unreadable, Wanted};
 use crate::held::{Held, Residency};
 use crate::memory::Store;
 
@@ -109,7 +109,7 @@ impl Store {
         }
     }
 
-    pub(crate) fn note_lost(&mut self, Values { bucket, values, .. }: &Values) {
+    pub(crate) fn note_lost(&mut self, FetchedValues { bucket, values, .. }: &FetchedValues) {
         for (wanted, value) in values {
             let is_current = |held: Held<'_>| held.is_cold() && held.checkpoint == wanted.checkpoint;
             if (value.is_ok() && self.damage.lost.is_empty())

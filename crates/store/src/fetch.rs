@@ -83,7 +83,7 @@ pub(crate) enum Job {
     Partition {
         partition: PartitionId,
         keyspaces: Vec<KeyspaceId>,
-        part: Contents,
+        contents: Contents,
     },
 }
 
@@ -106,12 +106,12 @@ pub struct Fetched {
 
 #[derive(Clone, Debug)]
 enum Outcome {
-    Values(Values),
+    Values(FetchedValues),
     Partition(Result<Loaded, DiskError>),
 }
 
 #[derive(Clone, Debug)]
-pub(crate) struct Values {
+pub(crate) struct FetchedValues {
     pub bucket: BucketId,
     pub values: Vec<(Wanted, Result<Bytes, Unreadable>)>,
     purpose: Purpose,
@@ -128,10 +128,10 @@ impl Fetch {
                     let value = reader.read(wanted.hashed(), wanted.checkpoint, wanted.hash);
                     (wanted, value)
                 });
-                Outcome::Values(Values { bucket, values: values.collect(), purpose })
+                Outcome::Values(FetchedValues { bucket, values: values.collect(), purpose })
             }
-            Job::Partition { partition, keyspaces, part } => {
-                Outcome::Partition(Loaded::read(&runs, partition, &keyspaces, part))
+            Job::Partition { partition, keyspaces, contents } => {
+                Outcome::Partition(Loaded::read(&runs, partition, &keyspaces, contents))
             }
         };
         Fetched { ticket, bytes, result }
@@ -160,7 +160,7 @@ pub(crate) struct Fetches {
     in_flight_bytes: usize,
     last_ticket: u64,
     /// Between [`Store::on_fetched`] and [`Store::release_fetched`].
-    at_hand: Option<Values>,
+    at_hand: Option<FetchedValues>,
 }
 
 impl Fetches {
@@ -186,7 +186,8 @@ impl Fetches {
         hashed: HashedKey<'_>,
         held: Held<'_>,
     ) -> Option<Result<Bytes, Unreadable>> {
-        let Values { values, .. } = self.at_hand.as_ref().filter(|it| it.bucket.keyspace == keyspace)?;
+        let FetchedValues { values, .. } =
+            self.at_hand.as_ref().filter(|it| it.bucket.keyspace == keyspace)?;
         let (wanted, value) = &values[values.binary_search_by(|(it, _)| it.hashed().cmp(&hashed)).ok()?];
         // A failure says nothing about the same value in a later run.
         let is_current = value.is_ok() || wanted.checkpoint == held.checkpoint;
@@ -321,7 +322,8 @@ impl Store {
 
     /// Caches or frees the values of the last fetch.
     pub fn release_fetched(&mut self) {
-        let Some(Values { bucket, values, purpose: Purpose::Read }) = self.fetches.at_hand.take() else {
+        let Some(FetchedValues { bucket, values, purpose: Purpose::Read }) = self.fetches.at_hand.take()
+        else {
             return;
         };
         for (wanted, value) in values {

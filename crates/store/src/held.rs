@@ -148,10 +148,7 @@ impl<'a> Held<'a> {
     }
 
     /// The merge of this cold record with `incoming`; `None` if that changes nothing.
-    pub(crate) fn merge_cold<'b>(
-        self,
-        incoming: RecordRef<'b>,
-    ) -> Result<Option<RecordRef<'b>>, ValueNeeded> {
+    pub(crate) fn merge_cold(self, incoming: RecordRef<'_>) -> Result<Option<RecordRef<'_>>, ValueNeeded> {
         if incoming.has_siblings() {
             return Err(ValueNeeded);
         }

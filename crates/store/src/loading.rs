@@ -11,7 +11,6 @@ use bytes::BufMut;
 use quorate_types::{BucketId, KeyspaceId, PartitionId, RecordRef, Token, crash_point, mutant};
 
 use crate::bucket::HashedKey;
-use crate::changes::Changes;
 use crate::counts::Totals;
 use crate::disk::{Contents, KeyspaceSummary, Runs};
 use crate::entry::{Entry, Kind};
@@ -87,16 +86,18 @@ impl Loaded {
         runs: &Runs,
         partition: PartitionId,
         keyspaces: &[KeyspaceId],
-        part: Contents,
+        contents: Contents,
     ) -> Result<Loaded, DiskError> {
         let mut buckets = Vec::new();
         for &keyspace in keyspaces {
-            let sections = runs.read_either(BucketId { keyspace, partition }, .., part)?;
+            let sections = runs.read_either(BucketId { keyspace, partition }, .., contents)?;
             let mut entries = sections.newest()?;
             entries.retain(|entry| entry.kind != Kind::Removed);
             mutant!(TombstonesNotInCheckpoint => entries.retain(|entry| entry.held().is_none_or(|held| !held.is_tombstone())));
             let mut bytes = Vec::with_capacity(entries.iter().map(|entry| entry.bytes.len()).sum());
-            entries.iter().for_each(|entry| bytes.extend_from_slice(entry.bytes));
+            for entry in &entries {
+                bytes.extend_from_slice(entry.bytes);
+            }
             let places = entries.iter().map(|entry| (entry.hashed.token, entry.checkpoint)).collect();
             buckets.extend((!bytes.is_empty()).then_some(LoadedBucket { keyspace, bytes, places }));
         }
@@ -130,7 +131,6 @@ impl Store {
             (keyspace.newest, keyspace.sealed) = (newest, sealed);
             store.newest = store.newest.max(newest);
         }
-        store.changes = Changes::default();
         store.changes.checkpoint = runs.checkpoint() + 1;
         store.runs = runs;
         store
@@ -162,9 +162,9 @@ impl Store {
             let all_bytes: u64 = self.loading.estimates.values().map(bytes).sum();
             // If all values fit, the node should not be slower than before its start.
             let fits = all_bytes <= self.cache.limits.bytes_max as u64 / 4 * 3;
-            let part = if fits { Contents::Blocks } else { Contents::Index };
+            let contents = if fits { Contents::Blocks } else { Contents::Index };
             self.fetch(
-                Job::Partition { partition, keyspaces: self.keyspaces.keys().copied().collect(), part },
+                Job::Partition { partition, keyspaces: self.keyspaces.keys().copied().collect(), contents },
                 0,
             );
         }
@@ -193,15 +193,15 @@ impl Store {
                 .entries()
                 .inspect(|entry| lost.extend((entry.kind == Kind::Lost).then_some(entry.hashed)));
             keyspace.insert(*partition, entries.filter_map(|entry| Some((entry.hashed, entry.held()?))));
-            lost.into_iter()
-                .for_each(|hashed| self.damage.add_lost(loaded.keyspace, hashed, Unreadable::Corrupt));
+            for hashed in lost {
+                self.damage.add_lost(loaded.keyspace, hashed, Unreadable::Corrupt);
+            }
         }
         self.cache.wake();
         crash_point!("store.loaded");
-        self.loading
-            .unloaded
-            .entry(*partition)
-            .and_modify(|unloaded| unloaded.phase = Phase::Replaying(None));
+        if let Some(unloaded) = self.loading.unloaded.get_mut(partition) {
+            unloaded.phase = Phase::Replaying(None);
+        }
         self.continue_replay(*partition, None);
     }
 
@@ -242,7 +242,9 @@ impl Store {
             LogEntry::Mutation { keyspace, record, .. } => self.observe(keyspace, record),
             LogEntry::Vote { keyspace, vote, record, .. } => {
                 self.observe(keyspace.for_votes(), vote);
-                record.into_iter().for_each(|record| self.observe(keyspace, record));
+                if let Some(record) = record {
+                    self.observe(keyspace, record);
+                }
             }
             LogEntry::Seal(mark) | LogEntry::Purge(mark) => {
                 let keyspace = self.keyspace(mark.keyspace);

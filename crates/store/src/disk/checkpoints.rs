@@ -183,7 +183,9 @@ impl Checkpoints {
         let file = run.as_ref().map(|run| RunFile { verified_ms: self.io.unix_ms(), ..run.file });
         catalog.runs.splice(replaced.clone(), file);
         if let Err(error) = catalog.publish(&*self.io, &self.dir, &manifest) {
-            run.into_iter().for_each(|run| self.discard(run));
+            if let Some(run) = run {
+                self.discard(run);
+            }
             return Err(error);
         }
         let mut all = self.runs.all.to_vec();

@@ -116,7 +116,7 @@ impl Run {
         let mut entries = Vec::new();
         match contents {
             Contents::Blocks => {
-                self.read_blocks(Some(section.bucket), 0, section.blocks.clone(), &mut entries)?
+                self.read_blocks(Some(section.bucket), 0, section.blocks.clone(), &mut entries)?;
             }
             Contents::Index => {
                 self.read_blocks(Some(section.bucket), block::INDEX, section.index.clone(), &mut entries)?;

@@ -178,10 +178,20 @@ pub(crate) struct ValueReader<'a> {
 #[derive(Default)]
 struct OpenBlock {
     run: usize,
-    number: Option<usize>,
+    read: Blocks,
     entries: Vec<u8>,
     /// The entries before this offset were passed.
     passed: usize,
+}
+
+/// Which blocks of a section were read.
+#[derive(Clone, Copy, Default, PartialEq, Eq)]
+enum Blocks {
+    #[default]
+    None,
+    One(usize),
+    /// Because the index, which says where each one is, is damaged.
+    All,
 }
 
 impl<'a> ValueReader<'a> {
@@ -214,24 +224,22 @@ impl OpenBlock {
         section: &Section,
         hashed: HashedKey<'_>,
     ) -> Result<Option<Bytes>, DiskError> {
-        const ALL: Option<usize> = Some(usize::MAX);
-        let places = if self.number == ALL { None } else { run.blocks(section).ok() };
-        let Some(places) = places else {
-            // The index is damaged: all blocks are read as one.
-            if self.number != ALL {
-                (self.entries, self.number, self.passed) = (run.read(section, Contents::Blocks)?, ALL, 0);
-            }
+        if self.read == Blocks::All {
+            return Ok(self.find(hashed));
+        }
+        let Ok(places) = run.blocks(section) else {
+            (self.entries, self.read, self.passed) = (run.read(section, Contents::Blocks)?, Blocks::All, 0);
             return Ok(self.find(hashed));
         };
         let bits = token_bits(hashed.token);
         for (number, place) in
             places.iter().enumerate().skip(places.partition_point(|place| place.last < bits))
         {
-            if self.number != Some(number) {
-                (self.number, self.passed) = (None, 0);
+            if self.read != Blocks::One(number) {
+                (self.read, self.passed) = (Blocks::None, 0);
                 self.entries.clear();
                 run.read_block(section, (number, *place), &mut self.entries)?;
-                self.number = Some(number);
+                self.read = Blocks::One(number);
             }
             let value = self.find(hashed);
             if value.is_some() || place.last > bits {

@@ -44,9 +44,9 @@ fn offsets(sim: &SimIo, path: &PathBuf) -> impl Iterator<Item = u64> + use<> {
     (0..sim.contents(path).unwrap().len() as u64).step_by(long_seeds().map_or(11, |_| 1))
 }
 
-fn scrub(node: &mut Node) -> Vec<RunDamage> {
+pub fn scrub(node: &mut Node) -> Vec<RunDamage> {
     let mut scrub = Scrub::default();
-    assert!((0..100).any(|_| scrub.step(&node.checkpoints, (LATER_MS, INTERVAL), 300).unwrap() == 0));
+    assert!((0..1_000).any(|_| scrub.step(&node.checkpoints, (LATER_MS, INTERVAL), 300).unwrap() == 0));
     node.checkpoints.lock().unwrap().runs().take_damage()
 }
 

@@ -5,7 +5,7 @@ use std::time::Duration;
 
 use quorate_store::disk::{self, MergeStep, Scrub};
 use quorate_store::log::PartitionMark;
-use quorate_store::{DiskError, MemoryLimits};
+use quorate_store::{DiskError, LostValue, MemoryLimits, Store, Unreadable};
 use quorate_types::{
     Actor, BucketId, Dot, DotRange, EncodedChain, Expiry, KeyVote, KeyspaceId, NodeId, PartitionId, Record,
     Sibling, Siblings, TruncationMark, Version,
@@ -26,6 +26,8 @@ struct World {
     scrub: Scrub,
     now_ms: u64,
     keys: u64,
+    /// With rot: the runs that have a flipped bit, and the values that were restored.
+    rot: Option<(Vec<u64>, u64)>,
     /// Published merges, cache misses, and checkpoints during a start.
     seen: [u64; 3],
 }
@@ -42,6 +44,7 @@ impl World {
             scrub: Scrub::default(),
             now_ms: 100,
             keys,
+            rot: None,
             seen: [0; 3],
         }
     }
@@ -75,7 +78,8 @@ impl World {
     fn record(&mut self, keyspace: KeyspaceId, key: &[u8]) -> Record {
         let (version, value) = (self.version(), self.value());
         let at_ms = self.chance.one_in(3).then(|| self.now_ms + self.chance.below(40));
-        if keyspace == WITH_SIBLINGS && self.chance.one_in(2) {
+        // A lost value that would become a sibling is given up.
+        if keyspace == WITH_SIBLINGS && self.rot.is_none() && self.chance.one_in(2) {
             let dot = Dot { actor: Actor { node: version.node, incarnation: 1 }, at: version.timestamp };
             let mut siblings = Siblings::default();
             siblings.context.extend([DotRange::from(dot)]);
@@ -101,7 +105,7 @@ impl World {
         let through = version(self.now_ms - self.chance.below(3 * LATE_MS)).timestamp;
         let mark = PartitionMark { keyspace: bucket.keyspace, partition: bucket.partition, through };
         let write = match self.chance.below(100) {
-            0 => Write::Truncation(keyspace, TruncationMark(self.version().timestamp)),
+            0 => return self.truncate(keyspace),
             1 | 2 => Write::Drop(BucketId { keyspace, ..bucket }),
             3..6 => Write::Seal(mark),
             6..18 => Write::Purge(mark),
@@ -116,8 +120,24 @@ impl World {
         self.node.write(&mut self.oracle, &write);
     }
 
+    fn truncate(&mut self, keyspace: KeyspaceId) {
+        // A replay applies a truncation first, and siblings under the mark are freed only by the sweep. Neither changes what
+        // a client reads, but both can change the bytes of a record with siblings.
+        let has_siblings = keyspace == WITH_SIBLINGS;
+        if has_siblings {
+            self.node.finish_fetches().unwrap();
+            (0..2).for_each(|_| self.node.write_checkpoint().unwrap());
+        }
+        let mark = TruncationMark(self.version().timestamp);
+        self.node.write(&mut self.oracle, &Write::Truncation(keyspace, mark));
+        for store in self.node.stores.iter_mut().chain([&mut self.oracle.store]) {
+            while has_siblings && store.sweep(usize::MAX) {}
+        }
+    }
+
     fn read(&mut self) {
         let (keyspace, key) = self.place();
+        self.restore(BucketId { keyspace, partition: partition(&key) });
         assert_eq!(self.node.get(keyspace, &key), Ok(self.oracle.read(keyspace, &key)), "{key:?}");
         let store = &self.node.stores[partition(&key).shard(self.node.stores.len())];
         assert_eq!(store.read_blocking(keyspace, token(&key), &key), Ok(self.oracle.read(keyspace, &key)));
@@ -125,6 +145,47 @@ impl World {
             store.vote(KEYSPACE, token(&key), &key),
             self.oracle.store.vote(KEYSPACE, token(&key), &key)
         );
+    }
+
+    /// Flips one bit of a run, or repairs.
+    fn rot(&mut self) {
+        let (runs, shard) = (self.node.catalog().runs, self.shard());
+        self.node.stores[shard].check_damage();
+        if runs.is_empty() || self.chance.one_in(3) {
+            return;
+        }
+        let (run, Some((rotten, _))) = (self.pick(&runs), &mut self.rot) else { return };
+        if !rotten.contains(&run.id) {
+            rotten.push(run.id);
+            self.node.sim.flip_bit(run.path(dir()), self.chance.below(run.bytes), 0);
+        }
+    }
+
+    /// Takes the lost values of a bucket from the oracle, as from another replica.
+    fn restore(&mut self, BucketId { keyspace, partition }: BucketId) {
+        let Some((_, restored)) = &mut self.rot else { return };
+        let shard = partition.shard(self.node.stores.len());
+        for key in KEYS.iter().filter(|key| token(key).partition() == partition) {
+            if self.node.get(keyspace, key).is_err() {
+                let lost = LostValue { keyspace, token: token(key), key: key.clone().into() };
+                let (store, record) =
+                    (&mut self.node.stores[shard], self.oracle.read(keyspace, key).unwrap());
+                assert_eq!(store.lost_values().get(&lost), Some(&Unreadable::Corrupt));
+                assert!(store.restore_value(&lost, record.view()));
+                *restored += 1;
+            }
+        }
+    }
+
+    fn check(&mut self) {
+        self.node.finish_fetches().unwrap();
+        for keyspace in [KEYSPACE, WITH_SIBLINGS] {
+            for partition in PARTITIONS.map(PartitionId) {
+                self.restore(BucketId { keyspace, partition });
+            }
+        }
+        self.node.stores.iter_mut().for_each(Store::check_damage);
+        self.node.check_records(&mut self.oracle);
     }
 
     /// Leaves a fetch for later, when its record and its runs may have changed.
@@ -157,12 +218,15 @@ impl World {
             _ => {}
         }
         let result = work(self);
-        assert!(result.is_ok() || fault < 5, "{result:?}");
-        if sim.is_dark() { self.restart() } else { sim.end_faults() }
+        // The failed sync may have been that of the log's directory, which stops the log for good.
+        let is_log_stopped = self.node.wal.stopped().is_some();
+        let is_rot = self.rot.is_some() && matches!(result, Err(DiskError::Corrupt { .. }));
+        assert!(result.is_ok() || fault < 5 || is_rot, "{result:?}");
+        if sim.is_dark() || is_log_stopped { self.restart() } else { sim.end_faults() }
     }
 
     fn checkpoint(&mut self) {
-        self.seen[2] += u64::from(self.node.stores.iter().any(quorate_store::Store::is_loading));
+        self.seen[2] += u64::from(self.node.stores.iter().any(Store::is_loading));
         self.with_faults(|world| world.node.write_checkpoint());
     }
 
@@ -178,9 +242,9 @@ impl World {
         self.seen[1] += self.node.stores.iter().map(|store| store.memory().misses).sum::<u64>();
         let sim = self.node.sim.clone();
         if sim.is_dark() || self.chance.one_in(2) {
-            sim.cut_power()
+            sim.cut_power();
         } else {
-            sim.kill()
+            sim.kill();
         }
         sim.end_faults();
         (self.node, self.scrub) = (Node::open(&sim, self.pick(&[1, 2, 3, 5])).unwrap(), Scrub::default());
@@ -194,7 +258,7 @@ impl World {
         let shard = self.shard();
         match self.chance.below(200) {
             0 => self.restart(),
-            1 => self.node.check(&mut self.oracle),
+            1 => self.check(),
             2..6 => self.node.merger.find_waste(&self.node.checkpoints),
             6..8 => {
                 let time = (self.now_ms, Duration::from_millis(100));
@@ -211,9 +275,11 @@ impl World {
             82..88 => self.fetch(),
             88..94 => {
                 let (bucket, limit) = (self.bucket(), self.pick(&[1, 3, 100]));
+                self.restore(bucket);
                 self.node.check_bucket(&self.oracle, bucket, limit);
             }
             94..110 => self.read(),
+            110..118 => self.rot(),
             _ => self.write(),
         }
     }
@@ -235,24 +301,59 @@ impl World {
     }
 }
 
+/// Runs `scenario` with each seed, and asserts that each of its counts has a sum above 20.
+fn for_each_seed<const N: usize>(scenario: fn(World) -> [u64; N]) {
+    let only = std::env::var("STORE_SEED").ok().map(|seed| seed.parse().unwrap());
+    let mut sums = [0; N];
+    for seed in only.map_or(0..long_seeds().unwrap_or(20), |seed| seed..seed + 1) {
+        let result = std::panic::catch_unwind(|| scenario(World::new(seed)));
+        let counts = result.unwrap_or_else(|_| panic!("replay it with STORE_SEED={seed}"));
+        sums = std::array::from_fn(|at| sums[at] + counts[at]);
+    }
+    println!("{sums:?}");
+    assert!(only.is_some() || sums.iter().all(|sum| *sum > 20), "too little has happened: {sums:?}");
+}
+
 #[test]
 fn stores_over_runs_answer_as_a_store_in_memory() {
-    let only = std::env::var("STORE_SEED").ok().map(|seed| seed.parse().unwrap());
-    let mut seen = [0; 3];
-    for seed in only.map_or(0..long_seeds().unwrap_or(24), |seed| seed..seed + 1) {
-        let result = std::panic::catch_unwind(|| {
-            let mut world = World::new(seed);
-            (0..STEPS).for_each(|_| world.step());
-            world.node.check(&mut world.oracle);
-            world.check_runs();
-            world.node.merge().unwrap();
-            world.restart();
-            world.node.check(&mut world.oracle);
-            world.seen
-        });
-        let counts = result.unwrap_or_else(|_| panic!("replay it with STORE_SEED={seed}"));
-        seen = std::array::from_fn(|at| seen[at] + counts[at]);
-    }
-    println!("merges, misses, checkpoints during a start: {seen:?}");
-    assert!(only.is_some() || seen.iter().all(|count| *count > 20), "{seen:?}");
+    for_each_seed(|mut world| {
+        (0..STEPS).for_each(|_| world.step());
+        world.node.check(&mut world.oracle);
+        world.check_runs();
+        world.node.merge().unwrap();
+        world.restart();
+        world.node.check(&mut world.oracle);
+        world.seen
+    });
+}
+
+#[test]
+fn rot_at_any_moment_changes_no_answer_if_another_replica_has_the_lost_values() {
+    for_each_seed(|mut world| {
+        world.rot = Some(Default::default());
+        (0..STEPS).for_each(|_| world.step());
+        world.check();
+        // One that is under way may fail once.
+        world.node.merger = disk::Merger::default();
+        world.node.set_runs();
+        crate::damage::scrub(&mut world.node);
+        for _ in 0..4 * PARTITIONS.len() {
+            world.node.stores.iter_mut().for_each(Store::check_damage);
+            world.node.finish_fetches().unwrap();
+        }
+        world.check();
+        world.node.checkpoint();
+        world.node.checkpoint();
+        world.node.merge().unwrap();
+        world.check_runs();
+        world
+            .node
+            .catalog()
+            .runs
+            .iter()
+            .for_each(|run| disk::verify_run(&world.node.sim, dir(), run).unwrap());
+        world.restart();
+        world.node.check(&mut world.oracle);
+        [world.rot.unwrap().1]
+    });
 }

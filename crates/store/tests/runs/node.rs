@@ -188,7 +188,9 @@ impl Node {
     pub fn open(sim: &SimIo, shards: usize) -> Result<Node, DiskError> {
         let opened = disk::open_lazily(Arc::new(sim.clone()), dir(), options(shards), None, 1_000)?;
         let Opened { mut stores, wal, checkpoints, .. } = opened;
-        stores.iter_mut().for_each(|store| store.set_limits(NO_CACHE));
+        for store in &mut stores {
+            store.set_limits(NO_CACHE);
+        }
         let (checkpoints, merger) = (Mutex::new(checkpoints), Merger::default());
         Ok(Node { sim: sim.clone(), stores, wal, checkpoints, merger, fetches: Vec::new() })
     }
@@ -332,7 +334,18 @@ impl Node {
             }
         }
         let expected = oracle.store.page(keyspace, partition, PageStart::First, usize::MAX, usize::MAX);
-        assert!(found == expected.ready().unwrap().entries, "{bucket:?} has other records");
+        let expected = expected.ready().unwrap().entries;
+        let brief = |all: &[(bytes::Bytes, Record)], others: &[_]| -> Vec<String> {
+            let differing = all.iter().filter(|entry| !others.contains(*entry));
+            let brief = |it: &Record| (it.version, it.expiry, it.value.as_ref().map(bytes::Bytes::len));
+            differing.map(|(key, record)| format!("{key:?}: {:?}", brief(record))).collect()
+        };
+        assert!(
+            found == expected,
+            "{bucket:?}: {:?}, not {:?}",
+            brief(&found, &expected),
+            brief(&expected, &found)
+        );
         let summary = |store: &Store| {
             let digests = (store.digest(keyspace, partition), store.recomputed_digest(keyspace, partition));
             (digests, store.sealed(keyspace, partition), store.purged(keyspace, partition))
@@ -340,8 +353,14 @@ impl Node {
         assert_eq!(summary(&self.stores[partition.shard(self.stores.len())]), summary(&oracle.store));
     }
 
-    /// Compares everything with the oracle.
+    /// [`Node::check_records`], and no value is listed as lost.
     pub fn check(&mut self, oracle: &mut Oracle) {
+        self.check_records(oracle);
+        assert!(self.stores.iter().all(|store| store.lost_values().is_empty()));
+    }
+
+    /// Compares everything with the oracle.
+    pub fn check_records(&mut self, oracle: &mut Oracle) {
         self.finish_fetches().unwrap();
         oracle.buckets.iter().for_each(|bucket| self.check_bucket(oracle, *bucket, usize::MAX));
         for store in self.stores.iter_mut().chain([&mut oracle.store]) {
@@ -360,7 +379,6 @@ impl Node {
             assert!(self.stores.iter().all(|store| store.truncation(id) == oracle.store.truncation(id)));
         }
         assert_eq!(self.stores.iter().map(Store::latest_seal).max(), Some(oracle.store.latest_seal()));
-        assert!(self.stores.iter().all(|store| store.lost_values().is_empty()));
     }
 
     /// Asserts that there is no run but those of the manifest.
