@@ -1,4 +1,5 @@
-//! Recovery time: opens a directory with a log of a million writes, takes a checkpoint, opens it again.
+//! Recovery time: opens a directory with a log of a million writes, takes a checkpoint, and opens it again, with and without
+//! memory for the values. One thread does everything.
 //! `cargo run --release -p quorate-store --example recovery [RECORDS]`
 #![allow(clippy::disallowed_methods)] // an example measures with the clock
 
@@ -7,38 +8,46 @@ use std::path::Path;
 use std::time::Instant;
 
 use quorate_store::disk::{self, Identity, OpenOptions, Opened};
-use quorate_store::log;
+use quorate_store::{Changes, MemoryLimits, Store, log};
 use quorate_types::{ClusterId, KeyspaceId, NodeId, Record, Timestamp, Version};
 use quorate_wal::{Options, StdIo};
 
-const SLICE_BYTES: usize = 64 << 10;
+const HASH_SEED: u64 = 7;
 
 fn main() -> Result<(), Box<dyn Error>> {
     let records: u64 = std::env::args().nth(1).map_or(Ok(1_000_000), |n| n.parse())?;
     let temp = tempfile::tempdir()?;
-    let node = open(temp.path(), "empty")?;
+    let node = open(temp.path(), "empty", usize::MAX)?;
     fill(&node, records)?;
     node.wal.close()?;
     drop(node);
-    let mut node = open(temp.path(), "log only")?;
+    let mut node = open(temp.path(), "log only", usize::MAX)?;
     checkpoint(&mut node)?;
     node.wal.close()?;
     drop(node);
-    open(temp.path(), "checkpoint only")?;
+    open(temp.path(), "runs, with values", usize::MAX)?.wal.close()?;
+    open(temp.path(), "runs, keys only", 0)?.wal.close()?;
     Ok(())
 }
 
-fn open(dir: &Path, what: &str) -> Result<Opened, Box<dyn Error>> {
+fn open(dir: &Path, what: &str, bytes_max: usize) -> Result<Opened, Box<dyn Error>> {
     let identity = Identity {
         cluster: ClusterId(1),
         cluster_name: "ring".into(),
         node: NodeId(1),
         node_name: "n1".into(),
     };
-    let options = OpenOptions { identity, shards: 2, hash_seed: 7, wal: Options::new(disk::wal_dir(dir)) };
+    let options =
+        OpenOptions { identity, shards: 2, hash_seed: HASH_SEED, wal: Options::new(disk::wal_dir(dir)) };
     let start = Instant::now();
-    let node = disk::open(StdIo::shared(), dir, options, 1_000)?;
-    println!("open, {what}: {:?}, {:?}", start.elapsed(), node.report);
+    let mut node = disk::open_lazily(StdIo::shared(), dir, options, None, 1_000)?;
+    let opened = start.elapsed();
+    for store in &mut node.stores {
+        store.set_limits(MemoryLimits { bytes_max, ..MemoryLimits::default() });
+        store.finish_fetches()?;
+    }
+    let keys: u64 = node.stores.iter().flat_map(Store::stats).map(|(_, totals)| totals.keys).sum();
+    println!("{what}: open after {opened:?}, {keys} keys loaded after {:?}", start.elapsed());
     Ok(node)
 }
 
@@ -58,21 +67,10 @@ fn fill(node: &Opened, records: u64) -> Result<(), Box<dyn Error>> {
 
 fn checkpoint(node: &mut Opened) -> Result<(), Box<dyn Error>> {
     let start = Instant::now();
-    let run = node.checkpoints.begin(node.stores.len())?;
-    let (mut parts, mut longest, mut slice) = (Vec::new(), std::time::Duration::ZERO, Vec::new());
-    for (shard, store) in node.stores.iter().enumerate() {
-        let mut writer = run.part(shard, node.wal.durable_lsn())?;
-        let (mut walk, mut more) = (store.begin_walk(), true);
-        while more {
-            slice.clear();
-            let begun = Instant::now();
-            more = walk.next_slice(store, &mut slice, SLICE_BYTES);
-            longest = longest.max(begun.elapsed());
-            writer.write(&slice)?;
-        }
-        parts.push(writer.finish()?);
+    for store in &mut node.stores {
+        node.checkpoints.add(store.take_changes(Changes::default()), node.wal.durable_lsn(), Timestamp(0));
     }
-    node.checkpoints.publish(run, parts, &node.wal, Timestamp(0))?;
-    println!("checkpoint: {:?}, longest slice of {SLICE_BYTES} bytes {longest:?}", start.elapsed());
+    node.checkpoints.write(&node.wal)?;
+    println!("checkpoint: {} bytes in {:?}", node.checkpoints.bytes_written(), start.elapsed());
     Ok(())
 }

@@ -1,73 +1,83 @@
-//! The in-memory store, and all of a node's files except the log.
+//! The records of a node, and all of its files except the log.
 //!
-//! [`Store`] holds the records of one shard: 4,096 partition buckets per keyspace, split over the shards. Each bucket is a
-//! hash table with an incremental digest; records are packed in a slab. It has one owner and no locks. [`disk`] recovers
-//! the stores, writes checkpoints and checks the directory's identity. [`hints`] keeps writes that other replicas missed.
+//! A [`Store`] holds the records of one shard, in 4,096 partition buckets per keyspace. It has one owner and no locks. Keys,
+//! versions and digests are always in memory, so a write rarely reads from disk. Values are cached; all of them are in *runs*,
+//! sorted and immutable files, which [`disk`] writes, merges and scrubs. [`hints`] keeps writes that other replicas missed.
 //!
-//! It is not the log (that is `quorate-wal`), it never looks at a clock or draws a random number, and starts no
-//! thread. The caller logs a write first, waits until it is durable, and only then calls [`Store::apply`].
+//! It is not the log (that is `quorate-wal`), and not for more keys than fit into memory. It starts no thread and never blocks
+//! on the disk: it hands out a [`Fetch`], which its owner runs anywhere. The owner logs a write before it calls [`Store::apply`].
 //!
-//! ```
-//! use quorate_store::{Store, StoreConfig};
-//! use quorate_types::{KeyspaceId, Merge, NodeId, Record, Timestamp, Token, Version};
-//!
-//! let mut store = Store::new(StoreConfig { hash_seed: 7, shard: 0, shards: 1 });
-//! let (keyspace, token) = (KeyspaceId::of_name("default"), Token::of(b"k", 7));
-//! let at = |t| Version::new(Timestamp(t), NodeId(1));
-//!
-//! let newer = Record::put(at(2), "newer", None);
-//! store.apply(keyspace, token, b"k", &newer);
-//! let late = store.apply(keyspace, token, b"k", &Record::put(at(1), "older", None));
-//! assert_eq!(late.ready(), Some(Merge::Unchanged));
-//! assert_eq!(store.read(keyspace, token, b"k").ready(), Some(Some(newer)));
-//!
-//! let partition = token.partition();
-//! assert_eq!(store.digest(keyspace, partition), store.recomputed_digest(keyspace, partition));
+//! ```text
+//! apply ─► Changes ─► Checkpoints::write ─► run ─► Merger::step ─► fewer runs
+//!                                            │
+//! get ─► Pending ─► Fetch::run ◄─────────────┘     on_fetched ─► get ─► Ready
 //! ```
 //!
-//! A directory, from its first start to its second:
-//!
 //! ```
-//! use quorate_store::disk::{self, Identity, OpenOptions};
-//! use quorate_types::{ClusterId, NodeId};
+//! use quorate_store::disk::{self, Identity, MergeStep, Merger, OpenOptions, Opened};
+//! use quorate_store::{Access, Changes, MemoryLimits, log};
+//! use quorate_types::{ClusterId, KeyspaceId, NodeId, Record, Timestamp, Token, Version};
 //! use quorate_wal::{Maintenance, Options, testkit::SimIo};
-//! use std::{path::Path, sync::Arc};
+//! use std::{path::Path, sync::{Arc, Mutex}};
 //!
 //! let (io, dir) = (Arc::new(SimIo::new(1)), Path::new("/data/n1"));
-//! let start = |shards| {
-//!     let identity = Identity {
-//!         cluster: ClusterId::of_name("ring"),
-//!         cluster_name: "ring".into(),
-//!         node: NodeId::of_name("n1"),
-//!         node_name: "n1".into(),
-//!     };
-//!     let wal = Options::new(disk::wal_dir(dir)).segment_bytes(1 << 20).maintenance(Maintenance::Inline);
-//!     disk::open(io.clone(), dir, OpenOptions { identity, shards, hash_seed: 7, wal }, 1_000)
-//! };
-//! let first = start(1)?.generation;
-//! assert!(start(2)?.generation > first);
-//! # Ok::<(), quorate_store::DiskError>(())
+//! let identity = Identity { cluster: ClusterId(1), cluster_name: "ring".into(), node: NodeId(1), node_name: "n1".into() };
+//! let wal = Options::new(disk::wal_dir(dir)).segment_bytes(1 << 20).maintenance(Maintenance::Inline);
+//! let options = OpenOptions { identity, shards: 1, hash_seed: 7, wal };
+//! let Opened { mut stores, wal, mut checkpoints, .. } = disk::open_lazily(io, dir, options, None, 1_000)?;
+//! let (store, keyspace, token) = (&mut stores[0], KeyspaceId(1), Token::of(b"k", 7));
+//! store.finish_fetches()?; // Loads all partitions now. A server calls `load` for those that it needs first.
+//!
+//! // Eight writes, each with a checkpoint, make eight runs.
+//! let record = |time| Record::put(Version::new(Timestamp(time), NodeId(1)), vec![7; 100], None);
+//! for time in 1..=8 {
+//!     let mut payload = Vec::new();
+//!     log::encode_mutation(&mut payload, keyspace, b"k", &record(time));
+//!     let lsn = wal.stage(log::KIND_MUTATION, &[&payload])?;
+//!     wal.sync_to(lsn)?;
+//!     store.apply(keyspace, token, b"k", &record(time));
+//!     checkpoints.add(store.take_changes(Changes::default()), lsn, Timestamp(0));
+//!     checkpoints.write(&wal)?;
+//! }
+//! let checkpoints = Mutex::new(checkpoints);
+//! assert_eq!(Merger::default().step(&checkpoints, u64::MAX)?, MergeStep::Published);
+//! store.set_runs(disk::lock_checkpoints(&checkpoints).runs().clone());
+//!
+//! // Without memory for the value, a read takes a fetch.
+//! store.set_limits(MemoryLimits { bytes_max: 0, ..MemoryLimits::default() });
+//! while store.evict(1_000) {}
+//! assert!(matches!(store.get(keyspace, token, b"k"), Access::Pending(_)));
+//! let mut fetches = Vec::new();
+//! store.take_fetches(&mut fetches);
+//! store.on_fetched(fetches.remove(0).run());
+//! assert_eq!(store.get(keyspace, token, b"k"), Access::Ready(Ok(Some(record(8)))));
+//! store.release_fetched();
+//! # Ok::<(), Box<dyn std::error::Error>>(())
 //! ```
 //!
-//! The bytes of every file are in `docs/formats.md`, frozen by golden files.
+//! [`Store::new`] and [`disk::open`] keep everything in memory. The bytes of every file are in `docs/formats.md`.
 //!
 //! # Guaranteed
 //! - Applying is commutative, associative, idempotent; a digest equals the one computed again from the records.
-//! - Every durable log record is recovered after a power cut at any moment, around checkpoints too, with any number
-//!   of shards; the generation grows with each start, and no stamp below [`disk::Opened::clock_start`] is issued twice.
-//! - Seals, purges and drops of buckets are replayed in their order among the writes.
+//! - Every durable log record is recovered after a power cut at any moment, with any number of shards; seals, purges and drops
+//!   in their order among the writes. The generation grows, and no stamp below [`disk::Opened::clock_start`] is issued twice.
+//! - A read returns the current value or [`Unreadable`], never a corrupt or an older one.
+//! - A checkpoint, merge or migration that fails, as on a full disk, loses nothing and can be repeated.
 //! - A synced hint survives restarts until it is delivered.
 //! - Corrupt, foreign, missing and outdated files are reported with location and remedy; nothing is overwritten.
 //!
 //! # Not guaranteed
 //! - Durability of what the caller applied before its log record was durable.
+//! - A second copy of a value: a [`LostValue`] must come from another replica. A run that is missing or cut short stops the start.
+//! - Eviction of keys, tombstones, siblings, votes, and values of up to 16 bytes.
 //! - Exactly-once delivery of hints: after a crash some are delivered again.
 //! - Order by key: a page is ordered by token, then key.
 //!
-//! Cost at a million records of 16 + 100 bytes, whole process: 38 bytes per record over key and value
-//! (`examples/memory.rs`).
+//! Memory for records of 16 + 100 bytes (`examples/memory.rs`): 39 bytes over key and value if the value is cached; 62 bytes, key
+//! included, if it is on disk, and some 13 MB for the process, its buffers and the directories of the runs.
 //!
-//! Sources: Dynamo (SOSP 2007) §6.2 strategy 3 and §4.6; CASSANDRA-6230 (hint files); Bellare & Micciancio (1997).
+//! Sources: Dynamo (SOSP 2007) §6.2 strategy 3 and §4.6; Bitcask (Sheehy & Smith, 2010); CASSANDRA-6230 (hint files); Bellare &
+//! Micciancio (1997).
 
 #![forbid(unsafe_code)]
 
