@@ -226,3 +226,18 @@ impl LogQueue {
         self.entries.len()
     }
 }
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn records_that_a_failed_log_drops_do_not_count_as_applied() {
+        let (mut queue, mut log) = (LogQueue::new(), LogBuffer::default());
+        (1..=3).for_each(|ceiling| queue.append_ceiling(Timestamp(ceiling), &mut log));
+        queue.on_logged(2);
+        assert!(queue.next_durable().is_some());
+        queue.fail();
+        assert_eq!((queue.applied_through(), queue.has_durable()), (1, false));
+    }
+}

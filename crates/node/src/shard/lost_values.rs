@@ -43,13 +43,13 @@ struct Restore {
 
 impl Restores {
     pub(super) fn on_unanswered(&mut self, number: u32) {
-        self.on_answered(number, None);
+        self.on_answered(number, |_| false);
     }
 
-    /// `version`: of the other replica's value, if it answered and has one. Returns the value if no replica has it.
-    fn on_answered(&mut self, number: u32, version: Option<Option<Version>>) -> Option<Restore> {
+    /// `is_older`: whether the other replica lacks this version and all newer ones. Returns the value if all do.
+    fn on_answered(&mut self, number: u32, is_older: impl FnOnce(Version) -> bool) -> Option<Restore> {
         let restore = self.open.get_mut(&number)?;
-        restore.are_all_older &= version.is_some_and(|theirs| theirs < Some(restore.version));
+        restore.are_all_older &= is_older(restore.version);
         restore.unanswered -= 1;
         (restore.unanswered == 0).then(|| self.open.remove(&number))?.filter(|restore| restore.are_all_older)
     }
@@ -121,7 +121,7 @@ impl Shard {
             self.counters.values_restored += u64::from(store.restore_value(lost, record.view()));
         }
         if let Some(Restore { lost, version, .. }) =
-            restores.on_answered(number, Some(record.map(|it| it.version)))
+            restores.on_answered(number, |ours| record.is_none_or(|theirs| theirs.version < ours))
             && store.held(lost.keyspace, lost.token, &lost.key).is_some_and(|held| held.version() == version)
         {
             self.give_up_value(&lost);

@@ -235,7 +235,7 @@ impl Shard {
                 self.coordinator.on_page_reply(now, &self.peers, PageReply { from, handle, result }, effects);
             }
             (Some(ReadKind::LostValue(number)), Answer::Read(result)) => {
-                self.on_lost_value_read(number, result)
+                self.on_lost_value_read(number, result);
             }
             (Some(ReadKind::Repair(ticket)), answer) => self.on_repair_answer(now, ticket, answer, out),
             _ => {}

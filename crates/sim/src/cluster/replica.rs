@@ -45,7 +45,7 @@ pub(super) struct SimReplica {
     /// The recovery report of its last start.
     pub report: Option<RecoveryReport>,
     pub paused: bool,
-    pub is_memory_full: bool,
+    pub index_bytes_max: Option<usize>,
     /// The buckets for which it has ever logged anything.
     pub logged_buckets: BTreeSet<BucketId>,
     inboxes: Vec<Inbox>,
@@ -121,7 +121,7 @@ impl SimReplica {
             torn_hint_logs: 0,
             report: None,
             paused: false,
-            is_memory_full: false,
+            index_bytes_max: None,
             logged_buckets: BTreeSet::new(),
             inboxes: Vec::new(),
             random: streams.stream("sync", &[k as u64]),

@@ -131,16 +131,16 @@ impl Cluster {
         }
     }
 
-    /// Whether the memory of replica `k` counts as full, also after a restart.
-    pub fn set_memory_full(&mut self, k: usize, is_full: bool) {
-        self.replica(k).is_memory_full = is_full;
+    /// Sets the size at which the index of a shard of replica `k` is full, also after a restart; `None`: unlimited.
+    pub fn set_index_bytes_max(&mut self, k: usize, bytes: Option<usize>) {
+        self.replica(k).index_bytes_max = bytes;
         self.apply_memory_limits(k);
     }
 
     pub(super) fn memory_limits(&self, k: usize) -> MemoryLimits {
         MemoryLimits {
             bytes_max: self.storage.memory_bytes_max.unwrap_or(usize::MAX),
-            index_bytes_max: if self.replicas[k - 1].is_memory_full { 0 } else { usize::MAX },
+            index_bytes_max: self.replicas[k - 1].index_bytes_max.unwrap_or(usize::MAX),
             changes_bytes_max: self.storage.changes_bytes_max.unwrap_or(usize::MAX),
         }
     }

@@ -104,7 +104,7 @@ impl Run<'_> {
                 (ms, FaultEnd::Reads(fault.name(), *node))
             }
             Fault::MemoryFull { node, ms } => {
-                self.cluster.set_memory_full(*node, true);
+                self.cluster.set_index_bytes_max(*node, Some(0));
                 (ms, FaultEnd::MemoryFull(*node))
             }
             Fault::Stall { node, ms } => {

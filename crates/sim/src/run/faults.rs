@@ -211,7 +211,7 @@ impl Run<'_> {
                 self.report(RunEvent::FaultEnd("disk full", &[k]));
             }
             FaultEnd::MemoryFull(k) => {
-                self.cluster.set_memory_full(k, false);
+                self.cluster.set_index_bytes_max(k, None);
                 self.report(RunEvent::FaultEnd("memory full", &[k]));
             }
             FaultEnd::Stall(k) => self.report(RunEvent::FaultEnd("disk stalled", &[k])),

@@ -35,7 +35,7 @@ impl Run<'_> {
         for k in 1..=self.plan.cluster.nodes {
             self.cluster.set_clock(k, ClockError::None);
             self.cluster.clear_disk_faults(k);
-            self.cluster.set_memory_full(k, false);
+            self.cluster.set_index_bytes_max(k, None);
         }
         let mut storage = self.plan.storage;
         storage.read_us_most = storage.read_us_most.min(READ_US_MAX);
