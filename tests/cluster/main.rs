@@ -2,6 +2,7 @@
 
 mod addresses;
 mod all_killed;
+mod backup;
 mod bad_input;
 mod clocks;
 mod concurrency;

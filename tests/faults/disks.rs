@@ -85,7 +85,7 @@ pub fn a_replica_whose_disk_is_full_reads_and_starts_and_writes_when_there_is_ro
     passed(judged.to_string())
 }
 
-fn fill(ballast: &Path) -> Result<(), Failed> {
+pub fn fill(ballast: &Path) -> Result<(), Failed> {
     let (mut file, zeros) = (File::create(ballast)?, vec![0; 64 << 10]);
     loop {
         match file.write(&zeros) {
@@ -199,7 +199,7 @@ impl Drop for Strace {
 }
 
 /// Whether strace can attach to processes here and make calls fail; else why not.
-fn probe_strace() -> Result<(), String> {
+pub fn probe_strace() -> Result<(), String> {
     tool(Command::new("strace").arg("--version"))?;
     let folder = Folder::make().map_err(|error| error.to_string())?;
     let file = folder.path().join("file");
