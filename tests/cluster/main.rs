@@ -26,6 +26,7 @@ mod released;
 mod repairing;
 mod rolling;
 mod service;
+mod storage;
 mod topology_manual;
 mod transcript;
 mod truncating;

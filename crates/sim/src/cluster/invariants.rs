@@ -22,8 +22,8 @@ use quorate_node::{ActiveTopology, Effects, LinkId, TopologyUpdate};
 use quorate_store::log::{self, LogEntry};
 use quorate_wire::PeerMessage;
 
-use super::Cluster;
 use super::links::ShardId;
+use super::{Cluster, node_id};
 
 /// A link and the id of a read on it.
 type ReadId = (LinkId, u64);
@@ -71,7 +71,11 @@ impl Cluster {
             self.check_decision(k, message);
         }
         for record in out.log.records() {
-            match log::decode(record.kind, record.bytes) {
+            let entry = log::decode(record.kind, record.bytes);
+            if let Ok(entry) = &entry {
+                self.note_logged(k, entry);
+            }
+            match entry {
                 Ok(LogEntry::Mutation { keyspace, key, record }) => {
                     self.check_write(k, keyspace, key, record.newest());
                     self.note_write(k, keyspace, key, record.newest());
@@ -104,6 +108,19 @@ impl Cluster {
         if let (PeerMessage::Vote(vote), Some(from)) = (message, self.links.sender(link, to)) {
             self.note_vote(from, vote);
         }
+    }
+
+    /// The voters whose disks have the newest topology, whether they run or not.
+    pub(crate) fn voters_with_newest_topology(&self) -> impl Iterator<Item = usize> {
+        let newest = self.topology();
+        self.invariants.active.iter().filter_map(|(k, (_, active))| {
+            (active.topology == *newest && newest.voters().contains(&node_id(*k))).then_some(*k)
+        })
+    }
+
+    /// Node `k` lost its disk.
+    pub(crate) fn forget_topology(&mut self, k: usize) {
+        self.invariants.active.remove(&k);
     }
 
     pub(super) fn check_topology(&mut self, k: usize, active: &ActiveTopology) {

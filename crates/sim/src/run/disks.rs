@@ -1,16 +1,19 @@
 //! Disk faults, and whether they explain what a replica lost.
 //!
 //! Invariants:
+//! - no fault destroys the last intact disk that has the newest topology: no agreement survives that;
 //! - a replica that refuses to start from a corrupt disk gets an empty one;
 //! - a log that ends before what was durable counts as a lost disk if the disk was corrupt or returned old data.
 //!   Otherwise it is a violation.
 
 use std::time::Duration;
 
+use quorate_store::DiskError;
 use quorate_wal::TailState;
 
 use super::Run;
 use super::faults::FaultEnd;
+use crate::cluster::is_run;
 use crate::history::NodeEventKind;
 use crate::plan::{Action, Fault, Restart};
 
@@ -42,6 +45,19 @@ pub(super) struct KnownFaults {
 }
 
 impl Run<'_> {
+    /// Whether `fault` may destroy the only intact disk of a voter that has the newest topology.
+    pub(super) fn would_erase_epoch(&self, fault: &Fault) -> bool {
+        let (Fault::Wipe { node, .. }
+        | Fault::OldDisk { node, .. }
+        | Fault::Rot { node, .. }
+        | Fault::RotAlive { node, .. }
+        | Fault::MisdirectWrite { node, .. }) = fault
+        else {
+            return false;
+        };
+        self.cluster.voters_with_newest_topology().filter(|k| !self.corrupt_disks.contains_key(k)).eq([*node])
+    }
+
     pub(super) fn disk_fault(&mut self, fault: &Fault) {
         match fault {
             Fault::CutPowerAfter { node, operations, back } => {
@@ -87,6 +103,10 @@ impl Run<'_> {
                 self.cluster.stale_reads(*node, (*sector, *sectors), *reads);
                 (ms, FaultEnd::Reads(fault.name(), *node))
             }
+            Fault::MemoryFull { node, ms } => {
+                self.cluster.set_memory_full(*node, true);
+                (ms, FaultEnd::MemoryFull(*node))
+            }
             Fault::Stall { node, ms } => {
                 self.cluster.stall_disk(*node, Duration::from_millis(*ms));
                 (ms, FaultEnd::Stall(*node))
@@ -117,6 +137,10 @@ impl Run<'_> {
                 self.kill(*node, *back);
                 self.flip_bits(*node, *bits);
             }
+            Fault::RotRuns { node, bits, place } => {
+                self.cluster.flip_bits_of_runs(*node, *bits, *place);
+                self.ever_rotten.insert(*node);
+            }
             Fault::RotAlive { node, bits } => self.flip_bits(*node, *bits),
             _ => {}
         }
@@ -124,6 +148,7 @@ impl Run<'_> {
 
     fn flip_bits(&mut self, k: usize, bits: u64) {
         self.cluster.flip_bits(k, bits);
+        self.ever_rotten.insert(k);
         // The last batch of a hint log may be lost too: it can't be distinguished from a torn tail.
         self.stopped[k] = None;
         self.corrupt_disks.insert(k, Corruption::Visible);
@@ -135,10 +160,11 @@ impl Run<'_> {
         self.disk_lost(k, NodeEventKind::Wipe);
     }
 
-    fn disk_lost(&mut self, k: usize, how: NodeEventKind) {
+    pub(super) fn disk_lost(&mut self, k: usize, how: NodeEventKind) {
         self.record_node(k, how);
         self.recorder.forget_copies(k);
         self.cluster.forget_promises(k);
+        self.cluster.forget_topology(k);
         self.stopped[k] = None;
     }
 
@@ -167,8 +193,13 @@ impl Run<'_> {
 
     /// Why node `k`, which has power, did not start. After the end of all faults no disk fails any more, but data that
     /// was recovered from wrong reads stays.
-    pub(super) fn start_failure(&self, k: usize) -> StartFailure {
-        if self.is_visibly_corrupt(k) || self.is_quiescent && self.had_wrong_data(k) {
+    pub(super) fn start_failure(&self, k: usize, error: &DiskError) -> StartFailure {
+        // Not every start reads all of a run.
+        let is_in_run = matches!(error, DiskError::Corrupt { path, .. } if is_run(path));
+        if self.is_visibly_corrupt(k)
+            || is_in_run && self.ever_rotten.contains(&k)
+            || self.is_quiescent && self.had_wrong_data(k)
+        {
             StartFailure::Corrupt
         } else if !self.is_quiescent && self.has_planned_disk_fault(k) {
             StartFailure::Transient

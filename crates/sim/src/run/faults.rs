@@ -3,11 +3,13 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
+use quorate_store::DiskError;
 use quorate_types::{Mono, NodeId};
 use quorate_wal::TailState;
 
 use super::Run;
 use super::disks::StartFailure;
+use crate::cluster::Contents;
 use crate::history::NodeEventKind;
 use crate::observe::RunEvent;
 use crate::plan::{Fault, Restart};
@@ -22,6 +24,8 @@ pub(super) struct Stopped {
     incarnation: u64,
     /// Its durable hints by target.
     hints: BTreeMap<NodeId, u64>,
+    /// What it held, if it had applied its whole log.
+    contents: Option<Contents>,
 }
 
 /// The end of a fault.
@@ -40,6 +44,7 @@ pub(super) enum FaultEnd {
     Clog(usize, usize),
     ShortWrites(usize),
     Full(usize),
+    MemoryFull(usize),
     /// Of failing or stale reads.
     Reads(&'static str, usize),
     /// A stall ends by itself.
@@ -50,6 +55,9 @@ impl Run<'_> {
     pub(super) fn fault(&mut self, fault: &Fault) {
         if fault.needs_running().is_some_and(|node| !self.cluster.is_up(node)) {
             return;
+        }
+        if self.would_erase_epoch(fault) {
+            return self.count("last disk of an epoch spared");
         }
         self.report(RunEvent::Fault(fault));
         let is_counted_later = matches!(
@@ -128,12 +136,13 @@ impl Run<'_> {
         }
     }
 
-    fn restart_later(&mut self, k: usize, back: Restart) {
+    pub(super) fn restart_later(&mut self, k: usize, back: Restart) {
         self.restarts[k] = Some((self.after(back.after_ms), back));
     }
 
     /// Handles planned crashes and failures of logs that have happened.
     pub(super) fn take_crashes(&mut self) {
+        self.take_disk_events();
         for k in self.cluster.take_power_losses() {
             let at_point = self.cluster.take_crash_point(k).is_some();
             self.count(if at_point { "crashed at a point" } else { "power went in the middle of something" });
@@ -201,6 +210,10 @@ impl Run<'_> {
                 self.cluster.set_free_space(k, None);
                 self.report(RunEvent::FaultEnd("disk full", &[k]));
             }
+            FaultEnd::MemoryFull(k) => {
+                self.cluster.set_memory_full(k, false);
+                self.report(RunEvent::FaultEnd("memory full", &[k]));
+            }
             FaultEnd::Stall(k) => self.report(RunEvent::FaultEnd("disk stalled", &[k])),
             FaultEnd::Reads(name, k) => {
                 self.cluster.end_read_faults(k);
@@ -262,11 +275,11 @@ impl Run<'_> {
         self.check_log_end(k, report.tail);
         self.record_node(k, NodeEventKind::Start);
         self.recorder.record_copies(&self.cluster, k);
-        self.check_hints(k);
+        self.check_recovered(k);
         self.cluster.check_promises(k);
     }
 
-    fn start_failed(&mut self, k: usize, error: &dyn std::fmt::Display) {
+    fn start_failed(&mut self, k: usize, error: &DiskError) {
         self.count("recovery interrupted");
         if self.cluster.take_crash_point(k).is_some() {
             self.count("crashed at a point");
@@ -275,7 +288,7 @@ impl Run<'_> {
             self.lose_page_cache(k);
             StartFailure::PowerCut
         } else {
-            self.start_failure(k)
+            self.start_failure(k, error)
         };
         if failure == StartFailure::Unexplained {
             self.violation(None, format!("n{k} does not start again: {error}"));
@@ -290,7 +303,9 @@ impl Run<'_> {
         self.add_counters(k);
         self.recorder.record_copies(&self.cluster, k);
         let (shards, incarnation) = (self.cluster.shards(k), self.cluster.incarnation(k));
-        self.stopped[k] = Some(Stopped { shards, incarnation, hints: self.cluster.durable_hints(k) });
+        let contents = self.cluster.has_applied_log(k).then(|| self.cluster.contents(k));
+        self.stopped[k] =
+            Some(Stopped { shards, incarnation, contents, hints: self.cluster.durable_hints(k) });
         self.note_disk_faults(k);
     }
 
@@ -301,11 +316,14 @@ impl Run<'_> {
         }
     }
 
-    /// Checks that hints which were durable before a stop are there after the start.
-    fn check_hints(&mut self, k: usize) {
-        let Some(Stopped { incarnation, hints, .. }) = self.stopped[k].clone() else { return };
+    /// Checks that the records and hints which were durable before a stop are there after the start.
+    fn check_recovered(&mut self, k: usize) {
+        let Some(Stopped { incarnation, hints, contents, .. }) = self.stopped[k].clone() else { return };
         if incarnation + 1 != self.cluster.incarnation(k) || self.had_wrong_data(k) {
             return; // it had another incarnation in between, or its disk returned wrong data
+        }
+        if let Some(contents) = contents {
+            self.check_contents(k, &contents);
         }
         let found = self.cluster.durable_hints(k);
         for (target, before) in hints {
