@@ -199,7 +199,7 @@ impl Drop for Strace {
 }
 
 /// Whether strace can attach to processes here and make calls fail; else why not.
-fn probe_strace() -> Result<(), String> {
+pub fn probe_strace() -> Result<(), String> {
     tool(Command::new("strace").arg("--version"))?;
     let folder = Folder::make().map_err(|error| error.to_string())?;
     let file = folder.path().join("file");
