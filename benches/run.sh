@@ -17,15 +17,16 @@ redis     one node                             GET and SET of Redis clients     
 http      one node                             put and get of HTTP clients, JSON                    wrk
 cluster   four nodes, three copies, QUORUM     writes and reads                                     jq
 memory    one node                             resident memory with all keys
+restart   one node                             load, then SIGKILL and the first GET, `--rounds` times
 repair    four nodes, three copies, QUORUM     traffic when idle, catching up, keys that expire     redis-benchmark
 
 SERVER    NAME=PATH, a replica (kvctl beside it), any number of them; default: quorate=target/release/replica
-          redis (redis, memory), etcd (http, cluster), cassandra (cluster)
+          redis (redis, memory, restart), etcd (http, cluster), cassandra (cluster)
 
 --rounds N        bursts of each load at each server (8)
 --seconds N       length of a burst, about (1); of idling in `repair`, whose keys expire for three times as long (40)
 --connections N   of the clients (64)
---keys N          in `redis`, `memory` and `repair` (1000000)
+--keys N          in `redis`, `memory`, `restart` and `repair` (1000000)
 --loads "LOAD..." redis: get:PIPELINE, set:PIPELINE; http: put, get; cluster: write:IN_FLIGHT, read:IN_FLIGHT, with :n1 at the end
                   if one node is to coordinate all
 
@@ -179,6 +180,46 @@ memory() {
     done
 }
 
+# Microseconds from starting a killed server to the first value that it returns.
+first_read() { # server
+    local began reply="" port command=("${program[$1]}" --config "$work/$1/cluster.toml" --node n1)
+    port=$(redis_port "$1" 1)
+    [ "${program[$1]}" != redis ] ||
+        command=(redis-server --port "$port" --bind 127.0.0.1 --dir "$work/$1" --save "" --appendonly yes --appendfsync always)
+    kill -KILL "${processes[$1]# }"
+    wait "${processes[$1]# }" 2>/dev/null || true
+    processes[$1]="" began=${EPOCHREALTIME/./}
+    begin "$1" "${command[@]}"
+    until [ "$reply" = $'$100\r' ]; do
+        [ $((${EPOCHREALTIME/./} - began)) -lt 300000000 ] || give_up "$1 does not return its data: $(tail -n 5 "$work/$1.log")"
+        { exec 3<>"/dev/tcp/127.0.0.1/$port" && printf 'GET key:%012d\r\n' $((keys / 2)) >&3 && read -r reply <&3; } 2>/dev/null || sleep 0.001
+        exec 3>&-
+    done
+    echo $((${EPOCHREALTIME/./} - began)) >>"$work/$1.starts"
+}
+
+restart() {
+    local server began
+    declare -A load
+    for server in "${servers[@]}"; do
+        start "$server" 1
+        began=${EPOCHREALTIME/./}
+        fill_redis "$server"
+        load[$server]="$((keys * 1000 / (${EPOCHREALTIME/./} - began))) k/s"
+    done
+    for _ in $(seq "$rounds"); do
+        for server in "${servers[@]}"; do
+            first_read "$server"
+            client sleep "$seconds"
+            client redis-benchmark -p "$(redis_port "$server" 1)" -t set -n 50000 -P 16 -d 100 -r "$keys" -q
+        done
+    done
+    printf '| server | load | ms to the first GET after SIGKILL: median | most |\n|---|---|---|---|\n'
+    for server in "${servers[@]}"; do
+        echo "| $server | ${load[$server]} | $(($(quantile 0.5 <"$work/$server.starts") / 1000)) | $(($(quantile 1 <"$work/$server.starts") / 1000)) |"
+    done
+}
+
 loopback_bytes() {
     awk '$1 == "lo:" { print $2 }' /proc/net/dev
 }
@@ -304,7 +345,7 @@ case $case in
 redis) others=redis default="$quorate redis" ;;
 http) others=etcd default="$quorate etcd" ;;
 cluster) others="etcd cassandra" default=$quorate ;;
-memory) others=redis default="$quorate redis" ;;
+memory | restart) others=redis default="$quorate redis" ;;
 repair) others="" default=$quorate ;;
 *) give_up "there is no case $case; benches/run.sh alone lists them" ;;
 esac

@@ -1,6 +1,7 @@
 //! The engines behind one interface.
 
 mod fjall;
+mod quorate;
 mod redb;
 mod rocksdb;
 
@@ -29,21 +30,27 @@ pub trait Engine {
     fn finish_opening(&mut self) -> Result<()> {
         Ok(())
     }
+    /// Does the periodic work of an engine that has no timer of its own.
+    fn tick(&mut self) -> Result<()> {
+        Ok(())
+    }
 }
 
 /// Which engine.
 #[derive(Clone, Copy, Debug, Deserialize, Serialize, ValueEnum)]
 pub enum Kind {
+    Quorate,
     Fjall,
     Rocksdb,
     Redb,
 }
 
 impl Kind {
-    pub const ALL: [Self; 3] = [Self::Fjall, Self::Rocksdb, Self::Redb];
+    pub const ALL: [Self; 4] = [Self::Quorate, Self::Fjall, Self::Rocksdb, Self::Redb];
 
     pub fn name(self) -> &'static str {
         match self {
+            Self::Quorate => "quorate",
             Self::Fjall => "fjall",
             Self::Rocksdb => "RocksDB",
             Self::Redb => "redb",
@@ -53,6 +60,7 @@ impl Kind {
     /// Opens or creates the engine in the existing directory `dir`.
     pub fn open(self, dir: &Path, memory_bytes: u64) -> Result<Box<dyn Engine>> {
         Ok(match self {
+            Self::Quorate => Box::new(quorate::Quorate::open(dir, memory_bytes)?),
             Self::Fjall => Box::new(fjall::Fjall::open(dir, memory_bytes)?),
             Self::Rocksdb => Box::new(rocksdb::RocksDb::open(dir, memory_bytes)?),
             Self::Redb => Box::new(redb::Redb::open(dir, memory_bytes)?),

@@ -19,7 +19,7 @@ use quorate_peers::speed::{describe, load};
 use crate::engines::Kind;
 use crate::stages::Plan;
 
-/// The allocator of `replica`. RocksDB keeps that of the system.
+/// The allocator of `replica`, without huge pages: RocksDB keeps that of the system, which has none.
 #[global_allocator]
 static ALLOCATOR: mimalloc::MiMalloc = mimalloc::MiMalloc;
 

@@ -19,6 +19,8 @@ use crate::worker::{Command, Setup, Worker};
 
 /// Memory that every engine gets for each record, beside that for values: the index of `quorate-store` needs it.
 const INDEX_BYTES: u64 = 64;
+/// The memory for the last start: no room for values.
+const COLD_MEMORY_BYTES: u64 = 1 << 20;
 /// Load and churn take turns in this many parts.
 const PARTS: u32 = 10;
 
@@ -41,21 +43,25 @@ impl Plan {
         let last = *self.memory_percents.last().context("no amount of memory")?;
         self.load(last)?;
         for (seed, &percent) in (1..).zip(&self.memory_percents) {
-            let mut workers = self.start(percent, seed)?;
+            let mut workers = self.start(self.memory_bytes(percent), seed)?;
             self.serve(&mut workers, percent)?;
             if seed == self.memory_percents.len() as u64 {
                 self.churn(&mut workers, percent)?;
+            } else {
+                // The kill interrupts writing.
+                each(&mut workers, Command::Set { time: self.burst, count: self.records / 20 })?;
             }
-            // The kill interrupts writing.
-            each(&mut workers, Command::Set { time: self.burst, count: self.records / 20 })?;
             each(&mut workers, Command::Save)?;
         }
         self.cold_memory()
     }
 
-    fn start(&self, percent: u64, seed: u64) -> Result<Vec<Worker>> {
+    fn memory_bytes(&self, percent: u64) -> u64 {
+        self.records * (INDEX_BYTES + self.value_bytes as u64 * percent / 100)
+    }
+
+    fn start(&self, memory_bytes: u64, seed: u64) -> Result<Vec<Worker>> {
         let Self { records, value_bytes, .. } = *self;
-        let memory_bytes = records * (INDEX_BYTES + value_bytes as u64 * percent / 100);
         let setup = |kind: Kind| Setup {
             kind,
             dir: self.dir.join(kind.name()),
@@ -68,7 +74,7 @@ impl Plan {
     }
 
     fn load(&self, percent: u64) -> Result<()> {
-        let workers = &mut self.start(percent, 0)?;
+        let workers = &mut self.start(self.memory_bytes(percent), 0)?;
         each(workers, Command::Open)?;
         let bound = |part: u32| self.records * u64::from(part) / u64::from(PARTS);
         let loaded =
@@ -101,7 +107,7 @@ impl Plan {
         let set = settled(workers, set)?;
         report::rates(&format!("SET uniform, {percent} %"), &set);
         let memory = set.iter().map(|usage| (usage.memory_bytes >> 20).to_string());
-        let given = self.records * (INDEX_BYTES + self.value_bytes as u64 * percent / 100);
+        let given = self.memory_bytes(percent);
         report::row(&format!("MiB of memory, {percent} % ({} given)", given >> 20), memory);
         Ok(())
     }
@@ -133,9 +139,9 @@ impl Plan {
         Ok(())
     }
 
-    /// What opening adds to the process's memory, log replay included. Then checks all records a last time.
+    /// What opening adds to the process's memory; memtables that are refilled from a log count. Then checks all records a last time.
     fn cold_memory(&self) -> Result<()> {
-        let workers = &mut self.start(0, u64::MAX)?;
+        let workers = &mut self.start(COLD_MEMORY_BYTES, u64::MAX)?;
         let before = each(workers, Command::Nothing)?;
         each(workers, Command::Open)?;
         each(workers, Command::FinishOpening)?;
@@ -144,7 +150,10 @@ impl Plan {
             .iter()
             .zip(after)
             .map(|(before, after)| after.memory_bytes.saturating_sub(before.memory_bytes));
-        report::row("bytes of memory per cold record", grown.map(|bytes| (bytes / self.records).to_string()));
+        report::row(
+            "bytes of memory per cold record",
+            grown.map(|bytes| format!("{:.1}", bytes as f64 / self.records as f64)),
+        );
         each(workers, Command::Scan).map(drop)
     }
 }

@@ -50,13 +50,16 @@ pub fn memory_bytes() -> Result<u64> {
     Ok(field("status", "RssAnon:")? * 1024)
 }
 
-/// Waits until the process has used next to no CPU for longer than the time between two checkpoints.
-pub fn wait_until_idle() {
+/// Waits until the process has used next to no CPU for longer than the time between two checkpoints. Calls `tick` meanwhile.
+pub fn wait_until_idle(mut tick: impl FnMut() -> Result<()>) -> Result<()> {
     loop {
         let before = cpu();
-        std::thread::sleep(Duration::from_millis(600));
+        for _ in 0..6 {
+            std::thread::sleep(Duration::from_millis(100));
+            tick()?;
+        }
         if cpu().saturating_sub(before) < Duration::from_millis(5) {
-            return;
+            return Ok(());
         }
     }
 }

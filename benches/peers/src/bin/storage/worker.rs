@@ -141,8 +141,8 @@ impl Client<'_> {
             Command::Set { time, count } => self.burst(time, count, |_, bits| bits % records, Self::set),
             Command::Scan => self.scan(),
             Command::Settle => {
-                wait_until_idle();
-                Ok(0)
+                let engine = opened(&mut self.engine)?;
+                wait_until_idle(|| engine.tick()).map(|()| 0)
             }
             Command::Save => {
                 std::fs::write(self.setup.dir.with_extension("versions"), &self.records.versions)?;
