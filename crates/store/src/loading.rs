@@ -58,6 +58,10 @@ impl Loading {
         !self.unloaded.is_empty() && self.unloaded.contains_key(&partition)
     }
 
+    pub fn partitions(&self) -> Vec<PartitionId> {
+        self.unloaded.keys().copied().collect()
+    }
+
     pub fn estimate(&self, keyspace: KeyspaceId) -> Option<Totals> {
         self.estimates.get(&keyspace).copied().filter(|_| !self.unloaded.is_empty())
     }
@@ -192,7 +196,7 @@ impl Store {
             lost.into_iter()
                 .for_each(|hashed| self.damage.add_lost(loaded.keyspace, hashed, Unreadable::Corrupt));
         }
-        self.cache.is_stuck = false;
+        self.cache.wake();
         crash_point!("store.loaded");
         self.loading
             .unloaded
