@@ -36,7 +36,10 @@ fn write(cluster: &Cluster, keys: usize, bytes: usize) {
 
 fn assert_all(cluster: &Cluster, keys: usize, bytes: usize, level: Level) {
     for i in 0..keys {
-        assert!(cluster.get(1, &format!("key-{i}"), level).expect("answered") == Some(value(i, bytes)), "key-{i}");
+        assert!(
+            cluster.get(1, &format!("key-{i}"), level).expect("answered") == Some(value(i, bytes)),
+            "key-{i}"
+        );
     }
 }
 
@@ -103,7 +106,9 @@ fn an_idle_node_writes_no_checkpoint_and_overwritten_values_give_their_space_bac
 fn values_are_compressed_unless_their_keyspace_says_no() {
     for (compression, is_small) in [("lz4", true), ("none", false)] {
         let mut cluster = Cluster::prepare(&Spec { nodes: 1, n: 1, ..Spec::default() });
-        cluster.edit_config(|text| text.replace("n = 1\n", &format!("n = 1\ncompression = \"{compression}\"\n")));
+        cluster.edit_config(|text| {
+            text.replace("n = 1\n", &format!("n = 1\ncompression = \"{compression}\"\n"))
+        });
         cluster.start_all();
         cluster.put(1, "k", &"the same words ".repeat(10_000), Level::One).unwrap();
         await_checkpoint(&cluster, 1);

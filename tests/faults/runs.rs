@@ -21,7 +21,9 @@ fn value(number: usize) -> String {
 }
 
 /// One node, most of whose values are on disk only. Its disk is filled when a merge has begun, and stays full for the next checkpoints.
-pub fn a_disk_that_fills_during_a_merge_and_a_checkpoint_loses_nothing(_: &Settings) -> Result<Outcome, Failed> {
+pub fn a_disk_that_fills_during_a_merge_and_a_checkpoint_loses_nothing(
+    _: &Settings,
+) -> Result<Outcome, Failed> {
     if let Err(why) = probe_tmpfs() {
         return skipped(why);
     }
@@ -35,15 +37,19 @@ pub fn a_disk_that_fills_during_a_merge_and_a_checkpoint_loses_nothing(_: &Setti
     let count = |cluster: &Cluster, name| cluster.counter(1, name).unwrap_or_default();
     let is_merging = || {
         let Ok(Some((manifest, catalog))) = Catalog::read(&*StdIo::shared(), &data) else { return false };
-        let names = std::fs::read_dir(runs_dir(&data)).into_iter().flatten().flatten().map(|file| file.file_name());
+        let names =
+            std::fs::read_dir(runs_dir(&data)).into_iter().flatten().flatten().map(|file| file.file_name());
         let mut unnamed = names.filter(|name| catalog.runs.iter().all(|run| *name != *run.name()));
-        unnamed.any(|name| name.to_string_lossy()[..10].parse().is_ok_and(|last: u64| last <= manifest.checkpoint))
+        unnamed.any(|name| {
+            name.to_string_lossy()[..10].parse().is_ok_and(|last: u64| last <= manifest.checkpoint)
+        })
     };
     let (mut written, mut refusal) = (0, String::new());
-    let mut write = |cluster: &Cluster| match cluster.put(1, &format!("key-{written}"), &value(written), Level::One) {
-        Ok(_) => written += 1,
-        Err(why) => refusal = why.to_string(),
-    };
+    let mut write =
+        |cluster: &Cluster| match cluster.put(1, &format!("key-{written}"), &value(written), Level::One) {
+            Ok(_) => written += 1,
+            Err(why) => refusal = why.to_string(),
+        };
     while count(&cluster, "merges_failed") == 0 {
         cluster.await_that("a merge has begun", || {
             write(&cluster);
@@ -61,13 +67,17 @@ pub fn a_disk_that_fills_during_a_merge_and_a_checkpoint_loses_nothing(_: &Setti
     cluster.await_that("a checkpoint fails, and writes are refused", || {
         let _ = fill(&ballast.with_extension(count(&cluster, "requests").to_string()));
         write(&cluster);
-        count(&cluster, "checkpoints_failed") > 0 && cluster.status(1).is_some_and(|it| it.wal.failed.is_some())
+        count(&cluster, "checkpoints_failed") > 0
+            && cluster.status(1).is_some_and(|it| it.wal.failed.is_some())
     });
     write(&cluster);
     assert!(refusal.contains("disk is full"), "{refusal}");
     let assert_all = |cluster: &Cluster| {
         for i in 0..written {
-            assert!(cluster.get(1, &format!("key-{i}"), Level::One).expect("answered") == Some(value(i)), "key-{i}");
+            assert!(
+                cluster.get(1, &format!("key-{i}"), Level::One).expect("answered") == Some(value(i)),
+                "key-{i}"
+            );
         }
     };
     assert_all(&cluster);

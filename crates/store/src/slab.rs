@@ -206,19 +206,22 @@ struct SizeClass {
     chunks: Vec<MmapMut>,
     /// Slots in use.
     len: usize,
+    /// The bytes of the last chunk that were ever used, and so take memory.
+    touched: usize,
 }
 
 impl SizeClass {
     fn new(slot_bytes: usize) -> SizeClass {
         let slots_per_chunk = (CHUNK_BYTES / slot_bytes.max(1)) as u32;
         let reciprocal = u64::MAX / u64::from(slots_per_chunk) + 1;
-        SizeClass { slot_bytes, slots_per_chunk, reciprocal, chunks: Vec::new(), len: 0 }
+        SizeClass { slot_bytes, slots_per_chunk, reciprocal, chunks: Vec::new(), len: 0, touched: 0 }
     }
 
     fn push(&mut self, write: impl FnOnce(&mut [u8])) -> usize {
         let index = self.len;
         if index == self.chunks.len() * self.slots_per_chunk as usize {
             self.chunks.push(chunk::allocate(self.chunks.len()));
+            self.touched = 0;
         }
         self.len += 1;
         write(self.slot_mut(index));
@@ -252,8 +255,12 @@ impl SizeClass {
             let moved = &last_chunk[0][from..from + self.slot_bytes];
             chunks[to_chunk][to..to + self.slot_bytes].copy_from_slice(moved);
         }
+        self.touched = self.touched.max(from + self.slot_bytes);
         if from == 0 {
             self.chunks.pop();
+            self.touched = CHUNK_BYTES;
+        } else if chunk::shrink(&mut self.chunks, from, self.touched) {
+            self.touched = from;
         }
         (last, if index == last { &[] } else { self.slot(index) })
     }
@@ -291,6 +298,16 @@ mod tests {
         }
         assert!(slab.0[1].shared.iter().all(|class| class.chunks.is_empty()));
         assert_eq!(slab.bytes(Pool::Cache), 0);
+    }
+
+    #[test]
+    fn a_class_that_shrinks_gives_back_the_end_of_its_chunk_and_keeps_its_records() {
+        let mut slab = Slab::default();
+        let slots: Vec<Slot> =
+            (0..2_000u16).map(|i| insert(&mut slab, &i.to_le_bytes().repeat(500))).collect();
+        slots[10..].iter().rev().for_each(|slot| assert!(slab.remove(*slot).is_none()));
+        assert!(slab.0[1].shared[125].touched < 50_000);
+        assert_eq!(slab.get(slots[9]), [9, 0].repeat(500));
     }
 
     #[test]

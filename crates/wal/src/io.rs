@@ -147,6 +147,9 @@ pub trait IoFile: Send + Sync {
     /// Bytes in the file.
     fn len(&self) -> io::Result<u64>;
 
+    /// Asks that the next read of `bytes` at `offset` comes from the device, not from a cache. It may have no effect.
+    fn forget_cached(&self, _offset: u64, _bytes: u64) {}
+
     /// Whether the file has no bytes.
     fn is_empty(&self) -> io::Result<bool> {
         Ok(self.len()? == 0)

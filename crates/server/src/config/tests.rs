@@ -83,7 +83,7 @@ fn unsupported_features_are_refused_by_name() {
         ),
         (
             "cold_tier = true",
-            "the cold tier (LSM) is not supported by this version; remove it; all data lives in memory and in checkpoints",
+            "a separate cold tier is not supported by this version; remove it; all data lives in memory and in checkpoints",
         ),
     ];
     for (line, wrong) in cases {

@@ -33,8 +33,10 @@ const CHECK_EVERY: Duration = Duration::from_millis(250);
 const RETRY_AFTER: Duration = Duration::from_secs(1);
 /// Checkpoints that nobody asked for are logged and published as events this often.
 const REPORT_EVERY: Duration = Duration::from_mins(1);
-/// With so many runs, merges are behind or fail: time alone triggers no checkpoint.
-const RUNS_MAX: usize = 96;
+/// With so many runs, merges are behind or fail. Time alone then triggers no checkpoint, and the others are spaced, which slows
+/// down writes.
+const RUNS_MAX: usize = 64;
+const SPACED_BY: Duration = Duration::from_millis(500);
 
 /// Why there is no new checkpoint. The last one and the log are unchanged.
 #[derive(Debug, Error)]
@@ -186,8 +188,9 @@ impl Writer {
             return since >= RETRY_AFTER && info.wal.stopped().is_none();
         }
         let is_large = || info.wal.stats().retained_bytes > info.config.wal.wal_bytes_max.0;
-        self.is_hurried
-            || since >= interval && lock_checkpoints(&self.checkpoints).catalog().runs.len() < RUNS_MAX
+        let has_few_runs = || lock_checkpoints(&self.checkpoints).catalog().runs.len() < RUNS_MAX;
+        (self.is_hurried || since >= interval) && has_few_runs()
+            || self.is_hurried && since >= SPACED_BY
             || since >= RETRY_AFTER && (is_large() || info.disk_space.is_low())
     }
 
@@ -230,10 +233,10 @@ impl Writer {
 
     /// Writes the changes that were added.
     fn write(&mut self) -> Result<(), CheckpointFailure> {
-        let (state, mut checkpoints) = (&self.state, lock_checkpoints(&self.checkpoints));
-        let mut written = checkpoints.write(&state.info.wal);
+        let state = &self.state;
+        let mut written = Checkpoints::write_shared(&self.checkpoints, &state.info.wal);
         if written.as_ref().is_err_and(DiskError::is_disk_full) && state.info.disk_space.reserve.spend() {
-            written = checkpoints.write(&state.info.wal);
+            written = Checkpoints::write_shared(&self.checkpoints, &state.info.wal);
         }
         self.spares = match written {
             Ok(spares) => spares,
@@ -246,6 +249,7 @@ impl Writer {
                 return Err(failure.into());
             }
         };
+        let checkpoints = lock_checkpoints(&self.checkpoints);
         announce_runs(state, &checkpoints);
         let (checkpoint, took) = (checkpoints.manifest().checkpoint, self.last.elapsed());
         state.storage.on_checkpoint(took);

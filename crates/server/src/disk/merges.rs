@@ -16,8 +16,12 @@ use crate::state::clock::wall_ms;
 
 /// How often it looks for damage and for runs to scrub.
 const CHECK_EVERY: Duration = Duration::from_secs(1);
-/// The least time between two samples for dead entries, and between two attempts after a failure.
+/// The time between two attempts after a failure.
 const RETRY_AFTER: Duration = Duration::from_secs(5);
+/// Runs are sampled for dead entries when no checkpoint has come for this long. Until then, merges of neighbours do the same work.
+const SAMPLE_WHEN_QUIET: Duration = Duration::from_secs(3);
+/// Or this long after the first checkpoint or merge since the last sample.
+const SAMPLE_WHEN_BUSY: Duration = Duration::from_secs(60);
 /// The scrub reads faster only if it would not end in time.
 const SCRUB_BYTES_PER_SECOND: f64 = (16 << 20) as f64;
 const NICENESS: i32 = 5;
@@ -30,8 +34,9 @@ pub(super) struct MergeThread {
     scrub: Scrub,
     merge_due: Instant,
     scrub_due: Instant,
-    /// When to sample, if the runs have changed since the last time.
-    sample_due: Option<Instant>,
+    /// When the runs first changed after the last sample.
+    unsampled_since: Option<Instant>,
+    last_checkpoint: Instant,
     /// Whether the last failure that was logged was a full disk.
     last_failure: Option<bool>,
 }
@@ -48,7 +53,8 @@ impl MergeThread {
             scrub: Scrub::default(),
             merge_due: later,
             scrub_due: later,
-            sample_due: Some(later + RETRY_AFTER),
+            unsampled_since: Some(later),
+            last_checkpoint: later,
             last_failure: None,
         }
     }
@@ -66,7 +72,10 @@ impl MergeThread {
             } else {
                 until_scrub.min(CHECK_EVERY)
             }) {
-                Ok(()) => self.sample_due = self.sample_due.or(Some(Instant::now() + RETRY_AFTER)),
+                Ok(()) => {
+                    self.last_checkpoint = Instant::now();
+                    self.unsampled_since.get_or_insert(self.last_checkpoint);
+                }
                 Err(RecvTimeoutError::Timeout) => {}
                 Err(RecvTimeoutError::Disconnected) => return,
             }
@@ -79,7 +88,9 @@ impl MergeThread {
         if now < self.merge_due {
             return false;
         }
-        if self.sample_due.take_if(|due| *due <= now).is_some() {
+        let is_quiet = now >= self.last_checkpoint + SAMPLE_WHEN_QUIET;
+        let wait = if is_quiet { CHECK_EVERY } else { SAMPLE_WHEN_BUSY };
+        if self.unsampled_since.take_if(|since| now >= *since + wait).is_some() {
             self.merger.find_waste(&self.checkpoints);
         }
         match self.merger.step(&self.checkpoints, self.step_bytes) {
@@ -88,7 +99,7 @@ impl MergeThread {
             Ok(MergeStep::Published) => {
                 announce_runs(&self.state, &lock_checkpoints(&self.checkpoints));
                 self.state.counters.merges_published.increment();
-                self.sample_due.get_or_insert(now + RETRY_AFTER);
+                self.unsampled_since.get_or_insert(now);
                 self.last_failure = None;
             }
             Err(failure) => {

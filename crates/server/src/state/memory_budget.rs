@@ -50,7 +50,8 @@ impl MemoryBudget {
         let reserved = (other_bytes + 2 * changes).min(self.bytes / 2);
         let share = |bytes: u64| usize::try_from(bytes / self.shards).unwrap_or(usize::MAX);
         MemoryLimits {
-            bytes_max: share(self.bytes.saturating_sub(other_bytes)),
+            // Room for what the process gains between two measurements.
+            bytes_max: share(self.bytes.saturating_sub(other_bytes + changes / 2)),
             index_bytes_max: share(self.bytes - reserved),
             changes_bytes_max: share(changes),
         }
@@ -116,7 +117,7 @@ mod tests {
     #[test]
     fn other_memory_shrinks_the_cache_but_leaves_half_for_the_index() {
         let limits = |other_mib: u64| MemoryBudget { bytes: GIB, shards: 2 }.limits(other_mib << 20);
-        assert_eq!((limits(24).bytes_max >> 20, limits(24).index_bytes_max >> 20), (500, 436));
+        assert_eq!((limits(24).bytes_max >> 20, limits(24).index_bytes_max >> 20), (484, 436));
         assert_eq!((limits(2_000).bytes_max, limits(2_000).index_bytes_max >> 20), (0, 256));
     }
 }

@@ -12,7 +12,7 @@
 use std::collections::BTreeMap;
 use std::ops::Range;
 use std::path::{Path, PathBuf};
-use std::sync::Arc;
+use std::sync::{Arc, Mutex};
 
 use quorate_types::{KeyspaceId, PartitionId, Timestamp, TruncationMark, crash_point, mutant};
 use quorate_wal::io::LockGuard;
@@ -20,6 +20,7 @@ use quorate_wal::{Io, Lsn, Wal};
 
 use super::catalog::{Catalog, KeyspaceSummary, RunFile, runs_dir};
 use super::manifest::Manifest;
+use super::merge::lock_checkpoints;
 use super::run::{Run, RunOptions, RunWriter};
 use super::runs::Runs;
 use crate::changes::Changes;
@@ -62,6 +63,22 @@ struct Taken {
     changes: Changes,
     applied: Lsn,
     ceiling: Timestamp,
+}
+
+/// The changes of all shards, while they are written.
+struct PendingRun {
+    io: Arc<dyn Io>,
+    dir: PathBuf,
+    options: RunOptions,
+    checkpoint: u64,
+    taken: Vec<Taken>,
+}
+
+impl PendingRun {
+    fn write(&mut self) -> Result<Option<Run>, DiskError> {
+        let mut changes: Vec<_> = self.taken.iter_mut().map(|taken| &mut taken.changes).collect();
+        write_changes(&self.io, &self.dir, &mut changes, self.checkpoint, &self.options)
+    }
 }
 
 impl Checkpoints {
@@ -144,8 +161,37 @@ impl Checkpoints {
     /// After an error, the old checkpoint or the new one is current, the log reaches back to both, and the changes are kept:
     /// call it again.
     pub fn write(&mut self, wal: &Wal) -> Result<Vec<Changes>, DiskError> {
+        let mut pending = self.begin_run();
+        let run = pending.write();
+        self.end_run(pending, run, wal)
+    }
+
+    /// [`Checkpoints::write`] that locks `shared` only before and after it writes the run, so that merges go on meanwhile.
+    pub fn write_shared(shared: &Mutex<Checkpoints>, wal: &Wal) -> Result<Vec<Changes>, DiskError> {
+        let mut pending = lock_checkpoints(shared).begin_run();
+        let run = pending.write();
+        lock_checkpoints(shared).end_run(pending, run, wal)
+    }
+
+    fn begin_run(&mut self) -> PendingRun {
         crash_point!("checkpoint.begun");
-        let checkpoint = self.manifest.checkpoint + 1;
+        PendingRun {
+            io: Arc::clone(&self.io),
+            dir: self.dir.clone(),
+            options: self.options.clone(),
+            checkpoint: self.manifest.checkpoint + 1,
+            taken: std::mem::take(&mut self.taken),
+        }
+    }
+
+    fn end_run(
+        &mut self,
+        PendingRun { checkpoint, taken, .. }: PendingRun,
+        run: Result<Option<Run>, DiskError>,
+        wal: &Wal,
+    ) -> Result<Vec<Changes>, DiskError> {
+        self.taken = taken;
+        let run = run?;
         let applied = self.applied();
         let least = *applied.iter().min().expect("all shards have added changes");
         let ceilings = self.taken.iter().map(|taken| taken.ceiling);
@@ -156,12 +202,13 @@ impl Checkpoints {
             ..self.manifest.clone()
         };
         mutant!(LogCutTooEarly => manifest.replay_point = wal.durable_lsn());
-        wal.sync_to(manifest.replay_point)?;
+        if let Err(error) = wal.sync_to(manifest.replay_point) {
+            run.into_iter().for_each(|run| self.discard(run));
+            return Err(error.into());
+        }
         crash_point!("checkpoint.log_synced");
         let mut catalog = Catalog { keyspaces: Vec::new(), applied, ..self.catalog.clone() };
         self.taken.iter().for_each(|taken| catalog.add(&taken.changes.keyspaces));
-        let mut changes: Vec<_> = self.taken.iter_mut().map(|taken| &mut taken.changes).collect();
-        let run = write_changes(&self.io, &self.dir, &mut changes, checkpoint, &self.options)?;
         let end = self.runs.all.len();
         self.publish_runs(manifest, catalog, end..end, run)?;
         self.truncations = oldest_marks(self.taken.iter().flat_map(|taken| &taken.changes.keyspaces));

@@ -11,6 +11,7 @@
 //! - a removal, a floor or a truncated record is dropped only if no older run has its key or bucket;
 //! - a merge reads only published runs: it never asks a shard.
 
+use std::collections::BTreeMap;
 use std::ops::Range;
 use std::sync::{Mutex, MutexGuard, PoisonError};
 
@@ -18,7 +19,7 @@ use quorate_types::{BucketId, crash_point, mutant};
 
 use super::catalog::runs_dir;
 use super::checkpoints::{Checkpoints, Truncations};
-use super::run::{Contents, RunWriter};
+use super::run::{Contents, ReadAhead, Run, RunWriter, Section};
 use super::runs::Runs;
 use crate::entry::{Entry, Kind};
 use crate::error::DiskError;
@@ -72,6 +73,8 @@ struct Merge {
     inputs: Range<usize>,
     buckets: std::vec::IntoIter<BucketId>,
     writer: RunWriter,
+    /// By the id of each input.
+    read_ahead: BTreeMap<u64, ReadAhead>,
 }
 
 impl Merger {
@@ -94,10 +97,13 @@ impl Merger {
         io.check_room(&dir, free_bytes_min).map_err(DiskError::io("merge runs in", &dir))?;
         let mut bytes = 0;
         while let Some(bucket) = merge.buckets.next() {
-            let Merge { runs, truncations, inputs, writer, .. } = &mut merge;
+            let Merge { runs, truncations, inputs, writer, read_ahead, .. } = &mut merge;
+            let read = |run: &Run, section: &Section| {
+                bytes += section.bytes();
+                run.read_in_order(section, read_ahead.entry(run.file.id).or_default())
+            };
             let add = |is_floor, entries: &[Entry<'_>]| writer.add(bucket, is_floor, entries);
-            survivors(runs, truncations, inputs.clone(), bucket, Contents::Blocks, add)?;
-            bytes += runs.sections(bucket, inputs.clone()).map(|(_, section)| section.bytes()).sum::<u64>();
+            survivors(runs, truncations, inputs.clone(), bucket, read, add)?;
             if bytes >= bytes_max {
                 self.merges.push(merge);
                 return Ok(MergeStep::Continued);
@@ -152,7 +158,8 @@ impl Merger {
         mutant!(OldPlaceAfterMerge => newest = oldest);
         let writer = RunWriter::create(io, dir, oldest.first..=newest.last, options)?;
         let buckets = runs.buckets(inputs.clone()).into_iter();
-        Ok(Some(Merge { runs: runs.clone(), truncations: truncations.clone(), inputs, buckets, writer }))
+        let (runs, truncations, read_ahead) = (runs.clone(), truncations.clone(), BTreeMap::new());
+        Ok(Some(Merge { runs, truncations, inputs, buckets, writer, read_ahead }))
     }
 }
 
@@ -198,16 +205,17 @@ fn survivors(
     truncations: &Truncations,
     inputs: Range<usize>,
     bucket: BucketId,
-    contents: Contents,
+    read: impl FnMut(&Run, &Section) -> Result<Vec<u8>, DiskError>,
     keep: impl FnOnce(bool, &[Entry<'_>]) -> Result<(), DiskError>,
 ) -> Result<(), DiskError> {
     if runs.has_floor(bucket, inputs.end..) {
         return keep(false, &[]);
     }
-    let mut read = inputs.clone();
-    mutant!(MergeSkipsNeighbour if read.len() > 1 => read.start += 1);
-    let (own, newer) =
-        (runs.read(bucket, read, contents)?, runs.read_either(bucket, inputs.end.., Contents::Index)?);
+    let mut own = inputs.clone();
+    mutant!(MergeSkipsNeighbour if own.len() > 1 => own.start += 1);
+    // Among neighbours, reading the newer runs costs more than copying what they replace.
+    let newer = if inputs.len() == 1 { inputs.end..runs.all.len() } else { 0..0 };
+    let (own, newer) = (runs.read_by(bucket, own, read)?, runs.read_either(bucket, newer, Contents::Index)?);
     let (mut entries, newer) = (own.newest()?, newer.newest()?);
     let has = |entries: &[Entry<'_>], entry: &Entry<'_>| {
         entries.binary_search_by(|other| other.hashed.cmp(&entry.hashed)).is_ok()
@@ -219,14 +227,18 @@ fn survivors(
         entry.kind == Kind::Removed
             || (mark.is_some() && entry.held().is_some_and(|held| held.over(mark).is_none()))
     };
+    let is_floor = runs.has_floor(bucket, inputs.clone());
+    if !is_floor && !entries.iter().any(is_negative) {
+        return keep(false, &entries);
+    }
     let index_bytes =
         |range: Range<usize>| runs.sections(bucket, range).map(|(_, it)| it.index_bytes()).sum::<u64>();
-    let (is_floor, mut older_bytes) = (runs.has_floor(bucket, inputs.clone()), index_bytes(0..inputs.start));
+    let mut older_bytes = index_bytes(0..inputs.start);
     let keeps_floor = is_floor && older_bytes > 0;
     mutant!(RemovalDroppedEarly => older_bytes = 0);
     if is_floor || older_bytes == 0 {
         entries.retain(|entry| !is_negative(entry));
-    } else if entries.iter().any(is_negative) && older_bytes <= 4 * index_bytes(inputs.clone()) + 4096 {
+    } else if older_bytes <= 4 * index_bytes(inputs.clone()) + 4096 {
         // Larger indexes would cost a small merge more than it saves.
         let older = runs.read_either(bucket, ..inputs.start, Contents::Index)?;
         let older = older.newest()?;
@@ -250,7 +262,14 @@ fn sample(runs: &Runs, truncations: &Truncations, at: usize, round: usize) -> Re
             sums.0 += weight(entries);
             Ok(())
         };
-        survivors(runs, truncations, at..at + 1, bucket, Contents::Index, count)?;
+        survivors(
+            runs,
+            truncations,
+            at..at + 1,
+            bucket,
+            |run, section| run.read(section, Contents::Index),
+            count,
+        )?;
         sums.1 += weight(&runs.read(bucket, at..=at, Contents::Index)?.newest()?);
     }
     Ok(sums)

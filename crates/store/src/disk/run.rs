@@ -37,6 +37,8 @@ pub(crate) use writer::RunWriter;
 const MAGIC: [u8; 8] = *b"QRRUN\r\n\0";
 const VERSION: u32 = 1;
 const HEADER_BYTES: u64 = 24;
+const READ_AHEAD_BYTES: u64 = 64 << 10;
+const PAGE_BYTES: u64 = 4_096;
 
 /// The two forms of a section's entries.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -70,6 +72,13 @@ pub(crate) struct BlockPlace {
 /// The 32 bits of a token below its partition.
 pub(crate) fn token_bits(token: Token) -> u32 {
     (token.0 >> 20) as u32
+}
+
+/// The bytes of a run that [`Run::read_in_order`] has read last.
+#[derive(Default)]
+pub(crate) struct ReadAhead {
+    start: u64,
+    bytes: Vec<u8>,
 }
 
 /// An open run.
@@ -125,6 +134,23 @@ impl Run {
             }
         }
         Ok(entries)
+    }
+
+    /// The entries of a section's blocks. Small sections that are read in order share one read from the file.
+    pub fn read_in_order(&self, section: &Section, ahead: &mut ReadAhead) -> Result<Vec<u8>, DiskError> {
+        let Range { start, end } = section.blocks;
+        if end - start <= READ_AHEAD_BYTES / 4 {
+            if start < ahead.start || end > ahead.start + ahead.bytes.len() as u64 {
+                let until = self.file.directory_at.min(start + READ_AHEAD_BYTES);
+                *ahead = ReadAhead { start, bytes: self.read_range(start..until).unwrap_or_default() };
+            }
+            let stored = ahead.bytes.get((start - ahead.start) as usize..(end - ahead.start) as usize);
+            let (id, mut entries) = (self.block_id(Some(section.bucket), 0), Vec::new());
+            if stored.is_some_and(|stored| self.take_blocks(stored, end, id, &mut entries).is_ok()) {
+                return Ok(entries);
+            }
+        }
+        self.read(section, Contents::Blocks)
     }
 
     /// The blocks of a section. The first call reads them from its index.
@@ -183,6 +209,15 @@ impl Run {
             }
         }
         Ok(())
+    }
+
+    /// Makes the next read of a section come from the device: the page cache hides rot.
+    pub fn forget_cached(&self, section: &Section) {
+        for range in [&section.blocks, &section.index] {
+            // Only whole pages are dropped.
+            let start = range.start / PAGE_BYTES * PAGE_BYTES;
+            self.handle.forget_cached(start, (range.end + 1).next_multiple_of(PAGE_BYTES) - start);
+        }
     }
 
     /// The places with damage: buckets, and `None` for header and directory.
@@ -251,16 +286,29 @@ impl Run {
         let before = out.len();
         let mut attempt = || {
             out.truncate(before);
-            let stored = self.read_range(range.clone())?;
-            let (mut rest, mut id) = (&stored[..], BlockId { run: self.file.id, bucket, number: first });
-            while !rest.is_empty() {
-                let offset = range.end - rest.len() as u64;
-                block::take(&mut rest, id, out).map_err(|damage| self.corrupt(offset, damage))?;
-                id.number = id.number.wrapping_add(1);
-            }
-            Ok(())
+            self.take_blocks(&self.read_range(range.clone())?, range.end, self.block_id(bucket, first), out)
         };
-        attempt().or_else(|_: DiskError| attempt()).map_err(|error| self.note(bucket, error))
+        attempt().or_else(|_| attempt()).map_err(|error| self.note(bucket, error))
+    }
+
+    /// Appends the contents of the blocks in `rest`, which end at `end` in the file; the first one is `id`.
+    fn take_blocks(
+        &self,
+        mut rest: &[u8],
+        end: u64,
+        mut id: BlockId,
+        out: &mut Vec<u8>,
+    ) -> Result<(), DiskError> {
+        while !rest.is_empty() {
+            let offset = end - rest.len() as u64;
+            block::take(&mut rest, id, out).map_err(|damage| self.corrupt(offset, damage))?;
+            id.number = id.number.wrapping_add(1);
+        }
+        Ok(())
+    }
+
+    fn block_id(&self, bucket: Option<BucketId>, number: u32) -> BlockId {
+        BlockId { run: self.file.id, bucket, number }
     }
 
     fn read_range(&self, range: Range<u64>) -> Result<Vec<u8>, DiskError> {

@@ -152,11 +152,12 @@ impl Runs {
         })
     }
 
-    fn read_by(
+    /// The same, each by `read`.
+    pub(super) fn read_by(
         &self,
         bucket: BucketId,
         range: impl RangeBounds<usize>,
-        read: impl Fn(&Run, &Section) -> Result<Vec<u8>, DiskError>,
+        mut read: impl FnMut(&Run, &Section) -> Result<Vec<u8>, DiskError>,
     ) -> Result<Sections<'_>, DiskError> {
         let read = self.sections(bucket, range).map(|(run, section)| Ok((run, section, read(run, section)?)));
         Ok(Sections { read: read.collect::<Result<_, DiskError>>()?, hash_seed: self.hash_seed })

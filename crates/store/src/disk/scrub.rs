@@ -52,6 +52,7 @@ impl Scrub {
                 self.position = Some((run, next));
                 return Ok(bytes);
             }
+            run.forget_cached(section);
             let _ = run.verify_section(section);
             (next, bytes) = (next + 1, bytes + section.bytes());
         }

@@ -8,8 +8,9 @@ use memmap2::MmapMut;
 /// The size of a huge page.
 pub(super) const CHUNK_BYTES: usize = 2 << 20;
 /// The first chunks of a class use small pages, so that at most a fifth of its memory is unused.
-#[cfg(target_os = "linux")]
 const SMALL_PAGED: usize = 4;
+/// Fewer unused bytes are not worth a new mapping.
+const UNUSED_BYTES_MIN: usize = 32 << 10;
 
 /// A zeroed chunk for a size class that already has `others`. Only touched pages take memory.
 pub(super) fn allocate(others: usize) -> MmapMut {
@@ -23,4 +24,17 @@ pub(super) fn allocate(others: usize) -> MmapMut {
         let _ = map.advise(advice);
     }
     map
+}
+
+/// Replaces the last chunk by a copy of its `used` bytes if that frees a third of the `touched` ones; whether it did. Otherwise
+/// hundreds of size classes would each keep the memory that they once had.
+pub(super) fn shrink(chunks: &mut [MmapMut], used: usize, touched: usize) -> bool {
+    let last = chunks.len() - 1;
+    let is_worth_it = last < SMALL_PAGED && touched - used >= UNUSED_BYTES_MIN.max(used / 2);
+    if is_worth_it {
+        let mut copy = allocate(last);
+        copy[..used].copy_from_slice(&chunks[last][..used]);
+        chunks[last] = copy;
+    }
+    is_worth_it
 }

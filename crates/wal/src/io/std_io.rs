@@ -159,6 +159,16 @@ impl IoFile for StdFile {
         std::os::windows::fs::FileExt::seek_write(&self.0, buf, offset)
     }
 
+    #[cfg(target_os = "linux")]
+    fn forget_cached(&self, offset: u64, bytes: u64) {
+        let _ = rustix::fs::fadvise(
+            &self.0,
+            offset,
+            std::num::NonZeroU64::new(bytes),
+            rustix::fs::Advice::DontNeed,
+        );
+    }
+
     fn sync_data(&self) -> io::Result<()> {
         self.0.sync_data()
     }

@@ -16,6 +16,8 @@ use crate::packed::read_u32;
 const HEAD_BYTES: usize = 12;
 /// LZ4 can't make anything smaller than this part of it.
 const RATIO_MAX: usize = 256;
+/// A smaller block saves less than it costs to prepare the compression.
+const COMPRESSED_BYTES_MIN: usize = 256;
 /// The number of a section's index.
 pub(super) const INDEX: u32 = u32::MAX;
 
@@ -54,6 +56,9 @@ pub(super) struct Compressor {
 impl Compressor {
     /// `contents` compressed, if that saves an eighth.
     fn compress(&mut self, contents: &[u8]) -> Option<&[u8]> {
+        if contents.len() < COMPRESSED_BYTES_MIN {
+            return None;
+        }
         let room = get_maximum_output_size(contents.len());
         self.output.resize(room.max(self.output.len()), 0);
         let bytes = compress_into_with_table(contents, &mut self.output, &mut self.table).ok()?;
@@ -124,7 +129,7 @@ mod tests {
 
     #[test]
     fn a_flipped_bit_or_another_place_fails() {
-        let good = block(&[7; 100]);
+        let good = block(&[7; 300]);
         for bit in 0..good.len() * 8 {
             let mut bad = good.clone();
             bad[bit / 8] ^= 1 << (bit % 8);
