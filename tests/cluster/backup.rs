@@ -217,6 +217,22 @@ fn a_backup_refuses_to_be_incomplete_or_to_replace_that_of_another_cluster() {
 }
 
 #[test]
+fn a_dump_has_the_keys_that_only_stand_ins_hold() {
+    let mut cluster = Cluster::with_keys(&three());
+    run(&cluster, "keyspace create sloppy --n 1 --sloppy", 0, "");
+    cluster.kill(3);
+    for k in [1, 2] {
+        cluster.await_peers_up(k, 1);
+    }
+    for i in 0..12 {
+        run(&cluster, &format!("put -k sloppy k{i} v"), 0, "");
+    }
+    run(&cluster, "snapshot create s --skip n3", 0, "");
+    assert!(cluster.counter(1, "stand_in_records").max(cluster.counter(2, "stand_in_records")) > Some(0));
+    assert_eq!(dump(&cluster, "s --skip n3 -k sloppy").len(), 12);
+}
+
+#[test]
 fn a_node_creates_lists_and_deletes_snapshots_at_its_admin_addr() {
     let mut cluster = Cluster::prepare(&one());
     let admin = format!("{}.1:7382", cluster.subnet());

@@ -92,10 +92,10 @@ fn cut_at(file: &Path, wall_ms: u64, to: &Path) -> Result<u64, Failed> {
             match outcome.get("written") {
                 Some(_) if !is_late => acknowledged += 1,
                 Some(written) => {
-                    *outcome = json!({ "indeterminate": { "acked": 0, "required": 2, "version": written["version"] } })
+                    *outcome = json!({ "indeterminate": { "acked": 0, "required": 2, "version": written["version"] } });
                 }
                 None if is_late && outcome.get("found").is_some() => {
-                    *outcome = json!({ "timed_out": { "answered": 0, "required": 2 } })
+                    *outcome = json!({ "timed_out": { "answered": 0, "required": 2 } });
                 }
                 None => {}
             }

@@ -40,7 +40,7 @@ pub fn load(args: &Restore, cluster: &str, cli: &Cli, screen: &mut Screen<'_>) -
     let (created, size) = (time(created_ms(&sources)), sources.iter().map(|one| one.snapshot.bytes()).sum());
     let sources: Vec<Arc<Source>> = sources.into_iter().map(Arc::new).collect();
     let found = endpoints::find(&cli.global, Path::new(""))?;
-    let keys = verbs::runtime()?.block_on(async {
+    let keys: Result<u64, Answer> = verbs::runtime()?.block_on(async {
         let session = Session::open(found, cli.global.timeout).await?;
         let loader = Loader {
             options: Options::default().deadline(session.timeout.max(WRITE_TIMEOUT)),
@@ -54,10 +54,11 @@ pub fn load(args: &Restore, cluster: &str, cli: &Cli, screen: &mut Screen<'_>) -
         let state = "some keys may be written; repeat the restore with --replace";
         loader.write(missing, &sources).await.map_err(|problem| problem.answer("restore", state))
     });
-    let (keys, from) = (keys.map_err(|answer: Answer| answer)?, &sources[0].snapshot.identity.cluster_name);
-    let (result, end) = match args.dry_run {
-        true => ("verified", "nothing written".to_owned()),
-        false => ("restored", format!("{} written into cluster {cluster}", counted(keys, "key"))),
+    let (keys, from) = (keys?, &sources[0].snapshot.identity.cluster_name);
+    let (result, end) = if args.dry_run {
+        ("verified", "nothing written".to_owned())
+    } else {
+        ("restored", format!("{} written into cluster {cluster}", counted(keys, "key")))
     };
     let nodes = counted(sources.len() as u64, "node");
     let text = format!("cluster {from}, {nodes}, {created}: {} verified, {end}\n", bytes(size));
@@ -175,7 +176,7 @@ async fn write_key(
         ConflictPolicy::Siblings => {
             Some(client.get_all(key.clone(), &CausalContext::default(), &options).await?.value.context)
         }
-        _ => None,
+        ConflictPolicy::Lww => None,
     };
     for record in values.into_iter().rev() {
         let options = record.expiry.at_ms.into_iter().fold(options.clone(), Options::expires_at_ms);
