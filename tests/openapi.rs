@@ -169,10 +169,11 @@ fn operators(tools: &Path) -> Result<(), Failed> {
             "--exclude-operation-id-regex",
             "^(drain|changeMembers)$",
         ],
-        // Faults are disabled, so all requests for them are refused.
+        // Faults are disabled, so all requests for them are refused. Few random names are those of snapshots.
         covers: |method, path| {
             path.contains("/admin/")
                 && path != "/api/v1/admin/topology"
+                && (method, path) != ("delete", "/api/v1/admin/snapshots")
                 && !matches!((method, path), ("post", "/api/v1/admin/drain" | "/api/v1/admin/fault"))
         },
     };

@@ -67,6 +67,7 @@ const CRATES: &[Crate] = &[
             "http",
             "store",
             "coordinator",
+            "membership",
             "node",
             "transport",
         ],
