@@ -161,7 +161,7 @@ fn refused(refusal: &Refusal) -> Problem {
             Problem::failed(StatusCode::INSUFFICIENT_STORAGE, "disk-full", detail.clone()).retry_soon()
         }
         full if full.is_memory_full() => {
-            Problem::failed(StatusCode::INSUFFICIENT_STORAGE, "memory-full", detail.clone())
+            Problem::failed(StatusCode::INSUFFICIENT_STORAGE, "memory-full", detail.clone()).retry_soon()
         }
         Refusal::Overloaded { limit } => {
             Problem::failed(StatusCode::TOO_MANY_REQUESTS, "overloaded", detail.clone())

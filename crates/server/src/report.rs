@@ -14,7 +14,6 @@ pub(crate) mod cluster;
 mod exposition;
 #[cfg(test)]
 mod pages;
-pub(crate) mod process;
 pub(crate) mod readiness;
 pub(crate) mod repair;
 mod rows;

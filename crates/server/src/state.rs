@@ -16,6 +16,7 @@ mod memory_budget;
 pub(crate) mod node_info;
 pub(crate) mod partial_commands;
 pub(crate) mod peer_health;
+pub(crate) mod process;
 pub(crate) mod redis_clients;
 pub(crate) mod ring_view;
 pub(crate) mod run_state;

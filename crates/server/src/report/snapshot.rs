@@ -9,13 +9,13 @@ use quorate_types::NodeId;
 use quorate_wal::{Marks, Stats};
 use quorate_wire::{GossipRow, NodeStatus, RepairView};
 
-use super::process::Process;
 use crate::inbox::request_counts::RequestCounts;
 use crate::inbox::scatter_gather::ShardMetrics;
 use crate::report::repair;
 use crate::report::status::merged;
 use crate::state::NodeState;
 use crate::state::clock::wall_ms;
+use crate::state::process::Process;
 use crate::state::storage::StorageReport;
 
 /// One value of a metric with its labels.

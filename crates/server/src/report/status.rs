@@ -7,8 +7,8 @@ use quorate_status::Requests;
 use quorate_types::{KeyspaceId, Mono};
 use quorate_wire::{HintStatus, KeyspaceStatus, NodeStatus, PeerStatus};
 
-use crate::report::process;
 use crate::state::NodeState;
+use crate::state::process;
 use crate::state::topology_log::partitions_to_move;
 
 /// The status with the counts of requests, which metrics have in more detail.

@@ -10,9 +10,9 @@ use tracing::error;
 use crate::disk::checkpoints::CheckpointRequests;
 use crate::disk::readers::Readers;
 use crate::inbox::message::{ChangesRequest, TakenChanges};
-use crate::report::process::resident_bytes;
 use crate::shard::log::ShardLog;
 use crate::state::NodeState;
+use crate::state::process::resident_bytes;
 use crate::state::storage::ShardStorage;
 
 /// How often the memory of the process is measured and that of the store is reported, at most.

@@ -8,9 +8,9 @@ use quorate_store::disk::Checkpoints;
 use quorate_wal::Wal;
 
 use crate::config::Config;
-use crate::report::process::resident_bytes;
 use crate::state::clock::wall_ms;
 use crate::state::memory_budget::MemoryBudget;
+use crate::state::process::resident_bytes;
 
 /// See the module.
 pub(crate) struct Storage {

@@ -85,6 +85,7 @@ impl RunWriter {
 
     /// Adds the section of a bucket after the last one; `entries` are in order and have their values.
     #[allow(clippy::fn_params_excessive_bools)] // a field of the section, never a literal
+    #[expect(clippy::fn_params_excessive_bools, reason = "the flag of a section")]
     pub fn add(&mut self, bucket: BucketId, is_floor: bool, entries: &[Entry<'_>]) -> Result<(), DiskError> {
         if entries.is_empty() && !is_floor {
             return Ok(());
