@@ -19,10 +19,10 @@ fn start(nodes: usize) -> Cluster {
     cluster
 }
 
-/// A text that does not compress.
+/// A text that LZ4 does not compress.
 fn value(number: usize, bytes: usize) -> String {
     let mut random = SplitMix::new(number as u64);
-    (0..bytes).map(|_| char::from(b'!' + random.below(90) as u8)).collect()
+    (0..bytes / 16).map(|_| format!("{:016x}", random.below(u64::MAX))).collect::<Vec<_>>().concat()
 }
 
 fn write(cluster: &Cluster, keys: usize, bytes: usize) {
@@ -175,6 +175,7 @@ fn rot_in_the_only_copy_is_refused_by_name_until_the_key_is_written() {
         cluster.kill(1);
     }
     cluster.spawn(1);
+    assert_all(&cluster, 7, bytes, Level::One);
     write(&cluster, 10, bytes);
     assert_all(&cluster, 10, bytes, Level::One);
 }

@@ -56,6 +56,8 @@ pub fn a_disk_that_fills_during_a_merge_and_a_checkpoint_loses_nothing(
             is_merging()
         });
         cluster.signal(1, "STOP");
+        // With the reserve, the checkpoint would succeed.
+        let _ = std::fs::remove_file(data.join("reserve"));
         let is_caught = is_merging() && fill(&ballast).is_ok();
         cluster.signal(1, "CONT");
         cluster.await_that("the merge has ended", || !is_merging());
@@ -63,7 +65,7 @@ pub fn a_disk_that_fills_during_a_merge_and_a_checkpoint_loses_nothing(
             std::fs::remove_file(&ballast)?;
         }
     }
-    // What the merge and the reserve have freed.
+    // The failed merge has freed some space.
     cluster.await_that("a checkpoint fails, and writes are refused", || {
         let _ = fill(&ballast.with_extension(count(&cluster, "requests").to_string()));
         write(&cluster);
