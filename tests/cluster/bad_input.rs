@@ -125,16 +125,17 @@ fn corrupt_acknowledged_data_in_the_log_stops_the_start_with_file_and_offset() {
 }
 
 #[test]
-fn a_corrupt_checkpoint_stops_the_start_with_its_name() {
+fn a_run_that_has_lost_its_end_stops_the_start_with_its_name() {
     let mut cluster = Cluster::start(&Spec { nodes: 1, n: 1, ..Spec::default() });
     for i in 0..50 {
         cluster.put(1, &format!("key-{i}"), "value", Level::One).expect("written");
     }
     assert_eq!(cluster.terminate(1), Some(0));
-    let part = file_ending(&cluster.data_dir(1).join("checkpoints"), ".part");
-    let middle = std::fs::metadata(&part).expect("there").len() as usize / 2;
-    let rotten = rot(&part, middle);
-    refuses_to_start_and_touches_nothing(&cluster, &part, &rotten);
+    let run = file_ending(&cluster.data_dir(1).join("runs"), ".run");
+    let bytes = std::fs::read(&run).expect("there");
+    let start = &bytes[..bytes.len() / 8];
+    std::fs::write(&run, start).expect("written");
+    refuses_to_start_and_touches_nothing(&cluster, &run, start);
 }
 
 #[test]

@@ -323,7 +323,10 @@ fn upgrade_and_grow(old: &Launch) {
         }
         load.await_writes(&cluster);
         load.restart(&mut cluster, 1, Launch::default());
-        load.restart(&mut cluster, 2, Launch::default());
+        // The release refuses a directory that has runs, so only an older protocol can come back.
+        if old.program.is_none() {
+            load.restart(&mut cluster, 2, Launch::default());
+        }
         load.restart(&mut cluster, 2, old.clone());
         assert_eq!(status_field(&cluster, "topology_epoch")[0], 1, "two nodes know of no topology");
         for k in 2..=NODES {
@@ -382,20 +385,9 @@ fn refused_by_release(cluster: &mut Cluster) -> String {
 
 #[test]
 #[ignore = "RELEASED_REPLICA must name a released `replica`: .ci/nightly builds one"]
-fn the_release_refuses_the_directory_of_a_truncated_keyspace_by_name_and_nothing_is_lost() {
+fn the_release_refuses_a_directory_with_runs_by_name_and_nothing_is_lost() {
     let mut cluster = Cluster::start(&Spec { nodes: 1, n: 1, ..Spec::default() });
-    let truncated = cluster.kvctl(&["truncate", "default", "--yes"]);
-    assert_eq!(truncated.code, 0, "{truncated:?}");
     cluster.put(1, "k", "v", Level::One).expect("written");
-
-    // The truncation is in the log alone.
-    cluster.kill(1);
-    let said = refused_by_release(&mut cluster);
-    assert!(said.contains("kind 7 is unknown to this release; nothing was overwritten"), "{said}");
-    cluster.start_all();
-    assert_eq!(cluster.get(1, "k", Level::One).expect("read").as_deref(), Some("v"));
-
-    // It is in a checkpoint.
     assert_eq!(cluster.terminate(1), Some(0));
     let before = files(&cluster.data_dir(1));
     let said = refused_by_release(&mut cluster);

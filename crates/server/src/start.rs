@@ -204,7 +204,7 @@ impl Starter<'_> {
             warn!(
                 node = setup.name,
                 "the data directory was converted to runs (manifest version 2), which older releases refuse: the only way \
-                 back is a copy from before this start, or an empty directory"
+                 back is a copy from before this start"
             );
         }
         opened.checkpoints.set_options(settings::runs(config));
