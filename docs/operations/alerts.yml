@@ -74,6 +74,38 @@ groups:
         annotations:
           summary: "{{ $labels.instance }}: A sync of the log takes more than 50 ms on average, and every write waits for one."
           action: "Check for other users of the disk and for disk errors. The log should have a disk of its own."
+      - alert: QuorateMergesFail
+        expr: "increase(quorate_merges_failed_total[15m]) > 0"
+        for: 30m
+        labels:
+          severity: warning
+        annotations:
+          summary: "{{ $labels.instance }}: Runs can't be merged, so the space of overwritten and deleted values is not freed."
+          action: "A merge needs as much free disk space as the run that it writes. The log line shows the reason."
+      - alert: QuorateDamageFound
+        expr: "increase(quorate_store_damage_found_total[1h]) > 0"
+        for: 0m
+        labels:
+          severity: warning
+        annotations:
+          summary: "{{ $labels.instance }}: A run on disk was corrupt or could not be read; the node repairs it from other replicas."
+          action: "The log line shows the file and the partition. Check the disk."
+      - alert: QuorateValuesLost
+        expr: "quorate_store_lost_values > 0"
+        for: 5m
+        labels:
+          severity: critical
+        annotations:
+          summary: "{{ $labels.instance }}: Values can't be read from disk, and no other replica has supplied them."
+          action: "Start the other replicas. If there are none, write or delete the keys that the log line names, or restore a backup."
+      - alert: QuorateMemoryFills
+        expr: "quorate_store_index_bytes > 0.7 * quorate_memory_max_bytes"
+        for: 10m
+        labels:
+          severity: warning
+        annotations:
+          summary: "{{ $labels.instance }}: Keys and versions take most of memory_bytes_max; soon new keys are refused."
+          action: "Raise the limit, delete keys, or add nodes."
       - alert: QuorateCheckpointsFail
         expr: "increase(quorate_checkpoints_failed_total[15m]) > 0"
         for: 0m

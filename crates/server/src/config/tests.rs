@@ -83,7 +83,7 @@ fn unsupported_features_are_refused_by_name() {
         ),
         (
             "cold_tier = true",
-            "a separate cold tier is not supported by this version; remove it; all data lives in memory and in checkpoints",
+            "a separate cold tier is not supported by this version; remove it; values that don't fit into `memory_bytes_max` are read from disk",
         ),
     ];
     for (line, wrong) in cases {

@@ -18,6 +18,7 @@ const FIXED: &[&str] = &[
     "open_files_max",
     "key_bytes_max",
     "peer_bytes_max",
+    "disk_reads_max",
     "link_outstanding_bytes_max",
     "status_requests_max",
     "scrapes_max",
