@@ -21,7 +21,7 @@ const RETRY_AFTER: Duration = Duration::from_secs(5);
 /// Runs are sampled for dead entries when no checkpoint has come for this long. Until then, merges of neighbours do the same work.
 const SAMPLE_WHEN_QUIET: Duration = Duration::from_secs(3);
 /// Or this long after the first checkpoint or merge since the last sample.
-const SAMPLE_WHEN_BUSY: Duration = Duration::from_secs(60);
+const SAMPLE_WHEN_BUSY: Duration = Duration::from_mins(1);
 /// The scrub reads faster only if it would not end in time.
 const SCRUB_BYTES_PER_SECOND: f64 = (16 << 20) as f64;
 const NICENESS: i32 = 5;

@@ -77,7 +77,7 @@ impl ShardThread {
                     tokio::spawn(seed::ask_without_majority(Arc::clone(&self.state), Arc::clone(&transport)));
                 }
             }
-            self.into_loop(&transport).run().await;
+            Box::pin(self.into_loop(&transport).run()).await;
         });
     }
 

@@ -203,7 +203,7 @@ impl Checkpoints {
         };
         mutant!(LogCutTooEarly => manifest.replay_point = wal.durable_lsn());
         if let Err(error) = wal.sync_to(manifest.replay_point) {
-            run.into_iter().for_each(|run| self.discard(run));
+            self.discard(run);
             return Err(error.into());
         }
         crash_point!("checkpoint.log_synced");
@@ -230,9 +230,7 @@ impl Checkpoints {
         let file = run.as_ref().map(|run| RunFile { verified_ms: self.io.unix_ms(), ..run.file });
         catalog.runs.splice(replaced.clone(), file);
         if let Err(error) = catalog.publish(&*self.io, &self.dir, &manifest) {
-            if let Some(run) = run {
-                self.discard(run);
-            }
+            self.discard(run);
             return Err(error);
         }
         let mut all = self.runs.all.to_vec();
@@ -244,7 +242,8 @@ impl Checkpoints {
     }
 
     /// Removes a run whose manifest has failed, so that a retry has its space; later, if that manifest is in place all the same.
-    fn discard(&mut self, run: Run) {
+    fn discard(&mut self, run: Option<Run>) {
+        let Some(run) = run else { return };
         let is_unnamed = |(_, catalog): (_, Catalog)| catalog.runs.iter().all(|file| file.id != run.file.id);
         let is_unnamed = Catalog::read(&*self.io, &self.dir).is_ok_and(|found| found.is_some_and(is_unnamed));
         if !is_unnamed || self.io.remove(&run.path).is_err() {

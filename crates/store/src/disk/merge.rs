@@ -40,18 +40,18 @@ pub struct Merger {
     tiers: Tiers,
 }
 
-/// When neighbours are merged.
+/// The least number of neighbours that are merged, and the least factor by which that grows the largest.
 #[derive(Clone, Copy)]
 struct Tiers {
-    neighbours_min: usize,
-    growth_min: u64,
+    neighbours: usize,
+    growth: u64,
     /// Smaller runs count as this large.
     run_bytes_min: u64,
 }
 
 impl Default for Tiers {
     fn default() -> Tiers {
-        Tiers { neighbours_min: 8, growth_min: 5, run_bytes_min: 64 << 10 }
+        Tiers { neighbours: 8, growth: 5, run_bytes_min: 64 << 10 }
     }
 }
 
@@ -80,7 +80,7 @@ struct Merge {
 impl Merger {
     /// One that merges three runs, however small, so that a few records are enough for runs of many ages. For tests.
     pub fn eager() -> Merger {
-        Merger { tiers: Tiers { neighbours_min: 3, growth_min: 2, run_bytes_min: 0 }, ..Merger::default() }
+        Merger { tiers: Tiers { neighbours: 3, growth: 2, run_bytes_min: 0 }, ..Merger::default() }
     }
 
     /// Merges about `bytes_max`, one bucket at least. It locks `checkpoints` only to begin and to publish a merge.
@@ -188,10 +188,10 @@ fn neighbours(sizes: &[u64], is_blocked: &[bool], first: usize, tiers: Tiers) ->
     let mut due = Vec::new();
     for start in first..sizes.len() {
         let (mut bytes, mut weight, mut largest) = (0, 0, 0);
-        for end in (start..sizes.len()).take_while(|&at| !is_blocked[at]).take(8 * tiers.neighbours_min) {
+        for end in (start..sizes.len()).take_while(|&at| !is_blocked[at]).take(8 * tiers.neighbours) {
             let counted = sizes[end].max(tiers.run_bytes_min);
             (bytes, weight, largest) = (bytes + sizes[end], weight + counted, largest.max(counted));
-            if end + 1 - start >= tiers.neighbours_min && weight >= tiers.growth_min * largest {
+            if end + 1 - start >= tiers.neighbours && weight >= tiers.growth * largest {
                 due.push((start..end + 1, bytes));
             }
         }
