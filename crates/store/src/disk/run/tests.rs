@@ -36,7 +36,7 @@ fn write(sim: &SimIo, sections: &[(BucketId, bool, &[u8])]) -> Run {
 
 #[test]
 fn the_file_is_frozen_because_it_is_on_disk() {
-    let (small, large) = (value(b"small".to_vec()), value(vec![b'v'; 200]));
+    let (small, large) = (value(b"small".to_vec()), value(vec![b'v'; 300]));
     let cached = Held::new(large.view(), Residency::Cached, 4);
     let (mut all_kinds, mut compressed) = (Vec::new(), Vec::new());
     entry::write_marks(&mut all_kinds, Timestamp(2), Timestamp(1));
