@@ -67,7 +67,9 @@ fn dropped_buckets_leave_no_entry() {
     for partition in PARTITIONS.map(PartitionId) {
         node.write(&mut oracle, &Write::Drop(BucketId { keyspace: KEYSPACE, partition }));
     }
-    assert!(settle(&mut node, &mut oracle) < 500);
+    settle(&mut node, &mut oracle);
+    let entries: Vec<u64> = node.catalog().runs.iter().map(|run| run.entries).collect();
+    assert_eq!(entries, [0], "only the run with the floors is left");
 }
 
 #[test]
