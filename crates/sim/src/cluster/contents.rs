@@ -25,6 +25,7 @@ impl Cluster {
         let votes = matches!(entry, LogEntry::Vote { .. }).then(|| keyspace.for_votes());
         let buckets = votes.into_iter().chain([keyspace]).map(|keyspace| BucketId { keyspace, partition });
         self.replica(k).logged_buckets.extend(buckets);
+        self.replica(k).vote_keyspaces.extend(votes);
         if let Some(value) = record.and_then(|record| record.value) {
             self.values.entry(value_hash(value)).or_insert_with(|| Bytes::copy_from_slice(value));
         }
@@ -34,11 +35,10 @@ impl Cluster {
     pub(crate) fn contents(&self, k: usize) -> Contents {
         let state = |&BucketId { keyspace, partition }: &BucketId| {
             let store = self.running(k).store_of(partition);
-            (
-                store.digest(keyspace, partition).0,
-                store.sealed(keyspace, partition),
-                store.purged(keyspace, partition),
-            )
+            let (sealed, purged) = (store.sealed(keyspace, partition), store.purged(keyspace, partition));
+            // A promise is applied before it is durable, so it can overtake a purge, and keep a vote that a replay drops.
+            let may_differ = purged > Timestamp(0) && self.replicas[k - 1].vote_keyspaces.contains(&keyspace);
+            (if may_differ { 0 } else { store.digest(keyspace, partition).0 }, sealed, purged)
         };
         let all = self.replicas[k - 1].logged_buckets.iter().map(|bucket| (*bucket, state(bucket)));
         all.filter(|(_, state)| *state != (0, Timestamp(0), Timestamp(0))).collect()

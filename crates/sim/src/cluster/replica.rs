@@ -48,6 +48,8 @@ pub(super) struct SimReplica {
     pub index_bytes_max: Option<usize>,
     /// The buckets for which it has ever logged anything.
     pub logged_buckets: BTreeSet<BucketId>,
+    /// The keyspaces under which it has ever logged a vote.
+    pub vote_keyspaces: BTreeSet<KeyspaceId>,
     inboxes: Vec<Inbox>,
     /// For the durations of syncs.
     pub random: Stream,
@@ -123,6 +125,7 @@ impl SimReplica {
             paused: false,
             index_bytes_max: None,
             logged_buckets: BTreeSet::new(),
+            vote_keyspaces: BTreeSet::new(),
             inboxes: Vec::new(),
             random: streams.stream("sync", &[k as u64]),
             running: None,
