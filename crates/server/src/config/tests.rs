@@ -92,7 +92,7 @@ fn unsupported_features_are_refused_by_name() {
         assert!(text.ends_with(wrong), "{text}");
     }
     let cold = refused_with_node("[cold]\npath = \"x\"\n");
-    assert!(cold.starts_with("cluster.toml:1:2: the cold tier (LSM) is not supported"), "{cold}");
+    assert!(cold.starts_with("cluster.toml:1:2: a separate cold tier is not supported"), "{cold}");
     let vnodes = refused("[[node]]\nid = \"n1\"\naddr = \"h:1\"\nvnodes = 0\n");
     assert!(vnodes.contains("4:1: a number of vnodes is not supported"), "{vnodes}");
 }
