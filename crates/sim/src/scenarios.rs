@@ -56,7 +56,7 @@ pub const REGRESSIONS: &[Scenario] = &files!("../regressions/", true:
     "old-disk-does-not-revive", "one-way-link", "ours-ceiling-outrun", "ours-delivered-hints-come-back",
     "ours-duplicated-put", "ours-expiry-without-its-value", "ours-hints-behind-a-failed-page",
     "ours-last-disk-of-an-epoch", "ours-lost-value-blocks-a-new-disk", "ours-parked-while-ahead",
-    "ours-promise-ahead-of-a-purge", "ours-request-outwaits-a-slow-start",
+    "ours-promise-ahead-of-a-purge", "ours-request-outwaits-a-slow-start", "ours-rotten-runs-erase-an-epoch",
     "ours-tombstone-repaired-below-a-seal", "ours-write-overtaken-while-loading", "overload-and-retries",
     "pause-of-30-s", "proposer-dies-after-its-prepare", "redis-raft-21", "removed-node-comes-back",
     "removed-while-cut-off", "riak-amnesia-then-repair", "riak-bad-crc-blocks-writes",

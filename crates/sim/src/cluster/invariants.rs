@@ -15,7 +15,7 @@ mod promises;
 mod requests;
 mod votes;
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
 use quorate_node::{ActiveTopology, Effects, LinkId, TopologyUpdate};
@@ -33,6 +33,8 @@ type ReadId = (LinkId, u64);
 pub(super) struct Invariants {
     /// The last topology of each replica, with its incarnation.
     active: BTreeMap<usize, (u64, ActiveTopology)>,
+    /// The epochs that no disk has any more. They may be decided again.
+    erased: BTreeSet<u64>,
     copies: copies::Copies,
     promises: promises::Promises,
     requests: requests::Requests,
@@ -121,10 +123,17 @@ impl Cluster {
     /// Node `k` lost its disk.
     pub(crate) fn forget_topology(&mut self, k: usize) {
         self.invariants.active.remove(&k);
+        let kept = self.invariants.active.values().map(|(_, active)| active.topology.epoch()).max();
+        let erased = self.topologies.range(kept.unwrap_or(0) + 1..).map(|(epoch, _)| *epoch);
+        self.invariants.erased.extend(erased);
     }
 
     pub(super) fn check_topology(&mut self, k: usize, active: &ActiveTopology) {
         let (topology, epoch) = (&active.topology, active.topology.epoch());
+        if self.invariants.erased.remove(&epoch) && self.topologies.get(&epoch) != Some(topology) {
+            self.topologies.retain(|known, _| *known < epoch);
+            self.invariants.erased.retain(|erased| *erased < epoch);
+        }
         match self.topologies.get(&epoch) {
             Some(known) if known == topology => {}
             Some(_) => self.violated(format!("n{k} has another topology of epoch {epoch} than other nodes")),
