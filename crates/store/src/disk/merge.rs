@@ -7,7 +7,7 @@
 //! | one run | it has damage, and its damaged buckets were rewritten |
 //!
 //! Invariants:
-//! - the run of a merge covers the checkpoints of its inputs, so records in memory find their values without being told;
+//! - the run of a merge covers the checkpoints of its inputs, so records in memory need no update to find their values;
 //! - a removal, a floor or a truncated record is dropped only if no older run has its key or bucket;
 //! - a merge reads only published runs: it never asks a shard.
 

@@ -5,7 +5,7 @@
 //!
 //! Invariants:
 //! - the keys and versions of a section are there twice, apart from each other, and so is the directory of sections;
-//! - whoever finds damage notes it in the run, and uses none of the damaged bytes.
+//! - a read that finds damage records it in the run, and returns none of the damaged bytes.
 
 mod block;
 mod directory;
