@@ -16,7 +16,8 @@
 //!   gets its hint only once the write may exist somewhere (an acknowledgement, a lost link, silence, another hint);
 //! - after its answer the write stays until each replica has acknowledged or missed it; at most one hint per replica;
 //! - a replica may refuse a write because of the topology that it was planned by. If too few others accept it, it is sent to
-//!   all again with the same version, and only the new answers count: an earlier acknowledgement may be of a lost disk;
+//!   all again with the same version, and only the new answers count: an earlier acknowledgement may be of a lost disk.
+//!   If the new topology does not have its keyspace or level, it ends as at its deadline;
 //! - a write below the promise of a replica continues as a change ([`crate::change`]), so it is not lost under one;
 //! - a stand-in takes the position of a replica that is down, which gets its hint all the same;
 //! - a replica that holds a version of the key from the future refuses an older write (`ClockBehind`). Before its
@@ -113,11 +114,11 @@ impl Writes {
             context.counters().answers_stale += 1;
             return;
         };
-        let late = task.deadline <= context.now.mono;
-        let Some((stamp, plan)) = stamp.ok().filter(|_| !late).zip(task.plan(context, live)) else {
+        let Ok(stamp) = stamp else {
             task.keep_stamp();
             return self.conclude(context, slot);
         };
+        let Some(plan) = task.plan(context, live) else { return self.give_up(context, slot) };
         let Some(task) = self.withdraw(context, slot) else { return };
         context.counters().writes_restamped += 1;
         self.begin(context, task.restamped(stamp).replanned(context, &plan), plan.alive);
@@ -130,18 +131,18 @@ impl Writes {
         live: &dyn Liveness,
         has_changed: impl Fn(BucketId) -> bool,
     ) {
-        let now = context.now.mono;
-        for slot in self
-            .tasks
-            .slots_where(|task| task.awaits_replicas() && now < task.deadline && has_changed(task.bucket()))
-        {
-            self.send_again(context, live, slot);
+        for slot in self.tasks.slots_where(|task| !task.is_answered() && has_changed(task.bucket())) {
+            match self.tasks.get_mut(slot).filter(|task| task.is_stamping()) {
+                Some(task) => _ = task.stop_waiting(),
+                None => self.send_again(context, live, slot),
+            }
         }
     }
 
-    /// Without a new plan, because its keyspace or level is gone, the write ends by its answers or its deadline.
     fn send_again(&mut self, context: &mut Context, live: &dyn Liveness, slot: Slot) {
-        let Some(plan) = self.tasks.get(slot).and_then(|task| task.plan(context, live)) else { return };
+        let Some(plan) = self.tasks.get(slot).and_then(|task| task.plan(context, live)) else {
+            return self.give_up(context, slot);
+        };
         let Some(task) = self.withdraw(context, slot) else { return };
         context.counters().requests_replanned += 1;
         self.begin(context, task.replanned(context, &plan), plan.alive);
@@ -155,18 +156,22 @@ impl Writes {
         Some(task)
     }
 
-    /// Handles the deadline: replicas that did not answer have missed the write. Before it, sends a write again that
-    /// was refused for its topology.
+    /// Handles the deadline. Before it, sends a write again that was refused for its topology.
     pub(crate) fn on_timer(&mut self, context: &mut Context, live: &dyn Liveness, slot: Slot) {
         let Some(task) = self.tasks.get_mut(slot) else { return };
-        if task.deadline > context.now.mono {
-            if task.is_outdated() {
-                self.send_again(context, live, slot);
-            }
-            return;
+        if task.deadline <= context.now.mono {
+            self.give_up(context, slot);
+        } else if task.is_outdated() {
+            self.send_again(context, live, slot);
         }
+    }
+
+    /// Ends a write by the answers so far: replicas that did not answer have missed it.
+    fn give_up(&mut self, context: &mut Context, slot: Slot) {
+        let Some(task) = self.tasks.get_mut(slot) else { return };
         context.counters().write_silences += u64::from(task.stop_waiting());
         task.keep_stamp();
+        task.deadline = task.deadline.min(context.now.mono);
         crash_point!("write.given_up");
         self.conclude(context, slot);
     }

@@ -26,7 +26,7 @@ use std::time::Duration;
 use quorate_transport::memory::LinkFaults;
 use quorate_types::Mono;
 
-use crate::cluster::{Cluster, DiskImage};
+use crate::cluster::Cluster;
 use crate::kernel::TraceEvent;
 use crate::observe::{Observer, RunEvent};
 use crate::plan::{Action, Expect, Plan, Restart};
@@ -59,7 +59,7 @@ struct Run<'a> {
     /// What each replica had when it last stopped.
     stopped: Vec<Option<faults::Stopped>>,
     /// Saved disks.
-    disk_images: BTreeMap<usize, DiskImage>,
+    saved_disks: BTreeMap<usize, disks::SavedDisk>,
     /// Disks with flipped bits or a misdirected write.
     corrupt_disks: BTreeMap<usize, disks::Corruption>,
     /// Disks that ever had flipped bits.
@@ -164,7 +164,7 @@ impl<'a> Run<'a> {
             restarts: vec![None; nodes + 1],
             planned_restarts: BTreeMap::new(),
             stopped: vec![None; nodes + 1],
-            disk_images: BTreeMap::new(),
+            saved_disks: BTreeMap::new(),
             corrupt_disks: BTreeMap::new(),
             ever_rotten: BTreeSet::new(),
             known_faults: vec![disks::KnownFaults::default(); nodes + 1],

@@ -105,7 +105,7 @@ impl WriteTask {
     }
 
     pub(super) fn is_over(&self) -> bool {
-        matches!(self.phase, Phase::Answered | Phase::Straggling) && self.tracker.waiting.is_empty()
+        self.is_answered() && self.tracker.waiting.is_empty()
     }
 
     /// The version above which the write needs a new timestamp, once a replica has reported one. Returned once.
@@ -214,18 +214,18 @@ impl WriteTask {
         WriteTask { stamp, ..self }
     }
 
-    /// Its plan by the active topology.
+    /// Its plan by the active topology; none after its deadline, or if its keyspace or level is gone.
     pub(super) fn plan(&self, context: &Context, live: &dyn Liveness) -> Option<Plan> {
-        choose_replicas(context, live, self.bucket(), Some(self.level), Operation::Write).ok()
+        let plan = choose_replicas(context, live, self.bucket(), Some(self.level), Operation::Write);
+        plan.ok().filter(|_| context.now.mono < self.deadline)
     }
 
     pub(super) fn bucket(&self) -> BucketId {
         self.write.bucket()
     }
 
-    /// Whether the client waits for acknowledgements.
-    pub(super) fn awaits_replicas(&self) -> bool {
-        matches!(self.phase, Phase::Open | Phase::Outdated)
+    pub(super) fn is_answered(&self) -> bool {
+        matches!(self.phase, Phase::Answered | Phase::Straggling)
     }
 
     pub(super) fn straggles(&self) -> bool {

@@ -13,7 +13,7 @@ use quorate_wal::TailState;
 
 use super::Run;
 use super::faults::FaultEnd;
-use crate::cluster::is_run;
+use crate::cluster::{DiskImage, is_run};
 use crate::history::NodeEventKind;
 use crate::plan::{Action, Fault, Restart};
 
@@ -23,6 +23,12 @@ pub(super) enum Corruption {
     Visible,
     /// Only after a power cut: until then reads are served from the page cache.
     Cached,
+}
+
+/// A copy of a disk, which may replace it later.
+pub(super) struct SavedDisk {
+    image: DiskImage,
+    is_corrupt: bool,
 }
 
 /// Why a replica did not start.
@@ -120,17 +126,24 @@ impl Run<'_> {
     fn change_disk(&mut self, fault: &Fault) {
         match fault {
             Fault::SaveDisk { node } => {
-                let image = self.cluster.disk_image(*node);
-                self.disk_images.insert(*node, image);
+                self.note_disk_faults(*node);
+                let saved = SavedDisk {
+                    image: self.cluster.disk_image(*node),
+                    is_corrupt: self.corrupt_disks.contains_key(node),
+                };
+                self.saved_disks.insert(*node, saved);
             }
             Fault::Wipe { node, back } => {
                 self.kill(*node, *back);
                 self.wipe(*node);
             }
             Fault::OldDisk { node, back } => {
-                let Some(image) = self.disk_images.remove(node) else { return };
+                let Some(saved) = self.saved_disks.remove(node) else { return };
                 self.kill(*node, *back);
-                self.cluster.restore_disk(*node, &image);
+                self.cluster.restore_disk(*node, &saved.image);
+                if saved.is_corrupt {
+                    self.corrupt_disks.insert(*node, Corruption::Visible);
+                }
                 self.disk_lost(*node, NodeEventKind::OldDisk);
             }
             Fault::Rot { node, bits, back } => {
