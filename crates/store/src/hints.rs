@@ -90,7 +90,7 @@ impl HintLogs {
         if let Err(failure) = &taken
             && !matches!(failure, DiskError::HintsFull { .. })
         {
-            log.recover(failure.clone());
+            log.recover_between_syncs(failure.clone());
         }
         taken
     }
@@ -121,7 +121,7 @@ impl HintLogs {
             if !log.has_stopped() {
                 return Err(failure);
             }
-            log.recover(failure);
+            log.recover_between_syncs(failure);
             log.page(after, bytes_max)
         })
     }

@@ -403,13 +403,15 @@ impl WriteTask {
         ResponseBody::SiblingWritten { outcome, context: Box::new(context) }
     }
 
-    /// Whether exactly this many replicas answered, all with a [final](is_final) refusal, the only time that it was sent.
+    /// Whether exactly this many replicas answered, all with a [final](is_final) refusal, and no hint or earlier attempt can
+    /// bring the write back.
     fn is_refused_by(&self, replicas: usize) -> bool {
+        let is_for_good = |reason: &Refusal| reason.is_too_late() || (is_final(reason) && !self.doubtful);
         replicas > 0
             && !self.is_resent
             && self.tracker.refusals.len() == replicas
-            && self.tracker.answered.is_empty()
-            && self.tracker.refusals.iter().all(|(_, reason)| is_final(reason))
+            && self.tracker.answered.or(self.tracker.hinted).is_empty()
+            && self.tracker.refusals.iter().all(|(_, reason)| is_for_good(reason))
     }
 
     fn outcome(&self) -> WriteOutcome {

@@ -4,6 +4,7 @@
 //! |---|---|
 //! | moved away while this node took part | no: it was pulled |
 //! | of a dropped keyspace | no |
+//! | its move to this node was cancelled: a client may have read a write that only this node got | yes |
 //! | found at a start, or moved away while this node or another replica counted as lost | yes |
 //! | written as a stand-in, under [`KeyspaceId::for_stand_ins`] | yes, once all replicas are back |
 //!
@@ -116,11 +117,11 @@ impl Shard {
                 if keyspace.is_held_by(partition, node) {
                     self.handover.buckets.remove(&bucket);
                 } else if old.is_held_by(bucket, node) || (!is_known && self.is_in_use(bucket)) {
-                    let was_pulled =
-                        is_known && trusted.is_some_and(|old| were_all_present(old, &topology, bucket, node));
+                    let is_sent =
+                        is_known && trusted.is_some_and(|old| was_pulled(old, &topology, bucket, node));
                     self.add_surplus(
                         bucket,
-                        if was_pulled { Phase::Sent } else { Phase::Sending(PageStart::First) },
+                        if is_sent { Phase::Sent } else { Phase::Sending(PageStart::First) },
                         None,
                     );
                 }
@@ -324,10 +325,10 @@ impl Shard {
     }
 }
 
-/// Whether neither `node` nor a replica of the bucket lost its disk or was declared lost between two topologies. Then the
-/// bucket can have left `node` only by a move that pulled it, or by one that was cancelled with the old replicas intact.
-fn were_all_present(old: &Topology, new: &Topology, bucket: BucketId, node: NodeId) -> bool {
+/// Whether `node` was a replica of the bucket, and no replica lost its disk or was declared lost between two topologies. Then
+/// the bucket can have left `node` only by a move that pulled it.
+fn was_pulled(old: &Topology, new: &Topology, bucket: BucketId, node: NodeId) -> bool {
     let since = |topology: &Topology, node| topology.member(node).map(|member| member.since);
-    let mut nodes = old.replicas(bucket).iter().chain([&node]).filter(|one| !old.is_lost(**one));
-    !old.is_lost(node) && nodes.all(|one| since(old, *one) == since(new, *one))
+    let mut replicas = old.replicas(bucket).iter().filter(|one| !old.is_lost(**one));
+    replicas.clone().any(|one| *one == node) && replicas.all(|one| since(old, *one) == since(new, *one))
 }

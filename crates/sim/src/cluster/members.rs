@@ -68,9 +68,12 @@ impl Cluster {
         self.topologies.range(epoch + 1..).map(|(_, topology)| topology)
     }
 
-    /// The topology of node `k` on an empty disk: that of its list of nodes, or else of a seed.
+    /// The topology of node `k` on an empty disk: that of its list of nodes, or else of a seed. A node that was removed has
+    /// no list: cut off, it would serve as a cluster of its own (ADR 13).
     pub(super) fn initial_topology(&self, k: usize) -> Arc<Topology> {
-        let listed = self.topologies.values().next().filter(|listed| listed.member(node_id(k)).is_some());
+        let has_it = |topology: &Topology| topology.member(node_id(k)).is_some();
+        let listed =
+            self.topologies.values().next().filter(|listed| has_it(listed) && has_it(self.topology()));
         Arc::clone(listed.unwrap_or(self.topology()))
     }
 

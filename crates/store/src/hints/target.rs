@@ -35,6 +35,8 @@ pub(crate) struct TargetLog {
     recent: Recent,
     /// Hints taken since the last sync.
     unsynced: u64,
+    /// Why some of them may be lost. The next sync fails with it.
+    unreported: Option<DiskError>,
     buffer: Vec<u8>,
 }
 
@@ -65,8 +67,20 @@ impl TargetLog {
         let log = Log::open(&io, &dir, options)?;
         let (pending, delivered) = scan(&log.recovery, &dir)?;
         let recent = Recent::above(log.last());
-        let (unsynced, buffer) = (0, Vec::new());
-        Ok(TargetLog { io, dir, target, options, log: Ok(log), pending, delivered, recent, unsynced, buffer })
+        let (log, unsynced, unreported, buffer) = (Ok(log), 0, None, Vec::new());
+        Ok(TargetLog {
+            io,
+            dir,
+            target,
+            options,
+            log,
+            pending,
+            delivered,
+            recent,
+            unsynced,
+            unreported,
+            buffer,
+        })
     }
 
     /// Whether it had a torn tail when last opened.
@@ -93,6 +107,7 @@ impl TargetLog {
 
     /// Syncs all hints; `None` if there was nothing to sync.
     pub fn sync(&mut self) -> Result<Option<HintNumber>, DiskError> {
+        self.unreported.take().map_or(Ok(()), Err)?;
         // A stopped log has refused all hints since.
         let Ok(Log { wal, .. }) = &self.log else { return Ok(None) };
         let last = wal.last_lsn();
@@ -179,6 +194,13 @@ impl TargetLog {
         if let Err(failure) = recovered {
             self.log = Err(failure);
         }
+    }
+
+    /// [`TargetLog::recover`] after a failure that the owners of unsynced hints don't see.
+    pub fn recover_between_syncs(&mut self, failure: DiskError) {
+        let unreported = self.unreported.take().or_else(|| (self.unsynced > 0).then(|| failure.clone()));
+        self.recover(failure);
+        self.unreported = unreported;
     }
 
     /// Whether it must be reopened. Reopening does not help with a read error of a working log.

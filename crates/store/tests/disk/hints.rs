@@ -195,6 +195,18 @@ fn a_log_that_stopped_at_a_failed_write_takes_the_next_hint() {
 }
 
 #[test]
+fn a_hint_that_is_lost_while_a_page_is_read_fails_the_next_sync() {
+    let sim = SimIo::new(8);
+    let mut hints = open(&Disk::on(Arc::new(sim.clone())), HintOptions { segment_bytes: 4 << 20, ..OPTIONS });
+    take(&mut hints, (0..15).map(|i| hint_of(i, 100_000)));
+    assert!(hints.sync()[0].1.is_ok());
+    take(&mut hints, [hint(15)]);
+    sim.fail_write_after(1);
+    assert_eq!(all(&mut hints, HintNumber(0), 1 << 20).len(), 15);
+    assert!(hints.sync()[0].1.is_err());
+}
+
+#[test]
 fn delivery_progress_survives_a_failure_to_log_it() {
     let sim = SimIo::new(9);
     let disk = Disk::on(Arc::new(sim.clone()));
