@@ -51,6 +51,9 @@ impl Quorum {
     /// set come last.
     pub(crate) fn sort_by(&mut self, distance: impl Fn(NodeId) -> u32) {
         let before = self.replicas;
+        if before.as_slice().len() == 1 {
+            return;
+        }
         let preferred = self.sets[0].and(self.sets[1]).without(self.stand_ins);
         if preferred == before.all() {
             return self.replicas = before.sorted_by(distance);

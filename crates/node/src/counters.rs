@@ -96,6 +96,8 @@ counters! {
     limit_memory,
     /// Reads refused because `disk_reads_max` waited for the disk.
     limit_disk_reads,
+    /// Requests refused after a start, because their partition was not loaded by their deadline.
+    limit_loading,
     /// Times that writes waited for a checkpoint, because too much had changed.
     writes_stalled,
     /// Reads refused because the value could not be read from disk.

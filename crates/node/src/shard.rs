@@ -367,6 +367,11 @@ impl Shard {
         self.replica.log.applied_through()
     }
 
+    /// Whether every record that was handed to the log is durable and applied.
+    pub fn has_applied_log(&self) -> bool {
+        self.replica.log.len() == 0
+    }
+
     /// The highest clock ceiling handed to the log: a checkpoint must contain at least this.
     pub fn clock_ceiling(&self) -> Timestamp {
         self.stamps.ceiling()
@@ -466,7 +471,7 @@ impl Shard {
         self.measure_load(now.mono);
         self.expire_dots(now);
         self.restore_lost_values(now, out);
-        self.trim_store();
+        self.trim_store(now.mono);
         self.clear_recreated(out);
         self.topology.is_report_due = true;
     }

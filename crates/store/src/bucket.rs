@@ -21,6 +21,8 @@ use crate::slab::{Moved, Slab, Slot};
 
 /// The overhead of a record in a page or slice, bytes.
 const RECORD_FRAMING_BYTES: usize = 8;
+/// Where a short key ends in a stored record.
+const KEY_ENDS_NEAR: usize = 40;
 
 /// A key with its token, both from the caller.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
@@ -102,7 +104,7 @@ impl Bucket {
         counts.subtract(hashed.key, held);
         counts.add(hashed.key, new);
         self.due = self.due.min(new.dead_from().unwrap_or(due::NEVER));
-        changes.put(*keyspace, hashed, new);
+        changes.replace(*keyspace, hashed, new, held.checkpoint);
         if new.len(hashed.key) == held_len && new.pool() == slot.pool() {
             new.write(records.get_mut(*slot), hashed.key);
             slot.set_note(due::cell_of(new.record));
@@ -114,6 +116,9 @@ impl Bucket {
     /// Adds the record of a key that has none.
     pub fn insert(&mut self, hashed: HashedKey<'_>, new: Held<'_>, shared: &mut Shared<'_>) {
         let Shared { records, counts, seed, .. } = shared;
+        if self.table.len() == self.table.capacity() {
+            self.touch_keys(records);
+        }
         let slot = new.insert(records, hashed.key);
         self.table.insert_unique(table_hash(hashed.token), slot, |&other| hash_of(records.get(other), *seed));
         self.digest.add(summand(KeyDigest::of(hashed.key), new));
@@ -196,6 +201,7 @@ impl Bucket {
         moved.follow(slot.expect("every record of the slab is in a table"));
     }
 
+    #[inline]
     pub fn find(&self, hashed: HashedKey<'_>, records: &Slab) -> Option<Slot> {
         self.table
             .find(table_hash(hashed.token), |&slot| held::key_of(records.get(slot)) == hashed.key)
@@ -219,6 +225,12 @@ impl Bucket {
             let byte = |at: usize| packed.get(at).copied().map_or(0, usize::from);
             byte(0) ^ byte(64) ^ byte(packed.len() - 1)
         })
+    }
+
+    /// Prefetches all keys, before they are hashed: in that loop the cache misses would not overlap.
+    fn touch_keys(&self, records: &Slab) {
+        let touch = |stored: &[u8]| stored[0] ^ stored[KEY_ENDS_NEAR.min(stored.len() - 1)];
+        std::hint::black_box(self.table.iter().fold(0, |sum, &slot| sum ^ touch(records.get(slot))));
     }
 
     fn touch(&self, token: Token, read: impl Fn(Slot) -> usize) -> usize {
@@ -294,6 +306,7 @@ impl Bucket {
             PageStart::After(key) => Some(HashedKey { token: Token::of(key, seed), key }),
             PageStart::At(token) => Some(HashedKey { token, key: &[] }),
         };
+        self.touch_keys(records);
         let all = self.table.iter().map(|&slot| {
             let stored = records.get(slot);
             let key = held::key_of(stored);
@@ -306,10 +319,10 @@ impl Bucket {
         }
         let total = found.len();
         if total > bounds.limit {
-            found.select_nth_unstable(bounds.limit);
+            found.select_nth_unstable_by_key(bounds.limit, |(hashed, _)| *hashed);
             found.truncate(bounds.limit);
         }
-        found.sort_unstable();
+        found.sort_unstable_by_key(|(hashed, _)| *hashed);
         let mut bytes = 0;
         let found = found.into_iter().filter_map(|(hashed, stored)| Some((hashed, visible(stored)?)));
         // One at least, so that a walk always goes on.

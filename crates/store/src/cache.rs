@@ -12,7 +12,7 @@
 
 use quorate_types::{KeyspaceId, Token, mutant};
 
-use crate::bucket::HashedKey;
+use crate::bucket::{Bucket, HashedKey};
 use crate::held::{self, Held, Residency};
 use crate::keyspace::Keyspace;
 use crate::memory::Store;
@@ -24,6 +24,8 @@ const READS_MAX: u8 = 3;
 const PROTECTED: u8 = 4;
 /// An epoch ends when half of the cache was evicted. They count from 1, in a circle.
 const EPOCHS: u8 = 63;
+/// Evictions whose table entries are prefetched together.
+const READ_AHEAD: usize = 16;
 
 /// Six bits of a record. In a cached one: its reads, and [`PROTECTED`]. In a cold one: the epoch of its eviction, or 0.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
@@ -77,6 +79,8 @@ pub(crate) struct Cache {
     evictions: u64,
     /// The number of a keyspace, and the position in it.
     hand: (u32, Position),
+    /// The records after the hand that were prefetched.
+    prefetched: usize,
     round: Round,
     /// Whether protected values age in this round.
     is_aging: bool,
@@ -149,6 +153,20 @@ impl Keyspace {
         });
         before.saturating_sub(bytes(self))
     }
+
+    /// Prefetches the table entries that the next evictions change: those cache misses are most of their cost.
+    fn prefetch_evictions(&self, hand: Position, seed: u64) {
+        let (mut tokens, mut count) = ([Token(0); 2 * READ_AHEAD], 0);
+        for (token, stored) in tokens.iter_mut().zip(self.records.upcoming(hand, READ_AHEAD)) {
+            (*token, count) = (Token::of(held::key_of(stored), seed), count + 1);
+        }
+        for touch in [Bucket::touch_table, Bucket::touch_slot] {
+            let touch = |token: &Token| {
+                touch(&self.buckets[self.bucket_of(token.partition())], *token, &self.records)
+            };
+            std::hint::black_box(tokens[..count].iter().map(touch).fold(0, |sum, it| sum ^ it));
+        }
+    }
 }
 
 impl Store {
@@ -211,6 +229,7 @@ impl Store {
                 }
                 continue;
             };
+            cache.prefetched = cache.prefetched.saturating_sub(1);
             if held::checkpoint_of(stored) > published {
                 continue;
             }
@@ -222,6 +241,10 @@ impl Store {
             held::key_of(stored).clone_into(&mut key);
             let hashed = HashedKey { token: Token::of(&key, self.config.hash_seed), key: &key };
             excess = excess.saturating_sub(keyspace.evict(hashed, heat));
+            if cache.prefetched == 0 {
+                keyspace.prefetch_evictions(cache.hand.1, self.config.hash_seed);
+                cache.prefetched = READ_AHEAD + 1;
+            }
         }
         true
     }

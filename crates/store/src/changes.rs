@@ -4,6 +4,7 @@
 //! at that moment, and sorts it in its own thread.
 
 use std::collections::BTreeMap;
+use std::time::Duration;
 
 use quorate_types::{BucketId, KeyspaceId, PartitionId, Timestamp, Token, crash_point, mutant};
 
@@ -13,13 +14,16 @@ use crate::entry::{self, Entry};
 use crate::held::Held;
 use crate::memory::Store;
 
+/// Marks an entry whose key has an earlier one.
+const REPEAT: u128 = 1;
+
 /// The changes of one shard between two checkpoints: see [`Store::take_changes`].
 #[derive(Debug, Default)]
 pub struct Changes {
     /// The checkpoint that will have them; 0: this store records no changes.
     pub(crate) checkpoint: u64,
     bytes: Vec<u8>,
-    /// For each entry: keyspace u32, token u64, and the complement of its offset, so that they sort newest first.
+    /// For each entry: keyspace u32, token u64, the complement of its offset u31, so that they sort newest first, and [`REPEAT`].
     places: Vec<u128>,
     /// The buckets for which older runs no longer count, nor entries before this offset.
     floors: BTreeMap<BucketId, usize>,
@@ -30,6 +34,9 @@ pub struct Changes {
 }
 
 impl Changes {
+    /// How long their memory should be kept without writes. Getting it back costs a tenth of a write's time.
+    pub const KEPT_FOR: Duration = Duration::from_secs(3);
+
     /// Their memory.
     pub fn bytes(&self) -> usize {
         self.bytes.len() + size_of_val(&self.places[..])
@@ -49,6 +56,21 @@ impl Changes {
     #[inline]
     pub(crate) fn put(&mut self, keyspace: KeyspaceId, hashed: HashedKey<'_>, held: Held<'_>) {
         self.push(keyspace, hashed.token, |out| entry::write_record(out, hashed.key, held));
+    }
+
+    /// [`Changes::put`] over a record that the checkpoint `replaced` has.
+    #[inline]
+    pub(crate) fn replace(
+        &mut self,
+        keyspace: KeyspaceId,
+        hashed: HashedKey<'_>,
+        held: Held<'_>,
+        replaced: u64,
+    ) {
+        self.put(keyspace, hashed, held);
+        if let Some(place) = self.places.last_mut().filter(|_| replaced == self.checkpoint) {
+            *place |= REPEAT;
+        }
     }
 
     pub(crate) fn remove(&mut self, keyspace: KeyspaceId, hashed: HashedKey<'_>) {
@@ -72,8 +94,10 @@ impl Changes {
     #[inline]
     fn push(&mut self, keyspace: KeyspaceId, token: Token, write: impl FnOnce(&mut Vec<u8>)) {
         if self.is_recording() {
-            let offset = u32::try_from(self.bytes.len()).expect("writes wait long before 4 GiB have changed");
-            self.places.push(u128::from(keyspace.0) << 96 | u128::from(token.0) << 32 | u128::from(!offset));
+            let offset =
+                u32::try_from(self.bytes.len() << 1).expect("writes wait long before 2 GiB have changed");
+            let order = u128::from(!offset) & !REPEAT;
+            self.places.push(u128::from(keyspace.0) << 96 | u128::from(token.0) << 32 | order);
             write(&mut self.bytes);
         }
     }
@@ -81,6 +105,7 @@ impl Changes {
     /// Sorts the entries, and returns the changed buckets in order.
     pub(crate) fn sort(&mut self) -> Vec<BucketId> {
         self.places.sort_unstable();
+        self.drop_replaced();
         let mut buckets: Vec<BucketId> = self
             .places
             .chunk_by(|a, b| bucket_of(*a) == bucket_of(*b))
@@ -92,14 +117,32 @@ impl Changes {
         buckets
     }
 
+    /// Drops replaced entries without reading them. If all entries of a token but the oldest are repeats, they have one key.
+    fn drop_replaced(&mut self) {
+        let (mut from, mut kept) = (0, 0);
+        while let Some(&newest) = self.places.get(from) {
+            let same = self.places[from..].iter().take_while(|place| **place >> 32 == newest >> 32);
+            let (count, firsts) =
+                same.fold((0, 0), |(all, firsts), place| (all + 1, firsts + (!place & REPEAT)));
+            let keep = if firsts == 1 { 1 } else { count };
+            for at in 0..keep {
+                self.places[kept + at] = self.places[from + at];
+            }
+            (from, kept) = (from + count, kept + keep);
+        }
+        self.places.truncate(kept);
+    }
+
     /// After [`Changes::sort`]: fills `entries` with the newest one of each key of a bucket, and returns whether it has a floor.
     pub(crate) fn entries<'a>(&'a self, bucket: BucketId, entries: &mut Vec<Entry<'a>>) -> bool {
         let floor = self.floors.get(&bucket).copied();
         let places = &self.places[self.places.partition_point(|place| bucket_of(*place) < bucket)..];
         let places = &places[..places.iter().take_while(|place| bucket_of(**place) == bucket).count()];
-        let offset = |place: u128| !(place as u32) as usize;
+        let offset = |place: u128| (!(place as u32) >> 1) as usize;
         // Overlaps the cache misses.
-        std::hint::black_box(places.iter().fold(0, |sum, &place| sum ^ self.bytes[offset(place)]));
+        let lines =
+            places.iter().flat_map(|&place| [0, 64, 128].map(|at| self.bytes.get(offset(place) + at)));
+        std::hint::black_box(lines.flatten().fold(0, |sum, byte| sum ^ byte));
         entries.clear();
         for &place in places.iter().filter(|&&place| offset(place) >= floor.unwrap_or(0)) {
             let (kind, key, bytes) =

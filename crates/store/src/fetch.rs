@@ -52,13 +52,32 @@ pub(crate) struct Wanted {
 
 impl Wanted {
     pub fn of(HashedKey { token, key }: HashedKey<'_>, held: Held<'_>) -> Wanted {
+        Wanted::new(token, Bytes::copy_from_slice(key), held)
+    }
+
+    /// The cold ones of `records`, with one allocation for their keys.
+    fn all(records: &[(HashedKey<'_>, Held<'_>)]) -> Vec<Wanted> {
+        let cold = || records.iter().filter(|(_, held)| held.is_cold());
+        let mut keys = joined(cold().map(|(hashed, _)| hashed.key));
+        cold()
+            .map(|&(hashed, held)| Wanted::new(hashed.token, keys.split_to(hashed.key.len()), held))
+            .collect()
+    }
+
+    fn new(token: Token, key: Bytes, held: Held<'_>) -> Wanted {
         let (hash, bytes) = (held.value_hash().unwrap_or_default(), held.value_bytes());
-        Wanted { token, key: Bytes::copy_from_slice(key), checkpoint: held.checkpoint, hash, bytes }
+        Wanted { token, key, checkpoint: held.checkpoint, hash, bytes }
     }
 
     pub fn hashed(&self) -> HashedKey<'_> {
         HashedKey { token: self.token, key: &self.key }
     }
+}
+
+fn joined<'a>(keys: impl Iterator<Item = &'a [u8]>) -> Bytes {
+    let mut all = Vec::new();
+    keys.for_each(|key| all.extend_from_slice(key));
+    all.into()
 }
 
 /// What fetched values are for.
@@ -110,10 +129,12 @@ enum Outcome {
     Partition(Result<Loaded, DiskError>),
 }
 
+type FetchedValue = (Wanted, Result<Bytes, Unreadable>);
+
 #[derive(Clone, Debug)]
 pub(crate) struct FetchedValues {
     pub bucket: BucketId,
-    pub values: Vec<(Wanted, Result<Bytes, Unreadable>)>,
+    pub values: Vec<FetchedValue>,
     purpose: Purpose,
 }
 
@@ -123,7 +144,7 @@ impl Fetch {
         let Fetch { ticket, bytes, runs, job } = self;
         let result = match job {
             Job::Values { bucket, wanted, purpose } => {
-                let mut reader = ValueReader::new(&runs, bucket);
+                let mut reader = ValueReader::new(&runs, bucket, wanted.len());
                 let values = wanted.into_iter().map(|wanted| {
                     let value = reader.read(wanted.hashed(), wanted.checkpoint, wanted.hash);
                     (wanted, value)
@@ -186,27 +207,41 @@ impl Fetches {
         hashed: HashedKey<'_>,
         held: Held<'_>,
     ) -> Option<Result<Bytes, Unreadable>> {
-        let FetchedValues { values, .. } =
-            self.at_hand.as_ref().filter(|it| it.bucket.keyspace == keyspace)?;
-        let (wanted, value) = &values[values.binary_search_by(|(it, _)| it.hashed().cmp(&hashed)).ok()?];
-        // A failure says nothing about the same value in a later run.
-        let is_current = value.is_ok() || wanted.checkpoint == held.checkpoint;
-        (is_current && Some(wanted.hash) == held.value_hash()).then(|| value.clone())
+        value(&mut self.values_of(keyspace), hashed, held)
     }
 
-    /// The record with its value, if that is in memory or at hand.
-    fn record(
-        &self,
-        keyspace: KeyspaceId,
-        hashed: HashedKey<'_>,
-        held: Held<'_>,
-    ) -> Option<Result<Record, Unreadable>> {
-        if let Some(record) = held.resident() {
-            return Some(Ok(record.to_record()));
-        }
-        let with = |value| Record { version: held.version(), value: Some(value), expiry: held.expiry() };
-        Some(self.at_hand(keyspace, hashed, held)?.map(with))
+    fn values_of(&self, keyspace: KeyspaceId) -> &[FetchedValue] {
+        self.at_hand.as_ref().filter(|it| it.bucket.keyspace == keyspace).map_or(&[], |it| &it.values)
     }
+}
+
+/// The value of a cold record, if it is in `fetched`. Takes those up to its key off `fetched`: the next key is usually the first.
+fn value(
+    fetched: &mut &[FetchedValue],
+    hashed: HashedKey<'_>,
+    held: Held<'_>,
+) -> Option<Result<Bytes, Unreadable>> {
+    if fetched.first()?.0.hashed() != hashed {
+        *fetched = &fetched[fetched.binary_search_by(|(it, _)| it.hashed().cmp(&hashed)).ok()?..];
+    }
+    let (wanted, value) = fetched.split_off_first()?;
+    // A failure says nothing about the same value in a later run.
+    let is_current = value.is_ok() || wanted.checkpoint == held.checkpoint;
+    (is_current && Some(wanted.hash) == held.value_hash()).then(|| value.clone())
+}
+
+/// The record with its value, if that is in memory or in `fetched`.
+#[inline]
+fn record(
+    fetched: &mut &[FetchedValue],
+    hashed: HashedKey<'_>,
+    held: Held<'_>,
+) -> Option<Result<Record, Unreadable>> {
+    if let Some(record) = held.resident() {
+        return Some(Ok(record.to_record()));
+    }
+    let with = |value| Record { version: held.version(), value: Some(value), expiry: held.expiry() };
+    Some(value(fetched, hashed, held)?.map(with))
 }
 
 impl Store {
@@ -230,7 +265,7 @@ impl Store {
         }
         let slot = records.buckets[bucket].find(hashed, &records.records);
         let Some(held) = records.visible(slot) else { return Access::Ready(Ok(None)) };
-        let Some(record) = self.fetches.record(keyspace, hashed, held) else {
+        let Some(record) = record(&mut self.fetches.values_of(keyspace), hashed, held) else {
             self.cache.misses += 1;
             let wanted = vec![Wanted::of(hashed, held)];
             return Access::Pending(self.fetch_values(keyspace, token.partition(), wanted, Purpose::Read));
@@ -253,10 +288,11 @@ impl Store {
     ) -> Access<Result<Page, LostValue>> {
         let (found, done) =
             self.ordered(keyspace, partition, Bounds { start, limit: limit.max(1), bytes_max });
-        let mut entries = Vec::with_capacity(found.len());
+        let (mut entries, mut at_hand) = (Vec::with_capacity(found.len()), self.fetches.values_of(keyspace));
+        let mut keys = joined(found.iter().map(|(hashed, _)| hashed.key));
         for &(hashed, held) in &found {
-            let key = Bytes::copy_from_slice(hashed.key);
-            match self.fetches.record(keyspace, hashed, held) {
+            let key = keys.split_to(hashed.key.len());
+            match record(&mut at_hand, hashed, held) {
                 Some(Ok(record)) => entries.push((key, record)),
                 Some(Err(_)) => return Access::Ready(Err(LostValue { keyspace, token: hashed.token, key })),
                 // Evicted during the fetch. A shorter page is as good.
@@ -264,8 +300,7 @@ impl Store {
                     return Access::Ready(Ok(Page { entries, done: false }));
                 }
                 None => {
-                    let cold = found.iter().filter(|(_, held)| held.is_cold());
-                    let wanted = cold.map(|&(hashed, held)| Wanted::of(hashed, held)).collect();
+                    let wanted = Wanted::all(&found);
                     return Access::Pending(self.fetch_values(keyspace, partition, wanted, Purpose::Once));
                 }
             }
@@ -380,7 +415,7 @@ impl Store {
         let Some(hash) = held.value_hash().filter(|_| held.is_cold()) else {
             return Ok(Some(held.record.to_record()));
         };
-        let mut reader = ValueReader::new(&self.runs, BucketId { keyspace, partition: token.partition() });
+        let mut reader = ValueReader::new(&self.runs, BucketId { keyspace, partition: token.partition() }, 1);
         let value = reader.read(HashedKey { token, key }, held.checkpoint, hash)?;
         Ok(Some(Record { version: held.version(), value: Some(value), expiry: held.expiry() }))
     }

@@ -112,6 +112,7 @@ impl<'a> Held<'a> {
     }
 
     /// `record`, as changed in `checkpoint`. It is pinned if it must be, or `residency` says so.
+    #[inline]
     pub(crate) fn new(record: RecordRef<'a>, residency: Residency, checkpoint: u64) -> Held<'a> {
         let is_small = record.value.is_none_or(|value| value.len() <= PINNED_BYTES_MAX);
         let must_pin =
@@ -140,6 +141,7 @@ impl<'a> Held<'a> {
     }
 
     /// What `mark` leaves of it.
+    #[inline]
     pub(crate) fn over(self, mark: Option<TruncationMark>) -> Option<Held<'a>> {
         let Some(mark) = mark else { return Some(self) };
         let record = mark.over(self.record)?;
@@ -171,6 +173,7 @@ impl<'a> Held<'a> {
     }
 
     /// The key and record in `bytes` that [`Held::write`] wrote.
+    #[inline]
     pub(crate) fn unpack(bytes: &'a [u8]) -> (&'a [u8], Held<'a>) {
         let (key, record) = packed::unpack(&bytes[HEAD_BYTES..]);
         let residency = match bytes[0] & 3 {
@@ -205,6 +208,7 @@ impl<'a> Held<'a> {
 }
 
 /// The key in `bytes` that [`Held::write`] wrote, which may be followed by padding.
+#[inline]
 pub(crate) fn key_of(bytes: &[u8]) -> &[u8] {
     packed::key_of(&bytes[HEAD_BYTES..])
 }

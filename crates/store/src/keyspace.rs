@@ -140,6 +140,7 @@ impl Keyspace {
     }
 
     /// The visible record of a key that has this slot, or none.
+    #[inline]
     pub fn visible(&self, slot: Option<Slot>) -> Option<Held<'_>> {
         let held = slot.and_then(|slot| Held::unpack(self.records.get(slot)).1.over(self.mark));
         held.or_else(|| Some(Held::new(RecordRef::tombstone(self.mark?.version()), Residency::Pinned, 0)))

@@ -153,7 +153,12 @@ impl Store {
     }
 
     /// [`Store::is_loaded`]; if it is not, it is loaded next.
+    #[inline]
     pub fn load(&mut self, partition: PartitionId) -> bool {
+        !self.is_loading() || self.load_next(partition)
+    }
+
+    fn load_next(&mut self, partition: PartitionId) -> bool {
         let Some(unloaded) = self.loading.unloaded.get_mut(&partition) else { return true };
         if unloaded.phase == Phase::Waiting {
             unloaded.phase = Phase::Reading;

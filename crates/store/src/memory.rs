@@ -397,6 +397,7 @@ impl Store {
         Some((&keyspace.buckets[slot], &keyspace.records))
     }
 
+    #[inline]
     pub(crate) fn slot(&self, partition: PartitionId) -> usize {
         let StoreConfig { shard, shards, .. } = self.config;
         assert_eq!(

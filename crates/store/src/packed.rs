@@ -71,12 +71,14 @@ pub(crate) fn parse(bytes: &[u8]) -> Result<(&[u8], RecordRef<'_>), EntryInvalid
 }
 
 /// The key in `bytes` that [`write`] wrote.
+#[inline]
 pub(crate) fn key_of(bytes: &[u8]) -> &[u8] {
     let rest = &bytes[head_len(bytes[0])..];
     split_key(rest).expect("a bucket holds only what this module packed").0
 }
 
 /// The key and record in `bytes` that [`write`] wrote.
+#[inline]
 pub(crate) fn unpack(bytes: &[u8]) -> (&[u8], RecordRef<'_>) {
     parse(bytes).expect("a bucket holds only what this module packed")
 }

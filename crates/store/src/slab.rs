@@ -123,6 +123,7 @@ impl Slab {
         Slot::new(pool, index, len)
     }
 
+    #[inline]
     pub fn get(&self, slot: Slot) -> &[u8] {
         let classes = &self.0[slot.pool() as usize];
         match slot.class() {
@@ -172,6 +173,14 @@ impl Slab {
         let Position { class, index } = *position;
         position.index += 1;
         Some(if class == 0 { &mut large[index] } else { shared[class].slot_mut(index) })
+    }
+
+    /// The next `count` records of [`Pool::Cache`] that have one size, and those that take their places if they are removed.
+    pub fn upcoming(&self, Position { class, index }: Position, count: usize) -> impl Iterator<Item = &[u8]> {
+        let Classes { shared, large, .. } = &self.0[Pool::Cache as usize];
+        let len = if class == 0 { large.len() } else { shared[class].len };
+        let indexes = (index..len).take(count).chain((index..len).rev().take(count));
+        indexes.map(move |index| if class == 0 { &large[index] } else { shared[class].slot(index) })
     }
 }
 

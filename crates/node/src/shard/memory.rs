@@ -1,7 +1,7 @@
 //! The shard's memory: eviction, the refusal of new keys, and the changes that a checkpoint takes.
 
 use quorate_store::{Changes, MemoryLimits, Store};
-use quorate_types::{KeyedRecord, KeyspaceId, Refusal, Token};
+use quorate_types::{KeyedRecord, KeyspaceId, Mono, Refusal, Token};
 
 use super::Shard;
 use crate::effects::Effects;
@@ -15,13 +15,13 @@ pub(super) struct MemoryState {
     pub(super) has_work: bool,
     /// [`Store::is_full`] at the end of the last tick.
     is_full: bool,
-    /// The records applied until the last housekeeping.
-    applied: u64,
+    /// The records applied so far, and since when.
+    applied: (u64, Mono),
 }
 
 impl MemoryState {
     pub(super) fn new(store: &Store) -> MemoryState {
-        MemoryState { has_work: store.is_loading(), is_full: false, applied: 0 }
+        MemoryState { has_work: store.is_loading(), is_full: false, applied: (0, Mono(0)) }
     }
 }
 
@@ -43,10 +43,12 @@ impl Shard {
         store.take_fetches(&mut out.fetches);
     }
 
-    /// Frees the store's buffers if nothing was written since the last call.
-    pub(super) fn trim_store(&mut self) {
-        if std::mem::replace(&mut self.replica.memory.applied, self.counters.applied) == self.counters.applied
-        {
+    /// Frees the store's buffers if nothing was written for [`Changes::KEPT_FOR`].
+    pub(super) fn trim_store(&mut self, now: Mono) {
+        let (applied, since) = self.replica.memory.applied;
+        if applied != self.counters.applied {
+            self.replica.memory.applied = (self.counters.applied, now);
+        } else if now.since(since) >= Changes::KEPT_FOR {
             self.replica.store.trim();
         }
     }

@@ -70,6 +70,7 @@ impl Shard {
         let started = if self.clients.draining.is_some() {
             Err(Refusal::ShuttingDown)
         } else if !self.is_loaded_for(&request.body) {
+            self.counters.limit_loading += 1;
             Err(overloaded("loading"))
         } else {
             self.begin(now, origin, request, out)

@@ -101,6 +101,7 @@ impl CheckpointThread {
             published,
             spares: Vec::new(),
             last: Instant::now(),
+            last_written: Instant::now(),
             reported: None,
             is_hurried: false,
             failure: None,
@@ -148,6 +149,7 @@ struct Writer {
     /// The memory of the last checkpoint's changes.
     spares: Vec<Changes>,
     last: Instant,
+    last_written: Instant,
     reported: Option<Instant>,
     is_hurried: bool,
     /// Of the last attempt.
@@ -203,7 +205,9 @@ impl Writer {
         self.is_hurried = false;
         let covered = lock_checkpoints(&self.checkpoints).manifest().replay_point;
         if self.state.info.wal.committed_lsn() <= covered && !self.state.storage.has_changes() {
-            self.spares.clear();
+            if self.last_written.elapsed() >= Changes::KEPT_FOR {
+                self.spares.clear();
+            }
             return Ok(());
         }
         let requests: Vec<_> =
@@ -249,6 +253,7 @@ impl Writer {
                 return Err(failure.into());
             }
         };
+        self.last_written = Instant::now();
         let checkpoints = lock_checkpoints(&self.checkpoints);
         announce_runs(state, &checkpoints);
         let (checkpoint, took) = (checkpoints.manifest().checkpoint, self.last.elapsed());

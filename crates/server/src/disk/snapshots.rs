@@ -135,6 +135,12 @@ impl Snapshots {
             Some(name) => self.check_new(name)?,
             None => format!("{TEMPORARY}{}", self.temporaries.fetch_add(1, Ordering::Relaxed)),
         };
+        if let lost @ 1.. = self.state.storage.report().lost_values {
+            let why = format!(
+                "{lost} values can't be read, and a snapshot would lack them; the node's log names their keys"
+            );
+            return Err(Damaged.because(why));
+        }
         let mut attempts = (0..ATTEMPTS).map(|_| self.attempt(&name));
         let created = attempts.find_map(Result::transpose).unwrap_or_else(|| {
             Err(TopologyChanging.because("members or keyspaces changed during each attempt"))

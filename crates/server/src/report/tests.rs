@@ -19,6 +19,7 @@ const FIXED: &[&str] = &[
     "key_bytes_max",
     "peer_bytes_max",
     "disk_reads_max",
+    "loading",
     "link_outstanding_bytes_max",
     "status_requests_max",
     "scrapes_max",

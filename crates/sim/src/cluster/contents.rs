@@ -48,8 +48,10 @@ impl Cluster {
     pub(crate) fn has_applied_log(&self, k: usize) -> bool {
         let running = self.running(k);
         !running.failed
-            && running.outstanding.iter().all(std::collections::VecDeque::is_empty)
-            && running.shards.iter().all(|shard| shard.counters().values_given_up == 0)
+            && running
+                .shards
+                .iter()
+                .all(|shard| shard.has_applied_log() && shard.counters().values_given_up == 0)
     }
 
     /// The values that replica `k` could not read from its runs.

@@ -15,8 +15,8 @@ use std::path::{Path, PathBuf};
 use std::sync::{Arc, Mutex};
 
 use quorate_types::{KeyspaceId, PartitionId, Timestamp, TruncationMark, crash_point, mutant};
-use quorate_wal::io::LockGuard;
-use quorate_wal::{Io, Lsn, Wal};
+use quorate_wal::io::{LockGuard, OpenMode};
+use quorate_wal::{Io, IoFile, Lsn, Wal};
 
 use super::catalog::{Catalog, KeyspaceSummary, RunFile, runs_dir};
 use super::manifest::Manifest;
@@ -41,6 +41,8 @@ pub struct Checkpoints {
     taken: Vec<Taken>,
     /// Runs that are removed when the next manifest is durable.
     pub(super) retired: Vec<PathBuf>,
+    /// Removed runs that are still open. Closing one frees its space, which may take seconds: the merges do that.
+    pub(super) unlinked: Vec<Arc<dyn IoFile>>,
     bytes_written: u64,
     pub(super) images: super::image::Images,
     _lock: Arc<dyn LockGuard>,
@@ -98,6 +100,7 @@ impl Checkpoints {
             options: RunOptions::default(),
             taken: Vec::new(),
             retired: Vec::new(),
+            unlinked: Vec::new(),
             bytes_written: 0,
             images: super::image::Images::default(),
             _lock: lock,
@@ -234,7 +237,10 @@ impl Checkpoints {
             return Err(error);
         }
         let mut all = self.runs.all.to_vec();
-        self.retired.extend(all.splice(replaced, run.map(Arc::new)).map(|run| run.path.clone()));
+        for old in all.splice(replaced, run.map(Arc::new)) {
+            self.retired.push(old.path.clone());
+            self.unlinked.push(Arc::clone(&old.handle));
+        }
         self.runs = Runs { all: all.into(), checkpoint: manifest.checkpoint, hash_seed: catalog.hash_seed };
         self.bytes_written += file.map_or(0, |file| file.bytes);
         (self.manifest, self.catalog) = (manifest, catalog);
@@ -257,18 +263,31 @@ impl Checkpoints {
         self.retired.retain(|path| self.io.remove(path).is_err_and(is_left));
         crash_point!("checkpoint.swept");
     }
+
+    /// The removed runs that nobody else has open.
+    pub(super) fn take_unused(&mut self) -> Vec<Arc<dyn IoFile>> {
+        self.unlinked.extract_if(.., |handle| Arc::strong_count(handle) == 1).collect()
+    }
 }
 
 /// Removes all runs but those that the manifest, which is durable, has `named`. No run may be being written.
-pub(super) fn remove_unnamed_runs(io: &dyn Io, dir: &Path, named: &[RunFile]) -> Result<(), DiskError> {
+///
+/// Their space is freed when the result is dropped.
+pub(super) fn remove_unnamed_runs(
+    io: &dyn Io,
+    dir: &Path,
+    named: &[RunFile],
+) -> Result<Vec<Arc<dyn IoFile>>, DiskError> {
     let (dir, named) = (runs_dir(dir), named.iter().map(RunFile::name).collect::<Vec<_>>());
+    let mut unlinked = Vec::new();
     for name in super::names(io, &dir)? {
         let path = dir.join(&name);
         if path.extension().is_some_and(|it| it == "run") && !named.contains(&name) {
+            unlinked.extend(io.open(&path, OpenMode::Read));
             io.remove(&path).map_err(DiskError::io("remove", &path))?;
         }
     }
-    Ok(())
+    Ok(unlinked)
 }
 
 /// Writes the changes of all shards, in the order of the shards, as the run of `checkpoint`; none if nothing has changed.

@@ -84,9 +84,12 @@ impl Merger {
     }
 
     /// Merges about `bytes_max`, one bucket at least. It locks `checkpoints` only to begin and to publish a merge.
+    /// It also frees the space of removed runs.
     ///
     /// After an error that merge is given up, its file is removed, and the runs are as before.
     pub fn step(&mut self, checkpoints: &Mutex<Checkpoints>, bytes_max: u64) -> Result<MergeStep, DiskError> {
+        let unused = lock_checkpoints(checkpoints).take_unused();
+        drop(unused);
         let (io, dir, free_bytes_min) = {
             let checkpoints = lock_checkpoints(checkpoints);
             let begun = self.begin(&checkpoints)?;

@@ -68,7 +68,7 @@ pub(super) fn migrate(
 pub(super) fn remove_runs(io: &dyn Io, dir: &Path) -> Result<(), DiskError> {
     // The manifest must be durable before it says what is not needed.
     io.sync_dir(dir).map_err(DiskError::io("sync", dir))?;
-    if Catalog::read(io, dir)?.is_none() { remove_unnamed_runs(io, dir, &[]) } else { Ok(()) }
+    if Catalog::read(io, dir)?.is_none() { remove_unnamed_runs(io, dir, &[]).map(drop) } else { Ok(()) }
 }
 
 /// Votes must stay in memory, and an image does not say which keyspaces have votes. So all records of their shape stay, until

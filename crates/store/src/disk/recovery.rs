@@ -78,6 +78,7 @@ pub fn wal_dir(dir: &Path) -> PathBuf {
 /// O(records). On a [`DiskError`], nothing is overwritten. `wall_ms` only seeds the generation.
 pub fn open(io: Arc<dyn Io>, dir: &Path, options: OpenOptions, wall_ms: u64) -> Result<Opened, DiskError> {
     let mut opened = open_files(io, dir, options, &Format::AsFound, wall_ms)?;
+    opened.checkpoints.unlinked.clear();
     for store in &mut opened.stores {
         store.finish_fetches()?;
         // Open runs would keep their space after the next full image.
@@ -186,9 +187,9 @@ fn recover(
     for store in &mut stores {
         while store.sweep(usize::MAX) {}
     }
-    let checkpoints = Checkpoints::new(io, dir, (manifest, catalog.unwrap_or_default(), runs), lock);
+    let mut checkpoints = Checkpoints::new(io, dir, (manifest, catalog.unwrap_or_default(), runs), lock);
     checkpoints.sweep()?;
-    remove_unnamed_runs(&*checkpoints.io, dir, &checkpoints.catalog.runs)?;
+    checkpoints.unlinked = remove_unnamed_runs(&*checkpoints.io, dir, &checkpoints.catalog.runs)?;
     Ok(Opened { stores, wal, checkpoints, generation, clock_start, topology, report })
 }
 

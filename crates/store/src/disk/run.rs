@@ -74,7 +74,15 @@ pub(crate) fn token_bits(token: Token) -> u32 {
     (token.0 >> 20) as u32
 }
 
-/// The bytes of a run that [`Run::read_in_order`] has read last.
+/// The first of a section's blocks that may have `token`. Tokens are uniform, so it is near its share of them.
+pub(crate) fn first_block(places: &[BlockPlace], token: Token) -> usize {
+    let bits = token_bits(token);
+    let guess = ((u64::from(bits) * places.len() as u64) >> 32) as usize;
+    let before = places[..guess].iter().rev().take_while(|place| place.last >= bits).count();
+    guess - before + places[guess..].iter().take_while(|place| place.last < bits).count()
+}
+
+/// The bytes of a run that were read last, for reads in order.
 #[derive(Default)]
 pub(crate) struct ReadAhead {
     start: u64,
@@ -85,9 +93,11 @@ pub(crate) struct ReadAhead {
 pub(crate) struct Run {
     pub file: RunFile,
     pub path: PathBuf,
-    handle: Arc<dyn IoFile>,
+    pub handle: Arc<dyn IoFile>,
     /// By bucket.
     pub sections: Box<[Section]>,
+    /// Those of the sections, which are searched with fewer cache misses than these.
+    buckets: Box<[BucketId]>,
     /// Each with whether [`Run::take_damage`] has returned it.
     damage: Mutex<BTreeMap<Option<BucketId>, (DiskError, bool)>>,
 }
@@ -108,16 +118,31 @@ impl Run {
             ErrorKind::NotFound => DiskError::Lost { path: path.clone(), proof: Manifest::path(dir) },
             _ => DiskError::io("open", &path)(error),
         })?;
-        let mut run = Run { file, path, handle, sections: Box::default(), damage: Mutex::default() };
+        let run = Run::new(file, path, handle);
         if let Err(error @ DiskError::UnknownVersion { .. }) = run.check_header() {
             return Err(error);
         }
-        run.sections = run.read_directory(0).or_else(|error| run.read_directory(1).map_err(|_| error))?;
-        Ok(run)
+        let sections = run.read_directory(0).or_else(|error| run.read_directory(1).map_err(|_| error))?;
+        Ok(run.with_sections(sections))
+    }
+
+    fn new(file: RunFile, path: PathBuf, handle: Arc<dyn IoFile>) -> Run {
+        Run {
+            file,
+            path,
+            handle,
+            sections: Box::default(),
+            buckets: Box::default(),
+            damage: Mutex::default(),
+        }
+    }
+
+    fn with_sections(self, sections: Box<[Section]>) -> Run {
+        Run { buckets: sections.iter().map(|section| section.bucket).collect(), sections, ..self }
     }
 
     pub fn section(&self, bucket: BucketId) -> Option<&Section> {
-        Some(&self.sections[self.sections.binary_search_by_key(&bucket, |section| section.bucket).ok()?])
+        Some(&self.sections[self.buckets.binary_search(&bucket).ok()?])
     }
 
     /// The entries of a section.
@@ -138,19 +163,15 @@ impl Run {
 
     /// The entries of a section's blocks. Small sections that are read in order share one read from the file.
     pub fn read_in_order(&self, section: &Section, ahead: &mut ReadAhead) -> Result<Vec<u8>, DiskError> {
-        let Range { start, end } = section.blocks;
-        if end - start <= READ_AHEAD_BYTES / 4 {
-            if start < ahead.start || end > ahead.start + ahead.bytes.len() as u64 {
-                let until = self.file.directory_at.min(start + READ_AHEAD_BYTES);
-                *ahead = ReadAhead { start, bytes: self.read_range(start..until).unwrap_or_default() };
-            }
-            let stored = ahead.bytes.get((start - ahead.start) as usize..(end - ahead.start) as usize);
-            let (id, mut entries) = (self.block_id(Some(section.bucket), 0), Vec::new());
-            if stored.is_some_and(|stored| self.take_blocks(stored, end, id, &mut entries).is_ok()) {
-                return Ok(entries);
-            }
-        }
-        self.read(section, Contents::Blocks)
+        let mut entries = Vec::new();
+        self.read_ahead(
+            section.bucket,
+            0,
+            (section.blocks.clone(), self.file.directory_at),
+            ahead,
+            &mut entries,
+        )?;
+        Ok(entries)
     }
 
     /// The blocks of a section. The first call reads them from its index.
@@ -174,19 +195,27 @@ impl Run {
         Ok(section.places.get_or_init(|| places))
     }
 
-    /// Appends the entries of a section's `number`-th block.
+    /// The entries of a section's `number`-th block. With `ahead`, the next blocks are read along.
     pub fn read_block(
         &self,
         section: &Section,
         (number, place): (usize, BlockPlace),
-        out: &mut Vec<u8>,
-    ) -> Result<(), DiskError> {
-        self.read_blocks(
-            Some(section.bucket),
-            number as u32,
-            place.at..place.at + u64::from(place.bytes),
-            out,
-        )
+        ahead: Option<&mut ReadAhead>,
+    ) -> Result<Vec<u8>, DiskError> {
+        let (range, mut entries) = (place.at..place.at + u64::from(place.bytes), Vec::new());
+        match ahead {
+            Some(ahead) => {
+                self.read_ahead(
+                    section.bucket,
+                    number as u32,
+                    (range, section.blocks.end),
+                    ahead,
+                    &mut entries,
+                )?;
+            }
+            None => self.read_blocks(Some(section.bucket), number as u32, range, &mut entries)?,
+        }
+        Ok(entries)
     }
 
     /// Checks the header, the length and both directories.
@@ -273,6 +302,31 @@ impl Run {
         self.read_blocks(None, copy, start..start + copy_bytes, &mut encoded)?;
         directory::decode(&encoded, directory_at)
             .ok_or_else(|| self.note(None, self.corrupt(start, Damage::Fields)))
+    }
+
+    /// [`Run::read_blocks`] from `ahead`, which is filled up to `limit` at most if it lacks a small `range`.
+    fn read_ahead(
+        &self,
+        bucket: BucketId,
+        first: u32,
+        (range, limit): (Range<u64>, u64),
+        ahead: &mut ReadAhead,
+        out: &mut Vec<u8>,
+    ) -> Result<(), DiskError> {
+        let (Range { start, end }, before) = (range, out.len());
+        if end - start <= READ_AHEAD_BYTES / 4 {
+            if start < ahead.start || end > ahead.start + ahead.bytes.len() as u64 {
+                let bytes = self.read_range(start..limit.min(start + READ_AHEAD_BYTES)).unwrap_or_default();
+                *ahead = ReadAhead { start, bytes };
+            }
+            let stored = ahead.bytes.get((start - ahead.start) as usize..(end - ahead.start) as usize);
+            let id = self.block_id(Some(bucket), first);
+            if stored.is_some_and(|stored| self.take_blocks(stored, end, id, out).is_ok()) {
+                return Ok(());
+            }
+            out.truncate(before);
+        }
+        self.read_blocks(Some(bucket), first, start..end, out)
     }
 
     /// Appends the contents of the blocks in `range`, which are numbered from `first`. Only a failure that repeats is damage.

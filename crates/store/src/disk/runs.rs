@@ -16,7 +16,7 @@ use quorate_wal::Io;
 
 use super::catalog::Catalog;
 use super::manifest::Manifest;
-use super::run::{Contents, Run, RunDamage, Section, token_bits};
+use super::run::{Contents, ReadAhead, Run, RunDamage, Section, first_block, token_bits};
 use crate::bucket::HashedKey;
 use crate::entry::{self, Entry, Kind};
 use crate::error::DiskError;
@@ -168,27 +168,31 @@ impl Runs {
     }
 }
 
-/// Reads values of one bucket, in (token, key) order, with one read for each block.
+/// With so many values to read, neighbouring blocks are read together.
+const READ_AHEAD_FROM: usize = 16;
+
+/// Reads values of one bucket, in (token, key) order, and each block once. The values share the memory of their blocks.
 pub(crate) struct ValueReader<'a> {
     runs: &'a Runs,
     bucket: BucketId,
+    reads_ahead: bool,
     /// The last block that was read of each run.
-    blocks: Vec<OpenBlock>,
+    blocks: Vec<OpenBlock<'a>>,
 }
 
-#[derive(Default)]
-struct OpenBlock {
-    run: usize,
+struct OpenBlock<'a> {
+    run: &'a Run,
+    section: &'a Section,
     read: Blocks,
-    entries: Vec<u8>,
+    ahead: Option<ReadAhead>,
+    entries: Bytes,
     /// The entries before this offset were passed.
     passed: usize,
 }
 
 /// Which blocks of a section were read.
-#[derive(Clone, Copy, Default, PartialEq, Eq)]
+#[derive(Clone, Copy, PartialEq, Eq)]
 enum Blocks {
-    #[default]
     None,
     One(usize),
     /// Because the index, which says where each one is, is damaged.
@@ -196,50 +200,58 @@ enum Blocks {
 }
 
 impl<'a> ValueReader<'a> {
-    pub fn new(runs: &'a Runs, bucket: BucketId) -> ValueReader<'a> {
-        ValueReader { runs, bucket, blocks: Vec::new() }
+    /// One for so many `values`.
+    pub fn new(runs: &'a Runs, bucket: BucketId, values: usize) -> ValueReader<'a> {
+        ValueReader { runs, bucket, reads_ahead: values >= READ_AHEAD_FROM, blocks: Vec::new() }
     }
 
     /// The value with this `hash` that `checkpoint` wrote for a key.
     pub fn read(&mut self, hashed: HashedKey<'_>, checkpoint: u64, hash: u64) -> Result<Bytes, Unreadable> {
-        let at = self.runs.all.partition_point(|run| run.file.last < checkpoint);
-        let run = self.runs.all.get(at).ok_or(Unreadable::Corrupt)?;
-        let section = run.section(self.bucket).ok_or(Unreadable::Corrupt)?;
-        let known = self.blocks.iter().position(|block| block.run == at).unwrap_or_else(|| {
-            self.blocks.push(OpenBlock { run: at, ..OpenBlock::default() });
-            self.blocks.len() - 1
-        });
-        let value = self.blocks[known].read(run, section, hashed).map_err(|error| match error {
+        let known = self
+            .blocks
+            .iter()
+            .position(|open| (open.run.file.first..=open.run.file.last).contains(&checkpoint));
+        let at = known.or_else(|| self.open(checkpoint)).ok_or(Unreadable::Corrupt)?;
+        let value = self.blocks[at].read(hashed).map_err(|error| match error {
             DiskError::Io { .. } => Unreadable::Io,
             _ => Unreadable::Corrupt,
         })?;
         mutant!(RunNotChecked => return value.ok_or(Unreadable::Corrupt));
         value.filter(|value| value_hash(value) == hash).ok_or(Unreadable::Corrupt)
     }
+
+    /// Adds the run that covers `checkpoint` to `blocks`, and returns its position there.
+    fn open(&mut self, checkpoint: u64) -> Option<usize> {
+        let run = self.runs.all.get(self.runs.all.partition_point(|run| run.file.last < checkpoint))?;
+        let (section, ahead) = (run.section(self.bucket)?, self.reads_ahead.then(ReadAhead::default));
+        self.blocks.push(OpenBlock {
+            run,
+            section,
+            read: Blocks::None,
+            ahead,
+            entries: Bytes::new(),
+            passed: 0,
+        });
+        Some(self.blocks.len() - 1)
+    }
 }
 
-impl OpenBlock {
-    fn read(
-        &mut self,
-        run: &Run,
-        section: &Section,
-        hashed: HashedKey<'_>,
-    ) -> Result<Option<Bytes>, DiskError> {
+impl OpenBlock<'_> {
+    fn read(&mut self, hashed: HashedKey<'_>) -> Result<Option<Bytes>, DiskError> {
+        let OpenBlock { run, section, .. } = *self;
         if self.read == Blocks::All {
             return Ok(self.find(hashed));
         }
         let Ok(places) = run.blocks(section) else {
-            (self.entries, self.read, self.passed) = (run.read(section, Contents::Blocks)?, Blocks::All, 0);
+            (self.entries, self.read, self.passed) =
+                (run.read(section, Contents::Blocks)?.into(), Blocks::All, 0);
             return Ok(self.find(hashed));
         };
         let bits = token_bits(hashed.token);
-        for (number, place) in
-            places.iter().enumerate().skip(places.partition_point(|place| place.last < bits))
-        {
+        for (number, place) in places.iter().enumerate().skip(first_block(places, hashed.token)) {
             if self.read != Blocks::One(number) {
                 (self.read, self.passed) = (Blocks::None, 0);
-                self.entries.clear();
-                run.read_block(section, (number, *place), &mut self.entries)?;
+                self.entries = run.read_block(section, (number, *place), self.ahead.as_mut())?.into();
                 self.read = Blocks::One(number);
             }
             let value = self.find(hashed);
@@ -255,7 +267,11 @@ impl OpenBlock {
         let (kind, _, bytes) =
             std::iter::from_fn(|| Entry::split(&mut rest).ok()).find(|it| it.1 == hashed.key)?;
         self.passed = self.entries.len() - rest.len();
-        Entry { hashed, kind, bytes, checkpoint: 0 }.held()?.resident()?.value.map(Bytes::copy_from_slice)
+        Entry { hashed, kind, bytes, checkpoint: 0 }
+            .held()?
+            .resident()?
+            .value
+            .map(|value| self.entries.slice_ref(value))
     }
 }
 

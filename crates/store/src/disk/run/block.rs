@@ -16,8 +16,6 @@ use crate::packed::read_u32;
 const HEAD_BYTES: usize = 12;
 /// LZ4 can't make anything smaller than this part of it.
 const RATIO_MAX: usize = 256;
-/// A smaller block saves less than it costs to prepare the compression.
-const COMPRESSED_BYTES_MIN: usize = 256;
 /// The number of a section's index.
 pub(super) const INDEX: u32 = u32::MAX;
 
@@ -47,16 +45,21 @@ impl BlockId {
 }
 
 /// The memory of compression, reused.
-#[derive(Default)]
 pub(super) struct Compressor {
+    bytes_min: usize,
     table: CompressTable,
     output: Vec<u8>,
 }
 
 impl Compressor {
+    /// One for blocks of `bytes_min` and more.
+    pub fn new(bytes_min: usize) -> Compressor {
+        Compressor { bytes_min, table: CompressTable::default(), output: Vec::new() }
+    }
+
     /// `contents` compressed, if that saves an eighth.
     fn compress(&mut self, contents: &[u8]) -> Option<&[u8]> {
-        if contents.len() < COMPRESSED_BYTES_MIN {
+        if contents.len() < self.bytes_min {
             return None;
         }
         let room = get_maximum_output_size(contents.len());
@@ -112,7 +115,7 @@ mod tests {
 
     fn block(contents: &[u8]) -> Vec<u8> {
         let mut out = Vec::new();
-        write(&mut out, ID, contents, Some(&mut Compressor::default()));
+        write(&mut out, ID, contents, Some(&mut Compressor::new(0)));
         let mut read = Vec::new();
         assert_eq!((take(&mut &out[..], ID, &mut read), &read[..]), (Ok(()), contents));
         out

@@ -21,6 +21,7 @@ fn write(sim: &SimIo, sections: &[(BucketId, bool, &[u8])]) -> Run {
     io.ensure_dir(&runs_dir(DIR.as_ref())).unwrap();
     let options = RunOptions { uncompressed: [BUCKET.keyspace].into(), ..RunOptions::default() };
     let mut writer = RunWriter::create(&io, DIR.as_ref(), 2..=4, &options).unwrap();
+    writer.compressor = block::Compressor::new(256);
     for &(bucket, is_floor, mut rest) in sections {
         let token = Token(bucket.partition.first_token().0 | 9 << 20);
         let entries = std::iter::from_fn(|| Entry::split(&mut rest).ok()).map(|(kind, key, bytes)| Entry {
@@ -88,7 +89,7 @@ fn keys_with_one_token_are_found_across_blocks() {
     let run = write(&SimIo::new(0), &[(BUCKET, false, &entries)]);
     assert_eq!(run.blocks(&run.sections[0]).unwrap().len(), 5);
     let runs = Runs { all: [Arc::new(run)].into(), checkpoint: 4, hash_seed: 0 };
-    let (mut reader, token) = (ValueReader::new(&runs, BUCKET), Token(3 << 52 | 9 << 20));
+    let (mut reader, token) = (ValueReader::new(&runs, BUCKET, 1), Token(3 << 52 | 9 << 20));
     for key in 0..10 {
         let value = vec![key; 1_500];
         assert_eq!(reader.read(HashedKey { token, key: &[key] }, 3, value_hash(&value)), Ok(value.into()));

@@ -3,7 +3,7 @@
 use std::collections::BTreeSet;
 use std::ops::RangeInclusive;
 use std::path::{Path, PathBuf};
-use std::sync::{Arc, Mutex};
+use std::sync::Arc;
 
 use bytes::BufMut;
 use quorate_types::{BucketId, KeyspaceId, crash_point, mutant, rarely};
@@ -18,6 +18,8 @@ use crate::error::DiskError;
 
 /// A block ends before it would have more; a larger record has a block of its own.
 const BLOCK_BYTES: usize = 4 << 10;
+/// A smaller block saves less than it costs to prepare the compression. There is about one of them in a section.
+const COMPRESSED_BYTES_MIN: usize = 1 << 10;
 /// Bytes of one write, and of the indexes that are written together.
 const BUFFER_BYTES: usize = 256 << 10;
 /// A sync after so many bytes keeps syncs of the log from waiting for many more.
@@ -37,7 +39,7 @@ pub(crate) struct RunWriter {
     output: Output,
     file: RunFile,
     uncompressed: BTreeSet<KeyspaceId>,
-    compressor: Compressor,
+    pub(super) compressor: Compressor,
     sections: Vec<Section>,
     /// The indexes that are not written yet, and the first section that they belong to.
     indexes: (Vec<u8>, usize),
@@ -76,7 +78,7 @@ impl RunWriter {
             output: Output { io, dir, path, handle, buffer, written: 0, synced: 0, is_finished: false },
             file,
             uncompressed: options.uncompressed.clone(),
-            compressor: Compressor::default(),
+            compressor: Compressor::new(COMPRESSED_BYTES_MIN),
             sections: Vec::new(),
             indexes: (Vec::new(), 0),
             scratch: Default::default(),
@@ -156,7 +158,7 @@ impl RunWriter {
         crash_point!("checkpoint.parts_named");
         (file.bytes, output.is_finished) = (output.written, true);
         let (path, handle) = (output.path.clone(), Arc::clone(&output.handle));
-        Ok(Some(Run { file, path, handle, sections: sections.into(), damage: Mutex::default() }))
+        Ok(Some(Run::new(file, path, handle).with_sections(sections.into())))
     }
 }
 
