@@ -3,7 +3,7 @@
 #
 # Rates on a shared machine vary too much to show a few percent. So two clusters get bursts in alternating
 # order, and their CPU time is compared, that of checkpoints and merges between the bursts included. Environment: STARTS of the
-# clusters (3), NODES (3), PAIRS of bursts after each start (8), REQUESTS of a burst (100000). Needs redis-benchmark, redis-cli and curl.
+# clusters (3), NODES (3), PAIRS of bursts after each start (24), REQUESTS of a burst (100000). Needs redis-benchmark, redis-cli and curl.
 set -euo pipefail
 here=$(cd "$(dirname "${BASH_SOURCE[0]}")" && pwd)
 unset "${!KV_@}" # replicas would read them
@@ -41,7 +41,7 @@ for _ in $(seq "${STARTS:-3}"); do
     done
     for command in get set; do
         # The first pair pays for what came before.
-        for pair in $(seq 0 "${PAIRS:-8}"); do
+        for pair in $(seq 0 "${PAIRS:-24}"); do
             for name in "${order[@]}"; do burst "$name" $command; done
             ((pair == 0)) || echo "${cost[new]} ${cost[old]}" >>"$work/$command"
             order=("${order[1]}" "${order[0]}")

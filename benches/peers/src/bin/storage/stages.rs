@@ -95,7 +95,7 @@ impl Plan {
             .map(|(first, rest)| format!("{:.0}; {:.0}", ms(first), ms(&first.plus(rest))));
         report::row(&format!("restart, {percent} %: ms to first read; to all loaded"), times);
         each(workers, Command::Settle)?;
-        each(workers, Command::Warm)?;
+        each(workers, Command::Warm(self.records * 2 * percent / 100))?;
         for (name, command) in
             [("uniform", Command::GetUniform(self.burst)), ("zipfian", Command::GetZipfian(self.burst))]
         {

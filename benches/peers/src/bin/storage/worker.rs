@@ -4,12 +4,13 @@
 //! bursts, not in those of others.
 
 use std::io::{BufRead, BufReader, Write};
+use std::os::unix::process::CommandExt;
 use std::path::PathBuf;
 use std::process::{Child, ChildStdin, ChildStdout, Stdio};
 use std::time::{Duration, Instant};
 
 use anyhow::{Context, Result, bail, ensure};
-use rustix::process::{Pid, Signal, kill_process, set_parent_process_death_signal};
+use rustix::process::{Pid, Signal, kill_process_group, set_parent_process_death_signal};
 use serde::{Deserialize, Serialize};
 
 use crate::engines::{Engine, Kind};
@@ -46,8 +47,8 @@ pub enum Command {
         from: u64,
         to: u64,
     },
-    /// Reads every record once.
-    Warm,
+    /// Reads so many records once.
+    Warm(u64),
     GetUniform(Duration),
     GetZipfian(Duration),
     /// Overwrites uniformly chosen records, until either limit is reached.
@@ -74,7 +75,7 @@ pub struct Worker {
 impl Worker {
     pub fn start(setup: &Setup) -> Result<Self> {
         let mut command = std::process::Command::new(std::env::current_exe()?);
-        command.arg("--worker").arg(serde_json::to_string(setup)?);
+        command.arg("--worker").arg(serde_json::to_string(setup)?).process_group(0);
         let mut child = command.stdin(Stdio::piped()).stdout(Stdio::piped()).spawn()?;
         let (commands, results) = child.stdin.take().zip(child.stdout.take()).context("no pipes")?;
         Ok(Self { kind: setup.kind, child, commands, results: BufReader::new(results) })
@@ -82,17 +83,18 @@ impl Worker {
 
     pub fn ask(&mut self, command: Command) -> Result<Usage> {
         let (pid, mut line) = (Pid::from_child(&self.child), String::new());
-        kill_process(pid, Signal::CONT)?;
+        kill_process_group(pid, Signal::CONT)?;
         writeln!(self.commands, "{}", serde_json::to_string(&command)?)?;
         ensure!(self.results.read_line(&mut line)? > 0, "{} failed in {command:?}", self.kind.name());
-        kill_process(pid, Signal::STOP)?;
+        kill_process_group(pid, Signal::STOP)?;
         Ok(serde_json::from_str(&line)?)
     }
 }
 
 impl Drop for Worker {
     fn drop(&mut self) {
-        drop(self.child.kill().and_then(|()| self.child.wait()));
+        let _ = kill_process_group(Pid::from_child(&self.child), Signal::KILL);
+        drop(self.child.wait());
     }
 }
 
@@ -135,7 +137,7 @@ impl Client<'_> {
             }
             Command::FinishOpening => opened(&mut self.engine)?.finish_opening().map(|()| 0),
             Command::Load { from, to } => batches(from, to).map(|numbers| self.set(&numbers)).sum(),
-            Command::Warm => batches(0, records).map(|numbers| self.get(&numbers)).sum(),
+            Command::Warm(count) => batches(0, count.min(records)).map(|numbers| self.get(&numbers)).sum(),
             Command::GetUniform(time) => self.burst(time, u64::MAX, |_, bits| bits % records, Self::get),
             Command::GetZipfian(time) => self.burst(time, u64::MAX, Zipf::number, Self::get),
             Command::Set { time, count } => self.burst(time, count, |_, bits| bits % records, Self::set),

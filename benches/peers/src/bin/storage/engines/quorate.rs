@@ -182,7 +182,7 @@ impl Engine for Quorate {
         if let Some(spare) = self.spare.take_if(|_| is_due) {
             self.last_checkpoint = Instant::now();
             self.to_write.send((self.store.take_changes(spare), self.wal.last_lsn()))?;
-        } else if self.store.changes().is_empty() && self.last_checkpoint.elapsed() >= CHECKPOINT_EVERY {
+        } else if self.store.changes().is_empty() && self.last_checkpoint.elapsed() >= Changes::KEPT_FOR {
             self.spare = self.spare.take().map(|_| Changes::default());
         }
         while self.store.evict(4096) {}
