@@ -73,7 +73,15 @@ fn check_one(findings: &mut Findings, register: &Register<'_>, writes: &mut Writ
     let key = Some(register.key);
     let ops = |write: Option<usize>| seen.op.into_iter().chain(write).collect::<Vec<usize>>();
     let who = || seen.op.map_or_else(|| "a replica".to_owned(), |op| format!("#{}", register.id(op)));
+    // A mark names no node, so one truncation may end with the mark that another had at first.
+    let may_have_had_it = |other: &Write<'_>| {
+        let is_later = other.version().is_none_or(|version| version > seen.version);
+        other.truncates && other.may_exist && other.begun <= seen.at && is_later
+    };
     if let Some(write) = writes.by_version.get(&seen.version) {
+        if write.truncates && seen.is_tombstone && register.writes.iter().any(may_have_had_it) {
+            return;
+        }
         if let Some(wrong) = contradiction(write, seen) {
             findings.violation(key, &ops(Some(write.op)), || {
                 format!("{} has {} of #{}, {wrong}", who(), seen.version, register.id(write.op))

@@ -114,7 +114,7 @@ impl Writes {
             context.counters().answers_stale += 1;
             return;
         };
-        let Ok(stamp) = stamp else {
+        let Some(stamp) = stamp.ok() else {
             task.keep_stamp();
             return self.conclude(context, slot);
         };

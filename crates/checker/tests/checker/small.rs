@@ -426,6 +426,23 @@ fn a_search_that_exceeds_its_budget_is_undecided() {
     assert_eq!(starved.ruling(), Ruling::Undecided);
 }
 
+/// Seed 12271743 of 9 s.
+#[test]
+fn a_truncation_may_end_with_the_mark_that_an_earlier_one_had_at_first() {
+    let lines = r#"{"history":{"version":1,"made_by":"a test","initial":"empty","keyspaces":[{"name":"default","n":3}]}}
+{"invoke":{"at_ns":1,"id":1,"client":1,"level":"ALL","ask":{"truncate":{}}}}
+{"invoke":{"at_ns":2,"id":2,"client":2,"level":"ALL","ask":{"get":{"key":"k"}}}}
+{"complete":{"at_ns":3,"id":2,"outcome":{"deleted":{"version":"8.0@ffffffff"}}}}
+{"invoke":{"at_ns":4,"id":3,"client":3,"level":"ALL","ask":{"truncate":{}}}}
+{"complete":{"at_ns":5,"id":3,"outcome":{"written":{"version":"8.0@ffffffff","acked":3,"required":3}}}}
+{"complete":{"at_ns":6,"id":1,"outcome":{"written":{"version":"LAST@ffffffff","acked":3,"required":3}}}}
+"#;
+    for (last, expected) in [("9.0", Ruling::Holds), ("7.0", Ruling::Violated)] {
+        let history = read(lines.replace("LAST", last).as_bytes(), Limits::default()).unwrap();
+        assert_eq!(verdict(&check(&history), Invariant::Phantoms).ruling, expected, "{last}");
+    }
+}
+
 #[test]
 fn values_of_before_the_recording_are_no_phantoms_if_the_header_says_so() {
     let lines = "{\"invoke\":{\"at_ns\":1,\"id\":1,\"client\":1,\"level\":\"QUORUM\",\"ask\":{\"get\":{\"key\":\"k\"}}}}\n\

@@ -157,8 +157,9 @@ fn requests_for_a_keyspace_that_is_dropped_meanwhile_are_answered() {
     harness.is_elsewhere(0);
     harness.get(Level::All);
     harness.reply(0, ReadResult::Refused(Refusal::RingMismatch { theirs: 1, ours: 2 }));
-    assert_eq!(harness.switch_to(&dropped), [format!("rejected: {}", Refusal::UnknownKeyspace)]);
-    assert_eq!(harness.wait_ms(2_010), ["indeterminate 0 of 3 as Some(5)"]);
+    let answers =
+        ["indeterminate 0 of 3 as Some(5)".to_owned(), format!("rejected: {}", Refusal::UnknownKeyspace)];
+    assert_eq!(harness.switch_to(&dropped), answers);
     assert!(harness.is_idle());
 }
 

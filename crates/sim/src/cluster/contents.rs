@@ -5,8 +5,8 @@ use std::collections::BTreeMap;
 
 use bytes::Bytes;
 use quorate_store::log::LogEntry;
-use quorate_store::{Held, LostValue};
-use quorate_types::{BucketId, Timestamp, value_hash};
+use quorate_store::{Held, LostValue, record_digest};
+use quorate_types::{BucketId, CausalContext, PageStart, Siblings, Timestamp, value_hash};
 
 use super::Cluster;
 
@@ -31,6 +31,24 @@ impl Cluster {
         }
     }
 
+    /// The digest of what a replay must reproduce of a bucket. It may apply a truncation earlier than the shard did, and then
+    /// lacks the dots of truncated siblings.
+    pub(super) fn replayed_digest(&self, k: usize, BucketId { keyspace, partition }: BucketId) -> u128 {
+        let store = self.running(k).store_of(partition);
+        let has_siblings =
+            self.spec.keyspaces.iter().any(|space| space.has_siblings() && space.id() == keyspace);
+        if !has_siblings || store.truncation(keyspace).is_none() {
+            return store.digest(keyspace, partition).0;
+        }
+        let page = store.page(keyspace, partition, PageStart::First, usize::MAX, usize::MAX).ready();
+        let digests =
+            page.expect("siblings are never on disk only").entries.into_iter().map(|(key, record)| {
+                let values = Siblings { context: CausalContext::default(), ..Siblings::of(record.view()) };
+                record_digest(&key, values.into_record(record.version).view())
+            });
+        digests.fold(0, u128::wrapping_add)
+    }
+
     /// What replica `k`, which runs, holds.
     pub(crate) fn contents(&self, k: usize) -> Contents {
         let state = |&BucketId { keyspace, partition }: &BucketId| {
@@ -38,7 +56,11 @@ impl Cluster {
             let (sealed, purged) = (store.sealed(keyspace, partition), store.purged(keyspace, partition));
             // A promise is applied before it is durable, so it can overtake a purge, and keep a vote that a replay drops.
             let may_differ = purged > Timestamp(0) && self.replicas[k - 1].vote_keyspaces.contains(&keyspace);
-            (if may_differ { 0 } else { store.digest(keyspace, partition).0 }, sealed, purged)
+            (
+                if may_differ { 0 } else { self.replayed_digest(k, BucketId { keyspace, partition }) },
+                sealed,
+                purged,
+            )
         };
         let all = self.replicas[k - 1].logged_buckets.iter().map(|bucket| (*bucket, state(bucket)));
         all.filter(|(_, state)| *state != (0, Timestamp(0), Timestamp(0))).collect()

@@ -120,8 +120,8 @@ impl Cluster {
         let mut digests = Vec::new();
         for space in &self.spec.keyspaces {
             for partition in PartitionId::all() {
-                let store = running.store_of(partition);
-                digests.extend_from_slice(&store.digest(space.id(), partition).0.to_le_bytes());
+                let digest = self.replayed_digest(k, BucketId { keyspace: space.id(), partition });
+                digests.extend_from_slice(&digest.to_le_bytes());
             }
         }
         let hash = format!("{:016x}", xxh3_64(&digests));
