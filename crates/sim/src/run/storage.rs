@@ -9,7 +9,7 @@ use std::cmp::Ordering;
 use std::time::Duration;
 
 use super::Run;
-use crate::cluster::{Contents, DiskEvent, REPAIR_INTERVAL_MS};
+use crate::cluster::{Contents, DiskEvent, REPAIR_INTERVAL_MS, node_id};
 use crate::history::NodeEventKind;
 use crate::observe::RunEvent;
 use crate::plan::Restart;
@@ -100,9 +100,11 @@ impl Run<'_> {
             && cluster.lost_values(k).is_empty()
     }
 
-    /// Whether node `k` has lost a value that it can neither restore nor give up. Only anti-entropy brings a newer one.
+    /// Whether node `k` has lost a value that it can neither restore nor give up. Only anti-entropy brings a newer one, and
+    /// only to a member.
     fn is_beyond_repair(&self, k: usize) -> bool {
-        let has_repair = self.plan.cluster.tuning.repair_interval_ms != REPAIR_INTERVAL_MS;
+        let has_repair = self.plan.cluster.tuning.repair_interval_ms != REPAIR_INTERVAL_MS
+            && !self.cluster.topology().is_lost(node_id(k));
         self.cluster.lost_values(k).iter().any(|lost| {
             let others = self.cluster.other_copies(k, lost);
             let is_restored = others.iter().flatten().any(|it| it.is_eq() || it.is_gt() && has_repair);
