@@ -141,9 +141,7 @@ impl Store {
         });
         let next = damaged.iter().find(|bucket| Some(**bucket) > self.damage.last).or(damaged.first());
         let Some(&bucket) = next.filter(|_| !self.damage.is_fetching) else { return };
-        let (records, _) = self.ordered(bucket.keyspace, bucket.partition, ALL);
-        let cold = records.into_iter().filter(|(_, held)| held.is_cold());
-        let wanted = cold.map(|(hashed, held)| Wanted::of(hashed, held)).collect();
+        let wanted = Wanted::all(&self.ordered(bucket.keyspace, bucket.partition, ALL).0);
         (self.damage.is_fetching, self.damage.last) = (true, Some(bucket));
         self.fetch_values(bucket.keyspace, bucket.partition, wanted, Purpose::Rewrite);
     }

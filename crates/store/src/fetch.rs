@@ -56,7 +56,7 @@ impl Wanted {
     }
 
     /// The cold ones of `records`, with one allocation for their keys.
-    fn all(records: &[(HashedKey<'_>, Held<'_>)]) -> Vec<Wanted> {
+    pub fn all(records: &[(HashedKey<'_>, Held<'_>)]) -> Vec<Wanted> {
         let cold = || records.iter().filter(|(_, held)| held.is_cold());
         let mut keys = joined(cold().map(|(hashed, _)| hashed.key));
         cold()

@@ -90,7 +90,7 @@ impl HintLogs {
         if let Err(failure) = &taken
             && !matches!(failure, DiskError::HintsFull { .. })
         {
-            log.recover_between_syncs(failure.clone());
+            log.recover(failure.clone());
         }
         taken
     }
@@ -99,14 +99,7 @@ impl HintLogs {
     ///
     /// After an error the hints since the last sync don't count, though some may be delivered; the log stays usable.
     pub fn sync(&mut self) -> Vec<(NodeId, Result<HintNumber, DiskError>)> {
-        let synced = self.logs.iter_mut().filter_map(|(&target, log)| {
-            let result = log.sync().transpose()?;
-            if let Err(failure) = &result {
-                log.recover(failure.clone());
-            }
-            Some((target, result))
-        });
-        synced.collect()
+        self.logs.iter_mut().filter_map(|(&target, log)| Some((target, log.sync().transpose()?))).collect()
     }
 
     /// Durable hints for `target` above `after`, in order, one at least if there is one, until they pass `bytes_max`.
@@ -121,7 +114,7 @@ impl HintLogs {
             if !log.has_stopped() {
                 return Err(failure);
             }
-            log.recover_between_syncs(failure);
+            log.recover(failure);
             log.page(after, bytes_max)
         })
     }

@@ -163,15 +163,7 @@ impl Run {
 
     /// The entries of a section's blocks. Small sections that are read in order share one read from the file.
     pub fn read_in_order(&self, section: &Section, ahead: &mut ReadAhead) -> Result<Vec<u8>, DiskError> {
-        let mut entries = Vec::new();
-        self.read_ahead(
-            section.bucket,
-            0,
-            (section.blocks.clone(), self.file.directory_at),
-            ahead,
-            &mut entries,
-        )?;
-        Ok(entries)
+        self.read_ahead(section.bucket, 0, section.blocks.clone(), self.file.directory_at, ahead)
     }
 
     /// The blocks of a section. The first call reads them from its index.
@@ -203,19 +195,10 @@ impl Run {
         ahead: Option<&mut ReadAhead>,
     ) -> Result<Vec<u8>, DiskError> {
         let (range, mut entries) = (place.at..place.at + u64::from(place.bytes), Vec::new());
-        match ahead {
-            Some(ahead) => {
-                self.read_ahead(
-                    section.bucket,
-                    number as u32,
-                    (range, section.blocks.end),
-                    ahead,
-                    &mut entries,
-                )?;
-            }
-            None => self.read_blocks(Some(section.bucket), number as u32, range, &mut entries)?,
+        if let Some(ahead) = ahead {
+            return self.read_ahead(section.bucket, number as u32, range, section.blocks.end, ahead);
         }
-        Ok(entries)
+        self.read_blocks(Some(section.bucket), number as u32, range, &mut entries).map(|()| entries)
     }
 
     /// Checks the header, the length and both directories.
@@ -304,16 +287,16 @@ impl Run {
             .ok_or_else(|| self.note(None, self.corrupt(start, Damage::Fields)))
     }
 
-    /// [`Run::read_blocks`] from `ahead`, which is filled up to `limit` at most if it lacks a small `range`.
+    /// [`Run::read_blocks`] from `ahead`, which is filled up to `limit` at most if it lacks a small range.
     fn read_ahead(
         &self,
         bucket: BucketId,
         first: u32,
-        (range, limit): (Range<u64>, u64),
+        Range { start, end }: Range<u64>,
+        limit: u64,
         ahead: &mut ReadAhead,
-        out: &mut Vec<u8>,
-    ) -> Result<(), DiskError> {
-        let (Range { start, end }, before) = (range, out.len());
+    ) -> Result<Vec<u8>, DiskError> {
+        let mut entries = Vec::new();
         if end - start <= READ_AHEAD_BYTES / 4 {
             if start < ahead.start || end > ahead.start + ahead.bytes.len() as u64 {
                 let bytes = self.read_range(start..limit.min(start + READ_AHEAD_BYTES)).unwrap_or_default();
@@ -321,12 +304,12 @@ impl Run {
             }
             let stored = ahead.bytes.get((start - ahead.start) as usize..(end - ahead.start) as usize);
             let id = self.block_id(Some(bucket), first);
-            if stored.is_some_and(|stored| self.take_blocks(stored, end, id, out).is_ok()) {
-                return Ok(());
+            if stored.is_some_and(|stored| self.take_blocks(stored, end, id, &mut entries).is_ok()) {
+                return Ok(entries);
             }
-            out.truncate(before);
+            entries.clear();
         }
-        self.read_blocks(Some(bucket), first, start..end, out)
+        self.read_blocks(Some(bucket), first, start..end, &mut entries).map(|()| entries)
     }
 
     /// Appends the contents of the blocks in `range`, which are numbered from `first`. Only a failure that repeats is damage.

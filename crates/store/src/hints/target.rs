@@ -105,9 +105,13 @@ impl TargetLog {
         Ok(number)
     }
 
-    /// Syncs all hints; `None` if there was nothing to sync.
+    /// Syncs all hints; `None` if there was nothing to sync. An error if any since the last call may be lost.
     pub fn sync(&mut self) -> Result<Option<HintNumber>, DiskError> {
-        self.unreported.take().map_or(Ok(()), Err)?;
+        let synced = self.sync_log().inspect_err(|failure| self.recover(failure.clone()));
+        self.unreported.take().map_or(synced, Err)
+    }
+
+    fn sync_log(&mut self) -> Result<Option<HintNumber>, DiskError> {
         // A stopped log has refused all hints since.
         let Ok(Log { wal, .. }) = &self.log else { return Ok(None) };
         let last = wal.last_lsn();
@@ -184,6 +188,7 @@ impl TargetLog {
     /// Reopens the log after `failure`, keeping durable hints and the delivery progress, even if that was not logged. If
     /// reopening fails, the state in memory is kept and the next operation retries.
     pub fn recover(&mut self, failure: DiskError) {
+        let unreported = self.unreported.take().or_else(|| (self.unsynced > 0).then(|| failure.clone()));
         // Dropped first: it holds the lock.
         self.log = Err(failure);
         let reopened = TargetLog::open(Arc::clone(&self.io), self.dir.clone(), self.target, self.options);
@@ -194,12 +199,6 @@ impl TargetLog {
         if let Err(failure) = recovered {
             self.log = Err(failure);
         }
-    }
-
-    /// [`TargetLog::recover`] after a failure that the owners of unsynced hints don't see.
-    pub fn recover_between_syncs(&mut self, failure: DiskError) {
-        let unreported = self.unreported.take().or_else(|| (self.unsynced > 0).then(|| failure.clone()));
-        self.recover(failure);
         self.unreported = unreported;
     }
 
