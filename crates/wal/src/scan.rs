@@ -306,7 +306,7 @@ impl Scanner {
     /// The first intact frame of this segment after the damage that is `wanted`.
     pub(crate) fn search(&mut self, wanted: impl Fn(&FrameHeader) -> bool) -> Result<SearchResult, Error> {
         let binding = self.binding;
-        let bound = |head: &FrameHeader| wanted(head).then_some(binding);
+        let bound = |_, head: &FrameHeader| Ok(wanted(head).then_some(binding));
         let may_be = |head: &[u8]| u32_at(head, 28) == binding.cookie;
         search(&mut self.window, self.offset + FRAME_ALIGN..self.limit, may_be, bound)
             .map_err(|error| self.window.read_error(error))
@@ -340,6 +340,9 @@ fn header_at(window: &mut Window, offset: u64, limit: u64) -> io::Result<Option<
 
 /// An intact frame after `last` in a file without a readable header, verified by this log, this index and its own cookie.
 /// Frames from earlier uses of the file are bound to other indices.
+///
+/// A recycled file is full of old records, and those can look like headers: values with counters do. If they exhaust the
+/// search, it is repeated for frames that another one follows.
 pub(crate) fn orphan_frame(
     window: &mut Window,
     log: LogId,
@@ -349,9 +352,23 @@ pub(crate) fn orphan_frame(
     let limit = window.file_bytes();
     // The first LSN is above `last`, by no more than the file has bytes.
     let is_near = |head: &[u8]| u64_at(head, 8).wrapping_sub(last.get() + 1) < limit;
-    let bound = |head: &FrameHeader| Some(Binding::new(log, index, head.cookie));
-    search(window, SEGMENT_HEADER_BYTES as u64..limit, is_near, bound)
-        .map_err(|error| window.read_error(error))
+    let binding = |head: &FrameHeader| Binding::new(log, index, head.cookie);
+    let (range, file) = (SEGMENT_HEADER_BYTES as u64..limit, Arc::clone(&window.file));
+    let found = match search(window, range.clone(), is_near, |_, head| Ok(Some(binding(head)))) {
+        Ok(SearchResult::GaveUp { .. }) => search(window, range, is_near, |offset, head| {
+            Ok(is_followed(&*file, offset, head)?.then(|| binding(head)))
+        }),
+        found => found,
+    };
+    found.map_err(|error| window.read_error(error))
+}
+
+/// Whether the header of the next frame follows the frame `head` at `offset`.
+fn is_followed(file: &dyn IoFile, offset: u64, head: &FrameHeader) -> io::Result<bool> {
+    let mut next = [0; FRAME_HEADER_BYTES];
+    file.read_at_most(&mut next, offset + head.frame_bytes())?;
+    Ok(FrameHeader::decode(&next)
+        .is_some_and(|next| next.cookie == head.cookie && next.first_lsn == head.last_lsn().next()))
 }
 
 /// The result of a search for a frame.
@@ -365,18 +382,19 @@ pub(crate) enum SearchResult {
     },
 }
 
-/// The first intact frame in `range` whose header bytes pass `may_be`, and for which `bound` returns a binding.
+/// The first intact frame in `range` whose header bytes pass `may_be`, and for whose offset and header `bound` returns
+/// a binding.
 fn search(
     window: &mut Window,
     range: Range<u64>,
     may_be: impl Fn(&[u8]) -> bool,
-    bound: impl Fn(&FrameHeader) -> Option<Binding>,
+    bound: impl Fn(u64, &FrameHeader) -> io::Result<Option<Binding>>,
 ) -> io::Result<SearchResult> {
     let (mut from, limit, mut checked_bytes) = (range.start, range.end, 0);
     while let Some(offset) = candidate(window, from..limit, &may_be)? {
         from = offset + FRAME_ALIGN;
         let Some(header) = header_at(window, offset, limit)? else { continue };
-        let Some(binding) = bound(&header) else { continue };
+        let Some(binding) = bound(offset, &header)? else { continue };
         if checked_bytes + header.frame_bytes() > limit.saturating_mul(SEARCH_FACTOR) {
             return Ok(SearchResult::GaveUp { checked_bytes });
         }

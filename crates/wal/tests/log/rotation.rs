@@ -1,7 +1,7 @@
 //! Rotation and recycling, with a power cut at every point.
 
 use quorate_wal::testkit::SimIo;
-use quorate_wal::{Error, Lsn, Wal};
+use quorate_wal::{CorruptionProof, Error, Io as _, Lsn, Wal};
 
 use crate::{append, open, options, records, segment, shared};
 
@@ -191,4 +191,46 @@ fn records_around_a_smaller_segment_size_survive() {
     let (wal, recovery) = open(&disk).unwrap();
     assert_eq!((recovery.last_lsn(), recovery.copied_records()), (last, 8));
     assert_eq!(append(&wal, b"on"), last.next());
+}
+
+/// A record that looks like the header of a frame of 4,000 bytes wherever its alignment allows: a run of small counters.
+fn counters(near: u64) -> Vec<u8> {
+    let head = [4000 << 32, near, near - 1, 7 << 32 | 1].map(u64::to_le_bytes).concat();
+    [&[0; 3], &head.repeat(30)[..]].concat()
+}
+
+#[test]
+fn old_records_in_a_spare_segment_that_look_like_frames_do_not_stop_a_start() {
+    let disk = SimIo::new(1);
+    let options = options().segment_bytes(64 << 10);
+    let (wal, _) = Wal::open(&options, shared(&disk)).unwrap();
+    while wal.stats().segments < 3 {
+        append(&wal, &counters(1000));
+    }
+    wal.checkpoint(wal.last_lsn());
+    let is_recycled = |index| disk.contents(segment(index)).is_some_and(|bytes| bytes[8192..].contains(&7));
+    while !is_recycled(5) {
+        append(&wal, &counters(1000));
+    }
+    let last = wal.last_lsn();
+    drop(wal);
+    disk.kill();
+    assert_eq!(disk.contents(segment(5)).unwrap()[..4096], [0; 4096], "prepared and not used");
+    let used = disk.fork(2);
+    quorate_wal::inspect::verify(&disk, crate::DIR.as_ref()).unwrap();
+    assert_eq!(Wal::open(&options, shared(&disk)).unwrap().1.last_lsn(), last);
+
+    // The same records in a segment that was used, and whose first page is lost.
+    used.remove(segment(5).as_ref()).unwrap();
+    let (wal, _) = Wal::open(&options, shared(&used)).unwrap();
+    wal.append(1, &[&counters(1000), &counters(1000)[3..].repeat(20)]).unwrap().wait().unwrap();
+    (0..3).for_each(|_| _ = append(&wal, b"acknowledged"));
+    drop(wal);
+    used.kill();
+    drop(used.remove(segment(6).as_ref()));
+    let mut bytes = used.contents(segment(5)).unwrap();
+    bytes[..4096].fill(0);
+    used.set_contents(segment(5), bytes);
+    let Err(Error::Corrupt(at)) = Wal::open(&options, shared(&used)) else { panic!("went unnoticed") };
+    assert!(matches!(at.proof, CorruptionProof::FramesBehindHeader { .. }), "{at}");
 }
