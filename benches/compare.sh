@@ -15,14 +15,6 @@ program=([new]=$1/replica [old]=$2/replica)
 requests=${REQUESTS:-100000}
 declare -A cost spent
 
-spent_ns() { # name
-    local process file ns sum=0
-    for process in ${processes[$1]}; do
-        for file in "/proc/$process/task/"*/schedstat; do read -r ns _ <"$file" && sum=$((sum + ns)); done
-    done
-    echo $sum
-}
-
 burst() { # name, command
     local before=${spent[$1]}
     client redis-benchmark -p "$(redis_port "$1" 1)" -t "$2" -n "$requests" -P 16 -r 20000 -d 100 -q

@@ -75,6 +75,15 @@ spent() { # name
     for process in ${processes[$1]}; do sed 's/.*) //' "/proc/$process/stat"; done | awk '{ sum += $12 + $13 } END { print sum }'
 }
 
+# The same in nanoseconds, of the threads that still run.
+spent_ns() { # name
+    local process file ns sum=0
+    for process in ${processes[$1]}; do
+        for file in "/proc/$process/task/"*/schedstat; do read -r ns _ <"$file" && sum=$((sum + ns)); done
+    done
+    echo $sum
+}
+
 # Of the numbers on standard input, one a line.
 quantile() { # share
     sort -g | awk -v share="$1" '{ of[NR] = $1 } END { print of[int(share * (NR - 1) + 1.5)] }'
@@ -116,11 +125,11 @@ start_replicas() { # name, nodes, more lines for [[keyspace]]
 }
 
 # Listens where a replica does for Redis clients.
-start_redis() { # name
+start_redis() { # name, more arguments...
     free_ports "$1" 2
     mkdir "$work/$1"
     begin "$1" redis-server --port "$(redis_port "$1" 1)" --bind 127.0.0.1 --dir "$work/$1" --save "" --appendonly yes \
-        --appendfsync always
+        --appendfsync always "${@:2}"
     await "$1" redis-cli -p "$(redis_port "$1" 1)" ping
 }
 

@@ -219,7 +219,7 @@ async fn client(found: &Endpoints, global: &Global, args: &Bench) -> Result<Clie
     config.in_flight_max = (args.in_flight as usize * 4).max(64);
     let request = crate::failure::RequestInfo { verb: "bench", key: None, level: None };
     let names = crate::text::Names::default();
-    Client::connect(config)
+    Client::connect_with(config, &found.credentials)
         .await
         .map_err(|error| crate::failure::answer(request, &error, &names, &Vec::new()))
 }

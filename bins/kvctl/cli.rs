@@ -2,6 +2,7 @@
 
 mod bench;
 mod data;
+pub mod security;
 mod sim;
 pub mod storage;
 pub mod topology;
@@ -30,7 +31,8 @@ pub const TIMEOUT: Duration = Duration::from_secs(2);
 
 /// Verbs that need no cluster, and the flags that they refuse.
 const OFFLINE: [&str; 5] = ["check", "sim", "wal", "completions", "man"];
-const CLUSTER_ARGS: [&str; 3] = ["endpoints", "config", "timeout"];
+const CLUSTER_ARGS: [&str; 8] =
+    ["endpoints", "config", "timeout", "ca", "client_cert", "client_key", "user", "secret_file"];
 
 /// The grammar of the command line. Verbs that need no cluster hide the flags about it.
 pub fn grammar() -> Command {
@@ -55,7 +57,7 @@ pub fn matches<T: Into<OsString> + Clone>(
     let verb = matches.subcommand_name().unwrap_or_default();
     let typed = |arg: &&str| matches.value_source(arg) == Some(ValueSource::CommandLine);
     if let Some(arg) = CLUSTER_ARGS.into_iter().find(typed).filter(|_| OFFLINE.contains(&verb)) {
-        let why = format!("{verb} needs no cluster, so it has no --{arg}\n");
+        let why = format!("{verb} needs no cluster, so it has no --{}\n", arg.replace('_', "-"));
         return Err(grammar.error(ErrorKind::ArgumentConflict, why));
     }
     Ok(matches)
@@ -99,6 +101,8 @@ pub struct Global {
     /// Timeout of a request, with all retries
     #[arg(long, global = true, env = "KV_TIMEOUT", value_parser = Unquoted(duration), default_value = "2s", value_name = "TIME")]
     pub timeout: Duration,
+    #[command(flatten)]
+    pub credentials: security::CredentialArgs,
 }
 
 /// The output format.
@@ -174,6 +178,10 @@ pub enum Verb {
     /// Checks and prints configurations; needs no cluster
     #[command(subcommand)]
     Config(ConfigVerb),
+    /// Makes and shows certificates for TLS; needs no cluster
+    Cert(security::Cert),
+    /// Adds and removes users in the users file; needs no cluster
+    User(security::User),
     /// Reads, checks or truncates a log on disk; needs no cluster
     #[command(subcommand)]
     Wal(WalVerb),

@@ -3,7 +3,7 @@
 use std::sync::Arc;
 use std::time::Duration;
 
-use quorate_client::{Client, Options, Round, ring_of};
+use quorate_client::{Client, ClientError, Options, Round, ring_of};
 use quorate_status::moves::is_settled;
 use quorate_status::{ClusterStatus, NodeHealth, Topology, counter};
 use quorate_types::NodeId;
@@ -25,6 +25,12 @@ pub async fn gather(session: &Session, verb: &'static str) -> Result<ClusterStat
     let view = session.call(request, session.client.ring(&options)).await?.value;
     let ask = |client: Client, _, options| async move { Some(client.status(&options).await.ok()?.value) };
     let statuses = ask_each(session, &view, ask).await;
+    if statuses.iter().all(Option::is_none)
+        && let Err(denied @ ClientError::Rejected { .. }) =
+            session.client.status(&Options::default().deadline(NODE_TIMEOUT)).await
+    {
+        return Err(session.failed(request, &denied).await);
+    }
     let first = ClusterStatus::new(view.clone(), ring_of(&view).map(Arc::new), statuses);
     let mut cluster = newest_placement(session, &first).await;
     if !cluster.view.nodes.iter().map(|one| one.node).eq(view.nodes.iter().map(|one| one.node)) {

@@ -75,6 +75,9 @@ fn problem_json(origin: &Origin, wrong: &ProblemKind) -> Value {
 }
 
 fn checked(config: &Config) -> Answer {
+    if let Err(exposed) = config.check_exposure() {
+        return refused(&exposed);
+    }
     let file = config.file().map_or_else(String::new, |file| file.display().to_string());
     if !config.has_member_list() {
         let text = format!(
@@ -162,6 +165,7 @@ mod tests {
 
     fn global(config: Option<PathBuf>) -> Global {
         Global {
+            credentials: crate::cli::security::CredentialArgs::default(),
             endpoints: Vec::new(),
             config,
             output: crate::cli::Format::Table,

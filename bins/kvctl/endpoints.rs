@@ -4,15 +4,20 @@
 use std::net::Ipv6Addr;
 use std::path::{Path, PathBuf};
 
-use quorate_server::config::{Config, ConfigError, Origin, default_file};
+use quorate_client::{Credentials, TlsFileError};
+use quorate_server::config::{Config, Origin, TlsMode, default_file};
+use quorate_server::read_secret;
 use quorate_types::ClusterId;
 
+use crate::answer::Answer;
 use crate::cli::Global;
+use crate::cli::security::CredentialArgs;
+use crate::files::refused;
 
 const DEFAULT_ENDPOINT: &str = "127.0.0.1:7381";
 
 /// Nodes to begin with, and how they were found.
-#[derive(Clone, Debug, PartialEq, Eq)]
+#[derive(Clone, Debug)]
 pub struct Endpoints {
     /// host:port each.
     pub addrs: Vec<String>,
@@ -20,22 +25,29 @@ pub struct Endpoints {
     pub cluster: Option<(ClusterId, String)>,
     /// For error texts: `--endpoints`, `cluster.toml`.
     pub source: String,
+    pub credentials: Credentials,
 }
 
 /// The endpoints that `global` and the folder `here` say.
-pub fn find(global: &Global, here: &Path) -> Result<Endpoints, ConfigError> {
+pub fn find(global: &Global, here: &Path) -> Result<Endpoints, Answer> {
     // KV_ENDPOINTS="" is as good as none; files of variables leave quotes around the whole list.
     let quotes = |c: char| c.is_whitespace() || matches!(c, '"' | '\'' | '\u{feff}');
     let named =
         || global.endpoints.iter().map(|addr| addr.trim_matches(quotes)).filter(|addr| !addr.is_empty());
     if named().next().is_some() {
         let addrs = named().map(with_port).collect();
-        return Ok(Endpoints { addrs, cluster: None, source: "--endpoints or KV_ENDPOINTS".to_owned() });
+        let (source, credentials) = ("--endpoints or KV_ENDPOINTS".to_owned(), credentials(global, None)?);
+        return Ok(Endpoints { addrs, cluster: None, source, credentials });
     }
     let file = config_file(global, here);
     let Some(file) = file else {
         let source = "the default, as there is no ./cluster.toml".to_owned();
-        return Ok(Endpoints { addrs: vec![DEFAULT_ENDPOINT.to_owned()], cluster: None, source });
+        return Ok(Endpoints {
+            addrs: vec![DEFAULT_ENDPOINT.to_owned()],
+            cluster: None,
+            source,
+            credentials: credentials(global, None)?,
+        });
     };
     let config = Config::load(&file)?;
     // With seeds, a node learns the name from its cluster.
@@ -49,7 +61,47 @@ pub fn find(global: &Global, here: &Path) -> Result<Endpoints, ConfigError> {
             .collect(),
         cluster: is_named.then(|| (config.cluster_id(), config.cluster.name.clone())),
         source: file.display().to_string(),
+        credentials: credentials(global, Some(&config))?,
     })
+}
+
+/// TLS by `--ca`, else as in `config`; and the user.
+pub fn credentials(global: &Global, config: Option<&Config>) -> Result<Credentials, Answer> {
+    let CredentialArgs { ca, client_cert, client_key, user, secret_file } = &global.credentials;
+    let unusable = |why: TlsFileError| {
+        refused(&why.to_string(), "the right file with --ca, --client-cert or --client-key")
+    };
+    let credentials = Credentials::default();
+    let mut credentials = match (ca, config.map(|config| &config.tls).filter(|tls| tls.mode != TlsMode::Off))
+    {
+        (Some(ca), _) => credentials.with_ca(ca),
+        (None, Some(tls)) if tls.mode == TlsMode::Optional => {
+            credentials.with_optional_tls().with_ca(&tls.ca)
+        }
+        (None, Some(tls)) => credentials.with_ca(&tls.ca),
+        (None, None) => Ok(credentials),
+    }
+    .map_err(unusable)?;
+    if let Some(cert) = client_cert {
+        let key = client_key.clone().unwrap_or_else(|| cert.with_extension("key"));
+        credentials = credentials.with_certificate(cert, key).map_err(unusable)?;
+    }
+    match (user, secret_file) {
+        (None, None) => Ok(credentials),
+        (Some(user), Some(file)) => {
+            let unreadable = |why| {
+                refused(
+                    &format!("can't read a secret from {}: {why}", file.display()),
+                    "another --secret-file",
+                )
+            };
+            Ok(credentials.with_user(user, read_secret(file).map_err(unreadable)?))
+        }
+        _ => Err(refused(
+            "a login needs a user and a secret",
+            "both --user (KV_USER) and --secret-file (KV_SECRET_FILE)",
+        )),
+    }
 }
 
 /// The configuration that is named, else the one in `here`, else the system's.
@@ -82,6 +134,7 @@ mod tests {
             config: config.map(Path::to_owned),
             output: Format::Table,
             timeout: Duration::from_secs(2),
+            credentials: CredentialArgs::default(),
         }
     }
 
@@ -117,9 +170,7 @@ mod tests {
     fn a_configuration_that_is_named_and_missing_is_an_error() {
         let dir = tempfile::tempdir().unwrap();
         let missing = dir.path().join("nope.toml");
-        assert!(matches!(
-            find(&global(&[], Some(&missing)), dir.path()),
-            Err(ConfigError::Unreadable { .. })
-        ));
+        let refused = find(&global(&[], Some(&missing)), dir.path()).unwrap_err();
+        assert!(refused.note.starts_with("error: can't read the configuration"), "{refused:?}");
     }
 }

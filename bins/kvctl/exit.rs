@@ -26,15 +26,19 @@ pub enum Exit {
 const TABLE: [(Exit, u8, &str); 16] = [
     (Exit::Ok, 0, "done; get: the key has a value, which may be empty"),
     (Exit::No, 1, "get: not found; create, update, del: the condition is false; repair, diff: copies differ"),
-    (Exit::Usage, 2, "usage or configuration error, or the request was rejected; nothing was applied"),
-    (Exit::NotConnected, 3, "no node could be reached; nothing was sent"),
+    (
+        Exit::Usage,
+        2,
+        "usage or configuration error, or the request was rejected or denied; nothing was applied",
+    ),
+    (Exit::NotConnected, 3, "no node could be reached, or TLS or the login failed; nothing was sent"),
     (Exit::Unavailable, 4, "too few replicas or members alive, or overloaded; nothing was written"),
     (Exit::Unknown, 5, "no sufficient answer in time; a write may survive, a change may go on"),
     (Exit::Siblings, 6, "get: the key has several concurrent values"),
     (Exit::Partial, 8, "some keys of the command failed"),
     (Exit::Unhealthy, 9, "status --exit-code: the cluster is not healthy"),
     (Exit::Deleted, 10, "get: the key was deleted"),
-    (Exit::Files, 11, "backup, restore: a directory on this machine is locked, full or unusable"),
+    (Exit::Files, 11, "backup, restore, cert, user: a directory or file here is locked, full or unusable"),
     (Exit::Corrupt, 12, "wal: the log is corrupt or not a log; snapshot, backup, restore: a file is damaged"),
     (Exit::Violated, 13, "check, sim: a promise was broken, or a scenario did not end as it says"),
     (

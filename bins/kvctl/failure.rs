@@ -3,7 +3,9 @@
 use std::fmt::Write;
 
 use quorate_client::{Attempt, ChangeRefusedKind, ClientError, DataState, Failure, Trail};
+use quorate_transport::TransportError;
 use quorate_types::{Level, NodeId, Refusal};
+use quorate_wire::HandshakeRefusal;
 use serde_json::{Value, json};
 
 use crate::answer::Answer;
@@ -192,6 +194,11 @@ fn was_refused(trail: &Trail) -> bool {
 
 fn advice(request: RequestInfo<'_>, error: &ClientError) -> String {
     let level_flag = if matches!(request.verb, "put" | "del" | "resolve" | "truncate") { "-w" } else { "-r" };
+    if let ClientError::NotConnected { trail } = error
+        && let Some(advice) = trail.attempts.iter().find_map(connection_advice)
+    {
+        return advice.to_owned();
+    }
     match error {
         ClientError::NotConnected { .. }
         | ClientError::Unavailable { .. }
@@ -235,6 +242,37 @@ fn advice(request: RequestInfo<'_>, error: &ClientError) -> String {
     }
 }
 
+fn connection_advice(attempt: &Attempt) -> Option<&'static str> {
+    let Failure::NotReached(error) = &attempt.fate else { return None };
+    match &**error {
+        TransportError::Tls { .. } => Some(
+            "check --ca and --client-cert, and that the node has TLS on; `kvctl cert show` lists hosts and ends of certificates",
+        ),
+        TransportError::HandshakeRefused { refusal, .. } => credentials_advice(refusal),
+        _ => None,
+    }
+}
+
+/// What to do if a node wants other credentials.
+pub fn credentials_advice(refusal: &HandshakeRefusal) -> Option<&'static str> {
+    Some(match refusal {
+        HandshakeRefusal::TlsRequired => "--ca FILE (KV_CACERT) with the certificate of the cluster's CA",
+        HandshakeRefusal::Certificate { .. } => {
+            "--client-cert FILE (KV_CLIENT_CERT); `kvctl cert client NAME` makes one"
+        }
+        HandshakeRefusal::LoginRequired => {
+            "--user NAME --secret-file FILE (KV_USER, KV_SECRET_FILE); a secret is sent only with TLS or to loopback"
+        }
+        HandshakeRefusal::LoginFailed => {
+            "check --user and --secret-file, and that the nodes have the current users file"
+        }
+        _ => return None,
+    })
+}
+
+/// The advice if the user lacks a right.
+pub const DENIED_ADVICE: &str = "another --user, or add the right to the users file of all nodes";
+
 const LIMITS_ADVICE: &str =
     "a request within the limits; `kvctl config show` prints those of the configuration";
 
@@ -247,6 +285,7 @@ fn refusal_advice(verb: &str, reason: &Refusal) -> &'static str {
         Refusal::Unsupported { .. } => {
             "`kvctl keyspace` shows the settings of the keyspace, `kvctl status` the nodes"
         }
+        Refusal::Denied { .. } => DENIED_ADVICE,
         Refusal::Protected => "--force to delete its keys anyway",
         Refusal::PeerTooOld { .. } => match verb {
             "diff" => "again when both nodes run this release; `kvctl explain KEY` compares one key",

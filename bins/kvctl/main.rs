@@ -3,6 +3,7 @@
 mod answer;
 mod atomic;
 mod bench;
+mod cert;
 mod check;
 mod cli;
 mod cluster_status;
@@ -17,6 +18,7 @@ mod endpoints;
 mod exit;
 mod explain;
 mod failure;
+mod files;
 mod key;
 mod man;
 mod nodes;
@@ -36,6 +38,7 @@ mod text;
 mod top;
 mod topology;
 mod truncate;
+mod user;
 mod verbs;
 mod wal_verbs;
 
@@ -76,6 +79,8 @@ fn run(cli: &Cli, screen: &mut Screen<'_>) -> Ended {
         }
         Verb::Man { dir } => man::run(dir.as_deref(), screen),
         Verb::Config(verb) => Ok(screen.show(&config_verbs::run(verb, &cli.global, here))?),
+        Verb::Cert(args) => Ok(screen.show(&cert::run(args, &cli.global, here)?)?),
+        Verb::User(args) => Ok(screen.show(&user::run(args, &cli.global, here)?)?),
         Verb::Wal(verb) => wal_verbs::run(verb, screen),
         Verb::Sim(verb) => sim_verbs::run(verb, screen),
         Verb::Demo(args) => demo::run(args, &cli.global, screen),

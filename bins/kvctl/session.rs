@@ -39,7 +39,7 @@ impl Session {
         config.deadline = timeout;
         config.connect_timeout = config.connect_timeout.min(timeout);
         let request = RequestInfo { verb: "connect", key: None, level: None };
-        let client = Client::connect(config).await.map_err(|error| {
+        let client = Client::connect_with(config, &endpoints.credentials).await.map_err(|error| {
             let mut answer = failure::answer(request, &error, &Names::default(), &Vec::new());
             answer.note.extend(["  endpoints from ", &endpoints.source, "\n"]);
             answer

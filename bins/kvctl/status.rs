@@ -110,7 +110,7 @@ fn text(cluster: &ClusterStatus, health: ClusterHealth) -> String {
         };
         let _ = writeln!(text, "WARN  {outage}{hints}");
     }
-    for warning in cluster.warnings() {
+    for warning in cluster.warnings().into_iter().chain(cluster.security_warnings()) {
         let _ = writeln!(text, "WARN  {warning}");
     }
     text.extend(cluster.progress().map(|progress| format!("NOTE  {progress}   -> kvctl topology\n")));
@@ -125,6 +125,7 @@ fn text(cluster: &ClusterStatus, health: ClusterHealth) -> String {
         );
     }
     coverage_text(cluster, &mut text);
+    text.extend(cluster.tls().map(|tls| format!("TLS   {}\n", tls.text())));
     let _ = writeln!(text, "{}", totals_text(cluster));
     text
 }
@@ -204,6 +205,7 @@ fn fields(cluster: &ClusterStatus, health: ClusterHealth) -> Value {
         "rings": rings,
         "nodes": nodes,
         "keyspaces": keyspaces,
+        "tls": cluster.tls(),
     })
 }
 

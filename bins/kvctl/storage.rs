@@ -61,6 +61,7 @@ pub fn run(verb: &StorageVerb, cli: &Cli, here: &Path, screen: &mut Screen<'_>) 
 fn links(cli: &Cli, here: &Path, nodes: &Nodes) -> Result<Vec<Arc<Link>>, Abort> {
     let (found, timeout) = (endpoints::find(&cli.global, here)?, cli.global.timeout);
     verbs::runtime()?.block_on(async {
+        let credentials = found.credentials.clone();
         let session = Session::open(found, timeout).await?;
         let options = Options::default().deadline(timeout);
         let request = crate::failure::RequestInfo { verb: "connect", key: None, level: None };
@@ -78,7 +79,12 @@ fn links(cli: &Cli, here: &Path, nodes: &Nodes) -> Result<Vec<Arc<Link>>, Abort>
                     .iter()
                     .find(|(id, _)| *id == Some(node.node))
                     .map_or(&node.addr, |(_, addr)| addr);
-                links.push(Arc::new(Link::new(&node.name, addr, cli.has_timeout.then_some(timeout))));
+                links.push(Arc::new(Link::new(
+                    &node.name,
+                    addr,
+                    &credentials,
+                    cli.has_timeout.then_some(timeout),
+                )));
             }
         }
         links.sort_by(|a, b| a.node.cmp(&b.node));

@@ -82,6 +82,21 @@ impl Failure {
                 NOTHING_STARTED,
                 "write the password into the first line of the file, readable for this user",
             ),
+            StartError::Exposed(error) => return Failure::config(error),
+            StartError::Tls(_) => (
+                CONFIG,
+                NOTHING_STARTED,
+                "`kvctl cert show` lists the certificates, `kvctl cert init` and `kvctl cert renew` make them; this user must be \
+                 able to read the files",
+            ),
+            StartError::UsersFile { .. } => (
+                CONFIG,
+                NOTHING_STARTED,
+                "correct the file, or write it with `kvctl user add`; this user must be able to read it",
+            ),
+            StartError::AuditFile { .. } => {
+                (CONFIG, NOTHING_STARTED, "create its directory, writable for this user")
+            }
             StartError::Disk(error) => return Failure::disk(error),
             StartError::Join(error) => join_remedy(error),
             StartError::Topology { .. } => (

@@ -98,7 +98,7 @@ enum Format {
 
 const SIGNALS_AND_EXIT_CODES: &str = "Signals:
   TERM, INT  shut down; a second signal, a second or more later, ends the process at once
-  HUP        reload log.filter and the file of resp.password_file
+  HUP        reload log.filter, TLS, users and resp.password_file; open the audit log again
 
 Exit codes:
   0   shut down
@@ -181,6 +181,7 @@ fn check(args: &Args, config: &Config) -> Result<ExitCode, Failure> {
         (Some(_), _) | (_, Err(NodeUnknown::Variable(_))) => format!(", this is {}", node(args, config)?.id),
         _ => String::new(),
     };
+    config.check_exposure().map_err(|e| Failure::config(&e))?;
     let nodes =
         if config.nodes.len() == 1 { "1 node".to_owned() } else { format!("{} nodes", config.nodes.len()) };
     let file = config.file().map_or("the built-in configuration".into(), Path::to_string_lossy);

@@ -30,7 +30,8 @@ pub(crate) fn single_lines(replica: &Replica, data_dir: &Path) -> String {
 }
 
 fn http(replica: &Replica) -> String {
-    replica.http_addr().map_or(String::new(), |addr| format!(", http://{addr}"))
+    let scheme = if replica.requires_tls() { "https" } else { "http" };
+    replica.http_addr().map_or(String::new(), |addr| format!(", {scheme}://{addr}"))
 }
 
 /// Notifies systemd and prints `text`.

@@ -18,7 +18,9 @@ const PURE_PACKAGES: &[&str] = &[
     "serde",
     "serde_bytes",
     "serde_json",
+    "sha2",
     "thiserror",
+    "toml",
     "xxhash-rust",
 ];
 
@@ -88,9 +90,9 @@ fn the_table_itself_has_no_upward_arrow() {
 
 /// The modules of `crates/server`: each may use those before it.
 const SERVER_MODULES: [&str; 11] = [
+    "config",
     "error",
     "release_memory",
-    "config",
     "logs",
     "inbox",
     "state",

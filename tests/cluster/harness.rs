@@ -13,7 +13,7 @@ use std::sync::atomic::{AtomicU8, Ordering};
 use std::sync::mpsc;
 use std::time::{Duration, Instant};
 
-use quorate_client::{Client, ClientConfig, ClientError, Options, Read};
+use quorate_client::{Client, ClientConfig, ClientError, Credentials, Options, Read};
 use quorate_types::{Level, NodeId, Version};
 use quorate_wire::{CopyView, Explanation, NodeStatus};
 use serde_json::Value;
@@ -114,6 +114,8 @@ pub struct Cluster {
     launches: Vec<Launch>,
     runtime: Runtime,
     client: OnceCell<Client>,
+    /// Of the clients that it makes.
+    pub credentials: Credentials,
 }
 
 impl Cluster {
@@ -181,7 +183,16 @@ impl Cluster {
         let replicas = (0..nodes).map(|_| None).collect();
         let launches = vec![Launch::default(); nodes];
         let addrs = (1..=nodes).map(|k| format!("{subnet}.{k}:7381")).collect();
-        Cluster { folder, subnet, addrs, replicas, launches, runtime, client: OnceCell::new() }
+        Cluster {
+            folder,
+            subnet,
+            addrs,
+            replicas,
+            launches,
+            runtime,
+            client: OnceCell::new(),
+            credentials: Credentials::default(),
+        }
     }
 
     pub fn config(&self) -> PathBuf {
@@ -365,7 +376,7 @@ impl Cluster {
             deadline: Duration::from_secs(5),
             ..ClientConfig::new(ks.iter().map(|k| self.addr(*k)))
         };
-        self.runtime.block_on(Client::connect(config)).ok()
+        self.runtime.block_on(Client::connect_with(config, &self.credentials)).ok()
     }
 
     /// Runs one future to its end.

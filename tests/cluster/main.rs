@@ -25,6 +25,7 @@ mod process;
 mod released;
 mod repairing;
 mod rolling;
+mod security;
 mod service;
 mod storage;
 mod topology_manual;

@@ -4,19 +4,18 @@
 //! |---|---|
 //! | `$ COMMAND` | run by bash; it must succeed, unless a line with `error:` is expected |
 //! | `$ COMMAND &` | a job; a replica is awaited until it is ready |
-//! | `$ kill [-9] %?TEXT…`, `$ wait %?TEXT`, `$ export …` | as in bash; the jobs are awaited |
+//! | `$ kill [-9|-HUP] %?TEXT…`, `$ wait %?TEXT`, `$ export …` | as in bash; jobs that end are awaited |
 //! | other lines | must be in the output, in this order; `…` stands for anything |
 //!
 //! Commands that only show a state, or end in `# eventually`, are repeated until their output matches.
 
 use std::fs::File;
-use std::path::Path;
 use std::process::{Child, Command, Stdio};
 use std::time::{Duration, Instant};
 
 use rustix::process::{Pid, Signal, kill_process};
 
-use crate::harness::{Cluster, Spec};
+use crate::harness::{Cluster, Spec, binary};
 
 const COMMAND_TIMEOUT: Duration = Duration::from_mins(3);
 const POLL_INTERVAL: Duration = Duration::from_millis(50);
@@ -42,9 +41,10 @@ pub fn replay_on(place: Cluster, path: &str) {
     let page = std::fs::read_to_string(format!("{}/tests/cluster/{path}", env!("CARGO_MANIFEST_DIR")))
         .expect("a page");
     let page = page.replace("127.0.0.", &format!("{}.", place.subnet()));
-    let binaries = Path::new(env!("CARGO_BIN_EXE_kvctl")).parent().expect("a folder").display();
+    let binaries = binary("");
     let exports = format!(
-        "export PATH='{binaries}':$PATH SOURCE='{}' KV_ENDPOINTS={} KV__WAL__SEGMENT_BYTES=4MiB no_proxy='*'\n",
+        "export PATH='{}':$PATH SOURCE='{}' KV_ENDPOINTS={} KV__WAL__SEGMENT_BYTES=4MiB no_proxy='*'\n",
+        binaries.display(),
         env!("CARGO_MANIFEST_DIR"),
         place.addr(1)
     );
@@ -102,6 +102,10 @@ impl Shell {
         let signal = if line.contains(" -9 ") { Signal::KILL } else { Signal::TERM };
         for text in line.split(" %?").skip(1) {
             let at = self.jobs.iter().position(|(job, _)| job.contains(text)).expect("a job");
+            if line.contains(" -HUP ") {
+                kill_process(Pid::from_child(&self.jobs[at].1), Signal::HUP).expect("sent");
+                continue;
+            }
             let (job, mut child) = self.jobs.remove(at);
             if line.starts_with("kill ") {
                 kill_process(Pid::from_child(&child), signal).expect("sent");

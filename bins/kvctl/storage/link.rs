@@ -5,7 +5,8 @@
 use std::sync::{Mutex, PoisonError};
 use std::time::Duration;
 
-use quorate_transport::{Connection, Tcp, Transport as _, TransportError, handshake};
+use quorate_client::Credentials;
+use quorate_transport::{Connection, TransportError, handshake};
 use quorate_types::NodeId;
 use quorate_wire::{
     Hello, PROTOCOL_MAX, PROTOCOL_MIN, Role, SnapshotSummary, StorageReply, StorageRequest, decode, frame_of,
@@ -27,13 +28,20 @@ const NO_ANSWER: &str = "`kvctl status`; leave out a node that is down with --sk
 pub struct Link {
     pub node: String,
     addr: String,
+    credentials: Credentials,
     timeout: Option<Duration>,
     open: Mutex<Option<Result<(Connection, Runtime), Problem>>>,
 }
 
 impl Link {
-    pub fn new(node: &str, addr: &str, timeout: Option<Duration>) -> Link {
-        Link { node: node.to_owned(), addr: addr.to_owned(), timeout, open: Mutex::new(None) }
+    pub fn new(node: &str, addr: &str, credentials: &Credentials, timeout: Option<Duration>) -> Link {
+        Link {
+            node: node.to_owned(),
+            addr: addr.to_owned(),
+            credentials: credentials.clone(),
+            timeout,
+            open: Mutex::new(None),
+        }
     }
 
     /// The node's snapshots.
@@ -81,9 +89,14 @@ impl Link {
         Err(problem)
     }
 
-    /// Whether the node accepts clients.
+    /// Whether the node accepts clients, at least those with credentials.
     pub fn is_up(&self) -> bool {
-        verbs::runtime().is_ok_and(|runtime| runtime.block_on(self.dial(Role::Client {})).is_ok())
+        verbs::runtime().is_ok_and(|runtime| match runtime.block_on(self.dial(Role::Client {})) {
+            Err(TransportError::HandshakeRefused { refusal, .. }) => {
+                crate::failure::credentials_advice(&refusal).is_some()
+            }
+            dialled => dialled.is_ok(),
+        })
     }
 
     fn connect(&self) -> Result<(Connection, Runtime), Problem> {
@@ -109,8 +122,9 @@ impl Link {
             dialled: Some(NodeId::of_name(&self.node)),
             role,
         };
-        let mut connection = Tcp::default().dial(&self.addr).await?;
-        handshake::initiate(&mut connection, &hello, self.timeout.unwrap_or(cli::TIMEOUT * 2)).await?;
+        let mut connection = self.credentials.transport().dial(&self.addr).await?;
+        let within = self.timeout.unwrap_or(cli::TIMEOUT * 2);
+        handshake::initiate_as(&mut connection, &hello, self.credentials.login(), within).await?;
         Ok(connection)
     }
 }

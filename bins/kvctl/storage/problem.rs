@@ -37,6 +37,7 @@ impl Problem {
                 (Exit::Usage, "`kvctl snapshot list`")
             }
             StorageFailureKind::Exists => (Exit::Usage, "another name, or `kvctl snapshot delete NAME`"),
+            StorageFailureKind::Denied => (Exit::Usage, crate::failure::DENIED_ADVICE),
             StorageFailureKind::Damaged => (Exit::Corrupt, OTHER_REPLICAS),
             StorageFailureKind::TopologyChanging => (Exit::Unavailable, "`kvctl topology wait`, then again"),
             StorageFailureKind::Unavailable => (

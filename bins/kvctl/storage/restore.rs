@@ -10,6 +10,7 @@ use std::io;
 use std::os::unix::fs::{MetadataExt as _, lchown};
 use std::path::{Path, PathBuf};
 
+use quorate_client::Credentials;
 use quorate_server::config::{Config, Origin};
 use quorate_store::DiskError;
 use quorate_store::disk::snapshot::{self, Restore, Snapshot};
@@ -246,7 +247,9 @@ impl<'a> Plan<'a> {
         let listed = self.config.iter().flat_map(|config| &config.nodes);
         let others: Vec<_> =
             listed.filter(|node| self.targets.iter().all(|target| target.node != node.id)).collect();
-        let is_up = each(&others, |node| Link::new(&node.id, &node.addr, Some(cli::TIMEOUT)).is_up());
+        let is_up = each(&others, |node| {
+            Link::new(&node.id, &node.addr, &Credentials::default(), Some(cli::TIMEOUT)).is_up()
+        });
         let up: Vec<&str> =
             others.iter().zip(is_up).filter(|(_, is_up)| *is_up).map(|(node, _)| &*node.id).collect();
         let newer: Vec<&str> = others

@@ -4,7 +4,7 @@ use std::sync::atomic::Ordering;
 use std::sync::{Arc, PoisonError};
 
 use bytes::Bytes;
-use quorate_transport::{Tcp, Transport};
+use quorate_transport::Transport;
 use quorate_types::{
     Key, KeyspaceId, NodeId, PartitionId, ReadOutcome, Receipt, Record, Version, WriteOutcome,
 };
@@ -12,6 +12,7 @@ use quorate_wire::{Explanation, NodeStatus, PageOutcome, RequestBody, ResponseBo
 use tokio::task::AbortHandle;
 
 use crate::call::Call;
+use crate::credentials::Credentials;
 use crate::discovery::follow;
 use crate::error::ClientError;
 use crate::inner::Inner;
@@ -142,7 +143,15 @@ impl Client {
     /// Returns when one of them has responded; it names the other nodes. Call it within a tokio runtime, which also runs the
     /// connections.
     pub async fn connect(config: ClientConfig) -> Result<Client, ClientError> {
-        Client::connect_over(Arc::new(Tcp::default()), config).await
+        Client::connect_with(config, &Credentials::default()).await
+    }
+
+    /// The same with TLS or as a user.
+    pub async fn connect_with(
+        config: ClientConfig,
+        credentials: &Credentials,
+    ) -> Result<Client, ClientError> {
+        Client::start(Inner::new(credentials.transport(), credentials.login().cloned(), config)).await
     }
 
     /// The same over any transport.
@@ -150,7 +159,11 @@ impl Client {
         transport: Arc<dyn Transport>,
         config: ClientConfig,
     ) -> Result<Client, ClientError> {
-        let inner = Arc::new(Inner::new(transport, config));
+        Client::start(Inner::new(transport, None, config)).await
+    }
+
+    async fn start(inner: Inner) -> Result<Client, ClientError> {
+        let inner = Arc::new(inner);
         inner.connect_any(inner.routing().nodes().to_vec()).await?;
         let follower = tokio::spawn(follow(Arc::downgrade(&inner), Arc::clone(&inner.discovery.wake)));
         Ok(Client { inner, _follower: Arc::new(AbortOnDrop(follower.abort_handle())) })

@@ -56,9 +56,9 @@ pub enum Failure {
 }
 
 impl Failure {
-    /// Whether the node refused the handshake: it belongs to another cluster, or has too many clients.
+    /// Whether the node refused the handshake: it belongs to another cluster, has too many clients, or wants other credentials.
     pub fn was_turned_away(&self) -> bool {
-        matches!(self, Failure::NotReached(error) if matches!(**error, TransportError::HandshakeRefused { .. }))
+        matches!(self, Failure::NotReached(error) if matches!(**error, TransportError::HandshakeRefused { .. } | TransportError::Tls { .. }))
     }
 }
 

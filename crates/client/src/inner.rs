@@ -6,7 +6,7 @@ use std::time::Duration;
 
 use quorate_transport::Transport;
 use quorate_types::NodeId;
-use quorate_wire::{Request, RequestBody, ResponseBody, RingNode, RingView};
+use quorate_wire::{Login, Request, RequestBody, ResponseBody, RingNode, RingView};
 use tokio::task::JoinSet;
 use tokio::time::{Instant, timeout_at};
 
@@ -28,7 +28,7 @@ pub(crate) struct Inner {
 }
 
 impl Inner {
-    pub(crate) fn new(transport: Arc<dyn Transport>, config: ClientConfig) -> Inner {
+    pub(crate) fn new(transport: Arc<dyn Transport>, login: Option<Login>, config: ClientConfig) -> Inner {
         let cluster = config.cluster.clone().map_or_else(OnceLock::new, OnceLock::from);
         let nodes: Vec<_> = config
             .endpoints
@@ -40,7 +40,7 @@ impl Inner {
         Inner {
             node_count: AtomicUsize::new(nodes.len()),
             routing: RwLock::new(Arc::new(Routing::of_endpoints(nodes))),
-            dialler: Dialler { transport, cluster, config, drivers: Mutex::new(JoinSet::new()) },
+            dialler: Dialler { transport, login, cluster, config, drivers: Mutex::new(JoinSet::new()) },
             discovery: Discovery::default(),
             rotation: AtomicUsize::new(seed as usize),
             jitter: AtomicU64::new(seed),

@@ -72,6 +72,7 @@ mod causal;
 mod client;
 mod config;
 mod connection;
+mod credentials;
 mod discovery;
 mod error;
 mod inner;
@@ -89,11 +90,13 @@ pub use bytes::Bytes;
 pub use causal::Values;
 pub use client::{Client, Force, Page, PageRequest, Read, Reply, Written};
 pub use config::ClientConfig;
+pub use credentials::Credentials;
 #[expect(deprecated, reason = "aliases for programs written against release 0.1.0")]
 pub use error::{Aftermath, Fate};
 pub use error::{Attempt, ClientError, DataState, Failure, Trail};
 pub use options::{Options, Receipts, Retries};
 pub use quorate_transport::TransportError;
+pub use quorate_transport::tls::TlsFileError;
 pub use quorate_types::{
     CausalContext, ClusterId, ConflictPolicy, KeyInvalid, Level, NodeId, PartitionId, ReadRepairPolicy,
     Receipt, Record, Refusal, Version,

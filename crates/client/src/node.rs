@@ -4,9 +4,9 @@ use std::sync::atomic::{AtomicUsize, Ordering};
 use std::sync::{Arc, Mutex, OnceLock, PoisonError, RwLock};
 use std::time::Duration;
 
-use quorate_transport::{Transport, TransportError, handshake::initiate};
+use quorate_transport::{Transport, TransportError, handshake::initiate_as};
 use quorate_types::{ClusterId, NodeId};
-use quorate_wire::{Hello, PROTOCOL_MAX, PROTOCOL_MIN, Role};
+use quorate_wire::{Hello, Login, PROTOCOL_MAX, PROTOCOL_MIN, Role};
 use tokio::sync::Semaphore;
 use tokio::task::JoinSet;
 use tokio::time::{Instant, timeout_at};
@@ -22,6 +22,7 @@ const BACKOFF_MAX: Duration = Duration::from_secs(5);
 /// Opens connections.
 pub(crate) struct Dialler {
     pub(crate) transport: Arc<dyn Transport>,
+    pub(crate) login: Option<Login>,
     /// The configured cluster, or else the first that responded.
     pub(crate) cluster: OnceLock<(ClusterId, String)>,
     pub(crate) config: ClientConfig,
@@ -132,7 +133,8 @@ impl Node {
             role: Role::Client {},
         };
         let mut wire = dialler.transport.dial(&self.addr).await?;
-        let welcome = initiate(&mut wire, &hello, dialler.config.connect_timeout).await?;
+        let welcome =
+            initiate_as(&mut wire, &hello, dialler.login.as_ref(), dialler.config.connect_timeout).await?;
         let _ = self.number.set(welcome.node);
         let (connection, driver) = Connection::new(wire, &welcome, &dialler.config);
         dialler.drive(driver);

@@ -1,5 +1,5 @@
-//! `/api/v1/admin`: requests of operators. They have no password, so their listener accepts only loopback addresses unless
-//! the configuration allows others.
+//! `/api/v1/admin`: requests of operators. Their listener accepts only loopback addresses unless the configuration allows
+//! others.
 //!
 //! Invariant: an irreversible request names the node, so that it can't reach the wrong one by mistake.
 

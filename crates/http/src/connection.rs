@@ -18,6 +18,7 @@ use tokio::io::{AsyncRead, AsyncWrite};
 use tokio::sync::watch;
 use tracing::debug;
 
+use crate::access::{CALLER, Caller};
 use crate::error_rewriter::{ErrorRewriter, GuardedBody, ResponseState};
 use crate::frontend::Frontend;
 use crate::limits::HEADERS_MAX;
@@ -43,8 +44,26 @@ pub(crate) async fn stopped(stop: &mut watch::Receiver<Stop>) {
     let _ = stop.wait_for(|stop| *stop != Stop::No).await;
 }
 
-/// Serves `stream` until it closes, or until the requests in progress are answered after `stop`.
-pub(crate) async fn serve<S>(stream: S, frontend: &Frontend, router: Router, mut stop: watch::Receiver<Stop>)
+/// Serves `stream` until it closes, until `caller` loses its access, or until the requests in progress are answered after `stop`.
+pub(crate) async fn serve<S>(
+    stream: S,
+    caller: Option<Arc<dyn Caller>>,
+    frontend: &Frontend,
+    router: Router,
+    stop: watch::Receiver<Stop>,
+) where
+    S: AsyncRead + AsyncWrite + Unpin + Send + 'static,
+{
+    let revoked =
+        caller.as_ref().map_or_else(|| Box::pin(std::future::pending()) as _, |caller| caller.revoked());
+    tokio::select! {
+        biased;
+        () = revoked => debug!("HTTP connection closed: it has no access after a reload"),
+        () = CALLER.scope(caller.clone(), serve_requests(stream, frontend, router, stop)) => {}
+    }
+}
+
+async fn serve_requests<S>(stream: S, frontend: &Frontend, router: Router, mut stop: watch::Receiver<Stop>)
 where
     S: AsyncRead + AsyncWrite + Unpin + Send + 'static,
 {

@@ -80,6 +80,13 @@ pub enum NodeEvent {
         /// Why.
         why: String,
     },
+    /// Certificates, users and their settings were replaced.
+    Reloaded,
+    /// They could not be replaced; the old ones stay.
+    ReloadFailed {
+        /// Why.
+        why: String,
+    },
     /// The log or a thread failed: the node takes no more writes.
     #[serde(rename = "node-failed")]
     Failed {
@@ -121,6 +128,10 @@ impl NodeEvent {
                 format!("checkpoint {checkpoint} written in {took_ms}ms")
             }
             NodeEvent::CheckpointFailed { why } => format!("checkpoint failed: {why}"),
+            NodeEvent::Reloaded => "certificates and users reloaded".to_owned(),
+            NodeEvent::ReloadFailed { why } => {
+                format!("reload failed, the old certificates and users stay: {why}")
+            }
             NodeEvent::Failed { why } => format!("this node takes no more writes: {why}"),
             NodeEvent::DrainBegun => "this node drains and reports no more events".to_owned(),
         };
@@ -129,7 +140,7 @@ impl NodeEvent {
 
     /// The names of all events.
     #[cfg(test)]
-    pub(crate) const KINDS: [&'static str; 10] = [
+    pub(crate) const KINDS: [&'static str; 12] = [
         "started",
         "peer-up",
         "peer-down",
@@ -138,6 +149,8 @@ impl NodeEvent {
         "limit-hit",
         "checkpoint-published",
         "checkpoint-failed",
+        "reloaded",
+        "reload-failed",
         "node-failed",
         "drain-begun",
     ];

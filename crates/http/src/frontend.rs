@@ -12,6 +12,7 @@ use quorate_types::KeyspaceId;
 use quorate_wire::{Request, RequestBody, Response};
 use tokio::sync::{OwnedSemaphorePermit, Semaphore, SemaphorePermit, oneshot};
 
+use crate::access::{self, Security};
 use crate::dashboard::ViewCache;
 use crate::fault::Faults;
 use crate::limits::Limits;
@@ -25,6 +26,8 @@ pub struct Frontend {
     pub(crate) role: Role,
     /// `None`: faults are not allowed.
     pub(crate) faults: Option<Arc<dyn Faults>>,
+    /// `None`: no TLS and no users.
+    pub(crate) security: Option<Arc<dyn Security>>,
     pub(crate) views: ViewCache,
     pub(crate) info: ServerInfo,
     pub(crate) limits: Limits,
@@ -89,6 +92,7 @@ impl Frontend {
             node,
             role: Role::Clients,
             faults: None,
+            security: None,
             views: ViewCache::default(),
             info,
             connections: Arc::new(Semaphore::new(limits.connections_max)),
@@ -118,6 +122,12 @@ impl Frontend {
     #[must_use]
     pub fn with_faults(self, faults: Option<Arc<dyn Faults>>) -> Frontend {
         Frontend { faults, ..self }
+    }
+
+    /// Uses the TLS and the users of `security`.
+    #[must_use]
+    pub fn with_security(self, security: Arc<dyn Security>) -> Frontend {
+        Frontend { security: Some(security), ..self }
     }
 
     pub(crate) fn is_for_admin(&self) -> bool {
@@ -162,6 +172,7 @@ impl Frontend {
         body: RequestBody,
         options: RequestOptions,
     ) -> Result<PendingRequest<'_>, Problem> {
+        access::authorize(&body)?;
         let permit = self.requests.try_acquire().map_err(|_| {
             self.count(Counter::RequestsMax);
             overloaded("http.requests_max")

@@ -31,6 +31,7 @@
 //! Sources: RFC 9110 (HTTP), RFC 9457 (problem documents), Server Timing (W3C).
 
 mod accept;
+mod access;
 mod admin;
 mod batch;
 mod body;
@@ -74,6 +75,7 @@ mod truncate;
 mod views;
 mod write_timeout;
 
+pub use access::{Caller, LoginRefused, Security};
 pub use connection::{DRAIN_GRACE, Stop};
 pub use fault::Faults;
 pub use feed::{Feed, NodeEvent};

@@ -10,12 +10,14 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use axum::Router;
+use quorate_transport::tls::Stream;
 use tokio::net::{TcpListener, TcpStream};
 use tokio::sync::watch;
 use tokio::task::JoinSet;
 use tracing::{error, info, warn};
 
-use crate::connection::{self, Stop};
+use crate::access::Caller;
+use crate::connection::{self, DRAIN_GRACE, Stop};
 use crate::frontend::Frontend;
 use crate::limit_hits::{LimitHits, REPORT_INTERVAL};
 use crate::node::Counter;
@@ -41,7 +43,7 @@ impl Frontend {
                 Some(ended) = open.join_next() => log_panic(ended),
                 _ = report.tick(), if !self.is_for_admin() => limit_hits.report(&*self.node),
                 accepted = listener.accept() => match accepted {
-                    Ok((stream, _)) => self.accept(stream, &router, &stop, &mut open),
+                    Ok(accepted) => self.accept(accepted, &router, &stop, &mut open),
                     Err(failure) => {
                         warn!(%failure, "accept failed on the HTTP listener");
                         tokio::time::sleep(ACCEPT_PAUSE).await;
@@ -49,8 +51,8 @@ impl Frontend {
                 },
             }
         }
-        for (stream, _) in accept_backlog(&listener) {
-            self.accept(stream, &router, &stop, &mut open);
+        for accepted in accept_backlog(&listener) {
+            self.accept(accepted, &router, &stop, &mut open);
         }
         drop(listener);
         loop {
@@ -68,34 +70,61 @@ impl Frontend {
 
     fn accept(
         self: &Arc<Self>,
-        stream: TcpStream,
+        (stream, addr): (TcpStream, SocketAddr),
         router: &Router,
         stop: &watch::Receiver<Stop>,
         open: &mut JoinSet<()>,
     ) {
         self.node.wait_while_paused();
         if open.len() >= ALWAYS_ACCEPTED && !self.node.has_descriptor() {
-            return refuse(&stream, "open_files_max");
+            return self.refuse(&stream, "open_files_max");
         }
         let Ok(permit) = Arc::clone(&self.connections).try_acquire_owned() else {
             self.count(Counter::ConnectionsMax);
             info!("HTTP connection refused: http.connections_max reached");
-            return refuse(&stream, "http.connections_max");
+            return self.refuse(&stream, "http.connections_max");
         };
         self.count(Counter::Connection);
         // On failure, answers are delayed but correct.
         let _ = stream.set_nodelay(true);
         let (frontend, router, stop) = (Arc::clone(self), router.clone(), stop.clone());
         open.spawn(async move {
-            connection::serve(stream, &frontend, router, stop).await;
+            if let Some((stream, caller)) = frontend.secure(stream, addr, stop.clone()).await {
+                connection::serve(stream, caller, &frontend, router, stop).await;
+            }
             drop(permit);
         });
     }
-}
 
-fn refuse(stream: &TcpStream, limit: &str) {
-    // On failure the client has disconnected.
-    let _ = stream.try_write(too_many_connections(limit).as_bytes());
+    /// The connection after its TLS handshake, if it has one. `None`: it failed, or the client stayed silent.
+    async fn secure(
+        &self,
+        stream: TcpStream,
+        addr: SocketAddr,
+        mut stop: watch::Receiver<Stop>,
+    ) -> Option<(Stream, Option<Arc<dyn Caller>>)> {
+        let Some(security) = &self.security else { return Some((Stream::Plain(stream), None)) };
+        let drained = async {
+            connection::stopped(&mut stop).await;
+            tokio::time::sleep(DRAIN_GRACE).await;
+        };
+        tokio::select! {
+            biased;
+            accepted = tokio::time::timeout(self.limits.head_timeout, security.accept(stream, addr)) => {
+                let (stream, caller) = accepted.inspect_err(|_| self.count(Counter::HeadBroken)).ok()??;
+                Some((stream, Some(caller)))
+            }
+            () = drained => None,
+        }
+    }
+
+    /// A handshake would cost what the limit is to save, so a client with TLS sees only the end of the connection.
+    fn refuse(&self, stream: &TcpStream, limit: &str) {
+        if !self.security.as_ref().is_some_and(|security| security.requires_tls()) {
+            // On failure the client has disconnected.
+            let _ = stream.try_write(too_many_connections(limit).as_bytes());
+        }
+    }
 }
 
 fn too_many_connections(limit: &str) -> String {

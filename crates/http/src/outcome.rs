@@ -152,7 +152,7 @@ fn timed_out(answered: u8, required: u8) -> Problem {
 }
 
 /// The error for a refusal.
-fn refused(refusal: &Refusal) -> Problem {
+pub(crate) fn refused(refusal: &Refusal) -> Problem {
     let detail = format!("{refusal}; nothing was changed");
     let rejected = |status, kind| Problem::rejected(status, kind, detail.clone());
     let failed = |kind| Problem::failed(StatusCode::SERVICE_UNAVAILABLE, kind, detail.clone()).retry_soon();
@@ -183,6 +183,7 @@ fn refused(refusal: &Refusal) -> Problem {
             Problem::rejected(StatusCode::CONFLICT, "too-many-siblings", many.to_string())
         }
         Refusal::Unsupported { .. } => rejected(StatusCode::NOT_IMPLEMENTED, "unsupported"),
+        Refusal::Denied { .. } => rejected(StatusCode::FORBIDDEN, "forbidden"),
         Refusal::Protected => rejected(StatusCode::FORBIDDEN, "protected"),
         Refusal::PeerTooOld { .. } => rejected(StatusCode::NOT_IMPLEMENTED, "peer-too-old"),
         Refusal::ClockSkew { .. } | Refusal::ClockBehind { .. } | Refusal::ClockAhead { .. } => {

@@ -11,6 +11,7 @@ use quorate_wire::{Request, Response};
 use serde_json::json;
 use tokio::sync::oneshot;
 
+use crate::access::Needs;
 use crate::dashboard::SCHEMA;
 use crate::feed::Feed;
 use crate::frontend::{Frontend, Role};
@@ -32,7 +33,7 @@ impl Frontend {
 pub(crate) fn routes(file: Bytes) -> Routes {
     let view = || async { reply::json(StatusCode::OK, &json!({ "schema": SCHEMA, "recording": true })) };
     let file = || async { reply::with_type(StatusCode::OK, file, "application/x-ndjson") };
-    vec![("/api/v1/view", get(view)), ("/api/v1/recording", get(file))]
+    vec![("/api/v1/view", Needs::Nothing, get(view)), ("/api/v1/recording", Needs::Nothing, get(file))]
 }
 
 /// No route of a recording sends requests to it.

@@ -10,7 +10,7 @@ use hyper::body::Incoming;
 use hyper::server::conn::http1;
 use hyper::service::service_fn;
 use hyper_util::rt::{TokioIo, TokioTimer};
-use tokio::net::TcpStream;
+use quorate_transport::tls::Stream;
 
 use crate::problem::Problem;
 use crate::{events, health};
@@ -22,7 +22,7 @@ const HEAD_TIMEOUT: Duration = Duration::from_secs(5);
 ///
 /// # Errors
 /// The request is not HTTP, or the connection ended.
-pub async fn recovering(stream: TcpStream) -> hyper::Result<()> {
+pub async fn recovering(stream: Stream) -> hyper::Result<()> {
     let mut builder = http1::Builder::new();
     builder.timer(TokioTimer::new()).header_read_timeout(HEAD_TIMEOUT).keep_alive(false);
     builder.serve_connection(TokioIo::new(stream), service_fn(answer)).await

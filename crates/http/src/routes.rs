@@ -10,7 +10,9 @@ use axum::response::{IntoResponse as _, Response};
 use axum::routing::{MethodRouter, get, post};
 use tracing::{Instrument as _, Span, debug};
 
-use crate::frontend::{Frontend, Role, Shared};
+use crate::access::Needs::{self, Login, Nothing, ObserveOrOperate};
+use crate::access::{self, USER};
+use crate::frontend::{Frontend, Role};
 use crate::node::Counter;
 use crate::problem::Problem;
 use crate::trace::{self, RequestTrace, TRACEPARENT};
@@ -22,15 +24,15 @@ use crate::{
 /// The OpenAPI document; a test compares it with [`table`].
 const OPENAPI: &[u8] = include_bytes!("../openapi.json");
 
-/// Paths with their handlers.
-pub(crate) type Routes = Vec<(&'static str, MethodRouter<Arc<Frontend>>)>;
+/// Paths with what they need and their handlers.
+pub(crate) type Routes = Vec<(&'static str, Needs, MethodRouter<Arc<Frontend>>)>;
 
 /// The routes of a listener.
 pub(crate) fn table(role: &Role) -> Routes {
-    let fault = vec![("/api/v1/admin/fault", post(fault::fault))];
+    let fault = vec![("/api/v1/admin/fault", ObserveOrOperate, post(fault::fault))];
     match role {
         Role::Clients => {
-            [page_routes(), view_routes(), key_routes(), node_routes(), client_routes()].concat()
+            [key_routes(), page_routes(), view_routes(), node_routes(), client_routes()].concat()
         }
         Role::Admin(_) => [page_routes(), view_routes(), node_routes(), admin_routes(), fault].concat(),
         Role::Dashboard => [page_routes(), view_routes(), key_routes(), fault].concat(),
@@ -39,57 +41,68 @@ pub(crate) fn table(role: &Role) -> Routes {
 }
 
 fn page_routes() -> Routes {
-    vec![("/", get(page::index)), ("/dashboard/{name}", get(page::file)), ("/openapi.json", get(openapi))]
+    vec![
+        ("/", ObserveOrOperate, get(page::index)),
+        ("/dashboard/{name}", Login, get(page::file)),
+        ("/openapi.json", Login, get(openapi)),
+    ]
 }
 
 fn view_routes() -> Routes {
-    vec![("/api/v1/view", get(dashboard::view)), ("/api/v1/replicas", get(dashboard::replicas))]
+    vec![
+        ("/api/v1/view", ObserveOrOperate, get(dashboard::view)),
+        ("/api/v1/replicas", ObserveOrOperate, get(dashboard::replicas)),
+    ]
 }
 
 fn key_routes() -> Routes {
     let store = || get(store::get).put(store::put).post(store::put).delete(store::delete);
     vec![
-        ("/api/v1/store", store()),
-        ("/api/v1/store/", store()),
-        ("/api/v1/store/{*key}", store()),
-        ("/api/v1/scan", get(scan::scan)),
-        ("/api/v1/explain", get(views::explain)),
+        ("/api/v1/store", Login, store()),
+        ("/api/v1/store/", Login, store()),
+        ("/api/v1/store/{*key}", Login, store()),
+        ("/api/v1/scan", Login, get(scan::scan)),
+        ("/api/v1/explain", Login, get(views::explain)),
     ]
 }
 
 fn node_routes() -> Routes {
     vec![
-        ("/api/v1/topology", get(topology::topology)),
-        ("/api/v1/gossip", get(topology::gossip)),
-        ("/health/live", get(health::live)),
-        ("/health/ready", get(health::ready)),
-        ("/version", get(health::version)),
+        ("/api/v1/topology", ObserveOrOperate, get(topology::topology)),
+        ("/api/v1/gossip", ObserveOrOperate, get(topology::gossip)),
+        ("/health/live", Nothing, get(health::live)),
+        ("/health/ready", Nothing, get(health::ready)),
+        ("/version", Login, get(health::version)),
     ]
 }
 
 fn client_routes() -> Routes {
     vec![
-        ("/api/v1/batch", post(batch::batch)),
-        ("/api/v1/truncate", post(truncate::truncate)),
-        ("/api/v1/repair", get(repair::repair).post(repair::start)),
-        ("/api/v1/cluster", get(views::cluster)),
-        ("/api/v1/keyspaces", get(views::keyspaces)),
-        ("/api/v1/nodes", get(views::nodes)),
-        ("/api/v1/ring", get(views::ring)),
-        ("/api/v1/hints", get(views::hints)),
-        ("/api/v1/events", get(events::events)),
-        ("/metrics", get(health::metrics)),
+        ("/api/v1/batch", Login, post(batch::batch)),
+        ("/api/v1/truncate", Login, post(truncate::truncate)),
+        ("/api/v1/repair", ObserveOrOperate, get(repair::repair).post(repair::start)),
+        ("/api/v1/cluster", ObserveOrOperate, get(views::cluster)),
+        ("/api/v1/keyspaces", ObserveOrOperate, get(views::keyspaces)),
+        ("/api/v1/nodes", ObserveOrOperate, get(views::nodes)),
+        ("/api/v1/ring", ObserveOrOperate, get(views::ring)),
+        ("/api/v1/hints", ObserveOrOperate, get(views::hints)),
+        ("/api/v1/events", ObserveOrOperate, get(events::events)),
+        ("/metrics", ObserveOrOperate, get(health::metrics)),
     ]
 }
 
 fn admin_routes() -> Routes {
     vec![
-        ("/api/v1/admin/checkpoint", post(admin::checkpoint)),
-        ("/api/v1/admin/drain", get(admin::draining).post(admin::drain)),
-        ("/api/v1/admin/log", get(admin::log).post(admin::set_log)),
-        ("/api/v1/admin/snapshots", get(snapshots::list).post(snapshots::create).delete(snapshots::delete)),
-        ("/api/v1/admin/topology", post(topology::change_members)),
-        ("/api/v1/admin/keyspace", post(topology::change_keyspace)),
+        ("/api/v1/admin/checkpoint", ObserveOrOperate, post(admin::checkpoint)),
+        ("/api/v1/admin/drain", ObserveOrOperate, get(admin::draining).post(admin::drain)),
+        ("/api/v1/admin/log", ObserveOrOperate, get(admin::log).post(admin::set_log)),
+        (
+            "/api/v1/admin/snapshots",
+            ObserveOrOperate,
+            get(snapshots::list).post(snapshots::create).delete(snapshots::delete),
+        ),
+        ("/api/v1/admin/topology", ObserveOrOperate, post(topology::change_members)),
+        ("/api/v1/admin/keyspace", ObserveOrOperate, post(topology::change_keyspace)),
     ]
 }
 
@@ -100,11 +113,14 @@ async fn openapi() -> Response {
 /// The router of `frontend`.
 pub(crate) fn router(frontend: &Arc<Frontend>) -> Router {
     let table = table(&frontend.role);
-    let routes = table.into_iter().fold(Router::new(), |router, (path, method)| router.route(path, method));
+    let needs = table.iter().map(|(path, needs, _)| (*path, *needs)).collect();
+    let listener = Arc::new(Listener { frontend: Arc::clone(frontend), needs });
+    let routes =
+        table.into_iter().fold(Router::new(), |router, (path, _, method)| router.route(path, method));
     routes
         .fallback(no_route)
         .method_not_allowed_fallback(no_method)
-        .layer(middleware::from_fn_with_state(Arc::clone(frontend), around))
+        .layer(middleware::from_fn_with_state(listener, around))
         .with_state(Arc::clone(frontend))
 }
 
@@ -118,19 +134,43 @@ async fn no_method(request: Request) -> Problem {
     Problem::rejected(StatusCode::METHOD_NOT_ALLOWED, "method-not-allowed", detail)
 }
 
-/// Checks the request head, counts, and adds the headers that all answers have.
-async fn around(State(frontend): Shared, request: Request, next: Next) -> Response {
+/// A front end, and what each of its routes needs.
+struct Listener {
+    frontend: Arc<Frontend>,
+    needs: Vec<(&'static str, Needs)>,
+}
+
+impl Listener {
+    /// As the router, it compares the path as it was sent.
+    fn needs(&self, path: &str) -> Needs {
+        let matches =
+            |route: &str| route.split_once('{').map_or(route == path, |(prefix, _)| path.starts_with(prefix));
+        self.needs.iter().find(|(route, _)| matches(route)).map_or(Login, |(_, needs)| *needs)
+    }
+
+    async fn answer(&self, request: Request, next: Next) -> Result<Response, Problem> {
+        let request = head::checked(&self.frontend, request)?;
+        match access::admit(self.needs(request.uri().path()), &request) {
+            Ok(user) => Ok(USER.scope(user, next.run(request)).await),
+            Err((problem, delay)) => {
+                if !delay.is_zero() {
+                    tokio::time::sleep(delay).await;
+                }
+                Err(problem)
+            }
+        }
+    }
+}
+
+/// Checks the request head and the user, counts, and adds the headers that all answers have.
+async fn around(State(listener): State<Arc<Listener>>, request: Request, next: Next) -> Response {
+    let frontend = &listener.frontend;
     frontend.node.wait_while_paused();
     frontend.count(Counter::Request);
     let traced = trace::from_headers(request.headers())
         .and_then(|trace| Some(RequestTrace { trace, span: frontend.node.new_span()? }));
     let span = traced.as_ref().map_or_else(Span::none, RequestTrace::log_span);
-    let answered = async {
-        match head::checked(&frontend, request) {
-            Ok(request) => next.run(request).await,
-            Err(problem) => problem.into_response(),
-        }
-    };
+    let answered = async { listener.answer(request, next).await.into_response() };
     let mut response = trace::scope(traced, answered).instrument(span.clone()).await;
     if response.status().is_server_error() {
         frontend.count(Counter::ServerError);

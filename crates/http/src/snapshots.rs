@@ -67,6 +67,7 @@ fn problem(failure: &StorageFailure) -> Problem {
         StorageFailureKind::Invalid => Problem::bad("snapshot-invalid", detail),
         StorageFailureKind::NotFound => Problem::rejected(StatusCode::NOT_FOUND, "no-such-snapshot", detail),
         StorageFailureKind::Exists => Problem::rejected(StatusCode::CONFLICT, "snapshot-exists", detail),
+        StorageFailureKind::Denied => Problem::rejected(StatusCode::FORBIDDEN, "forbidden", detail),
         StorageFailureKind::Damaged
         | StorageFailureKind::TopologyChanging
         | StorageFailureKind::Unavailable => {

@@ -65,7 +65,7 @@ impl TestServer {
         let (client, server) = tokio::io::duplex(bytes);
         let (frontend, stop) = (Arc::clone(&self.frontend), self.stop.subscribe());
         let serving = tokio::spawn(async move {
-            connection::serve(server, &frontend, routes::router(&frontend), stop).await;
+            connection::serve(server, None, &frontend, routes::router(&frontend), stop).await;
         });
         (client, serving)
     }

@@ -15,6 +15,8 @@
 //! - after `QUIT` or a protocol error nothing is executed, and the connection closes after the last reply. After the end of the
 //!   input, all complete commands are executed first.
 
+mod access;
+mod acl;
 mod atomic;
 mod client;
 mod cluster;
@@ -36,6 +38,7 @@ pub(crate) use ring::SCAN_COUNT_MAX;
 use std::sync::Arc;
 
 use bytes::{Bytes, BytesMut};
+use quorate_auth::Users;
 use quorate_types::{Now, Token};
 use quorate_wire::{Request, RequestBody, Response};
 
@@ -69,6 +72,7 @@ enum Closing {
 #[derive(Debug)]
 pub struct Connection {
     settings: Arc<Settings>,
+    users: Arc<Users>,
     /// Whether the nodes have changed since the client connected or last asked for them here.
     has_outdated_slots: bool,
     peer: Peer,
@@ -88,15 +92,24 @@ pub struct Connection {
 }
 
 impl Connection {
-    /// A new connection.
+    /// A new connection whose only user is `default`.
     pub fn new(settings: Arc<Settings>, peer: Peer, now: Now) -> Connection {
-        let session = Session::new(settings.initial_auth(), now.wall_ms);
+        let users = settings
+            .password
+            .iter()
+            .fold(Users::default(), |users, password| users.with_password(password, ""));
+        Connection::with_users(settings, Arc::new(users), peer, now)
+    }
+
+    /// A new connection for these users.
+    pub fn with_users(settings: Arc<Settings>, users: Arc<Users>, peer: Peer, now: Now) -> Connection {
         let flow = FlowControl::new(&settings.limits);
-        Connection {
+        let mut connection = Connection {
             settings,
+            users,
             has_outdated_slots: false,
             peer,
-            session,
+            session: Session::new(now.wall_ms),
             last: LastResults::default(),
             input: Input::default(),
             pending: Pending::default(),
@@ -107,7 +120,9 @@ impl Connection {
             eof: false,
             muted: false,
             now,
-        }
+        };
+        connection.log_out();
+        connection
     }
 
     /// Input from the client.
@@ -189,6 +204,10 @@ impl Connection {
         let mut encoded = BytesMut::new();
         let mut w = Writer::new(&mut encoded, *proto);
         match (reply, format) {
+            (DriverReply::LoginFailed, _) => {
+                effects.counts.errors += 1;
+                w.error(access::WRONG_PASSWORD);
+            }
             (DriverReply::Killed(0), ReplyFormat::OneClient) => {
                 effects.counts.errors += 1;
                 w.error("ERR No such client");
@@ -292,7 +311,7 @@ impl Connection {
     fn can_buffer_input(&self) -> bool {
         let max = self.settings.limits.pipeline_bytes_max;
         let max = if self.reads_no_replies() { max } else { max.min(PIPELINE_AHEAD_BYTES_MAX) };
-        self.session.auth == AuthState::Authenticated && self.input.kept_bytes() < max
+        self.session.auth() == AuthState::Authenticated && self.input.kept_bytes() < max
     }
 
     fn reads_no_replies(&self) -> bool {
@@ -307,7 +326,7 @@ impl Connection {
     /// Whether the connection closes after an error while the client may still be sending. Its input must be read before the
     /// socket is closed: else the client gets a reset instead of the last reply.
     pub fn discards_input(&self) -> bool {
-        self.closing == Closing::DiscardInput && !self.eof && self.session.auth == AuthState::Authenticated
+        self.closing == Closing::DiscardInput && !self.eof && self.session.auth() == AuthState::Authenticated
     }
 
     /// Buffered bytes of an incomplete command.
@@ -340,6 +359,7 @@ impl Connection {
         ClientInfo {
             peer: self.peer.clone(),
             name: self.session.name.clone(),
+            user: self.session.user.as_ref().map_or_else(String::new, |user| user.name().to_owned()),
             lib_name: self.session.lib_name.clone(),
             lib_version: self.session.lib_version.clone(),
             protocol: self.session.proto as u8 + 2,
@@ -371,11 +391,11 @@ impl Connection {
     fn start_commands(&mut self, effects: &mut Effects) {
         while self.closing == Closing::No && self.can_start_command() {
             let limits = self.settings.limits;
-            let limits = match self.session.auth {
+            let limits = match self.session.auth() {
                 AuthState::Authenticated => limits,
                 AuthState::Unauthenticated => limits.unauthenticated(),
             };
-            match self.input.next(&limits, self.session.auth) {
+            match self.input.next(&limits, self.session.auth()) {
                 Ok(None) => {
                     if self.eof {
                         self.closing = Closing::Close;

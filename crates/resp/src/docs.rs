@@ -45,8 +45,11 @@ fn page() -> String {
 fn commands() -> String {
     let mut text = String::new();
     for group in Group::ALL {
-        let _ =
-            write!(text, "\n### {}\n\n| command | since | what it does |\n|---|---|---|\n", heading(group));
+        let _ = write!(
+            text,
+            "\n### {}\n\n| command | since | needs | what it does |\n|---|---|---|---|\n",
+            heading(group)
+        );
         for command in COMMANDS.iter().filter(|command| command.group == group) {
             row(command, &mut text);
             command.subcommands.iter().for_each(|sub| row(sub, &mut text));
@@ -57,7 +60,7 @@ fn commands() -> String {
 
 fn row(command: &Command, text: &mut String) {
     let syntax = command.syntax.replace('|', "\\|");
-    let _ = writeln!(text, "| `{syntax}` | {} | {} |", command.since, command.summary);
+    let _ = writeln!(text, "| `{syntax}` | {} | {} | {} |", command.since, command.needs, command.summary);
 }
 
 fn heading(group: Group) -> &'static str {

@@ -1,6 +1,8 @@
 //! Effects of a connection: requests to the node and to the driver, and counters.
 
-use quorate_types::NodeId;
+use bytes::Bytes;
+use quorate_auth::{Principal, Rights};
+use quorate_types::{KeyspaceId, NodeId};
 use quorate_wire::Request;
 
 use crate::settings::ClientInfo;
@@ -14,6 +16,31 @@ pub enum DriverRequest {
     Kill(ClientFilter),
     /// List the nodes that clients should not use.
     Down,
+    /// Record a failed login, and reply when the client may learn of it.
+    LoginFailed {
+        /// The user, if there is one of the name. Another name may be a misplaced secret.
+        user: Option<String>,
+    },
+}
+
+/// An event for the audit log.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub enum AccessEvent {
+    /// The client has logged in.
+    LoggedIn(Principal),
+    /// A command was denied, or its user's commands are audited.
+    Command {
+        /// The user.
+        user: Principal,
+        /// Its name.
+        name: String,
+        /// The rights that it needs.
+        needs: Rights,
+        /// The keyspace of the listener.
+        keyspace: Option<KeyspaceId>,
+        /// Its keys.
+        keys: Vec<Bytes>,
+    },
 }
 
 /// The filter of `CLIENT KILL`: connections that match all given fields.
@@ -49,6 +76,8 @@ pub enum DriverReply {
     Killed(u64),
     /// The nodes that are down or drain.
     Down(Vec<NodeId>),
+    /// The failed login can be answered.
+    LoginFailed,
 }
 
 /// The effects of an event.
@@ -59,6 +88,8 @@ pub struct Effects {
     pub asks: Vec<Request>,
     /// Requests to the driver, with their numbers.
     pub driver_requests: Vec<(u64, DriverRequest)>,
+    /// Logins and commands for the audit log.
+    pub access: Vec<AccessEvent>,
     /// Whether [`Connection::client_info`](crate::Connection::client_info) has changed.
     pub client_info_changed: bool,
     /// Whether the connection closes because the client speaks HTTP, possibly a browser controlled by a web page.
@@ -72,6 +103,7 @@ impl Effects {
     pub fn is_quiet(&self) -> bool {
         self.asks.is_empty()
             && self.driver_requests.is_empty()
+            && self.access.is_empty()
             && !self.client_info_changed
             && !self.cross_protocol
     }

@@ -3,23 +3,32 @@
 use std::collections::BTreeSet;
 use std::fmt::Write;
 
+use quorate_auth::Rights;
 use quorate_wire::NodeStatus;
 
 use crate::settings::{REDIS_VERSION, ServerInfo};
 
 /// The requested sections.
 #[derive(Clone, Debug)]
-pub(crate) struct Sections(BTreeSet<String>);
+pub(crate) struct Sections {
+    names: BTreeSet<String>,
+    may_observe: bool,
+}
+
+/// The sections that every user gets: clients read them when they connect.
+const FOR_ALL_USERS: [&str; 4] = ["server", "persistence", "replication", "cluster"];
 
 impl Sections {
     /// Sections by lower-case name; all if `names` is empty.
-    pub(crate) fn new(names: BTreeSet<String>) -> Sections {
-        Sections(names)
+    pub(crate) fn new(names: BTreeSet<String>, rights: Rights) -> Sections {
+        Sections { names, may_observe: rights.contains(Rights::OBSERVE) }
     }
 
     fn has(&self, name: &str) -> bool {
         let all = ["all", "everything", "default"];
-        self.0.is_empty() || self.0.contains(name) || all.iter().any(|word| self.0.contains(*word))
+        let is_requested =
+            self.names.is_empty() || all.iter().chain([&name]).any(|word| self.names.contains(*word));
+        is_requested && (self.may_observe || FOR_ALL_USERS.contains(&name))
     }
 }
 

@@ -71,9 +71,8 @@ impl Limits {
 }
 
 /// Whether a client has authenticated, or needs no password.
-#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum AuthState {
     Authenticated,
-    #[default]
     Unauthenticated,
 }

@@ -26,6 +26,9 @@ pub(crate) use inline::InlineCommand;
 /// Longest line with a count or a length.
 const NUMBER_BYTES_MAX: usize = 32;
 
+/// The first bytes of a client that uses TLS. It would wait for a reply, and the node for the end of a line.
+const TLS_HANDSHAKE: &[u8] = &[0x16, 0x03];
+
 /// Invalid input. It was not executed; the connection closes.
 #[derive(Clone, Debug, PartialEq, Eq, Error)]
 #[non_exhaustive]
@@ -81,6 +84,9 @@ pub enum ProtocolError {
     /// An argument is not followed by a line end.
     #[error("an argument is longer than its length says")]
     Unterminated,
+    /// A TLS handshake.
+    #[error("the client uses TLS, and [tls] mode is \"off\"")]
+    Tls,
     /// An inline command is too long.
     #[error("too big inline request: a line has at most {max} bytes")]
     LineTooLong {
@@ -243,6 +249,7 @@ impl Parser {
             match input.first() {
                 None => return Ok(Step::Incomplete { wanted: 1 }),
                 Some(b'*') => {}
+                Some(_) if input.starts_with(TLS_HANDSHAKE) => return Err(ProtocolError::Tls),
                 Some(_) => return inline::line(input, limits, auth),
             }
             let Some((count, end)) = number_line(input, 1, "mbulk")? else {

@@ -1,5 +1,6 @@
 //! Settings of a connection that commands change. Changes apply to later commands only.
 
+use quorate_auth::{Principal, Rights};
 use quorate_types::{Level, Receipt};
 
 use crate::Proto;
@@ -22,7 +23,10 @@ pub(crate) enum ReplyMode {
 #[derive(Debug, Default)]
 pub(crate) struct Session {
     pub(crate) proto: Proto,
-    pub(crate) auth: AuthState,
+    /// `None`: the client must log in.
+    pub(crate) user: Option<Principal>,
+    /// Commands that need no other rights of the user run without a further check.
+    pub(crate) unaudited: Rights,
     pub(crate) name: String,
     pub(crate) lib_name: String,
     pub(crate) lib_version: String,
@@ -53,7 +57,11 @@ pub(crate) struct LastResults {
 
 impl Session {
     /// The initial state, also after `RESET`.
-    pub(crate) fn new(auth: AuthState, since_ms: u64) -> Session {
-        Session { auth, since_ms, ..Session::default() }
+    pub(crate) fn new(since_ms: u64) -> Session {
+        Session { since_ms, ..Session::default() }
+    }
+
+    pub(crate) fn auth(&self) -> AuthState {
+        if self.user.is_some() { AuthState::Authenticated } else { AuthState::Unauthenticated }
     }
 }

@@ -6,7 +6,6 @@ use quorate_types::{KeyspaceId, Level, NodeId};
 
 use crate::Limits;
 use crate::cluster::ClusterMap;
-use crate::limits::AuthState;
 
 /// The version of Redis that the supported commands emulate.
 pub const REDIS_VERSION: &str = "7.2.0";
@@ -24,7 +23,7 @@ pub struct Settings {
     pub read: Option<Level>,
     /// The level of writes; `None`: that of the keyspace.
     pub write: Option<Level>,
-    /// The password of `AUTH`; `None`: no authentication.
+    /// The password of `AUTH` for [`Connection::new`](crate::Connection::new); `None`: no authentication.
     pub password: Option<Vec<u8>>,
     /// The nodes for cluster clients; `None`: cluster support is disabled.
     pub cluster: Option<ClusterMap>,
@@ -33,11 +32,6 @@ pub struct Settings {
 }
 
 impl Settings {
-    /// The state of a new connection.
-    pub(crate) fn initial_auth(&self) -> AuthState {
-        if self.password.is_some() { AuthState::Unauthenticated } else { AuthState::Authenticated }
-    }
-
     /// `standalone` or `cluster`.
     pub(crate) fn mode(&self) -> &'static str {
         if self.cluster.is_some() { "cluster" } else { "standalone" }
@@ -99,6 +93,8 @@ pub struct ClientInfo {
     pub peer: Peer,
     /// Its name, set by the client.
     pub name: String,
+    /// Its user; empty before it has logged in.
+    pub user: String,
     /// The name of the client library.
     pub lib_name: String,
     /// The version of the client library.
@@ -112,10 +108,10 @@ pub struct ClientInfo {
 impl ClientInfo {
     /// Its line in `CLIENT LIST`, at `wall_ms`.
     pub fn line(&self, wall_ms: u64) -> String {
-        let ClientInfo { peer, name, lib_name, lib_version, protocol, since_ms } = self;
+        let ClientInfo { peer, name, user, lib_name, lib_version, protocol, since_ms } = self;
         let age = wall_ms.saturating_sub(*since_ms) / 1_000;
         format!(
-            "id={} addr={} laddr={} name={name} age={age} db=0 resp={protocol} lib-name={lib_name} lib-ver={lib_version}\n",
+            "id={} addr={} laddr={} name={name} age={age} db=0 user={user} resp={protocol} lib-name={lib_name} lib-ver={lib_version}\n",
             peer.id, peer.addr, peer.local_addr
         )
     }

@@ -5,8 +5,10 @@
 mod commands;
 mod unsupported;
 
+use quorate_auth::Rights;
+
 pub(crate) use commands::COMMANDS;
-pub(crate) use unsupported::{UNSUPPORTED, UNSUPPORTED_OF_CLUSTER};
+pub(crate) use unsupported::{UNSUPPORTED, UNSUPPORTED_OF_ACL, UNSUPPORTED_OF_CLUSTER};
 
 /// The group of a command in the docs and in `COMMAND DOCS`.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -83,6 +85,8 @@ pub(crate) struct Command {
     /// The number of arguments with the name; the minimum if negative.
     pub(crate) arity: i8,
     pub(crate) access: Access,
+    /// The rights that a user needs for it.
+    pub(crate) needs: Rights,
     pub(crate) keys: Keys,
     pub(crate) group: Group,
     /// The first version of Redis with this command; of Quorate for `KV.` commands.
@@ -98,6 +102,12 @@ pub(crate) struct Command {
 /// The implementation.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum Verb {
+    Acl,
+    AclCat,
+    AclGetUser,
+    AclList,
+    AclUsers,
+    AclWhoAmI,
     Atomic(Atomic),
     Auth,
     Client,
@@ -291,12 +301,8 @@ pub(crate) fn refused(name: &[u8]) -> Option<RefusalReason> {
     UNSUPPORTED.iter().find(|(_, names)| is_among(names, name)).map(|(reason, _)| *reason)
 }
 
-/// Whether `name` is an unsupported subcommand of `CLUSTER`.
-pub(crate) fn is_refused_of_cluster(name: &[u8]) -> bool {
-    is_among(UNSUPPORTED_OF_CLUSTER, name)
-}
-
-fn is_among(names: &str, name: &[u8]) -> bool {
+/// Whether `name` is one of `names`, which have blanks between them.
+pub(crate) fn is_among(names: &str, name: &[u8]) -> bool {
     names.split(' ').any(|known| known.as_bytes().eq_ignore_ascii_case(name))
 }
 
@@ -310,6 +316,11 @@ fn by_name(known: &str, name: &[u8]) -> std::cmp::Ordering {
 }
 
 impl Command {
+    /// Its name; `client|kill` if it is a subcommand `of` another.
+    pub(crate) fn full_name(&self, of: Option<&Command>) -> String {
+        of.map_or_else(|| self.name.to_owned(), |of| format!("{}|{}", of.name, self.name))
+    }
+
     /// Whether it can have `arguments` arguments, including its name.
     pub(crate) fn takes(&self, arguments: usize) -> bool {
         let wanted = usize::from(self.arity.unsigned_abs());
@@ -334,7 +345,7 @@ impl Command {
             Access::Write => vec!["write"],
             Access::None => vec!["loading", "stale"],
         };
-        if matches!(self.verb, Verb::Auth | Verb::Hello | Verb::Quit | Verb::Reset) {
+        if self.needs == Rights::NONE {
             flags.push("no_auth");
         }
         if self.keys == ONE || self.keys == NONE && self.verb != Verb::Keys {
@@ -367,7 +378,9 @@ mod tests {
             let names: Vec<_> = command.subcommands.iter().map(|sub| sub.name).collect();
             assert!(names.is_sorted_by(|a, b| a < b), "{names:?}");
         }
-        for names in UNSUPPORTED.iter().map(|(_, names)| *names).chain([UNSUPPORTED_OF_CLUSTER]) {
+        for names in
+            UNSUPPORTED.iter().map(|(_, names)| *names).chain([UNSUPPORTED_OF_ACL, UNSUPPORTED_OF_CLUSTER])
+        {
             assert!(names.split(' ').is_sorted_by(|a, b| a < b), "{names}");
         }
     }

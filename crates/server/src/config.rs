@@ -32,6 +32,7 @@ mod overlay;
 mod reader;
 mod render;
 mod section;
+pub(crate) mod security;
 mod seeds;
 mod setting;
 mod suggest;
@@ -48,6 +49,7 @@ pub use overlay::{Flag, Overlay};
 pub use quorate_types::ReadRepairPolicy;
 pub use render::{EffectiveValue, reference, render_default};
 pub use section::{KeyInfo, Section};
+pub use security::{AuditConfig, AuthConfig, SecurityConfig, TlsConfig, TlsMode, path_for_node};
 pub use setting::{ByteSize, Setting, Written, duration_from_text, duration_to_text};
 pub use table::{
     AdminConfig, CheckpointConfig, ClockConfig, ClusterConfig, ConflictRule, HintsConfig, HttpConfig,
@@ -84,6 +86,14 @@ pub struct Config {
     pub http: HttpConfig,
     /// Operators.
     pub admin: AdminConfig,
+    /// TLS.
+    pub tls: TlsConfig,
+    /// Users.
+    pub auth: AuthConfig,
+    /// The audit log.
+    pub audit: AuditConfig,
+    /// Safe defaults.
+    pub security: SecurityConfig,
     /// Reads.
     pub reads: ReadsConfig,
     /// Failure detection.
@@ -270,8 +280,17 @@ impl Config {
                 node.data_dir = base_dir.join(&node.data_dir).components().collect();
             }
         }
-        if !self.resp.password_file.as_os_str().is_empty() {
-            self.resp.password_file = base_dir.join(&self.resp.password_file);
+        let Config { resp, tls, auth, audit, .. } = self;
+        let files = [
+            &mut resp.password_file,
+            &mut tls.ca,
+            &mut tls.cert,
+            &mut tls.key,
+            &mut auth.users_file,
+            &mut audit.file,
+        ];
+        for file in files.into_iter().filter(|file| !file.as_os_str().is_empty()) {
+            *file = base_dir.join(&file);
         }
     }
 
@@ -346,8 +365,8 @@ macro_rules! singles {
     };
 }
 singles!(
-    cluster, join, server, stop, limits, memory, resp, http, admin, faults, reads, liveness, gossip, clock,
-    wal, checkpoint, scrub, hints, repair, log
+    cluster, join, server, stop, limits, memory, resp, http, admin, faults, tls, auth, audit, security,
+    reads, liveness, gossip, clock, wal, checkpoint, scrub, hints, repair, log
 );
 
 /// The struct of a section that has `key`, or else the most similar key.

@@ -7,8 +7,17 @@ use std::time::Duration;
 use quorate_node::TopologyInvalid;
 use quorate_store::DiskError;
 use quorate_transport::TransportError;
+use quorate_transport::tls::TlsFileError;
 use quorate_wire::ChangeRefused;
 use thiserror::Error;
+
+use crate::config::ConfigError;
+
+/// The text of `error`, followed by those of its causes.
+pub(crate) fn with_causes(error: &dyn std::error::Error) -> String {
+    let chain = std::iter::successors(Some(error), |error| error.source());
+    chain.map(ToString::to_string).collect::<Vec<_>>().join(": ")
+}
 
 /// Why a node did not start. It does not listen, the data directory is unchanged, and its lock is released.
 #[derive(Debug, Error)]
@@ -59,6 +68,28 @@ pub enum StartError {
     /// The file with the password for Redis clients can't be read or is empty.
     #[error("can't read a password from {} (resp.password_file)", path.display())]
     PasswordFile {
+        /// The file.
+        path: PathBuf,
+        /// Why.
+        source: io::Error,
+    },
+    /// It would listen beyond loopback without TLS and users.
+    #[error(transparent)]
+    Exposed(ConfigError),
+    /// A certificate or key can't be used.
+    #[error(transparent)]
+    Tls(#[from] TlsFileError),
+    /// The users file can't be read or is invalid.
+    #[error("{} (auth.users_file): {problem}", path.display())]
+    UsersFile {
+        /// The file.
+        path: PathBuf,
+        /// What is wrong with it.
+        problem: String,
+    },
+    /// The audit log can't be opened.
+    #[error("can't append to {} (audit.file)", path.display())]
+    AuditFile {
         /// The file.
         path: PathBuf,
         /// Why.

@@ -12,6 +12,7 @@ use std::sync::{Mutex, MutexGuard, PoisonError};
 
 use tokio::sync::Notify;
 
+pub(crate) mod caller;
 pub(crate) mod connection_id;
 pub(crate) mod latency;
 pub(crate) mod message;

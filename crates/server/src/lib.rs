@@ -36,11 +36,11 @@
 //! | module | |
 //! |---|---|
 //! | `start` | starts a node, joins a cluster, reloads, ends |
-//! | `listen` | accepts connections |
+//! | `listen` | accepts connections, makes TLS handshakes |
 //! | `shard` | the event loop of a shard, and what only its thread uses |
 //! | `report` | status, readiness, metrics |
 //! | `disk` | threads that wait for the disk: checkpoints, hints, topology |
-//! | `state` | what all threads share |
+//! | `state` | what all threads share, certificates and users included |
 //! | `inbox` | messages to a shard |
 //! | `logs`, `config` | log lines, configuration |
 //!
@@ -81,6 +81,7 @@ pub use release_memory::{Pace, ReleaseMemory};
 pub use start::process::{Ended, Process};
 pub use start::replica::{Replica, ShutDown, StartOptions};
 pub use state::descriptors::raise_descriptor_limit;
+pub use state::security::policy::read_secret;
 
 /// The former name of [`ReleaseMemory`].
 #[deprecated(note = "renamed to `ReleaseMemory`")]

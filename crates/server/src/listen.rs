@@ -2,9 +2,10 @@
 //!
 //! | module | clients |
 //! |---|---|
-//! | `native` | peers and clients of the native protocol; runs in shard 0 |
-//! | `redis` | Redis clients; runs in shard 0 |
-//! | `http`, `http_node` | HTTP clients and operators; a thread each |
+//! | `native` | peers and clients of the native protocol |
+//! | `redis` | Redis clients |
+//! | `thread` | the thread of both |
+//! | `http`, `http_node`, `http_security` | HTTP clients and operators; a thread each |
 //! | `admin` | the commands of operators |
 //! | `storage` | operators who ask for snapshots; a thread each |
 //! | `recovering` | all of them while the node starts |
@@ -14,7 +15,9 @@ pub(crate) mod bound;
 pub(crate) mod faults;
 pub(crate) mod http;
 pub(crate) mod http_node;
+pub(crate) mod http_security;
 pub(crate) mod native;
 pub(crate) mod recovering;
 pub(crate) mod redis;
 pub(crate) mod storage;
+pub(crate) mod thread;

@@ -67,6 +67,11 @@ pub fn flush() {
     output().flush(FLUSH_TIMEOUT);
 }
 
+/// Adds `line`, which ends with a line feed, whatever the filter. `false`: it is lost.
+pub(crate) fn add_line(line: &[u8]) -> bool {
+    has_writer() && output().add(line)
+}
+
 /// Log lines lost because standard error was not read or could not be written.
 pub(crate) fn lines_lost() -> u64 {
     output().lost()

@@ -31,6 +31,7 @@ use tracing::{info, warn};
 
 use crate::config::Config;
 use crate::config::address::is_hidden;
+use crate::config::security::Exposed;
 use crate::disk::checkpoints::CheckpointThread;
 use crate::disk::hints::{HintThread, HintsOpening};
 use crate::disk::readers::Readers;
@@ -41,16 +42,22 @@ use crate::listen::bound::Bound;
 use crate::listen::faults::NodeFaults;
 use crate::listen::http::HttpThread;
 use crate::listen::http_node::HttpNode;
-use crate::listen::recovering::Recovering;
+use crate::listen::http_security::HttpSecurity;
+use crate::listen::recovering;
+use crate::listen::thread::ListenerThread;
 use crate::shard::storage::StoreDriver;
 use crate::start::join::Membership;
 use crate::start::replica::{Replica, StartOptions, Threads};
 use crate::start::retry::StartRetry;
 use crate::start::setup::NodeSetup;
-use crate::start::shard_thread::{ListenerSetup, ShardThread};
+use crate::start::shard_thread::ShardThread;
 use crate::state::clock::wall_ms;
 use crate::state::disk_space::DiskSpace;
 use crate::state::node_info::NodeInfo;
+use crate::state::security::Security;
+use crate::state::security::audit::Audit;
+use crate::state::security::policy::{OwnNode, Policy};
+use crate::state::thread::runtime;
 use crate::state::{NodeIdentity, NodeState};
 
 /// The records and the bytes of runs up to which a node loads them before it serves, in some milliseconds.
@@ -59,7 +66,7 @@ const LOADED_AT_ONCE: (u64, u64) = (50_000, 8 << 20);
 /// Listeners that are bound before the data is recovered: an address that is in use is found early, and clients that connect
 /// meanwhile get a reply.
 struct BoundListeners {
-    /// For peers and native clients. Only checked here: shard 0 binds it again after recovery.
+    /// For peers and native clients. Only checked here: it is bound again after recovery.
     native: SocketAddr,
     resp: Vec<Bound>,
     http: Option<Bound>,
@@ -74,9 +81,33 @@ impl BoundListeners {
         Ok(BoundListeners { native, resp, http: at(&setup.http)?, admin: at(&setup.admin)? })
     }
 
-    fn recovering(&self, name: &str) -> Result<Recovering, StartError> {
-        Recovering::start(name, self.resp.iter(), self.http.iter().chain(&self.admin))
+    fn recovering(&self, name: &str, security: &Arc<Security>) -> Result<ListenerThread, StartError> {
+        recovering::start(name, security, self.resp.iter(), self.http.iter().chain(&self.admin))
     }
+
+    /// Those that other machines can reach.
+    fn exposed(&self, node: &str) -> Vec<Exposed> {
+        let all = self.resp.iter().map(|bound| ("resp_addr", bound));
+        let all = all.chain(self.http.iter().map(|bound| ("http_addr", bound)));
+        let all = all.chain(self.admin.iter().map(|bound| ("admin_addr", bound)));
+        let all = [("addr", self.native)].into_iter().chain(all.map(|(key, bound)| (key, bound.local_addr)));
+        let exposed = all.filter(|(_, addr)| !addr.ip().to_canonical().is_loopback());
+        exposed.map(|(key, addr)| Exposed { node: node.to_owned(), key, addr: addr.to_string() }).collect()
+    }
+}
+
+/// Reads certificates and users, and opens the audit log.
+fn security(config: &Config, setup: &NodeSetup, exposed: Vec<Exposed>) -> Result<Arc<Security>, StartError> {
+    let node = OwnNode { name: setup.name.clone(), exposed, has_redis_listener: !setup.resp.is_empty() };
+    let policy = Policy::load(config.clone(), node, 0)?;
+    let is_protected = policy.requires_tls() && policy.users.anonymous().is_none();
+    if let Some(Exposed { addr, .. }) = policy.node.exposed.first().filter(|_| !is_protected) {
+        warn!(addr, "insecure = true: everyone who reaches this node can read and change everything");
+    }
+    let counters = Arc::default();
+    let audit = Audit::new(&setup.name, Arc::clone(&counters));
+    audit.set_output(audit.open(config)?);
+    Ok(Arc::new(Security::new(policy, audit, counters)))
 }
 
 /// What all steps of a start need.
@@ -100,12 +131,21 @@ impl Replica {
         let setup = NodeSetup::new(config, node, options)?;
         let mut attempts = StartRetry::new();
         let listeners = attempts.retry(|| BoundListeners::bind(&setup));
-        let recovering =
-            listeners.as_ref().ok().map(|listeners| listeners.recovering(&setup.name)).transpose()?;
+        let security = security(
+            config,
+            &setup,
+            listeners.iter().flat_map(|bound| bound.exposed(&setup.name)).collect(),
+        )?;
+        let recovering = listeners
+            .as_ref()
+            .ok()
+            .map(|listeners| listeners.recovering(&setup.name, &security))
+            .transpose()?;
         let (Membership { cluster_name, initial, report }, listeners) =
             match join::known(config, &setup, &**io)? {
                 Some(known) => (known, listeners),
-                None => listeners.and_then(|bound| Ok((join::join(config, &setup, &**io)?, Ok(bound))))?,
+                None => listeners
+                    .and_then(|bound| Ok((join::join(config, &setup, &**io, &security)?, Ok(bound))))?,
             };
         let config = &mut config.clone();
         config.cluster.name = cluster_name;
@@ -113,15 +153,14 @@ impl Replica {
         let starter = Starter { config, setup, io, initial, reserve };
         let (mut opened, agreement) = attempts.retry(|| starter.open())?;
         if starter.initial.is_none() {
-            join::check_not_separate(config, agreement.topology())?;
+            join::check_not_separate(config, agreement.topology(), &security)?;
         }
         // Checked only now: if this node runs already, "data directory locked" explains more than "address in use".
         let BoundListeners { native, resp, http, admin } = listeners?;
         starter.warn_if_hidden(native);
-        let (state, shards) = starter.state_and_shards(&mut opened, &agreement, options);
+        let (state, shards) = starter.state_and_shards(&mut opened, &agreement, security, options);
         drop(recovering);
         let resp_addrs = resp.iter().map(|bound| bound.local_addr).collect();
-        let listeners = starter.listeners(&state, resp)?;
         // If a later step fails, dropping `replica` ends its threads, which hold the lock of the data directory.
         let mut replica = Replica {
             state: Arc::clone(&state),
@@ -136,7 +175,8 @@ impl Replica {
         if let Some(report) = report {
             seed::deliver(&state, report);
         }
-        let (commands, hints) = starter.start_threads(&mut replica, shards, opened.checkpoints, listeners)?;
+        starter.listen(&mut replica, resp)?;
+        let (commands, hints) = starter.start_threads(&mut replica, shards, opened.checkpoints)?;
         replica.serve_http(http, admin, commands)?;
         linking::wait(&state, clients)?;
         hints.wait()?;
@@ -152,9 +192,10 @@ impl Replica {
         let Replica { state, threads, .. } = self;
         let config = &state.info.config;
         let node = |pauses| Arc::new(HttpNode { state: Arc::clone(state), pauses });
+        let security = Arc::new(HttpSecurity(Arc::clone(state)));
         if let Some(bound) = http {
             let (info, limits) = settings::http(config, &state.identity, &bound);
-            let frontend = Frontend::new(node(true), info, limits);
+            let frontend = Frontend::new(node(true), info, limits).with_security(security.clone());
             threads.http = Some(HttpThread::start("http", state, bound, frontend)?);
         }
         if let Some(bound) = admin {
@@ -162,7 +203,8 @@ impl Replica {
             limits.connections_max = config.admin.connections_max;
             let faults = config.allows_faults().then(|| Arc::new(NodeFaults::new(Arc::clone(state))) as _);
             let frontend = Frontend::for_admin(node(faults.is_none()), Arc::new(commands), info, limits)
-                .with_faults(faults);
+                .with_faults(faults)
+                .with_security(security);
             threads.admin = Some(HttpThread::start("admin", state, bound, frontend)?);
         }
         Ok(())
@@ -268,6 +310,7 @@ impl Starter<'_> {
         &self,
         opened: &mut Opened,
         agreement: &AgreementStart,
+        security: Arc<Security>,
         options: &StartOptions,
     ) -> (Arc<NodeState>, Vec<Shard>) {
         let Starter { config, setup, reserve, .. } = self;
@@ -288,29 +331,32 @@ impl Starter<'_> {
         let mut info = NodeInfo::new(config, shards[0].active_topology().clone(), disk_space);
         info.started_empty = started_empty;
         info.checkpointed(opened.checkpoints.manifest());
-        let state = NodeState::new(identity, count, info, options.give_back);
+        let state = NodeState::new(identity, count, info, security, options.give_back);
         state.descriptors.warn_if_fewer_than(config.resp.connections_max);
         (Arc::new(state), shards)
     }
 
-    fn listeners(&self, state: &NodeState, resp: Vec<Bound>) -> Result<ListenerSetup, StartError> {
-        let mut redis = Vec::new();
-        for (listener, bound) in self.setup.resp.iter().zip(resp) {
-            let settings = settings::resp(state, listener, bound.local_addr.port())?;
-            redis.push((bound, settings));
-        }
-        Ok(ListenerSetup { addr: self.setup.addr.clone(), redis })
+    /// Binds the native listener again, and serves it with those for Redis clients.
+    fn listen(&self, replica: &mut Replica, resp: Vec<Bound>) -> Result<(), StartError> {
+        let (state, native) = (&replica.state, Bound::at(&self.setup.addr)?);
+        replica.addr = native.local_addr;
+        let redis = self.setup.resp.iter().zip(resp).map(|(listener, bound)| {
+            let settings = settings::resp(state, listener, bound.local_addr.port());
+            (bound, settings)
+        });
+        let watch_files = reload::watch_files(Arc::clone(state));
+        replica.threads.listener = Some(ListenerThread::start(state, native, redis.collect(), watch_files)?);
+        Ok(())
     }
 
-    /// Starts the threads of the disk and of the shards; shard 0 has the listeners.
+    /// Starts the threads of the disk and of the shards.
     fn start_threads(
         &self,
         replica: &mut Replica,
         shards: Vec<Shard>,
         checkpoints: Checkpoints,
-        listeners: ListenerSetup,
     ) -> Result<(AdminCommands, HintsOpening), StartError> {
-        let Replica { state, threads, addr, .. } = replica;
+        let Replica { state, threads, .. } = replica;
         // The shards own the queues: when the last shard ends, so do these two threads.
         let (thread, hints, opening) =
             HintThread::start(state, self.io, &self.setup.data_dir, &self.reserve)?;
@@ -323,9 +369,8 @@ impl Starter<'_> {
             threads.checkpoints.insert(CheckpointThread::start(state, checkpoints)?).requests.clone();
         let driver =
             StoreDriver::new(Readers::start(state, &mut threads.others)?, checkpoints.clone(), state);
-        let mut listeners = Some(listeners);
         for (index, shard) in shards.into_iter().enumerate() {
-            let (hints, topology, listeners) = (hints.clone(), topology.clone(), listeners.take());
+            let (hints, topology) = (hints.clone(), topology.clone());
             let thread = ShardThread {
                 index,
                 state: Arc::clone(state),
@@ -334,11 +379,10 @@ impl Starter<'_> {
                 topology,
                 store_driver: driver.clone(),
             };
-            let (report, started) = mpsc::channel();
-            let run = move || thread.run(listeners, &report);
-            threads.others.push(("a shard", state.spawn(&format!("shard-{index}"), run)?));
-            let panicked = |_| StartError::Thread(std::io::ErrorKind::BrokenPipe.into());
-            *addr = started.recv().map_err(panicked)??.unwrap_or(*addr);
+            let runtime = runtime()?;
+            threads
+                .others
+                .push(("a shard", state.spawn(&format!("shard-{index}"), move || thread.run(&runtime))?));
         }
         Ok((AdminCommands { state: Arc::clone(state), checkpoints }, opening))
     }

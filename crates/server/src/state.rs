@@ -20,24 +20,26 @@ pub(crate) mod process;
 pub(crate) mod redis_clients;
 pub(crate) mod ring_view;
 pub(crate) mod run_state;
+pub(crate) mod security;
 pub(crate) mod span_ids;
 pub(crate) mod storage;
 pub(crate) mod storage_queue;
 pub(crate) mod thread;
 pub(crate) mod topology_log;
 
-use std::path::PathBuf;
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 use std::sync::{Arc, Condvar, Mutex, PoisonError};
 use std::time::{Duration, Instant};
 
+use quorate_auth::{Action, User};
 use quorate_coordinator::Origin;
 use quorate_http::{Names, NodeEvent};
 use quorate_node::{ActiveTopology, Drain, Event, PeerChange};
-use quorate_types::{ClusterId, Generation, NodeId, SessionId};
+use quorate_types::{ClusterId, Generation, NodeId, Refusal, SessionId};
 use tokio::sync::{Semaphore, oneshot, watch};
 use tracing::{info, warn};
 
+use crate::inbox::caller::Caller;
 use crate::inbox::connection_id::ConnectionId;
 use crate::inbox::message::ShardMessage;
 use crate::inbox::scatter_gather::{
@@ -57,6 +59,7 @@ use node_info::NodeInfo;
 use peer_health::{PeerHealth, PeerTransition};
 use redis_clients::RedisClients;
 use run_state::RunState;
+use security::Security;
 use span_ids::SpanIds;
 use storage::Storage;
 
@@ -89,10 +92,7 @@ pub(crate) struct NodeState {
     pub(crate) redis_clients: RedisClients,
     pub(crate) span_ids: SpanIds,
     pub(crate) release_memory: Option<ReleaseMemory>,
-    /// For new connections of Redis clients; a reload may change it.
-    pub(crate) redis_password: watch::Sender<Option<Vec<u8>>>,
-    /// The file that it was last read from, for the start after an injected failure.
-    pub(crate) redis_password_file: watch::Sender<PathBuf>,
+    pub(crate) security: Arc<Security>,
     /// Of the current members and keyspaces, for HTTP requests.
     pub(crate) names: watch::Sender<Arc<Names>>,
     /// Whether the topology of a peer was refused since the start.
@@ -117,6 +117,7 @@ impl NodeState {
         identity: NodeIdentity,
         shards: usize,
         info: NodeInfo,
+        security: Arc<Security>,
         release_memory: Option<ReleaseMemory>,
     ) -> NodeState {
         let active = info.active.borrow().clone();
@@ -140,14 +141,13 @@ impl NodeState {
             identity,
             clock: Clock::start(),
             inboxes: (0..shards).map(|_| Arc::new(Inbox::new(limits))).collect(),
-            redis_password_file: watch::Sender::new(info.config.resp.password_file.clone()),
             info,
             run_state: RunState::default(),
             faults: FaultState::default(),
-            counters: Arc::default(),
+            counters: Arc::clone(&security.counters),
             redis_clients: RedisClients::default(),
             release_memory,
-            redis_password: watch::Sender::default(),
+            security,
             names: watch::Sender::new(Arc::new(Names::of_topology(active.topology.view()))),
             has_refused_topology: AtomicBool::new(false),
             gossip: watch::Sender::default(),
@@ -184,7 +184,12 @@ impl NodeState {
         }
     }
 
-    fn send_to_all(&self, message: impl Fn() -> ShardMessage) {
+    /// Decides whether `user` may do `action`, and writes that to the audit log.
+    pub(crate) fn authorize(&self, caller: &Caller, user: &User, action: &Action<'_>) -> Result<(), Refusal> {
+        self.security.authorize(caller, user, action, |keyspace| self.info.keyspace_name(keyspace))
+    }
+
+    pub(crate) fn send_to_all(&self, message: impl Fn() -> ShardMessage) {
         self.inboxes.iter().for_each(|inbox| inbox.push(message()));
     }
 

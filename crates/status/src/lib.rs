@@ -35,6 +35,7 @@ mod node_settings;
 mod reasons;
 mod requests;
 pub mod sample;
+mod security;
 #[cfg(test)]
 mod tests;
 pub mod text;
@@ -47,4 +48,5 @@ pub use fault::{Fault, FaultAction};
 pub use node_settings::node_settings;
 pub use quorate_membership::Topology;
 pub use requests::{LATENCY_BOUNDS_US, Rates, Requests};
+pub use security::{CERTIFICATE_WARNING, TlsSummary};
 pub use view::{NodeView, View};

@@ -11,6 +11,7 @@ use std::sync::Arc;
 use async_trait::async_trait;
 use bytes::Bytes;
 
+use crate::tls::TlsPeer;
 use crate::{SendError, TransportError};
 
 /// Opens connections, over TCP or in memory.
@@ -57,6 +58,11 @@ pub trait FrameSource: Send {
 }
 
 impl Connection {
+    /// The other side, if the connection has TLS.
+    pub fn tls(&self) -> Option<TlsPeer> {
+        self.sink.0.tls()
+    }
+
     /// Takes the connection off the runtime that it was made on, to be attached to another thread's.
     ///
     /// # Errors
@@ -93,6 +99,12 @@ pub(crate) trait Sink: Send + Sync {
     fn close(&self);
     fn reset(&self);
     async fn flushed(&self);
+    fn tls(&self) -> Option<TlsPeer> {
+        None
+    }
+    fn is_confidential(&self) -> bool {
+        true
+    }
 }
 
 impl FrameSink {

@@ -6,6 +6,8 @@ use std::time::Duration;
 use quorate_wire::{HandshakeRefusal, WireError};
 use thiserror::Error;
 
+use crate::tls;
+
 /// Why a connection failed.
 ///
 /// Frames that were accepted by [`FrameSink::try_send`](crate::FrameSink::try_send) before it may or may not have
@@ -112,12 +114,26 @@ pub enum TransportError {
         /// Why.
         refusal: HandshakeRefusal,
     },
+    /// The TLS handshake failed, or a later record was invalid.
+    #[error("TLS failed: {why}")]
+    Tls {
+        /// Why; "it" is the other side.
+        why: String,
+    },
     /// A connection in use can't change its thread.
     #[error("the connection still has senders or bytes to write and can't change its thread")]
     InUse,
 }
 
 impl TransportError {
+    /// The error of a socket.
+    pub(crate) fn lost(source: io::Error) -> TransportError {
+        if tls::is_of_tls(&source) {
+            return TransportError::Tls { why: tls::explain(&source) };
+        }
+        TransportError::Lost { source }
+    }
+
     /// Whether the peer's process is certainly down: nothing listens, or the system reset the connection. A timeout
     /// proves nothing.
     pub fn proves_down(&self) -> bool {

@@ -5,8 +5,10 @@
 
 use std::time::Duration;
 
+use bytes::Bytes;
 use quorate_wire::{
-    Encode, HandshakeRefusal, Hello, HelloReply, Message, Welcome, WireError, decode, handshake_frame,
+    HandshakeRefusal, Hello, HelloReply, Login, Message, Messages, Welcome, WireError, decode,
+    handshake_frame, hello_frame,
 };
 
 use crate::{Connection, TransportError};
@@ -20,8 +22,18 @@ pub async fn initiate(
     hello: &Hello,
     within: Duration,
 ) -> Result<Welcome, TransportError> {
-    send(connection, hello)?;
-    let reply = match first_message(connection, within).await? {
+    initiate_as(connection, hello, None, within).await
+}
+
+/// The same for a client that may log in. `login` is sent only with TLS or to loopback.
+pub async fn initiate_as(
+    connection: &mut Connection,
+    hello: &Hello,
+    login: Option<&Login>,
+    within: Duration,
+) -> Result<Welcome, TransportError> {
+    send(connection, hello_frame(hello, login.filter(|_| connection.sink.0.is_confidential()))?)?;
+    let reply = match first_frame(connection, within).await?.0 {
         Message::HelloReply(reply) => reply,
         other => return Err(unexpected(&other, "a handshake reply")),
     };
@@ -40,38 +52,49 @@ pub async fn initiate(
 /// # Errors
 /// Invalid data, another message, or a timeout. Drop the connection without a reply.
 pub async fn receive_hello(connection: &mut Connection, within: Duration) -> Result<Hello, TransportError> {
-    match first_message(connection, within).await? {
-        Message::Hello(hello) => Ok(hello),
-        other => Err(unexpected(&other, "a hello")),
-    }
+    Ok(receive_hello_and_login(connection, within).await?.0)
+}
+
+/// The same with the dialler's login, if it has one.
+pub async fn receive_hello_and_login(
+    connection: &mut Connection,
+    within: Duration,
+) -> Result<(Hello, Option<Login>), TransportError> {
+    let (first, mut rest) = first_frame(connection, within).await?;
+    let Message::Hello(hello) = first else { return Err(unexpected(&first, "a hello")) };
+    // Later releases may add messages.
+    Ok((hello, if let Some(Ok(Message::Login(login))) = rest.next() { Some(login) } else { None }))
 }
 
 /// Accepts the handshake.
 pub fn welcome(connection: &Connection, welcome: Welcome) -> Result<(), TransportError> {
-    send(connection, &HelloReply::Welcome(welcome))
+    send(connection, handshake_frame(&HelloReply::Welcome(welcome))?)
 }
 
 /// Refuses the handshake (best effort) and closes the connection.
 pub fn refuse(connection: &Connection, refusal: HandshakeRefusal) -> Result<(), TransportError> {
-    let sent = send(connection, &HelloReply::Refused(refusal));
+    let sent = send(connection, handshake_frame(&HelloReply::Refused(refusal))?);
     connection.sink.close();
     sent
 }
 
-fn send(connection: &Connection, message: &impl Encode) -> Result<(), TransportError> {
-    let frame = handshake_frame(message)?;
+fn send(connection: &Connection, frame: Bytes) -> Result<(), TransportError> {
     connection.sink.try_send(frame).map_err(|_| TransportError::Closed)
 }
 
-async fn first_message(connection: &mut Connection, within: Duration) -> Result<Message, TransportError> {
+/// The first message, and the others of its frame.
+async fn first_frame(
+    connection: &mut Connection,
+    within: Duration,
+) -> Result<(Message, Messages), TransportError> {
     let mut frames = Vec::with_capacity(1);
     let received = tokio::time::timeout(within, connection.source.recv(&mut frames)).await;
     received.map_err(|_| TransportError::HandshakeTimeout {
         peer_addr: connection.peer_addr.clone(),
         after: within,
     })??;
-    let frame = frames.pop().unwrap_or_default();
-    Ok(decode(frame).next().unwrap_or(Err(WireError::Truncated { missing: 1 }))?)
+    let mut messages = decode(frames.pop().unwrap_or_default());
+    Ok((messages.next().unwrap_or(Err(WireError::Truncated { missing: 1 }))?, messages))
 }
 
 fn unexpected(message: &Message, expected: &'static str) -> TransportError {

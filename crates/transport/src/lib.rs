@@ -1,7 +1,7 @@
 //! Frame transport between processes: one trait, over TCP and over an in-memory network with faults.
 //!
-//! It carries [`quorate_wire`] frames and decodes only the handshake. It does not
-//! encrypt, does not resend, and promises no order beyond what its network keeps.
+//! It carries [`quorate_wire`] frames and decodes only the handshake. It does not resend, and promises no order beyond
+//! what its network keeps. [`tls`] encrypts TCP.
 //!
 //! ```
 //! use std::time::Duration;
@@ -74,12 +74,15 @@ mod error;
 pub mod handshake;
 pub mod memory;
 mod redial;
+mod socket;
 mod tcp;
+pub mod tls;
 
 pub use connection::{Connection, Detached, FrameSink, FrameSource, Listener, Transport};
 pub use dialer::{Dialer, RedialHandle};
 pub use error::{SendError, TransportError};
 pub use redial::{Redial, RedialOptions};
+pub use socket::{DetachedSocket, Socket};
 pub use tcp::{Tcp, TcpOptions};
 
 /// The former name of [`RedialHandle`].

@@ -21,6 +21,7 @@ use quorate_types::limits::FRAME_BYTES_MAX;
 use socket2::{SockRef, TcpKeepalive};
 use tokio::net::{TcpListener, TcpStream};
 
+use crate::tls::{ClientTls, Stream};
 use crate::{Connection, Listener, Transport, TransportError};
 
 /// Limits of TCP connections.
@@ -61,30 +62,57 @@ impl Tcp {
     pub fn new(options: TcpOptions) -> Tcp {
         Tcp { options }
     }
+
+    /// Sets the socket options of an accepted stream; call it before a TLS handshake.
+    pub fn prepare(&self, stream: &TcpStream) -> Result<(), TransportError> {
+        prepare(stream, self.options).map_err(TransportError::lost)
+    }
+
+    /// The connection over a prepared stream, on the runtime of the calling task.
+    pub fn connection(&self, stream: Stream, peer_addr: String) -> Connection {
+        source::connection(stream.into(), peer_addr, self.options)
+    }
+
+    /// A connection to `addr`, with `tls` if there is one.
+    pub(crate) async fn dial_with(
+        &self,
+        addr: &str,
+        tls: Option<&ClientTls>,
+    ) -> Result<Connection, TransportError> {
+        let connected = async {
+            let stream = dial(addr).await?;
+            self.prepare(&stream)?;
+            match tls {
+                Some(tls) => tls.connect(addr, stream).await,
+                None => Ok(Stream::Plain(stream)),
+            }
+        };
+        let after = self.options.dial_timeout;
+        match tokio::time::timeout(after, connected).await {
+            Ok(stream) => Ok(self.connection(stream?, addr.to_owned())),
+            Err(_) => Err(TransportError::DialTimeout { addr: addr.to_owned(), after }),
+        }
+    }
 }
 
 #[async_trait]
 impl Transport for Tcp {
     async fn dial(&self, addr: &str) -> Result<Connection, TransportError> {
-        let after = self.options.dial_timeout;
-        match tokio::time::timeout(after, dial(addr)).await {
-            Ok(dialled) => connection(dialled?, addr.to_owned(), self.options),
-            Err(_) => Err(TransportError::DialTimeout { addr: addr.to_owned(), after }),
-        }
+        self.dial_with(addr, None).await
     }
 
     async fn listen(&self, addr: &str) -> Result<Box<dyn Listener>, TransportError> {
         let targets = resolve(addr).await?;
         let listener = TcpListener::bind(&targets[..]).await.map_err(|source| cannot_listen(addr, source))?;
         let local_addr = listener.local_addr().map_err(|source| cannot_listen(addr, source))?.to_string();
-        Ok(Box::new(TcpAcceptor { listener, local_addr, options: self.options }))
+        Ok(Box::new(TcpAcceptor { listener, local_addr, tcp: *self }))
     }
 }
 
 struct TcpAcceptor {
     listener: TcpListener,
     local_addr: String,
-    options: TcpOptions,
+    tcp: Tcp,
 }
 
 #[async_trait]
@@ -96,7 +124,10 @@ impl Listener for TcpAcceptor {
     async fn accept(&self) -> Result<Connection, TransportError> {
         loop {
             match self.listener.accept().await {
-                Ok((stream, peer)) => return connection(stream, peer.to_string(), self.options),
+                Ok((stream, peer)) => {
+                    self.tcp.prepare(&stream)?;
+                    return Ok(self.tcp.connection(Stream::Plain(stream), peer.to_string()));
+                }
                 // An error of one pending connection, not of the listener.
                 Err(error) if matches!(error.kind(), ConnectionAborted | ConnectionReset | Interrupted) => {}
                 Err(source) => return Err(TransportError::Accept { source }),
@@ -131,15 +162,6 @@ fn cannot_listen(addr: &str, source: io::Error) -> TransportError {
         io::ErrorKind::AddrInUse => TransportError::AddressInUse { addr, source },
         _ => TransportError::CannotListen { addr, source },
     }
-}
-
-fn connection(
-    stream: TcpStream,
-    peer_addr: String,
-    options: TcpOptions,
-) -> Result<Connection, TransportError> {
-    prepare(&stream, options).map_err(|source| TransportError::Lost { source })?;
-    Ok(source::connection(stream, peer_addr, options))
 }
 
 fn prepare(stream: &TcpStream, options: TcpOptions) -> io::Result<()> {

@@ -149,6 +149,14 @@ pub enum Refusal {
         /// That ballot, or the key's version if that is higher.
         version: Version,
     },
+    /// The user lacks a right.
+    #[error("permission denied: user {user} lacks {missing}")]
+    Denied {
+        /// The user's name.
+        user: String,
+        /// What the user lacks: `write in keyspace cache`.
+        missing: String,
+    },
 }
 
 impl From<LevelUnmeetable> for Refusal {

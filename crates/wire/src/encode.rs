@@ -6,7 +6,8 @@ use quorate_types::Trace;
 use serde::Serialize;
 
 use crate::{
-    Hello, HelloReply, Kind, Message, PeerMessage, Request, Response, StorageReply, StorageRequest, Traced,
+    Hello, HelloReply, Kind, Login, Message, PeerMessage, Request, Response, StorageReply, StorageRequest,
+    Traced,
 };
 
 /// A message that can be pushed into a frame.
@@ -77,7 +78,7 @@ macro_rules! whole {
     )*};
 }
 
-whole!(Hello, HelloReply, Request, Response, StorageRequest, StorageReply);
+whole!(Hello, HelloReply, Login, Request, Response, StorageRequest, StorageReply);
 
 impl sealed::Body for PeerMessage {
     fn body_kind(&self) -> Kind {
@@ -152,6 +153,7 @@ impl sealed::Body for Message {
         match self {
             Message::Hello(message) => message.body(out),
             Message::HelloReply(message) => message.body(out),
+            Message::Login(message) => message.body(out),
             Message::Peer(message) => message.body(out),
             Message::Request(message) => message.body(out),
             Message::Response(message) => message.body(out),

@@ -15,7 +15,7 @@ use quorate_types::limits::FRAME_BYTES_MAX;
 
 use crate::encode::BoundedBuffer;
 use crate::handshake::{HANDSHAKE_BYTES_MAX, MAGIC};
-use crate::{Encode, FirstBytes, WireError};
+use crate::{Encode, FirstBytes, Hello, Login, WireError};
 
 /// The frame layout that this build writes and reads.
 pub const FRAME_VERSION: u8 = 1;
@@ -108,8 +108,18 @@ pub fn frame_of(message: &impl Encode) -> Result<Bytes, WireError> {
 
 /// The first bytes of a connection: the magic and the frame of a handshake message.
 pub fn handshake_frame(message: &impl Encode) -> Result<Bytes, WireError> {
+    first_frame(message, None)
+}
+
+/// The same for a caller that may log in.
+pub fn hello_frame(hello: &Hello, login: Option<&Login>) -> Result<Bytes, WireError> {
+    first_frame(hello, login)
+}
+
+fn first_frame(message: &impl Encode, login: Option<&Login>) -> Result<Bytes, WireError> {
     let mut writer = FrameWriter::new(HANDSHAKE_BYTES_MAX);
     writer.push(message)?;
+    login.map_or(Ok(()), |login| writer.push(login))?;
     Ok([&MAGIC[..], &writer.finish()].concat().into())
 }
 

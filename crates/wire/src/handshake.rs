@@ -188,4 +188,19 @@ pub enum HandshakeRefusal {
         /// The address of that process.
         addr: String,
     },
+    /// The connection has no TLS.
+    #[error("the node requires TLS")]
+    TlsRequired,
+    /// The caller has no certificate, or not that of the node that it names.
+    #[error("the caller's certificate {problem}")]
+    Certificate {
+        /// What is wrong with it.
+        problem: String,
+    },
+    /// The caller did not log in.
+    #[error("the node requires a user and a secret")]
+    LoginRequired,
+    /// The user is unknown or the secret is wrong.
+    #[error("wrong user or secret")]
+    LoginFailed,
 }

@@ -26,7 +26,7 @@
 //! # The format
 //!
 //! ```text
-//! connection   "QUORATE\n" | frame of one Hello or HelloReply, at most 4 KiB | frames …     (each way)
+//! connection   "QUORATE\n" | frame of a Hello (and a Login) or a HelloReply, at most 4 KiB | frames …
 //! frame        length u32 LE | crc32 u32 LE | frame version u8 | messages
 //! message      type u8 | version u8 | body length u32 LE | body (postcard)
 //! ```
@@ -63,6 +63,7 @@ mod explain;
 mod frame;
 mod gossip;
 mod handshake;
+mod login;
 mod message;
 mod peer;
 mod proposal;
@@ -93,13 +94,14 @@ pub use error::{FirstBytes, WireError};
 pub use explain::{CopyView, Explanation, ReplicaView};
 pub use frame::{
     FRAME_HEADER_BYTES, FRAME_VERSION, FrameReader, FrameWriter, MESSAGE_HEADER_BYTES, frame_of,
-    handshake_frame,
+    handshake_frame, hello_frame,
 };
 pub use gossip::{Contact, Endpoints, Gossip, Heartbeat};
 pub use handshake::{
     HANDSHAKE_BYTES_MAX, HandshakeRefusal, Hello, HelloReply, Host, IS_FOUNDED, MAGIC, PROTOCOL_CHANGES,
     PROTOCOL_MAX, PROTOCOL_MIN, PROTOCOL_REPAIR, PROTOCOL_TOPOLOGY, PROTOCOL_TRACED, Role, Welcome,
 };
+pub use login::Login;
 pub use message::{Kind, Message};
 pub use peer::PeerMessage;
 pub use proposal::{CHAIN_BYTES_MAX, Chain, ChainedRecord, MadeChange, Promise, Proposal};

@@ -7,7 +7,9 @@
 
 use std::fmt;
 
-use crate::{Hello, HelloReply, PeerMessage, Request, Response, StorageReply, StorageRequest, WireError};
+use crate::{
+    Hello, HelloReply, Login, PeerMessage, Request, Response, StorageReply, StorageRequest, WireError,
+};
 
 /// Defines [`Kind`] and the mappings to it from one table: variants of [`Message`], then those of [`PeerMessage`].
 macro_rules! kinds {
@@ -47,6 +49,7 @@ macro_rules! kinds {
 kinds! {
     Hello = 1, HelloReply = 2,
     Request = 32, Response = 33,
+    Login = 42,
     StorageRequest = 44, StorageReply = 45;
 
     Ping = 16, Pong = 17,
@@ -93,6 +96,8 @@ pub enum Message {
     Hello(Hello),
     /// The listener's handshake.
     HelloReply(HelloReply),
+    /// From a client, after its `Hello`.
+    Login(Login),
     /// Between nodes.
     Peer(PeerMessage),
     /// From a client.

@@ -115,6 +115,8 @@ pub enum StorageFailureKind {
     TopologyChanging,
     /// The disk is full or failed, or the node is busy or ending.
     Unavailable,
+    /// The user lacks a right.
+    Denied,
 }
 
 impl StorageFailureKind {

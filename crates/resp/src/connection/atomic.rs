@@ -26,7 +26,9 @@ impl Connection {
         }
         let options = self.request_options();
         let body = options.change(key.clone(), &change, None);
-        self.begin(Operation::Change(Box::new(change)), key, options, |_| body, effects);
+        if self.authorize_change(&key, &body, effects) {
+            self.begin(Operation::Change(Box::new(change)), key, options, |_| body, effects);
+        }
     }
 
     /// `MULTI`, `EXEC` and `DISCARD`.

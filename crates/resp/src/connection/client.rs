@@ -1,11 +1,8 @@
-//! Commands for the connection: `HELLO`, `AUTH`, `CLIENT` and others.
-
-use std::hint::black_box;
+//! Commands for the connection: `HELLO`, `CLIENT` and others.
 
 use super::{Closing, Connection};
 use crate::Proto;
 use crate::effects::{ClientFilter, DriverRequest, Effects};
-use crate::limits::AuthState;
 use crate::parse::Args;
 use crate::pending::ReplyFormat;
 use crate::session::{ReplyMode, Session};
@@ -15,11 +12,6 @@ use crate::table::Verb;
 const HELLO_WITHOUT_AUTH: &str = "NOAUTH HELLO must be called with the client already authenticated, otherwise the HELLO \
     <proto> AUTH <user> <pass> option can be used to authenticate the client and select the RESP protocol version at \
     the same time";
-const WRONG_PASSWORD: &str = "WRONGPASS invalid username-password pair or user is disabled.";
-const NO_PASSWORD: &str = "ERR AUTH <password> called without any password configured for the default user. Are you \
-    sure your configuration is correct?";
-/// The only user.
-const USER: &[u8] = b"default";
 /// Bytes of the name of a client or library.
 pub(crate) const NAME_BYTES_MAX: usize = 256;
 
@@ -149,42 +141,12 @@ impl Connection {
     fn reset(&mut self, effects: &mut Effects) {
         // The client library remains the same.
         let Session { since_ms, lib_name, lib_version, .. } = std::mem::take(&mut self.session);
-        self.session =
-            Session { lib_name, lib_version, ..Session::new(self.settings.initial_auth(), since_ms) };
+        self.session = Session { lib_name, lib_version, ..Session::new(since_ms) };
+        self.log_out();
         self.last.receipt = None;
         self.muted = false;
         effects.client_info_changed = true;
         self.reply(|w| w.status("RESET"));
-    }
-
-    fn auth(&mut self, args: &Args<'_>, effects: &mut Effects) {
-        let (user, password) = match args.len() {
-            2 => (USER, args.at(1)),
-            3 => (args.at(1), args.at(2)),
-            _ => return self.syntax_error(effects),
-        };
-        if self.settings.password.is_none() && args.len() == 2 {
-            return self.error(NO_PASSWORD, effects);
-        }
-        if self.authenticate(user, password, effects) {
-            self.ok();
-        } else {
-            self.error(WRONG_PASSWORD, effects);
-        }
-    }
-
-    /// Authenticates the client; returns whether user and password are correct.
-    fn authenticate(&mut self, user: &[u8], password: &[u8], effects: &mut Effects) -> bool {
-        let is_correct = match &self.settings.password {
-            Some(wanted) => user == USER && equal(wanted, password),
-            None => user == USER,
-        };
-        if is_correct {
-            self.session.auth = AuthState::Authenticated;
-        } else {
-            effects.counts.auth_failures += 1;
-        }
-        is_correct
     }
 
     fn hello(&mut self, args: &Args<'_>, effects: &mut Effects) {
@@ -200,8 +162,8 @@ impl Connection {
         let (mut at, mut named) = (2, None);
         while at < args.len() {
             if args.is(at, "AUTH") && at + 2 < args.len() {
-                if !self.authenticate(args.at(at + 1), args.at(at + 2), effects) {
-                    return self.error(WRONG_PASSWORD, effects);
+                if !self.log_in(args.at(at + 1), args.at(at + 2), effects) {
+                    return;
                 }
                 at += 3;
             } else if args.is(at, "SETNAME") && at + 1 < args.len() {
@@ -215,7 +177,7 @@ impl Connection {
                 return self.error(&format!("ERR Syntax error in HELLO option '{option}'"), effects);
             }
         }
-        if self.session.auth == AuthState::Unauthenticated {
+        if self.session.user.is_none() {
             return self.error(HELLO_WITHOUT_AUTH, effects);
         }
         self.session.proto = proto;
@@ -251,13 +213,4 @@ fn name(text: &[u8], what: &str) -> Result<String, String> {
         return Err(format!("ERR {what} can have {NAME_BYTES_MAX} bytes at most."));
     }
     Ok(String::from_utf8_lossy(text).into_owned())
-}
-
-/// Compares in a time that does not depend on where both differ.
-fn equal(expected: &[u8], actual: &[u8]) -> bool {
-    let mut differs = u8::from(expected.len() != actual.len());
-    for (at, byte) in actual.iter().enumerate() {
-        differs |= byte ^ expected[at % expected.len().max(1)];
-    }
-    black_box(differs) == 0
 }

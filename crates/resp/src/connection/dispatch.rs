@@ -1,9 +1,9 @@
 //! Dispatches commands by name.
 
+use super::access::NO_AUTH;
 use super::{Closing, Connection};
 use crate::effects::Effects;
 use crate::key_request::Operation;
-use crate::limits::AuthState;
 use crate::multi_key::ForEach;
 use crate::options;
 use crate::parse::Args;
@@ -24,15 +24,15 @@ impl Connection {
             };
             (sub, Some(command))
         };
-        if self.session.auth == AuthState::Unauthenticated && !command.flags().contains(&"no_auth") {
-            return self.error("NOAUTH Authentication required.", effects);
+        let needs_check = !self.session.unaudited.contains(command.needs);
+        if needs_check && self.session.user.is_none() {
+            return self.error(NO_AUTH, effects);
         }
         if !command.takes(args.len()) && command.verb != Verb::Exec {
-            let named = of.map_or_else(
-                || command.name.to_owned(),
-                |container| format!("{}|{}", container.name, command.name),
-            );
-            return self.wrong_arity(&named, effects);
+            return self.wrong_arity(&command.full_name(of), effects);
+        }
+        if needs_check && !self.authorize(command, &command.full_name(of), args, effects) {
+            return;
         }
         if !self.queue(command, args, effects) {
             self.run(command, args, effects);
@@ -77,6 +77,9 @@ impl Connection {
             Verb::Info | Verb::ConfigGet | Verb::Config | Verb::Memory | Verb::Time => {
                 self.server(command.verb, args, effects);
             }
+            Verb::AclCat | Verb::AclGetUser | Verb::AclList | Verb::AclUsers | Verb::AclWhoAmI => {
+                self.acl(command.verb, args, effects);
+            }
             Verb::Wait => self.wait(args, effects),
             Verb::Flush => self.flush(args, effects),
             Verb::Help => self.help(args, effects),
@@ -97,8 +100,8 @@ impl Connection {
         }
         effects.counts.refused += 1;
         let name = args.at(0);
-        if self.session.auth == AuthState::Unauthenticated {
-            return self.error("NOAUTH Authentication required.", effects);
+        if self.session.user.is_none() {
+            return self.error(NO_AUTH, effects);
         }
         if let Some(why) = table::refused(name) {
             if why == table::RefusalReason::Watch && self.session.transaction.is_none() {
@@ -131,11 +134,14 @@ impl Connection {
     #[cold]
     fn no_subcommand(&mut self, command: &Command, args: &Args<'_>, effects: &mut Effects) {
         effects.counts.refused += 1;
-        if self.session.auth == AuthState::Unauthenticated {
-            return self.error("NOAUTH Authentication required.", effects);
+        if self.session.user.is_none() {
+            return self.error(NO_AUTH, effects);
         }
-        if command.verb == Verb::Cluster && table::is_refused_of_cluster(args.at(1)) {
+        if command.verb == Verb::Cluster && table::is_among(table::UNSUPPORTED_OF_CLUSTER, args.at(1)) {
             return self.cluster_refused(args, effects);
+        }
+        if command.verb == Verb::Acl && table::is_among(table::UNSUPPORTED_OF_ACL, args.at(1)) {
+            return self.acl_refused(args, effects);
         }
         let (sub, name) = (clipped(args.at(1), QUOTED_BYTES_MAX), command.name.to_uppercase());
         self.error(&format!("ERR unknown subcommand '{sub}'. Try {name} HELP."), effects);

@@ -92,7 +92,7 @@ impl Connection {
         match verb {
             Verb::Info => {
                 let names = (1..args.len()).map(|at| args.text(at).to_lowercase()).collect();
-                let reply = StatusReply::Info(Sections::new(names));
+                let reply = StatusReply::Info(Sections::new(names, self.session.unaudited));
                 self.begin_ring_command(Work::Status { reply, taken_over: 0, answer: None }, effects);
             }
             Verb::ConfigGet => self.config_get(args),
@@ -140,7 +140,7 @@ fn named(name: &[u8]) -> Option<(&'static Command, String)> {
         None => Some((command, command.name.to_owned())),
         Some(sub) => {
             let sub = table::subcommand(command, sub)?;
-            Some((sub, format!("{}|{}", command.name, sub.name)))
+            Some((sub, sub.full_name(Some(command))))
         }
     }
 }

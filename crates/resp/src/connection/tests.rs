@@ -6,6 +6,7 @@ mod cluster;
 mod memory;
 mod node;
 mod ordering;
+mod rights;
 mod sessions;
 
 use bytes::Bytes;

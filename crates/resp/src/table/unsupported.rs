@@ -29,13 +29,16 @@ pub(crate) const UNSUPPORTED: [(RefusalReason, &str); 10] = [
     (RefusalReason::AllKeys, "move randomkey swapdb"),
     (
         RefusalReason::Administration,
-        "acl asking bgrewriteaof bgsave debug dump failover lastsave migrate module monitor psync \
+        "asking bgrewriteaof bgsave debug dump failover lastsave migrate module monitor psync \
          replconf replicaof restore restore-asking role save shutdown slaveof sync waitaof",
     ),
     (RefusalReason::NotKept, "lolwut object"),
     (RefusalReason::SlowLog, "latency slowlog"),
     (RefusalReason::PartOfValue, "bitcount bitpos digest lcs"),
 ];
+
+/// Subcommands of `ACL` that change users or belong to that.
+pub(crate) const UNSUPPORTED_OF_ACL: &str = "deluser dryrun genpass load log save setuser";
 
 /// Subcommands of `CLUSTER` that manage slots.
 pub(crate) const UNSUPPORTED_OF_CLUSTER: &str = "addslots addslotsrange bumpepoch count-failure-reports countkeysinslot delslots delslotsrange \

@@ -229,12 +229,22 @@ pub enum ProblemKind {
     },
     /// An address for operators that other machines can reach.
     #[error(
-        "`admin_addr` = {found:?} can be reached from other machines, and it needs no password; write 127.0.0.1:PORT, or \
-         allow_remote = true in [admin] if access to it is restricted otherwise"
+        "`admin_addr` = {found:?} can be reached from other machines; write 127.0.0.1:PORT, or \
+         allow_remote = true in [admin]"
     )]
     AdminNotLoopback {
         /// What is written.
         found: String,
+    },
+    /// A listener beyond loopback without TLS and users.
+    #[error("`{key}` listens at {addr}, which other machines can reach, {advice}")]
+    Exposed {
+        /// The key.
+        key: &'static str,
+        /// Where it listens.
+        addr: String,
+        /// What it lacks, and what to add.
+        advice: String,
     },
     /// The file has no node.
     #[error("no node; add at least one [[node]] with id and addr, or seeds in [cluster]")]

@@ -119,7 +119,7 @@ section! {
         resp_addr: RespListeners = RespListeners::default();
         /// Address for HTTP clients, host:port; empty: none.
         http_addr: String = String::new();
-        /// Address for operators (HTTP without a password, so loopback only), host:port; empty: none.
+        /// Address for operators (HTTP; loopback only, unless `admin.allow_remote` is set), host:port; empty: none.
         admin_addr: String = String::new();
         /// Its share of the data relative to other nodes, in any unit.
         capacity: f64 = 1.0, 0.001 => 1_000_000.0;
@@ -230,7 +230,8 @@ section! {
     pub struct RespConfig = "resp" {
         /// Keyspace of their keys.
         keyspace: String = "default".to_owned();
-        /// File with the password of clients (AUTH) in its first line, relative to this file; empty: no password. Reloaded at SIGHUP.
+        /// File with the password of clients (AUTH) in its first line, relative to this file; empty: no password. With a users file
+        /// it is a secret of the user `default`. Reloaded at SIGHUP.
         password_file: PathBuf = PathBuf::new();
         /// Whether cluster clients get the addresses of all nodes (CLUSTER SLOTS), to distribute their requests.
         cluster: bool = false;
@@ -296,7 +297,7 @@ section! {
     pub struct AdminConfig = "admin" {
         /// Connections of operators.
         connections_max: usize = 16, 1 => 1_024;
-        /// Whether other machines may reach `admin_addr`. Everyone who reaches it can drain the node.
+        /// Whether other machines may reach `admin_addr`. Without users, everyone who reaches it can drain the node.
         allow_remote: bool = false;
     }
 }

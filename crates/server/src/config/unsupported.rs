@@ -10,7 +10,6 @@ const INSTEAD_OF_COLD_TIER: &str =
 pub(super) fn section(name: &str) -> Option<ProblemKind> {
     let (what, instead) = match name {
         "cold" | "lsm" => (COLD_TIER, INSTEAD_OF_COLD_TIER),
-        "tls" => ("TLS", "remove the section; keep the cluster on a trusted network"),
         _ => return None,
     };
     Some(ProblemKind::NotYet { what, instead })

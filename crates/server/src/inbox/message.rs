@@ -42,6 +42,10 @@ pub(crate) enum ShardMessage {
     RedisTimeouts,
     /// Another client asked to close this connection.
     RedisKill(ConnectionId),
+    /// The failed login with this number can be answered now.
+    RedisLoginFailed(ConnectionId, u64),
+    /// Certificates or users were reloaded: check the connections.
+    PolicyChanged,
     /// A request of an HTTP client; counted in `http.requests_max`.
     HttpRequest(Box<Request>, Option<Trace>, HttpReply),
     Closed {

@@ -2,20 +2,29 @@
 
 use std::sync::Arc;
 
+use quorate_auth::Principal;
 use quorate_node::{Direction, LinkPeer};
 use quorate_resp::{Peer, Settings};
-use quorate_transport::{Connection, Detached, TransportError};
+use quorate_transport::{Connection, Detached, DetachedSocket, TransportError};
 use tokio::sync::{OwnedSemaphorePermit, oneshot};
 
+use crate::inbox::caller::Caller;
 use crate::inbox::connection_id::ConnectionId;
 
 /// What is at the other end.
 #[derive(Debug)]
 pub(crate) enum Remote {
     /// A client, with its permit within `connections_max`.
-    Client(OwnedSemaphorePermit),
-    /// A node; either side may have dialled.
-    Peer { peer: LinkPeer, direction: Direction },
+    Client(NativeClient, OwnedSemaphorePermit),
+    /// A node; with its caller if it has dialled.
+    Peer { peer: LinkPeer, direction: Direction, caller: Option<Caller> },
+}
+
+/// A client of the native protocol that has logged in.
+#[derive(Clone, Debug)]
+pub(crate) struct NativeClient {
+    pub(crate) caller: Arc<Caller>,
+    pub(crate) user: Principal,
 }
 
 pub(crate) enum Socket {
@@ -58,7 +67,8 @@ impl std::fmt::Debug for NewConnection {
 pub(crate) struct NewRedisClient {
     pub(crate) id: ConnectionId,
     pub(crate) peer: Peer,
-    pub(crate) stream: std::net::TcpStream,
+    pub(crate) socket: DetachedSocket,
+    pub(crate) caller: Caller,
     pub(crate) settings: Arc<Settings>,
     /// Its permit within `resp.connections_max`.
     pub(crate) permit: OwnedSemaphorePermit,

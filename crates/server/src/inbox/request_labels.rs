@@ -26,6 +26,12 @@ labels! {
     Protocol: Tcp = "tcp", Resp = "resp", Http = "http"
 }
 
+impl Protocol {
+    pub(crate) fn word(self) -> &'static str {
+        Protocol::WORDS[self as usize]
+    }
+}
+
 labels! {
     /// The kind of a request.
     Verb: Get = "get", Put = "put", Delete = "delete", Expire = "expire", Page = "page", Explain = "explain",

@@ -9,7 +9,7 @@ use std::time::Duration;
 
 use quorate_http::{Frontend, Stop};
 use tokio::sync::watch;
-use tracing::{error, warn};
+use tracing::error;
 
 use crate::error::StartError;
 use crate::listen::bound::Bound;
@@ -37,9 +37,6 @@ impl HttpThread {
         server: Frontend,
     ) -> Result<HttpThread, StartError> {
         let Bound { listener, local_addr } = bound;
-        if !local_addr.ip().is_loopback() {
-            warn!(%local_addr, "HTTP from other machines needs no password: keep the node on a trusted network");
-        }
         let runtime = runtime()?;
         let (stop, stopped) = watch::channel(Stop::No);
         let (end, ended) = mpsc::channel();

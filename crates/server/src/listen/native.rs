@@ -1,34 +1,45 @@
 //! The listener for peers and native clients: accepts connections, does the handshake, and passes each to its shard.
 //!
 //! Invariants:
-//! - a connection reaches a shard only after a valid handshake; a refusal is sent to the client with its reason;
+//! - a connection reaches a shard only after a valid handshake and login; a refusal is sent to the client with its reason;
 //! - at most [`HANDSHAKES_MAX`] handshakes at one time, each for [`HANDSHAKE_TIMEOUT`] at most;
 //! - at most `connections_max` clients; links of peers are not counted;
 //! - clients that connect while the node starts are served once each peer was dialled.
 
 use std::collections::BTreeMap;
+use std::net::SocketAddr;
 use std::sync::atomic::{AtomicUsize, Ordering};
 use std::sync::{Arc, Mutex, PoisonError};
 use std::time::Duration;
 
+use quorate_auth::Principal;
+use quorate_http::LoginRefused;
 use quorate_node::{Direction, LinkPeer};
-use quorate_transport::{Connection, Listener, TransportError, handshake};
-use quorate_types::SessionId;
-use quorate_wire::{HandshakeRefusal, Hello, Host, PROTOCOL_TOPOLOGY, Role, Welcome};
+use quorate_transport::{Connection, TransportError, handshake};
+use quorate_types::{NodeId, SessionId};
+use quorate_wire::{
+    HandshakeRefusal, Hello, Host, Login, PROTOCOL_MAX, PROTOCOL_TOPOLOGY, PROTOCOL_TRACED, Role, Welcome,
+};
+use tokio::net::{TcpListener, TcpStream};
 use tokio::sync::{OwnedSemaphorePermit, Semaphore};
 use tokio::task::JoinSet;
 use tracing::{debug, info, warn};
 
+use crate::inbox::caller::Caller;
 use crate::inbox::connection_id::ConnectionId;
 use crate::inbox::message::ShardMessage;
-use crate::inbox::new_connection::{NewConnection, Remote, Socket};
+use crate::inbox::new_connection::{NativeClient, NewConnection, Remote, Socket};
+use crate::inbox::request_labels::Protocol;
 use crate::listen::bound::ACCEPT_PAUSE;
 use crate::state::NodeState;
 use crate::state::descriptors::HANDSHAKES_MAX;
+use crate::state::security::Security;
 use crate::state::storage_queue::{STORAGE_JOBS_MAX, StorageJob};
 
 /// How long a handshake may take.
 const HANDSHAKE_TIMEOUT: Duration = Duration::from_secs(5);
+/// Failed logins whose answer waits at one time; further ones are answered at once, since each has a file descriptor.
+const DELAYED_MAX: usize = 64;
 /// Hosts whose last refusal is remembered.
 const LAST_REFUSALS_MAX: usize = 256;
 
@@ -36,6 +47,8 @@ const LAST_REFUSALS_MAX: usize = 256;
 pub(crate) struct NativeListener {
     state: Arc<NodeState>,
     clients: Arc<Semaphore>,
+    /// Failed logins whose answer waits.
+    delayed: Arc<Semaphore>,
     next_client: AtomicUsize,
     /// The last refusal of each host: a host that tries again is logged only if the reason changed.
     last_refusals: Mutex<BTreeMap<String, HandshakeRefusal>>,
@@ -45,7 +58,7 @@ pub(crate) struct NativeListener {
 enum Accepted {
     Shard(ForShard),
     /// With its place in the storage queue.
-    Storage(OwnedSemaphorePermit),
+    Storage(NativeClient, OwnedSemaphorePermit),
 }
 
 struct ForShard {
@@ -57,22 +70,32 @@ struct ForShard {
 /// A handshake that did not succeed.
 enum HandshakeError {
     Refused(HandshakeRefusal),
+    /// For lack of TLS, a certificate or a login.
+    NotAdmitted(LoginRefused),
     Failed(TransportError),
 }
 
 impl NativeListener {
     pub(crate) fn new(state: Arc<NodeState>) -> NativeListener {
         let clients = Arc::new(Semaphore::new(state.info.config.limits.connections_max));
-        NativeListener { state, clients, next_client: AtomicUsize::new(0), last_refusals: Mutex::default() }
+        let delayed = Arc::new(Semaphore::new(DELAYED_MAX));
+        NativeListener {
+            state,
+            clients,
+            delayed,
+            next_client: AtomicUsize::new(0),
+            last_refusals: Mutex::default(),
+        }
     }
 
-    /// Runs until its task is dropped, on the runtime of shard 0.
-    pub(crate) async fn run(self: Arc<Self>, listener: Box<dyn Listener>) {
+    /// Runs until its task is dropped.
+    pub(crate) async fn run(self: Arc<Self>, listener: TcpListener) {
         let mut handshakes = JoinSet::new();
         loop {
             tokio::select! {
                 accepted = listener.accept(), if handshakes.len() < HANDSHAKES_MAX => match accepted {
-                    Ok(connection) => drop(handshakes.spawn(Arc::clone(&self).accept(connection))),
+                    Ok(_) if !self.state.run_state.may_run() => return,
+                    Ok((stream, addr)) => drop(handshakes.spawn(Arc::clone(&self).accept(stream, addr))),
                     Err(failure) => {
                         warn!(%failure, "accept failed");
                         tokio::time::sleep(ACCEPT_PAUSE).await;
@@ -83,21 +106,27 @@ impl NativeListener {
         }
     }
 
-    async fn accept(self: Arc<Self>, mut connection: Connection) {
-        match self.handshake(&mut connection).await {
+    async fn accept(self: Arc<Self>, stream: TcpStream, addr: SocketAddr) {
+        let Some((mut connection, caller)) = secure(&self.state.security, stream, addr).await else {
+            return self.state.counters.handshakes_refused.increment();
+        };
+        match self.handshake(&mut connection, caller).await {
             // In a task that does not count as a handshake: peers must not wait behind many clients.
-            Ok(Accepted::Shard(accepted @ ForShard { remote: Remote::Client(_), .. })) => {
+            Ok(Accepted::Shard(accepted @ ForShard { remote: Remote::Client(..), .. })) => {
                 tokio::spawn(async move {
                     self.state.first_dials.done().await;
                     self.pass_to_shard(connection, accepted);
                 });
             }
             Ok(Accepted::Shard(accepted)) => self.pass_to_shard(connection, accepted),
-            Ok(Accepted::Storage(permit)) => match connection.detach() {
-                Ok(detached) => self.state.storage_queue.push(StorageJob::Connection(detached), permit),
+            Ok(Accepted::Storage(client, permit)) => match connection.detach() {
+                Ok(detached) => {
+                    self.state.storage_queue.push(StorageJob::Connection(detached, client), permit)
+                }
                 Err(failure) => debug!(%failure, "storage connection closed before its thread had it"),
             },
             Err(HandshakeError::Refused(refusal)) => self.refuse(connection, refusal).await,
+            Err(HandshakeError::NotAdmitted(refused)) => self.refuse_login(connection, refused).await,
             Err(HandshakeError::Failed(failure)) => {
                 let (counters, peer_addr) = (&self.state.counters, &connection.peer_addr);
                 if let TransportError::Wire { .. } = failure {
@@ -120,9 +149,19 @@ impl NativeListener {
         if self.is_new_refusal(&connection.peer_addr, &refusal) {
             info!(peer_addr = connection.peer_addr, why = %refusal, "handshake refused");
         }
-        // Fails only if the client has closed the connection.
-        let _ = handshake::refuse(&connection, refusal);
-        connection.sink.flushed().await;
+        send_refusal(connection, refusal).await;
+    }
+
+    /// The refusal was reported already. While it waits, it does not count as a handshake.
+    async fn refuse_login(&self, connection: Connection, LoginRefused { why, delay }: LoginRefused) {
+        self.state.counters.handshakes_refused.increment();
+        let permit = (!delay.is_zero()).then(|| Arc::clone(&self.delayed).try_acquire_owned().ok());
+        let Some(permit) = permit.flatten() else { return send_refusal(connection, why).await };
+        tokio::spawn(async move {
+            tokio::time::sleep(delay).await;
+            send_refusal(connection, why).await;
+            drop(permit);
+        });
     }
 
     fn is_new_refusal(&self, peer_addr: &str, refusal: &HandshakeRefusal) -> bool {
@@ -134,27 +173,77 @@ impl NativeListener {
         last.insert(host.to_owned(), refusal.clone()).as_ref() != Some(refusal)
     }
 
-    async fn handshake(&self, connection: &mut Connection) -> Result<Accepted, HandshakeError> {
+    async fn handshake(
+        &self,
+        connection: &mut Connection,
+        caller: Caller,
+    ) -> Result<Accepted, HandshakeError> {
         use HandshakeError::{Failed, Refused};
-        let hello = handshake::receive_hello(connection, HANDSHAKE_TIMEOUT).await.map_err(Failed)?;
+        let (hello, login) =
+            handshake::receive_hello_and_login(connection, HANDSHAKE_TIMEOUT).await.map_err(Failed)?;
         if matches!(hello.role, Role::Peer { node, .. } if self.state.is_blocked(node)) {
             return Err(Failed(TransportError::ClosedHere));
         }
+        let user = self
+            .authenticate(&hello, login.as_ref(), &caller)
+            .map_err(|refused| not_admitted(&hello, refused))?;
         let shard = self.shard_for(&hello);
         let id = self.state.new_connection(shard);
         let welcome = self.check(&hello, SessionId(id.0)).map_err(Refused)?;
-        let accepted = if let Role::Storage {} = hello.role {
-            let full = HandshakeRefusal::TooManyConnections { connections_max: STORAGE_JOBS_MAX as u32 };
-            Accepted::Storage(self.state.storage_queue.reserve().ok_or(Refused(full))?)
-        } else {
-            Accepted::Shard(ForShard {
-                id,
-                shard,
-                remote: self.remote(&hello, welcome.protocol).map_err(Refused)?,
-            })
+        let client = |caller| NativeClient { caller: Arc::new(caller), user };
+        let accepted = match hello.role {
+            Role::Storage {} => {
+                let full = HandshakeRefusal::TooManyConnections { connections_max: STORAGE_JOBS_MAX as u32 };
+                Accepted::Storage(client(caller), self.state.storage_queue.reserve().ok_or(Refused(full))?)
+            }
+            Role::Client {} => {
+                let remote = Remote::Client(client(caller), self.client_permit().map_err(Refused)?);
+                Accepted::Shard(ForShard { id, shard, remote })
+            }
+            Role::Peer { node, generation, from_shard, shards, .. } => {
+                let peer = LinkPeer { node, generation, shard: from_shard, shards };
+                let direction = Direction::InboundSpeaking { protocol: welcome.protocol };
+                Accepted::Shard(ForShard {
+                    id,
+                    shard,
+                    remote: Remote::Peer { peer, direction, caller: Some(caller) },
+                })
+            }
         };
         handshake::welcome(connection, welcome).map_err(Failed)?;
         Ok(accepted)
+    }
+
+    /// The user of a client. A node needs no login but its certificate, also when it asks as a client.
+    fn authenticate(
+        &self,
+        hello: &Hello,
+        login: Option<&Login>,
+        caller: &Caller,
+    ) -> Result<Principal, LoginRefused> {
+        let (security, policy) = (&self.state.security, self.state.security.policy());
+        if let Role::Peer { node, .. } = hello.role {
+            security.admit(&policy, caller)?;
+            let Some(tls) = &caller.tls else { return Ok(Principal::of_node()) };
+            let active = self.state.active_topology();
+            let addresses = active.topology.member(node).map(|member| self.state.addresses(&active, member));
+            let checked =
+                policy.check_node(tls, |name| NodeId::of_name(name) == node, &addresses.unwrap_or_default());
+            checked.inspect_err(|why| security.refuse(caller, why))?;
+            if !policy.requires_tls() {
+                // The links to this peer may have no TLS yet.
+                security.policy.send_modify(|_| {});
+            }
+            return Ok(Principal::of_node());
+        }
+        let user = match security.log_in(caller, login) {
+            Err(LoginRefused { why: HandshakeRefusal::LoginRequired, .. }) if policy.is_node(caller) => {
+                Principal::of_node()
+            }
+            logged_in => logged_in?,
+        };
+        security.logged_in(caller, &user);
+        Ok(user)
     }
 
     fn check(&self, hello: &Hello, session: SessionId) -> Result<Welcome, HandshakeRefusal> {
@@ -203,11 +292,7 @@ impl NativeListener {
         }
     }
 
-    fn remote(&self, hello: &Hello, protocol: u16) -> Result<Remote, HandshakeRefusal> {
-        if let Role::Peer { node, generation, from_shard, shards, .. } = hello.role {
-            let peer = LinkPeer { node, generation, shard: from_shard, shards };
-            return Ok(Remote::Peer { peer, direction: Direction::InboundSpeaking { protocol } });
-        }
+    fn client_permit(&self) -> Result<OwnedSemaphorePermit, HandshakeRefusal> {
         let connections_max = self.state.info.config.limits.connections_max as u32;
         if !self.state.has_descriptor_for_client() {
             // The limit is the number of clients that are connected now.
@@ -215,22 +300,50 @@ impl NativeListener {
             return Err(HandshakeRefusal::TooManyConnections { connections_max });
         }
         let permit = Arc::clone(&self.clients).try_acquire_owned();
-        permit.map(Remote::Client).map_err(|_| HandshakeRefusal::TooManyConnections { connections_max })
+        permit.map_err(|_| HandshakeRefusal::TooManyConnections { connections_max })
     }
 
     fn pass_to_shard(&self, connection: Connection, ForShard { id, shard, remote }: ForShard) {
-        let socket = match shard {
-            // This runs on the runtime of shard 0.
-            0 => Socket::Attached(connection),
-            _ => match connection.detach() {
-                Ok(detached) => Socket::Detached(detached),
-                Err(failure) => return debug!(%failure, "connection closed before its shard had it"),
-            },
+        let socket = match connection.detach() {
+            Ok(detached) => Socket::Detached(detached),
+            Err(failure) => return debug!(%failure, "connection closed before its shard had it"),
         };
-        if let Remote::Client(_) = &remote {
+        if let Remote::Client(..) = &remote {
             self.state.counters.connections_accepted.increment();
         }
         let connection = NewConnection { id, socket, remote, ended: None };
         self.state.inboxes[shard].push(ShardMessage::Connected(Box::new(connection)));
     }
+}
+
+/// The connection after its TLS handshake, if it has one.
+pub(crate) async fn secure(
+    security: &Security,
+    stream: TcpStream,
+    addr: SocketAddr,
+) -> Option<(Connection, Caller)> {
+    security.tcp.prepare(&stream).ok()?;
+    tokio::time::timeout(HANDSHAKE_TIMEOUT, stream.peek(&mut [0])).await.ok()?.ok()?;
+    let (stream, caller) = security.accept(stream, addr, Protocol::Tcp).await?;
+    Some((security.tcp.connection(stream, addr.to_string()), caller))
+}
+
+/// Callers of release 0.1.0 can't decode the refusal, and can't correct its cause without an upgrade.
+fn not_admitted(hello: &Hello, mut refused: LoginRefused) -> HandshakeError {
+    let Hello { protocol_min: theirs_min, protocol_max: theirs_max, .. } = *hello;
+    if theirs_max <= PROTOCOL_TRACED {
+        refused.why = HandshakeRefusal::ProtocolMismatch {
+            ours_min: PROTOCOL_MAX,
+            ours_max: PROTOCOL_MAX,
+            theirs_min,
+            theirs_max,
+        };
+    }
+    HandshakeError::NotAdmitted(refused)
+}
+
+async fn send_refusal(connection: Connection, refusal: HandshakeRefusal) {
+    // Fails only if the client has closed the connection.
+    let _ = handshake::refuse(&connection, refusal);
+    connection.sink.flushed().await;
 }

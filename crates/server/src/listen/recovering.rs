@@ -7,20 +7,22 @@
 //! - a client gets one reply and is closed; nothing it sends is executed;
 //! - afterwards clients in the accept queue are served normally.
 
-use std::net::TcpListener;
+use std::net::{SocketAddr, TcpListener};
 use std::sync::Arc;
-use std::thread::JoinHandle;
 use std::time::Duration;
 
 use quorate_http::recovering;
-use tokio::io::{AsyncReadExt, AsyncWriteExt};
+use tokio::io::AsyncReadExt as _;
 use tokio::net::TcpStream;
-use tokio::sync::{Semaphore, oneshot};
+use tokio::sync::Semaphore;
 use tracing::error;
 
 use crate::error::StartError;
+use crate::inbox::request_labels::Protocol;
 use crate::listen::bound::{ACCEPT_PAUSE, Bound};
-use crate::shard::redis::last_reply::send_last;
+use crate::listen::redis::send_last;
+use crate::listen::thread::ListenerThread;
+use crate::state::security::Security;
 use crate::state::thread::{runtime, spawn};
 
 /// The reply to a Redis client, whatever its command.
@@ -32,84 +34,56 @@ const SILENT_FOR: Duration = Duration::from_millis(800);
 /// The longest time for one connection.
 const TIMEOUT: Duration = Duration::from_secs(5);
 
-/// The thread that replies. Dropping it ends the thread.
-pub(crate) struct Recovering {
-    end: Option<oneshot::Sender<()>>,
-    thread: Option<JoinHandle<()>>,
-}
-
-impl Recovering {
-    /// Replies at these listeners, in a thread of node `name`.
-    pub(crate) fn start<'a>(
-        name: &str,
-        resp: impl Iterator<Item = &'a Bound>,
-        http: impl Iterator<Item = &'a Bound>,
-    ) -> Result<Recovering, StartError> {
-        let clone = |bound: &Bound| bound.listener.try_clone().map_err(StartError::Thread);
-        let resp: Vec<TcpListener> = resp.map(clone).collect::<Result<_, _>>()?;
-        let http: Vec<TcpListener> = http.map(clone).collect::<Result<_, _>>()?;
-        let runtime = runtime()?;
-        let (end, ended) = oneshot::channel();
-        let thread = spawn(format!("{name}-recovering"), move || {
-            runtime.block_on(async {
-                let permits = Arc::new(Semaphore::new(CONNECTIONS_MAX));
-                for listener in resp {
-                    tokio::spawn(accept_all(listener, Arc::clone(&permits), reply_loading));
-                }
-                for listener in http {
-                    tokio::spawn(accept_all(listener, Arc::clone(&permits), recovering));
-                }
-                // Nothing is ever sent: the sender is dropped.
-                let _ = ended.await;
-            });
-        })?;
-        Ok(Recovering { end: Some(end), thread: Some(thread) })
+/// Replies at these listeners, in a thread of node `name`.
+pub(crate) fn start<'a>(
+    name: &str,
+    security: &Arc<Security>,
+    resp: impl Iterator<Item = &'a Bound>,
+    http: impl Iterator<Item = &'a Bound>,
+) -> Result<ListenerThread, StartError> {
+    let (runtime, permits) = (runtime()?, Arc::new(Semaphore::new(CONNECTIONS_MAX)));
+    for (bound, protocol) in
+        resp.map(|bound| (bound, Protocol::Resp)).chain(http.map(|bound| (bound, Protocol::Http)))
+    {
+        let listener = bound.listener.try_clone().map_err(StartError::Thread)?;
+        runtime.spawn(accept_all(listener, protocol, Arc::clone(security), Arc::clone(&permits)));
     }
+    ListenerThread::of(runtime, |run| spawn(format!("{name}-recovering"), run))
 }
 
-impl Drop for Recovering {
-    fn drop(&mut self) {
-        drop(self.end.take());
-        if self.thread.take().is_some_and(|thread| thread.join().is_err()) {
-            error!("the thread that replies during recovery panicked");
-        }
-    }
-}
-
-async fn accept_all<F>(listener: TcpListener, permits: Arc<Semaphore>, serve: fn(TcpStream) -> F)
-where
-    F: Future + Send + 'static,
-{
+async fn accept_all(
+    listener: TcpListener,
+    protocol: Protocol,
+    security: Arc<Security>,
+    permits: Arc<Semaphore>,
+) {
     let listener = match tokio::net::TcpListener::from_std(listener) {
         Ok(listener) => listener,
         Err(failure) => return error!(%failure, "can't reply to clients during recovery"),
     };
     tokio::time::sleep(SILENT_FOR).await;
     loop {
-        let Ok((stream, _)) = listener.accept().await else {
+        let Ok((stream, addr)) = listener.accept().await else {
             tokio::time::sleep(ACCEPT_PAUSE).await;
             continue;
         };
         if let Ok(permit) = Arc::clone(&permits).try_acquire_owned() {
+            let security = Arc::clone(&security);
             tokio::spawn(async move {
                 // A client that is slower gets no reply.
-                let _ = tokio::time::timeout(TIMEOUT, serve(stream)).await;
+                let _ = tokio::time::timeout(TIMEOUT, reply(&security, stream, addr, protocol)).await;
                 drop(permit);
             });
         }
     }
 }
 
-async fn reply_loading(mut stream: TcpStream) -> std::io::Result<()> {
-    let mut received = [0; 1024];
-    if stream.read(&mut received).await? == 0 {
-        return Ok(());
+async fn reply(security: &Security, stream: TcpStream, addr: SocketAddr, protocol: Protocol) -> Option<()> {
+    let (mut stream, _) = security.accept(stream, addr, protocol).await?;
+    if protocol == Protocol::Http {
+        return recovering(stream).await.ok();
     }
-    // A writable socket takes so few bytes at once.
-    stream.writable().await?;
-    send_last(&stream, LOADING)?;
-    stream.shutdown().await?;
-    // Unread bytes at the close would cause a reset, and the client could lose the reply.
-    while stream.read(&mut received).await? > 0 {}
-    Ok(())
+    stream.read_u8().await.ok()?;
+    send_last(stream.into(), LOADING).await;
+    Some(())
 }

@@ -3,7 +3,7 @@
 //! Invariants:
 //! - at most `resp.connections_max` clients over all listeners of the node; further ones get an error and are closed;
 //! - while the node drains, connections are refused: client libraries and load balancers then try another node;
-//! - nothing is read here, only by the client's shard.
+//! - only the TLS handshake is read here, commands by the client's shard.
 
 use std::io;
 use std::net::SocketAddr;
@@ -13,13 +13,16 @@ use std::sync::atomic::{AtomicUsize, Ordering};
 use std::time::Duration;
 
 use quorate_resp::{Peer, Settings};
+use quorate_transport::{DetachedSocket, Socket};
 use socket2::{SockRef, TcpKeepalive};
 use tokio::net::{TcpListener, TcpStream};
-use tokio::sync::{Semaphore, watch};
+use tokio::sync::Semaphore;
 use tracing::{debug, info, warn};
 
+use crate::inbox::caller::Caller;
 use crate::inbox::message::ShardMessage;
 use crate::inbox::new_connection::NewRedisClient;
+use crate::inbox::request_labels::Protocol;
 use crate::listen::bound::{ACCEPT_PAUSE, Bound};
 use crate::state::NodeState;
 use crate::state::log_limiter::LogLimiter;
@@ -42,7 +45,6 @@ pub(crate) struct RedisListener {
     shared: RedisListenerShared,
     listener: TcpListener,
     settings: Arc<Settings>,
-    password: watch::Receiver<Option<Vec<u8>>>,
     local_addr: SocketAddr,
     refusals: LogLimiter,
 }
@@ -51,17 +53,13 @@ impl RedisListener {
     /// Must be called on the runtime that will run it.
     pub(crate) fn open(bound: Bound, settings: Settings, shared: RedisListenerShared) -> io::Result<Self> {
         let Bound { listener, local_addr } = bound;
-        if settings.password.is_none() && !local_addr.ip().is_loopback() {
-            warn!(%local_addr, "Redis clients from other machines need no password: set resp.password_file");
-        }
         let listener = TcpListener::from_std(listener)?;
         let settings = Arc::new(settings);
-        let password = shared.state.redis_password.subscribe();
         let refusals = LogLimiter::default();
-        Ok(RedisListener { shared, listener, settings, password, local_addr, refusals })
+        Ok(RedisListener { shared, listener, settings, local_addr, refusals })
     }
 
-    /// Runs until the node drains, on the runtime of shard 0.
+    /// Runs until the node drains.
     pub(crate) async fn run(mut self) {
         let state = Arc::clone(&self.shared.state);
         state.first_dials.done().await;
@@ -86,45 +84,81 @@ impl RedisListener {
     }
 
     fn accept(&mut self, stream: TcpStream, peer_addr: SocketAddr) {
-        let RedisListenerShared { state, clients, next } = &self.shared;
-        let now = state.clock.mono();
+        let RedisListenerShared { state, clients, .. } = &self.shared;
+        if !state.run_state.may_run() {
+            return;
+        }
         if !state.has_descriptor_for_client() {
-            return send_error(&stream, TOO_MANY);
+            return refuse_too_many(state, &stream);
         }
         let Ok(permit) = Arc::clone(clients).try_acquire_owned() else {
             state.counters.resp_connections_max_hit.increment();
-            if let Some(passed_over) = self.refusals.allow(now) {
+            if let Some(passed_over) = self.refusals.allow(state.clock.mono()) {
                 info!(%peer_addr, passed_over, "refused: resp.connections_max clients are connected");
             }
-            return send_error(&stream, TOO_MANY);
+            return refuse_too_many(state, &stream);
         };
-        let stream = match detach(stream) {
-            Ok(stream) => stream,
-            Err(failure) => return debug!(%failure, "connection closed before its shard had it"),
-        };
-        state.counters.resp_connections_accepted.increment();
-        let shard = next.fetch_add(1, Ordering::Relaxed) % state.inboxes.len();
-        let (id, serial) = state.new_redis_connection(shard);
-        let peer = Peer { id: serial, addr: peer_addr.to_string(), local_addr: self.local_addr.to_string() };
-        if self.password.has_changed().unwrap_or(false) {
-            let password = self.password.borrow_and_update().clone();
-            self.settings = Arc::new(Settings { password, ..Settings::clone(&self.settings) });
+        if let Err(failure) = prepare(&stream) {
+            return debug!(%failure, "connection closed before its shard had it");
         }
-        let settings = Arc::clone(&self.settings);
-        let client = NewRedisClient { id, peer, stream, settings, permit };
-        state.inboxes[shard].push(ShardMessage::RedisConnected(Box::new(client)));
+        let (shared, settings, local_addr) =
+            (self.shared.clone(), Arc::clone(&self.settings), self.local_addr);
+        tokio::spawn(async move {
+            if let Some((socket, caller)) = handshake(&shared.state, stream, peer_addr).await {
+                let RedisListenerShared { state, next, .. } = shared;
+                state.counters.resp_connections_accepted.increment();
+                let shard = next.fetch_add(1, Ordering::Relaxed) % state.inboxes.len();
+                let (id, serial) = state.new_redis_connection(shard);
+                let peer =
+                    Peer { id: serial, addr: peer_addr.to_string(), local_addr: local_addr.to_string() };
+                let client = NewRedisClient { id, peer, socket, caller, settings, permit };
+                state.inboxes[shard].push(ShardMessage::RedisConnected(Box::new(client)));
+            }
+        });
     }
 }
 
-fn send_error(stream: &TcpStream, error: &[u8]) {
-    // Fails only if the client has closed the connection.
-    let _ = stream.try_write(error);
+/// The socket of a client that is admitted. With TLS on, a client may stay silent here until the node drains.
+async fn handshake(
+    state: &NodeState,
+    stream: TcpStream,
+    addr: SocketAddr,
+) -> Option<(DetachedSocket, Caller)> {
+    let drained = async {
+        state.draining().await;
+        tokio::time::sleep(quorate_http::DRAIN_GRACE).await;
+    };
+    let (stream, caller) = tokio::select! {
+        biased;
+        accepted = state.security.accept(stream, addr, Protocol::Resp) => accepted?,
+        () = drained => return None,
+    };
+    if let Err(why) = state.security.admit(&state.security.policy(), &caller) {
+        send_last(stream.into(), format!("-ERR {why}; nothing was done\r\n").as_bytes()).await;
+        return None;
+    }
+    Some((Socket::from(stream).detach().ok()?, caller))
 }
 
-/// The socket without this runtime, with keepalive and without Nagle's delay.
-fn detach(stream: TcpStream) -> io::Result<std::net::TcpStream> {
+/// Sends a short reply and closes the connection.
+pub(crate) async fn send_last(socket: Socket, reply: &[u8]) {
+    // A writable socket takes so few bytes at once.
+    if socket.writable().await.is_ok() && socket.try_write_last(reply).is_ok() {
+        socket.linger().await;
+    }
+}
+
+/// A handshake would cost what the limit is to save, so a client with TLS sees only the end of the connection.
+fn refuse_too_many(state: &NodeState, stream: &TcpStream) {
+    if !state.security.policy().requires_tls() {
+        // Fails only if the client has closed the connection.
+        let _ = SockRef::from(stream).send(TOO_MANY);
+    }
+}
+
+/// Turns keepalive on and Nagle's delay off.
+fn prepare(stream: &TcpStream) -> io::Result<()> {
     stream.set_nodelay(true)?;
-    let keepalive = TcpKeepalive::new().with_time(KEEPALIVE).with_interval(KEEPALIVE / 6);
-    SockRef::from(&stream).set_tcp_keepalive(&keepalive)?;
-    stream.into_std()
+    SockRef::from(stream)
+        .set_tcp_keepalive(&TcpKeepalive::new().with_time(KEEPALIVE).with_interval(KEEPALIVE / 6))
 }

@@ -6,12 +6,14 @@ use std::sync::Arc;
 use std::thread::JoinHandle;
 use std::time::Duration;
 
+use quorate_auth::Action;
 use quorate_transport::{Connection, Detached};
-use quorate_wire::{StorageReply, StorageRequest, decode, frame_of};
+use quorate_wire::{StorageFailureKind, StorageReply, StorageRequest, decode, frame_of};
 use tracing::{debug, error, warn};
 
 use crate::disk::snapshots::Snapshots;
 use crate::error::StartError;
+use crate::inbox::new_connection::NativeClient;
 use crate::state::NodeState;
 use crate::state::storage_queue::StorageJob;
 use crate::state::thread::runtime;
@@ -49,7 +51,7 @@ fn run(state: &NodeState, snapshots: &Snapshots) {
         while let Some((job, permit)) = state.storage_queue.pop() {
             let work = move || {
                 match job {
-                    StorageJob::Connection(connection) => serve(state, snapshots, connection),
+                    StorageJob::Connection(connection, client) => serve(state, snapshots, connection, client),
                     StorageJob::Request(request, reply) => drop(reply.send(snapshots.execute(request))),
                 }
                 drop(permit);
@@ -61,11 +63,11 @@ fn run(state: &NodeState, snapshots: &Snapshots) {
     });
 }
 
-fn serve(state: &NodeState, snapshots: &Snapshots, connection: Detached) {
+fn serve(state: &NodeState, snapshots: &Snapshots, connection: Detached, client: NativeClient) {
     let Ok(runtime) = runtime().inspect_err(|failure| warn!(%failure, "storage connection closed")) else {
         return;
     };
-    let mut session = Session { snapshots, temporary: None };
+    let mut session = Session { state, client, snapshots, temporary: None };
     runtime.block_on(async {
         tokio::select! {
             biased;
@@ -77,6 +79,8 @@ fn serve(state: &NodeState, snapshots: &Snapshots, connection: Detached) {
 }
 
 struct Session<'a> {
+    state: &'a NodeState,
+    client: NativeClient,
     snapshots: &'a Snapshots,
     /// The last temporary snapshot; a new one replaces it.
     temporary: Option<String>,
@@ -92,6 +96,7 @@ impl Session<'_> {
                 let request = message.and_then(StorageRequest::try_from);
                 let request =
                     request.inspect_err(|why| debug!(%why, "closed: invalid storage request")).ok()?;
+                self.client = self.state.security.policy().renew(&self.client)?;
                 connection.sink.try_send(frame_of(&self.execute(request)).ok()?).ok()?;
                 connection.sink.flushed().await;
                 // A client that always has a request ready must not delay a shutdown.
@@ -101,6 +106,10 @@ impl Session<'_> {
     }
 
     fn execute(&mut self, request: StorageRequest) -> StorageReply {
+        let NativeClient { caller, user } = &self.client;
+        if let Err(denied) = self.state.authorize(caller, user, &Action::of_storage(&request)) {
+            return StorageReply::Failed(StorageFailureKind::Denied.because(denied.to_string()));
+        }
         let is_temporary = request == StorageRequest::Create { name: None };
         if is_temporary {
             self.delete_temporary();

@@ -33,16 +33,17 @@ struct Waiting {
 }
 
 impl Output {
-    /// Adds `line`, which ends with a line feed.
-    pub(super) fn add(&self, line: &[u8]) {
+    /// Adds `line`, which ends with a line feed. `false`: it is lost.
+    pub(super) fn add(&self, line: &[u8]) -> bool {
         let mut waiting = self.lock();
         if waiting.lines.len() + line.len() > WAITING_BYTES_MAX {
             self.lost.fetch_add(1, Ordering::Relaxed);
-            return;
+            return false;
         }
         waiting.lines.extend_from_slice(line);
         drop(waiting);
         self.changed.notify_all();
+        true
     }
 
     /// Lines lost since the start.

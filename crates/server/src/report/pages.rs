@@ -34,6 +34,7 @@ fn heading(group: Group) -> &'static str {
         Group::Repair => "Repair",
         Group::RedisClients => "Redis clients",
         Group::HttpClients => "HTTP clients",
+        Group::Security => "TLS and users",
         Group::Node => "Node and process",
     }
 }

@@ -254,6 +254,14 @@ metrics! {
         "Requests of HTTP clients in progress, limited by `http.requests_max`.";
     HttpClients Gauge "quorate_http_bodies_bytes" = Found(|s| bare(s.http.bodies_bytes)),
         "Bytes of request bodies in progress, limited by `http.bodies_bytes_max`.";
+    Security Gauge "quorate_tls_links" ["tls"] = Counters(&[("false", "links_plain"), ("true", "links_tls")]),
+        "Open links from and to peers, without and with TLS.";
+    Security Gauge "quorate_tls_clients" ["tls"] = Counters(&[("false", "clients_plain"), ("true", "clients_tls")]),
+        "Open connections of clients, without and with TLS.";
+    Security Gauge "quorate_tls_certificate_expiry_timestamp_seconds" = Found(|s| maybe(s.counters.get("certificate_ends_at").copied())),
+        "When the node's certificate or its CA ends, seconds since the Unix epoch.";
+    Security Gauge "quorate_reload_failing" = Found(|s| bare(s.counter("reload_failing"))),
+        "1 if the last reload of certificates and users failed, so that older ones are in force.";
     Node Info "quorate_build" ["version"] = Found(|_| vec![Sample::of(env!("CARGO_PKG_VERSION"), 1)]),
         "Version of the software.";
     Node Info "quorate_node" ["node", "cluster", "generation"] = Found(node),

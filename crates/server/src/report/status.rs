@@ -1,6 +1,7 @@
 //! Merges the status of a node from the parts of its shards.
 
 use std::collections::BTreeMap;
+use std::sync::atomic::Ordering;
 
 use quorate_node::{PeerView, ShardStatus};
 use quorate_status::Requests;
@@ -8,7 +9,9 @@ use quorate_types::{KeyspaceId, Mono};
 use quorate_wire::{HintStatus, KeyspaceStatus, NodeStatus, PeerStatus};
 
 use crate::state::NodeState;
+use crate::state::clock::wall_ms;
 use crate::state::process;
+use crate::state::security::policy::Tls;
 use crate::state::topology_log::partitions_to_move;
 
 /// The status with the counts of requests, which metrics have in more detail.
@@ -107,6 +110,7 @@ fn counters(state: &NodeState, parts: &[ShardStatus]) -> Vec<(String, u64)> {
     if let Some(left) = state.peer_health.catch_up_left(state.clock.mono()) {
         sums.insert("catch_up_seconds_left".to_owned(), left.as_secs());
     }
+    sums.extend(security(state).map(|(name, value)| (name.to_owned(), value)));
     if let Some(bytes) = process::resident_bytes() {
         sums.insert("process_resident_bytes".to_owned(), bytes);
     }
@@ -133,4 +137,21 @@ fn counters(state: &NodeState, parts: &[ShardStatus]) -> Vec<(String, u64)> {
         }
     }
     sums.into_iter().collect()
+}
+
+fn security(state: &NodeState) -> impl Iterator<Item = (&'static str, u64)> {
+    let security = &state.security;
+    let (links, clients) = (security.links.plain_and_tls(), security.clients.plain_and_tls());
+    let ends_at = security.policy().tls.as_ref().and_then(Tls::ends_at);
+    let certificate = ends_at.into_iter().flat_map(|at| {
+        [("certificate_ends_at", at), ("certificate_seconds_left", at.saturating_sub(wall_ms() / 1000))]
+    });
+    let always = [
+        ("links_plain", links.0),
+        ("links_tls", links.1),
+        ("clients_plain", clients.0),
+        ("clients_tls", clients.1),
+        ("reload_failing", security.is_reload_failing.load(Ordering::Relaxed).into()),
+    ];
+    always.into_iter().chain(certificate)
 }

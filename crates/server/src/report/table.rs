@@ -33,6 +33,7 @@ pub(crate) enum Group {
     Repair,
     RedisClients,
     HttpClients,
+    Security,
     Node,
 }
 
@@ -82,6 +83,11 @@ impl Group {
     /// The group of a plain counter, by the prefix of its name.
     fn of_counter(name: &str, otherwise: Group) -> Group {
         const PREFIXES: &[(&str, Group)] = &[
+            ("tls_", Group::Security),
+            ("logins", Group::Security),
+            ("requests_denied", Group::Security),
+            ("reloads", Group::Security),
+            ("audit_", Group::Security),
             ("hint", Group::Hints),
             ("changes_", Group::Coordinator),
             ("stand_in", Group::Topology),

@@ -16,6 +16,8 @@ pub(crate) mod openmetrics;
 /// Limits that can't be set.
 const FIXED: &[&str] = &[
     "open_files_max",
+    "tls_handshake_timeout",
+    "failed_logins_max",
     "key_bytes_max",
     "peer_bytes_max",
     "disk_reads_max",

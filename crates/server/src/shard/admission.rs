@@ -1,13 +1,19 @@
-//! Bounds the deadline of each client request, logs large values, and counts the limits of changes.
+//! Checks the rights of native clients, bounds the deadline of each request, logs large values, and counts the limits of changes.
 
 use std::time::Duration;
 
-use quorate_types::{Mono, key_to_text};
-use quorate_wire::{Command, CommandError, CommandResult, Request, RequestBody, ResponseBody};
+use quorate_auth::{Action, Subject};
+use quorate_types::{Mono, Refusal, key_to_text};
+use quorate_wire::{
+    Change, Command, CommandError, CommandResult, NodeSettings, Request, RequestBody, ResponseBody,
+};
 use tracing::warn;
 
 use crate::config::Config;
+use crate::inbox::new_connection::NativeClient;
+use crate::state::NodeState;
 use crate::state::counters::Counters;
+use crate::state::security::audit::Entry;
 
 /// The least time between two log lines about large values; the counter has all.
 const WARN_EVERY: Duration = Duration::from_secs(10);
@@ -64,6 +70,21 @@ impl Admission {
             warn!(key, value_bytes, "large value (value_bytes_warn): it delays other requests");
         }
     }
+}
+
+/// Checks that the user of `client` may send `body`, and writes that to the audit log.
+pub(crate) fn authorize(state: &NodeState, client: &NativeClient, body: &RequestBody) -> Result<(), Refusal> {
+    let (NativeClient { caller, user }, action) = (client, Action::of_request(body));
+    if let Subject::Change(Change::Add(nodes)) = action.subject
+        && let ([NodeSettings { name, addr, .. }], Some(tls), true) =
+            (&nodes[..], &caller.tls, user.is_node())
+        && state.security.policy().check_node(tls, |named| named == name, addr.as_slice()).is_ok()
+    {
+        // A node joins by its certificate.
+        state.security.audit.add(&Entry::of("allowed", caller, Some(user.name())).with_action(&action));
+        return Ok(());
+    }
+    state.authorize(caller, user, &action)
 }
 
 /// Counts the limits that the commands of a change have hit.

@@ -17,9 +17,12 @@ use quorate_wire::{Encode, FrameWriter, PeerMessage, Response, ResponseBody, Wir
 use tokio::task::AbortHandle;
 use tracing::{error, warn};
 
+use crate::inbox::caller::Caller;
 use crate::inbox::connection_id::ConnectionId;
+use crate::inbox::new_connection::NativeClient;
 use crate::shard::in_flight::InFlightLimit;
 use crate::state::counters::Counters;
+use crate::state::security::policy::Policy;
 
 /// A frame of this size is sent before the end of the tick, so that the receiver can begin.
 const FRAME_BYTES_WANTED: usize = 1 << 20;
@@ -27,12 +30,26 @@ const FRAME_BYTES_WANTED: usize = 1 << 20;
 const CLOSING_TIMEOUT: Duration = Duration::from_secs(1);
 
 /// What is at the other end.
-#[derive(Clone, Debug)]
+#[derive(Debug)]
 pub(crate) enum ConnectionKind {
     /// A client, with its requests in flight.
-    Client(Arc<InFlightLimit>),
-    /// A peer, dialled by either side.
-    Link(NodeId),
+    Client(Arc<InFlightLimit>, NativeClient),
+    /// A peer; with its caller if it has dialled.
+    Link(NodeId, Option<Caller>),
+}
+
+impl ConnectionKind {
+    /// Takes the rights of `policy`. Returns whether it admits the connection. Outgoing links are checked by their task.
+    pub(crate) fn renew(&mut self, policy: &Policy) -> bool {
+        match self {
+            ConnectionKind::Client(_, client) => {
+                policy.renew(client).map(|renewed| *client = renewed).is_some()
+            }
+            ConnectionKind::Link(_, caller) => {
+                caller.as_ref().is_none_or(|caller| policy.admits(caller).is_ok())
+            }
+        }
+    }
 }
 
 struct OpenConnection {
@@ -44,7 +61,7 @@ struct OpenConnection {
 
 impl OpenConnection {
     fn finish_request(&self) {
-        if let ConnectionKind::Client(in_flight) = &self.kind {
+        if let ConnectionKind::Client(in_flight, _) = &self.kind {
             in_flight.remove();
         }
     }
@@ -79,8 +96,8 @@ impl OpenConnection {
         }
         match (self.sink.try_send(self.writer.finish()), &self.kind) {
             (Ok(()) | Err(SendError::Closed), _) => {}
-            (Err(_), ConnectionKind::Link(_)) => counters.peer_frames_dropped.increment(),
-            (Err(_), ConnectionKind::Client(_)) => {
+            (Err(_), ConnectionKind::Link(..)) => counters.peer_frames_dropped.increment(),
+            (Err(_), ConnectionKind::Client(..)) => {
                 counters.link_queue_bytes_max_hit.increment();
                 warn!(
                     connection = id,
@@ -129,7 +146,7 @@ impl ConnectionTable {
 
     /// The number of clients.
     pub(crate) fn clients(&self) -> u64 {
-        self.open.values().filter(|open| matches!(open.kind, ConnectionKind::Client(_))).count() as u64
+        self.open.values().filter(|open| matches!(open.kind, ConnectionKind::Client(..))).count() as u64
     }
 
     /// The ids of the links to some peers.
@@ -137,15 +154,29 @@ impl ConnectionTable {
         let links = self
             .open
             .iter()
-            .filter(|(_, open)| matches!(open.kind, ConnectionKind::Link(peer) if is_wanted(peer)));
+            .filter(|(_, open)| matches!(open.kind, ConnectionKind::Link(peer, _) if is_wanted(peer)));
         links.map(|(id, _)| ConnectionId(*id)).collect()
+    }
+
+    /// Gives all clients their rights under `policy`. Returns the clients that it does not admit, and one such incoming link.
+    pub(crate) fn follow_policy(&mut self, policy: &Policy) -> (Vec<ConnectionId>, Option<ConnectionId>) {
+        let (mut clients, mut link) = (Vec::new(), None);
+        for (id, open) in &mut self.open {
+            if !open.kind.renew(policy) {
+                match open.kind {
+                    ConnectionKind::Client(..) => clients.push(ConnectionId(*id)),
+                    ConnectionKind::Link(..) => link = Some(ConnectionId(*id)),
+                }
+            }
+        }
+        (clients, link)
     }
 
     /// The queued bytes of each link, with its peer.
     pub(crate) fn links(&self) -> Vec<(NodeId, u64)> {
         let link = |open: &OpenConnection| match open.kind {
-            ConnectionKind::Link(peer) => Some((peer, open.sink.queued_bytes() as u64)),
-            ConnectionKind::Client(_) => None,
+            ConnectionKind::Link(peer, _) => Some((peer, open.sink.queued_bytes() as u64)),
+            ConnectionKind::Client(..) => None,
         };
         self.open.values().filter_map(link).collect()
     }

@@ -37,6 +37,7 @@ use crate::shard::slow_log::SlowLog;
 use crate::shard::storage::StoreDriver;
 use crate::state::NodeState;
 
+mod connecting;
 mod input;
 mod output;
 

@@ -6,12 +6,17 @@
 //! - a redial that the state machine asks for does not wait for the backoff, nor does a dial of a new address;
 //! - host names are resolved at each dial.
 
+mod renewal;
+
 use std::collections::BTreeMap;
 use std::sync::{Arc, Mutex, PoisonError};
 use std::time::Duration;
 
 use quorate_node::{ActiveTopology, DialFailure, Direction, LinkPeer};
-use quorate_transport::{Dialer, RedialHandle, RedialOptions, Transport, TransportError, handshake};
+use quorate_transport::tls::TlsPeer;
+use quorate_transport::{
+    Connection, Dialer, RedialHandle, RedialOptions, Transport, TransportError, handshake,
+};
 use quorate_types::NodeId;
 use quorate_wire::{HandshakeRefusal, Hello, LinkEpoch, PROTOCOL_MIN, Role, Welcome};
 use tokio::sync::{oneshot, watch};
@@ -22,6 +27,8 @@ use crate::inbox::connection_id::ConnectionId;
 use crate::inbox::message::ShardMessage;
 use crate::inbox::new_connection::{NewConnection, Remote, Socket};
 use crate::state::NodeState;
+use crate::state::security::policy::Policy;
+use renewal::{Dialled, OpenLink};
 
 /// How long a peer may take to answer the handshake.
 const HANDSHAKE_TIMEOUT: Duration = Duration::from_secs(5);
@@ -142,11 +149,10 @@ impl LocalShard {
                 }
                 Some(dialled) = async { Some(self.dial(dialers.first_mut()?, &peer, to_shard).await) } => dialled,
             };
-            let closed = dialled.map_err(|failure| self.dial_failed(&peer, dialers[0].addr(), &failure));
+            let link = dialled.map_err(|failure| self.dial_failed(&peer, dialers[0].addr(), &failure));
             drop(first_dial.take());
-            match closed {
-                // Nothing is ever sent: the sender is dropped when the link closes.
-                Ok(closed) => drop(closed.await),
+            match link {
+                Ok(link) => self.keep_current(link, &peer, to_shard).await,
                 Err(()) => dialers.rotate_left(1),
             }
         }
@@ -188,23 +194,40 @@ impl LocalShard {
         }
     }
 
-    /// Dials the link and passes it to the shard's event loop. The result resolves when the link closes.
     async fn dial(
         &self,
         dialer: &mut Dialer,
         peer: &Peer,
         to_shard: u16,
-    ) -> Result<oneshot::Receiver<()>, TransportError> {
-        let id = self.state.new_connection(self.shard);
-        let mut connection = dialer.next().await?;
+    ) -> Result<OpenLink, TransportError> {
+        let policy = self.state.security.policy();
+        let link = self.open(dialer.next().await?, policy, peer, to_shard).await?;
+        dialer.succeeded();
+        Ok(link)
+    }
+
+    /// Makes the handshake of a link that was dialled under `policy`, and passes it to the shard's event loop.
+    async fn open(
+        &self,
+        mut connection: Connection,
+        policy: Arc<Policy>,
+        peer: &Peer,
+        to_shard: u16,
+    ) -> Result<OpenLink, TransportError> {
         if self.state.is_isolated() {
             return Err(TransportError::ClosedHere);
         }
+        let (id, addr, tls) =
+            (self.state.new_connection(self.shard), connection.peer_addr.clone(), connection.tls());
+        if let Some(other) =
+            tls.as_ref().and_then(TlsPeer::node).filter(|name| NodeId::of_name(name) != peer.node)
+        {
+            return Err(TransportError::Tls { why: format!("its certificate is that of node {other}") });
+        }
         let hello = self.hello(peer, to_shard, id);
         let welcome = handshake::initiate(&mut connection, &hello, HANDSHAKE_TIMEOUT).await?;
-        dialer.succeeded();
         self.state.counters.links_dialled.increment();
-        self.state.info.dialled(peer.node, welcome.generation, dialer.addr());
+        self.state.info.dialled(peer.node, welcome.generation, &addr);
         let new_shards = peer.set_shards(welcome.shards);
         if self.is_at_start {
             self.state.first_dials.more(new_shards);
@@ -213,12 +236,12 @@ impl LocalShard {
         let Welcome { generation, shards, .. } = welcome;
         let link_peer = LinkPeer { node: peer.node, generation, shard: to_shard, shards };
         let direction = Direction::Outbound { epoch, protocol: welcome.protocol };
-        let remote = Remote::Peer { peer: link_peer, direction };
-        let (ended, end) = oneshot::channel();
+        let remote = Remote::Peer { peer: link_peer, direction, caller: None };
+        let (ended, closed) = oneshot::channel();
         let connection =
             NewConnection { id, socket: Socket::Attached(connection), remote, ended: Some(ended) };
         self.state.inboxes[self.shard].push(ShardMessage::Connected(Box::new(connection)));
-        Ok(end)
+        Ok(OpenLink { dialled: Dialled { id, addr, tls, policy }, closed })
     }
 
     fn dial_failed(&self, peer: &Peer, addr: &str, failure: &TransportError) {
@@ -239,7 +262,7 @@ impl LocalShard {
         let is_first = peer.addresses.borrow().first().is_some_and(|first| first == addr);
         if is_first && self.state.info.is_new_dial_failure(peer.node, &why) {
             let name = self.state.info.name_of(peer.node);
-            if refusal.is_some() {
+            if dial_failure(failure) == DialFailure::HandshakeRefused {
                 warn!(peer = name, addr, why, "no link");
             } else {
                 info!(peer = name, addr, why, "no link");
@@ -273,7 +296,7 @@ fn describe(failure: &TransportError) -> String {
 fn dial_failure(failure: &TransportError) -> DialFailure {
     match failure {
         TransportError::Refused { .. } => DialFailure::Refused,
-        TransportError::HandshakeRefused { .. } => DialFailure::HandshakeRefused,
+        TransportError::HandshakeRefused { .. } | TransportError::Tls { .. } => DialFailure::HandshakeRefused,
         TransportError::Closed | TransportError::ClosedHere | TransportError::Lost { .. } => {
             DialFailure::Reset
         }

@@ -2,6 +2,5 @@
 
 mod client;
 pub(crate) mod connections;
-pub(crate) mod last_reply;
 mod reader;
 mod settings;

@@ -20,14 +20,17 @@ use quorate_transport::{Transport, handshake};
 use quorate_wal::Io;
 use quorate_wire::ChangeRefusedKind::{Exists, Invalid, Unavailable};
 use quorate_wire::{Admin, AdminReply, Change, ClusterReport, MemberState, NodeSettings, Role};
+use tokio::net::TcpListener;
 use tracing::{info, warn};
 
 use crate::config::address::{Address, Host};
 use crate::config::{Config, NodeConfig};
 use crate::error::{JoinError, StartError};
+use crate::listen::bound::Bound;
+use crate::listen::native::secure;
 use crate::start::seed::{Seed, SeedError};
-use crate::start::settings;
 use crate::start::setup::NodeSetup;
+use crate::state::security::Security;
 use crate::state::thread::runtime;
 
 /// The pause after all seeds were tried.
@@ -67,13 +70,15 @@ pub(super) fn known(
 }
 
 /// Makes a node without data a member. Blocks for `join_timeout` at most, and one more attempt at each seed.
-pub(super) fn join(config: &Config, setup: &NodeSetup, io: &dyn Io) -> Result<Membership, StartError> {
+pub(super) fn join(
+    config: &Config,
+    setup: &NodeSetup,
+    io: &dyn Io,
+    security: &Security,
+) -> Result<Membership, StartError> {
     let dir = &setup.data_dir;
     if config.seeds().is_empty() && !config.may_bootstrap {
         return Err(JoinError::NoSeeds { dir: dir.clone() }.into());
-    }
-    if !setup.resp.is_empty() {
-        settings::password(&config.resp.password_file)?;
     }
     let lock = io.ensure_dir(dir).and_then(|()| io.lock(&dir.join("lock")));
     let _lock = lock.map_err(|source| match source.kind() {
@@ -83,7 +88,8 @@ pub(super) fn join(config: &Config, setup: &NodeSetup, io: &dyn Io) -> Result<Me
     let joiner = Joiner {
         config,
         own: config.node(&setup.name).expect("the setup is made from it"),
-        transport: settings::transport(config),
+        security,
+        transport: security.transport(),
         change_id: disk::new_disk_id(io)?.0 as u64,
         began: Instant::now(),
     };
@@ -91,11 +97,15 @@ pub(super) fn join(config: &Config, setup: &NodeSetup, io: &dyn Io) -> Result<Me
 }
 
 /// Refuses the directory of a node that ran alone if a seed is of another cluster: it would seem to have joined.
-pub(super) fn check_not_separate(config: &Config, saved: &Topology) -> Result<(), StartError> {
+pub(super) fn check_not_separate(
+    config: &Config,
+    saved: &Topology,
+    security: &Security,
+) -> Result<(), StartError> {
     if saved.members().len() > 1 {
         return Ok(());
     }
-    let transport = settings::transport(config);
+    let transport = security.transport();
     for seed in config.seeds() {
         let report = runtime()?.block_on(async { Seed::connect(&*transport, seed).await?.report().await });
         if report.is_ok_and(|report| report.topology.lineage.first() != saved.view().lineage.first()) {
@@ -121,6 +131,7 @@ impl From<SeedError> for Failure {
 struct Joiner<'a> {
     config: &'a Config,
     own: &'a NodeConfig,
+    security: &'a Security,
     transport: Arc<dyn Transport>,
     /// The same in all attempts, so that the node is added once.
     change_id: u64,
@@ -230,9 +241,12 @@ impl Joiner<'_> {
 
     /// The cluster of the first peer that dials this node.
     async fn dialled_by(&self, listen_addr: &str) -> Option<String> {
-        let listener = self.transport.listen(listen_addr).await.ok()?;
+        let listener = TcpListener::from_std(Bound::at(listen_addr).ok()?.listener).ok()?;
         loop {
-            if let Ok(hello) = handshake::receive_hello(&mut listener.accept().await.ok()?, PAUSE).await
+            let (stream, addr) = listener.accept().await.ok()?;
+            if let Ok(Some((mut connection, _))) =
+                tokio::time::timeout(PAUSE, secure(self.security, stream, addr)).await
+                && let Ok(hello) = handshake::receive_hello(&mut connection, PAUSE).await
                 && matches!(hello.role, Role::Peer { .. })
                 && hello.dialled == Some(self.own.number())
             {

@@ -117,7 +117,7 @@ impl Process {
     /// Starts a node with `start`, runs it until SIGTERM, SIGINT or a failure, and shuts it down. Calls `ready` when it serves.
     ///
     /// Returns at once at a signal before the node has started, as with SIGKILL, and at another signal a second or more after the
-    /// first. SIGHUP reloads `log.filter` and the password for Redis clients from the configuration that `reread` returns.
+    /// first. SIGHUP reloads `log.filter`, TLS, users and the audit log from the configuration that `reread` returns.
     ///
     /// # Errors
     /// Those of `start`; [`StartError::Thread`] if it panicked.

@@ -1,31 +1,126 @@
-//! Reloads `log.filter` and the password for Redis clients at SIGHUP.
+//! Reloads what can change at run time: `log.filter`, TLS, users and the audit log.
 //!
 //! Everything else needs a restart: nodes must agree on keyspaces and members, and limits are divided among the shards.
 
-use tracing::{error, info};
+use std::sync::atomic::Ordering;
+use std::sync::{Arc, PoisonError};
+use std::time::{Duration, Instant};
+
+use quorate_http::NodeEvent;
+use quorate_status::CERTIFICATE_WARNING;
+use quorate_status::text::age;
+use tracing::{error, info, warn};
 
 use crate::config::{Config, ConfigError};
+use crate::error::{StartError, with_causes};
+use crate::inbox::message::ShardMessage;
 use crate::logs;
-use crate::start::settings;
 use crate::state::NodeState;
+use crate::state::clock::wall_ms;
+use crate::state::security::audit::Entry;
+use crate::state::security::policy::{Policy, Tls};
 
-/// Applies what can change at run time. On an error the old values stay.
+/// The time between two log lines about a certificate that ends soon.
+const WARN_EVERY: Duration = Duration::from_hours(12);
+
+/// Applies the configuration that was read at SIGHUP. On an error the old values stay.
 pub(crate) fn reload(state: &NodeState, config: Result<Config, ConfigError>) {
+    let _only_reload = state.security.reload.lock().unwrap_or_else(PoisonError::into_inner);
     let config = match config {
         Ok(config) => config,
-        Err(failure) => {
-            return error!(%failure, "SIGHUP: can't read the configuration; nothing was changed");
-        }
+        Err(why) => return failed(state, format!("can't read the configuration: {why}")),
     };
     if let Err(failure) = logs::set_filter(&config.log.filter) {
         error!(%failure, "SIGHUP: log.filter is unchanged");
     }
-    match settings::password(&config.resp.password_file) {
-        Ok(password) => {
-            state.redis_password.send_replace(password);
-            state.redis_password_file.send_replace(config.resp.password_file);
-        }
-        Err(failure) => error!(%failure, "SIGHUP: the password for Redis clients is unchanged"),
+    let old = state.security.policy();
+    match load(&old, old.config.with_security_of(&config)).and_then(|new| replace(state, new, "SIGHUP")) {
+        Ok(()) => info!(
+            "SIGHUP: reloaded log.filter and resp.password_file, [tls], [auth], [audit] and [security]; other changes need a restart"
+        ),
+        Err(why) => failed(state, with_causes(&why)),
     }
-    info!("SIGHUP: reloaded log.filter and resp.password_file; other changes need a restart");
+}
+
+/// Reloads the files of the settings in force whenever they have changed, and warns before a certificate ends. Never returns.
+pub(crate) async fn watch_files(state: Arc<NodeState>) {
+    let mut warned: Option<Instant> = None;
+    loop {
+        let (policy, mut changes) = (state.security.policy(), state.security.policy.subscribe());
+        let left_ms =
+            policy.tls.as_ref().and_then(Tls::ends_at).map(|end| (end * 1000).saturating_sub(wall_ms()));
+        if let Some(left_ms) = left_ms.filter(|left| Duration::from_millis(*left) < CERTIFICATE_WARNING)
+            && warned.is_none_or(|at| at.elapsed() >= WARN_EVERY)
+        {
+            warn!(
+                ends_in = age(left_ms),
+                "the certificate of this node or its CA ends soon; `kvctl cert renew`"
+            );
+            warned = Some(Instant::now());
+        }
+        let is_new = |now: &Arc<Policy>| now.generation != policy.generation;
+        if tokio::time::timeout(policy.config.security.reload_interval, changes.wait_for(is_new))
+            .await
+            .is_err()
+        {
+            let state = Arc::clone(&state);
+            // The files may be on a slow disk.
+            let _ = tokio::task::spawn_blocking(move || reload_changed_files(&state)).await;
+        }
+    }
+}
+
+fn reload_changed_files(state: &NodeState) {
+    let mut failure = state.security.reload.lock().unwrap_or_else(PoisonError::into_inner);
+    let old = state.security.policy();
+    let replaced = load(&old, old.config.clone()).and_then(|new| {
+        // After a failure also without a change: the files are as they were before it.
+        if new.has_files_of(&old) && failure.is_none() {
+            Ok(false)
+        } else {
+            replace(state, new, "a file has changed").map(|()| true)
+        }
+    });
+    match replaced {
+        Ok(false) => {}
+        Ok(true) => {
+            *failure = None;
+            info!("reloaded certificates and users: a file has changed");
+        }
+        Err(why) => {
+            let why = with_causes(&why);
+            // The text has the time since an expiry.
+            let words = |text: &str| text.replace(|sign: char| sign.is_ascii_digit(), "");
+            if failure.as_deref().map(words) != Some(words(&why)) {
+                failed(state, why.clone());
+                *failure = Some(why);
+            }
+        }
+    }
+}
+
+fn load(old: &Policy, config: Config) -> Result<Policy, StartError> {
+    Policy::load(config, old.node.clone(), old.generation + 1)
+}
+
+fn replace(state: &NodeState, new: Policy, cause: &str) -> Result<(), StartError> {
+    let security = &state.security;
+    let output = security.audit.open(&new.config)?;
+    // In the old output: the new settings may have none.
+    security.audit.add(&Entry { event: "reload", why: Some(cause), ..Entry::default() });
+    security.audit.set_output(output);
+    security.policy.send_replace(Arc::new(new));
+    security.is_reload_failing.store(false, Ordering::Relaxed);
+    state.send_to_all(|| ShardMessage::PolicyChanged);
+    state.counters.reloads.increment();
+    state.events.publish(&NodeEvent::Reloaded);
+    Ok(())
+}
+
+fn failed(state: &NodeState, why: String) {
+    error!(why, "reload failed; certificates, users and their settings are unchanged");
+    state.security.audit.add(&Entry { event: "reload-failed", why: Some(&why), ..Entry::default() });
+    state.security.is_reload_failing.store(true, Ordering::Relaxed);
+    state.counters.reloads_failed.increment();
+    state.events.publish(&NodeEvent::ReloadFailed { why });
 }

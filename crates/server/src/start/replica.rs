@@ -27,6 +27,7 @@ use crate::disk::snapshots::Snapshots;
 use crate::error::StartError;
 use crate::listen::http::HttpThread;
 use crate::listen::storage::StorageThread;
+use crate::listen::thread::ListenerThread;
 use crate::release_memory::ReleaseMemory;
 use crate::report::readiness;
 use crate::start::setup::NodeSetup;
@@ -72,6 +73,7 @@ pub struct Replica {
 /// The threads that were started and have not ended.
 #[derive(Default)]
 pub(super) struct Threads {
+    pub(super) listener: Option<ListenerThread>,
     pub(super) http: Option<HttpThread>,
     pub(super) admin: Option<HttpThread>,
     pub(super) checkpoints: Option<CheckpointThread>,
@@ -114,6 +116,11 @@ impl Replica {
     /// The address of the listener for operators.
     pub fn admin_addr(&self) -> Option<SocketAddr> {
         self.threads.admin.as_ref().map(|admin| admin.local_addr)
+    }
+
+    /// Whether its listeners require TLS.
+    pub fn requires_tls(&self) -> bool {
+        self.state.security.policy().requires_tls()
     }
 
     /// Its id in the configuration.
@@ -178,9 +185,8 @@ impl Replica {
 
     /// Kills the node, keeps its data directory locked for `downtime`, and starts it again.
     pub(super) fn restart_after(mut self, downtime: Duration) -> Result<Replica, StartError> {
-        let (mut config, name, options) =
-            (self.state.info.config.clone(), self.name().to_owned(), self.options.clone());
-        config.resp.password_file.clone_from(&self.state.redis_password_file.borrow());
+        let config = self.state.info.config.with_security_of(&self.state.security.policy().config);
+        let (name, options) = (self.name().to_owned(), self.options.clone());
         let data_dir = NodeSetup::new(&config, &name, &options)?.data_dir;
         self.state.kill();
         // The operator who asked for it gets the answer.
@@ -222,6 +228,7 @@ impl Replica {
         let checkpointed = last.is_some_and(|wait| wait());
         self.state.stop();
         self.threads.join();
+        self.state.security.audit.flush();
         if let Err(failure) = self.state.info.wal.close() {
             error!(node = self.name(), %failure, "can't close the log; the next start recovers from it");
         }
@@ -251,6 +258,7 @@ impl Threads {
     }
 
     fn join(&mut self) {
+        drop(self.listener.take());
         self.storage.take().into_iter().for_each(StorageThread::join);
         for (what, thread) in self.others.drain(..) {
             if thread.join().is_err() {

@@ -40,7 +40,10 @@ pub(super) enum SeedError {
 impl SeedError {
     /// Whether a node runs at the address, though it refused the connection.
     pub(super) fn is_of_a_node(&self) -> bool {
-        matches!(self, SeedError::Transport(TransportError::HandshakeRefused { .. }))
+        matches!(
+            self,
+            SeedError::Transport(TransportError::HandshakeRefused { .. } | TransportError::Tls { .. })
+        )
     }
 }
 

@@ -1,20 +1,16 @@
 //! Derives the settings of each component from the configuration. Limits of the node are divided among its shards here.
 
-use std::io;
-use std::path::{Path, PathBuf};
-use std::sync::Arc;
+use std::path::PathBuf;
 
 use quorate_coordinator::CoordinatorConfig;
 use quorate_node::ShardConfig;
 use quorate_resp::{ClusterEndpoint, ClusterMap, Settings};
 use quorate_store::disk::{Identity, RunOptions};
-use quorate_transport::{Tcp, TcpOptions, Transport};
 use quorate_types::limits::{KEY_BYTES_MAX, VALUE_BYTES_MAX};
-use quorate_types::{KeyspaceId, NodeId, decode_text};
+use quorate_types::{KeyspaceId, NodeId};
 use quorate_wal as wal;
 
 use crate::config::{Config, NodeConfig, RespListener, SyncPolicy};
-use crate::error::StartError;
 use crate::listen::bound::Bound;
 use crate::state::{NodeIdentity, NodeState};
 
@@ -101,25 +97,20 @@ fn spare_segments_max(segment_bytes: u64) -> usize {
     wal::SPARE_SEGMENTS_MAX.max(wanted as usize)
 }
 
-pub(crate) fn transport(config: &Config) -> Arc<dyn Transport> {
-    let link_queue_bytes_max = config.limits.link_queue_bytes_max.0 as usize;
-    Arc::new(Tcp::new(TcpOptions { link_queue_bytes_max, ..TcpOptions::default() }))
-}
-
 /// Arguments may be this much larger than the largest value: a slightly larger key or value gets an error, and the connection
 /// stays open.
 const ARGUMENT_SLACK_BYTES: u64 = 64 << 10;
 
 /// The settings of the listener for Redis clients at `port`, without what each shard adds from the topology.
-pub(crate) fn resp(state: &NodeState, listener: &RespListener, port: u16) -> Result<Settings, StartError> {
+pub(crate) fn resp(state: &NodeState, listener: &RespListener, port: u16) -> Settings {
     let (config, identity) = (&state.info.config, &state.identity);
-    Ok(Settings {
+    Settings {
         limits: resp_limits(config),
         keyspace: KeyspaceId::of_name(&config.resp.keyspace),
         hash_seed: identity.cluster.0,
         read: listener.read,
         write: listener.write,
-        password: password(&config.resp.password_file)?,
+        password: None,
         cluster: config.resp.cluster.then(|| cluster_map(config, identity, listener, port)),
         about: quorate_resp::ServerInfo {
             node: identity.name.clone(),
@@ -135,7 +126,7 @@ pub(crate) fn resp(state: &NodeState, listener: &RespListener, port: u16) -> Res
             },
             ..quorate_resp::ServerInfo::default()
         },
-    })
+    }
 }
 
 /// The map with only `listener`, which is this node's at `port`.
@@ -203,22 +194,6 @@ pub(crate) fn http(
     (about, limits)
 }
 
-/// The first line of the file at `path`. An empty path: no password.
-pub(crate) fn password(path: &Path) -> Result<Option<Vec<u8>>, StartError> {
-    if path.as_os_str().is_empty() {
-        return Ok(None);
-    }
-    let unreadable = |source| StartError::PasswordFile { path: path.to_owned(), source };
-    let bytes = std::fs::read(path).map_err(unreadable)?;
-    // A byte order mark shows the encoding; other bytes are taken as they are.
-    let text = decode_text(&bytes).map_or_else(|_| bytes.clone(), |text| text.into_owned().into_bytes());
-    let line = text.split(|byte| matches!(byte, b'\n' | b'\r')).next().unwrap_or_default();
-    if line.is_empty() {
-        return Err(unreadable(io::Error::new(io::ErrorKind::UnexpectedEof, "its first line is empty")));
-    }
-    Ok(Some(line.to_vec()))
-}
-
 #[cfg(test)]
 mod tests {
     use super::*;
@@ -227,25 +202,7 @@ mod tests {
     fn the_limit_of_one_command_is_at_most_that_of_all() {
         let node = "[[node]]\nid = \"n1\"\naddr = \"127.0.0.1:7381\"\n[[keyspace]]\nn = 1\n";
         let text = format!("[resp]\ncommands_bytes_max = \"100MiB\"\n{node}");
-        let config = Config::parse(&text, Path::new(".")).unwrap();
+        let config = Config::parse(&text, std::path::Path::new(".")).unwrap();
         assert_eq!(resp_limits(&config).command_bytes_max, 100 << 20);
-    }
-
-    #[test]
-    fn a_password_is_the_first_line_however_the_file_was_saved() {
-        let dir = tempfile::tempdir().unwrap();
-        let file = dir.path().join("password");
-        let read = |bytes: &[u8]| {
-            std::fs::write(&file, bytes).unwrap();
-            password(&file).ok().flatten()
-        };
-        for saved in
-            [&b"s3 cret"[..], b"s3 cret\n", b"s3 cret\r\nnote", b"s3 cret\r", b"\xef\xbb\xbfs3 cret\n"]
-        {
-            assert_eq!(read(saved).as_deref(), Some(&b"s3 cret"[..]), "{saved:?}");
-        }
-        assert_eq!(read(b"\xff\xfea\0b\0\r\0\n\0").as_deref(), Some(&b"ab"[..]));
-        assert_eq!(read(b"\xe4\xff\n").as_deref(), Some(&b"\xe4\xff"[..]));
-        assert_eq!(read(b"\r\nsecret"), None);
     }
 }

@@ -120,6 +120,30 @@ counters! {
     http_client_errors,
     /// Responses to HTTP clients with a 5xx status.
     http_server_errors,
+    /// TLS handshakes of clients and peers that succeeded.
+    tls_handshakes,
+    /// TLS handshakes of clients and peers that failed.
+    tls_handshakes_failed,
+    /// TLS handshakes that were not complete after `tls_handshake_timeout`, 10 seconds.
+    tls_handshake_timeout_hit,
+    /// Connections and HTTP requests refused because they had no TLS, no certificate, or that of another node.
+    tls_refused,
+    /// Logins that succeeded; over HTTP the first of each connection and user.
+    logins,
+    /// Logins with an unknown user or a wrong secret.
+    logins_failed,
+    /// Failed logins that were answered late because their address had `failed_logins_max`, 10, within a minute.
+    failed_logins_max_hit,
+    /// Requests and commands refused because their user lacked a right.
+    requests_denied,
+    /// Reloads of certificates and users.
+    reloads,
+    /// Reloads that failed and changed nothing.
+    reloads_failed,
+    /// Lines of the audit log, lost ones included.
+    audit_lines,
+    /// Lines of the audit log that could not be written, or did not fit into `audit_queue_bytes_max`, 16 MiB.
+    audit_lines_lost,
     /// Ticks of the event loops of all shards.
     turns,
     /// Ticks that ended at their limit, with messages left.

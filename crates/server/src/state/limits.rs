@@ -37,6 +37,8 @@ pub(crate) const LIMITS: &[(&str, &str)] = &[
     ("stragglers_max", "stragglers_cut"),
     ("background_max", "background_skipped"),
     ("hedge_percent_max", "hedges_withheld"),
+    ("tls_handshake_timeout", "tls_handshake_timeout_hit"),
+    ("failed_logins_max", "failed_logins_max_hit"),
     ("resp.connections_max", "resp_connections_max_hit"),
     ("resp.output_bytes_max", "resp_output_bytes_max_hit"),
     ("resp.write_timeout", "resp_write_timeout_hit"),

@@ -6,13 +6,15 @@ use quorate_transport::Detached;
 use quorate_wire::{StorageReply, StorageRequest};
 use tokio::sync::{OwnedSemaphorePermit, Semaphore, oneshot, watch};
 
+use crate::inbox::new_connection::NativeClient;
+
 /// Most connections and requests at one time; further ones are refused. Each takes a thread.
 pub(crate) const STORAGE_JOBS_MAX: usize = 16;
 
 /// Work for one thread.
 pub(crate) enum StorageJob {
     /// A connection after its handshake.
-    Connection(Detached),
+    Connection(Detached, NativeClient),
     /// A request that came over HTTP.
     Request(StorageRequest, oneshot::Sender<StorageReply>),
 }

@@ -7,25 +7,23 @@
 //! ```
 
 use std::io;
-use std::net::Shutdown;
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::time::Duration;
 
 use async_trait::async_trait;
 use bytes::{Buf, Bytes};
-use socket2::SockRef;
-use tokio::net::TcpStream;
 use tokio::runtime::Handle;
 use tokio::sync::Notify;
 
 use super::TcpOptions;
 use super::queue::OutQueue;
 use crate::connection::Sink;
-use crate::{SendError, TransportError};
+use crate::tls::TlsPeer;
+use crate::{SendError, Socket, TransportError};
 
 /// A socket with its queue.
 pub(super) struct Link {
-    pub(super) stream: TcpStream,
+    pub(super) socket: Socket,
     pub(super) options: TcpOptions,
     out: Mutex<Out>,
     /// Notified when the connection closes or the queue becomes empty.
@@ -56,11 +54,11 @@ enum CloseReason {
 }
 
 impl Link {
-    /// A link over `stream`, on the runtime of the calling task.
-    pub(super) fn new(stream: TcpStream, options: TcpOptions) -> Arc<Link> {
+    /// A link over `socket`, on the runtime of the calling task.
+    pub(super) fn new(socket: Socket, options: TcpOptions) -> Arc<Link> {
         let queue = OutQueue::new(options.link_queue_bytes_max);
         Arc::new(Link {
-            stream,
+            socket,
             options,
             out: Mutex::new(Out { queue, state: State::Open, writing: false }),
             changed: Notify::new(),
@@ -68,10 +66,10 @@ impl Link {
         })
     }
 
-    /// The stream alone, if it is open and nothing waits.
-    pub(super) fn into_idle_stream(self) -> Option<TcpStream> {
+    /// The socket alone, if it is open and nothing waits.
+    pub(super) fn into_idle_socket(self) -> Option<Socket> {
         let out = self.out.into_inner().unwrap_or_else(PoisonError::into_inner);
-        (matches!(out.state, State::Open) && out.queue.is_empty()).then_some(self.stream)
+        (matches!(out.state, State::Open) && out.queue.is_empty()).then_some(self.socket)
     }
 
     /// Waits until the connection is closed on this side. Cancel-safe.
@@ -115,8 +113,7 @@ impl Link {
         if matches!(out.state, State::Closed(_)) {
             return;
         }
-        // Fails if the peer is already gone.
-        let _ = SockRef::from(&self.stream).shutdown(Shutdown::Write);
+        self.socket.shut_down();
         self.end_with(out, end);
     }
 
@@ -128,7 +125,7 @@ impl Link {
 
     /// Writes `frame` in the calling task as far as the socket takes it; the rest waits for a writing task.
     fn write_now(self: &Arc<Self>, out: &mut Out, mut frame: Bytes) -> Result<(), SendError> {
-        match self.stream.try_write(&frame) {
+        match self.socket.try_write(&frame) {
             Ok(written) if written == frame.len() => return Ok(()),
             Ok(written) => frame.advance(written),
             Err(error) if error.kind() == io::ErrorKind::WouldBlock => {}
@@ -150,7 +147,7 @@ impl Link {
             let ready = tokio::select! {
                 biased;
                 () = self.until(|out| matches!(out.state, State::Closed(_))) => return,
-                ready = tokio::time::timeout(after, self.stream.writable()) => ready,
+                ready = tokio::time::timeout(after, self.socket.writable()) => ready,
             };
             let mut out = self.lock();
             let end = match ready {
@@ -169,7 +166,7 @@ impl Link {
     }
 
     fn write_some(&self, out: &mut Out) -> io::Result<()> {
-        match out.queue.write_with(|slices| self.stream.try_write_vectored(slices)) {
+        match out.queue.write_with(|slices| self.socket.try_write_vectored(slices)) {
             Err(error) if error.kind() == io::ErrorKind::WouldBlock => Ok(()),
             written => written,
         }
@@ -218,9 +215,16 @@ impl Sink for LinkSink {
     }
 
     fn reset(&self) {
-        // Should it fail, the other side sees an orderly end instead of a reset.
-        let _ = SockRef::from(&self.0.stream).set_linger(Some(Duration::ZERO));
+        self.0.socket.reset_on_drop();
         self.0.end_with(&mut self.0.lock(), CloseReason::Local);
+    }
+
+    fn tls(&self) -> Option<TlsPeer> {
+        self.0.socket.tls()
+    }
+
+    fn is_confidential(&self) -> bool {
+        self.0.socket.is_confidential()
     }
 
     async fn flushed(&self) {

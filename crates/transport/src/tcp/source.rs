@@ -6,22 +6,20 @@ use std::sync::Arc;
 use async_trait::async_trait;
 use bytes::Bytes;
 use quorate_wire::FrameReader;
-use tokio::io::Interest;
-use tokio::net::TcpStream;
 
 use super::TcpOptions;
 use super::link::{Link, LinkSink};
-use crate::{Connection, Detached, FrameSink, FrameSource, TransportError};
+use crate::{Connection, Detached, FrameSink, FrameSource, Socket, TransportError};
 
 /// The size of the first read, bytes; doubled while reads fill it.
 const READ_BYTES_MIN: usize = 16 << 10;
 /// The largest read, unless a frame is larger.
 const READ_BYTES_MAX: usize = 256 << 10;
 
-/// A connection over `stream`, on the runtime of the calling task.
-pub(super) fn connection(stream: TcpStream, peer_addr: String, options: TcpOptions) -> Connection {
+/// A connection over `socket`, on the runtime of the calling task.
+pub(super) fn connection(socket: Socket, peer_addr: String, options: TcpOptions) -> Connection {
     let incoming = Incoming::new(options);
-    over_link(Link::new(stream, options), incoming, peer_addr)
+    over_link(Link::new(socket, options), incoming, peer_addr)
 }
 
 fn over_link(link: Arc<Link>, incoming: Incoming, peer_addr: String) -> Connection {
@@ -60,9 +58,9 @@ impl FrameSource for LinkSource {
             tokio::select! {
                 biased;
                 () = self.link.closed() => {}
-                ready = self.link.stream.readable() => {
-                    ready.map_err(lost)?;
-                    self.incoming.read_from(&self.link.stream)?;
+                ready = self.link.socket.readable() => {
+                    ready.map_err(TransportError::lost)?;
+                    self.incoming.read_from(&self.link.socket)?;
                 }
             }
         }
@@ -75,11 +73,11 @@ impl FrameSource for LinkSource {
         let incoming = std::mem::replace(&mut self.incoming, Incoming::new(options));
         let peer_addr = std::mem::take(&mut self.peer_addr);
         drop(self);
-        let stream = Arc::into_inner(link).and_then(Link::into_idle_stream).ok_or(TransportError::InUse)?;
-        let stream = stream.into_std().map_err(lost)?;
+        let socket = Arc::into_inner(link).and_then(Link::into_idle_socket).ok_or(TransportError::InUse)?;
+        let socket = socket.detach().map_err(TransportError::lost)?;
         Ok(Detached::new(move || {
-            let stream = TcpStream::from_std(stream).map_err(lost)?;
-            Ok(over_link(Link::new(stream, options), incoming, peer_addr))
+            let socket = socket.attach().map_err(TransportError::lost)?;
+            Ok(over_link(Link::new(socket, options), incoming, peer_addr))
         }))
     }
 }
@@ -110,28 +108,21 @@ impl Incoming {
     }
 
     /// One read from the socket.
-    fn read_from(&mut self, stream: &TcpStream) -> Result<(), TransportError> {
+    fn read_from(&mut self, socket: &Socket) -> Result<(), TransportError> {
         self.make_room();
         let buffer = self.reader.buffer();
         let room = buffer.capacity() - buffer.len();
-        let mut read = None;
-        let tried = stream.try_io(Interest::READABLE, || {
-            let bytes = stream.try_read_buf(buffer)?;
-            read = Some(bytes);
-            // A short read has emptied the socket: `WouldBlock` clears the readiness and saves a system call.
-            if bytes > 0 && bytes < room { Err(io::ErrorKind::WouldBlock.into()) } else { Ok(()) }
-        });
-        match (read, tried) {
-            (Some(0), _) if self.reader.pending_bytes() == 0 => Err(TransportError::Closed),
-            (Some(0), _) => Err(lost(io::ErrorKind::UnexpectedEof.into())),
-            (Some(bytes), _) => {
-                if bytes == room {
+        match socket.try_read_buf(buffer) {
+            Ok(0) if self.reader.pending_bytes() == 0 => Err(TransportError::Closed),
+            Ok(0) => Err(TransportError::lost(io::ErrorKind::UnexpectedEof.into())),
+            Ok(bytes) => {
+                if bytes >= room {
                     self.read_bytes = (self.read_bytes * 2).min(READ_BYTES_MAX);
                 }
                 Ok(())
             }
-            (None, Err(error)) if error.kind() != io::ErrorKind::WouldBlock => Err(lost(error)),
-            (None, _) => Ok(()),
+            Err(error) if error.kind() == io::ErrorKind::WouldBlock => Ok(()),
+            Err(error) => Err(TransportError::lost(error)),
         }
     }
 
@@ -145,8 +136,4 @@ impl Incoming {
             buffer.reserve(wanted);
         }
     }
-}
-
-fn lost(source: io::Error) -> TransportError {
-    TransportError::Lost { source }
 }

@@ -41,6 +41,7 @@ impl<'a> Body<'a> {
         let message = match self.kind {
             Kind::Hello => Message::Hello(self.take()?),
             Kind::HelloReply => Message::HelloReply(self.take()?),
+            Kind::Login => Message::Login(self.take()?),
             Kind::Request => Message::Request(self.request()?),
             Kind::Response => Message::Response(self.response()?),
             Kind::StorageRequest => Message::StorageRequest(self.take()?),
@@ -95,6 +96,7 @@ impl<'a> Body<'a> {
             | Kind::HelloReply
             | Kind::Request
             | Kind::Response
+            | Kind::Login
             | Kind::StorageRequest
             | Kind::StorageReply) => Err(WireError::Unexpected { kind, expected: "a message between nodes" }),
         }

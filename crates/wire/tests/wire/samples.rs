@@ -17,6 +17,7 @@ use quorate_wire::{
 mod admin;
 mod changes;
 mod repair;
+mod security;
 mod siblings;
 mod storage;
 mod topology;
@@ -83,6 +84,7 @@ pub fn all() -> Vec<(String, Message)> {
     add("proposal", changes::of_peers().into_iter().map(Message::Peer).collect());
     add("siblings", siblings::messages());
     add("storage", storage::all());
+    add("security", security::all());
     named
 }
 

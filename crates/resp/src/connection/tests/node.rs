@@ -242,6 +242,7 @@ impl TestClient {
             let facts = self.connection.client_info();
             let reply = match request {
                 DriverRequest::Clients => DriverReply::Clients(vec![facts]),
+                DriverRequest::LoginFailed { .. } => DriverReply::LoginFailed,
                 DriverRequest::Down => DriverReply::Down(self.down.clone()),
                 DriverRequest::Kill(filter) => DriverReply::Killed(u64::from(filter.matches(&facts))),
             };

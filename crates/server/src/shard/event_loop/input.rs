@@ -8,22 +8,22 @@ use quorate_coordinator::{Origin, Tag};
 use quorate_node::{Drain, Event, LinkId, LinkLoss, TopologyUpdate, TracedRequest};
 use quorate_types::{Now, PartitionId, Refusal, SessionId, Token, Trace};
 use quorate_wire::{PeerMessage, Request, RequestBody, Response, ResponseBody, WireError, decode};
-use tracing::{debug, info};
+use tracing::info;
 
 use crate::inbox::connection_id::ConnectionId;
 use crate::inbox::message::{CrossShardResponses, ShardMessage};
-use crate::inbox::new_connection::{NewConnection, Remote};
+use crate::inbox::new_connection::NativeClient;
 use crate::inbox::scatter_gather::{
     RepairRequest, RepairRequester, ScrapeRequest, ShardMetrics, StatusRequest,
 };
 use crate::release_memory::Pace;
 use crate::report::{repair, status};
+use crate::shard::admission::authorize;
 use crate::shard::connections::ConnectionKind;
 use crate::shard::event_loop::{
     Draining, SHARD_QUEUE_MAX, STATUS_REQUESTS_MAX, ShardLoop, TICK_BYTES_MAX, TICK_MESSAGES_MAX,
 };
 use crate::shard::in_flight::InFlightLimit;
-use crate::shard::reader::Reader;
 use crate::state::NodeState;
 
 /// How long connected clients may send one more request when the node drains. A little longer than for HTTP clients, so that
@@ -84,6 +84,10 @@ impl ShardLoop {
             ShardMessage::RedisConnected(client) => self.redis.on_connected(*client),
             ShardMessage::RedisWritable(connection) => self.redis.on_writable(connection),
             ShardMessage::RedisTimeouts => self.redis.check_timeouts(),
+            ShardMessage::RedisLoginFailed(connection, number) => {
+                self.redis.answer_failed_login(connection, number)
+            }
+            ShardMessage::PolicyChanged => self.follow_policy(now),
             ShardMessage::RedisKill(connection) => self.redis.kill(connection),
             ShardMessage::Closed { connection, .. } if connection.is_redis() => self.redis.close(connection),
             ShardMessage::Connected(connection) => self.on_connected(now, *connection),
@@ -169,7 +173,7 @@ impl ShardLoop {
         }
     }
 
-    fn event(&mut self, now: Now, event: Event) {
+    pub(super) fn event(&mut self, now: Now, event: Event) {
         self.shard.on_event(now, event, &mut self.effects);
     }
 
@@ -177,11 +181,11 @@ impl ShardLoop {
     fn on_frames(&mut self, now: Now, connection: ConnectionId, frames: Vec<Bytes>) -> usize {
         let taken = match self.connections.kind(connection) {
             None => Ok(0),
-            Some(ConnectionKind::Client(in_flight)) => {
-                let in_flight = Arc::clone(in_flight);
-                self.on_requests(now, connection, &in_flight, frames)
+            Some(ConnectionKind::Client(in_flight, client)) => {
+                let (in_flight, client) = (Arc::clone(in_flight), client.clone());
+                self.on_requests(now, connection, &in_flight, &client, frames)
             }
-            Some(ConnectionKind::Link(_)) => self.on_peer_messages(now, connection, frames),
+            Some(ConnectionKind::Link(..)) => self.on_peer_messages(now, connection, frames),
         };
         taken.unwrap_or_else(|garbled| {
             self.state.counters.connections_garbled.increment();
@@ -211,6 +215,7 @@ impl ShardLoop {
         now: Now,
         connection: ConnectionId,
         in_flight: &InFlightLimit,
+        client: &NativeClient,
         frames: Vec<Bytes>,
     ) -> Result<usize, WireError> {
         let mut taken = 0;
@@ -221,7 +226,13 @@ impl ShardLoop {
             let session = SessionId(connection.0);
             let origin =
                 Origin { connection: connection.0, session, number: request.number, tag: Tag::default() };
-            self.on_request(now, origin, request, None);
+            match authorize(&self.state, client, &request.body) {
+                Ok(()) => self.on_request(now, origin, request, None),
+                Err(denied) => {
+                    let origin = Origin { tag: self.meter.tag(now.mono, &request.body), ..origin };
+                    self.respond_with(origin, ResponseBody::Refused(denied));
+                }
+            }
         }
         Ok(taken)
     }
@@ -317,48 +328,6 @@ impl ShardLoop {
         if let Some(parts) = request.add(metrics) {
             request.requester.send(parts);
         }
-    }
-
-    fn on_connected(&mut self, now: Now, connection: NewConnection) {
-        let NewConnection { id, socket, remote, ended } = connection;
-        let connection = match socket.attach() {
-            Ok(connection) => connection,
-            Err(error) => return debug!(%error, "connection closed before its shard had it"),
-        };
-        let inbox = Arc::clone(&self.state.inboxes[self.index]);
-        match remote {
-            Remote::Client(permit) => {
-                let in_flight = Arc::new(InFlightLimit::default());
-                let reader = Reader { id, inbox, in_flight: Some(Arc::clone(&in_flight)) };
-                let reader = tokio::spawn(reader.run(connection.source, permit)).abort_handle();
-                self.connections.add(id, connection.sink, ConnectionKind::Client(in_flight), reader);
-            }
-            // Its handshake began before the isolation.
-            Remote::Peer { peer, .. } if self.state.is_blocked(peer.node) => connection.sink.reset(),
-            Remote::Peer { peer, direction } => {
-                let reader = Reader { id, inbox, in_flight: None };
-                let reader = tokio::spawn(reader.run(connection.source, ended)).abort_handle();
-                self.connections.add(id, connection.sink, ConnectionKind::Link(peer.node), reader);
-                self.event(now, Event::LinkUp { link: LinkId(id.0), peer, direction });
-            }
-        }
-    }
-
-    fn close_links(&mut self, now: Now) {
-        for link in self.connections.link_ids(|peer| self.state.is_blocked(peer)) {
-            self.on_closed(now, link, LinkLoss::Reset);
-        }
-    }
-
-    fn on_closed(&mut self, now: Now, connection: ConnectionId, why: LinkLoss) {
-        match self.connections.kind(connection) {
-            None => return,
-            Some(ConnectionKind::Link(_)) => {
-                self.event(now, Event::LinkDown { link: LinkId(connection.0), why });
-            }
-            Some(ConnectionKind::Client(_)) => self.state.session_closed(SessionId(connection.0)),
-        }
-        self.connections.close(connection);
     }
 }
 

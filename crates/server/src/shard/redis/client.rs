@@ -5,13 +5,13 @@ use std::sync::Arc;
 
 use bytes::{Buf, BytesMut};
 use quorate_resp::{Connection, Settings};
+use quorate_transport::Socket;
 use quorate_types::Mono;
-use tokio::net::TcpStream;
-use tokio::net::tcp::OwnedWriteHalf;
 use tokio::sync::OwnedSemaphorePermit;
 use tokio::task::AbortHandle;
 
 use super::reader::ReadControl;
+use crate::inbox::caller::{Caller, Counted};
 use crate::inbox::connection_id::ConnectionId;
 use crate::state::counters::Counters;
 use crate::state::partial_commands::PartialCommand;
@@ -23,7 +23,8 @@ pub(super) struct RedisClient {
     pub(super) machine: Connection,
     /// The settings of its listener when it connected.
     pub(super) listener: Arc<Settings>,
-    pub(super) socket: Arc<OwnedWriteHalf>,
+    pub(super) socket: Arc<Socket>,
+    pub(super) caller: Caller,
     pub(super) reader: AbortHandle,
     pub(super) read_control: Arc<ReadControl>,
     /// Set while the socket does not take all replies.
@@ -34,8 +35,8 @@ pub(super) struct RedisClient {
     /// Whether it is not read from, because it does not read its replies and its commands have no space.
     pub(super) is_read_stopped: bool,
     pub(super) closing: Option<Closing>,
-    /// Its permit within `resp.connections_max`.
-    pub(super) _permit: OwnedSemaphorePermit,
+    /// Its permit within `resp.connections_max`, and its place among the open connections.
+    pub(super) _permit: (OwnedSemaphorePermit, Counted),
 }
 
 pub(super) struct Blocked {
@@ -94,15 +95,8 @@ impl RedisClient {
         }
     }
 
-    pub(super) fn stream(&self) -> &TcpStream {
-        (*self.socket).as_ref()
-    }
-
     /// Sends replies until the socket is full; `write` writes to it.
-    pub(super) fn send(
-        &mut self,
-        write: impl Fn(&OwnedWriteHalf, &[u8]) -> io::Result<usize>,
-    ) -> io::Result<()> {
+    pub(super) fn send(&mut self, write: impl Fn(&Socket, &[u8]) -> io::Result<usize>) -> io::Result<()> {
         let output = self.machine.output();
         while !output.is_empty() {
             let sent = write(&self.socket, output)?;
@@ -119,7 +113,7 @@ impl RedisClient {
     }
 
     pub(super) async fn send_all(&mut self) {
-        while self.send(OwnedWriteHalf::try_write).is_err_and(|e| e.kind() == io::ErrorKind::WouldBlock) {
+        while self.send(Socket::try_write).is_err_and(|e| e.kind() == io::ErrorKind::WouldBlock) {
             if self.socket.writable().await.is_err() {
                 return;
             }

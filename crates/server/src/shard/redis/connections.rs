@@ -10,22 +10,18 @@
 use std::collections::HashMap;
 use std::hash::BuildHasherDefault;
 use std::io;
-use std::net::Shutdown;
 use std::sync::Arc;
 use std::time::Duration;
 
 use bytes::Bytes;
 use quorate_coordinator::{Origin, Tag};
 use quorate_resp::{Connection, Counts, DriverReply, DriverRequest, Effects};
+use quorate_transport::Socket;
 use quorate_types::{Now, SessionId};
 use quorate_wire::{Request, Response};
-use socket2::SockRef;
-use tokio::net::TcpStream;
-use tokio::net::tcp::OwnedWriteHalf;
 use tracing::{debug, info, warn};
 
 use super::client::{Blocked, Closing, RedisClient};
-use super::last_reply::send_last;
 use super::reader::{ReadControl, Reader};
 use super::settings::CurrentSettings;
 use crate::inbox::connection_id::ConnectionId;
@@ -36,6 +32,7 @@ use crate::state::NodeState;
 use crate::state::partial_commands::PartialCommand;
 use timeouts::TimeoutCheck;
 
+mod access;
 mod drain;
 mod timeouts;
 
@@ -117,13 +114,16 @@ impl RedisConnections {
 
     /// Adds a client. Must be called on the shard's runtime.
     pub(crate) fn on_connected(&mut self, client: NewRedisClient) {
-        let NewRedisClient { id, peer, stream, settings, permit } = client;
-        let stream = match TcpStream::from_std(stream) {
-            Ok(stream) => stream,
+        let NewRedisClient { id, peer, socket, caller, settings, permit } = client;
+        let policy = self.state.security.policy();
+        let socket = match socket.attach() {
+            // It may have been reloaded since the handshake.
+            Ok(_) if policy.admits(&caller).is_err() => return,
+            Ok(socket) => Arc::new(socket),
             Err(failure) => return debug!(%failure, "connection closed before its shard had it"),
         };
-        let (read, write) = stream.into_split();
-        let machine = Connection::new(self.settings.of(&settings, &self.state), peer, self.now);
+        let current = self.settings.of(&settings, &self.state);
+        let machine = Connection::with_users(current, Arc::clone(&policy.users), peer, self.now);
         let clients = &self.state.redis_clients;
         clients.set(id, machine.client_info());
         let read_control = Arc::new(ReadControl::default());
@@ -132,15 +132,16 @@ impl RedisConnections {
         let client = RedisClient {
             machine,
             listener: settings,
-            socket: Arc::new(write),
-            reader: tokio::spawn(reader.run(read)).abort_handle(),
+            reader: tokio::spawn(reader.run(Arc::clone(&socket))).abort_handle(),
+            socket,
             read_control,
             blocked: None,
             is_dirty: false,
             partial_command: PartialCommand::new(&clients.partial_commands),
             is_read_stopped: false,
             closing: None,
-            _permit: permit,
+            _permit: (permit, self.state.security.clients.add(caller.tls.as_ref())),
+            caller,
         };
         self.open.insert(id.0, client);
     }
@@ -185,9 +186,12 @@ impl RedisConnections {
     /// Carries out the effects of the machine of `id`.
     fn carry_out(&mut self, id: ConnectionId) {
         while let Some((number, request)) = self.effects.driver_requests.pop() {
-            let answer = self.answer(request);
+            let Some(answer) = self.answer(id, number, request) else { continue };
             let Some(client) = self.open.get_mut(&id.0) else { return };
             client.machine.on_driver_reply(self.now, number, &answer, &mut self.effects);
+        }
+        if !self.effects.access.is_empty() {
+            self.report_access(id);
         }
         for request in self.effects.asks.drain(..) {
             let (session, tag) = (SessionId::NONE, Tag::default());
@@ -222,9 +226,10 @@ impl RedisConnections {
         }
     }
 
-    /// Answers a request of the machine for data of the node.
-    fn answer(&self, request: DriverRequest) -> DriverReply {
-        match request {
+    /// Answers a request of the machine. `None`: the reply follows later.
+    fn answer(&self, id: ConnectionId, number: u64, request: DriverRequest) -> Option<DriverReply> {
+        Some(match request {
+            DriverRequest::LoginFailed { user } => return self.login_failed(id, number, user.as_deref()),
             DriverRequest::Clients => DriverReply::Clients(self.state.redis_clients.all()),
             DriverRequest::Down => {
                 let own = self.state.is_draining().then_some(self.state.identity.node);
@@ -237,7 +242,7 @@ impl RedisConnections {
                 }
                 DriverReply::Killed(matching.len() as u64)
             }
-        }
+        })
     }
 
     /// Sends the replies of this tick.
@@ -260,8 +265,8 @@ impl RedisConnections {
         let is_last = self.is_draining && client.machine.is_over();
         let sent = match client.blocked {
             Some(_) => Ok(()),
-            None if is_last => client.send(|socket, output| send_last(socket.as_ref(), output)),
-            None => client.send(OwnedWriteHalf::try_write),
+            None if is_last => client.send(Socket::try_write_last),
+            None => client.send(Socket::try_write),
         };
         if let Err(failure) = sent {
             if failure.kind() != io::ErrorKind::WouldBlock {
@@ -297,8 +302,7 @@ impl RedisConnections {
         client.update_reading(&self.state.counters);
         if client.closing.is_none() {
             client.closing = Some(Closing { since: self.now.mono, silent_since: self.now.mono });
-            // Fails only if the client is gone, which its reader reports.
-            let _ = SockRef::from(client.stream()).shutdown(Shutdown::Write);
+            client.socket.shut_down();
             self.timeout_check.schedule(&self.state.inboxes[self.shard], client.machine.limits());
         }
     }
@@ -345,6 +349,7 @@ impl RedisConnections {
     pub(crate) fn close(&mut self, id: ConnectionId) {
         if let Some(client) = self.open.remove(&id.0) {
             self.state.redis_clients.remove(id);
+            client.socket.shut_down();
             client.reader.abort();
             client.blocked.inspect(|blocked| blocked.task.abort());
         }
@@ -353,8 +358,7 @@ impl RedisConnections {
     /// Resets the connection. Replies that were not delivered are lost.
     fn reset(&mut self, id: ConnectionId) {
         if let Some(client) = self.open.get(&id.0) {
-            // If this fails, the connection is closed normally.
-            let _ = SockRef::from(client.stream()).set_linger(Some(Duration::ZERO));
+            client.socket.reset_on_drop();
         }
         self.close(id);
     }

@@ -11,8 +11,7 @@ use std::sync::atomic::{AtomicBool, Ordering};
 
 use bytes::BytesMut;
 use quorate_node::LinkLoss;
-use tokio::io::AsyncReadExt;
-use tokio::net::tcp::OwnedReadHalf;
+use quorate_transport::Socket;
 use tokio::sync::Notify;
 
 use crate::inbox::Inbox;
@@ -61,24 +60,27 @@ pub(super) struct Reader {
 
 impl Reader {
     /// Reads until the client closes its sending side or the connection.
-    pub(super) async fn run(self, mut half: OwnedReadHalf) {
-        self.inbox.push(match self.read(&mut half).await {
+    pub(super) async fn run(self, socket: Arc<Socket>) {
+        self.inbox.push(match self.read(&socket).await {
             Ok(()) => ShardMessage::RedisReadClosed(self.id),
             Err(_) => ShardMessage::Closed { connection: self.id, why: LinkLoss::Reset },
         });
     }
 
-    async fn read(&self, half: &mut OwnedReadHalf) -> io::Result<()> {
+    async fn read(&self, socket: &Socket) -> io::Result<()> {
         let mut wanted = READ_BYTES_MIN;
         let mut filled = false;
         loop {
+            // A client that never stops sending must not keep the thread.
+            tokio::task::coop::consume_budget().await;
             self.control.until_resumed().await;
-            half.readable().await?;
+            socket.readable().await?;
             let mut buffer = BytesMut::with_capacity(wanted);
-            let read = half.read_buf(&mut buffer).await?;
-            if read == 0 {
-                return Ok(());
-            }
+            let read = match socket.try_read_buf(&mut buffer) {
+                Ok(0) => return Ok(()),
+                Err(failure) if failure.kind() == io::ErrorKind::WouldBlock => continue,
+                read => read?,
+            };
             let follows_filled = std::mem::replace(&mut filled, read == buffer.capacity());
             wanted = if filled {
                 (wanted * 2).min(READ_BYTES_MAX)

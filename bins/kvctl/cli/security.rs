@@ -1,0 +1,139 @@
+//! The flags for TLS and users, and the verbs `cert` and `user`.
+
+use std::path::PathBuf;
+use std::time::Duration;
+
+use clap::builder::{NonEmptyStringValueParser, PathBufValueParser};
+use clap::{Args, Subcommand};
+
+use super::{Unquoted, duration};
+
+/// The global flags for TLS and the user. A secret is never an argument: other users of the machine see those.
+#[derive(Args, Debug, Clone, Default)]
+#[command(next_help_heading = "TLS and user")]
+pub struct CredentialArgs {
+    /// Use TLS, and trust the CAs in this file [default: that of the configuration, if it has TLS]
+    #[arg(long, global = true, env = "KV_CACERT", value_parser = Unquoted(PathBufValueParser::new()), value_name = "FILE")]
+    pub ca: Option<PathBuf>,
+    /// Certificate of this client, for nodes with client_certs = true
+    #[arg(long, global = true, env = "KV_CLIENT_CERT", value_parser = Unquoted(PathBufValueParser::new()), value_name = "FILE")]
+    pub client_cert: Option<PathBuf>,
+    /// Its key [default: the certificate's file with the extension .key]
+    #[arg(long, global = true, env = "KV_CLIENT_KEY", value_parser = Unquoted(PathBufValueParser::new()), value_name = "FILE")]
+    pub client_key: Option<PathBuf>,
+    /// Log in as this user
+    #[arg(long, global = true, env = "KV_USER", value_parser = Unquoted(NonEmptyStringValueParser::new()), value_name = "NAME")]
+    pub user: Option<String>,
+    /// File with the user's secret in its first line
+    #[arg(long, global = true, env = "KV_SECRET_FILE", value_parser = Unquoted(PathBufValueParser::new()), value_name = "FILE")]
+    pub secret_file: Option<PathBuf>,
+}
+
+/// `cert`
+#[derive(Args, Debug)]
+pub struct Cert {
+    /// Directory of all files [default: the paths in [tls] of the configuration, else ./certs]
+    #[arg(long, global = true)]
+    pub dir: Option<PathBuf>,
+    #[command(subcommand)]
+    pub verb: CertVerb,
+}
+
+/// The verbs of `cert`.
+#[derive(Subcommand, Debug)]
+pub enum CertVerb {
+    /// Makes a CA, and a certificate for each node of the configuration
+    Init(NodeCertificate),
+    /// Makes a new certificate for nodes, also for one that will join. Hosts and key stay
+    #[command(visible_alias = "node")]
+    Renew {
+        /// Their ids [default: all nodes of the configuration]
+        #[arg(value_name = "NODE")]
+        nodes: Vec<String>,
+        #[command(flatten)]
+        certificate: NodeCertificate,
+    },
+    /// Makes a certificate for a client, which no node can use
+    Client {
+        /// Its name
+        name: String,
+        /// How long it is valid
+        #[arg(long, value_parser = validity, default_value = "1095d", value_name = "TIME")]
+        valid_for: Duration,
+    },
+    /// Lists the certificates with their hosts and their end
+    Show,
+}
+
+/// The settings of a node's certificate.
+#[derive(Args, Debug)]
+pub struct NodeCertificate {
+    /// A further host name or IP address by which clients reach the node, such as that of a load balancer
+    #[arg(long = "host", value_delimiter = ',', value_name = "HOST")]
+    pub hosts: Vec<String>,
+    /// How long it is valid
+    #[arg(long, value_parser = validity, default_value = "1095d", value_name = "TIME")]
+    pub valid_for: Duration,
+}
+
+/// `user`
+#[derive(Args, Debug)]
+pub struct User {
+    /// The users file [default: that of the configuration, else users.toml beside it]
+    #[arg(long, global = true)]
+    pub file: Option<PathBuf>,
+    #[command(subcommand)]
+    pub verb: UserVerb,
+}
+
+/// The verbs of `user`. To change rights, edit the file.
+#[derive(Subcommand, Debug)]
+pub enum UserVerb {
+    /// Adds a user and prints its secret
+    Add(NewUser),
+    /// Lists the users and their rights
+    List,
+    /// Gives a user a second secret and prints it
+    Rotate {
+        /// The user
+        name: String,
+        /// Instead, remove the older secret: when all clients have the new one
+        #[arg(long)]
+        finish: bool,
+    },
+    /// Removes a user
+    Remove {
+        /// The user
+        name: String,
+    },
+}
+
+/// `user add`
+#[derive(Args, Debug)]
+pub struct NewUser {
+    /// Its name
+    pub name: String,
+    /// Keyspaces that it may read, comma-separated; '*': all
+    #[arg(long, value_delimiter = ',', value_name = "KEYSPACE")]
+    pub read: Vec<String>,
+    /// Keyspaces that it may write; '*': all
+    #[arg(long, value_delimiter = ',', value_name = "KEYSPACE")]
+    pub write: Vec<String>,
+    /// It may see status, metrics and the dashboard
+    #[arg(long)]
+    pub observe: bool,
+    /// It may observe, and change members, keyspaces, snapshots and nodes
+    #[arg(long)]
+    pub operate: bool,
+    /// Which of its requests for keys go to the audit log
+    #[arg(long, value_parser = ["none", "changes", "all"], default_value = "none")]
+    pub audit: String,
+}
+
+/// A duration, which may be in days.
+fn validity(text: &str) -> Result<Duration, String> {
+    let days = text.strip_suffix('d').and_then(|days| days.parse::<u32>().ok());
+    let valid = Duration::from_secs(1)..=Duration::from_hours(24 * 3650);
+    let time = days.map(|days| Duration::from_hours(24) * days).or_else(|| duration(text).ok());
+    time.filter(|time| valid.contains(time)).ok_or_else(|| "use 1s to 3650d, such as 90d".to_owned())
+}

@@ -1,0 +1,83 @@
+//! TLS and users for the HTTP listeners.
+
+use std::net::SocketAddr;
+use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+
+use quorate_auth::{Action, Principal, Rights};
+use quorate_http::{BoxFuture, LoginRefused};
+use quorate_transport::tls::Stream;
+use quorate_types::Refusal;
+use quorate_wire::Login;
+use tokio::net::TcpStream;
+
+use crate::inbox::caller::{Caller, Counted};
+use crate::inbox::request_labels::Protocol;
+use crate::state::NodeState;
+use crate::state::security::policy::Policy;
+
+/// See the module.
+pub(crate) struct HttpSecurity(pub(crate) Arc<NodeState>);
+
+impl quorate_http::Security for HttpSecurity {
+    fn accept(
+        &self,
+        stream: TcpStream,
+        addr: SocketAddr,
+    ) -> BoxFuture<'_, Option<(Stream, Arc<dyn quorate_http::Caller>)>> {
+        Box::pin(async move {
+            let (stream, caller) = self.0.security.accept(stream, addr, Protocol::Http).await?;
+            let counted = self.0.security.clients.add(caller.tls.as_ref());
+            let client =
+                HttpClient { state: Arc::clone(&self.0), caller, user: Mutex::default(), _counted: counted };
+            Some((stream, Arc::new(client) as _))
+        })
+    }
+
+    fn requires_tls(&self) -> bool {
+        self.0.security.policy().requires_tls()
+    }
+}
+
+struct HttpClient {
+    state: Arc<NodeState>,
+    caller: Caller,
+    /// The user of the last request that had one.
+    user: Mutex<Option<Principal>>,
+    _counted: Counted,
+}
+
+impl HttpClient {
+    fn user(&self) -> MutexGuard<'_, Option<Principal>> {
+        self.user.lock().unwrap_or_else(PoisonError::into_inner)
+    }
+
+    /// Only an event stream outlasts its request, and it needs `observe`.
+    fn is_revoked(&self, policy: &Policy) -> bool {
+        let observes = |user: &Principal| user.rights(None).contains(Rights::OBSERVE);
+        self.user().as_ref().is_some_and(|user| {
+            let renewed = policy.users.renew(user).filter(|_| policy.admits(&self.caller).is_ok());
+            renewed.is_none_or(|renewed| observes(user) && !observes(&renewed))
+        })
+    }
+}
+
+impl quorate_http::Caller for HttpClient {
+    fn log_in(&self, login: Option<&Login>) -> Result<Principal, LoginRefused> {
+        let user = self.state.security.log_in(&self.caller, login)?;
+        if self.user().replace(user.clone()).is_none_or(|last| last.name() != user.name()) {
+            self.state.security.logged_in(&self.caller, &user);
+        }
+        Ok(user)
+    }
+
+    fn authorize(&self, user: &Principal, action: &Action<'_>) -> Result<(), Refusal> {
+        self.state.authorize(&self.caller, user, action)
+    }
+
+    fn revoked(&self) -> BoxFuture<'_, ()> {
+        // Can't fail: the node has the sender.
+        Box::pin(async {
+            drop(self.state.security.policy.subscribe().wait_for(|policy| self.is_revoked(policy)).await)
+        })
+    }
+}

@@ -1,0 +1,74 @@
+//! The thread that accepts native and Redis connections and makes their handshakes.
+//!
+//! A TLS handshake takes as long as a hundred requests: clients that all reconnect at once would stop a shard.
+
+use std::sync::Arc;
+use std::thread::JoinHandle;
+
+use quorate_resp::Settings;
+use tokio::net::TcpListener;
+use tokio::runtime::Runtime;
+use tokio::sync::{Semaphore, oneshot};
+use tracing::error;
+
+use crate::error::StartError;
+use crate::listen::bound::Bound;
+use crate::listen::native::NativeListener;
+use crate::listen::redis::{RedisListener, RedisListenerShared};
+use crate::release_memory::report_pace;
+use crate::state::NodeState;
+use crate::state::thread::runtime;
+
+/// A thread that runs the tasks of its runtime. Dropping it ends them, and closes their sockets.
+pub(crate) struct ListenerThread {
+    end: Option<oneshot::Sender<()>>,
+    thread: Option<JoinHandle<()>>,
+}
+
+impl ListenerThread {
+    /// Serves these listeners. `also` runs in the same thread.
+    pub(crate) fn start(
+        state: &Arc<NodeState>,
+        native: Bound,
+        redis: Vec<(Bound, Settings)>,
+        also: impl Future<Output = ()> + Send + 'static,
+    ) -> Result<ListenerThread, StartError> {
+        let runtime = runtime()?;
+        let entered = runtime.enter();
+        let native = TcpListener::from_std(native.listener).map_err(StartError::Thread)?;
+        tokio::spawn(Arc::new(NativeListener::new(Arc::clone(state))).run(native));
+        let clients = Arc::new(Semaphore::new(state.info.config.resp.connections_max));
+        let shared = RedisListenerShared { state: Arc::clone(state), clients, next: Arc::default() };
+        for (bound, settings) in redis {
+            tokio::spawn(
+                RedisListener::open(bound, settings, shared.clone()).map_err(StartError::Thread)?.run(),
+            );
+        }
+        if let Some(release) = state.release_memory {
+            tokio::spawn(report_pace(release));
+        }
+        tokio::spawn(also);
+        drop(entered);
+        ListenerThread::of(runtime, |run| state.spawn("listen", run))
+    }
+
+    /// Runs the tasks of `runtime` in the thread that `spawn` starts.
+    pub(crate) fn of(
+        runtime: Runtime,
+        spawn: impl FnOnce(Box<dyn FnOnce() + Send>) -> Result<JoinHandle<()>, StartError>,
+    ) -> Result<ListenerThread, StartError> {
+        // Nothing is ever sent: the sender is dropped.
+        let (end, ended) = oneshot::channel();
+        let thread = spawn(Box::new(move || drop(runtime.block_on(ended))))?;
+        Ok(ListenerThread { end: Some(end), thread: Some(thread) })
+    }
+}
+
+impl Drop for ListenerThread {
+    fn drop(&mut self) {
+        drop(self.end.take());
+        if self.thread.take().is_some_and(|thread| thread.join().is_err()) {
+            error!("a thread that accepts connections panicked");
+        }
+    }
+}

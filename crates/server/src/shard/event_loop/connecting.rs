@@ -1,0 +1,82 @@
+//! Adds native connections to a shard, and closes them.
+
+use std::sync::Arc;
+
+use quorate_node::{Event, LinkId, LinkLoss};
+use quorate_types::{Now, SessionId};
+use tracing::debug;
+
+use crate::inbox::connection_id::ConnectionId;
+use crate::inbox::message::ShardMessage;
+use crate::inbox::new_connection::{NewConnection, Remote};
+use crate::shard::connections::ConnectionKind;
+use crate::shard::event_loop::ShardLoop;
+use crate::shard::in_flight::InFlightLimit;
+use crate::shard::reader::Reader;
+use crate::state::security::LINK_RENEWAL_PAUSE;
+
+impl ShardLoop {
+    pub(super) fn on_connected(&mut self, now: Now, connection: NewConnection) {
+        let NewConnection { id, socket, remote, ended } = connection;
+        let connection = match socket.attach() {
+            Ok(connection) => connection,
+            Err(error) => return debug!(%error, "connection closed before its shard had it"),
+        };
+        let (inbox, security) = (Arc::clone(&self.state.inboxes[self.index]), &self.state.security);
+        // A handshake may have begun before a reload or an isolation.
+        match remote {
+            Remote::Client(client, permit) => {
+                let Some(client) = security.policy().renew(&client) else { return };
+                let in_flight = Arc::new(InFlightLimit::default());
+                let reader = Reader { id, inbox, in_flight: Some(Arc::clone(&in_flight)) };
+                let kept = (permit, security.clients.add(client.caller.tls.as_ref()));
+                let reader = tokio::spawn(reader.run(connection.source, kept)).abort_handle();
+                self.connections.add(id, connection.sink, ConnectionKind::Client(in_flight, client), reader);
+            }
+            Remote::Peer { peer, direction, caller } => {
+                let mut kind = ConnectionKind::Link(peer.node, caller);
+                if self.state.is_blocked(peer.node) || !kind.renew(&security.policy()) {
+                    return connection.sink.reset();
+                }
+                let reader = Reader { id, inbox, in_flight: None };
+                let kept = (ended, security.links.add(connection.tls().as_ref()));
+                let reader = tokio::spawn(reader.run(connection.source, kept)).abort_handle();
+                self.connections.add(id, connection.sink, kind, reader);
+                self.event(now, Event::LinkUp { link: LinkId(id.0), peer, direction });
+            }
+        }
+    }
+
+    /// Closes the connections that the current policy does not admit: clients at once, links one after another.
+    pub(super) fn follow_policy(&mut self, now: Now) {
+        self.redis.follow_policy();
+        let (clients, link) = self.connections.follow_policy(&self.state.security.policy());
+        for connection in clients.into_iter().chain(link) {
+            self.on_closed(now, connection, LinkLoss::ClosedHere);
+        }
+        if link.is_some() {
+            let inbox = Arc::clone(&self.state.inboxes[self.index]);
+            tokio::spawn(async move {
+                tokio::time::sleep(LINK_RENEWAL_PAUSE).await;
+                inbox.push(ShardMessage::PolicyChanged);
+            });
+        }
+    }
+
+    pub(super) fn close_links(&mut self, now: Now) {
+        for link in self.connections.link_ids(|peer| self.state.is_blocked(peer)) {
+            self.on_closed(now, link, LinkLoss::Reset);
+        }
+    }
+
+    pub(super) fn on_closed(&mut self, now: Now, connection: ConnectionId, why: LinkLoss) {
+        match self.connections.kind(connection) {
+            None => return,
+            Some(ConnectionKind::Link(..)) => {
+                self.event(now, Event::LinkDown { link: LinkId(connection.0), why });
+            }
+            Some(ConnectionKind::Client(..)) => self.state.session_closed(SessionId(connection.0)),
+        }
+        self.connections.close(connection);
+    }
+}

@@ -1,0 +1,76 @@
+//! The logins and rights of Redis clients: the audit log, late answers to failed logins, and reloads.
+
+use std::sync::Arc;
+
+use quorate_auth::{Action, Subject};
+use quorate_resp::{AccessEvent, DriverReply};
+
+use super::RedisConnections;
+use crate::inbox::connection_id::ConnectionId;
+use crate::inbox::message::ShardMessage;
+
+impl RedisConnections {
+    /// Gives all clients the current users, and closes those that the policy does not admit.
+    pub(crate) fn follow_policy(&mut self) {
+        let policy = self.state.security.policy();
+        for id in self.ids() {
+            let Some(client) = self.open.get_mut(&id.0) else { continue };
+            if policy.admits(&client.caller).is_ok() {
+                client.machine.set_users(Arc::clone(&policy.users), &mut self.effects);
+                self.carry_out(id);
+            } else {
+                self.close(id);
+            }
+        }
+    }
+
+    /// Passes the events of client `id` to the audit log.
+    #[cold]
+    pub(super) fn report_access(&mut self, id: ConnectionId) {
+        for event in self.effects.access.drain(..) {
+            let Some(client) = self.open.get(&id.0) else { continue };
+            match event {
+                AccessEvent::LoggedIn(user) => self.state.security.logged_in(&client.caller, &user),
+                AccessEvent::Command { user, name, needs, keyspace, keys } => {
+                    let subjects = keys
+                        .iter()
+                        .map(|key| Subject::Key(key))
+                        .chain(keys.is_empty().then_some(Subject::None));
+                    // The machine has decided the same. A command that is denied has one line.
+                    let _ = subjects.into_iter().try_for_each(|subject| {
+                        self.state.authorize(
+                            &client.caller,
+                            &user,
+                            &Action { verb: &name, needs, keyspace, subject },
+                        )
+                    });
+                }
+            }
+        }
+    }
+
+    /// Reports a failed login. `None`: the reply follows by [`RedisConnections::answer_failed_login`].
+    pub(super) fn login_failed(
+        &self,
+        id: ConnectionId,
+        number: u64,
+        user: Option<&str>,
+    ) -> Option<DriverReply> {
+        let delay = self.state.security.login_failed(&self.open.get(&id.0)?.caller, user);
+        if delay.is_zero() {
+            return Some(DriverReply::LoginFailed);
+        }
+        let inbox = Arc::clone(&self.state.inboxes[self.shard]);
+        tokio::spawn(async move {
+            tokio::time::sleep(delay).await;
+            inbox.push(ShardMessage::RedisLoginFailed(id, number));
+        });
+        None
+    }
+
+    pub(crate) fn answer_failed_login(&mut self, id: ConnectionId, number: u64) {
+        let Some(client) = self.open.get_mut(&id.0) else { return };
+        client.machine.on_driver_reply(self.now, number, &DriverReply::LoginFailed, &mut self.effects);
+        self.carry_out(id);
+    }
+}

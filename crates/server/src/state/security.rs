@@ -1,0 +1,204 @@
+//! TLS, logins and rights for all listeners of a node, by the policy in force.
+//!
+//! Invariants:
+//! - a reload replaces certificates and users together, or nothing;
+//! - every connection is checked again after a reload;
+//! - clients that have not logged in cause a bounded number of lines a minute in the log and the audit log.
+
+pub(crate) mod audit;
+pub(crate) mod policy;
+
+use std::io;
+use std::net::SocketAddr;
+use std::sync::atomic::AtomicBool;
+use std::sync::{Arc, Mutex, PoisonError};
+use std::time::Duration;
+
+use quorate_auth::{Action, Decision, FAILED_LOGINS_MAX, FailedLogins, LOGIN_DELAY, Principal, User};
+use quorate_http::LoginRefused;
+use quorate_transport::tls::{self, ClientCertificate, Stream, TlsTransport};
+use quorate_transport::{Tcp, TcpOptions, Transport};
+use quorate_types::{KeyspaceId, Refusal};
+use quorate_wire::{HandshakeRefusal, Login};
+use tokio::net::TcpStream;
+use tokio::sync::{Semaphore, watch};
+use tracing::info;
+
+use crate::inbox::caller::{Caller, OpenConnections};
+use crate::inbox::request_labels::Protocol;
+use crate::state::clock::Clock;
+use crate::state::counters::Counters;
+use audit::{Audit, Entry};
+use policy::Policy;
+
+/// The limit `tls_handshake_timeout`, from the first byte on.
+const HANDSHAKE_TIMEOUT: Duration = Duration::from_secs(10);
+/// The least time between two links that a node or shard replaces after a reload, so that a quorum stays.
+pub(crate) const LINK_RENEWAL_PAUSE: Duration = Duration::from_millis(50);
+
+/// See the module.
+pub(crate) struct Security {
+    /// Also changes when a peer has begun to use TLS.
+    pub(crate) policy: watch::Sender<Arc<Policy>>,
+    pub(crate) counters: Arc<Counters>,
+    pub(crate) audit: Audit,
+    pub(crate) tcp: Tcp,
+    pub(crate) clients: OpenConnections,
+    pub(crate) links: OpenConnections,
+    /// Held while an outgoing link is replaced.
+    pub(crate) link_renewal: Semaphore,
+    /// Held during a reload. Has the error of the last check of the files.
+    pub(crate) reload: Mutex<Option<String>>,
+    pub(crate) is_reload_failing: AtomicBool,
+    clock: Clock,
+    failed_logins: Mutex<FailedLogins>,
+    refusals: Mutex<FailedLogins>,
+}
+
+impl Security {
+    pub(crate) fn new(policy: Policy, audit: Audit, counters: Arc<Counters>) -> Security {
+        let link_queue_bytes_max = policy.config.limits.link_queue_bytes_max.0 as usize;
+        Security {
+            policy: watch::Sender::new(Arc::new(policy)),
+            counters,
+            audit,
+            tcp: Tcp::new(TcpOptions { link_queue_bytes_max, ..TcpOptions::default() }),
+            clients: OpenConnections::default(),
+            links: OpenConnections::default(),
+            link_renewal: Semaphore::new(1),
+            reload: Mutex::default(),
+            is_reload_failing: AtomicBool::new(false),
+            clock: Clock::start(),
+            failed_logins: Mutex::default(),
+            refusals: Mutex::default(),
+        }
+    }
+
+    /// The policy in force. Takes a lock; do not keep the result.
+    pub(crate) fn policy(&self) -> Arc<Policy> {
+        Arc::clone(&self.policy.borrow())
+    }
+
+    /// Dials other nodes as the policy in force says.
+    pub(crate) fn transport(&self) -> Arc<dyn Transport> {
+        let policy = self.policy.subscribe();
+        Arc::new(TlsTransport::new(self.tcp, move || policy.borrow().client_tls()))
+    }
+
+    /// Makes the TLS handshake if the caller begins one. Waits for its first byte without a deadline, unless TLS is off.
+    pub(crate) async fn accept(
+        &self,
+        stream: TcpStream,
+        addr: SocketAddr,
+        protocol: Protocol,
+    ) -> Option<(Stream, Caller)> {
+        let has_tls = self.policy().tls.is_some() && tls::begins_with_tls(&stream).await.ok()?;
+        let policy = self.policy();
+        let mut caller = Caller { addr, protocol, tls: None, generation: policy.generation };
+        let Some(own) = policy.tls.as_ref().filter(|_| has_tls) else {
+            return Some((Stream::Plain(stream), caller));
+        };
+        let needs_certificate = protocol == Protocol::Tcp || policy.config.tls.client_certs;
+        let certificate =
+            if needs_certificate { ClientCertificate::Requested } else { ClientCertificate::NotRequested };
+        let accepted = tokio::time::timeout(HANDSHAKE_TIMEOUT, own.server.accept(stream, certificate)).await;
+        let accepted = accepted.unwrap_or_else(|_| {
+            self.counters.tls_handshake_timeout_hit.increment();
+            Err(io::ErrorKind::TimedOut.into())
+        });
+        match accepted {
+            Ok(stream) => {
+                self.counters.tls_handshakes.increment();
+                caller.tls = stream.tls();
+                Some((stream, caller))
+            }
+            Err(failure) => {
+                self.counters.tls_handshakes_failed.increment();
+                self.report_refusal(&caller, &format!("TLS failed: {}", tls::explain(&failure)));
+                None
+            }
+        }
+    }
+
+    /// Checks the TLS of a client or peer, and reports a refusal.
+    pub(crate) fn admit(&self, policy: &Policy, caller: &Caller) -> Result<(), HandshakeRefusal> {
+        policy.admits(caller).inspect_err(|why| self.refuse(caller, why))
+    }
+
+    /// Reports that `caller` lacks TLS or the right certificate.
+    pub(crate) fn refuse(&self, caller: &Caller, why: &HandshakeRefusal) {
+        self.counters.tls_refused.increment();
+        self.report_refusal(caller, &why.to_string());
+    }
+
+    fn report_refusal(&self, caller: &Caller, why: &str) {
+        if self.add(&self.refusals, caller) <= FAILED_LOGINS_MAX {
+            info!(peer_addr = %caller.addr, protocol = caller.protocol.word(), why, "connection refused");
+            self.audit.add(&Entry { why: Some(why), ..Entry::of("refused", caller, None) });
+        }
+    }
+
+    /// The user of a native or HTTP client. Without a users file its login is ignored.
+    pub(crate) fn log_in(&self, caller: &Caller, login: Option<&Login>) -> Result<Principal, LoginRefused> {
+        let policy = self.policy();
+        self.admit(&policy, caller)?;
+        let Some(Login { user, secret }) = login.filter(|_| policy.config.has_users()) else {
+            return Ok(policy.users.anonymous().ok_or(HandshakeRefusal::LoginRequired)?);
+        };
+        policy.users.log_in(user.as_bytes(), secret).ok_or_else(|| {
+            let known = policy.users.named(user.as_bytes()).map(|known| known.name());
+            LoginRefused { why: HandshakeRefusal::LoginFailed, delay: self.login_failed(caller, known) }
+        })
+    }
+
+    pub(crate) fn logged_in(&self, caller: &Caller, user: &Principal) {
+        if !user.is_anonymous() {
+            self.counters.logins.increment();
+            self.audit.add(&Entry::of("login", caller, Some(user.name())));
+        }
+    }
+
+    /// Reports a wrong secret for `user`, or an unknown user. Returns how long the answer waits.
+    pub(crate) fn login_failed(&self, caller: &Caller, user: Option<&str>) -> Duration {
+        self.counters.logins_failed.increment();
+        let failures = self.add(&self.failed_logins, caller);
+        if failures <= FAILED_LOGINS_MAX {
+            let why = if user.is_some() { "wrong secret" } else { "unknown user" };
+            self.audit.add(&Entry { why: Some(why), ..Entry::of("login-failed", caller, user) });
+            return Duration::ZERO;
+        }
+        if failures == FAILED_LOGINS_MAX + 1 {
+            let why = "failed_logins_max: further failures of this address in this minute are answered late, and only counted";
+            self.audit.add(&Entry { why: Some(why), ..Entry::of("login-failed", caller, user) });
+        }
+        self.counters.failed_logins_max_hit.increment();
+        LOGIN_DELAY
+    }
+
+    /// Decides whether `user` may do `action`, and writes that to the audit log. `name` is that of a keyspace.
+    pub(crate) fn authorize(
+        &self,
+        caller: &Caller,
+        user: &User,
+        action: &Action<'_>,
+        name: impl FnOnce(KeyspaceId) -> String,
+    ) -> Result<(), Refusal> {
+        let missing = match user.decide(action) {
+            Decision::Allow => return Ok(()),
+            Decision::AllowAndAudit => None,
+            Decision::Deny { missing } => Some(missing),
+        };
+        let keyspace = action.keyspace.map(name);
+        let missing = missing.map(|missing| missing.in_keyspace(keyspace.as_deref()));
+        let entry =
+            Entry::of(if missing.is_some() { "denied" } else { "allowed" }, caller, Some(user.name()));
+        self.audit.add(&Entry { keyspace, missing: missing.as_deref(), ..entry.with_action(action) });
+        let Some(missing) = missing else { return Ok(()) };
+        self.counters.requests_denied.increment();
+        Err(Refusal::Denied { user: user.name().to_owned(), missing })
+    }
+
+    fn add(&self, counts: &Mutex<FailedLogins>, caller: &Caller) -> u32 {
+        counts.lock().unwrap_or_else(PoisonError::into_inner).add(self.clock.mono(), caller.addr.ip())
+    }
+}

@@ -1,0 +1,84 @@
+//! TLS and the last reload, over all nodes that answer.
+
+use std::time::Duration;
+
+use serde::Serialize;
+
+use crate::text::{age, count};
+use crate::{ClusterStatus, counter};
+
+/// How long before the end of a certificate there are warnings.
+pub const CERTIFICATE_WARNING: Duration = Duration::from_hours(30 * 24);
+
+/// The connections of a cluster in which some node has TLS on. A link counts at both of its ends.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize)]
+pub struct TlsSummary {
+    /// Links between nodes.
+    pub links: u64,
+    /// Those with TLS.
+    pub links_tls: u64,
+    /// Connections of clients.
+    pub clients: u64,
+    /// Those with TLS.
+    pub clients_tls: u64,
+    /// The node whose certificate or CA ends first.
+    pub first_to_end: String,
+    /// The time until then.
+    pub seconds_left: u64,
+}
+
+impl TlsSummary {
+    /// One line.
+    pub fn text(&self) -> String {
+        let [links_tls, links, clients_tls, clients] =
+            [self.links_tls, self.links, self.clients_tls, self.clients].map(count);
+        let (left, node) = (age(self.seconds_left * 1000), &self.first_to_end);
+        format!(
+            "{links_tls} of {links} links, {clients_tls} of {clients} clients; first certificate ends in {left} ({node})"
+        )
+    }
+}
+
+impl ClusterStatus {
+    /// `None`: no node has TLS on.
+    pub fn tls(&self) -> Option<TlsSummary> {
+        let statuses = || self.statuses.iter().flatten();
+        let sum = |name| statuses().filter_map(|status| counter(status, name)).sum::<u64>();
+        let (seconds_left, node) = statuses()
+            .filter_map(|status| Some((counter(status, "certificate_seconds_left")?, &status.name)))
+            .min()?;
+        Some(TlsSummary {
+            links: sum("links_plain") + sum("links_tls"),
+            links_tls: sum("links_tls"),
+            clients: sum("clients_plain") + sum("clients_tls"),
+            clients_tls: sum("clients_tls"),
+            first_to_end: node.clone(),
+            seconds_left,
+        })
+    }
+
+    /// What an operator must correct although the nodes serve.
+    pub fn security_warnings(&self) -> Vec<String> {
+        let mut warnings = Vec::new();
+        for status in self.statuses.iter().flatten() {
+            let name = &status.name;
+            match counter(status, "certificate_seconds_left") {
+                Some(0) => warnings
+                    .push(format!("the certificate of {name} has expired   -> kvctl cert renew {name}")),
+                Some(left) if left < CERTIFICATE_WARNING.as_secs() => warnings.push(format!(
+                    "the certificate of {name} or its CA ends in {}   -> kvctl cert show",
+                    age(left * 1000)
+                )),
+                _ => {}
+            }
+            if counter(status, "reload_failing") == Some(1) {
+                warnings.push(format!("{name} can't reload its certificates or users: see its log"));
+            }
+            if let Some(lost @ 1..) = counter(status, "audit_lines_lost") {
+                warnings
+                    .push(format!("{name} has lost lines of its audit log since its start: {}", count(lost)));
+            }
+        }
+        warnings
+    }
+}

@@ -1,0 +1,131 @@
+//! Reads the CA, and a certificate with its key, from PEM files.
+
+use std::fmt;
+use std::io::Read as _;
+use std::path::{Path, PathBuf};
+use std::sync::Arc;
+
+use quorate_types::decode_text;
+use rustls::RootCertStore;
+use rustls::pki_types::pem::PemObject as _;
+use rustls::pki_types::{CertificateDer, PrivateKeyDer};
+use rustls::sign::{CertifiedKey, SingleCertAndKey};
+
+use super::certificate::ends_at;
+use super::{PROVIDER, TlsFileError};
+
+/// A bundle of all public CAs has a fifth of this.
+const FILE_BYTES_MAX: u64 = 1 << 20;
+
+/// The trusted CAs.
+#[derive(Clone, Debug)]
+pub struct Authority {
+    pub(super) roots: Arc<RootCertStore>,
+    certificates: Vec<CertificateDer<'static>>,
+}
+
+impl Authority {
+    /// Reads one or more certificates.
+    pub fn read(path: &Path) -> Result<Authority, TlsFileError> {
+        let (certificates, mut roots) = (read_certificates(path)?, RootCertStore::empty());
+        for certificate in &certificates {
+            let invalid = |why| TlsFileError::new(path, format!("it has an invalid certificate: {why}"));
+            roots.add(certificate.clone()).map_err(invalid)?;
+        }
+        Ok(Authority { roots: Arc::new(roots), certificates })
+    }
+
+    /// When the last of them ends, seconds since the Unix epoch.
+    pub fn ends_at(&self) -> Option<u64> {
+        self.certificates.iter().filter_map(ends_at).max()
+    }
+}
+
+impl PartialEq for Authority {
+    fn eq(&self, other: &Authority) -> bool {
+        self.certificates == other.certificates
+    }
+}
+
+/// The own certificate, followed by those of intermediate CAs, and its key.
+#[derive(Clone)]
+pub struct Identity {
+    pub(super) path: PathBuf,
+    pub(super) certified: Arc<CertifiedKey>,
+}
+
+impl Identity {
+    /// Reads both files, which may be the same, and checks that they belong together.
+    pub fn read(cert: &Path, key: &Path) -> Result<Identity, TlsFileError> {
+        let (chain, text) = (read_certificates(cert)?, text(key)?);
+        if text.contains("ENCRYPTED") {
+            return Err(TlsFileError::new(key, "the key is encrypted; decrypt it with `openssl pkey`"));
+        }
+        let der = PrivateKeyDer::from_pem_slice(text.as_bytes())
+            .map_err(|_| TlsFileError::new(key, "it has no complete private key in PEM format"))?;
+        let signer = PROVIDER.key_provider.load_private_key(der).map_err(|_| {
+            TlsFileError::new(
+                key,
+                "the key must be RSA of 2,048 to 4,096 bits, ECDSA P-256 or P-384, or Ed25519",
+            )
+        })?;
+        let certified = CertifiedKey::new(chain, signer);
+        certified.keys_match().map_err(|why| {
+            let problem = match why {
+                rustls::Error::InvalidCertificate(why) => {
+                    format!("the certificate {}", super::error::explain_certificate(&why))
+                }
+                _ => format!("its first certificate does not belong to the key in {}", key.display()),
+            };
+            TlsFileError::new(cert, problem)
+        })?;
+        Ok(Identity { path: cert.to_owned(), certified: Arc::new(certified) })
+    }
+
+    /// When the first of its certificates ends, seconds since the Unix epoch.
+    pub fn ends_at(&self) -> Option<u64> {
+        self.certified.cert.iter().filter_map(ends_at).min()
+    }
+
+    pub(super) fn resolver(&self) -> Arc<SingleCertAndKey> {
+        Arc::new(Arc::clone(&self.certified).into())
+    }
+}
+
+impl PartialEq for Identity {
+    fn eq(&self, other: &Identity) -> bool {
+        self.certified.cert == other.certified.cert
+    }
+}
+
+impl fmt::Debug for Identity {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.debug_struct("Identity").field("path", &self.path).finish_non_exhaustive()
+    }
+}
+
+/// The certificates of a PEM file; at least one.
+pub fn read_certificates(path: &Path) -> Result<Vec<CertificateDer<'static>>, TlsFileError> {
+    let all: Result<Vec<_>, _> = CertificateDer::pem_slice_iter(text(path)?.as_bytes()).collect();
+    let problem = match all {
+        Ok(all) if !all.is_empty() => return Ok(all),
+        Ok(_) => "it has no certificate in PEM format (-----BEGIN CERTIFICATE-----)",
+        Err(_) => "it is cut off or damaged",
+    };
+    Err(TlsFileError::new(path, problem))
+}
+
+/// The text of a PEM file, one item a line: editors indent, and `cat` joins files that lack their last line feed.
+fn text(path: &Path) -> Result<String, TlsFileError> {
+    let mut bytes = Vec::new();
+    let read =
+        std::fs::File::open(path).and_then(|file| file.take(FILE_BYTES_MAX + 1).read_to_end(&mut bytes));
+    if read.map_err(|error| TlsFileError::new(path, error.to_string()))? as u64 > FILE_BYTES_MAX {
+        return Err(TlsFileError::new(path, "it has more than 1 MiB"));
+    }
+    let text = decode_text(&bytes).map_err(|_| {
+        TlsFileError::new(path, "it is not in PEM format; convert DER and PKCS#12 with `openssl`")
+    })?;
+    let text = text.replace('\u{feff}', "").replace("-----BEGIN", "\n-----BEGIN");
+    Ok(text.split(['\n', '\r']).flat_map(|line| [line.trim(), "\n"]).collect())
+}

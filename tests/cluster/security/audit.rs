@@ -1,0 +1,187 @@
+//! What the audit log has and has not, and failed logins.
+
+use quorate_wire::{Login, Role};
+use serde_json::Value;
+
+use super::wire::{Connection, Tls, basic};
+use super::{ADMIN, HTTP, NATIVE, REDIS, TLS, USERS, secured};
+use crate::harness::Cluster;
+
+/// The lines about `user`, or those without one, as text.
+fn lines_of(cluster: &Cluster, user: Option<&str>) -> Vec<String> {
+    let fields = ["event", "protocol", "verb", "keyspace", "key", "detail", "missing", "why"];
+    let text =
+        |line: &Value| fields.iter().filter_map(|field| line[field].as_str()).collect::<Vec<_>>().join(" | ");
+    cluster.audit().iter().filter(|line| line["user"].as_str() == user).map(text).collect()
+}
+
+fn await_lines(cluster: &Cluster, user: Option<&str>, expected: &[&str]) {
+    cluster.await_that("the lines are written", || lines_of(cluster, user).len() >= expected.len());
+    assert_eq!(lines_of(cluster, user), expected);
+}
+
+#[test]
+fn logins_refusals_orders_reloads_and_chosen_data_access_are_audited() {
+    let mut cluster = secured(1, USERS);
+    cluster.add_user("shop --read default --write default --audit changes");
+    cluster.add_user("clerk --read default --audit all");
+    cluster.add_user("ops --operate");
+    cluster.start_all();
+    let mut redis = Connection::to(&cluster.at(REDIS), None);
+    for command in [
+        &format!("AUTH shop {}", cluster.secret("shop")),
+        "AUTH shop wrong",
+        "MSET a 1 \"b\\n\" 2",
+        "GET a",
+        "CLIENT KILL ID 1",
+    ] {
+        redis.redis(command).expect("a reply");
+    }
+    cluster.run("--user shop --secret-file @shop.secret del a");
+    await_lines(
+        &cluster,
+        Some("shop"),
+        &[
+            "login | resp",
+            "login-failed | resp | wrong secret",
+            "allowed | resp | mset | default | a",
+            "allowed | resp | mset | default | b\\x0a",
+            "denied | resp | client|kill | default | operate",
+            "login | tcp",
+            "allowed | tcp | delete | default | a",
+        ],
+    );
+
+    let mut http = Connection::to(&cluster.at(HTTP), None);
+    for line in ["GET /api/v1/store/a", "DELETE /api/v1/store/a"] {
+        http.http(line, &basic("clerk", &cluster.secret("clerk")), "").expect("an answer");
+    }
+    let expected = [
+        "login | http",
+        "allowed | http | get | default | a",
+        "denied | http | delete | default | a | write in keyspace default",
+    ];
+    await_lines(&cluster, Some("clerk"), &expected);
+
+    let order = "POST /api/v1/admin/keyspace?do=create&name=cache";
+    let answer =
+        Connection::to(&cluster.at(ADMIN), None).http(order, &basic("ops", &cluster.secret("ops")), "");
+    assert_eq!(answer.expect("an answer").0 / 100, 2);
+    await_lines(
+        &cluster,
+        Some("ops"),
+        &["login | http", "allowed | http | POST /api/v1/admin/keyspace | do=create&name=cache"],
+    );
+
+    std::fs::rename(cluster.file("audit-n1.jsonl"), cluster.file("rotated")).expect("renamed");
+    cluster.reload(1);
+    cluster.await_that("the old file has the reload", || {
+        cluster.text("rotated").ends_with("\"why\":\"SIGHUP\"}\n")
+    });
+    redis.redis("AUTH nobody secret").expect("a reply");
+    await_lines(&cluster, None, &["login-failed | resp | unknown user"]);
+}
+
+#[test]
+fn requests_go_on_and_the_status_says_so_if_the_audit_log_cannot_be_written() {
+    let mut cluster = secured(1, &USERS.replace("audit-{node}.jsonl", "/dev/full"));
+    cluster.start_all();
+    cluster.run("--user admin --secret-file @admin.secret put k v");
+    cluster.await_log(1, "can't write the audit log");
+    let status = cluster.run("--user admin --secret-file @admin.secret status");
+    assert!(status.stdout.contains("WARN  n1 has lost lines of its audit log"), "{status:?}");
+}
+
+#[test]
+fn no_secret_hash_key_or_value_is_in_any_output() {
+    let mut cluster =
+        secured(1, &format!("{TLS}{USERS}[log]\nfilter = \"trace\"\n[resp]\npassword_file = \"password\"\n"));
+    cluster.add_user("shop --read * --write * --audit all");
+    cluster.write("password", "the-old-password");
+    cluster.start_all();
+    let (secret, tls) = (cluster.secret("shop"), Tls::of(&cluster, None));
+    let mut output = String::new();
+    let mut redis = Connection::to(&cluster.at(REDIS), Some(&tls));
+    for command in [
+        format!("AUTH {secret} shop"),
+        format!("HELLO 2 AUTH admin {secret}"),
+        "AUTH the-old-password".to_owned(),
+        format!("AUTH shop {secret}"),
+        "SET k the-value".to_owned(),
+        format!("AUTH admin {}", cluster.secret("admin")),
+        "ACL LIST\r\nACL GETUSER shop\r\nCLIENT LIST\r\nINFO\r\nCONFIG GET *\r\nQUIT".to_owned(),
+    ] {
+        output += &redis.redis(&command).expect("a reply");
+    }
+    output += &String::from_utf8_lossy(&redis.rest());
+    let mut http = Connection::to(&cluster.at(HTTP), Some(&tls));
+    for header in [
+        basic(&secret, "shop"),
+        format!("authorization: Bearer {secret}\r\n"),
+        basic("admin", &cluster.secret("admin")),
+    ] {
+        output += &http.http("GET /metrics", &header, "").expect("an answer").1;
+    }
+    let users = cluster.text("users.toml");
+    cluster.write(
+        "users.toml",
+        &users.replacen("sha256:", "", 1).replace("audit = \"all\"", &format!("audit = {secret}x")),
+    );
+    cluster.reload(1);
+    for line in [
+        "config show",
+        "user list",
+        "cert show",
+        "--user admin --secret-file @shop.secret status",
+        "status --help",
+    ] {
+        let ran = cluster.attempt(line);
+        output.extend([ran.stdout, ran.stderr]);
+    }
+    assert_eq!(cluster.terminate(1), Some(0));
+    output.extend([cluster.text("n1.log"), cluster.text("audit-n1.jsonl")]);
+    assert!(output.contains("reload-failed") && output.contains("user shop on"), "{output}");
+
+    let hashes = users.split("sha256:").skip(1).map(|rest| rest[..64].to_owned());
+    let keys = ["n1", "ca"]
+        .map(|name| cluster.text(&format!("certs/{name}.key")).lines().nth(2).expect("a key").to_owned());
+    let secrets = [secret, cluster.secret("admin"), "the-old-password".to_owned(), "the-value".to_owned()];
+    for hidden in hashes.chain(keys).chain(secrets) {
+        assert!(!output.contains(&hidden), "{hidden} is in\n{output}");
+    }
+}
+
+#[test]
+fn after_ten_failed_logins_only_failures_wait_and_they_are_not_logged_one_by_one() {
+    let mut cluster = secured(1, USERS);
+    cluster.start_all();
+    let connect = |port| Connection::to(&cluster.at(port), None);
+    let mut guesser = connect(REDIS);
+    for _ in 0..10 {
+        assert!(guesser.redis("AUTH admin guess").expect("a reply").starts_with("-WRONGPASS"));
+    }
+    assert_eq!(cluster.counter(1, "failed_logins_max_hit"), Some(0));
+
+    let began = std::time::Instant::now();
+    guesser.send(b"AUTH admin guess\r\nAUTH admin guess\r\nPING\r\n").expect("sent");
+    let replies = [(); 3].map(|()| guesser.line().expect("a reply")[..7].to_owned());
+    assert_eq!(replies, ["-WRONGP", "-WRONGP", "-NOAUTH"]);
+    assert_eq!(connect(HTTP).http("GET /version", &basic("admin", "guess"), "").expect("an answer").0, 401);
+    let native = connect(NATIVE).hello(Role::Client {}, Some(&Login::new("admin", "guess")));
+    assert_eq!(native.expect("an answer"), "wrong user or secret");
+    // A lower bound holds on any machine.
+    assert!(began.elapsed() >= 4 * quorate_auth::LOGIN_DELAY);
+
+    assert_eq!(
+        connect(REDIS).redis(&format!("AUTH admin {}", cluster.secret("admin"))).expect("a reply"),
+        "+OK"
+    );
+    assert_eq!(
+        ["logins_failed", "failed_logins_max_hit"].map(|name| cluster.counter(1, name)),
+        [Some(14), Some(4)]
+    );
+    assert_eq!(
+        lines_of(&cluster, Some("admin")).iter().filter(|line| line.starts_with("login-failed")).count(),
+        11
+    );
+}
