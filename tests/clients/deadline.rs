@@ -34,7 +34,8 @@ fn ended(child: &mut Child, timeout: Duration) -> io::Result<Option<i32>> {
         }
         std::thread::park_timeout(POLL_EVERY);
     }
-    let group = format!("kill -KILL -- -{}", child.id());
+    // dash accepts `--` only after `-s`.
+    let group = format!("kill -s KILL -- -{}", child.id());
     Command::new("sh").args(["-c", &group]).status()?;
     child.wait()?;
     Ok(None)

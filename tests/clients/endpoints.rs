@@ -3,6 +3,7 @@
 use std::fmt::Write as _;
 
 use crate::harness::Cluster;
+use crate::secured::Secured;
 
 /// The password of the endpoint that needs one.
 pub const PASSWORD: &str = "open, sesame";
@@ -16,18 +17,25 @@ pub struct Endpoints {
     pub locked: String,
     /// One replica for tests that need the keyspace for themselves.
     pub own: String,
+    /// Replicas that require TLS and a user.
+    pub secured: Secured,
 }
 
 impl Endpoints {
     /// Without servers, for listing the names of the tests.
     pub fn none() -> Endpoints {
-        Endpoints { open: String::new(), locked: String::new(), own: String::new() }
+        Endpoints {
+            open: String::new(),
+            locked: String::new(),
+            own: String::new(),
+            secured: Secured::default(),
+        }
     }
 }
 
 /// The replicas; killed when dropped.
 pub struct Processes {
-    _clusters: [Cluster; 3],
+    _clusters: [Cluster; 4],
     _folder: tempfile::TempDir,
 }
 
@@ -40,14 +48,26 @@ pub fn open() -> (Endpoints, Processes) {
     let (open, at_open) = start(3, "");
     let (locked, at_locked) = start(1, &locked);
     let (own, at_own) = start(1, "");
-    let endpoints = Endpoints { open: at_open, locked: at_locked, own: at_own };
-    (endpoints, Processes { _clusters: [open, locked, own], _folder: folder })
+    let (with_tls, secured) = Secured::start_with_wrong_host();
+    let endpoints = Endpoints { open: at_open, locked: at_locked, own: at_own, secured };
+    (endpoints, Processes { _clusters: [open, locked, own, with_tls], _folder: folder })
 }
 
-/// A cluster of `nodes`, each key on all of them or on three, with the lines `resp` in its section of that name, and
-/// the address of the first. Its deadline is at least the timeout of the differential test, so that a busy machine
-/// changes no reply.
+/// A cluster of [`config`], and the address of its first node.
 pub fn start(nodes: usize, resp: &str) -> (Cluster, String) {
+    let cluster = Cluster::start_config(&config(nodes, resp), nodes);
+    let endpoint = first_of(&cluster);
+    (cluster, endpoint)
+}
+
+/// The address of the first node's Redis listener.
+pub fn first_of(cluster: &Cluster) -> String {
+    format!("{}.1:7501", cluster.subnet())
+}
+
+/// The configuration of `nodes`, each key on all of them or on three, with the lines `resp` in its section of that name.
+/// Its deadline is at least the timeout of the differential test, so that a busy machine changes no reply.
+pub fn config(nodes: usize, resp: &str) -> String {
     let mut config = format!(
         "[cluster]\nname = \"clients\"\n\n[[keyspace]]\nname = \"default\"\nn = {}\nread = \"quorum\"\n\
          write = \"quorum\"\n\n[wal]\nsegment_bytes = \"4MiB\"\nsync = \"os\"\n\n[limits]\n\
@@ -62,7 +82,5 @@ pub fn start(nodes: usize, resp: &str) -> (Cluster, String) {
             7500 + k
         );
     }
-    let cluster = Cluster::start_config(&config, nodes);
-    let endpoint = format!("{}.1:7501", cluster.subnet());
-    (cluster, endpoint)
+    config
 }

@@ -1,7 +1,7 @@
 //! Tests with real Redis clients, with their recorded handshakes, and against a real Redis.
 //!
 //! - **clients**: each of [`roster::CLIENTS`] is installed from its registry, and a small program in its language reports
-//!   the result of each case;
+//!   the result of each case. The cases `tls_*` use nodes that require TLS and a user;
 //! - **handshakes**: the recorded handshakes are replayed, and must get the same replies;
 //! - **spreading**: cluster clients on four nodes, of which one is killed;
 //! - **applications**: cache back ends, a lock and a rate limiter, likewise;
@@ -30,6 +30,7 @@ mod recorder;
 mod reply;
 mod roster;
 mod runs;
+mod secured;
 mod settings;
 mod spreading;
 
@@ -106,9 +107,11 @@ impl Suite {
                 trials.push(self.trial(name, format!("{name}::{case}"), move || runs.result_of(case)));
             }
             if client.spreads {
-                let runs = runs.clone();
+                let (plain, secured) = (runs.clone(), runs.clone());
                 let title = format!("{name}::a_cluster_client_spreads_and_outlives_a_node");
-                trials.push(self.trial(name, title, move || spreading::live(&runs)));
+                trials.push(self.trial(name, title, move || spreading::live(&plain)));
+                let title = format!("{name}::a_cluster_client_spreads_with_tls_and_a_user");
+                trials.push(self.trial(name, title, move || spreading::with_tls(&secured)));
             }
             let (endpoint, records) = (self.endpoints.open.clone(), self.settings.records);
             let title = format!("{name}::handshake_of_{}", client.program);

@@ -31,6 +31,9 @@ pub struct Client {
 }
 
 /// The cases for every client.
+///
+/// `tls_user` sets and gets a short value and one of 341 KiB, and sends a pipeline. `tls_verification` shows that the same
+/// settings refuse a certificate for another host; redis-cli checks only the CA, so it gets an unknown one.
 const CASES: &[&str] = &[
     "connect",
     "set",
@@ -45,6 +48,10 @@ const CASES: &[&str] = &[
     "lock",
     "counter",
     "transaction",
+    "tls_user",
+    "tls_verification",
+    "tls_wrong_secret",
+    "tls_no_permission",
 ];
 
 const fn client(
@@ -68,7 +75,8 @@ const fn spreading(client: Client) -> Client {
 pub const CLIENTS: &[Client] = &[
     cheap(client("redis-cli", Language::Shell, "redis_cli", "redis-cli")),
     Client {
-        cases: &["unpipelined", "pipelined", "resp3"],
+        // No `tls_verification`: after a failed handshake it loops forever.
+        cases: &["unpipelined", "pipelined", "resp3", "tls_user", "tls_wrong_secret", "tls_no_permission"],
         ..cheap(client("redis-benchmark", Language::Shell, "redis_benchmark", "redis-benchmark"))
     },
     client("redis-py-5", Language::Python, "redis_py", "redis==5.3.1"),

@@ -11,6 +11,7 @@ use crate::deadline::{self, Finished};
 use crate::endpoints::{Endpoints, PASSWORD};
 use crate::install::{Installations, Missing};
 use crate::roster::Client;
+use crate::secured::Secured;
 
 /// The longest that all cases of one client may take.
 const CASES_MAX: Duration = Duration::from_mins(3);
@@ -37,6 +38,11 @@ impl Runs {
     pub fn new(client: &'static Client, endpoints: &Endpoints, installations: &Installations) -> Runs {
         let results = Arc::default();
         Runs { client, endpoints: endpoints.clone(), installations: installations.clone(), results }
+    }
+
+    /// The same client, with another cluster for its cases with TLS.
+    pub fn with_secured(&self, secured: Secured) -> Runs {
+        Runs::new(self.client, &Endpoints { secured, ..self.endpoints.clone() }, &self.installations)
     }
 
     /// The result of `case`; `Ok(Some)`: skipped, with the reason.
@@ -100,6 +106,10 @@ impl Runs {
         command.args(arguments).stdin(Stdio::null());
         command.env("ENDPOINT", endpoint).env("LOCKED", &self.endpoints.locked).env("PASSWORD", PASSWORD);
         command.env("PREFIX", format!("{}:", self.client.name));
+        self.endpoints.secured.pass_to(&mut command);
+        if self.client.name == "redis-rs" {
+            command.env("SSL_CERT_FILE", &self.endpoints.secured.ca_file);
+        }
         Ok(command)
     }
 

@@ -6,6 +6,7 @@ use crate::endpoints;
 use crate::harness::Cluster;
 use crate::install::Missing;
 use crate::runs::Runs;
+use crate::secured::Secured;
 
 const NODES: usize = 4;
 /// The programs set and get so many keys.
@@ -14,15 +15,31 @@ const KEYS: u64 = 400;
 /// `Ok(Some)`: there is no client, and why.
 pub fn live(runs: &Runs) -> Result<Option<String>, Failed> {
     let (cluster, endpoint) = endpoints::start(NODES, "cluster = true");
-    for case in ["spread", "outlive"] {
-        let before = commands(&cluster);
+    run_cases(runs, &cluster, &endpoint, &["spread", "outlive"])
+}
+
+/// The same with TLS, as a user that may only read and write.
+pub fn with_tls(runs: &Runs) -> Result<Option<String>, Failed> {
+    let (cluster, secured) = Secured::start(NODES, "cluster = true");
+    let endpoint = secured.endpoint.clone();
+    run_cases(&runs.with_secured(secured), &cluster, &endpoint, &["tls_spread"])
+}
+
+fn run_cases(
+    runs: &Runs,
+    cluster: &Cluster,
+    endpoint: &str,
+    cases: &[&str],
+) -> Result<Option<String>, Failed> {
+    for case in cases {
+        let before = commands(cluster);
         let victim = cluster.pid(NODES).ok_or("no victim")?;
-        match runs.spread(&endpoint, case, victim) {
+        match runs.spread(endpoint, case, victim) {
             Ok(ran) => ran?,
             Err(Missing::Skipped(why)) => return Ok(Some(why)),
             Err(Missing::Broken(why)) => return Err(why.into()),
         }
-        let after = commands(&cluster);
+        let after = commands(cluster);
         let taken: Vec<u64> = before.iter().zip(&after).map(|(before, after)| after - before).collect();
         all_took_their_share(case, &taken)?;
     }

@@ -147,6 +147,12 @@ pub const DIFFERENCES: &[Difference] = &[
     difference(&["MEMORY USAGE"], "an estimate of other memory", &["SET a v", "MEMORY USAGE a"], same_memory),
     difference(&["CLIENT ID", "CLIENT LIST", "INFO", "TIME"], "another server", &["CLIENT LIST"], same_type),
     difference(&["CLIENT INFO"], "another connection", &["CLIENT INFO"], same_client_info),
+    difference(
+        &["ACL CAT", "ACL GETUSER", "ACL LIST"],
+        "one category for each right, and no hashes",
+        &["ACL CAT"],
+        same_type,
+    ),
     difference(&["CONFIG GET"], "other settings", &["CONFIG GET *"], same_settings),
     difference(
         &["COMMAND", "COMMAND COUNT", "COMMAND LIST"],
@@ -162,7 +168,7 @@ pub const DIFFERENCES: &[Difference] = &[
     ),
     difference(&["COMMAND DOCS"], "summary, since and group only", &["COMMAND DOCS get"], same_docs),
     difference(
-        &["CLIENT HELP", "CLUSTER HELP", "COMMAND HELP", "CONFIG HELP", "MEMORY HELP"],
+        &["ACL HELP", "CLIENT HELP", "CLUSTER HELP", "COMMAND HELP", "CONFIG HELP", "MEMORY HELP"],
         "other subcommands",
         &["CLIENT HELP"],
         same_type,

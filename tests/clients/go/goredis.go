@@ -13,7 +13,15 @@ func goRedis(body func(c *redis.Client) error) func() error {
 }
 
 func goRedisAt(addr, secret string, body func(c *redis.Client) error) error {
-	c := redis.NewClient(&redis.Options{Addr: addr, Password: secret})
+	return goRedisWith(&redis.Options{Addr: addr, Password: secret}, body)
+}
+
+func goRedisTLS(addr string, as login, body func(c *redis.Client) error) error {
+	return goRedisWith(&redis.Options{Addr: addr, Username: as.user, Password: as.secret, TLSConfig: tlsConfig()}, body)
+}
+
+func goRedisWith(options *redis.Options, body func(c *redis.Client) error) error {
+	c := redis.NewClient(options)
 	defer c.Close()
 	return body(c)
 }
@@ -26,6 +34,21 @@ func goRedisHello() error {
 		found, err := c.Get(ctx, prefix+"greeting").Result()
 		return first(err, expect(found, "hello"))
 	})
+}
+
+func goRedisPipeline(c *redis.Client) error {
+	var gets []*redis.StringCmd
+	_, err := c.Pipelined(ctx, func(batch redis.Pipeliner) error {
+		for at := range 100 {
+			batch.Set(ctx, k, at, 0)
+			gets = append(gets, batch.Get(ctx, k))
+		}
+		return nil
+	})
+	for at, get := range gets {
+		err = first(err, expect(get.Val(), fmt.Sprint(at)))
+	}
+	return err
 }
 
 var goRedisCases = []testCase{
@@ -67,20 +90,7 @@ var goRedisCases = []testCase{
 		slices.Sort(found)
 		return first(keys.Err(), expect(slices.Compact(found), scanKeys()), expect(c.Del(ctx, scanKeys()...).Val(), int64(25)))
 	})},
-	{"pipeline", goRedis(func(c *redis.Client) error {
-		var gets []*redis.StringCmd
-		_, err := c.Pipelined(ctx, func(batch redis.Pipeliner) error {
-			for at := range 100 {
-				batch.Set(ctx, k, at, 0)
-				gets = append(gets, batch.Get(ctx, k))
-			}
-			return nil
-		})
-		for at, get := range gets {
-			err = first(err, expect(get.Val(), fmt.Sprint(at)))
-		}
-		return err
-	})},
+	{"pipeline", goRedis(goRedisPipeline)},
 	{"password", func() error {
 		return goRedisAt(locked, password, func(c *redis.Client) error { return c.Set(ctx, k, "v", 0).Err() })
 	}},
@@ -103,4 +113,26 @@ var goRedisCases = []testCase{
 		_, err := batch.Exec(ctx)
 		return first(err, expect(sum.Val(), int64(42)))
 	})},
+	{"tls_user", func() error {
+		return goRedisTLS(secured, writer, func(c *redis.Client) error {
+			for _, value := range []string{"v", large()} {
+				set := c.Set(ctx, k, value, 0).Err()
+				found, err := c.Get(ctx, k).Result()
+				if err := first(set, err, expect(found == value, true)); err != nil {
+					return err
+				}
+			}
+			return goRedisPipeline(c)
+		})
+	}},
+	{"tls_verification", func() error {
+		return expectError(goRedisTLS(wrongHost, writer, goRedisPipeline), "certificate is valid for")
+	}},
+	{"tls_wrong_secret", func() error { return expectError(goRedisTLS(secured, wrongSecret, goRedisPipeline), "WRONGPASS") }},
+	{"tls_no_permission", func() error {
+		return goRedisTLS(secured, reader, func(c *redis.Client) error {
+			denied := c.Set(ctx, k+"denied", "v", 0).Err()
+			return first(expectError(denied, "NOPERM"), expect(errors.Is(c.Get(ctx, k+"denied").Err(), redis.Nil), true))
+		})
+	}},
 }

@@ -3,6 +3,8 @@ package main
 
 import (
 	"context"
+	"crypto/tls"
+	"crypto/x509"
 	"fmt"
 	"os"
 	"reflect"
@@ -14,12 +16,21 @@ import (
 
 var (
 	endpoint, locked = os.Getenv("ENDPOINT"), os.Getenv("LOCKED")
-	password     = os.Getenv("PASSWORD")
-	prefix       = os.Getenv("PREFIX")
-	k            = prefix + "k"
-	nobody       = prefix + "nobody"
-	ctx          = context.Background()
+	password         = os.Getenv("PASSWORD")
+	prefix           = os.Getenv("PREFIX")
+	k                = prefix + "k"
+	nobody           = prefix + "nobody"
+	ctx              = context.Background()
 )
+
+var (
+	secured, wrongHost = os.Getenv("SECURED"), os.Getenv("WRONG_HOST")
+	writer             = login{"writer", os.Getenv("WRITER_SECRET")}
+	reader             = login{"reader", os.Getenv("READER_SECRET")}
+	wrongSecret        = login{writer.user, reader.secret}
+)
+
+type login struct{ user, secret string }
 
 const wrong = "not-the-password"
 
@@ -34,6 +45,25 @@ func allBytes() string {
 		bytes[at] = byte(at)
 	}
 	return string(bytes)
+}
+
+// large fills many TLS records, no two of them equal.
+func large() string {
+	var text strings.Builder
+	for at := range 60_000 {
+		fmt.Fprintf(&text, "%d ", at)
+	}
+	return text.String()
+}
+
+func tlsConfig() *tls.Config {
+	ca, err := os.ReadFile(os.Getenv("CA_FILE"))
+	if err != nil {
+		panic(err)
+	}
+	roots := x509.NewCertPool()
+	roots.AppendCertsFromPEM(ca)
+	return &tls.Config{RootCAs: roots}
 }
 
 func scanKeys() []string {

@@ -8,10 +8,19 @@ import (
 	"github.com/redis/rueidis"
 )
 
+func rueidisAt(addr, secret string, body func(c rueidis.Client) error) error {
+	return rueidisWith(rueidis.ClientOption{InitAddress: []string{addr}, Password: secret}, body)
+}
+
+func rueidisTLS(addr string, as login, body func(c rueidis.Client) error) error {
+	return rueidisWith(rueidis.ClientOption{InitAddress: []string{addr}, Username: as.user, Password: as.secret, TLSConfig: tlsConfig()}, body)
+}
+
 // The cache on the client's side needs CLIENT TRACKING, which is not offered. One connection: which of several takes a
 // command is left to chance.
-func rueidisAt(addr, secret string, body func(c rueidis.Client) error) error {
-	c, err := rueidis.NewClient(rueidis.ClientOption{InitAddress: []string{addr}, Password: secret, DisableCache: true, PipelineMultiplex: -1})
+func rueidisWith(options rueidis.ClientOption, body func(c rueidis.Client) error) error {
+	options.DisableCache, options.PipelineMultiplex = true, -1
+	c, err := rueidis.NewClient(options)
 	if err != nil {
 		return err
 	}
@@ -39,6 +48,24 @@ func rueidisTTL(c rueidis.Client) time.Duration {
 		return -9 * time.Second
 	}
 	return time.Duration(seconds) * time.Second
+}
+
+func rueidisPipeline(c rueidis.Client) error {
+	var batch rueidis.Commands
+	for at := range 100 {
+		batch = append(batch, c.B().Set().Key(k).Value(fmt.Sprint(at)).Build(), c.B().Get().Key(k).Build())
+	}
+	for at, reply := range c.DoMulti(ctx, batch...) {
+		found, err := reply.ToString()
+		wanted := "OK"
+		if at%2 == 1 {
+			wanted = fmt.Sprint(at / 2)
+		}
+		if err := first(err, expect(found, wanted)); err != nil {
+			return err
+		}
+	}
+	return nil
 }
 
 var rueidisCases = []testCase{
@@ -87,23 +114,7 @@ var rueidisCases = []testCase{
 		deleted, err := c.Do(ctx, c.B().Del().Key(scanKeys()...).Build()).AsInt64()
 		return first(expect(slices.Compact(found), scanKeys()), err, expect(deleted, int64(25)))
 	})},
-	{"pipeline", rueidisDo(func(c rueidis.Client) error {
-		var batch rueidis.Commands
-		for at := range 100 {
-			batch = append(batch, c.B().Set().Key(k).Value(fmt.Sprint(at)).Build(), c.B().Get().Key(k).Build())
-		}
-		for at, reply := range c.DoMulti(ctx, batch...) {
-			found, err := reply.ToString()
-			wanted := "OK"
-			if at%2 == 1 {
-				wanted = fmt.Sprint(at / 2)
-			}
-			if err := first(err, expect(found, wanted)); err != nil {
-				return err
-			}
-		}
-		return nil
-	})},
+	{"pipeline", rueidisDo(rueidisPipeline)},
 	{"password", func() error {
 		return rueidisAt(locked, password, func(c rueidis.Client) error {
 			return c.Do(ctx, c.B().Set().Key(k).Value("v").Build()).Error()
@@ -130,4 +141,26 @@ var rueidisCases = []testCase{
 		results, err := replies[2].AsStrSlice()
 		return first(err, expect(results, []string{"OK"}))
 	})},
+	{"tls_user", func() error {
+		return rueidisTLS(secured, writer, func(c rueidis.Client) error {
+			for _, value := range []string{"v", large()} {
+				set := c.Do(ctx, c.B().Set().Key(k).Value(value).Build()).Error()
+				found, err := c.Do(ctx, c.B().Get().Key(k).Build()).ToString()
+				if err := first(set, err, expect(found == value, true)); err != nil {
+					return err
+				}
+			}
+			return rueidisPipeline(c)
+		})
+	}},
+	{"tls_verification", func() error {
+		return expectError(rueidisTLS(wrongHost, writer, rueidisPipeline), "certificate is valid for")
+	}},
+	{"tls_wrong_secret", func() error { return expectError(rueidisTLS(secured, wrongSecret, rueidisPipeline), "WRONGPASS") }},
+	{"tls_no_permission", func() error {
+		return rueidisTLS(secured, reader, func(c rueidis.Client) error {
+			denied := c.Do(ctx, c.B().Set().Key(k+"denied").Value("v").Build()).Error()
+			return first(expectError(denied, "NOPERM"), expect(rueidis.IsRedisNil(c.Do(ctx, c.B().Get().Key(k+"denied").Build()).Error()), true))
+		})
+	}},
 }

@@ -1,5 +1,11 @@
 import static java.util.Map.entry;
 
+import java.io.ByteArrayInputStream;
+import java.io.ByteArrayOutputStream;
+import java.io.FileInputStream;
+import java.io.InputStream;
+import java.security.KeyStore;
+import java.security.cert.CertificateFactory;
 import java.util.Arrays;
 import java.util.List;
 import java.util.TreeSet;
@@ -8,6 +14,7 @@ import redis.clients.jedis.HostAndPort;
 import redis.clients.jedis.Jedis;
 import redis.clients.jedis.Pipeline;
 import redis.clients.jedis.Response;
+import redis.clients.jedis.SslOptions;
 import redis.clients.jedis.Transaction;
 import redis.clients.jedis.params.ScanParams;
 import redis.clients.jedis.params.SetParams;
@@ -19,8 +26,28 @@ final class JedisSuite {
     }
 
     static void at(Suite.Address endpoint, String secret, Use use) throws Exception {
-        DefaultJedisClientConfig config =
-                DefaultJedisClientConfig.builder().timeoutMillis(30_000).password(secret).build();
+        connect(endpoint, DefaultJedisClientConfig.builder().password(secret), use);
+    }
+
+    /** `SslOptions` check the host, which `ssl(true)` alone does not. They take the CA only as a key store. */
+    static void withTls(Suite.Address endpoint, Suite.Login login, Use use) throws Exception {
+        KeyStore store = KeyStore.getInstance("JKS");
+        store.load(null, null);
+        try (InputStream ca = new FileInputStream(Suite.CA_FILE)) {
+            store.setCertificateEntry("ca", CertificateFactory.getInstance("X.509").generateCertificate(ca));
+        }
+        ByteArrayOutputStream bytes = new ByteArrayOutputStream();
+        char[] password = "changeit".toCharArray();
+        store.store(bytes, password);
+        SslOptions tls = SslOptions.builder()
+                .trustStoreType("JKS")
+                .truststore(() -> new ByteArrayInputStream(bytes.toByteArray()), password)
+                .build();
+        connect(endpoint, DefaultJedisClientConfig.builder().sslOptions(tls).user(login.user()).password(login.secret()), use);
+    }
+
+    static void connect(Suite.Address endpoint, DefaultJedisClientConfig.Builder settings, Use use) throws Exception {
+        DefaultJedisClientConfig config = settings.timeoutMillis(30_000).build();
         try (Jedis c = new Jedis(new HostAndPort(endpoint.host(), endpoint.port()), config)) {
             use.of(c);
         }
@@ -101,6 +128,21 @@ final class JedisSuite {
                         batch.incr(k);
                         Suite.expect(batch.exec(), List.of("OK", 42L));
                     }
+                })),
+                entry("tls_user", () -> withTls(Suite.SECURED, Suite.WRITER, c -> {
+                    for (String value : List.of("v", Suite.LARGE)) {
+                        Suite.expect(c.set(k, value), "OK");
+                        Suite.expect(value.equals(c.get(k)), true);
+                    }
+                    pipeline(c);
+                })),
+                entry("tls_verification", () -> Suite.expectError(
+                        "No subject alternative names", () -> withTls(Suite.WRONG_HOST, Suite.WRITER, c -> c.get(k)))),
+                entry("tls_wrong_secret", () -> Suite.expectError(
+                        "WRONGPASS", () -> withTls(Suite.SECURED, Suite.WRONG_SECRET, c -> c.get(k)))),
+                entry("tls_no_permission", () -> withTls(Suite.SECURED, Suite.READER, c -> {
+                    Suite.expectError("NOPERM", () -> c.set(k + "denied", "v"));
+                    Suite.expect(c.get(k + "denied"), null);
                 }))));
     }
 }

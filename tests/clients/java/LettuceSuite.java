@@ -1,5 +1,6 @@
 import static java.util.Map.entry;
 
+import io.lettuce.core.ClientOptions;
 import io.lettuce.core.KeyScanCursor;
 import io.lettuce.core.KeyValue;
 import io.lettuce.core.RedisClient;
@@ -8,6 +9,7 @@ import io.lettuce.core.RedisURI;
 import io.lettuce.core.ScanArgs;
 import io.lettuce.core.ScanCursor;
 import io.lettuce.core.SetArgs;
+import io.lettuce.core.SslOptions;
 import io.lettuce.core.api.StatefulRedisConnection;
 import io.lettuce.core.api.async.RedisAsyncCommands;
 import io.lettuce.core.api.sync.RedisCommands;
@@ -25,12 +27,24 @@ final class LettuceSuite {
     }
 
     static void at(Suite.Address endpoint, String secret, Use use) throws Exception {
-        RedisURI.Builder where =
-                RedisURI.builder().withHost(endpoint.host()).withPort(endpoint.port()).withTimeout(Duration.ofSeconds(30));
+        RedisURI.Builder where = RedisURI.Builder.redis(endpoint.host(), endpoint.port());
         if (secret != null) {
             where.withPassword(secret.toCharArray());
         }
-        RedisClient client = RedisClient.create(where.build());
+        connect(where, ClientOptions.create(), use);
+    }
+
+    static void withTls(Suite.Address endpoint, Suite.Login login, Use use) throws Exception {
+        RedisURI.Builder where = RedisURI.Builder.redis(endpoint.host(), endpoint.port())
+                .withSsl(true)
+                .withAuthentication(login.user(), login.secret());
+        SslOptions tls = SslOptions.builder().trustManager(Suite.CA_FILE).build();
+        connect(where, ClientOptions.builder().sslOptions(tls).build(), use);
+    }
+
+    static void connect(RedisURI.Builder where, ClientOptions options, Use use) throws Exception {
+        RedisClient client = RedisClient.create(where.withTimeout(Duration.ofSeconds(30)).build());
+        client.setOptions(options);
         try (StatefulRedisConnection<String, String> connection = client.connect()) {
             use.of(connection.sync());
         } finally {
@@ -118,6 +132,21 @@ final class LettuceSuite {
                     c.set(k, "41");
                     c.incr(k);
                     Suite.expect(c.exec().stream().toList(), List.of("OK", 42L));
+                })),
+                entry("tls_user", () -> withTls(Suite.SECURED, Suite.WRITER, c -> {
+                    for (String value : List.of("v", Suite.LARGE)) {
+                        Suite.expect(c.set(k, value), "OK");
+                        Suite.expect(value.equals(c.get(k)), true);
+                    }
+                    pipeline(c);
+                })),
+                entry("tls_verification", () -> Suite.expectError(
+                        "No subject alternative names", () -> withTls(Suite.WRONG_HOST, Suite.WRITER, c -> c.get(k)))),
+                entry("tls_wrong_secret", () -> Suite.expectError(
+                        "WRONGPASS", () -> withTls(Suite.SECURED, Suite.WRONG_SECRET, c -> c.get(k)))),
+                entry("tls_no_permission", () -> withTls(Suite.SECURED, Suite.READER, c -> {
+                    Suite.expectError("NOPERM", () -> c.set(k + "denied", "v"));
+                    Suite.expect(c.get(k + "denied"), null);
                 }))));
     }
 }

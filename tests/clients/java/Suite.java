@@ -1,8 +1,11 @@
+import java.io.File;
 import java.util.ArrayList;
 import java.util.List;
 import java.util.Map;
 import java.util.Objects;
 import java.util.TreeSet;
+import java.util.stream.Collectors;
+import java.util.stream.IntStream;
 
 /** The test cases for Java clients, with one line of output for each. See ../main.rs. */
 final class Suite {
@@ -17,6 +20,8 @@ final class Suite {
         }
     }
 
+    record Login(String user, String secret) {}
+
     static final Address ENDPOINT = Address.of(System.getenv("ENDPOINT"));
     static final Address LOCKED = Address.of(System.getenv("LOCKED"));
     static final String PASSWORD = System.getenv("PASSWORD");
@@ -25,6 +30,14 @@ final class Suite {
     static final String K = PREFIX + "k";
     static final String NOBODY = PREFIX + "nobody";
     static final String TEXT = "any text, žluťoučký\r\n\0";
+    static final Address SECURED = Address.of(System.getenv("SECURED"));
+    static final Address WRONG_HOST = Address.of(System.getenv("WRONG_HOST"));
+    static final File CA_FILE = new File(System.getenv("CA_FILE"));
+    static final Login WRITER = new Login("writer", System.getenv("WRITER_SECRET"));
+    static final Login READER = new Login("reader", System.getenv("READER_SECRET"));
+    static final Login WRONG_SECRET = new Login(WRITER.user(), READER.secret());
+    /** Many TLS records, no two of them equal. */
+    static final String LARGE = IntStream.range(0, 60_000).mapToObj(k -> k + " ").collect(Collectors.joining());
 
     static TreeSet<String> scanKeys() {
         TreeSet<String> keys = new TreeSet<>();

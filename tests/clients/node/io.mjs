@@ -1,5 +1,20 @@
 // ioredis, and iovalkey, which was forked from it.
-import { ALL_BYTES, ENDPOINT, K, LOCKED, PASSWORD, PREFIX, SCAN_KEYS, WRONG, expect, expectBetween, expectError, run } from "./suite.mjs";
+import { once } from "node:events";
+
+import {
+  ALL_BYTES, CA, ENDPOINT, K, LARGE, LOCKED, PASSWORD, PREFIX, READER, SCAN_KEYS, SECURED, WRITER, WRONG, WRONG_HOST, WRONG_SECRET,
+  expect, expectBetween, expectError, run,
+} from "./suite.mjs";
+
+const TLS = { ...SECURED, tls: { ca: CA } };
+
+/** @param {import("ioredis").Redis} c */
+async function pipeline(c) {
+  const batch = c.pipeline();
+  for (let k = 0; k < 100; k += 1) batch.set(K, k).get(K);
+  const wanted = Array.from({ length: 200 }, (_, k) => [null, k % 2 ? String((k - 1) / 2) : "OK"]);
+  expect(await batch.exec(), wanted);
+}
 
 export async function suite(name, Redis) {
   // By default, the client retries a failed connection forever.
@@ -16,8 +31,8 @@ export async function suite(name, Redis) {
       c.disconnect();
     }
   };
-  const cluster = async (body) => {
-    const c = new Redis.Cluster([ENDPOINT]);
+  const cluster = async (body, redisOptions = {}) => {
+    const c = new Redis.Cluster([ENDPOINT], { redisOptions });
     c.on("error", () => {});
     try {
       return await body(c);
@@ -27,6 +42,12 @@ export async function suite(name, Redis) {
   };
   const atAllKeys = async (body) => {
     for (let k = 0; k < 400; k += 1) await body(`${PREFIX}${k}`, String(k));
+  };
+  /** @param {import("ioredis").Cluster} c */
+  const spread = async (c) => {
+    await atAllKeys(async (key, value) => expect(await c.set(key, value), "OK"));
+    await atAllKeys(async (key, value) => expect(await c.get(key), value));
+    expect(c.nodes("master").length, 4);
   };
   const inTime = async (body) => {
     for (const deadline = Date.now() + 60_000; ;) {
@@ -71,12 +92,7 @@ export async function suite(name, Redis) {
         expect([...found].sort(), SCAN_KEYS);
         expect(await c.del(...SCAN_KEYS), 25);
       }),
-      pipeline: () => within(async (c) => {
-        const batch = c.pipeline();
-        for (let k = 0; k < 100; k += 1) batch.set(K, k).get(K);
-        const wanted = Array.from({ length: 200 }, (_, k) => [null, k % 2 ? String((k - 1) / 2) : "OK"]);
-        expect(await batch.exec(), wanted);
-      }),
+      pipeline: () => within(pipeline),
       password: () => within(async (c) => {
         expect(await c.set(K, "v"), "OK");
         expect(await c.get(K), "v");
@@ -100,13 +116,24 @@ export async function suite(name, Redis) {
         expect(await c.multi().set(K, "41").incr(K).exec(), [[null, "OK"], [null, 42]]);
         await expectError(c.multi().incr(K).incr(`${K}counter`).exec(), /more than one key/);
       }),
+      tls_user: () => within(async (c) => {
+        for (const value of ["v", LARGE]) {
+          expect(await c.set(K, value), "OK");
+          expect((await c.get(K)) === value, true);
+        }
+        await pipeline(c);
+      }, { ...TLS, ...WRITER }),
+      // Commands fail with "Connection is closed"; the reason is an event.
+      tls_verification: () => expectError(within((c) => once(c, "ready"), { ...TLS, ...WRITER, ...WRONG_HOST }), /altnames/),
+      tls_wrong_secret: () => expectError(within((c) => c.get(K), { ...TLS, ...WRONG_SECRET }), /WRONGPASS/),
+      tls_no_permission: () => within(async (c) => {
+        await expectError(c.set(`${K}denied`, "v"), /NOPERM/);
+        expect(await c.get(`${K}denied`), null);
+      }, { ...TLS, ...READER }),
     },
     Redis.Cluster && {
-      spread: () => cluster(async (c) => {
-        await atAllKeys(async (key, value) => expect(await c.set(key, value), "OK"));
-        await atAllKeys(async (key, value) => expect(await c.get(key), value));
-        expect(c.nodes("master").length, 4);
-      }),
+      spread: () => cluster(spread),
+      tls_spread: () => cluster(spread, { tls: TLS.tls, ...WRITER }),
       outlive: () => cluster(async (c) => {
         expect(await c.set(K, "v"), "OK");
         process.kill(Number(process.env.VICTIM), "SIGKILL");

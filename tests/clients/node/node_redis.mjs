@@ -1,10 +1,15 @@
 // node-redis.
 import { RESP_TYPES, createClient } from "redis";
 
-import { ALL_BYTES, ENDPOINT, K, LOCKED, PASSWORD, PREFIX, SCAN_KEYS, WRONG, expect, expectBetween, expectError, run } from "./suite.mjs";
+import {
+  ALL_BYTES, CA, ENDPOINT, K, LARGE, LOCKED, PASSWORD, PREFIX, READER, SCAN_KEYS, SECURED, WRITER, WRONG, WRONG_HOST, WRONG_SECRET,
+  expect, expectBetween, expectError, run,
+} from "./suite.mjs";
 
-async function within(body, endpoint = ENDPOINT, password = undefined) {
-  const c = createClient({ socket: { ...endpoint, reconnectStrategy: false }, password });
+const TLS = { ...SECURED, tls: true, ca: CA };
+
+async function within(body, endpoint = ENDPOINT, login = {}) {
+  const c = createClient({ socket: { ...endpoint, reconnectStrategy: false }, ...login });
   c.on("error", () => {});
   try {
     await c.connect();
@@ -12,6 +17,14 @@ async function within(body, endpoint = ENDPOINT, password = undefined) {
   } finally {
     if (c.isOpen) c.destroy();
   }
+}
+
+/** @param {import("redis").RedisClientType} c */
+async function pipeline(c) {
+  const batch = c.multi();
+  for (let k = 0; k < 100; k += 1) batch.set(K, String(k)).get(K);
+  const wanted = Array.from({ length: 200 }, (_, k) => (k % 2 ? String((k - 1) / 2) : "OK"));
+  expect(await batch.execAsPipeline(), wanted);
 }
 
 await run(
@@ -48,18 +61,13 @@ await run(
       expect([...found].sort(), SCAN_KEYS);
       expect(await c.del(SCAN_KEYS), 25);
     }),
-    pipeline: () => within(async (c) => {
-      const batch = c.multi();
-      for (let k = 0; k < 100; k += 1) batch.set(K, String(k)).get(K);
-      const wanted = Array.from({ length: 200 }, (_, k) => (k % 2 ? String((k - 1) / 2) : "OK"));
-      expect(await batch.execAsPipeline(), wanted);
-    }),
+    pipeline: () => within(pipeline),
     password: () => within(async (c) => {
       expect(await c.set(K, "v"), "OK");
       expect(await c.get(K), "v");
-    }, LOCKED, PASSWORD),
+    }, LOCKED, { password: PASSWORD }),
     wrong_password: async () => {
-      await expectError(within((c) => c.get(K), LOCKED, WRONG), /WRONGPASS/);
+      await expectError(within((c) => c.get(K), LOCKED, { password: WRONG }), /WRONGPASS/);
       await expectError(within((c) => c.get(K), LOCKED), /NOAUTH/);
     },
     quit: () => within(async (c) => expect(await c.sendCommand(["QUIT"]), "OK")),
@@ -71,5 +79,18 @@ await run(
       expect(await c.multi().set(K, "41").incr(K).exec(), ["OK", 42]);
       await expectError(c.multi().incr(K).incr(`${K}counter`).exec(), /more than one key/);
     }),
+    tls_user: () => within(async (c) => {
+      for (const value of ["v", LARGE]) {
+        expect(await c.set(K, value), "OK");
+        expect((await c.get(K)) === value, true);
+      }
+      await pipeline(c);
+    }, TLS, WRITER),
+    tls_verification: () => expectError(within((c) => c.get(K), { ...TLS, ...WRONG_HOST }, WRITER), /altnames/),
+    tls_wrong_secret: () => expectError(within((c) => c.get(K), TLS, WRONG_SECRET), /WRONGPASS/),
+    tls_no_permission: () => within(async (c) => {
+      await expectError(c.set(`${K}denied`, "v"), /NOPERM/);
+      expect(await c.get(`${K}denied`), null);
+    }, TLS, READER),
   },
 );

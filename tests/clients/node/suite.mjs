@@ -12,6 +12,14 @@ export const PREFIX = process.env.PREFIX;
 export const K = `${PREFIX}k`;
 export const ALL_BYTES = Buffer.from(Array.from({ length: 256 }, (_, byte) => byte));
 export const SCAN_KEYS = Array.from({ length: 25 }, (_, k) => `${PREFIX}scan:${k}`).sort();
+export const SECURED = address(process.env.SECURED);
+export const WRONG_HOST = address(process.env.WRONG_HOST);
+export const CA = readFileSync(process.env.CA_FILE);
+export const WRITER = { username: "writer", password: process.env.WRITER_SECRET };
+export const READER = { username: "reader", password: process.env.READER_SECRET };
+export const WRONG_SECRET = { ...WRITER, password: READER.password };
+// Many TLS records, no two of them equal.
+export const LARGE = Array.from({ length: 60_000 }, (_, k) => `${k} `).join("");
 
 export const expect = (found, wanted) => assert.deepEqual(found, wanted);
 export const expectBetween = (found, low, high) => assert.ok(low <= found && found <= high, `${found} is not from ${low} to ${high}`);

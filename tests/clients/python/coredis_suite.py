@@ -1,11 +1,13 @@
 """coredis."""
 
 import importlib.metadata
+import ssl
 
 import coredis
 from coredis.exceptions import RedisError
 from suite import (
-    ALL_BYTES, ENDPOINT, LOCKED, PASSWORD, PREFIX, WRONG, expect, expect_between, run, scan_keys,
+    ALL_BYTES, CA_FILE, ENDPOINT, LARGE, LOCKED, PASSWORD, PREFIX, READER_SECRET, SECURED, WRITER_SECRET, WRONG,
+    WRONG_HOST, describe, expect, expect_between, raises, run, scan_keys,
 )
 
 K = PREFIX + "k"
@@ -80,19 +82,11 @@ async def wrong_password():
             async with client(LOCKED, password=secret) as c:
                 found = await c.ping()
         except (RedisError, ExceptionGroup) as error:
-            words = " ".join(flat(error))
+            words = describe(error)
             if not ("WRONGPASS" in words or "NOAUTH" in words or "uthentication" in words or "invalid username" in words):
                 raise AssertionError(f"not a word of the password: {words}") from error
         else:
             raise AssertionError(f"no error but {found!r}")
-
-
-def flat(error):
-    if isinstance(error, BaseExceptionGroup):
-        for inner in error.exceptions:
-            yield from flat(inner)
-    else:
-        yield f"{type(error).__name__}: {error}"
 
 
 async def quit():
@@ -118,12 +112,45 @@ async def transaction() -> None:
         expect(await total, 42)
 
 
+def secured(user: str, secret: str, endpoint: list[str] = SECURED) -> coredis.Redis:
+    return client(endpoint, username=user, password=secret, ssl_context=ssl.create_default_context(cafile=CA_FILE))
+
+
+async def tls_user() -> None:
+    async with secured("writer", WRITER_SECRET) as c:
+        for value in (b"v", LARGE):
+            expect(await c.set(K, value), True)
+            expect(await c.get(K) == value, True)
+        async with c.pipeline(transaction=False) as batch:
+            found = [reply for k in range(100) for reply in (batch.set(K, str(k)), batch.get(K))]
+        expect([await reply for reply in found], [reply for k in range(100) for reply in (True, str(k).encode())])
+
+
+async def tls_verification() -> None:
+    with raises("IP address mismatch"):
+        async with secured("writer", WRITER_SECRET, WRONG_HOST) as c:
+            await c.get(K)
+
+
+async def tls_wrong_secret() -> None:
+    with raises("AuthenticationFailureError"):
+        async with secured("writer", READER_SECRET) as c:
+            await c.get(K)
+
+
+async def tls_no_permission() -> None:
+    async with secured("reader", READER_SECRET) as c:
+        with raises("AuthorizationError"):
+            await c.set(K + "denied", "v")
+        expect(await c.get(K + "denied"), None)
+
+
 set_.__name__ = "set"
 run(
     importlib.metadata.version("coredis"),
     hello,
     [
         connect, set_, get, mget, expire, scan, pipeline, password, wrong_password, quit,
-        lock, counter, transaction,
+        lock, counter, transaction, tls_user, tls_verification, tls_wrong_secret, tls_no_permission,
     ],
 )

@@ -5,10 +5,17 @@ import signal
 import time
 
 import redis
+from redis.backoff import NoBackoff
+from redis.retry import Retry
 
-from suite import ALL_BYTES, ENDPOINT, LOCKED, PASSWORD, PREFIX, WRONG, expect, expect_between, run, scan_keys
+from suite import (
+    ALL_BYTES, CA_FILE, ENDPOINT, LARGE, LOCKED, PASSWORD, PREFIX, READER_SECRET, SECURED, WRITER_SECRET, WRONG,
+    WRONG_HOST, expect, expect_between, raises, run, scan_keys,
+)
 
 K = PREFIX + "k"
+# Version 5 checks the host only if it is told to.
+TLS = {"ssl": True, "ssl_ca_certs": CA_FILE, "ssl_check_hostname": True}
 
 
 def client(endpoint=ENDPOINT, **more):
@@ -119,20 +126,56 @@ def transaction() -> None:
         expect(c.mget(one, other), [b"before", None])
 
 
+def secured(user: str, secret: str, endpoint: list[str] = SECURED) -> redis.Redis:
+    # By default, newer versions retry a wrong secret or certificate for seconds.
+    return client(endpoint, username=user, password=secret, retry=Retry(NoBackoff(), 0), **TLS)
+
+
+def tls_user() -> None:
+    with secured("writer", WRITER_SECRET) as c, c.pipeline(transaction=False) as batch:
+        for value in (b"v", LARGE):
+            expect(c.set(K, value), True)
+            expect(c.get(K) == value, True)
+        for k in range(100):
+            batch.set(K, k).get(K)
+        expect(batch.execute(), [reply for k in range(100) for reply in (True, str(k).encode())])
+
+
+def tls_verification() -> None:
+    with raises("IP address mismatch"), secured("writer", WRITER_SECRET, WRONG_HOST) as c:
+        c.get(K)
+
+
+def tls_wrong_secret() -> None:
+    with raises("AuthenticationError"), secured("writer", READER_SECRET) as c:
+        c.get(K)
+
+
+def tls_no_permission() -> None:
+    with secured("reader", READER_SECRET) as c:
+        with raises("NoPermissionError"):
+            c.set(K + "denied", "v")
+        expect(c.get(K + "denied"), None)
+
+
 def at_all_keys(function):
     for k in range(400):
         function(f"{PREFIX}{k}", str(k).encode())
 
 
-def cluster():
-    return redis.RedisCluster(host=ENDPOINT[0], port=int(ENDPOINT[1]), socket_timeout=30)
+def cluster(**more: object) -> redis.RedisCluster:
+    return redis.RedisCluster(host=ENDPOINT[0], port=int(ENDPOINT[1]), socket_timeout=30, **more)
 
 
-def spread():
-    with cluster() as c:
+def spread(**more: object) -> None:
+    with cluster(**more) as c:
         expect(len(c.get_nodes()), 4)
         at_all_keys(lambda key, value: expect(c.set(key, value), True))
         at_all_keys(lambda key, value: expect(c.get(key), value))
+
+
+def tls_spread() -> None:
+    spread(username="writer", password=WRITER_SECRET, **TLS)
 
 
 def outlive():
@@ -158,7 +201,7 @@ run(
     hello,
     [
         connect, set_, get, mget, expire, scan, pipeline, password, wrong_password, quit,
-        lock, counter, transaction,
+        lock, counter, transaction, tls_user, tls_verification, tls_wrong_secret, tls_no_permission,
     ],
-    [spread, outlive],
+    [spread, tls_spread, outlive],
 )

@@ -2,23 +2,25 @@
 
 import contextlib
 import importlib.metadata
+from pathlib import Path
 
 from glide import (
-    Batch, ClosingError, ConditionalChange, ExpirySet, ExpiryType, GlideClient, GlideClientConfiguration, NodeAddress,
-    RequestError, ServerCredentials,
+    AdvancedGlideClientConfiguration, BackoffStrategy, Batch, ClosingError, ConditionalChange, ExpirySet, ExpiryType,
+    GlideClient, GlideClientConfiguration, NodeAddress, RequestError, ServerCredentials, TlsAdvancedConfiguration,
 )
 from suite import (
-    ALL_BYTES, ENDPOINT, LOCKED, PASSWORD, PREFIX, WRONG, expect, expect_between, expect_error, run, scan_keys,
+    ALL_BYTES, CA_FILE, ENDPOINT, LARGE, LOCKED, PASSWORD, PREFIX, READER_SECRET, SECURED, WRITER_SECRET, WRONG,
+    WRONG_HOST, expect, expect_between, expect_error, raises, run, scan_keys,
 )
 
 K = PREFIX + "k"
 
 
 @contextlib.asynccontextmanager
-async def client(endpoint=ENDPOINT, secret=None):
-    credentials = ServerCredentials(secret) if secret else None
+async def client(endpoint=ENDPOINT, secret=None, user: str | None = None, **more: object):
+    credentials = ServerCredentials(secret, user) if secret else None
     addresses = [NodeAddress(endpoint[0], int(endpoint[1]))]
-    config = GlideClientConfiguration(addresses, credentials=credentials, request_timeout=30_000)
+    config = GlideClientConfiguration(addresses, credentials=credentials, request_timeout=30_000, **more)
     c = await GlideClient.create(config)
     try:
         yield c
@@ -128,12 +130,53 @@ async def transaction() -> None:
         await expect_error(c.exec(two_keys, raise_on_error=True), RequestError, "more than one key")
 
 
+def secured(
+    user: str, secret: str, endpoint: list[str] = SECURED
+) -> contextlib.AbstractAsyncContextManager[GlideClient]:
+    tls = TlsAdvancedConfiguration(root_pem_cacerts=Path(CA_FILE).read_bytes())
+    advanced = AdvancedGlideClientConfiguration(connection_timeout=30_000, tls_config=tls)
+    # By default it retries an invalid certificate until the timeout, and reports only "timed out".
+    one_retry = BackoffStrategy(num_of_retries=1, factor=1, exponent_base=1)
+    return client(endpoint, secret, user, use_tls=True, advanced_config=advanced, reconnect_strategy=one_retry)
+
+
+async def tls_user() -> None:
+    async with secured("writer", WRITER_SECRET) as c:
+        for value in (b"v", LARGE):
+            expect(await c.set(K, value), "OK")
+            expect(await c.get(K) == value, True)
+        batch = Batch(is_atomic=False)
+        for k in range(100):
+            batch.set(K, str(k)).get(K)
+        found = await c.exec(batch, raise_on_error=True)
+        expect(found, [reply for k in range(100) for reply in ("OK", str(k).encode())])
+
+
+async def tls_verification() -> None:
+    with raises("not valid for name"):
+        async with secured("writer", WRITER_SECRET, WRONG_HOST) as c:
+            await c.get(K)
+
+
+async def tls_wrong_secret() -> None:
+    with raises("WRONGPASS"):
+        async with secured("writer", READER_SECRET) as c:
+            await c.get(K)
+
+
+async def tls_no_permission() -> None:
+    async with secured("reader", READER_SECRET) as c:
+        with raises("PermissionDenied"):
+            await c.set(K + "denied", "v")
+        expect(await c.get(K + "denied"), None)
+
+
 set_.__name__ = "set"
 run(
     importlib.metadata.version("valkey-glide"),
     hello,
     [
         connect, set_, get, mget, expire, scan, pipeline, password, wrong_password, quit,
-        lock, counter, transaction,
+        lock, counter, transaction, tls_user, tls_verification, tls_wrong_secret, tls_no_permission,
     ],
 )

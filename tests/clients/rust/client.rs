@@ -2,7 +2,17 @@
 
 use std::error::Error;
 
+use native_tls::Certificate;
+
 pub type Outcome<T> = Result<T, Box<dyn Error>>;
+
+/// A user of nodes that require TLS.
+#[derive(Clone)]
+pub struct Login {
+    pub ca: Certificate,
+    pub user: String,
+    pub secret: String,
+}
 
 /// See the module.
 pub trait Client: Sized {
@@ -12,7 +22,12 @@ pub trait Client: Sized {
     /// Its error text for `WRONGPASS`.
     const WRONG_PASSWORD: &str = "WRONGPASS";
 
+    /// Its error text for `NOPERM`.
+    const NO_PERMISSION: &str = "NOPERM";
+
     async fn connect(endpoint: &str, password: Option<&str>) -> Outcome<Self>;
+
+    async fn connect_with_tls(endpoint: &str, login: Login) -> Outcome<Self>;
 
     async fn ping(&mut self) -> Outcome<String>;
 

@@ -1,6 +1,7 @@
 //! The test cases for Rust clients, with one line of output for each. See ../main.rs.
 
 mod client;
+mod tls;
 mod with_fred;
 mod with_redis;
 mod with_rustis;
@@ -13,7 +14,7 @@ use std::process::ExitCode;
 
 use crate::client::{Client, Outcome};
 
-const CASES: [&str; 13] = [
+const CASES: [&str; 17] = [
     "connect",
     "set",
     "get",
@@ -27,6 +28,10 @@ const CASES: [&str; 13] = [
     "lock",
     "counter",
     "transaction",
+    "tls_user",
+    "tls_verification",
+    "tls_wrong_secret",
+    "tls_no_permission",
 ];
 
 const WRONG: &str = "not-the-password";
@@ -104,6 +109,10 @@ async fn attempt<C: Client>(case: &str, settings: &Settings) -> Outcome<()> {
     match case {
         "password" => return with_password::<C>(settings).await,
         "wrong_password" => return with_wrong_password::<C>(settings).await,
+        "tls_user" => return tls::user::<C>(&settings.key("k")).await,
+        "tls_verification" => return tls::verification::<C>().await,
+        "tls_wrong_secret" => return tls::wrong_secret::<C>().await,
+        "tls_no_permission" => return tls::no_permission::<C>(&settings.key("denied")).await,
         _ => {}
     }
     let mut c = C::connect(&settings.endpoint, None).await?;
@@ -118,10 +127,7 @@ async fn attempt<C: Client>(case: &str, settings: &Settings) -> Outcome<()> {
         "mget" => mget(&mut c, settings).await,
         "expire" => expire(&mut c, &k).await,
         "scan" => scan(&mut c, settings).await,
-        "pipeline" => {
-            let numbers: Vec<String> = (0..100).map(|number: u8| number.to_string()).collect();
-            expect(c.set_and_get_at_once(&k, &numbers).await?, numbers)
-        }
+        "pipeline" => pipeline(&mut c, &k).await,
         "quit" => c.quit().await,
         "lock" => {
             expect([c.lock(&settings.key(case)).await?, c.lock(&settings.key(case)).await?], [true, false])
@@ -176,6 +182,11 @@ async fn scan<C: Client>(c: &mut C, settings: &Settings) -> Outcome<()> {
     let found = c.scan(&settings.key("scan:*"), 10).await?;
     expect(found.into_iter().collect(), keys.clone())?;
     expect(c.del(keys.into_iter().collect()).await?, 25)
+}
+
+async fn pipeline<C: Client>(c: &mut C, k: &str) -> Outcome<()> {
+    let numbers: Vec<String> = (0..100).map(|number: u8| number.to_string()).collect();
+    expect(c.set_and_get_at_once(k, &numbers).await?, numbers)
 }
 
 fn all_bytes() -> Vec<u8> {

@@ -3,20 +3,34 @@ use fred::prelude::{
 };
 use futures_util::TryStreamExt;
 
-use crate::client::{Client, Outcome, address};
+use crate::client::{Client, Login, Outcome, address};
 
 pub struct Fred(fred::clients::Client);
+
+impl Fred {
+    async fn open(endpoint: &str, config: Config) -> Outcome<Fred> {
+        let (host, port) = address(endpoint)?;
+        let server = ServerConfig::new_centralized(host, port);
+        let client = fred::clients::Client::new(Config { server, ..config }, None, None, None);
+        client.init().await?;
+        Ok(Fred(client))
+    }
+}
 
 impl Client for Fred {
     const PACKAGE: &str = "fred";
 
     async fn connect(endpoint: &str, password: Option<&str>) -> Outcome<Self> {
-        let (host, port) = address(endpoint)?;
-        let server = ServerConfig::new_centralized(host, port);
-        let config = Config { server, password: password.map(str::to_owned), ..Config::default() };
-        let client = fred::clients::Client::new(config, None, None, None);
-        client.init().await?;
-        Ok(Fred(client))
+        Fred::open(endpoint, Config { password: password.map(str::to_owned), ..Config::default() }).await
+    }
+
+    async fn connect_with_tls(endpoint: &str, Login { ca, user, secret }: Login) -> Outcome<Self> {
+        let tls = Some(native_tls::TlsConnector::builder().add_root_certificate(ca).build()?.into());
+        Fred::open(
+            endpoint,
+            Config { tls, username: Some(user), password: Some(secret), ..Config::default() },
+        )
+        .await
     }
 
     async fn ping(&mut self) -> Outcome<String> {

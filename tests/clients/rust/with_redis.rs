@@ -7,16 +7,27 @@ use redis::{
     ScanOptions,
 };
 
-use crate::client::{Client, Outcome, address};
+use crate::client::{Client, Login, Outcome, address};
 
 /// Reached only if something hangs; the default of half a second is too short on a busy machine.
 const TIMEOUT: Duration = Duration::from_secs(30);
 
 pub struct RedisRs(MultiplexedConnection);
 
+impl RedisRs {
+    async fn open(addr: ConnectionAddr, settings: RedisConnectionInfo) -> Outcome<RedisRs> {
+        let timeout = AsyncConnectionConfig::new()
+            .set_connection_timeout(Some(TIMEOUT))
+            .set_response_timeout(Some(TIMEOUT));
+        let client = redis::Client::open(addr.into_connection_info()?.set_redis_settings(settings))?;
+        Ok(RedisRs(client.get_multiplexed_async_connection_with_config(&timeout).await?))
+    }
+}
+
 impl Client for RedisRs {
     const PACKAGE: &str = "redis";
     const WRONG_PASSWORD: &str = "Password authentication failed";
+    const NO_PERMISSION: &str = "NoPerm";
 
     async fn connect(endpoint: &str, password: Option<&str>) -> Outcome<Self> {
         let (host, port) = address(endpoint)?;
@@ -24,12 +35,15 @@ impl Client for RedisRs {
         if let Some(password) = password {
             settings = settings.set_password(password);
         }
-        let place = ConnectionAddr::Tcp(host, port).into_connection_info()?.set_redis_settings(settings);
-        let timeout = AsyncConnectionConfig::new()
-            .set_connection_timeout(Some(TIMEOUT))
-            .set_response_timeout(Some(TIMEOUT));
-        let client = redis::Client::open(place)?;
-        Ok(RedisRs(client.get_multiplexed_async_connection_with_config(&timeout).await?))
+        RedisRs::open(ConnectionAddr::Tcp(host, port), settings).await
+    }
+
+    /// With OpenSSL it has no setting for the CA: that comes from `SSL_CERT_FILE`.
+    async fn connect_with_tls(endpoint: &str, login: Login) -> Outcome<Self> {
+        let (host, port) = address(endpoint)?;
+        let settings = RedisConnectionInfo::default().set_username(login.user).set_password(login.secret);
+        RedisRs::open(ConnectionAddr::TcpTls { host, port, insecure: false, tls_params: None }, settings)
+            .await
     }
 
     async fn ping(&mut self) -> Outcome<String> {

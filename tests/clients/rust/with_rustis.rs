@@ -1,22 +1,35 @@
-use rustis::client::{BatchPreparedCommand, Config, ServerConfig};
+use rustis::client::{BatchPreparedCommand, Config, ServerConfig, TlsConfig};
 use rustis::commands::{
     ConnectionCommands, GenericCommands, ScanOptions, SetCondition, SetExpiration, StringCommands,
 };
 use rustis::resp::{BulkString, cmd};
 
-use crate::client::{Client, Outcome, address};
+use crate::client::{Client, Login, Outcome, address};
 
 pub struct Rustis(rustis::client::Client);
+
+impl Rustis {
+    async fn open(endpoint: &str, mut config: Config) -> Outcome<Rustis> {
+        let (host, port) = address(endpoint)?;
+        config.server = ServerConfig::Standalone { host, port };
+        Ok(Rustis(rustis::client::Client::connect(config).await?))
+    }
+}
 
 impl Client for Rustis {
     const PACKAGE: &str = "rustis";
 
     async fn connect(endpoint: &str, password: Option<&str>) -> Outcome<Self> {
-        let (host, port) = address(endpoint)?;
         let mut config = Config::default();
-        config.server = ServerConfig::Standalone { host, port };
         config.password = password.map(str::to_owned);
-        Ok(Rustis(rustis::client::Client::connect(config).await?))
+        Rustis::open(endpoint, config).await
+    }
+
+    async fn connect_with_tls(endpoint: &str, Login { ca, user, secret }: Login) -> Outcome<Self> {
+        let mut config = Config::default();
+        config.tls_config.insert(TlsConfig::default()).root_certificates(vec![ca]);
+        (config.username, config.password) = (Some(user), Some(secret));
+        Rustis::open(endpoint, config).await
     }
 
     async fn ping(&mut self) -> Outcome<String> {

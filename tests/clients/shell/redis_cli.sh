@@ -1,12 +1,15 @@
 #!/usr/bin/env bash
-# The test cases for redis-cli, see ../main.rs. ENDPOINT, LOCKED, PASSWORD and PREFIX come from the environment.
+# The test cases for redis-cli, see ../main.rs. The variables in capitals come from the environment.
 set -u
 unset REDISCLI_AUTH
 
 at() { printf '%s\n' -h "${1%:*}" -p "${1##*:}"; }
 mapfile -t open < <(at "$ENDPOINT")
 mapfile -t locked < <(at "$LOCKED")
+mapfile -t secured < <(at "$SECURED")
 cli() { redis-cli "${open[@]}" "$@"; }
+cli_as() { REDISCLI_AUTH=$2 redis-cli "${secured[@]}" --tls --cacert "$CA_FILE" --user "$1" "${@:3}"; } # USER SECRET ARGUMENTS...
+writer() { cli_as writer "$WRITER_SECRET" "$@"; }
 k=${PREFIX}k
 
 expect() { # FOUND WANTED
@@ -56,6 +59,19 @@ quit() { expect "$(cli quit)" OK; }
 lock() { expect "$(cli set "${k}lock" v nx)" OK && expect "$(cli --no-raw set "${k}lock" v nx)" '(nil)'; }
 counter() { expect "$(cli incr "${k}counter")" 1; }
 transaction() { expect "$(printf '%s\n' multi "set $k 41" "incr $k" exec | cli | xargs)" 'OK QUEUED QUEUED OK 42'; }
+tls_user() {
+    expect "$(writer set "$k" v)" OK && expect "$(writer -3 get "$k")" v &&
+        expect "$(printf '%s ' {0..59999} | writer -x set "$k")" OK &&
+        expect "$(writer get "$k" | cksum)" "$(echo {0..59999} '' | cksum)" &&
+        expect_contains "$(printf "SET $k %d\r\n" {1..100} | writer --pipe 2>&1)" 'errors: 0, replies: 100' &&
+        expect "$(writer get "$k")" 100
+}
+tls_verification() { expect_contains "$(redis-cli "${secured[@]}" --tls ping 2>&1)" 'certificate verify failed'; }
+tls_wrong_secret() { expect_contains "$(cli_as writer "$READER_SECRET" get "$k" 2>&1)" WRONGPASS; }
+tls_no_permission() {
+    expect_contains "$(cli_as reader "$READER_SECRET" set "${k}denied" v 2>&1)" NOPERM &&
+        expect "$(cli_as reader "$READER_SECRET" --no-raw get "${k}denied")" '(nil)'
+}
 
 redis-cli --version | sed 's/redis-cli \([^ ]*\).*/version \1/'
 if [ "${1:-}" = hello ]; then
@@ -63,7 +79,7 @@ if [ "${1:-}" = hello ]; then
     exit
 fi
 for case in connect set_ get mget expire scan pipeline password wrong_password quit \
-    lock counter transaction; do
+    lock counter transaction tls_user tls_verification tls_wrong_secret tls_no_permission; do
     why="a step failed"
     if "$case"; then echo "ok ${case%_}"; else echo "FAILED ${case%_}: $why"; fi
 done
