@@ -9,10 +9,19 @@ import { chromium } from "playwright-core";
 const TIMEOUT_MS = 60_000;
 const POLL_MS = 50;
 
-export const browser = await chromium.launch({
-  executablePath: process.env.CHROMIUM,
-  args: ["--disable-gpu", "--disable-quic"],
-});
+/** @typedef {{args?: string[], env?: Record<string, string | undefined>}} LaunchOptions */
+
+/** @param {LaunchOptions} options */
+const launch = ({ args = [], env }) =>
+  chromium.launch({ executablePath: process.env.CHROMIUM, args: ["--disable-gpu", "--disable-quic", ...args], env });
+
+export let browser = await launch({});
+
+/** @param {LaunchOptions} options */
+export async function restartBrowser(options) {
+  await browser.close();
+  browser = await launch(options);
+}
 
 /** Console errors, exceptions and requests to other origins. Any of them fails the test. @type {string[]} */
 export const problems = [];

@@ -2,6 +2,7 @@
 //!
 //! Needs Node 20 with npm, and Chromium on the `PATH` or in `CHROMIUM`. The packages of `package-lock.json` are installed
 //! once. Where something is missing, the tests are shown as ignored, with the reason; with `WEB_REQUIRED=1` they fail.
+//! The test with TLS verifies the certificate if `certutil` of NSS is installed; else it pins the node's public key.
 //! Screenshots are written to `target/tmp/web`.
 
 use std::path::{Path, PathBuf};

@@ -1,6 +1,7 @@
 // Starts the processes of a test. They and their files are removed when it ends.
 
-import { spawn } from "node:child_process";
+import { execFileSync, spawn, spawnSync } from "node:child_process";
+import { createHash, X509Certificate } from "node:crypto";
 import { once } from "node:events";
 import fs from "node:fs";
 import { tmpdir } from "node:os";
@@ -10,6 +11,7 @@ import { createInterface } from "node:readline";
 
 const { KVCTL = "", REPLICA = "" } = process.env;
 const folder = fs.mkdtempSync(`${tmpdir()}/quorate-web-`);
+const host = `127.${1 + (process.pid % 250)}.246.${1 + ((process.pid >> 8) % 250)}`;
 /** @type {Process[]} */
 const children = [];
 
@@ -62,11 +64,56 @@ export async function demo(settings) {
   return { url, n1, type: (/** @type {string} */ line) => child.stdin.write(`${line}\n`) };
 }
 
-/** A cluster of one `replica` process, with two keyspaces. A second call starts the same node again. */
-export async function replica() {
-  const host = `127.${1 + (process.pid % 250)}.246.${1 + ((process.pid >> 8) % 250)}`;
+/** Writes the configuration of one node with two keyspaces, and returns its path. */
+function configure(sections = "") {
   const shipped = fs.readFileSync("../../docs/configs/single.toml", "utf8").replaceAll("127.0.0.1", host);
-  const config = file("single.toml", `${shipped}[[keyspace]]\nname = "cache"\nn = 1\n[admin]\nfaults = true\n`);
+  return file("single.toml", `${shipped}[[keyspace]]\nname = "cache"\nn = 1\n[admin]\nfaults = true\n${sections}`);
+}
+
+/** A cluster of one `replica` process. A second call starts the same node again. */
+export async function replica() {
+  const config = configure();
   const { child } = await start(REPLICA, ["--config", config], /ready on/);
   return { child, config, url: `http://${host}:7380/`, admin: `http://${host}:7382/` };
+}
+
+/** The same with TLS and users. @param {Record<string, string>} users the options of `kvctl user add`, by name */
+export async function securedReplica(users) {
+  const config = configure(
+    '[tls]\nmode = "required"\n[auth]\nusers_file = "users.toml"\n[audit]\nfile = "audit.jsonl"\n',
+  );
+  /** @param {string} line */
+  const run = (line) =>
+    execFileSync(KVCTL, ["--config", config, ...line.split(" ")], { encoding: "utf8", stdio: "pipe" });
+  run("cert init");
+  const secrets = new Map(Object.keys(users).map((name) => [name, run(`user add ${name} ${users[name]} -o raw`)]));
+  const { child } = await start(REPLICA, ["--config", config], /ready on/);
+  return {
+    url: `https://${host}:7380/`,
+    /** @param {string} name */
+    urlOf: (name) => `https://${name}:${secrets.get(name)}@${host}:7380/`,
+    /** @param {string} name */
+    removeUser(name) {
+      run(`user remove ${name}`);
+      child.kill("SIGHUP");
+    },
+  };
+}
+
+/**
+ * Options with which Chromium accepts a {@link securedReplica}. With `certutil` (Debian: libnss3-tools) it trusts the CA
+ * and verifies the certificate. Without, the node's public key is pinned, and the certificate is not verified.
+ * @returns {import("./browser.js").LaunchOptions}
+ */
+export function trustOptions() {
+  if (process.platform !== "linux" || spawnSync("certutil").error) {
+    const { publicKey } = new X509Certificate(fs.readFileSync(`${folder}/certs/n1.crt`));
+    const hash = createHash("sha256").update(publicKey.export({ type: "spki", format: "der" }));
+    return { args: [`--ignore-certificate-errors-spki-list=${hash.digest("base64")}`] };
+  }
+  const database = `${folder}/.pki/nssdb`;
+  fs.mkdirSync(database, { recursive: true });
+  execFileSync("certutil", ["-d", `sql:${database}`, "-N", "--empty-password"]);
+  execFileSync("certutil", ["-d", `sql:${database}`, "-A", "-n", "ca", "-t", "C,,", "-i", `${folder}/certs/ca.crt`]);
+  return { env: { ...process.env, HOME: folder } };
 }

@@ -17,6 +17,9 @@ export class RequestError extends Error {
   }
 }
 
+/** A request without a valid login or a right. It is not repeated: each attempt is a line in the audit log. */
+export class AccessError extends RequestError {}
+
 /**
  * The response, if it is a success or a key without a value or with several. Else it throws a {@link RequestError}.
  * @param {string} path below `api/v1/`
@@ -41,7 +44,10 @@ export async function request(path, query = {}, options = {}) {
   // The error pages of proxies are not JSON.
   const problem = await response.json().catch(() => ({}));
   const advice = problem.type?.endsWith(":cross-site") ? ". A proxy must pass the Host header on" : "";
-  throw new RequestError((problem.detail ?? `HTTP status ${response.status}`) + advice, problem);
+  const message = (problem.detail ?? `HTTP status ${response.status}`) + advice;
+  // The server's text for 401 is advice for programs.
+  if (response.status === 401) throw new AccessError("the login is not valid", problem);
+  throw response.status === 403 ? new AccessError(message, problem) : new RequestError(message, problem);
 }
 
 /** The JSON of a {@link request}. @param {Parameters<typeof request>} parameters */

@@ -1,6 +1,6 @@
 // Asks for the view of a running cluster once a second, and keeps its history.
 
-import { poll, requestJson } from "./api.js";
+import { AccessError, poll, requestJson } from "./api.js";
 import { byId, render } from "./dom.js";
 import { draw, drawKey } from "./draw.js";
 import { EVENTS_MAX } from "./events.js";
@@ -26,10 +26,13 @@ let copies;
 let samples = [];
 /** When the view arrived. The browser's clock is never compared with the server's. */
 let receivedMs = 0;
+let isDenied = false;
 
 /** @param {LiveView} first the first view */
 export function watchCluster(first) {
-  const refresh = poll(() => update().then(showSource, showFailure));
+  const refresh = poll(async () => {
+    if (!isDenied) await update().then(showSource, showFailure);
+  });
   enableFaults(first.may, refresh);
   enableKeys(
     watchSelection((selected) => {
@@ -80,10 +83,12 @@ function showSource({ seen_by, draining }) {
 /** @param {unknown} error */
 export function showFailure(error) {
   const age = view ? ` The figures are ${duration(Date.now() - receivedMs)} old.` : "";
-  document.title = "No answer · Quorate";
+  isDenied = error instanceof AccessError;
+  document.title = `${isDenied ? "Access denied" : "No answer"} · Quorate`;
   byId("main").classList.add("stale");
   byId("verdict").className = "badge muted";
   render("verdict", "unknown");
-  render("source", "Reconnecting…");
-  render("notice", `No answer from the server: ${messageOf(error)}.${age}`);
+  render("source", isDenied ? "Disconnected" : "Reconnecting…");
+  const denied = `Access denied: ${messageOf(error)}. Nothing is updated until you reload the page.`;
+  render("notice", isDenied ? denied : `No answer from the server: ${messageOf(error)}.${age}`);
 }

@@ -1,6 +1,6 @@
 // Shows a running cluster, or a recording if the server has one.
 
-import { POLL_MS, requestJson } from "./api.js";
+import { AccessError, POLL_MS, requestJson } from "./api.js";
 import { showFailure, watchCluster } from "./live.js";
 import { playRecording } from "./player.js";
 
@@ -9,7 +9,7 @@ function start() {
     (view) => (view.recording ? playRecording() : watchCluster(view)),
     (error) => {
       showFailure(error);
-      setTimeout(start, POLL_MS);
+      if (!(error instanceof AccessError)) setTimeout(start, POLL_MS);
     },
   );
 }

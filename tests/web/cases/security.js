@@ -1,0 +1,51 @@
+// TLS and users.
+
+import assert from "node:assert/strict";
+import { browser, open, put, restartBrowser, screenshot, shows, showsState, submit } from "../browser.js";
+import { securedReplica, trustOptions } from "../processes.js";
+
+/** @param {string} url */
+async function statusOf(url) {
+  const page = await browser.newPage();
+  try {
+    // Chromium fails the navigation if it cannot ask for a login.
+    const [response] = await Promise.all([page.waitForResponse(url), page.goto(url).catch(() => {})]);
+    return response.status();
+  } finally {
+    await page.close();
+  }
+}
+
+export async function with_tls_and_users_the_page_needs_observe_and_explains_denials() {
+  const { url, urlOf, removeUser } = await securedReplica({ viewer: "--observe --read cache", shop: "--read default" });
+  await assert.rejects((await browser.newPage()).goto(url), /ERR_CERT_AUTHORITY_INVALID/);
+  await restartBrowser(trustOptions());
+  assert.equal(await statusOf(url), 401);
+  assert.equal((await (await browser.newPage()).goto(urlOf("shop")))?.status(), 403);
+
+  const page = await open(urlOf("viewer"));
+  await showsState(page, "n1", "up");
+  await put(page, "hello", "world", /^rejected .*viewer lacks write in keyspace default/);
+  await shows(page, "#copies", /unknown: .*viewer lacks read in keyspace default/);
+  await screenshot(page, "denied");
+  await page.selectOption("#keyspace", "cache");
+  await submit(page, "get", /^not found/);
+  await shows(page, "#copies tbody th", "n1");
+
+  removeUser("viewer");
+  await shows(page, "#notice", "Access denied: the login is not valid. Nothing is updated until you reload the page.");
+  await submit(page, "put", /^rejected the login is not valid/);
+  await screenshot(page, "logged-out");
+
+  // Polling ends: each request would be a failed login in the audit log.
+  await shows(page, "#copies", /unknown: the login is not valid/);
+  const requests = await page.evaluate(async () => {
+    let count = 0;
+    window.fetch = () => new Promise(() => count++);
+    // This ends the pause between two polls.
+    document.dispatchEvent(new Event("visibilitychange"));
+    await new Promise((resolve) => setTimeout(resolve));
+    return count;
+  });
+  assert.equal(requests, 0);
+}
