@@ -1,11 +1,19 @@
-# Not run on Kubernetes. tests/install runs the configuration below as four processes with the pods' host names.
+# Not run on Kubernetes. tests/install runs the commands and the configuration below, with four processes for the pods.
 #
-# Four nodes, three copies of each key. Build packaging/Containerfile, set `image`, then:
+# Four nodes, three copies of each key, with TLS and users (security.md). Build packaging/Containerfile, set `image`, then,
+# in a directory that you keep:
 #
 #   kubectl apply -f kubernetes.yaml
-#   kubectl exec quorate-0 -- /kvctl status
+#   kubectl get configmap quorate -o 'jsonpath={.data.cluster\.toml}' > cluster.toml
+#   kvctl cert init --host quorate-clients
+#   kvctl user add admin --read '*' --write '*' --operate -o raw > admin.secret
+#   kubectl create secret generic quorate --from-file={ca.crt,users.toml,admin.secret} --from-file=quorate-{0..3}.{crt,key}
 #
-# Redis clients use quorate-clients:7379, HTTP clients quorate-clients:7380, native clients the pods' names.
+# The pods wait for the Secret. Then `kubectl exec quorate-0 -- /kvctl status` works, as admin. Nodes reload a changed Secret
+# without a restart. Each pod can read the keys of all four; ca.key stays with you.
+#
+# Redis clients use quorate-clients:7379, HTTP clients quorate-clients:7380, native clients the pods' names. All need ca.crt
+# and a user. Clients in other namespaces need a further --host, such as quorate-clients.NAMESPACE.svc.
 apiVersion: v1
 kind: ConfigMap
 metadata:
@@ -19,6 +27,15 @@ data:
     listen_host = "::"
     # A pod gets SIGTERM before it is removed from the endpoints.
     stop_delay = "5s"
+
+    [tls]
+    mode = "required"
+    ca = "ca.crt"
+    cert = "{node}.crt"
+    key = "{node}.key"
+
+    [auth]
+    users_file = "users.toml"
 
     [[node]]
     id = "quorate-0"
@@ -110,10 +127,15 @@ spec:
       containers:
         - name: replica
           image: registry.example.org/quorate:0.1.0
+          # For /kvctl. The node needs no user.
+          env:
+            - {name: KV_USER, value: admin}
+            - {name: KV_SECRET_FILE, value: /etc/quorate/admin.secret}
           ports:
             - {name: redis, containerPort: 7379}
             - {name: http, containerPort: 7380}
             - {name: native, containerPort: 7381}
+          # /health needs neither TLS nor a user.
           readinessProbe:
             httpGet: {path: /health/ready, port: http}
             periodSeconds: 2
@@ -135,7 +157,12 @@ spec:
             - {name: data, mountPath: /var/lib/quorate}
       volumes:
         - name: config
-          configMap: {name: quorate}
+          projected:
+            # 0440: the node reads by fsGroup.
+            defaultMode: 288
+            sources:
+              - configMap: {name: quorate}
+              - secret: {name: quorate}
   volumeClaimTemplates:
     - metadata:
         name: data

@@ -31,6 +31,8 @@ pub fn one_way_cuts_and_partitions_break_no_promise(settings: &Settings) -> Resu
         let mut cluster = Cluster::prepare(&Spec { subnet: Some(nets.subnet.clone()), ..spec() });
         for k in 1..=cluster.nodes() {
             cluster.launch(k).before = nets.enter(k).into_iter().map(Into::into).collect();
+            // The addresses are not loopback, but only this program reaches them.
+            cluster.launch(k).environment.push(("KV__SECURITY__INSECURE".into(), "true".into()));
         }
         cluster.start_all();
         let mut nemesis = Nemesis::begin("network", seed, settings, cluster)?;

@@ -1,13 +1,41 @@
 # shellcheck shell=bash
 # The pods of docs/operations/kubernetes.yaml: each has a network namespace and a host name. /etc/hosts stands in for DNS.
 
+manifest=$SOURCE/docs/operations/kubernetes.yaml
+
+# Runs the commands at the top of the manifest, and takes the variables of its container.
+apply_manifest() {
+    (
+        # shellcheck disable=SC2317 # The commands call it.
+        kvctl() { "$ROOT/usr/bin/kvctl" "$@"; }
+        # The certificates are also valid for the first pod's address, so that tests can connect by it.
+        eval "$(sed -n "s/--host quorate-clients$/& --host ${prefix}10/; s/^#   //p" "$manifest")"
+    )
+    eval "$(sed -n 's/.*{name: \(KV_.*\), value: \(.*\)}/export \1=\2/p' "$manifest")"
+}
+
+# Stands in for kubectl and the projected volume.
+kubectl() {
+    case $1 in
+    apply) sed -n '/cluster.toml: |/,/^---/s/^    //p' "$manifest" >"$ROOT/etc/quorate/cluster.toml" ;;
+    get) cat "$ROOT/etc/quorate/cluster.toml" ;;
+    create)
+        shift 4
+        install -m 440 -g 12345 -t "$ROOT/etc/quorate" "${@#--from-file=}"
+        ;;
+    esac
+}
+
+# redis_as_admin HOST ARGUMENT...
+redis_as_admin() { REDISCLI_AUTH=$(<admin.secret) redis-cli --tls --cacert ca.crt --user admin -p 7379 -h "$@"; }
+
 # pods PREFIX LENGTH: starts all four on a bridge with these addresses. The test itself has PREFIX9.
 pods() {
     prefix=$1 length=$2
     bare_root
     mkdir -p "$ROOT/etc/quorate"
     touch "$ROOT/etc/hosts"
-    sed -n '/cluster.toml: |/,/^---/s/^    //p' "$SOURCE/docs/operations/kubernetes.yaml" >"$ROOT/etc/quorate/cluster.toml"
+    apply_manifest
     # For `ip netns`.
     mount -t tmpfs tmpfs /run
     ip link add pods address 02:00:00:00:00:09 up type bridge
@@ -60,5 +88,5 @@ move_pods() {
     publish 1 2
     await kvctl status --exit-code
     prints '^1$' kvctl get before -r all --coordinator quorate-1
-    prints '^2$' redis-cli -h "${prefix}14" -p 7379 get meanwhile
+    prints '^2$' redis_as_admin "${prefix}14" get meanwhile
 }

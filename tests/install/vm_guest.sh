@@ -53,6 +53,9 @@ systemctl daemon-reload
 echo "== names resolve in the sandbox, and :: works without IPv6"
 echo '127.0.0.1 db1' >>/etc/hosts
 printf 'KV__NODE__N1__ADMIN_ADDR=db1:7382\nKV__ADMIN__ALLOW_REMOTE=true\nKV__SERVER__LISTEN_HOST=::\n' >>/etc/default/quorate
+exits 1 failed systemctl start quorate
+prints '^2$' property ExecMainStatus
+echo KV__SECURITY__INSECURE=true >>/etc/default/quorate
 systemctl start quorate
 has_value
 
@@ -61,5 +64,18 @@ dpkg -r quorate
 exits 1 refused redis-cli -p 7379 ping
 dpkg -i quorate.deb
 has_value
+
+echo "== it reads certificates and users, and writes an audit log that a purge keeps"
+kvctl cert init
+kvctl user add admin --read '*' --write '*' --operate -o raw >admin.secret
+chown quorate /etc/quorate/{certs/n1.key,users.toml}
+printf '[tls]\nmode = "required"\n[auth]\nusers_file = "users.toml"\n[audit]\nfile = "/var/log/quorate/audit.log"\n' >>$config
+sed -i /INSECURE/d /etc/default/quorate
+systemctl restart quorate
+REDISCLI_AUTH=$(<admin.secret) prints '^world$' redis-cli -p 7379 --tls --cacert /etc/quorate/certs/ca.crt --user admin get hello
+# In an emulator a handshake can take longer than kvctl waits for a connection.
+await kvctl --user admin --secret-file admin.secret get hello
+await grep '"event":"login"' /var/log/quorate/audit.log
+prints 'the audit log in /var/log/quorate is kept' dpkg -P quorate
 trap - EXIT
 echo "all checks under systemd passed"

@@ -9,6 +9,8 @@ it_has_all_its_files() {
         usr/share/doc/quorate/{copyright,changelog.gz,README.md,examples/cluster.toml,docs/operations/configure.md}; do
         prints '^-rw.r-.r-. root/root +[1-9]' grep " ./$file$" contents
     done
+    dpkg-deb --fsys-tarfile "$PACKAGE" | tar -xO ./usr/share/doc/quorate/copyright >copyright
+    prints '^  ring v[0-9.]+: Apache-2.0 AND ISC$' grep ' ring ' copyright
 }
 
 lintian_finds_no_error() {
