@@ -47,7 +47,7 @@ struct Args {
     /// Address to listen on, instead of the configured one, which other nodes still connect to.
     #[arg(long, value_parser = listenable, value_name = "HOST:PORT")]
     listen: Option<String>,
-    /// Check the configuration and exit.
+    /// Check the configuration, and this node's certificates and users, and exit.
     #[arg(long)]
     check_config: bool,
     /// Format of log lines.
@@ -182,6 +182,9 @@ fn check(args: &Args, config: &Config) -> Result<ExitCode, Failure> {
         _ => String::new(),
     };
     config.check_exposure().map_err(|e| Failure::config(&e))?;
+    if let Ok(node) = node(args, config) {
+        config.check_files(&node.id).map_err(|e| Failure::start(&e))?;
+    }
     let nodes =
         if config.nodes.len() == 1 { "1 node".to_owned() } else { format!("{} nodes", config.nodes.len()) };
     let file = config.file().map_or("the built-in configuration".into(), Path::to_string_lossy);

@@ -43,7 +43,7 @@ groups:
           summary: "{{ $labels.instance }}: 1 % of the requests take longer than 250 ms."
           action: "The log lines \"slow request\" show what the requests waited for, and the slow replica."
       - alert: QuorateLimitHit
-        expr: "sum by (instance, limit) (rate(quorate_limit_hits_total{limit!~\"key_bytes_max|value_bytes_max|value_bytes_warn|sibling.*|change_.*|transaction_size_max|keys_listed_max|session_keys_max|clock_skew_.*|hint_window|hints_bytes_per_target_max|hedge_percent_max|stragglers_max|background_max\"}[5m])) > 0"
+        expr: "sum by (instance, limit) (rate(quorate_limit_hits_total{limit!~\"key_bytes_max|value_bytes_max|value_bytes_warn|sibling.*|change_.*|transaction_size_max|keys_listed_max|session_keys_max|clock_skew_.*|hint_window|hints_bytes_per_target_max|hedge_percent_max|stragglers_max|background_max|failed_logins_max|tls_handshake_timeout\"}[5m])) > 0"
         for: 5m
         labels:
           severity: warning
@@ -210,3 +210,35 @@ groups:
         annotations:
           summary: "{{ $labels.instance }}: The node has started more than twice within an hour."
           action: "The last log lines before each end show the reason. Exit code 12: the log is damaged."
+      - alert: QuorateCertificateEnds
+        expr: "quorate_tls_certificate_expiry_timestamp_seconds - time() < 30 * 86400"
+        for: 1h
+        labels:
+          severity: warning
+        annotations:
+          summary: "{{ $labels.instance }}: The certificate of the node or its CA ends within 30 days; no peer or client can connect after that."
+          action: "`kvctl cert renew`, and copy the file to the node."
+      - alert: QuorateReloadFailing
+        expr: "quorate_reload_failing == 1"
+        for: 5m
+        labels:
+          severity: warning
+        annotations:
+          summary: "{{ $labels.instance }}: Certificates, users or their settings on disk can't be used. The older ones are in force, and a restart may fail."
+          action: "The log line \"reload failed\" names the file and its error."
+      - alert: QuorateAuditLinesLost
+        expr: "rate(quorate_audit_lines_lost_total[5m]) > 0"
+        for: 1m
+        labels:
+          severity: critical
+        annotations:
+          summary: "{{ $labels.instance }}: Lines of the audit log can't be written; requests go on without them."
+          action: "Check the space and the speed of the disk with audit.file."
+      - alert: QuorateLoginsFail
+        expr: "rate(quorate_logins_failed_total[5m]) > 0.1"
+        for: 10m
+        labels:
+          severity: warning
+        annotations:
+          summary: "{{ $labels.instance }}: Logins fail again and again: a client has an old secret, or someone guesses."
+          action: "The lines \"login-failed\" of the audit log have the address and the user."

@@ -8,6 +8,7 @@ mod rights;
 mod wire;
 
 use std::path::PathBuf;
+use std::process::Stdio;
 
 use quorate_client::Credentials;
 use serde_json::Value;
@@ -135,4 +136,15 @@ fn a_configuration_beyond_loopback_is_told_in_one_message_what_to_add_and_insecu
     cluster.run("cert init");
     cluster.edit_config(|text| text + "[security]\ninsecure = true\n");
     cluster.run("config check");
+}
+
+#[test]
+fn the_check_of_a_node_reads_its_key() {
+    let cluster = secured(1, TLS);
+    let check = || cluster.command(1).arg("--check-config").stderr(Stdio::piped()).output().expect("it ends");
+    assert!(check().status.success());
+    cluster.write("certs/n1.key", &cluster.text("certs/client.admin.key"));
+    let refused = check();
+    let text = String::from_utf8_lossy(&refused.stderr);
+    assert!(refused.status.code() == Some(2) && text.contains("does not belong to the key"), "{text}");
 }

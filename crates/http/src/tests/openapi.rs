@@ -36,7 +36,7 @@ fn every_route_is_described_and_nothing_else() {
     let routed: BTreeSet<String> = ["/", "/api/v1/admin/", "/api/v1/recording"]
         .into_iter()
         .flat_map(|path| routes::table(&server_of(path).frontend.role))
-        .map(|(path, _)| path.replace("{*key}", "{key}"))
+        .map(|(path, ..)| path.replace("{*key}", "{key}"))
         .filter(|path| path != "/api/v1/store/")
         .collect();
     assert_eq!(described, routed);

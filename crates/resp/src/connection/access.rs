@@ -14,6 +14,8 @@ use crate::table::Command;
 
 pub(super) const NO_AUTH: &str = "NOAUTH Authentication required.";
 pub(super) const WRONG_PASSWORD: &str = "WRONGPASS invalid username-password pair or user is disabled.";
+/// The verb of a conditional command or a transaction in the audit log.
+const CHANGE: &str = "change";
 const NO_PASSWORD: &str = "ERR AUTH <password> called without any password configured for the default user. Are you \
     sure your configuration is correct?";
 
@@ -97,7 +99,7 @@ impl Connection {
         let action = Action::of_request(change);
         let is_allowed = |user: &Principal| !matches!(user.decide(&action), Decision::Deny { .. });
         self.session.user.as_ref().is_some_and(is_allowed)
-            || self.report(action.verb, action.needs, vec![key.clone()], effects)
+            || self.report(CHANGE, action.needs, vec![key.clone()], effects)
     }
 
     /// Passes the decision to the audit log, and answers the command if it is denied.
@@ -110,9 +112,10 @@ impl Connection {
         let decision = user.decide(&Action { verb: name, needs, keyspace, subject: Subject::None });
         if let Decision::Deny { missing } = decision {
             let (user, missing) = (user.name(), missing.in_keyspace(Some(&self.settings.about.keyspace)));
-            let text = format!(
-                "NOPERM User {user} has no permissions to run the '{name}' command: it needs {missing}"
-            );
+            // A change is named by its request, which is no command of Redis.
+            let which = if name == CHANGE { "this".to_owned() } else { format!("the '{name}'") };
+            let text =
+                format!("NOPERM User {user} has no permissions to run {which} command: it needs {missing}");
             self.error(&text, effects);
         }
         effects.access.push(AccessEvent::Command { user, name: name.to_owned(), needs, keyspace, keys });

@@ -338,9 +338,7 @@ fn admin_addr_is_on_loopback_unless_allow_remote_is_set() {
     }
     for reached in ["0.0.0.0:7382", "10.0.0.1:7382", "[::]:7382", "localhost.example.org:7382"] {
         let text = refused(&with(reached, ""));
-        let wrong = format!(
-            "`admin_addr` = \"{reached}\" can be reached from other machines, and it needs no password"
-        );
+        let wrong = format!("`admin_addr` = \"{reached}\" can be reached from other machines; write");
         assert!(text.starts_with("cluster.toml:4:14: ") && text.contains(&wrong), "{text}");
         assert!(parse(&with(reached, "[admin]\nallow_remote = true\n")).is_ok(), "{reached}");
     }

@@ -67,6 +67,10 @@ fn connections(snapshot: &Snapshot) -> Vec<Sample> {
     Protocol::WORDS.iter().zip(snapshot.clients).map(|(protocol, open)| Sample::of(protocol, open)).collect()
 }
 
+fn by_tls(snapshot: &Snapshot, plain: &str, tls: &str) -> Vec<Sample> {
+    vec![Sample::of("false", snapshot.counter(plain)), Sample::of("true", snapshot.counter(tls))]
+}
+
 fn oldest_hints(snapshot: &Snapshot) -> Vec<Sample> {
     let age = |hints: &quorate_wire::HintStatus| {
         hints.oldest_wall_ms.map(|oldest| snapshot.wall_ms.saturating_sub(oldest) as f64 / 1e3)
@@ -254,9 +258,9 @@ metrics! {
         "Requests of HTTP clients in progress, limited by `http.requests_max`.";
     HttpClients Gauge "quorate_http_bodies_bytes" = Found(|s| bare(s.http.bodies_bytes)),
         "Bytes of request bodies in progress, limited by `http.bodies_bytes_max`.";
-    Security Gauge "quorate_tls_links" ["tls"] = Counters(&[("false", "links_plain"), ("true", "links_tls")]),
+    Security Gauge "quorate_tls_links" ["tls"] = Found(|s| by_tls(s, "links_plain", "links_tls")),
         "Open links from and to peers, without and with TLS.";
-    Security Gauge "quorate_tls_clients" ["tls"] = Counters(&[("false", "clients_plain"), ("true", "clients_tls")]),
+    Security Gauge "quorate_tls_clients" ["tls"] = Found(|s| by_tls(s, "clients_plain", "clients_tls")),
         "Open connections of clients, without and with TLS.";
     Security Gauge "quorate_tls_certificate_expiry_timestamp_seconds" = Found(|s| maybe(s.counters.get("certificate_ends_at").copied())),
         "When the node's certificate or its CA ends, seconds since the Unix epoch.";

@@ -26,7 +26,7 @@ fn every_thread_with_connections_releases_memory_after_a_burst() {
     let options = StartOptions { give_back: Some(note), ..StartOptions::default() };
     let replica = Replica::start(&cluster.config(), "n1", &options).unwrap();
     let (redis, http, admin) = (cluster.resp_addr("n1"), cluster.http_addr("n1"), cluster.admin_addr("n1"));
-    let expected = ["n1-admin", "n1-http", "n1-shard-0", "n1-shard-1"].map(str::to_owned).into();
+    let expected = ["n1-admin", "n1-http", "n1-listen", "n1-shard-0", "n1-shard-1"].map(str::to_owned).into();
     for _ in 0..100 {
         drop(TcpStream::connect(redis).unwrap());
         assert_eq!(send(http, "GET /health/live", "").0, 200);

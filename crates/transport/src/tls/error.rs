@@ -90,6 +90,12 @@ pub(super) fn explain_certificate(error: &CertificateError) -> String {
             "has the wrong extendedKeyUsage: a node needs serverAuth and clientAuth, a client clientAuth"
                 .to_owned()
         }
+        E::UnsupportedSignatureAlgorithmContext { .. }
+        | E::UnsupportedSignatureAlgorithmForPublicKeyContext { .. } => {
+            "is signed with an unsupported algorithm; use RSA with SHA-256 to SHA-512, ECDSA P-256 or P-384 with SHA-256 or \
+             SHA-384, or Ed25519"
+                .to_owned()
+        }
         E::Other(other) => match other.0.downcast_ref() {
             Some(webpki::Error::CaUsedAsEndEntity) => {
                 "is that of a CA (CA:TRUE); use one that the CA has signed".to_owned()

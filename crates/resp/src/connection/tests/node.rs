@@ -74,6 +74,7 @@ impl TestClient {
             cluster: None,
             about: ServerInfo {
                 node: "n1".into(),
+                keyspace: "default".into(),
                 partitions_held: 4096,
                 replicas: 3,
                 ..ServerInfo::default()
@@ -288,9 +289,10 @@ impl TestClient {
             }
             RequestBody::Explain { key, .. } => ResponseBody::Explain(Box::new(self.explained(&key))),
             RequestBody::Status => ResponseBody::Status(Box::new(self.status())),
+            // What changes do is tested on real nodes, beside Redis.
+            RequestBody::Change { .. } => ResponseBody::Refused(quorate_types::Refusal::DeadlinePassed),
             other @ (RequestBody::Ring
             | RequestBody::Repair { .. }
-            | RequestBody::Change { .. }
             | RequestBody::CausalGet { .. }
             | RequestBody::CausalWrite { .. }
             | RequestBody::Outline { .. }

@@ -87,7 +87,8 @@ fn only_four_commands_work_before_a_login() {
 #[test]
 fn options_and_transactions_show_no_value_to_a_user_that_may_only_write() {
     let mut client = client_with("write = \"default\"");
-    let denied = "-NOPERM User u has no permissions to run the 'change' command: it needs read in keyspace default\r\n";
+    let denied =
+        "-NOPERM User u has no permissions to run this command: it needs read in keyspace default\r\n";
     for call in ["SET 1 v GET", "SET 1 v IFEQ hidden", "SET 1 v NX", "EXPIRE 1 9 GT"] {
         assert_eq!(client.call(call), denied, "{call}");
     }

@@ -50,6 +50,14 @@ pub(crate) struct Tls {
     pub(crate) client: ClientTls,
 }
 
+impl Config {
+    /// Checks the certificates and the users file as a start of `node` would.
+    pub fn check_files(&self, node: &str) -> Result<(), StartError> {
+        let node = OwnNode { name: node.to_owned(), exposed: Vec::new(), has_redis_listener: false };
+        Policy::load(self.clone(), node, 0).map(drop)
+    }
+}
+
 impl Policy {
     /// Reads the files of `config`.
     pub(crate) fn load(config: Config, node: OwnNode, generation: u64) -> Result<Policy, StartError> {
