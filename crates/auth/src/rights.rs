@@ -51,6 +51,7 @@ impl Rights {
     }
 
     /// `self` if `condition` holds, else none.
+    #[expect(clippy::fn_params_excessive_bools, reason = "a condition, never a literal")]
     pub(crate) fn only_if(self, condition: bool) -> Rights {
         if condition { self } else { Rights::NONE }
     }

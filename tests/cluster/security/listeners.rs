@@ -129,7 +129,7 @@ fn a_client_with_tls_fails_at_once_at_a_node_without() {
 fn large_values_and_long_pipelines_arrive_whole_at_a_client_that_reads_late() {
     let mut cluster = secured(3, TLS);
     cluster.start_all();
-    let value: String = (0..200_000).map(|n| format!("{:05}", n % 100_000)).collect();
+    let value = (0..200_000).map(|n| format!("{:05}", n % 100_000)).collect::<Vec<_>>().concat();
     let mut redis = Connection::to(&cluster.at(REDIS), Some(&Tls::of(&cluster, None)));
     let set = format!("*3\r\n$3\r\nSET\r\n$1\r\nk\r\n${}\r\n{value}", value.len());
     assert_eq!(redis.redis(&set).expect("a reply"), "+OK");

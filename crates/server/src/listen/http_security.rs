@@ -77,7 +77,7 @@ impl quorate_http::Caller for HttpClient {
     fn revoked(&self) -> BoxFuture<'_, ()> {
         // Can't fail: the node has the sender.
         Box::pin(async {
-            drop(self.state.security.policy.subscribe().wait_for(|policy| self.is_revoked(policy)).await)
+            drop(self.state.security.policy.subscribe().wait_for(|policy| self.is_revoked(policy)).await);
         })
     }
 }

@@ -121,7 +121,7 @@ impl NativeListener {
             Ok(Accepted::Shard(accepted)) => self.pass_to_shard(connection, accepted),
             Ok(Accepted::Storage(client, permit)) => match connection.detach() {
                 Ok(detached) => {
-                    self.state.storage_queue.push(StorageJob::Connection(detached, client), permit)
+                    self.state.storage_queue.push(StorageJob::Connection(detached, client), permit);
                 }
                 Err(failure) => debug!(%failure, "storage connection closed before its thread had it"),
             },

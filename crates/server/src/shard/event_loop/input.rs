@@ -85,7 +85,7 @@ impl ShardLoop {
             ShardMessage::RedisWritable(connection) => self.redis.on_writable(connection),
             ShardMessage::RedisTimeouts => self.redis.check_timeouts(),
             ShardMessage::RedisLoginFailed(connection, number) => {
-                self.redis.answer_failed_login(connection, number)
+                self.redis.answer_failed_login(connection, number);
             }
             ShardMessage::PolicyChanged => self.follow_policy(now),
             ShardMessage::RedisKill(connection) => self.redis.kill(connection),

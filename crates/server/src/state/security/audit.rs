@@ -208,7 +208,7 @@ fn write_all(mut file: File, queue: &mpsc::Receiver<Job>, queued_bytes: &AtomicU
         let written = file.write_all(&text);
         match (&written, is_failing) {
             (Err(failure), false) => {
-                error!(%failure, "can't write the audit log; its lines are lost, requests go on")
+                error!(%failure, "can't write the audit log; its lines are lost, requests go on");
             }
             (Ok(()), true) => info!("the audit log is written again"),
             _ => {}
