@@ -3,9 +3,12 @@
 //! A dot comes with the range back to this actor's last dot of the key, so that the ranges of a key join into one. If that
 //! last dot is not known for certain, the range has only the new one, which is always correct.
 //!
+//! A retry keeps its version, and truncations and purges remove writes by their version. So its dot has the time of that
+//! version, and an actor of its own: with a later dot, a session could not tell that the write is gone.
+//!
 //! Invariants:
-//! - no dot is issued twice, whatever becomes of disk and records: each start is a new actor (riak_kv#679), and its dots
-//!   grow over all keys, so a key that was purged does not count anew;
+//! - no dot is issued for two writes, whatever becomes of disk and records: each start is a new actor (riak_kv#679), and its
+//!   dots grow over all keys, so a key that was purged does not count anew;
 //! - a range contains no other write of its key, except purged ones.
 
 use std::collections::BTreeMap;
@@ -13,8 +16,8 @@ use std::time::Duration;
 
 use bytes::Bytes;
 use quorate_types::{
-    Actor, CausalContext, DotRange, Generation, KeyspaceId, Mono, NodeId, Now, PartitionId, Timestamp, Token,
-    mutant, value_hash,
+    Actor, CausalContext, Dot, DotRange, Generation, KeyspaceId, Mono, NodeId, Now, PartitionId, Timestamp,
+    Token, Version, mutant, value_hash,
 };
 
 /// How long a dot is remembered if its write does not arrive in the store.
@@ -85,15 +88,32 @@ impl Dots {
         let (actor, forgotten) = (self.actor, self.forgotten.get(&key.0.partition()).copied());
         let in_flight = self.in_flight.entry(key).or_default();
         mutant!(DotsInFlightForgotten => in_flight.clear());
-        let latest = in_flight.last().map(|one| one.range);
+        let latest = in_flight.iter().map(|one| one.range).rfind(|range| range.actor == actor);
         let own = held.ranges().iter().chain(&latest).filter(|range| range.actor == actor);
         let before =
             own.map(|range| range.through).max().filter(|at| Some(*at) > forgotten && *at > held.pruned());
-        let counters = known().chain(&latest).filter(|range| range.actor.node == actor.node);
-        let counter = counters.map(|range| range.counter).max().unwrap_or(0).saturating_add(1);
+        let counter = next_counter(actor.node, [held, seen], in_flight);
         let range = DotRange { actor, after: before.unwrap_or(Timestamp(through.0 - 1)), through, counter };
         in_flight.retain(|one| one.value_bytes.is_some() && !seen.contains(one.range.last()));
         in_flight.push(InFlight { range, value_bytes, until: now.mono + IN_FLIGHT_FOR });
+        range
+    }
+
+    /// The dot of a retry with `version`, whose first dot is not known.
+    pub(crate) fn issue_again(
+        &mut self,
+        now: Mono,
+        (key, version): (KeyOfDots, Version),
+        contexts: [&CausalContext; 2],
+        value_bytes: Option<u32>,
+    ) -> DotRange {
+        let write = [version.timestamp.0, u64::from(version.node.0)].map(u64::to_le_bytes);
+        let actor = Actor { node: self.actor.node, incarnation: value_hash(write.as_flattened()) };
+        let in_flight = self.in_flight.entry(key).or_default();
+        in_flight.retain(|one| one.range.actor != actor);
+        let dot = Dot { actor, at: version.timestamp.max(Timestamp(1)) };
+        let range = DotRange { counter: next_counter(actor.node, contexts, in_flight), ..dot.into() };
+        in_flight.extend(value_bytes.map(|_| InFlight { range, value_bytes, until: now + IN_FLIGHT_FOR }));
         range
     }
 
@@ -109,7 +129,8 @@ impl Dots {
         self.in_flight.retain(|key, dots| {
             let held = held(key);
             let is_missing = |one: &InFlight| !held.contains(one.range.last());
-            if let Some(last) = dots.last().filter(|last| last.until <= now && is_missing(last)) {
+            let last = dots.iter().rfind(|one| one.range.actor == self.actor);
+            if let Some(last) = last.filter(|last| last.until <= now && is_missing(last)) {
                 let forgotten = self.forgotten.entry(key.0.partition()).or_default();
                 *forgotten = last.range.through.max(*forgotten);
             }
@@ -117,4 +138,11 @@ impl Dots {
             !dots.is_empty()
         });
     }
+}
+
+/// One more than the writes of a key that `node` has counted.
+fn next_counter(node: NodeId, contexts: [&CausalContext; 2], in_flight: &[InFlight]) -> u64 {
+    let known = contexts.into_iter().flat_map(CausalContext::ranges);
+    let own = known.chain(in_flight.iter().map(|one| &one.range)).filter(|range| range.actor.node == node);
+    own.map(|range| range.counter).max().unwrap_or(0).saturating_add(1)
 }

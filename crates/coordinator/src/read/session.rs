@@ -66,8 +66,8 @@ impl ReadTask {
         }
         let truncated = context.shared.truncated.get(&self.keyspace).map_or(Timestamp(0), |mark| mark.0);
         let held = Siblings::of(record.view()).context;
-        // A write is dropped by its version. Its dot is earlier by a slow clock, and later in a retry: so near that time, only
-        // all replicas together can tell that it is gone, and only without stand-ins.
+        // A write is dropped by its version. Its dot may be from another clock: so near that time, only all replicas
+        // together can tell that it is gone, and only without stand-ins.
         let dropped = truncated.max(*purged);
         let near = Timestamp::from_parts(3 * context.shared.config.repeat_within.as_millis() as u64, 0).0;
         let was_sloppy = context.shared.topology.keyspace(self.keyspace).is_none_or(|it| it.entry.was_sloppy);

@@ -212,7 +212,11 @@ impl Shard {
                 .collect();
             self.check_siblings(&all, n)?;
         }
-        let range = self.siblings.dots.issue(now, key, [&own.context, &context], value_bytes);
+        let (dots, contexts) = (&mut self.siblings.dots, [&own.context, &context]);
+        let range = match version {
+            Some(version) => dots.issue_again(now.mono, (key, version), contexts, value_bytes),
+            None => dots.issue(now, key, contexts, value_bytes),
+        };
         context.extend([range]);
         Ok(IssuedDot { dot: range.last(), context })
     }
