@@ -325,6 +325,7 @@ impl Shard {
         self.end_span(now, SpanKey::Page(order.reply));
         match order.reply {
             ReplyTo::Link(link, id) => {
+                self.send_mark(link, order.ask.keyspace, out);
                 let result = match result {
                     PageResult::Refused(why) => PageResult::Refused(self.refusal_for(link, why)),
                     page if self.links.inbound_speaks(link, PROTOCOL_CHANGES) => {

@@ -6,6 +6,7 @@
 //! Truncate ─► log ═ durable ═► store: hidden ─► Truncated to all peers and shards
 //! a new link ─► Truncated, for each keyspace, before anything else
 //! copies that differ ─► Truncated, both ways: a link may lose messages and stay up
+//! a page for a peer ─► Truncated, before it
 //! ```
 //!
 //! Invariants:
@@ -192,6 +193,16 @@ impl Shard {
         let held = self.replica.store.truncations();
         let held = held.map(|(keyspace, mark)| self.confirmation(keyspace, mark));
         out.sends.extend(held.map(|message| (link, message)));
+    }
+
+    /// Sends the mark of a keyspace, if it has one, before a page: that omits the records which the mark hides.
+    pub(super) fn send_mark(&self, link: LinkId, keyspace: KeyspaceId, out: &mut Effects) {
+        mutant!(TruncationNotSent => return);
+        if let Some(mark) = self.replica.store.truncation(keyspace)
+            && self.links.inbound_speaks(link, PROTOCOL_REPAIR)
+        {
+            out.sends.push((link, self.confirmation(keyspace, mark)));
+        }
     }
 
     /// A peer coordinates a truncation.
