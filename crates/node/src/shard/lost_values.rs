@@ -3,16 +3,19 @@
 //! Invariants:
 //! - a value is taken only if it has the hash that the own record names;
 //! - the record is given up only if its value is corrupt and every other replica has answered with an older one or none. Without
-//!   other replicas it stays, and reads of it are refused.
+//!   other replicas it stays, and reads of it are refused;
+//! - a newer record of another replica is never stored from here. While an open promise keeps it out, promises are answered with
+//!   it: else no round might get a majority.
 
 use std::collections::BTreeMap;
 use std::ops::Bound;
 use std::time::Duration;
 
+use bytes::Bytes;
 use quorate_coordinator::IfBehind;
 use quorate_store::LostValue;
-use quorate_types::{NodeId, Now, Version};
-use quorate_wire::{FullIf, PeerMessage, ReadResult};
+use quorate_types::{KeyVote, KeyedRecord, NodeId, Now, Version};
+use quorate_wire::{ChainedRecord, FullIf, PeerMessage, ReadResult};
 
 use super::Shard;
 use super::route::RemoteRead;
@@ -30,6 +33,8 @@ pub(super) struct Restores {
     open: BTreeMap<u32, Restore>,
     last_number: u32,
     last: Option<LostValue>,
+    /// For lost values with an open promise: a newer record of another replica, within the same limits.
+    newer: BTreeMap<LostValue, ChainedRecord>,
 }
 
 #[derive(Debug)]
@@ -53,6 +58,13 @@ impl Restores {
         restore.unanswered -= 1;
         (restore.unanswered == 0).then(|| self.open.remove(&number))?.filter(|restore| restore.are_all_older)
     }
+
+    fn keep_newer(&mut self, lost: LostValue, theirs: ChainedRecord) {
+        let records = self.newer.values().filter_map(|held| held.record.as_ref()?.value.as_ref());
+        if self.newer.len() < VALUES_MAX && records.map(Bytes::len).sum::<usize>() < BYTES_MAX {
+            self.newer.insert(lost, theirs);
+        }
+    }
 }
 
 impl Shard {
@@ -60,6 +72,7 @@ impl Shard {
     pub(super) fn restore_lost_values(&mut self, now: Now, out: &mut Effects) {
         self.replica.store.check_damage();
         let (store, restores) = (&self.replica.store, &mut self.replica.restores);
+        restores.newer.retain(|lost, _| store.lost_values().contains_key(lost));
         if !restores.open.is_empty() {
             return;
         }
@@ -109,16 +122,21 @@ impl Shard {
         }
     }
 
-    /// Another replica's answer. A newer record is left to anti-entropy.
+    /// Another replica's answer. A newer record is left to anti-entropy, or to the round that ends an open promise.
     pub(super) fn on_lost_value_read(&mut self, number: u32, result: ReadResult) {
-        let record = match result {
-            ReadResult::Record(record) => record,
-            ReadResult::Chained(chained) => chained.record,
+        let ChainedRecord { record, chain } = match result {
+            ReadResult::Record(record) => ChainedRecord { record, chain: None },
+            ReadResult::Chained(chained) => *chained,
             _ => return self.replica.restores.on_unanswered(number),
         };
         let (store, restores) = (&mut self.replica.store, &mut self.replica.restores);
-        if let (Some(Restore { lost, .. }), Some(record)) = (restores.open.get(&number), &record) {
+        if let (Some(Restore { lost, version, .. }), Some(record)) = (restores.open.get(&number), &record) {
             self.counters.values_restored += u64::from(store.restore_value(lost, record.view()));
+            if record.version > *version
+                && store.vote(lost.keyspace, lost.token, &lost.key).is_some_and(KeyVote::is_open)
+            {
+                restores.keep_newer(lost.clone(), ChainedRecord { record: Some(record.clone()), chain });
+            }
         }
         if let Some(Restore { lost, version, .. }) =
             restores.on_answered(number, |ours| record.is_none_or(|theirs| theirs.version < ours))
@@ -126,6 +144,16 @@ impl Shard {
         {
             self.give_up_value(&lost);
         }
+    }
+
+    /// Another replica's record of a key whose value is lost, if it replaces the own record entirely.
+    pub(super) fn newer_than_lost(&self, of: &KeyedRecord) -> Option<ChainedRecord> {
+        let lost = LostValue { keyspace: of.keyspace, token: of.token, key: of.key.clone() };
+        let (ours, theirs) = (
+            self.replica.store.held(of.keyspace, of.token, &of.key)?,
+            self.replica.restores.newer.get(&lost)?,
+        );
+        (theirs.record.as_ref()?.version > ours.newest()).then(|| theirs.clone())
     }
 
     /// Removes the record of a corrupt value; whether there was one.

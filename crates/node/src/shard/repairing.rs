@@ -460,7 +460,11 @@ impl Shard {
             .check_log()
             .and_then(|()| self.check_sibling_bytes(&write))
             .and_then(|()| self.check_room(&write));
-        if let Err(why) = checked.and_then(|()| self.check_promise(&write, Purpose::Hint)) {
+        // An incomplete replica does not vote, so no round may be able to end the promises of its old disk.
+        let is_incomplete = self.transfers.is_pending(write.bucket())
+            && self.active_topology().behind.contains(write.token.partition());
+        let promised = || if is_incomplete { Ok(()) } else { self.check_promise(&write, Purpose::Hint) };
+        if let Err(why) = checked.and_then(|()| promised()) {
             return self.settle(now, self.config.node, waiter, WriteResult::Refused(why));
         }
         if let Some(chain) = chain {

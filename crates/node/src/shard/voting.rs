@@ -5,7 +5,7 @@
 //! | prepare | its ballot is above the promise and the record |
 //! | accept | its ballot is not below the promise |
 //! | put, write-back | its version is not below the promise, or it is the record |
-//! | hint, pulled record | it or the record is not below an open promise |
+//! | hint, pulled record | it or the record is not below an open promise; a pulled record also if this replica is incomplete |
 //!
 //! Invariants:
 //! - a promise takes effect when it is appended to the log, and is answered when it is durable, with all writes before it;
@@ -179,22 +179,26 @@ impl Shard {
     /// Answers a durable promise with the key's record, once its value is in memory.
     fn answer_promise(&mut self, now: Now, pending: Box<PendingVote>, out: &mut Effects) {
         let KeyedRecord { keyspace, token, ref key, record: ref vote } = pending.vote;
-        let result = match self.replica.store.get(keyspace, token, key) {
+        let held = match self.replica.store.get(keyspace, token, key) {
             Access::Pending(ticket) => {
                 return drop(self.replica.waiting.insert(ticket, Waiting::Promise(pending)));
             }
-            Access::Ready(Err(_)) => Err(self.unreadable()),
-            Access::Ready(Ok(Some(record))) if record.newest().timestamp >= vote.newest().timestamp => {
+            Access::Ready(Ok(record)) => Ok(ChainedRecord { record, chain: None }),
+            Access::Ready(Err(_)) => self.newer_than_lost(&pending.vote).ok_or_else(|| self.unreadable()),
+        };
+        let result = held.and_then(|ChainedRecord { record, chain }| match record {
+            Some(record) if record.newest().timestamp >= vote.newest().timestamp => {
                 Err(Refusal::Promised { version: record.newest() })
             }
-            Access::Ready(Ok(record)) => {
-                let chain = self.replica.store.vote(keyspace, token, key).and_then(KeyVote::chain);
+            record => {
+                let own = self.replica.store.vote(keyspace, token, key).and_then(KeyVote::chain);
+                let chain = chain.into_iter().chain(own).max_by_key(|chain| chain.ballot);
                 Ok(Promise {
                     held: ChainedRecord { record, chain },
                     purged: self.votes_purged(pending.vote.bucket()),
                 })
             }
-        };
+        });
         self.end_vote(now, &pending, result, out);
     }
 
