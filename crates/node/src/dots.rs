@@ -45,12 +45,20 @@ pub(crate) struct Dots {
     in_flight: BTreeMap<KeyOfDots, Vec<InFlight>>,
     /// Dots up to this one may be neither in the store nor in `in_flight`.
     forgotten: BTreeMap<PartitionId, Timestamp>,
+    /// The same for all partitions: its last dot at the last truncation.
+    truncated: Timestamp,
 }
 
 impl Dots {
     pub(crate) fn new(node: NodeId, generation: Generation) -> Dots {
         let actor = Actor { node, incarnation: generation.0 };
-        Dots { actor, last: Timestamp(0), in_flight: BTreeMap::new(), forgotten: BTreeMap::new() }
+        Dots {
+            actor,
+            last: Timestamp(0),
+            in_flight: BTreeMap::new(),
+            forgotten: BTreeMap::new(),
+            truncated: Timestamp(0),
+        }
     }
 
     /// The lengths of the values in flight that neither context has.
@@ -81,11 +89,13 @@ impl Dots {
             let start = [self.actor.incarnation, now.wall_ms, now.mono.0, key.0.0].map(u64::to_le_bytes);
             (self.actor.incarnation, self.last) = (value_hash(start.as_flattened()), Timestamp(0));
             self.forgotten.clear();
+            self.truncated = Timestamp(0);
         }
         let mut through = Timestamp(self.last.0 + 1).max(Timestamp::from_parts(now.wall_ms, 0));
         mutant!(DotsCountedAnew => (self.actor.incarnation, through) = (0, Timestamp(self.last.0 + 1)));
         self.last = through;
-        let (actor, forgotten) = (self.actor, self.forgotten.get(&key.0.partition()).copied());
+        let (actor, forgotten) =
+            (self.actor, self.forgotten.get(&key.0.partition()).copied().max(Some(self.truncated)));
         let in_flight = self.in_flight.entry(key).or_default();
         mutant!(DotsInFlightForgotten => in_flight.clear());
         let latest = in_flight.iter().map(|one| one.range).rfind(|range| range.actor == actor);
@@ -122,6 +132,11 @@ impl Dots {
         if self.last > Timestamp(0) {
             self.forgotten.insert(partition, self.last);
         }
+    }
+
+    /// A truncation has removed dots from the store. Their writes may come again, with a later version.
+    pub(crate) fn on_truncated(&mut self) {
+        self.truncated = self.last;
     }
 
     /// Removes the dots that have arrived in the store, whose contexts `held` returns, and those that are overdue.

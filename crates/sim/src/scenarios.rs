@@ -70,10 +70,10 @@ pub const REGRESSIONS: &[Scenario] = &files!("../regressions/", true:
     "scylla-removal-with-a-replica-down", "scylla-repair-beyond-cl", "scylla-shutdown-msg-vs-restart",
     "scylla-tombstone-gc-needs-all-sources", "scylla-undo-with-a-node-down",
     "session-dot-before-a-truncation", "session-retry-is-truncated", "session-retry-truncated-when-sloppy",
-    "siblings-after-a-purge", "three-islands", "truncation-lost-before-a-scan", "truncation-lost-on-a-link",
-    "truncation-missed-by-a-replica", "voldemort-hints-stuck-after-topology-change",
-    "voldemort-no-hint-for-delete", "voldemort-quota-fail-no-hint", "voldemort-version-bump-on-restart",
-    "wiped-node-reuses-its-id",
+    "siblings-after-a-purge", "siblings-stamped-again-after-a-truncation", "three-islands",
+    "truncation-lost-before-a-scan", "truncation-lost-on-a-link", "truncation-missed-by-a-replica",
+    "voldemort-hints-stuck-after-topology-change", "voldemort-no-hint-for-delete",
+    "voldemort-quota-fail-no-hint", "voldemort-version-bump-on-restart", "wiped-node-reuses-its-id",
 );
 
 impl Scenario {

@@ -168,6 +168,16 @@ impl CausalContext {
         self.extend(kept);
     }
 
+    /// Takes out one dot, which may split its range.
+    pub(crate) fn remove(&mut self, dot: Dot) {
+        let Some(range) = self.range_of(dot) else { return };
+        self.ranges.retain(|other| *other != range);
+        self.extend([
+            DotRange { through: Timestamp(dot.at.0 - 1), ..range },
+            DotRange { after: dot.at, ..range },
+        ]);
+    }
+
     fn range_of(&self, dot: Dot) -> Option<DotRange> {
         let at = self.ranges.partition_point(|range| range.last() < dot);
         self.ranges.get(at).copied().filter(|range| range.contains(dot))

@@ -79,9 +79,7 @@ impl TruncationMark {
     #[inline]
     pub fn over_siblings(self, record: RecordRef<'_>) -> Option<Record> {
         let mut siblings = record.has_siblings().then(|| Siblings::of(record))?;
-        let hidden = siblings.values.iter().position(|sibling| sibling.version.timestamp <= self.0)?;
-        siblings.values.truncate(hidden);
-        Some(siblings.into_record(record.version))
+        siblings.truncate(self).then(|| siblings.into_record(record.version))
     }
 }
 
@@ -147,6 +145,16 @@ impl Siblings {
         self.context.prune(|range| self.values.iter().any(|sibling| range.contains(sibling.dot)));
     }
 
+    /// Removes the values that `mark` hides; whether there were any. Their dots go too: such a write may come again with a
+    /// version above the mark, and must not count as replaced.
+    fn truncate(&mut self, mark: TruncationMark) -> bool {
+        let before = self.values.len();
+        for hidden in self.values.extract_if(.., |sibling| sibling.version.timestamp <= mark.0) {
+            self.context.remove(hidden.dot);
+        }
+        self.values.len() < before
+    }
+
     fn has_replaced(&self, dot: Dot) -> bool {
         self.context.contains(dot) && self.values.iter().all(|sibling| sibling.dot != dot)
     }
@@ -154,8 +162,10 @@ impl Siblings {
     /// What a client sees: no expired or truncated values, and a write that got a second dot in a retry only once.
     #[must_use]
     pub fn visible(mut self, wall_ms: u64, mark: Option<TruncationMark>) -> Siblings {
-        let hidden = mark.map(TruncationMark::version);
-        self.values.retain(|sibling| !sibling.is_expired(wall_ms) && Some(sibling.version) > hidden);
+        if let Some(mark) = mark {
+            self.truncate(mark);
+        }
+        self.values.retain(|sibling| !sibling.is_expired(wall_ms));
         self.values.dedup_by(|a, b| (a.version, &a.value) == (b.version, &b.value));
         self
     }

@@ -339,6 +339,9 @@ impl Shard {
             return;
         }
         crash_point!("truncation.applied");
+        if self.has_siblings(keyspace) {
+            self.siblings.dots.on_truncated();
+        }
         // An error means that the mark is too far ahead for our clock: then each write gets a timestamp above it.
         let _ = self.stamps.observe(now, mark.0);
         self.coordinator.on_truncated(keyspace, mark);
