@@ -120,6 +120,14 @@ impl Cluster {
         })
     }
 
+    /// The nodes whose disks have a topology of the founded cluster, whether they run or not.
+    pub(super) fn nodes_with_founded_topology(&self) -> impl Iterator<Item = usize> {
+        self.invariants
+            .active
+            .iter()
+            .filter_map(|(k, (_, active))| active.topology.is_founded().then_some(*k))
+    }
+
     /// Node `k` lost its disk.
     pub(crate) fn forget_topology(&mut self, k: usize) {
         self.invariants.active.remove(&k);
