@@ -3,7 +3,8 @@
 #
 # Rates on a shared machine vary too much to show a few percent. So two clusters get bursts in alternating
 # order, and their CPU time is compared, that of checkpoints and merges between the bursts included. Environment: STARTS of the
-# clusters (3), NODES (3), PAIRS of bursts after each start (24), REQUESTS of a burst (100000). Needs redis-benchmark, redis-cli and curl.
+# clusters (3), NODES (3), PAIRS of bursts after each start (24), REQUESTS of a burst (100000), KEYS (20000), VALUE_BYTES (100),
+# MEMORY of the first build, to compare cold keys with resident ones. Needs redis-benchmark, redis-cli and curl.
 set -euo pipefail
 here=$(cd "$(dirname "${BASH_SOURCE[0]}")" && pwd)
 unset "${!KV_@}" # replicas would read them
@@ -12,12 +13,12 @@ unset "${!KV_@}" # replicas would read them
 
 [[ -x ${1:-}/replica && -x ${2:-}/replica ]] || give_up "usage: benches/compare.sh BINARIES OLDER_BINARIES (directories with a replica)"
 program=([new]=$1/replica [old]=$2/replica)
-requests=${REQUESTS:-100000}
-declare -A cost spent
+requests=${REQUESTS:-100000} keys=${KEYS:-20000}
+declare -A cost spent limits=([new]=${MEMORY:+$'[limits]\n'"memory_bytes_max = \"$MEMORY\""})
 
-burst() { # name, command
+burst() { # name, command, requests
     local before=${spent[$1]}
-    client redis-benchmark -p "$(redis_port "$1" 1)" -t "$2" -n "$requests" -P 16 -r 20000 -d 100 -q
+    client redis-benchmark -p "$(redis_port "$1" 1)" -t "$2" -n "${3:-$requests}" -P 16 -r "$keys" -d "${VALUE_BYTES:-100}" -q
     spent[$1]=$(spent_ns "$1")
     cost[$1]=$((spent[$1] - before))
 }
@@ -25,9 +26,9 @@ burst() { # name, command
 for _ in $(seq "${STARTS:-3}"); do
     order=(new old)
     for name in "${order[@]}"; do
-        start_replicas "$name" "${NODES:-3}"
+        start_replicas "$name" "${NODES:-3}" "${limits[$name]:-}"
         spent[$name]=0
-        burst "$name" set
+        burst "$name" set $((5 * keys))
         # Other keys have promises, in a build with compare-and-set.
         seq -f 'INCR counter:%g' 100 | redis-cli -p "$(redis_port "$name" 1)" >/dev/null
     done
