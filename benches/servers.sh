@@ -56,7 +56,7 @@ await() { # name, command...
     until "$@" >/dev/null 2>&1; do
         tries=$((tries + 1))
         # shellcheck disable=SC2086
-        { [ $tries -lt 600 ] && kill -0 ${processes[$name]} 2>/dev/null; } ||
+        { [ $tries -lt 3000 ] && kill -0 ${processes[$name]} 2>/dev/null; } ||
             give_up "$name does not answer, nothing was measured: $(tail -n 5 "$work/$name.log")"
         sleep 0.1
     done

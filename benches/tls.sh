@@ -1,7 +1,7 @@
 #!/usr/bin/env bash
 # The cost of TLS and users, beside Redis: benches/tls.sh BINARIES
 #
-# Servers with and without TLS get bursts in turn, and their CPU time is compared. Environment: ROUNDS (6), IDLE clients (10000).
+# Servers with and without TLS get bursts in turn, and their CPU time is compared. Environment: ROUNDS (4), IDLE clients (10000).
 # Needs redis-server, redis-benchmark and redis-cli with TLS, curl and python3.
 set -euo pipefail
 here=$(cd "$(dirname "${BASH_SOURCE[0]}")" && pwd)
@@ -11,7 +11,7 @@ unset "${!KV_@}" # replicas would read them
 
 [[ -x ${1:-}/replica && -x ${1:-}/kvctl ]] || give_up "usage: benches/tls.sh BINARIES (a directory with replica and kvctl)"
 binaries=$(cd "$1" && pwd)
-rounds=${ROUNDS:-6}
+rounds=${ROUNDS:-4}
 ulimit -n "$(ulimit -Hn)"
 cd "$work"
 client "$binaries/kvctl" cert init --dir certs
@@ -85,7 +85,8 @@ done
 printf '| pipeline | quorate | with TLS and a user | factor | Redis | with TLS and a user | factor |\n|---|---|---|---|---|---|---|\n'
 for command in get set; do
     for pipeline in 1 16 64; do
-        requests=$((pipeline == 1 ? 20000 : 160000))
+        # So many that the handshakes of a burst weigh little.
+        requests=$((pipeline == 1 ? 50000 : 640000))
         printf '| %s, %s |' "${command^^}" "$pipeline"
         pair quorate quorate-tls "$command" "$pipeline" $requests
         pair redis redis-tls "$command" "$pipeline" $requests

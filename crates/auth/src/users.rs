@@ -231,14 +231,14 @@ impl Users {
 
     /// The same with `password` as a secret of `default`. If there is no such user, it may read and write `keyspace`, and observe.
     #[must_use]
-    pub fn with_password(mut self, password: &[u8], keyspace: &str) -> Users {
+    pub fn with_password(mut self, password: SecretHash, keyspace: &str) -> Users {
         self.by_name.entry(DEFAULT_USER.to_owned()).or_insert_with(|| Arc::new(User::default_in(keyspace)));
-        Users { password: Some(SecretHash::of(password)), ..self }
+        Users { password: Some(password), ..self }
     }
 
-    /// Whether `default` has the secret of `resp.password_file`.
-    pub fn has_password(&self) -> bool {
-        self.password.is_some()
+    /// The secret of `resp.password_file`.
+    pub fn password(&self) -> Option<SecretHash> {
+        self.password
     }
 
     /// The users, by name.
@@ -279,7 +279,7 @@ impl Users {
         let user = match principal.proof {
             Proof::Anonymous => self.anonymous.as_ref(),
             Proof::Secret(hash) => user.filter(|user| user.secrets.contains(&hash)),
-            Proof::Password => user.filter(|user| self.has_password() || user.secrets.is_empty()),
+            Proof::Password => user.filter(|user| self.password.is_some() || user.secrets.is_empty()),
             Proof::NodeCertificate => Some(&principal.user),
         };
         Some(Principal { user: Arc::clone(user?), proof: principal.proof })
@@ -317,7 +317,8 @@ mod tests {
 
     #[test]
     fn the_password_is_a_secret_of_default_only_and_its_change_ends_no_connection() {
-        let with = |password: &str| users(&["s"], "").with_password(password.as_bytes(), "cache");
+        let with =
+            |password: &str| users(&["s"], "").with_password(SecretHash::of(password.as_bytes()), "cache");
         assert_eq!((with("p").log_in(b"shop", b"p"), with("p").log_in(b"default", b"s")), (None, None));
         let default = with("p").log_in(b"default", b"p").unwrap();
         let rights = Rights::LOGIN.with(Rights::OBSERVE);

@@ -94,10 +94,9 @@ pub struct Connection {
 impl Connection {
     /// A new connection whose only user is `default`.
     pub fn new(settings: Arc<Settings>, peer: Peer, now: Now) -> Connection {
-        let users = settings
-            .password
-            .iter()
-            .fold(Users::default(), |users, password| users.with_password(password, ""));
+        let users = settings.password.iter().fold(Users::default(), |users, password| {
+            users.with_password(quorate_auth::SecretHash::of(password), "")
+        });
         Connection::with_users(settings, Arc::new(users), peer, now)
     }
 

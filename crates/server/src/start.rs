@@ -99,7 +99,7 @@ impl BoundListeners {
 /// Reads certificates and users, and opens the audit log.
 fn security(config: &Config, setup: &NodeSetup, exposed: Vec<Exposed>) -> Result<Arc<Security>, StartError> {
     let node = OwnNode { name: setup.name.clone(), exposed, has_redis_listener: !setup.resp.is_empty() };
-    let policy = Policy::load(config.clone(), node, 0)?;
+    let policy = Policy::load(config.clone(), node, None)?;
     let is_protected = policy.requires_tls() && policy.users.anonymous().is_none();
     if let Some(Exposed { addr, .. }) = policy.node.exposed.first().filter(|_| !is_protected) {
         warn!(addr, "insecure = true: everyone who reaches this node can read and change everything");

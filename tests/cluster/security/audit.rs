@@ -33,6 +33,7 @@ fn logins_refusals_orders_reloads_and_chosen_data_access_are_audited() {
         "AUTH shop wrong",
         "MSET a 1 \"b\\n\" 2",
         "GET a",
+        &format!("DEL {}", "k".repeat(600)),
         "CLIENT KILL ID 1",
     ] {
         redis.redis(command).expect("a reply");
@@ -46,6 +47,7 @@ fn logins_refusals_orders_reloads_and_chosen_data_access_are_audited() {
             "login-failed | resp | wrong secret",
             "allowed | resp | mset | default | a",
             "allowed | resp | mset | default | b\\x0a",
+            &format!("allowed | resp | del | default | {}… (600 bytes)", "k".repeat(512)),
             "denied | resp | client|kill | default | operate",
             "login | tcp",
             "allowed | tcp | delete | default | a",

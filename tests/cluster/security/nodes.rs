@@ -38,6 +38,7 @@ fn the_certificate_of_a_client_or_of_n3_is_not_that_of_n2() {
     cluster.await_peers_up(1, 1);
     let (host_2, host_3) = (format!("{}.2", cluster.subnet()), format!("{}.3", cluster.subnet()));
     issue(&cluster, "client-at-2", &host_2, &[ClientAuth], Some("n2"));
+    issue(&cluster, "any-purpose", &host_2, &[], Some("n2"));
     issue(&cluster, "n3-at-2", &host_2, &[ClientAuth, ServerAuth], Some("n3"));
     issue(&cluster, "host-3", &host_3, &[ClientAuth, ServerAuth], None);
     issue(&cluster, "host-2", &host_2, &[ClientAuth, ServerAuth], None);
@@ -54,6 +55,7 @@ fn the_certificate_of_a_client_or_of_n3_is_not_that_of_n2() {
         (None, "the caller's certificate is missing"),
         (Some("client.admin"), "has the wrong extendedKeyUsage"),
         (Some("client-at-2"), "has the wrong extendedKeyUsage"),
+        (Some("any-purpose"), "has the wrong extendedKeyUsage"),
         (Some("n3"), "the caller's certificate is that of node n3"),
         (Some("n3-at-2"), "the caller's certificate is that of node n3"),
         (Some("host-3"), &format!("is not valid for {host_2}")),

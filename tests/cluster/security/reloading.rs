@@ -170,3 +170,27 @@ fn short_certificates_a_broken_file_and_another_ca_fail_no_request() {
     load.finish(&cluster);
     cluster.assert_no_peer_was_down(down);
 }
+
+#[test]
+fn a_password_from_a_pipe_is_read_once_and_a_failed_sighup_shows_until_the_next() {
+    let mut cluster = secured(
+        1,
+        &format!("{TLS}[resp]\npassword_file = \"pipe\"\n[security]\nreload_interval = \"100ms\"\n"),
+    );
+    let pipe = cluster.file("pipe");
+    assert!(Command::new("mkfifo").arg(&pipe).status().expect("mkfifo runs").success());
+    std::thread::spawn(move || std::fs::write(pipe, "s3cret"));
+    cluster.start_all();
+    let config = cluster.text("cluster.toml");
+    cluster.write("cluster.toml", "[tls");
+    cluster.reload(1);
+    cluster.write("cluster.toml", &config);
+    cluster.run("cert renew");
+    cluster.await_log(1, "a file has changed");
+    assert_eq!(cluster.counter(1, "reload_failing"), Some(1));
+    cluster.reload(1);
+    assert_eq!(cluster.counter(1, "reload_failing"), Some(0));
+    let mut redis = Connection::to(&cluster.at(REDIS), Some(&Tls::of(&cluster, None)));
+    assert_eq!(redis.redis("AUTH s3cret").expect("a reply"), "+OK");
+    assert_eq!(cluster.terminate(1), Some(0));
+}

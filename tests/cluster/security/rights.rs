@@ -297,3 +297,21 @@ fn a_page_of_another_origin_cannot_write_with_the_stored_login_of_a_browser() {
     };
     assert_eq!(["same-origin", "same-site", "cross-site"].map(put), [201, 403, 403]);
 }
+
+#[test]
+fn a_request_whose_body_arrives_after_a_reload_has_the_new_rights() {
+    let cluster = start();
+    let (mut http, line) = (Connection::to(&cluster.at(HTTP), None), "{\"op\":\"get\",\"key\":\"k\"}\n");
+    let (host, login) = (cluster.at(HTTP), basic("read", &cluster.secret("read")));
+    let head = format!(
+        "POST /api/v1/batch HTTP/1.1\r\nhost: {host}\r\n{login}connection: close\r\ncontent-length: {}\r\n\r\n",
+        line.len()
+    );
+    http.send(head.as_bytes()).expect("sent");
+    cluster.await_that("the login", || cluster.audit().iter().any(|entry| entry["user"] == "read"));
+    cluster.write("users.toml", &cluster.text("users.toml").replace("read = [\"default\"]", "read = []"));
+    cluster.reload(1);
+    http.send(line.as_bytes()).expect("sent");
+    let answer = String::from_utf8(http.rest()).expect("text");
+    assert!(answer.contains("lacks read"), "{answer}");
+}

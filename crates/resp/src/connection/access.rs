@@ -34,7 +34,7 @@ impl Connection {
 
     /// Becomes the user of a client that has not logged in.
     pub(super) fn log_out(&mut self) {
-        self.set_user(self.users.anonymous().filter(|_| !self.users.has_password()));
+        self.set_user(self.users.anonymous().filter(|_| self.users.password().is_none()));
     }
 
     fn set_user(&mut self, user: Option<Principal>) {

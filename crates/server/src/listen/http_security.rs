@@ -71,7 +71,11 @@ impl quorate_http::Caller for HttpClient {
     }
 
     fn authorize(&self, user: &Principal, action: &Action<'_>) -> Result<(), Refusal> {
-        self.state.authorize(&self.caller, user, action)
+        // The body of a request may arrive long after its login.
+        let removed =
+            || Refusal::Denied { user: user.name().to_owned(), missing: "a valid login".to_owned() };
+        let user = self.state.security.policy().users.renew(user).ok_or_else(removed)?;
+        self.state.authorize(&self.caller, &user, action)
     }
 
     fn revoked(&self) -> BoxFuture<'_, ()> {

@@ -2,7 +2,7 @@
 //!
 //! Invariants:
 //! - a connection reaches a shard only after a valid handshake and login; a refusal is sent to the client with its reason;
-//! - at most [`HANDSHAKES_MAX`] handshakes at one time, each for [`HANDSHAKE_TIMEOUT`] at most;
+//! - at most [`HANDSHAKES_MAX`] handshakes at one time, each with a timeout for the first byte, for TLS and for the hello;
 //! - at most `connections_max` clients; links of peers are not counted;
 //! - clients that connect while the node starts are served once each peer was dialled.
 

@@ -89,9 +89,13 @@ struct Session<'a> {
 impl Session<'_> {
     /// Answers requests until the connection fails.
     async fn run(&mut self, mut connection: Connection) -> Option<()> {
+        let mut policies = self.state.security.policy.subscribe();
         loop {
             let mut frames = Vec::new();
-            tokio::time::timeout(IDLE_TIMEOUT, connection.source.recv(&mut frames)).await.ok()?.ok()?;
+            tokio::select! {
+                received = tokio::time::timeout(IDLE_TIMEOUT, connection.source.recv(&mut frames)) => received.ok()?.ok()?,
+                _ = policies.wait_for(|policy| policy.renew(&self.client).is_none()) => return None,
+            };
             for message in frames.into_iter().flat_map(decode) {
                 let request = message.and_then(StorageRequest::try_from);
                 let request =

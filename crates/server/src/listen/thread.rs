@@ -4,6 +4,7 @@
 
 use std::sync::Arc;
 use std::thread::JoinHandle;
+use std::time::Duration;
 
 use quorate_resp::Settings;
 use tokio::net::TcpListener;
@@ -18,6 +19,9 @@ use crate::listen::redis::{RedisListener, RedisListenerShared};
 use crate::release_memory::report_pace;
 use crate::state::NodeState;
 use crate::state::thread::runtime;
+
+/// How long the end waits for a task that is blocked, as in a file on a mount that hangs.
+const BLOCKED_FOR_MAX: Duration = Duration::from_secs(1);
 
 /// A thread that runs the tasks of its runtime. Dropping it ends them, and closes their sockets.
 pub(crate) struct ListenerThread {
@@ -59,7 +63,10 @@ impl ListenerThread {
     ) -> Result<ListenerThread, StartError> {
         // Nothing is ever sent: the sender is dropped.
         let (end, ended) = oneshot::channel();
-        let thread = spawn(Box::new(move || drop(runtime.block_on(ended))))?;
+        let thread = spawn(Box::new(move || {
+            let _ = runtime.block_on(ended);
+            runtime.shutdown_timeout(BLOCKED_FOR_MAX);
+        }))?;
         Ok(ListenerThread { end: Some(end), thread: Some(thread) })
     }
 }

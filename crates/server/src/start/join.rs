@@ -242,10 +242,12 @@ impl Joiner<'_> {
     /// The cluster of the first peer that dials this node.
     async fn dialled_by(&self, listen_addr: &str) -> Option<String> {
         let listener = TcpListener::from_std(Bound::at(listen_addr).ok()?.listener).ok()?;
+        let policy = self.security.policy();
         loop {
             let (stream, addr) = listener.accept().await.ok()?;
-            if let Ok(Some((mut connection, _))) =
+            if let Ok(Some((mut connection, caller))) =
                 tokio::time::timeout(PAUSE, secure(self.security, stream, addr)).await
+                && (!policy.requires_tls() || policy.is_node(&caller))
                 && let Ok(hello) = handshake::receive_hello(&mut connection, PAUSE).await
                 && matches!(hello.role, Role::Peer { .. })
                 && hello.dialled == Some(self.own.number())

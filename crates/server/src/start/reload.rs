@@ -17,6 +17,7 @@ use crate::inbox::message::ShardMessage;
 use crate::logs;
 use crate::state::NodeState;
 use crate::state::clock::wall_ms;
+use crate::state::security::ReloadFailures;
 use crate::state::security::audit::Entry;
 use crate::state::security::policy::{Policy, Tls};
 
@@ -25,7 +26,8 @@ const WARN_EVERY: Duration = Duration::from_hours(12);
 
 /// Applies the configuration that was read at SIGHUP. On an error the old values stay.
 pub(crate) fn reload(state: &NodeState, config: Result<Config, ConfigError>) {
-    let _only_reload = state.security.reload.lock().unwrap_or_else(PoisonError::into_inner);
+    let mut failures = state.security.reload.lock().unwrap_or_else(PoisonError::into_inner);
+    failures.of_settings = true;
     let config = match config {
         Ok(config) => config,
         Err(why) => return failed(state, format!("can't read the configuration: {why}")),
@@ -34,12 +36,18 @@ pub(crate) fn reload(state: &NodeState, config: Result<Config, ConfigError>) {
         error!(%failure, "SIGHUP: log.filter is unchanged");
     }
     let old = state.security.policy();
-    match load(&old, old.config.with_security_of(&config)).and_then(|new| replace(state, new, "SIGHUP")) {
-        Ok(()) => info!(
-            "SIGHUP: reloaded log.filter and resp.password_file, [tls], [auth], [audit] and [security]; other changes need a restart"
-        ),
-        Err(why) => failed(state, with_causes(&why)),
+    let config = old.config.with_security_of(&config);
+    let has_other_settings = config != old.config;
+    let replaced = load(&old, config).and_then(|new| replace(state, new, "SIGHUP"));
+    let of_files = replaced.err().map(|why| with_causes(&why));
+    *failures = ReloadFailures { of_settings: has_other_settings && of_files.is_some(), of_files };
+    if let Some(why) = &failures.of_files {
+        return failed(state, why.clone());
     }
+    state.security.is_reload_failing.store(false, Ordering::Relaxed);
+    info!(
+        "SIGHUP: reloaded log.filter and resp.password_file, [tls], [auth], [audit] and [security]; other changes need a restart"
+    );
 }
 
 /// Reloads the files of the settings in force whenever they have changed, and warns before a certificate ends. Never returns.
@@ -71,7 +79,8 @@ pub(crate) async fn watch_files(state: Arc<NodeState>) {
 }
 
 fn reload_changed_files(state: &NodeState) {
-    let mut failure = state.security.reload.lock().unwrap_or_else(PoisonError::into_inner);
+    let mut failures = state.security.reload.lock().unwrap_or_else(PoisonError::into_inner);
+    let ReloadFailures { of_files: failure, of_settings } = &mut *failures;
     let old = state.security.policy();
     let replaced = load(&old, old.config.clone()).and_then(|new| {
         // After a failure also without a change: the files are as they were before it.
@@ -85,6 +94,7 @@ fn reload_changed_files(state: &NodeState) {
         Ok(false) => {}
         Ok(true) => {
             *failure = None;
+            state.security.is_reload_failing.store(*of_settings, Ordering::Relaxed);
             info!("reloaded certificates and users: a file has changed");
         }
         Err(why) => {
@@ -100,7 +110,7 @@ fn reload_changed_files(state: &NodeState) {
 }
 
 fn load(old: &Policy, config: Config) -> Result<Policy, StartError> {
-    Policy::load(config, old.node.clone(), old.generation + 1)
+    Policy::load(config, old.node.clone(), Some(old))
 }
 
 fn replace(state: &NodeState, new: Policy, cause: &str) -> Result<(), StartError> {
@@ -110,7 +120,6 @@ fn replace(state: &NodeState, new: Policy, cause: &str) -> Result<(), StartError
     security.audit.add(&Entry { event: "reload", why: Some(cause), ..Entry::default() });
     security.audit.set_output(output);
     security.policy.send_replace(Arc::new(new));
-    security.is_reload_failing.store(false, Ordering::Relaxed);
     state.send_to_all(|| ShardMessage::PolicyChanged);
     state.counters.reloads.increment();
     state.events.publish(&NodeEvent::Reloaded);

@@ -32,9 +32,18 @@ use audit::{Audit, Entry};
 use policy::Policy;
 
 /// The limit `tls_handshake_timeout`, from the first byte on.
-const HANDSHAKE_TIMEOUT: Duration = Duration::from_secs(10);
+const TLS_HANDSHAKE_TIMEOUT: Duration = Duration::from_secs(10);
 /// The least time between two links that a node or shard replaces after a reload, so that a quorum stays.
 pub(crate) const LINK_RENEWAL_PAUSE: Duration = Duration::from_millis(50);
+
+/// What keeps the policy in force from being that of the files.
+#[derive(Default)]
+pub(crate) struct ReloadFailures {
+    /// The error of the last attempt to read certificates and users.
+    pub(crate) of_files: Option<String>,
+    /// Whether the last SIGHUP has left settings unapplied. Only another one applies them.
+    pub(crate) of_settings: bool,
+}
 
 /// See the module.
 pub(crate) struct Security {
@@ -47,8 +56,8 @@ pub(crate) struct Security {
     pub(crate) links: OpenConnections,
     /// Held while an outgoing link is replaced.
     pub(crate) link_renewal: Semaphore,
-    /// Held during a reload. Has the error of the last check of the files.
-    pub(crate) reload: Mutex<Option<String>>,
+    /// Held during a reload.
+    pub(crate) reload: Mutex<ReloadFailures>,
     pub(crate) is_reload_failing: AtomicBool,
     clock: Clock,
     failed_logins: Mutex<FailedLogins>,
@@ -101,7 +110,8 @@ impl Security {
         let needs_certificate = protocol == Protocol::Tcp || policy.config.tls.client_certs;
         let certificate =
             if needs_certificate { ClientCertificate::Requested } else { ClientCertificate::NotRequested };
-        let accepted = tokio::time::timeout(HANDSHAKE_TIMEOUT, own.server.accept(stream, certificate)).await;
+        let accepted =
+            tokio::time::timeout(TLS_HANDSHAKE_TIMEOUT, own.server.accept(stream, certificate)).await;
         let accepted = accepted.unwrap_or_else(|_| {
             self.counters.tls_handshake_timeout_hit.increment();
             Err(io::ErrorKind::TimedOut.into())

@@ -3,6 +3,7 @@
 use std::sync::Arc;
 use std::time::Duration;
 
+use rustls::CertificateError;
 use rustls::client::{verify_server_cert_signed_by_trust_anchor, verify_server_name};
 use rustls::pki_types::{CertificateDer, ServerName, UnixTime};
 use rustls::server::ParsedCertificate;
@@ -14,6 +15,9 @@ use super::{Authority, PROVIDER};
 /// A URI among the subjectAltNames with this prefix names the node that the certificate is for. Nodes on one machine have the
 /// same host, and a node may return at another.
 pub const NODE_URI_PREFIX: &str = "urn:quorate:node:";
+
+/// The object identifier 1.3.6.1.5.5.7.3.1.
+const SERVER_AUTH: &[u8] = &[43, 6, 1, 5, 5, 7, 3, 1];
 
 /// The other side of a TLS connection.
 #[derive(Clone, Debug, PartialEq, Eq, Hash)]
@@ -42,7 +46,7 @@ impl TlsPeer {
         })
     }
 
-    /// Checks that it has the certificate of a node: one for servers.
+    /// Checks that it has the certificate of a node: one with `serverAuth`.
     ///
     /// # Errors
     /// Why not, as the rest of a sentence about the certificate.
@@ -55,7 +59,17 @@ impl TlsPeer {
             UnixTime::now(),
             algorithms,
         )
-        .map_err(described)
+        .map_err(described)?;
+        // TLS takes a certificate without extendedKeyUsage for any purpose, and those of clients often have none. Without CAs,
+        // this checks only the first certificate.
+        let usage = KeyUsage::required(SERVER_AUTH);
+        let own = EndEntityCert::try_from(&self.chain[0]);
+        match own
+            .and_then(|own| own.verify_for_usage(&[], &[], &[], UnixTime::now(), usage, None, None).map(drop))
+        {
+            Err(webpki::Error::UnknownIssuer) => Ok(()),
+            _ => Err(explain_certificate(&CertificateError::InvalidPurpose)),
+        }
     }
 
     /// Checks that its certificate is valid for the host of `addr`.

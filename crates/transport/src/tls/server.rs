@@ -82,7 +82,12 @@ impl ServerTls {
             ClientCertificate::NotRequested => &self.not_requesting,
         };
         match TlsAcceptor::from(Arc::clone(config)).accept(stream).into_fallible().await {
-            Ok(accepted) => Ok(Stream::Tls(Box::new(accepted.into()))),
+            Ok(accepted) => {
+                // No session ticket acknowledges the client's last message. With Nagle's algorithm, its first request would wait 40 ms.
+                #[cfg(target_os = "linux")]
+                let _ = accepted.get_ref().0.set_quickack(true);
+                Ok(Stream::Tls(Box::new(accepted.into())))
+            }
             Err((failure, stream)) => {
                 // The alert says why.
                 Socket::from(Stream::Plain(stream)).linger().await;

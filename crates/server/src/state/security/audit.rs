@@ -29,6 +29,8 @@ use crate::state::thread::spawn;
 
 /// The limit `audit_queue_bytes_max`: about 80,000 lines.
 const QUEUE_BYTES_MAX: usize = 16 << 20;
+/// A line has so much of a key or text, so that one request can't fill the queue.
+const SUBJECT_BYTES_MAX: usize = 512;
 /// Lines are written in pieces of about this size.
 const WRITE_BYTES: usize = 256 << 10;
 /// How long the end of a node waits for the last lines.
@@ -79,11 +81,20 @@ impl<'a> Entry<'a> {
     pub(crate) fn with_action(self, action: &Action<'a>) -> Entry<'a> {
         let subject = match action.subject {
             Subject::None => None,
-            Subject::Key(key) => Some(SubjectText::Key(key_to_text(key))),
+            Subject::Key(key) => Some(SubjectText::Key(shortened(key, key_to_text))),
             Subject::Change(change) => Some(SubjectText::Detail(format!("{change:?}"))),
-            Subject::Text(text) => Some(SubjectText::Detail(text.to_owned())),
+            Subject::Text(text) => Some(SubjectText::Detail(shortened(text.as_bytes(), |text| {
+                String::from_utf8_lossy(text).into()
+            }))),
         };
         Entry { verb: Some(action.verb), subject, ..self }
+    }
+}
+
+fn shortened(bytes: &[u8], to_text: impl FnOnce(&[u8]) -> String) -> String {
+    match bytes.split_at_checked(SUBJECT_BYTES_MAX) {
+        Some((start, [_, ..])) => format!("{}… ({} bytes)", to_text(start), bytes.len()),
+        _ => to_text(bytes),
     }
 }
 

@@ -5,7 +5,7 @@ use std::io;
 use std::path::Path;
 use std::sync::{Arc, Mutex, PoisonError};
 
-use quorate_auth::Users;
+use quorate_auth::{SecretHash, Users};
 use quorate_transport::tls::{Authority, ClientTls, Identity, ServerTls, TlsPeer};
 use quorate_types::{decode_text, toml_text};
 use quorate_wire::HandshakeRefusal;
@@ -54,13 +54,13 @@ impl Config {
     /// Checks the certificates and the users file as a start of `node` would.
     pub fn check_files(&self, node: &str) -> Result<(), StartError> {
         let node = OwnNode { name: node.to_owned(), exposed: Vec::new(), has_redis_listener: false };
-        Policy::load(self.clone(), node, 0).map(drop)
+        Policy::load(self.clone(), node, None).map(drop)
     }
 }
 
 impl Policy {
-    /// Reads the files of `config`.
-    pub(crate) fn load(config: Config, node: OwnNode, generation: u64) -> Result<Policy, StartError> {
+    /// Reads the files of `config`, for the policy that follows `old`.
+    pub(crate) fn load(config: Config, node: OwnNode, old: Option<&Policy>) -> Result<Policy, StartError> {
         config.check_exposed(&node.exposed).map_err(StartError::Exposed)?;
         let tls = (config.tls.mode != TlsMode::Off).then(|| Tls::load(&config, &node.name)).transpose()?;
         let mut users =
@@ -68,9 +68,14 @@ impl Policy {
         if !config.auth.required {
             users = users.with_anonymous();
         }
-        if node.has_redis_listener && !config.resp.password_file.as_os_str().is_empty() {
-            users = users.with_password(&read_password(&config.resp.password_file)?, &config.resp.keyspace);
+        let file = &config.resp.password_file;
+        if node.has_redis_listener && !file.as_os_str().is_empty() {
+            // A pipe can be read only once.
+            let is_pipe = file.metadata().is_ok_and(|file| !file.is_file() && !file.is_dir());
+            let kept = old.filter(|_| is_pipe).and_then(|old| old.users.password());
+            users = users.with_password(kept.map_or_else(|| read_password(file), Ok)?, &config.resp.keyspace);
         }
+        let generation = old.map_or(0, |old| old.generation + 1);
         Ok(Policy { config, node, generation, tls, users: Arc::new(users), checked: Mutex::default() })
     }
 
@@ -182,9 +187,9 @@ fn read_users(path: &Path) -> Result<Users, StartError> {
     Users::parse(&text).map_err(|error| invalid(error.to_string()))
 }
 
-/// The first line of the file at `path`.
-fn read_password(path: &Path) -> Result<Vec<u8>, StartError> {
-    read_secret(path).map_err(|source| StartError::PasswordFile { path: path.to_owned(), source })
+fn read_password(path: &Path) -> Result<SecretHash, StartError> {
+    let unreadable = |source| StartError::PasswordFile { path: path.to_owned(), source };
+    Ok(SecretHash::of(&read_secret(path).map_err(unreadable)?))
 }
 
 /// The secret in the first line of the file at `path`.
