@@ -208,33 +208,16 @@ impl Bucket {
             .copied()
     }
 
-    /// Prefetches the table's header; the result is meaningless.
-    pub fn touch_table(&self, _: Token, _: &Slab) -> usize {
-        self.table.len()
-    }
-
-    /// Prefetches the slots of `token`.
-    pub fn touch_slot(&self, token: Token, _: &Slab) -> usize {
-        self.touch(token, Slot::index)
-    }
-
-    /// Reads one byte in each of the first cache lines of such a record, and its last.
-    pub fn touch_record(&self, token: Token, records: &Slab) -> usize {
-        self.touch(token, |slot| {
-            let packed = records.get(slot);
-            let byte = |at: usize| packed.get(at).copied().map_or(0, usize::from);
-            byte(0) ^ byte(64) ^ byte(packed.len() - 1)
-        })
+    /// The first slot with the table's bits of `token`; no key is compared.
+    #[inline]
+    pub fn probable_slot(&self, token: Token) -> Option<Slot> {
+        self.table.iter_hash(table_hash(token)).next().copied()
     }
 
     /// Prefetches all keys, before they are hashed: in that loop the cache misses would not overlap.
     fn touch_keys(&self, records: &Slab) {
         let touch = |stored: &[u8]| stored[0] ^ stored[KEY_ENDS_NEAR.min(stored.len() - 1)];
         std::hint::black_box(self.table.iter().fold(0, |sum, &slot| sum ^ touch(records.get(slot))));
-    }
-
-    fn touch(&self, token: Token, read: impl Fn(Slot) -> usize) -> usize {
-        self.table.iter_hash(table_hash(token)).fold(0, |sum, &slot| sum ^ read(slot))
     }
 
     /// Whether nothing that `mark` hides is left.

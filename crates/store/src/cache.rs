@@ -12,10 +12,11 @@
 
 use quorate_types::{KeyspaceId, Token, mutant};
 
-use crate::bucket::{Bucket, HashedKey};
+use crate::bucket::HashedKey;
 use crate::held::{self, Held, Residency};
 use crate::keyspace::Keyspace;
 use crate::memory::Store;
+use crate::prefetch;
 use crate::slab::{Pool, Position};
 
 /// What a record takes in the table of its bucket, on average.
@@ -24,8 +25,8 @@ const READS_MAX: u8 = 3;
 const PROTECTED: u8 = 4;
 /// An epoch ends when half of the cache was evicted. They count from 1, in a circle.
 const EPOCHS: u8 = 63;
-/// Evictions whose table entries are prefetched together.
-const READ_AHEAD: usize = 16;
+/// Evictions whose table entries are prefetched together. Each changes two.
+const READ_AHEAD: usize = prefetch::LOOKUPS_MAX / 2;
 
 /// Six bits of a record. In a cached one: its reads, and [`PROTECTED`]. In a cold one: the epoch of its eviction, or 0.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
@@ -156,16 +157,11 @@ impl Keyspace {
 
     /// Prefetches the table entries that the next evictions change: those cache misses are most of their cost.
     fn prefetch_evictions(&self, hand: Position, seed: u64) {
-        let (mut tokens, mut count) = ([Token(0); 2 * READ_AHEAD], 0);
-        for (token, stored) in tokens.iter_mut().zip(self.records.upcoming(hand, READ_AHEAD)) {
-            (*token, count) = (Token::of(held::key_of(stored), seed), count + 1);
-        }
-        for touch in [Bucket::touch_table, Bucket::touch_slot] {
-            let touch = |token: &Token| {
-                touch(&self.buckets[self.bucket_of(token.partition())], *token, &self.records)
-            };
-            std::hint::black_box(tokens[..count].iter().map(touch).fold(0, |sum, it| sum ^ it));
-        }
+        let lookups = self.records.upcoming(hand, READ_AHEAD).map(|stored| {
+            let token = Token::of(held::key_of(stored), seed);
+            (&self.buckets[self.bucket_of(token.partition())], token, &self.records)
+        });
+        std::hint::black_box(prefetch::tables(lookups));
     }
 }
 

@@ -102,6 +102,7 @@ pub mod log;
 mod memory;
 mod outline;
 mod packed;
+mod prefetch;
 mod purge;
 mod slab;
 #[cfg(test)]

@@ -33,13 +33,45 @@ pub(crate) struct Loading {
     reading: usize,
     /// This shard's share of the counts at the last checkpoint.
     estimates: BTreeMap<KeyspaceId, Totals>,
+    log: WaitingLog,
+}
+
+/// The entries of the log that wait for their partitions, each as kind u8 | length u32 | payload. Page faults are most of a
+/// start, so nothing here grows by a copy.
+#[derive(Debug, Default)]
+struct WaitingLog(Vec<Vec<u8>>);
+
+/// A chunk of the [`WaitingLog`], and an offset in it.
+type Place = (u32, u32);
+
+impl WaitingLog {
+    const CHUNK_BYTES: usize = 1 << 20;
+
+    fn push(&mut self, kind: u8, payload: &[u8]) -> Place {
+        let bytes = 5 + payload.len();
+        if self.0.last().is_none_or(|chunk| chunk.capacity() - chunk.len() < bytes) {
+            self.0.push(Vec::with_capacity(bytes.max(Self::CHUNK_BYTES)));
+        }
+        let last = self.0.len() - 1;
+        let chunk = &mut self.0[last];
+        let place = (last as u32, chunk.len() as u32);
+        chunk.put_u8(kind);
+        chunk.put_u32_le(payload.len() as u32);
+        chunk.put_slice(payload);
+        place
+    }
+
+    fn get(&self, (chunk, offset): Place) -> LogEntry<'_> {
+        let bytes = &self.0[chunk as usize][offset as usize..];
+        let payload = &bytes[5..][..read_u32(&bytes[1..]) as usize];
+        log::decode(bytes[0], payload).expect("it was decoded when the log was read")
+    }
 }
 
 #[derive(Debug, Default)]
 struct Unloaded {
     phase: Phase,
-    /// Entries of the log: kind u8 | length u32 | payload.
-    log: Vec<u8>,
+    log: Vec<Place>,
 }
 
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
@@ -216,16 +248,16 @@ impl Store {
             return;
         }
         let Unloaded { log, .. } = self.loading.unloaded.remove(&partition).unwrap_or_default();
-        let mut rest = &log[..];
-        while let Some((&kind, tail)) = rest.split_first() {
-            let (payload, tail) = tail[4..].split_at(read_u32(tail) as usize);
-            let entry = log::decode(kind, payload).expect("it was decoded when the log was read");
-            if let Access::Pending(ticket) = self.apply_entry(entry) {
-                let unloaded = Unloaded { phase: Phase::Replaying(Some(ticket)), log: rest.to_vec() };
+        let entries = std::mem::take(&mut self.loading.log);
+        for (at, &place) in log.iter().enumerate() {
+            if let Access::Pending(ticket) = self.apply_entry(entries.get(place)) {
+                let unloaded = Unloaded { phase: Phase::Replaying(Some(ticket)), log: log[at..].to_vec() };
                 self.loading.unloaded.insert(partition, unloaded);
-                return;
+                break;
             }
-            rest = tail;
+        }
+        if self.is_loading() {
+            self.loading.log = entries;
         }
     }
 
@@ -240,9 +272,7 @@ impl Store {
             let applied = self.apply_entry(entry);
             return assert_eq!(applied, Access::Ready(()), "a partition without runs has no cold value");
         };
-        log.put_u8(kind);
-        log.put_u32_le(payload.len() as u32);
-        log.put_slice(payload);
+        log.push(self.loading.log.push(kind, payload));
         match entry {
             LogEntry::Mutation { keyspace, record, .. } => self.observe(keyspace, record),
             LogEntry::Vote { keyspace, vote, record, .. } => {

@@ -27,6 +27,7 @@ use crate::fetch::{Fetches, Purpose, Unreadable, Wanted};
 use crate::held::{Held, Residency};
 use crate::keyspace::Keyspace;
 use crate::loading::Loading;
+use crate::prefetch;
 use crate::slab::Slab;
 
 /// The result of a store call: immediate from memory, or deferred until a value is read from disk.
@@ -264,19 +265,13 @@ impl Store {
 
     /// Prefetches the records at `places` into the CPU cache; changes nothing.
     ///
-    /// A lookup is three dependent cache misses (bucket, table, record), which cost more than the rest of an apply. Loading
-    /// level by level overlaps the misses of different keys. Useful for a handful to a few dozen keys.
+    /// The cache misses of a lookup cost more than the rest of an apply. Useful for a handful to 32 keys.
     pub fn read_ahead(&self, places: impl Iterator<Item = (KeyspaceId, Token)> + Clone) {
-        let buckets = places.filter_map(|(keyspace, token)| {
+        let lookups = places.filter_map(|(keyspace, token)| {
             let (bucket, records) = self.bucket(keyspace, token.partition())?;
             Some((bucket, token, records))
         });
-        let levels = [Bucket::touch_table, Bucket::touch_slot, Bucket::touch_record];
-        for touch in levels {
-            let touched =
-                buckets.clone().fold(0, |sum, (bucket, token, records)| sum ^ touch(bucket, token, records));
-            std::hint::black_box(touched);
-        }
+        prefetch::records(&prefetch::tables(lookups));
     }
 
     /// `key`'s record, even if it is a tombstone or expired; one allocation, for the value.
