@@ -102,7 +102,8 @@ fn key_at(path: &Path) -> Result<KeyPair, Answer> {
             )
         }),
         Err(error) if error.kind() == std::io::ErrorKind::NotFound => {
-            let key = KeyPair::generate().map_err(failed)?;
+            // With P-384, a handshake takes ten times as long.
+            let key = KeyPair::generate_for(&rcgen::PKCS_ECDSA_P256_SHA256).map_err(failed)?;
             files::replace(path, &key.serialize_pem(), Readers::Owner).map(|()| key)
         }
         Err(error) => Err(files::unusable("read", path, &error)),
