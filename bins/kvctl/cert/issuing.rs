@@ -102,7 +102,7 @@ fn key_at(path: &Path) -> Result<KeyPair, Answer> {
             )
         }),
         Err(error) if error.kind() == std::io::ErrorKind::NotFound => {
-            // With P-384, a handshake takes ten times as long.
+            // With P-384, each handshake costs a node most of a millisecond more.
             let key = KeyPair::generate_for(&rcgen::PKCS_ECDSA_P256_SHA256).map_err(failed)?;
             files::replace(path, &key.serialize_pem(), Readers::Owner).map(|()| key)
         }

@@ -26,7 +26,7 @@ use rustls::crypto::CryptoProvider;
 
 pub(crate) use error::is_of_tls;
 
-/// The algorithms, with AES-128-GCM first: it is the fastest.
+/// The algorithms, with AES-128-GCM and X25519 first: they are the fastest.
 static PROVIDER: LazyLock<Arc<CryptoProvider>> = LazyLock::new(|| {
     #[allow(
         deprecated,
@@ -35,5 +35,6 @@ static PROVIDER: LazyLock<Arc<CryptoProvider>> = LazyLock::new(|| {
     let mut provider = rustls::crypto::ring::default_provider();
     let is_preferred = |name: &str| name.contains("AES_128_GCM");
     provider.cipher_suites.sort_by_key(|suite| !suite.suite().as_str().is_some_and(is_preferred));
+    provider.kx_groups.sort_by_key(|group| group.name() != rustls::NamedGroup::X25519);
     Arc::new(provider)
 });
