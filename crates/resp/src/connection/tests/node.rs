@@ -408,8 +408,8 @@ impl TestClient {
             counters: vec![
                 ("resp_commands".into(), 9),
                 ("process_resident_bytes".into(), 4_096),
-                (crate::expiring_counter(""), expiring),
-                (crate::expired_counter(""), expired),
+                (crate::expiring_counter("default"), expiring),
+                (crate::expired_counter("default"), expired),
             ],
         }
     }
