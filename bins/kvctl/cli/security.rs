@@ -32,7 +32,7 @@ pub struct CredentialArgs {
 /// `cert`
 #[derive(Args, Debug)]
 pub struct Cert {
-    /// Directory of all files [default: the paths in [tls] of the configuration, else ./certs]
+    /// Directory of all files [default: the TLS paths of the configuration, else ./certs]
     #[arg(long, global = true)]
     pub dir: Option<PathBuf>,
     #[command(subcommand)]
