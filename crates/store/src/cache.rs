@@ -25,8 +25,6 @@ const READS_MAX: u8 = 3;
 const PROTECTED: u8 = 4;
 /// An epoch ends when half of the cache was evicted. They count from 1, in a circle.
 const EPOCHS: u8 = 63;
-/// Evictions whose table entries are prefetched together. Each changes two.
-const READ_AHEAD: usize = prefetch::LOOKUPS_MAX / 2;
 
 /// Six bits of a record. In a cached one: its reads, and [`PROTECTED`]. In a cold one: the epoch of its eviction, or 0.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
@@ -154,15 +152,6 @@ impl Keyspace {
         });
         before.saturating_sub(bytes(self))
     }
-
-    /// Prefetches the table entries that the next evictions change: those cache misses are most of their cost.
-    fn prefetch_evictions(&self, hand: Position, seed: u64) {
-        let lookups = self.records.upcoming(hand, READ_AHEAD).map(|stored| {
-            let token = Token::of(held::key_of(stored), seed);
-            (&self.buckets[self.bucket_of(token.partition())], token, &self.records)
-        });
-        std::hint::black_box(prefetch::tables(lookups));
-    }
 }
 
 impl Store {
@@ -238,8 +227,8 @@ impl Store {
             let hashed = HashedKey { token: Token::of(&key, self.config.hash_seed), key: &key };
             excess = excess.saturating_sub(keyspace.evict(hashed, heat));
             if cache.prefetched == 0 {
-                keyspace.prefetch_evictions(cache.hand.1, self.config.hash_seed);
-                cache.prefetched = READ_AHEAD + 1;
+                keyspace.prefetch_tables(keyspace.records.upcoming(cache.hand.1));
+                cache.prefetched = prefetch::LOOKUPS_MAX + 1;
             }
         }
         true

@@ -16,6 +16,7 @@ use crate::changes::Changes;
 use crate::counts::Counts;
 use crate::held::{self, Held, Residency, ValueNeeded};
 use crate::memory::StoreConfig;
+use crate::prefetch;
 use crate::slab::{Slab, Slot};
 
 pub(crate) struct Keyspace {
@@ -226,6 +227,18 @@ impl Keyspace {
         if let Some(moved) = self.records.remove(unused) {
             let token = Token::of(held::key_of(moved.bytes), self.config.hash_seed);
             self.buckets[usize::from(token.partition().0) / self.config.shards].follow(token, &moved);
+            if moved.left().is_multiple_of(prefetch::LOOKUPS_MAX) {
+                self.prefetch_tables(self.records.next_moved(unused));
+            }
         }
+    }
+
+    /// Prefetches the table entries of the first `records`: those cache misses are most of the cost of moving or evicting them.
+    pub fn prefetch_tables<'a>(&'a self, records: impl Iterator<Item = &'a [u8]>) {
+        let lookups = records.map(|stored| {
+            let token = Token::of(held::key_of(stored), self.config.hash_seed);
+            (&self.buckets[self.bucket_of(token.partition())], token, &self.records)
+        });
+        std::hint::black_box(prefetch::tables(lookups));
     }
 }

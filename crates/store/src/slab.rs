@@ -175,12 +175,20 @@ impl Slab {
         Some(if class == 0 { &mut large[index] } else { shared[class].slot_mut(index) })
     }
 
-    /// The next `count` records of [`Pool::Cache`] that have one size, and those that take their places if they are removed.
-    pub fn upcoming(&self, Position { class, index }: Position, count: usize) -> impl Iterator<Item = &[u8]> {
-        let Classes { shared, large, .. } = &self.0[Pool::Cache as usize];
+    /// The next records of [`Pool::Cache`] that have one size.
+    pub fn upcoming(&self, Position { class, index }: Position) -> impl Iterator<Item = &[u8]> {
+        self.records(Pool::Cache, class, index)
+    }
+
+    /// The records that further removals of `slot`'s size move, in this order.
+    pub fn next_moved(&self, slot: Slot) -> impl Iterator<Item = &[u8]> {
+        self.records(slot.pool(), slot.class(), 0).rev()
+    }
+
+    fn records(&self, pool: Pool, class: usize, from: usize) -> impl DoubleEndedIterator<Item = &[u8]> {
+        let Classes { shared, large, .. } = &self.0[pool as usize];
         let len = if class == 0 { large.len() } else { shared[class].len };
-        let indexes = (index..len).take(count).chain((index..len).rev().take(count));
-        indexes.map(move |index| if class == 0 { &large[index] } else { shared[class].slot(index) })
+        (from..len).map(move |index| if class == 0 { &large[index] } else { shared[class].slot(index) })
     }
 }
 
@@ -193,6 +201,11 @@ pub(crate) struct Moved<'a> {
 }
 
 impl Moved<'_> {
+    /// The number of records of its size that are left.
+    pub fn left(&self) -> usize {
+        self.from.index()
+    }
+
     /// Whether `slot` is the record's old address.
     pub fn was_at(&self, slot: Slot) -> bool {
         slot.index == self.from.index && slot.class() == self.from.class()
