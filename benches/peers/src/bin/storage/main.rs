@@ -1,6 +1,7 @@
 //! `quorate-store` beside fjall, RocksDB, redb and Redis: `storage --help`.
 
 mod engines;
+mod files;
 mod records;
 mod report;
 mod stages;

@@ -6,16 +6,16 @@
 //!
 //! Engines take turns in every step, and another one begins each round.
 
-use std::path::{Path, PathBuf};
+use std::path::PathBuf;
 use std::time::Duration;
 
 use anyhow::{Context, Result};
 
 use crate::engines::Kind;
 use crate::records::KEY_BYTES;
-use crate::report;
 use crate::usage::Usage;
 use crate::worker::{Command, Setup, Worker};
+use crate::{files, report};
 
 /// Memory that every engine gets for each record, beside that for values: the index of `quorate-store` needs it.
 const INDEX_BYTES: u64 = 64;
@@ -103,6 +103,12 @@ impl Plan {
             report::rates(&format!("GET {name}, {percent} %"), &in_turn(workers, self.rounds, |_| command)?);
         }
         report::rates(&format!("scan, {percent} %"), &each(workers, Command::Scan)?);
+        if Some(&percent) == self.memory_percents.last() {
+            report::rates(
+                &format!("GET uniform from the device, {percent} %"),
+                &self.get_from_device(workers)?,
+            );
+        }
         let set = in_turn(workers, self.rounds, |_| Command::Set { time: self.burst, count: u64::MAX })?;
         let set = settled(workers, set)?;
         report::rates(&format!("SET uniform, {percent} %"), &set);
@@ -110,6 +116,17 @@ impl Plan {
         let given = self.memory_bytes(percent);
         report::row(&format!("MiB of memory, {percent} % ({} given)", given >> 20), memory);
         Ok(())
+    }
+
+    /// Each burst begins with no file in the page cache. Afterwards they are read back into it.
+    fn get_from_device(&self, workers: &mut [Worker]) -> Result<Vec<Usage>> {
+        let mut sums = vec![Usage::default(); workers.len()];
+        for _ in 0..self.rounds {
+            files::forget(&self.dir)?;
+            let round = each(workers, Command::GetUniform(self.burst))?;
+            sums = sums.into_iter().zip(round).map(|(sum, usage)| sum.plus(usage)).collect();
+        }
+        files::read(&self.dir).map(|()| sums)
     }
 
     /// Overwrites for long enough that merges and compactions take their share.
@@ -131,7 +148,7 @@ impl Plan {
         let written = usages.iter().map(|usage| per_byte(usage.written_bytes, usage.operations));
         report::row(&format!("{name}: bytes written per byte"), written);
         let sizes: Result<Vec<_>> =
-            self.engines.iter().map(|kind| size(&self.dir.join(kind.name()))).collect();
+            self.engines.iter().map(|kind| files::size(&self.dir.join(kind.name()))).collect();
         report::row(
             &format!("{name}: bytes on disk per byte"),
             sizes?.into_iter().map(|bytes| per_byte(bytes, self.records)),
@@ -181,13 +198,4 @@ fn settled(workers: &mut [Worker], writes: Vec<Usage>) -> Result<Vec<Usage>> {
         .zip(rest)
         .map(|(writes, rest)| writes.plus(Usage { wall: Duration::ZERO, ..rest }))
         .collect())
-}
-
-/// Bytes of all files below `path`.
-fn size(path: &Path) -> Result<u64> {
-    if path.is_dir() {
-        std::fs::read_dir(path)?.map(|entry| size(&entry?.path())).sum()
-    } else {
-        Ok(path.metadata()?.len())
-    }
 }
