@@ -4,7 +4,8 @@
 # Rates on a shared machine vary too much to show a few percent. So two clusters get bursts in alternating
 # order, and their CPU time is compared, that of checkpoints and merges between the bursts included. Environment: STARTS of the
 # clusters (3), NODES (3), PAIRS of bursts after each start (24), REQUESTS of a burst (100000), KEYS (20000), VALUE_BYTES (100),
-# MEMORY of the first build, to compare cold keys with resident ones. Needs redis-benchmark, redis-cli and curl.
+# MEMORY of the first build, to compare cold keys with resident ones, THREADS that count (all).
+# Needs redis-benchmark, redis-cli and curl.
 set -euo pipefail
 here=$(cd "$(dirname "${BASH_SOURCE[0]}")" && pwd)
 unset "${!KV_@}" # replicas would read them

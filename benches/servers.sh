@@ -75,11 +75,13 @@ spent() { # name
     for process in ${processes[$1]}; do sed 's/.*) //' "/proc/$process/stat"; done | awk '{ sum += $12 + $13 } END { print sum }'
 }
 
-# The same in nanoseconds, of the threads that still run.
+# The same in nanoseconds, of the threads that still run; with THREADS, of those whose names match that regular expression.
 spent_ns() { # name
-    local process file ns sum=0
+    local process task thread ns sum=0
     for process in ${processes[$1]}; do
-        for file in "/proc/$process/task/"*/schedstat; do read -r ns _ <"$file" && sum=$((sum + ns)); done
+        for task in "/proc/$process/task/"*; do
+            read -r thread <"$task/comm" && [[ $thread =~ ${THREADS:-.} ]] && read -r ns _ <"$task/schedstat" && sum=$((sum + ns))
+        done
     done
     echo $sum
 }
