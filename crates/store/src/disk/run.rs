@@ -9,6 +9,7 @@
 
 mod block;
 mod directory;
+mod table;
 #[cfg(test)]
 mod tests;
 mod writer;
@@ -17,10 +18,10 @@ use std::collections::BTreeMap;
 use std::io::ErrorKind;
 use std::ops::Range;
 use std::path::{Path, PathBuf};
-use std::sync::{Arc, Mutex, MutexGuard, OnceLock, PoisonError};
+use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 
-use bytes::{Buf, BufMut};
-use quorate_types::{BucketId, Token};
+use bytes::BufMut;
+use quorate_types::BucketId;
 use quorate_wal::io::OpenMode;
 use quorate_wal::{Io, IoFile};
 
@@ -31,6 +32,7 @@ use crate::error::{Damage, DiskError};
 use crate::packed::read_u32;
 use block::BlockId;
 pub(crate) use directory::Section;
+use table::BlockTable;
 pub use writer::RunOptions;
 pub(crate) use writer::RunWriter;
 
@@ -56,30 +58,6 @@ pub struct RunDamage {
     pub bucket: Option<BucketId>,
     /// File, offset and kind.
     pub error: DiskError,
-}
-
-/// A block of a section.
-#[derive(Clone, Copy, Debug)]
-pub(crate) struct BlockPlace {
-    /// The [`token_bits`] of its last entry.
-    pub last: u32,
-    /// Its length in the file.
-    bytes: u32,
-    /// Where it begins in the file.
-    at: u64,
-}
-
-/// The 32 bits of a token below its partition.
-pub(crate) fn token_bits(token: Token) -> u32 {
-    (token.0 >> 20) as u32
-}
-
-/// The first of a section's blocks that may have `token`. Tokens are uniform, so it is near its share of them.
-pub(crate) fn first_block(places: &[BlockPlace], token: Token) -> usize {
-    let bits = token_bits(token);
-    let guess = ((u64::from(bits) * places.len() as u64) >> 32) as usize;
-    let before = places[..guess].iter().rev().take_while(|place| place.last >= bits).count();
-    guess - before + places[guess..].iter().take_while(|place| place.last < bits).count()
 }
 
 /// The bytes of a run that were read last, for reads in order.
@@ -154,8 +132,9 @@ impl Run {
             }
             Contents::Index => {
                 self.read_blocks(Some(section.bucket), block::INDEX, section.index.clone(), &mut entries)?;
-                let table = block_table(&entries).ok_or_else(|| self.invalid(section, Damage::Fields))?;
-                entries.drain(..4 + table.len());
+                let rows = table::rows(&entries).ok_or_else(|| self.invalid(section, Damage::Fields))?;
+                section.keep_table(&entries);
+                entries.drain(..4 + rows.len());
             }
         }
         Ok(entries)
@@ -166,35 +145,26 @@ impl Run {
         self.read_ahead(section.bucket, 0, section.blocks.clone(), self.file.directory_at, ahead)
     }
 
-    /// The blocks of a section. The first call reads them from its index.
-    pub fn blocks<'a>(&self, section: &'a Section) -> Result<&'a [BlockPlace], DiskError> {
-        if let Some(places) = section.places.get() {
-            return Ok(places);
+    /// The blocks of a section. Unless they are known, they are read from its index.
+    pub fn blocks<'a>(&self, section: &'a Section) -> Result<&'a BlockTable, DiskError> {
+        if let Some(table) = section.table.get() {
+            return Ok(table);
         }
         let mut index = Vec::new();
         self.read_blocks(Some(section.bucket), block::INDEX, section.index.clone(), &mut index)?;
-        let table = block_table(&index).ok_or_else(|| self.invalid(section, Damage::Fields))?;
-        let mut end = section.blocks.start;
-        let places = table.chunks_exact(8).map(|row| {
-            let (at, bytes) = (end, read_u32(&row[4..]));
-            end += u64::from(bytes);
-            BlockPlace { last: read_u32(row), bytes, at }
-        });
-        let places = places.collect();
-        if end != section.blocks.end {
-            return Err(self.invalid(section, Damage::Fields));
-        }
-        Ok(section.places.get_or_init(|| places))
+        let table =
+            BlockTable::decode(&index, section).ok_or_else(|| self.invalid(section, Damage::Fields))?;
+        Ok(section.table.get_or_init(|| table))
     }
 
-    /// The entries of a section's `number`-th block. With `ahead`, the next blocks are read along.
+    /// The entries of a section's `number`-th block, which is at `range`. With `ahead`, the next blocks are read along.
     pub fn read_block(
         &self,
         section: &Section,
-        (number, place): (usize, BlockPlace),
+        (number, range): (usize, Range<u64>),
         ahead: Option<&mut ReadAhead>,
     ) -> Result<Vec<u8>, DiskError> {
-        let (range, mut entries) = (place.at..place.at + u64::from(place.bytes), Vec::new());
+        let mut entries = Vec::new();
         if let Some(ahead) = ahead {
             return self.read_ahead(section.bucket, number as u32, range, section.blocks.end, ahead);
         }
@@ -361,18 +331,9 @@ impl Run {
     }
 }
 
-/// The rows of the table at the beginning of an index.
-fn block_table(mut index: &[u8]) -> Option<&[u8]> {
-    let rows = index.try_get_u32_le().ok()? as usize;
-    index.get(..rows.checked_mul(8)?)
-}
-
 /// Checks every byte of a run of the data directory or snapshot `dir`.
 pub fn verify_run(io: &dyn Io, dir: &Path, file: &RunFile) -> Result<(), DiskError> {
     let run = Run::open(io, dir, *file)?;
     run.verify_frame()?;
     run.sections.iter().try_for_each(|section| run.verify_section(section))
 }
-
-/// The cache of [`Run::blocks`].
-type Places = OnceLock<Box<[BlockPlace]>>;

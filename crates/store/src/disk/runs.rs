@@ -16,7 +16,7 @@ use quorate_wal::Io;
 
 use super::catalog::Catalog;
 use super::manifest::Manifest;
-use super::run::{Contents, ReadAhead, Run, RunDamage, Section, first_block, token_bits};
+use super::run::{Contents, ReadAhead, Run, RunDamage, Section};
 use crate::bucket::HashedKey;
 use crate::entry::{self, Entry, Kind};
 use crate::error::DiskError;
@@ -242,21 +242,19 @@ impl OpenBlock<'_> {
         if self.read == Blocks::All {
             return Ok(self.find(hashed));
         }
-        let Ok(places) = run.blocks(section) else {
+        let Ok(table) = run.blocks(section) else {
             (self.entries, self.read, self.passed) =
                 (run.read(section, Contents::Blocks)?.into(), Blocks::All, 0);
             return Ok(self.find(hashed));
         };
-        let bits = token_bits(hashed.token);
-        for (number, place) in places.iter().enumerate().skip(first_block(places, hashed.token)) {
+        for (number, range) in table.candidates(section, hashed.token) {
             if self.read != Blocks::One(number) {
                 (self.read, self.passed) = (Blocks::None, 0);
-                self.entries = run.read_block(section, (number, *place), self.ahead.as_mut())?.into();
+                self.entries = run.read_block(section, (number, range), self.ahead.as_mut())?.into();
                 self.read = Blocks::One(number);
             }
-            let value = self.find(hashed);
-            if value.is_some() || place.last > bits {
-                return Ok(value);
+            if let Some(value) = self.find(hashed) {
+                return Ok(Some(value));
             }
         }
         Ok(None)

@@ -5,11 +5,12 @@
 //! ```
 
 use std::ops::Range;
+use std::sync::OnceLock;
 
 use bytes::{Buf, BufMut};
 use quorate_types::{BucketId, KeyspaceId, PARTITIONS, PartitionId};
 
-use super::Places;
+use super::BlockTable;
 
 const ROW_BYTES: usize = 35;
 
@@ -21,7 +22,7 @@ pub(crate) struct Section {
     pub is_floor: bool,
     pub(super) blocks: Range<u64>,
     pub(super) index: Range<u64>,
-    pub(super) places: Places,
+    pub(super) table: OnceLock<BlockTable>,
 }
 
 impl Section {
@@ -61,7 +62,7 @@ pub(super) fn decode(bytes: &[u8], end: u64) -> Option<Box<[Section]>> {
         let is_floor = row.get_u8() == 1;
         let blocks = range(row.get_u64_le(), row.get_u64_le())?;
         let index = range(row.get_u64_le(), row.get_u32_le().into())?;
-        sections.push(Section { bucket, is_floor, blocks, index, places: Places::new() });
+        sections.push(Section { bucket, is_floor, blocks, index, table: OnceLock::new() });
     }
     let is_valid = bytes.len().is_multiple_of(ROW_BYTES)
         && sections.iter().all(|section| usize::from(section.bucket.partition.0) < PARTITIONS)

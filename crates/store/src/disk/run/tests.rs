@@ -1,4 +1,4 @@
-use quorate_types::{KeyspaceId, NodeId, PartitionId, Record, Timestamp, Version, value_hash};
+use quorate_types::{KeyspaceId, NodeId, PartitionId, Record, Timestamp, Token, Version, value_hash};
 use quorate_wal::testkit::SimIo;
 
 use super::*;
@@ -87,11 +87,27 @@ fn keys_with_one_token_are_found_across_blocks() {
         );
     }
     let run = write(&SimIo::new(0), &[(BUCKET, false, &entries)]);
-    assert_eq!(run.blocks(&run.sections[0]).unwrap().len(), 5);
+    let (section, token) = (&run.sections[0], Token(3 << 52 | 9 << 20));
+    assert_eq!(run.blocks(section).unwrap().candidates(section, token).count(), 5);
     let runs = Runs { all: [Arc::new(run)].into(), checkpoint: 4, hash_seed: 0 };
-    let (mut reader, token) = (ValueReader::new(&runs, BUCKET, 1), Token(3 << 52 | 9 << 20));
+    let mut reader = ValueReader::new(&runs, BUCKET, 1);
     for key in 0..10 {
         let value = vec![key; 1_500];
         assert_eq!(reader.read(HashedKey { token, key: &[key] }, 3, value_hash(&value)), Ok(value.into()));
     }
+}
+
+#[test]
+fn a_large_section_knows_its_blocks_once_it_was_written_or_its_index_was_loaded() {
+    let (record, mut entries) = (value(vec![7; 100]), Vec::new());
+    for key in 0..200 {
+        entry::write_record(&mut entries, &[key], Held::new(record.view(), Residency::Cached, 4));
+    }
+    let sim = SimIo::new(0);
+    let written = write(&sim, &[(BUCKET, false, &entries)]);
+    let opened = Run::open(&sim, DIR.as_ref(), written.file).unwrap();
+    let knows_blocks = |run: &Run| run.sections[0].table.get().is_some();
+    assert!(knows_blocks(&written) && !knows_blocks(&opened));
+    opened.read(&opened.sections[0], Contents::Index).unwrap();
+    assert!(knows_blocks(&opened));
 }

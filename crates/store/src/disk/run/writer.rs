@@ -3,7 +3,7 @@
 use std::collections::BTreeSet;
 use std::ops::RangeInclusive;
 use std::path::{Path, PathBuf};
-use std::sync::Arc;
+use std::sync::{Arc, OnceLock};
 
 use bytes::BufMut;
 use quorate_types::{BucketId, KeyspaceId, crash_point, mutant, rarely};
@@ -11,7 +11,8 @@ use quorate_wal::io::OpenMode;
 use quorate_wal::{Io, IoFile};
 
 use super::block::{self, BlockId, Compressor};
-use super::{Places, Run, Section, VERSION, directory, header, token_bits};
+use super::table::token_bits;
+use super::{Run, Section, VERSION, directory, header};
 use crate::disk::catalog::{RunFile, runs_dir};
 use crate::entry::Entry;
 use crate::error::DiskError;
@@ -118,7 +119,9 @@ impl RunWriter {
         let (before, indexes) = (self.indexes.0.len() as u64, &mut self.indexes.0);
         block::write(indexes, BlockId { number: block::INDEX, ..id }, table, compressor);
         let (blocks, index) = (start..self.output.position(), before..indexes.len() as u64);
-        self.sections.push(Section { bucket, is_floor, blocks, index, places: Places::new() });
+        let section = Section { bucket, is_floor, blocks, index, table: OnceLock::new() };
+        section.keep_table(table);
+        self.sections.push(section);
         self.file.entries += entries.len() as u64;
         if self.indexes.0.len() >= BUFFER_BYTES {
             self.write_indexes()?;
