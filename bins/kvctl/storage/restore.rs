@@ -6,6 +6,7 @@
 //!
 //! Invariant: no directory is changed before all are locked and all files are verified; none is replaced before all are prepared.
 
+use std::fs::Metadata;
 use std::io;
 use std::os::unix::fs::{MetadataExt as _, lchown};
 use std::path::{Path, PathBuf};
@@ -146,6 +147,17 @@ impl<'a> Plan<'a> {
                 "another directory",
             ));
         }
+        if let Some(path) =
+            snapshot::NODE_FILES.iter().map(|name| dir.join(name)).find(|path| is_elsewhere(path, dir))
+        {
+            return Err(Problem::refused(
+                format!(
+                    "{} is a symbolic link or a mount point, and a restore would replace it",
+                    path.display()
+                ),
+                "remove the link or unmount it; after the restore, move the new files there",
+            ));
+        }
         if !self.args.replace && snapshot::has_data(&*io, dir)? {
             return Err(Problem::refused(format!("{} has data", dir.display()), "--replace moves it aside"));
         }
@@ -280,6 +292,13 @@ impl Target {
             Problem::refused(format!("no data directory is configured for {}", self.node), advice)
         })
     }
+}
+
+/// Whether `path`, which is in `dir`, is a symbolic link or a mount point.
+fn is_elsewhere(path: &Path, dir: &Path) -> bool {
+    let is_on_other_device = |entry: &Metadata| dir.metadata().is_ok_and(|dir| dir.dev() != entry.dev());
+    path.symlink_metadata()
+        .is_ok_and(|entry| entry.is_symlink() || entry.is_dir() && is_on_other_device(&entry))
 }
 
 fn running(dir: &Path) -> Problem {

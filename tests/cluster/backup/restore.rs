@@ -1,6 +1,6 @@
 //! Restores of one node, of all nodes, and into another cluster.
 
-use std::os::unix::fs::{MetadataExt as _, chown};
+use std::os::unix::fs::{MetadataExt as _, chown, symlink};
 
 use quorate_store::disk::Catalog;
 use quorate_types::Level;
@@ -198,6 +198,10 @@ fn a_damaged_backup_or_a_wrong_directory_changes_no_node() {
     run(&cluster, "restore --from @/b --data-dir @/new", 2, "--data-dir is for one node");
     run(&cluster, "restore --from @/b --node n9", 2, "has no node n9");
     run(&cluster, "restore --from @/nowhere", 2, "has no complete backup");
+    let (wal, other_disk) = (cluster.data_dir(2).join("wal"), cluster.folder().join("other-disk"));
+    std::fs::rename(&wal, &other_disk).and_then(|()| symlink(&other_disk, &wal)).expect("linked");
+    run(&cluster, "restore --from @/b --replace", 2, "wal is a symbolic link or a mount point");
+    std::fs::remove_file(&wal).expect("removed");
     let file = largest_run(&cluster.folder().join("b/node-n3"));
     flip(&file);
     run(&cluster, "restore --from @/b --replace", 12, "is corrupt at byte");

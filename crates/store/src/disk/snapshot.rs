@@ -21,7 +21,7 @@ use bytes::Buf;
 use quorate_wal::Io;
 use quorate_wal::io::OpenMode;
 
-pub use self::restore::{Restore, has_data};
+pub use self::restore::{NODE_FILES, Restore, has_data};
 use super::envelope::{self, Kind};
 use super::{
     Catalog, Identity, Manifest, RunFile, ensure_dir, names, publish_topology, read_topology, runs_dir,
@@ -31,6 +31,9 @@ use crate::error::DiskError;
 
 const CREATED: Kind = Kind { magic: *b"QRSNAPS\n", version: 1, bytes_max: envelope::SMALL };
 const COPY_BYTES: usize = 1 << 20;
+/// How a hard link fails between two file systems, and on one that has none.
+const NO_HARD_LINKS: [ErrorKind; 3] =
+    [ErrorKind::CrossesDevices, ErrorKind::Unsupported, ErrorKind::PermissionDenied];
 
 /// The files of a snapshot beside its runs.
 pub const SMALL_FILES: [&str; 4] = ["MANIFEST", "identity", "topology", "created"];
@@ -212,6 +215,11 @@ pub fn problem(failure: &DiskError) -> String {
         DiskError::Corrupt { path, offset, damage } => {
             format!("{} is corrupt at byte {offset}: {damage}", path.display())
         }
+        DiskError::Io { action: "link", path, source } if NO_HARD_LINKS.contains(&source.kind()) => format!(
+            "could not link {}: {source}. Snapshots and backups need runs/ and snapshots/ of the data directory on one file \
+             system that has hard links",
+            path.display()
+        ),
         DiskError::Io { action, path, source } => format!("could not {action} {}: {source}", path.display()),
         DiskError::Lost { path, .. } => format!("{} is missing", path.display()),
         DiskError::ValueLost { dir, key } => {

@@ -18,8 +18,8 @@ use crate::disk::{Identity, Manifest, ensure_dir, lock, names, publish_topology,
 use crate::error::DiskError;
 
 const RESTORING: &str = "restoring";
-/// What a node keeps beside identity and manifest. Its snapshots stay where they are.
-const NODE_FILES: [&str; 5] = ["topology", "wal", "runs", "checkpoints", "hints"];
+/// What a restore replaces beside identity and manifest. The node's snapshots stay where they are.
+pub const NODE_FILES: [&str; 5] = ["topology", "wal", "runs", "checkpoints", "hints"];
 /// The first segment of the new log stays empty.
 const SEGMENT_BYTES: u64 = 64 << 10;
 
