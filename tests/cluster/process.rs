@@ -94,6 +94,8 @@ fn clients_that_use_up_the_file_descriptors_are_refused_by_name_and_the_log_goes
     assert!(own.len() < 20, "clients of the own protocol are refused, too");
     assert!(logged(&cluster, "open_files_max"));
 
+    // Handshakes that never end take no descriptor of the log: <https://github.com/scylladb/scylladb/issues/11080>.
+    let silent: Vec<_> = (0..200).map(|_| TcpStream::connect(cluster.addr(1)).expect("queued")).collect();
     // Six segments of 4 MiB.
     let value = "x".repeat(1 << 20);
     for k in 0..24 {
@@ -103,7 +105,7 @@ fn clients_that_use_up_the_file_descriptors_are_refused_by_name_and_the_log_goes
         BufReader::new(client).read_line(&mut line).expect("an answer");
         assert_eq!(line, "+OK\r\n");
     }
-    drop(served);
+    drop((served, silent));
     cluster.await_that("there is room again", || say(&redis(&cluster), "PING\r\n").1 == "+PONG\r\n");
     let hits = metric(&cluster, "quorate_limit_hits_total{limit=\"open_files_max\"}");
     assert!(hits > Some(100), "{hits:?}");

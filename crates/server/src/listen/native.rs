@@ -2,7 +2,7 @@
 //!
 //! Invariants:
 //! - a connection reaches a shard only after a valid handshake and login; a refusal is sent to the client with its reason;
-//! - at most [`HANDSHAKES_MAX`] handshakes at one time, each with a timeout for the first byte, for TLS and for the hello;
+//! - a limited number of handshakes at one time, each with a timeout for the first byte, for TLS and for the hello;
 //! - at most `connections_max` clients; links of peers are not counted;
 //! - clients that connect while the node starts are served once each peer was dialled.
 
@@ -32,7 +32,6 @@ use crate::inbox::new_connection::{NativeClient, NewConnection, Remote, Socket};
 use crate::inbox::request_labels::Protocol;
 use crate::listen::bound::ACCEPT_PAUSE;
 use crate::state::NodeState;
-use crate::state::descriptors::HANDSHAKES_MAX;
 use crate::state::security::Security;
 use crate::state::storage_queue::{STORAGE_JOBS_MAX, StorageJob};
 
@@ -92,8 +91,9 @@ impl NativeListener {
     pub(crate) async fn run(self: Arc<Self>, listener: TcpListener) {
         let mut handshakes = JoinSet::new();
         loop {
+            let has_room = handshakes.len() < self.state.descriptors.for_handshakes();
             tokio::select! {
-                accepted = listener.accept(), if handshakes.len() < HANDSHAKES_MAX => match accepted {
+                accepted = listener.accept(), if has_room => match accepted {
                     Ok(_) if !self.state.run_state.may_run() => return,
                     Ok((stream, addr)) => drop(handshakes.spawn(Arc::clone(&self).accept(stream, addr))),
                     Err(failure) => {

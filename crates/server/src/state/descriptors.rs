@@ -18,7 +18,9 @@ use crate::state::log_limiter::LogLimiter;
 /// Descriptors for segments, runs, synced directories, health checks and operators.
 const FILES: u64 = 192;
 /// Handshakes at one time; further connections wait in the system's accept queue.
-pub(crate) const HANDSHAKES_MAX: usize = 256;
+const HANDSHAKES_MAX: u64 = 256;
+/// The same if the limit of open files is low.
+const HANDSHAKES_MIN: u64 = 8;
 /// Descriptors for the hints of each peer.
 const HINT_FILES: u64 = 4;
 
@@ -56,8 +58,17 @@ impl Descriptors {
     /// The number of descriptors that clients may use. `None`: there is no limit.
     fn for_clients(&self) -> Option<u64> {
         let limit = getrlimit(Resource::Nofile).current?;
-        let reserve = FILES + HANDSHAKES_MAX as u64 + self.peers.load(Ordering::Relaxed) * self.per_peer;
-        Some(limit - reserve.min(limit / 2))
+        Some(limit - (self.own() + HANDSHAKES_MAX).min(limit / 2))
+    }
+
+    /// The number of handshakes at one time: what the reserve has left beside the node's files and links.
+    pub(crate) fn for_handshakes(&self) -> usize {
+        let reserve_max = getrlimit(Resource::Nofile).current.unwrap_or(u64::MAX) / 2;
+        reserve_max.saturating_sub(self.own()).clamp(HANDSHAKES_MIN, HANDSHAKES_MAX) as usize
+    }
+
+    fn own(&self) -> u64 {
+        FILES + self.peers.load(Ordering::Relaxed) * self.per_peer
     }
 
     /// Logs if the limit of open files allows fewer clients than `clients_max`, the configured limit.
