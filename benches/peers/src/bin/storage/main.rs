@@ -18,6 +18,7 @@ use clap::Parser;
 use quorate_peers::speed::{describe, load};
 
 use crate::engines::Kind;
+use crate::report::Table;
 use crate::stages::Plan;
 
 /// The allocator of `replica`, without huge pages: RocksDB keeps that of the system, which has none.
@@ -44,6 +45,9 @@ struct Arguments {
     /// Only these engines
     #[arg(long, value_enum, value_delimiter = ',', default_values_t = Kind::ALL)]
     engines: Vec<Kind>,
+    /// Run the engines one after the other, not in turns: for more data than the machine holds of all at once
+    #[arg(long)]
+    separately: bool,
     /// Bursts of each workload and engine
     #[arg(long, default_value_t = 4, value_parser = clap::value_parser!(u32).range(1..))]
     rounds: u32,
@@ -75,19 +79,23 @@ fn run(arguments: Arguments) -> Result<()> {
     let dir = arguments.dir.unwrap_or_else(std::env::temp_dir);
     println!("{}", describe(&dir));
     for value_bytes in arguments.value_bytes {
-        let work = tempfile::tempdir_in(&dir)?;
-        let plan = Plan {
-            dir: work.path().to_owned(),
-            engines: arguments.engines.clone(),
-            records: arguments.records,
-            value_bytes: value_bytes as usize,
-            memory_percents: arguments.memory.clone(),
-            rounds: arguments.rounds,
-            burst: Duration::from_millis(arguments.burst_ms),
-            churn: Duration::from_secs(arguments.churn_seconds),
-        };
-        println!("\n{} records with values of {value_bytes} bytes:\n", plan.records);
-        plan.run()?;
+        let mut table = Table::default();
+        for engines in arguments.engines.chunks(if arguments.separately { 1 } else { usize::MAX }) {
+            let work = tempfile::tempdir_in(&dir)?;
+            let mut plan = Plan {
+                dir: work.path().to_owned(),
+                engines: engines.to_vec(),
+                records: arguments.records,
+                value_bytes: value_bytes as usize,
+                memory_percents: arguments.memory.clone(),
+                rounds: arguments.rounds,
+                burst: Duration::from_millis(arguments.burst_ms),
+                churn: Duration::from_secs(arguments.churn_seconds),
+                table: &mut table,
+            };
+            plan.run()?;
+        }
+        print!("\n{} records with values of {value_bytes} bytes:\n\n{table}", arguments.records);
     }
     println!("\nLoad afterwards: {}.", load());
     Ok(())
