@@ -3,7 +3,7 @@
 //! mimalloc, since requests are freed in bursts and on other threads than they were allocated on, which is slow with the system's
 //! allocator. It releases the memory of a burst only after ten thousand slow allocations of a thread, so idle threads call it.
 //!
-//! Only the store's records need huge pages, and request them (`slab/chunk.rs`). Elsewhere a page of 2 MiB stays resident as long as a
+//! Only the store needs huge pages, and requests them (`store/chunk.rs`). Elsewhere a page of 2 MiB stays resident as long as a
 //! part of it is used. If the system uses them for all memory (`always` in `/sys/kernel/mm/transparent_hugepage/enabled`), they are
 //! switched off until the node is so large that this does not matter.
 

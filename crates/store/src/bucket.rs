@@ -3,12 +3,11 @@
 //! Invariants:
 //! - the digest is the sum over exactly the records in the table, cold or not;
 //! - each slot's note is its record's cell of the timing wheel, and no record is dead before `due`;
-//! - no key is in the table twice: keys are compared whole, the hash only narrows the search;
-//! - order (by token, then key) is made when asked for, never kept.
+//! - no key is in the table twice: keys are compared whole, the hash only narrows the search.
 
 use hashbrown::HashTable;
 use quorate_types::{
-    KeyspaceId, Merge, PageStart, Record, RecordRef, Siblings, Timestamp, Token, TruncationMark, mutant,
+    KeyspaceId, Merge, Record, RecordRef, Siblings, Timestamp, Token, TruncationMark, mutant,
 };
 
 use crate::changes::Changes;
@@ -16,11 +15,8 @@ use crate::counts::Counts;
 use crate::digest::{BucketDigest, KeyDigest};
 use crate::due::{self, Cells};
 use crate::held::{self, Held, Residency, ValueNeeded};
-use crate::packed;
 use crate::slab::{Moved, Slab, Slot};
 
-/// The overhead of a record in a page or slice, bytes.
-const RECORD_FRAMING_BYTES: usize = 8;
 /// Where a short key ends in a stored record.
 const KEY_ENDS_NEAR: usize = 40;
 
@@ -29,14 +25,6 @@ const KEY_ENDS_NEAR: usize = 40;
 pub(crate) struct HashedKey<'a> {
     pub token: Token,
     pub key: &'a [u8],
-}
-
-/// The bounds of an ordered walk over a bucket.
-#[derive(Clone, Copy)]
-pub(crate) struct Bounds<'a> {
-    pub start: PageStart<&'a [u8]>,
-    pub limit: usize,
-    pub bytes_max: usize,
 }
 
 pub(crate) struct Bucket {
@@ -51,12 +39,14 @@ pub(crate) struct Bucket {
     pub purged: Timestamp,
     /// Nothing that this mark hides is left.
     swept: Option<TruncationMark>,
+    /// How many keys were ever inserted.
+    pub inserts: u64,
 }
 
 impl Default for Bucket {
     fn default() -> Bucket {
-        let (table, digest) = (HashTable::new(), BucketDigest::default());
-        Bucket { table, digest, due: due::NEVER, sealed: Timestamp(0), purged: Timestamp(0), swept: None }
+        let (table, digest, zero) = (HashTable::new(), BucketDigest::default(), Timestamp(0));
+        Bucket { table, digest, due: due::NEVER, sealed: zero, purged: zero, swept: None, inserts: 0 }
     }
 }
 
@@ -95,7 +85,15 @@ impl Bucket {
         mutant!(OverwrittenUncompared => merged = Some(incoming.record));
         let Some(merged) = merged else { return Ok((Merge::Unchanged, None)) };
         let mut new = Held::new(merged, incoming.residency, incoming.checkpoint);
-        if held.residency == Residency::Cached {
+        let stub;
+        if held.is_cold() && new.residency == Residency::Cached && held.checkpoint != new.checkpoint {
+            changes.put_cold(*keyspace, hashed, new);
+            stub = new.stub();
+            new = new.with(&stub, Residency::Cold);
+        } else {
+            changes.replace(*keyspace, hashed, new, held.checkpoint);
+        }
+        if held.residency == new.residency {
             new.heat = held.heat;
         }
         let key_digest = KeyDigest::of(hashed.key);
@@ -104,7 +102,6 @@ impl Bucket {
         counts.subtract(hashed.key, held);
         counts.add(hashed.key, new);
         self.due = self.due.min(new.dead_from().unwrap_or(due::NEVER));
-        changes.replace(*keyspace, hashed, new, held.checkpoint);
         if new.len(hashed.key) == held_len && new.pool() == slot.pool() {
             new.write(records.get_mut(*slot), hashed.key);
             slot.set_note(due::cell_of(new.record));
@@ -119,6 +116,7 @@ impl Bucket {
         if self.table.len() == self.table.capacity() {
             self.touch_keys(records);
         }
+        self.inserts += 1;
         let slot = new.insert(records, hashed.key);
         self.table.insert_unique(table_hash(hashed.token), slot, |&other| hash_of(records.get(other), *seed));
         self.digest.add(summand(KeyDigest::of(hashed.key), new));
@@ -187,7 +185,8 @@ impl Bucket {
 
     /// Removes all records, the seal and the purge mark. Returns the slots.
     pub fn clear(&mut self, shared: &mut Shared<'_>) -> Vec<Slot> {
-        let old = std::mem::replace(self, Bucket { swept: self.swept, ..Bucket::default() });
+        let old =
+            std::mem::replace(self, Bucket { swept: self.swept, inserts: self.inserts, ..Bucket::default() });
         for &slot in &old.table {
             let (key, held) = Held::unpack(shared.records.get(slot));
             shared.counts.subtract(key, held);
@@ -274,50 +273,22 @@ impl Bucket {
         all.filter_map(move |(key, held)| Some((key, held.over(mark)?)))
     }
 
-    /// The visible records in (token, key) order within `bounds`, at least one if any is left, and whether that was
-    /// all of them. O(records in the bucket).
-    pub fn ordered<'a>(
-        &self,
-        bounds: Bounds<'_>,
-        records: &'a Slab,
-        mark: Option<TruncationMark>,
-        seed: u64,
-    ) -> (Vec<(HashedKey<'a>, Held<'a>)>, bool) {
-        // No key is empty, so the empty key sorts before all keys of its token.
-        let after = match bounds.start {
-            PageStart::First => None,
-            PageStart::After(key) => Some(HashedKey { token: Token::of(key, seed), key }),
-            PageStart::At(token) => Some(HashedKey { token, key: &[] }),
-        };
+    /// The tokens of all its keys, unordered.
+    pub fn tokens(&self, records: &Slab, seed: u64) -> Vec<Token> {
         self.touch_keys(records);
-        let all = self.table.iter().map(|&slot| {
-            let stored = records.get(slot);
-            let key = held::key_of(stored);
-            (HashedKey { token: Token::of(key, seed), key }, stored)
-        });
-        let mut found: Vec<_> = all.filter(|&(hashed, _)| Some(hashed) > after).collect();
-        let visible = |stored| Held::unpack(stored).1.over(mark);
-        if mark.is_some_and(|mark| !self.is_swept(mark)) {
-            found.retain(|&(_, stored)| visible(stored).is_some());
-        }
-        let total = found.len();
-        if total > bounds.limit {
-            found.select_nth_unstable_by_key(bounds.limit, |(hashed, _)| *hashed);
-            found.truncate(bounds.limit);
-        }
-        found.sort_unstable_by_key(|(hashed, _)| *hashed);
-        let mut bytes = 0;
-        let found = found.into_iter().filter_map(|(hashed, stored)| Some((hashed, visible(stored)?)));
-        // One at least, so that a walk always goes on.
-        let fitting = found.take_while(|&(hashed, held)| {
-            let is_first = bytes == 0;
-            bytes += packed::len(hashed.key, RecordRef { value: None, ..held.record });
-            bytes += held.value_bytes() + RECORD_FRAMING_BYTES;
-            is_first || bytes <= bounds.bytes_max
-        });
-        let fitting: Vec<_> = fitting.collect();
-        let done = fitting.len() == total;
-        (fitting, done)
+        self.table.iter().map(|&slot| Token::of(held::key_of(records.get(slot)), seed)).collect()
+    }
+
+    /// The stored records whose keys have `token`, nearly always one at most; unordered.
+    #[inline]
+    pub fn with_token<'a>(
+        &self,
+        token: Token,
+        records: &'a Slab,
+        seed: u64,
+    ) -> impl Iterator<Item = &'a [u8]> {
+        let similar = self.table.iter_hash(table_hash(token)).map(|&slot| records.get(slot));
+        similar.filter(move |stored| hash_of(stored, seed) == table_hash(token))
     }
 }
 

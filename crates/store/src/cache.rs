@@ -3,7 +3,7 @@
 //! A hand passes over the cached values, as in CLOCK, whenever memory is over its limit. A value starts *on probation*, and is
 //! evicted when the hand comes unless it was read meanwhile: then it is *protected*. Protected values age only while they fill
 //! nine tenths of the cache, so values that are read or written once, as in a scan, don't displace them. A value that is read
-//! soon after its eviction is protected at once.
+//! soon after its eviction is protected at once. A write to a cold key [bypasses the cache](crate::unpublished).
 //!
 //! Invariant: a value is evicted only when a published run has it.
 //!

@@ -4,6 +4,7 @@
 //! at that moment, and sorts it in its own thread.
 
 use std::collections::BTreeMap;
+use std::sync::Arc;
 use std::time::Duration;
 
 use quorate_types::{BucketId, KeyspaceId, PartitionId, Timestamp, Token, crash_point, mutant};
@@ -13,6 +14,7 @@ use crate::disk::KeyspaceSummary;
 use crate::entry::{self, Entry};
 use crate::held::Held;
 use crate::memory::Store;
+use crate::unpublished::ColdEntries;
 
 /// Marks an entry whose key has an earlier one.
 const REPEAT: u128 = 1;
@@ -22,7 +24,11 @@ const REPEAT: u128 = 1;
 pub struct Changes {
     /// The checkpoint that will have them; 0: this store records no changes.
     pub(crate) checkpoint: u64,
+    /// The entries, until they are taken.
     bytes: Vec<u8>,
+    /// The same afterwards, when the store may still read them.
+    taken: Arc<Vec<u8>>,
+    cold: ColdEntries,
     /// For each entry: keyspace u32, token u64, the complement of its offset u31, so that they sort newest first, and [`REPEAT`].
     places: Vec<u128>,
     /// The buckets for which older runs no longer count, nor entries before this offset.
@@ -39,7 +45,7 @@ impl Changes {
 
     /// Their memory.
     pub fn bytes(&self) -> usize {
-        self.bytes.len() + size_of_val(&self.places[..])
+        self.bytes.len() + self.taken.len() + size_of_val(&self.places[..]) + self.cold.bytes()
     }
 
     /// Whether no record has changed.
@@ -71,6 +77,17 @@ impl Changes {
         if let Some(place) = self.places.last_mut().filter(|_| replaced == self.checkpoint) {
             *place |= REPEAT;
         }
+    }
+
+    /// [`Changes::put`] for a record that stays cold, so that [`Changes::cold_value`] finds its value.
+    #[inline]
+    pub(crate) fn put_cold(&mut self, keyspace: KeyspaceId, hashed: HashedKey<'_>, held: Held<'_>) {
+        self.cold.insert(keyspace, hashed, self.bytes.len());
+        self.put(keyspace, hashed, held);
+    }
+
+    pub(crate) fn cold_value(&self, keyspace: KeyspaceId, hashed: HashedKey<'_>) -> Option<&[u8]> {
+        self.cold.value(&self.bytes, keyspace, hashed)
     }
 
     pub(crate) fn remove(&mut self, keyspace: KeyspaceId, hashed: HashedKey<'_>) {
@@ -141,12 +158,12 @@ impl Changes {
         let offset = |place: u128| (!(place as u32) >> 1) as usize;
         // Overlaps the cache misses.
         let lines =
-            places.iter().flat_map(|&place| [0, 64, 128].map(|at| self.bytes.get(offset(place) + at)));
+            places.iter().flat_map(|&place| [0, 64, 128].map(|at| self.taken.get(offset(place) + at)));
         std::hint::black_box(lines.flatten().fold(0, |sum, byte| sum ^ byte));
         entries.clear();
         for &place in places.iter().filter(|&&place| offset(place) >= floor.unwrap_or(0)) {
             let (kind, key, bytes) =
-                Entry::split(&mut &self.bytes[offset(place)..]).expect("this store wrote it");
+                Entry::split(&mut &self.taken[offset(place)..]).expect("this store wrote it");
             let hashed = HashedKey { token: Token((place >> 32) as u64), key };
             if entries.last().is_none_or(|newer| newer.hashed != hashed) {
                 entries.push(Entry { hashed, kind, bytes, checkpoint: self.checkpoint });
@@ -179,10 +196,14 @@ impl Store {
     pub fn take_changes(&mut self, mut spare: Changes) -> Changes {
         assert!(self.changes.is_recording(), "this store records no changes");
         spare.checkpoint = self.changes.checkpoint + 1;
+        spare.bytes = Arc::into_inner(std::mem::take(&mut spare.taken)).unwrap_or_default();
         spare.bytes.clear();
+        spare.cold = self.changes.cold.successor();
         spare.places.clear();
         spare.floors.clear();
-        let changes = std::mem::replace(&mut self.changes, spare);
+        let mut changes = std::mem::replace(&mut self.changes, spare);
+        changes.taken = Arc::new(std::mem::take(&mut changes.bytes));
+        self.unpublished.add(changes.checkpoint, &changes.taken, std::mem::take(&mut changes.cold));
         let summaries = self.stats().map(|(id, totals)| {
             let keyspace = &self.keyspaces[&id];
             let mut mark = keyspace.mark;

@@ -12,10 +12,11 @@ use std::collections::BTreeMap;
 use bytes::Bytes;
 use quorate_types::{BucketId, KeyspaceId, PageStart, RecordRef, Token, value_hash};
 
-use crate::bucket::{Bounds, HashedKey};
-use crate::fetch::{FetchedValues, Purpose, Unreadable, Wanted};
+use crate::bucket::HashedKey;
+use crate::fetch::{FetchedValues, Purpose, Unreadable};
 use crate::held::{Held, Residency};
 use crate::memory::Store;
+use crate::order::Bounds;
 
 /// Most lost values that are listed; others are found again when they are read.
 const LOST_MAX: usize = 65_536;
@@ -141,7 +142,8 @@ impl Store {
         });
         let next = damaged.iter().find(|bucket| Some(**bucket) > self.damage.last).or(damaged.first());
         let Some(&bucket) = next.filter(|_| !self.damage.is_fetching) else { return };
-        let wanted = Wanted::all(&self.ordered(bucket.keyspace, bucket.partition, ALL).0);
+        let wanted =
+            self.at_hand(bucket.keyspace).wanted(&self.ordered(bucket.keyspace, bucket.partition, ALL).0);
         (self.damage.is_fetching, self.damage.last) = (true, Some(bucket));
         self.fetch_values(bucket.keyspace, bucket.partition, wanted, Purpose::Rewrite);
     }
@@ -152,9 +154,9 @@ impl Store {
         let BucketId { keyspace, partition } = bucket;
         let slot = self.slot(partition);
         self.keyspace(keyspace).sweep_bucket(slot);
+        let mut at_hand = self.at_hand(keyspace);
         let copy = |(hashed, held): (HashedKey<'_>, Held<'_>)| {
-            let fetched =
-                if held.is_cold() { Some(self.fetches.at_hand(keyspace, hashed, held)?) } else { None };
+            let fetched = if held.is_cold() { Some(at_hand.value(hashed, held)?) } else { None };
             let held = match &fetched {
                 Some(Ok(value)) => held.with(value, Residency::Cached),
                 Some(Err(Unreadable::Io)) => return None,

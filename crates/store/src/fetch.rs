@@ -13,9 +13,9 @@
 use std::collections::VecDeque;
 
 use bytes::Bytes;
-use quorate_types::{BucketId, KeyspaceId, PageStart, PartitionId, Record, Token, rarely};
+use quorate_types::{BucketId, KeyspaceId, PageStart, PartitionId, Record, RecordRef, Token, rarely};
 
-use crate::bucket::{Bounds, HashedKey};
+use crate::bucket::HashedKey;
 use crate::cache::Heat;
 use crate::damage::LostValue;
 use crate::disk::{Contents, Runs, ValueReader};
@@ -23,6 +23,7 @@ use crate::error::DiskError;
 use crate::held::{self, Held, Residency};
 use crate::loading::Loaded;
 use crate::memory::{Access, Page, Store, Ticket};
+use crate::order::Bounds;
 
 /// Most bytes of values on their way from the disk; further fetches wait.
 const IN_FLIGHT_BYTES_MAX: usize = 8 << 20;
@@ -53,15 +54,6 @@ pub(crate) struct Wanted {
 impl Wanted {
     pub fn of(HashedKey { token, key }: HashedKey<'_>, held: Held<'_>) -> Wanted {
         Wanted::new(token, Bytes::copy_from_slice(key), held)
-    }
-
-    /// The cold ones of `records`, with one allocation for their keys.
-    pub fn all(records: &[(HashedKey<'_>, Held<'_>)]) -> Vec<Wanted> {
-        let cold = || records.iter().filter(|(_, held)| held.is_cold());
-        let mut keys = joined(cold().map(|(hashed, _)| hashed.key));
-        cold()
-            .map(|&(hashed, held)| Wanted::new(hashed.token, keys.split_to(hashed.key.len()), held))
-            .collect()
     }
 
     fn new(token: Token, key: Bytes, held: Held<'_>) -> Wanted {
@@ -199,49 +191,59 @@ impl Fetches {
     pub fn resume(&mut self) {
         self.queued.extend(self.delayed.drain(..));
     }
-
-    /// The result of the last fetch, if it has the value of this cold record.
-    pub fn at_hand(
-        &self,
-        keyspace: KeyspaceId,
-        hashed: HashedKey<'_>,
-        held: Held<'_>,
-    ) -> Option<Result<Bytes, Unreadable>> {
-        value(&mut self.values_of(keyspace), hashed, held)
-    }
-
-    fn values_of(&self, keyspace: KeyspaceId) -> &[FetchedValue] {
-        self.at_hand.as_ref().filter(|it| it.bucket.keyspace == keyspace).map_or(&[], |it| &it.values)
-    }
 }
 
-/// The value of a cold record, if it is in `fetched`. Takes those up to its key off `fetched`: the next key is usually the first.
-fn value(
-    fetched: &mut &[FetchedValue],
-    hashed: HashedKey<'_>,
-    held: Held<'_>,
-) -> Option<Result<Bytes, Unreadable>> {
-    if fetched.first()?.0.hashed() != hashed {
-        *fetched = &fetched[fetched.binary_search_by(|(it, _)| it.hashed().cmp(&hashed)).ok()?..];
-    }
-    let (wanted, value) = fetched.split_off_first()?;
-    // A failure says nothing about the same value in a later run.
-    let is_current = value.is_ok() || wanted.checkpoint == held.checkpoint;
-    (is_current && Some(wanted.hash) == held.value_hash()).then(|| value.clone())
+/// The values of a keyspace's cold records that are in memory: those of the last fetch, and those that no run has yet.
+pub(crate) struct AtHand<'a> {
+    store: &'a Store,
+    keyspace: KeyspaceId,
+    /// Without those before the last key that was asked for: the next key is usually the first.
+    fetched: &'a [FetchedValue],
 }
 
-/// The record with its value, if that is in memory or in `fetched`.
-#[inline]
-fn record(
-    fetched: &mut &[FetchedValue],
-    hashed: HashedKey<'_>,
-    held: Held<'_>,
-) -> Option<Result<Record, Unreadable>> {
-    if let Some(record) = held.resident() {
-        return Some(Ok(record.to_record()));
+impl<'a> AtHand<'a> {
+    /// The value of a cold record. Ask in the order of the keys.
+    #[inline]
+    pub fn value(&mut self, hashed: HashedKey<'_>, held: Held<'_>) -> Option<Result<Bytes, Unreadable>> {
+        if let Some(value) = self.unpublished(hashed, held) {
+            return Some(Ok(Bytes::copy_from_slice(value)));
+        }
+        if self.fetched.first()?.0.hashed() != hashed {
+            let at = self.fetched.binary_search_by(|(it, _)| it.hashed().cmp(&hashed)).ok()?;
+            self.fetched = &self.fetched[at..];
+        }
+        let (wanted, value) = self.fetched.split_off_first()?;
+        // A failure says nothing about the same value in a later run.
+        let is_current = value.is_ok() || wanted.checkpoint == held.checkpoint;
+        (is_current && Some(wanted.hash) == held.value_hash()).then(|| value.clone())
     }
-    let with = |value| Record { version: held.version(), value: Some(value), expiry: held.expiry() };
-    Some(value(fetched, hashed, held)?.map(with))
+
+    /// The record with its value.
+    #[inline]
+    fn record(&mut self, hashed: HashedKey<'_>, held: Held<'_>) -> Option<Result<Record, Unreadable>> {
+        if let Some(record) = held.resident() {
+            return Some(Ok(record.to_record()));
+        }
+        let with = |value| Record { version: held.version(), value: Some(value), expiry: held.expiry() };
+        Some(self.value(hashed, held)?.map(with))
+    }
+
+    /// The values of `records` that are only in runs, with one allocation for their keys.
+    pub fn wanted(&self, records: &[(HashedKey<'_>, Held<'_>)]) -> Vec<Wanted> {
+        let is_in_run = |hashed, held: Held<'_>| held.is_cold() && self.unpublished(hashed, held).is_none();
+        let in_runs = || records.iter().filter(|&&(hashed, held)| is_in_run(hashed, held));
+        let mut keys = joined(in_runs().map(|(hashed, _)| hashed.key));
+        let mut all = Vec::with_capacity(if keys.is_empty() { 0 } else { records.len() });
+        all.extend(
+            in_runs().map(|&(hashed, held)| Wanted::new(hashed.token, keys.split_to(hashed.key.len()), held)),
+        );
+        all
+    }
+
+    #[inline]
+    fn unpublished(&self, hashed: HashedKey<'_>, held: Held<'_>) -> Option<&'a [u8]> {
+        self.store.unpublished.value(&self.store.changes, self.keyspace, hashed, held)
+    }
 }
 
 impl Store {
@@ -265,17 +267,35 @@ impl Store {
         }
         let slot = records.buckets[bucket].find(hashed, &records.records);
         let Some(held) = records.visible(slot) else { return Access::Ready(Ok(None)) };
-        let Some(record) = record(&mut self.fetches.values_of(keyspace), hashed, held) else {
-            self.cache.misses += 1;
-            let wanted = vec![Wanted::of(hashed, held)];
-            return Access::Pending(self.fetch_values(keyspace, token.partition(), wanted, Purpose::Read));
+        let Some(record) = held.resident().map(RecordRef::to_record) else {
+            return self.get_cold(keyspace, hashed);
         };
-        self.cache.hits += u64::from(!held.is_cold());
+        self.cache.hits += 1;
         let heat = held.heat.after_read();
         if let Some(slot) = slot.filter(|_| held.residency == Residency::Cached && heat != held.heat) {
             held::set_heat(records.records.get_mut(slot), heat);
         }
-        Access::Ready(record.map(Some))
+        Access::Ready(Ok(Some(record)))
+    }
+
+    fn get_cold(
+        &mut self,
+        keyspace: KeyspaceId,
+        hashed: HashedKey<'_>,
+    ) -> Access<Result<Option<Record>, Unreadable>> {
+        let held = self.unchecked(keyspace, hashed).expect("it was just found");
+        if let Some(record) = self.at_hand(keyspace).record(hashed, held) {
+            self.cache.hits += u64::from(held.checkpoint > self.runs.checkpoint());
+            return Access::Ready(record.map(Some));
+        }
+        let wanted = vec![Wanted::of(hashed, held)];
+        self.cache.misses += 1;
+        Access::Pending(self.fetch_values(keyspace, hashed.token.partition(), wanted, Purpose::Read))
+    }
+
+    pub(crate) fn at_hand(&self, keyspace: KeyspaceId) -> AtHand<'_> {
+        let fetched = self.fetches.at_hand.as_ref().filter(|it| it.bucket.keyspace == keyspace);
+        AtHand { store: self, keyspace, fetched: fetched.map_or(&[], |it| &it.values) }
     }
 
     /// [`Store::page`], with values on disk fetched as by [`Store::get`], but not cached. An error names a key that can't be read.
@@ -288,11 +308,11 @@ impl Store {
     ) -> Access<Result<Page, LostValue>> {
         let (found, done) =
             self.ordered(keyspace, partition, Bounds { start, limit: limit.max(1), bytes_max });
-        let (mut entries, mut at_hand) = (Vec::with_capacity(found.len()), self.fetches.values_of(keyspace));
+        let (mut entries, mut at_hand) = (Vec::with_capacity(found.len()), self.at_hand(keyspace));
         let mut keys = joined(found.iter().map(|(hashed, _)| hashed.key));
         for &(hashed, held) in &found {
             let key = keys.split_to(hashed.key.len());
-            match record(&mut at_hand, hashed, held) {
+            match at_hand.record(hashed, held) {
                 Some(Ok(record)) => entries.push((key, record)),
                 Some(Err(_)) => return Access::Ready(Err(LostValue { keyspace, token: hashed.token, key })),
                 // Evicted during the fetch. A shorter page is as good.
@@ -300,7 +320,7 @@ impl Store {
                     return Access::Ready(Ok(Page { entries, done: false }));
                 }
                 None => {
-                    let wanted = Wanted::all(&found);
+                    let wanted = at_hand.wanted(&found);
                     return Access::Pending(self.fetch_values(keyspace, partition, wanted, Purpose::Once));
                 }
             }
@@ -381,6 +401,7 @@ impl Store {
 
     /// The runs have changed, by a checkpoint or a merge.
     pub fn set_runs(&mut self, runs: Runs) {
+        self.unpublished.release(runs.checkpoint());
         self.runs = runs;
         self.cache.wake();
     }
@@ -412,11 +433,12 @@ impl Store {
         key: &[u8],
     ) -> Result<Option<Record>, Unreadable> {
         let Some(held) = self.held(keyspace, token, key) else { return Ok(None) };
-        let Some(hash) = held.value_hash().filter(|_| held.is_cold()) else {
-            return Ok(Some(held.record.to_record()));
-        };
+        let hashed = HashedKey { token, key };
+        if let Some(record) = self.at_hand(keyspace).record(hashed, held) {
+            return record.map(Some);
+        }
         let mut reader = ValueReader::new(&self.runs, BucketId { keyspace, partition: token.partition() }, 1);
-        let value = reader.read(HashedKey { token, key }, held.checkpoint, hash)?;
+        let value = reader.read(hashed, held.checkpoint, held.value_hash().unwrap_or_default())?;
         Ok(Some(Record { version: held.version(), value: Some(value), expiry: held.expiry() }))
     }
 }

@@ -5,7 +5,7 @@
 //! ```
 //!
 //! Invariants:
-//! - `checkpoint` is that of the record's last change: the run that covers this number has the record;
+//! - `checkpoint` is that of the record's last change: the run that covers this number has the record, or will have it;
 //! - a *pinned* record is never cold: tombstones, small values, siblings and votes. Merging the last two needs their values.
 
 use bytes::BufMut;
@@ -30,7 +30,7 @@ pub(crate) enum Residency {
     Pinned,
     /// In memory, until it is evicted.
     Cached,
-    /// In a run only.
+    /// In a run only, or in the changes that will be one.
     Cold,
 }
 

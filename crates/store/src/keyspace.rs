@@ -16,12 +16,13 @@ use crate::changes::Changes;
 use crate::counts::Counts;
 use crate::held::{self, Held, Residency, ValueNeeded};
 use crate::memory::StoreConfig;
+use crate::order::Orders;
 use crate::prefetch;
 use crate::slab::{Slab, Slot};
 
 pub(crate) struct Keyspace {
     id: KeyspaceId,
-    config: StoreConfig,
+    pub config: StoreConfig,
     pub buckets: Box<[Bucket]>,
     pub records: Slab,
     pub counts: Counts,
@@ -35,6 +36,7 @@ pub(crate) struct Keyspace {
     filter: Box<[u8]>,
     /// The buckets before this one are swept.
     swept: usize,
+    pub orders: Orders,
 }
 
 fn filter_bit(token: Token) -> u8 {
@@ -55,6 +57,7 @@ impl Keyspace {
             sealed: Timestamp(0),
             filter: vec![0; buckets].into(),
             swept: 0,
+            orders: Orders::default(),
         }
     }
 

@@ -84,6 +84,7 @@
 mod bucket;
 mod cache;
 mod changes;
+mod chunk;
 mod counts;
 mod damage;
 mod digest;
@@ -100,6 +101,7 @@ mod keyspace;
 mod loading;
 pub mod log;
 mod memory;
+mod order;
 mod outline;
 mod packed;
 mod prefetch;
@@ -107,6 +109,7 @@ mod purge;
 mod slab;
 #[cfg(test)]
 mod testing;
+mod unpublished;
 mod walk;
 
 pub use cache::{MemoryLimits, MemoryUse};

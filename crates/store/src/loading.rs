@@ -5,10 +5,11 @@
 //! - its entries of the log wait until then, and are replayed in their order;
 //! - what concerns a whole keyspace is known from the start: its truncation, its newest stamp and its latest seal.
 
+mod waiting_log;
+
 use std::collections::BTreeMap;
 
-use bytes::BufMut;
-use quorate_types::{BucketId, KeyspaceId, PartitionId, RecordRef, Token, crash_point, mutant};
+use quorate_types::{BucketId, KeyspaceId, PARTITIONS, PartitionId, RecordRef, Token, crash_point, mutant};
 
 use crate::bucket::HashedKey;
 use crate::counts::Totals;
@@ -16,9 +17,9 @@ use crate::disk::{Contents, KeyspaceSummary, Runs};
 use crate::entry::{Entry, Kind};
 use crate::error::DiskError;
 use crate::fetch::{Job, Unreadable};
-use crate::log::{self, LogEntry};
+use crate::log::LogEntry;
 use crate::memory::{Access, Store, StoreConfig, Ticket};
-use crate::packed::read_u32;
+use waiting_log::{Place, WaitingLog};
 
 /// Partitions that are read at a time without being asked for.
 const BACKGROUND_MAX: usize = 4;
@@ -27,7 +28,10 @@ const RECORD_BYTES: u64 = 40;
 
 #[derive(Debug, Default)]
 pub(crate) struct Loading {
-    unloaded: BTreeMap<PartitionId, Unloaded>,
+    /// By partition; empty once all are loaded.
+    unloaded: Vec<Option<Unloaded>>,
+    /// How many are not loaded.
+    left: usize,
     /// No partition before this one is [`Phase::Waiting`].
     next: u16,
     reading: usize,
@@ -36,42 +40,13 @@ pub(crate) struct Loading {
     log: WaitingLog,
 }
 
-/// The entries of the log that wait for their partitions, each as kind u8 | length u32 | payload. Page faults are most of a
-/// start, so nothing here grows by a copy.
-#[derive(Debug, Default)]
-struct WaitingLog(Vec<Vec<u8>>);
-
-/// A chunk of the [`WaitingLog`], and an offset in it.
-type Place = (u32, u32);
-
-impl WaitingLog {
-    const CHUNK_BYTES: usize = 1 << 20;
-
-    fn push(&mut self, kind: u8, payload: &[u8]) -> Place {
-        let bytes = 5 + payload.len();
-        if self.0.last().is_none_or(|chunk| chunk.capacity() - chunk.len() < bytes) {
-            self.0.push(Vec::with_capacity(bytes.max(Self::CHUNK_BYTES)));
-        }
-        let last = self.0.len() - 1;
-        let chunk = &mut self.0[last];
-        let place = (last as u32, chunk.len() as u32);
-        chunk.put_u8(kind);
-        chunk.put_u32_le(payload.len() as u32);
-        chunk.put_slice(payload);
-        place
-    }
-
-    fn get(&self, (chunk, offset): Place) -> LogEntry<'_> {
-        let bytes = &self.0[chunk as usize][offset as usize..];
-        let payload = &bytes[5..][..read_u32(&bytes[1..]) as usize];
-        log::decode(bytes[0], payload).expect("it was decoded when the log was read")
-    }
-}
-
-#[derive(Debug, Default)]
+#[derive(Clone, Copy, Debug, Default)]
 struct Unloaded {
     phase: Phase,
-    log: Vec<Place>,
+    /// Its last entry of the log.
+    last: Option<Place>,
+    /// Its entries that are applied.
+    replayed: usize,
 }
 
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
@@ -86,15 +61,19 @@ enum Phase {
 impl Loading {
     #[inline]
     pub fn contains(&self, partition: PartitionId) -> bool {
-        !self.unloaded.is_empty() && self.unloaded.contains_key(&partition)
+        self.unloaded.get(usize::from(partition.0)).is_some_and(Option::is_some)
+    }
+
+    fn get_mut(&mut self, partition: PartitionId) -> Option<&mut Unloaded> {
+        self.unloaded.get_mut(usize::from(partition.0))?.as_mut()
     }
 
     pub fn partitions(&self) -> Vec<PartitionId> {
-        self.unloaded.keys().copied().collect()
+        PartitionId::all().take(self.unloaded.len()).filter(|partition| self.contains(*partition)).collect()
     }
 
     pub fn estimate(&self, keyspace: KeyspaceId) -> Option<Totals> {
-        self.estimates.get(&keyspace).copied().filter(|_| !self.unloaded.is_empty())
+        self.estimates.get(&keyspace).copied().filter(|_| self.left > 0)
     }
 }
 
@@ -152,7 +131,11 @@ impl Store {
     pub(crate) fn over(config: StoreConfig, runs: Runs, keyspaces: &[KeyspaceSummary]) -> Store {
         let mut store = Store::new(config);
         let own = runs.partitions().filter(|partition| partition.shard(config.shards) == config.shard);
-        store.loading.unloaded = own.map(|partition| (partition, Unloaded::default())).collect();
+        for partition in own {
+            store.loading.unloaded.resize(PARTITIONS, None);
+            store.loading.unloaded[usize::from(partition.0)] = Some(Unloaded::default());
+            store.loading.left += 1;
+        }
         for &KeyspaceSummary { id, mark, newest, sealed, totals } in keyspaces {
             let share = |all: u64| (all + (config.shards - 1 - config.shard) as u64) / config.shards as u64;
             let Totals { keys, tombstones, bytes } = totals;
@@ -171,12 +154,12 @@ impl Store {
     /// Whether some partitions are not loaded yet. Until then [`Store::stats`] has the counts of the last checkpoint.
     #[inline]
     pub fn is_loading(&self) -> bool {
-        !self.loading.unloaded.is_empty()
+        self.loading.left > 0
     }
 
     /// How many partitions are not loaded yet.
     pub fn partitions_loading(&self) -> usize {
-        self.loading.unloaded.len()
+        self.loading.left
     }
 
     /// Whether a partition may be used. Any other call for one that is not loaded panics.
@@ -191,7 +174,7 @@ impl Store {
     }
 
     fn load_next(&mut self, partition: PartitionId) -> bool {
-        let Some(unloaded) = self.loading.unloaded.get_mut(&partition) else { return true };
+        let Some(unloaded) = self.loading.get_mut(partition) else { return true };
         if unloaded.phase == Phase::Waiting {
             unloaded.phase = Phase::Reading;
             self.loading.reading += 1;
@@ -210,8 +193,10 @@ impl Store {
 
     pub(crate) fn continue_loading(&mut self) {
         while self.is_loading() && self.loading.reading < BACKGROUND_MAX {
-            let rest = self.loading.unloaded.range(PartitionId(self.loading.next)..);
-            let Some(partition) = rest.map(|(partition, _)| *partition).next() else { return };
+            let mut rest = (self.loading.next..PARTITIONS as u16).map(PartitionId);
+            let Some(partition) = rest.find(|partition| self.loading.contains(*partition)) else {
+                return self.loading.next = PARTITIONS as u16;
+            };
             self.loading.next = partition.0 + 1;
             self.load(partition);
         }
@@ -236,7 +221,7 @@ impl Store {
         }
         self.cache.wake();
         crash_point!("store.loaded");
-        if let Some(unloaded) = self.loading.unloaded.get_mut(partition) {
+        if let Some(unloaded) = self.loading.get_mut(*partition) {
             unloaded.phase = Phase::Replaying(None);
         }
         self.continue_replay(*partition, None);
@@ -244,20 +229,25 @@ impl Store {
 
     /// Replays the log of a partition if it waits for `ticket`.
     pub(crate) fn continue_replay(&mut self, partition: PartitionId, ticket: Option<Ticket>) {
-        if self.loading.unloaded.get(&partition).is_none_or(|it| it.phase != Phase::Replaying(ticket)) {
+        let at = usize::from(partition.0);
+        let is_waiting = |unloaded: &mut Unloaded| unloaded.phase == Phase::Replaying(ticket);
+        let Some(Unloaded { last, replayed, .. }) =
+            self.loading.unloaded.get_mut(at).and_then(|unloaded| unloaded.take_if(is_waiting))
+        else {
             return;
-        }
-        let Unloaded { log, .. } = self.loading.unloaded.remove(&partition).unwrap_or_default();
-        let entries = std::mem::take(&mut self.loading.log);
-        for (at, &place) in log.iter().enumerate() {
-            if let Access::Pending(ticket) = self.apply_entry(entries.get(place)) {
-                let unloaded = Unloaded { phase: Phase::Replaying(Some(ticket)), log: log[at..].to_vec() };
-                self.loading.unloaded.insert(partition, unloaded);
+        };
+        let log = std::mem::take(&mut self.loading.log);
+        for (replayed, entry) in log.entries(last).enumerate().skip(replayed) {
+            if let Access::Pending(ticket) = self.apply_entry(entry) {
+                self.loading.unloaded[at] =
+                    Some(Unloaded { phase: Phase::Replaying(Some(ticket)), last, replayed });
                 break;
             }
         }
-        if self.is_loading() {
-            self.loading.log = entries;
+        self.loading.left -= usize::from(!self.loading.contains(partition));
+        self.loading.log = log;
+        if !self.is_loading() {
+            self.loading = Loading::default();
         }
     }
 
@@ -268,11 +258,12 @@ impl Store {
         entry: LogEntry<'_>,
         (kind, payload): (u8, &[u8]),
     ) {
-        let Some(Unloaded { log, .. }) = self.loading.unloaded.get_mut(&partition) else {
+        let Loading { unloaded, log, .. } = &mut self.loading;
+        let Some(Some(Unloaded { last, .. })) = unloaded.get_mut(usize::from(partition.0)) else {
             let applied = self.apply_entry(entry);
             return assert_eq!(applied, Access::Ready(()), "a partition without runs has no cold value");
         };
-        log.push(self.loading.log.push(kind, payload));
+        *last = Some(log.push(*last, kind, payload));
         match entry {
             LogEntry::Mutation { keyspace, record, .. } => self.observe(keyspace, record),
             LogEntry::Vote { keyspace, vote, record, .. } => {

@@ -16,7 +16,7 @@ use quorate_types::{
     Token, TruncationMark,
 };
 
-use crate::bucket::{Bounds, Bucket, HashedKey};
+use crate::bucket::{Bucket, HashedKey};
 use crate::cache::{Cache, Heat};
 use crate::changes::Changes;
 use crate::counts::Totals;
@@ -27,8 +27,10 @@ use crate::fetch::{Fetches, Purpose, Unreadable, Wanted};
 use crate::held::{Held, Residency};
 use crate::keyspace::Keyspace;
 use crate::loading::Loading;
+use crate::order::Bounds;
 use crate::prefetch;
 use crate::slab::Slab;
+use crate::unpublished::Unpublished;
 
 /// The result of a store call: immediate from memory, or deferred until a value is read from disk.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -83,6 +85,7 @@ pub struct Store {
     pub(crate) newest: Timestamp,
     pub(crate) runs: Runs,
     pub(crate) changes: Changes,
+    pub(crate) unpublished: Unpublished,
     pub(crate) cache: Cache,
     pub(crate) fetches: Fetches,
     pub(crate) loading: Loading,
@@ -100,6 +103,7 @@ impl Store {
             newest: Timestamp(0),
             runs: Runs::default(),
             changes: Changes::default(),
+            unpublished: Unpublished::default(),
             cache: Cache::default(),
             fetches: Fetches::default(),
             loading: Loading::default(),
@@ -185,7 +189,7 @@ impl Store {
         let (wanted, stub) = (Wanted::of(hashed, held), held.stub());
         let mut lost = held.with(&stub, Residency::Cold);
         lost.record.expiry = incoming.expiry;
-        let (partition, fetched) = (hashed.token.partition(), self.fetches.at_hand(id, hashed, held));
+        let (partition, fetched) = (hashed.token.partition(), self.at_hand(id).value(hashed, held));
         let is_retry = fetched == Some(Err(Unreadable::Io)) && self.fetches.may_retry();
         let Some(fetched) = fetched.filter(|_| !is_retry) else {
             let ticket = self.fetch_values(id, partition, vec![wanted], Purpose::Once);
@@ -321,7 +325,7 @@ impl Store {
     }
 
     /// At most `limit` records from `start` on, in (token, key) order, until keys and values pass
-    /// `bytes_max`; one at least unless the partition is done. O(records in the partition).
+    /// `bytes_max`; one at least unless the partition is done. The first page is O(records in the partition).
     ///
     /// With a value on disk it is [`Access::Pending`], and that is not fetched: [`Store::get_page`] does that.
     pub fn page(
@@ -382,8 +386,8 @@ impl Store {
         partition: PartitionId,
         bounds: Bounds<'_>,
     ) -> (Vec<(HashedKey<'_>, Held<'_>)>, bool) {
-        let Some((bucket, records)) = self.bucket(keyspace, partition) else { return (Vec::new(), true) };
-        bucket.ordered(bounds, records, self.truncation(keyspace), self.config.hash_seed)
+        let slot = self.slot(partition);
+        self.keyspaces.get(&keyspace).map_or((Vec::new(), true), |keyspace| keyspace.ordered(slot, bounds))
     }
 
     pub(crate) fn bucket(&self, keyspace: KeyspaceId, partition: PartitionId) -> Option<(&Bucket, &Slab)> {

@@ -44,6 +44,7 @@ pub(crate) fn write(out: &mut impl BufMut, key: &[u8], record: RecordRef<'_>) {
 }
 
 /// The key and record in `bytes`, from first to last byte.
+#[inline]
 pub(crate) fn parse(bytes: &[u8]) -> Result<(&[u8], RecordRef<'_>), EntryInvalid> {
     let (&flags, _) = bytes.split_first().ok_or(EntryInvalid::TooShort)?;
     if flags & !FLAGS_KNOWN != 0 {

@@ -1,7 +1,7 @@
 //! The packed records of one keyspace, side by side in memory: a slab allocator.
 //!
 //! A general allocator rounds a record of 130 bytes up to 144 or 160, and its pointer and length take 16 more. Here a
-//! record is rounded up to a multiple of 8, and its [`Slot`] takes 6.
+//! record is rounded up to a multiple of 8, a small one not at all, and its [`Slot`] takes 6.
 //!
 //! Invariants:
 //! - the slots of one size have no gaps: a removed record's place is taken by the last one, whose owner must then be
@@ -9,12 +9,13 @@
 //! - values that can be evicted have a [`Pool`] of their own, so that eviction does not pass over the index;
 //! - a slot is valid until its record is removed or moved.
 
-mod chunk;
+mod size_class;
 
-use chunk::CHUNK_BYTES;
-use memmap2::MmapMut;
+use size_class::SizeClass;
 
-/// Slots are multiples of this, bytes.
+/// Up to this size, that of most cold records, each length has a size class.
+const EXACT_BYTES_MAX: usize = 96;
+/// Larger slots are multiples of this, bytes.
 const STEP_BYTES: usize = 8;
 /// Records up to this size share chunks; a larger one has an allocation of its own.
 const SHARED_BYTES_MAX: usize = 2040;
@@ -75,8 +76,12 @@ impl Slot {
 
     /// Its size class; 0: it has an allocation of its own.
     fn class(self) -> usize {
-        self.shared_len().div_ceil(STEP_BYTES)
+        class_of(self.shared_len())
     }
+}
+
+fn class_of(len: usize) -> usize {
+    len.min(EXACT_BYTES_MAX) + len.saturating_sub(EXACT_BYTES_MAX).div_ceil(STEP_BYTES)
 }
 
 #[derive(Default)]
@@ -84,7 +89,7 @@ pub(crate) struct Slab([Classes; 2]);
 
 /// The records of one pool.
 struct Classes {
-    /// By size: the n-th has slots of n × [`STEP_BYTES`].
+    /// By [`class_of`].
     shared: Box<[SizeClass]>,
     large: Vec<Box<[u8]>>,
     /// Of all slots in use.
@@ -93,7 +98,8 @@ struct Classes {
 
 impl Default for Classes {
     fn default() -> Classes {
-        let shared = (0..=SHARED_BYTES_MAX / STEP_BYTES).map(|n| SizeClass::new(n * STEP_BYTES)).collect();
+        let sizes = (0..EXACT_BYTES_MAX).chain((EXACT_BYTES_MAX..=SHARED_BYTES_MAX).step_by(STEP_BYTES));
+        let shared = sizes.map(SizeClass::new).collect();
         Classes { shared, large: Vec::new(), bytes: 0 }
     }
 }
@@ -111,8 +117,9 @@ impl Slab {
         debug_assert!(len > 0, "a record has a head");
         let classes = &mut self.0[pool as usize];
         let index = if len <= SHARED_BYTES_MAX {
-            classes.bytes += len.next_multiple_of(STEP_BYTES);
-            classes.shared[len.div_ceil(STEP_BYTES)].push(|slot| write(&mut slot[..len]))
+            let class = &mut classes.shared[class_of(len)];
+            classes.bytes += class.slot_bytes;
+            class.push(|slot| write(&mut slot[..len]))
         } else {
             let mut bytes = vec![0; len].into_boxed_slice();
             write(&mut bytes);
@@ -149,7 +156,7 @@ impl Slab {
                 (classes.large.len(), classes.large.get(to).map_or(&[][..], |record| record))
             }
             class => {
-                classes.bytes -= class * STEP_BYTES;
+                classes.bytes -= classes.shared[class].slot_bytes;
                 classes.shared[class].swap_remove(to)
             }
         };
@@ -217,77 +224,6 @@ impl Moved<'_> {
     }
 }
 
-/// Slots of one size.
-struct SizeClass {
-    slot_bytes: usize,
-    slots_per_chunk: u32,
-    /// 2^64 over `slots_per_chunk`, rounded up: a multiplication instead of a division on every access.
-    /// Source: Lemire, Kaser and Kurz, Faster Remainder by Direct Computation (2019).
-    reciprocal: u64,
-    /// All full but the last; none is empty.
-    chunks: Vec<MmapMut>,
-    /// Slots in use.
-    len: usize,
-    /// The bytes of the last chunk that were ever used, and so take memory.
-    touched: usize,
-}
-
-impl SizeClass {
-    fn new(slot_bytes: usize) -> SizeClass {
-        let slots_per_chunk = (CHUNK_BYTES / slot_bytes.max(1)) as u32;
-        let reciprocal = u64::MAX / u64::from(slots_per_chunk) + 1;
-        SizeClass { slot_bytes, slots_per_chunk, reciprocal, chunks: Vec::new(), len: 0, touched: 0 }
-    }
-
-    fn push(&mut self, write: impl FnOnce(&mut [u8])) -> usize {
-        let index = self.len;
-        if index == self.chunks.len() * self.slots_per_chunk as usize {
-            self.chunks.push(chunk::allocate(self.chunks.len()));
-            self.touched = 0;
-        }
-        self.len += 1;
-        write(self.slot_mut(index));
-        index
-    }
-
-    fn locate(&self, index: usize) -> (usize, usize) {
-        let chunk = ((u128::from(self.reciprocal) * index as u128) >> 64) as usize;
-        (chunk, (index - chunk * self.slots_per_chunk as usize) * self.slot_bytes)
-    }
-
-    fn slot(&self, index: usize) -> &[u8] {
-        let (chunk, at) = self.locate(index);
-        &self.chunks[chunk][at..at + self.slot_bytes]
-    }
-
-    fn slot_mut(&mut self, index: usize) -> &mut [u8] {
-        let (chunk, at) = self.locate(index);
-        &mut self.chunks[chunk][at..at + self.slot_bytes]
-    }
-
-    /// Removes a slot by moving the last one there; returns the last one's old index and its bytes.
-    fn swap_remove(&mut self, index: usize) -> (usize, &[u8]) {
-        self.len -= 1;
-        let last = self.len;
-        let ((from_chunk, from), (to_chunk, to)) = (self.locate(last), self.locate(index));
-        if from_chunk == to_chunk {
-            self.chunks[to_chunk].copy_within(from..from + self.slot_bytes, to);
-        } else {
-            let (chunks, last_chunk) = self.chunks.split_at_mut(from_chunk);
-            let moved = &last_chunk[0][from..from + self.slot_bytes];
-            chunks[to_chunk][to..to + self.slot_bytes].copy_from_slice(moved);
-        }
-        self.touched = self.touched.max(from + self.slot_bytes);
-        if from == 0 {
-            self.chunks.pop();
-            self.touched = CHUNK_BYTES;
-        } else if chunk::shrink(&mut self.chunks, from, self.touched) {
-            self.touched = from;
-        }
-        (last, if index == last { &[] } else { self.slot(index) })
-    }
-}
-
 #[cfg(test)]
 mod tests {
     use proptest::prelude::*;
@@ -314,7 +250,7 @@ mod tests {
     fn when_all_records_are_removed_no_chunk_is_left() {
         let mut slab = Slab::default();
         let slots: Vec<Slot> = (0..50_000).map(|_| insert(&mut slab, &[7; 100])).collect();
-        assert_eq!(slab.0[1].shared[13].chunks.len(), 3, "slots of 104 bytes, 20,164 in a chunk");
+        assert_eq!(slab.0[1].shared[class_of(100)].chunks.len(), 3, "slots of 104 bytes, 20,164 in a chunk");
         for slot in slots.into_iter().rev() {
             assert!(slab.remove(slot).is_none(), "the last one leaves no gap");
         }
@@ -328,27 +264,15 @@ mod tests {
         let slots: Vec<Slot> =
             (0..2_000u16).map(|i| insert(&mut slab, &i.to_le_bytes().repeat(500))).collect();
         slots[10..].iter().rev().for_each(|slot| assert!(slab.remove(*slot).is_none()));
-        assert!(slab.0[1].shared[125].touched < 50_000);
+        assert!(slab.0[1].shared[class_of(1_000)].touched < 50_000);
         assert_eq!(slab.get(slots[9]), [9, 0].repeat(500));
-    }
-
-    #[test]
-    fn the_multiplication_finds_the_chunk_that_a_division_would() {
-        for class in &Classes::default().shared[1..] {
-            let per_chunk = class.slots_per_chunk as usize;
-            let last = u32::MAX as usize / per_chunk * per_chunk;
-            for index in [0, 1, per_chunk - 1, per_chunk, per_chunk + 1, last - 1, last, u32::MAX as usize] {
-                let wanted = (index / per_chunk, index % per_chunk * class.slot_bytes);
-                assert_eq!(class.locate(index), wanted, "slots of {} bytes", class.slot_bytes);
-            }
-        }
     }
 
     proptest! {
         /// Records of few sizes, so that they meet, at and around the limit between shared and own allocations.
         #[test]
         fn every_record_is_found_wherever_others_were_moved(
-            steps in prop::collection::vec((any::<prop::sample::Index>(), any::<bool>(), 0usize..4, any::<u8>()), 1..400),
+            steps in prop::collection::vec((any::<prop::sample::Index>(), any::<bool>(), 0usize..6, any::<u8>()), 1..400),
         ) {
             let mut slab = Slab::default();
             let mut held: Vec<(Slot, Vec<u8>)> = Vec::new();
@@ -363,7 +287,7 @@ mod tests {
                         prop_assert_eq!(owners.count(), 0);
                     }
                 } else {
-                    let bytes = vec![fill; [15, 16, 2040, 2041][size]];
+                    let bytes = vec![fill; [95, 96, 97, 104, 2040, 2041][size]];
                     held.push((insert(&mut slab, &bytes), bytes));
                 }
                 for (slot, bytes) in &held {

@@ -7,10 +7,9 @@
 use bytes::BufMut;
 use quorate_types::KeyspaceId;
 
-use crate::bucket::Bounds;
 use crate::disk::SLICE_BYTES_MAX;
-use crate::keyspace::Keyspace;
 use crate::memory::Store;
+use crate::order::Bounds;
 use crate::packed;
 
 /// The position of a walk: past the key `after` in the `slot`-th partition of `keyspace`.
@@ -61,9 +60,11 @@ impl Walk {
     /// Appends records of the current partition and advances.
     fn take(&mut self, store: &Store, out: &mut Vec<u8>, bytes_max: usize) {
         let bounds = Bounds { start: self.after.as_deref().into(), limit: usize::MAX, bytes_max };
-        let Keyspace { buckets, records, mark, .. } = &store.keyspaces[&self.keyspace];
-        let Some(bucket) = buckets.get(self.slot) else { return self.next_keyspace() };
-        let (records, done) = bucket.ordered(bounds, records, *mark, store.config().hash_seed);
+        let keyspace = &store.keyspaces[&self.keyspace];
+        if self.slot >= keyspace.buckets.len() {
+            return self.next_keyspace();
+        }
+        let (records, done) = keyspace.ordered(self.slot, bounds);
         for (hashed, held) in &records {
             let record = held.resident().expect("a full image is of a store that has all values in memory");
             out.put_u32_le(4 + packed::len(hashed.key, record) as u32);

@@ -422,3 +422,24 @@ fn values_count_as_expired_until_they_are_purged() {
     assert_eq!(purge(&mut stores, KeyspaceId(1), Timestamp::from_parts(1_500, 0)), 60);
     assert_eq!(expired(&stores[0], 2_524), [(KeyspaceId(1), 0)]);
 }
+
+#[test]
+fn the_next_page_has_the_keys_that_were_inserted_since_the_last_and_not_those_that_were_dropped() {
+    let (mut stores, mut keys) = (stores(1), in_one_partition(4));
+    let bucket = BucketId { keyspace: KeyspaceId(1), partition: PartitionId(6) };
+    keys.sort_by_key(|key| Token::of(key, SEED));
+    let record = Record::put(Version::new(Timestamp(1), NodeId(1)), "v", None);
+    let mut insert_and_list = |inserted: &[usize], is_dropped_first: bool| -> Vec<Vec<u8>> {
+        if is_dropped_first {
+            stores[0].drop_bucket(bucket);
+        }
+        for &at in inserted {
+            apply(&mut stores, bucket.keyspace, &keys[at], &record);
+        }
+        let found = paged(&stores[0], bucket.keyspace, bucket.partition, (1, usize::MAX));
+        found.into_iter().map(|(key, _)| key.to_vec()).collect()
+    };
+    assert_eq!(insert_and_list(&[0], false), keys[..1]);
+    assert_eq!(insert_and_list(&[1], false), keys[..2]);
+    assert_eq!(insert_and_list(&[2, 3], true), keys[2..]);
+}

@@ -1,6 +1,7 @@
 //! What stays in memory.
 
-use quorate_store::{MemoryLimits, MemoryUse, Store, StoreConfig};
+use quorate_store::{Access, MemoryLimits, MemoryUse, Store, StoreConfig};
+use quorate_types::{KeyspaceId, Merge, Record};
 
 use crate::node::*;
 
@@ -95,4 +96,50 @@ fn a_store_without_runs_evicts_nothing() {
     store.set_limits(NO_CACHE);
     put(&mut store, 1, VALUE_BYTES);
     assert_eq!((store.evict(1_000), store.memory().evictions), (false, 0));
+}
+
+/// Overwrites a key, and returns the new record.
+fn overwrite(store: &mut Store, number: u32, ms: u64) -> Record {
+    let (key, record) = (key(number), value_of(&key(number), ms, VALUE_BYTES));
+    assert_eq!(store.apply(KEYSPACE, token(&key), &key, &record), Access::Ready(Merge::Changed));
+    record
+}
+
+#[test]
+fn a_write_to_a_cold_key_is_not_cached_and_is_read_without_a_fetch_until_its_run_is_published() {
+    let mut node = cold_node();
+    let written = overwrite(&mut node.stores[0], 1, 11);
+    assert_eq!(node.stores[0].memory().cache_bytes, 0);
+    let get = |node: &mut Node| node.stores[0].get(KEYSPACE, token(&key(1)), &key(1));
+    let ready = Access::Ready(Ok(Some(written.clone())));
+    assert_eq!(get(&mut node), ready);
+    node.add_changes();
+    assert_eq!(get(&mut node), ready, "while the checkpoint has the changes");
+    node.write_checkpoint().unwrap();
+    node.add_changes();
+    assert_eq!(get(&mut node), ready, "until the store has the new runs");
+    node.set_runs();
+    assert!(matches!(get(&mut node), Access::Pending(_)));
+    assert_eq!(node.get(KEYSPACE, &key(1)), Ok(Some(written)));
+}
+
+#[test]
+fn a_second_write_before_the_checkpoint_is_cached() {
+    let mut node = cold_node();
+    let [_, second] = [11, 12].map(|ms| overwrite(&mut node.stores[0], 1, ms));
+    assert_eq!(node.stores[0].read(KEYSPACE, token(&key(1)), &key(1)), Access::Ready(Some(second)));
+}
+
+#[test]
+fn a_write_to_a_cold_key_does_not_show_in_another_keyspace() {
+    let (mut node, key, keyspaces) = (cold_node(), key(1), [KEYSPACE, KeyspaceId(8)]);
+    for ms in [20, 30] {
+        let records = [ms, ms + 1].map(|ms| value_of(&key, ms, VALUE_BYTES));
+        node.stores[0].set_limits(NO_CACHE);
+        node.checkpoint();
+        for (keyspace, record) in keyspaces.iter().zip(&records) {
+            node.stores[0].apply(*keyspace, token(&key), &key, record);
+        }
+        assert_eq!(keyspaces.map(|keyspace| node.get(keyspace, &key)), records.map(|it| Ok(Some(it))));
+    }
 }
