@@ -234,7 +234,7 @@ fn note_copies(lines: &Shared, key: &Key, read: &Read, explained: &Explanation) 
         };
         let (at_ns, key) = (lines.now(), key.clone());
         let (node, keyspace, time) = (view.node, None, CopyTime::Final);
-        lines.events.push(Event::Copy(CopyEvent { at_ns, node, keyspace, key, record, time }));
+        lines.events.push(Event::Copy(CopyEvent { at_ns, node, keyspace, key, record, moment: time }));
     }
     Ok(())
 }

@@ -46,7 +46,7 @@ pub fn judge(file: &Path, faults: &BTreeMap<&'static str, u64>) -> Result<Judged
         .filter(|invariant| MUST_HOLD.contains(invariant))
         .map(Invariant::name)
         .collect();
-    let acknowledged = report.statistics.writes.acknowledged;
+    let acknowledged = report.figures.writes.acknowledged;
     if !unseen.is_empty() || acknowledged < ACKNOWLEDGED_MIN {
         return Err(format!("{acknowledged} acknowledged writes, nothing to judge by {unseen:?}").into());
     }
@@ -55,7 +55,7 @@ pub fn judge(file: &Path, faults: &BTreeMap<&'static str, u64>) -> Result<Judged
     }
     must_detect_planted_loss(file)?;
     let undecided = rulings(&report, Ruling::Undecided).map(Invariant::name).collect();
-    Ok(Judged { figures: report.statistics, faults: faults.clone(), undecided, rounds: 1 })
+    Ok(Judged { figures: report.figures, faults: faults.clone(), undecided, rounds: 1 })
 }
 
 /// The same history must fail if the last read misses one acknowledged write: otherwise the checker could not have found a

@@ -48,10 +48,10 @@ pub(super) fn check(findings: &mut Findings, register: &Register<'_>) {
         return;
     }
     findings.checked(1);
-    if let Some(other) = others.iter().find(|other| other.record != first.record) {
+    if let Some(other) = others.iter().find(|other| other.held != first.held) {
         findings.violation(Some(register.key), &[], || {
             let describe = |copy: &ReplicaCopy| {
-                let version = copy.record.as_ref().map(|record| record.newest().to_string());
+                let version = copy.held.as_ref().map(|record| record.newest().to_string());
                 let node = register.history.node_name(copy.node);
                 format!("{node} has {}", version.as_deref().unwrap_or("nothing"))
             };

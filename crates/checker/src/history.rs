@@ -12,6 +12,7 @@
 //! happened).
 
 mod blob;
+mod deprecated;
 mod error;
 #[allow(missing_docs, reason = "common fields are explained once, in the module")]
 mod event;

@@ -133,7 +133,7 @@ pub fn check_within(history: &History, mut budget: SearchBudget) -> Report {
         accounting::check(history),
         sometimes.verdict(),
     ]);
-    Report { verdicts, statistics }
+    Report { verdicts, figures: statistics }
 }
 
 /// The history of the key `name` as a table; `None` if there is no such key.

@@ -176,7 +176,7 @@ fn all_seen<'a, 'b>(register: &'b Register<'a>) -> impl Iterator<Item = Seen<'a>
         Some(Seen { op, at, version: read.version?, record, is_tombstone: read.kind == ReadKind::Tombstone })
     });
     let copies = register.copies.iter().filter_map(|copy| {
-        let record = copy.record.as_ref()?;
+        let record = copy.held.as_ref()?;
         let (at, version, is_tombstone) = (copy.at, record.version, record.value.is_none());
         Some(Seen { op: None, at, version, record: Some(record), is_tombstone })
     });

@@ -137,7 +137,7 @@ fn is_truncation(version: Version) -> bool {
 
 /// Whether a replica has no record of the key itself. After a truncation it reports a tombstone for every such key.
 fn has_nothing(copy: &ReplicaCopy) -> bool {
-    copy.record.as_ref().is_none_or(|record| record.value.is_none() && is_truncation(record.version))
+    copy.held.as_ref().is_none_or(|record| record.value.is_none() && is_truncation(record.version))
 }
 
 /// All registers, in the order of [`History::keys`].
@@ -245,7 +245,7 @@ impl<'a> Register<'a> {
 
     /// The newest version that a replica held, or may have held and purged.
     pub(super) fn newest_of(&self, copy: &ReplicaCopy) -> Option<Version> {
-        let version = copy.record.as_ref().map(StoredRecord::newest);
+        let version = copy.held.as_ref().map(StoredRecord::newest);
         if has_nothing(copy) { version.max(self.purged_by(copy.at)) } else { version }
     }
 
@@ -314,7 +314,7 @@ impl<'a> Register<'a> {
     /// The copies that were read at the end, the last one of each replica.
     pub(super) fn final_copies(&self) -> Vec<&'a ReplicaCopy> {
         let mut last: Vec<&ReplicaCopy> = Vec::new();
-        for copy in self.copies.iter().filter(|copy| copy.time == CopyTime::Final) {
+        for copy in self.copies.iter().filter(|copy| copy.moment == CopyTime::Final) {
             last.retain(|other| other.node != copy.node);
             last.push(copy);
         }

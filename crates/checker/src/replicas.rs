@@ -19,13 +19,13 @@ pub(super) fn check(findings: &mut Findings, register: &Register<'_>) {
     for copy in &register.copies {
         findings.checked(1);
         let Some(before) = last.insert(copy.node, copy) else { continue };
-        let Some(record) = before.record.as_ref().filter(|_| copy.time != CopyTime::Dropped) else {
+        let Some(record) = before.held.as_ref().filter(|_| copy.moment != CopyTime::Dropped) else {
             continue;
         };
         if register.losses.of_node(copy.node, before.at, copy.at) || register.may_be_purged(record, copy) {
             continue;
         }
-        if let Some(what) = regression(record, copy.record.as_ref()) {
+        if let Some(what) = regression(record, copy.held.as_ref()) {
             findings.violation(Some(register.key), &[], || {
                 let node = register.history.node_name(copy.node);
                 format!("the copy on {node} {what}, between {} and {}", ms(before.at), ms(copy.at))

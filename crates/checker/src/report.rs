@@ -18,7 +18,7 @@ pub struct Report {
     /// One for each invariant.
     pub verdicts: Vec<Verdict>,
     /// Counts of what the history contains.
-    pub statistics: Statistics,
+    pub figures: Statistics,
 }
 
 impl Report {
@@ -35,7 +35,7 @@ impl Report {
         if !open.is_empty() {
             weak.push(format!("nothing was judged for {}", open.join(", ")));
         }
-        let Writes { acknowledged, never_read, .. } = self.statistics.writes;
+        let Writes { acknowledged, never_read, .. } = self.figures.writes;
         if never_read > 0 {
             weak.push(format!(
                 "{never_read} of {acknowledged} acknowledged writes were never read at a level that must return them"
@@ -56,7 +56,7 @@ impl Report {
             "ruling": self.ruling(),
             "weakness": self.weakness(),
             "verdicts": self.verdicts.iter().map(|verdict| verdict_fields(verdict, history)).collect::<Vec<_>>(),
-            "figures": self.statistics,
+            "figures": self.figures,
             "recorded": { "made_by": made_by, "seed": seed, "plan": plan, "replay": replay, "keyspaces": keyspaces },
         })
     }
@@ -86,7 +86,7 @@ impl Report {
     }
 
     fn write_statistics(&self, text: &mut String) {
-        let Statistics { operations, keys, reads, writes, sometimes, torn_line } = &self.statistics;
+        let Statistics { operations, keys, reads, writes, sometimes, torn_line } = &self.figures;
         let _ = write!(text, "\nkeys: {keys}\n");
         for (request, answers) in operations {
             let answers: Vec<String> =

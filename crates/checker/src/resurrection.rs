@@ -41,10 +41,10 @@ pub(super) fn check(findings: &mut Findings, register: &Register<'_>) {
 fn check_copies(findings: &mut Findings, register: &Register<'_>) {
     let mut tombstones: BTreeMap<NodeId, (Mono, Version)> = BTreeMap::new();
     for copy in &register.copies {
-        if copy.time == CopyTime::Dropped {
+        if copy.moment == CopyTime::Dropped {
             tombstones.remove(&copy.node);
         }
-        let Some(record) = &copy.record else { continue };
+        let Some(record) = &copy.held else { continue };
         let before = tombstones.get(&copy.node).copied();
         if record.value.is_none() {
             findings.checked(1);
@@ -68,7 +68,7 @@ fn check_end(findings: &mut Findings, register: &Register<'_>, delete: Replicate
     if copies.len() < register.quorums.n() || register.losses.count() > 0 {
         return;
     }
-    let newest = copies.iter().filter_map(|copy| copy.record.as_ref()).max_by_key(|record| record.version);
+    let newest = copies.iter().filter_map(|copy| copy.held.as_ref()).max_by_key(|record| record.version);
     if let Some(record) = newest.filter(|record| record.value.is_some() && record.version < delete.version) {
         findings.violation(Some(register.key), &[delete.op], || {
             let (id, version) = (register.id(delete.op), delete.version);

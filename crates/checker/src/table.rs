@@ -26,8 +26,8 @@ pub(super) fn table(history: &History, key: KeyNumber, marked: &[usize]) -> Stri
         }
     }
     rows.extend(history.copies().iter().filter(|copy| copy.key == key).map(|copy| {
-        let what = if copy.time == CopyTime::Final { "copy at the end" } else { "copy" };
-        node_row(history, copy.at.0, copy.node, what, record_text(copy.record.as_ref()))
+        let what = if copy.moment == CopyTime::Final { "copy at the end" } else { "copy" };
+        node_row(history, copy.at.0, copy.node, what, record_text(copy.held.as_ref()))
     }));
     let times = || rows.iter().map(|(at, _)| *at);
     let span = times().min().unwrap_or(0)..=times().max().unwrap_or(0);

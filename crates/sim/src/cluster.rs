@@ -12,7 +12,6 @@ pub mod client;
 mod contents;
 mod counts;
 mod crash_points;
-mod deprecated;
 mod disks;
 mod inspect;
 mod invariants;
@@ -38,6 +37,8 @@ use quorate_types::{BucketId, KeyspaceId, Mono, NodeId, Now, PARTITIONS, Partiti
 use quorate_wire::Response;
 
 use crate::clocks::ClockError;
+#[doc(hidden)]
+pub use crate::deprecated::cluster::*;
 pub use crate::history::ReadRepairPolicy;
 use crate::kernel::{Kernel, Trace, TraceEvent};
 use crate::observe::MessageEvent;
@@ -46,8 +47,6 @@ use changes::Changes;
 pub use client::{ClientResponse, WriteResult};
 pub(crate) use contents::Contents;
 pub use crash_points::Moment;
-#[doc(hidden)]
-pub use deprecated::*;
 pub use disks::DiskImage;
 pub(crate) use disks::is_run;
 pub(crate) use inspect::counter_names;

@@ -14,6 +14,8 @@ use crate::random::{Stream, Streams};
 
 mod trace;
 
+#[doc(hidden)]
+pub use crate::deprecated::kernel::*;
 pub use trace::{CHECKPOINT_EVERY, Trace, TraceEvent};
 
 /// The order of simultaneous events.

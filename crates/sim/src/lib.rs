@@ -41,6 +41,7 @@
 pub mod clocks;
 pub mod cluster;
 pub mod cuts;
+mod deprecated;
 pub mod events;
 pub mod kernel;
 #[cfg(feature = "mutants")]
@@ -55,11 +56,16 @@ pub mod sometimes;
 pub mod sweep;
 pub mod testkit;
 
-pub use quorate_checker as check;
+/// The consistency checker: see [`quorate_checker`].
+pub mod check {
+    #[doc(hidden)]
+    pub use crate::deprecated::check::*;
+    pub use quorate_checker::*;
+}
 
 /// Recorded histories: see [`quorate_checker::history`].
 pub mod history {
+    #[doc(hidden)]
+    pub use crate::deprecated::history::*;
     pub use quorate_checker::history::*;
-    #[doc(hidden)] // the names of 0.1.0
-    pub use quorate_checker::history::{Request as Ask, StoredRecord as Held};
 }

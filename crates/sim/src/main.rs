@@ -60,7 +60,7 @@ fn line(mutant: Mutant, args: &Args) -> (String, bool) {
                 by = &found.by;
             }
             Search::Missed => seeds.push(u64::MAX),
-            Search::RealBug(seed) => {
+            Search::Ours(seed) => {
                 return (format!("{mutant:<26} seed {seed} fails without any planted bug"), false);
             }
         }

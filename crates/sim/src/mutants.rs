@@ -9,6 +9,8 @@ use std::fmt;
 use quorate_types::mutants as cluster;
 use quorate_wal::mutants as log;
 
+#[doc(hidden)]
+pub use crate::deprecated::mutants::*;
 use crate::plan::{Plan, Shape};
 use crate::run::{Report, run};
 
@@ -86,7 +88,7 @@ pub enum Search {
     /// No plan finds it.
     Missed,
     /// This seed fails without any planted bug.
-    RealBug(u64),
+    Ours(u64),
 }
 
 /// Searches for `mutant` in the seeds of a range.
@@ -97,7 +99,7 @@ pub fn search(mutant: Mutant, range: u64, seeds_max: u64) -> Search {
         let report = mutant.run(&plan);
         let Some(first) = report.violations.first() else { continue };
         if !run(&plan).is_well() {
-            return Search::RealBug(seed);
+            return Search::Ours(seed);
         }
         return Search::Found(Found { seeds: i + 1, seed, by: format!("{}: {}", first.about, first.what) });
     }

@@ -27,6 +27,8 @@ use serde::{Deserialize, Serialize};
 use toml::de::DeTable;
 
 use crate::cluster::{ClusterSpec, Membership, Storage};
+#[doc(hidden)]
+pub use crate::deprecated::plan::*;
 use crate::history::text;
 pub use changes::Change;
 pub use draw::Shape;
@@ -94,7 +96,7 @@ pub struct Step {
     pub at_ms: u64,
     /// What happens.
     #[serde(rename = "do")]
-    pub action: Action,
+    pub act: Action,
 }
 
 /// What happens at a step.
@@ -282,7 +284,7 @@ impl Plan {
 
     /// The faults, with their times.
     pub fn faults(&self) -> impl Iterator<Item = (u64, &Fault)> {
-        self.steps.iter().filter_map(|step| match &step.action {
+        self.steps.iter().filter_map(|step| match &step.act {
             Action::Fault(fault) => Some((step.at_ms, fault)),
             _ => None,
         })
@@ -292,7 +294,7 @@ impl Plan {
     pub fn requests(&self) -> impl Iterator<Item = &ClientRequest> {
         self.steps
             .iter()
-            .filter_map(|step| if let Action::Ask(request) = &step.action { Some(request) } else { None })
+            .filter_map(|step| if let Action::Ask(request) = &step.act { Some(request) } else { None })
     }
 
     /// Whether hints alone must make all copies equal: no process stops, no disk fails, no copy moves and no hint expires.

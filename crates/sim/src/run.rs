@@ -185,7 +185,7 @@ impl<'a> Run<'a> {
         let mut later = Duration::ZERO;
         for step in self.plan.steps.clone() {
             self.run_to(self.begin + Duration::from_millis(step.at_ms) + later);
-            match &step.action {
+            match &step.act {
                 Action::Fault(fault) => self.fault(fault),
                 Action::Ask(request) => self.request(request),
                 Action::Change { by, what } => self.change(*by, what),

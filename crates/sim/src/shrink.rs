@@ -140,7 +140,7 @@ fn with_defaults(space: &KeyspaceSpec) -> KeyspaceSpec {
 fn without_space(plan: &Plan, gone: usize) -> Plan {
     let mut plan = plan.clone();
     plan.cluster.keyspaces.remove(gone);
-    plan.steps.retain_mut(|step| match &mut step.action {
+    plan.steps.retain_mut(|step| match &mut step.act {
         Action::Ask(ClientRequest { space, .. })
         | Action::Session(SessionRequest { ask: ClientRequest { space, .. }, .. })
         | Action::Change { what: Alter { space, .. }, .. } => {
@@ -195,14 +195,14 @@ mod tests {
         two.cluster.keyspaces =
             ["a", "b"].map(|name| KeyspaceSpec { name: name.into(), n: 1, ..KeyspaceSpec::default() }).into();
         for (i, step) in two.steps.iter_mut().enumerate() {
-            if let Action::Ask(ask) = &mut step.action {
+            if let Action::Ask(ask) = &mut step.act {
                 ask.space = i % 2;
             }
         }
         let kept = without_space(&two, 0);
         assert_eq!(kept.cluster.keyspaces[0].name, "b");
         let asks = |plan: &Plan, space| {
-            plan.steps.iter().filter(|s| matches!(&s.action, Action::Ask(a) if a.space == space)).count()
+            plan.steps.iter().filter(|s| matches!(&s.act, Action::Ask(a) if a.space == space)).count()
         };
         assert_eq!(asks(&kept, 0), asks(&two, 1));
         assert_eq!(kept.without_dangling_references().check(), Ok(()));

@@ -63,7 +63,7 @@ impl Sweep {
             *self.network.entry(name).or_default() += count;
         }
         let Some(checked) = &report.checked else { return };
-        for (level, reads) in &checked.statistics.reads {
+        for (level, reads) in &checked.figures.reads {
             let (answered, stale) = self.reads.entry(level.clone()).or_default();
             *answered += reads.answered;
             *stale += reads.stale;

@@ -244,7 +244,7 @@ pub struct CopyEvent {
     pub record: Option<StoredRecord>,
     /// During the run, or at its end.
     #[serde(default, rename = "when")]
-    pub time: CopyTime,
+    pub moment: CopyTime,
 }
 
 /// When a copy was read.

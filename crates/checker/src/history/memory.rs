@@ -110,9 +110,9 @@ pub struct ReplicaCopy {
     /// The key.
     pub key: KeyNumber,
     /// The record, if the replica has one.
-    pub record: Option<StoredRecord>,
+    pub held: Option<StoredRecord>,
     /// During the run, or at its end.
-    pub time: CopyTime,
+    pub moment: CopyTime,
 }
 
 /// See the module.
@@ -287,8 +287,8 @@ impl History {
     fn add_copy(&mut self, copy: CopyEvent) -> Result<(), EventRejected> {
         let keyspace = self.keyspace(copy.keyspace.as_deref())?;
         let key = self.number(keyspace, copy.key);
-        let CopyEvent { at_ns, node, record, time, .. } = copy;
-        self.copies.push(ReplicaCopy { at: Mono(at_ns), node, key, record, time });
+        let CopyEvent { at_ns, node, record, moment, .. } = copy;
+        self.copies.push(ReplicaCopy { at: Mono(at_ns), node, key, held: record, moment });
         Ok(())
     }
 

@@ -134,7 +134,7 @@ fn looked_at() -> Vec<Event> {
             keyspace: None,
             key: key("a"),
             record: Some(tombstone),
-            time: CopyTime::Underway,
+            moment: CopyTime::Underway,
         }),
         Event::Copy(CopyEvent {
             at_ns: 21,
@@ -142,7 +142,7 @@ fn looked_at() -> Vec<Event> {
             keyspace: Some("other".to_owned()),
             key: key("a"),
             record: None,
-            time: CopyTime::Final,
+            moment: CopyTime::Final,
         }),
         Event::Bucket(BucketDigests {
             at_ns: 22,

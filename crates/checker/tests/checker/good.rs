@@ -37,7 +37,7 @@ fn the_models_histories_show_every_invariant_about_keys() {
         for verdict in &report.verdicts {
             *judged.entry(verdict.invariant).or_insert(0) += verdict.judged;
         }
-        stale += report.statistics.reads.get("ONE").map_or(0, |reads| reads.stale);
+        stale += report.figures.reads.get("ONE").map_or(0, |reads| reads.stale);
     }
     for invariant in [
         Invariant::Phantoms,

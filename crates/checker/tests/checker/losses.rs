@@ -59,7 +59,7 @@ fn wiped(at_ns: u64, k: usize) -> [Event; 1] {
 fn finals(at_ns: u64, number: u64) -> Vec<Event> {
     let copy = |node: NodeId| {
         let (keyspace, record, time) = (None, Some(held(number)), CopyTime::Final);
-        Event::Copy(CopyEvent { at_ns, node, keyspace, key: key(), record, time })
+        Event::Copy(CopyEvent { at_ns, node, keyspace, key: key(), record, moment: time })
     };
     (0..N).map(|k| copy(node(k))).collect()
 }

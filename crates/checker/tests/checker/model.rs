@@ -333,7 +333,7 @@ impl Model {
 
     fn copy_seen(&mut self, replica: usize, key: Key, record: Option<StoredRecord>, time: CopyTime) {
         let (at_ns, node) = (self.now, node(replica));
-        self.events.push(Event::Copy(CopyEvent { at_ns, node, keyspace: None, key, record, time }));
+        self.events.push(Event::Copy(CopyEvent { at_ns, node, keyspace: None, key, record, moment: time }));
     }
 
     fn reply(&mut self, op: u64, replica: usize, held: Option<BTreeMap<Key, StoredRecord>>) {

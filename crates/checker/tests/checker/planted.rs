@@ -204,7 +204,7 @@ fn a_copy_that_went_back_or_disappeared_is_found() {
     for gone in [true, false] {
         each_is_detected(Invariant::ReplicaVersions, 100, |run, done| {
             let copies = run.events.iter().enumerate().filter_map(|(at, event)| match event {
-                Event::Copy(copy @ CopyEvent { time: CopyTime::Underway, .. }) => Some((at, copy)),
+                Event::Copy(copy @ CopyEvent { moment: CopyTime::Underway, .. }) => Some((at, copy)),
                 _ => None,
             });
             let newest = |key: &Key| writes(done).filter(|w| w.key == *key).filter_map(Done::version).max();
@@ -235,7 +235,7 @@ fn an_acknowledged_write_that_is_on_too_few_copies_in_the_end_is_found() {
         let older = older.map(|write| held(write.version().unwrap(), value_of(&write.ask)));
         let mut left = last.required - 1;
         for event in &mut run.events {
-            let Event::Copy(copy @ CopyEvent { time: CopyTime::Final, .. }) = event else { continue };
+            let Event::Copy(copy @ CopyEvent { moment: CopyTime::Final, .. }) = event else { continue };
             let has = copy.record.as_ref().map(|record| record.version) >= last.version();
             if copy.key == last.key && has {
                 if left > 0 {
@@ -361,7 +361,7 @@ fn a_tombstone_that_all_replicas_forgot_is_found() {
         });
         let Some((delete, older)) = pair.into_iter().next() else { return false };
         for event in &mut run.events {
-            if let Event::Copy(copy @ CopyEvent { time: CopyTime::Final, .. }) = event
+            if let Event::Copy(copy @ CopyEvent { moment: CopyTime::Final, .. }) = event
                 && copy.key == delete.key
             {
                 copy.record = Some(older.clone());
@@ -375,7 +375,7 @@ fn a_tombstone_that_all_replicas_forgot_is_found() {
 fn a_copy_that_differs_in_the_end_is_found() {
     each_is_detected(Invariant::Convergence, 140, |run, _| {
         let mut last = run.events.iter_mut().rev().filter_map(|event| match event {
-            Event::Copy(copy @ CopyEvent { time: CopyTime::Final, .. }) => Some(copy),
+            Event::Copy(copy @ CopyEvent { moment: CopyTime::Final, .. }) => Some(copy),
             _ => None,
         });
         let Some(copy) = last.next() else { return false };

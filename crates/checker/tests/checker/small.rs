@@ -300,7 +300,7 @@ fn levels_that_do_not_overlap_promise_nothing_and_stale_reads_are_only_counted()
         let (_, report) = check_lines(n, &lines);
         assert_eq!(verdict(&report, Invariant::Freshness).ruling, expected, "{write} then {read} of {n}");
         let level = if read == "2" { "2" } else { read };
-        assert_eq!((report.statistics.reads[level].answered, report.statistics.reads[level].stale), (1, 1));
+        assert_eq!((report.figures.reads[level].answered, report.figures.reads[level].stale), (1, 1));
     }
 }
 

@@ -57,7 +57,7 @@ pub(super) fn requests(draw: &mut Stream, plan: &mut Plan) {
                 (Some(plan.random_node(draw)), pick(draw, &[3, 40, 2_000, 2_000, 2_000]));
             plan.steps.push(Step {
                 at_ms,
-                action: Action::Ask(ClientRequest { client: 14, space, retry_by, time_left_ms, ..request }),
+                act: Action::Ask(ClientRequest { client: 14, space, retry_by, time_left_ms, ..request }),
             });
         }
     }
@@ -87,7 +87,7 @@ fn overtaken_puts(draw: &mut Stream, plan: &mut Plan, ids: &mut RangeFrom<u64>) 
         let requests = [(1, slow, PUT), (170, other, RequestKind::Increment)];
         for ((after_ms, by, what), id) in requests.into_iter().zip(&mut *ids) {
             let request = ClientRequest::new(id, by, key.clone(), Level::Linearizable, what);
-            plan.steps.push(Step { at_ms: at_ms + after_ms, action: Action::Ask(request) });
+            plan.steps.push(Step { at_ms: at_ms + after_ms, act: Action::Ask(request) });
         }
     }
 }

@@ -141,7 +141,7 @@ fn lose(draw: &mut Stream, plan: &mut Plan, at_ms: u64, node: usize) {
         if draw.one_in(2) { Fault::Kill { node, back } } else { Fault::Wipe { node, back } },
     );
     for step in &mut plan.steps {
-        if let Action::Ask(ask) = &mut step.action
+        if let Action::Ask(ask) = &mut step.act
             && matches!(ask.level, Level::One | Level::Exactly(_))
         {
             ask.level = Level::Quorum;
@@ -151,12 +151,12 @@ fn lose(draw: &mut Stream, plan: &mut Plan, at_ms: u64, node: usize) {
 
 impl Plan {
     fn add_change(&mut self, draw: &mut Stream, at_ms: u64, what: Change) {
-        self.steps.push(Step { at_ms, action: Action::Change { by: self.random_node(draw), what } });
+        self.steps.push(Step { at_ms, act: Action::Change { by: self.random_node(draw), what } });
     }
 
     /// Whether members or keyspaces may change.
     pub fn has_changes(&self) -> bool {
         self.membership.replace_after_ms.is_some()
-            || self.steps.iter().any(|step| matches!(step.action, Action::Change { .. }))
+            || self.steps.iter().any(|step| matches!(step.act, Action::Change { .. }))
     }
 }

@@ -77,7 +77,7 @@ pub(super) fn duplicate_acks(draw: &mut Stream, plan: &mut Plan) {
 
 /// At each change of members or keyspaces: writes at ALL that wait for one replica while their partitions move.
 pub(super) fn writes_during_moves(draw: &mut Stream, plan: &mut Plan) {
-    let changes = plan.steps.iter().filter(|step| matches!(step.action, Action::Change { .. }));
+    let changes = plan.steps.iter().filter(|step| matches!(step.act, Action::Change { .. }));
     let times: Vec<u64> = changes.map(|step| step.at_ms).collect();
     let mut combinations = Combinations { plan, ids: MOVE_IDS };
     for at_ms in times {
@@ -252,7 +252,7 @@ impl Combinations<'_> {
 
     /// Adds a request with the next id.
     fn ask(&mut self, at_ms: u64, request: ClientRequest) {
-        self.plan.steps.push(Step { at_ms, action: Action::Ask(ClientRequest { id: self.ids, ..request }) });
+        self.plan.steps.push(Step { at_ms, act: Action::Ask(ClientRequest { id: self.ids, ..request }) });
         self.ids += 1;
     }
 

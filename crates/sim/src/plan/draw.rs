@@ -75,7 +75,7 @@ impl Plan {
     }
 
     pub(super) fn add_fault(&mut self, at_ms: u64, fault: Fault) {
-        self.steps.push(Step { at_ms, action: Action::Fault(fault) });
+        self.steps.push(Step { at_ms, act: Action::Fault(fault) });
     }
 
     pub(super) fn random_node(&self, draw: &mut Stream) -> usize {
@@ -158,7 +158,7 @@ fn repair(draw: &mut Stream, plan: &mut Plan) {
         combinations::deletions(draw, plan, u64::from(deadline_ms));
     }
     for step in &mut plan.steps {
-        if let Action::Ask(ask) = &mut step.action {
+        if let Action::Ask(ask) = &mut step.act {
             ask.time_left_ms = ask.time_left_ms.min(deadline_ms);
         }
     }
@@ -284,7 +284,7 @@ fn asks(draw: &mut Stream, plan: &mut Plan) {
             retry_by: (!draw.one_in(3)).then(|| plan.random_node(draw)),
             expect: None,
         };
-        plan.steps.push(Step { at_ms: draw.below(plan.run_ms), action: Action::Ask(ask) });
+        plan.steps.push(Step { at_ms: draw.below(plan.run_ms), act: Action::Ask(ask) });
     }
 }
 
@@ -342,7 +342,7 @@ fn linearizable(draw: &mut Stream, plan: &mut Plan) {
         let retry_by = draw.one_in(2).then(|| plan.random_node(draw));
         let ask = ClientRequest::new(LINEARIZABLE_IDS + id, by, key, Level::Linearizable, what);
         let ask = ClientRequest { client, retry_by, ..ask };
-        plan.steps.push(Step { at_ms: draw.below(plan.run_ms), action: Action::Ask(ask) });
+        plan.steps.push(Step { at_ms: draw.below(plan.run_ms), act: Action::Ask(ask) });
     }
 }
 
@@ -373,11 +373,11 @@ fn lost_disks(draw: &mut Stream, plan: &mut Plan) {
 fn again(draw: &mut Stream, plan: &mut Plan) {
     let mut more = Vec::new();
     for step in &plan.steps {
-        if let Action::Ask(ask) = &step.action
+        if let Action::Ask(ask) = &step.act
             && draw.one_in(8)
         {
             let within_ms = pick(draw, &[3, 100, 2_500]);
-            more.push(Step { at_ms: step.at_ms + draw.below(within_ms), action: Action::Again(ask.id) });
+            more.push(Step { at_ms: step.at_ms + draw.below(within_ms), act: Action::Again(ask.id) });
         }
     }
     plan.steps.extend(more);

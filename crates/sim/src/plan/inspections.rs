@@ -26,7 +26,7 @@ pub(super) fn inspections(draw: &mut Stream, plan: &mut Plan) {
         let space = draw.below(plan.cluster.keyspaces.len() as u64) as usize;
         let ask = ClientRequest::new(id, by, format!("hot-{}", draw.below(HOT_KEYS)), level, what);
         let action = Action::Ask(ClientRequest { client: 6, space, ..ask });
-        plan.steps.push(Step { at_ms: draw.below(plan.run_ms), action });
+        plan.steps.push(Step { at_ms: draw.below(plan.run_ms), act: action });
     }
 }
 
@@ -46,7 +46,7 @@ pub(super) fn truncations(draw: &mut Stream, plan: &mut Plan) {
         let key = format!("hot-{}", draw.below(HOT_KEYS));
         let ask = ClientRequest::new(id, by, key, level, RequestKind::Truncate);
         let action = Action::Ask(ClientRequest { client: 7, space, retry_by, ..ask });
-        plan.steps.push(Step { at_ms: draw.below(plan.run_ms), action });
+        plan.steps.push(Step { at_ms: draw.below(plan.run_ms), act: action });
     }
     super::combinations::missed_truncation(draw, plan, space);
 }

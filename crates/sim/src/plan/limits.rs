@@ -104,7 +104,7 @@ impl Plan {
 
     fn check_sums(&self) -> Result<(), PlanInvalid> {
         let (mut steps, mut bytes) = (self.steps.len() as u64, 0);
-        for Step { action, .. } in &self.steps {
+        for Step { act: action, .. } in &self.steps {
             if let Action::Ask(ClientRequest { what: RequestKind::Put { bytes: of_one, .. }, .. }) = action {
                 bytes += *of_one as u64;
             }

@@ -100,7 +100,7 @@ impl Plan {
             let key = format!("key-{}", draw.below(load.keys.max(1)));
             let level = if writes { load.write } else { load.read };
             let ask = ClientRequest { client, ..ClientRequest::new(id, by, key, level, what) };
-            self.steps.push(Step { at_ms: load.from_ms + draw.below(span), action: Action::Ask(ask) });
+            self.steps.push(Step { at_ms: load.from_ms + draw.below(span), act: Action::Ask(ask) });
         }
     }
 

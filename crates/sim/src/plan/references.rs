@@ -24,7 +24,7 @@ impl Plan {
         }
         self.check_sessions()?;
         let mut earlier = EarlierRequests { loads: !self.loads.is_empty(), ..EarlierRequests::default() };
-        for (place, Step { at_ms, action }) in (1..).zip(&self.steps) {
+        for (place, Step { at_ms, act: action }) in (1..).zip(&self.steps) {
             let wrong = |what| PlanInvalid::Step { place, at_ms: *at_ms, what };
             earlier.check(action, &self.cluster).map_err(wrong)?;
         }
@@ -36,11 +36,11 @@ impl Plan {
     pub(crate) fn without_dangling_references(mut self) -> Plan {
         let mut earlier = EarlierRequests { loads: !self.loads.is_empty(), ..EarlierRequests::default() };
         self.steps.retain_mut(|step| {
-            if let Action::Ask(ask) = &mut step.action {
+            if let Action::Ask(ask) = &mut step.act {
                 ask.expect = ask.expect.filter(|expect| earlier.has_put(*expect));
             }
-            let is_complete = earlier.missing(&step.action).is_none();
-            earlier.add(&step.action);
+            let is_complete = earlier.missing(&step.act).is_none();
+            earlier.add(&step.act);
             is_complete
         });
         self

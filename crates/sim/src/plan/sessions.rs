@@ -45,7 +45,7 @@ impl Plan {
         }
         let (others, mut ids) =
             (self.requests().map(|ask| &ask.key).collect::<BTreeSet<_>>(), BTreeSet::new());
-        for (place, Step { at_ms, action }) in (1..).zip(&self.steps) {
+        for (place, Step { at_ms, act: action }) in (1..).zip(&self.steps) {
             let Action::Session(SessionRequest { ask, .. }) = action else { continue };
             let what = match ask.what {
                 _ if ask.space >= self.cluster.keyspaces.len() => "there is no such keyspace",
@@ -66,7 +66,7 @@ impl Plan {
     }
 
     fn has_change(&self, is_it: fn(&Change) -> bool) -> bool {
-        self.steps.iter().any(|step| matches!(&step.action, Action::Change { what, .. } if is_it(what)))
+        self.steps.iter().any(|step| matches!(&step.act, Action::Change { what, .. } if is_it(what)))
     }
 }
 
@@ -106,7 +106,7 @@ pub(super) fn requests(draw: &mut Stream, plan: &mut Plan) {
             // Some come after a restart, a move or a purge.
             let at_ms =
                 if draw.one_in(5) { draw.below(plan.run_ms) } else { from_ms + draw.below(within_ms) };
-            plan.steps.push(Step { at_ms: at_ms % plan.run_ms, action: Action::Session(ask.into()) });
+            plan.steps.push(Step { at_ms: at_ms % plan.run_ms, act: Action::Session(ask.into()) });
         }
     }
 }
@@ -119,7 +119,7 @@ fn add_keyspace(draw: &mut Stream, plan: &mut Plan) -> usize {
         .push(KeyspaceSpec { name: "siblings".to_owned(), ..plan.cluster.keyspaces[0].clone() });
     if plan.has_changes() && draw.one_in(2) {
         let what = Change::Alter { space, n: None, sloppy: Some(true) };
-        plan.steps.push(Step { at_ms: 0, action: Action::Change { by: node, what } });
+        plan.steps.push(Step { at_ms: 0, act: Action::Change { by: node, what } });
     } else if !plan.has_changes() && !plan.converges_by_hints() && draw.one_in(4) {
         plan.add_fault(plan.run_ms / 5, Fault::SaveDisk { node });
         plan.add_fault(plan.run_ms * 4 / 5, Fault::OldDisk { node, back: Restart::default() });

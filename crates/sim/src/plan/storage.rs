@@ -18,7 +18,7 @@ pub(super) fn storage(draw: &mut Stream, plan: &mut Plan) {
     storage.read_us_most = pick(draw, &[100, 3_000, 30_000, if is_long { 100 } else { 150_000 }]);
     storage.lazy_start = !draw.one_in(4);
     for step in &mut plan.steps {
-        let what = match &mut step.action {
+        let what = match &mut step.act {
             Action::Ask(ask) => &mut ask.what,
             Action::Session(session) => &mut session.ask.what,
             _ => continue,

@@ -169,7 +169,7 @@ impl Run<'_> {
     pub(super) fn check_expectations(&mut self) {
         let mut wrong = Vec::new();
         for step in &self.plan.steps {
-            let Action::Ask(request) = &step.action else { continue };
+            let Action::Ask(request) = &step.act else { continue };
             let Some(expect) = request.expect.filter(|_| !self.atomic_was_sent(request)) else { continue };
             let outcome = self.op_of_request.get(&request.id).and_then(|op| self.recorder.outcome(*op));
             if !self.is_expected(expect, outcome) {

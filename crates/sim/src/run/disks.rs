@@ -255,7 +255,7 @@ impl Run<'_> {
 
     /// Whether the plan has a fault that can make the disk of node `k` fail at a start.
     fn has_planned_disk_fault(&self, k: usize) -> bool {
-        self.plan.steps.iter().any(|step| match &step.action {
+        self.plan.steps.iter().any(|step| match &step.act {
             Action::Fault(
                 Fault::FailSync { node, .. }
                 | Fault::FailWrite { node, .. }

@@ -233,7 +233,7 @@ impl Recorder {
         let (node, keyspace, record) = (node_id(k), self.keyspace(key), record.map(StoredRecord::from));
         let key = key.bytes();
         self.record(cluster.now().mono, |at_ns| {
-            Event::Copy(CopyEvent { at_ns, node, keyspace, key, record, time })
+            Event::Copy(CopyEvent { at_ns, node, keyspace, key, record, moment: time })
         });
     }
 

@@ -163,7 +163,7 @@ fn write_plan(plan: &Plan, text: &mut String) {
     for (at_ms, fault) in plan.faults().filter(|(_, fault)| !matches!(fault, Fault::Checkpoint { .. })) {
         let _ = writeln!(text, "{at_ms:>10} ms  {}", fault.to_toml());
     }
-    let requests = plan.steps.iter().filter(|step| matches!(step.action, Action::Ask(_))).count();
+    let requests = plan.steps.iter().filter(|step| matches!(step.act, Action::Ask(_))).count();
     let _ = writeln!(text, "{requests} requests; `kvctl sim shrink` reduces it to the steps that matter");
 }
 
@@ -216,7 +216,7 @@ do = { ask = { id = 1, by = 1, key = "k", level = "QUORUM", what = "get", expect
         let mut plan = Plan::draw(3, Shape { run_ms: 3_000, ..Shape::default() });
         plan.steps.extend(Plan::parse(WRONG).unwrap().steps);
         plan.steps.sort_by_key(|step| step.at_ms);
-        plan.steps.retain_mut(|step| match &mut step.action {
+        plan.steps.retain_mut(|step| match &mut step.act {
             super::Action::Ask(request) if request.expect.is_none() => request.id != 1,
             _ => true,
         });

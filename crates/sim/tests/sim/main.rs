@@ -11,6 +11,7 @@ mod keyspaces;
 mod linearizable;
 mod points;
 mod recordings;
+mod released;
 mod scenarios;
 mod shipped;
 mod topology;
