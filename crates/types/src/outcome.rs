@@ -157,6 +157,12 @@ pub enum Refusal {
         /// What the user lacks: `write in keyspace cache`.
         missing: String,
     },
+    /// The replica has a newer record of the key, and no change is under way. Only nodes receive this refusal.
+    #[error("the key has the newer version {version}")]
+    Superseded {
+        /// The newest version of that record.
+        version: Version,
+    },
 }
 
 impl From<LevelUnmeetable> for Refusal {
@@ -180,6 +186,11 @@ const TOO_LATE: &str = "repeating a write after its partition was purged (purge_
 const CATCHING_UP: &str = "catching_up";
 /// The `limit` of [`Refusal::contended`].
 const CONTENDED: &str = "contention";
+
+/// The `limit` of [`Refusal::Overloaded`] for clients, which can't all decode [`Refusal::Superseded`].
+const NEWER_VERSION: &str = "newer_version";
+/// The `limit` of [`Refusal::repeat_superseded`].
+const SUPERSEDED: &str = "superseded";
 
 /// The `limit` of [`Refusal::behind_session`].
 const BEHIND_SESSION: &str = "session";
@@ -219,6 +230,11 @@ impl Refusal {
         Refusal::Overloaded { limit: CONTENDED.to_owned() }
     }
 
+    /// The entry of a receipt that [`Receipt::is_superseded`] looks for.
+    pub fn repeat_superseded() -> Refusal {
+        Refusal::Overloaded { limit: SUPERSEDED.to_owned() }
+    }
+
     /// Until the deadline, no replica had what the request's context has seen.
     pub fn behind_session() -> Refusal {
         Refusal::Overloaded { limit: BEHIND_SESSION.to_owned() }
@@ -246,6 +262,7 @@ impl Refusal {
             Refusal::CatchingUp => Refusal::Overloaded { limit: CATCHING_UP.to_owned() },
             Refusal::BelowSeal { .. } => Refusal::too_late(),
             Refusal::Promised { .. } => Refusal::contended(),
+            Refusal::Superseded { .. } => Refusal::Overloaded { limit: NEWER_VERSION.to_owned() },
             known => known,
         }
     }
@@ -263,6 +280,8 @@ fn overloaded(limit: &str) -> String {
         UNREADABLE => "a replica can't read a value from its disk; its log names the file and the key. Try again; if no other replica has the value, write or delete the key".to_owned(),
         CATCHING_UP => "the replicas of the key that answer are catching up after the loss of their disks; ask again later".to_owned(),
         CONTENDED => "other changes of the key came first; try again, and send changes of one key to one node".to_owned(),
+        NEWER_VERSION => "the replica has a newer version of the key".to_owned(),
+        SUPERSEDED => "the repeated write is superseded by a newer version of the key; it may never have been visible".to_owned(),
         BEHIND_SESSION => "no replica that answers has what this session has seen of the key; try again, or without the session or context".to_owned(),
         _ => format!("overloaded: {limit} is exhausted"),
     }
@@ -387,6 +406,16 @@ pub struct Receipt {
 }
 
 impl Receipt {
+    /// Whether the request repeated a write with its version, and the key had a newer version by then.
+    ///
+    /// Such a write is acknowledged and not made again. Its first attempt may have taken effect and been overwritten, or
+    /// it may have lost against an earlier write. Its answer has a receipt even if the request asked for none.
+    pub fn is_superseded(&self) -> bool {
+        self.refused
+            .iter()
+            .any(|(_, why)| matches!(why, Refusal::Overloaded { limit } if limit == SUPERSEDED))
+    }
+
     /// The nodes that answered in place of replicas that were down (sloppy quorum).
     pub fn stand_ins(&self) -> impl Iterator<Item = NodeId> {
         self.answered.iter().map(|timing| timing.node).filter(|node| !self.replicas.contains(node))
