@@ -6,6 +6,10 @@
 //!            ▲────────────┴────────── refused or silent ─────┘
 //! ```
 //!
+//! If the newest record is a put that fewer than a majority sent, a majority is read again before the proposal is sent
+//! (*confirming*). A replica may have promised first and then acknowledged a higher put; a round that built on a later put
+//! with a lower version would let the earlier one win.
+//!
 //! Invariants:
 //! - a key has one round at a time here, for up to 16 requests in the order of their arrival. It begins again when the
 //!   replicas of the key change, so that promises need not move with a partition;
@@ -29,7 +33,7 @@ use quorate_wire::Promise;
 
 use self::round::{Phases, Rounds, Step, plan_round};
 use self::waiter::Waiter;
-pub use self::waiter::{ChangeKind, ClientChange};
+pub use self::waiter::{ChangeKind, ClientChange, SentPut};
 use crate::context::Context;
 use crate::plan::{NotServed, admit};
 use crate::quorum::Quorum;

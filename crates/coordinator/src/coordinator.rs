@@ -7,8 +7,8 @@ use bytes::Bytes;
 use quorate_membership::Topology;
 use quorate_ring::Ring;
 use quorate_types::{
-    BucketId, CausalContext, KeyspaceId, Level, Mono, NodeId, Now, ReadOutcome, Refusal, TruncationMark,
-    Version, WriteOutcome, mutant,
+    BucketId, CausalContext, KeyspaceId, Level, Mono, NodeId, Now, ReadOutcome, Record, Refusal,
+    TruncationMark, Version, WriteOutcome, mutant,
 };
 use quorate_wire::{ChainedRecord, PageOutcome, Promise, ReadResult, ResponseBody};
 
@@ -17,7 +17,7 @@ use crate::config::CoordinatorConfig;
 use crate::context::{Context, Shared, lost_members};
 use crate::counters::Counters;
 use crate::deadlines::Deadlines;
-use crate::effect::{ChangeEffect, Effect};
+use crate::effect::{ChangeEffect, Effect, RoundEnd};
 use crate::explain::Explains;
 use crate::latency::Latencies;
 use crate::limits::{HedgeBudget, Load};
@@ -152,6 +152,25 @@ impl Coordinator {
         self.changes.start(&mut Context { now, shared: &mut self.shared, out }, live, change);
     }
 
+    /// Carries out [`ChangeEffect::Continue`].
+    pub fn continue_as_change(
+        &mut self,
+        now: Now,
+        live: &impl Liveness,
+        handle: WriteHandle,
+        out: &mut Vec<Effect>,
+    ) {
+        let mut context = Context { now, shared: &mut self.shared, out };
+        if let Some(change) = self.writes.take_change(&mut context, handle.slot()) {
+            self.changes.start(&mut context, live, change);
+        }
+    }
+
+    /// Carries out [`ChangeEffect::End`].
+    pub fn on_round_end(&mut self, now: Now, handle: WriteHandle, end: RoundEnd, out: &mut Vec<Effect>) {
+        self.writes.on_round_end(&mut Context { now, shared: &mut self.shared, out }, handle.slot(), end);
+    }
+
     /// The next action for a change. Any call may add some; they are carried out after its [`Effect`]s.
     #[inline]
     pub fn next_change_effect(&mut self) -> Option<ChangeEffect> {
@@ -176,7 +195,7 @@ impl Coordinator {
         );
     }
 
-    /// Starts a write: sends it to all live replicas and emits hints for the others.
+    /// Starts a write: sends it to all live replicas. The others get hints with the answer.
     ///
     /// Answered at once, with nothing sent: `Unavailable`; `Rejected` (unknown keyspace, a level above `n`);
     /// [`ResponseBody::Refused`] (a limit is reached, the deadline has passed). For a retry this only means that
@@ -409,7 +428,11 @@ impl Coordinator {
                     ReadResult::Record(record) => Ok(ChainedRecord { record, chain: None }),
                     ReadResult::Chained(held) => Ok(*held),
                     ReadResult::Refused(why) => Err(why),
-                    ReadResult::Digest(_) | ReadResult::Purged(_) => return,
+                    // Only the confirmation of a base asks for digests, and it needs only their versions.
+                    ReadResult::Digest(digest) => {
+                        Ok(ChainedRecord { record: Some(Record::tombstone(digest.newest())), chain: None })
+                    }
+                    ReadResult::Purged(_) => return,
                 };
                 self.changes.on_reply(
                     &mut context,

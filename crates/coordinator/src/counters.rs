@@ -33,7 +33,7 @@ counters! {
     writes_indeterminate,
     /// Writes answered `Rejected`.
     writes_rejected,
-    /// Writes stamped again because a replica holds a version of their key that lies in the future.
+    /// Writes that needed a second phase, with a new version, because replicas had a newer version of their key.
     writes_restamped,
     /// Requests started again because the replicas of their partition had changed.
     requests_replanned,
@@ -51,8 +51,10 @@ counters! {
     change_retries,
     /// Reads that met an unfinished change of their key, and continued as one.
     reads_as_changes,
-    /// Writes that a promise refused, and that continued as changes.
+    /// Writes that needed a round of consensus as their second phase: some replicas took them, and others had something newer.
     writes_as_changes,
+    /// Writes that were repeated with their version, and acknowledged as superseded by a newer one.
+    writes_superseded,
     /// LINEARIZABLE writes that read the newest version before they got a timestamp.
     queries,
     /// LINEARIZABLE writes that got no timestamp: too few replicas answered, or the clock refused a larger one.

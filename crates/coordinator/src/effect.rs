@@ -101,8 +101,24 @@ pub enum ChangeEffect {
         /// Answers after this are ignored.
         deadline: Mono,
     },
-    /// A read or write has met a change of its key, and continues as one: call `start_change`.
+    /// A read has met a change of its key, and continues as one: call `start_change`.
     Start(Box<crate::ClientChange>),
+    /// Only a round can decide a write: call `continue_as_change`, or `on_round_end` if no round is possible.
+    Continue(WriteHandle),
+    /// The round of a write has ended: call `on_round_end`.
+    End(WriteHandle, RoundEnd),
+}
+
+/// What became of a write that had to continue as a change.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+#[non_exhaustive]
+pub enum RoundEnd {
+    /// The client has its answer.
+    Answered,
+    /// No round has made it, and it can't be told whether one has built on its version.
+    Undecided,
+    /// Some nodes run a release without rounds.
+    Impossible,
 }
 
 /// The page that a replica is asked for.

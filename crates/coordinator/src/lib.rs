@@ -76,6 +76,7 @@
 //!   answers don't count.
 //! - `Unavailable` and `Refused`: nothing was sent. `Rejected`: no replica has the write and none will get it.
 //! - With R + W > n, a read returns a version no older than any write acknowledged before it began.
+//! - A write that begins after another was acknowledged wins if their levels overlap, whatever the clocks show.
 //! - While a partition moves, a request reaches its level in the old and in the new replica set. If the sets change, it
 //!   starts again ([`Coordinator::on_topology`]), and earlier answers don't count.
 //! - With `read_repair = "blocking"`, quorum reads of one key are monotonic across clients.
@@ -84,8 +85,7 @@
 //! - With handoff on, each replica of a write that may exist has acknowledged it or gets one hint.
 //!
 //! # Not guaranteed
-//! - Linearizability at other levels: versions order writes only as well as the nodes' clocks agree. A write at another
-//!   level may be stamped below a LINEARIZABLE one that was acknowledged before it, and is then lost silently.
+//! - Linearizability at other levels: until a write is acknowledged, reads may see it, then another write, then it again.
 //! - That reads and writes overlap in a `sloppy` keyspace: stand-ins count as replicas, except at ALL, at LINEARIZABLE and
 //!   for pages.
 //! - A compare-and-set: other writes may come between the two phases of a LINEARIZABLE write.
@@ -120,11 +120,11 @@ mod tracker;
 mod truncation;
 mod write;
 
-pub use change::{ChangeKind, ClientChange};
+pub use change::{ChangeKind, ClientChange, SentPut};
 pub use config::{CoordinatorConfig, HedgePolicy};
 pub use coordinator::{Coordinator, InFlight};
 pub use counters::Counters;
-pub use effect::{ChangeEffect, Effect, IfBehind, PageAsk};
+pub use effect::{ChangeEffect, Effect, IfBehind, PageAsk, RoundEnd};
 pub use limits::Load;
 pub use quorate_types::{KeyspacePolicy, ReadRepairPolicy};
 pub use request::{

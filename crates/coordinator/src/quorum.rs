@@ -89,6 +89,16 @@ impl Quorum {
     pub(crate) fn is_met_by(&self, members: Members) -> bool {
         self.count(members) >= self.required
     }
+
+    /// Whether the level needs more than a majority of a set.
+    pub(crate) fn exceeds_majority(&self) -> bool {
+        self.required > self.sets[0].len() / 2 + 1 || self.required_of_new > self.sets[1].len() / 2 + 1
+    }
+
+    /// Whether `members` are a majority of both sets, so that they overlap with every round. Stand-ins don't count.
+    pub(crate) fn is_majority(&self, members: Members) -> bool {
+        self.sets.iter().all(|set| 2 * members.without(self.stand_ins).and(*set).len() > set.len())
+    }
 }
 
 #[cfg(test)]

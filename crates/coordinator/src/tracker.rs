@@ -83,6 +83,17 @@ impl Tracker {
         self.receipt = Some(Box::new(self.receipt_so_far(context)));
     }
 
+    /// Marks the answer to a repeated write as [superseded](Receipt::is_superseded).
+    pub(crate) fn mark_superseded(&mut self, context: &mut Context) {
+        context.counters().writes_superseded += 1;
+        let mut receipt = self
+            .receipt
+            .take()
+            .unwrap_or_else(|| Box::new(Receipt { refused: Vec::new(), ..self.receipt_so_far(context) }));
+        receipt.refused.push((context.shared.config.node, Refusal::repeat_superseded()));
+        self.receipt = Some(receipt);
+    }
+
     pub(crate) fn node(&self, member: u8) -> NodeId {
         self.quorum.replicas.node(member)
     }

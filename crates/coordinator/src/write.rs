@@ -6,23 +6,21 @@
 //!                           ├─ refused ─────────┐
 //!                           ├─ link lost        ├─► missed ─► hinted (if the keyspace hands off, and the write
 //!                           └─ deadline passed ─┘             may exist somewhere at all)
-//!  believed down ───────────────────────────────► missed ─► hinted, at once
+//!  believed down ───────────────────────────────► missed
 //! ```
 //!
 //! Invariants:
 //! - nothing is sent unless as many replicas are alive as the level needs;
 //! - exactly one answer: when enough acknowledged, as soon as that is impossible, or at the deadline;
-//! - `Rejected` only if every replica that it was sent to refused it and no hint was stored. A replica that refused
-//!   gets its hint only once the write may exist somewhere (an acknowledgement, a lost link, silence, another hint);
+//! - `Rejected` only if every replica that it was sent to refused it. Hints are made with the answer or after it, for the
+//!   last version, and only once the write may exist somewhere (an acknowledgement, a lost link, silence);
 //! - after its answer the write stays until each replica has acknowledged or missed it; at most one hint per replica;
 //! - a replica may refuse a write because of the topology that it was planned by. If too few others accept it, it is sent to
 //!   all again with the same version, and only the new answers count: an earlier acknowledgement may be of a lost disk.
 //!   If the new topology does not have its keyspace or level, it ends as at its deadline;
-//! - a write below the promise of a replica continues as a change ([`crate::change`]), so it is not lost under one;
 //! - a stand-in takes the position of a replica that is down, which gets its hint all the same;
-//! - a replica that holds a version of the key from the future refuses an older write (`ClockBehind`). Before its
-//!   answer, such a write gets a larger timestamp and is sent again, so that what is acknowledged is read. After the
-//!   answer it does not: a later write may already have a timestamp above that version.
+//! - a replica that has a newer record or promise refuses the write. If too few others take it, it gets a new version or
+//!   continues as a change ([`conflict`]), so that it wins over every write that was acknowledged before it began.
 //!
 //! Source: Cassandra lowers a raced ack count (CASSANDRA-6491) and calls everything after sending a timeout; riak_kv's
 //! `enough()` fails early. A client must see from the outcome whether it may retry (gocql#1075).
@@ -31,15 +29,18 @@ use std::collections::VecDeque;
 
 use quorate_types::{BucketId, NodeId, Refusal, Version, crash_point, mutant};
 
+use self::conflict::Next;
 use self::task::WriteTask;
+use crate::change::ClientChange;
 use crate::context::{Context, TOPOLOGY_SPREADS_WITHIN};
-use crate::effect::{ChangeEffect, Effect};
+use crate::effect::{ChangeEffect, Effect, RoundEnd};
 use crate::plan::Plan;
 use crate::replicas::Members;
-use crate::request::{ClientWrite, Liveness, StampHandle};
+use crate::request::{ClientWrite, Liveness, StampHandle, WriteHandle};
 use crate::slab::{Kind, Slab, Slot};
 use crate::tracker::Tracker;
 
+mod conflict;
 mod task;
 
 /// The result of a write at one replica.
@@ -81,7 +82,7 @@ impl Writes {
         let task = self.tasks.get_mut(slot).expect("it was just inserted");
         task.send(context, slot, alive);
         crash_point!("write.sent");
-        task.hint_those_down(context);
+        mutant!(order::EarlyHint => task.hint(context));
         context.wake(deadline, slot);
     }
 
@@ -102,7 +103,7 @@ impl Writes {
         }
     }
 
-    /// The clock issued a version above the one from the future, or refused to.
+    /// The clock issued a version above the reported ones, or refused to.
     pub(crate) fn on_stamp(
         &mut self,
         context: &mut Context,
@@ -114,14 +115,40 @@ impl Writes {
             context.counters().answers_stale += 1;
             return;
         };
-        let Some(stamp) = stamp.ok() else {
-            task.keep_stamp();
-            return self.conclude(context, slot);
+        let Some((stamp, plan)) = stamp.ok().zip(task.plan(context, live)) else {
+            return self.give_up(context, slot);
         };
-        let Some(plan) = task.plan(context, live) else { return self.give_up(context, slot) };
         let Some(task) = self.withdraw(context, slot) else { return };
         context.counters().writes_restamped += 1;
         self.begin(context, task.restamped(stamp).replanned(context, &plan), plan.alive);
+    }
+
+    /// The write as a change. It stays here only if it can continue after a round that does not decide it.
+    pub(crate) fn take_change(&mut self, context: &mut Context, slot: Slot) -> Option<ClientChange> {
+        let task = self.tasks.get(slot).filter(|task| task.is_in_round())?;
+        context.counters().writes_as_changes += 1;
+        if !task.may_be_unused() {
+            return Some(self.withdraw(context, slot)?.to_change(None));
+        }
+        // The change counts as unanswered in its place.
+        context.shared.load.unanswered -= 1;
+        Some(task.to_change(Some(WriteHandle::from(slot))))
+    }
+
+    pub(crate) fn on_round_end(&mut self, context: &mut Context, slot: Slot, end: RoundEnd) {
+        let Some(task) = self.tasks.get_mut(slot).filter(|task| task.is_in_round()) else { return };
+        task.end_round();
+        match end {
+            RoundEnd::Answered => {
+                context.shared.load.bytes -= task.bytes();
+                self.tasks.end(slot);
+            }
+            RoundEnd::Impossible if task.without_round() == Next::Restamp => restamp(context, task, slot),
+            RoundEnd::Undecided | RoundEnd::Impossible => {
+                context.wake(task.deadline, slot);
+                self.conclude(context, slot);
+            }
+        }
     }
 
     /// Sends the unanswered writes of changed buckets again. One that waits for a timestamp is planned when it has that.
@@ -131,7 +158,8 @@ impl Writes {
         live: &dyn Liveness,
         has_changed: impl Fn(BucketId) -> bool,
     ) {
-        for slot in self.tasks.slots_where(|task| !task.is_answered() && has_changed(task.bucket())) {
+        let is_open = |task: &WriteTask| !task.is_answered() && !task.is_in_round();
+        for slot in self.tasks.slots_where(|task| is_open(task) && has_changed(task.bucket())) {
             match self.tasks.get_mut(slot).filter(|task| task.is_stamping()) {
                 Some(task) => _ = task.stop_waiting(),
                 None => self.send_again(context, live, slot),
@@ -156,13 +184,15 @@ impl Writes {
         Some(task)
     }
 
-    /// Handles the deadline. Before it, sends a write again that was refused for its topology.
+    /// Handles the deadline. Before it, sends a write again that was refused for its topology, or ends a brief wait.
     pub(crate) fn on_timer(&mut self, context: &mut Context, live: &dyn Liveness, slot: Slot) {
-        let Some(task) = self.tasks.get_mut(slot) else { return };
+        let Some(task) = self.tasks.get_mut(slot).filter(|task| !task.is_in_round()) else { return };
         if task.deadline <= context.now.mono {
             self.give_up(context, slot);
         } else if task.is_outdated() {
             self.send_again(context, live, slot);
+        } else {
+            self.conclude(context, slot);
         }
     }
 
@@ -170,8 +200,7 @@ impl Writes {
     fn give_up(&mut self, context: &mut Context, slot: Slot) {
         let Some(task) = self.tasks.get_mut(slot) else { return };
         context.counters().write_silences += u64::from(task.stop_waiting());
-        task.keep_stamp();
-        task.deadline = task.deadline.min(context.now.mono);
+        task.expire(context.now.mono);
         crash_point!("write.given_up");
         self.conclude(context, slot);
     }
@@ -196,21 +225,22 @@ impl Writes {
     /// Answers and emits hints as soon as possible, and ends the write when no replica is left to wait for.
     fn conclude(&mut self, context: &mut Context, slot: Slot) {
         let Some(task) = self.tasks.get_mut(slot) else { return };
-        if task.is_outbid(context.now.mono) {
-            let change = self.withdraw(context, slot).map(WriteTask::into_change);
-            context.counters().writes_as_changes += 1;
-            return context.shared.change_effects.extend(change.map(Box::new).map(ChangeEffect::Start));
-        }
-        if let Some(above) = task.starts_restamping() {
-            context.out.push(Effect::Stamp { handle: StampHandle::from(slot), above: Some(above) });
+        match task.next(context.now.mono) {
+            None | Some(Next::Fail) => {}
+            Some(Next::Wait(until)) => return until.into_iter().for_each(|until| context.wake(until, slot)),
+            Some(Next::Restamp) => restamp(context, task, slot),
+            Some(Next::Round) => {
+                task.begin_round();
+                context.shared.change_effects.push_back(ChangeEffect::Continue(WriteHandle::from(slot)));
+            }
+            Some(Next::Superseded) => task.supersede(context),
         }
         if task.becomes_outdated(context.now.mono) {
             context.wake(context.now.mono + TOPOLOGY_SPREADS_WITHIN, slot);
         }
-        if task.is_stamping() || task.is_outdated() {
+        if task.is_stamping() || task.is_outdated() || task.is_in_round() {
             return;
         }
-        task.hint_the_missed(context);
         task.answer_if_decided(context);
         if task.starts_straggling() {
             self.straggle(slot);
@@ -229,4 +259,10 @@ impl Writes {
         self.stragglers.push_back(slot);
         self.straggling += 1;
     }
+}
+
+/// Requests a version above those that the replicas reported.
+fn restamp(context: &mut Context, task: &mut WriteTask, slot: Slot) {
+    let above = Some(task.begin_stamping());
+    context.out.push(Effect::Stamp { handle: StampHandle::from(slot), above });
 }

@@ -8,7 +8,7 @@
 
 use std::collections::VecDeque;
 
-use quorate_types::{NodeId, Refusal};
+use quorate_types::{NodeId, Refusal, mutant};
 use quorate_wire::{Acks, BatchRange, LinkEpoch, PartialBatch};
 
 /// Batches remembered per link: twice what a sender may have outstanding by default.
@@ -68,6 +68,7 @@ impl Inbound {
             return Arrival::TooOld;
         }
         self.reach(batch);
+        mutant!(order::DuplicateJudged if matches!(self.at(batch), Some(State::Done)) => self.at(batch).map(std::mem::take));
         match self.at(batch) {
             Some(state @ State::Unseen) if writes > 0 => {
                 *state = State::Waiting(Box::new(Waiting { writes: writes as u32, refused: Vec::new() }));

@@ -92,6 +92,9 @@ pub(crate) struct Peers {
     least_at_start_us: Vec<i64>,
     /// Our own wall clock at the start of this tick.
     own_wall_ms: u64,
+    /// Our own wall clock at running time 0, microseconds. Events show only its milliseconds, so this is the value that
+    /// agrees with all of them, and it is exact once an event has come just after a millisecond began.
+    own_at_start_us: i64,
 }
 
 impl Liveness for Peers {
@@ -123,6 +126,7 @@ impl Peers {
             most_at_start_ms: None,
             least_at_start_us: Vec::new(),
             own_wall_ms: 0,
+            own_at_start_us: 0,
         };
         peers.set_members(Mono(0), members);
         peers
@@ -242,21 +246,25 @@ impl Peers {
     /// The time by most nodes' clocks if ours is behind them, or ahead by more than `skew_max_ms`; otherwise by ours.
     pub(crate) fn judge_clock(&mut self, now: Now, skew_max_ms: u64) -> Now {
         self.own_wall_ms = now.wall_ms;
+        let least = 1_000 * now.wall_ms.cast_signed() - micros(now.mono);
+        let is_set_back = self.own_at_start_us >= least + 1_000;
+        self.own_at_start_us = if is_set_back { least } else { self.own_at_start_us.max(least) };
         let shows = |at_start_ms: i64| u64::try_from(at_start_ms + millis(now.mono)).ok();
         let most = self.most_at_start_ms.and_then(shows);
         let most = most.filter(|most| now.wall_ms > most.saturating_add(skew_max_ms));
         // Of the clocks of `k` peers and ours, more than half show this or more.
         let reported = &self.least_at_start_us;
-        let least = (reported.len() / 2).checked_sub(1).map(|at| shown_ms(reported[at], now.mono));
+        let least = (reported.len() / 2).checked_sub(1).map(|at| shown_us(reported[at], now.mono) / 1_000);
         Now { wall_ms: most.unwrap_or(now.wall_ms).max(least.unwrap_or(0)), ..now }
     }
 
-    /// The lower bound of the fastest clock, ours included, among those at most `skew_max_ms` ahead of `now`.
-    pub(crate) fn fastest_ms(&self, now: Now, skew_max_ms: u64) -> u64 {
-        let mut shown =
-            self.least_at_start_us.iter().rev().map(|at_start_us| shown_ms(*at_start_us, now.mono));
-        let fastest = shown.find(|wall_ms| *wall_ms <= now.wall_ms.saturating_add(skew_max_ms));
-        fastest.unwrap_or(0).max(now.wall_ms)
+    /// The lower bound of the fastest clock, ours included, among those at most `skew_max_ms` ahead of `now`; microseconds.
+    pub(crate) fn fastest_us(&self, now: Now, skew_max_ms: u64) -> u64 {
+        let shown = |at_start_us: &i64| shown_us(*at_start_us, now.mono);
+        let is_near = |wall_us: &u64| wall_us / 1_000 <= now.wall_ms.saturating_add(skew_max_ms);
+        let of_peers = self.least_at_start_us.iter().rev().map(shown).find(is_near);
+        let own = Some(shown(&self.own_at_start_us)).filter(is_near);
+        of_peers.max(own).unwrap_or(0).max(now.wall_ms.saturating_mul(1_000))
     }
 
     /// `now` with this node's own wall clock, even if that is wrong.
@@ -394,8 +402,8 @@ fn least_at_start_us(now: Mono, wall_ms: u64) -> i64 {
     1_000 * wall_ms.cast_signed() - micros(now) - 1
 }
 
-fn shown_ms(at_start_us: i64, now: Mono) -> u64 {
-    u64::try_from((at_start_us + micros(now)) / 1_000).unwrap_or(0)
+fn shown_us(at_start_us: i64, now: Mono) -> u64 {
+    u64::try_from(at_start_us + micros(now)).unwrap_or(0)
 }
 
 fn micros(at: Mono) -> i64 {
@@ -556,7 +564,7 @@ mod tests {
             let received =
                 Now { mono: sent.mono + Duration::from_millis(took_ms), wall_ms: sent.wall_ms + took_ms };
             peers.on_pong(received, LinkId(1), round, sent.wall_ms + ahead_ms);
-            shown.push(peers.fastest_ms(received, 5_000) - received.wall_ms);
+            shown.push(peers.fastest_us(received, 5_000) / 1_000 - received.wall_ms);
         }
         assert_eq!(shown, [2_998, 2_998, 2_999, 998]);
     }

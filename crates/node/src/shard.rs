@@ -52,6 +52,7 @@ mod loading;
 mod local;
 mod lost_values;
 mod memory;
+mod order;
 mod peer;
 mod progress;
 mod promises;

@@ -13,6 +13,9 @@ use quorate_types::{ClockSkew, FutureStamps, Generation, Hlc, HlcExhausted, Mono
 
 use crate::config::ClockConfig;
 
+/// A thousand of these fit below the counter's highest bit, which marks [`FutureStamps`].
+const COUNTER_PER_US: u16 = 32;
+
 /// The clock of one shard.
 #[derive(Debug)]
 pub(crate) struct Stamps {
@@ -49,10 +52,13 @@ impl Stamps {
         issued
     }
 
-    /// Advances the clock to a peer's, so that a write is newer than an earlier one through that peer.
-    pub(crate) fn follow_clock(&mut self, now: Now, wall_ms: u64) {
+    /// Advances the clock to the fastest node's, so that a write is newer than an earlier one through that node.
+    ///
+    /// The counter begins at the fraction of the millisecond, because writes can follow each other faster than that.
+    pub(crate) fn follow_clock(&mut self, now: Now, wall_us: u64) {
+        let counter = (wall_us % 1_000) as u16 * COUNTER_PER_US;
         // An error means that it is too far ahead, and not followed.
-        let _ = self.hlc.observe(Timestamp::from_parts(wall_ms, 0), now.wall_ms);
+        let _ = self.hlc.observe(Timestamp::from_parts(wall_us / 1_000, counter), now.wall_ms);
     }
 
     /// Issues a timestamp above a version that the clock must not follow; `None`: there is no larger one.

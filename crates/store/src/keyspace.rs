@@ -29,6 +29,8 @@ pub(crate) struct Keyspace {
     pub mark: Option<TruncationMark>,
     /// The newest stamp that was ever merged into it, its marks included.
     pub newest: Timestamp,
+    /// For each bucket, the newest stamp that it ever had. It stays in the processor's cache, as `filter` does.
+    newest_by_bucket: Box<[Timestamp]>,
     /// The latest seal of any bucket.
     pub sealed: Timestamp,
     /// For each bucket, the [`filter_bit`] of each of its keys and of some former ones. Unlike the buckets, it stays in the
@@ -54,6 +56,7 @@ impl Keyspace {
             counts: Counts::default(),
             mark: None,
             newest: Timestamp(0),
+            newest_by_bucket: vec![Timestamp(0); buckets].into(),
             sealed: Timestamp(0),
             filter: vec![0; buckets].into(),
             swept: 0,
@@ -69,7 +72,9 @@ impl Keyspace {
         mut incoming: Held<'_>,
         changes: &mut Changes,
     ) -> Result<Merge, ValueNeeded> {
-        self.newest = self.newest.max(incoming.newest().timestamp);
+        let stamp = incoming.newest().timestamp;
+        self.newest = self.newest.max(stamp);
+        self.newest_by_bucket[bucket] = self.newest_by_bucket[bucket].max(stamp);
         if let Some(mark) = self.mark {
             let Some(left) = mark.over(incoming.record) else { return Ok(Merge::Unchanged) };
             if let Some(newer) = mark.over_siblings(left) {
@@ -97,15 +102,23 @@ impl Keyspace {
         self.sweep_bucket(at);
         let (bucket, mut shared) = self.split(at);
         bucket.reserve(records.size_hint().1.filter(|_| mark.is_none()).unwrap_or(0), &shared);
-        let mut filter = 0;
+        let (mut filter, mut newest) = (0, Timestamp(0));
         for (hashed, held) in records {
             let Some(left) = held.over(mark) else { continue };
             let siblings = mark.and_then(|mark| mark.over_siblings(left.record));
             let record = siblings.as_ref().map_or(left.record, Record::view);
             bucket.insert(hashed, Held { record, ..left }, &mut shared);
             filter |= filter_bit(hashed.token);
+            newest = newest.max(record.newest().timestamp);
         }
         self.filter[at] |= filter;
+        self.newest_by_bucket[at] = self.newest_by_bucket[at].max(newest);
+    }
+
+    /// No record of the `bucket`-th bucket is newer, and the mark is not either.
+    #[inline]
+    pub fn newest_in(&self, bucket: usize) -> Timestamp {
+        self.newest_by_bucket[bucket].max(self.mark.map_or(Timestamp(0), |mark| mark.0))
     }
 
     /// Removes a key's record.

@@ -262,7 +262,14 @@ impl Store {
         self.newest
     }
 
-    /// The same of one keyspace.
+    /// A stamp that no record or truncation of a loaded bucket exceeds. It reads no record, so it spares most writes a lookup.
+    #[inline]
+    pub fn newest_in(&self, BucketId { keyspace, partition }: BucketId) -> Timestamp {
+        let keyspace = self.keyspaces.get(&keyspace);
+        keyspace.map_or(Timestamp(0), |keyspace| keyspace.newest_in(keyspace.bucket_of(partition)))
+    }
+
+    /// [`Store::newest`] of one keyspace.
     pub fn newest_of(&self, keyspace: KeyspaceId) -> Timestamp {
         self.keyspaces.get(&keyspace).map_or(Timestamp(0), |keyspace| keyspace.newest)
     }

@@ -13,9 +13,14 @@
 /// Plants a bug in one statement of its own, which a reader can skip: the code around it is the production code.
 ///
 /// `mutant!(Name => what goes wrong)` or `mutant!(Name if condition => what goes wrong)`. It is type-checked in every
-/// build, so it stays in step with the code around it.
+/// build, so it stays in step with the code around it. `order::Name` is one of [`order`](crate::mutants::order).
 #[macro_export]
 macro_rules! mutant {
+    (order::$name:ident $(if $condition:expr)? => $bug:expr) => {
+        if $crate::mutants::order::planted($crate::mutants::order::Mutant::$name) $(&& $condition)? {
+            $bug;
+        }
+    };
     ($name:ident $(if $condition:expr)? => $bug:expr) => {
         if $crate::mutants::planted($crate::mutants::Mutant::$name) $(&& $condition)? {
             $bug;
@@ -23,19 +28,11 @@ macro_rules! mutant {
     };
 }
 
-/// Whether this bug is enabled.
-#[cfg(not(feature = "mutants"))]
-#[inline]
-pub const fn planted(_: Mutant) -> bool {
-    false
-}
-
-#[cfg(feature = "mutants")]
-pub use switched::{planted, with};
-
+/// Defines a list of bugs, and the switch that enables one of them.
 macro_rules! mutants {
-    ($($name:ident: $what:literal,)*) => {
+    ($(#[$attribute:meta])* $($name:ident: $what:literal,)*) => {
         /// A bug that was planted.
+        $(#[$attribute])*
         #[derive(Clone, Copy, Debug, PartialEq, Eq)]
         pub enum Mutant {
             $(#[doc = $what] $name,)*
@@ -51,6 +48,40 @@ macro_rules! mutants {
                     $(Mutant::$name => $what,)*
                 }
             }
+        }
+
+        /// Whether this bug is enabled.
+        #[cfg(not(feature = "mutants"))]
+        #[inline]
+        pub const fn planted(_: Mutant) -> bool {
+            false
+        }
+
+        #[cfg(feature = "mutants")]
+        thread_local! {
+            static PLANTED: std::cell::Cell<Option<Mutant>> = const { std::cell::Cell::new(None) };
+        }
+
+        /// Whether this bug is enabled in this thread.
+        #[cfg(feature = "mutants")]
+        pub fn planted(mutant: Mutant) -> bool {
+            PLANTED.get() == Some(mutant)
+        }
+
+        /// Calls `body` with only this bug of the list enabled in this thread; none for `None`.
+        #[cfg(feature = "mutants")]
+        pub fn with<R>(mutant: Option<Mutant>, body: impl FnOnce() -> R) -> R {
+            /// Restores the previous mutant, also after a panic.
+            struct Restore(Option<Mutant>);
+
+            impl Drop for Restore {
+                fn drop(&mut self) {
+                    PLANTED.set(self.0);
+                }
+            }
+
+            let _restore = Restore(PLANTED.replace(mutant));
+            body()
         }
     };
 }
@@ -137,33 +168,31 @@ mutants! {
     LinearizableAskOne: "LINEARIZABLE: the first answer is taken for the newest version",
 }
 
-#[cfg(feature = "mutants")]
-mod switched {
-    use std::cell::Cell;
-
-    use super::Mutant;
-
-    thread_local! {
-        static PLANTED: Cell<Option<Mutant>> = const { Cell::new(None) };
-    }
-
-    /// Whether this bug is enabled in this thread.
-    pub fn planted(mutant: Mutant) -> bool {
-        PLANTED.get() == Some(mutant)
-    }
-
-    /// Restores the previous mutant, also after a panic.
-    struct Restore(Option<Mutant>);
-
-    impl Drop for Restore {
-        fn drop(&mut self) {
-            PLANTED.set(self.0);
-        }
-    }
-
-    /// Calls `body` with only this bug enabled in this thread; none for `None`.
-    pub fn with<R>(mutant: Option<Mutant>, body: impl FnOnce() -> R) -> R {
-        let _restore = Restore(PLANTED.replace(mutant));
-        body()
+/// Bugs in the rules by which a later write wins.
+pub mod order {
+    mutants! {
+        #[non_exhaustive]
+        NoReport: "a replica acknowledges a put that is older than its record",
+        PromiseHidesRecord: "a replica that refuses a put for its promise does not report its newer record",
+        WitnessIgnoresPromise: "a replica with a newer record is a witness although the put is below its promise",
+        WitnessIgnoresPurge: "a replica with a newer record is a witness although the put is below its purged votes",
+        DuplicateJudged: "a batch of writes that arrives twice is judged twice",
+        RetryCountsSuperseded: "a repeated put that is superseded is acknowledged without the mark",
+        RestampWithoutProof: "a refused put always gets a new version",
+        OneWitness: "one witness is enough for a new version",
+        NoNowhere: "a put that all replicas refused gets no new version",
+        NowhereIgnoresSilent: "a put counts as refused by all while answers are missing",
+        NowhereAfterResend: "a put counts as refused by all although it was sent before",
+        RetryRestamps: "a repeated put that is refused gets a new version",
+        TooFewAnswers: "a put at ALL gets its new version from the answers of a majority",
+        MadeByTime: "a round takes a put for made if it has built on one with a higher version",
+        BasesNotListed: "a round does not look for a put among those that rounds have built on",
+        BasesCutSilently: "a put that may have dropped out of the chain's list is made",
+        RetryMadeAgain: "a repeated put that may have been overwritten is made again",
+        LateRefusalIgnored: "a put that a round can't decide does not wait for its last refusal",
+        OverwrittenMadeAgain: "a put is made again after a concurrent put has overwritten it",
+        ListedAtAll: "a put at ALL counts as made because a round of a majority has built on it",
+        BaseUnconfirmed: "a round builds on a put of a minority without reading a majority again",
+        EarlyHint: "replicas that are down get their hints before the put has its last version",
     }
 }

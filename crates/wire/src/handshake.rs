@@ -20,7 +20,7 @@ pub const HANDSHAKE_BYTES_MAX: usize = 4096;
 /// The oldest protocol that this build speaks.
 pub const PROTOCOL_MIN: u16 = 1;
 /// The newest protocol that this build speaks.
-pub const PROTOCOL_MAX: u16 = PROTOCOL_CHANGES;
+pub const PROTOCOL_MAX: u16 = PROTOCOL_ORDER;
 /// The first protocol with [`Traced`](crate::PeerMessage::Traced); older peers get requests without traces.
 pub const PROTOCOL_TRACED: u16 = 2;
 /// The first protocol in which nodes truncate keyspaces and compare their copies.
@@ -29,6 +29,8 @@ pub const PROTOCOL_REPAIR: u16 = 3;
 pub const PROTOCOL_TOPOLOGY: u16 = 4;
 /// The first version with changes, siblings and sessions.
 pub const PROTOCOL_CHANGES: u16 = 5;
+/// The first protocol in which replicas refuse a write that is older than their record, so that a later write wins.
+pub const PROTOCOL_ORDER: u16 = 6;
 /// A bit of [`Hello::protocol_max`]: the caller's cluster is founded, so the topology decides and not the configured ring.
 /// Older nodes ignore it, since they take the smaller of the two protocol numbers.
 pub const IS_FOUNDED: u16 = 1 << 14;

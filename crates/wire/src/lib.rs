@@ -99,12 +99,13 @@ pub use frame::{
 pub use gossip::{Contact, Endpoints, Gossip, Heartbeat};
 pub use handshake::{
     HANDSHAKE_BYTES_MAX, HandshakeRefusal, Hello, HelloReply, Host, IS_FOUNDED, MAGIC, PROTOCOL_CHANGES,
-    PROTOCOL_MAX, PROTOCOL_MIN, PROTOCOL_REPAIR, PROTOCOL_TOPOLOGY, PROTOCOL_TRACED, Role, Welcome,
+    PROTOCOL_MAX, PROTOCOL_MIN, PROTOCOL_ORDER, PROTOCOL_REPAIR, PROTOCOL_TOPOLOGY, PROTOCOL_TRACED, Role,
+    Welcome,
 };
 pub use login::Login;
 pub use message::{Kind, Message};
 pub use peer::PeerMessage;
-pub use proposal::{CHAIN_BYTES_MAX, Chain, ChainedRecord, MadeChange, Promise, Proposal};
+pub use proposal::{Bases, CHAIN_BYTES_MAX, Chain, ChainedRecord, MadeChange, Promise, Proposal};
 pub use reading::{FullIf, PageResult, ReadDigest, ReadResult};
 pub use repair::{
     BucketSummary, Compare, Difference, DifferenceKind, Outline, OutlineRequest, Outlined, Stage,

@@ -57,12 +57,32 @@ pub struct Chain {
     pub horizon: Timestamp,
     /// The last ballot of each coordinator, for one that tries again.
     pub rounds: Vec<Version>,
-    /// The newest put. Older ones count as overwritten.
+    /// The newest put that a round has built on.
     pub last_put: Option<Version>,
     /// Nothing is known up to this time.
     pub purged: Timestamp,
     /// The version that wrote the value. Later rounds proposed it unchanged.
     pub written: Option<Version>,
+    /// The last puts that rounds have built on. They are encoded after the other fields, where older releases ignore them.
+    #[serde(skip)]
+    pub bases: Bases,
+}
+
+/// The puts that rounds of a key have built on, so that a put which continues as a change is not made twice.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[non_exhaustive]
+pub struct Bases {
+    /// The versions of the last ones, oldest first.
+    pub listed: Vec<Version>,
+    /// Puts up to this version may be missing in the list.
+    pub horizon: Option<Version>,
+}
+
+impl Bases {
+    /// What is known from a chain of a release that lists no puts.
+    pub fn unlisted(last_put: Option<Version>) -> Bases {
+        Bases { listed: Vec::new(), horizon: last_put }
+    }
 }
 
 /// A change in a [`Chain`].
@@ -79,13 +99,40 @@ pub struct MadeChange {
 impl Chain {
     /// As it is sent and stored with the record of `ballot`.
     pub fn encode(&self, ballot: Version) -> EncodedChain {
-        let bytes = Vec::with_capacity(96 + 32 * self.changes.len());
-        EncodedChain { ballot, bytes: postcard::to_extend(self, bytes).expect("a vector has room").into() }
+        let bytes = Vec::with_capacity(96 + 32 * self.changes.len() + 16 * self.bases.listed.len());
+        let mut bytes = postcard::to_extend(self, bytes).expect("a vector has room");
+        if self.bases != Bases::unlisted(self.last_put) {
+            bytes = postcard::to_extend(&self.bases, bytes).expect("a vector has room");
+        }
+        EncodedChain { ballot, bytes: bytes.into() }
     }
 
     /// Invalid bytes give a chain that knows nothing up to its ballot.
     pub fn decode(encoded: &EncodedChain) -> Chain {
-        postcard::from_bytes(&encoded.bytes)
-            .unwrap_or(Chain { purged: encoded.ballot.timestamp, ..Chain::default() })
+        let Ok((chain, rest)) = postcard::take_from_bytes::<Chain>(&encoded.bytes) else {
+            return Chain { purged: encoded.ballot.timestamp, ..Chain::default() };
+        };
+        let bases = postcard::from_bytes(rest).unwrap_or_else(|_| Bases::unlisted(chain.last_put));
+        Chain { bases, ..chain }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use quorate_types::NodeId;
+
+    use super::*;
+
+    #[test]
+    fn bases_follow_the_fields_of_protocol_5_and_a_chain_without_them_lists_no_put() {
+        let version = |at| Version::new(Timestamp(at), NodeId(1));
+        let last_put = Some(version(5));
+        let older = Chain { last_put, bases: Bases::unlisted(last_put), ..Chain::default() };
+        let bases = Bases { listed: vec![version(5)], horizon: Some(version(2)) };
+        let newer = Chain { bases, ..older.clone() };
+        let [older_bytes, newer_bytes] = [&older, &newer].map(|chain| chain.encode(version(9)));
+        assert_eq!(older_bytes.bytes, postcard::to_stdvec(&older).unwrap());
+        assert_eq!(newer_bytes.bytes, [&older_bytes.bytes[..], &[1, 5, 1, 1, 2, 1]].concat());
+        assert_eq!([Chain::decode(&older_bytes), Chain::decode(&newer_bytes)], [older, newer]);
     }
 }

@@ -1,16 +1,16 @@
 //! Computes what a round proposes, from what the replicas hold and the requests that wait.
 
 use quorate_types::{Expiry, NodeId, Record, Timestamp, Version, mutant};
-use quorate_wire::{
-    Chain, ChainedRecord, Changed, Command, CommandResult, ExpiryRequest, MadeChange, Promise,
-};
+use quorate_wire::{Chain, ChainedRecord, Changed, CommandResult, MadeChange, Promise};
 
 use super::commands::KeyState;
-use super::waiter::{ChangeKind, Waiter};
+use super::waiter::{ChangeKind, SentPut, Waiter};
 use crate::context::Context;
 
 /// The changes that a chain lists.
 const CHANGES_MAX: usize = 32;
+/// The puts that a chain lists.
+const BASES_MAX: usize = 8;
 
 /// Adds the answer of a replica to those of the others.
 pub(super) fn merge(newest: &mut Promise, Promise { held, purged }: Promise) {
@@ -30,6 +30,8 @@ pub(super) struct Draft {
     chain: Chain,
     /// The version of the record before the round.
     base: Option<Version>,
+    /// Whether that record has the expiry of another write than its value.
+    has_other_expiry: bool,
     /// The indexes of the requests that were made in earlier rounds, and of those that write in this one; as bits.
     made: u32,
     writers: u32,
@@ -38,6 +40,8 @@ pub(super) struct Draft {
 /// What a chain tells of a request.
 enum Earlier {
     Made(Changed),
+    /// A repeated put that may have been made, and is overwritten if it was.
+    Superseded(Changed),
     NotMade,
     Unknown,
 }
@@ -61,14 +65,23 @@ impl Draft {
             wall_ms,
             value_bytes_max: config.value_bytes_max,
         };
-        let mut draft = Draft { state, chain, base, made: 0, writers: 0 };
+        let has_other_expiry = record.is_some_and(|record| record.expiry.version > record.version);
+        let mut draft = Draft { state, chain, base, has_other_expiry, made: 0, writers: 0 };
         for (index, waiter) in batch.iter_mut().enumerate() {
             waiter.result = match draft.earlier(waiter, repeatable) {
                 Earlier::Made(changed) => {
                     draft.made |= 1 << index;
                     Some(changed)
                 }
-                Earlier::NotMade => Some(draft.run(index, waiter)),
+                Earlier::Superseded(changed) => {
+                    draft.made |= 1 << index;
+                    waiter.is_superseded = true;
+                    Some(changed)
+                }
+                Earlier::NotMade => {
+                    waiter.is_superseded = false;
+                    Some(draft.run(index, waiter))
+                }
                 Earlier::Unknown => None,
             };
         }
@@ -89,30 +102,46 @@ impl Draft {
         if let Some((_, changed)) = waiter.attempts.iter().find(|(ballot, _)| chain.rounds.contains(ballot)) {
             return Earlier::Made(changed.clone());
         }
-        let repeated = |version, number: Option<i64>| {
-            let results = number.map(CommandResult::Integer).into_iter().collect();
-            Earlier::Made(Changed {
-                results,
-                is_written: true,
-                is_repeated: true,
-                version: Some(version),
-                ..Changed::default()
-            })
-        };
         if waiter.id.is_some_and(|id| id.timestamp <= chain.purged) {
             return Earlier::Unknown;
         }
         let Some(id) = waiter.change.kind.id() else { return Earlier::NotMade };
-        let is_put = matches!(waiter.change.kind, ChangeKind::Put(_));
-        // A put that keeps the expiry may have begun as a change, and then has not set `last_put`.
-        let keeps_expiry =
-            matches!(waiter.change.commands[..], [Command::Set { expiry: ExpiryRequest::Keep, .. }]);
-        match chain.changes.iter().find(|made| made.id == id) {
-            Some(made) => repeated(made.version.unwrap_or(id), made.number),
-            None if is_put && Some(id) <= chain.last_put => repeated(id, None),
-            None if is_put && !keeps_expiry => Earlier::NotMade,
-            None if id.timestamp <= chain.horizon.max(repeatable) => Earlier::Unknown,
-            None => Earlier::NotMade,
+        match (chain.changes.iter().find(|made| made.id == id), waiter.change.kind) {
+            (Some(made), _) => Earlier::Made(repeated(made.version.unwrap_or(id), made.number)),
+            (None, ChangeKind::Put(put)) => self.earlier_put(put),
+            _ if id.timestamp <= chain.horizon.max(repeatable) => Earlier::Unknown,
+            _ => Earlier::NotMade,
+        }
+    }
+
+    /// Finds a put by its identity, and not by its time: a put with a higher version may have been acknowledged before it began.
+    fn earlier_put(&self, put: SentPut) -> Earlier {
+        let (Chain { last_put, bases, horizon, .. }, id) = (&self.chain, Some(put.version));
+        let made = repeated(put.version, None);
+        // An earlier write of the expiry would outlast the put. Nothing has built on it yet, so it can be made again.
+        if id == self.base && self.has_other_expiry && !put.is_retry && !self.writes() {
+            return Earlier::NotMade;
+        }
+        mutant!(order::MadeByTime if id <= *last_put => return Earlier::Made(made));
+        let mut is_overwritten = put.earlier_max.is_some() && *last_put > put.earlier_max;
+        mutant!(order::OverwrittenMadeAgain => is_overwritten = false);
+        let mut is_listed = bases.listed.contains(&put.version);
+        mutant!(order::BasesNotListed => is_listed = false);
+        mutant!(order::ListedAtAll if is_listed => return Earlier::Made(made));
+        // A round of a majority may have missed an earlier write at ONE, which a put above a majority must win over.
+        if id == *last_put || is_overwritten || (is_listed && !put.exceeds_majority) {
+            return Earlier::Made(made);
+        }
+        let mut is_forgotten = id <= bases.horizon;
+        mutant!(order::BasesCutSilently => is_forgotten = false);
+        let mut is_older = id < *last_put;
+        mutant!(order::RetryMadeAgain => is_older = false);
+        let may_be_made =
+            is_listed || is_forgotten || (put.is_retry && (is_older || put.version.timestamp <= *horizon));
+        match put {
+            _ if !may_be_made => Earlier::NotMade,
+            SentPut { is_retry: true, earlier_max: None, .. } => Earlier::Superseded(made),
+            _ => Earlier::Unknown,
         }
     }
 
@@ -121,9 +150,6 @@ impl Draft {
         let results = state.run_all(&waiter.change.commands);
         let is_written = std::mem::take(&mut state.is_written);
         self.writers |= u32::from(is_written) << index;
-        if let ChangeKind::Put(version) = waiter.change.kind {
-            self.chain.last_put = Some(version);
-        }
         // Corrected by `propose` if the round writes.
         let version =
             state.value.as_ref().map(|_| self.base.unwrap_or(Version::new(Timestamp(0), NodeId(0))));
@@ -197,6 +223,12 @@ impl Draft {
     }
 }
 
+/// The result of a request that was made before, as `version`.
+fn repeated(version: Version, number: Option<i64>) -> Changed {
+    let results = number.map(CommandResult::Integer).into_iter().collect();
+    Changed { results, is_written: true, is_repeated: true, version: Some(version), ..Changed::default() }
+}
+
 /// The newest chain, with the put that has written over its record. One that a replica would have purged may be outdated.
 fn current_chain(newest: &Promise) -> Chain {
     let encoded = newest.held.chain.as_ref().filter(|chain| chain.ballot.timestamp > newest.purged);
@@ -206,6 +238,12 @@ fn current_chain(newest: &Promise) -> Chain {
     let version = newest.held.record.as_ref().map(|record| record.version);
     if version != encoded.map(|chain| chain.ballot) {
         (chain.last_put, chain.written) = (chain.last_put.max(version), version);
+        let bases = &mut chain.bases;
+        bases.listed.retain(|listed| listed.timestamp > chain.purged);
+        bases.listed.extend(version);
+        if bases.listed.len() > BASES_MAX {
+            bases.horizon = bases.horizon.max(Some(bases.listed.remove(0)));
+        }
     }
     chain
 }

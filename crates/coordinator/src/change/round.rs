@@ -34,6 +34,8 @@ enum Phase {
     Reading,
     Stamping,
     Preparing(Version),
+    /// The proposal of this ballot is ready, and waits for the versions of a majority.
+    Confirming(Version),
     Accepting,
 }
 
@@ -69,7 +71,7 @@ pub(super) struct Rounds {
     /// When the phase stops waiting.
     until: Mono,
     pub(super) tracker: Tracker,
-    /// The merged answers; while accepting, the proposal.
+    /// The merged answers; while confirming and accepting, the proposal.
     newest: Promise,
     /// The replicas that hold exactly that record.
     holders: Members,
@@ -128,7 +130,7 @@ impl Rounds {
             if let Err(why) = self.choose_replicas(step) {
                 self.fail(step.context, &why);
             } else if self.batch.iter().all(Waiter::may_only_read) {
-                return self.read(step);
+                return self.read(step, Phase::Reading, FullIf::Always);
             } else {
                 return self.stamp(step);
             }
@@ -198,9 +200,8 @@ impl Rounds {
         self.plan.alive.iter().map(|member| request(self.tracker.node(member), handle, self.until)).collect()
     }
 
-    fn read(&mut self, step: &mut Step) {
+    fn read(&mut self, step: &mut Step, phase: Phase, full: FullIf) {
         let (keyspace, key, token) = (self.plan.bucket.keyspace, self.key.clone(), self.token);
-        let (full, if_behind) = (FullIf::Always, IfBehind::Refuse);
         let read = |to, handle, deadline| Effect::Read {
             to,
             handle,
@@ -208,10 +209,10 @@ impl Rounds {
             key: key.clone(),
             token,
             full,
-            if_behind,
+            if_behind: IfBehind::Refuse,
             deadline,
         };
-        let reads = self.ask(step, Phase::Reading, read);
+        let reads = self.ask(step, phase, read);
         step.context.out.extend(reads);
     }
 
@@ -253,6 +254,13 @@ impl Rounds {
 
     pub(super) fn on_reply(&mut self, step: &mut Step, from: NodeId, result: Result<Promise, Refusal>) {
         let Some(member) = self.tracker.receive(step.context, from) else { return };
+        let result = match (self.phase, result) {
+            (Phase::Confirming(ballot), Ok(read)) => match read.held.record.as_ref().map(Record::newest) {
+                Some(version) if version > ballot => Err(Refusal::Promised { version }),
+                _ => Ok(Promise::default()),
+            },
+            (_, result) => result,
+        };
         match result {
             Ok(promise) => {
                 self.tracker.on_answer(step.context, member, None);
@@ -316,6 +324,10 @@ impl Rounds {
             Phase::Reading if self.plan.quorum.is_met_by(self.holders) => self.judge(step),
             Phase::Reading if self.tracker.is_met() && self.tracker.waiting.is_empty() => self.stamp(step),
             Phase::Preparing(ballot) if self.tracker.is_met() => self.accept(step, ballot),
+            Phase::Confirming(ballot) if self.tracker.is_met() => {
+                let proposed = std::mem::take(&mut self.newest.held);
+                self.propose(step, ballot, Some(proposed));
+            }
             Phase::Accepting if self.tracker.is_met() => self.decide(step),
             _ if !self.tracker.can_be_met() => self.retry(step),
             _ if self.is_outbid() || self.tracker.is_met() => self.wait_briefly(step),
@@ -348,6 +360,9 @@ impl Rounds {
         if !draft.writes() && self.is_outbid() && self.failures.0 < 3 {
             return self.retry(step);
         }
+        let is_put = self.newest.held.record.is_some() && !self.newest.held.is_of_change();
+        let mut is_confirmed = !is_put || self.plan.quorum.is_met_by(self.holders);
+        mutant!(order::BaseUnconfirmed => is_confirmed = true);
         let proposed = if draft.writes() || self.tracker.answered.or(self.tracker.waiting) != all {
             draft.propose(ballot, self.newest.held.record.take(), &mut self.batch)
         } else if self.tracker.waiting.is_empty() {
@@ -356,7 +371,11 @@ impl Rounds {
         } else {
             return self.wait(step, ROUND_MAX / 2);
         };
-        self.propose(step, ballot, Some(proposed));
+        if is_confirmed {
+            return self.propose(step, ballot, Some(proposed));
+        }
+        self.read(step, Phase::Confirming(ballot), FullIf::UpTo(0));
+        self.newest.held = proposed;
     }
 
     fn decide(&mut self, step: &mut Step) {

@@ -1,15 +1,18 @@
 //! A request that waits for a round, and its answer.
 
 use bytes::Bytes;
-use quorate_types::{KeyspaceId, Level, Mono, ReadOutcome, Record, Refusal, Token, Version, WriteOutcome};
+use quorate_types::{
+    KeyspaceId, Level, Mono, ReadOutcome, Record, Refusal, Token, Version, WriteOutcome, mutant,
+};
 use quorate_wire::{Changed, Command, CommandResult, ResponseBody};
 
 use super::commands::is_unconditional;
 use crate::context::Context;
+use crate::effect::{ChangeEffect, RoundEnd};
 use crate::plan::NotServed;
 use crate::quorum::required_of;
 use crate::read::read_outcome;
-use crate::request::Origin;
+use crate::request::{Origin, WriteHandle};
 use crate::slow::RequestTarget;
 use crate::tracker::Tracker;
 
@@ -41,12 +44,32 @@ pub struct ClientChange {
 pub enum ChangeKind {
     /// A change; with its id if it is sent again.
     Change(Option<Version>),
-    /// A put or delete of this version that a promise refused.
-    Put(Version),
+    /// A put or delete that was sent to the replicas, of which some may have taken it.
+    Put(SentPut),
     /// A write of only the value or only the expiry; with its version if it was sent as a write.
     Part(Option<Version>),
     /// A read whose copies differ.
     Read,
+}
+
+/// What a round must know to tell whether a put was made.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub struct SentPut {
+    pub(crate) version: Version,
+    /// No write that was acknowledged before the request began is newer. `None`: unknown.
+    pub(crate) earlier_max: Option<Version>,
+    pub(crate) is_retry: bool,
+    /// Whether its level needs more replicas than a majority.
+    pub(crate) exceeds_majority: bool,
+    /// The write that continues if the round can't decide, because all replicas may yet refuse it.
+    pub(crate) write: Option<WriteHandle>,
+}
+
+impl SentPut {
+    /// A put that its client repeats with `version`.
+    pub fn repeated(version: Version) -> SentPut {
+        SentPut { version, earlier_max: None, is_retry: true, exceeds_majority: false, write: None }
+    }
 }
 
 impl ChangeKind {
@@ -54,7 +77,7 @@ impl ChangeKind {
     pub(super) fn id(self) -> Option<Version> {
         match self {
             ChangeKind::Change(id) | ChangeKind::Part(id) => id,
-            ChangeKind::Put(version) => Some(version),
+            ChangeKind::Put(put) => Some(put.version),
             ChangeKind::Read => None,
         }
     }
@@ -70,6 +93,8 @@ pub(super) struct Waiter {
     pub(super) attempts: Vec<(Version, Changed)>,
     /// Its result in this round; `None`: it can't be known whether it was made before.
     pub(super) result: Option<Changed>,
+    /// Whether it is a repeated put whose result only says that it is superseded.
+    pub(super) is_superseded: bool,
     pub(super) round_trips: u32,
 }
 
@@ -83,7 +108,8 @@ impl Waiter {
     pub(super) fn new(context: &mut Context, change: ClientChange) -> Waiter {
         context.shared.load.enter(change.bytes());
         let id = change.kind.id();
-        Waiter { change, started: context.now.mono, id, attempts: Vec::new(), result: None, round_trips: 0 }
+        let (started, attempts) = (context.now.mono, Vec::new());
+        Waiter { change, started, id, attempts, result: None, is_superseded: false, round_trips: 0 }
     }
 
     /// Whether a read may answer it. A change without commands closes a promise, which no read does.
@@ -98,6 +124,15 @@ impl Waiter {
     /// Its round is decided, and the key has `record`.
     pub(super) fn succeed(mut self, context: &mut Context, tracker: &Tracker, record: Option<&Record>) {
         let Some(changed) = self.result.take() else {
+            let mut write = self.write().filter(|_| self.attempts.is_empty());
+            mutant!(order::LateRefusalIgnored => write = None);
+            if let Some(write) = write {
+                context.shared.load.bytes -= self.change.bytes();
+                return context
+                    .shared
+                    .change_effects
+                    .push_back(ChangeEffect::End(write, RoundEnd::Undecided));
+            }
             context.counters().changes_forgotten += 1;
             return self.fail(context, tracker, &NotServed::Rejected(Refusal::too_late()));
         };
@@ -150,6 +185,11 @@ impl Waiter {
         self.answer(context, tracker, body);
     }
 
+    /// The write that waits for the end of the round.
+    fn write(&self) -> Option<WriteHandle> {
+        if let ChangeKind::Put(put) = self.change.kind { put.write } else { None }
+    }
+
     /// The expiry of a write that became a change.
     fn expires_at_ms(&self) -> Option<u64> {
         use quorate_wire::ExpiryRequest::AtMs;
@@ -165,12 +205,19 @@ impl Waiter {
 
     fn answer(self, context: &mut Context, round: &Tracker, body: ResponseBody) {
         context.shared.load.bytes -= self.change.bytes();
+        context
+            .shared
+            .change_effects
+            .extend(self.write().map(|write| ChangeEffect::End(write, RoundEnd::Answered)));
         let ClientChange { origin, keyspace, key, want_receipt, .. } = self.change;
         let mut tracker = round.clone();
         (tracker.origin, tracker.started) = (origin, self.started);
         if want_receipt {
             tracker.keep_receipt(context);
             tracker.refusals.clear();
+        }
+        if self.is_superseded && matches!(body, ResponseBody::Write(WriteOutcome::Written { .. })) {
+            tracker.mark_superseded(context);
         }
         let receipt = tracker.finish(context, keyspace, || RequestTarget::Key(key));
         context.answer(origin, body, receipt);

@@ -1,12 +1,13 @@
 //! One write, from its version to the last replica's result.
 
 use quorate_types::{
-    BucketId, KeyedRecord, Level, Mono, NodeId, Refusal, Siblings, Timestamp, Version, WriteOutcome, mutant,
+    BucketId, KeyedRecord, Level, Mono, NodeId, Refusal, Siblings, Version, WriteOutcome, mutant,
 };
 use quorate_wire::{Command, Condition, ExpiryRequest, Purpose, ResponseBody};
 
 use super::WriteResult;
-use crate::change::{ChangeKind, ClientChange};
+use super::conflict::{Attempted, Conflict, Next, Stamp, reported};
+use crate::change::{ChangeKind, ClientChange, SentPut};
 use crate::context::Context;
 use crate::effect::Effect;
 use crate::plan::{Operation, Plan, choose_replicas};
@@ -21,8 +22,10 @@ use crate::tracker::Tracker;
 enum Phase {
     /// The client waits.
     Open,
-    /// The client waits for a timestamp above a future version of the key.
+    /// The client waits for a timestamp above the versions that replicas reported.
     Stamping,
+    /// The client waits for a round. The write still counts the answers of its replicas.
+    InRound,
     /// The client waits until all nodes have the topology for which replicas refused the write.
     Outdated,
     /// Answered.
@@ -30,20 +33,6 @@ enum Phase {
     /// Answered, but the write still waits for a replica.
     Straggling,
 }
-
-/// What to do if a replica holds a newer version from the future.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-enum IfNewer {
-    /// Retry with a timestamp above that version, at most this often.
-    Restamp(u8),
-    /// Count it as missed: a retry keeps its version, and the newer version may have followed its first attempt.
-    Missed,
-    /// Count it as acknowledged: a LINEARIZABLE write has a version above all earlier ones, so the newer one is concurrent.
-    Taken,
-}
-
-/// More than the number of replicas, each of which may hold another future version.
-const RESTAMPS_MAX: u8 = 8;
 
 #[derive(Debug)]
 #[expect(clippy::struct_excessive_bools, reason = "they are independent")]
@@ -56,9 +45,9 @@ pub(crate) struct WriteTask {
     level: Level,
     hinted_handoff: bool,
     phase: Phase,
-    if_newer: IfNewer,
-    /// The newest future version or seal that a replica reported, wall milliseconds.
-    newest_ms: Option<u64>,
+    chosen: Stamp,
+    /// Only once a replica has refused the version as too low.
+    conflict: Option<Box<Conflict>>,
     /// Replicas that need a hint.
     missed: Members,
     /// Whether a replica that did not answer, or that got an earlier attempt, may have it.
@@ -72,10 +61,11 @@ impl WriteTask {
     #[inline]
     pub(super) fn new(write: ClientWrite, plan: &Plan, tracker: Tracker) -> WriteTask {
         let (keyspace, token, record) = (write.keyspace, write.token, write.record());
-        let if_newer = match (plan.level, write.attempt) {
-            (Level::Linearizable, _) => IfNewer::Taken,
-            (_, Attempt::First) => IfNewer::Restamp(RESTAMPS_MAX),
-            (_, Attempt::Retry) => IfNewer::Missed,
+        let chosen = match (plan.level, write.attempt) {
+            (Level::Linearizable, Attempt::First) => Stamp::Queried,
+            (Level::Linearizable, Attempt::Retry) => Stamp::RepeatedQueried,
+            (_, Attempt::First) => Stamp::Clock,
+            (_, Attempt::Retry) => Stamp::Repeated,
         };
         WriteTask {
             tracker,
@@ -85,8 +75,8 @@ impl WriteTask {
             level: plan.level,
             hinted_handoff: plan.policy.hinted_handoff,
             phase: Phase::Open,
-            if_newer,
-            newest_ms: None,
+            chosen,
+            conflict: None,
             missed: Members::NONE,
             doubtful: write.attempt == Attempt::Retry,
             is_resent: false,
@@ -108,33 +98,84 @@ impl WriteTask {
         self.is_answered() && self.tracker.waiting.is_empty()
     }
 
-    /// The version above which the write needs a new timestamp, once a replica has reported one. Returned once.
-    pub(super) fn starts_restamping(&mut self) -> Option<Version> {
-        let restamps = match self.if_newer {
-            IfNewer::Restamp(left) => left > 0,
-            // Below the seals of all replicas: nobody can have read it with this version.
-            IfNewer::Taken => self.tracker.waiting.is_empty() && !self.may_exist(),
-            IfNewer::Missed => false,
-        };
-        let newest_ms = self.newest_ms.filter(|_| restamps && self.phase == Phase::Open)?;
-        self.phase = Phase::Stamping;
-        Some(Version::new(Timestamp::from_parts(newest_ms, u16::MAX), NodeId(u32::MAX)))
-    }
-
-    /// Whether it must continue as a change. At ONE, which a change makes less available, that is the last way.
+    /// How the write continues, if replicas refused its version and the client still waits for them.
     #[inline]
-    pub(super) fn is_outbid(&self, now: Mono) -> bool {
-        self.tracker.refusals.iter().any(|(_, why)| matches!(why, Refusal::Promised { .. }))
-            && self.phase == Phase::Open
-            && now < self.deadline
-            && !self.tracker.is_met()
-            && (self.tracker.quorum.required > 1 || !self.tracker.can_be_met())
+    pub(super) fn next(&mut self, now: Mono) -> Option<Next> {
+        if self.conflict.is_none()
+            || self.phase != Phase::Open
+            || now >= self.deadline
+            || self.tracker.is_met()
+        {
+            return None;
+        }
+        let mut may_exist = self.may_exist();
+        mutant!(order::NowhereAfterResend if self.is_resent => may_exist = !self.tracker.answered.is_empty());
+        mutant!(order::EarlyHint => may_exist = self.doubtful || !self.tracker.answered.is_empty());
+        let write =
+            Attempted { tracker: &self.tracker, stamp: self.chosen, may_exist, deadline: self.deadline };
+        let next = self.conflict.as_mut()?.next(now, &write);
+        mutant!(RefusedPutRestamped if next == Next::Round => return Some(Next::Restamp));
+        // Siblings have no rounds. They are never made twice, because a new version keeps their identity.
+        Some(if next == Next::Round && self.write.record.view().has_siblings() {
+            self.without_round()
+        } else {
+            next
+        })
     }
 
-    pub(super) fn into_change(self) -> ClientChange {
-        let KeyedRecord { keyspace, token, key, record } = self.write;
+    /// How the write continues if it needs a round and can't have one.
+    pub(super) fn without_round(&self) -> Next {
+        if self.chosen.is_retry() { Next::Fail } else { Next::Restamp }
+    }
+
+    /// Waits for a timestamp. Returns the version that it must exceed.
+    pub(super) fn begin_stamping(&mut self) -> Version {
+        self.phase = Phase::Stamping;
+        self.newest_reported()
+    }
+
+    fn newest_reported(&self) -> Version {
+        self.conflict.as_ref().map_or(self.stamp, |conflict| conflict.newest)
+    }
+
+    /// Acknowledges a retry: with the replicas that have something newer, it has reached its level.
+    pub(super) fn supersede(&mut self, context: &mut Context) {
+        let witnesses = self.conflict.take().map_or(Members::NONE, |conflict| conflict.witnesses());
+        self.tracker.answered = self.tracker.answered.or(witnesses);
+        self.tracker.mark_superseded(context);
+    }
+
+    pub(super) fn begin_round(&mut self) {
+        self.phase = Phase::InRound;
+    }
+
+    pub(super) fn is_in_round(&self) -> bool {
+        self.phase == Phase::InRound
+    }
+
+    /// No round has decided it, and none is tried again.
+    pub(super) fn end_round(&mut self) {
+        self.phase = Phase::Open;
+        self.conflict.iter_mut().for_each(|conflict| conflict.is_undecided = true);
+    }
+
+    /// Whether it can still get a new version, because the answers that are missing may be refusals too.
+    pub(super) fn may_be_unused(&self) -> bool {
+        self.chosen.may_restamp() && !self.may_exist() && self.write.record.version == self.stamp
+    }
+
+    /// The same write as a change. If the round can't decide it, `write` continues.
+    pub(super) fn to_change(&self, write: Option<WriteHandle>) -> ClientChange {
+        let KeyedRecord { keyspace, token, key, record } = self.write.clone();
+        let earlier_max = match self.chosen {
+            Stamp::Clock => Some(self.newest_reported()),
+            Stamp::Repeated => None,
+            Stamp::Queried | Stamp::Restamped | Stamp::RepeatedQueried => Some(self.stamp),
+        };
+        let (is_retry, exceeds_majority) = (self.chosen.is_retry(), self.tracker.quorum.exceeds_majority());
+        let put = SentPut { version: self.stamp, earlier_max, is_retry, exceeds_majority, write };
         let expiry = record.expiry.at_ms.map_or(ExpiryRequest::Never, ExpiryRequest::AtMs);
-        let (condition, put) = (Condition::Always, ChangeKind::Put(self.stamp));
+        let (condition, put) = (Condition::Always, ChangeKind::Put(put));
         let (command, kind) = match record.value {
             None => (Command::Delete(condition), put),
             Some(_) if record.version != self.stamp => {
@@ -163,9 +204,9 @@ impl WriteTask {
         self.phase == Phase::Stamping
     }
 
-    /// No other timestamp will be issued: the replicas' answers to this one decide.
-    pub(super) fn keep_stamp(&mut self) {
-        self.if_newer = IfNewer::Missed;
+    /// Ends the write's time: the answers so far decide.
+    pub(super) fn expire(&mut self, now: Mono) {
+        self.deadline = self.deadline.min(now);
         if matches!(self.phase, Phase::Stamping | Phase::Outdated) {
             self.phase = Phase::Open;
         }
@@ -191,7 +232,7 @@ impl WriteTask {
         mutant!(AcksKeptAfterReplanning if !self.is_stamping() => kept = self.tracker.answered);
         self.tracker.restart(context, plan);
         self.tracker.answered = kept;
-        WriteTask { doubtful: true, is_resent: true, newest_ms: None, phase: Phase::Open, ..self }
+        WriteTask { doubtful: true, is_resent: true, conflict: None, phase: Phase::Open, ..self }
     }
 
     /// The same write with a new timestamp. The old one may still be read from a replica.
@@ -207,11 +248,8 @@ impl WriteTask {
                 *part = stamp;
             }
         }
-        if let IfNewer::Restamp(left) = &mut self.if_newer {
-            *left -= 1;
-        }
         self.tracker.refusals.retain(|(_, reason)| !reason.is_too_late());
-        WriteTask { stamp, ..self }
+        WriteTask { stamp, chosen: Stamp::Restamped, ..self }
     }
 
     /// Its plan by the active topology; none after its deadline, or if its keyspace or level is gone.
@@ -274,8 +312,8 @@ impl WriteTask {
             return false;
         };
         mutant!(LostIsRefused if result == WriteResult::Lost => result = WriteResult::Refused(Refusal::Unreachable));
-        if self.if_newer == IfNewer::Taken
-            && matches!(result, WriteResult::Refused(Refusal::ClockBehind { .. }))
+        if let WriteResult::Refused(Refusal::Superseded { .. } | Refusal::ClockBehind { .. }) = result
+            && self.chosen.is_checked()
         {
             result = WriteResult::Acked;
         }
@@ -283,10 +321,6 @@ impl WriteTask {
             WriteResult::Acked => {
                 context.counters().write_acks += 1;
                 self.tracker.on_answer(context, member, None);
-            }
-            WriteResult::Refused(Refusal::BelowSeal { sealed_ms }) => {
-                self.newest_ms = self.newest_ms.max(Some(sealed_ms));
-                self.refused_by(context, member, Refusal::too_late());
             }
             WriteResult::Refused(reason) => self.refused_by(context, member, reason),
             WriteResult::Lost => {
@@ -307,18 +341,25 @@ impl WriteTask {
             .is_some_and(|other| self.tracker.waiting.remove(other))
     }
 
-    fn refused_by(&mut self, context: &mut Context, member: u8, reason: Refusal) {
+    fn refused_by(&mut self, context: &mut Context, member: u8, mut reason: Refusal) {
         context.counters().write_refusals += 1;
-        if let Refusal::Promised { version } = reason {
-            mutant!(RefusedPutRestamped => return (self.newest_ms, self.if_newer) = (Some(version.timestamp.wall_ms()), IfNewer::Restamp(1)));
+        let is_sealed = matches!(reason, Refusal::BelowSeal { .. });
+        // What a seal may have purged of a retry is unknown to rounds too.
+        if let Some(version) = reported(&reason).filter(|_| !(is_sealed && self.chosen.is_retry())) {
+            let conflict = self.conflict.get_or_insert_with(|| Box::new(Conflict::new(self.stamp)));
+            conflict.on_refusal(member, &reason, version);
         }
-        if let Refusal::ClockBehind { newest_ms, .. } = reason {
-            // A hint would not help: it has something newer. It may have applied one part of the record, value or expiry.
-            self.newest_ms = self.newest_ms.max(Some(newest_ms));
-            self.doubtful = true;
-        } else if !is_final(&reason) {
-            self.missed.insert(member);
-            mutant!(NoHintForRefused => self.missed.remove(member));
+        match reason {
+            Refusal::BelowSeal { .. } => reason = Refusal::too_late(),
+            // A hint would not help: it has something newer.
+            Refusal::Superseded { .. } => {}
+            // The same from an older release, which has logged the write and may have applied its value or its expiry.
+            Refusal::ClockBehind { .. } => self.doubtful = true,
+            _ if is_final(&reason) => {}
+            _ => {
+                self.missed.insert(member);
+                mutant!(NoHintForRefused => self.missed.remove(member));
+            }
         }
         self.tracker.on_refusal(member, reason);
     }
@@ -333,21 +374,18 @@ impl WriteTask {
         silent.len()
     }
 
-    /// Emits hints for the replicas that were down when the write started.
-    pub(super) fn hint_those_down(&mut self, context: &mut Context) {
-        if self.hinted_handoff {
+    /// Emits hints for replicas that missed the write, if it may exist somewhere. Not before the answer is decided: a hint
+    /// could deliver a version that the write has given up.
+    fn hint_the_missed(&mut self, context: &mut Context) {
+        if self.may_exist() {
             self.hint(context);
         }
     }
 
-    /// Emits hints for replicas that missed the write since, if it may exist somewhere.
-    pub(super) fn hint_the_missed(&mut self, context: &mut Context) {
-        if self.hinted_handoff && self.may_exist() {
-            self.hint(context);
+    pub(super) fn hint(&mut self, context: &mut Context) {
+        if !self.hinted_handoff {
+            return;
         }
-    }
-
-    fn hint(&mut self, context: &mut Context) {
         mutant!(NoHintForDelete if self.write.record.value.is_none() => return);
         for member in self.missed.without(self.tracker.hinted).iter() {
             let target = self.tracker.owner(member);
@@ -357,10 +395,10 @@ impl WriteTask {
         }
     }
 
-    /// Answers once enough replicas have acknowledged, or no longer can.
+    /// Answers once enough replicas have acknowledged, or no longer can. From then on it emits hints.
     pub(super) fn answer_if_decided(&mut self, context: &mut Context) {
-        if self.phase != Phase::Open {
-            return;
+        if self.is_answered() {
+            return self.hint_the_missed(context);
         }
         mutant!(WriteOneShort if self.tracker.count() + 1 == self.tracker.quorum.required => self.miscount(&WriteResult::Acked));
         // If all replicas refuse it for good it exists nowhere, so the last answer decides.
@@ -369,6 +407,7 @@ impl WriteTask {
         if !self.tracker.is_met() && (self.tracker.can_be_met() || may_be_refused) {
             return;
         }
+        self.hint_the_missed(context);
         self.phase = Phase::Answered;
         let outcome = self.outcome();
         match outcome {
@@ -423,8 +462,10 @@ impl WriteTask {
         let replicas = self.tracker.quorum.replicas.all().len();
         let nowhere = self.is_refused_by(usize::from(replicas))
             || (self.tracker.waiting.is_empty() && !self.may_exist());
-        match self.tracker.refusals.first().filter(|_| nowhere) {
-            Some((_, reason)) => WriteOutcome::Rejected { reason: reason.clone().for_older() },
+        // That a replica has a newer version is not why the write failed, if another one has a different reason.
+        let refusals = self.tracker.refusals.iter().map(|(_, reason)| reason);
+        match refusals.min_by_key(|reason| reported(reason).is_some()).filter(|_| nowhere) {
+            Some(reason) => WriteOutcome::Rejected { reason: reason.clone().for_older() },
             None => WriteOutcome::Indeterminate { acked, required, version: Some(version), expires_at_ms },
         }
     }

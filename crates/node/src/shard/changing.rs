@@ -1,6 +1,6 @@
 //! Clients' changes: validated, deduplicated, passed to the coordinator.
 
-use quorate_coordinator::{ChangeKind, ClientChange, Origin};
+use quorate_coordinator::{ChangeKind, ClientChange, Origin, SentPut};
 use quorate_types::{Level, Mono, Now, Refusal};
 use quorate_wire::{Command, Condition, ExpiryRequest, PROTOCOL_CHANGES, Request, RequestBody};
 
@@ -73,7 +73,7 @@ impl Shard {
         let (command, kind) = match write.value {
             Some(value) => (
                 Command::Set { value, expiry: ExpiryRequest::Keep, condition: Condition::Always },
-                version.map(ChangeKind::Put),
+                version.map(|version| ChangeKind::Put(SentPut::repeated(version))),
             ),
             None => (Command::Expire(expiry), None),
         };

@@ -18,6 +18,7 @@ use quorate_wire::{
 };
 
 use super::Shard;
+use super::order::Sender;
 use super::requests::overloaded;
 use super::traces::SpanKey;
 use super::voting::PendingVote;
@@ -82,12 +83,11 @@ impl Shard {
             let refusal = Refusal::CatchingUp.for_older();
             return self.settle(now, self.config.node, mutation.waiter, WriteResult::Refused(refusal));
         }
-        let mut promised = self.check_promise(&mutation.write, mutation.purpose);
+        let Mutation { write, purpose, .. } = &mutation;
+        let mut promised = self.check_promise(write, *purpose);
         mutant!(OwnCopyIgnoresPromise => promised = Ok(()));
-        let should_log = self
-            .check_log()
-            .and(promised)
-            .and_then(|()| self.should_log(now, &mutation.write, mutation.purpose));
+        let admitted = self.check_log().and(promised).and_then(|()| self.should_log(now, write, *purpose));
+        let should_log = self.check_order(now, write, *purpose, Sender::Current, admitted);
         let result = match should_log {
             Ok(true) => {
                 self.replica.log.append(mutation, &mut out.log);
@@ -150,9 +150,7 @@ impl Shard {
                 self.counters.applied += 1;
                 self.counters.applied_changed += u64::from(merge == Merge::Changed);
                 crash_point!("write.applied");
-                let result =
-                    self.superseded(now, &mutation, merge).map_or(WriteResult::Acked, WriteResult::Refused);
-                self.settle(now, self.config.node, mutation.waiter, result);
+                self.settle(now, self.config.node, mutation.waiter, WriteResult::Acked);
             }
             Access::Pending(ticket) => self.stall(Entry::Mutation(mutation), ticket),
         }

@@ -2,7 +2,7 @@
 //!
 //! Invariants:
 //! - a write is logged only after every check. One that fails a check gets a refusal with its reason and is never
-//!   acknowledged; the same holds for a write that is older than a version of its key from the future;
+//!   acknowledged; the same holds for a client's write that is older than the record of its key;
 //! - hints and repairs are never refused for their timestamp and never advance the clock;
 //! - work for other coordinators has its own limits, so that neither side starves the other.
 
@@ -12,10 +12,13 @@ use quorate_types::limits::VALUE_BYTES_MAX;
 use quorate_types::{
     BucketId, KeyedRecord, KeyspaceId, Mono, NodeId, Now, PartitionId, Refusal, crash_point, mutant, rarely,
 };
-use quorate_wire::{Acks, DotRequest, PageResult, PeerMessage, Purpose, ReadResult, WriteBatch};
+use quorate_wire::{
+    Acks, DotRequest, PROTOCOL_ORDER, PageResult, PeerMessage, Purpose, ReadResult, WriteBatch,
+};
 
 use super::Shard;
 use super::local::{LocalPage, LocalRead, ReplyTo};
+use super::order::Sender;
 use super::requests::{check_key, overloaded, wrong_shard};
 use super::traces::SpanKey;
 use crate::effects::Effects;
@@ -246,6 +249,7 @@ impl Shard {
         let WriteBatch { epoch, batch, ring_hash, writes } = batch;
         let Some(inbound) = self.links.inbound(link) else { return };
         let peer = inbound.peer;
+        let sender = if inbound.protocol >= PROTOCOL_ORDER { Sender::Current } else { Sender::Older };
         match inbound.on_batch(epoch, batch, writes.len()) {
             Arrival::Execute => {}
             Arrival::Duplicate => return self.counters.peer_batches_duplicate += 1,
@@ -265,7 +269,7 @@ impl Shard {
             let waiter = Waiter::Peer(PeerWrite { link, epoch, batch, index, bytes: bytes as u32 });
             let mutation = Mutation { write, purpose, waiter };
             let span = self.peer_span(link, index, purpose.into(), mutation.write.keyspace, token);
-            match self.check_write(now, peer, ring_hash, &mutation, time_left_ms) {
+            match self.check_write(now, (peer, sender), ring_hash, &mutation, time_left_ms) {
                 Ok(false) => acknowledge(self),
                 Ok(true) => {
                     self.replica.peer_writes += 1;
@@ -315,7 +319,7 @@ impl Shard {
     fn check_write(
         &mut self,
         now: Now,
-        peer: NodeId,
+        (peer, sender): (NodeId, Sender),
         tag: u64,
         mutation: &Mutation,
         time_left_ms: u32,
@@ -330,8 +334,9 @@ impl Shard {
         if matches!(purpose, Purpose::Write | Purpose::StandIn) {
             self.check_stamp(now, peer, write.record.version)?;
         }
-        self.check_promise(write, *purpose)?;
-        self.should_log(now, write, *purpose)
+        let admitted =
+            self.check_promise(write, *purpose).and_then(|()| self.should_log(now, write, *purpose));
+        self.check_order(now, write, *purpose, sender, admitted)
     }
 
     /// `value_bytes_max` applies to new writes only: hints and repairs carry values that a coordinator has accepted.

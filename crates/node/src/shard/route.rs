@@ -3,7 +3,7 @@
 use std::time::Duration;
 
 use quorate_coordinator::{
-    ChangeEffect, Effect, IfBehind, Origin, PageAsk, PageReply, ReadReply, WriteResult,
+    ChangeEffect, Effect, IfBehind, Origin, PageAsk, PageReply, ReadReply, RoundEnd, WriteResult,
 };
 use quorate_types::{Mono, NodeId, Now, PartitionId, ReadOutcome, Refusal, Trace};
 use quorate_wire::{
@@ -132,6 +132,15 @@ impl Shard {
             }
             ChangeEffect::Start(change) => {
                 self.coordinator.start_change(now, &self.peers, *change, &mut self.scratch.effects);
+            }
+            ChangeEffect::Continue(handle) if self.check_protocol("a change").is_ok() => {
+                self.coordinator.continue_as_change(now, &self.peers, handle, &mut self.scratch.effects);
+            }
+            ChangeEffect::Continue(handle) => {
+                self.coordinator.on_round_end(now, handle, RoundEnd::Impossible, &mut self.scratch.effects);
+            }
+            ChangeEffect::End(handle, end) => {
+                self.coordinator.on_round_end(now, handle, end, &mut self.scratch.effects);
             }
         }
     }

@@ -9,19 +9,14 @@
 //!   version within `clock_skew_max`; above one that is further ahead, the timestamp comes from
 //!   [`FutureStamps`](quorate_types::FutureStamps) and the clock does not move;
 //! - timestamps follow the fastest clock within `clock_skew_max`, so that a write is newer than an earlier one
-//!   through another node;
-//! - a replica refuses a client's write that is older than a version which no clock can have issued yet; the
-//!   coordinator retries with a larger timestamp.
+//!   through another node. That only saves second phases: the order of writes does not depend on it ([`super::order`]).
 
 use quorate_coordinator::{StampHandle, UnstampedWrite};
 use quorate_store::Held;
-use quorate_types::{ClockSkew, KeyedRecord, Merge, NodeId, Now, Refusal, Timestamp, Version, crash_point};
-use quorate_wire::Purpose;
+use quorate_types::{ClockSkew, NodeId, Now, Refusal, Timestamp, Version, crash_point};
 
 use super::Shard;
 use super::requests::ParkedWrite;
-use crate::liveness::MESSAGE_MS;
-use crate::log_queue::Mutation;
 use crate::stamps::Ahead;
 
 impl Shard {
@@ -39,7 +34,7 @@ impl Shard {
         if !self.clients.parked.is_empty() {
             return Ok(None);
         }
-        self.stamps.follow_clock(now, self.fastest_ms(now));
+        self.stamps.follow_clock(now, self.peers.fastest_us(now, self.skew_max_ms()));
         Ok(self.stamps.issue(now).ok().and_then(version))
     }
 
@@ -53,7 +48,7 @@ impl Shard {
     }
 
     pub(super) fn fastest_ms(&self, now: Now) -> u64 {
-        self.peers.fastest_ms(now, self.skew_max_ms())
+        self.peers.fastest_us(now, self.skew_max_ms()) / 1_000
     }
 
     pub(super) fn behind(&self, now: Now, newest: Timestamp) -> Refusal {
@@ -152,28 +147,5 @@ impl Shard {
             ahead_ms: theirs_ms - ours_ms,
             skew_max_ms,
         })
-    }
-
-    /// Refuses a client's write that lost against a newer version from the future. If a clock can have issued the
-    /// newer version by now, it simply wins as the last write.
-    pub(super) fn superseded(&mut self, now: Now, mutation: &Mutation, merge: Merge) -> Option<Refusal> {
-        let KeyedRecord { keyspace, token, key, record } = &mutation.write;
-        let stamp = record.newest();
-        // Clocks are known up to the latency of a message.
-        let bound_ms = self.fastest_ms(now).saturating_add(MESSAGE_MS);
-        // The value may be accepted and the expiry not, or vice versa: checked only if versions are known to be ahead.
-        let is_suspect = merge == Merge::Unchanged || self.replica.store.newest().wall_ms() > bound_ms;
-        if mutation.purpose != Purpose::Write || !is_suspect {
-            return None;
-        }
-        if record.view().has_siblings() {
-            let mark = self.replica.store.truncation(*keyspace)?.0;
-            return (mark >= stamp.timestamp && mark.wall_ms() > bound_ms).then(|| self.behind(now, mark));
-        }
-        let held = self.replica.store.held(*keyspace, *token, key)?;
-        let parts = [(record.version, held.version()), (record.expiry.version, held.expiry().version)];
-        let newer = parts.into_iter().filter(|(part, held)| *part == stamp && *held > stamp);
-        let newest = newer.map(|(_, held)| held.timestamp).max()?;
-        (newest.wall_ms() > bound_ms).then(|| self.behind(now, newest))
     }
 }

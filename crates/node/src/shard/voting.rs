@@ -18,8 +18,8 @@ use quorate_coordinator::{IfBehind, ReadHandle, WriteResult};
 use quorate_store::{Access, Held};
 use quorate_types::limits::{KEY_BYTES_MAX, VALUE_BYTES_MAX};
 use quorate_types::{
-    BucketId, KeyVote, KeyedRecord, KeyspaceId, Merge, NodeId, Now, Record, Refusal, Timestamp, Token,
-    Version, crash_point, mutant,
+    BucketId, KeyVote, KeyedRecord, KeyspaceId, Merge, NodeId, Now, PartitionId, Record, Refusal, Timestamp,
+    Token, Version, crash_point, mutant,
 };
 use quorate_wire::{CHAIN_BYTES_MAX, ChainedRecord, PageResult, PeerMessage, Promise, Proposal, Purpose};
 
@@ -125,10 +125,8 @@ impl Shard {
     /// Whether `ballot` raises the promise. Two ballots never have one timestamp: a round uses other versions of it too.
     fn check_ballot(&self, of: &KeyedRecord, ballot: Version) -> Result<Merge, Refusal> {
         self.check_log()?;
-        let (store, partition, active) = (&self.replica.store, of.token.partition(), self.active_topology());
-        let mut is_complete = active.is_disk_verified
-            && active.is_disk_registered
-            && self.check_copy(partition, IfBehind::Refuse).is_ok();
+        let (store, partition) = (&self.replica.store, of.token.partition());
+        let mut is_complete = self.is_complete(partition);
         mutant!(LostDiskPromises => is_complete = true);
         if !is_complete {
             return Err(Refusal::CatchingUp);
@@ -140,6 +138,14 @@ impl Shard {
             version if version.timestamp < ballot.timestamp => Ok(Merge::Changed),
             version => Err(Refusal::Promised { version }),
         }
+    }
+
+    /// Whether this replica has all records and promises of a partition that it ever acknowledged.
+    pub(super) fn is_complete(&self, partition: PartitionId) -> bool {
+        let active = self.active_topology();
+        active.is_disk_verified
+            && active.is_disk_registered
+            && self.check_copy(partition, IfBehind::Refuse).is_ok()
     }
 
     pub(super) fn append_vote(

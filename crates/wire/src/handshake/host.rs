@@ -193,8 +193,8 @@ mod tests {
     #[test]
     fn every_mismatch_is_refused_with_both_sides_values() {
         assert_eq!(
-            refusal(&Hello { protocol_min: 6, protocol_max: 6, ..peer(N1, 0, 77) }),
-            "no common protocol: it speaks 1 to 5, the caller 6 to 6; upgrade the older of the two"
+            refusal(&Hello { protocol_min: 7, protocol_max: 7, ..peer(N1, 0, 77) }),
+            "no common protocol: it speaks 1 to 6, the caller 7 to 7; upgrade the older of the two"
         );
         assert_eq!(
             refusal(&Hello {

@@ -78,6 +78,7 @@ pub fn of_peers() -> Vec<PeerMessage> {
         last_put: Some(version(5)),
         purged,
         written: Some(version(6)),
+        bases: quorate_wire::Bases::unlisted(Some(version(5))),
     };
     let held = ChainedRecord { record: Some(record()), chain: Some(chain.encode(ballot)) };
     let propose = |accept| {
