@@ -177,7 +177,7 @@ groups:
           severity: warning
         annotations:
           summary: "{{ $labels.instance }}: The clocks of two nodes differ by more than the default of clock_skew_warn."
-          action: "Check the time service (chrony, ntpd) of both: these clocks decide which write is the last."
+          action: "Check the time service (chrony, ntpd) of both: these clocks decide when values expire, and which of two concurrent writes wins."
       - alert: QuorateClockRefused
         expr: "increase(quorate_limit_hits_total{limit=\"clock_skew_max\"}[5m]) > 0"
         for: 0m

@@ -91,7 +91,7 @@ fn a_write_that_too_few_take_for_its_topology_is_sent_to_all_again_and_counts_an
     let sent = ["write r0 v5@5", "write r1 v5@5", "write r2 v5@5"];
     assert_eq!(harness.put(Level::Quorum), sent);
     assert_eq!(harness.ack(0), [""; 0]);
-    assert_eq!(harness.is_elsewhere(1), ["hint for r1 v5@5"]);
+    assert_eq!(harness.is_elsewhere(1), [""; 0]);
     assert_eq!(harness.is_elsewhere(2), [""; 0]);
     assert_eq!(harness.wait_ms(15), [""; 0]);
     assert_eq!(harness.wait_ms(10), sent);

@@ -274,7 +274,12 @@ impl Harness {
         self.refuse_as(replica, Refusal::too_late())
     }
 
-    /// The replica holds a version of this time, which lies in the future.
+    /// The replica has a newer record of this time.
+    pub fn has_newer(&mut self, replica: usize, newest_ms: u64) -> Vec<String> {
+        self.refuse_as(replica, Refusal::Superseded { version: at(newest_ms) })
+    }
+
+    /// A replica of an older release holds a version of this time, which lies in the future.
     pub fn is_ahead(&mut self, replica: usize, newest_ms: u64) -> Vec<String> {
         self.refuse_as(replica, Refusal::ClockBehind { newest_ms, ours_ms: 5, skew_max_ms: 1 })
     }

@@ -263,7 +263,7 @@ mod what_fails_in_the_second_phase {
     #[test]
     fn those_that_answered_are_written_to_though_they_are_believed_down_by_now() {
         let mut harness = stamped().down(0).down(2);
-        assert_eq!(harness.stamp(Ok(8)), ["write r0 new@8", "write r1 new@8", "hint for r2 new@8"]);
+        assert_eq!(harness.stamp(Ok(8)), ["write r0 new@8", "write r1 new@8"]);
     }
 
     #[test]

@@ -3,6 +3,7 @@
 //! `harness` drives one coordinator message by message; `laws` runs several against replicas that hold
 //! records, in any order that proptest finds.
 
+mod conflicts;
 mod disks;
 mod explain;
 mod harness;

@@ -219,9 +219,9 @@ fn repair_and_handoff_are_chosen_apart() {
     for (read_repair, hinted_handoff) in policies {
         let policy = KeyspacePolicy { read_repair, hinted_handoff, ..KeyspacePolicy::default() };
         let mut harness = Harness::new(policy).down(2);
-        assert_eq!(harness.put(Level::Two).len(), if hinted_handoff { 3 } else { 2 });
+        harness.put(Level::Two);
         harness.ack(0);
-        harness.ack(1);
+        assert_eq!(harness.ack(1).contains(&"hint for r2 v5@5".to_owned()), hinted_handoff);
         harness.live.down.clear();
         harness.get(Level::All);
         harness.holds(0, &put(5, "v5"));

@@ -15,10 +15,9 @@ fn harness() -> Harness {
 #[test]
 fn a_stand_in_counts_for_a_write_and_is_named_in_the_receipt_and_the_replica_gets_its_hint() {
     let mut harness = harness().down(0).down(1);
-    let sent = ["write r2 v5@5", "stand-in r3 v5@5", "hint for r0 v5@5", "hint for r1 v5@5"];
-    assert_eq!(harness.put(Level::Quorum), sent);
+    assert_eq!(harness.put(Level::Quorum), ["write r2 v5@5", "stand-in r3 v5@5"]);
     assert_eq!(harness.ack(2), [""; 0]);
-    assert_eq!(harness.ack(3), ["written 2 of 2 as 5"]);
+    assert_eq!(harness.ack(3), ["hint for r0 v5@5", "hint for r1 v5@5", "written 2 of 2 as 5"]);
     let receipt = harness.receipt.as_ref().unwrap();
     assert_eq!(receipt.stand_ins().collect::<Vec<_>>(), harness.replicas[3..]);
     assert_eq!(receipt.hinted, harness.replicas[..2]);
@@ -29,11 +28,9 @@ fn a_stand_in_counts_for_a_write_and_is_named_in_the_receipt_and_the_replica_get
 fn a_write_keeps_n_copies_and_a_stand_in_that_misses_it_gets_no_hint() {
     assert_eq!(harness().put(Level::One), ["write r0 v5@5", "write r1 v5@5", "write r2 v5@5"]);
     let mut harness = harness().down(1);
-    assert_eq!(
-        harness.put(Level::One),
-        ["write r0 v5@5", "write r2 v5@5", "stand-in r3 v5@5", "hint for r1 v5@5"]
-    );
+    assert_eq!(harness.put(Level::One), ["write r0 v5@5", "write r2 v5@5", "stand-in r3 v5@5"]);
     assert_eq!(harness.lose(3), [""; 0]);
+    assert_eq!(harness.ack(0), ["hint for r1 v5@5", "written 1 of 1 as 5"]);
 }
 
 #[test]

@@ -37,15 +37,15 @@ fn too_few_alive_is_unavailable_before_anything_is_sent_or_hinted() {
 #[test]
 fn a_coordinating_replica_counts_itself_alive_whatever_is_believed_of_it() {
     let mut harness = Harness::with(KeyspacePolicy::default(), Seat::Replica(1), |_| {}).down(1).down(2);
-    assert_eq!(harness.put(Level::Quorum), ["write r0 v5@5", "write r1 v5@5", "hint for r2 v5@5"]);
+    assert_eq!(harness.put(Level::Quorum), ["write r0 v5@5", "write r1 v5@5"]);
 }
 
 #[test]
-fn a_replica_believed_down_is_hinted_at_once_and_not_sent_to() {
+fn a_replica_believed_down_is_hinted_with_the_answer_and_not_sent_to() {
     let mut harness = harness().down(1);
-    assert_eq!(harness.put(Level::Quorum), ["write r0 v5@5", "write r2 v5@5", "hint for r1 v5@5"]);
+    assert_eq!(harness.put(Level::Quorum), ["write r0 v5@5", "write r2 v5@5"]);
     assert_eq!(harness.ack(0), [""; 0]);
-    assert_eq!(harness.ack(2), ["written 2 of 2 as 5"]);
+    assert_eq!(harness.ack(2), ["hint for r1 v5@5", "written 2 of 2 as 5"]);
     assert!(harness.is_idle());
 }
 
@@ -64,11 +64,11 @@ fn a_replica_silent_until_the_deadline_is_hinted_after_the_answer() {
 }
 
 #[test]
-fn a_lost_link_is_hinted_at_once() {
+fn a_lost_link_is_hinted_with_the_answer_or_at_once_after_it() {
     let mut harness = harness();
     harness.put(Level::One);
-    assert_eq!(harness.lose(1), ["hint for r1 v5@5"]);
-    assert_eq!(harness.ack(0), ["written 1 of 1 as 5"]);
+    assert_eq!(harness.lose(1), [""; 0]);
+    assert_eq!(harness.ack(0), ["hint for r1 v5@5", "written 1 of 1 as 5"]);
     assert_eq!(harness.lose(2), ["hint for r2 v5@5"]);
     assert!(harness.is_idle());
 }
@@ -77,8 +77,8 @@ fn a_lost_link_is_hinted_at_once() {
 fn a_level_that_can_no_longer_be_met_is_answered_at_once_as_indeterminate_with_the_version() {
     let mut harness = harness();
     harness.put(Level::Quorum);
-    assert_eq!(harness.lose(0), ["hint for r0 v5@5"]);
-    assert_eq!(harness.lose(1), ["hint for r1 v5@5", "indeterminate 0 of 2 as Some(5)"]);
+    assert_eq!(harness.lose(0), [""; 0]);
+    assert_eq!(harness.lose(1), ["hint for r0 v5@5", "hint for r1 v5@5", "indeterminate 0 of 2 as Some(5)"]);
     assert_eq!(harness.ack(2), [""; 0]);
     assert!(harness.is_idle());
 }
@@ -124,11 +124,11 @@ fn refusals_before_the_first_ack_are_hinted_when_it_comes() {
 }
 
 #[test]
-fn with_a_hint_already_taken_all_refusals_together_are_indeterminate() {
+fn a_write_that_all_live_replicas_refuse_is_rejected_and_leaves_no_hint_for_one_that_is_down() {
     let mut harness = harness().down(0);
-    assert_eq!(harness.put(Level::One)[2], "hint for r0 v5@5");
-    assert_eq!(harness.refuse(1), ["hint for r1 v5@5"]);
-    assert_eq!(harness.refuse(2), ["hint for r2 v5@5", "indeterminate 0 of 1 as Some(5)"]);
+    harness.put(Level::One);
+    assert_eq!(harness.refuse(1), [""; 0]);
+    assert_eq!(harness.refuse(2), [format!("rejected: {}", Refusal::LogFailed)]);
 }
 
 #[test]
@@ -202,7 +202,7 @@ fn a_receipt_names_who_acked_when_who_was_hinted_and_who_refused() {
     let timings: Vec<_> = receipt.answered.iter().map(|t| (t.node, t.elapsed_us)).collect();
     assert_eq!(timings, [(harness.replicas[2], 1_000), (harness.replicas[0], 3_000)]);
     assert_eq!(receipt.replicas, harness.replicas);
-    assert_eq!(receipt.hinted, [harness.replicas[3], harness.replicas[1]]);
+    assert_eq!(receipt.hinted, [harness.replicas[1], harness.replicas[3]]);
     assert_eq!(receipt.refused, [(harness.replicas[1], Refusal::LogFailed)]);
 }
 
@@ -281,63 +281,4 @@ fn every_level_waits_for_its_number_of_acks() {
         let wanted: Vec<_> = (1..=5).map(|acks| usize::from(acks == required)).collect();
         assert_eq!(answers, wanted, "{level}");
     }
-}
-
-#[test]
-fn a_write_older_than_a_future_version_is_stamped_above_it_and_only_acks_of_that_count() {
-    let mut harness = harness();
-    harness.put(Level::Quorum);
-    let old = harness.last_write.clone();
-    assert_eq!(harness.ack(0), [""; 0]);
-    assert_eq!(harness.is_ahead(1, 900), ["stamp above Some(900)"]);
-    assert_eq!(harness.is_ahead(2, 900), [""; 0], "one stamp is asked for");
-    assert_eq!(harness.stamp(Ok(901)), ["write r0 v5@901", "write r1 v5@901", "write r2 v5@901"]);
-    assert_ne!(harness.last_write, old);
-    assert_eq!(harness.is_ahead(2, 950), ["stamp above Some(950)"]);
-    assert_eq!(harness.stamp(Ok(951)), ["write r0 v5@951", "write r1 v5@951", "write r2 v5@951"]);
-    assert_eq!(harness.ack(1), [""; 0]);
-    assert_eq!(harness.ack(2), ["written 2 of 2 as 951"]);
-    assert_eq!(harness.is_ahead(0, 990), [""; 0], "not after the answer, and it misses nothing");
-    assert!(harness.is_idle());
-    assert_eq!(harness.coordinator.counters().writes_restamped, 2);
-}
-
-#[test]
-fn a_write_that_is_stamped_again_goes_to_no_replica_that_went_down_since() {
-    let mut harness = harness();
-    harness.put(Level::Quorum);
-    harness.is_ahead(1, 900);
-    harness.live.down.insert(harness.replicas[2]);
-    assert_eq!(harness.stamp(Ok(901)), ["write r0 v5@901", "write r1 v5@901", "hint for r2 v5@901"]);
-}
-
-#[test]
-fn a_write_without_a_stamp_above_the_future_version_is_never_acknowledged() {
-    for late in [false, true] {
-        let mut harness = harness();
-        harness.put(Level::Quorum);
-        harness.ack(0);
-        harness.is_ahead(1, 900);
-        if late {
-            assert_eq!(harness.wait_ms(2_010), ["hint for r2 v5@5", "indeterminate 1 of 2 as Some(5)"]);
-            assert_eq!(harness.stamp(Ok(901)), [""; 0]);
-        } else {
-            assert_eq!(harness.stamp(Err(Refusal::LogFailed)), [""; 0]);
-            assert_eq!(harness.is_ahead(2, 900), ["indeterminate 1 of 2 as Some(5)"]);
-        }
-        assert!(harness.is_idle());
-    }
-}
-
-#[test]
-fn a_retry_is_not_stamped_again_and_at_linearizable_what_is_newer_came_beside_the_write() {
-    let mut harness = harness();
-    let retry = ClientWrite { attempt: Attempt::Retry, ..harness.client_write(5, Level::Quorum) };
-    harness.start_write(retry);
-    harness.is_ahead(0, 900);
-    assert_eq!(harness.is_ahead(1, 900), ["indeterminate 0 of 2 as Some(5)"]);
-    let mut harness = self::harness();
-    harness.put(Level::Linearizable);
-    harness.is_ahead(0, 900);
-    assert_eq!(harness.ack(1), ["written 2 of 2 as 5"]);
 }

@@ -229,8 +229,13 @@ fn when_too_many_hints_wait_for_the_disk_new_writes_are_overloaded_before_anythi
     let replicas = cluster.replicas("k");
     cluster.kill(replicas[1]);
     cluster.run(10 * MS);
+    // Their hints are made when they are answered.
+    let first: Vec<_> = (0..3).map(|_| cluster.start_put(replicas[0], "k", "first", Level::Quorum)).collect();
+    while !first.iter().all(|asked| cluster.answers.contains_key(asked)) {
+        cluster.run(MS / 20);
+    }
     let asked: Vec<_> =
-        (0..5).map(|i| cluster.start_put(replicas[0], "k", &i.to_string(), Level::Quorum)).collect();
+        (0..2).map(|i| cluster.start_put(replicas[0], "k", &i.to_string(), Level::Quorum)).collect();
     let answers: Vec<_> = asked.into_iter().map(|asked| cluster.answer(asked).body).collect();
     let overloaded = ResponseBody::Refused(Refusal::Overloaded { limit: "hints_pending_max".to_owned() });
     assert_eq!(answers.iter().filter(|&body| *body == overloaded).count(), 2, "{answers:?}");

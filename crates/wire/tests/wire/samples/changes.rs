@@ -2,7 +2,7 @@
 
 use quorate_types::{Refusal, Timestamp};
 use quorate_wire::{
-    BitField, Chain, ChainedRecord, Changed, Command, CommandError, CommandResult, Condition,
+    Bases, BitField, Chain, ChainedRecord, Changed, Command, CommandError, CommandResult, Condition,
     ExpiryCondition, ExpiryRequest, MadeChange, Message, Outlined, Overflow, PageResult, PeerMessage,
     Promise, Proposal, ReadResult, RequestBody, ResponseBody,
 };
@@ -78,7 +78,7 @@ pub fn of_peers() -> Vec<PeerMessage> {
         last_put: Some(version(5)),
         purged,
         written: Some(version(6)),
-        bases: quorate_wire::Bases::unlisted(Some(version(5))),
+        bases: Bases::unlisted(Some(version(5))),
     };
     let held = ChainedRecord { record: Some(record()), chain: Some(chain.encode(ballot)) };
     let propose = |accept| {
