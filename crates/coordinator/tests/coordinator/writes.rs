@@ -197,7 +197,7 @@ fn a_receipt_names_who_acked_when_who_was_hinted_and_who_refused() {
     harness.refuse(1);
     harness.ack(2);
     harness.wait_ms(2);
-    assert_eq!(harness.ack(0), ["written 2 of 2 as 5"]);
+    assert_eq!(harness.ack(0), ["hint for r1 v5@5", "hint for r3 v5@5", "written 2 of 2 as 5"]);
     let receipt = harness.receipt.take().unwrap();
     let timings: Vec<_> = receipt.answered.iter().map(|t| (t.node, t.elapsed_us)).collect();
     assert_eq!(timings, [(harness.replicas[2], 1_000), (harness.replicas[0], 3_000)]);

@@ -32,11 +32,13 @@ pub struct Clients {
     requests: Vec<usize>,
     /// The first operation of the current key.
     first: usize,
+    /// The value that the key must have in the end, if a script knows it.
+    pub last_value: Option<i64>,
 }
 
 impl Clients {
     pub fn new(world: World) -> Clients {
-        Clients { world, ops: Vec::new(), requests: Vec::new(), first: 0 }
+        Clients { world, ops: Vec::new(), requests: Vec::new(), first: 0, last_value: None }
     }
 
     /// Continues with a key that has no history.
@@ -54,9 +56,9 @@ impl Clients {
         self.ops.len() - 1
     }
 
-    /// Repeats a write with its version, if its last reply was indeterminate.
+    /// Repeats a write with its version, if it was indeterminate and is not answered since. Repeats may overlap.
     pub fn repeat(&mut self, node: usize, op: usize, time_left_ms: u32) {
-        if std::mem::take(&mut self.ops[op].is_indeterminate) {
+        if self.ops[op].is_indeterminate && self.ops[op].operation.answer.is_none() {
             self.send(node, op, time_left_ms);
         }
     }
@@ -102,6 +104,7 @@ impl Clients {
     fn record(&mut self, Response { number, body, receipt }: Response) {
         let op = &mut self.ops[self.requests[number as usize]];
         let (answer, version) = match body {
+            _ if op.operation.answer.is_some() => return,
             // It may have lost against an earlier write, and says so.
             _ if receipt.is_some_and(|receipt| receipt.is_superseded()) => return,
             ResponseBody::Write(WriteOutcome::Written { version, .. }) => (Answer::Written, Some(version)),
@@ -134,6 +137,8 @@ impl Clients {
         let ops = &self.ops[self.first..];
         let what = if ops.iter().any(|op| op.must_succeed && op.operation.answer.is_none()) {
             "a request failed that must succeed"
+        } else if self.last_value.is_some_and(|value| last_value(ops) != Some(value)) {
+            "the last value is another one"
         } else if has_earlier_put_won(ops) {
             "the last value is that of a put that was acknowledged before another one began"
         } else if ops.iter().all(|op| op.level != Level::One) && !has_order(ops) {
@@ -148,8 +153,12 @@ impl Clients {
     }
 }
 
+fn last_value(ops: &[Op]) -> Option<i64> {
+    if let (_, Answer::Value(value)) = ops.last()?.operation.answer? { value } else { None }
+}
+
 fn has_earlier_put_won(ops: &[Op]) -> bool {
-    let Some((_, Answer::Value(Some(last)))) = ops[ops.len() - 1].operation.answer else { return false };
+    let Some(last) = last_value(ops) else { return false };
     let acknowledged =
         |op: &&Op| matches!(op.operation.action, Action::Put(_)) && op.operation.answer.is_some();
     let required = |op: &Op| op.level.required(3).unwrap();

@@ -25,6 +25,8 @@ pub const ALL: &[(Mutant, Script)] = &[
     (Mutant::LateRefusalIgnored, a_put_is_below_purged_votes_and_one_replica_is_slow),
     (Mutant::BasesCutSilently, more_rounds_build_on_other_puts_than_a_chain_lists),
     (Mutant::NowhereAfterResend, a_put_is_sent_again_after_a_round_built_on_it),
+    (Mutant::RetryRestamps, a_put_is_repeated_after_it_was_overwritten),
+    (Mutant::RetryMadeAgain, a_put_is_repeated_after_it_was_overwritten),
 ];
 
 const A: usize = 0;
@@ -193,6 +195,17 @@ fn more_rounds_build_on_other_puts_than_a_chain_lists() -> Clients {
         clients.increment(MIDDLE);
     }
     clients.world.release(LOW, &[A, B]);
+    clients
+}
+
+fn a_put_is_repeated_after_it_was_overwritten() -> Clients {
+    let mut clients = clients(None);
+    [A, B, C].into_iter().for_each(|replica| clients.world.hold(replica, &[LOW], all));
+    let put = clients.put(LOW, 100, Level::Quorum);
+    clients.run_ms(2_100);
+    clients.put(MIDDLE, 500, Level::Quorum);
+    clients.repeat(HIGH, put, 2_000);
+    clients.last_value = Some(500);
     clients
 }
 
