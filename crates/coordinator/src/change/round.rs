@@ -425,7 +425,11 @@ impl Rounds {
             Some(Refusal::Promised { version }) => {
                 let mixed = (version.timestamp.0 ^ u64::from(step.context.shared.config.node.0))
                     .wrapping_mul(0x9e37_79b9_7f4a_7c15);
-                step.phases.round_time.max(ROUND_MIN) * (16 + (mixed >> 58) as u32 * failures.min(3)) / 16
+                // The average knows only rounds that have ended, and on slow links none may end without this wait.
+                let phase_time = step.context.now.mono.since(self.tracker.started).min(ROUND_MAX);
+                step.phases.round_time.max(phase_time).max(ROUND_MIN)
+                    * (16 + (mixed >> 58) as u32 * failures.min(3))
+                    / 16
             }
             Some(why) if is_temporary(why) => TOPOLOGY_SPREADS_WITHIN,
             Some(why) if self.tracker.silent.is_empty() => {
