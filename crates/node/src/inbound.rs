@@ -46,6 +46,8 @@ pub(crate) struct Inbound {
     pub(crate) peer: NodeId,
     /// The protocol that both sides speak.
     pub(crate) protocol: u16,
+    /// The wall clock that its last ping showed, milliseconds. Nothing else is known of the clock of a peer that is no member.
+    pub(crate) wall_ms: Option<u64>,
     epoch: Option<LinkEpoch>,
     /// Batches `first ..`.
     states: VecDeque<State>,
@@ -56,13 +58,25 @@ pub(crate) struct Inbound {
 
 impl Inbound {
     pub(crate) fn new(peer: NodeId, protocol: u16) -> Inbound {
-        Inbound { peer, protocol, epoch: None, states: VecDeque::new(), first: 1, ready: Vec::new() }
+        Inbound {
+            peer,
+            protocol,
+            wall_ms: None,
+            epoch: None,
+            states: VecDeque::new(),
+            first: 1,
+            ready: Vec::new(),
+        }
     }
 
     /// A batch of `writes` writes arrived.
     pub(crate) fn on_batch(&mut self, epoch: LinkEpoch, batch: u64, writes: usize) -> Arrival {
         if self.epoch.is_none_or(|ours| ours < epoch) {
-            *self = Inbound { epoch: Some(epoch), ..Inbound::new(self.peer, self.protocol) };
+            *self = Inbound {
+                epoch: Some(epoch),
+                wall_ms: self.wall_ms,
+                ..Inbound::new(self.peer, self.protocol)
+            };
         }
         if self.epoch != Some(epoch) || batch < self.first || batch == u64::MAX {
             return Arrival::TooOld;

@@ -102,10 +102,12 @@ impl Links {
 
     /// A member that did not speak `protocol` on its last link.
     pub(crate) fn older_than(&self, protocol: u16, topology: &Topology) -> Option<NodeId> {
-        self.protocols
-            .iter()
-            .find(|(peer, spoken)| **spoken < protocol && topology.member(**peer).is_some())
-            .map(|(peer, _)| *peer)
+        self.all_older_than(protocol).find(|peer| topology.member(*peer).is_some())
+    }
+
+    /// The peers that did not speak `protocol` on their last link.
+    pub(crate) fn all_older_than(&self, protocol: u16) -> impl Iterator<Item = NodeId> {
+        self.protocols.iter().filter(move |(_, spoken)| **spoken < protocol).map(|(peer, _)| *peer)
     }
 
     /// The outbound links to peers that speak `protocol`.
@@ -167,6 +169,15 @@ impl Links {
     /// Whether `peer` has a link to this shard.
     pub(crate) fn is_dialled_by(&self, peer: NodeId) -> bool {
         self.inbound.values().any(|inbound| inbound.peer == peer)
+    }
+
+    /// The latest time that the pings of `peer` have shown, milliseconds. O(links).
+    pub(crate) fn wall_ms_of(&self, peer: NodeId) -> Option<u64> {
+        self.inbound
+            .values()
+            .filter(|inbound| inbound.peer == peer)
+            .filter_map(|inbound| inbound.wall_ms)
+            .max()
     }
 
     /// The peer of an inbound link.

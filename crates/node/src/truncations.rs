@@ -13,11 +13,15 @@ use quorate_coordinator::{Origin, Truncation};
 use quorate_membership::Topology;
 use quorate_types::{KeyspaceId, Mono, NodeId, Refusal, TruncationMark, Version, WriteOutcome};
 
+use self::query::Queries;
+pub(crate) use self::query::Query;
 use crate::event::LinkPeer;
+
+mod query;
 
 /// Truncations that one shard coordinates at a time; beyond it: `Overloaded`.
 pub(crate) const TRUNCATIONS_MAX: usize = 64;
-/// How often a truncation gets a larger timestamp because a replica holds a version from the future.
+/// How often a truncation gets a larger timestamp because a replica of an older release holds a version from the future.
 const RESTAMPS_MAX: u8 = 3;
 
 /// A truncation that this shard coordinates.
@@ -151,6 +155,7 @@ struct Staged {
 /// The truncations of a shard.
 #[derive(Debug, Default)]
 pub(crate) struct Truncations {
+    pub(crate) queries: Queries,
     tasks: Vec<Task>,
     staged: BTreeMap<KeyspaceId, Staged>,
     /// When to free more deleted records, if any are left.
@@ -164,12 +169,12 @@ impl Truncations {
     }
 
     pub(crate) fn is_full(&self) -> bool {
-        self.tasks.len() >= TRUNCATIONS_MAX
+        self.len() >= TRUNCATIONS_MAX
     }
 
     /// Truncations in progress.
     pub(crate) fn len(&self) -> usize {
-        self.tasks.len()
+        self.queries.len() + self.tasks.len()
     }
 
     pub(crate) fn begin(&mut self, task: Task) {
@@ -277,7 +282,12 @@ impl Truncations {
 
     /// When the next deadline or sweep is due.
     pub(crate) fn next_timer(&self) -> Option<Mono> {
-        self.tasks.iter().map(|task| task.deadline).chain(self.sweep_due).min()
+        self.tasks
+            .iter()
+            .map(|task| task.deadline)
+            .chain(self.queries.next_timer())
+            .chain(self.sweep_due)
+            .min()
     }
 }
 

@@ -88,7 +88,7 @@ pub enum Refusal {
     /// No link to the node's shard is up: nothing was sent to it, or its answer can't come any more.
     #[error("no link to the node's shard is up")]
     Unreachable,
-    /// A LINEARIZABLE write could not determine the newest version of its key. Nothing was written.
+    /// A LINEARIZABLE write or a truncation could not determine the newest version. Nothing was written.
     #[error("{answered} of the {required} replicas needed returned their version; nothing was written")]
     NewestUnknown {
         /// Replicas that returned their version.

@@ -115,6 +115,8 @@ impl sealed::Body for PeerMessage {
                 out.put(&(keyspace, mark, refused))?;
                 epoch.map_or(Ok(()), |epoch| out.put(&epoch))
             }
+            PeerMessage::AskNewest { id, keyspace } => out.put(&(id, keyspace)),
+            PeerMessage::Newest { id, newest } => out.put(&(id, newest)),
             PeerMessage::Compare(compare) => out.put(compare),
             PeerMessage::Compared { id, result } => out.put(&(id, result)),
             PeerMessage::Outline(request) => out.put(request),

@@ -65,6 +65,7 @@ kinds! {
     Propose = 36, ProposeReply = 37,
     IssueDot = 38, DotIssued = 39,
     Truncate = 40, Truncated = 41,
+    AskNewest = 46, Newest = 47,
 }
 
 impl Kind {

@@ -9,7 +9,7 @@
 //! - `id` is chosen by the sender of a request, and is valid only on that link.
 
 use bytes::Bytes;
-use quorate_types::{KeyspaceId, PageStart, PartitionId, Refusal, TruncationMark};
+use quorate_types::{KeyspaceId, PageStart, PartitionId, Refusal, Timestamp, TruncationMark};
 
 use crate::{
     Acks, Compare, Difference, DotRequest, FullIf, Gossip, IssuedDot, OutlineRequest, Outlined, PageResult,
@@ -124,6 +124,20 @@ pub enum PeerMessage {
         refused: Option<Refusal>,
         /// The epoch of the sender's topology. `None` up to the founding, which takes no byte: protocol 3 lacks the field.
         epoch: Option<u64>,
+    },
+    /// Asks for the newest timestamp of a keyspace, before it is truncated. Needs [`PROTOCOL_ORDER`](crate::PROTOCOL_ORDER).
+    AskNewest {
+        /// The id of the request.
+        id: u64,
+        /// The keyspace.
+        keyspace: KeyspaceId,
+    },
+    /// The reply to an `AskNewest`.
+    Newest {
+        /// The id of the request.
+        id: u64,
+        /// No record of the sender's shard in that keyspace is newer.
+        newest: Timestamp,
     },
     /// Asks for a promise, or to accept.
     Propose {

@@ -14,7 +14,6 @@ use quorate_types::{KeyedRecord, Now, Refusal, Version, mutant};
 use quorate_wire::Purpose;
 
 use super::Shard;
-use crate::liveness::MESSAGE_MS;
 
 /// The release of a write's coordinator.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -61,8 +60,7 @@ impl Shard {
                 Err(Refusal::BelowSeal { sealed_ms: sealed_ms.max(version.timestamp.wall_ms()) })
             }
             Ok(_) if sender == Sender::Older => {
-                // Clocks are known up to the latency of a message.
-                let is_future = version.timestamp.wall_ms() > self.fastest_ms(now).saturating_add(MESSAGE_MS);
+                let is_future = self.is_future(now, version.timestamp);
                 if is_future { Err(self.behind(now, version.timestamp)) } else { admitted }
             }
             Ok(_) => {

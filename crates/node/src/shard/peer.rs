@@ -91,6 +91,11 @@ impl Shard {
                 let peer = self.links.outbound(link).map(|outbound| outbound.peer);
                 self.on_truncated(now, peer, message, out);
             }
+            PeerMessage::Newest { id, newest } => {
+                if let Some(outbound) = self.links.outbound(link) {
+                    self.truncations.queries.on_answer(outbound.peer, id, newest);
+                }
+            }
             PeerMessage::Topology(_) | PeerMessage::Vote(_) | PeerMessage::Gossip(_) => {
                 self.on_agreement(now, link, message, out);
             }
@@ -107,8 +112,9 @@ impl Shard {
     ) {
         match message {
             PeerMessage::Ping { number, wall_ms } => {
-                if let Some(peer) = self.links.inbound_peer(link) {
-                    self.peers.on_ping(now.mono, peer, wall_ms);
+                if let Some(inbound) = self.links.inbound(link) {
+                    inbound.wall_ms = Some(wall_ms);
+                    self.peers.on_ping(now.mono, inbound.peer, wall_ms);
                 }
                 let wall_ms = self.peers.by_own_clock(now).wall_ms;
                 out.sends.push((link, PeerMessage::Pong { number, wall_ms }));
@@ -166,6 +172,9 @@ impl Shard {
             }
             PeerMessage::Truncated { .. } => {
                 self.on_truncated(now, None, message, out);
+            }
+            PeerMessage::AskNewest { id, keyspace } => {
+                out.sends.push((link, self.newest_reply(id, keyspace)))
             }
             PeerMessage::Traced(traced) => self.on_traced_peer_request(now, link, *traced, out),
             PeerMessage::Topology(_) | PeerMessage::Vote(_) | PeerMessage::Gossip(_) => {

@@ -17,6 +17,7 @@ use quorate_types::{ClockSkew, NodeId, Now, Refusal, Timestamp, Version, crash_p
 
 use super::Shard;
 use super::requests::ParkedWrite;
+use crate::liveness::MESSAGE_MS;
 use crate::stamps::Ahead;
 
 impl Shard {
@@ -49,6 +50,11 @@ impl Shard {
 
     pub(super) fn fastest_ms(&self, now: Now) -> u64 {
         self.peers.fastest_us(now, self.skew_max_ms()) / 1_000
+    }
+
+    /// Whether no clock can have issued `stamp` yet. Clocks are known up to the latency of a message.
+    pub(super) fn is_future(&self, now: Now, stamp: Timestamp) -> bool {
+        stamp.wall_ms() > self.fastest_ms(now).saturating_add(MESSAGE_MS)
     }
 
     pub(super) fn behind(&self, now: Now, newest: Timestamp) -> Refusal {
@@ -126,7 +132,8 @@ impl Shard {
     pub(super) fn check_stamp(&mut self, now: Now, peer: NodeId, version: Version) -> Result<(), Refusal> {
         let bound_ms = now.wall_ms.saturating_add(self.skew_max_ms());
         let is_ahead = version.timestamp.wall_ms() > bound_ms;
-        if !is_ahead || self.peers.wall_ms(now.mono, peer).is_none_or(|theirs_ms| theirs_ms > bound_ms) {
+        let theirs_ms = || self.peers.wall_ms(now.mono, peer).or_else(|| self.links.wall_ms_of(peer));
+        if !is_ahead || theirs_ms().is_none_or(|theirs_ms| theirs_ms > bound_ms) {
             return self.follow(now, version);
         }
         let latest_ms = self.stamps.latest().wall_ms();

@@ -2,7 +2,7 @@
 //! that missed it.
 //!
 //! ```text
-//! request ─► stamped above all versions of the keyspace here ─► Truncate to every shard of every node ─► answer
+//! request ─► AskNewest to every shard of every node ─► stamped above the answers ─► Truncate to every shard of every node ─► answer
 //! Truncate ─► log ═ durable ═► store: hidden ─► Truncated to all peers and shards
 //! a new link ─► Truncated, for each keyspace, before anything else
 //! copies that differ ─► Truncated, both ways: a link may lose messages and stay up
@@ -13,8 +13,8 @@
 //! - a node whose mark rises sends it on all links before any other response, and sends all its marks first on each
 //!   new link: so a mark spreads to every reachable node even if its coordinator fails;
 //! - the larger mark always wins: repeated or late marks change nothing;
-//! - a replica that holds a version from the future refuses a mark below it, and the coordinator retries with a
-//!   larger timestamp (docs/adr/0009).
+//! - older releases don't ask first. Between them and this one, a replica that holds a version from the future refuses
+//!   a mark below it, and the coordinator retries with a larger timestamp.
 
 use quorate_coordinator::{Liveness, Origin, Replies, RequestTarget, Truncation};
 use quorate_membership::EPOCH_FIRST;
@@ -22,16 +22,15 @@ use quorate_types::{
     KeyspaceId, Level, Merge, Mono, NodeId, Now, Receipt, Refusal, Timestamp, TruncationMark, Version,
     WriteOutcome, crash_point, mutant,
 };
-use quorate_wire::{PROTOCOL_REPAIR, PeerMessage, ResponseBody};
+use quorate_wire::{PROTOCOL_ORDER, PROTOCOL_REPAIR, PeerMessage, ResponseBody};
 
 use super::Shard;
 use super::requests::{ParkedWrite, overloaded};
 use super::route::time_left_ms;
 use crate::effects::Effects;
 use crate::event::{LinkId, LinkPeer};
-use crate::liveness::MESSAGE_MS;
 use crate::slow::WaitedFor;
-use crate::truncations::{Missed, Task, Unstamped};
+use crate::truncations::{Missed, Query, Task, Unstamped};
 
 /// Records freed per tick: about half a millisecond.
 const SWEEP_RECORDS: usize = 4_096;
@@ -62,14 +61,19 @@ impl Shard {
         if !self.is_new(now, origin, request.version, out) {
             return;
         }
-        match self.try_truncate(now, request) {
+        match self.try_truncate(now, request, out) {
             Ok(()) => {}
             Err(ResponseBody::Refused(refusal)) => self.refuse(origin, refusal, out),
             Err(body) => self.respond(origin, body, out),
         }
     }
 
-    fn try_truncate(&mut self, now: Now, request: &TruncateRequest) -> Result<(), ResponseBody> {
+    fn try_truncate(
+        &mut self,
+        now: Now,
+        request: &TruncateRequest,
+        out: &mut Effects,
+    ) -> Result<(), ResponseBody> {
         let refused = ResponseBody::Refused;
         self.check_log().map_err(refused)?;
         if self.truncations.is_full() {
@@ -84,20 +88,48 @@ impl Shard {
         if alive < required {
             return Err(ResponseBody::Write(WriteOutcome::Unavailable { required, alive }));
         }
-        let above = Version::new(self.replica.store.newest_of(keyspace), NodeId(u32::MAX));
-        let stamp = match version {
-            Some(version) => self.check_truncation_retry(now, keyspace, version).map(|()| Some(version)),
-            None => self.issue(now, Some(above)),
-        };
         let unstamped = Unstamped { origin, keyspace, deadline, replicas };
-        match stamp.map_err(refused)? {
-            Some(stamp) => {
-                let task = Task::new(now.mono, unstamped, stamp);
-                self.truncations.begin(if version.is_some() { task.keeping_its_stamp() } else { task });
-            }
-            None => self.park(now, ParkedWrite::Truncation(Box::new(unstamped))).map_err(refused)?,
+        if let Some(version) = version {
+            self.check_truncation_retry(now, keyspace, version).map_err(refused)?;
+            self.truncations.begin(Task::new(now.mono, unstamped, version).keeping_its_stamp());
+            return Ok(());
         }
+        self.check_clock(now).map_err(refused)?;
+        let older = self.links.all_older_than(PROTOCOL_ORDER).collect();
+        let (id, request) = self.truncations.queries.begin(now.mono, unstamped, older);
+        out.sends.extend(self.links.asking(PROTOCOL_ORDER).map(|link| (link, request.clone())));
+        out.siblings.push(request);
+        self.truncations.queries.on_answer(self.own_shard(self.config.shard), id, self.newest_of(keyspace));
         Ok(())
+    }
+
+    /// A timestamp that no record of this shard in `keyspace` exceeds.
+    fn newest_of(&self, keyspace: KeyspaceId) -> Timestamp {
+        let store = &self.replica.store;
+        // The clock has followed the writes in the part of the log that is not replayed yet.
+        store.newest_of(keyspace).max(if store.is_loading() { self.stamps.latest() } else { Timestamp(0) })
+    }
+
+    pub(super) fn newest_reply(&self, id: u64, keyspace: KeyspaceId) -> PeerMessage {
+        PeerMessage::Newest { id, newest: self.newest_of(keyspace) }
+    }
+
+    /// Gives a truncation its mark, above all that the shards have reported.
+    fn end_query(&mut self, now: Now, query: Query, out: &mut Effects) {
+        let (origin, above) = (query.unstamped.origin, Version::new(query.newest, NodeId(u32::MAX)));
+        if let Err(why) = query.result() {
+            return self.respond(origin, rejected(why), out);
+        }
+        let begun = self.check_log().and_then(|()| match self.issue(now, Some(above))? {
+            Some(stamp) => {
+                self.truncations.begin(Task::new(query.started, query.unstamped, stamp));
+                Ok(())
+            }
+            None => self.park(now, ParkedWrite::Truncation(Box::new(query.unstamped))),
+        });
+        if let Err(why) = begun {
+            self.refuse(origin, why, out);
+        }
     }
 
     /// The replicas that must confirm the truncation, or why it is refused.
@@ -128,6 +160,9 @@ impl Shard {
 
     /// Runs truncations at the end of a tick: sends new ones, answers finished ones, frees deleted records.
     pub(super) fn continue_truncations(&mut self, now: Now, out: &mut Effects) {
+        for query in self.truncations.queries.take_ended(now.mono) {
+            self.end_query(now, query, out);
+        }
         self.truncations.count(self.topology.topology());
         for (keyspace, mark, deadline) in self.truncations.take_unsent() {
             let order =
@@ -181,6 +216,8 @@ impl Shard {
             return;
         }
         self.send_held_marks(link, out);
+        let queries = self.truncations.queries.requests().filter(|_| protocol >= PROTOCOL_ORDER);
+        out.sends.extend(queries.map(|request| (link, request)));
         let open = self.truncations.sent().map(|(keyspace, mark, deadline)| {
             let time_left_ms = time_left_ms(now.mono, deadline);
             PeerMessage::Truncate { keyspace, mark, time_left_ms }
@@ -224,7 +261,10 @@ impl Shard {
         } else {
             self.check_stamp(now, peer, Version::new(mark.0, peer))
         };
-        let taken = checked.and_then(|()| self.try_append_mark(now, keyspace, mark, out));
+        let has_asked = self.links.inbound_speaks(link, PROTOCOL_ORDER);
+        let checked =
+            checked.and_then(|()| if has_asked { Ok(()) } else { self.check_mark(now, keyspace, mark) });
+        let taken = checked.and_then(|()| self.try_append_mark(keyspace, mark, out));
         self.reply_truncate(TruncateReplyTo::Link(link), keyspace, mark, taken, out);
     }
 
@@ -232,31 +272,38 @@ impl Shard {
     pub(super) fn on_other_shard(&mut self, now: Now, shard: usize, message: PeerMessage, out: &mut Effects) {
         match message {
             PeerMessage::Truncate { keyspace, mark, .. } => {
-                let taken = self.try_append_mark(now, keyspace, mark, out);
+                let taken = self.try_append_mark(keyspace, mark, out);
                 self.reply_truncate(TruncateReplyTo::OwnShards, keyspace, mark, taken, out);
             }
             PeerMessage::Truncated { .. } => {
                 let sibling = self.own_shard(shard);
                 self.on_truncated(now, Some(sibling), message, out);
             }
+            PeerMessage::AskNewest { id, keyspace } => out.siblings.push(self.newest_reply(id, keyspace)),
+            PeerMessage::Newest { id, newest } => {
+                self.truncations.queries.on_answer(self.own_shard(shard), id, newest);
+            }
             _ => self.counters.messages_unexpected += 1,
         }
     }
 
-    /// Appends a mark to the log, unless this shard holds a newer version from the future.
+    /// Refuses the mark of an older release if this shard holds a newer version from the future.
+    fn check_mark(&self, now: Now, keyspace: KeyspaceId, mark: TruncationMark) -> Result<(), Refusal> {
+        let newest = self.replica.store.newest_of(keyspace);
+        let is_held = self.replica.store.truncation(keyspace) >= Some(mark);
+        if !is_held && newest > mark.0 && self.is_future(now, newest) {
+            return Err(self.behind(now, newest));
+        }
+        Ok(())
+    }
+
     fn try_append_mark(
         &mut self,
-        now: Now,
         keyspace: KeyspaceId,
         mark: TruncationMark,
         out: &mut Effects,
     ) -> Result<(), Refusal> {
         self.check_log()?;
-        let newest = self.replica.store.newest_of(keyspace);
-        let is_held = self.replica.store.truncation(keyspace) >= Some(mark);
-        if !is_held && newest > mark.0 && newest.wall_ms() > self.fastest_ms(now).saturating_add(MESSAGE_MS) {
-            return Err(self.behind(now, newest));
-        }
         self.append_mark(keyspace, mark, Missed::No, out);
         Ok(())
     }

@@ -164,12 +164,36 @@ fn too_few_replicas_alive_is_unavailable_and_nothing_is_deleted() {
 }
 
 #[test]
-fn replicas_that_do_not_answer_make_it_indeterminate_and_its_version_tries_again() {
-    let mut cluster = filled(plan(1));
+fn replicas_that_do_not_report_their_newest_version_make_it_fail_before_anything_is_deleted() {
+    let mut cluster = filled(Plan::new(1));
+    let before = shown(&cluster, 0);
     (1..4).for_each(|node| cluster.pause(node));
+    let reason = Refusal::NewestUnknown { answered: 0, required: 2 };
+    assert_eq!(cluster.truncate(0, Level::Quorum), WriteOutcome::Rejected { reason });
+    assert_eq!(shown(&cluster, 0), before);
+}
+
+#[test]
+fn a_put_whose_clock_was_slightly_ahead_is_deleted_by_a_later_truncation() {
+    let mut cluster = Cluster::new(Plan::new(2));
+    let holders = cluster.replicas("ahead");
+    let other = (0..4).find(|node| !holders.contains(node)).expect("three replicas on four nodes");
+    // Too briefly for a ping to show it.
+    cluster.run(30 * MS);
+    cluster.nodes[holders[0]].wall_ahead_ms = 90;
+    assert!(is_written(&cluster.put(holders[0], "ahead", "v", Level::Quorum)));
+    cluster.nodes[holders[0]].wall_ahead_ms = 0;
+    assert!(is_written(&cluster.truncate(other, Level::Quorum)));
+    assert!(matches!(cluster.get(other, "ahead", Level::All), ReadOutcome::Deleted { .. }));
+}
+
+#[test]
+fn replicas_that_do_not_sync_make_it_indeterminate_and_its_version_tries_again() {
+    let mut cluster = filled(plan(1));
+    (1..4).for_each(|node| cluster.nodes[node].log_stalled = true);
     let outcome = cluster.truncate(0, Level::Quorum);
     assert!(matches!(outcome, WriteOutcome::Indeterminate { acked: 0, required: 2, .. }), "{outcome:?}");
-    (1..4).for_each(|node| cluster.resume(node));
+    (1..4).for_each(|node| cluster.unstall_log(node));
     cluster.run(Duration::from_secs(1));
     assert!(is_written(&cluster.put(1, "k1", "after", Level::Quorum)));
     let version = Some(version_of(&outcome));

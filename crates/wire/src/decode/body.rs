@@ -76,6 +76,8 @@ impl<'a> Body<'a> {
                 refused: self.take()?,
                 epoch: if self.rest.is_empty() { None } else { Some(self.take()?) },
             }),
+            Kind::AskNewest => self.take().map(|(id, keyspace)| PeerMessage::AskNewest { id, keyspace }),
+            Kind::Newest => self.take().map(|(id, newest)| PeerMessage::Newest { id, newest }),
             Kind::Compare => self.compare(),
             Kind::Compared => self.take().map(|(id, result)| PeerMessage::Compared { id, result }),
             Kind::Outline => self.outline(),

@@ -85,7 +85,18 @@ pub fn all() -> Vec<(String, Message)> {
     add("siblings", siblings::messages());
     add("storage", storage::all());
     add("security", security::all());
+    add("order", order().into_iter().map(Message::Peer).collect());
     named
+}
+
+fn order() -> Vec<PeerMessage> {
+    let partial =
+        vec![PartialBatch { batch: 3, refused: vec![(0, Refusal::Superseded { version: version(9) })] }];
+    vec![
+        PeerMessage::Acks(Acks { epoch: epoch(), ranges: Vec::new(), partial, credit_bytes: 0 }),
+        PeerMessage::AskNewest { id: 5, keyspace: KS },
+        PeerMessage::Newest { id: 5, newest: Timestamp(77) },
+    ]
 }
 
 fn request(body: RequestBody) -> Message {

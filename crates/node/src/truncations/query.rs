@@ -1,0 +1,90 @@
+//! The first phase of a truncation: asks every shard for the newest timestamp of the keyspace.
+//!
+//! Once each partition has answered at the level, the mark can be chosen above every write that was acknowledged earlier
+//! at an overlapping level, whatever the clocks show. Unlike a put, a truncation can't be judged when it arrives: under
+//! load, some key is always newer.
+
+use std::collections::{BTreeMap, BTreeSet};
+
+use quorate_types::{Mono, NodeId, Refusal, Timestamp};
+use quorate_wire::PeerMessage;
+
+use super::Unstamped;
+use crate::event::LinkPeer;
+
+/// A truncation that waits for the newest timestamps.
+#[derive(Debug)]
+pub(crate) struct Query {
+    id: u64,
+    pub(crate) started: Mono,
+    pub(crate) unstamped: Unstamped,
+    /// The newest timestamp that was reported.
+    pub(crate) newest: Timestamp,
+    /// The shards that have answered, by node and its number of shards.
+    shards: BTreeMap<(NodeId, u16), BTreeSet<u16>>,
+    /// The nodes of which all shards have answered, or whose release can't.
+    nodes: BTreeSet<NodeId>,
+}
+
+impl Query {
+    fn request(&self) -> PeerMessage {
+        PeerMessage::AskNewest { id: self.id, keyspace: self.unstamped.keyspace }
+    }
+
+    /// `Err` if too few nodes have answered. Nothing is deleted then.
+    pub(crate) fn result(&self) -> Result<(), Refusal> {
+        let replicas = &self.unstamped.replicas;
+        let (answered, required) = (replicas.fewest(|node| self.nodes.contains(&node)), replicas.required());
+        if answered >= required { Ok(()) } else { Err(Refusal::NewestUnknown { answered, required }) }
+    }
+}
+
+/// The queries of a shard.
+#[derive(Debug, Default)]
+pub(crate) struct Queries {
+    open: Vec<Query>,
+    last_id: u64,
+}
+
+impl Queries {
+    pub(crate) fn len(&self) -> usize {
+        self.open.len()
+    }
+
+    /// Begins a query, which does not wait for the nodes of `older` releases. Returns its id and its request.
+    pub(crate) fn begin(
+        &mut self,
+        now: Mono,
+        unstamped: Unstamped,
+        older: BTreeSet<NodeId>,
+    ) -> (u64, PeerMessage) {
+        self.last_id += 1;
+        let (id, newest, shards) = (self.last_id, Timestamp(0), BTreeMap::new());
+        let query = Query { id, started: now, unstamped, newest, shards, nodes: older };
+        let request = query.request();
+        self.open.push(query);
+        (id, request)
+    }
+
+    /// The requests of all queries, for a node that links later.
+    pub(crate) fn requests(&self) -> impl Iterator<Item = PeerMessage> {
+        self.open.iter().map(Query::request)
+    }
+
+    pub(crate) fn on_answer(&mut self, from: LinkPeer, id: u64, newest: Timestamp) {
+        let Some(query) = self.open.iter_mut().find(|query| query.id == id) else { return };
+        query.newest = query.newest.max(newest);
+        let shards = query.shards.entry((from.node, from.shards)).or_default();
+        shards.insert(from.shard);
+        query.nodes.extend((shards.len() == usize::from(from.shards)).then_some(from.node));
+    }
+
+    /// The queries that have enough answers, or whose deadline has passed.
+    pub(crate) fn take_ended(&mut self, now: Mono) -> Vec<Query> {
+        self.open.extract_if(.., |query| query.unstamped.deadline <= now || query.result().is_ok()).collect()
+    }
+
+    pub(crate) fn next_timer(&self) -> Option<Mono> {
+        self.open.iter().map(|query| query.unstamped.deadline).min()
+    }
+}
