@@ -10,7 +10,7 @@ use crate::tag::Tag;
 /// When a read asks one more replica because one of those asked is slow.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct HedgePolicy {
-    /// Extra requests, at most this many per hundred reads; 0 = never.
+    /// Extra requests, at most this many per hundred reads, and any number in place of silent replicas; 0 = never.
     pub extra_percent_max: u32,
     /// The shortest delay, however fast the replicas usually are.
     pub delay_min: Duration,

@@ -61,8 +61,10 @@ impl Shared {
         self.behind.insert(node, now + ASKED_LAST_FOR);
     }
 
+    /// Whether `node` is incomplete or silent.
     pub(crate) fn is_asked_last(&self, now: Mono, node: NodeId) -> bool {
         self.behind.get(&node).is_some_and(|until| now < *until)
+            || self.latencies.silent_since(now, node).is_some()
     }
 
     pub(crate) fn p99(&self, live: &dyn Liveness, node: NodeId) -> Option<Duration> {

@@ -1,15 +1,21 @@
-//! The read latency of each replica: a running 99th percentile in two words.
+//! The read latency of each replica as a running 99th percentile, and which replicas have stopped answering.
 //!
 //! An answer above the estimate raises it by 1/16, one below lowers it by 1/99 of that, so it settles where one
 //! answer in a hundred is above. It follows a change of speed within some hundred answers. All estimates are reset
 //! from time to time, so that a replica that was slow once is tried again.
+//!
+//! A replica is *silent* if it owes an answer and has answered nothing for twice its fastest recent latency, and 40 ms at
+//! least. Reads replace it whatever their hedging budget, and ask it last until it answers. A replica that is only
+//! overloaded keeps answering, so the budget still protects it and the others.
 //!
 //! Source: Ma, Muthukrishnan and Sandler, Frugal Streaming for Estimating Quantiles (2013).
 
 use std::collections::BTreeMap;
 use std::time::Duration;
 
-use quorate_types::NodeId;
+use quorate_types::{Mono, NodeId};
+
+use crate::replicas::{MEMBERS_MAX, Members, Replicas};
 
 const UP: u64 = 16;
 const DOWN: u64 = UP * 99;
@@ -17,26 +23,104 @@ const DOWN: u64 = UP * 99;
 /// Answers after which all estimates are reset.
 const MEMORY: u32 = 16_384;
 
+/// The shortest time without an answer after which a replica is silent. A read and its repair may each wait this long,
+/// and stay below 100 ms together.
+pub(crate) const SILENT_AFTER_MIN: Duration = Duration::from_millis(40);
+/// How long a silent replica is asked last if it sends nothing: the request may have been lost.
+const SILENT_FOR: Duration = Duration::from_secs(5);
+
 #[derive(Debug, Default)]
 pub(crate) struct Latencies {
-    p99_nanos: BTreeMap<NodeId, u64>,
+    replicas: BTreeMap<NodeId, Estimate>,
     answers: u32,
+    /// The silent replicas, each with the time of the request that it has not answered.
+    silent: BTreeMap<NodeId, Mono>,
+}
+
+#[derive(Debug)]
+struct Estimate {
+    /// `None`: it has answered only pages.
+    p99_nanos: Option<u64>,
+    /// Its fastest recent answer: a slower one raises it by a quarter. Unlike the percentile, it recovers from a pause at once.
+    fastest: Duration,
+    answered_at: Mono,
 }
 
 impl Latencies {
-    pub(crate) fn record(&mut self, node: NodeId, elapsed: Duration) {
+    /// `node` has answered a read after `elapsed`.
+    pub(crate) fn record(&mut self, now: Mono, node: NodeId, elapsed: Duration) {
+        let nanos = u64::try_from(elapsed.as_nanos()).unwrap_or(u64::MAX / 2);
+        let estimate = self.update(now, node, elapsed);
+        let p99 = estimate.p99_nanos.get_or_insert(nanos.saturating_mul(2).max(DOWN));
+        *p99 = if nanos > *p99 { p99.saturating_add(*p99 / UP) } else { (*p99 - *p99 / DOWN).max(DOWN) };
+    }
+
+    /// The same for a page, which says nothing about the percentile of reads.
+    pub(crate) fn record_page(&mut self, now: Mono, node: NodeId, elapsed: Duration) {
+        self.update(now, node, elapsed);
+    }
+
+    /// `node` has sent an answer that no read measures. If it was silent, its delay counts: a distant replica
+    /// that is always replaced would otherwise stay unmeasured, and be asked first.
+    pub(crate) fn record_untimed(&mut self, now: Mono, node: NodeId) {
+        if let Some(asked_at) = self.silent_since(now, node) {
+            self.record(now, node, now.since(asked_at));
+        } else if let Some(estimate) = self.replicas.get_mut(&node) {
+            estimate.answered_at = now;
+        }
+    }
+
+    fn update(&mut self, now: Mono, node: NodeId, elapsed: Duration) -> &mut Estimate {
         self.answers += 1;
         if self.answers >= MEMORY {
-            *self = Latencies::default();
+            self.answers = 0;
+            self.replicas.clear();
         }
-        let nanos = u64::try_from(elapsed.as_nanos()).unwrap_or(u64::MAX / 2);
-        let p99 = self.p99_nanos.entry(node).or_insert(nanos.saturating_mul(2).max(DOWN));
-        *p99 = if nanos > *p99 { p99.saturating_add(*p99 / UP) } else { (*p99 - *p99 / DOWN).max(DOWN) };
+        self.silent.remove(&node);
+        let first = Estimate { p99_nanos: None, fastest: elapsed, answered_at: now };
+        let estimate = self.replicas.entry(node).or_insert(first);
+        estimate.fastest = elapsed.min(estimate.fastest + estimate.fastest / 4 + Duration::from_micros(10));
+        estimate.answered_at = now;
+        estimate
     }
 
     /// `None`: it never answered.
     pub(crate) fn p99(&self, node: NodeId) -> Option<Duration> {
-        self.p99_nanos.get(&node).copied().map(Duration::from_nanos)
+        self.replicas.get(&node)?.p99_nanos.map(Duration::from_nanos)
+    }
+
+    /// If `node` is silent, when it was sent the request that it has not answered.
+    pub(crate) fn silent_since(&self, now: Mono, node: NodeId) -> Option<Mono> {
+        self.silent.get(&node).copied().filter(|asked_at| now < *asked_at + SILENT_FOR)
+    }
+
+    /// `node` is down. It will be alive again only when it answers.
+    pub(crate) fn on_peer_down(&mut self, node: NodeId) {
+        self.silent.remove(&node);
+    }
+
+    /// Marks those of `awaited` that are silent by now. Returns the others, and when to check again.
+    pub(crate) fn check_silence(
+        &mut self,
+        now: Mono,
+        replicas: &Replicas,
+        awaited: Members,
+        asked_at: &[Mono; MEMBERS_MAX],
+    ) -> (Members, Mono) {
+        let (mut expected, mut check_at) = (Members::NONE, now + SILENT_AFTER_MIN);
+        for member in awaited.iter() {
+            let (node, asked_at) = (replicas.node(member), asked_at[usize::from(member)]);
+            let silent_at = self.replicas.get(&node).map_or(asked_at + SILENT_AFTER_MIN, |estimate| {
+                asked_at.max(estimate.answered_at) + SILENT_AFTER_MIN.max(2 * estimate.fastest)
+            });
+            if now < silent_at {
+                expected.insert(member);
+                check_at = check_at.min(silent_at);
+            } else if self.silent_since(now, node).is_none() {
+                self.silent.insert(node, asked_at);
+            }
+        }
+        (expected, check_at)
     }
 }
 
@@ -50,7 +134,7 @@ mod tests {
         let node = NodeId(1);
         let mut run = |slowest_us: u64| {
             for i in 0..8_000u64 {
-                latencies.record(node, Duration::from_micros(i.wrapping_mul(7_919) % slowest_us));
+                latencies.record(Mono(0), node, Duration::from_micros(i.wrapping_mul(7_919) % slowest_us));
             }
             latencies.p99(node).unwrap().as_micros() as f64 / slowest_us as f64
         };
@@ -64,9 +148,9 @@ mod tests {
     #[test]
     fn a_replica_that_was_slow_once_is_forgotten_and_gets_another_chance() {
         let mut latencies = Latencies::default();
-        latencies.record(NodeId(1), Duration::from_secs(1));
+        latencies.record(Mono(0), NodeId(1), Duration::from_secs(1));
         assert!(latencies.p99(NodeId(1)) > Some(Duration::from_secs(1)));
-        (1..MEMORY).for_each(|_| latencies.record(NodeId(2), Duration::from_micros(50)));
+        (1..MEMORY).for_each(|_| latencies.record(Mono(0), NodeId(2), Duration::from_micros(50)));
         assert_eq!(latencies.p99(NodeId(1)), None);
         assert!(latencies.p99(NodeId(2)) < Some(Duration::from_micros(101)));
     }

@@ -8,14 +8,15 @@
 //!
 //! Source: short reads are what makes merged pages wrong (CASSANDRA-8933): see `merge`.
 
-use quorate_types::{BucketId, Level, NodeId};
+use quorate_types::{BucketId, Level, Mono, NodeId};
 use quorate_wire::{PageOutcome, PageResult, ResponseBody};
 
 use self::merge::{Bounds, ReplicaPage, entry_bytes, merge};
 use crate::context::Context;
 use crate::effect::{Effect, IfBehind, PageAsk};
+use crate::latency::SILENT_AFTER_MIN;
 use crate::plan::Plan;
-use crate::replicas::Members;
+use crate::replicas::{MEMBERS_MAX, Members};
 use crate::request::{ClientPage, Liveness, PageHandle, PageReply};
 use crate::slab::{Slab, Slot};
 use crate::slow::RequestTarget;
@@ -30,6 +31,9 @@ pub(crate) struct PageTask {
     level: Level,
     pages: Vec<ReplicaPage>,
     held_bytes: u64,
+    asked_at: [Mono; MEMBERS_MAX],
+    /// When to look for silent replicas next.
+    check_at: Mono,
 }
 
 /// All page reads in flight.
@@ -45,15 +49,17 @@ impl Pages {
     ) {
         let task = PageTask::new(context, page, plan);
         context.shared.load.enter(task.held_bytes);
-        let deadline = task.ask.deadline;
+        let (deadline, check_at) = (task.ask.deadline, task.check_at);
         let slot = self.insert(task);
         context.wake(deadline, slot);
+        context.wake(check_at, slot);
         self.proceed(context, live, slot);
     }
 
     pub(crate) fn on_reply(&mut self, context: &mut Context, live: &dyn Liveness, reply: PageReply) {
         let slot = reply.handle.slot();
         let Some(task) = self.get_mut(slot) else {
+            context.shared.latencies.record_untimed(context.now.mono, reply.from);
             context.counters().answers_stale += 1;
             return;
         };
@@ -71,6 +77,7 @@ impl Pages {
         let Some(task) = self.get_mut(slot) else { return };
         if task.ask.deadline > context.now.mono {
             task.tracker.take_outdated();
+            task.replace_silent(context, live, slot);
             return self.proceed(context, live, slot);
         }
         let timed_out = task.timed_out();
@@ -147,8 +154,34 @@ impl PageTask {
             deadline: page.deadline,
         };
         let mut tracker = Tracker::new(context, page.origin, plan.quorum);
-        tracker.quorum.sort_by(|node| u32::from(node != config.node));
-        PageTask { tracker, ask, level: plan.level, pages: Vec::new(), held_bytes }
+        let now = context.now.mono;
+        let is_silent = |node| context.shared.latencies.silent_since(now, node).is_some();
+        tracker
+            .quorum
+            .sort_by(|node| if is_silent(node) { u32::MAX } else { u32::from(node != config.node) });
+        let (asked_at, check_at) = ([now; MEMBERS_MAX], now + SILENT_AFTER_MIN);
+        PageTask { tracker, ask, level: plan.level, pages: Vec::new(), held_bytes, asked_at, check_at }
+    }
+
+    /// Asks other replicas in place of the silent ones, if the check is due.
+    fn replace_silent(&mut self, context: &mut Context, live: &dyn Liveness, slot: Slot) {
+        let (now, Tracker { quorum, answered, waiting, .. }) = (context.now.mono, &self.tracker);
+        if now < self.check_at {
+            return;
+        }
+        let (expected, check_at) =
+            context.shared.latencies.check_silence(now, &quorum.replicas, *waiting, &self.asked_at);
+        let mut expected = expected.or(*answered);
+        for member in context.shared.alive(live, &quorum.replicas).without(self.tracker.asked).iter() {
+            if self.tracker.quorum.is_met_by(expected) || context.shared.config.hedge.extra_percent_max == 0 {
+                break;
+            }
+            context.counters().reads_hedged += 1;
+            self.ask_for_page(context, slot, member);
+            expected.insert(member);
+        }
+        self.check_at = check_at;
+        context.wake(check_at, slot);
     }
 
     fn ask_as_many_as_needed(&mut self, context: &mut Context, live: &dyn Liveness, slot: Slot) {
@@ -171,12 +204,15 @@ impl PageTask {
 
     fn ask_for_page(&mut self, context: &mut Context, slot: Slot, member: u8) {
         self.tracker.ask(Members::one(member));
+        self.asked_at[usize::from(member)] = context.now.mono;
         let (to, handle) = (self.tracker.node(member), PageHandle::from(slot));
         context.out.push(Effect::ReadPage { to, handle, ask: self.ask.clone() });
     }
 
     fn take(&mut self, context: &mut Context, from: NodeId, result: PageResult) {
         let Some(member) = self.tracker.receive(context, from) else { return };
+        let elapsed = context.now.mono.since(self.asked_at[usize::from(member)]);
+        context.shared.latencies.record_page(context.now.mono, from, elapsed);
         match result {
             // It reports more entries but returns none to continue from: treated as no answer.
             PageResult::Page { entries, done: false }

@@ -13,6 +13,7 @@
 //!   reads of one key monotonic (CASSANDRA-10726, -14740);
 //! - expiry is judged here, by this node's wall clock at the moment of the answer; replicas return what they store;
 //! - repair writes emit no hints and last no longer than the read, or than `background_timeout` after it (CASSANDRA-15442);
+//! - a silent replica is replaced, and later reads ask it last (`latency`);
 //! - a replica is asked once, and a second time only for a value of which it returned the digest, or for a session.
 //!
 //! Sources: Dynamo (SOSP 2007) §5; Dean and Barroso, The Tail at Scale (2013), for hedging.
@@ -28,6 +29,7 @@ use crate::request::{ClientRead, Liveness, ReadReply};
 use crate::slab::{Slab, Slot};
 use crate::write::WriteResult;
 
+mod hedge;
 mod merged;
 mod progress;
 mod repair;
@@ -78,6 +80,7 @@ impl Reads {
     pub(crate) fn on_reply(&mut self, context: &mut Context, live: &dyn Liveness, reply: ReadReply) {
         let slot = reply.handle.slot();
         let Some(task) = self.get_mut(slot) else {
+            context.shared.latencies.record_untimed(context.now.mono, reply.from);
             context.counters().answers_stale += 1;
             return;
         };
@@ -93,6 +96,7 @@ impl Reads {
         slot: Slot,
         result: &WriteResult,
     ) {
+        context.shared.latencies.record_untimed(context.now.mono, from);
         let Some(task) = self.get_mut(slot) else {
             context.counters().answers_stale += 1;
             return;
@@ -102,6 +106,7 @@ impl Reads {
     }
 
     pub(crate) fn on_peer_down(&mut self, context: &mut Context, live: &dyn Liveness, node: NodeId) {
+        context.shared.latencies.on_peer_down(node);
         for slot in self.slots_where(|task| task.tracker.on_peer_down(node).is_some()) {
             if let Some(task) = self.get_mut(slot) {
                 task.update_alive(context, live);

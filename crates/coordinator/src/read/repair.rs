@@ -78,6 +78,7 @@ impl ReadTask {
             context.out.push(Effect::Write { to, handle, write, purpose: Purpose::Repair, time_left_ms });
             context.counters().repair_writes += 1;
             self.repairs.waiting.insert(member);
+            self.progress.asked_at[usize::from(member)] = context.now.mono;
         }
     }
 

@@ -41,7 +41,9 @@ pub(super) enum Phase {
 #[derive(Debug)]
 pub(super) struct Timing {
     pub(super) deadline: Mono,
-    hedge_at: Option<Mono>,
+    pub(super) hedge_at: Option<Mono>,
+    /// When to hedge or look for silent replicas next.
+    pub(super) check_at: Option<Mono>,
     pub(super) hedge_delay: Duration,
 }
 
@@ -89,7 +91,7 @@ impl ReadTask {
                 ReadRepairPolicy::Off
             },
             phase: Phase::Asking,
-            timing: Timing { deadline: read.deadline, hedge_at: None, hedge_delay },
+            timing: Timing { deadline: read.deadline, hedge_at: None, check_at: None, hedge_delay },
             progress: Progress { alive, ..Progress::default() },
             if_behind: IfBehind::Refuse,
             merged: MergedRecord::default(),
@@ -135,7 +137,7 @@ impl ReadTask {
         Some((read, self.session.map(|session| Box::new(session.seen))))
     }
 
-    fn ask_next(&mut self, context: &mut Context, slot: Slot, reason: Reason) -> bool {
+    pub(super) fn ask_next(&mut self, context: &mut Context, slot: Slot, reason: Reason) -> bool {
         let Some(member) = self.progress.next(&self.tracker) else { return false };
         let digests_only = rarely!("read.digests_only");
         let digest_above = if digests_only { 0 } else { context.shared.config.digest_above_bytes };
@@ -164,11 +166,12 @@ impl ReadTask {
     /// Records the answer of `from`.
     pub(super) fn take(&mut self, context: &mut Context, from: NodeId, result: ReadResult) {
         if !matches!(self.phase, Phase::Asking | Phase::Comparing) {
+            context.shared.latencies.record_untimed(context.now.mono, from);
             return context.counters().answers_duplicate += 1;
         }
         let Some(member) = self.tracker.receive(context, from) else { return };
         let elapsed = context.now.mono.since(self.progress.asked_at[usize::from(member)]);
-        context.shared.latencies.record(from, elapsed);
+        context.shared.latencies.record(context.now.mono, from, elapsed);
         match result {
             ReadResult::Record(mut record) => {
                 // Truncations don't apply to the copies of stand-ins until these are handed over.
@@ -365,45 +368,8 @@ impl ReadTask {
             return;
         }
         self.repairs.failed = self.repairs.failed.without(self.tracker.take_outdated());
-        if self.timing.hedge_at.is_some_and(|at| at <= context.now.mono) {
-            self.timing.hedge_at = None;
-            self.hedge(context, slot);
-        }
-    }
-
-    /// Sets the hedging timer to the p99 of the replicas asked, if there is another one to ask.
-    pub(super) fn hedge_later(&mut self, context: &mut Context, slot: Slot) {
-        let at_once = rarely!("read.hedged_at_once");
-        let at = context.now.mono + if at_once { Duration::ZERO } else { self.timing.hedge_delay };
-        if self.can_hedge() && at < self.timing.deadline && context.shared.config.hedge.extra_percent_max > 0
-        {
-            self.timing.hedge_at = Some(at);
-            context.wake(at, slot);
-        }
-    }
-
-    /// Whether the client waits for a replica that another one could replace.
-    fn can_hedge(&self) -> bool {
-        match self.phase {
-            Phase::Asking => !self.tracker.waiting.is_empty() && self.progress.next(&self.tracker).is_some(),
-            Phase::Repairing => self.next_repair_target().is_some(),
-            Phase::Comparing | Phase::Finishing | Phase::Over => false,
-        }
-    }
-
-    fn hedge(&mut self, context: &mut Context, slot: Slot) {
-        if !self.can_hedge() {
-            return;
-        }
-        if !context.shared.hedges.spend() {
-            context.counters().hedges_withheld += 1;
-            return;
-        }
-        context.counters().reads_hedged += 1;
-        if self.phase == Phase::Asking {
-            self.ask_next(context, slot, Reason::Hedge);
-        } else {
-            self.repair_another(context, slot);
+        if self.timing.check_at.take_if(|at| *at <= context.now.mono).is_some() {
+            self.check_replicas(context, slot);
         }
     }
 

@@ -14,6 +14,7 @@ mod moves;
 mod pages;
 mod reads;
 mod repair;
+mod silence;
 mod slow;
 mod stand_ins;
 mod world;

@@ -120,11 +120,11 @@ fn reads_and_pages_start_again_and_keep_their_deadline() {
     harness.holds(1, &put(3, "v"));
     harness.page(Level::Quorum, 5);
     harness.shows(1, end());
-    harness.wait_ms(1_500);
+    harness.wait_ms(30);
     let again = ["read r1 whole", "read r2 up to 4096", "page r1 limit 5", "page r2 limit 5"];
     assert_eq!(harness.switch_to(&joint), again);
     assert_eq!([harness.holds(2, &put(3, "v")), harness.shows(2, end())].concat(), [""; 0]);
-    assert_eq!(harness.wait_ms(510).iter().filter(|effect| *effect == "timed out: 1 of 2").count(), 2);
+    assert_eq!(harness.wait_ms(1_980).iter().filter(|effect| *effect == "timed out: 1 of 2").count(), 2);
     assert!(harness.is_idle());
 }
 

@@ -214,7 +214,7 @@ fn a_slow_replica_is_hedged_after_its_p99_and_no_sooner_than_the_least_delay_onc
     assert_eq!(harness.get(Level::One), ["read r0 whole"]);
     assert_eq!(harness.wait(Duration::from_micros(900)), [""; 0]);
     assert_eq!(harness.wait_ms(3), ["read r1 whole"]);
-    assert_eq!(harness.wait_ms(500), [""; 0]);
+    assert_eq!(harness.wait_ms(30), [""; 0]);
     assert_eq!(harness.holds(1, &put(6, "w")), ["found w@6"]);
     assert_eq!(harness.coordinator.counters().reads_hedged, 1);
     assert_eq!(harness.holds(0, &put(5, "v")), [""; 0]);
@@ -232,10 +232,10 @@ fn an_unmeasured_replica_is_tried_before_a_measured_one_and_its_speed_is_learnt(
 }
 
 #[test]
-fn without_budget_or_with_hedging_off_nobody_is_asked_beyond_the_level() {
-    let mut poor = harness();
+fn without_budget_a_slow_replica_is_not_hedged_and_with_hedging_off_none_is() {
+    let mut poor = harness().measured();
     poor.get(Level::One);
-    assert_eq!(poor.wait_ms(1_000), [""; 0]);
+    assert_eq!(poor.wait_ms(39), [""; 0]);
     assert_eq!(poor.coordinator.counters().hedges_withheld, 1);
     let off = HedgePolicy { extra_percent_max: 0, ..HedgePolicy::default() };
     let mut harness =

@@ -12,6 +12,7 @@ use crate::harness::{Harness, Seat, put};
 
 fn slow_after_100_ms(config: &mut CoordinatorConfig) {
     config.slow_after = Some(Duration::from_millis(100));
+    config.hedge.extra_percent_max = 0;
 }
 
 fn harness() -> Harness {

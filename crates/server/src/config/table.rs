@@ -316,6 +316,7 @@ section! {
         /// Larger values are read from one replica, and only their digest from the others.
         digest_above: ByteSize = kib(4), ByteSize(0) => ByteSize(VALUE_BYTES_MAX as u64);
         /// Extra requests to replicas because others are slow, per 100 reads; 0: none.
+        /// Above 0, a replica that has stopped answering is replaced whatever this limit.
         hedge_percent_max: u32 = 5, 0 => 100;
     }
 }
