@@ -4,15 +4,18 @@
 //! | code | state of the data |
 //! |---|---|
 //! | `NOREPLICAS` | too few replicas are alive; nothing was sent |
-//! | `TRYAGAIN` | overloaded, shutting down, or past the deadline; nothing was sent |
+//! | `TRYAGAIN` | overloaded, shutting down, or past the deadline; clocks, topologies or releases differ; nothing was written |
 //! | `WRITETIMEOUT` | too few replicas acknowledged; the write may be applied |
 //! | `NORESULT` | a change was applied, but its result is not known |
 //! | `READTIMEOUT` | too few replicas answered; nothing was changed |
 //! | `MISCONF` | disk full or log failure; nothing was written |
-//! | `ERR` | refused; nothing was changed |
+//! | `ERR` | the same command will be refused again; nothing was changed |
 
 use quorate_types::{ReadOutcome, Refusal, WriteOutcome};
 use quorate_wire::{PageOutcome, ResponseBody};
+
+/// In the refusal of a feature that needs a node which is not yet started or upgraded.
+const UNTIL_UPGRADED: &str = "until all nodes have run this release";
 
 /// The error for `body`, if it is a failure.
 pub(crate) fn error(body: &ResponseBody) -> Option<String> {
@@ -78,13 +81,78 @@ fn refused(refusal: &Refusal) -> String {
         Refusal::ValueTooLarge { bytes_max, .. } => {
             format!("ERR value is too large (limit {bytes_max}): {refusal}")
         }
-        other => format!("ERR {other}: nothing was changed"),
+        Refusal::Denied { .. } => format!("NOPERM {refusal}"),
+        Refusal::Unsupported { what } if what.contains(UNTIL_UPGRADED) => {
+            format!("TRYAGAIN {refusal}: nothing was changed")
+        }
+        Refusal::UnknownKeyspace
+        | Refusal::KeyLength { .. }
+        | Refusal::LevelUnmeetable { .. }
+        | Refusal::Unsupported { .. }
+        | Refusal::Protected => format!("ERR {refusal}: nothing was changed"),
+        // Their texts end with the state of the data.
+        Refusal::NewestUnknown { .. } | Refusal::ClockBehind { .. } | Refusal::ClockAhead { .. } => {
+            format!("TRYAGAIN {refusal}")
+        }
+        _ => format!("TRYAGAIN {refusal}: nothing was changed"),
     }
 }
 
 #[cfg(test)]
 mod tests {
+    use quorate_types::{NodeId, Timestamp, Version};
+
     use super::*;
+
+    #[test]
+    fn only_a_refusal_that_needs_another_command_has_the_code_err() {
+        let (version, text) = (Version::new(Timestamp(1), NodeId(1)), str::to_owned);
+        let upgrade = "compare-and-set until all nodes have run this release together; start or upgrade n2";
+        let passing = vec![
+            Refusal::DeadlinePassed,
+            Refusal::Overloaded { limit: text("requests_max") },
+            Refusal::RingMismatch { theirs: 1, ours: 2 },
+            Refusal::NotReplica,
+            Refusal::ClockSkew { ahead_ms: 2, skew_max_ms: 1 },
+            Refusal::ShuttingDown,
+            Refusal::Unsupported { what: text(upgrade) },
+            Refusal::Unreachable,
+            Refusal::NewestUnknown { answered: 1, required: 2 },
+            Refusal::ClockBehind { newest_ms: 3, ours_ms: 1, skew_max_ms: 1 },
+            Refusal::ClockAhead { ahead_ms: 2, skew_max_ms: 1 },
+            Refusal::PeerTooOld { node: text("n2") },
+            Refusal::CatchingUp,
+            Refusal::CatchingUp.for_older(),
+            Refusal::BelowSeal { sealed_ms: 1 },
+            Refusal::Promised { version },
+            Refusal::Superseded { version },
+            Refusal::Superseded { version }.for_older(),
+            Refusal::value_unreadable(),
+            Refusal::contended(),
+        ];
+        let lasting = vec![
+            Refusal::UnknownKeyspace,
+            Refusal::KeyLength { bytes: 0, bytes_max: 1 },
+            Refusal::ValueTooLarge { bytes: 2, bytes_max: 1 },
+            Refusal::LevelUnmeetable { required: 2, n: 1 },
+            Refusal::Unsupported { what: text("the context of another key") },
+            Refusal::Protected,
+            Refusal::too_late(),
+            Refusal::too_many_siblings("siblings_max", 64),
+        ];
+        for (code, refusals) in [
+            ("TRYAGAIN", passing),
+            ("READTIMEOUT", vec![Refusal::behind_session()]),
+            ("MISCONF", vec![Refusal::LogFailed, Refusal::disk_full()]),
+            ("OOM", vec![Refusal::memory_full()]),
+            ("NOPERM", vec![Refusal::Denied { user: text("app"), missing: text("write") }]),
+            ("ERR", lasting),
+        ] {
+            for refusal in refusals {
+                assert_eq!(refused(&refusal).split(' ').next(), Some(code), "{refusal:?}");
+            }
+        }
+    }
 
     #[test]
     fn a_write_that_may_survive_has_a_code_that_no_client_retries_and_one_that_was_not_sent_has_one() {
