@@ -39,7 +39,7 @@ use std::sync::Arc;
 
 use bytes::{Bytes, BytesMut};
 use quorate_auth::Users;
-use quorate_types::{Now, Token};
+use quorate_types::{KeyspacePolicy, Now, Token};
 use quorate_wire::{Request, RequestBody, Response};
 
 use crate::effects::{DriverReply, DriverRequest, Effects};
@@ -72,6 +72,7 @@ enum Closing {
 #[derive(Debug)]
 pub struct Connection {
     settings: Arc<Settings>,
+    policy: Option<KeyspacePolicy>,
     users: Arc<Users>,
     /// Whether the nodes have changed since the client connected or last asked for them here.
     has_outdated_slots: bool,
@@ -105,6 +106,7 @@ impl Connection {
         let flow = FlowControl::new(&settings.limits);
         let mut connection = Connection {
             settings,
+            policy: None,
             users,
             has_outdated_slots: false,
             peer,
@@ -145,12 +147,11 @@ impl Connection {
         self.now = now;
         let Response { number: id, body, receipt } = response;
         let (position, request) = command_and_request(id);
-        if receipt.is_some() {
-            self.last.receipt = receipt;
-        }
+        let is_superseded = self.last.keep_receipt(receipt);
         let Some(entry) = self.pending.at(position) else { return };
         match &mut entry.work {
             Work::One(one) => {
+                one.is_superseded = is_superseded;
                 self.last.seen.record(one, &body, &mut effects.counts);
                 if let Some(body) = one.on_response(body) {
                     self.submit(id, body, effects);

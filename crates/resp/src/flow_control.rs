@@ -11,7 +11,7 @@
 //! - pipelines of at most `reads_max` reads of small values are not delayed.
 
 use crate::Limits;
-use crate::key_request::{KeyRequest, Operation};
+use crate::key_request::KeyRequest;
 
 /// Bytes of values in concurrent writes of one client: far below `limits.request_bytes_max`, which all clients share.
 const WRITING_BYTES_MAX: usize = 8 << 20;
@@ -41,17 +41,12 @@ impl FlowControl {
         FlowControl { reads: 0, window, buffered: 0, writing: 0, writes: 0, writes_max, barriers: 0 }
     }
 
-    fn admits_read(&self) -> bool {
+    pub(crate) fn admits_read(&self) -> bool {
         self.reads < self.window
     }
 
-    fn admits_write(&self) -> bool {
+    pub(crate) fn admits_write(&self) -> bool {
         self.writing < WRITING_BYTES_MAX && self.writes < self.writes_max
-    }
-
-    /// Whether another request of a command on several keys can be started.
-    pub(crate) fn admits(&self, operation: &Operation) -> bool {
-        if operation.reads() { self.admits_read() } else { self.admits_write() }
     }
 
     /// Whether another command can be started, apart from the limit for buffered replies.

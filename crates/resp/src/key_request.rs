@@ -1,13 +1,14 @@
 //! An operation on one key, from its request to its reply.
 //!
-//! Most operations are one request. Some are two, one after the other: `DEL` first reads to count existing keys, `GETEX` reads
-//! and then sets the expiry. Other operations on the key wait until the last one is answered.
+//! Most operations are one request. Some are several, one after the other: `GETEX` reads and then sets the expiry, and
+//! `DEL` has up to three steps. Other operations on the key wait until the last one is answered.
 
 use bytes::Bytes;
 use quorate_types::{CausalContext, KeyspaceId, Level, ReadOutcome, Record, Version, WriteOutcome};
 use quorate_wire::{Command, CommandResult, CopyView, ExpiryRequest, Explanation, RequestBody, ResponseBody};
 
 use crate::change::Change;
+use crate::deletion::Deletion;
 use crate::encode::Writer;
 use crate::order::Mode;
 use crate::outcome;
@@ -38,10 +39,7 @@ pub(crate) enum Operation {
     /// A delete without reading.
     Unlink,
     Expire,
-    /// A read, then a delete.
-    Del {
-        existed: Option<bool>,
-    },
+    Del(Box<Deletion>),
     /// A read, then a change of the expiry.
     GetEx {
         expiry: ExpiryRequest,
@@ -77,7 +75,7 @@ impl Operation {
     pub(crate) fn may_need_second_request(&self) -> bool {
         matches!(
             self,
-            Operation::Del { .. }
+            Operation::Del(_)
                 | Operation::GetEx { .. }
                 | Operation::Persist { .. }
                 | Operation::Held { .. }
@@ -171,6 +169,8 @@ pub(crate) struct KeyRequest {
     /// Bytes of the value in a write.
     pub(crate) sent_bytes: u32,
     answer: Option<ResponseBody>,
+    /// Whether it repeated a write, and the key had a newer version by then.
+    pub(crate) is_superseded: bool,
 }
 
 impl KeyRequest {
@@ -198,7 +198,7 @@ impl KeyRequest {
             | Operation::PutMeta
             | Operation::Unlink
             | Operation::Expire
-            | Operation::Del { .. }
+            | Operation::Del(_)
             | Operation::GetEx { .. }
             | Operation::Persist { .. }
             | Operation::Change(_) => Mode::Write,
@@ -207,7 +207,7 @@ impl KeyRequest {
             RequestBody::Change { commands, .. } => Command::memory_of(commands) as u32,
             other => other.value().map_or(0, Bytes::len) as u32,
         };
-        KeyRequest { operation, token, mode, key, options, sent_bytes, answer: None }
+        KeyRequest { operation, token, mode, key, options, sent_bytes, answer: None, is_superseded: false }
     }
 
     pub(crate) fn is_in_session(&self) -> bool {
@@ -270,8 +270,12 @@ impl KeyRequest {
                 siblings.values.first().map(|newest| ReadOutcome::Found { record: newest.to_record() });
             body = ResponseBody::Read(newest.unwrap_or(ReadOutcome::NotFound { expired: None }));
         }
+        if let Operation::Del(deletion) = &mut self.operation
+            && let next @ Some(_) = deletion.on_response(&mut body, self.key.clone(), self.options)
+        {
+            return next;
+        }
         if let ResponseBody::Read(outcome) = &body {
-            let readable = outcome::error(&body).is_none();
             match (&mut self.operation, outcome) {
                 (Operation::Held { read: read @ false }, _) => {
                     *read = true;
@@ -279,10 +283,6 @@ impl KeyRequest {
                         keyspace: self.options.keyspace,
                         key: self.key.clone(),
                     });
-                }
-                (Operation::Del { existed: existed @ None }, outcome) if readable => {
-                    *existed = Some(matches!(outcome, ReadOutcome::Found { .. }));
-                    return Some(self.options.delete(self.key.clone()));
                 }
                 (Operation::GetEx { expiry, found: found @ None }, ReadOutcome::Found { record }) => {
                     *found = Some(Box::new(record.clone()));
@@ -300,7 +300,11 @@ impl KeyRequest {
         self.answer = Some(body);
         if matches!(
             self.operation,
-            Operation::Exists | Operation::Type | Operation::Ttl(_) | Operation::ExpireTime(_)
+            Operation::Exists
+                | Operation::Type
+                | Operation::Ttl(_)
+                | Operation::ExpireTime(_)
+                | Operation::Del(_)
         ) {
             self.drop_value();
         }
@@ -365,7 +369,7 @@ impl KeyRequest {
     pub(crate) fn count(&self) -> i64 {
         match &self.operation {
             Operation::Exists => i64::from(self.record().is_some()),
-            Operation::Del { existed } => i64::from(*existed == Some(true)),
+            Operation::Del(deletion) => i64::from(deletion.existed),
             _ => 1,
         }
     }
@@ -385,7 +389,7 @@ impl KeyRequest {
             Operation::Type => w.status(if record.is_some() { "string" } else { "none" }),
             Operation::Ttl(unit) => w.integer(record.map_or(-2, |record| ttl(record, *unit, wall_ms))),
             Operation::ExpireTime(unit) => w.integer(record.map_or(-2, |record| ttl(record, *unit, 0))),
-            Operation::Exists | Operation::Del { .. } | Operation::Unlink => w.integer(self.count()),
+            Operation::Exists | Operation::Del(_) | Operation::Unlink => w.integer(self.count()),
             Operation::Usage { key_bytes } => match value {
                 Some(value) => w.count(usage(*key_bytes, value.len())),
                 None => w.null(),
@@ -399,10 +403,11 @@ impl KeyRequest {
     }
 
     fn reply_kv(&self, about: &ServerInfo, w: &mut Writer<'_>) {
+        let mark = self.is_superseded.then_some(crate::kv_replies::SUPERSEDED);
         match &self.answer {
-            Some(ResponseBody::Write(outcome)) => crate::kv_replies::written(outcome, None, w),
+            Some(ResponseBody::Write(outcome)) => crate::kv_replies::written(outcome, None, mark, w),
             Some(ResponseBody::SiblingWritten { outcome, context }) => {
-                crate::kv_replies::written(outcome, Some(context), w);
+                crate::kv_replies::written(outcome, Some(context), mark, w);
             }
             Some(ResponseBody::Siblings(siblings)) => crate::kv_replies::siblings(siblings, about, w),
             Some(ResponseBody::Read(outcome)) => crate::kv_replies::read(outcome, w),

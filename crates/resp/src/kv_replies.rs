@@ -6,16 +6,27 @@ use quorate_wire::{CopyView, Explanation};
 use crate::encode::Writer;
 use crate::settings::ServerInfo;
 
-/// `KV.PUT … META`, `KV.DEL … META`.
-pub(crate) fn written(outcome: &WriteOutcome, context: Option<&CausalContext>, w: &mut Writer<'_>) {
+/// The field that only the replies about a superseded write have.
+pub(crate) const SUPERSEDED: &str = "superseded";
+
+/// `KV.PUT … META`, `KV.DEL … META`. `mark` names a further field, which is `true`.
+pub(crate) fn written(
+    outcome: &WriteOutcome,
+    context: Option<&CausalContext>,
+    mark: Option<&str>,
+    w: &mut Writer<'_>,
+) {
     let WriteOutcome::Written { version, expires_at_ms, acked, required } = outcome else { return w.null() };
-    w.map(4 + usize::from(context.is_some()));
+    w.map(4 + usize::from(context.is_some()) + usize::from(mark.is_some()));
     w.field("version", version.to_string());
     w.count_field("acked", *acked);
     w.count_field("required", *required);
     optional(w, "expires_at_ms", *expires_at_ms);
     if let Some(context) = context {
         w.field("context", context.to_string());
+    }
+    if let Some(mark) = mark {
+        w.field(mark, "true");
     }
 }
 
@@ -114,13 +125,16 @@ pub(crate) fn receipt(receipt: &Receipt, about: &ServerInfo, w: &mut Writer<'_>)
     let answered = answered.map(|timing| format!("{} {}us", about.named(timing.node), timing.elapsed_us));
     let refused = receipt.refused.iter().map(|(node, why)| format!("{} {why}", about.named(*node)));
     let repaired = if let ReadRepair::Blocking(nodes) = &receipt.repair { &nodes[..] } else { &[] };
-    w.map(6);
+    w.map(6 + usize::from(receipt.is_superseded()));
     w.field("coordinator", about.named(receipt.coordinator));
     list(w, "replicas", &names(&receipt.replicas));
     list(w, "answered", &answered.collect::<Vec<_>>());
     list(w, "hinted", &names(&receipt.hinted));
     list(w, "refused", &refused.collect::<Vec<_>>());
     list(w, "repaired", &names(repaired));
+    if receipt.is_superseded() {
+        w.field(SUPERSEDED, "true");
+    }
 }
 
 fn list(w: &mut Writer<'_>, name: &str, items: &[String]) {

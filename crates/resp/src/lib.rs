@@ -50,6 +50,7 @@ mod change;
 mod cluster;
 mod connection;
 mod cursor;
+mod deletion;
 #[cfg(test)]
 mod docs;
 mod effects;

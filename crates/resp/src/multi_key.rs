@@ -9,6 +9,7 @@ use bytes::Bytes;
 use quorate_types::{Token, key_to_text};
 use quorate_wire::{ExpiryRequest, RequestBody};
 
+use crate::deletion::{AtomicPlan, Deletion};
 use crate::effects::Counts;
 use crate::encode::Writer;
 use crate::flow_control::FlowControl;
@@ -27,7 +28,7 @@ const NAMED_MAX: usize = 8;
 pub(crate) enum ForEach {
     Get,
     Exists,
-    Del,
+    Del(Option<AtomicPlan>),
     Unlink,
     /// Every second argument is a value.
     Set,
@@ -40,14 +41,28 @@ impl ForEach {
         if self == ForEach::Set { 2 } else { 1 }
     }
 
-    pub(crate) fn operation(self) -> Operation {
+    /// Whether its operations fetch values.
+    fn reads(self) -> bool {
+        !matches!(self, ForEach::Unlink | ForEach::Set)
+    }
+
+    /// The operation on `key` and its first request. Only `Set` calls `value`.
+    pub(crate) fn begin(
+        self,
+        key: Bytes,
+        value: impl FnOnce() -> Bytes,
+        options: RequestOptions,
+    ) -> (Operation, RequestBody) {
         match self {
-            ForEach::Get => Operation::Get,
-            ForEach::Exists => Operation::Exists,
-            ForEach::Del => Operation::Del { existed: None },
-            ForEach::Unlink => Operation::Unlink,
-            ForEach::Set => Operation::Set,
-            ForEach::Held(_) => Operation::Held { read: false },
+            ForEach::Get => (Operation::Get, options.get(key)),
+            ForEach::Exists => (Operation::Exists, options.get(key)),
+            ForEach::Del(plan) => {
+                let (deletion, request) = Deletion::begin(plan, key, options);
+                (Operation::Del(Box::new(deletion)), request)
+            }
+            ForEach::Unlink => (Operation::Unlink, options.delete(key)),
+            ForEach::Set => (Operation::Set, options.put(key, value(), ExpiryRequest::Never)),
+            ForEach::Held(_) => (Operation::Held { read: false }, options.get(key)),
         }
     }
 }
@@ -112,18 +127,15 @@ impl MultiKey {
     pub(crate) fn next(&mut self, flow: &FlowControl, hash_seed: u64) -> Option<(usize, RequestBody)> {
         let (at, options) = (self.started, self.options);
         let in_progress = self.requests.len() - self.free.len();
-        if self.all_started() || in_progress >= CONCURRENT_MAX || !flow.admits(&self.each.operation()) {
+        let is_admitted = if self.each.reads() { flow.admits_read() } else { flow.admits_write() };
+        if self.all_started() || in_progress >= CONCURRENT_MAX || !is_admitted {
             return None;
         }
         let first = 1 + at * self.each.arguments();
         let key = self.args.bytes(first);
-        let body = match self.each {
-            ForEach::Get | ForEach::Exists | ForEach::Del | ForEach::Held(_) => options.get(key.clone()),
-            ForEach::Unlink => options.delete(key.clone()),
-            ForEach::Set => options.put(key.clone(), self.args.bytes(first + 1), ExpiryRequest::Never),
-        };
+        let (operation, body) = self.each.begin(key.clone(), || self.args.bytes(first + 1), options);
         let token = Token::of(&key, hash_seed).0;
-        let request = KeyRequest::new(self.each.operation(), token, key, &body, options);
+        let request = KeyRequest::new(operation, token, key, &body, options);
         self.started += 1;
         let number = self.free.pop().unwrap_or_else(|| {
             self.requests.push(None);
@@ -207,7 +219,7 @@ impl MultiKey {
                     w.bulk_or_null(value.as_deref());
                 }
             }
-            ForEach::Exists | ForEach::Del | ForEach::Unlink => w.integer(self.results.count),
+            ForEach::Exists | ForEach::Del(_) | ForEach::Unlink => w.integer(self.results.count),
             ForEach::Set => w.status("OK"),
             ForEach::Held(wait) => w.count(wait.with_acked(self.results.acked).reply()),
         }
@@ -220,7 +232,7 @@ impl MultiKey {
         let first = first_failure.as_ref().filter(|_| !matches!(self.each, ForEach::Held(_)))?;
         let keys = self.keys();
         let nothing_written = *failures == keys && !sent;
-        let writes = matches!(self.each, ForEach::Del | ForEach::Unlink | ForEach::Set);
+        let writes = matches!(self.each, ForEach::Del(_) | ForEach::Unlink | ForEach::Set);
         if !writes || nothing_written || keys == 1 {
             return Some(first.clone());
         }

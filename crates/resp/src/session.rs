@@ -55,6 +55,19 @@ pub(crate) struct LastResults {
     pub(crate) info: Option<(u64, u64)>,
 }
 
+impl LastResults {
+    /// Keeps the receipt of a response, if it has one. Returns whether it is that of a superseded write.
+    pub(crate) fn keep_receipt(&mut self, receipt: Option<Box<Receipt>>) -> bool {
+        let is_superseded =
+            |receipt: &Option<Box<Receipt>>| receipt.as_deref().is_some_and(Receipt::is_superseded);
+        // Such a receipt comes also while receipts are off, and must not be taken for that of a later write.
+        if receipt.is_some() || is_superseded(&self.receipt) {
+            self.receipt = receipt;
+        }
+        is_superseded(&self.receipt)
+    }
+}
+
 impl Session {
     /// The initial state, also after `RESET`.
     pub(crate) fn new(since_ms: u64) -> Session {

@@ -46,7 +46,7 @@ impl Connection {
             Verb::SetEx(unit) => self.set_ex(unit, args, effects),
             Verb::MGet => self.begin_multi_key(ForEach::Get, args, effects),
             Verb::MSet => self.mset(args, effects),
-            Verb::Del => self.on_each(ForEach::Del, args, effects),
+            Verb::Del => self.del(args, effects),
             Verb::Unlink => self.on_each(ForEach::Unlink, args, effects),
             Verb::Exists => self.on_each(ForEach::Exists, args, effects),
             Verb::Strlen | Verb::Type | Verb::Ttl(_) | Verb::ExpireTime(_) | Verb::MemoryUsage => {

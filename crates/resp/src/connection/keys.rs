@@ -1,9 +1,11 @@
 //! Commands on keys.
 
 use bytes::Bytes;
+use quorate_types::KeyspacePolicy;
 use quorate_wire::{Condition, ExpiryRequest, RequestBody};
 
 use super::Connection;
+use crate::deletion::AtomicPlan;
 use crate::effects::Effects;
 use crate::key_request::Operation;
 use crate::multi_key::ForEach;
@@ -69,8 +71,18 @@ impl Connection {
             return self.begin_multi_key(each, args, effects);
         }
         let options = self.request_options();
-        let body = |key| if each == ForEach::Unlink { options.delete(key) } else { options.get(key) };
-        self.begin(each.operation(), args.bytes(1), options, body, effects);
+        let (operation, body) = each.begin(args.bytes(1), Bytes::new, options);
+        self.begin(operation, args.bytes(1), options, |_| body, effects);
+    }
+
+    /// The policy of the keyspace, which decides whether `DEL` is atomic. Without one, `DEL` reads and then deletes.
+    pub fn set_policy(&mut self, policy: Option<KeyspacePolicy>) {
+        self.policy = policy;
+    }
+
+    pub(super) fn del(&mut self, args: &Args<'_>, effects: &mut Effects) {
+        let plan = self.policy.and_then(|policy| AtomicPlan::of(policy, self.request_options().write));
+        self.on_each(ForEach::Del(plan), args, effects);
     }
 
     pub(super) fn mset(&mut self, args: &Args<'_>, effects: &mut Effects) {

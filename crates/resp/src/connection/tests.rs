@@ -3,6 +3,7 @@
 mod atomic;
 mod causal;
 mod cluster;
+mod deletion;
 mod memory;
 mod node;
 mod ordering;

@@ -65,7 +65,7 @@ pub(crate) const COMMANDS: &[Command] = commands! {
         "Subtracts from an integer; the result.";
     "del" -2 Write WRITE ALL Generic "1.0.0" Verb::Del, &[];
         "DEL key [key ...]"
-        "Deletes keys; how many of them existed, which takes a read of each.";
+        "Deletes keys; how many of them existed. From QUORUM up, only one of several clients counts a key.";
     "delex" -2 Write READ_WRITE ONE String "8.4.0" Verb::Atomic(Atomic::DelEx), &[];
         "DELEX key [IFEQ value | IFNE value]"
         "Deletes a key if it has this value, or another; 1 if it did.";

@@ -94,9 +94,8 @@ fn requests_of_each_protocol_are_counted_once_with_any_number_of_shards() {
             ("http get ONE found", 1),
             ("http get QUORUM deleted", 1),
             ("http put QUORUM written", 1),
-            ("resp delete QUORUM written", 1),
-            // DEL reads before it deletes, to return how many keys existed.
-            ("resp get QUORUM found", 2 + 1),
+            ("resp change none written", 1),
+            ("resp get QUORUM found", 2),
             ("resp get QUORUM not_found", 1),
             ("resp put QUORUM written", 1),
             ("tcp get QUORUM found", 1),

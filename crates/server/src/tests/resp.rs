@@ -2,6 +2,7 @@
 
 mod atomic;
 mod bounds;
+mod deletion;
 mod pipelines;
 mod siblings;
 

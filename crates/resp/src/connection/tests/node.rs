@@ -6,8 +6,8 @@ use std::time::Duration;
 
 use bytes::Bytes;
 use quorate_types::{
-    ClusterId, Expiry, Generation, KeyspaceId, Level, NodeId, Now, PageStart, ReadOutcome, Record, Timestamp,
-    Token, Version, WriteOutcome,
+    ClusterId, Expiry, Generation, KeyspaceId, Level, NodeId, Now, PageStart, ReadOutcome, Receipt, Record,
+    Timestamp, Token, Version, WriteOutcome,
 };
 use quorate_wire::{
     CopyView, ExpiryRequest, Explanation, KeyspaceStatus, NodeStatus, PageOutcome, ReplicaView, Request,
@@ -48,6 +48,8 @@ pub struct TestClient {
     pub down: Vec<NodeId>,
     /// Time since [`now`].
     pub passed: Duration,
+    /// The receipt of the next response.
+    pub receipt: Option<Box<Receipt>>,
 }
 
 pub fn now() -> Now {
@@ -120,6 +122,7 @@ impl TestClient {
             caught_up: 3,
             down: Vec::new(),
             passed: Duration::ZERO,
+            receipt: None,
         }
     }
 
@@ -222,7 +225,7 @@ impl TestClient {
     }
 
     fn respond(&mut self, number: u64, body: ResponseBody) {
-        let response = Response { number, body, receipt: None };
+        let response = Response { number, body, receipt: self.receipt.take() };
         let mut effects = Effects::default();
         self.connection.on_response(self.then(), response, &mut effects);
         self.take(effects);

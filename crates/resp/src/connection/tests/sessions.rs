@@ -187,3 +187,25 @@ fn a_client_that_sends_no_more_is_not_kept_waiting_for_ever() {
     assert_eq!(client.output(), ":1\r\n");
     assert!(client.connection.is_over());
 }
+
+#[test]
+fn a_superseded_repeat_is_marked_in_its_reply_and_its_receipt_and_the_next_write_is_not() {
+    use quorate_types::{NodeId, ReadRepair, Receipt, Refusal};
+    let (mut client, mark) = (TestClient::new(), "$10\r\nsuperseded\r\n$4\r\ntrue\r\n");
+    client.receipt = Some(Box::new(Receipt {
+        coordinator: NodeId(1),
+        replicas: vec![NodeId(1)],
+        queried: Vec::new(),
+        answered: Vec::new(),
+        hinted: Vec::new(),
+        refused: vec![(NodeId(1), Refusal::repeat_superseded())],
+        repair: ReadRepair::None,
+    }));
+    for (command, length) in [("KV.PUT k v VERSION 1.0@00000001 META", "*10\r\n"), ("KV.RECEIPT", "*14\r\n")]
+    {
+        let reply = client.call(command);
+        assert!(reply.starts_with(length) && reply.ends_with(mark), "{reply}");
+    }
+    assert!(client.call("KV.PUT k w META").starts_with("*8\r\n"));
+    assert_eq!(client.call("KV.RECEIPT"), "$-1\r\n");
+}

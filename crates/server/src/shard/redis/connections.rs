@@ -83,7 +83,9 @@ impl RedisConnections {
     pub(crate) fn follow_topology(&mut self) {
         self.settings = CurrentSettings::default();
         for client in self.open.values_mut() {
-            client.machine.set_settings(self.settings.of(&client.listener, &self.state));
+            let (current, policy) = self.settings.of(&client.listener, &self.state);
+            client.machine.set_settings(current);
+            client.machine.set_policy(policy);
         }
     }
 
@@ -122,8 +124,9 @@ impl RedisConnections {
             Ok(socket) => Arc::new(socket),
             Err(failure) => return debug!(%failure, "connection closed before its shard had it"),
         };
-        let current = self.settings.of(&settings, &self.state);
-        let machine = Connection::with_users(current, Arc::clone(&policy.users), peer, self.now);
+        let (current, keyspace_policy) = self.settings.of(&settings, &self.state);
+        let mut machine = Connection::with_users(current, Arc::clone(&policy.users), peer, self.now);
+        machine.set_policy(keyspace_policy);
         let clients = &self.state.redis_clients;
         clients.set(id, machine.client_info());
         let read_control = Arc::new(ReadControl::default());

@@ -2,9 +2,10 @@
 
 use std::sync::Arc;
 
+use quorate_membership::Placement;
 use quorate_node::ActiveTopology;
 use quorate_resp::{ClusterEndpoint, Settings};
-use quorate_types::PartitionId;
+use quorate_types::{KeyspacePolicy, PartitionId};
 use quorate_wire::{MemberState, TopologyMember};
 
 use crate::config::{RespListeners, Setting as _};
@@ -12,16 +13,20 @@ use crate::state::NodeState;
 
 /// The settings that listeners pass on with their clients, each with what was derived from them.
 #[derive(Debug, Default)]
-pub(super) struct CurrentSettings(Vec<(Arc<Settings>, Arc<Settings>)>);
+pub(super) struct CurrentSettings(Vec<(Arc<Settings>, Derived)>);
+
+type Derived = (Arc<Settings>, Option<KeyspacePolicy>);
 
 impl CurrentSettings {
-    /// `listener` with the members and the keyspace of the topology.
-    pub(super) fn of(&mut self, listener: &Arc<Settings>, state: &NodeState) -> Arc<Settings> {
+    /// `listener` with the members and the keyspace of the topology, and the policy of that keyspace.
+    pub(super) fn of(&mut self, listener: &Arc<Settings>, state: &NodeState) -> Derived {
         if let Some((_, current)) = self.0.iter().find(|(known, _)| Arc::ptr_eq(known, listener)) {
-            return Arc::clone(current);
+            return current.clone();
         }
-        let current = Arc::new(derived(listener, state, &state.active_topology()));
-        self.0.push((Arc::clone(listener), Arc::clone(&current)));
+        let active = state.active_topology();
+        let policy = active.topology.keyspace(listener.keyspace).map(Placement::policy);
+        let current = (Arc::new(derived(listener, state, &active)), policy);
+        self.0.push((Arc::clone(listener), current.clone()));
         current
     }
 }

@@ -82,7 +82,9 @@ fn commands_of_many_keys_are_taken_as_bulk_loaders_send_them() {
     client.expect("+OK\r\n");
     client.send(on_all("MGET").as_bytes());
     client.expect(&format!("*20000\r\n{}", "$1\r\nv\r\n".repeat(20_000)));
-    client.send(on_all("DEL").as_bytes());
+    // Each key of a DEL takes a round, so it gets fewer: still many times as many as run at once.
+    client.assert_reply(&format!("DEL {}", keys[..2_000].join(" ")), ":2000\r\n");
+    client.send(on_all("UNLINK").as_bytes());
     client.expect(":20000\r\n");
 }
 

@@ -1,0 +1,172 @@
+//! `DEL` of one key.
+//!
+//! | write level | requests |
+//! |---|---|
+//! | below a majority; sloppy keyspaces; siblings | a read to count the key, then a delete |
+//! | a majority | a change, which deletes the key if it exists |
+//! | above a majority, or a majority in a session | a read at that level, the change, and a last request that brings the deletion to the level |
+//!
+//! A change involves only a majority, and knows no context. So the first read brings a value of fewer replicas to a majority,
+//! by its repair. The last request is a read as well, because a delete could remove a value that was written after the
+//! change. It is a delete only where reads do not repair before they answer, or one of the two reads has failed.
+//!
+//! Invariants:
+//! - after a change, the count is that of the change: of several clients only one gets 1;
+//! - a change that the cluster can't make, because of older nodes or full memory, is replaced by a read and a delete;
+//! - once the change may have written, every failure is an unknown outcome.
+
+use bytes::Bytes;
+use quorate_types::{KeyspacePolicy, Level, ReadOutcome, ReadRepairPolicy, Refusal, Version, WriteOutcome};
+use quorate_wire::{Command, Condition, RequestBody, ResponseBody};
+
+use crate::key_request::RequestOptions;
+use crate::outcome;
+
+/// How keys are deleted by a change.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) struct AtomicPlan {
+    level: Level,
+    required: u8,
+    majority: u8,
+    /// Whether a read at `level` repairs before it answers.
+    is_repaired: bool,
+}
+
+impl AtomicPlan {
+    /// `None` if a `DEL` at `level` is a read and a delete.
+    pub(crate) fn of(policy: KeyspacePolicy, level: Option<Level>) -> Option<AtomicPlan> {
+        let level = level.unwrap_or(policy.write_level);
+        let (required, majority) = (level.required(policy.n).ok()? as u8, policy.n as u8 / 2 + 1);
+        let is_repaired = policy.read_repair_at(level) == ReadRepairPolicy::Blocking;
+        (required >= majority && !policy.sloppy && !policy.has_siblings()).then_some(AtomicPlan {
+            level,
+            required,
+            majority,
+            is_repaired,
+        })
+    }
+
+    /// Whether the change alone could miss a replica that the level needs, or a write that the session has seen.
+    fn needs_more(self, options: RequestOptions) -> bool {
+        self.required > self.majority || options.is_in_session
+    }
+
+    fn read(self, key: Bytes, options: RequestOptions) -> RequestBody {
+        RequestOptions { read: Some(self.level), ..options }.get(key)
+    }
+}
+
+/// The request that is under way.
+#[derive(Debug)]
+enum Step {
+    Counting,
+    Deleting,
+    Reading(AtomicPlan),
+    /// With the unknown outcome of the first attempt, if this is the second.
+    Changing(AtomicPlan, Option<Box<ResponseBody>>),
+    /// With the version of the tombstone, if the change wrote one.
+    Spreading(AtomicPlan, Option<Version>),
+}
+
+/// See the module.
+#[derive(Debug)]
+pub(crate) struct Deletion {
+    step: Step,
+    pub(crate) existed: bool,
+}
+
+impl Deletion {
+    /// A deletion and its first request.
+    pub(crate) fn begin(
+        plan: Option<AtomicPlan>,
+        key: Bytes,
+        options: RequestOptions,
+    ) -> (Deletion, RequestBody) {
+        let (step, request) = match plan {
+            None => (Step::Counting, options.get(key)),
+            Some(plan) if plan.needs_more(options) => (Step::Reading(plan), plan.read(key, options)),
+            Some(plan) => (Step::Changing(plan, None), change(key, options, None)),
+        };
+        (Deletion { step, existed: false }, request)
+    }
+
+    /// Returns the next request, or else makes `body` the final response.
+    pub(crate) fn on_response(
+        &mut self,
+        body: &mut ResponseBody,
+        key: Bytes,
+        options: RequestOptions,
+    ) -> Option<RequestBody> {
+        let is_found = matches!(body, ResponseBody::Read(ReadOutcome::Found { .. }));
+        let has_failed = outcome::error(body).is_some();
+        match std::mem::replace(&mut self.step, Step::Deleting) {
+            Step::Counting if !has_failed => {
+                self.existed = is_found;
+                Some(options.delete(key))
+            }
+            Step::Reading(mut plan) => {
+                // A replica with full memory refuses the repair, but takes a delete.
+                let has_timed_out = matches!(body, ResponseBody::Read(ReadOutcome::TimedOut { .. }));
+                plan.is_repaired &= !has_timed_out;
+                self.step = Step::Changing(plan, None);
+                (is_found || has_timed_out || !(has_failed || plan.is_repaired))
+                    .then(|| change(key, options, None))
+            }
+            Step::Changing(_, Some(unknown)) if has_failed => {
+                *body = *unknown;
+                None
+            }
+            Step::Changing(plan, _) => self.on_change(plan, body, key, options),
+            Step::Spreading(plan, version) if has_failed && plan.is_repaired => {
+                self.step = Step::Spreading(AtomicPlan { is_repaired: false, ..plan }, version);
+                Some(options.delete(key))
+            }
+            Step::Spreading(AtomicPlan { required, majority, .. }, Some(version)) => {
+                *body = ResponseBody::Write(if has_failed {
+                    let version = Some(version);
+                    WriteOutcome::Indeterminate { acked: majority, required, version, expires_at_ms: None }
+                } else {
+                    WriteOutcome::Written { version, expires_at_ms: None, acked: required, required }
+                });
+                None
+            }
+            Step::Counting | Step::Deleting | Step::Spreading(_, None) => None,
+        }
+    }
+
+    fn on_change(
+        &mut self,
+        plan: AtomicPlan,
+        body: &ResponseBody,
+        key: Bytes,
+        options: RequestOptions,
+    ) -> Option<RequestBody> {
+        match body {
+            ResponseBody::Changed(changed) => {
+                self.existed = changed.is_written;
+                self.step = Step::Spreading(plan, changed.version.filter(|_| changed.is_written));
+                if plan.is_repaired {
+                    (plan.required > plan.majority).then(|| plan.read(key, options))
+                } else {
+                    plan.needs_more(options).then(|| options.delete(key))
+                }
+            }
+            ResponseBody::Write(WriteOutcome::Indeterminate { version: id @ Some(_), .. }) => {
+                self.step = Step::Changing(plan, Some(Box::new(body.clone())));
+                Some(change(key, options, *id))
+            }
+            ResponseBody::Refused(reason) | ResponseBody::Write(WriteOutcome::Rejected { reason })
+                if reason.is_memory_full() || matches!(reason, Refusal::Unsupported { .. }) =>
+            {
+                self.step = Step::Counting;
+                Some(options.get(key))
+            }
+            _ => None,
+        }
+    }
+}
+
+fn change(key: Bytes, options: RequestOptions, id: Option<Version>) -> RequestBody {
+    let commands = vec![Command::Delete(Condition::Exists)];
+    RequestBody::Change { keyspace: options.keyspace, key, commands, id }
+}
