@@ -171,7 +171,12 @@ fn written(verb: &'static str, key: &[u8], reply: &Reply<Written>, names: &Names
     fields["expires_at"] = expires_at_ms.map(time).into();
     fields["acked"] = json!(acked);
     fields["required"] = json!(required);
-    Answer::new(Exit::Ok, written_text(reply, names, us), fields).with_raw("")
+    let mut text = written_text(reply, names, us);
+    if reply.is_superseded() {
+        fields["superseded"] = json!(true);
+        text.push_str("superseded: the write was repeated, and the key had a newer version by then\n");
+    }
+    Answer::new(Exit::Ok, text, fields).with_raw("")
 }
 
 /// `ok  2/3 acks in 1.2ms by n1 (n1 0.4ms, n4 1.1ms; hint for n3)`, at LINEARIZABLE with `asked n1 0.1ms, n4 0.5ms; `
@@ -322,6 +327,17 @@ mod tests {
         );
         assert_eq!(answer.json["receipt"]["queried"][0]["version"]["node"], json!("00000001"));
         assert_eq!(shown(&answer, Format::Raw).0, "");
+    }
+
+    #[test]
+    fn only_a_superseded_write_is_marked() {
+        let mut reply = reply(Written { version: version(), expires_at_ms: None, acked: 2, required: 2 });
+        assert_eq!(written("put", b"k", &reply, &Names::default(), 1).json.get("superseded"), None);
+        reply.receipt.as_mut().unwrap().refused =
+            vec![(NodeId(1), quorate_types::Refusal::repeat_superseded())];
+        let answer = written("put", b"k", &reply, &Names::default(), 1);
+        assert_eq!(answer.json["superseded"], json!(true));
+        assert!(answer.text.contains(")\nsuperseded: "), "{}", answer.text);
     }
 
     #[test]

@@ -43,7 +43,7 @@ impl Drop for AbortOnDrop {
 pub struct Reply<T> {
     /// The result.
     pub value: T,
-    /// What each replica did, if requested.
+    /// What each replica did, if requested or if the write [is superseded](Reply::is_superseded).
     pub receipt: Option<Box<Receipt>>,
     /// The node that coordinated the request.
     pub coordinator: NodeId,
@@ -52,6 +52,13 @@ pub struct Reply<T> {
 }
 
 impl<T> Reply<T> {
+    /// Whether a write was repeated with its version, by a retry or by the caller, and the key had a newer version by then.
+    ///
+    /// The write was not made again, and may never have been visible. Read the key, or write it again, if that matters.
+    pub fn is_superseded(&self) -> bool {
+        self.receipt.as_deref().is_some_and(Receipt::is_superseded)
+    }
+
     /// The same reply with another result.
     pub fn map<U>(self, convert: impl FnOnce(T) -> U) -> Reply<U> {
         let Reply { value, receipt, coordinator, attempts } = self;

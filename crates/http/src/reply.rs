@@ -20,6 +20,7 @@ pub(crate) const COORDINATOR: HeaderName = HeaderName::from_static("x-kv-coordin
 pub(crate) const ABSENT: HeaderName = HeaderName::from_static("x-kv-absent");
 const REPLICAS: HeaderName = HeaderName::from_static("x-kv-replicas");
 const STAND_INS: HeaderName = HeaderName::from_static("x-kv-stand-ins");
+pub(crate) const SUPERSEDED: HeaderName = HeaderName::from_static("x-kv-superseded");
 const TIMESTAMP: HeaderName = HeaderName::from_static("x-kv-timestamp");
 const EXPIRES: HeaderName = HeaderName::from_static("x-kv-expires-at-ms");
 const SERVER_TIMING: HeaderName = HeaderName::from_static("server-timing");
@@ -40,6 +41,8 @@ pub(crate) struct WriteBody<'a> {
     pub(crate) key: KeyText<'a>,
     #[serde(flatten)]
     pub(crate) value: Text<'a>,
+    #[serde(skip_serializing_if = "std::ops::Not::not")]
+    pub(crate) superseded: bool,
 }
 
 /// A value: as text if it is UTF-8, else as base64 with `"encoding":"base64"`.
@@ -150,6 +153,9 @@ pub(crate) fn add_receipt(headers: &mut HeaderMap, names: &Names, receipt: &Rece
     );
     if !stand_ins.is_empty() {
         add(headers, STAND_INS, &stand_ins.join(", "));
+    }
+    if receipt.is_superseded() {
+        add(headers, SUPERSEDED, "true");
     }
     let timings = receipt.queried.iter().map(|timing| ("-query", timing));
     let timings = timings.chain(receipt.answered.iter().map(|timing| ("", timing)));

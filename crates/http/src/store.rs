@@ -153,8 +153,7 @@ pub(crate) async fn put(State(frontend): Shared, request: Request) -> Result<Res
     let target = KeyRef { keyspace: params.keyspace(&frontend)?, key };
     let mut response = write(&frontend, &parts, &params, &target, Some(value.clone())).await?;
     if wanted != Some(Returning::Minimal) {
-        let body = WriteBody { message: "key store", key: KeyText::of(&target.key), value: Text::of(&value) };
-        response = with_headers_of(reply::json(StatusCode::CREATED, &body), response);
+        response = with_body(response, StatusCode::CREATED, &target.key, &value);
     }
     Ok(response)
 }
@@ -192,9 +191,7 @@ pub(crate) async fn delete(State(frontend): Shared, request: Request) -> Result<
     let target = KeyRef { keyspace: params.keyspace(&frontend)?, key };
     let mut response = write(&frontend, &parts, &params, &target, None).await?;
     if wanted == Some(Returning::Representation) {
-        let value = Text::Plain { value: "" };
-        let body = WriteBody { message: "key store", key: KeyText::of(&target.key), value };
-        response = with_headers_of(reply::json(StatusCode::OK, &body), response);
+        response = with_body(response, StatusCode::OK, &target.key, b"");
     }
     Ok(response)
 }
@@ -277,8 +274,12 @@ fn write_request(
     })
 }
 
-fn with_headers_of(mut response: Response, other: Response) -> Response {
-    response.headers_mut().extend(other.into_parts().0.headers);
+/// The answer of a write with a body, and the headers of its `empty` answer.
+fn with_body(empty: Response, status: StatusCode, key: &[u8], value: &[u8]) -> Response {
+    let superseded = empty.headers().contains_key(reply::SUPERSEDED);
+    let body = WriteBody { message: "key store", key: KeyText::of(key), value: Text::of(value), superseded };
+    let mut response = reply::json(status, &body);
+    response.headers_mut().extend(empty.into_parts().0.headers);
     response
 }
 

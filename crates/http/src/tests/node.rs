@@ -212,7 +212,11 @@ impl Node for FakeNode {
             Some(Some(body)) => body,
             None => self.answer(&request),
         };
-        let receipt = request.want_receipt.then(|| Box::new(receipt()));
+        let mut receipt = request.want_receipt.then(|| Box::new(receipt()));
+        if matches!(&request.body, RequestBody::Put { key, version: Some(_), .. } if key == "superseded") {
+            receipt.get_or_insert_with(|| Box::new(self::receipt())).refused =
+                vec![(NodeId(1), quorate_types::Refusal::repeat_superseded())];
+        }
         let _ = answer.send(Response { number: request.number, body, receipt });
         answered
     }

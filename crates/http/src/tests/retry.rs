@@ -74,3 +74,18 @@ async fn an_unknown_delete_and_an_unknown_line_of_a_batch_are_sent_again_too() {
     assert_eq!(server.send(&line, "", "w").await.problem().0, "retry-differs");
     assert_eq!(server.send(&line, "", "v").await.status, 201);
 }
+
+#[tokio::test(start_paused = true)]
+async fn only_a_superseded_repeat_is_marked_in_header_and_body() {
+    let server = TestServer::new();
+    for (key, header, field) in [("superseded", Some("true"), r#","superseded":true"#), ("k", None, "")] {
+        unknown(&server, None);
+        let text = handed_out(&server.send(&format!("PUT /api/v1/store/{key}"), "", "v").await);
+        let reply = server.send(&format!("PUT /api/v1/store/{key}?version={text}"), "", "v").await;
+        assert_eq!((reply.status, reply.header("x-kv-superseded")), (201, header));
+        assert_eq!(
+            reply.text().trim(),
+            format!(r#"{{"message":"key store","key":"{key}","value":"v"{field}}}"#)
+        );
+    }
+}
