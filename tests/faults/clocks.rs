@@ -63,13 +63,13 @@ pub fn clocks_that_jump_an_hour_break_no_promise(settings: &Settings) -> Result<
 }
 
 /// Replaced atomically, so that no process reads half an offset.
-fn set(clock: &Path, offset: &str) -> std::io::Result<()> {
+pub fn set(clock: &Path, offset: &str) -> std::io::Result<()> {
     let new = clock.with_extension("new");
     std::fs::write(&new, format!("{offset}\n"))?;
     std::fs::rename(new, clock)
 }
 
-fn faked(library: &Path, clock: &Path) -> Vec<(std::ffi::OsString, std::ffi::OsString)> {
+pub fn faked(library: &Path, clock: &Path) -> Vec<(std::ffi::OsString, std::ffi::OsString)> {
     vec![
         ("LD_PRELOAD".into(), library.into()),
         ("FAKETIME_TIMESTAMP_FILE".into(), clock.into()),
@@ -80,7 +80,7 @@ fn faked(library: &Path, clock: &Path) -> Vec<(std::ffi::OsString, std::ffi::OsS
 }
 
 /// The library, if it fakes the time of a process here; else why not.
-fn probe() -> Result<PathBuf, String> {
+pub fn probe() -> Result<PathBuf, String> {
     let library = installed().ok_or("libfaketime is not installed")?;
     let folder = Folder::make().map_err(|error| error.to_string())?;
     let clock = folder.path().join("clock");

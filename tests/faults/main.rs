@@ -12,6 +12,7 @@
 //! cargo test --test faults                                      # small: every technique once, some seconds each
 //! FAULTS_SECONDS=60 FAULTS_ROUNDS=10 cargo test --release --test faults
 //! FAULTS_PAUSE_SECONDS=30 FAULTS_ROUNDS=20 cargo test --test faults atomic::
+//! FAULTS_PAIRS=1000000 TEST_BINARIES=target/release cargo test --test faults order::
 //! FAULTS_SEED=7 cargo test --test faults kills::                # random choices follow the seed
 //! ```
 
@@ -26,6 +27,7 @@ mod epilogue;
 mod kills;
 mod nemesis;
 mod network;
+mod order;
 mod proxied;
 mod proxy;
 mod runs;
@@ -80,6 +82,8 @@ const CASES: &[(&str, Case<Settings>)] = cases![
     backup::a_node_has_old_or_restored_data_or_does_not_start_after_a_killed_restore,
     backup::a_backup_and_a_restore_survive_a_power_cut_right_after_them,
     clocks::clocks_that_jump_an_hour_break_no_promise,
+    order::a_later_write_wins_while_nodes_restart,
+    order::a_later_write_wins_while_nodes_restart_and_clocks_differ,
     topology::members_change_without_client_errors_and_few_copies_move,
 ];
 

@@ -17,6 +17,8 @@ pub struct Settings {
     pub rounds: u64,
     /// Requests per second.
     pub rate: u64,
+    /// Pairs of writes that the cases of `order` judge.
+    pub pairs: u64,
     /// The timeout of a request.
     pub timeout: &'static str,
 }
@@ -30,6 +32,7 @@ impl Settings {
             pause: Duration::from_secs(number("FAULTS_PAUSE_SECONDS", 2)?),
             rounds: number("FAULTS_ROUNDS", 1)?,
             rate: number("FAULTS_RATE", 300)?,
+            pairs: number("FAULTS_PAIRS", 1_000)?,
             timeout: "1s",
         })
     }
@@ -43,11 +46,12 @@ impl Settings {
 
 impl fmt::Display for Settings {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        let Settings { seed, nemesis, rounds, rate, .. } = self;
+        let Settings { seed, nemesis, rounds, rate, pairs, .. } = self;
         let (seconds, pause) = (nemesis.as_secs(), self.pause.as_secs());
         write!(
             f,
-            "FAULTS_SEED={seed} FAULTS_SECONDS={seconds} FAULTS_PAUSE_SECONDS={pause} FAULTS_ROUNDS={rounds} FAULTS_RATE={rate}"
+            "FAULTS_SEED={seed} FAULTS_SECONDS={seconds} FAULTS_PAUSE_SECONDS={pause} FAULTS_ROUNDS={rounds} FAULTS_RATE={rate} \
+             FAULTS_PAIRS={pairs}"
         )
     }
 }
