@@ -128,6 +128,7 @@ impl Recorder {
         let written = |reply: &Reply<Written>| {
             let Written { version, expires_at_ms, acked, required } = reply.value;
             Outcome::Written { version, expires_at_ms, acked, required }
+                .with_receipt(reply.receipt.as_deref())
         };
         self.end(id, reply, written);
     }

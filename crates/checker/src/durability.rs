@@ -114,7 +114,7 @@ impl ReadIndex {
     }
 
     pub(super) fn survival(&self, register: &Register<'_>, write: &Write<'_>) -> Survival {
-        let (Some(version), Some(Ack { at, required })) = (write.version(), write.first_ack()) else {
+        let Some(Ack { at, required, version }) = write.first_ack() else {
             return Survival::NeverRead;
         };
         let after = |read: Option<(Mono, usize)>| read.filter(|(begun, _)| *begun > at);

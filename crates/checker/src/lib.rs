@@ -47,6 +47,7 @@ mod hints;
 pub mod history;
 mod linearizability;
 mod losses;
+mod order;
 mod overlap;
 mod phantoms;
 mod queues;
@@ -59,6 +60,7 @@ mod restart;
 mod resurrection;
 mod search;
 mod sessions;
+mod sources;
 mod stamps;
 mod statistics;
 mod table;
@@ -97,14 +99,26 @@ pub fn check_within(history: &History, mut budget: SearchBudget) -> Report {
         Invariant::Durability,
         Invariant::Freshness,
         Invariant::MonotonicReads,
+        Invariant::Order,
         Invariant::Linearizability,
         Invariant::Sessions,
         Invariant::Resurrection,
         Invariant::Convergence,
     ]
     .map(Findings::new);
-    let [phantoms, stamps, replicas, durability, freshness, monotonic, linear, sessions, resurrection, equal] =
-        &mut by_key;
+    let [
+        phantoms,
+        stamps,
+        replicas,
+        durability,
+        freshness,
+        monotonic,
+        order,
+        linear,
+        sessions,
+        resurrection,
+        equal,
+    ] = &mut by_key;
     convergence::check_buckets(equal, history);
     for register in registers(history, &losses) {
         statistics.add(&register);
@@ -114,6 +128,7 @@ pub fn check_within(history: &History, mut budget: SearchBudget) -> Report {
         durability::check(durability, &register);
         freshness::check(freshness, &register);
         freshness::check_monotonic_reads(monotonic, &register);
+        order::check(order, &register);
         linearizability::check(linear, &register, &mut budget);
         sessions::check(sessions, &register);
         resurrection::check(resurrection, &register);

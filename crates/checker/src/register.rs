@@ -41,11 +41,12 @@ pub(super) struct Register<'a> {
     purges: Vec<(Mono, Version)>,
 }
 
-/// An acknowledgement: at `at`, `required` replicas had the write.
+/// An acknowledgement: at `at`, `required` replicas had the write as `version`.
 #[derive(Clone, Copy, Debug)]
 pub(super) struct Ack {
     pub(super) at: Mono,
     pub(super) required: usize,
+    pub(super) version: Version,
 }
 
 /// A write with all its attempts.
@@ -79,8 +80,9 @@ impl Write<'_> {
         self.acks.iter().copied().min_by_key(|ack| ack.at)
     }
 
+    /// The version of its first acknowledgement, or else of its first answer.
     pub(super) fn version(&self) -> Option<Version> {
-        self.version.map(|(version, _)| version)
+        self.first_ack().map(|ack| ack.version).or(self.version.map(|(version, _)| version))
     }
 }
 
@@ -356,9 +358,9 @@ impl<'a> Write<'a> {
                 Some(_) => {}
             }
         }
-        if let (Outcome::Written { .. }, Some(required)) = (&answer.outcome, required) {
+        if let (&Outcome::Written { version, .. }, Some(required)) = (&answer.outcome, required) {
             self.written = Some(&answer.outcome);
-            self.acks.push(Ack { at: answer.at, required });
+            self.acks.push(Ack { at: answer.at, required, version });
         }
     }
 }

@@ -44,6 +44,8 @@ pub enum Invariant {
     ///
     /// Source: Antithesis's *sometimes* assertions; FoundationDB's `TEST` macros.
     Sometimes,
+    /// A write that begins after another was acknowledged wins over it, if their levels overlap.
+    Order,
 }
 
 impl Invariant {
@@ -66,6 +68,7 @@ impl Invariant {
             Invariant::Restart => "restart",
             Invariant::Accounting => "accounting",
             Invariant::Sometimes => "sometimes",
+            Invariant::Order => "order",
         }
     }
 }

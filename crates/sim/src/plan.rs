@@ -17,6 +17,7 @@ mod inspections;
 mod limits;
 mod load;
 mod references;
+mod relays;
 mod sessions;
 mod storage;
 
@@ -40,6 +41,9 @@ pub use sessions::SessionRequest;
 
 /// The names of the arrays of tables in a file.
 const LISTS: [&str; 3] = ["key", "load", "step"];
+
+/// Clients from this number on send a request only after the answer to their last one, or its timeout.
+pub(crate) const FIRST_RELAY_CLIENT: u64 = 1_000;
 
 /// See the module.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
@@ -142,7 +146,7 @@ pub enum Action {
 pub struct ClientRequest {
     /// Its unique id. The value that it writes contains it.
     pub id: u64,
-    /// The client.
+    /// The client. From 1000 on, it waits for the answer to its last request before it sends this one.
     #[serde(default)]
     pub client: u64,
     /// The node that receives the request.

@@ -8,9 +8,11 @@ mod checks;
 mod conditions;
 mod disks;
 mod faults;
+mod liveness;
 mod operator;
 mod quiesce;
 mod recorder;
+mod relays;
 mod report;
 mod requests;
 mod sessions;
@@ -41,6 +43,7 @@ struct Run<'a> {
     recorder: Recorder,
     atomic: atomic::AtomicKeys,
     sessions: sessions::Sessions,
+    relays: relays::Relays,
     operator: operator::Operator,
     observer: Option<&'a mut dyn Observer>,
     tally: Tally,
@@ -156,6 +159,7 @@ impl<'a> Run<'a> {
             recorder,
             atomic: atomic::AtomicKeys::default(),
             sessions: sessions::Sessions::default(),
+            relays: relays::Relays::default(),
             observer,
             tally: Tally::new(),
             violations: Vec::new(),
@@ -187,7 +191,7 @@ impl<'a> Run<'a> {
             self.run_to(self.begin + Duration::from_millis(step.at_ms) + later);
             match &step.act {
                 Action::Fault(fault) => self.fault(fault),
-                Action::Ask(request) => self.request(request),
+                Action::Ask(request) => self.request_when_ready(request),
                 Action::Change { by, what } => self.change(*by, what),
                 Action::Session(request) => self.session_request(request),
                 Action::Again(id) => self.duplicate(*id),
@@ -205,6 +209,7 @@ impl<'a> Run<'a> {
     fn run_to(&mut self, until: Mono) {
         while self.cluster.now().mono < until {
             let ends = self.fault_ends.iter().map(|(at, _)| *at).chain(self.operator.next_timer());
+            let ends = ends.chain(self.relays.next_timer());
             let next = ends.chain(self.restarts.iter().flatten().map(|(at, _)| *at)).min();
             self.cluster.run_until_event(next.map_or(until, |at| at.min(until)));
             self.record_topologies();
@@ -214,6 +219,7 @@ impl<'a> Run<'a> {
             self.end_faults();
             self.restart_stopped();
             self.request_changes();
+            self.advance_relays();
             self.report_events();
         }
     }

@@ -55,6 +55,8 @@ const COUNTERS: &[&str] = &[
     "stand_in_writes",
     "handed_over",
     "key with changes checked",
+    "key with changes and quorum puts checked",
+    "written with a replica down",
     "repeated change found",
     "change_retries",
     "changes_unmet",

@@ -1,6 +1,6 @@
 //! The outcome of an operation: like the types of `quorate_types`, with values as a history stores them.
 
-use quorate_types::{Key, ReadOutcome, Record, Version, WriteOutcome};
+use quorate_types::{Key, ReadOutcome, Receipt, Record, Version, WriteOutcome};
 use serde::{Deserialize, Serialize};
 
 use super::{Value, blob, text};
@@ -139,6 +139,21 @@ impl Outcome {
     /// Whether a write with this answer was not applied and never will be.
     pub fn is_refusal(&self) -> bool {
         matches!(self, Outcome::Unavailable { .. } | Outcome::Rejected { .. })
+    }
+
+    /// This outcome as a history records it if its answer has `receipt`.
+    ///
+    /// A repeated write that is acknowledged as superseded may never have been visible, so it stays indeterminate.
+    #[must_use]
+    pub fn with_receipt(self, receipt: Option<&Receipt>) -> Outcome {
+        match self {
+            Outcome::Written { version, acked, required, .. }
+                if receipt.is_some_and(Receipt::is_superseded) =>
+            {
+                Outcome::Indeterminate { acked, required, version: Some(version) }
+            }
+            other => other,
+        }
     }
 
     /// The version of a write with this answer, if it is known.

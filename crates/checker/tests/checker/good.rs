@@ -46,6 +46,7 @@ fn the_models_histories_show_every_invariant_about_keys() {
         Invariant::Durability,
         Invariant::Freshness,
         Invariant::MonotonicReads,
+        Invariant::Order,
         Invariant::Linearizability,
         Invariant::Resurrection,
         Invariant::Convergence,

@@ -9,6 +9,7 @@ mod format;
 mod good;
 mod losses;
 mod model;
+mod order;
 mod planted;
 mod small;
 

@@ -269,11 +269,17 @@ impl Model {
         let task = self.tasks[&id].clone();
         let writes = matches!(task.ask, Request::Put { .. } | Request::Delete { .. });
         if writes && (!task.two_phase || task.version.is_some()) {
-            let version = task.version.unwrap_or_else(|| self.stamp(task.coordinator, 0));
+            let version = task.version.unwrap_or_else(|| self.stamp(task.coordinator, self.newest(id)));
             self.write(id, version);
         } else {
             self.broadcast(id, None);
         }
+    }
+
+    /// The newest timestamp of an operation's key. A real put learns it from refusals.
+    fn newest(&self, op: u64) -> u64 {
+        let copies = self.replicas.iter().filter_map(|copies| copies.get(&self.key_of(op)?));
+        copies.map(|held| held.version.timestamp.0).max().unwrap_or(0)
     }
 
     fn broadcast(&mut self, op: u64, write: Option<&StoredRecord>) {

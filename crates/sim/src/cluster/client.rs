@@ -125,7 +125,7 @@ impl Cluster {
         })
     }
 
-    pub(super) fn request(&mut self, body: RequestBody) -> Request {
+    pub(crate) fn request(&mut self, body: RequestBody) -> Request {
         self.numbers += 1;
         Request { number: self.numbers, time_left_ms: 2_000, want_receipt: true, body }
     }

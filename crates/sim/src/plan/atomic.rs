@@ -63,6 +63,22 @@ pub(super) fn requests(draw: &mut Stream, plan: &mut Plan) {
     }
 }
 
+/// In two thirds of these plans, most puts, deletes and reads of such keys are at QUORUM or ALL.
+pub(super) fn quorum_puts(draw: &mut Stream, plan: &mut Plan) {
+    if draw.one_in(3) {
+        return;
+    }
+    for step in &mut plan.steps {
+        if let Action::Ask(request) = &mut step.act
+            && request.id >= IDS
+            && !request.what.is_atomic()
+        {
+            request.level =
+                pick(draw, &[Level::Quorum, Level::Quorum, Level::Quorum, Level::All, Level::Linearizable]);
+        }
+    }
+}
+
 /// Cuts or clogs a few links during a burst.
 fn block_links(draw: &mut Stream, plan: &mut Plan, from_ms: u64, within_ms: u64) {
     for _ in 0..draw.below(4) {

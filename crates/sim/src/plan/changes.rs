@@ -154,6 +154,13 @@ impl Plan {
         self.steps.push(Step { at_ms, act: Action::Change { by: self.random_node(draw), what } });
     }
 
+    /// Whether the keyspace with this index may have stand-ins.
+    pub(crate) fn may_be_sloppy(&self, index: usize) -> bool {
+        self.steps.iter().any(|step| {
+            matches!(step.act, Action::Change { what: Change::Alter { space, sloppy: Some(true), .. }, .. } if space == index)
+        })
+    }
+
     /// Whether members or keyspaces may change.
     pub fn has_changes(&self) -> bool {
         self.membership.replace_after_ms.is_some()

@@ -6,7 +6,7 @@ use quorate_types::Level;
 
 use super::{
     Action, ClientRequest, Fault, Plan, RequestKind, Restart, Step, Weather, changes, combinations,
-    crash_points, disks, inspections,
+    crash_points, disks, inspections, relays,
 };
 use crate::clocks::ClockError;
 use crate::cluster::{ClusterSpec, KeyspaceSpec, ReadRepairPolicy, Tuning};
@@ -54,11 +54,15 @@ const STAGES: &[(&str, Stage)] = &[
     ("plan: two phases", combinations::two_phases),
     ("plan: duplicate acks", combinations::duplicate_acks),
     ("plan: atomic", super::atomic::requests),
+    ("plan: quorum puts", super::atomic::quorum_puts),
+    ("plan: relays", relays::relays),
+    ("plan: slow changes", relays::slow_changes),
     ("plan: repair", repair),
     ("plan: changes", changes::changes),
     ("plan: writes during moves", combinations::writes_during_moves),
     ("plan: sessions", super::sessions::requests),
     ("plan: storage", super::storage::storage),
+    ("plan: fast machines", relays::fast_machines),
 ];
 
 impl Plan {

@@ -4,15 +4,20 @@
 //! - C2, C4: each key is linearizable, with all attempts of a request as one operation. A counter with too many operations
 //!   for that has what was acknowledged, and no more than was sent;
 //! - C3: in the end no promise is open.
+//!
+//! Puts and deletes from QUORUM up are part of that order (O2), and so are reads of a majority that repair before they
+//! answer (O3). Until such a put is acknowledged it may move to another version, so reads and false conditions that may
+//! have seen it under an earlier one are left out.
 
 use std::collections::BTreeMap;
 use std::time::Duration;
 
 use bytes::Bytes;
 use quorate_checker::atomic::{Action, Answer, OPERATIONS_MAX, Operation, is_linearizable};
-use quorate_types::{Level, Mono, ReadOutcome, Version, WriteOutcome};
+use quorate_types::{Level, Mono, ReadOutcome, ReadRepairPolicy, Receipt, Version, WriteOutcome};
 use quorate_wire::{
-    Changed, Command, CommandResult, Condition, ExpiryRequest, PageOutcome, RequestBody, ResponseBody,
+    Changed, Command, CommandResult, Condition, ExpiryRequest, PageOutcome, RequestBody, Response,
+    ResponseBody,
 };
 
 use super::Run;
@@ -44,11 +49,19 @@ struct Recorded {
     operation: Operation,
     /// How it ended, if not with an answer.
     failure: Option<Expect>,
+    /// The version in its answer.
+    version: Option<Version>,
 }
 
 /// The value that a request writes: increments never reach that of another. It has 19 digits, so it can be evicted.
 pub(super) fn value_of(request: u64) -> i64 {
     (request % (1 << 30) + (1 << 30)).cast_signed() << 30
+}
+
+impl AtomicKeys {
+    pub(super) fn names(&self) -> impl Iterator<Item = &Key> {
+        self.keys.keys()
+    }
 }
 
 impl Run<'_> {
@@ -100,7 +113,13 @@ impl Run<'_> {
             _ => return false,
         };
         let operation = Operation { action, begun: self.cluster.now().mono, answer: None };
-        known.requests.push(Recorded { request: request.clone(), body, operation, failure: None });
+        known.requests.push(Recorded {
+            request: request.clone(),
+            body,
+            operation,
+            failure: None,
+            version: None,
+        });
         self.cluster.track(name.space, &name.name);
         self.send_atomic(name, index, request.by, request.time_left_ms);
         true
@@ -119,7 +138,7 @@ impl Run<'_> {
         let Some((known, answer)) = self.atomic.keys.get_mut(&key).zip(response.response.as_ref()) else {
             return true;
         };
-        let retry_by = known.record(index, response.at, &answer.body);
+        let retry_by = known.record(index, response.at, answer);
         let Recorded { request, operation, failure, .. } = &known.requests[index];
         let ended = operation
             .answer
@@ -176,13 +195,30 @@ impl Run<'_> {
                     .then(|| "a promise stays open".to_owned()),
             );
             if self.must_be_linearizable(key, known) {
-                wrong.extend(known.interleaved().or_else(|| known.unexplained()));
+                wrong.extend(known.interleaved().or_else(|| known.unexplained(self.ordered_reads(key))));
+                let has_quorum_puts = known.requests.iter().any(Recorded::may_move);
+                self.add("key with changes and quorum puts checked", has_quorum_puts.into());
                 self.count("key with changes checked");
             }
             for what in wrong {
                 self.violation(Some(key), what);
             }
         }
+    }
+
+    /// The levels that are sure to reach a majority of the key's replicas.
+    fn majorities(&self, key: &Key) -> &'static [Level] {
+        if self.plan.may_be_sloppy(key.space) {
+            &[Level::All, Level::Linearizable]
+        } else {
+            &[Level::Quorum, Level::All, Level::Linearizable]
+        }
+    }
+
+    /// The levels at which reads of the key are linearizable.
+    fn ordered_reads(&self, key: &Key) -> &'static [Level] {
+        let is_blocking = self.plan.cluster.keyspaces[key.space].read_repair == ReadRepairPolicy::Blocking;
+        if is_blocking { self.majorities(key) } else { &[Level::Linearizable] }
     }
 
     /// Changes survive the loss of one disk. Puts and older copies of disks are promised less, and truncations are not atomic.
@@ -196,7 +232,7 @@ impl Run<'_> {
             self.cluster.topologies_after(0).all(|topology| topology.replicas(bucket).len() > 1);
         count(NodeEventKind::Wipe) <= usize::from(is_replicated && puts.peek().is_none())
             && count(NodeEventKind::OldDisk) == 0
-            && puts.all(|put| put.request.level == Level::Linearizable)
+            && puts.all(|put| self.majorities(key).contains(&put.request.level))
             && !self
                 .plan
                 .requests()
@@ -206,9 +242,13 @@ impl Run<'_> {
 
 impl AtomicKey {
     /// Returns the node through which the request must be sent again.
-    fn record(&mut self, index: usize, at: Mono, body: &ResponseBody) -> Option<usize> {
+    fn record(&mut self, index: usize, at: Mono, response: &Response) -> Option<usize> {
         let recorded = &mut self.requests[index];
-        let (answer, version) = match body {
+        // A repeated put that is acknowledged as superseded stays indeterminate.
+        if response.receipt.as_deref().is_some_and(Receipt::is_superseded) {
+            return None;
+        }
+        let (answer, version) = match &response.body {
             ResponseBody::Changed(changed) => {
                 let Changed { is_written, is_repeated, version, based_on, .. } = **changed;
                 self.links.extend(
@@ -225,12 +265,12 @@ impl AtomicKey {
                     record.value.as_deref().and_then(|value| str::from_utf8(value).ok()?.parse().ok());
                 (Answer::Value(number.or(Some(i64::MIN))), Some(record.version))
             }
-            ResponseBody::Read(ReadOutcome::Deleted { .. } | ReadOutcome::NotFound { .. }) => {
-                (Answer::Value(None), None)
-            }
+            ResponseBody::Read(ReadOutcome::Deleted { version }) => (Answer::Value(None), Some(*version)),
+            ResponseBody::Read(ReadOutcome::NotFound { .. }) => (Answer::Value(None), None),
             failure => return recorded.fail(failure),
         };
         (recorded.operation.answer, recorded.failure) = (Some((at, answer)), None);
+        recorded.version = version;
         let value = match answer {
             Answer::Value(value) => value,
             Answer::Written => Some(value_of(recorded.request.id)),
@@ -249,10 +289,33 @@ impl AtomicKey {
         })
     }
 
-    fn unexplained(&self) -> Option<String> {
+    /// Whether a read or a false condition may have seen a put under another version than its acknowledgement has.
+    fn may_be_early(&self, reader: &Recorded) -> bool {
+        let Some((ended, answer)) = reader.operation.answer else { return false };
+        let fits = |put: &Recorded| match (reader.operation.action, put.operation.action) {
+            (Action::Get, Action::Put(value)) => answer == Answer::Value(value),
+            (Action::Create(_), Action::Put(Some(_))) | (Action::Update(_), Action::Put(None)) => {
+                answer == Answer::Unmet
+            }
+            _ => false,
+        };
+        let is_open = |put: &Recorded| {
+            put.operation.begun <= ended
+                && put.operation.answer.is_none_or(|(at, _)| at >= reader.operation.begun)
+        };
+        let has_that_version = |put: &Recorded| put.version.is_some() && put.version == reader.version;
+        self.requests.iter().any(|put| put.may_move() && fits(put) && is_open(put) && !has_that_version(put))
+    }
+
+    /// Checks the writes, the reads at the levels `ordered_reads`, and the last read.
+    fn unexplained(&self, ordered_reads: &[Level]) -> Option<String> {
+        let is_last = |one: &Recorded| self.requests.last().is_some_and(|last| std::ptr::eq(last, one));
         let counts = |one: &&Recorded| match one.operation.action {
-            Action::Get => one.request.level == Level::Linearizable && one.operation.answer.is_some(),
-            _ => matches!(one.failure, None | Some(Expect::Indeterminate)),
+            Action::Get if one.operation.answer.is_none() => false,
+            Action::Get => {
+                is_last(one) || (ordered_reads.contains(&one.request.level) && !self.may_be_early(one))
+            }
+            _ => one.may_exist() && !self.may_be_early(one),
         };
         let operations: Vec<Operation> =
             self.requests.iter().filter(counts).map(|one| one.operation).collect();
@@ -289,6 +352,17 @@ fn miscounted(operations: &[Operation]) -> Option<String> {
 }
 
 impl Recorded {
+    fn may_exist(&self) -> bool {
+        matches!(self.failure, None | Some(Expect::Indeterminate))
+    }
+
+    /// Whether it is a put or delete that gets its first version without asking the replicas.
+    fn may_move(&self) -> bool {
+        matches!(self.operation.action, Action::Put(_))
+            && self.request.level != Level::Linearizable
+            && self.may_exist()
+    }
+
     fn fail(&mut self, body: &ResponseBody) -> Option<usize> {
         let (failure, first) = match body {
             ResponseBody::Write(WriteOutcome::Indeterminate { version, .. }) => {

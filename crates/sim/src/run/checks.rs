@@ -40,12 +40,10 @@ impl Run<'_> {
         }
         self.count("converged after a read at ALL");
         self.check_convergence("a read at ALL", |space| space.read_repair != ReadRepairPolicy::Off);
-        if self.plan.has_clocks_within_skew() && !self.plan.cluster.keyspaces[0].has_siblings() {
+        if !self.plan.cluster.keyspaces[0].has_siblings() {
             self.check_writes();
         }
-        for what in self.cluster.violations().to_vec() {
-            self.violation(None, what);
-        }
+        let reported = self.report_cluster_violations(0);
         self.check_idle();
         self.wait_for_repair();
         self.recorder.record(self.cluster.now().mono, |at_ns| Event::Drained { at_ns });
@@ -56,10 +54,19 @@ impl Run<'_> {
         self.count_at_end();
         self.keep_last_events();
         self.restart_all();
+        self.check_overwrites();
+        self.report_cluster_violations(reported);
         self.count_points();
         self.recorder.record_tally(self.cluster.now().mono, &self.tally);
         self.report_events();
         self.check_history();
+    }
+
+    /// Reports what the cluster's own checks have found after the first `reported`. Returns how many there are in all.
+    fn report_cluster_violations(&mut self, reported: usize) -> usize {
+        let found = self.cluster.violations()[reported..].to_vec();
+        found.into_iter().for_each(|what| self.violation(None, what));
+        self.cluster.violations().len()
     }
 
     /// If the plan has anti-entropy: waits for two rounds and a purge, until all copies are equal.

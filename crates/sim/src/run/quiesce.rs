@@ -8,6 +8,7 @@ use quorate_types::Level;
 use super::Run;
 use super::faults::FaultEnd;
 use super::recorder::Key;
+use super::relays::Relays;
 use super::requests::{Intent, Op, READER, WRITER, value};
 use crate::clocks::ClockError;
 use crate::cluster::ReadRepairPolicy;
@@ -23,6 +24,7 @@ const READ_US_MAX: u64 = 3_000;
 impl Run<'_> {
     pub(super) fn quiesce(&mut self) {
         self.is_quiescent = true;
+        self.relays = Relays::default();
         self.report(RunEvent::Quiescence);
         self.cluster.set_all_links(LinkFaults::default());
         for (_, end) in std::mem::take(&mut self.fault_ends) {

@@ -60,8 +60,8 @@ pub(crate) struct Recorder {
     sent: BTreeMap<(u64, u64), usize>,
     /// The version of each copy when it was last recorded, by node.
     copies: Vec<BTreeMap<Key, Version>>,
-    /// The copies of earlier operations have been sampled.
-    sampled: usize,
+    /// The copies of earlier operations have been sampled. `None`: no more samples are taken.
+    sampled: Option<usize>,
     samples: u64,
 }
 
@@ -80,7 +80,7 @@ impl Recorder {
             keys: BTreeSet::new(),
             sent: BTreeMap::new(),
             copies: vec![BTreeMap::new(); plan.cluster.nodes + 1],
-            sampled: 0,
+            sampled: Some(0),
             samples: 0,
         }
     }
@@ -170,17 +170,22 @@ impl Recorder {
     /// A copy is in memory only if its log record is on disk, so it must still be there at the end.
     pub fn sample_copies(&mut self, cluster: &Cluster) {
         self.samples += 1;
-        if !self.samples.is_multiple_of(SAMPLE_EVERY) {
+        let Some(sampled) = self.sampled.filter(|_| self.samples.is_multiple_of(SAMPLE_EVERY)) else {
             return;
-        }
-        let recent = &self.ops[self.sampled.saturating_sub(RECENT)..];
+        };
+        let recent = &self.ops[sampled.saturating_sub(RECENT)..];
         let recent: BTreeSet<Key> = recent.iter().map(|op| op.key.clone()).collect();
-        self.sampled = self.ops.len();
+        self.sampled = Some(self.ops.len());
         for k in (1..self.copies.len()).filter(|k| cluster.is_up(*k)) {
             for key in &recent {
                 self.record_copy(cluster, k, key);
             }
         }
+    }
+
+    /// Lets keys be written by requests that are not in the history.
+    pub fn stop_sampling(&mut self) {
+        self.sampled = None;
     }
 
     /// Records every copy of node `k`, which runs.
@@ -283,7 +288,7 @@ impl Recorder {
 
 fn outcome(response: &Response) -> Outcome {
     match &response.body {
-        ResponseBody::Write(outcome) => outcome.into(),
+        ResponseBody::Write(outcome) => Outcome::from(outcome).with_receipt(response.receipt.as_deref()),
         ResponseBody::Read(outcome) => outcome.into(),
         ResponseBody::Page(outcome) => page_outcome(outcome),
         ResponseBody::Refused(refusal) => Outcome::Rejected { reason: refusal.to_string() },

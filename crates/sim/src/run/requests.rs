@@ -209,6 +209,7 @@ impl Run<'_> {
     /// Records new answers, and retries indeterminate writes with their version.
     pub(super) fn take_answers(&mut self) {
         for mut answer in self.cluster.take_responses() {
+            self.relays.on_answer(self.cluster.now().mono, &answer);
             self.omit_atomic_keys(&mut answer);
             if self.take_operator_answer(&answer)
                 || self.take_atomic_answer(&answer)

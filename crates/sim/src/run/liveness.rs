@@ -1,0 +1,91 @@
+//! O4: after the faults a put succeeds through any node, whatever the clocks did, also with one replica down.
+//!
+//! The puts go to the keys with the newest versions, because clocks that were ahead have left their traces there. They
+//! overwrite what the other checks look at, so they come last, and are not in the history.
+
+use std::cmp::Reverse;
+use std::time::Duration;
+
+use bytes::Bytes;
+use quorate_types::{Level, ReadOutcome, WriteOutcome};
+use quorate_wire::{ExpiryRequest, Request, RequestBody, ResponseBody};
+
+use super::Run;
+use super::recorder::Key;
+
+/// Keys that are written, of those with atomic requests and of the others.
+const KEYS: usize = 2;
+/// Virtual time for restarted nodes to connect and to load their data.
+const START_TIME: Duration = Duration::from_secs(3);
+
+impl Run<'_> {
+    pub(super) fn check_overwrites(&mut self) {
+        let nodes = self.plan.cluster.nodes;
+        if self.plan.is_scenario() || !(1..=nodes).all(|k| self.cluster.is_up(k)) {
+            return;
+        }
+        self.recorder.stop_sampling();
+        self.run_for(START_TIME);
+        let keys = [self.newest_keys(self.recorder.keys.iter()), self.newest_keys(self.atomic.names())];
+        // A put removes the traces, so each key meets its first put in one of the two situations.
+        let turn = self.plan.seed as usize;
+        let with_turn = |wanted| keys.iter().filter_map(move |keys| keys.get((turn + wanted) % KEYS));
+        with_turn(0).for_each(|key| self.overwrite(key));
+        let replicas_of = |key: &Key| self.cluster.replicas_in(key.space, key.name.as_bytes());
+        let spare: Vec<&Key> = with_turn(1).filter(|key| replicas_of(key).len() > 2).collect();
+        if let Some(replicas) = spare.last().map(|key| replicas_of(key)) {
+            self.cluster.kill(replicas[turn / KEYS % replicas.len()]);
+            self.count("written with a replica down");
+            spare.into_iter().for_each(|key| self.overwrite(key));
+        }
+    }
+
+    fn newest_keys<'a>(&self, keys: impl Iterator<Item = &'a Key>) -> Vec<Key> {
+        let newest = |key: &Key| {
+            let replicas = self.cluster.replicas_in(key.space, key.name.as_bytes()).into_iter();
+            replicas
+                .filter_map(|k| Some(self.cluster.copy_in(key.space, k, key.name.as_bytes())?.newest()))
+                .max()
+        };
+        let mut keys: Vec<&Key> =
+            keys.filter(|key| !self.plan.cluster.keyspaces[key.space].has_siblings()).collect();
+        keys.sort_by_cached_key(|key| Reverse(newest(key)));
+        keys.into_iter().take(KEYS).cloned().collect()
+    }
+
+    /// Writes `name` through each running node, and reads it back.
+    fn overwrite(&mut self, name: &Key) {
+        let (keyspace, nodes) = (self.plan.cluster.keyspaces[name.space].id(), self.plan.cluster.nodes);
+        let (key, level) = (Bytes::from(name.name.clone()), Some(Level::Quorum));
+        for by in (1..=nodes).cycle().skip(self.plan.seed as usize % nodes).take(nodes) {
+            if !self.cluster.is_up(by) {
+                continue;
+            }
+            let (value, expiry) = (Bytes::from(format!("last-{by}")), ExpiryRequest::Never);
+            let put = RequestBody::Put {
+                keyspace,
+                key: key.clone(),
+                value: value.clone(),
+                level,
+                expiry,
+                version: None,
+            };
+            let answer = self.ask_now(by, put);
+            if !matches!(answer, ResponseBody::Write(WriteOutcome::Written { .. })) {
+                let what = format!("a put through n{by} fails after the faults (O4): {answer:?}");
+                return self.violation(Some(name), what);
+            }
+            let answer = self.ask_now(by, RequestBody::Get { keyspace, key: key.clone(), level });
+            let is_read = matches!(&answer, ResponseBody::Read(ReadOutcome::Found { record }) if record.value == Some(value));
+            if !is_read && !self.plan.may_be_sloppy(name.space) {
+                let what = format!("a put through n{by} after the faults is not read (O4): {answer:?}");
+                return self.violation(Some(name), what);
+            }
+        }
+    }
+
+    fn ask_now(&mut self, by: usize, body: RequestBody) -> ResponseBody {
+        let request: Request = self.cluster.request(body);
+        self.cluster.ask(by, request).body
+    }
+}
