@@ -17,14 +17,13 @@ use crate::history::ReadRepairPolicy;
 
 /// The versions of all acknowledged writes, one for each acknowledgement.
 pub(super) fn acknowledged(register: &Register<'_>) -> Vec<Replicated> {
-    let versioned = register.writes.iter().filter_map(|write| Some((write, write.version()?)));
-    let of_write = versioned.flat_map(|(write, version)| {
+    let of_write = register.writes.iter().flat_map(|write| {
         let (begun, op) = (write.begun, write.op);
         write.acks.iter().map(move |ack| Replicated {
             begun,
             from: ack.at,
             copies: ack.required,
-            version,
+            version: ack.version,
             op,
         })
     });

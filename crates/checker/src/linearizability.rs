@@ -6,6 +6,8 @@
 //! agree. If a value may come from several unanswered writes, the zone test sees only what is certain, and the search
 //! decides by values.
 //!
+//! A round may give a write another version. Its reads then count as reads of the version that it was acknowledged with.
+//!
 //! Only operations before the first loss of a disk among the key's replicas are checked, because the two phases rely on
 //! what replicas remember. The beginning of a linearizable history is linearizable.
 //!
@@ -13,10 +15,11 @@
 
 use std::collections::BTreeMap;
 
-use quorate_types::Mono;
+use quorate_types::{Mono, Version};
 
 use super::register::{Read, ReadKind, Register, Write};
 use super::search::{Decision, search};
+use super::sources::Sources;
 use super::verdict::Findings;
 use super::zones::{Action, RegisterOp, zones};
 use crate::history::{Initial, Value};
@@ -104,7 +107,7 @@ struct Ops {
     indexes: Vec<usize>,
     /// Whether a value may come from several unanswered writes.
     is_ambiguous: bool,
-    /// Whether reads are left out that found nothing where a deletion may have been purged: before it, there was nothing too.
+    /// Whether reads are left out that found nothing where a deletion may have been purged, or kept by a round.
     has_unknown_reads: bool,
 }
 
@@ -122,13 +125,21 @@ impl Ops {
             let action = Action::Write(versions.number(Some(version)));
             ops.push(write.op, RegisterOp { begun, ended, action });
         }
+        let sources = Sources::new(register);
+        let answered: BTreeMap<Version, Option<Version>> =
+            writes().flat_map(|write| write.versions().map(|version| (version, write.version()))).collect();
         for read in reads_until(register, until) {
-            if read.version.is_none() && read.purged.is_some() {
+            let by_answer = read.version.and_then(|version| *answered.get(&version)?);
+            let is_of_round =
+                by_answer.is_none() && read.version.is_some_and(|version| register.may_be_ballot(version));
+            let by_value = || sources.of(read).filter(|_| is_of_round)?.version();
+            let version = by_answer.or_else(by_value).or(read.version);
+            if read.value().is_none() && (is_of_round || (version.is_none() && read.purged.is_some())) {
                 ops.has_unknown_reads = true;
                 continue;
             }
-            let is_known = versions.contains(read.version);
-            let number = versions.number(read.version);
+            let is_known = versions.contains(version);
+            let number = versions.number(version);
             if !is_known {
                 ops.add_unversioned_write(register, &unversioned, read, number);
             }

@@ -2,8 +2,10 @@
 //!
 //! Whatever a read returns or a replica holds belongs to an operation on this key that had begun and was not refused.
 //! It has the version and expiry from that operation's answer. A write without an answer is found by its value; then at
-//! most one version may belong to it. Exception: above a version from the future, a coordinator assigns a larger
-//! version again before it answers. Such a write is also seen under its earlier versions, never under later ones.
+//! most one version may belong to it. Exceptions:
+//! - if replicas have something newer, a coordinator assigns a larger version before it answers. Such a write is also
+//!   seen under its earlier version;
+//! - a round gives the version of its ballot to the value that it makes or keeps, and a tombstone to a key without one.
 //!
 //! Source: Jepsen's "garbage reads"; a retry that got a new version, and so was one write under two versions.
 
@@ -35,6 +37,8 @@ impl<'a> Seen<'a> {
 #[derive(Default)]
 struct Writes<'a, 'b> {
     by_version: BTreeMap<Version, &'b Write<'a>>,
+    /// Those that may exist, by the hash of their value.
+    by_value: BTreeMap<Option<u64>, Vec<&'b Write<'a>>>,
     /// Those that may exist, but whose version was not answered, by the hash of their value.
     unversioned: BTreeMap<Option<u64>, Vec<&'b Write<'a>>>,
     /// The versions under which these were seen.
@@ -45,12 +49,16 @@ pub(super) fn check(findings: &mut Findings, register: &Register<'_>) {
     let key = Some(register.key);
     let mut writes = Writes::default();
     for write in &register.writes {
-        if let Some(other) = write.other_version {
+        if write.may_exist {
+            writes.by_value.entry(write.value.map(Value::hash)).or_default().push(write);
+        }
+        let mut stamped = write.versions().filter(|version| !register.may_be_ballot(*version));
+        if let Some(other) = stamped.next().and_then(|first| stamped.find(|other| *other != first)) {
             findings.violation(key, &[write.op], || {
                 format!("#{} was answered with two versions, one of them {other}", register.id(write.op))
             });
         }
-        if let Some(version) = write.version() {
+        for version in write.versions() {
             // Two truncations may have one mark, which exists from the first on.
             let before = *writes.by_version.entry(version).or_insert(write);
             if before.op != write.op && !(before.truncates && write.truncates) {
@@ -59,7 +67,8 @@ pub(super) fn check(findings: &mut Findings, register: &Register<'_>) {
                     format!("#{a} and #{b} have one version, {version}")
                 });
             }
-        } else if write.may_exist {
+        }
+        if write.version.is_none() && write.may_exist {
             writes.unversioned.entry(write.value.map(Value::hash)).or_default().push(write);
         }
     }
@@ -102,10 +111,12 @@ fn check_one(findings: &mut Findings, register: &Register<'_>, writes: &mut Writ
         }
         return;
     }
-    if register.writes.iter().any(|write| had_earlier_version(write, seen)) {
+    let hash = seen.value().map(Value::hash);
+    let same_value = writes.by_value.get(&hash).map_or(&[][..], Vec::as_slice);
+    let is_of_round = register.may_be_ballot(seen.version) && round_may_have(register, same_value, seen);
+    if is_of_round || same_value.iter().any(|write| had_earlier_version(write, seen)) {
         return;
     }
-    let hash = seen.value().map(Value::hash);
     let candidates = writes.unversioned.get(&hash).map_or(&[][..], Vec::as_slice);
     let has_begun = candidates.first().is_some_and(|write| write.begun <= seen.at);
     let versions = writes.seen.entry(hash).or_default();
@@ -138,11 +149,19 @@ fn why_not(register: &Register<'_>, write: Option<&Write<'_>>) -> String {
     }
 }
 
+/// Whether a round may have proposed `seen`, of which `same_value` are the writes. Only a write leads to a round.
+fn round_may_have(register: &Register<'_>, same_value: &[&Write<'_>], seen: &Seen<'_>) -> bool {
+    if seen.is_tombstone {
+        return register.writes.first().is_some_and(|write| write.begun <= seen.at);
+    }
+    same_value.iter().any(|write| contradiction(write, seen).is_none())
+}
+
 /// Whether `seen` may be `write` under a version that its coordinator assigned before the one that it answered.
 fn had_earlier_version(write: &Write<'_>, seen: &Seen<'_>) -> bool {
     let is_later =
         |version: Version| version.node == seen.version.node && version.timestamp > seen.version.timestamp;
-    write.version().is_some_and(is_later) && write.value == seen.value() && write.begun <= seen.at
+    write.versions().any(is_later) && write.begun <= seen.at
 }
 
 /// How `seen` differs from `write`, which has its version.

@@ -5,6 +5,7 @@
 //!
 //! The truncation of a keyspace counts as a deletion of each of its keys.
 
+use std::collections::BTreeSet;
 use std::time::Duration;
 
 use quorate_types::{Level, Mono, NodeId, Timestamp, TruncationMark, Version};
@@ -63,8 +64,8 @@ pub(super) struct Write<'a> {
     pub(super) expires: bool,
     /// The version in its answer, and when it was first answered.
     pub(super) version: Option<(Version, Mono)>,
-    /// A second version in another answer, which is a violation.
-    pub(super) other_version: Option<Version>,
+    /// Other versions in later answers. Only a round may give a write one.
+    pub(super) other_versions: Vec<Version>,
     /// Its answer when it was acknowledged, which has the expiry that was stored.
     pub(super) written: Option<&'a Outcome>,
     pub(super) acks: Vec<Ack>,
@@ -78,6 +79,11 @@ impl Write<'_> {
     /// The first acknowledgement.
     pub(super) fn first_ack(&self) -> Option<Ack> {
         self.acks.iter().copied().min_by_key(|ack| ack.at)
+    }
+
+    /// The versions in all its answers.
+    pub(super) fn versions(&self) -> impl Iterator<Item = Version> {
+        self.version.map(|(version, _)| version).into_iter().chain(self.other_versions.iter().copied())
     }
 
     /// The version of its first acknowledgement, or else of its first answer.
@@ -223,8 +229,8 @@ impl<'a> Register<'a> {
         let delays = if self.quorums.n_min == 1 { 1 } else { 2 };
         let after = if clocks_moved { Duration::ZERO } else { delays * PURGE_DELAY_MIN };
         let purged = |write: &&Write<'_>| (write.value.is_none() || write.expires) && write.may_exist;
-        let purge = |write: &Write<'_>| (write.begun + after, write.version().unwrap_or(UNKNOWN_VERSION));
-        self.purges = self.writes.iter().filter(purged).map(purge).collect();
+        let purge = |write: &Write<'_>| (write.begun + after, self.last_version(write));
+        self.purges = self.writes.iter().filter(purged).map(purge).chain(self.removals_by_rounds()).collect();
         self.purges.sort_unstable();
         let mut newest = None;
         for (_, version) in &mut self.purges {
@@ -237,6 +243,37 @@ impl<'a> Register<'a> {
                 self.reads[at].purged = self.purged_by(self.reads[at].ended);
             }
         }
+    }
+
+    /// The version of `write`. If it is not acknowledged, a round may have made it under any later ballot.
+    fn last_version(&self, write: &Write<'_>) -> Version {
+        let version = write.version().unwrap_or(UNKNOWN_VERSION);
+        match self.history.ballots(self.key) {
+            _ if !write.acks.is_empty() => version,
+            Some(ballots) => {
+                ballots.last().map_or(version, |last| version.max(Version::new(*last, UNKNOWN_VERSION.node)))
+            }
+            None => UNKNOWN_VERSION,
+        }
+    }
+
+    /// The tombstones and expiring values that were seen with the version of a round that kept them, and when.
+    fn removals_by_rounds(&self) -> Vec<(Mono, Version)> {
+        let is_removal = |record: &StoredRecord| record.value.is_none() || record.expires_at_ms.is_some();
+        let reads = self.reads.iter().filter(|read| read.record.is_none_or(is_removal));
+        let copies = self
+            .copies
+            .iter()
+            .filter_map(|copy| Some((copy.at, copy.held.as_ref().filter(|it| is_removal(it))?.version)));
+        let answered: BTreeSet<Version> = self.writes.iter().flat_map(Write::versions).collect();
+        let seen = reads.filter_map(|read| Some((read.ended, read.version?))).chain(copies);
+        seen.filter(|(_, version)| !answered.contains(version) && self.may_be_ballot(*version)).collect()
+    }
+
+    /// Whether a round may have given `version` to the key.
+    pub(super) fn may_be_ballot(&self, version: Version) -> bool {
+        !is_truncation(version)
+            && self.history.ballots(self.key).is_none_or(|ballots| ballots.contains(&version.timestamp))
     }
 
     /// The newest deletion, or value with an expiry, that may have been purged by `at`.
@@ -342,7 +379,7 @@ impl<'a> Write<'a> {
             value,
             expires,
             version: None,
-            other_version: None,
+            other_versions: Vec::new(),
             written: None,
             acks: Vec::new(),
             may_exist: false,
@@ -354,7 +391,7 @@ impl<'a> Write<'a> {
         if let Some(version) = answer.outcome.written_version() {
             match self.version {
                 None => self.version = Some((version, answer.at)),
-                Some((known, _)) if known != version => self.other_version = Some(version),
+                Some((known, _)) if known != version => self.other_versions.push(version),
                 Some(_) => {}
             }
         }

@@ -1,9 +1,9 @@
 //! A history in memory: operations with their answers, copies, and everything else that was observed, each in the order
 //! of time.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 
-use quorate_types::{Key, Level, Mono, NodeId};
+use quorate_types::{Key, Level, Mono, NodeId, Timestamp};
 
 use super::{
     BucketDigests, Complete, CopyEvent, CopyTime, Counter, Event, EventRejected, Header, HintCounts, Initial,
@@ -130,6 +130,7 @@ pub struct History {
     unanswered: usize,
     last_ns: u64,
     torn_line: Option<u64>,
+    ballots: Option<BTreeMap<KeyName, BTreeSet<Timestamp>>>,
 }
 
 /// The events that are neither operations nor copies.
@@ -175,6 +176,7 @@ impl History {
             unanswered: 0,
             last_ns: 0,
             torn_line: None,
+            ballots: None,
         }
     }
 
@@ -335,6 +337,20 @@ impl History {
     /// Lets the keys have held anything before the first operation.
     pub fn assume_unknown_initial(&mut self) {
         self.header.initial = Initial::Unknown;
+    }
+
+    /// Tells the timestamps of all ballots that replicas have promised, for each key.
+    ///
+    /// A round gives a value the version of its ballot. Clients can't tell such a version from others, so without this
+    /// list a value may have any version.
+    pub fn set_ballots(&mut self, ballots: BTreeMap<KeyName, BTreeSet<Timestamp>>) {
+        self.ballots = Some(ballots);
+    }
+
+    /// The timestamps of the ballots of `key`; `None`: unknown.
+    pub(crate) fn ballots(&self, key: KeyNumber) -> Option<&BTreeSet<Timestamp>> {
+        static NONE: BTreeSet<Timestamp> = BTreeSet::new();
+        Some(self.ballots.as_ref()?.get(&self.keys[key as usize]).unwrap_or(&NONE))
     }
 
     /// All keys, in the order in which they first appear.

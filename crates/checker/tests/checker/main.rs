@@ -13,12 +13,15 @@ mod order;
 mod planted;
 mod small;
 
+use std::collections::BTreeMap;
+
 use quorate_checker::history::{Event, Header, History, Limits};
 use quorate_checker::{Invariant, Report, Ruling, Verdict, check};
 
-/// The history of `events`.
+/// The history of `events`, in a cluster without rounds.
 fn history(header: &Header, events: &[Event]) -> History {
     let mut history = History::new(header.clone(), Limits::default());
+    history.set_ballots(BTreeMap::new());
     for event in events {
         history.push(event.clone()).unwrap();
     }

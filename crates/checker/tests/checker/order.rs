@@ -1,7 +1,8 @@
 //! Written histories of one key with three replicas, in which versions say nothing about the order of writes.
 
 use quorate_checker::history::{
-    Complete, Event, Invoke, NodeEvent, NodeEventKind, Outcome, PlacementEvent, Request, StoredRecord, Value,
+    Complete, Event, Invoke, KeyName, NodeEvent, NodeEventKind, Outcome, PlacementEvent, Request,
+    StoredRecord, Value,
 };
 use quorate_checker::{Invariant, Ruling, check};
 use quorate_types::Level::{self, All, One, Quorum};
@@ -14,7 +15,7 @@ fn key() -> Key {
     Key::new(&b"k"[..]).unwrap()
 }
 
-pub fn version(number: u64) -> Version {
+fn version(number: u64) -> Version {
     Version::new(Timestamp::from_parts(number, 0), node(0))
 }
 
@@ -34,7 +35,7 @@ fn put_of(value: &str) -> Request {
     Request::Put { key: key(), value: Value::of(value.as_bytes()), expires: false }
 }
 
-pub fn put(times: (u64, u64), level: Level, value: &str, number: u64) -> Vec<Event> {
+fn put(times: (u64, u64), level: Level, value: &str, number: u64) -> Vec<Event> {
     operation(times, level, put_of(value), written(level, number))
 }
 
@@ -46,7 +47,7 @@ fn indeterminate(times: (u64, u64), ask: Request) -> Vec<Event> {
     operation(times, Quorum, ask, Outcome::Indeterminate { acked: 1, required: 2, version: None })
 }
 
-pub fn get(times: (u64, u64), level: Level, value: &str, number: u64) -> Vec<Event> {
+fn get(times: (u64, u64), level: Level, value: &str, number: u64) -> Vec<Event> {
     let (version, value) = (version(number), Some(Value::of(value.as_bytes())));
     let record = StoredRecord { version, value, expiry_version: None, expires_at_ms: None };
     operation(times, level, Request::Get { key: key() }, Outcome::Found(record))
@@ -56,7 +57,7 @@ fn get_tombstone(times: (u64, u64), number: u64) -> Vec<Event> {
     operation(times, Quorum, Request::Get { key: key() }, Outcome::Deleted { version: version(number) })
 }
 
-pub fn events(operations: &[Vec<Event>]) -> Vec<Event> {
+fn events(operations: &[Vec<Event>]) -> Vec<Event> {
     let mut events = operations.concat();
     events.sort_by_key(Event::at_ns);
     events
@@ -147,4 +148,19 @@ fn two_concurrent_puts_have_one_order_for_all_later_reads() {
     let reads = [get((5, 6), Quorum, "a", 7), get((7, 8), Quorum, "b", 8)];
     assert!(is_violated(&[&puts[..], &reads].concat()));
     assert!(!is_violated(&[&puts[..], &reads[..1]].concat()));
+}
+
+#[test]
+fn only_a_round_gives_a_value_a_later_version_and_it_invents_no_value() {
+    let ruling = |value, ballot: u64| {
+        let all = [put((1, 2), Level::Two, "a", 7), get((3, 4), Level::Two, value, 9)];
+        let mut history = history(&header(), &events(&all));
+        history
+            .set_ballots([(KeyName { keyspace: 0, key: key() }, [version(ballot).timestamp].into())].into());
+        check(&history).ruling()
+    };
+    assert_eq!(
+        [ruling("a", 9), ruling("a", 8), ruling("b", 9)],
+        [Ruling::Holds, Ruling::Violated, Ruling::Violated]
+    );
 }

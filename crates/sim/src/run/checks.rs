@@ -11,7 +11,7 @@ use super::recorder::Key;
 use super::report::Violation;
 use crate::check::check;
 use crate::cluster::{KeyspaceSpec, REPAIR_INTERVAL_MS, ReadRepairPolicy};
-use crate::history::{Event, NodeEventKind, StateTime};
+use crate::history::{Event, KeyName, NodeEventKind, StateTime};
 
 /// Longest virtual time until nothing is in flight after the last request.
 const IDLE_MAX: Duration = Duration::from_secs(30);
@@ -27,10 +27,13 @@ impl Run<'_> {
         let has_handoff = |space: &KeyspaceSpec| space.hinted_handoff;
         if self.plan.converges_by_hints() {
             self.count("converged by hints alone");
-            if self.plan.cluster.keyspaces.iter().all(has_handoff) {
+            if self.plan.cluster.keyspaces.iter().all(has_handoff)
+                && !self.recorder.keys.iter().any(|key| self.had_round(key))
+            {
                 self.recorder.record(self.cluster.now().mono, |at_ns| Event::Settled { at_ns });
             }
-            self.check_convergence("all hints were delivered", has_handoff);
+            // A proposal that is lost leaves no hint.
+            self.check_convergence("all hints were delivered", has_handoff, Run::had_round);
         }
         self.wait_for_repair();
         self.check_sessions();
@@ -39,7 +42,11 @@ impl Run<'_> {
             self.violation(Some(&key), "reads at ALL fail after the faults".to_owned());
         }
         self.count("converged after a read at ALL");
-        self.check_convergence("a read at ALL", |space| space.read_repair != ReadRepairPolicy::Off);
+        self.check_convergence(
+            "a read at ALL",
+            |space| space.read_repair != ReadRepairPolicy::Off,
+            |_, _| false,
+        );
         if !self.plan.cluster.keyspaces[0].has_siblings() {
             self.check_writes();
         }
@@ -92,13 +99,24 @@ impl Run<'_> {
         }
     }
 
-    /// Checks that all copies of the keys in `those` keyspaces are equal; the digests too, if these are all keyspaces.
-    fn check_convergence(&mut self, after: &str, those: impl Fn(&KeyspaceSpec) -> bool) {
+    /// Checks that all copies of the keys in `those` keyspaces are equal, unless the key `is_exempt`; the digests too, if
+    /// that leaves nothing out.
+    fn check_convergence(
+        &mut self,
+        after: &str,
+        those: impl Fn(&KeyspaceSpec) -> bool,
+        is_exempt: fn(&Self, &Key) -> bool,
+    ) {
         self.wait_for_repair();
         let spaces = &self.plan.cluster.keyspaces;
-        let are_all = spaces.iter().all(&those);
-        let keys: Vec<Key> =
-            self.recorder.keys.iter().filter(|key| those(&spaces[key.space])).cloned().collect();
+        let are_all = spaces.iter().all(&those) && !self.recorder.keys.iter().any(|key| is_exempt(self, key));
+        let keys: Vec<Key> = self
+            .recorder
+            .keys
+            .iter()
+            .filter(|key| those(&spaces[key.space]) && !is_exempt(self, key))
+            .cloned()
+            .collect();
         for key in keys {
             let name = key.name.as_bytes();
             let replicas = self.cluster.replicas_in(key.space, name).into_iter();
@@ -113,6 +131,10 @@ impl Run<'_> {
         if are_all && self.violations.is_empty() && !self.cluster.converged() {
             self.violation(None, format!("digests differ after {after}"));
         }
+    }
+
+    fn had_round(&self, key: &Key) -> bool {
+        self.cluster.ballots(key.space, key.name.as_bytes()).is_some()
     }
 
     /// Waits until no replica has anything in flight. What still waits after [`IDLE_MAX`] leaks memory.
@@ -187,6 +209,11 @@ impl Run<'_> {
     }
 
     fn check_history(&mut self) {
+        let ballots = self.recorder.keys.iter().filter_map(|key| {
+            let ballots = self.cluster.ballots(key.space, key.name.as_bytes())?;
+            Some((KeyName { keyspace: key.space, key: key.bytes() }, ballots.clone()))
+        });
+        self.recorder.history.set_ballots(ballots.collect());
         let history = &self.recorder.history;
         let report = check(history);
         let name = |key: u32| {

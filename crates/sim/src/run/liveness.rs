@@ -11,6 +11,7 @@ use quorate_types::{Level, ReadOutcome, WriteOutcome};
 use quorate_wire::{ExpiryRequest, Request, RequestBody, ResponseBody};
 
 use super::Run;
+use super::quiesce::LAST_KEYS;
 use super::recorder::Key;
 
 /// Keys that are written, of those with atomic requests and of the others.
@@ -26,7 +27,11 @@ impl Run<'_> {
         }
         self.recorder.stop_sampling();
         self.run_for(START_TIME);
-        let keys = [self.newest_keys(self.recorder.keys.iter()), self.newest_keys(self.atomic.names())];
+        let is_of_plan = |key: &&Key| !key.name.starts_with(LAST_KEYS);
+        let keys = [
+            self.newest_keys(self.recorder.keys.iter().filter(is_of_plan)),
+            self.newest_keys(self.atomic.names()),
+        ];
         // A put removes the traces, so each key meets its first put in one of the two situations.
         let turn = self.plan.seed as usize;
         let with_turn = |wanted| keys.iter().filter_map(move |keys| keys.get((turn + wanted) % KEYS));

@@ -21,6 +21,9 @@ const DELIVERY_MAX: Duration = Duration::from_mins(5);
 /// Slower reads from disk are a fault.
 const READ_US_MAX: u64 = 3_000;
 
+/// The beginning of the keys that are first written after the faults.
+pub(super) const LAST_KEYS: &str = "last-";
+
 impl Run<'_> {
     pub(super) fn quiesce(&mut self) {
         self.is_quiescent = true;
@@ -103,7 +106,7 @@ impl Run<'_> {
     /// Checks that a write at ALL succeeds through every replica.
     pub(super) fn check_writes(&mut self) {
         for by in 1..=self.plan.cluster.nodes {
-            let key = Key { space: 0, name: format!("last-{by}") };
+            let key = Key { space: 0, name: format!("{LAST_KEYS}{by}") };
             let value = value("last", by as u64, 0);
             let put = Op::new(key.clone(), Level::All, Intent::Put { value, expires: false });
             let op = self.send_extra(put, WRITER, by);

@@ -1,11 +1,11 @@
 //! C3: a replica keeps its promises, over restarts too.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 
 use bytes::Bytes;
 use quorate_node::LinkId;
 use quorate_store::Store;
-use quorate_types::{BucketId, KeyVote, KeyspaceId, Version};
+use quorate_types::{BucketId, KeyVote, KeyspaceId, Timestamp, Version};
 use quorate_wire::PeerMessage;
 
 use super::ReadId;
@@ -21,6 +21,8 @@ pub(super) struct Promises {
     answered: BTreeMap<usize, BTreeMap<KeyId, Version>>,
     /// The open promises that each incarnation of a node has logged.
     open: BTreeMap<(usize, u64, KeyId), Version>,
+    /// The timestamps of all ballots that were logged.
+    ballots: BTreeMap<KeyId, BTreeSet<Timestamp>>,
 }
 
 impl Cluster {
@@ -29,6 +31,11 @@ impl Cluster {
         let (keyspace, token) = (self.spec.keyspaces[space].id(), self.topology().ring().token(key));
         let mut replicas = self.replicas_in(space, key).into_iter().filter(|k| self.is_up(*k));
         replicas.any(|k| self.store_of(k, key).vote(keyspace, token, key).is_some_and(KeyVote::is_open))
+    }
+
+    /// The timestamps of the ballots that any replica has promised for a key.
+    pub(crate) fn ballots(&self, space: usize, key: &[u8]) -> Option<&BTreeSet<Timestamp>> {
+        self.invariants.promises.ballots.get(&(self.spec.keyspaces[space].id(), Bytes::copy_from_slice(key)))
     }
 
     fn store_of(&self, k: usize, key: &[u8]) -> &Store {
@@ -78,6 +85,7 @@ impl Cluster {
             .store_of(k, key)
             .vote(keyspace, self.topology().ring().token(key), key)
             .is_some_and(KeyVote::is_open);
+        self.invariants.promises.ballots.entry(id.2.clone()).or_default().insert(vote.promise().timestamp);
         let open = &mut self.invariants.promises.open;
         let before = open.remove(&id);
         if !vote.is_open() || !is_open {
