@@ -154,7 +154,7 @@ fn check_replaced(findings: &mut Findings, register: &Register<'_>, sources: &So
             findings.violation(key, &[later.op, read.op], || {
                 let later = register.id(later.op);
                 format!(
-                    "#{id} at {level} found nothing, though every deletion up to #{later} was overwritten"
+                    "#{id} at {level} found nothing, though #{later} was acknowledged and nothing can have deleted it"
                 )
             });
         }

@@ -339,6 +339,11 @@ freshness: 1 violations
 *  10.000000  20.000000  #1  1       -     put \"v1\" at QUORUM  written 1.0@00000001, 2 of 2 acks
 *  21.000000  30.000000  #2  2       -     get at QUORUM       not found
 
+order: 1 violations
+- #2 at QUORUM found nothing, though #1 was acknowledged and nothing can have deleted it (key k)
+";
+    assert!(text.contains(expected), "{text}");
+    let expected = "\
 recorded by: a test
 seed: 17
 plan: n2 crashes
@@ -360,7 +365,7 @@ fn of_a_long_history_the_table_shows_what_lies_around_the_violation() {
     lines.extend(get_nothing(501, "QUORUM", (501_000, 501_010)));
     let (history, report) = check_lines(3, &lines);
     let text = report.text(&history);
-    let text = text.split_once("\nfreshness: ").unwrap().1;
+    let text = text.split_once("\nfreshness: ").unwrap().1.split_once("\norder: ").unwrap().0;
     let rows = text.lines().filter(|line| line.contains("put \"v")).count();
     assert!(rows <= 40, "{rows} rows\n{text}");
     assert!(text.contains("earlier lines") && text.contains("#500") && text.contains("* "), "{text}");
