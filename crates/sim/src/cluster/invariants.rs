@@ -82,6 +82,9 @@ impl Cluster {
                     self.check_write(k, keyspace, key, record.newest());
                     self.note_write(k, keyspace, key, record.newest());
                 }
+                Ok(LogEntry::Truncation { keyspace, mark }) => {
+                    self.note_truncation(k, keyspace, mark.version())
+                }
                 Ok(LogEntry::Seal(mark)) => self.note_seal(k, mark),
                 Ok(LogEntry::Vote { keyspace, key, vote, record }) => {
                     self.check_key_vote(k, keyspace, key, quorate_types::KeyVote(vote));

@@ -14,6 +14,8 @@ const SLOW_CHANGE_IDS: u64 = 4_500_000;
 const PUT: RequestKind = RequestKind::Put { ttl_ms: None, bytes: 0 };
 /// Virtual milliseconds of a plan for each relay.
 const MS_PER_RELAY: u64 = 3_000;
+/// Nodes follow the fastest clock. With this error, a clock is ahead of what restarts and most faults have left.
+const LEAD_MS: i64 = 1_100;
 
 /// In a quarter of the seeds, disks and sound links answer within microseconds: many writes fit into one millisecond.
 pub(super) fn fast_machines(draw: &mut Stream, plan: &mut Plan) {
@@ -134,13 +136,13 @@ impl<'a> Relay<'a> {
     /// Several times, a node's clock jumps ahead of all others. A write through it is followed by one through another
     /// node, which may not have heard of the first, and by a read.
     fn pairs(&mut self, draw: &mut Stream, from_ms: u64) {
-        let (nodes, jump_ms) = (self.plan.cluster.nodes, pick(draw, &[3, 40, 400]));
+        let (nodes, jump_ms) = (self.plan.cluster.nodes, pick(draw, &[3, 30, 150]));
+        self.set_clocks(from_ms, from_ms + 700, || LEAD_MS);
         for pair in 1..=5 {
             let (at_ms, ahead) = (from_ms + 100 * pair, self.plan.random_node(draw));
             let other = 1 + (ahead + draw.below(nodes.max(2) as u64 - 1) as usize) % nodes;
-            let error = ClockError::Step { ms: (jump_ms * pair).cast_signed() };
+            let error = ClockError::Step { ms: LEAD_MS + (jump_ms * pair).cast_signed() };
             self.plan.add_fault(at_ms, Fault::Clock { node: ahead, error });
-            self.plan.add_fault(from_ms + 700, Fault::Clock { node: ahead, error: ClockError::None });
             if !draw.one_in(3) {
                 self.plan.add_fault(at_ms, Fault::Clog { from: ahead, to: other, ms: pick(draw, &[5, 80]) });
             }

@@ -16,8 +16,8 @@ use super::recorder::Key;
 
 /// Keys that are written, of those with atomic requests and of the others.
 const KEYS: usize = 2;
-/// Virtual time for restarted nodes to connect and to load their data.
-const START_TIME: Duration = Duration::from_secs(3);
+/// Virtual time for the last replica to answer, so that the puts stay within the smallest limits that plans have.
+const PAUSE: Duration = Duration::from_millis(150);
 
 impl Run<'_> {
     pub(super) fn check_overwrites(&mut self) {
@@ -26,7 +26,8 @@ impl Run<'_> {
             return;
         }
         self.recorder.stop_sampling();
-        self.run_for(START_TIME);
+        // Hints that were delivered are sent again after a restart.
+        self.wait_for_hints();
         let is_of_plan = |key: &&Key| !key.name.starts_with(LAST_KEYS);
         let keys = [
             self.newest_keys(self.recorder.keys.iter().filter(is_of_plan)),
@@ -75,6 +76,7 @@ impl Run<'_> {
                 expiry,
                 version: None,
             };
+            self.run_for(PAUSE);
             let answer = self.ask_now(by, put);
             if !matches!(answer, ResponseBody::Write(WriteOutcome::Written { .. })) {
                 let what = format!("a put through n{by} fails after the faults (O4): {answer:?}");

@@ -56,7 +56,7 @@ impl Run<'_> {
         }
     }
 
-    fn wait_for_hints(&mut self) {
+    pub(super) fn wait_for_hints(&mut self) {
         let begun = self.cluster.now().mono;
         while !(1..=self.plan.cluster.nodes).all(|k| {
             self.cluster.is_up(k) && self.cluster.hints_at(k) == 0 && self.cluster.hints_pending(k) == 0

@@ -29,6 +29,8 @@ pub(super) struct Requests {
     writes: BTreeMap<(u64, u64), Option<Write>>,
     /// The newest version of each key that each node has logged.
     logged: BTreeMap<(KeyspaceId, Bytes), BTreeMap<NodeId, Version>>,
+    /// The newest truncation of each keyspace that each node has logged. It supersedes a write as a record does.
+    truncated: BTreeMap<(KeyspaceId, NodeId), Version>,
     /// The last epoch in which each coordinator has sent each key to each node.
     sent_in: BTreeMap<(usize, Bytes, NodeId), u64>,
 }
@@ -48,6 +50,11 @@ impl Cluster {
         let nodes =
             self.invariants.requests.logged.entry((keyspace, Bytes::copy_from_slice(key))).or_default();
         nodes.entry(node_id(k)).and_modify(|newest| *newest = version.max(*newest)).or_insert(version);
+    }
+
+    pub(super) fn note_truncation(&mut self, k: usize, keyspace: KeyspaceId, mark: Version) {
+        let newest = self.invariants.requests.truncated.entry((keyspace, node_id(k))).or_insert(mark);
+        *newest = mark.max(*newest);
     }
 
     /// A shard sends a message to node `to`.
@@ -76,8 +83,10 @@ impl Cluster {
             _ => return,
         };
         let partition = self.partition_of(&key);
-        let Requests { logged, sent_in, .. } = &self.invariants.requests;
+        let Requests { logged, truncated, sent_in, .. } = &self.invariants.requests;
         let logged = logged.get(&(keyspace, key.clone()));
+        let newest =
+            |node: NodeId| logged.and_then(|logged| logged.get(&node)).max(truncated.get(&(keyspace, node)));
         let is_met = |keyspace: Placement<'_>| {
             // An acknowledgement from before the partition changed may be that of a lost disk.
             let is_current = |node: NodeId| {
@@ -85,9 +94,7 @@ impl Cluster {
                     || node == node_id(by.0)
                     || sent_in.get(&(by.0, key.clone(), node)) >= Some(&keyspace.changed(partition))
             };
-            let has_it = |node: &&NodeId| {
-                logged.and_then(|logged| logged.get(node)) >= Some(&version) && is_current(**node)
-            };
+            let has_it = |node: &&NodeId| newest(**node) >= Some(&version) && is_current(**node);
             let has_level = |set: &[NodeId]| {
                 level.required(set.len()).is_ok_and(|least| set.iter().filter(has_it).count() >= least)
             };
