@@ -225,6 +225,14 @@ impl Load {
         self.await_writes(cluster);
     }
 
+    /// Starts the clients, which run until the result is dropped.
+    fn start<'scope>(&'scope self, scope: &'scope std::thread::Scope<'scope, '_>) -> Over<'scope> {
+        for number in 0..CLIENTS {
+            scope.spawn(move || block_on(self.run(number)));
+        }
+        Over(self)
+    }
+
     fn await_writes(&self, cluster: &Cluster) {
         let acknowledged = || self.acknowledged.load(Ordering::Relaxed);
         let enough = acknowledged() + WRITES_BETWEEN;
@@ -256,6 +264,24 @@ fn start_released(spec: &Spec, old: &Launch) -> (Cluster, Load) {
 #[ignore = "RELEASED_REPLICA must name a released `replica`: .ci/nightly builds one"]
 fn a_released_cluster_is_upgraded_under_load_without_a_stale_read_and_founds_its_topology() {
     upgrade_and_grow(&Launch { program: Some(released()), ..Launch::default() });
+}
+
+#[test]
+#[ignore = "PREVIOUS_REPLICA must name the `replica` of release 0.2.0: .ci/nightly builds one"]
+fn a_cluster_of_protocol_5_is_upgraded_under_load_and_a_node_can_go_back() {
+    let path = std::env::var_os("PREVIOUS_REPLICA").expect("PREVIOUS_REPLICA names a `replica`");
+    let old = Launch { program: Some(path.into()), ..Launch::default() };
+    let (mut cluster, load) = start_released(&Spec { shards: 2, ..Spec::default() }, &old);
+    std::thread::scope(|scope| {
+        let _over = load.start(scope);
+        load.await_writes(&cluster);
+        (1..=2).for_each(|k| load.restart(&mut cluster, k, Launch::default()));
+        assert_eq!(cluster.kvctl(&["put", "counter", "10"]).code, 0);
+        assert_changes_work(&cluster);
+        load.restart(&mut cluster, 2, old.clone());
+        (2..=NODES).for_each(|k| load.restart(&mut cluster, k, Launch::default()));
+    });
+    assert_nothing_was_lost(&cluster, &load);
 }
 
 #[test]
@@ -316,11 +342,7 @@ fn assert_changes_work(cluster: &Cluster) {
 fn upgrade_and_grow(old: &Launch) {
     let (mut cluster, load) = start_released(&Spec { shards: 2, ..Spec::default() }, old);
     std::thread::scope(|scope| {
-        let over = Over(&load);
-        for number in 0..CLIENTS {
-            let load = &load;
-            scope.spawn(move || block_on(load.run(number)));
-        }
+        let over = load.start(scope);
         load.await_writes(&cluster);
         load.restart(&mut cluster, 1, Launch::default());
         // The release refuses a directory that has runs, so only an older protocol can come back.
@@ -342,6 +364,10 @@ fn upgrade_and_grow(old: &Launch) {
         cluster.await_members(&[1, 2, 3, 4, 5]);
         drop(over);
     });
+    assert_nothing_was_lost(&cluster, &load);
+}
+
+fn assert_nothing_was_lost(cluster: &Cluster, load: &Load) {
     block_on(async {
         let client = load.client().await;
         for key in 0..load.keys.len() {

@@ -19,7 +19,9 @@ use crate::nemesis::spec;
 use crate::settings::Settings;
 
 const NODES: usize = 5;
-const CLIENTS: u64 = 6;
+/// The clients of the shortest and of the longest runs.
+const CLIENTS_MIN: u64 = 6;
+const CLIENTS_MAX: u64 = 48;
 /// The offset of each node's clock, seconds. A node takes the next one at each restart.
 const OFFSETS: [&str; NODES] = ["-1", "+1", "+0", "-0.3", "+0.05"];
 /// The most pairs between two faults.
@@ -68,7 +70,7 @@ fn run(settings: &Settings, faketime: Option<&Path>) -> Result<Outcome, Failed> 
         // The clients end when these senders are dropped, also by a panic.
         let start = |number| {
             let ((running, stopped), tally) = (mpsc::channel::<()>(), &tally);
-            let chance = SplitMix::new(settings.seed * CLIENTS + number);
+            let chance = SplitMix::new(settings.seed * CLIENTS_MAX + number);
             let mut client = Client { addrs: &addrs, connections: Default::default(), chance };
             scope.spawn(move || {
                 for pair in (0u64..).take_while(|_| stopped.try_recv() == Err(mpsc::TryRecvError::Empty)) {
@@ -79,7 +81,8 @@ fn run(settings: &Settings, faketime: Option<&Path>) -> Result<Outcome, Failed> 
             });
             running
         };
-        let _running: Vec<_> = (0..CLIENTS).map(start).collect();
+        let _running: Vec<_> =
+            (0..(settings.pairs / 10_000).clamp(CLIENTS_MIN, CLIENTS_MAX)).map(start).collect();
         let (mut chance, step) =
             (SplitMix::new(!settings.seed), (settings.pairs / 12).clamp(1, PAIRS_BETWEEN_FAULTS_MAX));
         while tally.judged.load(Relaxed) < settings.pairs || restarts < 2 {
