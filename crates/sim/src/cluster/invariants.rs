@@ -83,7 +83,7 @@ impl Cluster {
                     self.note_write(k, keyspace, key, record.newest());
                 }
                 Ok(LogEntry::Truncation { keyspace, mark }) => {
-                    self.note_truncation(k, keyspace, mark.version())
+                    self.note_truncation(k, keyspace, mark.version());
                 }
                 Ok(LogEntry::Seal(mark)) => self.note_seal(k, mark),
                 Ok(LogEntry::Vote { keyspace, key, vote, record }) => {

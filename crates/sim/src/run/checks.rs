@@ -72,7 +72,9 @@ impl Run<'_> {
     /// Reports what the cluster's own checks have found after the first `reported`. Returns how many there are in all.
     fn report_cluster_violations(&mut self, reported: usize) -> usize {
         let found = self.cluster.violations()[reported..].to_vec();
-        found.into_iter().for_each(|what| self.violation(None, what));
+        for what in found {
+            self.violation(None, what);
+        }
         self.cluster.violations().len()
     }
 

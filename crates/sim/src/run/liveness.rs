@@ -42,7 +42,9 @@ impl Run<'_> {
         if let Some(replicas) = spare.last().map(|key| replicas_of(key)) {
             self.cluster.kill(replicas[turn / KEYS % replicas.len()]);
             self.count("written with a replica down");
-            spare.into_iter().for_each(|key| self.overwrite(key));
+            for key in spare {
+                self.overwrite(key);
+            }
         }
     }
 
