@@ -18,6 +18,7 @@ const MUST_HOLD: &[Invariant] = &[
     Invariant::Durability,
     Invariant::Freshness,
     Invariant::MonotonicReads,
+    Invariant::Order,
     Invariant::Linearizability,
     Invariant::Resurrection,
     Invariant::Convergence,

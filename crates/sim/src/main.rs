@@ -36,10 +36,7 @@ fn parse(mut words: impl Iterator<Item = String>) -> Result<Args, String> {
             "--ranges" => args.ranges = number().ok_or("--ranges must be a number above 0")?,
             "--seeds" => args.seeds_max = number().ok_or("--seeds must be a number above 0")?,
             name => {
-                let known = Mutant::all()
-                    .into_iter()
-                    .chain(Mutant::of_order())
-                    .find(|mutant| mutant.to_string() == name);
+                let known = Mutant::all().into_iter().find(|mutant| mutant.to_string() == name);
                 args.mutants.push(known.ok_or(format!("there is no mutant {name}"))?);
             }
         }

@@ -26,8 +26,6 @@ pub enum Mutant {
     Cluster(cluster::Mutant),
     /// Of the log.
     Log(log::Mutant),
-    /// Of the rules by which a later write wins. They are not in [`Mutant::all`], because most need a rare schedule.
-    Order(cluster::order::Mutant),
 }
 
 /// The bugs of the log that a cluster shows within [`SEEDS_MAX`] seeds. The log's own tests find all of them.
@@ -53,17 +51,11 @@ impl Mutant {
         of_the_cluster.chain(OF_THE_LOG.iter().copied().map(Mutant::Log)).collect()
     }
 
-    /// Those of the rules by which a later write wins.
-    pub fn of_order() -> impl Iterator<Item = Mutant> {
-        cluster::order::Mutant::ALL.iter().copied().map(Mutant::Order)
-    }
-
     /// Runs `plan` with only this bug.
     pub fn run(self, plan: &Plan) -> Report {
         match self {
             Mutant::Cluster(mutant) => cluster::with(Some(mutant), || run(plan)),
             Mutant::Log(mutant) => log::with(Some(mutant), || run(plan)),
-            Mutant::Order(mutant) => cluster::order::with(Some(mutant), || run(plan)),
         }
     }
 }
@@ -73,7 +65,6 @@ impl fmt::Display for Mutant {
         match self {
             Mutant::Cluster(mutant) => write!(f, "{mutant:?}"),
             Mutant::Log(mutant) => write!(f, "wal::{mutant:?}"),
-            Mutant::Order(mutant) => write!(f, "order::{mutant:?}"),
         }
     }
 }

@@ -130,7 +130,7 @@ impl Clients {
     pub fn violation(&mut self) -> Option<String> {
         self.world.faults = Faults::default();
         self.run_ms(3_000);
-        (0..3).for_each(|replica| self.world.believe(READER, replica, true));
+        self.world.end_suspicions();
         let last = self.begin(READER, Action::Get, Level::All, 2_000);
         self.must_succeed(last);
         self.run_ms(2_100);

@@ -59,7 +59,7 @@ fn run(clients: &mut Clients) -> Option<String> {
             (world.draw.below(NODES as u64) as usize, pick(&mut world.draw, &[60, 300, 1_000, 2_000]));
         let [one, other] = [(); 2].map(|()| world.draw.below(REPLICAS as u64) as usize);
         if world.percent(suspects_percent) && one != node {
-            world.believe(node, one, false);
+            world.suspect(node, one);
         }
         match step {
             Step::Begin => {
@@ -71,11 +71,6 @@ fn run(clients: &mut Clients) -> Option<String> {
         }
     }
     clients.run_ms(2_000);
-    for node in 0..NODES {
-        (0..REPLICAS)
-            .filter(|replica| *replica != node)
-            .for_each(|replica| clients.world.believe(node, replica, true));
-    }
     clients.violation()
 }
 

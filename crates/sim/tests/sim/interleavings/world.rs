@@ -138,12 +138,19 @@ impl World {
         self.nodes[node].clock_ms = ahead_ms;
     }
 
-    /// From now on `node` takes `replica` for down or for alive, until a message of it arrives.
-    pub fn believe(&mut self, node: usize, replica: usize, is_alive: bool) {
-        let message = PeerMessage::Pong { number: u64::MAX, wall_ms: 0 };
-        let alive = Event::Peer { link: link(node, replica), message };
-        let down = Event::DialFailed { peer: id(replica), why: DialFailure::Refused };
-        self.handle(node, if is_alive { alive } else { down });
+    /// `node` takes `replica` for down, until a message of it arrives.
+    pub fn suspect(&mut self, node: usize, replica: usize) {
+        self.handle(node, Event::DialFailed { peer: id(replica), why: DialFailure::Refused });
+    }
+
+    /// Every node takes all replicas for alive.
+    pub fn end_suspicions(&mut self) {
+        for node in 0..NODES {
+            for replica in (0..REPLICAS).filter(|replica| *replica != node) {
+                let message = PeerMessage::Pong { number: u64::MAX, wall_ms: 0 };
+                self.handle(node, Event::Peer { link: link(node, replica), message });
+            }
+        }
     }
 
     pub fn request(&mut self, node: usize, number: u64, time_left_ms: u32, body: RequestBody) {
