@@ -35,7 +35,7 @@ counters! {
     writes_rejected,
     /// Writes that needed a second phase, with a new version, because replicas had a newer version of their key.
     writes_restamped,
-    /// Requests started again because the replicas of their partition had changed.
+    /// Requests started again because the replicas of their partition had changed, or a minority had a newer version.
     requests_replanned,
     /// Changes that wrote.
     changes_written,

@@ -184,12 +184,12 @@ impl Writes {
         Some(task)
     }
 
-    /// Handles the deadline. Before it, sends a write again that was refused for its topology, or ends a brief wait.
+    /// Handles the deadline. Before it, sends a paused write again, or ends a brief wait.
     pub(crate) fn on_timer(&mut self, context: &mut Context, live: &dyn Liveness, slot: Slot) {
         let Some(task) = self.tasks.get_mut(slot).filter(|task| !task.is_in_round()) else { return };
         if task.deadline <= context.now.mono {
             self.give_up(context, slot);
-        } else if task.is_outdated() {
+        } else if task.is_paused() {
             self.send_again(context, live, slot);
         } else {
             self.conclude(context, slot);
@@ -229,6 +229,10 @@ impl Writes {
             None | Some(Next::Fail) => {}
             Some(Next::Wait(until)) => return until.into_iter().for_each(|until| context.wake(until, slot)),
             Some(Next::Restamp) => restamp(context, task, slot),
+            Some(Next::Resend(at)) => {
+                task.pause();
+                context.wake(at, slot);
+            }
             Some(Next::Round) => {
                 task.begin_round();
                 context.shared.change_effects.push_back(ChangeEffect::Continue(WriteHandle::from(slot)));
@@ -238,7 +242,7 @@ impl Writes {
         if task.becomes_outdated(context.now.mono) {
             context.wake(context.now.mono + TOPOLOGY_SPREADS_WITHIN, slot);
         }
-        if task.is_stamping() || task.is_outdated() || task.is_in_round() {
+        if task.is_stamping() || task.is_paused() || task.is_in_round() {
             return;
         }
         task.answer_if_decided(context);

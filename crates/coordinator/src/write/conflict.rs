@@ -11,6 +11,7 @@
 //! | answers are missing | wait briefly |
 //! | fewer than a majority answered | a new version, without proof: no round is possible |
 //! | a retry, and only witnesses refused | acknowledged as superseded |
+//! | only witnesses refused, and it was sent once | the same version again: a concurrent write has made more witnesses by then |
 //! | else | a round decides ([`crate::change`]) |
 //!
 //! A retry never gets a new version, because its first attempt may have been read and overwritten. Source:
@@ -66,6 +67,8 @@ pub(super) enum Next {
     Wait(Option<Mono>),
     /// It gets a version above [`Conflict::newest`].
     Restamp,
+    /// It is sent again with its version, at this time.
+    Resend(Mono),
     /// It continues as a change.
     Round,
     /// It is acknowledged as superseded.
@@ -80,6 +83,7 @@ pub(super) struct Attempted<'a> {
     pub(super) stamp: Stamp,
     /// Whether a replica has the write, or may have it although it is not awaited.
     pub(super) may_exist: bool,
+    pub(super) is_resent: bool,
     pub(super) deadline: Mono,
 }
 
@@ -149,7 +153,16 @@ impl Conflict {
             return Next::Restamp;
         }
         mutant!(order::RetryMadeAgain => return Next::Round);
-        if stamp.is_retry() && self.others.is_empty() { Next::Superseded } else { Next::Round }
+        if !self.others.is_empty() {
+            Next::Round
+        } else if stamp.is_retry() {
+            Next::Superseded
+        } else if write.is_resent {
+            Next::Round
+        } else {
+            // Rounds of several coordinators delay each other, so they are the last resort.
+            Next::Resend(now + now.since(tracker.started).min(WAIT_MIN).min(write.deadline.since(now) / 4))
+        }
     }
 
     /// Whether it is certain that no round has built on the refused version, and that none will.

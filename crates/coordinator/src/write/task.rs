@@ -26,8 +26,9 @@ enum Phase {
     Stamping,
     /// The client waits for a round. The write still counts the answers of its replicas.
     InRound,
-    /// The client waits until all nodes have the topology for which replicas refused the write.
-    Outdated,
+    /// The client waits until the write is sent again: when all nodes have the topology for which replicas refused it, or
+    /// more replicas have the newer record.
+    Paused,
     /// Answered.
     Answered,
     /// Answered, but the write still waits for a replica.
@@ -111,8 +112,13 @@ impl WriteTask {
         let mut may_exist = self.may_exist();
         mutant!(order::NowhereAfterResend if self.is_resent => may_exist = !self.tracker.answered.is_empty());
         mutant!(order::EarlyHint => may_exist = self.doubtful || !self.tracker.answered.is_empty());
-        let write =
-            Attempted { tracker: &self.tracker, stamp: self.chosen, may_exist, deadline: self.deadline };
+        let write = Attempted {
+            tracker: &self.tracker,
+            stamp: self.chosen,
+            may_exist,
+            is_resent: self.is_resent,
+            deadline: self.deadline,
+        };
         let next = self.conflict.as_mut()?.next(now, &write);
         mutant!(RefusedPutRestamped if next == Next::Round => return Some(Next::Restamp));
         // Siblings have no rounds. They are never made twice, because a new version keeps their identity.
@@ -143,6 +149,10 @@ impl WriteTask {
         let witnesses = self.conflict.take().map_or(Members::NONE, |conflict| conflict.witnesses());
         self.tracker.answered = self.tracker.answered.or(witnesses);
         self.tracker.mark_superseded(context);
+    }
+
+    pub(super) fn pause(&mut self) {
+        self.phase = Phase::Paused;
     }
 
     pub(super) fn begin_round(&mut self) {
@@ -207,7 +217,7 @@ impl WriteTask {
     /// Ends the write's time: the answers so far decide.
     pub(super) fn expire(&mut self, now: Mono) {
         self.deadline = self.deadline.min(now);
-        if matches!(self.phase, Phase::Stamping | Phase::Outdated) {
+        if matches!(self.phase, Phase::Stamping | Phase::Paused) {
             self.phase = Phase::Open;
         }
     }
@@ -217,13 +227,13 @@ impl WriteTask {
         let is_short = !self.tracker.outdated.is_empty() && !self.tracker.can_be_met();
         let begins = self.phase == Phase::Open && is_short && now < self.deadline;
         if begins {
-            self.phase = Phase::Outdated;
+            self.phase = Phase::Paused;
         }
         begins
     }
 
-    pub(super) fn is_outdated(&self) -> bool {
-        self.phase == Phase::Outdated
+    pub(super) fn is_paused(&self) -> bool {
+        self.phase == Phase::Paused
     }
 
     /// The same write, to be sent again. Earlier results may still be read, but don't count.

@@ -53,11 +53,29 @@ fn a_write_that_all_refused_gets_a_new_version_without_witnesses() {
 fn a_write_that_one_took_and_one_refused_waits_briefly_for_the_third_and_then_needs_a_round() {
     let mut harness = sent(Level::Quorum);
     harness.ack(0);
-    harness.has_newer(1, 900);
+    harness.refuse_as(1, Refusal::Promised { version: at(900) });
     assert_eq!(harness.wait_ms(20), NOTHING);
     assert!(!needs_round(&mut harness));
     assert_eq!(harness.wait_ms(10), NOTHING);
     assert!(needs_round(&mut harness));
+}
+
+#[test]
+fn with_too_few_witnesses_a_write_is_sent_once_more_before_it_needs_a_round() {
+    for is_concurrent in [true, false] {
+        let mut harness = Harness::new(KeyspacePolicy::default()).down(2);
+        harness.put(Level::Quorum);
+        harness.ack(0);
+        assert_eq!(harness.has_newer(1, 900), NOTHING);
+        assert_eq!(harness.wait_ms(5), ["write r0 v5@5", "write r1 v5@5"]);
+        harness.has_newer(1, 900);
+        if is_concurrent {
+            assert_eq!(harness.has_newer(0, 900), ["stamp above Some(900)"]);
+        } else {
+            assert_eq!(harness.ack(0), NOTHING);
+        }
+        assert_eq!(needs_round(&mut harness), !is_concurrent);
+    }
 }
 
 #[test]

@@ -117,12 +117,14 @@ impl Shard {
     /// Gives a truncation its mark, above all that the shards have reported.
     fn end_query(&mut self, now: Now, query: Query, out: &mut Effects) {
         let (origin, above) = (query.unstamped.origin, Version::new(query.newest, NodeId(u32::MAX)));
+        let request = (origin, query.unstamped.keyspace);
+        self.record_if_truncation_slow(now, request, query.started, || (query.answered(), &[]));
         if let Err(why) = query.result() {
             return self.respond(origin, rejected(why), out);
         }
         let begun = self.check_log().and_then(|()| match self.issue(now, Some(above))? {
             Some(stamp) => {
-                self.truncations.begin(Task::new(query.started, query.unstamped, stamp));
+                self.truncations.begin(Task::new(now.mono, query.unstamped, stamp));
                 Ok(())
             }
             None => self.park(now, ParkedWrite::Truncation(Box::new(query.unstamped))),
@@ -188,26 +190,37 @@ impl Shard {
     }
 
     fn end_truncation(&mut self, now: Now, task: &Task, outcome: WriteOutcome, out: &mut Effects) {
-        let origin = task.origin;
-        if self.coordinator.config().is_slow(now.mono, origin.tag) {
-            let (holders, refusals) = task.replies();
-            let silent = self.topology.topology().members().iter().map(|member| member.node);
-            let silent = silent.filter(|node| !holders.contains(node)).collect();
-            let receipt = Receipt {
-                coordinator: self.config.node,
-                replicas: Vec::new(),
-                queried: Vec::new(),
-                answered: Vec::new(),
-                hinted: Vec::new(),
-                refused: refusals.to_vec(),
-                repair: quorate_types::ReadRepair::None,
-            };
-            let (from, to) = (origin.tag.elapsed(task.started), origin.tag.elapsed(now.mono));
-            let slow = self.slow_requests.of(origin, task.keyspace, RequestTarget::Truncation);
-            slow.waited(WaitedFor::Replicas(Replies { receipt, silent }), from, to);
-        }
+        self.record_if_truncation_slow(now, (task.origin, task.keyspace), task.started, || task.replies());
         self.counters.truncations += u64::from(matches!(outcome, WriteOutcome::Written { .. }));
-        self.respond(origin, ResponseBody::Write(outcome), out);
+        self.respond(task.origin, ResponseBody::Write(outcome), out);
+    }
+
+    /// Records the wait for other nodes, if the request is slow. `replies`: those that answered, and the refusals.
+    fn record_if_truncation_slow<'a>(
+        &mut self,
+        now: Now,
+        (origin, keyspace): (Origin, KeyspaceId),
+        started: Mono,
+        replies: impl FnOnce() -> (Vec<NodeId>, &'a [(NodeId, Refusal)]),
+    ) {
+        if !self.coordinator.config().is_slow(now.mono, origin.tag) {
+            return;
+        }
+        let (answered, refusals) = replies();
+        let silent = self.topology.topology().members().iter().map(|member| member.node);
+        let silent = silent.filter(|node| !answered.contains(node)).collect();
+        let receipt = Receipt {
+            coordinator: self.config.node,
+            replicas: Vec::new(),
+            queried: Vec::new(),
+            answered: Vec::new(),
+            hinted: Vec::new(),
+            refused: refusals.to_vec(),
+            repair: quorate_types::ReadRepair::None,
+        };
+        let (from, to) = (origin.tag.elapsed(started), origin.tag.elapsed(now.mono));
+        let slow = self.slow_requests.of(origin, keyspace, RequestTarget::Truncation);
+        slow.waited(WaitedFor::Replicas(Replies { receipt, silent }), from, to);
     }
 
     /// Sends all truncation marks and open truncations on a new link, before anything else.

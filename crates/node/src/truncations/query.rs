@@ -31,6 +31,10 @@ impl Query {
         PeerMessage::AskNewest { id: self.id, keyspace: self.unstamped.keyspace }
     }
 
+    pub(crate) fn answered(&self) -> Vec<NodeId> {
+        self.nodes.iter().copied().collect()
+    }
+
     /// `Err` if too few nodes have answered. Nothing is deleted then.
     pub(crate) fn result(&self) -> Result<(), Refusal> {
         let replicas = &self.unstamped.replicas;
