@@ -68,19 +68,19 @@ impl Cluster {
         self.topologies.range(epoch + 1..).map(|(_, topology)| topology)
     }
 
-    /// The topology of node `k` on an empty disk: that of its list of nodes, or else of a seed. A node that was removed has
-    /// no list: cut off, it would serve as a cluster of its own (ADR 13). Nor has the last of the listed nodes to lose its disk
+    /// The topology of node `k` on an empty disk: that of its list of nodes, or else of a seed. A node that was ever removed
+    /// has no list: cut off, it would serve as a cluster of its own (ADR 13). Nor has the last of the listed nodes to lose its disk
     /// after others have joined: they would found a second cluster (ADR 12).
     pub(super) fn initial_topology(&self, k: usize) -> Arc<Topology> {
-        let has_it = |topology: &Topology| topology.member(node_id(k)).is_some();
+        let was_always_member =
+            self.topologies.values().all(|topology| topology.member(node_id(k)).is_some());
         let is_only_cluster = |listed: &Topology| {
             let is_listed = |node| listed.member(node).is_some();
             self.topology().members().iter().all(|member| is_listed(member.node))
                 || self.nodes_with_founded_topology().any(|other| other != k && is_listed(node_id(other)))
         };
         let first = self.topologies.values().next();
-        let listed =
-            first.filter(|listed| has_it(listed) && has_it(self.topology()) && is_only_cluster(listed));
+        let listed = first.filter(|listed| was_always_member && is_only_cluster(listed));
         Arc::clone(listed.unwrap_or(self.topology()))
     }
 
