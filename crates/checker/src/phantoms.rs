@@ -6,6 +6,7 @@
 //! - if replicas have something newer, a coordinator assigns a larger version before it answers. Such a write is also
 //!   seen under its earlier version;
 //! - a round gives the version of its ballot to the value that it makes or keeps, and a tombstone to a key without one.
+//!   A put that has expired before its round becomes a tombstone.
 //!
 //! Source: Jepsen's "garbage reads"; a retry that got a new version, and so was one write under two versions.
 
@@ -89,6 +90,9 @@ fn check_one(findings: &mut Findings, register: &Register<'_>, writes: &mut Writ
     };
     if let Some(write) = writes.by_version.get(&seen.version) {
         if write.truncates && seen.is_tombstone && register.writes.iter().any(may_have_had_it) {
+            return;
+        }
+        if write.expires && seen.is_tombstone && register.may_be_ballot(seen.version) {
             return;
         }
         if let Some(wrong) = contradiction(write, seen) {

@@ -111,14 +111,7 @@ impl Shard {
         out: &mut Effects,
     ) {
         match message {
-            PeerMessage::Ping { number, wall_ms } => {
-                if let Some(inbound) = self.links.inbound(link) {
-                    inbound.wall_ms = Some(wall_ms);
-                    self.peers.on_ping(now.mono, inbound.peer, wall_ms);
-                }
-                let wall_ms = self.peers.by_own_clock(now).wall_ms;
-                out.sends.push((link, PeerMessage::Pong { number, wall_ms }));
-            }
+            PeerMessage::Ping { number, wall_ms } => self.on_ping(now, link, (number, wall_ms), out),
             PeerMessage::Writes(batch) => self.on_writes(now, link, batch, out),
             PeerMessage::Read { id, ring_hash: tag, keyspace, key, full, time_left_ms } => {
                 let (tag, if_behind) = self.topology.decode_tag(tag);
@@ -174,7 +167,7 @@ impl Shard {
                 self.on_truncated(now, None, message, out);
             }
             PeerMessage::AskNewest { id, keyspace } => {
-                out.sends.push((link, self.newest_reply(id, keyspace)))
+                out.sends.push((link, self.newest_reply(id, keyspace)));
             }
             PeerMessage::Traced(traced) => self.on_traced_peer_request(now, link, *traced, out),
             PeerMessage::Topology(_) | PeerMessage::Vote(_) | PeerMessage::Gossip(_) => {
@@ -214,6 +207,15 @@ impl Shard {
                 out.sends.push((link, PeerMessage::PageReply { id, result }));
             }
         }
+    }
+
+    fn on_ping(&mut self, now: Now, link: LinkId, (number, wall_ms): (u64, u64), out: &mut Effects) {
+        if let Some(inbound) = self.links.inbound(link) {
+            inbound.wall_ms = Some(wall_ms);
+            self.peers.on_ping(now.mono, inbound.peer, wall_ms);
+        }
+        let wall_ms = self.peers.by_own_clock(now).wall_ms;
+        out.sends.push((link, PeerMessage::Pong { number, wall_ms }));
     }
 
     fn on_issue_dot(&mut self, now: Now, (link, id): (LinkId, u64), request: DotRequest, out: &mut Effects) {

@@ -94,7 +94,9 @@ impl Clients {
     pub fn run_ms(&mut self, ms: u64) {
         let until = self.world.now + Duration::from_millis(ms);
         loop {
-            std::mem::take(&mut self.world.responses).into_iter().for_each(|response| self.record(response));
+            for response in std::mem::take(&mut self.world.responses) {
+                self.record(response);
+            }
             if !self.world.step(until) {
                 return;
             }

@@ -95,7 +95,7 @@ fn draw_faults(world: &mut World, spread_ms: u64) {
 /// Increments never reach the value of another put.
 fn draw_request(world: &mut World, puts_percent: u64, levels: &[Level], index: usize) -> (Action, Level) {
     if world.percent(puts_percent) {
-        let value = (!world.percent(12)).then_some(100 * (index as i64 + 1));
+        let value = (!world.percent(12)).then_some(100 * i64::try_from(index + 1).unwrap());
         return (Action::Put(value), pick(&mut world.draw, levels));
     }
     let (read, increment) = (Action::Get, Action::Increment(1));

@@ -163,7 +163,9 @@ fn a_put_arrives_after_the_votes_that_built_on_it_are_purged() -> Clients {
 /// The key has a record and purged votes from a time that the clock of `LOW` has not reached.
 fn after_clocks_were_ahead() -> Clients {
     let mut clients = clients(Some(SHORT_PURGE_DELAY));
-    [A, B, C].into_iter().for_each(|replica| clients.world.set_clock(replica, 5_000));
+    for replica in [A, B, C] {
+        clients.world.set_clock(replica, 5_000);
+    }
     clients.increment(HIGH);
     clients.run_ms(1_200);
     clients
@@ -200,7 +202,9 @@ fn more_rounds_build_on_other_puts_than_a_chain_lists() -> Clients {
 
 fn a_put_is_repeated_after_it_was_overwritten() -> Clients {
     let mut clients = clients(None);
-    [A, B, C].into_iter().for_each(|replica| clients.world.hold(replica, &[LOW], all));
+    for replica in [A, B, C] {
+        clients.world.hold(replica, &[LOW], all);
+    }
     let put = clients.put(LOW, 100, Level::Quorum);
     clients.run_ms(2_100);
     clients.put(MIDDLE, 500, Level::Quorum);
