@@ -103,6 +103,15 @@ pub enum ChangeEffect {
     },
     /// A read has met a change of its key, and continues as one: call `start_change`.
     Start(Box<crate::ClientChange>),
+    /// A replica lacks the record of a change, and only a round can repair it: start one without commands.
+    Repair {
+        /// The keyspace.
+        keyspace: KeyspaceId,
+        /// The key's token.
+        token: Token,
+        /// The key.
+        key: Bytes,
+    },
     /// Only a round can decide a write: call `continue_as_change`, or `on_round_end` if no round is possible.
     Continue(WriteHandle),
     /// The round of a write has ended: call `on_round_end`.
@@ -115,7 +124,7 @@ pub enum ChangeEffect {
 pub enum RoundEnd {
     /// The client has its answer.
     Answered,
-    /// No round has made it, and it can't be told whether one has built on its version.
+    /// No round has made it, and it is unknown whether one has built on its version.
     Undecided,
     /// Some nodes run a release without rounds.
     Impossible,

@@ -23,6 +23,9 @@ use crate::slab::Slot;
 use crate::slow::RequestTarget;
 use crate::tracker::Tracker;
 
+/// A younger record of a change is not repaired in the background: such rounds would delay the changes of a busy key.
+const CHANGE_SPREADS_WITHIN_MS: u64 = 250;
+
 /// The phase of the read.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum Phase {
@@ -335,15 +338,29 @@ impl ReadTask {
             return;
         }
         let behind = self.merged.behind(self.tracker.answered);
-        if behind.is_empty() || self.is_of_change() {
+        if behind.is_empty() {
             self.phase = Phase::Over;
             return;
+        }
+        if self.is_of_change() {
+            return self.repair_change(context);
         }
         context.counters().repairs_background += 1;
         self.timing.deadline = context.now.mono + context.shared.config.background_timeout;
         context.wake(self.timing.deadline, slot);
         self.phase = Phase::Finishing;
         self.repair(context, slot, behind);
+    }
+
+    /// Has a round repair the record of a change, unless its own round may still be under way.
+    fn repair_change(&mut self, context: &mut Context) {
+        self.phase = Phase::Over;
+        let made_ms = self.changed.map_or(0, |ballot| ballot.timestamp.wall_ms());
+        if made_ms.abs_diff(context.now.wall_ms) >= CHANGE_SPREADS_WITHIN_MS {
+            context.counters().repairs_background += 1;
+            let (keyspace, token, key) = (self.keyspace, self.token, self.key.clone());
+            context.shared.change_effects.push_back(ChangeEffect::Repair { keyspace, token, key });
+        }
     }
 
     /// Compares without the replicas that did not answer.

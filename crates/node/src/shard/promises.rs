@@ -108,10 +108,15 @@ impl Shard {
             return self.append_vote(closed, None, VoteWaiter::Nobody, out);
         }
         self.counters.promises_recovered += 1;
+        self.start_empty_round(now, keyspace, token, closed.key);
+    }
+
+    /// Starts a round without commands, which ends open promises and gives all replicas the newest record with its chain.
+    pub(super) fn start_empty_round(&mut self, now: Now, keyspace: KeyspaceId, token: Token, key: Bytes) {
         let change = ClientChange {
             origin: self.internal_origin(Tag::new(now.mono, 0)),
             keyspace,
-            key: closed.key,
+            key,
             token,
             commands: Vec::new(),
             kind: ChangeKind::Change(None),
