@@ -104,8 +104,11 @@ impl Cluster {
         let id = (k, self.incarnation(k), (keyspace, Bytes::copy_from_slice(key)));
         let Some(&promise) = self.invariants.promises.open.get(&id) else { return };
         let is_truncated = self.store_of(k, key).truncation(keyspace).is_some();
+        // A disk that turns out to be old must catch up, whatever it has promised before: no round would end these promises.
+        let is_incomplete = self.is_behind(k, self.partition_of(key));
         if self.newest_logged(k, &id.2) < Some(version)
             && version < promise
+            && !is_incomplete
             && !is_truncated
             && !self.has_moved_from(k, &id.2)
         {
