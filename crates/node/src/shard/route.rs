@@ -134,7 +134,7 @@ impl Shard {
                 self.coordinator.start_change(now, &self.peers, *change, &mut self.scratch.effects);
             }
             ChangeEffect::Repair { keyspace, token, key } => {
-                self.start_empty_round(now, keyspace, token, key)
+                self.start_empty_round(now, keyspace, token, key);
             }
             ChangeEffect::Continue(handle) if self.check_protocol("a change").is_ok() => {
                 self.coordinator.continue_as_change(now, &self.peers, handle, &mut self.scratch.effects);
