@@ -118,7 +118,7 @@ fn check_one(findings: &mut Findings, register: &Register<'_>, writes: &mut Writ
     let hash = seen.value().map(Value::hash);
     let same_value = writes.by_value.get(&hash).map_or(&[][..], Vec::as_slice);
     let is_of_round = register.may_be_ballot(seen.version) && round_may_have(register, same_value, seen);
-    if is_of_round || same_value.iter().any(|write| had_earlier_version(write, seen)) {
+    if is_of_round || same_value.iter().any(|write| had_earlier_version(register, write, seen)) {
         return;
     }
     let candidates = writes.unversioned.get(&hash).map_or(&[][..], Vec::as_slice);
@@ -162,9 +162,12 @@ fn round_may_have(register: &Register<'_>, same_value: &[&Write<'_>], seen: &See
 }
 
 /// Whether `seen` may be `write` under a version that its coordinator assigned before the one that it answered.
-fn had_earlier_version(write: &Write<'_>, seen: &Seen<'_>) -> bool {
+fn had_earlier_version(register: &Register<'_>, write: &Write<'_>, seen: &Seen<'_>) -> bool {
+    // The writes of one round share its timestamp, and differ in the place of the node.
+    let is_of_coordinator =
+        |version: Version| version.node == seen.version.node || register.may_be_ballot(version);
     let is_later =
-        |version: Version| version.node == seen.version.node && version.timestamp > seen.version.timestamp;
+        |version: Version| is_of_coordinator(version) && version.timestamp > seen.version.timestamp;
     write.versions().any(is_later) && write.begun <= seen.at
 }
 
