@@ -17,6 +17,8 @@ use crate::history::{Event, KeyName, NodeEventKind, StateTime};
 const IDLE_MAX: Duration = Duration::from_secs(30);
 /// Longest virtual time until a new disk has all its copies, with the smallest limits that plans have.
 const CATCH_UP_MAX: Duration = Duration::from_mins(1);
+/// Longer than any sync after the faults.
+const SYNC_MAX: Duration = Duration::from_secs(1);
 
 impl Run<'_> {
     /// All checks. Their order matters, because some change the data that later ones look at.
@@ -163,6 +165,11 @@ impl Run<'_> {
             if !self.cluster.is_up(k) || self.cluster.refuses_writes(k) || self.corrupt_disks.contains_key(&k)
             {
                 continue;
+            }
+            // A purge that waits for its sync would be replayed, and its records would seem to be lost.
+            let synced_by = self.cluster.now().mono + SYNC_MAX;
+            while !self.cluster.has_applied_log(k) && self.cluster.now().mono < synced_by {
+                self.run_for(Duration::from_millis(10));
             }
             self.recorder.record_state(&self.cluster, k, StateTime::BeforeStop);
             let contents = self.cluster.has_applied_log(k).then(|| self.cluster.contents(k));
