@@ -13,11 +13,21 @@ unset "${!KV_@}" # replicas would read them
 program=([new]=$1/replica [old]=$2/replica)
 kvctl=$1/kvctl nodes=${NODES:-3}
 
-burst() { # name, more arguments...
-    local before
+bench() { # name, more arguments...
+    "$kvctl" --config "$work/$1/cluster.toml" -o json bench --preset a --keys "${KEYS:-20000}" --duration "${DURATION:-1s}" "${@:2}"
+}
+
+# One client for each node: a client that may choose sends all puts of a key to the same node.
+burst() { # name
+    local before node pid clients=()
     before=$(spent_ns "$1")
-    client "$kvctl" --config "$work/$1/cluster.toml" -o json bench --preset a --keys "${KEYS:-20000}" --duration "${DURATION:-1s}" "${@:2}"
-    jq -r --argjson ns $(($(spent_ns "$1") - before)) '.ops[] | select(.op == "all") | "\(.per_second) \($ns / 1000 / .count)"' "$work/answer"
+    for node in $(seq "$nodes"); do
+        bench "$1" --no-load --coordinator "n$node" --seed "$RANDOM" >"$work/answer$node" &
+        clients+=($!)
+    done
+    for pid in "${clients[@]}"; do wait "$pid" || give_up "kvctl bench has failed"; done
+    jq -rs --argjson ns $(($(spent_ns "$1") - before)) \
+        'map(.ops[] | select(.op == "all")) | "\(map(.per_second) | add) \($ns / 1000 / (map(.count) | add))"' "$work"/answer[0-9]*
 }
 
 total() { # counter
@@ -28,10 +38,10 @@ total() { # counter
 order=(new old)
 for name in "${order[@]}"; do
     start_replicas "$name" "$nodes"
-    burst "$name" --keep >/dev/null
+    bench "$name" --keep >/dev/null
 done
 for _ in $(seq "${PAIRS:-20}"); do
-    for name in "${order[@]}"; do burst "$name" --no-load >>"$work/$name.bursts"; done
+    for name in "${order[@]}"; do burst "$name" >>"$work/$name.bursts"; done
     order=("${order[1]}" "${order[0]}")
 done
 
