@@ -57,6 +57,9 @@ impl From<HandshakeRefusal> for LoginRefused {
     }
 }
 
+const BASIC: &str = r#"Basic realm="quorate", charset="UTF-8""#;
+const BEARER: &str = r#"Bearer realm="quorate""#;
+
 /// What a route needs.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum Needs {
@@ -81,7 +84,7 @@ pub(crate) fn admit(needs: Needs, request: &Request) -> Result<Option<Principal>
         let Some(caller) = caller.as_ref().filter(|_| needs != Needs::Nothing) else { return Ok(None) };
         let user = caller
             .log_in(login(request.headers()).as_ref())
-            .map_err(|LoginRefused { why, delay }| (refused(&why), delay))?;
+            .map_err(|LoginRefused { why, delay }| (refused(&why, challenge(request.headers())), delay))?;
         check_route(&**caller, &user, needs, request).map_err(|problem| (problem, Duration::ZERO))?;
         Ok(Some(user))
     })
@@ -113,7 +116,7 @@ pub(crate) fn authorize(body: &RequestBody) -> Result<(), Problem> {
     CALLER.with(|caller| {
         let Some(caller) = caller else { return Ok(()) };
         USER.with(|user| {
-            let user = user.as_ref().ok_or_else(|| refused(&HandshakeRefusal::LoginRequired))?;
+            let user = user.as_ref().ok_or_else(|| refused(&HandshakeRefusal::LoginRequired, BASIC))?;
             let action = Action::of_request(body);
             // Its route is in the audit log already.
             if action.keyspace.is_none() && user.rights(None).contains(action.needs) {
@@ -144,7 +147,14 @@ fn login(headers: &HeaderMap) -> Option<Login> {
     Some(parsed().unwrap_or_else(|| Login::new("", "")))
 }
 
-fn refused(why: &HandshakeRefusal) -> Problem {
+/// At `Basic`, a browser opens its login dialog and holds the answer back. So a script whose login has become invalid
+/// gets `Bearer`, and can tell its user what happened.
+fn challenge(headers: &HeaderMap) -> &'static str {
+    let is_of_script = headers.get("sec-fetch-mode").is_some_and(|mode| mode != "navigate");
+    if is_of_script && headers.contains_key(header::AUTHORIZATION) { BEARER } else { BASIC }
+}
+
+fn refused(why: &HandshakeRefusal, challenge: &'static str) -> Problem {
     let forbidden = |kind, advice| {
         Problem::rejected(StatusCode::FORBIDDEN, kind, format!("{why}; {advice}; nothing was done"))
     };
@@ -155,9 +165,8 @@ fn refused(why: &HandshakeRefusal) -> Problem {
         }
         _ => {
             let detail = format!("{why}; send Authorization: Basic, or Bearer NAME.SECRET; nothing was done");
-            let challenge = HeaderValue::from_static("Basic realm=\"quorate\", charset=\"UTF-8\"");
             Problem::rejected(StatusCode::UNAUTHORIZED, "unauthorized", detail)
-                .header(header::WWW_AUTHENTICATE, challenge)
+                .header(header::WWW_AUTHENTICATE, HeaderValue::from_static(challenge))
         }
     }
 }
