@@ -1,6 +1,7 @@
 //! The outcome of an operation: like the types of `quorate_types`, with values as a history stores them.
 
 use quorate_types::{Key, ReadOutcome, Receipt, Record, Version, WriteOutcome};
+use quorate_wire::PageOutcome;
 use serde::{Deserialize, Serialize};
 
 use super::{Value, blob, text};
@@ -177,6 +178,23 @@ impl From<&WriteOutcome> for Outcome {
                 Outcome::Indeterminate { acked, required, version }
             }
             WriteOutcome::Rejected { ref reason } => Outcome::Rejected { reason: reason.to_string() },
+        }
+    }
+}
+
+impl From<&PageOutcome> for Outcome {
+    fn from(outcome: &PageOutcome) -> Outcome {
+        match *outcome {
+            PageOutcome::Page { ref entries, .. } => {
+                let entries = entries.iter().map(|(key, record)| Entry {
+                    key: Key::new(key.clone()).expect("a store holds only valid keys"),
+                    record: record.into(),
+                });
+                Outcome::Scanned { entries: entries.collect() }
+            }
+            PageOutcome::Unavailable { required, alive } => Outcome::Unavailable { required, alive },
+            PageOutcome::TimedOut { answered, required } => Outcome::TimedOut { answered, required },
+            PageOutcome::Rejected { ref reason } => Outcome::Rejected { reason: reason.to_string() },
         }
     }
 }

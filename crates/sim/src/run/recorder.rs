@@ -3,16 +3,15 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::fmt;
 
-use bytes::Bytes;
 use quorate_types::{Mono, Record, Version, WriteOutcome};
-use quorate_wire::{PageOutcome, Response, ResponseBody};
+use quorate_wire::{Response, ResponseBody};
 
 use super::Tally;
 use super::requests::{Intent, Op};
 use crate::cluster::{ClientResponse, Cluster, KeyspaceSpec, node_id};
 use crate::history::{
-    Complete, CopyEvent, CopyTime, Counter, Duplicate, Entry, Event, FORMAT_VERSION, Header, History,
-    Initial, Invoke, Limits, NodeEvent, NodeEventKind, NodeName, Outcome, Promise, StateTime, StoredRecord,
+    Complete, CopyEvent, CopyTime, Counter, Duplicate, Event, FORMAT_VERSION, Header, History, Initial,
+    Invoke, Limits, NodeEvent, NodeEventKind, NodeName, Outcome, Promise, StateTime, StoredRecord,
 };
 use crate::plan::Plan;
 
@@ -290,24 +289,9 @@ fn outcome(response: &Response) -> Outcome {
     match &response.body {
         ResponseBody::Write(outcome) => Outcome::from(outcome).with_receipt(response.receipt.as_deref()),
         ResponseBody::Read(outcome) => outcome.into(),
-        ResponseBody::Page(outcome) => page_outcome(outcome),
+        ResponseBody::Page(outcome) => outcome.into(),
         ResponseBody::Refused(refusal) => Outcome::Rejected { reason: refusal.to_string() },
         other => panic!("{other:?} answers a read or write"),
-    }
-}
-
-fn page_outcome(outcome: &PageOutcome) -> Outcome {
-    match *outcome {
-        PageOutcome::Page { ref entries, .. } => {
-            let entry = |(key, record): &(Bytes, Record)| Entry {
-                key: quorate_types::Key::new(key.clone()).expect("a store holds only valid keys"),
-                record: record.into(),
-            };
-            Outcome::Scanned { entries: entries.iter().map(entry).collect() }
-        }
-        PageOutcome::Unavailable { required, alive } => Outcome::Unavailable { required, alive },
-        PageOutcome::TimedOut { answered, required } => Outcome::TimedOut { answered, required },
-        PageOutcome::Rejected { ref reason } => Outcome::Rejected { reason: reason.to_string() },
     }
 }
 

@@ -5,7 +5,7 @@
 use quorate_sim::check::{Effort, Figures, check_within};
 use quorate_sim::events::EventWriter;
 use quorate_sim::history::What::Crash;
-use quorate_sim::history::{CopySeen, Event, History, Limits, When};
+use quorate_sim::history::{CopySeen, Event, History, Limits, Outcome, When};
 use quorate_sim::observe::{Observer, RunEvent, Sight};
 use quorate_sim::plan::{Act, Ask, Plan, Step};
 use quorate_sim::run::{history_header, run_observed};
@@ -65,4 +65,10 @@ fn plans_histories_and_reports_have_their_old_types_methods_and_fields() {
     let figures: Figures = check_within(&history, Effort::default()).figures;
     let writes = history.ops().iter().filter(|op| op.writes()).count() as u64;
     assert_eq!(figures.writes.acknowledged, writes - 1, "only the write at ALL is refused");
+}
+
+#[test]
+fn the_outcome_of_a_page_converts_to_that_of_a_history() {
+    let page = quorate_wire::PageOutcome::TimedOut { answered: 1, required: 2 };
+    assert_eq!(Outcome::from(&page), Outcome::TimedOut { answered: 1, required: 2 });
 }
