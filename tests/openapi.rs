@@ -1,7 +1,7 @@
 //! Checks the OpenAPI document (crates/http/openapi.json) with external tools: `openapi-spec-validator` validates it, and
 //! `schemathesis` sends valid and invalid requests to both HTTP listeners of a running node.
 //!
-//! The tools are installed from the package registry into the build folder, once. Where that fails, the tests are shown as
+//! With `QUORATE_TESTS=all`, the tools are installed from the package registry into the build folder, once. Where that fails, the tests are shown as
 //! ignored, with the reason. `OPENAPI_EXAMPLES=100` waits longer for them and generates that many requests per operation from
 //! more seeds. The default is six for each seed, and few scans, as a scan reads all partitions.
 //!
@@ -19,11 +19,8 @@ use std::process::{Command, ExitCode, Stdio};
 use std::time::{Duration, Instant};
 
 use libtest_mimic::{Arguments, Failed, Trial};
-
-#[path = "harness/one_node.rs"]
-mod one_node;
-
-use one_node::{OneNode, shipped};
+use quorate_test_support::NOT_ASKED_FOR;
+use quorate_test_support::one_node::{OneNode, shipped};
 
 const TOOLS: [&str; 2] = ["schemathesis==4.32.5", "openapi-spec-validator==0.9.0"];
 /// The timeout of an installation, except in the long run.
@@ -66,6 +63,9 @@ fn main() -> ExitCode {
 
 /// The folder of the tools, or why they are missing.
 fn installed() -> Result<PathBuf, String> {
+    if !cfg!(all_tests) {
+        return Err(NOT_ASKED_FOR.to_owned());
+    }
     let folder = Path::new(env!("CARGO_TARGET_TMPDIR")).join("openapi-tools");
     let mark = folder.join(TOOLS.join("_"));
     if mark.exists() {

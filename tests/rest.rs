@@ -4,11 +4,8 @@
 use std::process::{Command, ExitCode};
 
 use libtest_mimic::{Arguments, Failed, Trial};
-
-#[path = "harness/one_node.rs"]
-mod one_node;
-
-use one_node::{OneNode, shipped};
+use quorate_test_support::one_node::{OneNode, shipped};
+use quorate_test_support::pattern::matches;
 
 const PROMPT: &str = "$ ";
 
@@ -52,19 +49,6 @@ fn exchanges(text: &str) -> Vec<Exchange> {
         }
     }
     exchanges
-}
-
-/// Whether `line` is `pattern`, where each `…` stands for anything.
-fn matches(line: &str, pattern: &str) -> bool {
-    let mut parts = pattern.split('…');
-    let Some(mut rest) = line.strip_prefix(parts.next().unwrap_or_default()) else { return false };
-    let mut parts = parts.peekable();
-    while let Some(part) = parts.next() {
-        let at = if parts.peek().is_none() { rest.rfind(part) } else { rest.find(part) };
-        let Some(at) = at else { return false };
-        rest = &rest[at + part.len()..];
-    }
-    rest.is_empty()
 }
 
 fn output_of(node: &OneNode, typed: &str) -> String {

@@ -8,6 +8,7 @@
 mod arrows;
 mod bans;
 mod manifests;
+mod package;
 mod sizes;
 
 use std::path::Path;

@@ -2,7 +2,8 @@
 
 use std::fmt::Write as _;
 
-use crate::harness::Cluster;
+use quorate_test_support::cluster::Cluster;
+
 use crate::secured::Secured;
 
 /// The password of the endpoint that needs one.

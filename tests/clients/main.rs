@@ -8,7 +8,8 @@
 //! - **differential**: random commands to a node and to a `redis-server`; the replies must be the same.
 //!
 //! A client or server that is not available is *ignored* with the reason, never counted as passed. Plain
-//! `cargo test` runs the clients that are installed or quick to install; its last lines list them.
+//! `cargo test` uses none. `QUORATE_TESTS=all` runs the clients that are installed or quick to install; its last lines
+//! list them. The commands below need it too.
 //!
 //! ```text
 //! cargo test --test clients                                # small
@@ -34,15 +35,12 @@ mod secured;
 mod settings;
 mod spreading;
 
-#[allow(dead_code, reason = "shared: not every test uses all of it")]
-#[path = "../cluster/harness.rs"]
-mod harness;
-
 use std::process::ExitCode;
 use std::sync::{Arc, Mutex, PoisonError};
 use std::time::Instant;
 
 use libtest_mimic::{Arguments, Completion, Conclusion, Failed, Trial};
+use quorate_test_support::NOT_ASKED_FOR;
 
 use crate::endpoints::Endpoints;
 use crate::install::Installations;
@@ -179,6 +177,7 @@ impl Suite {
         case: impl FnOnce() -> Result<Option<String>, Failed> + Send + 'static,
     ) -> Trial {
         let skip_list = Arc::clone(&self.skip_list);
+        let case = || if cfg!(all_tests) { case() } else { Ok(Some(NOT_ASKED_FOR.to_owned())) };
         Trial::ignorable_test(title, move || match case()? {
             None => Ok(Completion::Completed),
             Some(why) => {

@@ -4,9 +4,9 @@ use std::path::PathBuf;
 use std::process::Command;
 
 use quorate_client::Credentials;
+use quorate_test_support::cluster::Cluster;
 
 use crate::endpoints;
-use crate::harness::Cluster;
 
 const SECTIONS: &str = "[tls]\nmode = \"required\"\n\n[auth]\nusers_file = \"users.toml\"\n";
 

@@ -1,9 +1,9 @@
 //! Cluster clients and applications at four nodes: their requests go to all of them, and they go on when one is killed.
 
 use libtest_mimic::Failed;
+use quorate_test_support::cluster::Cluster;
 
 use crate::endpoints;
-use crate::harness::Cluster;
 use crate::install::Missing;
 use crate::runs::Runs;
 use crate::secured::Secured;

@@ -4,9 +4,8 @@ use std::cell::RefCell;
 use std::collections::{BTreeMap, BTreeSet};
 
 use quorate_client::{Client, Options, Read, ScanOptions};
+use quorate_test_support::cluster::{Cluster, Spec};
 use quorate_types::Level;
-
-use crate::harness::{Cluster, Spec};
 
 const ROUNDS: usize = 20;
 const WRITERS: usize = 16;
@@ -96,6 +95,7 @@ fn rounds(shards: usize, rounds: usize) {
 }
 
 #[test]
+#[cfg_attr(not(all_tests), ignore = "long: needs QUORATE_TESTS=all")]
 fn every_acknowledged_write_survives_twenty_kills_of_all_replicas_and_none_appears_that_was_never_sent() {
     rounds(1, ROUNDS / 2);
     rounds(2, ROUNDS / 2);

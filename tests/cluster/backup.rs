@@ -6,10 +6,10 @@ use std::collections::BTreeMap;
 use std::path::{Path, PathBuf};
 use std::process::{Child, Command, Stdio};
 
+use quorate_test_support::binary;
+use quorate_test_support::cluster::{Cluster, Ran, Spec};
 use quorate_types::Level;
 use serde_json::{Value, json};
-
-use crate::harness::{Cluster, Ran, Spec, binary};
 
 fn three() -> Spec {
     Spec { nodes: 3, ..Spec::default() }
@@ -80,6 +80,7 @@ fn write_large(cluster: &Cluster) {
 }
 
 #[test]
+#[cfg_attr(not(all_tests), ignore = "long: needs QUORATE_TESTS=all")]
 fn a_snapshot_keeps_each_key_as_it_was_over_later_writes_and_restarts_until_it_is_deleted() {
     let mut cluster = Cluster::with_keys(&Spec { shards: 2, ..Spec::default() });
     run(&cluster, "del key-0", 0, "");
@@ -121,6 +122,7 @@ fn a_snapshot_keeps_each_key_as_it_was_over_later_writes_and_restarts_until_it_i
 
 /// <https://github.com/facebook/rocksdb/pull/7413>, <https://github.com/facebook/rocksdb/pull/2804>
 #[test]
+#[cfg_attr(not(all_tests), ignore = "long: needs QUORATE_TESTS=all")]
 fn a_second_backup_copies_only_what_is_new_or_has_become_damaged() {
     let cluster = Cluster::with_keys(&one());
     write_large(&cluster);
@@ -167,6 +169,7 @@ fn damage_on_a_node_is_never_copied_and_the_previous_backup_stays() {
 
 /// <https://github.com/k8ssandra/k8ssandra-operator/issues/752>
 #[test]
+#[cfg_attr(not(all_tests), ignore = "long: needs QUORATE_TESTS=all")]
 fn a_backup_whose_kvctl_or_node_is_killed_leaves_the_previous_one_and_no_snapshot() {
     let mut cluster = Cluster::with_keys(&one());
     run(&cluster, "backup --to @/b", 0, "");
@@ -241,7 +244,7 @@ fn a_node_creates_lists_and_deletes_snapshots_at_its_admin_addr() {
     cluster.await_members(&[1]);
     cluster.write_keys();
     let send = |method: &str, query: &str| {
-        crate::http::request(&admin, &format!("{method} /api/v1/admin/snapshots{query}"))
+        quorate_test_support::http::request(&admin, &format!("{method} /api/v1/admin/snapshots{query}"))
     };
     for (method, query, status, text) in [
         ("POST", "?name=s", 200, "\"name\":\"s\""),

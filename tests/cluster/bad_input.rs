@@ -7,9 +7,8 @@ use std::process::{Command, Output};
 use std::time::Duration;
 
 use quorate_client::ClientError;
+use quorate_test_support::cluster::{Cluster, Spec};
 use quorate_types::{Level, Refusal};
-
-use crate::harness::{Cluster, Spec};
 
 /// Runs a replica that must refuse to start. Returns its exit code and message.
 fn refused(cluster: &Cluster, k: usize, args: &[&str]) -> (i32, String) {
@@ -61,6 +60,7 @@ fn a_configuration_is_checked_for_all_nodes_without_saying_which_one_this_is() {
 }
 
 #[test]
+#[cfg_attr(not(all_tests), ignore = "long: needs QUORATE_TESTS=all")]
 fn a_data_directory_is_served_by_one_process_of_its_own_node_and_cluster() {
     let mut cluster = Cluster::prepare(&Spec::default());
     cluster.spawn(1);

@@ -3,9 +3,8 @@
 use std::path::PathBuf;
 use std::process::Command;
 
+use quorate_test_support::cluster::{Cluster, Spec};
 use quorate_types::Level;
-
-use crate::harness::{Cluster, Spec};
 
 /// Shifts the wall clock of the process by the seconds in the file `$CLOCK_SHIFT`.
 const SHIM: &str = r#"

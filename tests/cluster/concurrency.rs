@@ -3,9 +3,9 @@
 use std::time::Duration;
 
 use quorate_client::{Bytes, ClientError, CommandError, Condition, Conditional, Level, Options, Refusal};
+use quorate_test_support::cluster::{Cluster, NO_COMPARISONS, Spec, node_id};
 
 use crate::founding::status_field;
-use crate::harness::{Cluster, NO_COMPARISONS, Spec, node_id};
 use crate::transcript::replay_on;
 
 fn three_nodes(spec: Spec) -> Cluster {
@@ -39,6 +39,7 @@ fn every_command_of_the_manual_answers_as_shown() {
 }
 
 #[test]
+#[cfg_attr(not(all_tests), ignore = "uses curl or redis-cli: needs QUORATE_TESTS=all")]
 fn one_of_concurrent_conditional_writes_succeeds_and_no_sibling_is_hidden() {
     replay_on(three_nodes(Spec { shards: 2, ..Spec::default() }), "transcripts/conditions.md");
 }
@@ -95,6 +96,7 @@ fn an_increment_with_its_id_is_made_once_through_any_node_and_is_unknown_without
 }
 
 #[test]
+#[cfg_attr(not(all_tests), ignore = "uses curl or redis-cli: needs QUORATE_TESTS=all")]
 fn a_session_reads_its_write_at_one_through_a_stale_replica_or_fails() {
     let spec = Spec {
         read: "one",

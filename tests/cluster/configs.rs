@@ -2,9 +2,8 @@
 
 use std::path::Path;
 
+use quorate_test_support::cluster::Cluster;
 use quorate_types::Level;
-
-use crate::harness::Cluster;
 
 fn shipped(path: &str) -> String {
     std::fs::read_to_string(Path::new(env!("CARGO_MANIFEST_DIR")).join(path)).expect("shipped")

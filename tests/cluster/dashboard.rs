@@ -4,11 +4,10 @@ use std::io::{BufRead as _, BufReader, Write as _};
 use std::net::TcpStream;
 use std::process::Stdio;
 
+use quorate_test_support::cluster::{Cluster, Spec, copy_at};
+use quorate_test_support::http::request;
 use quorate_types::Level;
 use serde_json::{Value, json};
-
-use crate::harness::{Cluster, Spec, copy_at};
-use crate::http::request;
 
 const HTTP: u16 = 7380;
 const ADMIN: u16 = 7382;
@@ -130,6 +129,7 @@ fn an_isolated_node_refuses_quorum_requests_and_afterwards_gets_what_it_missed()
 }
 
 #[test]
+#[cfg_attr(not(all_tests), ignore = "long: needs QUORATE_TESTS=all")]
 fn every_fault_ends_by_itself_and_only_fail_restarts_the_node() {
     let cluster = start(FAULTS);
     cluster.await_that("a write", || cluster.put(1, "k", "v", Level::All).is_ok());
@@ -146,6 +146,7 @@ fn every_fault_ends_by_itself_and_only_fail_restarts_the_node() {
 }
 
 #[test]
+#[cfg_attr(not(all_tests), ignore = "long: needs QUORATE_TESTS=all")]
 fn sigterm_ends_a_node_during_any_fault_and_the_next_start_has_none() {
     let mut cluster = start(FAULTS);
     for action in ["fail", "pause", "isolate"] {
@@ -162,6 +163,7 @@ fn sigterm_ends_a_node_during_any_fault_and_the_next_start_has_none() {
 }
 
 #[test]
+#[cfg_attr(not(all_tests), ignore = "long: needs QUORATE_TESTS=all")]
 fn the_data_directory_stays_locked_during_fail() {
     let cluster = start(FAULTS);
     assert_eq!(fault(&cluster, "do=fail&node=n1&for=10m"), 200);

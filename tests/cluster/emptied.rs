@@ -1,8 +1,7 @@
 //! Nodes that lose their data directory report it, and pull their data from other replicas.
 
+use quorate_test_support::cluster::{Cluster, Ran, Spec, copy_at, is_replica};
 use quorate_types::Level;
-
-use crate::harness::{Cluster, Ran, Spec, copy_at, is_replica};
 
 const KEYS: usize = 200;
 
@@ -16,6 +15,7 @@ fn repair(cluster: &Cluster) -> Ran {
 }
 
 #[test]
+#[cfg_attr(not(all_tests), ignore = "long: needs QUORATE_TESTS=all")]
 fn after_two_nodes_were_emptied_kvctl_repair_brings_every_acknowledged_key_back() {
     for read_repair in ["blocking", "off"] {
         let mut cluster = Cluster::start(&Spec { read_repair, ..Spec::default() });
@@ -54,6 +54,7 @@ fn after_two_nodes_were_emptied_kvctl_repair_brings_every_acknowledged_key_back(
 }
 
 #[test]
+#[cfg_attr(not(all_tests), ignore = "long: needs QUORATE_TESTS=all")]
 fn a_key_that_an_emptied_node_had_deleted_stays_deleted_after_kvctl_repair() {
     for read_repair in ["blocking", "off"] {
         let spec = Spec { nodes: 3, read_repair, hinted_handoff: false, ..Spec::default() };

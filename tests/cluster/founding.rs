@@ -1,8 +1,7 @@
 //! Four nodes form a cluster. If one restarts with an empty directory, others answer reads until it has pulled its copies.
 
+use quorate_test_support::cluster::{Cluster, Spec};
 use quorate_types::Level;
-
-use crate::harness::{Cluster, Spec};
 
 const KEYS: usize = 50;
 
@@ -14,6 +13,7 @@ pub fn status_field(cluster: &Cluster, field: &str) -> Vec<u64> {
 }
 
 #[test]
+#[cfg_attr(not(all_tests), ignore = "long: needs QUORATE_TESTS=all")]
 fn a_node_that_lost_its_directory_gets_its_copies_back_and_is_read_again() {
     let mut cluster = Cluster::start(&Spec::default());
     cluster.await_that("the cluster is founded", || status_field(&cluster, "topology_epoch") == [2; 4]);

@@ -1,10 +1,10 @@
 //! Hints are on disk when they are counted, and a paused replica counts as down until it resumes.
 
+use quorate_test_support::cluster::{Cluster, Spec, answers, copy_at};
 use quorate_types::Level;
 
-use crate::harness::{Cluster, Spec, answers, copy_at};
-
 #[test]
+#[cfg_attr(not(all_tests), ignore = "long: needs QUORATE_TESTS=all")]
 fn hints_that_are_counted_as_durable_survive_a_crash_of_their_holder() {
     for shards in [1, 2] {
         let mut cluster = Cluster::start(&Spec { n: 4, shards, read_repair: "off", ..Spec::default() });
@@ -30,6 +30,7 @@ fn hints_that_are_counted_as_durable_survive_a_crash_of_their_holder() {
 }
 
 #[test]
+#[cfg_attr(not(all_tests), ignore = "long: needs QUORATE_TESTS=all")]
 fn a_paused_replica_counts_as_down_and_catches_up_when_it_resumes() {
     for shards in [1, 2] {
         let mut spec = Spec { n: 4, shards, read_repair: "off", ..Spec::default() };

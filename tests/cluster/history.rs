@@ -3,9 +3,8 @@
 use std::path::{Path, PathBuf};
 use std::process::{Command, Stdio};
 
+use quorate_test_support::cluster::{Cluster, Ran, Spec};
 use serde_json::Value;
-
-use crate::harness::{Cluster, Ran, Spec};
 
 /// Records a bench of reads and writes at `level` during which n2 is killed and comes back.
 fn recorded(cluster: &mut Cluster, level: &str) -> PathBuf {
@@ -141,6 +140,7 @@ fn a_history_with_a_killed_replica_passes_and_one_dropped_acknowledged_write_is_
 }
 
 #[test]
+#[cfg_attr(not(all_tests), ignore = "long: needs QUORATE_TESTS=all")]
 fn real_replicas_are_linearizable_and_a_read_of_a_refused_write_is_detected() {
     let mut cluster = Cluster::start(&Spec { shards: 2, ..Spec::default() });
     let file = recorded(&mut cluster, "linearizable");

@@ -1,8 +1,7 @@
 //! `kvctl` against real replicas: what it prints, for people and for programs, and how it exits.
 
+use quorate_test_support::cluster::{Cluster, Ran, Spec};
 use serde_json::{Value, json};
-
-use crate::harness::{Cluster, Ran, Spec};
 
 /// Four replicas, of which n2 is dead, and a key that n2 holds a copy of.
 fn with_n2_dead() -> (Cluster, String) {

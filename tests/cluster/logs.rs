@@ -4,10 +4,9 @@ use std::collections::BTreeSet;
 use std::io::{Read as _, Write as _};
 use std::net::TcpStream;
 
+use quorate_test_support::cluster::{Cluster, Spec, is_replica};
 use quorate_types::Level;
 use serde_json::Value;
-
-use crate::harness::{Cluster, Spec, is_replica};
 
 const TRACE: &str = "4bf92f3577b34da6a3ce929d0e0e4736";
 const PARENT: &str = "00f067aa0ba902b7";
@@ -85,6 +84,7 @@ fn line_about(cluster: &Cluster, mut act: impl FnMut(), fits: impl Fn(&Value) ->
 }
 
 #[test]
+#[cfg_attr(not(all_tests), ignore = "long: needs QUORATE_TESTS=all")]
 fn every_slow_request_says_what_it_asked_for_and_what_it_waited_for_a_scan_and_an_explain_too() {
     let (cluster, http) = cluster("[log]\nformat = \"json\"\nslow_request = \"1us\"\n");
     let key = "GET /api/v1/store/k?level=all";

@@ -10,12 +10,8 @@ mod configs;
 mod dashboard;
 mod emptied;
 mod founding;
-#[allow(dead_code, reason = "shared: not every test uses all of it")]
-mod harness;
 mod hints;
 mod history;
-#[path = "../harness/http.rs"]
-mod http;
 mod joining;
 mod kvctl;
 mod logs;

@@ -3,10 +3,10 @@
 use std::io::{BufRead as _, BufReader, Read as _, Write as _};
 use std::net::TcpStream;
 
+use quorate_test_support::cluster::{Cluster, PATIENCE, Spec};
+use quorate_test_support::http::request;
 use quorate_types::Level;
 
-use crate::harness::{Cluster, PATIENCE, Spec};
-use crate::http::request;
 use crate::joining::listed;
 
 fn connect(addr: &str) -> BufReader<TcpStream> {
@@ -29,6 +29,7 @@ fn metrics(addr: &str) -> String {
 }
 
 #[test]
+#[cfg_attr(not(all_tests), ignore = "long: needs QUORATE_TESTS=all")]
 fn a_removed_node_stays_out_and_is_not_ready_until_it_is_added() {
     let mut cluster = listed(2);
     cluster.add_node("--join @.1:7381 --http-addr @.3:7380");
@@ -129,6 +130,7 @@ fn open_redis_connections_http_and_metrics_follow_the_topology() {
 }
 
 #[test]
+#[cfg_attr(not(all_tests), ignore = "long: needs QUORATE_TESTS=all")]
 fn replace_after_makes_the_copies_of_a_missing_node_elsewhere_until_it_returns() {
     let more = "[liveness]\ngossip_every = \"50ms\"\nreplace_after = \"1s\"\n";
     let mut cluster = Cluster::with_keys(&Spec { nodes: 3, n: 2, more, ..Spec::default() });

@@ -1,9 +1,8 @@
 //! One replica of four is killed while writes go on, and brought back.
 
 use quorate_client::ClientError;
+use quorate_test_support::cluster::{Cluster, NO_COMPARISONS, Spec, answers, copy_at, is_replica};
 use quorate_types::Level;
-
-use crate::harness::{Cluster, NO_COMPARISONS, Spec, answers, copy_at, is_replica};
 
 const KEYS: usize = 1_000;
 
@@ -51,6 +50,7 @@ fn a_put_at_two_through_n1_is_read_at_two_through_n3() {
 }
 
 #[test]
+#[cfg_attr(not(all_tests), ignore = "long: needs QUORATE_TESTS=all")]
 fn with_hinted_handoff_alone_n2_has_every_key_it_missed_without_a_single_read() {
     for shards in [1, 2] {
         let mut cluster = Cluster::start(&Spec { shards, read_repair: "off", ..Spec::default() });
@@ -63,6 +63,7 @@ fn with_hinted_handoff_alone_n2_has_every_key_it_missed_without_a_single_read() 
 }
 
 #[test]
+#[cfg_attr(not(all_tests), ignore = "long: needs QUORATE_TESTS=all")]
 fn with_background_read_repair_alone_each_key_is_right_on_n2_after_one_read() {
     for shards in [1, 2] {
         let (read_repair, more) = ("background", NO_COMPARISONS);
@@ -81,6 +82,7 @@ fn with_background_read_repair_alone_each_key_is_right_on_n2_after_one_read() {
 }
 
 #[test]
+#[cfg_attr(not(all_tests), ignore = "long: needs QUORATE_TESTS=all")]
 fn with_neither_and_no_comparison_n2_stays_behind_and_explain_shows_it() {
     for shards in [1, 2] {
         let (read_repair, more) = ("off", NO_COMPARISONS);

@@ -5,9 +5,8 @@ use std::net::TcpStream;
 use std::process::{Child, Command, Stdio};
 use std::time::Duration;
 
+use quorate_test_support::cluster::{Cluster, Spec};
 use quorate_types::Level;
-
-use crate::harness::{Cluster, Spec};
 
 /// One node that Redis and HTTP clients reach, too.
 fn prepare(more: &'static str) -> Cluster {
@@ -186,6 +185,7 @@ fn terminate(cluster: &Cluster, mut child: Own) -> Option<i32> {
 }
 
 #[test]
+#[cfg_attr(not(all_tests), ignore = "long: needs QUORATE_TESTS=all")]
 fn a_node_whose_standard_error_nobody_reads_serves_and_ends_and_counts_the_lines_that_are_lost() {
     let cluster = prepare("[log]\nfilter = \"quorate_http=debug,info\"\n");
     let mut child = spawn_piped(&cluster);

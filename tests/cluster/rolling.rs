@@ -5,9 +5,8 @@ use std::net::TcpStream;
 use std::sync::atomic::{AtomicBool, Ordering};
 
 use quorate_client::{Client, ClientConfig, ClientError, Options};
+use quorate_test_support::cluster::{Cluster, PATIENCE, Spec, node_id};
 use quorate_types::Level;
-
-use crate::harness::{Cluster, PATIENCE, Spec, node_id};
 
 const KEYSPACE: &str = "\n[[keyspace]]\nname = \"orders\"\nn = 3\n";
 
@@ -36,6 +35,7 @@ fn put_order(cluster: &Cluster, by: usize) -> Result<(), ClientError> {
 }
 
 #[test]
+#[cfg_attr(not(all_tests), ignore = "long: needs QUORATE_TESTS=all")]
 fn a_rolling_restart_with_one_more_keyspace_and_another_capacity_refuses_no_write() {
     let mut cluster = Cluster::with_keys(&Spec::default());
     cluster.edit_config(|text| text + "capacity = 2\n" + KEYSPACE);

@@ -4,8 +4,8 @@ use std::io::ErrorKind;
 use std::os::unix::net::UnixDatagram;
 use std::time::{Duration, Instant};
 
-use crate::harness::{Cluster, PATIENCE, Spec};
-use crate::http::request;
+use quorate_test_support::cluster::{Cluster, PATIENCE, Spec};
+use quorate_test_support::http::request;
 
 const ONE: (usize, usize) = (1, 1);
 
@@ -98,6 +98,7 @@ fn during_stop_delay_a_node_is_not_ready_but_serves_and_another_signal_ends_it()
 }
 
 #[test]
+#[cfg_attr(not(all_tests), ignore = "long: needs QUORATE_TESTS=all")]
 fn a_rolling_restart_behind_a_balancer_that_checks_each_second_fails_no_request() {
     let stop_delay = Duration::from_secs(3);
     let mut cluster = prepare((4, 3), stop_delay);

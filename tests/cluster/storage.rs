@@ -5,10 +5,9 @@ use std::path::PathBuf;
 
 use quorate_client::{ClientError, Level, Refusal};
 use quorate_store::disk::{Catalog, verify_run};
+use quorate_test_support::cluster::{Cluster, Spec};
 use quorate_wal::StdIo;
 use quorate_wal::testkit::SplitMix;
-
-use crate::harness::{Cluster, Spec};
 
 /// The least memory, and a scrub each second.
 const SMALL: &str = "[limits]\nmemory_bytes_max = \"32MiB\"\n\n[checkpoint]\nscrub_interval = \"2s\"\n";
@@ -68,6 +67,7 @@ fn rot(cluster: &Cluster, k: usize, bytes: usize) -> PathBuf {
 }
 
 #[test]
+#[cfg_attr(not(all_tests), ignore = "long: needs QUORATE_TESTS=all")]
 fn a_node_serves_twice_its_memory_and_has_it_all_after_a_kill() {
     let (mut cluster, keys, bytes) = (start(1), 1_000, 64 << 10);
     write(&cluster, keys, bytes);
@@ -84,6 +84,7 @@ fn a_node_serves_twice_its_memory_and_has_it_all_after_a_kill() {
 }
 
 #[test]
+#[cfg_attr(not(all_tests), ignore = "long: needs QUORATE_TESTS=all")]
 fn an_idle_node_writes_no_checkpoint_and_overwritten_values_give_their_space_back() {
     let cluster = start(1);
     for _ in 0..4 {
@@ -117,6 +118,7 @@ fn values_are_compressed_unless_their_keyspace_says_no() {
 }
 
 #[test]
+#[cfg_attr(not(all_tests), ignore = "long: needs QUORATE_TESTS=all")]
 fn full_memory_refuses_new_keys_by_name_and_takes_overwrites_and_deletions() {
     let cluster = start(2);
     let key = |i: usize| format!("{i:030000}");
@@ -138,6 +140,7 @@ fn full_memory_refuses_new_keys_by_name_and_takes_overwrites_and_deletions() {
 }
 
 #[test]
+#[cfg_attr(not(all_tests), ignore = "long: needs QUORATE_TESTS=all")]
 fn rot_is_found_without_a_read_named_and_repaired_from_another_replica() {
     let (mut cluster, keys, bytes) = (start(2), 10, 8 << 10);
     write(&cluster, keys, bytes);
@@ -158,6 +161,7 @@ fn rot_is_found_without_a_read_named_and_repaired_from_another_replica() {
 }
 
 #[test]
+#[cfg_attr(not(all_tests), ignore = "long: needs QUORATE_TESTS=all")]
 fn rot_in_the_only_copy_is_refused_by_name_until_the_key_is_written() {
     let (mut cluster, bytes) = (start(1), 8 << 10);
     cluster.put(1, "key-7", "an older value, which must not come back", Level::One).unwrap();

@@ -3,28 +3,31 @@
 use crate::transcript::replay;
 
 #[test]
+#[cfg_attr(not(all_tests), ignore = "uses curl or redis-cli: needs QUORATE_TESTS=all")]
 fn every_command_of_the_manual_answers_as_shown() {
     replay("../../docs/operations/topology.md");
 }
 
 #[test]
+#[cfg_attr(not(all_tests), ignore = "uses curl or redis-cli: needs QUORATE_TESTS=all")]
 fn keyspaces_are_dropped_and_created_during_a_join_and_concurrently() {
     replay("transcripts/keyspaces.md");
 }
 
 #[test]
+#[cfg_attr(not(all_tests), ignore = "uses curl or redis-cli: needs QUORATE_TESTS=all")]
 fn a_running_client_outlasts_its_nodes_and_their_addresses() {
     replay("transcripts/clients.md");
 }
 
 #[test]
-#[ignore = "long"]
+#[ignore = "very long: run by .ci/nightly"]
 fn n_rises_and_falls_under_load_without_losing_or_reviving_keys() {
     replay("transcripts/replication.md");
 }
 
 #[test]
-#[ignore = "long"]
+#[ignore = "very long: run by .ci/nightly"]
 fn a_removed_node_returns_without_reviving_purged_keys() {
     replay("transcripts/returning.md");
 }

@@ -13,9 +13,10 @@ use std::fs::File;
 use std::process::{Child, Command, Stdio};
 use std::time::{Duration, Instant};
 
+use quorate_test_support::binary;
+use quorate_test_support::cluster::{Cluster, Spec};
+use quorate_test_support::pattern::matches;
 use rustix::process::{Pid, Signal, kill_process};
-
-use crate::harness::{Cluster, Spec, binary};
 
 const COMMAND_TIMEOUT: Duration = Duration::from_mins(3);
 const POLL_INTERVAL: Duration = Duration::from_millis(50);
@@ -130,7 +131,7 @@ impl Shell {
             {
                 return print!("{text}");
             }
-            let may_repeat = is_repeated && started.elapsed() < crate::harness::PATIENCE;
+            let may_repeat = is_repeated && started.elapsed() < quorate_test_support::cluster::PATIENCE;
             assert!(may_repeat, "$ {line}\n{text}{}; expected:\n{}", output.status, expected.join("\n"));
             std::thread::park_timeout(4 * POLL_INTERVAL);
         }
@@ -148,10 +149,4 @@ impl Drop for Shell {
             let _ = child.kill().and_then(|()| child.wait());
         }
     }
-}
-
-fn matches(line: &str, pattern: &str) -> bool {
-    let Some((first, rest)) = pattern.split_once('…') else { return line == pattern };
-    line.strip_prefix(first)
-        .is_some_and(|line| (0..=line.len()).filter_map(|at| line.get(at..)).any(|end| matches(end, rest)))
 }

@@ -1,8 +1,7 @@
 //! A keyspace is truncated while a node is down: no key comes back, whichever node restarts.
 
+use quorate_test_support::cluster::{Cluster, Spec, answers};
 use quorate_types::Level;
-
-use crate::harness::{Cluster, Spec, answers};
 
 const KEYS: usize = 150;
 
@@ -18,6 +17,7 @@ fn restart_all(cluster: &mut Cluster) {
 }
 
 #[test]
+#[cfg_attr(not(all_tests), ignore = "long: needs QUORATE_TESTS=all")]
 fn what_was_truncated_while_a_node_was_down_stays_deleted_when_it_comes_back_and_after_restarts() {
     for shards in [1, 2] {
         // Every node is a replica of every key; read repair is off.

@@ -8,10 +8,10 @@ use std::sync::{Mutex, MutexGuard, PoisonError};
 use std::time::{Duration, SystemTime, UNIX_EPOCH};
 
 use quorate_client::{Client, ClientConfig, ClientError, Options, Read, Written};
+use quorate_test_support::cluster::{Cluster, Launch, Spec, node_id};
 use quorate_types::{Level, Record, Refusal};
 
 use crate::founding::status_field;
-use crate::harness::{Cluster, Launch, Spec, node_id};
 
 const NODES: usize = 4;
 const CLIENTS: usize = 4;
@@ -285,6 +285,7 @@ fn a_cluster_of_protocol_5_is_upgraded_under_load_and_a_node_can_go_back() {
 }
 
 #[test]
+#[cfg_attr(not(all_tests), ignore = "long: needs QUORATE_TESTS=all")]
 fn a_cluster_that_speaks_protocol_2_is_upgraded_under_load_and_grows() {
     upgrade_and_grow(&Launch {
         environment: vec![("KV__CLUSTER__PROTOCOL_MAX".into(), "2".into())],
@@ -294,6 +295,7 @@ fn a_cluster_that_speaks_protocol_2_is_upgraded_under_load_and_grows() {
 
 /// `OLDER_REPLICA` may name a build with protocol 4: `protocol_max` has no effect in a founded cluster.
 #[test]
+#[cfg_attr(not(all_tests), ignore = "long: needs QUORATE_TESTS=all")]
 fn changes_are_refused_until_all_nodes_speak_protocol_5() {
     let mut cluster = Cluster::prepare(&Spec::default());
     let old = match std::env::var_os("OLDER_REPLICA") {

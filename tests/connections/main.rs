@@ -18,8 +18,6 @@ use tokio::runtime::{Builder, Runtime};
 mod clients;
 mod garbage;
 mod node;
-#[path = "../harness/one_node.rs"]
-mod one_node;
 
 use clients::{Idle, Protocol};
 use node::Node;

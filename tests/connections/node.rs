@@ -6,10 +6,10 @@ use std::process::Command;
 use std::time::{Duration, Instant};
 
 use hdrhistogram::Histogram;
+use quorate_test_support::one_node::OneNode;
 
 use crate::DEADLINE;
 use crate::clients::Protocol;
-use crate::one_node::OneNode;
 
 /// See the module; killed when dropped.
 pub struct Node(OneNode);

@@ -9,10 +9,10 @@ use libtest_mimic::Failed;
 use quorate_client::{
     Client, ClientConfig, ClientError, Condition, Conditional, DataState, Level, Options, Reply,
 };
+use quorate_test_support::cluster::{Cluster, node_id};
 use quorate_wal::testkit::SplitMix;
 
 use crate::cases::{Outcome, passed};
-use crate::harness::{Cluster, node_id};
 use crate::nemesis::{Nemesis, spec};
 use crate::settings::Settings;
 

@@ -5,6 +5,8 @@ use std::path::Path;
 use std::process::{Command, Stdio};
 
 use libtest_mimic::Failed;
+use quorate_test_support::binary;
+use quorate_test_support::cluster::{Cluster, Ran, Spec};
 use quorate_types::{Level, Version};
 use serde_json::{Value, json};
 
@@ -13,7 +15,6 @@ use crate::disk::{Ext4, Mount, probe_power, probe_tmpfs};
 use crate::disks::{fill, probe_strace};
 use crate::epilogue;
 use crate::folder::Folder;
-use crate::harness::{Cluster, Ran, Spec, binary};
 use crate::settings::Settings;
 
 fn one() -> Spec {

@@ -9,10 +9,10 @@ use std::time::{SystemTime, UNIX_EPOCH};
 
 use libtest_mimic::Failed;
 use quorate_checker::history::NodeEventKind;
+use quorate_test_support::cluster::Cluster;
 
 use crate::cases::{Outcome, passed, skipped};
 use crate::folder::Folder;
-use crate::harness::Cluster;
 use crate::nemesis::{Nemesis, rounds, spec};
 use crate::settings::Settings;
 use crate::tools::tool;

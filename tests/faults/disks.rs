@@ -12,12 +12,12 @@ use std::time::Instant;
 
 use libtest_mimic::Failed;
 use quorate_checker::history::NodeEventKind;
+use quorate_test_support::cluster::{Cluster, PATIENCE, Spec};
 use quorate_types::Level;
 
 use crate::cases::{Outcome, passed, skipped};
 use crate::disk::{Ext4, Mount, probe_power, probe_tmpfs};
 use crate::folder::Folder;
-use crate::harness::{Cluster, PATIENCE, Spec};
 use crate::nemesis::{Nemesis, rounds, spec};
 use crate::settings::Settings;
 use crate::tools::{poll, tool};

@@ -16,11 +16,10 @@ use quorate_checker::history::{
     StoredRecord, read,
 };
 use quorate_client::{Client, ClientError, Options, Read};
+use quorate_test_support::cluster::{Cluster, PATIENCE};
 use quorate_types::{Key, Level};
 use quorate_wire::{CopyView, Explanation};
 use tokio::task::JoinSet;
-
-use crate::harness::{Cluster, PATIENCE};
 
 /// Keys that are read concurrently.
 const AT_ONCE: usize = 16;

@@ -5,9 +5,9 @@
 
 use libtest_mimic::Failed;
 use quorate_checker::history::NodeEventKind;
+use quorate_test_support::cluster::Cluster;
 
 use crate::cases::{Outcome, passed};
-use crate::harness::Cluster;
 use crate::nemesis::{Nemesis, rounds, spec};
 use crate::settings::Settings;
 

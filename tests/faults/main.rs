@@ -9,6 +9,7 @@
 //! whatever ends it, and the machine's own network and its rules are never touched.
 //!
 //! ```text
+//! export QUORATE_TESTS=all                                      # else only two cases of `kills`
 //! cargo test --test faults                                      # small: every technique once, some seconds each
 //! FAULTS_SECONDS=60 FAULTS_ROUNDS=10 cargo test --release --test faults
 //! FAULTS_PAUSE_SECONDS=30 FAULTS_ROUNDS=20 cargo test --test faults atomic::
@@ -44,9 +45,6 @@ mod disk;
 #[allow(dead_code, reason = "shared: not every test uses all of it")]
 #[path = "../../crates/wal/tests/crash/folder.rs"]
 mod folder;
-#[allow(dead_code, reason = "shared: not every test uses all of it")]
-#[path = "../cluster/harness.rs"]
-mod harness;
 #[path = "../../crates/wal/tests/crash/namespace.rs"]
 mod namespace;
 #[allow(dead_code, reason = "shared: not every test uses all of it")]
@@ -118,5 +116,7 @@ fn main() -> ExitCode {
         namespace::enter(WISHES);
         println!("faults: {settings}");
     }
-    Suite { name: "faults", command: "cargo test --test faults", cases: CASES, settings }.run(&arguments)
+    let command = "QUORATE_TESTS=all cargo test --test faults";
+    let default_cases = &["kills::acknowledged_writes_survive_sigkill"];
+    Suite { name: "faults", command, cases: CASES, default_cases, settings }.run(&arguments)
 }

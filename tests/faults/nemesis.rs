@@ -14,10 +14,11 @@ use std::time::{Duration, Instant};
 
 use libtest_mimic::Failed;
 use quorate_checker::history::{History, Limits, NodeEventKind, read};
+use quorate_test_support::binary;
+use quorate_test_support::cluster::{Cluster, Spec};
 use quorate_wal::testkit::SplitMix;
 
 use crate::epilogue;
-use crate::harness::{Cluster, Spec, binary};
 use crate::settings::Settings;
 use crate::tools::{PATIENCE, poll};
 use crate::verdict::{self, Judged};

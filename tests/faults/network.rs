@@ -7,9 +7,9 @@ use std::process::{Child, Command, Stdio};
 use std::sync::atomic::{AtomicU8, Ordering};
 
 use libtest_mimic::Failed;
+use quorate_test_support::cluster::{Cluster, Spec};
 
 use crate::cases::{Outcome, passed, skipped};
-use crate::harness::{Cluster, Spec};
 use crate::namespace;
 use crate::nemesis::{Nemesis, rounds, spec};
 use crate::settings::Settings;

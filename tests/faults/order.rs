@@ -10,11 +10,11 @@ use std::sync::atomic::{AtomicU64, Ordering::Relaxed};
 use std::sync::{Mutex, mpsc};
 
 use libtest_mimic::Failed;
+use quorate_test_support::cluster::{Cluster, PATIENCE, Spec};
 use quorate_wal::testkit::SplitMix;
 
 use crate::cases::{Outcome, passed, skipped};
 use crate::clocks;
-use crate::harness::{Cluster, PATIENCE, Spec};
 use crate::nemesis::spec;
 use crate::settings::Settings;
 

@@ -3,9 +3,9 @@
 use std::sync::atomic::Ordering;
 
 use libtest_mimic::Failed;
+use quorate_test_support::cluster::{Cluster, Spec};
 
 use crate::cases::{Outcome, passed};
-use crate::harness::{Cluster, Spec};
 use crate::nemesis::{Nemesis, rounds, spec};
 use crate::proxy::Proxy;
 use crate::settings::Settings;

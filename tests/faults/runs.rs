@@ -2,6 +2,7 @@
 
 use libtest_mimic::Failed;
 use quorate_store::disk::{Catalog, runs_dir};
+use quorate_test_support::cluster::{Cluster, Spec};
 use quorate_types::Level;
 use quorate_wal::StdIo;
 use quorate_wal::testkit::SplitMix;
@@ -10,7 +11,6 @@ use crate::cases::{Outcome, passed, skipped};
 use crate::disk::{Mount, probe_tmpfs};
 use crate::disks::fill;
 use crate::folder::Folder;
-use crate::harness::{Cluster, Spec};
 use crate::settings::Settings;
 
 const VALUE_BYTES: usize = 100 << 10;

@@ -13,10 +13,10 @@ use std::time::{Duration, Instant};
 
 use libtest_mimic::Failed;
 use quorate_checker::history::{self, Answer, History, NodeEventKind, Op};
+use quorate_test_support::cluster::{Cluster, Spec, node_id};
 use quorate_types::{Level, PARTITIONS};
 
 use crate::cases::{Outcome, passed};
-use crate::harness::{Cluster, Spec, node_id};
 use crate::nemesis::{Nemesis, rounds};
 use crate::settings::Settings;
 

@@ -1,7 +1,7 @@
 //! The Debian package of this build, as users install and start it. Each function in `cases/` is a test.
 //!
 //! A test has its own root directory, network, host name and processes, so it may use default ports and paths. That needs
-//! root and some tools of Debian. Without them the tests are shown as ignored, with the reason; with `INSTALL_REQUIRED=1`
+//! `QUORATE_TESTS=all`, root and some tools of Debian. Without them the tests are shown as ignored, with the reason; with `INSTALL_REQUIRED=1`
 //! they fail. `INSTALL_PACKAGE` names another package to test.
 
 use std::path::{Path, PathBuf};
@@ -10,12 +10,18 @@ use std::sync::LazyLock;
 use std::{env, fs};
 
 use libtest_mimic::{Arguments, Completion, Failed, Trial};
+use quorate_test_support::NOT_ASKED_FOR;
 
 const SOURCE: &str = env!("CARGO_MANIFEST_DIR");
 const RUN: &str = concat!(env!("CARGO_MANIFEST_DIR"), "/tests/install/run");
 const CACHE: &str = concat!(env!("CARGO_TARGET_TMPDIR"), "/install");
 
-static REQUIREMENTS: LazyLock<Result<String, String>> = LazyLock::new(|| run(Command::new(RUN).arg("check")));
+static REQUIREMENTS: LazyLock<Result<String, String>> = LazyLock::new(|| {
+    if !cfg!(all_tests) {
+        return Err(NOT_ASKED_FOR.to_owned());
+    }
+    run(Command::new(RUN).arg("check"))
+});
 
 static PACKAGE: LazyLock<Result<String, String>> = LazyLock::new(|| {
     let binaries = Path::new(env!("CARGO_BIN_EXE_replica")).parent().expect("it is in a directory");

@@ -2,7 +2,8 @@
 
 use std::path::Path;
 
-use crate::http::{request, request_for_host};
+use quorate_test_support::http::{request, request_for_host};
+
 use crate::kvctl;
 use crate::pty::Pty;
 

@@ -6,10 +6,9 @@
 mod completions;
 mod dashboard;
 mod demo;
-#[path = "../harness/http.rs"]
-mod http;
 mod offline;
 mod pty;
+mod readme;
 mod sim;
 mod top;
 mod typed;

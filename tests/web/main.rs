@@ -1,6 +1,6 @@
 //! The dashboard in headless Chromium, against real processes. Each exported function in `cases/` is a test.
 //!
-//! Needs Node 20 with npm, and Chromium on the `PATH` or in `CHROMIUM`. The packages of `package-lock.json` are installed
+//! Needs `QUORATE_TESTS=all`, Node 20 with npm, and Chromium on the `PATH` or in `CHROMIUM`. The packages of `package-lock.json` are installed
 //! once. Where something is missing, the tests are shown as ignored, with the reason; with `WEB_REQUIRED=1` they fail.
 //! The test with TLS verifies the certificate if `certutil` of NSS is installed; else it pins the node's public key.
 //! Screenshots are written to `target/tmp/web`.
@@ -10,6 +10,7 @@ use std::process::{Command, ExitCode};
 use std::{env, fs};
 
 use libtest_mimic::{Arguments, Failed, Trial};
+use quorate_test_support::NOT_ASKED_FOR;
 
 const FOLDER: &str = concat!(env!("CARGO_MANIFEST_DIR"), "/tests/web");
 const SCREENSHOTS: &str = concat!(env!("CARGO_TARGET_TMPDIR"), "/web");
@@ -65,6 +66,9 @@ fn cases() -> Vec<(String, String)> {
 }
 
 fn install() -> Result<(), String> {
+    if !cfg!(all_tests) {
+        return Err(NOT_ASKED_FOR.to_owned());
+    }
     run(command("node", &["--eval", "process.exit(parseInt(process.versions.node) < 20 ? 1 : 0)"]))
         .map_err(|_| "no Node 20 or newer")?;
     let installed = Path::new(FOLDER).join("node_modules/.installed");

@@ -1,11 +1,11 @@
 //! What the audit log has and has not, and failed logins.
 
+use quorate_test_support::cluster::Cluster;
+use quorate_test_support::connection::{Connection, Tls, basic};
 use quorate_wire::{Login, Role};
 use serde_json::Value;
 
-use super::wire::{Connection, Tls, basic};
 use super::{ADMIN, HTTP, NATIVE, REDIS, TLS, USERS, secured};
-use crate::harness::Cluster;
 
 /// The lines about `user`, or those without one, as text.
 fn lines_of(cluster: &Cluster, user: Option<&str>) -> Vec<String> {
@@ -154,6 +154,7 @@ fn no_secret_hash_key_or_value_is_in_any_output() {
 }
 
 #[test]
+#[cfg_attr(not(all_tests), ignore = "long: needs QUORATE_TESTS=all")]
 fn after_ten_failed_logins_only_failures_wait_and_they_are_not_logged_one_by_one() {
     let mut cluster = secured(1, USERS);
     cluster.start_all();

@@ -1,10 +1,10 @@
 //! Each listener with good and bad TLS: each refusal says why.
 
+use quorate_test_support::cluster::Cluster;
+use quorate_test_support::connection::{Connection, Tls, basic};
 use quorate_wire::{Login, Role};
 
-use super::wire::{Connection, Tls, basic};
 use super::{ADMIN, HTTP, NATIVE, REDIS, TLS, USERS, secured};
-use crate::harness::Cluster;
 
 const GOOD: Option<&str> = Some("certs/client.admin.crt");
 
@@ -82,21 +82,25 @@ fn each_refusal_says_why(port: u16) {
 }
 
 #[test]
+#[cfg_attr(not(all_tests), ignore = "long: needs QUORATE_TESTS=all")]
 fn the_native_listener_says_why_it_refuses() {
     each_refusal_says_why(NATIVE);
 }
 
 #[test]
+#[cfg_attr(not(all_tests), ignore = "long: needs QUORATE_TESTS=all")]
 fn the_redis_listener_says_why_it_refuses() {
     each_refusal_says_why(REDIS);
 }
 
 #[test]
+#[cfg_attr(not(all_tests), ignore = "long: needs QUORATE_TESTS=all")]
 fn the_http_listener_says_why_it_refuses() {
     each_refusal_says_why(HTTP);
 }
 
 #[test]
+#[cfg_attr(not(all_tests), ignore = "long: needs QUORATE_TESTS=all")]
 fn the_admin_listener_says_why_it_refuses() {
     each_refusal_says_why(ADMIN);
 }

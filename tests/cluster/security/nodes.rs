@@ -1,14 +1,14 @@
 //! Only a node's own certificate makes a caller that node.
 
+use quorate_test_support::cluster::{Cluster, node_id};
+use quorate_test_support::connection::{Connection, Tls};
 use quorate_transport::tls::NODE_URI_PREFIX;
 use quorate_types::Generation;
 use quorate_wire::{Admin, Change, Message, NodeSettings, Request, RequestBody, ResponseBody, Role};
 use rcgen::ExtendedKeyUsagePurpose::{self, ClientAuth, ServerAuth};
 use rcgen::{CertificateParams, Issuer, KeyPair, SanType};
 
-use super::wire::{Connection, Tls};
 use super::{NATIVE, TLS, USERS, secured};
-use crate::harness::{Cluster, node_id};
 
 /// Writes certs/NAME.crt as another tool would, signed by the cluster's CA.
 fn issue(cluster: &Cluster, name: &str, host: &str, usages: &[ExtendedKeyUsagePurpose], node: Option<&str>) {

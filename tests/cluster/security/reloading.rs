@@ -3,11 +3,12 @@
 use std::process::{Child, Command, Stdio};
 use std::time::{Duration, Instant};
 
+use quorate_test_support::binary;
+use quorate_test_support::cluster::Cluster;
+use quorate_test_support::connection::{Connection, Tls};
 use serde_json::Value;
 
-use super::wire::{Connection, Tls};
 use super::{NATIVE, REDIS, TLS, secured};
-use crate::harness::{Cluster, binary};
 
 /// Of four nodes with one shard, counted at both ends.
 const LINKS: u64 = 24;
@@ -54,68 +55,67 @@ impl Drop for Load {
     }
 }
 
-impl Cluster {
-    /// Of a counter, over all nodes.
-    fn sum(&self, name: &str) -> Option<u64> {
-        (1..=4).map(|k| self.counter(k, name)).sum()
-    }
+/// Of a counter, over all nodes.
+fn sum(cluster: &Cluster, name: &str) -> Option<u64> {
+    (1..=4).map(|k| cluster.counter(k, name)).sum()
+}
 
-    fn set_mode(&self, from: &str, to: &str) {
-        self.edit_config(|text| text.replace(&format!("mode = \"{from}\""), &format!("mode = \"{to}\"")));
-        (1..=4).for_each(|k| self.reload(k));
-    }
+fn set_mode(cluster: &Cluster, from: &str, to: &str) {
+    cluster.edit_config(|text| text.replace(&format!("mode = \"{from}\""), &format!("mode = \"{to}\"")));
+    (1..=4).for_each(|k| cluster.reload(k));
+}
 
-    fn await_links(&self, kind: &str) {
-        self.await_that(&format!("all links are {kind}"), || {
-            self.sum(&format!("links_{kind}")) == Some(LINKS)
-                && self
-                    .sum("links_plain")
-                    .zip(self.sum("links_tls"))
-                    .is_some_and(|(plain, tls)| plain + tls == LINKS)
-        });
-    }
+fn await_links(cluster: &Cluster, kind: &str) {
+    cluster.await_that(&format!("all links are {kind}"), || {
+        sum(cluster, &format!("links_{kind}")) == Some(LINKS)
+            && sum(cluster, "links_plain")
+                .zip(sum(cluster, "links_tls"))
+                .is_some_and(|(plain, tls)| plain + tls == LINKS)
+    });
+}
 
-    /// Waits until all nodes have reloaded the files that `change` writes, and have dialled all their links again.
-    fn await_renewal(&self, change: impl FnOnce()) {
-        let before = self.sum("links_dialled").expect("all answer");
-        change();
-        self.await_that("all links are new", || self.sum("links_dialled") >= Some(before + LINKS / 2));
-        self.await_links("tls");
-    }
+/// Waits until all nodes have reloaded the files that `change` writes, and have dialled all their links again.
+fn await_renewal(cluster: &Cluster, change: impl FnOnce()) {
+    let before = sum(cluster, "links_dialled").expect("all answer");
+    change();
+    cluster.await_that("all links are new", || sum(cluster, "links_dialled") >= Some(before + LINKS / 2));
+    await_links(cluster, "tls");
+}
 
-    fn assert_no_peer_was_down(&self, before: Option<u64>) {
-        assert_eq!(self.sum("peers_down"), before);
-    }
+fn assert_no_peer_was_down(cluster: &Cluster, before: Option<u64>) {
+    assert_eq!(sum(cluster, "peers_down"), before);
 }
 
 #[test]
+#[cfg_attr(not(all_tests), ignore = "long: needs QUORATE_TESTS=all")]
 fn four_nodes_turn_tls_on_and_off_without_a_failed_request() {
     let mut cluster = secured(4, "[tls]\nmode = \"off\"\n");
     cluster.start_all();
-    let down = cluster.sum("peers_down");
+    let down = sum(&cluster, "peers_down");
     let plain = Load::start(&cluster, "before", None);
     let mut forgotten = Connection::to(&cluster.at(REDIS), None);
     assert_eq!(forgotten.redis("PING").expect("a reply"), "+PONG");
 
-    cluster.set_mode("off", "optional");
-    cluster.await_links("tls");
+    set_mode(&cluster, "off", "optional");
+    await_links(&cluster, "tls");
     let encrypted = Load::start(&cluster, "encrypted", Some("certs/ca.crt"));
     plain.finish(&cluster);
     assert!(cluster.run("status").stdout.contains("TLS   24 of 24 links"));
-    cluster.set_mode("optional", "required");
+    set_mode(&cluster, "optional", "required");
     assert_eq!(forgotten.rest(), b"", "a client without TLS is closed");
     assert_eq!(cluster.attempt(&format!("--endpoints {} status", cluster.at(NATIVE))).code, 3);
 
-    cluster.set_mode("required", "optional");
+    set_mode(&cluster, "required", "optional");
     let plain = Load::start(&cluster, "after", None);
     encrypted.finish(&cluster);
-    cluster.set_mode("optional", "off");
-    cluster.await_links("plain");
+    set_mode(&cluster, "optional", "off");
+    await_links(&cluster, "plain");
     plain.finish(&cluster);
-    cluster.assert_no_peer_was_down(down);
+    assert_no_peer_was_down(&cluster, down);
 }
 
 #[test]
+#[cfg_attr(not(all_tests), ignore = "long: needs QUORATE_TESTS=all")]
 fn short_certificates_a_broken_file_and_another_ca_fail_no_request() {
     let mut cluster = secured(4, &format!("{TLS}[security]\nreload_interval = \"200ms\"\n"));
     cluster.run("cert init --dir @new");
@@ -124,18 +124,18 @@ fn short_certificates_a_broken_file_and_another_ca_fail_no_request() {
     cluster.credentials =
         quorate_client::Credentials::default().with_ca(cluster.file("both.crt")).expect("two CAs");
     cluster.start_all();
-    let (down, load) = (cluster.sum("peers_down"), Load::start(&cluster, "load", Some("both.crt")));
+    let (down, load) = (sum(&cluster, "peers_down"), Load::start(&cluster, "load", Some("both.crt")));
     let mut old_client =
         Connection::to(&cluster.at(NATIVE), Some(&Tls::of(&cluster, Some("certs/client.admin.crt"))));
     assert_eq!(old_client.hello(quorate_wire::Role::Client {}, None).expect("an answer"), "welcome");
 
     for _ in 0..3 {
         let renewed = Instant::now();
-        cluster.await_renewal(|| drop(cluster.run("cert renew --valid-for 20s")));
+        await_renewal(&cluster, || drop(cluster.run("cert renew --valid-for 20s")));
         assert!(cluster.run("status").stdout.contains("WARN  the certificate of n1 or its CA ends in"));
         cluster.await_that("half of their time is over", || renewed.elapsed() >= Duration::from_secs(10));
     }
-    cluster.await_renewal(|| drop(cluster.run("cert renew")));
+    await_renewal(&cluster, || drop(cluster.run("cert renew")));
 
     let good = cluster.text("certs/n1.crt");
     for (broken, why) in [
@@ -150,10 +150,10 @@ fn short_certificates_a_broken_file_and_another_ca_fail_no_request() {
     cluster.await_that("n1 has reloaded", || cluster.counter(1, "reload_failing") == Some(0));
     assert_eq!(cluster.counter(1, "reloads_failed"), Some(2));
 
-    let reloads = cluster.sum("reloads").expect("all answer");
+    let reloads = sum(&cluster, "reloads").expect("all answer");
     cluster.write("certs/ca.crt", &cluster.text("both.crt"));
-    cluster.await_that("all trust both", || cluster.sum("reloads") == Some(reloads + 4));
-    cluster.await_renewal(|| {
+    cluster.await_that("all trust both", || sum(&cluster, "reloads") == Some(reloads + 4));
+    await_renewal(&cluster, || {
         for file in (1..=4).flat_map(|k| [format!("n{k}.key"), format!("n{k}.crt")]) {
             cluster.write(&format!("certs/{file}"), &cluster.text(&format!("new/{file}")));
         }
@@ -166,9 +166,9 @@ fn short_certificates_a_broken_file_and_another_ca_fail_no_request() {
             Connection::to(&cluster.addr(k), Some(&tls)).hello(quorate_wire::Role::Client {}, None).is_err()
         })
     });
-    cluster.await_links("tls");
+    await_links(&cluster, "tls");
     load.finish(&cluster);
-    cluster.assert_no_peer_was_down(down);
+    assert_no_peer_was_down(&cluster, down);
 }
 
 #[test]

@@ -2,6 +2,8 @@
 
 use std::collections::BTreeSet;
 
+use quorate_test_support::cluster::Cluster;
+use quorate_test_support::connection::{Connection, basic};
 use quorate_types::{AsOf, BucketId, Cut, KeyspaceId, PageStart, PartitionId, Refusal};
 use quorate_wire::{
     Admin, Change, Command, ExpiryRequest, Login, Message, Outline, Request, RequestBody, ResponseBody, Role,
@@ -9,9 +11,7 @@ use quorate_wire::{
 };
 use serde_json::Value;
 
-use super::wire::{Connection, basic};
 use super::{ADMIN, HTTP, NATIVE, REDIS, USERS, secured};
-use crate::harness::Cluster;
 
 /// Each user with its flags.
 const RIGHTS: [(&str, &str); 8] = [

@@ -3,17 +3,37 @@
 //! `CHAOS_SEED=17 cargo test -p quorate-sim --test sim chaos` runs one seed, `CHAOS_SEEDS=500` that many, from
 //! `CHAOS_FROM=1000` on. `CHAOS_FIRST=1` stops at the first failure, `CHAOS_MS=100000` sets the duration of each run.
 
-use std::env;
+use std::sync::atomic::{AtomicU64, Ordering};
+use std::thread;
 
 use quorate_sim::plan::{Plan, Shape};
 use quorate_sim::run::run;
 use quorate_sim::sweep::Sweep;
 
-/// Seeds of every test run.
-const SEEDS: u64 = 70;
+use crate::number;
 
-fn number(name: &str) -> Option<u64> {
-    env::var(name).ok().map(|text| text.parse().expect("a number"))
+/// Seeds of every test run. `.ci/run` runs more, in an optimised build.
+const SEEDS: u64 = 10;
+/// With so many seeds, every event happens that is not [`RARE`].
+const SEEDS_FOR_ALL_EVENTS: u64 = 70;
+
+/// Runs the seeds below `end` that no other thread has taken.
+fn sweep_from(next: &AtomicU64, end: u64) -> Sweep {
+    let shape = Shape { run_ms: number("CHAOS_MS").unwrap_or(9_000), ..Shape::default() };
+    let mut sweep = Sweep::default();
+    for seed in std::iter::repeat_with(|| next.fetch_add(1, Ordering::Relaxed)).take_while(|seed| *seed < end)
+    {
+        let report = run(&Plan::draw(seed, shape));
+        sweep.add(&report);
+        if !report.is_well() {
+            let again = format!("CHAOS_SEED={seed} CHAOS_MS={}", shape.run_ms);
+            eprintln!("{}again: {again} cargo test -p quorate-sim --test sim chaos", report.text);
+            if number("CHAOS_FIRST").is_some() {
+                next.store(end, Ordering::Relaxed);
+            }
+        }
+    }
+    sweep
 }
 
 #[test]
@@ -21,24 +41,20 @@ fn whatever_fails_nothing_acknowledged_is_lost_and_every_promise_of_the_levels_h
     let one = number("CHAOS_SEED");
     let from = one.or(number("CHAOS_FROM")).unwrap_or(1);
     let count = if one.is_some() { 1 } else { number("CHAOS_SEEDS").unwrap_or(SEEDS) };
-    let shape = Shape { run_ms: number("CHAOS_MS").unwrap_or(9_000), ..Shape::default() };
-    let mut sweep = Sweep::default();
-    for seed in from..from + count {
-        let report = run(&Plan::draw(seed, shape));
-        sweep.add(&report);
-        if !report.is_well() {
-            eprintln!("{}again: CHAOS_SEED={seed} cargo test -p quorate-sim --test sim chaos", report.text);
-            if number("CHAOS_FIRST").is_some() {
-                break;
-            }
+    let (next, mut sweep) = (AtomicU64::new(from), Sweep::default());
+    thread::scope(|scope| {
+        let cores = thread::available_parallelism().map_or(1, usize::from);
+        let threads: Vec<_> = (0..cores).map(|_| scope.spawn(|| sweep_from(&next, from + count))).collect();
+        for thread in threads {
+            sweep.merge(thread.join().unwrap());
         }
-    }
+    });
     if one.is_none() {
         eprintln!("{sweep:#?}");
     }
     assert!(sweep.bad.is_empty(), "{} of {count} seeds: {:?}", sweep.bad.len(), sweep.bad);
     assert!(sweep.undecided.is_empty(), "undecided: {:?}", sweep.undecided);
-    if one.is_none() && count >= SEEDS {
+    if one.is_none() && count >= SEEDS_FOR_ALL_EVENTS {
         let missing: Vec<_> = sweep.never_fired().filter(|name| !RARE.contains(name)).collect();
         assert!(missing.is_empty(), "never happened: {missing:?}");
     }
@@ -56,4 +72,6 @@ const RARE: &[&str] = &[
     "reads_first",
     "peer_batches_too_old",
     "requests_rejected",
+    "values_unreadable",
+    "values_given_up",
 ];

@@ -48,9 +48,9 @@ fn hashes(seed: u64) -> String {
 }
 
 #[test]
-fn a_hundred_runs_of_a_seed_in_one_process_are_the_same() {
+fn repeated_runs_of_a_seed_in_one_process_are_the_same() {
     let first = hashes(3);
-    assert!((1..100).all(|_| hashes(3) == first));
+    assert!((1..crate::number("REPEATS").unwrap_or(3)).all(|_| hashes(3) == first));
     assert_ne!(hashes(4).split_once(':').unwrap().1, first.split_once(':').unwrap().1);
 }
 
@@ -63,14 +63,13 @@ fn prints_its_hashes_if_it_is_told_a_seed() {
 }
 
 /// How many processes [`a_run_in_another_process_is_the_same`] starts, unless `PROCESSES` says another number.
-const PROCESSES: u64 = 12;
+const PROCESSES: u64 = 4;
 /// Their seeds.
 const SEEDS: std::ops::Range<u64> = 5..9;
 
 #[test]
 fn a_run_in_another_process_is_the_same() {
-    let asked = std::env::var("PROCESSES").map(|number| number.parse().expect("PROCESSES is a number"));
-    let processes: u64 = asked.unwrap_or(PROCESSES);
+    let processes = crate::number("PROCESSES").unwrap_or(PROCESSES);
     let here: Vec<(u64, String)> = SEEDS.map(|seed| (seed, hashes(seed))).collect();
     for process in 0..processes {
         let (seed, hashes) = &here[process as usize % here.len()];

@@ -18,3 +18,8 @@ mod shipped;
 mod topology;
 #[cfg(target_os = "linux")]
 mod tripwire;
+
+/// A number from the environment.
+fn number(name: &str) -> Option<u64> {
+    std::env::var(name).ok().map(|text| text.parse().unwrap_or_else(|_| panic!("{name} must be a number")))
+}

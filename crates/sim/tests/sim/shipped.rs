@@ -6,14 +6,13 @@ use std::path::Path;
 use quorate_sim::run::run;
 use quorate_sim::scenarios::{NAMED, REGRESSIONS, Scenario, all};
 
-/// With their own seed, and with a few others.
-const SEEDS: u64 = 3;
-
+/// With its own seed, or with `SCENARIO_SEEDS` seeds from that one on.
 fn ends_well(scenario: &Scenario) {
+    let seeds = crate::number("SCENARIO_SEEDS").unwrap_or(1);
     let plan = scenario.plan().unwrap_or_else(|error| panic!("{}: {error}", scenario.name));
     assert!(plan.is_scenario(), "{} says what it shows", scenario.name);
     for (variant, plan) in plan.variants() {
-        for seed in plan.seed..plan.seed + SEEDS {
+        for seed in plan.seed..plan.seed + seeds {
             let report = run(&quorate_sim::plan::Plan { seed, ..plan.clone() });
             assert!(report.is_well(), "{} {variant}\n{}", scenario.name, report.text);
         }

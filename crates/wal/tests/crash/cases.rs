@@ -49,6 +49,8 @@ pub struct Suite<S: 'static> {
     /// The command that runs it, behind the settings.
     pub command: &'static str,
     pub cases: &'static [(&'static str, Case<S>)],
+    /// How the names begin of the cases that are short and need no tool. The others need `QUORATE_TESTS=all`.
+    pub default_cases: &'static [&'static str],
     pub settings: S,
 }
 
@@ -56,13 +58,19 @@ impl<S: Copy + Display + Send + 'static> Suite<S> {
     /// Runs the cases that `arguments` ask for.
     pub fn run(&self, arguments: &Arguments) -> ExitCode {
         let (seen, skipped) = (Ledger::default(), Ledger::default());
-        let cases = self.cases.iter();
-        let trials = cases.map(|(name, case)| trial(name, *case, self.settings, [&seen, &skipped])).collect();
+        let cases = self.cases.iter().map(|&(name, case)| (name, self.if_asked_for(name, case)));
+        let trials = cases.map(|(name, case)| trial(name, case, self.settings, [&seen, &skipped])).collect();
         let conclusion = libtest_mimic::run(arguments, trials);
         if !arguments.list && !matches!(arguments.format, Some(FormatSetting::Json)) {
             self.conclude(&conclusion, [&seen, &skipped]);
         }
         conclusion.exit_code()
+    }
+
+    fn if_asked_for(&self, name: &str, case: Case<S>) -> Case<S> {
+        let is_asked_for = std::env::var_os("QUORATE_TESTS").is_some_and(|tests| tests == "all")
+            || self.default_cases.iter().any(|beginning| name.starts_with(beginning));
+        if is_asked_for { case } else { |_| skipped("needs QUORATE_TESTS=all".to_owned()) }
     }
 
     fn conclude(&self, conclusion: &Conclusion, [seen, skipped]: [&Ledger; 2]) {

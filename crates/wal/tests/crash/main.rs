@@ -6,6 +6,7 @@
 //! that cannot run is *ignored*, with the reason, and never counts as passed. The last line says how many did what.
 //!
 //! ```text
+//! export QUORATE_TESTS=all                                            # else only the cases that need no tool
 //! cargo test -p quorate-wal --test crash                              # small: every technique, a few times
 //! WAL_KILLS=500 cargo test --release -p quorate-wal --test crash sigkill
 //! WAL_POINTS=all cargo test --release -p quorate-wal --test crash each
@@ -86,6 +87,7 @@ fn main() -> ExitCode {
     if !arguments.list {
         namespace::enter(&[OWN_MOUNTS]);
     }
-    let command = "cargo test -p quorate-wal --test crash";
-    Suite { name: "crash", command, cases: CASES, settings }.run(&arguments)
+    let command = "QUORATE_TESTS=all cargo test -p quorate-wal --test crash";
+    Suite { name: "crash", command, cases: CASES, default_cases: &["oracle_tests::", "kills::"], settings }
+        .run(&arguments)
 }

@@ -20,8 +20,10 @@ use serde_json::Value;
 use tempfile::TempDir;
 use tokio::runtime::Runtime;
 
-#[path = "harness/members.rs"]
+use crate::binary;
+
 mod members;
+mod users;
 
 /// How long a condition may take to become true before the test fails.
 pub const PATIENCE: Duration = Duration::from_mins(1);
@@ -463,12 +465,6 @@ impl Ran {
     pub fn json(&self) -> Value {
         serde_json::from_str(&self.stdout).unwrap_or_else(|e| panic!("{e}: {self:?}"))
     }
-}
-
-/// `replica` or `kvctl`: in the directory `TEST_BINARIES`, else the one that was built with the tests.
-pub fn binary(name: &str) -> PathBuf {
-    let built = || Path::new(env!("CARGO_BIN_EXE_replica")).with_file_name(name);
-    std::env::var_os("TEST_BINARIES").map_or_else(built, |dir| Path::new(&dir).join(name))
 }
 
 /// The number of node `k`.

@@ -1,8 +1,5 @@
 //! All crates can be packaged, and the log builds without any other crate of Quorate.
 
-// clippy's `allow-unwrap-in-tests` does not cover the plain functions of a test crate.
-#![allow(clippy::unwrap_used)]
-
 use std::path::Path;
 use std::process::{Command, Output};
 
@@ -19,6 +16,7 @@ fn packaged(more: &[&str]) -> Output {
 }
 
 #[test]
+#[cfg_attr(not(all_tests), ignore = "asks the registry: needs QUORATE_TESTS=all")]
 fn the_log_packages_and_builds_alone_with_all_features() {
     let ran = packaged(&["--all-features"]);
     let said = String::from_utf8_lossy(&ran.stderr);
@@ -30,6 +28,7 @@ fn the_log_packages_and_builds_alone_with_all_features() {
 }
 
 #[test]
+#[cfg_attr(not(all_tests), ignore = "asks the registry: needs QUORATE_TESTS=all")]
 fn the_package_has_what_its_readers_need() {
     let ran = packaged(&["--list"]);
     let files = String::from_utf8(ran.stdout).unwrap();
@@ -47,13 +46,15 @@ fn the_package_has_what_its_readers_need() {
 
 #[test]
 fn the_log_depends_on_no_crate_of_ours() {
-    let ran = cargo(&["tree", "-p", "quorate-wal", "--all-features", "-e", "all", "--prefix", "none"]);
+    let ran =
+        cargo(&["tree", "--offline", "-p", "quorate-wal", "--all-features", "-e", "all", "--prefix", "none"]);
     let tree = String::from_utf8(ran.stdout).unwrap();
     let ours: Vec<&str> = tree.lines().filter(|line| line.starts_with("quorate")).collect();
     assert!(!ours.is_empty() && ours.iter().all(|line| line.starts_with("quorate-wal ")), "{ours:?}");
 }
 
 #[test]
+#[cfg_attr(not(all_tests), ignore = "asks the registry: needs QUORATE_TESTS=all")]
 fn all_crates_package_and_that_of_the_binaries_has_no_tests_or_documents() {
     let target = tempfile::tempdir().unwrap();
     let dir = target.path().to_str().unwrap();

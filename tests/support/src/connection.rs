@@ -15,7 +15,7 @@ use rustls::pki_types::pem::PemObject as _;
 use rustls::pki_types::{PrivateKeyDer, ServerName};
 use rustls::{ClientConfig, ClientConnection, RootCertStore, StreamOwned};
 
-use crate::harness::{Cluster, PATIENCE};
+use crate::cluster::{Cluster, PATIENCE};
 
 trait Stream: Read + Write {}
 impl<T: Read + Write> Stream for T {}

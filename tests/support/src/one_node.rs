@@ -19,7 +19,7 @@ impl OneNode {
         let folder = tempfile::tempdir().expect("a temporary folder");
         let file = folder.path().join("cluster.toml");
         std::fs::write(&file, config(&host)).expect("written");
-        let mut child = Command::new(env!("CARGO_BIN_EXE_replica"))
+        let mut child = Command::new(crate::binary("replica"))
             .arg("--config")
             .arg(&file)
             .env("KV__LOG__FILTER", "error")
@@ -44,7 +44,6 @@ impl Drop for OneNode {
 }
 
 /// The configuration that is shipped for one node, at `host`.
-#[allow(dead_code, reason = "not every test that starts a node wants this one")]
 pub fn shipped(host: &str) -> String {
-    include_str!("../../docs/configs/single.toml").replace("127.0.0.1", host)
+    include_str!("../../../docs/configs/single.toml").replace("127.0.0.1", host)
 }

@@ -3,29 +3,17 @@
 use std::io::Write as _;
 use std::process::{Command, Stdio};
 
+use quorate_test_support::pattern::matches;
+
 const PROMPT: &str = "demo> ";
 
 /// The lines of the transcript: what is typed, and what is answered.
 fn transcript() -> (Vec<String>, Vec<String>) {
-    let readme = include_str!("../README.md");
+    let readme = include_str!("../../README.md");
     let (_, from_mark) = readme.split_once("<!-- transcript -->").expect("the README marks its transcript");
     let block = from_mark.split("```").nth(1).expect("a block follows the mark");
     let lines = block.lines().skip(1).map(str::to_owned);
     lines.partition(|line| line.starts_with(PROMPT))
-}
-
-/// Whether `line` is `pattern`, where each `…` stands for anything.
-fn matches(line: &str, pattern: &str) -> bool {
-    let mut parts = pattern.split('…');
-    let first = parts.next().expect("split gives one at least");
-    let Some(mut rest) = line.strip_prefix(first) else { return false };
-    let mut open_end = false;
-    for part in parts {
-        let Some(at) = rest.find(part.trim_end()) else { return false };
-        rest = &rest[at + part.trim_end().len()..];
-        open_end = part.trim_end().is_empty();
-    }
-    open_end || rest.is_empty()
 }
 
 #[test]
@@ -55,7 +43,7 @@ fn the_transcript_in_the_readme_is_what_a_demo_answers() {
 
 /// The shell lines of the README's part on four processes, but for the build.
 fn four_processes() -> Vec<&'static str> {
-    let readme = include_str!("../README.md");
+    let readme = include_str!("../../README.md");
     let (_, part) = readme.split_once("## Four processes").expect("the README has that part");
     let block =
         part.split("```sh").nth(1).and_then(|rest| rest.split("```").next()).expect("a block follows");
@@ -83,7 +71,7 @@ fn the_four_processes_in_the_readme_survive_the_loss_of_one_and_it_catches_up() 
         std::os::unix::fs::symlink(path, bin.join(name)).expect("linked");
     }
     let addr = format!("127.{}.251.1", 1 + std::process::id() % 250);
-    let config = include_str!("../cluster.toml").replace("127.0.0.1", &addr);
+    let config = include_str!("../../cluster.toml").replace("127.0.0.1", &addr);
     std::fs::write(folder.path().join("cluster.toml"), config).expect("written");
     let script: String = four_processes().iter().map(|line| patiently(line)).collect();
     let script = format!("set -m\ntrap 'kill -9 $(jobs -p) 2>/dev/null' EXIT\n{script}");
