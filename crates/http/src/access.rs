@@ -147,11 +147,11 @@ fn login(headers: &HeaderMap) -> Option<Login> {
     Some(parsed().unwrap_or_else(|| Login::new("", "")))
 }
 
-/// At `Basic`, a browser opens its login dialog and holds the answer back. So a script whose login has become invalid
-/// gets `Bearer`, and can tell its user what happened.
+/// At `Basic`, a browser opens its login dialog and holds the answer back. So the scripts of the node's own page get
+/// `Bearer`, and can say that the login has become invalid. Its styles and other files need `Basic` to be loaded.
 fn challenge(headers: &HeaderMap) -> &'static str {
-    let is_of_script = headers.get("sec-fetch-mode").is_some_and(|mode| mode != "navigate");
-    if is_of_script && headers.contains_key(header::AUTHORIZATION) { BEARER } else { BASIC }
+    let has = |name, value| headers.get(name).is_some_and(|found| found == value);
+    if has("sec-fetch-site", "same-origin") && has("sec-fetch-dest", "empty") { BEARER } else { BASIC }
 }
 
 fn refused(why: &HandshakeRefusal, challenge: &'static str) -> Problem {
