@@ -38,7 +38,7 @@ total() { # counter
 order=(new old)
 for name in "${order[@]}"; do
     start_replicas "$name" "$nodes"
-    bench "$name" --keep >/dev/null
+    client bench "$name" --keep
 done
 for _ in $(seq "${PAIRS:-20}"); do
     for name in "${order[@]}"; do burst "$name" >>"$work/$name.bursts"; done

@@ -14,7 +14,7 @@ use std::process::{Child, Command, Stdio};
 use std::time::{Duration, Instant};
 
 use quorate_test_support::binary;
-use quorate_test_support::cluster::{Cluster, Spec};
+use quorate_test_support::cluster::{Cluster, PATIENCE, Spec};
 use quorate_test_support::pattern::matches;
 use rustix::process::{Pid, Signal, kill_process};
 
@@ -131,7 +131,7 @@ impl Shell {
             {
                 return print!("{text}");
             }
-            let may_repeat = is_repeated && started.elapsed() < quorate_test_support::cluster::PATIENCE;
+            let may_repeat = is_repeated && started.elapsed() < PATIENCE;
             assert!(may_repeat, "$ {line}\n{text}{}; expected:\n{}", output.status, expected.join("\n"));
             std::thread::park_timeout(4 * POLL_INTERVAL);
         }

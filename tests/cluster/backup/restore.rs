@@ -3,7 +3,7 @@
 use std::os::unix::fs::{MetadataExt as _, chown, symlink};
 
 use quorate_store::disk::Catalog;
-use quorate_test_support::cluster::{Cluster, Spec};
+use quorate_test_support::cluster::{Cluster, NO_COMPARISONS, Spec};
 use quorate_types::Level;
 use quorate_wal::StdIo;
 use quorate_wire::CopyView;
@@ -97,7 +97,7 @@ fn one_restored_node_catches_up_and_brings_back_no_purged_key() {
 #[test]
 #[cfg_attr(not(all_tests), ignore = "long: needs QUORATE_TESTS=all")]
 fn a_write_or_deletion_that_one_replica_had_is_on_all_and_a_skipped_node_starts_empty() {
-    let spec = Spec { hinted_handoff: false, more: quorate_test_support::cluster::NO_COMPARISONS, ..three() };
+    let spec = Spec { hinted_handoff: false, more: NO_COMPARISONS, ..three() };
     let mut cluster = Cluster::with_keys(&spec);
     cluster.put(1, "gone", "old", Level::All).expect("written");
     cluster.kill(2);

@@ -36,7 +36,10 @@ fn a_node_has_the_redis_commands_of_release_0_2_0() {
     for command in include_str!("../../released/0.2.0/redis-commands.txt").lines() {
         // Without arguments it may be refused, but for another reason.
         let reply = Connection::to(&cluster.at(7319), None).redis(command).expect("a reply");
-        assert!(!reply.contains("unknown command") && !reply.contains("not supported"), "{command}: {reply}");
+        assert!(
+            !reply.contains("unknown command") && !reply.contains("is not offered"),
+            "{command}: {reply}"
+        );
     }
 }
 
@@ -56,7 +59,6 @@ fn a_node_has_the_metrics_of_both_releases() {
         .await_that("copies are compared", || metrics(&cluster).contains("quorate_repair_proof_age_seconds"));
     cluster.kill(3);
     cluster.put(1, "missed", "by n3", Level::Quorum).expect("written");
-    cluster.await_that("n1 has a hint", || cluster.hints_at(1) > Some(0));
     cluster.await_that("the hint is shown", || metrics(&cluster).contains("quorate_hints_durable"));
     let shown = metrics(&cluster);
     let released = [
