@@ -91,14 +91,16 @@ pub(super) fn writes_during_moves(draw: &mut Stream, plan: &mut Plan) {
     }
 }
 
-/// A truncation at ALL while a node is cut off, and then reads through that node.
+/// A truncation at ALL whose mark one node misses, and then reads through that node. It is cut off after it has answered the
+/// first phase, while the answer of a slow node is still on its way.
 pub(super) fn missed_truncation(draw: &mut Stream, plan: &mut Plan, space: usize) {
     if plan.cluster.nodes < 2 || plan.run_ms < 2_000 {
         return;
     }
     let (at_ms, away) = (draw.below(plan.run_ms - 1_000), plan.random_node(draw));
     let writer = 1 + away % plan.cluster.nodes;
-    plan.add_fault(at_ms + 200, Fault::Cut { ways: Cut::Sides { side: vec![away] }, ms: 500, flap_ms: 0 });
+    plan.add_fault(at_ms + 200, Fault::Clog { from: 1 + writer % plan.cluster.nodes, to: writer, ms: 60 });
+    plan.add_fault(at_ms + 240, Fault::Cut { ways: Cut::Sides { side: vec![away] }, ms: 460, flap_ms: 0 });
     let request = |by, key: u8, level, what| ClientRequest {
         space,
         ..ClientRequest::new(0, by, format!("truncated-{key}"), level, what)
