@@ -5,7 +5,7 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use bytes::Bytes;
 use quorate_coordinator::Origin;
-use quorate_node::{LinkId, Placement, Topology};
+use quorate_node::{LinkId, Topology};
 use quorate_types::{
     BucketId, DiskId, KeyspaceId, Level, NodeId, PartitionId, ReadOutcome, Version, WriteOutcome,
 };
@@ -87,12 +87,21 @@ impl Cluster {
         let logged = logged.get(&(keyspace, key.clone()));
         let newest =
             |node: NodeId| logged.and_then(|logged| logged.get(&node)).max(truncated.get(&(keyspace, node)));
-        let is_met = |keyspace: Placement<'_>| {
-            // An acknowledgement from before the partition changed may be that of a lost disk.
+        let bucket = BucketId { keyspace, partition };
+        let is_met = |topology: &Topology| {
+            let Some(keyspace) = topology.keyspace(keyspace) else { return false };
+            // An acknowledgement from before the partition changed may be that of a lost disk. Keyspaces that come to
+            // share their places also share the epochs of changes, so a later epoch alone does not prove a change.
+            let is_unchanged_since = |sent: &u64| {
+                let mut earlier =
+                    self.topologies.range(*sent..).take_while(|(at, _)| **at < topology.epoch());
+                *sent >= keyspace.changed(partition)
+                    || earlier.all(|(_, earlier)| disks(earlier, bucket) == disks(topology, bucket))
+            };
             let is_current = |node: NodeId| {
                 is_read
                     || node == node_id(by.0)
-                    || sent_in.get(&(by.0, key.clone(), node)) >= Some(&keyspace.changed(partition))
+                    || sent_in.get(&(by.0, key.clone(), node)).is_some_and(is_unchanged_since)
             };
             let has_it = |node: &&NodeId| newest(**node) >= Some(&version) && is_current(**node);
             let has_level = |set: &[NodeId]| {
@@ -101,8 +110,8 @@ impl Cluster {
             (keyspace.entry.was_sloppy && !matches!(level, Level::All | Level::Linearizable))
                 || keyspace.replica_sets(partition).sets().all(has_level)
         };
-        let topologies = self.topologies.range(epoch..=self.topology_of(by).epoch());
-        if !topologies.filter_map(|(_, topology)| topology.keyspace(keyspace)).any(is_met) {
+        let mut topologies = self.topologies.range(epoch..=self.topology_of(by).epoch());
+        if !topologies.any(|(_, topology)| is_met(topology)) {
             self.violated(format!("n{} acknowledges {version} without {level} in every replica set", by.0));
         }
     }
