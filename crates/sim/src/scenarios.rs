@@ -54,7 +54,7 @@ pub const REGRESSIONS: &[Scenario] = &files!("../regressions/", true:
     "hint-owner-crashes-before-flush", "hint-page-ack-lost", "hint-window-counts-from-the-oldest",
     "hints-outlive-their-target", "join-crashes-at-each-step", "monotonic-read-without-its-repair",
     "old-disk-does-not-revive", "one-way-link", "ours-all-listed-nodes-start-empty",
-    "ours-background-repair-of-a-change",
+    "ours-background-repair-of-a-change", "ours-handover-page-is-too-large",
     "ours-cancelled-move-drops-a-write", "ours-ceiling-outrun", "ours-delivered-hints-come-back",
     "ours-duplicated-put", "ours-expiry-without-its-value", "ours-full-stand-in-leaves-a-hint",
     "ours-hints-behind-a-failed-page", "ours-last-disk-of-an-epoch", "ours-level-gone-during-a-write",

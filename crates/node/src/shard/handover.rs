@@ -11,6 +11,7 @@
 //! Invariants:
 //! - a bucket is dropped only after every replica has acknowledged every record; a new write begins that again;
 //! - records are sent as hints, which replicas ignore below their seal: an old copy revives nothing;
+//! - a page that a replica did not take in full is sent again at half its size, so it passes any limit of the replica;
 //! - a step handles about a thousand records, so that requests wait for less than a millisecond.
 
 use std::collections::BTreeMap;
@@ -51,6 +52,30 @@ struct Surplus {
     written: u64,
     /// For a stand-in's bucket: no write in it is older.
     oldest: Option<Timestamp>,
+    /// The start and the number of records of the last page that was sent, until one of its writes fails.
+    last_page: Option<(PageStart, usize)>,
+    page_records_max: usize,
+}
+
+impl Surplus {
+    fn new(phase: Phase, written: u64, oldest: Option<Timestamp>) -> Surplus {
+        Surplus { phase, written, oldest, last_page: None, page_records_max: RECORDS_PER_STEP }
+    }
+
+    fn on_page_sent(&mut self, page: &Page) {
+        let next = page.entries.last().filter(|_| !page.done).map(|(key, _)| PageStart::After(key.clone()));
+        if let Phase::Sending(start) =
+            std::mem::replace(&mut self.phase, next.map_or(Phase::Sent, Phase::Sending))
+        {
+            self.last_page = Some((start, page.entries.len()));
+        }
+    }
+
+    fn on_write_failed(&mut self) {
+        if let Some((start, records)) = self.last_page.take() {
+            (self.phase, self.page_records_max) = (Phase::Sending(start), records.div_ceil(2).max(1));
+        }
+    }
 }
 
 /// The surplus buckets of a shard.
@@ -139,7 +164,7 @@ impl Shard {
         self.repair.machine.cancel_pulls(bucket);
         self.cancel_purge(bucket);
         let written = self.replica.log.next_sequence() - 1;
-        self.handover.buckets.insert(bucket, Surplus { phase, written, oldest });
+        self.handover.buckets.insert(bucket, Surplus::new(phase, written, oldest));
         self.handover.due = Mono(0);
     }
 
@@ -166,7 +191,7 @@ impl Shard {
         let oldest = self.handover.buckets.get(&bucket).and_then(|surplus| surplus.oldest);
         let (phase, written) = (Phase::Sending(PageStart::First), self.replica.log.next_sequence());
         let oldest = Some(oldest.map_or(stamp, |oldest| oldest.min(stamp)));
-        self.handover.buckets.insert(bucket, Surplus { phase, written, oldest });
+        self.handover.buckets.insert(bucket, Surplus::new(phase, written, oldest));
         self.counters.stand_in_writes += 1;
         Ok(())
     }
@@ -220,7 +245,11 @@ impl Shard {
 
     /// Sends the next records of a bucket, or drops it. Returns how many records that counts as; 0: it must wait for others.
     fn hand_over(&mut self, now: Now, bucket: BucketId, records_max: usize, out: &mut Effects) -> usize {
-        let Some(Surplus { phase, written, oldest }) = self.handover.buckets.get(&bucket) else { return 0 };
+        let Some(Surplus { phase, written, oldest, page_records_max, .. }) =
+            self.handover.buckets.get(&bucket)
+        else {
+            return 0;
+        };
         let keyspace = if oldest.is_some() { bucket.keyspace.for_stand_ins() } else { bucket.keyspace };
         let (mut phase, records) = (phase.clone(), self.replica.store.records_in(bucket));
         mutant!(DroppedWithoutHandover if oldest.is_some() && phase != Phase::Dropping => phase = Phase::Sent);
@@ -232,7 +261,7 @@ impl Shard {
                 return match self.replica.store.get_page(
                     bucket,
                     start.as_deref(),
-                    records_max,
+                    records_max.min(*page_records_max),
                     records_max << 10,
                 ) {
                     Access::Ready(Ok(page)) => self.send_page(now, (bucket, keyspace), &owners, page, out),
@@ -245,7 +274,7 @@ impl Shard {
                 };
             }
             _ if self.is_in_use(bucket) => {
-                self.set_surplus_phase(bucket, Phase::Dropping);
+                self.handover.buckets.entry(bucket).and_modify(|surplus| surplus.phase = Phase::Dropping);
                 self.replica.log.append_drop(bucket, &mut out.log);
                 crash_point!("handover.drop_queued");
             }
@@ -276,8 +305,7 @@ impl Shard {
         mut page: Page,
         out: &mut Effects,
     ) -> usize {
-        let last = page.entries.last().filter(|_| !page.done).map(|(key, _)| PageStart::After(key.clone()));
-        self.set_surplus_phase(bucket, last.map_or(Phase::Sent, Phase::Sending));
+        self.handover.buckets.entry(bucket).and_modify(|surplus| surplus.on_page_sent(&page));
         // If a majority accepted such a record, the replicas have it; if not, it must not spread without its chain.
         page.entries.retain(|(key, record)| !self.is_of_change(bucket.keyspace, key, record));
         self.handover.open += page.entries.len() * owners.len();
@@ -300,7 +328,7 @@ impl Shard {
         if *result != WriteResult::Acked
             && (exists(bucket.keyspace) || exists(bucket.keyspace.for_stand_ins()))
         {
-            self.set_surplus_phase(bucket, Phase::Sending(PageStart::First));
+            self.handover.buckets.entry(bucket).and_modify(Surplus::on_write_failed);
             self.handover.due = now.mono + RETRY;
         }
     }
@@ -313,10 +341,6 @@ impl Shard {
         if self.handover.buckets.get(&bucket).is_some_and(|surplus| surplus.phase == Phase::Dropping) {
             self.forget_surplus(bucket);
         }
-    }
-
-    fn set_surplus_phase(&mut self, bucket: BucketId, phase: Phase) {
-        self.handover.buckets.entry(bucket).and_modify(|surplus| surplus.phase = phase);
     }
 
     fn forget_surplus(&mut self, bucket: BucketId) {
