@@ -3,8 +3,9 @@
 //! A dot comes with the range back to this actor's last dot of the key, so that the ranges of a key join into one. If that
 //! last dot is not known for certain, the range has only the new one, which is always correct.
 //!
-//! A retry keeps its version, and truncations and purges remove writes by their version. So its dot has the time of that
-//! version, and an actor of its own: with a later dot, a session could not tell that the write is gone.
+//! Truncations and purges remove writes by their version, and a session tells from the time of a dot whether its write is
+//! gone. So a dot is later than all that the version of its write is known to exceed. A retry keeps its version: its dot has
+//! the time of that version, and an actor of its own.
 //!
 //! Invariants:
 //! - no dot is issued for two writes, whatever becomes of disk and records: each start is a new actor (riak_kv#679), and its
@@ -22,7 +23,7 @@ use quorate_types::{
 
 /// How long a dot is remembered if its write does not arrive in the store.
 const IN_FLIGHT_FOR: Duration = Duration::from_secs(5);
-/// A clock that goes back further begins a new actor, so that dots stay close to the time.
+/// A write that is further behind the last dot begins a new actor, so that dots stay close to their versions.
 const CLOCK_BACK_MS_MAX: u64 = 5_000;
 
 pub(crate) type KeyOfDots = (Token, KeyspaceId, Bytes);
@@ -73,25 +74,30 @@ impl Dots {
         unseen.filter_map(|one| Some(one.value_bytes? as usize))
     }
 
-    /// The next dot of a key, given the context that the store has and the one that the write has seen.
+    /// The next dot of a key, given the context that the store has and the one that the write has seen. The
+    /// version of the write will be later than `above`.
     pub(crate) fn issue(
         &mut self,
         now: Now,
-        key: KeyOfDots,
+        (key, above): (KeyOfDots, Timestamp),
         [held, seen]: [&CausalContext; 2],
         value_bytes: Option<u32>,
     ) -> DotRange {
         let known = || held.ranges().iter().chain(seen.ranges());
         // An invented context would replace writes that are still to come.
         let is_taken = known().any(|range| range.actor == self.actor && range.through > self.last);
-        if self.last == Timestamp(0) || self.last.wall_ms() > now.wall_ms + CLOCK_BACK_MS_MAX || is_taken {
+        let earliest = Timestamp::from_parts(now.wall_ms, 0).max(Timestamp(above.0.saturating_add(1)));
+        if self.last == Timestamp(0)
+            || self.last.wall_ms() > earliest.wall_ms() + CLOCK_BACK_MS_MAX
+            || is_taken
+        {
             // A wiped or restored disk may repeat a generation, but not with these times.
             let start = [self.actor.incarnation, now.wall_ms, now.mono.0, key.0.0].map(u64::to_le_bytes);
             (self.actor.incarnation, self.last) = (value_hash(start.as_flattened()), Timestamp(0));
             self.forgotten.clear();
             self.truncated = Timestamp(0);
         }
-        let mut through = Timestamp(self.last.0 + 1).max(Timestamp::from_parts(now.wall_ms, 0));
+        let mut through = Timestamp(self.last.0 + 1).max(earliest);
         mutant!(DotsCountedAnew => (self.actor.incarnation, through) = (0, Timestamp(self.last.0 + 1)));
         self.last = through;
         let (actor, forgotten) =

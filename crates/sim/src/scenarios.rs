@@ -71,6 +71,7 @@ pub const REGRESSIONS: &[Scenario] = &files!("../regressions/", true:
     "scylla-hints-drained-too-early", "scylla-late-write-after-purge", "scylla-partial-replay-counted",
     "scylla-removal-with-a-replica-down", "scylla-repair-beyond-cl", "scylla-shutdown-msg-vs-restart",
     "scylla-tombstone-gc-needs-all-sources", "scylla-undo-with-a-node-down",
+    "session-after-a-truncation-from-the-future", "session-dot-far-below-its-version",
     "session-dot-before-a-truncation", "session-retry-is-truncated", "session-retry-truncated-when-sloppy",
     "siblings-after-a-purge", "siblings-stamped-again-after-a-truncation", "three-islands",
     "truncation-lost-before-a-scan", "truncation-lost-on-a-link", "truncation-missed-by-a-replica",

@@ -129,6 +129,13 @@ impl CausalContext {
         self.extend(other.ranges.iter().copied());
     }
 
+    /// Adds a dot with the time of `version`, which never has a value. A write needs one if its own dot is much older than
+    /// its version: a session would take the write for removed by a truncation or purge between the two.
+    pub fn add_dot_of(&mut self, version: Version) {
+        let actor = Actor { node: NodeId(0), incarnation: version.node.0.into() };
+        self.extend([Dot { actor, at: version.timestamp }.into()]);
+    }
+
     /// Whether the write with this dot was seen.
     pub fn contains(&self, dot: Dot) -> bool {
         self.range_of(dot).is_some()

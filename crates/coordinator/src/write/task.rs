@@ -251,6 +251,7 @@ impl WriteTask {
         if record.view().has_siblings() {
             let mut siblings = Siblings::of(record.view());
             siblings.values.iter_mut().for_each(|sibling| sibling.version = stamp);
+            siblings.context.add_dot_of(stamp);
             *record = siblings.into_record(stamp);
         }
         for part in [&mut record.version, &mut record.expiry.version] {

@@ -332,7 +332,7 @@ impl Shard {
         let causal = pending.causal.take();
         let mut write = pending.started(now).stamped(version, attempt);
         if let Some(causal) = causal {
-            causal.encode(&mut write);
+            causal.encode(&mut write, self.coordinator.config().repeat_within);
         }
         crash_point!("write.stamped");
         self.coordinator.start_write(now, &self.peers, write, &mut self.scratch.effects);

@@ -11,7 +11,7 @@ use quorate_store::{Held, Store};
 use quorate_types::limits::{SIBLINGS_MAX, SIBLINGS_WARN};
 use quorate_types::{
     BucketId, CausalContext, Dot, KeyedRecord, KeyspaceId, NodeId, Now, RecordRef, Refusal, Sibling,
-    Siblings, Token,
+    Siblings, Token, TruncationMark,
 };
 use quorate_wire::{DotRequest, IssuedDot, PROTOCOL_CHANGES, PeerMessage, Purpose};
 
@@ -35,10 +35,13 @@ pub(super) struct Causal {
 }
 
 impl Causal {
-    /// Turns a write with a dot into one of siblings.
-    pub(super) fn encode(self, write: &mut ClientWrite) {
-        let Causal { context, wants_context, dot: Some(dot) } = self else { return };
+    /// Turns a write with a dot into one of siblings. Sessions allow for a dot that is `lag_max` older than its version.
+    pub(super) fn encode(self, write: &mut ClientWrite, lag_max: Duration) {
+        let Causal { mut context, wants_context, dot: Some(dot) } = self else { return };
         let (version, expires_at_ms) = (write.version, write.expires_at_ms);
+        if Duration::from_millis(version.timestamp.wall_ms().saturating_sub(dot.at.wall_ms())) > lag_max {
+            context.add_dot_of(version);
+        }
         let values = write.value.take().map(|value| Sibling { version, dot, value, expires_at_ms });
         let record = Siblings { values: values.into_iter().collect(), context }.into_record(version);
         (write.value, write.part) =
@@ -212,10 +215,12 @@ impl Shard {
                 .collect();
             self.check_siblings(&all, n)?;
         }
+        let mark = self.replica.store.truncation(keyspace).map(TruncationMark::version);
+        let above = mark.max(context.version()).map(|version| version.timestamp).unwrap_or_default();
         let (dots, contexts) = (&mut self.siblings.dots, [&own.context, &context]);
         let range = match version {
             Some(version) => dots.issue_again(now.mono, (key, version), contexts, value_bytes),
-            None => dots.issue(now, key, contexts, value_bytes),
+            None => dots.issue(now, (key, above), contexts, value_bytes),
         };
         context.extend([range]);
         Ok(IssuedDot { dot: range.last(), context })
