@@ -119,30 +119,3 @@ fn add_to(sum: &mut BTreeMap<&'static str, u64>, more: &BTreeMap<&'static str, u
         *sum.entry(name).or_default() += count;
     }
 }
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-    use crate::plan::{Plan, Shape};
-    use crate::run::{Violation, run};
-
-    #[test]
-    fn a_run_that_left_something_undecided_has_not_ended_well_and_its_seed_is_kept() {
-        let plan = Plan::draw(1, Shape { run_ms: 50, nodes: None });
-        let well = run(&plan);
-        assert_eq!(well.ending(), Ending::Well, "{}", well.text);
-        let open =
-            Report { seed: 8, undecided: vec!["linearizability: no steps left".into()], ..well.clone() };
-        let broken = Violation { about: "durability", key: None, what: "a write is gone".into() };
-        let bad = Report { seed: 5, violations: vec![broken], ..open.clone() };
-        let mut sweep = Sweep::default();
-        sweep.add(&well);
-        assert_eq!(sweep.ending(), Ending::Well);
-        sweep.add(&open);
-        assert!(!open.is_well());
-        assert_eq!((sweep.ending(), &sweep.undecided[..]), (Ending::Undecided, &[8][..]));
-        sweep.add(&bad);
-        let (ending, seeds) = (sweep.ending(), (sweep.bad, sweep.undecided));
-        assert_eq!((ending, seeds), (Ending::Violated, (vec![5], vec![8])));
-    }
-}

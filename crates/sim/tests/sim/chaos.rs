@@ -13,7 +13,7 @@ use quorate_sim::sweep::Sweep;
 use crate::number;
 
 /// Seeds of every test run. `.ci/run` and `.ci/nightly` run more.
-const SEEDS: u64 = 10;
+const SEEDS: u64 = 6;
 /// With so many seeds, every event happens that is not [`RARE`].
 const SEEDS_FOR_ALL_EVENTS: u64 = 70;
 

@@ -62,15 +62,12 @@ fn prints_its_hashes_if_it_is_told_a_seed() {
     }
 }
 
-/// How many processes [`a_run_in_another_process_is_the_same`] starts, unless `PROCESSES` says another number.
-const PROCESSES: u64 = 4;
-/// Their seeds.
-const SEEDS: std::ops::Range<u64> = 5..9;
-
+/// It starts one process for each seed, unless `PROCESSES` says another number.
 #[test]
 fn a_run_in_another_process_is_the_same() {
-    let processes = crate::number("PROCESSES").unwrap_or(PROCESSES);
-    let here: Vec<(u64, String)> = SEEDS.map(|seed| (seed, hashes(seed))).collect();
+    let seeds = crate::size(2, 4);
+    let processes = crate::number("PROCESSES").unwrap_or(seeds);
+    let here: Vec<(u64, String)> = (5..5 + seeds).map(|seed| (seed, hashes(seed))).collect();
     for process in 0..processes {
         let (seed, hashes) = &here[process as usize % here.len()];
         let output = std::process::Command::new(std::env::current_exe().unwrap())

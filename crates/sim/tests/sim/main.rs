@@ -13,8 +13,10 @@ mod linearizable;
 mod points;
 mod recordings;
 mod released;
+mod reports;
 mod scenarios;
 mod shipped;
+mod testkit;
 mod topology;
 #[cfg(target_os = "linux")]
 mod tripwire;
@@ -22,4 +24,9 @@ mod tripwire;
 /// A number from the environment.
 fn number(name: &str) -> Option<u64> {
     std::env::var(name).ok().map(|text| text.parse().unwrap_or_else(|_| panic!("{name} must be a number")))
+}
+
+/// The size of a test: `full` with `QUORATE_TESTS=all`, and `short` otherwise.
+fn size(short: u64, full: u64) -> u64 {
+    if std::env::var_os("QUORATE_TESTS").is_some_and(|tests| tests == "all") { full } else { short }
 }

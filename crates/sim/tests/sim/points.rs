@@ -141,7 +141,7 @@ fn a_run_with_rare_branches_takes_them_alike_each_time_and_without_them_none() {
     };
     let shape = quorate_sim::plan::Shape { run_ms: 2_000, nodes: Some(3) };
     let mut taken = 0;
-    for seed in 0..3 {
+    for seed in 0..crate::size(2, 3) {
         let mut plan = Plan::draw(seed, shape);
         plan.cluster.tuning.rare_branches = true;
         let first = rare(&plan);

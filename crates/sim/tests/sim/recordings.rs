@@ -35,7 +35,7 @@ fn the_tour_has_the_replicas_of_its_key_and_each_change_at_its_time() {
 
 #[test]
 fn recording_keeps_the_trace_and_its_changes_add_up_to_the_final_copies() {
-    for seed in 1..=2 {
+    for seed in 1..=crate::size(1, 2) {
         let plan = Plan::draw(seed, Shape { run_ms: 2_000, nodes: Some(4) });
         let lines = record(&plan);
         assert_eq!(lines.last().unwrap()["end"]["trace_hash"], format!("{:016x}", run(&plan).trace.hash()));

@@ -198,7 +198,7 @@ fn a_zeroed_page_in_the_middle_stops() {
 }
 
 #[test]
-fn twenty_thousand_flips_in_a_log_of_many_segments_lose_nothing_that_was_confirmed() {
+fn thousands_of_flips_in_a_log_of_many_segments_lose_nothing_that_was_confirmed() {
     let log = SimIo::new(3);
     let (wal, _) = open(&log).unwrap();
     for number in 0..600_u64 {
@@ -208,7 +208,8 @@ fn twenty_thousand_flips_in_a_log_of_many_segments_lose_nothing_that_was_confirm
     drop(wal);
     log.kill();
     let (segments, mut chance) = (log.paths().len() as u64 - 1, SplitMix::new(9));
-    let flips = 20_000;
+    let flips =
+        if std::env::var_os("QUORATE_TESTS").is_some_and(|tests| tests == "all") { 20_000 } else { 2_000 };
     let (mut stopped, mut unharmed) = (0, 0);
     for seed in 0..flips {
         let disk = log.fork(seed);
