@@ -7,7 +7,7 @@ use std::cmp::Reverse;
 use std::time::Duration;
 
 use bytes::Bytes;
-use quorate_types::{Level, ReadOutcome, WriteOutcome};
+use quorate_types::{Level, ReadOutcome, Version, WriteOutcome};
 use quorate_wire::{ExpiryRequest, Request, RequestBody, ResponseBody};
 
 use super::Run;
@@ -49,16 +49,25 @@ impl Run<'_> {
     }
 
     fn newest_keys<'a>(&self, keys: impl Iterator<Item = &'a Key>) -> Vec<Key> {
-        let newest = |key: &Key| {
-            let replicas = self.cluster.replicas_in(key.space, key.name.as_bytes()).into_iter();
-            replicas
-                .filter_map(|k| Some(self.cluster.copy_in(key.space, k, key.name.as_bytes())?.newest()))
-                .max()
-        };
         let mut keys: Vec<&Key> =
             keys.filter(|key| !self.plan.cluster.keyspaces[key.space].has_siblings()).collect();
-        keys.sort_by_cached_key(|key| Reverse(newest(key)));
+        keys.sort_by_cached_key(|key| Reverse(self.versions(key).max()));
         keys.into_iter().take(KEYS).cloned().collect()
+    }
+
+    /// The version of `key` on each of its running replicas.
+    fn versions(&self, Key { space, name }: &Key) -> impl Iterator<Item = Option<Version>> {
+        let running =
+            self.cluster.replicas_in(*space, name.as_bytes()).into_iter().filter(|k| self.cluster.is_up(*k));
+        running.map(|k| Some(self.cluster.copy_in(*space, k, name.as_bytes())?.newest()))
+    }
+
+    /// The newest version of `key`, if a majority lacks it. A put at QUORUM need not meet such a write, and may lose to it.
+    fn newest_of_a_minority(&self, key: &Key) -> Option<Version> {
+        let (newest, replicas) =
+            (self.versions(key).max()?, self.cluster.replicas_in(key.space, key.name.as_bytes()));
+        let lacking = self.versions(key).filter(|version| *version < newest).count();
+        newest.filter(|_| 2 * lacking > replicas.len())
     }
 
     /// Writes `name` through each running node, and reads it back.
@@ -79,14 +88,15 @@ impl Run<'_> {
                 version: None,
             };
             self.run_for(PAUSE);
+            let may_be_missed = self.newest_of_a_minority(name);
             let answer = self.ask_now(by, put);
-            if !matches!(answer, ResponseBody::Write(WriteOutcome::Written { .. })) {
+            let ResponseBody::Write(WriteOutcome::Written { version, .. }) = answer else {
                 let what = format!("a put through n{by} fails after the faults (O4): {answer:?}");
                 return self.violation(Some(name), what);
-            }
+            };
             let answer = self.ask_now(by, RequestBody::Get { keyspace, key: key.clone(), level });
             let is_read = matches!(&answer, ResponseBody::Read(ReadOutcome::Found { record }) if record.value == Some(value));
-            if !is_read && !self.plan.may_be_sloppy(name.space) {
+            if !is_read && may_be_missed < Some(version) && !self.plan.may_be_sloppy(name.space) {
                 let what = format!("a put through n{by} after the faults is not read (O4): {answer:?}");
                 return self.violation(Some(name), what);
             }
