@@ -8,7 +8,7 @@
 
 use std::collections::VecDeque;
 
-use quorate_types::{NodeId, Refusal, mutant};
+use quorate_types::{Mono, NodeId, Refusal, mutant};
 use quorate_wire::{Acks, BatchRange, LinkEpoch, PartialBatch};
 
 /// Batches remembered per link: twice what a sender may have outstanding by default.
@@ -46,8 +46,9 @@ pub(crate) struct Inbound {
     pub(crate) peer: NodeId,
     /// The protocol that both sides speak.
     pub(crate) protocol: u16,
-    /// The wall clock that its last ping showed, milliseconds. Nothing else is known of the clock of a peer that is no member.
-    pub(crate) wall_ms: Option<u64>,
+    /// When its last ping arrived, and the wall clock that it showed, milliseconds. Nothing else is known of the clock of a
+    /// peer that is no member.
+    pub(crate) last_ping: Option<(Mono, u64)>,
     epoch: Option<LinkEpoch>,
     /// Batches `first ..`.
     states: VecDeque<State>,
@@ -61,7 +62,7 @@ impl Inbound {
         Inbound {
             peer,
             protocol,
-            wall_ms: None,
+            last_ping: None,
             epoch: None,
             states: VecDeque::new(),
             first: 1,
@@ -74,7 +75,7 @@ impl Inbound {
         if self.epoch.is_none_or(|ours| ours < epoch) {
             *self = Inbound {
                 epoch: Some(epoch),
-                wall_ms: self.wall_ms,
+                last_ping: self.last_ping,
                 ..Inbound::new(self.peer, self.protocol)
             };
         }

@@ -171,13 +171,14 @@ impl Links {
         self.inbound.values().any(|inbound| inbound.peer == peer)
     }
 
-    /// The latest time that the pings of `peer` have shown, milliseconds. O(links).
+    /// The time that the last ping of `peer` has shown, milliseconds. A link from before its restart may still be open. O(links).
     pub(crate) fn wall_ms_of(&self, peer: NodeId) -> Option<u64> {
         self.inbound
             .values()
             .filter(|inbound| inbound.peer == peer)
-            .filter_map(|inbound| inbound.wall_ms)
+            .filter_map(|inbound| inbound.last_ping)
             .max()
+            .map(|(_, wall_ms)| wall_ms)
     }
 
     /// The peer of an inbound link.

@@ -60,6 +60,7 @@ pub const REGRESSIONS: &[Scenario] = &files!("../regressions/", true:
     "ours-hints-behind-a-failed-page", "ours-last-disk-of-an-epoch", "ours-level-gone-during-a-write",
     "ours-lost-value-below-a-promise", "ours-lost-value-blocks-a-new-disk", "ours-old-disk-is-corrupt",
     "ours-old-disk-with-a-promise", "ours-parked-while-ahead", "ours-promise-ahead-of-a-purge",
+    "ours-ping-from-before-a-restart", "ours-put-below-a-seal-to-come", "ours-put-with-a-stand-in-undecided",
     "ours-removed-node-starts-empty", "ours-request-outwaits-a-slow-start", "ours-rotten-runs-erase-an-epoch",
     "ours-tombstone-repaired-below-a-seal", "ours-truncation-after-a-faster-clock",
     "ours-write-overtaken-while-loading", "overload-and-retries", "pause-of-30-s",

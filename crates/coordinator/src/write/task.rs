@@ -90,6 +90,18 @@ impl WriteTask {
         self.doubtful || !self.tracker.answered.or(self.tracker.hinted).is_empty()
     }
 
+    /// Whether a replica may have the write. Stand-ins give no order, so their copies don't keep a put that no round can
+    /// decide from getting a new version.
+    fn may_exist_on_a_replica(&self) -> bool {
+        self.doubtful
+            || !self
+                .tracker
+                .answered
+                .or(self.tracker.hinted)
+                .without(self.tracker.quorum.stand_ins)
+                .is_empty()
+    }
+
     /// Bytes of key and value.
     pub(super) fn bytes(&self) -> u64 {
         self.write.bytes() as u64
@@ -109,7 +121,8 @@ impl WriteTask {
         {
             return None;
         }
-        let mut may_exist = self.may_exist();
+        let is_undecided = self.conflict.as_ref()?.is_undecided;
+        let mut may_exist = if is_undecided { self.may_exist_on_a_replica() } else { self.may_exist() };
         mutant!(order::NowhereAfterResend if self.is_resent => may_exist = !self.tracker.answered.is_empty());
         mutant!(order::EarlyHint => may_exist = self.doubtful || !self.tracker.answered.is_empty());
         let write = Attempted {
@@ -171,7 +184,7 @@ impl WriteTask {
 
     /// Whether it can still get a new version, because the answers that are missing may be refusals too.
     pub(super) fn may_be_unused(&self) -> bool {
-        self.chosen.may_restamp() && !self.may_exist() && self.write.record.version == self.stamp
+        self.chosen.may_restamp() && !self.may_exist_on_a_replica() && self.write.record.version == self.stamp
     }
 
     /// The same write as a change. If the round can't decide it, `write` continues.

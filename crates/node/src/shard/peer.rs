@@ -211,7 +211,7 @@ impl Shard {
 
     fn on_ping(&mut self, now: Now, link: LinkId, (number, wall_ms): (u64, u64), out: &mut Effects) {
         if let Some(inbound) = self.links.inbound(link) {
-            inbound.wall_ms = Some(wall_ms);
+            inbound.last_ping = Some((now.mono, wall_ms));
             self.peers.on_ping(now.mono, inbound.peer, wall_ms);
         }
         let wall_ms = self.peers.by_own_clock(now).wall_ms;

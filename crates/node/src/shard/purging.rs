@@ -138,10 +138,15 @@ impl Shard {
         self.purges.agreed.remove(&(bucket.keyspace, bucket.partition));
     }
 
-    /// No replica of a bucket with so many of them has sealed it beyond this time.
+    /// No replica of a bucket with so many of them has sealed it beyond this time, unless clocks were ahead.
     pub(super) fn latest_seal(&self, now: Now, replicas: usize) -> Timestamp {
         let delay = self.config.repair.purge_delay / 2;
         before(now, if replicas == 1 { delay.min(BACKLOG_DELAY) } else { delay })
+    }
+
+    /// The latest seal of this shard, if it was made while clocks were ahead.
+    pub(super) fn seal_from_the_future(&self, now: Now) -> Option<Timestamp> {
+        Some(self.purges.sealed).filter(|sealed| self.is_future(now, *sealed))
     }
 
     /// Seals a partition. Its seal or purge must be appended to the log in the same tick.

@@ -277,10 +277,20 @@ impl Shard {
     ) -> Result<(), Refusal> {
         let bucket = write.bucket();
         let version = if purpose == Purpose::Hint { write.record.version } else { write.record.newest() };
-        let may_be_late = purpose != Purpose::Repair
-            && version.timestamp <= self.latest_seal(now, self.topology.topology().replicas(bucket).len())
-            && (self.transfers.is_pending(bucket)
-                || self.active_topology().behind.contains(bucket.partition));
-        if may_be_late { Err(Refusal::CatchingUp.for_older()) } else { Ok(()) }
+        let is_incomplete =
+            self.transfers.is_pending(bucket) || self.active_topology().behind.contains(bucket.partition);
+        if purpose == Purpose::Repair || !is_incomplete {
+            return Ok(());
+        }
+        let is_old =
+            version.timestamp <= self.latest_seal(now, self.topology.topology().replicas(bucket).len());
+        // If clocks were ahead during a purge, this bucket is probably sealed as far ahead as the others.
+        match self.seal_from_the_future(now).filter(|sealed| version.timestamp <= *sealed) {
+            Some(sealed) if purpose == Purpose::Write => {
+                Err(Refusal::BelowSeal { sealed_ms: sealed.wall_ms() })
+            }
+            None if !is_old => Ok(()),
+            _ => Err(Refusal::CatchingUp.for_older()),
+        }
     }
 }
