@@ -82,6 +82,7 @@ mod effects;
 mod event;
 mod handoff;
 mod inbound;
+mod latest_seal;
 mod links;
 mod liveness;
 mod log_queue;

@@ -22,6 +22,7 @@ use crate::counters::NodeCounters;
 use crate::effects::Effects;
 use crate::event::{Drain, Event, LinkLoss};
 use crate::handoff::{Handoff, HintSlot};
+use crate::latest_seal::LatestSeal;
 use crate::links::Links;
 use crate::liveness::Peers;
 use crate::log_queue::{LogQueue, Waiter};
@@ -93,6 +94,7 @@ pub struct Shard {
     promises: promises::Promises,
     siblings: siblings::SiblingWrites,
     purges: Purges,
+    latest_seal: LatestSeal,
     repair: Repair,
     transfers: Transfers,
     handover: Handover,
@@ -224,6 +226,7 @@ impl Shard {
             promises: promises::Promises::default(),
             siblings: siblings::SiblingWrites::new(&config),
             purges: Purges::new(store.latest_seal()),
+            latest_seal: LatestSeal::new(store.latest_seal()),
             transfers: Transfers::default(),
             handover: Handover::default(),
             repair: Repair::new(config.node, config.repair),

@@ -62,7 +62,7 @@ pub const REGRESSIONS: &[Scenario] = &files!("../regressions/", true:
     "ours-old-disk-with-a-promise", "ours-parked-while-ahead", "ours-promise-ahead-of-a-purge",
     "ours-ping-from-before-a-restart", "ours-put-below-a-seal-to-come", "ours-put-with-a-stand-in-undecided",
     "ours-removed-node-starts-empty", "ours-request-outwaits-a-slow-start", "ours-rotten-runs-erase-an-epoch",
-    "ours-tombstone-repaired-below-a-seal", "ours-truncation-after-a-faster-clock",
+    "ours-stand-in-below-a-seal", "ours-tombstone-repaired-below-a-seal", "ours-truncation-after-a-faster-clock",
     "ours-write-overtaken-while-loading", "overload-and-retries", "pause-of-30-s",
     "proposer-dies-after-its-prepare", "redis-raft-21", "removed-node-comes-back", "removed-while-cut-off",
     "riak-amnesia-then-repair", "riak-bad-crc-blocks-writes", "riak-claim-same-node-twice",

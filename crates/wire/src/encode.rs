@@ -117,6 +117,7 @@ impl sealed::Body for PeerMessage {
             }
             PeerMessage::AskNewest { id, keyspace } => out.put(&(id, keyspace)),
             PeerMessage::Newest { id, newest } => out.put(&(id, newest)),
+            PeerMessage::LatestSeal { through } => out.put(through),
             PeerMessage::Compare(compare) => out.put(compare),
             PeerMessage::Compared { id, result } => out.put(&(id, result)),
             PeerMessage::Outline(request) => out.put(request),

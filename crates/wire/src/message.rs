@@ -66,6 +66,7 @@ kinds! {
     IssueDot = 38, DotIssued = 39,
     Truncate = 40, Truncated = 41,
     AskNewest = 46, Newest = 47,
+    LatestSeal = 48,
 }
 
 impl Kind {

@@ -139,6 +139,11 @@ pub enum PeerMessage {
         /// No record of the sender's shard in that keyspace is newer.
         newest: Timestamp,
     },
+    /// The latest seal that the sender has heard of. It goes both ways, from [`PROTOCOL_ORDER`](crate::PROTOCOL_ORDER) on.
+    LatestSeal {
+        /// The sender knows of no partition that is sealed beyond this time.
+        through: Timestamp,
+    },
     /// Asks for a promise, or to accept.
     Propose {
         /// The id of the request.

@@ -1,7 +1,7 @@
 //! Handles links that come up and go down, and the liveness of peers that follows from them.
 
 use quorate_types::{Now, crash_point};
-use quorate_wire::PROTOCOL_TOPOLOGY;
+use quorate_wire::{PROTOCOL_ORDER, PROTOCOL_TOPOLOGY};
 
 use super::Shard;
 use crate::effects::Effects;
@@ -23,6 +23,9 @@ impl Shard {
             return out.close.push(link);
         }
         crash_point!("link.up");
+        if direction.protocol() >= PROTOCOL_ORDER {
+            out.sends.extend(self.latest_seal.message().map(|message| (link, message)));
+        }
         let (epoch, protocol) = match direction {
             Direction::Outbound { epoch, protocol } => (epoch, protocol),
             Direction::Inbound | Direction::InboundSpeaking { .. } => {
@@ -79,6 +82,9 @@ impl Shard {
 
     /// Sends what was batched in this tick: per link one batch of writes, acknowledgements and a ping.
     pub(super) fn flush_links(&mut self, now: Now, out: &mut Effects) {
+        if let Some(update) = self.latest_seal.take_update() {
+            out.sends.extend(self.links.speaking(PROTOCOL_ORDER).map(|link| (link, update.clone())));
+        }
         let credit_bytes = self.credit_bytes();
         for (link, outbound) in self.links.all_outbound() {
             outbound.flush(now.mono, link, &mut out.sends);

@@ -179,7 +179,7 @@ impl Shard {
 
     /// The oldest write that a stand-in accepts: the replicas don't purge beyond what it has reported of this.
     pub(super) fn oldest_for_stand_in(&self, now: Now) -> Timestamp {
-        self.latest_seal(now, REPLICAS_MAX)
+        self.seal_bound_by_clock(now, REPLICAS_MAX)
     }
 
     /// Accepts a write as a stand-in. It must be the next record of the log.
@@ -188,6 +188,7 @@ impl Shard {
         if stamp < self.oldest_for_stand_in(now) || !self.may_stand_in(write.keyspace) {
             return Err(Refusal::NotReplica);
         }
+        self.check_latest_seal(stamp)?;
         let oldest = self.handover.buckets.get(&bucket).and_then(|surplus| surplus.oldest);
         let (phase, written) = (Phase::Sending(PageStart::First), self.replica.log.next_sequence());
         let oldest = Some(oldest.map_or(stamp, |oldest| oldest.min(stamp)));

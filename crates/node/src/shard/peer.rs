@@ -30,7 +30,9 @@ use crate::span::SpanKind;
 
 impl Shard {
     pub(super) fn on_peer(&mut self, now: Now, link: LinkId, message: PeerMessage, out: &mut Effects) {
-        if self.links.outbound(link).is_some() {
+        if let PeerMessage::LatestSeal { through } = message {
+            self.latest_seal.raise(through);
+        } else if self.links.outbound(link).is_some() {
             // Members send topology messages unasked: these don't prove that our requests reach them.
             if !matches!(message, PeerMessage::Topology(_) | PeerMessage::Vote(_) | PeerMessage::Gossip(_)) {
                 self.peers.on_answer_received(now.mono, link);

@@ -139,20 +139,22 @@ impl Shard {
     }
 
     /// No replica of a bucket with so many of them has sealed it beyond this time, unless clocks were ahead.
-    pub(super) fn latest_seal(&self, now: Now, replicas: usize) -> Timestamp {
+    pub(super) fn seal_bound_by_clock(&self, now: Now, replicas: usize) -> Timestamp {
         let delay = self.config.repair.purge_delay / 2;
         before(now, if replicas == 1 { delay.min(BACKLOG_DELAY) } else { delay })
     }
 
-    /// The latest seal of this shard, if it was made while clocks were ahead.
-    pub(super) fn seal_from_the_future(&self, now: Now) -> Option<Timestamp> {
-        Some(self.purges.sealed).filter(|sealed| self.is_future(now, *sealed))
+    /// Refuses a write that may be below a seal which this copy does not have. Its coordinator gives it a new version.
+    pub(super) fn check_latest_seal(&self, stamp: Timestamp) -> Result<(), Refusal> {
+        let sealed = self.latest_seal.through();
+        if stamp <= sealed { Err(Refusal::BelowSeal { sealed_ms: sealed.wall_ms() }) } else { Ok(()) }
     }
 
     /// Seals a partition. Its seal or purge must be appended to the log in the same tick.
     pub(super) fn seal(&mut self, mark: PartitionMark) {
         self.replica.store.seal(mark.keyspace, mark.partition, mark.through);
         self.purges.sealed = self.purges.sealed.max(mark.through);
+        self.latest_seal.raise(mark.through);
     }
 
     /// A purge is durable: drops its records.

@@ -282,15 +282,11 @@ impl Shard {
         if purpose == Purpose::Repair || !is_incomplete {
             return Ok(());
         }
-        let is_old =
-            version.timestamp <= self.latest_seal(now, self.topology.topology().replicas(bucket).len());
-        // If clocks were ahead during a purge, this bucket is probably sealed as far ahead as the others.
-        match self.seal_from_the_future(now).filter(|sealed| version.timestamp <= *sealed) {
-            Some(sealed) if purpose == Purpose::Write => {
-                Err(Refusal::BelowSeal { sealed_ms: sealed.wall_ms() })
-            }
-            None if !is_old => Ok(()),
-            _ => Err(Refusal::CatchingUp.for_older()),
+        let replicas = self.topology.topology().replicas(bucket).len();
+        if version.timestamp <= self.seal_bound_by_clock(now, replicas) {
+            return Err(Refusal::CatchingUp.for_older());
         }
+        self.check_latest_seal(version.timestamp)
+            .map_err(|why| if purpose == Purpose::Write { why } else { Refusal::CatchingUp.for_older() })
     }
 }

@@ -78,6 +78,7 @@ impl<'a> Body<'a> {
             }),
             Kind::AskNewest => self.take().map(|(id, keyspace)| PeerMessage::AskNewest { id, keyspace }),
             Kind::Newest => self.take().map(|(id, newest)| PeerMessage::Newest { id, newest }),
+            Kind::LatestSeal => self.take().map(|through| PeerMessage::LatestSeal { through }),
             Kind::Compare => self.compare(),
             Kind::Compared => self.take().map(|(id, result)| PeerMessage::Compared { id, result }),
             Kind::Outline => self.outline(),

@@ -96,6 +96,7 @@ fn order() -> Vec<PeerMessage> {
         PeerMessage::Acks(Acks { epoch: epoch(), ranges: Vec::new(), partial, credit_bytes: 0 }),
         PeerMessage::AskNewest { id: 5, keyspace: KS },
         PeerMessage::Newest { id: 5, newest: Timestamp(77) },
+        PeerMessage::LatestSeal { through: Timestamp(77) },
     ]
 }
 
