@@ -2,14 +2,14 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use quorate_types::Key;
+use quorate_types::{Key, PartitionId};
 
 use super::{
     Action, Change, ClientRequest, Condition, Expect, Load, PlacedKey, Plan, PlanInvalid, RequestKind, Step,
 };
-use crate::cluster::ClusterSpec;
+use crate::cluster::{ClusterSpec, listed, node_id};
 
-/// A ring of 4,096 partitions certainly has every order of replicas if there are at most this many.
+/// A ring of 4,096 partitions usually has every order of replicas if there are at most this many.
 const ORDERS_MAX: usize = 250;
 
 impl Plan {
@@ -18,7 +18,7 @@ impl Plan {
         self.cluster.check().map_err(PlanInvalid::Cluster)?;
         let founders = self.membership.founders(&self.cluster);
         founders.check().map_err(|why| PlanInvalid::Cluster(format!("without the spares, {why}")))?;
-        self.keys.iter().try_for_each(|key| key.check(&founders)).map_err(PlanInvalid::Cluster)?;
+        self.keys.iter().try_for_each(|key| key.check(self.seed, &founders)).map_err(PlanInvalid::Cluster)?;
         for (place, load) in (1..).zip(&self.loads) {
             load.check(self.cluster.nodes).map_err(|what| PlanInvalid::Load { place, what })?;
         }
@@ -148,7 +148,7 @@ impl Load {
 }
 
 impl PlacedKey {
-    fn check(&self, cluster: &ClusterSpec) -> Result<(), String> {
+    fn check(&self, seed: u64, cluster: &ClusterSpec) -> Result<(), String> {
         let PlacedKey { name, replicas } = self;
         let n = cluster.keyspaces[0].n;
         let distinct: BTreeSet<_> = replicas.iter().collect();
@@ -161,6 +161,13 @@ impl PlacedKey {
             return Err(format!(
                 "the replicas of the key {name} have one of {orders} possible orders, and a ring only has each of \
                  up to {ORDERS_MAX} for certain: use fewer replicas or nodes"
+            ));
+        }
+        let (topology, wanted) =
+            (listed(seed, cluster), replicas.iter().map(|k| node_id(*k)).collect::<Vec<_>>());
+        if !PartitionId::all().any(|partition| topology.ring().replicas(partition, n).starts_with(&wanted)) {
+            return Err(format!(
+                "no partition has the replicas {replicas:?} of the key {name}: use another order, or more nodes"
             ));
         }
         Ok(())
@@ -204,6 +211,9 @@ mod tests {
         let key = "[[key]]\nname = \"k\"\nreplicas = [1, 2, 3, 4]\n[cluster]\nnodes = 9\n";
         let is = refused(&format!("{key}keyspaces = [{{ n = 5 }}]\n"));
         assert!(is.contains("one of 3024 possible orders"), "{is}");
+        let keys = "key = [{ name = \"k\", replicas = [1, 2] }, { name = \"j\", replicas = [1, 3] }]";
+        let is = refused(&format!("{keys}\n[cluster]\nnodes = 3\nkeyspaces = [{{ n = 2 }}]\n"));
+        assert!(is.contains("no partition has the replicas"), "{is}");
     }
 
     #[test]
