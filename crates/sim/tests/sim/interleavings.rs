@@ -15,7 +15,7 @@ mod world;
 #[test]
 fn in_random_schedules_a_later_write_wins_and_none_is_made_twice() {
     let schedules = std::env::var("INTERLEAVINGS").map_or(1_500, |count| count.parse().unwrap());
-    assert_eq!(random::first_violation(schedules), None);
+    assert_eq!(random::violations(schedules).take(5).collect::<Vec<_>>(), []);
 }
 
 #[test]
@@ -33,7 +33,7 @@ fn each_planted_bug_in_the_order_of_writes_is_found() {
     let is_missed = |bug: &&Mutant| {
         let found = with(Some(**bug), || match scripts::ALL.iter().find(|(of, _)| of == *bug) {
             Some((_, script)) => script().violation().map(|_| "its script".to_owned()),
-            None => random::first_violation(50_000).map(|(schedule, _)| format!("schedule {schedule}")),
+            None => random::violations(50_000).next().map(|(schedule, _)| format!("schedule {schedule}")),
         });
         println!("{bug:?}: {}", found.as_deref().unwrap_or("missed"));
         found.is_none()

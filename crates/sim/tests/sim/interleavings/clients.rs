@@ -13,7 +13,7 @@ use super::world::{Faults, KEYSPACE, NODES, World};
 const READER: usize = NODES - 1;
 
 /// A request with all its attempts.
-#[derive(Debug)]
+#[derive(Clone, Copy, Debug)]
 struct Op {
     operation: Operation,
     level: Level,
@@ -23,6 +23,9 @@ struct Op {
     /// Whether it was refused for good.
     is_refused: bool,
     must_succeed: bool,
+    /// Its attempts without a reply, and whether there were ever two at a time.
+    open_attempts: usize,
+    has_overlapped: bool,
 }
 
 pub struct Clients {
@@ -50,8 +53,16 @@ impl Clients {
     /// Sends a request through `node`. Returns its operation.
     pub fn begin(&mut self, node: usize, action: Action, level: Level, time_left_ms: u32) -> usize {
         let operation = Operation { action, begun: self.world.now, answer: None };
-        let (is_indeterminate, is_refused, must_succeed) = (false, false, false);
-        self.ops.push(Op { operation, level, version: None, is_indeterminate, is_refused, must_succeed });
+        self.ops.push(Op {
+            operation,
+            level,
+            version: None,
+            is_indeterminate: false,
+            is_refused: false,
+            must_succeed: false,
+            open_attempts: 0,
+            has_overlapped: false,
+        });
         self.send(node, self.ops.len() - 1, time_left_ms);
         self.ops.len() - 1
     }
@@ -87,6 +98,8 @@ impl Clients {
             Action::Get => RequestBody::Get { keyspace, key, level },
             other => unreachable!("no client sends {other:?}"),
         };
+        self.ops[op].has_overlapped |= self.ops[op].open_attempts > 0;
+        self.ops[op].open_attempts += 1;
         self.requests.push(op);
         self.world.request(node, self.requests.len() as u64 - 1, time_left_ms, body);
     }
@@ -105,6 +118,7 @@ impl Clients {
 
     fn record(&mut self, Response { number, body, receipt }: Response) {
         let op = &mut self.ops[self.requests[number as usize]];
+        op.open_attempts -= 1;
         let (answer, version) = match body {
             _ if op.operation.answer.is_some() => return,
             // It may have lost against an earlier write, and says so.
@@ -125,7 +139,14 @@ impl Clients {
             ResponseBody::Read(ReadOutcome::NotFound { .. }) => (Answer::Value(None), None),
             _ => return op.is_refused = op.version.is_none(),
         };
-        (op.operation.answer, op.version) = (Some((self.world.now, answer)), version);
+        let operation = Operation { answer: Some((self.world.now, answer)), ..op.operation };
+        let answered = Op { operation, version, ..*op };
+        // A false condition does not cancel another attempt that is under way.
+        if answer == Answer::Unmet && op.has_overlapped {
+            self.ops.push(answered);
+        } else {
+            *op = answered;
+        }
     }
 
     /// Ends all faults, reads the key at ALL, and tells what is wrong with its history.

@@ -18,9 +18,9 @@ enum Step {
     Copy,
 }
 
-/// The number of the first schedule that breaks a promise, and how.
-pub fn first_violation(schedules: u64) -> Option<(u64, String)> {
-    (0..schedules).step_by(PER_WORLD as usize).find_map(|first| {
+/// The numbers of the schedules that break a promise, and how: the first one of each world.
+pub fn violations(schedules: u64) -> impl Iterator<Item = (u64, String)> {
+    (0..schedules).step_by(PER_WORLD as usize).filter_map(move |first| {
         let mut clients = Clients::new(World::new(first, None));
         (first..schedules.min(first + PER_WORLD)).find_map(|number| Some((number, run(&mut clients)?)))
     })
