@@ -23,9 +23,9 @@ struct Op {
     /// Whether it was refused for good.
     is_refused: bool,
     must_succeed: bool,
-    /// Its attempts without a reply, and whether there were ever two at a time.
+    /// Its attempts without a reply, and how many began while another was open.
     open_attempts: usize,
-    has_overlapped: bool,
+    overlaps: usize,
 }
 
 pub struct Clients {
@@ -61,7 +61,7 @@ impl Clients {
             is_refused: false,
             must_succeed: false,
             open_attempts: 0,
-            has_overlapped: false,
+            overlaps: 0,
         });
         self.send(node, self.ops.len() - 1, time_left_ms);
         self.ops.len() - 1
@@ -98,7 +98,7 @@ impl Clients {
             Action::Get => RequestBody::Get { keyspace, key, level },
             other => unreachable!("no client sends {other:?}"),
         };
-        self.ops[op].has_overlapped |= self.ops[op].open_attempts > 0;
+        self.ops[op].overlaps += usize::from(self.ops[op].open_attempts > 0);
         self.ops[op].open_attempts += 1;
         self.requests.push(op);
         self.world.request(node, self.requests.len() as u64 - 1, time_left_ms, body);
@@ -142,7 +142,7 @@ impl Clients {
         let operation = Operation { answer: Some((self.world.now, answer)), ..op.operation };
         let answered = Op { operation, version, ..*op };
         // A false condition does not cancel another attempt that is under way.
-        if answer == Answer::Unmet && op.has_overlapped {
+        if answer == Answer::Unmet && op.overlaps > 0 {
             self.ops.push(answered);
         } else {
             *op = answered;
