@@ -225,7 +225,7 @@ impl Shard {
             },
             promises: promises::Promises::default(),
             siblings: siblings::SiblingWrites::new(&config),
-            purges: Purges::new(store.latest_seal()),
+            purges: Purges::new(),
             latest_seal: LatestSeal::new(store.latest_seal()),
             transfers: Transfers::default(),
             handover: Handover::default(),

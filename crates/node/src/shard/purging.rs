@@ -50,15 +50,12 @@ pub(super) struct Purges {
     /// Purges of the last step that are not applied, and the records that the others dropped.
     open: usize,
     dropped: usize,
-    /// The highest seal of all partitions.
-    sealed: Timestamp,
 }
 
 const START: (KeyspaceId, PartitionId) = (KeyspaceId(0), PartitionId(0));
 
 impl Purges {
-    /// `sealed`: the highest seal of the store.
-    pub(super) fn new(sealed: Timestamp) -> Purges {
+    pub(super) fn new() -> Purges {
         Purges {
             round_due: None,
             regular_due: Mono(0),
@@ -69,7 +66,6 @@ impl Purges {
             partitions: 1,
             open: 0,
             dropped: 0,
-            sealed,
         }
     }
 }
@@ -153,7 +149,6 @@ impl Shard {
     /// Seals a partition. Its seal or purge must be appended to the log in the same tick.
     pub(super) fn seal(&mut self, mark: PartitionMark) {
         self.replica.store.seal(mark.keyspace, mark.partition, mark.through);
-        self.purges.sealed = self.purges.sealed.max(mark.through);
         self.latest_seal.raise(mark.through);
     }
 
@@ -196,7 +191,7 @@ impl Shard {
         let is_late = if record.view().has_siblings() {
             self.are_siblings_late(write, purpose)
         } else {
-            record.version.timestamp <= self.purges.sealed
+            record.version.timestamp <= self.latest_seal.through()
                 && self.replica.store.is_sealed(*keyspace, *token, key, record.version)
         };
         let sealed = || self.replica.store.sealed(*keyspace, token.partition());

@@ -1,7 +1,9 @@
 //! Checks that everything a plan refers to exists: nodes, keyspaces, requests, counters, orders of replicas.
 
+use std::cell::LazyCell;
 use std::collections::{BTreeMap, BTreeSet};
 
+use quorate_ring::Ring;
 use quorate_types::{Key, PartitionId};
 
 use super::{
@@ -18,7 +20,11 @@ impl Plan {
         self.cluster.check().map_err(PlanInvalid::Cluster)?;
         let founders = self.membership.founders(&self.cluster);
         founders.check().map_err(|why| PlanInvalid::Cluster(format!("without the spares, {why}")))?;
-        self.keys.iter().try_for_each(|key| key.check(self.seed, &founders)).map_err(PlanInvalid::Cluster)?;
+        let topology = LazyCell::new(|| listed(self.seed, &founders));
+        self.keys
+            .iter()
+            .try_for_each(|key| key.check(&founders, topology.ring()))
+            .map_err(PlanInvalid::Cluster)?;
         for (place, load) in (1..).zip(&self.loads) {
             load.check(self.cluster.nodes).map_err(|what| PlanInvalid::Load { place, what })?;
         }
@@ -148,7 +154,7 @@ impl Load {
 }
 
 impl PlacedKey {
-    fn check(&self, seed: u64, cluster: &ClusterSpec) -> Result<(), String> {
+    fn check(&self, cluster: &ClusterSpec, ring: &Ring) -> Result<(), String> {
         let PlacedKey { name, replicas } = self;
         let n = cluster.keyspaces[0].n;
         let distinct: BTreeSet<_> = replicas.iter().collect();
@@ -159,13 +165,12 @@ impl PlacedKey {
         let orders: usize = (0..replicas.len()).map(|taken| cluster.nodes - taken).product();
         if orders > ORDERS_MAX {
             return Err(format!(
-                "the replicas of the key {name} have one of {orders} possible orders, and a ring only has each of \
-                 up to {ORDERS_MAX} for certain: use fewer replicas or nodes"
+                "the replicas of the key {name} have one of {orders} possible orders, and a ring may lack some if \
+                 there are more than {ORDERS_MAX}: use fewer replicas or nodes"
             ));
         }
-        let (topology, wanted) =
-            (listed(seed, cluster), replicas.iter().map(|k| node_id(*k)).collect::<Vec<_>>());
-        if !PartitionId::all().any(|partition| topology.ring().replicas(partition, n).starts_with(&wanted)) {
+        let wanted: Vec<_> = replicas.iter().map(|k| node_id(*k)).collect();
+        if !PartitionId::all().any(|partition| ring.replicas(partition, n).starts_with(&wanted)) {
             return Err(format!(
                 "no partition has the replicas {replicas:?} of the key {name}: use another order, or more nodes"
             ));
