@@ -282,6 +282,7 @@ impl Cluster {
             return;
         }
         for (shard, through) in logged {
+            self.invariants.logged.on_durable((k, shard), through);
             self.feed(k, shard, Event::Logged { through });
         }
         if synced.is_err() {

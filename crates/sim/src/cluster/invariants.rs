@@ -3,7 +3,7 @@
 //! | | | |
 //! |---|---|---|
 //! | T1 | all nodes have the same topology of one epoch | here |
-//! | T2 | an acknowledged write has its level in every replica set; no read is answered across a change of replicas | [`requests`] |
+//! | T2 | an acknowledged write is durable at its level in every replica set; no read is answered across a change of replicas | [`requests`] |
 //! | T3 | a copy is complete only after pulls from all replicas that are not lost; only a node in no set drops its copy | [`copies`] |
 //! | T4 | a step is decided by a majority of the disks that the topology names, or by all members | [`votes`] |
 //! | T5 | an incomplete copy only answers reads that ask every replica | [`requests`] |
@@ -11,6 +11,7 @@
 //! | P1 | a bucket is purged only after all its replicas were sealed for `purge_delay`; no pull outlasts that | [`copies`] |
 
 mod copies;
+mod logged;
 mod promises;
 mod requests;
 mod votes;
@@ -18,6 +19,7 @@ mod votes;
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
+use bytes::Bytes;
 use quorate_node::{ActiveTopology, Effects, LinkId, TopologyUpdate};
 use quorate_store::log::{self, LogEntry};
 use quorate_wire::PeerMessage;
@@ -36,6 +38,7 @@ pub(super) struct Invariants {
     /// The epochs that no disk has any more. They may be decided again.
     erased: BTreeSet<u64>,
     copies: copies::Copies,
+    pub logged: logged::Logged,
     promises: promises::Promises,
     requests: requests::Requests,
     votes: votes::Votes,
@@ -72,6 +75,7 @@ impl Cluster {
             self.note_proposal(*link, k, message);
             self.check_decision(k, message);
         }
+        let through = out.log.last_sequence().unwrap_or(0);
         for record in out.log.records() {
             let entry = log::decode(record.kind, record.bytes);
             if let Ok(entry) = &entry {
@@ -80,7 +84,8 @@ impl Cluster {
             match entry {
                 Ok(LogEntry::Mutation { keyspace, key, record }) => {
                     self.check_write(k, keyspace, key, record.newest());
-                    self.note_write(k, keyspace, key, record.newest());
+                    let key = (keyspace, Bytes::copy_from_slice(key));
+                    self.invariants.logged.on_appended(shard, through, key, record.newest());
                 }
                 Ok(LogEntry::Truncation { keyspace, mark }) => {
                     self.note_truncation(k, keyspace, mark.version());
@@ -89,7 +94,8 @@ impl Cluster {
                 Ok(LogEntry::Vote { keyspace, key, vote, record }) => {
                     self.check_key_vote(k, keyspace, key, quorate_types::KeyVote(vote));
                     if let Some(record) = record {
-                        self.note_write(k, keyspace, key, record.newest());
+                        let key = (keyspace, Bytes::copy_from_slice(key));
+                        self.invariants.logged.on_appended(shard, through, key, record.newest());
                     }
                 }
                 Ok(LogEntry::Purge(mark))

@@ -365,6 +365,7 @@ impl Cluster {
         let running = replica.running.as_ref().expect("just started");
         let found: Vec<_> = running.hints.targets().into_iter().map(|t| (t, running.backlog(t))).collect();
         self.record(k, 0, "started", [replica.generation.0, running.wal.durable_lsn().get()]);
+        self.invariants.logged.on_started(k);
         for (target, backlog) in found {
             self.feed_all(k, &Event::HintsFound { target, backlog });
         }

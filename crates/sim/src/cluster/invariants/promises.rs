@@ -9,7 +9,7 @@ use quorate_types::{BucketId, KeyVote, KeyspaceId, Timestamp, Version};
 use quorate_wire::PeerMessage;
 
 use super::ReadId;
-use crate::cluster::Cluster;
+use crate::cluster::{Cluster, node_id};
 
 type KeyId = (KeyspaceId, Bytes);
 
@@ -106,7 +106,7 @@ impl Cluster {
         let is_truncated = self.store_of(k, key).truncation(keyspace).is_some();
         // A disk that turns out to be old must catch up, whatever it has promised before: no round would end these promises.
         let is_incomplete = self.is_behind(k, self.partition_of(key));
-        if self.newest_logged(k, &id.2) < Some(version)
+        if self.invariants.logged.newest_appended(node_id(k), &id.2) < Some(version)
             && version < promise
             && !is_incomplete
             && !is_truncated

@@ -27,8 +27,6 @@ pub(super) struct Requests {
     too_early: BTreeMap<ReadId, PartitionId>,
     /// Clients' writes and LINEARIZABLE reads by session and number; `None` once answered.
     writes: BTreeMap<(u64, u64), Option<Write>>,
-    /// The newest version of each key that each node has logged.
-    logged: BTreeMap<(KeyspaceId, Bytes), BTreeMap<NodeId, Version>>,
     /// The newest truncation of each keyspace that each node has logged. It supersedes a write as a record does.
     truncated: BTreeMap<(KeyspaceId, NodeId), Version>,
     /// The last epoch in which each coordinator has sent each key to each node.
@@ -44,12 +42,6 @@ impl Cluster {
             let write = self.invariants.requests.writes.entry((session, request.number));
             write.or_insert_with(|| Some((*keyspace, key.clone(), *level)));
         }
-    }
-
-    pub(super) fn note_write(&mut self, k: usize, keyspace: KeyspaceId, key: &[u8], version: Version) {
-        let nodes =
-            self.invariants.requests.logged.entry((keyspace, Bytes::copy_from_slice(key))).or_default();
-        nodes.entry(node_id(k)).and_modify(|newest| *newest = version.max(*newest)).or_insert(version);
     }
 
     pub(super) fn note_truncation(&mut self, k: usize, keyspace: KeyspaceId, mark: Version) {
@@ -69,10 +61,6 @@ impl Cluster {
         self.invariants.requests.sent_in.extend(sent);
     }
 
-    pub(super) fn newest_logged(&self, k: usize, key: &(KeyspaceId, Bytes)) -> Option<Version> {
-        self.invariants.requests.logged.get(key)?.get(&node_id(k)).copied()
-    }
-
     /// Checks an answer of a tick that began in `epoch`.
     pub(super) fn check_answer(&mut self, by: ShardId, epoch: u64, origin: &Origin, response: &Response) {
         let write = self.invariants.requests.writes.get_mut(&(origin.session.0, origin.number));
@@ -83,10 +71,11 @@ impl Cluster {
             _ => return,
         };
         let partition = self.partition_of(&key);
-        let Requests { logged, truncated, sent_in, .. } = &self.invariants.requests;
-        let logged = logged.get(&(keyspace, key.clone()));
-        let newest =
-            |node: NodeId| logged.and_then(|logged| logged.get(&node)).max(truncated.get(&(keyspace, node)));
+        let Requests { truncated, sent_in, .. } = &self.invariants.requests;
+        let newest = |node: NodeId| {
+            let record = self.invariants.logged.newest_durable(node, &(keyspace, key.clone()));
+            record.max(truncated.get(&(keyspace, node)).copied())
+        };
         let bucket = BucketId { keyspace, partition };
         let is_met = |topology: &Topology| {
             let Some(keyspace) = topology.keyspace(keyspace) else { return false };
@@ -103,7 +92,7 @@ impl Cluster {
                     || node == node_id(by.0)
                     || sent_in.get(&(by.0, key.clone(), node)).is_some_and(is_unchanged_since)
             };
-            let has_it = |node: &&NodeId| newest(**node) >= Some(&version) && is_current(**node);
+            let has_it = |node: &&NodeId| newest(**node) >= Some(version) && is_current(**node);
             let has_level = |set: &[NodeId]| {
                 level.required(set.len()).is_ok_and(|least| set.iter().filter(has_it).count() >= least)
             };
