@@ -7,7 +7,7 @@ use super::http::send;
 
 #[test]
 fn a_checkpoint_on_demand_holds_what_was_written_and_is_not_written_twice() {
-    let cluster = Cluster::start(1, "[[keyspace]]\nn = 1\n");
+    let cluster = Cluster::start(1, "[[keyspace]]\nn = 1\n[checkpoint]\ncheckpoint_interval = \"1h\"\n");
     let (clients, operators) = (cluster.http_addr("n1"), cluster.admin_addr("n1"));
     let checkpoint = || -> Value {
         let (status, body) = send(operators, "POST /api/v1/admin/checkpoint", "");

@@ -39,13 +39,18 @@ fn a_killed_node_recovers_what_it_acknowledged() {
 
 #[test]
 fn a_shutdown_leaves_everything_in_a_checkpoint_for_any_number_of_shards() {
-    let mut cluster = Cluster::start(1, "[[keyspace]]\nn = 1\n[server]\nshards = 2\n");
+    let config = |shards| {
+        format!(
+            "[[keyspace]]\nn = 1\n[checkpoint]\ncheckpoint_interval = \"1h\"\n[server]\nshards = {shards}\n"
+        )
+    };
+    let mut cluster = Cluster::start(1, &config(2));
     let mut client = cluster.client("n1");
     for i in 0..50 {
         assert!(written(&client.call(put(&format!("k{i}"), "v"))));
     }
     assert_eq!(cluster.shut_down("n1"), ShutDown { drained: true, checkpointed: true });
-    cluster.extra = "[[keyspace]]\nn = 1\n[server]\nshards = 3\n".to_owned();
+    cluster.extra = config(3);
     cluster.restart("n1");
     let mut client = cluster.client("n1");
     let status = client.status();
