@@ -46,7 +46,7 @@ it_is_installed_used_upgraded_and_purged_and_the_data_stays() {
     [[ -L $enabled ]]
     start_service
     kvctl put hello world
-    prints '^quorate 750$' as_root stat -c '%U %a' /var/lib/quorate/n1
+    prints '^quorate 700$' as_root stat -c '%U %a' /var/lib/quorate/n1
     prints 'COMPREPLY.*"status"' as_root bash -c 'source /usr/share/bash-completion/completions/kvctl
         COMP_WORDS=(kvctl sta) COMP_CWORD=1; _clap_complete_kvctl kvctl sta; declare -p COMPREPLY'
     reload_service

@@ -3,7 +3,7 @@
 //! The only place of the crate that names `std::fs`, the clock or a random source.
 #![allow(clippy::disallowed_methods, clippy::disallowed_types)]
 
-use std::fs::{self, File, OpenOptions};
+use std::fs::{self, DirBuilder, File, OpenOptions};
 use std::hash::{BuildHasher, Hasher, RandomState};
 use std::io::{self, Read};
 use std::path::Path;
@@ -13,6 +13,8 @@ use std::time::{Duration, Instant, SystemTime, UNIX_EPOCH};
 use super::{Io, IoFile, LockGuard, OpenMode};
 
 /// The real file system, clock and random source.
+///
+/// On Unix, only their owner has access to the files and directories that it creates. Existing ones keep their permissions.
 #[derive(Clone, Copy, Debug, Default)]
 pub struct StdIo;
 
@@ -37,9 +39,25 @@ impl Drop for StdLock {
     }
 }
 
+fn owner_only_file() -> OpenOptions {
+    #[cfg_attr(not(unix), allow(unused_mut))]
+    let mut options = OpenOptions::new();
+    #[cfg(unix)]
+    std::os::unix::fs::OpenOptionsExt::mode(&mut options, 0o600);
+    options
+}
+
+fn owner_only_dir() -> DirBuilder {
+    #[cfg_attr(not(unix), allow(unused_mut))]
+    let mut builder = DirBuilder::new();
+    #[cfg(unix)]
+    std::os::unix::fs::DirBuilderExt::mode(&mut builder, 0o700);
+    builder
+}
+
 impl Io for StdIo {
     fn open(&self, path: &Path, mode: OpenMode) -> io::Result<Arc<dyn IoFile>> {
-        let mut options = OpenOptions::new();
+        let mut options = owner_only_file();
         let creates = mode == OpenMode::Create;
         options.read(true).write(mode != OpenMode::Read).create(creates).truncate(creates);
         Ok(Arc::new(StdFile(options.open(path)?)))
@@ -71,7 +89,7 @@ impl Io for StdIo {
     }
 
     fn create_dir(&self, dir: &Path) -> io::Result<()> {
-        match fs::create_dir(dir) {
+        match owner_only_dir().create(dir) {
             // Created concurrently, or a root.
             Err(_) if dir.is_dir() => Ok(()),
             made => made,
@@ -95,7 +113,7 @@ impl Io for StdIo {
     }
 
     fn lock(&self, path: &Path) -> io::Result<Box<dyn LockGuard>> {
-        let file = OpenOptions::new().read(true).write(true).create(true).truncate(false).open(path)?;
+        let file = owner_only_file().read(true).write(true).create(true).truncate(false).open(path)?;
         file.try_lock()?;
         Ok(Box::new(StdLock(file)))
     }
