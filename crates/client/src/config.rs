@@ -19,7 +19,7 @@ pub struct ClientConfig {
     pub in_flight_bytes_max: usize,
     /// The default deadline of a request.
     pub deadline: Duration,
-    /// The timeout for a connection with its handshake.
+    /// The timeout for a connection with its handshake. The first lookup of an endpoint's host name may take 15 s more.
     pub connect_timeout: Duration,
     /// The first wait before a retry; it doubles, with jitter, up to `backoff_max`.
     pub backoff: Duration,

@@ -106,7 +106,7 @@ impl Inner {
     }
 
     async fn dial(self: Arc<Inner>, node: Arc<Node>) -> Result<(Arc<Node>, Arc<Connection>), Attempt> {
-        match node.connection(&self.dialler, Instant::now() + self.config().connect_timeout).await {
+        match node.first_connection(&self.dialler).await {
             Ok(connection) => Ok((node, connection)),
             Err(fate) => Err(Attempt { addr: node.addr().to_owned(), node: None, fate }),
         }

@@ -93,6 +93,12 @@ impl Node {
         self.slots.iter().find_map(Slot::open)
     }
 
+    /// A connection for which no request waits, so that `connect_timeout` can begin when the host name has been looked up.
+    pub(crate) async fn first_connection(&self, dialler: &Dialler) -> Result<Arc<Connection>, Failure> {
+        dialler.transport.look_up(&self.addr).await.map_err(|error| Failure::NotReached(Arc::new(error)))?;
+        self.connection(dialler, Instant::now() + dialler.config.connect_timeout).await
+    }
+
     /// An open connection, or a new one, by `until` and within `connect_timeout`.
     pub(crate) async fn connection(
         &self,

@@ -32,6 +32,8 @@ const ALWAYS_ACCEPTED: usize = 16;
 impl Frontend {
     /// Serves `listener` until `stop` changes. Returns when the last connection has closed, or has been aborted by
     /// [`Stop::Now`]. A panic in a connection ends only that connection.
+    ///
+    /// It is not safe to cancel: that aborts all connections, with their requests in progress.
     pub async fn serve(self: Arc<Self>, listener: TcpListener, mut stop: watch::Receiver<Stop>) {
         let router = routes::router(&self);
         let mut open = JoinSet::new();
@@ -86,7 +88,7 @@ impl Frontend {
         };
         self.count(Counter::Connection);
         // On failure, answers are delayed but correct.
-        let _ = stream.set_nodelay(true);
+        let _ = quorate_transport::Tcp::for_clients().prepare(&stream);
         let (frontend, router, stop) = (Arc::clone(self), router.clone(), stop.clone());
         open.spawn(async move {
             if let Some((stream, caller)) = frontend.secure(stream, addr, stop.clone()).await {

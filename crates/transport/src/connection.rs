@@ -20,6 +20,11 @@ pub trait Transport: Send + Sync {
     /// A connection to `addr` (`host:port`), before the handshake.
     async fn dial(&self, addr: &str) -> Result<Connection, TransportError>;
 
+    /// Looks up the host name in `addr`, so that later dials need not wait for a slow name server.
+    async fn look_up(&self, _addr: &str) -> Result<(), TransportError> {
+        Ok(())
+    }
+
     /// Listens on `addr`; port 0 picks a free one.
     async fn listen(&self, addr: &str) -> Result<Box<dyn Listener>, TransportError>;
 }

@@ -59,6 +59,10 @@
 //! - Errors distinguish refusal, timeout, graceful close, connection loss, stall and invalid data.
 //! - [`memory::Network`] gives the same deliveries for the same seed and calls, and accounts for every frame.
 //!
+//! # Cancellation
+//! The functions of [`handshake`] are not safe to cancel: the greeting may be half done, so drop the connection. All other async
+//! functions are. A cancelled dial or TLS handshake closes its socket.
+//!
 //! # Not guaranteed
 //! - Delivery of an accepted frame: only a reply proves it.
 //! - Order, exactly once, or arrival over [`memory`]: that is what it is for. The protocols above must not assume them.

@@ -6,6 +6,7 @@
 //! - a peer that reads nothing for `write_deadline` while bytes are queued is disconnected;
 //! - the read buffer grows as bytes arrive, never by what a header claims.
 
+mod connect;
 mod link;
 mod lookups;
 mod queue;
@@ -24,14 +25,18 @@ use tokio::net::{TcpListener, TcpStream};
 use crate::tls::{ClientTls, Stream};
 use crate::{Connection, Listener, Transport, TransportError};
 
+/// The unanswered keepalive probes that end a connection.
+const KEEPALIVE_PROBES: u32 = 6;
+
 /// Limits of TCP connections.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct TcpOptions {
-    /// How long a dial may take.
+    /// How long a dial may take once the addresses of the name are known.
     pub dial_timeout: Duration,
     /// How long the peer may read nothing while bytes are queued.
     pub write_deadline: Duration,
     /// Idle time before TCP keepalive probes start. Six unanswered probes, a sixth of it apart, end the connection.
+    /// On Linux, so does data that is not acknowledged for twice this time.
     pub keepalive: Duration,
     /// Most bytes that wait to be sent on a connection; a single frame may exceed it when nothing else waits.
     pub link_queue_bytes_max: usize,
@@ -63,6 +68,11 @@ impl Tcp {
         Tcp { options }
     }
 
+    /// TCP for Redis and HTTP clients, which get keepalive probes after five idle minutes, as from Redis.
+    pub fn for_clients() -> Tcp {
+        Tcp::new(TcpOptions { keepalive: Duration::from_mins(5), ..TcpOptions::default() })
+    }
+
     /// Sets the socket options of an accepted stream; call it before a TLS handshake.
     pub fn prepare(&self, stream: &TcpStream) -> Result<(), TransportError> {
         prepare(stream, self.options).map_err(TransportError::lost)
@@ -79,15 +89,18 @@ impl Tcp {
         addr: &str,
         tls: Option<&ClientTls>,
     ) -> Result<Connection, TransportError> {
+        let targets = resolve(addr).await?;
+        let after = self.options.dial_timeout;
         let connected = async {
-            let stream = dial(addr).await?;
+            let stream = connect::connect_any(&targets, after / 4)
+                .await
+                .map_err(|source| cannot_connect(addr, source))?;
             self.prepare(&stream)?;
             match tls {
                 Some(tls) => tls.connect(addr, stream).await,
                 None => Ok(Stream::Plain(stream)),
             }
         };
-        let after = self.options.dial_timeout;
         match tokio::time::timeout(after, connected).await {
             Ok(stream) => Ok(self.connection(stream?, addr.to_owned())),
             Err(_) => Err(TransportError::DialTimeout { addr: addr.to_owned(), after }),
@@ -99,6 +112,10 @@ impl Tcp {
 impl Transport for Tcp {
     async fn dial(&self, addr: &str) -> Result<Connection, TransportError> {
         self.dial_with(addr, None).await
+    }
+
+    async fn look_up(&self, addr: &str) -> Result<(), TransportError> {
+        resolve(addr).await.map(drop)
     }
 
     async fn listen(&self, addr: &str) -> Result<Box<dyn Listener>, TransportError> {
@@ -145,15 +162,12 @@ async fn resolve(addr: &str) -> Result<Vec<SocketAddr>, TransportError> {
     Ok(found)
 }
 
-async fn dial(addr: &str) -> Result<TcpStream, TransportError> {
-    let targets = resolve(addr).await?;
-    TcpStream::connect(&targets[..]).await.map_err(|source| {
-        let addr = addr.to_owned();
-        match source.kind() {
-            ConnectionRefused | ConnectionReset => TransportError::Refused { addr, source },
-            _ => TransportError::Unreachable { addr, source },
-        }
-    })
+fn cannot_connect(addr: &str, source: io::Error) -> TransportError {
+    let addr = addr.to_owned();
+    match source.kind() {
+        ConnectionRefused | ConnectionReset => TransportError::Refused { addr, source },
+        _ => TransportError::Unreachable { addr, source },
+    }
 }
 
 fn cannot_listen(addr: &str, source: io::Error) -> TransportError {
@@ -166,8 +180,16 @@ fn cannot_listen(addr: &str, source: io::Error) -> TransportError {
 
 fn prepare(stream: &TcpStream, options: TcpOptions) -> io::Result<()> {
     stream.set_nodelay(true)?;
-    let keepalive = TcpKeepalive::new().with_time(options.keepalive).with_interval(options.keepalive / 6);
-    SockRef::from(stream).set_tcp_keepalive(&keepalive)
+    let socket = SockRef::from(stream);
+    // The kernel counts in whole seconds, and refuses zero.
+    let [idle, interval] =
+        [1, KEEPALIVE_PROBES].map(|parts| (options.keepalive / parts).max(Duration::from_secs(1)));
+    // No probes are sent while data waits for its acknowledgement, and Linux would retransmit that for 15 minutes.
+    #[cfg(target_os = "linux")]
+    socket.set_tcp_user_timeout(Some(idle + interval * KEEPALIVE_PROBES))?;
+    socket.set_tcp_keepalive(
+        &TcpKeepalive::new().with_time(idle).with_interval(interval).with_retries(KEEPALIVE_PROBES),
+    )
 }
 
 #[cfg(test)]
@@ -183,5 +205,8 @@ mod tests {
         assert!(stream.nodelay().unwrap() && socket.keepalive().unwrap());
         assert_eq!(socket.tcp_keepalive_time().unwrap(), Duration::from_secs(30));
         assert_eq!(socket.tcp_keepalive_interval().unwrap(), Duration::from_secs(5));
+        assert_eq!(socket.tcp_keepalive_retries().unwrap(), 6);
+        #[cfg(target_os = "linux")]
+        assert_eq!(socket.tcp_user_timeout().unwrap(), Some(Duration::from_mins(1)));
     }
 }

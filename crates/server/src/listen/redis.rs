@@ -10,11 +10,10 @@ use std::net::SocketAddr;
 use std::pin::pin;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicUsize, Ordering};
-use std::time::Duration;
 
 use quorate_resp::{Peer, Settings};
-use quorate_transport::{DetachedSocket, Socket};
-use socket2::{SockRef, TcpKeepalive};
+use quorate_transport::{DetachedSocket, Socket, Tcp};
+use socket2::SockRef;
 use tokio::net::{TcpListener, TcpStream};
 use tokio::sync::Semaphore;
 use tracing::{debug, info, warn};
@@ -27,8 +26,6 @@ use crate::listen::bound::{ACCEPT_PAUSE, Bound};
 use crate::state::NodeState;
 use crate::state::log_limiter::LogLimiter;
 
-/// Idle time after which TCP keepalive probes begin.
-const KEEPALIVE: Duration = Duration::from_mins(5);
 /// The reply to a client above the limit.
 const TOO_MANY: &[u8] = b"-ERR max number of clients reached\r\n";
 
@@ -98,7 +95,7 @@ impl RedisListener {
             }
             return refuse_too_many(state, &stream);
         };
-        if let Err(failure) = prepare(&stream) {
+        if let Err(failure) = Tcp::for_clients().prepare(&stream) {
             return debug!(%failure, "connection closed before its shard had it");
         }
         let (shared, settings, local_addr) =
@@ -154,11 +151,4 @@ fn refuse_too_many(state: &NodeState, stream: &TcpStream) {
         // Fails only if the client has closed the connection.
         let _ = SockRef::from(stream).send(TOO_MANY);
     }
-}
-
-/// Turns keepalive on and Nagle's delay off.
-fn prepare(stream: &TcpStream) -> io::Result<()> {
-    stream.set_nodelay(true)?;
-    SockRef::from(stream)
-        .set_tcp_keepalive(&TcpKeepalive::new().with_time(KEEPALIVE).with_interval(KEEPALIVE / 6))
 }

@@ -3,33 +3,46 @@
 //! Invariants:
 //! - there is one lookup of a name at a time, however many links want it. A resolver that does not answer keeps its thread
 //!   for half a minute, and each link dials again after seconds;
+//! - a slow name server delays only the first dial of a name. Later dials use the last answer if a new one is late, and the
+//!   handshake finds out whether that address still belongs to the same node;
 //! - no thread of the runtime is needed: `tokio::net::lookup_host` panics where the process may start no more of them.
 
 use std::collections::BTreeMap;
 use std::io;
 use std::net::{SocketAddr, ToSocketAddrs as _};
 use std::sync::{Mutex, MutexGuard, PoisonError};
+use std::time::Duration;
 
 use tokio::sync::oneshot;
 
+/// How long the first lookup of a name may take. The resolver of glibc waits 5 s for each of up to three name servers.
+const FIRST_WAIT: Duration = Duration::from_secs(15);
+/// How long a new answer is awaited if there is an earlier one.
+const REFRESH_WAIT: Duration = Duration::from_millis(200);
+
 /// A lookup's result, with the error in a form that can be cloned for all waiters.
 type Found = Result<Vec<SocketAddr>, (io::ErrorKind, String)>;
+type Resolver = fn(&str) -> io::Result<Vec<SocketAddr>>;
 
-/// The running lookups and their waiters.
+/// The names that were looked up.
 #[derive(Debug)]
-pub(super) struct Lookups(Mutex<BTreeMap<String, Vec<oneshot::Sender<Found>>>>);
+struct Lookups(Mutex<BTreeMap<String, Name>>);
+
+#[derive(Debug, Default)]
+struct Name {
+    /// Not empty while a lookup runs.
+    waiters: Vec<oneshot::Sender<Found>>,
+    last_found: Option<Vec<SocketAddr>>,
+}
 
 static LOOKUPS: Lookups = Lookups::new();
 
 /// The addresses that `addr`, host:port, stands for.
 pub(super) async fn look_up(addr: &str) -> io::Result<Vec<SocketAddr>> {
-    if let Ok(addr) = addr.parse() {
-        return Ok(vec![addr]);
+    match addr.parse() {
+        Ok(addr) => Ok(vec![addr]),
+        Err(_) => LOOKUPS.look_up(addr, |name| name.to_socket_addrs().map(Iterator::collect)).await,
     }
-    let (waiter, answer) = oneshot::channel();
-    LOOKUPS.join(addr, waiter, |name| name.to_socket_addrs().map(Iterator::collect))?;
-    let found = answer.await.map_err(|_| io::Error::from(io::ErrorKind::Interrupted))?;
-    found.map_err(|(kind, why)| io::Error::new(kind, why))
 }
 
 impl Lookups {
@@ -37,34 +50,46 @@ impl Lookups {
         Lookups(Mutex::new(BTreeMap::new()))
     }
 
-    /// Adds `waiter` to the running lookup of `name`, or starts one.
-    fn join(
-        &'static self,
-        name: &str,
-        waiter: oneshot::Sender<Found>,
-        resolve: fn(&str) -> io::Result<Vec<SocketAddr>>,
-    ) -> io::Result<()> {
-        let mut running = self.lock();
-        if let Some(waiters) = running.get_mut(name) {
-            waiters.retain(|waiter| !waiter.is_closed());
-            waiters.push(waiter);
-            return Ok(());
+    async fn look_up(&'static self, name: &str, resolve: Resolver) -> io::Result<Vec<SocketAddr>> {
+        let earlier = self.lock().get(name).and_then(|name| name.last_found.clone());
+        let (waiter, answer) = oneshot::channel();
+        self.join(name, waiter, resolve)?;
+        let wait = if earlier.is_some() { REFRESH_WAIT } else { FIRST_WAIT };
+        match tokio::time::timeout(wait, answer).await {
+            Ok(Ok(found)) => found.map_err(|(kind, why)| io::Error::new(kind, why)),
+            _ => earlier
+                .ok_or_else(|| io::Error::new(io::ErrorKind::TimedOut, "the name server does not answer")),
         }
-        let wanted = name.to_owned();
-        let look = move || {
-            let found = resolve(&wanted).map_err(|error| (error.kind(), error.to_string()));
-            for waiter in self.lock().remove(&wanted).unwrap_or_default() {
-                // The waiter may have timed out.
-                let _ = waiter.send(found.clone());
-            }
-        };
-        // The lock is held until the waiter is inserted, so the thread always finds it.
-        std::thread::Builder::new().name("resolver".to_owned()).spawn(look)?;
-        running.insert(name.to_owned(), vec![waiter]);
+    }
+
+    /// Adds `waiter` to the running lookup of `name`, or starts one.
+    fn join(&'static self, name: &str, waiter: oneshot::Sender<Found>, resolve: Resolver) -> io::Result<()> {
+        let mut names = self.lock();
+        let waiters = &mut names.entry(name.to_owned()).or_default().waiters;
+        if waiters.is_empty() {
+            let name = name.to_owned();
+            // The lock is held until the waiter is inserted, so the thread always finds it.
+            std::thread::Builder::new().name("resolver".to_owned()).spawn(move || self.run(name, resolve))?;
+        }
+        waiters.retain(|waiter| !waiter.is_closed());
+        waiters.push(waiter);
         Ok(())
     }
 
-    fn lock(&self) -> MutexGuard<'_, BTreeMap<String, Vec<oneshot::Sender<Found>>>> {
+    fn run(&self, name: String, resolve: Resolver) {
+        let found = resolve(&name).map_err(|error| (error.kind(), error.to_string()));
+        let mut names = self.lock();
+        let name = names.entry(name).or_default();
+        for waiter in name.waiters.drain(..) {
+            // The waiter may have timed out.
+            let _ = waiter.send(found.clone());
+        }
+        if let Ok(found) = found {
+            name.last_found = Some(found);
+        }
+    }
+
+    fn lock(&self) -> MutexGuard<'_, BTreeMap<String, Name>> {
         self.0.lock().unwrap_or_else(PoisonError::into_inner)
     }
 }
@@ -78,10 +103,26 @@ mod tests {
     #[test]
     fn a_name_is_looked_up_where_the_runtime_can_start_no_thread() {
         // Larger than any address space.
-        let runtime = tokio::runtime::Builder::new_current_thread().thread_stack_size(1 << 60).build();
+        let runtime =
+            tokio::runtime::Builder::new_current_thread().enable_time().thread_stack_size(1 << 60).build();
         let found = runtime.unwrap().block_on(look_up("localhost:7381")).unwrap();
         assert!(found.iter().all(|addr| addr.ip().is_loopback() && addr.port() == 7381), "{found:?}");
         assert!(!found.is_empty());
+    }
+
+    #[test]
+    fn the_last_answer_is_used_while_the_name_server_is_silent_and_replaced_by_the_next() {
+        static OURS: Lookups = Lookups::new();
+        static PORT: Mutex<u16> = Mutex::new(1);
+        let runtime = tokio::runtime::Builder::new_current_thread().enable_time().build().unwrap();
+        let resolve: Resolver = |_| Ok(vec![([127, 0, 0, 1], *PORT.lock().unwrap()).into()]);
+        let port = || runtime.block_on(OURS.look_up("db:1", resolve)).unwrap()[0].port();
+        assert_eq!(port(), 1);
+        let mut silent = PORT.lock().unwrap();
+        *silent = 2;
+        assert_eq!(port(), 1);
+        drop(silent);
+        assert!((0..100).any(|_| port() == 2));
     }
 
     #[tokio::test]
@@ -103,13 +144,13 @@ mod tests {
             // All but the last ten have given up.
             answers.drain(..answers.len().saturating_sub(10));
         }
-        assert_eq!(OURS.lock()["n2:7381"].iter().filter(|waiter| !waiter.is_closed()).count(), 10);
-        assert!(OURS.lock()["n2:7381"].len() <= 11, "those who gave up are forgotten");
+        assert_eq!(OURS.lock()["n2:7381"].waiters.iter().filter(|waiter| !waiter.is_closed()).count(), 10);
+        assert!(OURS.lock()["n2:7381"].waiters.len() <= 11, "those who gave up are forgotten");
         drop(silent);
         for answer in answers {
             assert_eq!(answer.await.unwrap().unwrap_err().1, "no answer");
         }
         assert_eq!(BEGUN.load(Ordering::Relaxed), 1);
-        assert!(OURS.lock().is_empty(), "the next dial looks again");
+        assert!(OURS.lock()["n2:7381"].waiters.is_empty(), "the next dial looks again");
     }
 }

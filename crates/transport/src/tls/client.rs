@@ -78,6 +78,10 @@ impl<F: Fn() -> Option<ClientTls> + Send + Sync> Transport for TlsTransport<F> {
         }
     }
 
+    async fn look_up(&self, addr: &str) -> Result<(), TransportError> {
+        self.tcp.look_up(addr).await
+    }
+
     async fn listen(&self, addr: &str) -> Result<Box<dyn Listener>, TransportError> {
         self.tcp.listen(addr).await
     }
