@@ -84,7 +84,7 @@ impl Connection {
                 protocol: welcome.protocol,
                 used: AtomicBool::new(false),
             },
-            drive(shared, wire),
+            drive(EndOnDrop(shared), wire),
         )
     }
 
@@ -192,8 +192,18 @@ impl Drop for Answer<'_> {
     }
 }
 
+/// Fails the waiting requests however the driver ends, also if it is aborted or its runtime shuts down.
+struct EndOnDrop(Arc<Shared>);
+
+impl Drop for EndOnDrop {
+    fn drop(&mut self) {
+        self.0.end();
+    }
+}
+
 /// Runs a connection until it closes.
-async fn drive(shared: Arc<Shared>, wire: Wire) {
+async fn drive(connection: EndOnDrop, wire: Wire) {
+    let shared = &*connection.0;
     let Wire { mut source, sink, .. } = wire;
     let (mut received, mut unsent, mut wakers) = (Vec::new(), Vec::new(), Vec::new());
     let mut ticks = interval(TICK);
@@ -210,7 +220,7 @@ async fn drive(shared: Arc<Shared>, wire: Wire) {
             () = sink.flushed(), if !unsent.is_empty() => Ok(()),
             _ = ticks.tick(), if busy => Ok(()),
         };
-        let event = event.and_then(|()| deliver(&shared, &mut received, &mut wakers));
+        let event = event.and_then(|()| deliver(shared, &mut received, &mut wakers));
         // By the clock, as a busy connection never reaches the tick.
         let now = Instant::now();
         if now >= checked_at + TICK {
@@ -218,13 +228,12 @@ async fn drive(shared: Arc<Shared>, wire: Wire) {
             checked_at = now;
         }
         wakers.drain(..).for_each(Waker::wake);
-        let sent = event.and_then(|()| send(&shared, &sink, &mut unsent));
+        let sent = event.and_then(|()| send(shared, &sink, &mut unsent));
         if sent.is_err() || shared.ended.load(Ordering::Relaxed) {
             break;
         }
     }
     sink.close();
-    shared.end();
 }
 
 /// The connection has ended.

@@ -50,11 +50,21 @@
 //! costs one more hop. If no known node responds, it tries its endpoints again, but never connects to a cluster of another name.
 //! [`Client::change`] adds and removes members and keyspaces.
 //!
+//! # Cancellation
+//!
+//! Any future may be dropped, as `select!` and `timeout` do, and the client and its connections stay usable.
+//!
+//! | cancelled | safe | effect |
+//! |---|---|---|
+//! | connecting, a read, a report, a dry run | yes | none |
+//! | [`Scan::next`] | yes | the next call returns the same page |
+//! | [`Client::close`] | yes | connections may stay open until it is called again |
+//! | a write of any kind, a truncation, [`Client::change`], the start of a repair | no | it may still be applied, and a [`Session`] does not learn of it. Give it a deadline in its [`Options`] instead: the error then says what became of it |
+//!
 //! # Guaranteed
 //! - A write is applied at most once, with one version, also after retries.
 //! - [`ClientError::data_state`] is exact: *nothing sent* means that no replica got the request.
-//! - A request ends at most 175 ms after its deadline, as the coordinator may still report its outcome. Dropping its future
-//!   abandons it and keeps the connection usable.
+//! - A request ends at most 175 ms after its deadline, as the coordinator may still report its outcome.
 //! - Memory is bounded by the number of concurrent requests per connection, and bytes in large ones.
 //!
 //! # Not guaranteed

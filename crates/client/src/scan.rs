@@ -83,18 +83,21 @@ impl Scan {
 
     /// The next page, which may be empty; `None` at the end.
     ///
-    /// After an error the same page is requested again.
+    /// After an error the same page is requested again. It is safe to cancel: the next call returns the same page.
     pub async fn next(&mut self) -> Option<Result<ScanPage, ClientError>> {
         self.request_ahead();
-        let (cursor, page) = self.pending.pop_front()?;
-        let page = match page.await {
+        let ended = (&mut self.pending.front_mut()?.1).await;
+        let (cursor, _) = self.pending.pop_front()?;
+        if !matches!(ended, Ok(Ok(_))) {
+            let again = self.request(cursor.clone());
+            self.pending.push_front(again);
+        }
+        let page = match ended {
             Ok(Ok(reply)) => reply.value,
-            Ok(Err(error)) => {
-                let again = self.request(cursor);
-                self.pending.push_front(again);
-                return Some(Err(error));
-            }
-            Err(_) => return None,
+            Ok(Err(error)) => return Some(Err(error)),
+            Err(task) if task.is_panic() => std::panic::resume_unwind(task.into_panic()),
+            // The runtime on which the page was requested has shut down.
+            Err(_) => return Some(Err(ClientError::NotConnected { trail: Box::default() })),
         };
         if let Some(after) = page.next {
             let rest = self.request(Cursor { partition: cursor.partition, after: Some(after) });

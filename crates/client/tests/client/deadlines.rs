@@ -46,3 +46,17 @@ async fn a_request_that_is_dropped_leaves_the_connection_in_order() {
     fakes.nodes[0].says(|_| Act::Answer(crate::fake::found("w")));
     assert!(client.get("b", &options).await.is_ok());
 }
+
+#[tokio::test(start_paused = true)]
+async fn a_request_in_progress_ends_although_the_closing_of_its_client_is_cancelled() {
+    let fakes = Fakes::new(1).await;
+    fakes.nodes[0].says(|_| Act::Silence);
+    let (client, options) = (fakes.client().await, Options::default());
+    let put = tokio::time::timeout(Duration::from_hours(1), client.put("k", "v", &options));
+    let close = async {
+        tokio::time::sleep(Duration::from_millis(10)).await;
+        tokio::time::timeout(Duration::from_millis(10), client.close()).await
+    };
+    let (put, closed) = tokio::join!(put, close);
+    assert!(closed.is_err() && matches!(put, Ok(Err(_))), "{closed:?} {put:?}");
+}

@@ -2,6 +2,7 @@
 
 use std::collections::BTreeMap;
 use std::sync::{Arc, Mutex};
+use std::time::Duration;
 
 use bytes::Bytes;
 use quorate_client::{Client, Cursor, Options, ScanOptions};
@@ -93,4 +94,43 @@ async fn after_an_error_the_same_page_is_asked_for_again() {
     }
     assert_eq!((found, errors), (2_000, 1));
     assert!(fakes.total_requests() >= PARTITIONS);
+}
+
+/// A node that has [`keys`], and a client of it.
+async fn node_with_keys() -> (Fakes, Client) {
+    let (fakes, keys) = (Fakes::new(1).await, keys());
+    fakes.nodes[0].says(move |request| page(&keys, request));
+    let client = fakes.client().await;
+    (fakes, client)
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_scan_that_is_cancelled_whenever_it_waits_skips_no_page() {
+    let (_fakes, client) = node_with_keys().await;
+    let mut scan = client.scan(ScanOptions::default(), &Options::default());
+    let (mut found, mut cancelled) = (0, 0);
+    while scan.cursor().is_some() {
+        tokio::select! {
+            biased;
+            page = scan.next() => found += page.unwrap().unwrap().entries.len(),
+            () = std::future::ready(()) => {
+                cancelled += 1;
+                tokio::time::sleep(Duration::from_millis(1)).await;
+            }
+        }
+    }
+    assert_eq!((found, cancelled > 0), (2_000, true));
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_page_whose_task_was_ended_is_an_error_and_not_the_end_of_the_scan() {
+    let (_fakes, client) = node_with_keys().await;
+    let other = tokio::runtime::Builder::new_current_thread().build().unwrap();
+    let entered = other.enter();
+    let mut scan = client.scan(ScanOptions::default(), &Options::default());
+    drop(entered);
+    other.shutdown_background();
+    assert!(matches!(scan.next().await, Some(Err(_))));
+    assert_eq!(scan.cursor(), Some(Cursor { partition: PartitionId(0), after: None }));
+    assert!(matches!(scan.next().await, Some(Ok(_))));
 }
