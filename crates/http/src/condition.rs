@@ -9,6 +9,7 @@ use quorate_types::{NodeId, Timestamp, Version};
 use quorate_wire::Condition;
 
 use crate::accept::Format;
+use crate::entity_tags::{EntityTag, entity_tags};
 use crate::params::Params;
 use crate::problem::Problem;
 
@@ -25,14 +26,14 @@ pub(crate) fn etag(version: Version, format: Format) -> String {
     }
 }
 
-/// One condition for each tag in the header `name`; none only if the header is absent.
+/// One condition for each tag in the header `name`.
 fn tags(headers: &HeaderMap, name: HeaderName) -> Vec<Condition> {
-    let condition = |tag: &str| {
-        let version = tag.trim_start_matches("W/").trim_matches('"').trim_end_matches(".json");
-        if tag == "*" { Condition::Exists } else { Condition::Version(version.parse().unwrap_or(NO_VERSION)) }
+    let version = |tag: &[u8]| str::from_utf8(tag.strip_suffix(b".json").unwrap_or(tag)).ok()?.parse().ok();
+    let condition = |tag| match tag {
+        EntityTag::Any => Condition::Exists,
+        EntityTag::Opaque(tag) => Condition::Version(version(tag).unwrap_or(NO_VERSION)),
     };
-    let lists = headers.get_all(name).into_iter().map(|value| value.to_str().unwrap_or_default());
-    lists.flat_map(|list| list.split(',')).map(str::trim).map(condition).collect()
+    entity_tags(headers, name).map(condition).collect()
 }
 
 /// Whether a `GET` of an existing value is answered with 304. Siblings have no `version`.
@@ -54,16 +55,20 @@ pub(crate) fn of_write(parts: &request::Parts, params: &Params) -> Result<Vec<Co
     };
     let bad = |why: &str| Err(Problem::bad("bad-condition", format!("If-Match {why}; nothing was written")));
     match tags(&parts.headers, IF_MATCH) {
-        tags if creates && tags.is_empty() => Ok(vec![Condition::Absent]),
+        _ if !parts.headers.contains_key(IF_MATCH) => {
+            Ok(Vec::from_iter(creates.then_some(Condition::Absent)))
+        }
         _ if creates => bad("contradicts If-None-Match and create: send only one"),
         tags if tags.len() > TAGS_MAX => bad(&format!("takes at most if_match_tags_max = {TAGS_MAX} tags")),
+        // An empty list matches no value.
+        tags if tags.is_empty() => Ok(vec![Condition::Version(NO_VERSION)]),
         tags => Ok(tags),
     }
 }
 
 /// The error for a write whose condition is false; `present` is the version of the key's value.
 pub(crate) fn unmet(headers: &HeaderMap, present: Option<Version>) -> Problem {
-    let problem = if headers.contains_key(IF_NONE_MATCH) {
+    let problem = if entity_tags(headers, IF_NONE_MATCH).next().is_some() {
         precondition_failed("If-None-Match: the key exists; nothing was written")
     } else if !headers.contains_key(IF_MATCH) {
         Problem::rejected(StatusCode::CONFLICT, "key-exists", "the key exists; nothing was written")

@@ -73,6 +73,8 @@ pub(crate) async fn events(State(frontend): Shared, request: Request) -> Result<
 fn event_stream(body: Body) -> Response {
     let mut response = Response::new(body);
     response.headers_mut().insert(header::CONTENT_TYPE, HeaderValue::from_static("text/event-stream"));
+    // Without this, nginx holds the events back until its buffer is full.
+    response.headers_mut().insert("x-accel-buffering", HeaderValue::from_static("no"));
     response
 }
 

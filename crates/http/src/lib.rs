@@ -25,7 +25,6 @@
 //! - accepted requests are answered before a drain ends ([`Frontend::serve`]).
 //!
 //! # Not guaranteed
-//! - conditional writes: `If-Match` and `If-None-Match` are refused (501), as check and write would race;
 //! - that a 201 created the key: writes do not read.
 //!
 //! Sources: RFC 9110 (HTTP), RFC 9457 (problem documents), Server Timing (W3C).
@@ -39,6 +38,7 @@ mod condition;
 mod connection;
 mod context;
 mod dashboard;
+mod entity_tags;
 mod error_rewriter;
 mod events;
 mod exposition;

@@ -19,6 +19,7 @@ use crate::{events, health};
 const HEAD_TIMEOUT: Duration = Duration::from_secs(5);
 
 /// Answers one request: `/health/live` with 200, `/api/v1/events` with a stream that says when to reconnect, others with 503.
+/// Cancelling it closes the connection.
 ///
 /// # Errors
 /// The request is not HTTP, or the connection ended.

@@ -12,6 +12,7 @@ use serde::Serialize;
 use crate::accept::Format;
 use crate::condition::etag;
 use crate::context::Context;
+use crate::entity_tags::{EntityTag, entity_tags};
 use crate::key::BASE64URL;
 use crate::names::Names;
 
@@ -115,12 +116,8 @@ pub(crate) fn absent(why: &str) -> Response {
 
 /// Whether `If-None-Match` names `etag`.
 pub(crate) fn has_etag(headers: &HeaderMap, etag: &str) -> bool {
-    let opaque = |tag: &str| tag.strip_prefix("W/").unwrap_or(tag).to_owned();
-    let values = headers.get_all(header::IF_NONE_MATCH).iter().filter_map(|value| value.to_str().ok());
-    values.flat_map(|value| value.split(',')).map(str::trim).any(|one| {
-        // RFC 9110 §13.1.2: compared weakly.
-        one == "*" || opaque(one) == opaque(etag)
-    })
+    let matching = [EntityTag::Any, EntityTag::parse(etag.as_bytes())];
+    entity_tags(headers, header::IF_NONE_MATCH).any(|tag| matching.contains(&tag))
 }
 
 /// Adds the headers for the version and the context of a key.

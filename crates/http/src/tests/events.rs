@@ -56,6 +56,7 @@ async fn a_stream_starts_with_hello_and_has_events_and_heartbeats() {
     let mut watcher = Watcher::begin(&server, 64 << 10, "").await;
     watcher.reads("\"type\":\"hello\"}\n\n").await;
     assert!(watcher.text.contains("content-type: text/event-stream\r\n"), "{}", watcher.text);
+    assert!(watcher.text.contains("x-accel-buffering: no\r\n"), "{}", watcher.text);
     let hello = format!(
         "id: 3-1\nevent: hello\ndata: {{\"at_ms\":{WALL_MS},\"generation\":3,\"node\":\"n1\",\"schema\":1"
     );

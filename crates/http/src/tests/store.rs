@@ -272,3 +272,20 @@ async fn a_repeated_conditional_write_has_its_id_and_stays_unknown_if_it_is_refu
     let plain = again.replace("create=true&ttl=9s&", "");
     assert_eq!(server.send(&plain, "", "v").await.problem().0, "retry-differs");
 }
+
+#[tokio::test(start_paused = true)]
+async fn a_list_of_tags_is_split_only_outside_quotes_and_may_have_empty_elements() {
+    let server = TestServer::new();
+    let put = server.send("PUT /api/v1/store/k", "", "v").await;
+    let version = put.header("etag").unwrap().trim_matches('"');
+    let matching = [r#", "a,b" ,, "V","#, r#""größe", "V""#, r#""a\", W/"V""#, "*", "V"];
+    let others = [r#""a,*,b""#, r#""a,V,b""#, r#""*""#, "W/*", r#""V"#, r#""V.json.json""#, ","];
+    for (lists, statuses) in [(&matching[..], [200, 304]), (&others[..], [412, 200])] {
+        for list in lists {
+            for (name, status) in ["if-match", "if-none-match"].into_iter().zip(statuses) {
+                let header = format!("{name}: {}", list.replace('V', version));
+                assert_eq!(server.send("GET /api/v1/store/k", &header, "").await.status, status, "{header}");
+            }
+        }
+    }
+}
