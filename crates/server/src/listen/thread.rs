@@ -51,6 +51,8 @@ impl ListenerThread {
         if let Some(release) = state.release_memory {
             tokio::spawn(report_pace(release));
         }
+        let node = Arc::clone(state);
+        tokio::spawn(async move { node.storage.budget.follow_limits().await });
         tokio::spawn(also);
         drop(entered);
         ListenerThread::of(runtime, |run| state.spawn("listen", run))

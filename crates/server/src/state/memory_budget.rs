@@ -3,19 +3,25 @@
 //! The budget is for the whole process. Whatever else is resident (buffers, connections, the allocator's free memory) is measured,
 //! and taken from the stores' share.
 
+use std::cell::Cell;
+use std::io;
 use std::path::Path;
+use std::sync::atomic::{AtomicU64, Ordering};
+use std::time::Duration;
 
 use quorate_store::MemoryLimits;
+use tracing::info;
 
 /// A smaller budget would not hold the process itself.
 const BYTES_MIN: u64 = 32 << 20;
 /// Most changes of all shards that wait for a checkpoint. A start replays up to twice as much.
 const CHANGES_BYTES_MAX: u64 = 64 << 20;
 
-/// See the module.
-#[derive(Clone, Copy, Debug)]
+/// The budget of this process. It follows the limit of its container, which can change while it runs.
+#[derive(Debug)]
 pub(crate) struct MemoryBudget {
-    bytes: u64,
+    configured: u64,
+    bytes: AtomicU64,
     shards: u64,
 }
 
@@ -27,6 +33,33 @@ impl MemoryBudget {
     }
 
     fn new(configured: u64, shards: usize, read: impl Fn(&Path) -> Option<String>) -> MemoryBudget {
+        let bytes = AtomicU64::new(MemoryBudget::measure(configured, read));
+        MemoryBudget { configured, bytes, shards: shards as u64 }
+    }
+
+    /// Reads the limits of the machine and the container once a second. Never returns.
+    pub(crate) async fn follow_limits(&self) {
+        loop {
+            tokio::time::sleep(Duration::from_secs(1)).await;
+            self.refresh_from(|path| std::fs::read_to_string(path));
+        }
+    }
+
+    fn refresh_from(&self, read: impl Fn(&Path) -> io::Result<String>) {
+        // A limit that can't be read, for example for lack of file descriptors, has not been lifted.
+        let has_failed = Cell::new(false);
+        let note_failure = |error: &io::Error| {
+            if !matches!(error.kind(), io::ErrorKind::NotFound | io::ErrorKind::PermissionDenied) {
+                has_failed.set(true);
+            }
+        };
+        let bytes = MemoryBudget::measure(self.configured, |path| read(path).inspect_err(note_failure).ok());
+        if !has_failed.get() && self.bytes.swap(bytes, Ordering::Relaxed) != bytes {
+            info!(memory_bytes_max = bytes, "the memory limit of the machine or container has changed");
+        }
+    }
+
+    fn measure(configured: u64, read: impl Fn(&Path) -> Option<String>) -> u64 {
         let total = read(Path::new("/proc/meminfo")).and_then(|text| {
             let kib = text.lines().find_map(|line| line.strip_prefix("MemTotal:"))?;
             Some(kib.split_whitespace().next()?.parse::<u64>().ok()? << 10)
@@ -36,23 +69,24 @@ impl MemoryBudget {
             0 => total.unwrap_or(u64::MAX).min(container) / 4 * 3,
             bytes => bytes.min(container / 8 * 7),
         };
-        MemoryBudget { bytes: bytes.max(BYTES_MIN), shards: shards as u64 }
+        bytes.max(BYTES_MIN)
     }
 
-    pub(crate) fn bytes(self) -> u64 {
-        self.bytes
+    pub(crate) fn bytes(&self) -> u64 {
+        self.bytes.load(Ordering::Relaxed)
     }
 
     /// The limits of each shard, if `other_bytes` of the process are not in a store.
-    pub(crate) fn limits(self, other_bytes: u64) -> MemoryLimits {
-        let changes = (self.bytes / 16).min(CHANGES_BYTES_MAX);
+    pub(crate) fn limits(&self, other_bytes: u64) -> MemoryLimits {
+        let budget = self.bytes();
+        let changes = (budget / 16).min(CHANGES_BYTES_MAX);
         // Changed values stay in memory until their run is written. A burst of requests alone does not refuse new keys.
-        let reserved = (other_bytes + 2 * changes).min(self.bytes / 2);
+        let reserved = (other_bytes + 2 * changes).min(budget / 2);
         let share = |bytes: u64| usize::try_from(bytes / self.shards).unwrap_or(usize::MAX);
         MemoryLimits {
             // Room for what the process gains between two measurements.
-            bytes_max: share(self.bytes.saturating_sub(other_bytes + changes / 2)),
-            index_bytes_max: share(self.bytes - reserved),
+            bytes_max: share(budget.saturating_sub(other_bytes + changes / 2)),
+            index_bytes_max: share(budget - reserved),
             changes_bytes_max: share(changes),
         }
     }
@@ -115,8 +149,24 @@ mod tests {
     }
 
     #[test]
+    fn the_budget_follows_a_changed_limit_and_stays_while_the_limit_cannot_be_read() {
+        let budget = MemoryBudget::new(0, 1, |_| None);
+        let after = |limit: Option<u64>| {
+            budget.refresh_from(|path| match path.to_str().unwrap() {
+                "/proc/self/cgroup" => Ok("0::/\n".to_owned()),
+                "/sys/fs/cgroup/memory.max" => {
+                    limit.map(|gib| (gib * GIB).to_string()).ok_or(io::Error::other("too many open files"))
+                }
+                _ => Err(io::ErrorKind::NotFound.into()),
+            });
+            budget.bytes() / GIB
+        };
+        assert_eq!([Some(8), Some(4), None, Some(16)].map(after), [6, 3, 3, 12]);
+    }
+
+    #[test]
     fn other_memory_shrinks_the_cache_but_leaves_half_for_the_index() {
-        let limits = |other_mib: u64| MemoryBudget { bytes: GIB, shards: 2 }.limits(other_mib << 20);
+        let limits = |other_mib: u64| MemoryBudget::new(GIB, 2, |_| None).limits(other_mib << 20);
         assert_eq!((limits(24).bytes_max >> 20, limits(24).index_bytes_max >> 20), (484, 436));
         assert_eq!((limits(2_000).bytes_max, limits(2_000).index_bytes_max >> 20), (0, 256));
     }
