@@ -76,6 +76,13 @@ REDISCLI_AUTH=$(<admin.secret) prints '^world$' redis-cli -p 7379 --tls --cacert
 # In an emulator a handshake can take longer than kvctl waits for a connection.
 await kvctl --user admin --secret-file admin.secret get hello
 await grep '"event":"login"' /var/log/quorate/audit.log
+logrotate --force /etc/logrotate.d/quorate
+await test -e /var/log/quorate/audit.log
+await kvctl --user admin --secret-file admin.secret get hello
+await grep '"event":"login"' /var/log/quorate/audit.log
+grep '"event":"login"' /var/log/quorate/audit.log.1
+# Field 19 is the nice value of a thread. That of merges must have been allowed to raise it.
+cut -d' ' -f19 "/proc/$(systemctl show --property MainPID --value quorate)"/task/*/stat | grep '^[1-9]'
 prints 'the audit log in /var/log/quorate is kept' dpkg -P quorate
 trap - EXIT
 echo "all checks under systemd passed"

@@ -3,7 +3,7 @@
 
 it_has_all_its_files() {
     dpkg -c "$PACKAGE" >contents
-    for file in etc/quorate/cluster.toml usr/bin/{replica,kvctl} usr/lib/systemd/system/quorate.service \
+    for file in etc/{quorate/cluster.toml,logrotate.d/quorate} usr/bin/{replica,kvctl} usr/lib/systemd/system/quorate.service \
         usr/share/man/man1/{replica,kvctl,kvctl-wal-verify}.1.gz usr/share/quorate/{alerts.yml,dashboard.json} \
         usr/share/{bash-completion/completions/kvctl,zsh/vendor-completions/_kvctl,fish/vendor_completions.d/kvctl.fish} \
         usr/share/doc/quorate/{copyright,changelog.gz,README.md,examples/cluster.toml,docs/operations/configure.md}; do
