@@ -40,6 +40,12 @@ fn lints_edition_and_version_are_inherited_from_the_workspace() {
 }
 
 #[test]
+fn files_are_decompressed_without_unsafe_code() {
+    let features = &toml_of("Cargo.toml")["workspace"]["dependencies"]["lz4_flex"]["features"];
+    assert!(features.as_array().unwrap().contains(&"safe-decode".into()), "{features}");
+}
+
+#[test]
 fn a_crate_is_named_after_its_folder() {
     for folder in folders() {
         let manifest = toml_of(format!("crates/{folder}/Cargo.toml"));

@@ -131,6 +131,21 @@ mod tests {
     }
 
     #[test]
+    fn invalid_compressed_bytes_with_a_correct_checksum_are_damage() {
+        let copy_from_before_the_start = &[0x14, b'a', 9, 0, 0];
+        let (copy_beyond_the_end, missing_literals) = (&[0x1f, b'a', 1, 0, 200, 0], &[0xf0, 5, b'a']);
+        for stored in [&copy_from_before_the_start[..], copy_beyond_the_end, missing_literals] {
+            let covered = [&(stored.len() as u32).to_le_bytes(), &20_u32.to_le_bytes(), stored].concat();
+            let block = [&ID.crc(&covered).to_le_bytes(), &covered[..]].concat();
+            assert_eq!(
+                take(&mut &block[..], ID, &mut b"earlier blocks".to_vec()),
+                Err(Damage::Fields),
+                "{stored:?}"
+            );
+        }
+    }
+
+    #[test]
     fn a_flipped_bit_or_another_place_fails() {
         let good = block(&[7; 300]);
         for bit in 0..good.len() * 8 {
