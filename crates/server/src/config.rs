@@ -111,6 +111,7 @@ pub struct Config {
     /// Log lines.
     pub log: LogConfig,
     pub(crate) join: table::JoinConfig,
+    pub(crate) trust: security::TrustConfig,
     pub(crate) gossip: table::GossipConfig,
     /// One for each of `keyspaces`.
     options: Vec<table::KeyspaceOptions>,
@@ -280,12 +281,13 @@ impl Config {
                 node.data_dir = base_dir.join(&node.data_dir).components().collect();
             }
         }
-        let Config { resp, tls, auth, audit, .. } = self;
+        let Config { resp, tls, trust, auth, audit, .. } = self;
         let files = [
             &mut resp.password_file,
             &mut tls.ca,
             &mut tls.cert,
             &mut tls.key,
+            &mut trust.client_ca,
             &mut auth.users_file,
             &mut audit.file,
         ];
@@ -365,8 +367,8 @@ macro_rules! singles {
     };
 }
 singles!(
-    cluster, join, server, stop, limits, memory, resp, http, admin, faults, tls, auth, audit, security,
-    reads, liveness, gossip, clock, wal, checkpoint, scrub, hints, repair, log
+    cluster, join, server, stop, limits, memory, resp, http, admin, faults, tls, trust, auth, audit,
+    security, reads, liveness, gossip, clock, wal, checkpoint, scrub, hints, repair, log
 );
 
 /// The struct of a section that has `key`, or else the most similar key.

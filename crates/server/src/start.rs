@@ -4,6 +4,7 @@
 //! unless it fails on the hint logs: they are read while the node already serves.
 
 mod differences;
+mod exposure;
 mod join;
 mod linking;
 pub(crate) mod process;
@@ -98,12 +99,14 @@ impl BoundListeners {
 
 /// Reads certificates and users, and opens the audit log.
 fn security(config: &Config, setup: &NodeSetup, exposed: Vec<Exposed>) -> Result<Arc<Security>, StartError> {
-    let node = OwnNode { name: setup.name.clone(), exposed, has_redis_listener: !setup.resp.is_empty() };
+    let node = OwnNode {
+        name: setup.name.clone(),
+        cluster: None,
+        exposed,
+        has_redis_listener: !setup.resp.is_empty(),
+    };
     let policy = Policy::load(config.clone(), node, None)?;
-    let is_protected = policy.requires_tls() && policy.users.anonymous().is_none();
-    if let Some(Exposed { addr, .. }) = policy.node.exposed.first().filter(|_| !is_protected) {
-        warn!(addr, "insecure = true: everyone who reaches this node can read and change everything");
-    }
+    exposure::warn_of(&policy, &setup.data_dir);
     let counters = Arc::default();
     let audit = Audit::new(&setup.name, Arc::clone(&counters));
     audit.set_output(audit.open(config)?);
@@ -147,6 +150,7 @@ impl Replica {
                 None => listeners
                     .and_then(|bound| Ok((join::join(config, &setup, &**io, &security)?, Ok(bound))))?,
             };
+        security.set_cluster(&cluster_name)?;
         let config = &mut config.clone();
         config.cluster.name = cluster_name;
         let reserve = Arc::new(Reserve::of(Arc::clone(io), &setup.data_dir));

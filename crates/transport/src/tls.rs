@@ -9,14 +9,19 @@
 mod certificate;
 mod client;
 mod error;
+mod fields;
 mod files;
+mod key;
+mod names;
 mod server;
 mod stream;
 
-pub use certificate::{NODE_URI_PREFIX, TlsPeer};
+pub use certificate::TlsPeer;
 pub use client::{ClientTls, TlsTransport};
 pub use error::{TlsFileError, explain};
-pub use files::{Authority, Identity, read_certificates};
+pub use fields::{CLUSTER_URI_PREFIX, CertificateFields, NODE_URI_PREFIX, Validity};
+pub use files::{Authority, Identity, read_certificates, read_key};
+pub use names::RequiredNames;
 pub use server::{ClientCertificate, ServerTls, begins_with_tls};
 pub use stream::Stream;
 

@@ -33,17 +33,28 @@ section! {
         cert: PathBuf = "certs/{node}.crt".into();
         /// Private key of the node.
         key: PathBuf = "certs/{node}.key".into();
-        /// Whether clients with TLS need a certificate of the CA too.
+        /// Whether clients with TLS need a certificate too.
         client_certs: bool = false;
+    }
+}
+
+section! {
+    /// Whose certificates are accepted; a part of `[tls]`.
+    pub struct TrustConfig = "tls" {
+        /// Certificates of the CAs that sign for clients, PEM. They can't make a node. Empty: those in `ca` sign for clients too.
+        client_ca: PathBuf = PathBuf::new();
+        /// Whether a peer's certificate may lack the URI urn:quorate:node:ID although that of this node has it. Every server
+        /// certificate of the CA can then join the cluster, so set it only until all nodes have the URI.
+        allow_unnamed_peers: bool = false;
     }
 }
 
 section! {
     /// Users. Reloaded at SIGHUP.
     pub struct AuthConfig = "auth" {
-        /// File with the users and their rights, relative to this file; `kvctl user add` writes it. Empty: no users.
+        /// File with the users and their permissions, relative to this file; `kvctl user add` writes it. Empty: no users.
         users_file: PathBuf = PathBuf::new();
-        /// With a users file: whether all clients must log in. If not, those that don't have all rights; for turning users on
+        /// With a users file: whether all clients must log in. If not, those that don't have all permissions; for turning users on
         /// without a restart.
         required: bool = true;
     }
@@ -87,6 +98,16 @@ impl Config {
     /// Whether there is a users file.
     pub fn has_users(&self) -> bool {
         !self.auth.users_file.as_os_str().is_empty()
+    }
+
+    /// The file with the CAs that sign for clients, if they have their own.
+    pub fn client_ca(&self) -> Option<&Path> {
+        Some(self.trust.client_ca.as_path()).filter(|file| !file.as_os_str().is_empty())
+    }
+
+    /// The name of the cluster. `None`: the configuration leaves it open, and a node learns it when it joins.
+    pub fn stated_cluster_name(&self) -> Option<&str> {
+        (self.has_member_list() || self.is_set("cluster.name")).then_some(&self.cluster.name)
     }
 
     /// The hosts by which others reach node `id`: those of its addresses, and `http.hosts`. None if there is no such node.
@@ -153,8 +174,8 @@ impl Config {
 
     /// This configuration with the settings of `other` that a reload replaces.
     pub(crate) fn with_security_of(&self, other: &Config) -> Config {
-        let Config { tls, auth, audit, security, .. } = other.clone();
-        let mut config = Config { tls, auth, audit, security, ..self.clone() };
+        let Config { tls, auth, audit, security, trust, .. } = other.clone();
+        let mut config = Config { tls, auth, audit, security, trust, ..self.clone() };
         config.resp.password_file.clone_from(&other.resp.password_file);
         config
     }

@@ -4,7 +4,7 @@ use std::net::SocketAddr;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
 
-use quorate_transport::tls::TlsPeer;
+use quorate_transport::tls::{CertificateFields, TlsPeer};
 
 use crate::inbox::request_labels::Protocol;
 
@@ -15,8 +15,12 @@ pub(crate) struct Caller {
     pub(crate) protocol: Protocol,
     /// `None`: the connection has no TLS.
     pub(crate) tls: Option<TlsPeer>,
+    /// What its certificate says, if it presented one.
+    pub(crate) certificate: Option<Box<CertificateFields>>,
     /// The generation of the policy under which its handshake was made.
     pub(crate) generation: u64,
+    /// Whether that policy trusts its certificate, if it presented one.
+    pub(crate) was_trusted: bool,
 }
 
 /// How many connections of one kind are open.

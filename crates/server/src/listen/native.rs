@@ -237,8 +237,8 @@ impl NativeListener {
             return Ok(Principal::of_node());
         }
         let user = match security.log_in(caller, login) {
-            Err(LoginRefused { why: HandshakeRefusal::LoginRequired, .. }) if policy.is_node(caller) => {
-                Principal::of_node()
+            Err(LoginRefused { why: HandshakeRefusal::LoginRequired, .. }) => {
+                security.log_in_as_node(caller)?
             }
             logged_in => logged_in?,
         };

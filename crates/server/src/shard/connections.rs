@@ -45,9 +45,9 @@ impl ConnectionKind {
             ConnectionKind::Client(_, client) => {
                 policy.renew(client).map(|renewed| *client = renewed).is_some()
             }
-            ConnectionKind::Link(_, caller) => {
-                caller.as_ref().is_none_or(|caller| policy.admits(caller).is_ok())
-            }
+            ConnectionKind::Link(_, caller) => caller
+                .as_ref()
+                .is_none_or(|caller| policy.still_admits_node(caller.tls.as_ref(), caller.generation)),
         }
     }
 }

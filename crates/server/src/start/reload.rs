@@ -7,7 +7,6 @@ use std::sync::{Arc, PoisonError};
 use std::time::{Duration, Instant};
 
 use quorate_http::NodeEvent;
-use quorate_status::CERTIFICATE_WARNING;
 use quorate_status::text::age;
 use tracing::{error, info, warn};
 
@@ -16,12 +15,11 @@ use crate::error::{StartError, with_causes};
 use crate::inbox::message::ShardMessage;
 use crate::logs;
 use crate::state::NodeState;
-use crate::state::clock::wall_ms;
 use crate::state::security::ReloadFailures;
 use crate::state::security::audit::Entry;
-use crate::state::security::policy::{Policy, Tls};
+use crate::state::security::policy::Policy;
 
-/// The time between two log lines about a certificate that ends soon.
+/// The time between two log lines about a certificate that expires soon.
 const WARN_EVERY: Duration = Duration::from_hours(12);
 
 /// Applies the configuration that was read at SIGHUP. On an error the old values stay.
@@ -50,21 +48,15 @@ pub(crate) fn reload(state: &NodeState, config: Result<Config, ConfigError>) {
     );
 }
 
-/// Reloads the files of the settings in force whenever they have changed, and warns before a certificate ends. Never returns.
+/// Reloads the files of the settings in force whenever they have changed, and warns before a certificate expires. Never returns.
 pub(crate) async fn watch_files(state: Arc<NodeState>) {
-    let mut warned: Option<Instant> = None;
+    let mut warned: Option<(u64, Instant)> = None;
     loop {
         let (policy, mut changes) = (state.security.policy(), state.security.policy.subscribe());
-        let left_ms =
-            policy.tls.as_ref().and_then(Tls::ends_at).map(|end| (end * 1000).saturating_sub(wall_ms()));
-        if let Some(left_ms) = left_ms.filter(|left| Duration::from_millis(*left) < CERTIFICATE_WARNING)
-            && warned.is_none_or(|at| at.elapsed() >= WARN_EVERY)
+        if warned.is_none_or(|(generation, at)| generation != policy.generation || at.elapsed() >= WARN_EVERY)
+            && warn_of_expiry(&policy)
         {
-            warn!(
-                ends_in = age(left_ms),
-                "the certificate of this node or its CA ends soon; `kvctl cert renew`"
-            );
-            warned = Some(Instant::now());
+            warned = Some((policy.generation, Instant::now()));
         }
         let is_new = |now: &Arc<Policy>| now.generation != policy.generation;
         if tokio::time::timeout(policy.config.security.reload_interval, changes.wait_for(is_new))
@@ -76,6 +68,25 @@ pub(crate) async fn watch_files(state: Arc<NodeState>) {
             let _ = tokio::task::spawn_blocking(move || reload_changed_files(&state)).await;
         }
     }
+}
+
+/// Returns whether a certificate expires soon.
+fn warn_of_expiry(policy: &Policy) -> bool {
+    let Some(tls) = &policy.tls else { return false };
+    let (own, ca) = (tls.expiry.own_warning(), tls.expiry.ca_warning());
+    if let Some(seconds) = own {
+        warn!(
+            expires_in = age(seconds * 1000),
+            "the certificate of this node expires soon; run `kvctl cert renew`"
+        );
+    }
+    if let Some(seconds) = ca {
+        warn!(
+            expires_in = age(seconds * 1000),
+            "the CA of this node expires soon; change the CA as security.md describes"
+        );
+    }
+    own.or(ca).is_some()
 }
 
 fn reload_changed_files(state: &NodeState) {

@@ -1,4 +1,4 @@
-//! TLS, logins and rights for all listeners of a node, by the policy in force.
+//! TLS, logins and permissions for all listeners of a node, by the policy in force.
 //!
 //! Invariants:
 //! - a reload replaces certificates and users together, or nothing;
@@ -7,6 +7,7 @@
 
 pub(crate) mod audit;
 pub(crate) mod policy;
+mod tls;
 
 use std::io;
 use std::net::SocketAddr;
@@ -16,7 +17,7 @@ use std::time::Duration;
 
 use quorate_auth::{Action, Decision, FAILED_LOGINS_MAX, FailedLogins, LOGIN_DELAY, Principal, User};
 use quorate_http::LoginRefused;
-use quorate_transport::tls::{self, ClientCertificate, Stream, TlsTransport};
+use quorate_transport::tls::{ClientCertificate, Stream, TlsPeer, TlsTransport, begins_with_tls, explain};
 use quorate_transport::{Tcp, TcpOptions, Transport};
 use quorate_types::{KeyspaceId, Refusal};
 use quorate_wire::{HandshakeRefusal, Login};
@@ -24,12 +25,13 @@ use tokio::net::TcpStream;
 use tokio::sync::{Semaphore, watch};
 use tracing::info;
 
+use crate::error::StartError;
 use crate::inbox::caller::{Caller, OpenConnections};
 use crate::inbox::request_labels::Protocol;
 use crate::state::clock::Clock;
 use crate::state::counters::Counters;
 use audit::{Audit, Entry};
-use policy::Policy;
+use policy::{OwnNode, Policy};
 
 /// The limit `tls_handshake_timeout`, from the first byte on.
 const TLS_HANDSHAKE_TIMEOUT: Duration = Duration::from_secs(10);
@@ -45,7 +47,7 @@ pub(crate) struct ReloadFailures {
     pub(crate) of_settings: bool,
 }
 
-/// See the module.
+/// Decides who may connect and what they may do, and records that in the audit log.
 pub(crate) struct Security {
     /// Also changes when a peer has begun to use TLS.
     pub(crate) policy: watch::Sender<Arc<Policy>>,
@@ -88,6 +90,16 @@ impl Security {
         Arc::clone(&self.policy.borrow())
     }
 
+    /// Checks certificates against this name from now on. The configuration of a node that joins need not have it.
+    pub(crate) fn set_cluster(&self, name: &str) -> Result<(), StartError> {
+        let old = self.policy();
+        if old.config.stated_cluster_name().is_none() {
+            let node = OwnNode { cluster: Some(name.to_owned()), ..old.node.clone() };
+            self.policy.send_replace(Arc::new(Policy::load(old.config.clone(), node, Some(&old))?));
+        }
+        Ok(())
+    }
+
     /// Dials other nodes as the policy in force says.
     pub(crate) fn transport(&self) -> Arc<dyn Transport> {
         let policy = self.policy.subscribe();
@@ -101,9 +113,16 @@ impl Security {
         addr: SocketAddr,
         protocol: Protocol,
     ) -> Option<(Stream, Caller)> {
-        let has_tls = self.policy().tls.is_some() && tls::begins_with_tls(&stream).await.ok()?;
+        let has_tls = self.policy().tls.is_some() && begins_with_tls(&stream).await.ok()?;
         let policy = self.policy();
-        let mut caller = Caller { addr, protocol, tls: None, generation: policy.generation };
+        let mut caller = Caller {
+            addr,
+            protocol,
+            tls: None,
+            certificate: None,
+            generation: policy.generation,
+            was_trusted: false,
+        };
         let Some(own) = policy.tls.as_ref().filter(|_| has_tls) else {
             return Some((Stream::Plain(stream), caller));
         };
@@ -120,11 +139,13 @@ impl Security {
             Ok(stream) => {
                 self.counters.tls_handshakes.increment();
                 caller.tls = stream.tls();
+                caller.certificate = caller.tls.as_ref().and_then(TlsPeer::fields).map(Box::new);
+                caller.was_trusted = caller.tls.as_ref().is_some_and(|peer| own.trusts_new(peer));
                 Some((stream, caller))
             }
             Err(failure) => {
                 self.counters.tls_handshakes_failed.increment();
-                self.report_refusal(&caller, &format!("TLS failed: {}", tls::explain(&failure)));
+                self.report_refusal(&caller, &format!("TLS failed: {}", explain(&failure)));
                 None
             }
         }
@@ -159,6 +180,21 @@ impl Security {
             let known = policy.users.named(user.as_bytes()).map(|known| known.name());
             LoginRefused { why: HandshakeRefusal::LoginFailed, delay: self.login_failed(caller, known) }
         })
+    }
+
+    /// Accepts a native client that has no login if its certificate is that of a node.
+    pub(crate) fn log_in_as_node(&self, caller: &Caller) -> Result<Principal, HandshakeRefusal> {
+        let policy = self.policy();
+        let is_server = caller.certificate.as_ref().is_some_and(|fields| fields.has_server_auth);
+        let (Some(own), Some(peer), true) = (&policy.tls, &caller.tls, is_server) else {
+            return Err(HandshakeRefusal::LoginRequired);
+        };
+        let Err(problem) = own.check_node(peer) else { return Ok(Principal::of_node()) };
+        let why = HandshakeRefusal::Certificate {
+            problem: format!("{problem}; a client needs a user and a secret"),
+        };
+        self.refuse(caller, &why);
+        Err(why)
     }
 
     pub(crate) fn logged_in(&self, caller: &Caller, user: &Principal) {

@@ -1,7 +1,6 @@
 //! Checks certificates outside a handshake: whether they are still valid, and of which node they are.
 
 use std::sync::Arc;
-use std::time::Duration;
 
 use rustls::CertificateError;
 use rustls::client::{verify_server_cert_signed_by_trust_anchor, verify_server_name};
@@ -10,14 +9,7 @@ use rustls::server::ParsedCertificate;
 use webpki::{EndEntityCert, KeyUsage};
 
 use super::error::explain_certificate;
-use super::{Authority, PROVIDER};
-
-/// A URI among the subjectAltNames with this prefix names the node that the certificate is for. Nodes on one machine have the
-/// same host, and a node may return at another.
-pub const NODE_URI_PREFIX: &str = "urn:quorate:node:";
-
-/// The object identifier 1.3.6.1.5.5.7.3.1.
-const SERVER_AUTH: &[u8] = &[43, 6, 1, 5, 5, 7, 3, 1];
+use super::{Authority, CertificateFields, PROVIDER};
 
 /// The other side of a TLS connection.
 #[derive(Clone, Debug, PartialEq, Eq, Hash)]
@@ -60,16 +52,9 @@ impl TlsPeer {
             algorithms,
         )
         .map_err(described)?;
-        // TLS takes a certificate without extendedKeyUsage for any purpose, and those of clients often have none. Without CAs,
-        // this checks only the first certificate.
-        let usage = KeyUsage::required(SERVER_AUTH);
-        let own = EndEntityCert::try_from(&self.chain[0]);
-        match own
-            .and_then(|own| own.verify_for_usage(&[], &[], &[], UnixTime::now(), usage, None, None).map(drop))
-        {
-            Err(webpki::Error::UnknownIssuer) => Ok(()),
-            _ => Err(explain_certificate(&CertificateError::InvalidPurpose)),
-        }
+        // TLS takes a certificate without extendedKeyUsage for any purpose, and those of clients often have none.
+        let is_for_servers = self.fields().is_some_and(|fields| fields.has_server_auth);
+        if is_for_servers { Ok(()) } else { Err(explain_certificate(&CertificateError::InvalidPurpose)) }
     }
 
     /// Checks that its certificate is valid for the host of `addr`.
@@ -83,8 +68,12 @@ impl TlsPeer {
 
     /// The node that its certificate names, if it names one.
     pub fn node(&self) -> Option<String> {
-        let own = EndEntityCert::try_from(self.chain.first()?).ok()?;
-        own.valid_uri_names().find_map(|uri| uri.strip_prefix(NODE_URI_PREFIX)).map(str::to_owned)
+        self.fields()?.node
+    }
+
+    /// What its certificate says, if it presented one. Parses it at each call.
+    pub fn fields(&self) -> Option<CertificateFields> {
+        CertificateFields::parse(self.chain.first()?)
     }
 
     fn parsed(&self) -> Result<ParsedCertificate<'_>, String> {
@@ -105,16 +94,6 @@ pub(super) fn server_name(addr: &str) -> Option<ServerName<'static>> {
     // The zone of an IPv6 address, and the final dot of a name, are not in certificates.
     let host = host.split(['%', ']']).next()?.trim_end_matches('.');
     ServerName::try_from(host.to_owned()).ok()
-}
-
-/// When `certificate` ends, seconds since the Unix epoch. webpki shows that only in the error of a check after the end.
-pub(super) fn ends_at(certificate: &CertificateDer<'_>) -> Option<u64> {
-    let (certificate, never) =
-        (EndEntityCert::try_from(certificate).ok()?, UnixTime::since_unix_epoch(Duration::MAX));
-    match certificate.verify_for_usage(&[], &[], &[], never, KeyUsage::server_auth(), None, None) {
-        Err(webpki::Error::CertExpired { not_after, .. }) => Some(not_after.as_secs()),
-        _ => None,
-    }
 }
 
 #[cfg(test)]

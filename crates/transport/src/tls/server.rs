@@ -6,7 +6,7 @@ use std::sync::Arc;
 use rustls::ServerConfig;
 use rustls::pki_types::UnixTime;
 use rustls::server::danger::ClientCertVerifier;
-use rustls::server::{NoServerSessionStorage, WebPkiClientVerifier};
+use rustls::server::{NoServerSessionStorage, ResolvesServerCert, WebPkiClientVerifier};
 use tokio::net::TcpStream;
 use tokio_rustls::TlsAcceptor;
 
@@ -54,13 +54,7 @@ impl ServerTls {
         addr: Option<&str>,
     ) -> Result<ServerTls, TlsFileError> {
         let invalid = |why| TlsFileError::new(&identity.path, format!("the certificate {why}"));
-        let verifier =
-            WebPkiClientVerifier::builder_with_provider(Arc::clone(&authority.roots), Arc::clone(&PROVIDER))
-                .allow_unauthenticated()
-                // Clients that get names of CAs withhold a certificate of another one, and the refusal could not say so.
-                .clear_root_hint_subjects()
-                .build()
-                .expect("an authority has a certificate");
+        let verifier = verifier(authority);
         let own = TlsPeer { chain: identity.certified.cert.clone().into() };
         own.check_is_node(authority).map_err(invalid)?;
         let as_client = verifier.verify_client_cert(&own.chain[0], &own.chain[1..], UnixTime::now());
@@ -70,9 +64,18 @@ impl ServerTls {
         }
         addr.map_or(Ok(()), |addr| own.check_host(addr)).map_err(invalid)?;
         Ok(ServerTls {
-            requesting: config(identity, verifier),
-            not_requesting: config(identity, WebPkiClientVerifier::no_client_auth()),
+            requesting: config(identity.resolver(), verifier),
+            not_requesting: config(identity.resolver(), WebPkiClientVerifier::no_client_auth()),
         })
+    }
+
+    /// The same, but the certificates of callers must be signed by `callers` instead.
+    #[must_use]
+    pub fn trusting(self, callers: &Authority) -> ServerTls {
+        ServerTls {
+            requesting: config(Arc::clone(&self.requesting.cert_resolver), verifier(callers)),
+            ..self
+        }
     }
 
     /// Makes the handshake. It has no deadline; [`explain`](super::explain) describes its errors.
@@ -97,12 +100,21 @@ impl ServerTls {
     }
 }
 
-fn config(identity: &Identity, verifier: Arc<dyn ClientCertVerifier>) -> Arc<ServerConfig> {
+fn verifier(authority: &Authority) -> Arc<dyn ClientCertVerifier> {
+    WebPkiClientVerifier::builder_with_provider(Arc::clone(&authority.roots), Arc::clone(&PROVIDER))
+        .allow_unauthenticated()
+        // Clients that get names of CAs withhold a certificate of another one, and the refusal could not say so.
+        .clear_root_hint_subjects()
+        .build()
+        .expect("an authority has a certificate")
+}
+
+fn config(own: Arc<dyn ResolvesServerCert>, verifier: Arc<dyn ClientCertVerifier>) -> Arc<ServerConfig> {
     let mut config = ServerConfig::builder_with_provider(Arc::clone(&PROVIDER))
         .with_safe_default_protocol_versions()
         .expect("ring supports them")
         .with_client_cert_verifier(verifier)
-        .with_cert_resolver(identity.resolver());
+        .with_cert_resolver(own);
     config.ignore_client_order = true;
     (config.session_storage, config.send_tls13_tickets) = (Arc::new(NoServerSessionStorage {}), 0);
     Arc::new(config)

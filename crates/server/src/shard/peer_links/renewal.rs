@@ -40,10 +40,10 @@ pub(super) struct Dialled {
 
 impl Dialled {
     fn is_admitted(&self, policy: &Policy) -> bool {
-        policy.admits_tls(self.tls.as_ref(), self.policy.generation).is_ok()
+        policy.still_admits_node(self.tls.as_ref(), self.policy.generation)
     }
 
-    /// Whether a new link would be the same. The peer would close one with an old certificate when that ends.
+    /// Whether a new link would be the same. The peer would close one with an old certificate when that expires.
     fn is_current(&self, policy: &Policy) -> bool {
         let presented = self.tls.as_ref().and(self.policy.tls.as_ref()).map(|own| &own.identity);
         presented == policy.tls.as_ref().map(|own| &own.identity) && self.is_admitted(policy)

@@ -61,6 +61,14 @@ pub(crate) struct Connection {
     client: SocketAddr,
     protocol: &'static str,
     tls: bool,
+    #[serde(skip_serializing_if = "Option::is_none")]
+    certificate: Option<Certificate>,
+}
+
+#[derive(Debug, Serialize)]
+struct Certificate {
+    subject: String,
+    serial: String,
 }
 
 #[derive(Debug, Serialize)]
@@ -73,8 +81,16 @@ pub(crate) enum SubjectText {
 impl<'a> Entry<'a> {
     /// An event of a connection.
     pub(crate) fn of(event: &'static str, caller: &Caller, user: Option<&'a str>) -> Entry<'a> {
-        let connection =
-            Connection { client: caller.addr, protocol: caller.protocol.word(), tls: caller.tls.is_some() };
+        let certificate = caller.certificate.as_ref().map(|fields| Certificate {
+            subject: shortened_text(&fields.subject),
+            serial: shortened_text(&fields.serial),
+        });
+        let connection = Connection {
+            client: caller.addr,
+            protocol: caller.protocol.word(),
+            tls: caller.tls.is_some(),
+            certificate,
+        };
         Entry { event, user, connection: Some(connection), ..Entry::default() }
     }
 
@@ -83,12 +99,14 @@ impl<'a> Entry<'a> {
             Subject::None => None,
             Subject::Key(key) => Some(SubjectText::Key(shortened(key, key_to_text))),
             Subject::Change(change) => Some(SubjectText::Detail(format!("{change:?}"))),
-            Subject::Text(text) => Some(SubjectText::Detail(shortened(text.as_bytes(), |text| {
-                String::from_utf8_lossy(text).into()
-            }))),
+            Subject::Text(text) => Some(SubjectText::Detail(shortened_text(text))),
         };
         Entry { verb: Some(action.verb), subject, ..self }
     }
+}
+
+fn shortened_text(text: &str) -> String {
+    shortened(text.as_bytes(), |bytes| String::from_utf8_lossy(bytes).into())
 }
 
 fn shortened(bytes: &[u8], to_text: impl FnOnce(&[u8]) -> String) -> String {
@@ -120,7 +138,7 @@ pub(crate) enum Job {
     Flush(mpsc::Sender<()>),
 }
 
-/// See the module.
+/// Formats events, and passes them to the current output.
 pub(crate) struct Audit {
     node: String,
     output: RwLock<Output>,

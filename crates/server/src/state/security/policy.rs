@@ -1,18 +1,18 @@
 //! The certificates and users of a node, read from their files and checked.
 
-use std::collections::HashMap;
 use std::io;
 use std::path::Path;
-use std::sync::{Arc, Mutex, PoisonError};
+use std::sync::Arc;
 
 use quorate_auth::{SecretHash, Users};
-use quorate_transport::tls::{Authority, ClientTls, Identity, ServerTls, TlsPeer};
+use quorate_transport::tls::{ClientTls, TlsPeer};
 use quorate_types::{decode_text, toml_text};
 use quorate_wire::HandshakeRefusal;
 
-use crate::config::address::Address;
+pub(crate) use super::tls::Tls;
+use super::tls::Trust;
 use crate::config::security::Exposed;
-use crate::config::{Config, TlsMode, path_for_node};
+use crate::config::{Config, TlsMode};
 use crate::error::StartError;
 use crate::inbox::caller::Caller;
 use crate::inbox::new_connection::NativeClient;
@@ -21,12 +21,14 @@ use crate::inbox::new_connection::NativeClient;
 #[derive(Clone, Debug)]
 pub(crate) struct OwnNode {
     pub(crate) name: String,
+    /// The name of its cluster, once it has learned that from a seed or from its disk.
+    pub(crate) cluster: Option<String>,
     /// Its addresses that other machines can reach.
     pub(crate) exposed: Vec<Exposed>,
     pub(crate) has_redis_listener: bool,
 }
 
-/// See the module.
+/// The settings, certificates and users that are in force between two reloads.
 #[derive(Debug)]
 pub(crate) struct Policy {
     /// As at the start, with the settings of the last reload.
@@ -36,24 +38,13 @@ pub(crate) struct Policy {
     pub(crate) generation: u64,
     pub(crate) tls: Option<Tls>,
     pub(crate) users: Arc<Users>,
-    /// Certificates of connections from before this policy, and whether they are still valid. Many clients share one.
-    checked: Mutex<HashMap<TlsPeer, bool>>,
-}
-
-/// The TLS of a node.
-#[derive(Debug)]
-pub(crate) struct Tls {
-    pub(crate) authority: Authority,
-    pub(crate) identity: Identity,
-    pub(crate) server: ServerTls,
-    /// Without a fallback.
-    pub(crate) client: ClientTls,
 }
 
 impl Config {
     /// Checks the certificates and the users file as a start of `node` would.
     pub fn check_files(&self, node: &str) -> Result<(), StartError> {
-        let node = OwnNode { name: node.to_owned(), exposed: Vec::new(), has_redis_listener: false };
+        let node =
+            OwnNode { name: node.to_owned(), cluster: None, exposed: Vec::new(), has_redis_listener: false };
         Policy::load(self.clone(), node, None).map(drop)
     }
 }
@@ -62,7 +53,9 @@ impl Policy {
     /// Reads the files of `config`, for the policy that follows `old`.
     pub(crate) fn load(config: Config, node: OwnNode, old: Option<&Policy>) -> Result<Policy, StartError> {
         config.check_exposed(&node.exposed).map_err(StartError::Exposed)?;
-        let tls = (config.tls.mode != TlsMode::Off).then(|| Tls::load(&config, &node.name)).transpose()?;
+        let cluster = node.cluster.as_deref().or(config.stated_cluster_name());
+        let tls =
+            (config.tls.mode != TlsMode::Off).then(|| Tls::load(&config, &node.name, cluster)).transpose()?;
         let mut users =
             if config.has_users() { read_users(&config.auth.users_file)? } else { Users::default() };
         if !config.auth.required {
@@ -76,7 +69,7 @@ impl Policy {
             users = users.with_password(kept.map_or_else(|| read_password(file), Ok)?, &config.resp.keyspace);
         }
         let generation = old.map_or(0, |old| old.generation + 1);
-        Ok(Policy { config, node, generation, tls, users: Arc::new(users), checked: Mutex::default() })
+        Ok(Policy { config, node, generation, tls, users: Arc::new(users) })
     }
 
     /// Whether its files had the same content as those of `other`.
@@ -89,9 +82,14 @@ impl Policy {
         self.config.tls.mode == TlsMode::Required
     }
 
-    /// `client` with the rights that it has now. `None`: its connection must be closed.
+    /// `client` with the permissions that it has now. `None`: its connection must be closed.
     pub(crate) fn renew(&self, client: &NativeClient) -> Option<NativeClient> {
         self.admits(&client.caller).ok()?;
+        if client.user.is_node()
+            && !self.still_admits_node(client.caller.tls.as_ref(), client.caller.generation)
+        {
+            return None;
+        }
         Some(NativeClient { caller: Arc::clone(&client.caller), user: self.users.renew(&client.user)? })
     }
 
@@ -103,35 +101,33 @@ impl Policy {
 
     /// Whether the connection of `caller` is allowed, whoever its user is.
     pub(crate) fn admits(&self, caller: &Caller) -> Result<(), HandshakeRefusal> {
-        self.admits_tls(caller.tls.as_ref(), caller.generation)
-    }
-
-    /// The same for a connection whose handshake was made under the policy of `generation`.
-    pub(crate) fn admits_tls(&self, peer: Option<&TlsPeer>, generation: u64) -> Result<(), HandshakeRefusal> {
-        let problem = match (&self.tls, peer) {
-            (_, None) if self.requires_tls() => return Err(HandshakeRefusal::TlsRequired),
-            (Some(_), Some(peer)) if !peer.has_certificate() && self.config.tls.client_certs => "is missing",
-            (Some(own), Some(peer))
-                if peer.has_certificate() && generation != self.generation && !self.is_valid(peer, own) =>
-            {
-                "has expired, or its CA is not trusted any more"
-            }
+        let (own, peer) = match (&self.tls, &caller.tls) {
+            (Some(own), Some(peer)) => (own, peer),
+            _ if self.requires_tls() => return Err(HandshakeRefusal::TlsRequired),
             _ => return Ok(()),
         };
-        Err(HandshakeRefusal::Certificate { problem: problem.to_owned() })
+        let problem = if !peer.has_certificate() {
+            self.config.tls.client_certs.then_some("is missing")
+        } else if caller.generation == self.generation {
+            (!caller.was_trusted)
+                .then_some("is not signed by a CA in tls.client_ca, and is not that of a node")
+        } else {
+            (own.recheck(peer) == Trust::None).then_some("has expired, or its CA is not trusted any more")
+        };
+        problem.map_or(Ok(()), |problem| Err(HandshakeRefusal::Certificate { problem: problem.to_owned() }))
     }
 
-    fn is_valid(&self, peer: &TlsPeer, own: &Tls) -> bool {
-        let mut checked = self.checked.lock().unwrap_or_else(PoisonError::into_inner);
-        *checked.entry(peer.clone()).or_insert_with(|| peer.is_signed_by(&own.authority))
+    /// Whether a connection may stay open that the policy of `generation` has accepted as that of a node.
+    pub(crate) fn still_admits_node(&self, peer: Option<&TlsPeer>, generation: u64) -> bool {
+        match self.tls.as_ref().zip(peer) {
+            Some((own, peer)) => generation == self.generation || own.recheck(peer) == Trust::Node,
+            None => !self.requires_tls(),
+        }
     }
 
     /// Whether `caller` has the certificate of some node.
     pub(crate) fn is_node(&self, caller: &Caller) -> bool {
-        self.tls
-            .as_ref()
-            .zip(caller.tls.as_ref())
-            .is_some_and(|(own, peer)| peer.check_is_node(&own.authority).is_ok())
+        self.tls.as_ref().zip(caller.tls.as_ref()).is_some_and(|(own, peer)| own.check_node(peer).is_ok())
     }
 
     /// Checks that `peer` has the certificate of a node. If that names a node, `is_expected` decides; else it must be valid for one
@@ -145,7 +141,7 @@ impl Policy {
         let Some(own) = &self.tls else {
             return Err(HandshakeRefusal::Certificate { problem: "can't be checked: TLS is off".to_owned() });
         };
-        let checked = peer.check_is_node(&own.authority).and_then(|()| match peer.node() {
+        let checked = own.check_node(peer).and_then(|()| match peer.node() {
             Some(name) if is_expected(&name) => Ok(()),
             Some(name) => Err(format!("is that of node {name}")),
             None => {
@@ -156,27 +152,6 @@ impl Policy {
             }
         });
         checked.map_err(|problem| HandshakeRefusal::Certificate { problem })
-    }
-}
-
-impl Tls {
-    fn load(config: &Config, name: &str) -> Result<Tls, StartError> {
-        let path = |path| path_for_node(path, name);
-        let authority = Authority::read(&path(&config.tls.ca))?;
-        let identity = Identity::read(&path(&config.tls.cert), &path(&config.tls.key))?;
-        let is_dialled = |addr: &&str| Address::of(addr).is_some_and(|addr| !addr.host.is_unspecified());
-        let addr = config.node(name).map(|node| node.addr.as_str()).filter(is_dialled);
-        let server = ServerTls::new(&authority, &identity, name, addr)?;
-        Ok(Tls { client: ClientTls::new(&authority, Some(&identity)), authority, identity, server })
-    }
-
-    fn files(&self) -> (&Authority, &Identity) {
-        (&self.authority, &self.identity)
-    }
-
-    /// When the node's certificate or its CA ends, seconds since the Unix epoch.
-    pub(crate) fn ends_at(&self) -> Option<u64> {
-        self.identity.ends_at().into_iter().chain(self.authority.ends_at()).min()
     }
 }
 
