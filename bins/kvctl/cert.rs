@@ -9,6 +9,7 @@ use std::collections::BTreeSet;
 use std::path::{Path, PathBuf};
 
 use quorate_server::config::{Config, TlsConfig, TlsMode, path_for_node};
+use quorate_transport::tls::CertificateFields;
 use quorate_types::is_name;
 use serde_json::json;
 
@@ -19,8 +20,8 @@ use crate::endpoints::config_file;
 use crate::exit::Exit;
 use crate::files::refused;
 use crate::table::{Side, Table};
-use issuing::{Authority, Holder, Pair};
-use summary::Summary;
+use crate::text::wall_ms;
+use issuing::{Authority, CHANGE_THE_CA, Holder, NODE_LIFETIME_MAX, Pair};
 
 /// Every node is reached by these too: by operators on its machine, and through tunnels.
 const LOCAL_HOSTS: [&str; 3] = ["localhost", "127.0.0.1", "::1"];
@@ -37,22 +38,22 @@ pub fn run(args: &Cert, global: &Global, here: &Path) -> Result<Answer, Answer> 
     match &args.verb {
         CertVerb::Init(certificate) => files.init(certificate),
         CertVerb::Renew { nodes, certificate } => {
-            let written =
-                issue(&Authority::open(&files.ca())?, files.nodes(nodes, certificate)?, certificate)?;
-            listing(
-                "cert renew",
-                &written,
-                "next:  copy each node's files to it; it reloads them within 30 s, or at SIGHUP\n",
-            )
+            let ca = Authority::open(&files.ca())?;
+            let ids = if nodes.is_empty() { files.all_nodes() } else { nodes.clone() };
+            let (written, notes) = issue(&ca, files.nodes(ids, certificate)?, certificate)?;
+            let next = "next:  copy each node's files to it; it reloads them within 30 s, or at SIGHUP\n";
+            listing("cert renew", &written, &(notes + next))
         }
         CertVerb::Client { name, valid_for } => {
-            let cert = files.paths.ca.with_file_name(format!("client.{}.crt", checked_name(name)?));
-            let pair = Pair { key: cert.with_extension("key"), cert };
-            Authority::open(&files.ca())?.issue(&pair, &Holder::Client(name), *valid_for)?;
+            let client_ca = files.config.as_ref().and_then(Config::client_ca).filter(|_| args.dir.is_none());
+            let ca = client_ca.map_or_else(|| files.ca(), |file| Pair::beside(file.to_owned()));
+            let cert = ca.cert.with_file_name(format!("client.{}.crt", checked_name(name)?));
+            let pair = Pair::beside(cert);
+            Authority::open(&ca)?.issue(&pair, &Holder::Client(name), *valid_for)?;
             listing(
                 "cert client",
                 &[pair.cert],
-                "next:  give it with its .key and the CA's certificate to the client\n",
+                "next:  give it with its .key and the certificate of the nodes' CA to the client\n",
             )
         }
         CertVerb::Show => listing("cert show", &files.existing(), ""),
@@ -70,15 +71,47 @@ struct Node {
     id: String,
     pair: Pair,
     hosts: Vec<String>,
+    cluster: Option<String>,
+    /// The certificate that it has now.
+    old: Option<CertificateFields>,
 }
 
 impl Files {
     fn ca(&self) -> Pair {
-        Pair { cert: self.paths.ca.clone(), key: self.paths.ca.with_extension("key") }
+        Pair::beside(self.paths.ca.clone())
     }
 
     fn listed(&self) -> Vec<String> {
         self.config.iter().flat_map(|config| &config.nodes).map(|node| node.id.clone()).collect()
+    }
+
+    /// The certificates that name a node and are at its path, also of nodes that have joined and are not in the configuration.
+    fn issued(&self) -> Vec<CertificateFields> {
+        let template = self.paths.cert.to_string_lossy();
+        let Some((before, after)) = template.split_once("{node}") else { return Vec::new() };
+        let (dir, prefix) = before.split_at(before.rfind('/').map_or(0, |slash| slash + 1));
+        let suffix = after.split('/').next().unwrap_or_default();
+        let certificate_of = |name: &str| {
+            let id = name.strip_prefix(prefix)?.strip_suffix(suffix)?;
+            let found = summary::first(&path_for_node(&self.paths.cert, id))?;
+            (found.has_server_auth && found.node.as_deref() == Some(id)).then_some(found)
+        };
+        let entries = Path::new(dir).join(".").read_dir().into_iter().flatten().flatten();
+        entries.filter_map(|entry| certificate_of(entry.file_name().to_str()?)).collect()
+    }
+
+    /// The ids of the nodes that are listed or have a certificate.
+    fn all_nodes(&self) -> Vec<String> {
+        let issued = self.issued().into_iter().filter_map(|certificate| certificate.node);
+        issued.chain(self.listed()).collect::<BTreeSet<_>>().into_iter().collect()
+    }
+
+    /// The cluster of the configuration, or else the only one that the certificates of nodes name.
+    fn cluster(&self) -> Option<String> {
+        self.config.as_ref().and_then(Config::stated_cluster_name).map(str::to_owned).or_else(|| {
+            let mut named = self.issued().into_iter().filter_map(|certificate| certificate.cluster);
+            named.next().filter(|first| named.all(|other| other == *first))
+        })
     }
 
     fn init(&self, certificate: &NodeCertificate) -> Result<Answer, Answer> {
@@ -87,9 +120,10 @@ impl Files {
             let advice = "`kvctl cert renew` for new certificates of the nodes; --dir DIR for another CA";
             return Err(refused(&format!("{} exists already", file.display()), advice));
         }
-        let nodes = if self.listed().is_empty() { Vec::new() } else { self.nodes(&[], certificate)? };
+        let nodes =
+            if self.listed().is_empty() { Vec::new() } else { self.nodes(self.listed(), certificate)? };
         let cluster = self.config.as_ref().map_or("cluster", |config| &config.cluster.name);
-        let mut written = issue(&Authority::create(&ca, cluster)?, nodes, certificate)?;
+        let (mut written, notes) = issue(&Authority::create(&ca, cluster)?, nodes, certificate)?;
         written.insert(0, ca.cert.clone());
         let next = match (written.len(), self.paths.mode) {
             (1, _) => "`kvctl cert node ID --host HOST` for each node",
@@ -102,15 +136,16 @@ impl Files {
         listing(
             "cert init",
             &written,
-            &format!("note:  keep {} off the nodes\nnext:  {next}\n", ca.key.display()),
+            &format!("{notes}note:  keep {} off the nodes\nnext:  {next}\n", ca.key.display()),
         )
     }
 
-    /// The nodes of these ids, or else all of the configuration.
-    fn nodes(&self, ids: &[String], certificate: &NodeCertificate) -> Result<Vec<Node>, Answer> {
-        let ids = if ids.is_empty() { self.listed() } else { ids.to_vec() };
+    fn nodes(&self, ids: Vec<String>, certificate: &NodeCertificate) -> Result<Vec<Node>, Answer> {
         if ids.is_empty() {
-            return Err(refused("no configuration lists nodes", "`kvctl cert node ID --host HOST`"));
+            return Err(refused(
+                "no node is listed in the configuration or has a certificate here",
+                "`kvctl cert node ID --host HOST`",
+            ));
         }
         let nodes: Vec<Node> =
             ids.into_iter().map(|id| self.node(id, certificate)).collect::<Result<_, _>>()?;
@@ -134,7 +169,8 @@ impl Files {
             return Err(refused(&why, "other paths in [tls]"));
         }
         let mut hosts = self.config.as_ref().map_or_else(Vec::new, |config| config.hosts_of(&id));
-        hosts.extend(Summary::read(&pair.cert).into_iter().flatten().take(1).flat_map(|old| old.hosts));
+        let old = summary::first(&pair.cert);
+        hosts.extend(old.iter().flat_map(|old| old.hosts.clone()));
         for host in &certificate.hosts {
             hosts.push(issuing::host(host)?);
         }
@@ -145,10 +181,13 @@ impl Files {
         hosts.extend(LOCAL_HOSTS.map(str::to_owned));
         let mut seen = BTreeSet::new();
         hosts.retain(|host| seen.insert(host.clone()));
-        Ok(Node { id, pair, hosts })
+        let cluster =
+            certificate.cluster.clone().or_else(|| old.as_ref()?.cluster.clone()).or_else(|| self.cluster());
+        cluster.as_deref().map(checked_name).transpose()?;
+        Ok(Node { id, pair, hosts, cluster, old })
     }
 
-    /// The CA, the certificates of the listed nodes, and all others beside the CA.
+    /// The CA, the certificates of the nodes, and all others beside the CA.
     fn existing(&self) -> Vec<PathBuf> {
         let beside = self.paths.ca.parent().map(|dir| dir.join(".")).and_then(|dir| dir.read_dir().ok());
         let beside = beside
@@ -157,19 +196,50 @@ impl Files {
             .flatten()
             .map(|entry| self.paths.ca.with_file_name(entry.file_name()));
         let beside = beside.filter(|path| path.extension().is_some_and(|extension| extension == "crt"));
-        let listed = self.listed().into_iter().map(|id| path_for_node(&self.paths.cert, &id));
+        let of_nodes = self.all_nodes().into_iter().map(|id| path_for_node(&self.paths.cert, &id));
         let others: BTreeSet<PathBuf> =
-            beside.chain(listed).filter(|path| *path != self.paths.ca && path.exists()).collect();
+            beside.chain(of_nodes).filter(|path| *path != self.paths.ca && path.exists()).collect();
         std::iter::once(self.paths.ca.clone()).chain(others).collect()
     }
 }
 
-/// Writes the certificates of `nodes`, and returns their files.
-fn issue(ca: &Authority, nodes: Vec<Node>, certificate: &NodeCertificate) -> Result<Vec<PathBuf>, Answer> {
-    let issue = |Node { id, pair, hosts }| {
-        ca.issue(&pair, &Holder::Node { id: &id, hosts }, certificate.valid_for).map(|()| pair.cert)
-    };
-    nodes.into_iter().map(issue).collect()
+/// Writes the certificates of `nodes`. Returns their files, and lines about what the operator may not expect.
+fn issue(
+    ca: &Authority,
+    nodes: Vec<Node>,
+    certificate: &NodeCertificate,
+) -> Result<(Vec<PathBuf>, String), Answer> {
+    let (mut written, mut notes, valid_for) = (Vec::new(), BTreeSet::new(), certificate.valid_for);
+    if valid_for > NODE_LIFETIME_MAX {
+        notes.insert("the lifetime is cut to 825 days, because macOS and iOS refuse longer ones".to_owned());
+    }
+    if wall_ms() / 1000 + valid_for.min(NODE_LIFETIME_MAX).as_secs() > ca.validity.expires_at {
+        notes.insert(format!(
+            "the CA expires first, on {}; before that, {CHANGE_THE_CA}",
+            summary::expiry(&ca.validity)
+        ));
+    }
+    for Node { id, pair, hosts, cluster, old } in nodes {
+        if cluster.is_none() {
+            notes.insert(
+                "the cluster is not named; if the CA signs for several, repeat this with --cluster NAME"
+                    .to_owned(),
+            );
+        }
+        if old.is_some() && !pair.key.exists() {
+            notes
+                .insert(format!("{} was not here, so {id} has a new key; copy that too", pair.key.display()));
+        }
+        if old.is_some_and(|old| old.node.is_none()) {
+            notes.insert(
+                "an old certificate named no node; set tls.allow_unnamed_peers until all nodes use new ones"
+                    .to_owned(),
+            );
+        }
+        ca.issue(&pair, &Holder::Node { id: &id, cluster, hosts }, valid_for)?;
+        written.push(pair.cert);
+    }
+    Ok((written, notes.iter().flat_map(|note| ["note:  ", note, "\n"]).collect()))
 }
 
 fn checked_name(name: &str) -> Result<&str, Answer> {
@@ -184,13 +254,25 @@ fn checked_name(name: &str) -> Result<&str, Answer> {
 
 /// The certificates in these files.
 fn listing(verb: &str, files: &[PathBuf], note: &str) -> Result<Answer, Answer> {
-    let mut table = Table::new(&["file", "for", "until", "hosts"].map(|name| (name, Side::Left)));
+    let mut table =
+        Table::new(&["file", "for", "cluster", "expires", "hosts"].map(|name| (name, Side::Left)));
     let mut rows = Vec::new();
     for file in files {
-        for summary in Summary::read(file)? {
-            let (file, hosts) = (file.display().to_string(), summary.hosts.join(", "));
-            table.row([file.clone(), summary.holder.clone(), summary.until_text(), hosts]);
-            rows.push(json!({ "file": file, "for": summary.holder, "ends_at_ms": summary.ends_at_ms, "hosts": summary.hosts }));
+        for (certificate, _) in summary::read(file)? {
+            let (file, holder) = (file.display().to_string(), summary::holder(&certificate));
+            let CertificateFields { cluster, validity, hosts, subject, serial, .. } = certificate;
+            let cluster_text = cluster.as_deref().unwrap_or("-").escape_debug().to_string();
+            table.row([
+                file.clone(),
+                holder.clone(),
+                cluster_text,
+                summary::expiry(&validity),
+                hosts.join(", "),
+            ]);
+            rows.push(json!({
+                "file": file, "for": holder, "cluster": cluster, "ends_at_ms": validity.expires_at * 1000, "hosts": hosts,
+                "subject": subject, "serial": serial,
+            }));
         }
     }
     let answer = Answer::new(Exit::Ok, table.render(), json!({ "verb": verb, "certificates": rows }));

@@ -40,6 +40,18 @@ pub fn replace(path: &Path, text: &str, readers: Readers) -> Result<(), Answer> 
     written().map_err(|error| unusable("write", path, &error))
 }
 
+/// Writes a new file that only its owner can read. Fails if anything is at `path`, even a link.
+pub fn create_secret(path: &Path, secret: &str) -> Result<(), Answer> {
+    let written = || {
+        let mut file =
+            OpenOptions::new().write(true).create_new(true).mode(Readers::Owner as u32).open(path)?;
+        file.write_all(secret.as_bytes())
+            .and_then(|()| file.sync_all())
+            .inspect_err(|_| drop(fs::remove_file(path)))
+    };
+    written().map_err(|error| unusable("write", path, &error))
+}
+
 /// The answer if a file can't be read or written.
 pub fn unusable(action: &str, path: &Path, error: &io::Error) -> Answer {
     let why = format!("can't {action} {}: {error}", path.display());

@@ -28,8 +28,10 @@ pub fn run(args: &security::User, global: &Global, here: &Path) -> Result<Answer
     match &args.verb {
         UserVerb::List => Ok(list(&file.users()?)),
         UserVerb::Add(user) => file.add(user),
-        UserVerb::Rotate { name, finish: false } => file.add_secret(name),
-        UserVerb::Rotate { name, finish: true } => {
+        UserVerb::Rotate { name, finish: false, write_secret } => {
+            file.add_secret(name, write_secret.as_deref())
+        }
+        UserVerb::Rotate { name, finish: true, .. } => {
             let newest = *file.secrets(name)?.last().expect("a user has a secret");
             file.entry(name)?["secret"] = value(newest.to_string());
             file.save("user rotate", name, None)
@@ -43,6 +45,14 @@ pub fn run(args: &security::User, global: &Global, here: &Path) -> Result<Answer
             file.save("user remove", name, None)
         }
     }
+}
+
+/// A secret that was just made.
+#[derive(Clone, Copy)]
+struct NewSecret<'a> {
+    text: &'a str,
+    /// Where it is written. `None`: it is printed.
+    file: Option<&'a Path>,
 }
 
 struct UsersFile {
@@ -103,10 +113,10 @@ impl UsersFile {
     }
 
     fn add(&mut self, user: &NewUser) -> Result<Answer, Answer> {
-        let NewUser { name, read, write, observe, operate, audit } = user;
+        let NewUser { name, read, write, observe, operate, audit, write_secret } = user;
         if self.entry(name).is_ok() {
             let advice =
-                format!("edit its rights in the file; `kvctl user rotate {name}` gives it a new secret");
+                format!("edit its permissions in the file; `kvctl user rotate {name}` gives it a new secret");
             return Err(refused(&format!("{} has the user {name} already", self.path.display()), &advice));
         }
         let (secret, mut entry) = (new_secret()?, Table::new());
@@ -124,10 +134,10 @@ impl UsersFile {
             ));
         }
         self.entries()?.push(entry);
-        self.save("user add", name, Some(&secret))
+        self.save("user add", name, Some(NewSecret { text: &secret, file: write_secret.as_deref() }))
     }
 
-    fn add_secret(&mut self, name: &str) -> Result<Answer, Answer> {
+    fn add_secret(&mut self, name: &str, file: Option<&Path>) -> Result<Answer, Answer> {
         let [old] = self.secrets(name)?[..] else {
             let advice =
                 format!("`kvctl user rotate {name} --finish` when all its clients have the newer one");
@@ -136,20 +146,51 @@ impl UsersFile {
         let secret = new_secret()?;
         let both = [old, SecretHash::of(secret.as_bytes())].map(|hash| hash.to_string());
         self.entry(name)?["secret"] = value(Array::from_iter(both));
-        self.save("user rotate", name, Some(&secret))
+        self.save("user rotate", name, Some(NewSecret { text: &secret, file }))
     }
 
-    fn save(&self, verb: &str, name: &str, secret: Option<&str>) -> Result<Answer, Answer> {
+    fn write(&self) -> Result<(), Answer> {
+        files::replace(&self.path, &self.document.to_string(), Readers::All)
+    }
+
+    /// Writes the secret first, so that no user has a secret that nobody knows.
+    fn write_with_secret(&self, secret: &str, file: &Path) -> Result<(), Answer> {
+        const ADVICE: &str = "another file for --write-secret";
+        if file.symlink_metadata().is_ok() {
+            return Err(refused(&format!("{} exists already", file.display()), ADVICE));
+        }
+        files::create_secret(file, secret)?;
+        let is_users_file = file.canonicalize().ok() == self.path.canonicalize().ok();
+        let written = if is_users_file {
+            Err(refused(&format!("{} is the users file", file.display()), ADVICE))
+        } else {
+            self.write()
+        };
+        written.inspect_err(|_| drop(std::fs::remove_file(file)))
+    }
+
+    fn save(&self, verb: &str, name: &str, secret: Option<NewSecret<'_>>) -> Result<Answer, Answer> {
         self.users()?;
-        files::replace(&self.path, &self.document.to_string(), Readers::All)?;
+        let (secret, secret_file) = match secret {
+            Some(NewSecret { text, file: Some(file) }) => {
+                self.write_with_secret(text, file)?;
+                (None, Some(file.display().to_string()))
+            }
+            printed => {
+                self.write()?;
+                (printed.map(|secret| secret.text), None)
+            }
+        };
         let file = self.path.display().to_string();
         let setting = if self.is_in_use { "" } else { ", set users_file = \"users.toml\" in [auth]" };
         let note = format!("next:  copy {file} to all nodes{setting}, and send them SIGHUP\n");
-        let text = secret.map_or_else(
-            || format!("{file} is written\n"),
-            |secret| format!("secret, shown once: {secret}\n"),
-        );
-        let fields = json!({ "verb": verb, "user": name, "file": file, "secret": secret });
+        let text = match (secret, &secret_file) {
+            (Some(secret), _) => format!("secret, shown once: {secret}\n"),
+            (_, Some(secret_file)) => format!("the secret is in {secret_file}\n"),
+            _ => format!("{file} is written\n"),
+        };
+        let fields =
+            json!({ "verb": verb, "user": name, "file": file, "secret": secret, "secret_file": secret_file });
         Ok(Answer::new(Exit::Ok, text, fields).with_raw(secret.unwrap_or_default()).with_note(note))
     }
 }

@@ -47,7 +47,7 @@ pub enum CertVerb {
     /// Makes a new certificate for nodes, also for one that will join. Hosts and key stay
     #[command(visible_alias = "node")]
     Renew {
-        /// Their ids [default: all nodes of the configuration]
+        /// Their ids [default: all nodes that the configuration lists or that have a certificate here]
         #[arg(value_name = "NODE")]
         nodes: Vec<String>,
         #[command(flatten)]
@@ -61,7 +61,7 @@ pub enum CertVerb {
         #[arg(long, value_parser = validity, default_value = "1095d", value_name = "TIME")]
         valid_for: Duration,
     },
-    /// Lists the certificates with their hosts and their end
+    /// Lists the certificates with their hosts and when they expire
     Show,
 }
 
@@ -71,8 +71,11 @@ pub struct NodeCertificate {
     /// A further host name or IP address by which clients reach the node, such as that of a load balancer
     #[arg(long = "host", value_delimiter = ',', value_name = "HOST")]
     pub hosts: Vec<String>,
-    /// How long it is valid
-    #[arg(long, value_parser = validity, default_value = "1095d", value_name = "TIME")]
+    /// The cluster that it is for [default: that of the old certificate, else of the configuration]
+    #[arg(long, value_name = "NAME")]
+    pub cluster: Option<String>,
+    /// How long it is valid; 825 days at most
+    #[arg(long, value_parser = validity, default_value = "825d", value_name = "TIME")]
     pub valid_for: Duration,
 }
 
@@ -86,12 +89,12 @@ pub struct User {
     pub verb: UserVerb,
 }
 
-/// The verbs of `user`. To change rights, edit the file.
+/// The verbs of `user`. To change permissions, edit the file.
 #[derive(Subcommand, Debug)]
 pub enum UserVerb {
     /// Adds a user and prints its secret
     Add(NewUser),
-    /// Lists the users and their rights
+    /// Lists the users and their permissions
     List,
     /// Gives a user a second secret and prints it
     Rotate {
@@ -100,6 +103,9 @@ pub enum UserVerb {
         /// Instead, remove the older secret: when all clients have the new one
         #[arg(long)]
         finish: bool,
+        /// Write the secret to this new file, which only you can read, instead of printing it
+        #[arg(long, value_name = "FILE", conflicts_with = "finish")]
+        write_secret: Option<PathBuf>,
     },
     /// Removes a user
     Remove {
@@ -128,6 +134,9 @@ pub struct NewUser {
     /// Which of its requests for keys go to the audit log
     #[arg(long, value_parser = ["none", "changes", "all"], default_value = "none")]
     pub audit: String,
+    /// Write the secret to this new file, which only you can read, instead of printing it
+    #[arg(long, value_name = "FILE")]
+    pub write_secret: Option<PathBuf>,
 }
 
 /// A duration, which may be in days.
