@@ -64,7 +64,7 @@ async fn current(session: &Session, args: &Status, terminal: Option<Terminal>) -
 /// Colours the health and the first word of each line.
 fn painted(text: &str, terminal: Terminal) -> String {
     let styles = [
-        ("   healthy   ", GOOD),
+        ("   healthy   ", if text.contains("\nWARN") { WARNING } else { GOOD }),
         ("   degraded   ", WARNING),
         ("   impaired   ", BAD),
         ("OK  ", GOOD),
@@ -102,16 +102,8 @@ fn text(cluster: &ClusterStatus, health: ClusterHealth) -> String {
         counted(lines.len() as u64, "node"),
         rings_text(cluster),
     );
-    for line in &lines {
-        let Some(outage) = line.outage() else { continue };
-        let hints = match line.hints {
-            0 => String::new(),
-            hints => format!("   {} for it   -> kvctl hints", counted(hints, "hint")),
-        };
-        let _ = writeln!(text, "WARN  {outage}{hints}");
-    }
-    for warning in cluster.warnings().into_iter().chain(cluster.security_warnings()) {
-        let _ = writeln!(text, "WARN  {warning}");
+    for reason in cluster.reasons() {
+        let _ = writeln!(text, "WARN  {reason}");
     }
     text.extend(cluster.progress().map(|progress| format!("NOTE  {progress}   -> kvctl topology\n")));
     let empty = cluster.started_empty();
@@ -142,20 +134,17 @@ fn rings_text(cluster: &ClusterStatus) -> String {
     }
 }
 
+/// The keyspaces that are available. The others are among the reasons.
 fn coverage_text(cluster: &ClusterStatus, text: &mut String) {
-    for covered in cluster.coverage() {
+    for covered in cluster.coverage().iter().filter(|covered| covered.lacking == 0) {
         let keyspace = covered.keyspace;
-        let (mark, what) = match covered.shortage() {
-            None => ("OK  ", "all partitions have enough replicas for its levels".to_owned()),
-            Some(shortage) => ("WARN", shortage),
-        };
         let fewer = match covered.reduced {
             0 => String::new(),
             reduced => format!("; {} have fewer than {} up", count(reduced as u64), keyspace.n),
         };
         let _ = writeln!(
             text,
-            "{mark}  keyspace {} (n={} r={} w={}): {what}{fewer}",
+            "OK    keyspace {} (n={} r={} w={}): all partitions have enough replicas for its levels{fewer}",
             keyspace.name, keyspace.n, keyspace.read, keyspace.write
         );
     }
@@ -201,6 +190,7 @@ fn fields(cluster: &ClusterStatus, health: ClusterHealth) -> Value {
         "verb": "status",
         "cluster": cluster.view.cluster_name,
         "verdict": health.name(),
+        "reasons": cluster.findings(),
         "progress": cluster.progress(),
         "rings": rings,
         "nodes": nodes,
@@ -283,7 +273,7 @@ mod tests {
         let answer = render(&cluster, &Status { exit_code: true, ..NONE }, None);
         assert_eq!(answer.exit, Exit::Unhealthy);
         let second = answer.text.lines().nth(1).unwrap();
-        assert_eq!(second, "WARN  n3 down 38s (refused)   1,200 hints for it   -> kvctl hints");
+        assert_eq!(second, "WARN  n3 down 38s (refused), 1,200 hints for it");
         assert_eq!(answer.json["nodes"][2]["state"], json!("down"));
         assert_eq!(render(&cluster, &NONE, None).exit, Exit::Ok);
     }

@@ -120,8 +120,8 @@ impl Sample {
     fn summary(&self, terminal: Terminal) -> Vec<String> {
         let View { cluster, verdict, nodes, topology, at_ms, .. } = &self.view;
         let style = match verdict.word {
-            ClusterHealth::Healthy => GOOD,
-            ClusterHealth::Degraded => WARNING,
+            ClusterHealth::Healthy if verdict.reasons.is_empty() => GOOD,
+            ClusterHealth::Healthy | ClusterHealth::Degraded => WARNING,
             ClusterHealth::Impaired => BAD,
         };
         let word = format!(" {} ", verdict.word.name());

@@ -10,7 +10,8 @@ import { repairItems } from "./repair.js";
 import { ringPanel } from "./ring.js";
 import { topologyItems } from "./topology.js";
 
-const TONES = { healthy: "good", degraded: "warn", impaired: "bad" };
+// The colour of a verdict that has reasons. Those of a healthy cluster are warnings.
+const TONES = { healthy: "warn", degraded: "warn", impaired: "bad" };
 const REASONS_MAX = 3;
 
 /**
@@ -24,7 +25,7 @@ export function draw(view, table, copies, samples) {
   const more = reasons.length - REASONS_MAX;
   document.title = `${view.cluster}: ${word} · Quorate`;
   byId("main").hidden = false;
-  byId("verdict").className = `badge ${TONES[word]}`;
+  byId("verdict").className = `badge ${reasons.length > 0 ? TONES[word] : "good"}`;
   byId("reasons").title = reasons.join("\n");
   render("cluster", view.cluster);
   render("verdict", word);

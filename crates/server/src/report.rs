@@ -11,6 +11,7 @@
 #[cfg(test)]
 mod alerts;
 pub(crate) mod cluster;
+mod conditions;
 mod exposition;
 #[cfg(test)]
 mod pages;

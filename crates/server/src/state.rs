@@ -8,6 +8,7 @@ pub(crate) mod disk_space;
 pub(crate) mod events;
 pub(crate) mod fault;
 pub(crate) mod first_dials;
+mod first_inbound_links;
 mod gossip_watch;
 pub(crate) mod heartbeats;
 pub(crate) mod limits;
@@ -53,6 +54,7 @@ use descriptors::Descriptors;
 use events::Events;
 use fault::FaultState;
 use first_dials::FirstDials;
+use first_inbound_links::FirstInboundLinks;
 use gossip_watch::GossipWatch;
 use heartbeats::Heartbeats;
 use node_info::NodeInfo;
@@ -85,6 +87,7 @@ pub(crate) struct NodeState {
     pub(crate) storage: Storage,
     pub(crate) peer_health: PeerHealth,
     pub(crate) first_dials: FirstDials,
+    pub(crate) first_inbound_links: FirstInboundLinks,
     pub(crate) storage_queue: storage_queue::StorageQueue,
     pub(crate) events: Events,
     pub(crate) descriptors: Descriptors,
@@ -132,6 +135,7 @@ impl NodeState {
             storage: Storage::new(&info.config, info.wal.clone(), shards),
             peer_health: PeerHealth::new(shards),
             first_dials: FirstDials::new(shards * peers_count),
+            first_inbound_links: FirstInboundLinks::new(shards),
             storage_queue: storage_queue::StorageQueue::default(),
             events: Events::new(identity.generation.0, info.config.http.events_kept_max),
             descriptors: Descriptors::new(shards),

@@ -21,7 +21,7 @@ pub struct ClusterStatus {
     pub ring: Option<Arc<Ring>>,
     /// Where the copies are while they move; `None` if the node asked runs release 0.1.0.
     pub topology: Option<Arc<Topology>>,
-    /// In the order of the ring's nodes; `None`: no answer.
+    /// In the order of the ring's nodes; `None`: no answer. A node that is not a member puts its own status last.
     pub statuses: Vec<Option<NodeStatus>>,
     /// The only node that was asked; `None`: all were.
     pub seen_by: Option<NodeId>,
@@ -201,20 +201,6 @@ impl ClusterStatus {
         let progress = moves::progress(topology.view(), &topology.moves(|_| None, 0))?;
         let change = topology.view().undo.as_ref().map_or("rebalancing", |(description, _)| description);
         Some(format!("{change}: {progress}"))
-    }
-
-    /// The health of the cluster.
-    pub fn health(&self) -> ClusterHealth {
-        let coverage = self.coverage();
-        if coverage.iter().any(|covered| covered.lacking > 0) {
-            return ClusterHealth::Impaired;
-        }
-        let all_up = self.lines().iter().all(|line| line.health == NodeHealth::Up);
-        if all_up && self.warnings().is_empty() && !self.rings().is_empty() && !self.has_ring_conflict() {
-            ClusterHealth::Healthy
-        } else {
-            ClusterHealth::Degraded
-        }
     }
 }
 

@@ -3,7 +3,7 @@
 use std::collections::BTreeMap;
 
 use quorate_membership::ReplicaSets;
-use quorate_types::{Level, NodeId, PartitionId};
+use quorate_types::{Level, NodeId, PARTITIONS, PartitionId};
 use quorate_wire::RingKeyspace;
 
 use crate::cluster::{ClusterStatus, NodeSummary};
@@ -70,10 +70,15 @@ impl ClusterStatus {
                 .is_ok_and(|required| required <= if is_sloppy { up.len() } else { alive(set) })
         };
         let mut covered = Coverage { keyspace, lacking: 0, reduced: 0 };
-        for sets in PartitionId::all().map(|partition| self.replica_sets(keyspace, partition)) {
+        // With all nodes up and no moves, one partition stands for all. Health checks and scrapes take this path.
+        let is_uniform = up.len() == self.view.nodes.len()
+            && self.topology.as_ref().is_some_and(|topology| topology.is_balanced());
+        let step = if is_uniform { PARTITIONS } else { 1 };
+        for partition in PartitionId::all().take(PARTITIONS / step) {
+            let sets = self.replica_sets(keyspace, partition);
             let is_served = sets.iter().all(|set| is_met(keyspace.read, set) && is_met(keyspace.write, set));
-            covered.lacking += usize::from(!is_served);
-            covered.reduced += usize::from(alive(sets[0]) < usize::from(keyspace.n));
+            covered.lacking += step * usize::from(!is_served);
+            covered.reduced += step * usize::from(alive(sets[0]) < usize::from(keyspace.n));
         }
         covered
     }

@@ -47,6 +47,7 @@ pub use events::{Event, EventKind, EventLog};
 pub use fault::{Fault, FaultAction};
 pub use node_settings::node_settings;
 pub use quorate_membership::Topology;
+pub use reasons::{Alert, Finding, Reason, Severity};
 pub use requests::{LATENCY_BOUNDS_US, Rates, Requests};
 pub use security::{CERTIFICATE_WARNING, TlsSummary};
 pub use view::{NodeView, View};

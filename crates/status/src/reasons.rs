@@ -1,56 +1,186 @@
-//! Why a cluster is not healthy, as text.
+//! The one list of reasons for which a cluster needs attention.
+//!
+//! `kvctl status` and its exit code, `kvctl top`, the dashboard, `/health/ready`, the metric `quorate_health_reason` and the
+//! alert rules all follow from this list. To add a reason, add a [`Reason`] to the module of its subject.
+//!
+//! A reason reads the figures in [`NodeStatus::counters`]. Nodes of older releases lack some of them, so a missing figure
+//! must mean that all is well.
+
+mod members;
+mod memory;
+mod security;
+mod storage;
+
+use std::cmp::Reverse;
 
 use quorate_types::PARTITIONS;
+use quorate_wire::NodeStatus;
+use serde::Serialize;
 
-use crate::cluster::{ClusterStatus, NodeHealth, NodeSummary};
+use crate::cluster::{ClusterHealth, ClusterStatus, NodeHealth, NodeSummary, counter};
 use crate::coverage::Coverage;
-use crate::text::{age, count, counted};
+use crate::text::{age, count};
+
+/// One kind of problem: how it is detected, and what follows from it.
+#[derive(Clone, Copy, Debug)]
+pub struct Reason {
+    /// Its name in JSON and in metrics.
+    pub name: &'static str,
+    /// What it means for the verdict.
+    pub severity: Severity,
+    /// Whether a node that finds it should get no requests. Leave this off for a problem that all nodes tend to have at
+    /// once while they still serve: a load balancer would have no node left.
+    pub fails_readiness: bool,
+    /// Its rule for Prometheus.
+    pub alert: Alert,
+    /// What is wrong, in general terms, for the alert and the manual.
+    pub meaning: &'static str,
+    /// What the operator should do.
+    pub action: &'static str,
+    check: Check,
+}
+
+/// Detects a reason, and describes each case in a sentence that says what to do.
+#[derive(Clone, Copy, Debug)]
+enum Check {
+    /// Runs for each node that answered. The sentence names the node.
+    Node(fn(&NodeStatus) -> Option<String>),
+    /// Runs once.
+    Cluster(fn(&ClusterStatus) -> Vec<String>),
+}
+
+/// What a reason means for the verdict.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize)]
+#[serde(rename_all = "lowercase")]
+#[non_exhaustive]
+pub enum Severity {
+    /// Nothing fails yet, and the cluster is still healthy. Rolling restarts wait for that verdict, and a restart may be
+    /// the remedy.
+    Warning,
+    /// The cluster is degraded.
+    Degraded,
+    /// The cluster is impaired.
+    Impaired,
+}
+
+/// The alert rule of a reason.
+#[derive(Clone, Copy, Debug)]
+#[non_exhaustive]
+pub struct Alert {
+    /// The name of the rule.
+    pub name: &'static str,
+    /// `critical` or `warning`.
+    pub severity: &'static str,
+    /// How long the reason must last before the alert fires.
+    pub duration: &'static str,
+    /// PromQL to use instead of `quorate_health_reason`, if another metric has more detail.
+    pub expr: Option<&'static str>,
+}
+
+/// One case of a reason.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize)]
+#[non_exhaustive]
+pub struct Finding {
+    /// The name of the reason.
+    pub reason: &'static str,
+    /// The severity of the reason.
+    pub severity: Severity,
+    /// What is wrong, where, and what to do.
+    pub text: String,
+}
+
+impl Reason {
+    /// All reasons.
+    pub fn all() -> impl Iterator<Item = &'static Reason> {
+        [members::REASONS, storage::REASONS, memory::REASONS, security::REASONS].into_iter().flatten()
+    }
+
+    /// A sentence for each case of this reason in `cluster`.
+    pub fn cases(&self, cluster: &ClusterStatus) -> Vec<String> {
+        let mut cases = match self.check {
+            Check::Node(check) => cluster.statuses.iter().flatten().filter_map(check).collect(),
+            Check::Cluster(check) => check(cluster),
+        };
+        cases.sort_unstable();
+        cases
+    }
+}
+
+impl Severity {
+    /// Its name in JSON and in metrics.
+    pub fn name(self) -> &'static str {
+        match self {
+            Severity::Warning => "warning",
+            Severity::Degraded => "degraded",
+            Severity::Impaired => "impaired",
+        }
+    }
+}
+
+impl Alert {
+    const fn warning(name: &'static str, duration: &'static str) -> Alert {
+        Alert { name, severity: "warning", duration, expr: None }
+    }
+
+    const fn critical(name: &'static str, duration: &'static str) -> Alert {
+        Alert { name, severity: "critical", duration, expr: None }
+    }
+
+    const fn when(self, expr: &'static str) -> Alert {
+        Alert { expr: Some(expr), ..self }
+    }
+}
 
 impl ClusterStatus {
-    /// Everything that needs attention, unavailable partitions first.
-    pub fn reasons(&self) -> Vec<String> {
-        let shortage = |covered: &Coverage<'_>| {
-            Some(format!("keyspace {}: {}", covered.keyspace.name, covered.shortage()?))
-        };
-        let mut reasons: Vec<String> = self.coverage().iter().filter_map(shortage).collect();
-        reasons.extend(self.lines().iter().filter_map(|line| match line.hints {
-            0 => line.outage(),
-            hints => Some(format!("{}, {} for it", line.outage()?, counted(hints, "hint"))),
-        }));
-        reasons.extend(self.warnings());
-        let rings = self.rings().len();
-        reasons.extend(self.has_ring_conflict().then(|| format!("the nodes have {rings} different rings")));
-        reasons
+    /// Everything that needs attention, the most severe first.
+    pub fn findings(&self) -> Vec<Finding> {
+        let mut findings = Vec::new();
+        for reason in Reason::all() {
+            let finding = |text| Finding { reason: reason.name, severity: reason.severity, text };
+            findings.extend(reason.cases(self).into_iter().map(finding));
+        }
+        findings.sort_by_key(|finding| Reverse(finding.severity));
+        findings
     }
 
-    /// The nodes that answer, but refuse writes or reads; and those that are declared lost.
-    pub fn warnings(&self) -> Vec<String> {
-        let mut warnings = Vec::new();
-        for status in self.statuses.iter().flatten() {
-            warnings.extend(
-                status.wal.failed.iter().map(|why| format!("{} takes no writes: {why}", status.name)),
-            );
-        }
-        warnings.sort_unstable();
-        for (name, ahead_ms) in self.clocks_ahead() {
-            let ahead = age(ahead_ms);
-            warnings.push(format!(
-                "{name} takes no writes: its clock is {ahead} ahead of most nodes'; correct it"
-            ));
-        }
-        for line in self.lines().iter().filter(|line| line.membership.is_lost()) {
-            warnings.push(format!("{} is declared lost: see `kvctl topology`", line.node.name));
-        }
-        for (name, partitions, left) in self.behind() {
-            let left =
-                left.filter(|s| *s > 0).map_or(String::new(), |s| format!("; about {} left", age(s * 1000)));
-            let partitions = counted(partitions, "partition");
-            warnings.push(format!(
-                "{name} lost its disk and recovers {partitions}: it takes writes, other replicas answer reads{left}"
-            ));
-        }
-        warnings
+    /// The texts of the [findings](Self::findings).
+    pub fn reasons(&self) -> Vec<String> {
+        self.findings().into_iter().map(|finding| finding.text).collect()
     }
+
+    /// The verdict, which is that of the most severe finding.
+    pub fn health(&self) -> ClusterHealth {
+        match self.findings().first().map(|finding| finding.severity) {
+            None | Some(Severity::Warning) => ClusterHealth::Healthy,
+            Some(Severity::Degraded) => ClusterHealth::Degraded,
+            Some(Severity::Impaired) => ClusterHealth::Impaired,
+        }
+    }
+
+    /// The problems that degrade the cluster, apart from nodes that are down.
+    #[deprecated = "use `findings`"]
+    pub fn warnings(&self) -> Vec<String> {
+        let degrading =
+            Reason::all().filter(|it| it.severity == Severity::Degraded && it.name != "node-down");
+        degrading.flat_map(|reason| reason.cases(self)).collect()
+    }
+
+    /// The problems with certificates, users and the audit log.
+    #[deprecated = "use `findings`"]
+    pub fn security_warnings(&self) -> Vec<String> {
+        security::REASONS.iter().flat_map(|reason| reason.cases(self)).collect()
+    }
+}
+
+/// The figure `name` of a node, unless it is 0 or missing.
+fn nonzero(node: &NodeStatus, name: &str) -> Option<u64> {
+    counter(node, name).filter(|value| *value > 0)
+}
+
+/// The figures of a node that are called `name:LABEL`, each with its label.
+fn labelled<'a>(node: &'a NodeStatus, name: &'a str) -> impl Iterator<Item = (&'a str, u64)> {
+    let figures = node.counters.iter();
+    figures.filter_map(move |(known, value)| Some((known.strip_prefix(name)?.strip_prefix(':')?, *value)))
 }
 
 impl NodeSummary<'_> {

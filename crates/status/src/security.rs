@@ -56,29 +56,4 @@ impl ClusterStatus {
             seconds_left,
         })
     }
-
-    /// What an operator must correct although the nodes serve.
-    pub fn security_warnings(&self) -> Vec<String> {
-        let mut warnings = Vec::new();
-        for status in self.statuses.iter().flatten() {
-            let name = &status.name;
-            match counter(status, "certificate_seconds_left") {
-                Some(0) => warnings
-                    .push(format!("the certificate of {name} has expired   -> kvctl cert renew {name}")),
-                Some(left) if left < CERTIFICATE_WARNING.as_secs() => warnings.push(format!(
-                    "the certificate of {name} or its CA ends in {}   -> kvctl cert show",
-                    age(left * 1000)
-                )),
-                _ => {}
-            }
-            if counter(status, "reload_failing") == Some(1) {
-                warnings.push(format!("{name} can't reload its certificates or users: see its log"));
-            }
-            if let Some(lost @ 1..) = counter(status, "audit_lines_lost") {
-                warnings
-                    .push(format!("{name} has lost lines of its audit log since its start: {}", count(lost)));
-            }
-        }
-        warnings
-    }
 }

@@ -1,10 +1,12 @@
-//! The alerts of `alerts.md`, which is a part of docs/metrics.md and the source of the alert rules. Thresholds fit the
-//! default configuration.
+//! The alert rules: one for each [`Reason`], and those of `alerts.md`, which judge rates and trends that a single status
+//! can't show. Thresholds fit the default configuration.
+
+use quorate_status::Reason;
 
 pub(super) const TEMPLATE: &str = include_str!("alerts.md");
 
 /// One rule.
-#[derive(Clone, Copy, Debug)]
+#[derive(Clone, Debug)]
 pub(super) struct Alert {
     pub(super) name: &'static str,
     /// `critical`: act at once, clients are refused or data is at risk. `warning`: act within the day.
@@ -12,12 +14,20 @@ pub(super) struct Alert {
     pub(super) meaning: &'static str,
     pub(super) action: &'static str,
     /// PromQL; the alert fires if it is true for `duration`.
-    pub(super) expr: &'static str,
+    pub(super) expr: String,
     pub(super) duration: &'static str,
 }
 
 pub(super) fn alerts() -> impl Iterator<Item = Alert> {
-    TEMPLATE.split("\n**").skip(1).map(|text| parse(text).unwrap_or_else(|| panic!("invalid alert: {text}")))
+    let texts = TEMPLATE.split("\n**").skip(1);
+    let written = texts.map(|text| parse(text).unwrap_or_else(|| panic!("invalid alert: {text}")));
+    Reason::all().map(of_reason).chain(written)
+}
+
+fn of_reason(&Reason { name, alert, meaning, action, .. }: &Reason) -> Alert {
+    let expr =
+        alert.expr.map_or_else(|| format!("quorate_health_reason{{reason=\"{name}\"}} == 1"), str::to_owned);
+    Alert { name: alert.name, severity: alert.severity, meaning, action, expr, duration: alert.duration }
 }
 
 fn parse(text: &'static str) -> Option<Alert> {
@@ -25,5 +35,12 @@ fn parse(text: &'static str) -> Option<Alert> {
     let (severity @ ("critical" | "warning"), rest) = rest.split_once("). ")? else { return None };
     let lines: Vec<&str> = rest.lines().map(str::trim).collect();
     let [meaning, action, "", expr, duration] = lines[..] else { return None };
-    Some(Alert { name, severity, meaning, action, expr, duration: duration.strip_prefix("for ")? })
+    Some(Alert {
+        name,
+        severity,
+        meaning,
+        action,
+        expr: expr.to_owned(),
+        duration: duration.strip_prefix("for ")?,
+    })
 }

@@ -1,5 +1,6 @@
-//! The cluster as this node sees it, for the dashboard. No other node is asked.
+//! The cluster as this node sees it, for the dashboard, health checks and metrics. No other node is asked.
 
+use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -14,17 +15,24 @@ use crate::state::heartbeats::UNREADY_AFTER;
 const SHARDS_TIMEOUT: Duration = Duration::from_secs(1);
 
 pub(crate) async fn status(state: &NodeState) -> ClusterStatus {
+    let (own, repair) = of_shards(state).await.unzip();
+    let repairs = repair.map(|repair| (state.identity.node, repair)).into_iter().collect();
+    ClusterStatus { repairs, ..with_own(state, own) }
+}
+
+/// The cluster with `own` as the status of this node.
+pub(super) fn with_own(state: &NodeState, mut own: Option<NodeStatus>) -> ClusterStatus {
     let (node, active) = (state.identity.node, state.active_topology());
-    let (mut own, repair) = of_shards(state).await.unzip();
     let view = state.ring_view(&active);
-    let statuses = view.nodes.iter().map(|member| own.take_if(|_| member.node == node)).collect();
+    let mut statuses: Vec<_> = view.nodes.iter().map(|member| own.take_if(|_| member.node == node)).collect();
+    statuses.extend(own.map(Some));
     ClusterStatus {
         view,
         ring: Some(Arc::clone(active.topology.ring())),
         topology: Some(active.topology),
         statuses,
         seen_by: Some(node),
-        repairs: repair.map(|repair| (node, repair)).into_iter().collect(),
+        repairs: BTreeMap::new(),
         faults: state.fault().map(|fault| (state.identity.name.clone(), fault)).into_iter().collect(),
     }
 }

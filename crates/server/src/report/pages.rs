@@ -3,6 +3,7 @@
 use std::fmt::Write;
 
 use prometheus_client::registry::Unit;
+use quorate_status::Reason;
 use serde_json::{Value, json};
 
 use super::alerts::{self, Alert, alerts};
@@ -44,6 +45,7 @@ pub(super) fn page() -> String {
     include_str!("metrics.md")
         .replace("{{metrics}}", &metrics())
         .replace("{{labels}}", &labels())
+        .replace("{{reasons}}", &reasons())
         .replace("{{alerts}}", alerts::TEMPLATE)
 }
 
@@ -57,6 +59,16 @@ fn metrics() -> String {
             let (name, kind) = (sample_name(metric), metric.kind.as_str());
             let _ = writeln!(text, "| `{name}` | {kind} | {} | {} |", labels.join(", "), metric.help);
         }
+    }
+    text
+}
+
+fn reasons() -> String {
+    let mut text = String::new();
+    for Reason { name, severity, fails_readiness, alert, meaning, action, .. } in Reason::all() {
+        let (severity, ready) = (severity.name(), if *fails_readiness { "no" } else { "yes" });
+        let alert = format!("{} ({}, after {})", alert.name, alert.severity, alert.duration);
+        let _ = writeln!(text, "| `{name}` | {severity} | {ready} | {alert} | {meaning} | {action} |");
     }
     text
 }
@@ -78,7 +90,7 @@ pub(super) fn rules() -> String {
     let mut text = String::from(RULES_HEAD);
     for Alert { name, severity, meaning, action, expr, duration } in alerts() {
         let summary = format!("{{{{ $labels.instance }}}}: {meaning}");
-        let [expr, summary, action] = [expr, &summary, action].map(Value::from);
+        let [expr, summary, action] = [expr.as_str(), &summary, action].map(Value::from);
         let _ = write!(
             text,
             "      - alert: {name}\n        expr: {expr}\n        for: {duration}\n        labels:\n          \

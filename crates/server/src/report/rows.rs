@@ -2,6 +2,7 @@
 
 use std::borrow::Cow;
 
+use quorate_status::Reason;
 use quorate_wire::{KeyspaceRepair, KeyspaceStatus, MemberState};
 
 use super::snapshot::{PeerMetrics, Sample, Snapshot, Value};
@@ -45,6 +46,14 @@ fn per_target<V: Into<Value>>(
 ) -> Vec<Sample> {
     let sample = |(name, hints): &(String, _)| value(hints).map(|value| Sample::of(name, value));
     snapshot.hints.iter().filter_map(sample).collect()
+}
+
+fn reasons(snapshot: &Snapshot) -> Vec<Sample> {
+    let sample = |reason: &Reason| Sample {
+        labels: vec![reason.name.to_owned()],
+        value: u64::from(snapshot.findings.iter().any(|finding| finding.reason == reason.name)).into(),
+    };
+    Reason::all().map(sample).collect()
 }
 
 fn answers(snapshot: &Snapshot) -> Vec<Sample> {
@@ -266,6 +275,8 @@ metrics! {
         "When the node's certificate or its CA ends, seconds since the Unix epoch.";
     Security Gauge "quorate_reload_failing" = Found(|s| bare(s.counter("reload_failing"))),
         "1 if the last reload of certificates and users failed, so that older ones are in force.";
+    Node Gauge "quorate_health_reason" ["reason"] = Found(reasons),
+        "1 while the node finds this reason for attention, which `kvctl status` shows too.";
     Node Info "quorate_build" ["version"] = Found(|_| vec![Sample::of(env!("CARGO_PKG_VERSION"), 1)]),
         "Version of the software.";
     Node Info "quorate_node" ["node", "cluster", "generation"] = Found(node),

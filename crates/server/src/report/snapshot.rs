@@ -5,14 +5,15 @@ use std::sync::Arc;
 
 use quorate_http::InFlight;
 use quorate_node::{ShardStatus, Topology};
+use quorate_status::Finding;
 use quorate_types::NodeId;
 use quorate_wal::{Marks, Stats};
 use quorate_wire::{GossipRow, NodeStatus, RepairView};
 
 use crate::inbox::request_counts::RequestCounts;
 use crate::inbox::scatter_gather::ShardMetrics;
-use crate::report::repair;
 use crate::report::status::merged;
+use crate::report::{cluster, repair};
 use crate::state::NodeState;
 use crate::state::clock::wall_ms;
 use crate::state::process::Process;
@@ -74,6 +75,7 @@ pub(crate) struct PeerMetrics {
 #[derive(Debug)]
 pub(crate) struct Snapshot {
     pub(crate) status: NodeStatus,
+    pub(crate) findings: Vec<Finding>,
     pub(crate) repair: RepairView,
     pub(crate) cluster_name: String,
     pub(crate) counters: BTreeMap<String, u64>,
@@ -111,6 +113,7 @@ impl Snapshot {
         let name = |node| state.info.name_of(node);
         gossip.retain(|row| row.node != state.identity.node && row.heartbeat.is_some());
         Snapshot {
+            findings: cluster::with_own(state, Some(status.clone())).findings(),
             topology: state.info.topology(),
             gossip: gossip.into_iter().map(|row| (name(row.node), row)).collect(),
             counters: std::mem::take(&mut status.counters).into_iter().collect(),

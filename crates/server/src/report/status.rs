@@ -8,6 +8,7 @@ use quorate_status::Requests;
 use quorate_types::{KeyspaceId, Mono};
 use quorate_wire::{HintStatus, KeyspaceStatus, NodeStatus, PeerStatus};
 
+use crate::report::conditions;
 use crate::state::NodeState;
 use crate::state::clock::wall_ms;
 use crate::state::process;
@@ -28,6 +29,8 @@ pub(crate) fn with_requests(state: &NodeState, parts: Vec<(ShardStatus, Requests
 
 pub(crate) fn merged(state: &NodeState, parts: &[ShardStatus]) -> NodeStatus {
     let now = state.clock.mono();
+    let mut wal = state.info.wal();
+    wal.failed = wal.failed.or_else(|| state.failure().borrow().clone());
     NodeStatus {
         node: state.identity.node,
         name: state.identity.name.clone(),
@@ -39,7 +42,7 @@ pub(crate) fn merged(state: &NodeState, parts: &[ShardStatus]) -> NodeStatus {
         peers: peers(state, parts, now),
         keyspaces: keyspaces(state, parts),
         hints: hints(state, parts),
-        wal: state.info.wal(),
+        wal,
         counters: counters(state, parts),
     }
 }
@@ -105,8 +108,7 @@ fn counters(state: &NodeState, parts: &[ShardStatus]) -> Vec<(String, u64)> {
     sums.insert("started_empty".to_owned(), state.info.started_empty.into());
     sums.insert("topology_epoch".to_owned(), state.peer_health.epoch());
     sums.insert("partitions_to_move".to_owned(), partitions_to_move(&state.info.topology()));
-    sums.insert("partitions_behind".to_owned(), state.peer_health.partitions_behind());
-    sums.insert("clock_ahead_ms".to_owned(), state.peer_health.clock_ahead_ms().unwrap_or_default());
+    sums.extend(conditions::figures(state));
     if let Some(left) = state.peer_health.catch_up_left(state.clock.mono()) {
         sums.insert("catch_up_seconds_left".to_owned(), left.as_secs());
     }

@@ -115,7 +115,7 @@ fn alert_rules_ask_for_metrics_and_label_values_that_exist() {
     for alert in alerts() {
         assert!(names.insert(alert.name), "{} is there twice", alert.name);
         assert!(alert.meaning.ends_with('.') && alert.action.ends_with('.'), "{}", alert.name);
-        for name in named(alert.expr) {
+        for name in named(&alert.expr) {
             assert!(samples.contains_key(name), "{} asks for {name}, which there is not", alert.name);
         }
         let limits = alert.expr.split("limit=\"").skip(1).filter_map(|rest| rest.split('"').next());

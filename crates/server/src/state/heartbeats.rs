@@ -36,13 +36,22 @@ impl Heartbeats {
         }
     }
 
-    /// A sentence for each shard that made no tick for longer than `timeout`.
+    /// The shards that made no tick for longer than `timeout`, each with the time since its last one.
+    pub(crate) fn idle_longer_than(
+        &self,
+        now: Mono,
+        timeout: Duration,
+    ) -> impl Iterator<Item = (usize, Duration)> {
+        let idle = self.0.iter().map(move |last| now.since(Mono(last.load(Ordering::Relaxed))));
+        idle.enumerate().filter(move |(_, idle)| *idle > timeout)
+    }
+
+    /// A sentence for each of these shards.
     pub(crate) fn stalled(&self, now: Mono, timeout: Duration) -> Vec<String> {
-        let idle = self.0.iter().map(|last| now.since(Mono(last.load(Ordering::Relaxed)))).enumerate();
         let sentence = |(shard, idle): (usize, Duration)| {
             format!("shard {shard} has done nothing for {} s: requests for its keys wait", idle.as_secs())
         };
-        idle.filter(|(_, idle)| *idle > timeout).map(sentence).collect()
+        self.idle_longer_than(now, timeout).map(sentence).collect()
     }
 }
 

@@ -27,23 +27,13 @@ pub(super) fn log_changes(identity: &NodeIdentity, old: &ActiveTopology, new: &A
     }
 }
 
-pub(super) fn warn_if_no_member(identity: &NodeIdentity, topology: &Topology) {
-    if let Some(advice) = no_member(identity, topology) {
-        warn!("{advice}");
-    }
-}
-
-/// What to do with a node that is no member. `None`: it is one.
-pub(crate) fn no_member(
-    NodeIdentity { node, name, .. }: &NodeIdentity,
-    topology: &Topology,
-) -> Option<String> {
-    topology.member(*node).is_none().then(|| {
-        format!(
+pub(super) fn warn_if_no_member(NodeIdentity { node, name, .. }: &NodeIdentity, topology: &Topology) {
+    if topology.member(*node).is_none() {
+        warn!(
             "{name} is not a member: it was removed or never added, and only forwards requests; stop it, or make it a \
              member with `kvctl topology add {name}`"
-        )
-    })
+        );
+    }
 }
 
 /// The partitions that are not where they belong; each keyspace counts separately.

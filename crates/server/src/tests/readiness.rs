@@ -22,7 +22,7 @@ fn a_node_is_ready_while_it_sees_enough_replicas_of_every_partition_and_says_wha
     let n1 = cluster.http_addr("n1");
     // With two of three it is ready, too; but then it would not be without n2.
     poll("all are seen", || send(n1, "GET /api/v1/cluster", "").1.contains("\"alive\":3"));
-    assert_eq!(send(n1, "GET /health/ready", "").0, 200);
+    poll("it is ready", || send(n1, "GET /health/ready", "").0 == 200);
 
     cluster.kill("n2");
     poll("the dead node is noticed", || send(n1, "GET /api/v1/cluster", "").1.contains("\"alive\":2"));
@@ -40,15 +40,7 @@ fn a_node_is_ready_while_it_sees_enough_replicas_of_every_partition_and_says_wha
     assert_eq!(document["outcome"], "failed");
     let reasons: Vec<&str> =
         document["reasons"].as_array().unwrap().iter().map(|reason| reason.as_str().unwrap()).collect();
-    let reason = |what: &str| {
-        format!(
-            "keyspace default: a {what} at QUORUM needs 2 of 3 replicas, and 4096 of 4096 partitions have fewer alive; \
-             down: n2, n3"
-        )
-    };
-    let down_in_order = |text: &str| text.replace("n3, n2", "n2, n3");
-    let reasons: Vec<String> = reasons.into_iter().map(down_in_order).collect();
-    assert_eq!(reasons, [reason("read"), reason("write")]);
+    assert_eq!(reasons, ["keyspace default: 4,096 of 4,096 partitions have too few replicas for its levels"]);
     assert_eq!(send(n1, "GET /health/live", "").0, 200);
 
     cluster.restart("n2");

@@ -2,7 +2,7 @@
 
 use std::sync::Arc;
 
-use quorate_node::{Event, LinkId, LinkLoss};
+use quorate_node::{Direction, Event, LinkId, LinkLoss};
 use quorate_types::{Now, SessionId};
 use tracing::debug;
 
@@ -42,6 +42,9 @@ impl ShardLoop {
                 let kept = (ended, security.links.add(connection.tls().as_ref()));
                 let reader = tokio::spawn(reader.run(connection.source, kept)).abort_handle();
                 self.connections.add(id, connection.sink, kind, reader);
+                if !matches!(direction, Direction::Outbound { .. }) {
+                    self.state.first_inbound_links.on_link(peer, self.index);
+                }
                 self.event(now, Event::LinkUp { link: LinkId(id.0), peer, direction });
             }
         }

@@ -1,0 +1,44 @@
+//! The figures of a node's status from which [`quorate_status::Reason`] detects problems.
+//!
+//! They come from the shared state, because health checks don't ask the shards.
+
+use std::sync::atomic::Ordering;
+
+use crate::state::NodeState;
+use crate::state::heartbeats::UNREADY_AFTER;
+
+/// The figures by name. A figure that exists for each peer or shard is called `NAME:LABEL`.
+pub(super) fn figures(state: &NodeState) -> Vec<(String, u64)> {
+    let (now, storage) = (state.clock.mono(), state.storage.report());
+    let plain = [
+        ("shutting_down", state.ends_soon().into()),
+        ("not_a_member", state.info.topology().member(state.identity.node).is_none().into()),
+        ("separate_cluster", is_separate(state).into()),
+        ("unreached", state.unreached().is_some().into()),
+        ("clock_ahead_ms", state.peer_health.clock_ahead_ms().unwrap_or_default()),
+        ("partitions_behind", state.peer_health.partitions_behind()),
+        ("lost_values", storage.lost_values),
+        ("index_bytes", storage.index_bytes),
+        ("memory_bytes_max", storage.memory_bytes_max),
+    ];
+    let mut figures = Vec::from(plain.map(|(name, value)| (name.to_owned(), value)));
+    for (shard, idle) in state.heartbeats.idle_longer_than(now, UNREADY_AFTER) {
+        figures.push((format!("shard_stalled_seconds:{shard}"), idle.as_secs()));
+    }
+    for member in state.info.topology().members() {
+        if state.peer_health.is_up(member.node) && state.first_inbound_links.is_awaited(now, member.node) {
+            figures.push((format!("awaited_peer:{}", member.name), 1));
+        }
+    }
+    figures
+}
+
+/// A node that lists only itself founds a new cluster after the loss of its disk, even if others had joined it.
+fn is_separate(state: &NodeState) -> bool {
+    let topology = state.info.topology();
+    // After a change of its members, such as `force`, it is the others that are outdated.
+    topology.view().lineage.len() == 1
+        && topology.view().copies_moved == 0
+        && state.has_refused_topology.load(Ordering::Relaxed)
+        && topology.members().len() == 1
+}

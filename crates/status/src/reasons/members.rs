@@ -1,0 +1,153 @@
+//! Reasons that concern the members, their links and their clocks.
+
+use quorate_wire::NodeStatus;
+
+use super::{Alert, Check, Reason, Severity, labelled, nonzero};
+use crate::cluster::{ClusterStatus, NodeSummary};
+use crate::coverage::Coverage;
+use crate::text::{age, counted};
+
+pub(super) const REASONS: &[Reason] = &[
+    Reason {
+        name: "too-few-replicas",
+        severity: Severity::Impaired,
+        fails_readiness: true,
+        alert: Alert::critical("QuorateTooFewReplicas", "1m"),
+        meaning: "Some partitions have fewer replicas up than the levels of their keyspace need.",
+        action: "Start the missing nodes. Until then clients can use a lower level.",
+        check: Check::Cluster(too_few_replicas),
+    },
+    Reason {
+        name: "node-down",
+        severity: Severity::Degraded,
+        fails_readiness: false,
+        alert: Alert::warning("QuoratePeerDown", "1m").when("quorate_peer_alive == 0"),
+        meaning: "A member is down, or some nodes can't reach it.",
+        action: "`kvctl status` shows the cause. If both nodes are up, check the network between them.",
+        check: Check::Cluster(nodes_down),
+    },
+    Reason {
+        name: "node-lost",
+        severity: Severity::Degraded,
+        fails_readiness: false,
+        alert: Alert::warning("QuorateMemberLost", "1h"),
+        meaning: "A member is declared lost, and its copies are not yet rebuilt on other nodes.",
+        action: "`kvctl topology` shows what the moves wait for.",
+        check: Check::Cluster(nodes_lost),
+    },
+    Reason {
+        name: "rings-differ",
+        severity: Severity::Degraded,
+        fails_readiness: false,
+        alert: Alert::warning("QuorateRingsDiffer", "5m"),
+        meaning: "The nodes of a new cluster were configured with different members.",
+        action: "Give all nodes the same list of members, and restart them.",
+        check: Check::Cluster(rings_differ),
+    },
+    Reason {
+        name: "separate-cluster",
+        severity: Severity::Degraded,
+        fails_readiness: true,
+        alert: Alert::critical("QuorateSeparateCluster", "0m"),
+        meaning: "The node is a cluster of its own, but other nodes have it as a member.",
+        action: "Check data_dir. If the data is lost, start the node with an empty directory and --join.",
+        check: Check::Node(separate_cluster),
+    },
+    Reason {
+        name: "not-a-member",
+        severity: Severity::Warning,
+        fails_readiness: true,
+        alert: Alert::warning("QuorateNotAMember", "1h"),
+        meaning: "The node was removed or never added, and only forwards requests.",
+        action: "Stop it, or make it a member with `kvctl topology add`.",
+        check: Check::Node(not_a_member),
+    },
+    Reason {
+        name: "shutting-down",
+        severity: Severity::Degraded,
+        fails_readiness: true,
+        alert: Alert::warning("QuorateDrained", "15m"),
+        meaning: "The node is shutting down, or was drained.",
+        action: "Restart it if it is to serve clients again.",
+        check: Check::Node(shutting_down),
+    },
+    Reason {
+        name: "not-reached",
+        severity: Severity::Degraded,
+        fails_readiness: true,
+        alert: Alert::warning("QuorateNotReached", "5m"),
+        meaning: "The node connects to its peers, but they don't connect to it.",
+        action: "Check the firewall, the node's addr, and what its name resolves to on the peers.",
+        check: Check::Node(not_reached),
+    },
+    Reason {
+        name: "clock-ahead",
+        severity: Severity::Degraded,
+        fails_readiness: true,
+        alert: Alert::critical("QuorateClockAhead", "0m"),
+        meaning: "The node refuses writes: its clock is more than clock_skew_max ahead of most nodes' clocks.",
+        action: "Correct its clock.",
+        check: Check::Node(clock_ahead),
+    },
+];
+
+fn too_few_replicas(cluster: &ClusterStatus) -> Vec<String> {
+    let shortage =
+        |covered: &Coverage<'_>| Some(format!("keyspace {}: {}", covered.keyspace.name, covered.shortage()?));
+    cluster.coverage().iter().filter_map(shortage).collect()
+}
+
+fn nodes_down(cluster: &ClusterStatus) -> Vec<String> {
+    let outage = |line: &NodeSummary<'_>| match line.hints {
+        0 => line.outage(),
+        hints => Some(format!("{}, {} for it", line.outage()?, counted(hints, "hint"))),
+    };
+    cluster.lines().iter().filter_map(outage).collect()
+}
+
+fn nodes_lost(cluster: &ClusterStatus) -> Vec<String> {
+    let lost = cluster.lines().into_iter().filter(|line| line.membership.is_lost());
+    lost.map(|line| format!("{} is declared lost: see `kvctl topology`", line.node.name)).collect()
+}
+
+fn rings_differ(cluster: &ClusterStatus) -> Vec<String> {
+    let text = || format!("the nodes have {} different rings", cluster.rings().len());
+    cluster.has_ring_conflict().then(text).into_iter().collect()
+}
+
+fn separate_cluster(node: &NodeStatus) -> Option<String> {
+    nonzero(node, "separate_cluster")?;
+    Some(format!(
+        "{} is a cluster of its own, but other nodes have it as a member; check data_dir; if its data is lost, \
+         start it with an empty directory and --join",
+        node.name
+    ))
+}
+
+fn not_a_member(node: &NodeStatus) -> Option<String> {
+    nonzero(node, "not_a_member")?;
+    Some(format!(
+        "{0} is not a member, and only forwards requests; stop it, or run `kvctl topology add {0}`",
+        node.name
+    ))
+}
+
+fn shutting_down(node: &NodeStatus) -> Option<String> {
+    nonzero(node, "shutting_down").map(|_| format!("{} is shutting down", node.name))
+}
+
+fn not_reached(node: &NodeStatus) -> Option<String> {
+    let awaited: Vec<&str> = labelled(node, "awaited_peer").map(|(peer, _)| peer).collect();
+    let problem = if awaited.is_empty() {
+        nonzero(node, "unreached")?;
+        format!("no member can connect to {}", node.name)
+    } else {
+        format!("{} has started, and waits for {} to connect to it", node.name, awaited.join(", "))
+    };
+    Some(format!("{problem}; if this lasts, check its addr, the name server and the firewall"))
+}
+
+fn clock_ahead(node: &NodeStatus) -> Option<String> {
+    let ahead = age(nonzero(node, "clock_ahead_ms")?);
+    Some(format!("{} takes no writes: its clock is {ahead} ahead of most nodes'; correct it", node.name))
+}

@@ -1,0 +1,76 @@
+//! Reasons that concern the disk of a node and the data on it.
+
+use quorate_wire::NodeStatus;
+
+use super::{Alert, Check, Reason, Severity, labelled, nonzero};
+use crate::text::{age, counted};
+
+pub(super) const REASONS: &[Reason] = &[
+    Reason {
+        name: "log-stopped",
+        severity: Severity::Degraded,
+        fails_readiness: true,
+        alert: Alert::critical("QuorateLogFailed", "0m"),
+        meaning: "The node refuses writes and answers reads: its disk is full, or the log could not be written or synced.",
+        action: "Free disk space: writes are then accepted again. After a disk error, repair the disk and restart the node.",
+        check: Check::Node(log_stopped),
+    },
+    Reason {
+        name: "shard-stalled",
+        severity: Severity::Degraded,
+        fails_readiness: true,
+        alert: Alert::critical("QuorateShardStalled", "1m"),
+        meaning: "A shard has done nothing for seconds, and requests for its keys wait.",
+        action: "Check whether the disk answers.",
+        check: Check::Node(shard_stalled),
+    },
+    Reason {
+        name: "catching-up",
+        severity: Severity::Degraded,
+        fails_readiness: true,
+        alert: Alert::warning("QuorateBehind", "15m"),
+        meaning: "The node lost its disk, or was started with an older copy of it, and its copies are still incomplete.",
+        action: "Start the nodes that are down: it reads its partitions from all other replicas.",
+        check: Check::Node(catching_up),
+    },
+    Reason {
+        name: "values-lost",
+        severity: Severity::Degraded,
+        fails_readiness: false,
+        alert: Alert::critical("QuorateValuesLost", "5m"),
+        meaning: "Values can't be read from disk, and no other replica has supplied them.",
+        action: "Start the other replicas. If there are none, see `kvctl lost list`, and write the keys again or run `kvctl lost give-up`.",
+        check: Check::Node(values_lost),
+    },
+];
+
+fn log_stopped(node: &NodeStatus) -> Option<String> {
+    Some(format!("{} takes no writes: {}", node.name, node.wal.failed.as_ref()?))
+}
+
+fn shard_stalled(node: &NodeStatus) -> Option<String> {
+    let (shard, seconds) = labelled(node, "shard_stalled_seconds").max_by_key(|(_, seconds)| *seconds)?;
+    Some(format!(
+        "on {}, shard {shard} has done nothing for {seconds} s: requests for its keys wait",
+        node.name
+    ))
+}
+
+fn catching_up(node: &NodeStatus) -> Option<String> {
+    let partitions = counted(nonzero(node, "partitions_behind")?, "partition");
+    let left = nonzero(node, "catch_up_seconds_left");
+    let left = left.map_or(String::new(), |seconds| format!("; about {} left", age(seconds * 1000)));
+    Some(format!(
+        "{} lost its disk and recovers {partitions}: it takes writes, other replicas answer reads{left}",
+        node.name
+    ))
+}
+
+fn values_lost(node: &NodeStatus) -> Option<String> {
+    let values = counted(nonzero(node, "lost_values")?, "value");
+    Some(format!(
+        "{} can't read {values} from its disk: `kvctl lost list` shows the keys, and `kvctl lost give-up` deletes \
+         those that have no other replica",
+        node.name
+    ))
+}
