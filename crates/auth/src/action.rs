@@ -80,8 +80,10 @@ impl<'a> Action<'a> {
             }
             RequestBody::Admin(admin) => match &**admin {
                 Admin::Show => Action::new("topology", Rights::OBSERVE, Subject::None),
-                Admin::DryRun(change) => Action::new("dry run", Rights::OBSERVE, Subject::Change(change)),
-                Admin::Apply { change, .. } => {
+                Admin::DryRun(change) | Admin::ForcedDryRun(change) => {
+                    Action::new("dry run", Rights::OBSERVE, Subject::Change(change))
+                }
+                Admin::Apply { change, .. } | Admin::ForcedApply { change, .. } => {
                     Action::new("topology change", Rights::OPERATE, Subject::Change(change))
                 }
             },

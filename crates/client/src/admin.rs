@@ -81,6 +81,7 @@ impl Client {
         value: impl FnOnce(AdminReply) -> Option<T>,
     ) -> Result<Reply<T>, ClientError> {
         let value = |body| if let ResponseBody::Admin(reply) = body { value(*reply) } else { None };
+        let admin = if options.skips_room_check { admin.forced() } else { admin };
         self.call(Target::Anywhere, RequestBody::Admin(Box::new(admin)), options, value).await
     }
 }

@@ -11,8 +11,8 @@ use std::time::Duration;
 use quorate_transport::TransportError;
 use quorate_types::{NodeId, Refusal, Version};
 use quorate_wire::{
-    Admin, Change, ChangeRefusedKind, ExpiryRequest, PROTOCOL_CHANGES, PROTOCOL_REPAIR, PROTOCOL_TOPOLOGY,
-    Request, RequestBody, Response, ResponseBody,
+    Admin, Change, ChangeRefusedKind, ExpiryRequest, PROTOCOL_CHANGES, PROTOCOL_ORDER, PROTOCOL_REPAIR,
+    PROTOCOL_TOPOLOGY, Request, RequestBody, Response, ResponseBody,
 };
 use tokio::time::{Instant, sleep_until, timeout};
 
@@ -336,7 +336,7 @@ impl<'a> Call<'a> {
     fn error_of(&self, failure: Option<Failure>, trail: Box<Trail>) -> ClientError {
         let unanswered =
             trail.attempts.iter().any(|attempt| matches!(attempt.fate, Failure::Lost | Failure::Silent));
-        let may_be_decided = matches!(&self.request.body, RequestBody::Admin(admin) if matches!(**admin, Admin::Apply { .. }))
+        let may_be_decided = matches!(&self.request.body, RequestBody::Admin(admin) if admin.applies())
             && (unanswered
                 || trail.attempts.iter().any(|attempt| matches!(attempt.fate, Failure::Undecided)));
         match failure {
@@ -399,6 +399,7 @@ fn protocol_needed(body: &RequestBody) -> Option<u16> {
         RequestBody::Truncate { .. } | RequestBody::Repair { .. } | RequestBody::Outline { .. } => {
             Some(PROTOCOL_REPAIR)
         }
+        RequestBody::Admin(admin) if admin.is_forced() => Some(PROTOCOL_ORDER),
         RequestBody::Admin(admin) if sets_conflict(admin) => Some(PROTOCOL_CHANGES),
         RequestBody::Admin(_) => Some(PROTOCOL_TOPOLOGY),
         RequestBody::Change { .. } | RequestBody::CausalGet { .. } | RequestBody::CausalWrite { .. } => {

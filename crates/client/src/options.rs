@@ -16,6 +16,7 @@ pub struct Options {
     pub(crate) retry: Retries,
     pub(crate) expiry: ExpiryRequest,
     pub(crate) version: Option<Version>,
+    pub(crate) skips_room_check: bool,
 }
 
 /// Whether the reply has a receipt.
@@ -78,6 +79,14 @@ impl Options {
     #[must_use]
     pub fn without_retries(mut self) -> Options {
         self.retry = Retries::Never;
+        self
+    }
+
+    /// For changes of the topology: accepts a change whose copies don't fit into the disk or memory of a member. The moves to
+    /// that member pause until it has room.
+    #[must_use]
+    pub fn without_room_check(mut self) -> Options {
+        self.skips_room_check = true;
         self
     }
 

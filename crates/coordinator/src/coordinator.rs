@@ -22,7 +22,7 @@ use crate::explain::Explains;
 use crate::latency::Latencies;
 use crate::limits::{HedgeBudget, Load};
 use crate::page::Pages;
-use crate::plan::{NotServed, Operation, PlanError, PlanRequest, plan};
+use crate::plan::{NotServed, Operation, PlanError, PlanRequest, choose_replicas, plan};
 use crate::query::Queries;
 use crate::read::Reads;
 use crate::request::{
@@ -230,6 +230,22 @@ impl Coordinator {
         let default =
             || self.shared.topology.keyspace(keyspace).map(|keyspace| keyspace.policy().write_level);
         level.or_else(default) == Some(Level::Linearizable)
+    }
+
+    /// Whether enough replicas are alive for `write`, but only if those for which `is_one` is true accept it.
+    pub fn depends_on(
+        &mut self,
+        now: Now,
+        live: &impl Liveness,
+        write: &UnstampedWrite,
+        is_one: impl Fn(NodeId) -> bool,
+    ) -> bool {
+        let context = Context { now, shared: &mut self.shared, out: &mut Vec::new() };
+        let bucket = BucketId { keyspace: write.keyspace, partition: write.token.partition() };
+        choose_replicas(&context, live, bucket, write.level, Operation::Write).is_ok_and(|plan| {
+            let others = plan.alive.without(plan.quorum.replicas.members_where(is_one));
+            plan.quorum.is_met_by(plan.alive) && !plan.quorum.is_met_by(others)
+        })
     }
 
     /// Starts a LINEARIZABLE write: asks all live replicas for their newest version. Once a majority has answered,

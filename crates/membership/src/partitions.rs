@@ -18,7 +18,8 @@ impl PartitionSet {
 
     /// The partitions of which `node` has or is getting a copy in any keyspace: the move may have ended in a newer topology.
     pub fn held_by(node: NodeId, topology: &Topology) -> PartitionSet {
-        let is_held = |partition| topology.keyspaces().any(|keyspace| keyspace.is_held_by(partition, node));
+        let layouts = topology.keyspaces_by_layout();
+        let is_held = |partition| layouts.iter().any(|keyspaces| keyspaces[0].is_held_by(partition, node));
         PartitionId::all().filter(|partition| is_held(*partition)).collect()
     }
 

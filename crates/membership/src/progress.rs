@@ -1,5 +1,7 @@
 //! How far a topology is from its goal, for dry runs and progress reports.
 
+use std::collections::BTreeMap;
+
 use quorate_types::{KeyspaceId, NodeId, PartitionId};
 use quorate_wire::{MemberMoves, Moves};
 
@@ -7,19 +9,19 @@ use crate::{Placement, Topology};
 
 impl Topology {
     /// What must still move, if a copy of a keyspace has `bytes_per_copy` and each node pulls `bytes_per_second`.
-    /// O(keyspaces × partitions).
+    /// O(keyspaces + layouts × partitions).
     pub fn moves(&self, bytes_per_copy: impl Fn(KeyspaceId) -> Option<f64>, bytes_per_second: u64) -> Moves {
         let members =
             self.members().iter().map(|one| MemberMoves { name: one.name.clone(), ..MemberMoves::default() });
         let mut moves = Moves { members: members.collect(), bytes_per_second, ..Moves::default() };
         let mut bytes = Some(0.0);
-        for keyspace in self.keyspaces() {
+        for keyspaces in self.keyspaces_by_layout() {
             let before = moves.copies();
-            self.count(keyspace, &mut moves);
-            let copies = moves.copies() - before;
+            self.count(&keyspaces, &mut moves);
+            let copies = (moves.copies() - before) / keyspaces.len() as u64;
             if copies > 0 {
-                bytes =
-                    bytes.zip(bytes_per_copy(keyspace.id())).map(|(sum, each)| sum + each * copies as f64);
+                let each: Option<f64> = keyspaces.iter().map(|keyspace| bytes_per_copy(keyspace.id())).sum();
+                bytes = bytes.zip(each).map(|(sum, each)| sum + each * copies as f64);
             }
         }
         // Nodes pull at the same time: the one that gets most decides.
@@ -30,25 +32,53 @@ impl Topology {
         moves
     }
 
-    fn count(&self, keyspace: Placement<'_>, moves: &mut Moves) {
-        let at = |node: &NodeId| self.members().partition_point(|member| member.node < *node);
-        for node in PartitionId::all().flat_map(|partition| keyspace.replicas(partition)) {
-            moves.members[at(node)].copies += 1;
+    /// The bytes that each member gains until the goal is reached, if a copy of a keyspace has `bytes_per_copy`. They are
+    /// negative if it drops more than it gets.
+    pub fn growth(&self, bytes_per_copy: impl Fn(KeyspaceId) -> f64) -> BTreeMap<NodeId, i64> {
+        let mut growth = BTreeMap::new();
+        for keyspaces in self.keyspaces_by_layout() {
+            let mut copies: BTreeMap<NodeId, i32> = BTreeMap::new();
+            for (partition, place) in keyspaces[0].misplaced() {
+                keyspaces[0].goal(partition).iter().for_each(|node| *copies.entry(*node).or_default() += 1);
+                place.replicas.iter().for_each(|node| *copies.entry(*node).or_default() -= 1);
+            }
+            for (node, copies) in copies {
+                let bytes = keyspaces.iter().map(|one| (bytes_per_copy(one.id()) * f64::from(copies)) as i64);
+                *growth.entry(node).or_default() += bytes.sum::<i64>();
+            }
         }
-        for (partition, place) in keyspace.misplaced() {
-            let (goal, replicas) = (keyspace.goal(partition), &place.replicas);
+        growth
+    }
+
+    /// Adds the keyspaces of one layout to `moves`.
+    fn count(&self, keyspaces: &[Placement<'_>], moves: &mut Moves) {
+        let (layout, count) = (keyspaces[0], keyspaces.len() as u64);
+        let each_if = |applies: bool| if applies { count } else { 0 };
+        let at = |node: &NodeId| self.members().partition_point(|member| member.node < *node);
+        for node in PartitionId::all().flat_map(|partition| layout.replicas(partition)) {
+            moves.members[at(node)].copies += count;
+        }
+        // The number of partitions by their replicas and the lost ones among them.
+        let mut losses: BTreeMap<(usize, usize), u64> = BTreeMap::new();
+        for (partition, place) in layout.misplaced() {
+            let (goal, replicas) = (layout.goal(partition), &place.replicas);
             for node in replicas.iter().chain(goal.iter().filter(|node| !replicas.contains(node))) {
                 let member = &mut moves.members[at(node)];
-                member.incoming += u64::from(!replicas.contains(node));
-                member.outgoing += u64::from(!goal.contains(node));
-                member.needed_by += u64::from(!self.is_lost(*node));
+                member.incoming += each_if(!replicas.contains(node));
+                member.outgoing += each_if(!goal.contains(node));
+                member.needed_by += each_if(!self.is_lost(*node));
             }
             let lost = replicas.iter().filter(|node| self.is_lost(**node)).count();
-            let written = keyspace.policy().write_level.required(replicas.len()).unwrap_or(replicas.len());
-            moves.partitions += 1;
-            moves.partitions_moving += u64::from(place.exchange.is_some());
-            moves.partitions_at_risk += u64::from(lost >= written);
-            moves.partitions_lost += u64::from(lost == replicas.len());
+            *losses.entry((replicas.len(), lost)).or_default() += 1;
+            moves.partitions += count;
+            moves.partitions_moving += each_if(place.exchange.is_some());
+            moves.partitions_lost += each_if(lost == replicas.len());
+        }
+        for ((replicas, lost), partitions) in losses {
+            let written =
+                keyspaces.iter().map(|one| one.policy().write_level.required(replicas).unwrap_or(replicas));
+            moves.partitions_at_risk +=
+                partitions * written.filter(|written| lost >= *written).count() as u64;
         }
     }
 }

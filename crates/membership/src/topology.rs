@@ -138,6 +138,14 @@ impl Topology {
         self.view.keyspaces.iter().map(|entry| Placement::new(self, entry))
     }
 
+    /// The keyspaces of each layout, ordered by id. Those of one layout have the same replicas, and move together.
+    pub fn keyspaces_by_layout(&self) -> Vec<Vec<Placement<'_>>> {
+        let mut groups = vec![Vec::new(); self.view.layouts.len()];
+        self.keyspaces().for_each(|keyspace| groups[usize::from(keyspace.entry.layout)].push(keyspace));
+        groups.retain(|group| !group.is_empty());
+        groups
+    }
+
     /// The keyspaces that were dropped and not created again.
     pub fn dropped(&self) -> &BTreeSet<KeyspaceId> {
         &self.view.dropped

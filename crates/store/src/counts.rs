@@ -20,6 +20,8 @@ pub struct Totals {
 #[derive(Clone, Debug, Default)]
 pub(crate) struct Counts {
     pub totals: Totals,
+    /// Bytes of keys and values that stay in memory when all that can be evicted is.
+    pub unevictable_bytes: u64,
     /// Records with a value that expire, or have.
     pub expiring: u64,
     /// When they do.
@@ -31,6 +33,7 @@ impl Counts {
         let record = held.record;
         *self.count(record) += 1;
         self.totals.bytes += bytes_of(key, held);
+        self.unevictable_bytes += (key.len() + held.unevictable_bytes()) as u64;
         if expires(record) {
             self.expiring += 1;
             self.expiries.add(record.expiry);
@@ -41,6 +44,7 @@ impl Counts {
         let record = held.record;
         *self.count(record) -= 1;
         self.totals.bytes -= bytes_of(key, held);
+        self.unevictable_bytes -= (key.len() + held.unevictable_bytes()) as u64;
         if expires(record) {
             self.expiring -= 1;
             self.expiries.subtract(record.expiry);

@@ -87,6 +87,16 @@ impl<'a> Held<'a> {
         }
     }
 
+    /// The bytes of its value, or of the value's stub, that stay in memory after an eviction.
+    pub(crate) fn unevictable_bytes(self) -> usize {
+        let bytes = self.record.value.map_or(0, <[u8]>::len);
+        if bytes <= PINNED_BYTES_MAX || self.expiry().marks_siblings(self.version()) {
+            bytes
+        } else {
+            STUB_BYTES
+        }
+    }
+
     /// The [`value_hash`] of its value; `None` for a tombstone.
     pub fn value_hash(self) -> Option<u64> {
         self.record.value.map(if self.is_cold() { packed::read_u64 } else { value_hash })

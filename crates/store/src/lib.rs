@@ -110,6 +110,7 @@ mod slab;
 #[cfg(test)]
 mod testing;
 mod unpublished;
+mod usage;
 mod walk;
 
 pub use cache::{MemoryLimits, MemoryUse};

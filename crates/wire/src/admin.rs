@@ -19,6 +19,37 @@ pub enum Admin {
         /// The change.
         change: Change,
     },
+    /// As `DryRun`, even if the copies would not fit on a member. Needs [`PROTOCOL_ORDER`](crate::PROTOCOL_ORDER).
+    ForcedDryRun(Change),
+    /// As `Apply`, even if the copies would not fit on a member. Needs [`PROTOCOL_ORDER`](crate::PROTOCOL_ORDER).
+    ForcedApply {
+        /// As in `Apply`.
+        id: u64,
+        /// The change.
+        change: Change,
+    },
+}
+
+impl Admin {
+    /// The same request without the check of the members' free disk space and memory.
+    #[must_use]
+    pub fn forced(self) -> Admin {
+        match self {
+            Admin::DryRun(change) => Admin::ForcedDryRun(change),
+            Admin::Apply { id, change } => Admin::ForcedApply { id, change },
+            other => other,
+        }
+    }
+
+    /// Whether it is [forced](Admin::forced).
+    pub fn is_forced(&self) -> bool {
+        matches!(self, Admin::ForcedDryRun(_) | Admin::ForcedApply { .. })
+    }
+
+    /// Whether it asks for a change to be made.
+    pub fn applies(&self) -> bool {
+        matches!(self, Admin::Apply { .. } | Admin::ForcedApply { .. })
+    }
 }
 
 /// A change of members or keyspaces.

@@ -118,6 +118,8 @@ impl sealed::Body for PeerMessage {
             PeerMessage::AskNewest { id, keyspace } => out.put(&(id, keyspace)),
             PeerMessage::Newest { id, newest } => out.put(&(id, newest)),
             PeerMessage::LatestSeal { through } => out.put(through),
+            PeerMessage::Inventory(inventory) => out.put(inventory),
+            PeerMessage::Room(room) => out.put(room),
             PeerMessage::Compare(compare) => out.put(compare),
             PeerMessage::Compared { id, result } => out.put(&(id, result)),
             PeerMessage::Outline(request) => out.put(request),

@@ -74,6 +74,7 @@ mod replication;
 mod request;
 mod response;
 mod ring_view;
+mod room;
 mod status;
 mod storage;
 mod topology;
@@ -108,13 +109,14 @@ pub use peer::PeerMessage;
 pub use proposal::{Bases, CHAIN_BYTES_MAX, Chain, ChainedRecord, MadeChange, Promise, Proposal};
 pub use reading::{FullIf, PageResult, ReadDigest, ReadResult};
 pub use repair::{
-    BucketSummary, Compare, Difference, DifferenceKind, Outline, OutlineRequest, Outlined, Stage,
+    BucketSummary, Compare, Difference, DifferenceKind, Inventory, Outline, OutlineRequest, Outlined, Stage,
 };
 pub use repair_view::{DifferingPartition, DifferingReplica, KeyspaceRepair, RepairView};
 pub use replication::{Acks, BatchRange, LinkEpoch, PartialBatch, Purpose, ReplicaWrite, WriteBatch};
 pub use request::{ExpiryRequest, Request, RequestBody};
 pub use response::{PageOutcome, Response, ResponseBody};
 pub use ring_view::{Capacity, RingKeyspace, RingNode, RingView};
+pub use room::Room;
 pub use status::{HintStatus, KeyspaceStatus, NodeStatus, PeerStatus, WalStatus};
 pub use storage::{
     READ_BYTES_MAX, SnapshotSummary, StorageFailure, StorageFailureKind, StorageReply, StorageRequest,

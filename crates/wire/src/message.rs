@@ -67,6 +67,8 @@ kinds! {
     Truncate = 40, Truncated = 41,
     AskNewest = 46, Newest = 47,
     LatestSeal = 48,
+    Inventory = 49,
+    Room = 50,
 }
 
 impl Kind {

@@ -12,8 +12,8 @@ use bytes::Bytes;
 use quorate_types::{KeyspaceId, PageStart, PartitionId, Refusal, Timestamp, TruncationMark};
 
 use crate::{
-    Acks, Compare, Difference, DotRequest, FullIf, Gossip, IssuedDot, OutlineRequest, Outlined, PageResult,
-    Promise, Proposal, ReadResult, TopologyMessage, Traced, Vote, WriteBatch,
+    Acks, Compare, Difference, DotRequest, FullIf, Gossip, Inventory, IssuedDot, OutlineRequest, Outlined,
+    PageResult, Promise, Proposal, ReadResult, Room, TopologyMessage, Traced, Vote, WriteBatch,
 };
 
 /// One message between two nodes.
@@ -144,6 +144,10 @@ pub enum PeerMessage {
         /// The sender knows of no partition that is sealed beyond this time.
         through: Timestamp,
     },
+    /// The reply to a `Compare` or `Outline` of inventory buckets. Needs [`PROTOCOL_ORDER`](crate::PROTOCOL_ORDER).
+    Inventory(Box<Inventory>),
+    /// Sent to the dialler with each `Pong`, and when memory becomes full. Needs [`PROTOCOL_ORDER`](crate::PROTOCOL_ORDER).
+    Room(Room),
     /// Asks for a promise, or to accept.
     Propose {
         /// The id of the request.

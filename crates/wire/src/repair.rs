@@ -3,7 +3,9 @@
 //! Digests first, then ranges, then keys; the records themselves are pulled by `Read` and `ReadPage`.
 
 use bytes::Bytes;
-use quorate_types::{AsOf, BucketId, Cut, ListedKey, Refusal, Timestamp};
+use quorate_types::{
+    AsOf, BucketId, Cut, KeyspaceId, ListedKey, PartitionId, Refusal, Timestamp, TruncationMark,
+};
 use serde::{Deserialize, Serialize};
 
 /// Bucket digests for the receiver to compare with its own.
@@ -130,4 +132,17 @@ pub enum Outlined {
         /// Up to when the bucket is sealed there.
         sealed: Timestamp,
     },
+}
+
+/// The keyspaces that a replica has data of. It answers a [`Compare`] or an [`OutlineRequest`] that names inventory buckets.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct Inventory {
+    /// The id of the request.
+    pub id: u64,
+    /// Each partition that was asked for, with the keyspaces that have records, votes or a seal in it.
+    pub partitions: Vec<(PartitionId, Vec<KeyspaceId>)>,
+    /// The last truncation of each keyspace that has one.
+    pub truncations: Vec<(KeyspaceId, TruncationMark)>,
+    /// The buckets that differ, if the request was a [`Compare`].
+    pub differences: Option<Vec<Difference>>,
 }

@@ -7,7 +7,7 @@ use quorate_wire::{ChangeRefused, KeyspaceSettings, KeyspaceSpec};
 
 use super::{Planner, check_name, listed};
 
-/// Most keyspaces. Each takes 400 KB on every node, however empty.
+/// Most keyspaces. From its first key on, each takes 400 KB on every node.
 const KEYSPACES_MAX: usize = 1_024;
 
 impl Planner<'_> {

@@ -93,7 +93,7 @@ impl Planner<'_> {
         let (topology, &mut TopologyMember { node, state, .. }) = (self.topology, self.member(name)?);
         let is_last =
             |replicas: &[NodeId]| replicas.iter().filter(|other| !topology.is_lost(**other)).eq([&node]);
-        let mut keyspaces = topology.keyspaces();
+        let mut keyspaces = topology.keyspaces_by_layout().into_iter().map(|keyspaces| keyspaces[0]);
         if let Some(keyspace) =
             keyspaces.find(|one| PartitionId::all().any(|partition| is_last(one.replicas(partition))))
         {

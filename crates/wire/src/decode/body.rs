@@ -10,9 +10,9 @@ use serde::Deserialize;
 use serde_bytes::Bytes as Slice;
 
 use crate::{
-    Acks, BatchRange, Compare, FullIf, Kind, LinkEpoch, Message, OutlineRequest, PageOutcome, PageResult,
-    PeerMessage, ReadResult, ReplicaWrite, Request, RequestBody, Response, ResponseBody, WireError,
-    WriteBatch,
+    Acks, BatchRange, Compare, FullIf, Inventory, Kind, LinkEpoch, Message, OutlineRequest, PageOutcome,
+    PageResult, PeerMessage, ReadResult, ReplicaWrite, Request, RequestBody, Response, ResponseBody,
+    WireError, WriteBatch,
 };
 
 /// The fewest bytes of a write in a batch: keyspace, key of one byte, version, no value, no expiry, purpose, time.
@@ -79,6 +79,8 @@ impl<'a> Body<'a> {
             Kind::AskNewest => self.take().map(|(id, keyspace)| PeerMessage::AskNewest { id, keyspace }),
             Kind::Newest => self.take().map(|(id, newest)| PeerMessage::Newest { id, newest }),
             Kind::LatestSeal => self.take().map(|through| PeerMessage::LatestSeal { through }),
+            Kind::Inventory => self.inventory(),
+            Kind::Room => self.take().map(PeerMessage::Room),
             Kind::Compare => self.compare(),
             Kind::Compared => self.take().map(|(id, result)| PeerMessage::Compared { id, result }),
             Kind::Outline => self.outline(),
@@ -187,6 +189,12 @@ impl<'a> Body<'a> {
         let mut partitions = compare.buckets.iter().map(|summary| summary.bucket.partition);
         partitions.try_for_each(|partition| self.partition(partition).map(drop))?;
         Ok(PeerMessage::Compare(Box::new(compare)))
+    }
+
+    fn inventory(&mut self) -> Result<PeerMessage, WireError> {
+        let inventory: Inventory = self.take()?;
+        inventory.partitions.iter().try_for_each(|(partition, _)| self.partition(*partition).map(drop))?;
+        Ok(PeerMessage::Inventory(Box::new(inventory)))
     }
 
     fn outline(&mut self) -> Result<PeerMessage, WireError> {

@@ -17,6 +17,7 @@ use quorate_wire::{
 mod admin;
 mod changes;
 mod repair;
+mod room;
 mod security;
 mod siblings;
 mod storage;
@@ -86,6 +87,7 @@ pub fn all() -> Vec<(String, Message)> {
     add("storage", storage::all());
     add("security", security::all());
     add("order", order().into_iter().map(Message::Peer).collect());
+    add("room", room::all());
     named
 }
 

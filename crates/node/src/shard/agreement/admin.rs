@@ -50,7 +50,7 @@ impl Shard {
             self.counters.limit_admin_requests += 1;
             return Err(overloaded("admin_requests_max"));
         }
-        if matches!(admin, Admin::Apply { .. }) && agreement.backoff.attempts > 2 {
+        if admin.applies() && agreement.backoff.attempts > 2 {
             agreement.backoff = Backoff::default();
         }
         agreement.requests.0.push(Request { origin, admin, deadline, planned: None });
@@ -93,8 +93,8 @@ impl Shard {
             Admin::Show => {
                 return Ok(Some(AdminReply::Cluster(Box::new(self.cluster_report(now.mono, agreement)))));
             }
-            Admin::DryRun(change) => (None, change),
-            Admin::Apply { id, change } => (Some(*id), change),
+            Admin::DryRun(change) | Admin::ForcedDryRun(change) => (None, change),
+            Admin::Apply { id, change } | Admin::ForcedApply { id, change } => (Some(*id), change),
         };
         let id = request.planned.as_ref().map(|planned| planned.id).or(id);
         if let Some(past) = topology.view().history.iter().find(|past| Some(past.id) == id) {

@@ -1,0 +1,47 @@
+//! Which buckets of a store are in use, and how much memory its keys need.
+
+use quorate_types::{KeyspaceId, PartitionId, Timestamp};
+
+use crate::cache::MemoryLimits;
+use crate::counts::Counts;
+use crate::memory::Store;
+
+/// The memory of a record beside its key and value: its header, its version, and its entry in the bucket's table.
+const RECORD_BYTES: u64 = 33;
+const EXPIRY_BYTES: u64 = 8;
+
+fn index_bytes(Counts { totals, unevictable_bytes, expiring, .. }: &Counts) -> u64 {
+    unevictable_bytes + (totals.keys + totals.tombstones) * RECORD_BYTES + expiring * EXPIRY_BYTES
+}
+
+impl Store {
+    /// The keyspaces that have records or a seal in a partition, in order. O(keyspaces that ever had any).
+    pub fn keyspaces_in(&self, partition: PartitionId) -> impl Iterator<Item = KeyspaceId> {
+        let slot = self.slot(partition);
+        let buckets = self.keyspaces.iter().map(move |(id, keyspace)| (*id, &keyspace.buckets[slot]));
+        buckets.filter(|(_, bucket)| bucket.len() > 0 || bucket.sealed > Timestamp(0)).map(|(id, _)| id)
+    }
+
+    /// The limits of its memory.
+    pub fn limits(&self) -> MemoryLimits {
+        self.cache.limits
+    }
+
+    /// About the size that the index has once all values are evicted. O(keyspaces).
+    ///
+    /// Unlike [`MemoryUse::index_bytes`](crate::MemoryUse::index_bytes), it includes the keys of cached values.
+    pub fn index_bytes_needed(&self) -> u64 {
+        self.keyspaces.values().map(|keyspace| index_bytes(&keyspace.counts)).sum()
+    }
+
+    /// For each keyspace, about the part of [`Store::index_bytes_needed`] that is neither deleted nor expired at `wall_ms`.
+    /// It has the order and the cost of [`Store::expired`].
+    pub fn live_index_bytes(&self, wall_ms: u64) -> impl Iterator<Item = (KeyspaceId, u64)> {
+        self.keyspaces.iter().map(move |(id, keyspace)| {
+            let counts = &keyspace.counts;
+            let live = counts.totals.keys.saturating_sub(counts.expiries.expired(wall_ms));
+            let share = live as f64 / (counts.totals.keys + counts.totals.tombstones).max(1) as f64;
+            (*id, (index_bytes(counts) as f64 * share) as u64)
+        })
+    }
+}
