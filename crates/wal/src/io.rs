@@ -65,9 +65,17 @@ pub trait Io: Send + Sync {
     fn sync_file_system(&self, _dir: &Path) -> io::Result<()> {
         Err(io::ErrorKind::PermissionDenied.into())
     }
-    /// Fails like a write to a full disk if the file system of `dir` reports fewer free bytes.
-    fn check_room(&self, _dir: &Path, _bytes: u64) -> io::Result<()> {
-        Ok(())
+    /// The bytes that an unprivileged user may still write to the file system of `dir`; `None` if that is unknown, which is the
+    /// default.
+    fn free_bytes(&self, _dir: &Path) -> Option<u64> {
+        None
+    }
+    /// Fails like a write to a full disk if [`Io::free_bytes`] reports fewer than `bytes`.
+    fn check_room(&self, dir: &Path, bytes: u64) -> io::Result<()> {
+        match self.free_bytes(dir) {
+            Some(free) if free < bytes => Err(crate::space::disk_full()),
+            _ => Ok(()),
+        }
     }
     /// Takes the exclusive lock on a file, made if necessary, until the guard is dropped.
     /// Held elsewhere: [`io::ErrorKind::WouldBlock`], at once.

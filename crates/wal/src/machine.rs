@@ -328,7 +328,8 @@ impl Machine {
         let Some(first) = self.staging.oldest_frame_bytes() else { return self.take_sync_or(Take::Nothing) };
         let full = self.is_full(first);
         let mut batch = if full {
-            match self.next.take() {
+            // A segment that was shrunk before this frame was staged may be too small, and is prepared again.
+            match self.next.take().filter(|next| next.segment_bytes >= segment_bytes_for(first)) {
                 // Written records can still be synced.
                 None if self.no_room().is_some() && self.marks.written > self.marks.durable => {
                     return self.take_sync_or(Take::NeedsSegment);
@@ -506,4 +507,9 @@ impl Machine {
             self.stopped = Some(Error::Poisoned { dir, action, durable, source: source.into() });
         }
     }
+}
+
+/// The size of the smallest segment that holds a frame.
+fn segment_bytes_for(frame_bytes: u64) -> u64 {
+    SEGMENT_HEADER_BYTES as u64 + frame_bytes + SEAL_BYTES
 }

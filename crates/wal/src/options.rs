@@ -7,7 +7,7 @@ use std::time::Duration;
 use crate::frame::{FRAME_HEADER_BYTES, SEAL_BYTES};
 use crate::hooks::{Hooks, Listener};
 use crate::segment::{BLANK_BYTES, SEGMENT_HEADER_BYTES};
-use crate::space::{MakeRoom, SpaceReclaimer};
+use crate::space::{MakeRoom, SMALL_SEGMENT_BYTES, SegmentSize, SpaceReclaimer};
 use crate::{Error, Lsn};
 
 /// What an append waits for by default.
@@ -76,6 +76,7 @@ pub enum Maintenance {
 pub struct Options {
     pub(crate) dir: PathBuf,
     pub(crate) segment_bytes: u64,
+    shrinks_segments: bool,
     pub(crate) record_bytes_max: u64,
     pub(crate) staged_bytes_max: u64,
     pub(crate) spare_segments_max: usize,
@@ -106,6 +107,7 @@ impl Options {
         Self {
             dir: dir.into(),
             segment_bytes: SEGMENT_BYTES,
+            shrinks_segments: false,
             record_bytes_max: RECORD_BYTES_MAX,
             staged_bytes_max: STAGED_BYTES_MAX,
             spare_segments_max: SPARE_SEGMENTS_MAX,
@@ -122,6 +124,14 @@ impl Options {
     #[must_use]
     pub fn segment_bytes(self, bytes: u64) -> Self {
         Self { segment_bytes: bytes, ..self }
+    }
+
+    /// Limits each new segment to a quarter of the disk's [free space](crate::Io::free_bytes), but not below 64 KiB or the
+    /// records that wait for it. The log then keeps working on a nearly full disk, and leaves room for the checkpoint that
+    /// shortens it. Default: segments have their full size.
+    #[must_use]
+    pub fn shrink_segments(self) -> Self {
+        Self { shrinks_segments: true, ..self }
     }
 
     /// The largest record or atomic batch, headers included; never more than about half a segment.
@@ -191,6 +201,11 @@ impl Options {
         if last < at_least { Err(Error::Behind { dir: self.dir.clone(), last, at_least }) } else { Ok(()) }
     }
 
+    pub(crate) fn segment_size(&self) -> SegmentSize {
+        let most = self.segment_bytes;
+        SegmentSize { least: if self.shrinks_segments { SMALL_SEGMENT_BYTES.min(most) } else { most }, most }
+    }
+
     pub(crate) fn check(&self) -> Result<Limits, Error> {
         let invalid = |option, value, reason| Err(Error::Option { option, value, reason });
         if self.segment_bytes < SEGMENT_BYTES_MIN || !self.segment_bytes.is_multiple_of(8) {
@@ -205,7 +220,7 @@ impl Options {
             return invalid("staged_bytes_max", self.staged_bytes_max, "at least the largest record");
         }
         Ok(Limits {
-            segment_bytes: self.segment_bytes,
+            segment_size: self.segment_size(),
             record_bytes_max,
             staged_bytes_max: self.staged_bytes_max,
             frame_bytes_target: FRAME_BYTES_TARGET.min(self.segment_bytes / 8),
@@ -217,7 +232,7 @@ impl Options {
 /// Checked sizes.
 #[derive(Clone, Copy, Debug)]
 pub(crate) struct Limits {
-    pub(crate) segment_bytes: u64,
+    pub(crate) segment_size: SegmentSize,
     pub(crate) record_bytes_max: u64,
     pub(crate) staged_bytes_max: u64,
     pub(crate) frame_bytes_target: u64,

@@ -33,8 +33,6 @@ use crate::{Error, LogId, Lsn, Options};
 /// Size of the segment that recovery creates, unless it must hold more: zeroing 64 MiB would delay opening by a second. The
 /// next segment has the full size.
 const FIRST_BYTES: u64 = 4 << 20;
-/// The same on a full disk.
-const SMALL_BYTES: u64 = 64 << 10;
 
 /// How the log had ended.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -173,7 +171,8 @@ pub(crate) fn recover(io: &Arc<dyn Io>, options: &Options) -> Result<(Active, Ve
     };
     layout.segments.retain(|segment| segment.header.index < plan.index);
     let builder = SegmentBuilder { io: &**io, dir, plan: &plan, space: &options.space };
-    let (active, last_lsn) = builder.build(&mut layout, options.segment_bytes)?;
+    let (active, last_lsn) =
+        builder.build(&mut layout, options.segment_size().with_free(io.free_bytes(dir)))?;
     let path = FileRole::Segment(plan.index).path(dir);
     layout.segments.push(Segment { path, header: active.header, file_bytes: active.header.segment_bytes });
     let mut spans = layout.spans(active.offset, last_lsn, active.chain_crc);
@@ -322,7 +321,7 @@ impl SegmentBuilder<'_> {
         wanted: u64,
     ) -> io::Result<(Arc<dyn IoFile>, u64)> {
         let size = |bytes: u64| least.max(wanted.min(bytes));
-        let (bytes, first, small) = (size(wanted), size(FIRST_BYTES), size(SMALL_BYTES));
+        let (bytes, first, small) = (size(wanted), size(FIRST_BYTES), size(space::SMALL_SEGMENT_BYTES));
         if first < bytes {
             self.remove_stale(layout)?;
             match self.create_zeroed(path, first) {

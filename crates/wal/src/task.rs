@@ -14,6 +14,7 @@ use std::sync::Arc;
 use crate::io::{Io, IoFile, OpenMode, random_u64};
 use crate::mutants::mutant;
 use crate::segment::{BLANK_BYTES, FileRole};
+use crate::space::SegmentSize;
 
 /// Zeros are written and synced in pieces of this size, so a log sync waits for one piece at most. Pieces of 8 MiB delayed
 /// it by 17 to 20 ms, for 1 % of the requests of a busy node.
@@ -27,7 +28,7 @@ pub struct SegmentTask(pub(crate) TaskKind);
 #[derive(Debug)]
 pub(crate) enum TaskKind {
     /// Make segment `index`, from the free file `from` if there is one.
-    Prepare { index: u64, from: Option<u64>, segment_bytes: u64 },
+    Prepare { index: u64, from: Option<u64>, size: SegmentSize },
     /// Take the oldest segment out of the log.
     Retire { index: u64, disposal: Disposal },
 }
@@ -73,11 +74,18 @@ pub(crate) struct Prepared {
 }
 
 impl SegmentTask {
+    /// Whether it prepares a segment that may shrink, and not even the smallest one fits on the disk.
+    pub(crate) fn lacks_room(&self, io: &dyn Io, dir: &Path) -> bool {
+        let TaskKind::Prepare { size, .. } = self.0 else { return false };
+        size.least < size.most && io.free_bytes(dir).is_some_and(|free| free < size.with_free(Some(free)))
+    }
+
     /// Runs the task; blocks on the disk.
     pub fn run(&self, io: &dyn Io, dir: &Path) -> TaskResult {
         TaskResult(match self.0 {
-            TaskKind::Prepare { index, from, segment_bytes } => {
-                prepare(io, dir, index, from, segment_bytes).unwrap_or_else(TaskOutcome::Failed)
+            TaskKind::Prepare { index, from, size } => {
+                prepare(io, dir, index, from, size.with_free(io.free_bytes(dir)))
+                    .unwrap_or_else(TaskOutcome::Failed)
             }
             TaskKind::Retire { index, disposal } => match retire(io, dir, index, disposal) {
                 Ok(()) => TaskOutcome::Retired,
@@ -115,7 +123,9 @@ fn blank_file(io: &dyn Io, path: &Path, bytes: u64) -> io::Result<Arc<dyn IoFile
         return Ok(file);
     }
     // Check first: a failing attempt would briefly take the remaining space from others.
-    io.check_room(path.parent().unwrap_or(path), bytes)?;
+    let check_room = || io.check_room(path.parent().unwrap_or(path), bytes);
+    // A spare of another size may have the space that is missing.
+    check_room().or_else(|full| io.remove(path).map_or(Err(full), |()| check_room()))?;
     let file = io.open(path, OpenMode::Create)?;
     if let Err(e) = fill_zero(&*file, bytes, ZERO_PIECE_BYTES as u64) {
         drop(file);

@@ -190,7 +190,7 @@ impl Shared {
         self.make_segment_now()
     }
 
-    fn make_segment_now(self: &Arc<Self>) -> Result<(), Error> {
+    pub(super) fn make_segment_now(self: &Arc<Self>) -> Result<(), Error> {
         let mut state = self.state();
         self.check_retry_due(&state)?;
         let Some(task) = state.machine.take_task_now() else { return Ok(()) };
@@ -206,6 +206,9 @@ impl Shared {
     /// Runs `task` without the lock.
     fn run_task(&self, state: Guard<'_>, task: &SegmentTask) -> Guard<'_> {
         drop(state);
+        if task.lacks_room(&*self.io, &self.dir) {
+            self.space.reclaim();
+        }
         let done = task.run(&*self.io, &self.dir);
         let mut state = self.state();
         state.machine.task_completed(task, done);

@@ -257,6 +257,25 @@ impl Wal {
         self.shared().is_out_of_room.load(Ordering::Relaxed)
     }
 
+    /// Tries again to prepare the segment that found no space, at most once a second. Only a log with
+    /// [`Maintenance::Inline`](crate::Maintenance::Inline) needs this, because it has no thread that does so.
+    pub fn retry_preparation(&self) {
+        if self.is_short_of_room() {
+            // The result shows in `is_short_of_room` and `stopped`.
+            let _ = self.shared().make_segment_now();
+        }
+    }
+
+    /// Removes the recycled segments that are kept for reuse, to free disk space. Blocks on the disk. A file that can't be
+    /// removed becomes a spare again when the log is next opened.
+    pub fn remove_spares(&self) {
+        let shared = self.shared();
+        let spares = shared.state().machine.take_spares();
+        for index in spares {
+            drop(shared.io.remove(&crate::segment::FileRole::Free(index).path(&shared.dir)));
+        }
+    }
+
     /// Counters.
     pub fn stats(&self) -> Stats {
         let state = self.shared().state();

@@ -130,15 +130,11 @@ impl Io for StdIo {
     }
 
     #[cfg(unix)]
-    fn check_room(&self, dir: &Path, bytes: u64) -> io::Result<()> {
-        let is_too_small =
-            |system: rustix::fs::StatVfs| system.f_bfree.saturating_mul(system.f_frsize) < bytes;
-        // If the free space is unknown, the write decides.
-        if rustix::fs::statvfs(dir).is_ok_and(is_too_small) {
-            Err(rustix::io::Errno::NOSPC.into())
-        } else {
-            Ok(())
-        }
+    fn free_bytes(&self, dir: &Path) -> Option<u64> {
+        // Some FUSE and network file systems report no size at all.
+        let system = rustix::fs::statvfs(dir).ok().filter(|system| system.f_blocks > 0)?;
+        // Unlike `f_bfree`, this excludes the blocks that ext4 reserves for root.
+        Some(system.f_bavail.saturating_mul(system.f_frsize))
     }
 
     fn monotonic(&self) -> Duration {

@@ -3,7 +3,7 @@
 //! Invariants: one task at a time; the next segment is prepared only once the change to the active one is complete, so
 //! at most one `.seg` is without a header; segments retire oldest first, one by one.
 
-use super::{InFlight, Machine};
+use super::{InFlight, Machine, segment_bytes_for};
 use crate::Lsn;
 use crate::task::{Disposal, SegmentTask, TaskKind, TaskOutcome, TaskResult};
 
@@ -34,9 +34,20 @@ impl Machine {
         if !self.may_start_task() || !self.can_prepare() {
             return None;
         }
-        let (index, segment_bytes) = (self.active.header.index + 1, self.limits.segment_bytes);
+        let (index, mut size) = (self.active.header.index + 1, self.limits.segment_size);
+        size.least = size.least.max(self.staging.oldest_frame_bytes().map_or(0, segment_bytes_for));
         let from = self.free.pop();
-        Some(self.begin_task(TaskKind::Prepare { index, from, segment_bytes }))
+        Some(self.begin_task(TaskKind::Prepare { index, from, size }))
+    }
+
+    /// Gives up the spare segments, whose files the caller removes.
+    pub(crate) fn take_spares(&mut self) -> Vec<u64> {
+        if self.stopped.is_some() {
+            return Vec::new();
+        }
+        // Tasks may use the names of segments that are not retired yet.
+        let oldest = self.kept.front().map_or(self.active.header.index, |kept| kept.index);
+        self.free.extract_if(.., |index| *index < oldest).collect()
     }
 
     fn begin_task(&mut self, kind: TaskKind) -> SegmentTask {

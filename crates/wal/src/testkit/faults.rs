@@ -140,7 +140,7 @@ impl SimIo {
         self.disk().plan.copies_on_write = true;
     }
 
-    /// Makes `check_room` report a lack of space, as real file systems do.
+    /// Makes `free_bytes` report what is left of the capacity, as real file systems do.
     pub fn tell_room(&self) {
         self.disk().plan.reports_space = true;
     }

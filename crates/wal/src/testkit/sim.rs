@@ -166,12 +166,10 @@ impl Io for SimIo {
         Ok(())
     }
 
-    fn check_room(&self, _dir: &Path, bytes: u64) -> io::Result<()> {
+    fn free_bytes(&self, _dir: &Path) -> Option<u64> {
         let disk = self.disk();
-        match disk.plan.capacity.filter(|_| disk.plan.reports_space) {
-            Some(capacity) if disk.used() + bytes > capacity => Err(io::ErrorKind::StorageFull.into()),
-            _ => Ok(()),
-        }
+        let capacity = disk.plan.capacity.filter(|_| disk.plan.reports_space)?;
+        Some(capacity.saturating_sub(disk.used()))
     }
 
     fn monotonic(&self) -> Duration {

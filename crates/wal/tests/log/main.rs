@@ -28,6 +28,7 @@ mod retention;
 mod rotation;
 mod rotten;
 mod shown;
+mod shrinking;
 mod stepped;
 mod stopping;
 mod strange_bytes;
