@@ -5,11 +5,13 @@
 //!   number of shards;
 //! - a hint counts as durable after [`HintLogs::sync`] and not before;
 //! - at most `bytes_per_target_max` per target; further hints are refused with an error, never dropped silently;
-//! - only [`HintLogs::delivered`] removes a hint; after a crash some may be delivered again;
+//! - only [`HintLogs::delivered`] removes a hint of an intact log; after a crash some may be delivered again;
+//! - a damaged log is set aside and [reported](HintLogs::take_damaged), and the hints of its successor have higher numbers;
 //! - a log is reopened after a disk error: a failed sync loses only the hints that it covered.
 //!
 //! Source: CASSANDRA-6230 (append-only files per target), -11960 (resumable delivery), -12728 (torn tails).
 
+mod damage;
 mod pending;
 mod recent;
 mod target;
@@ -19,12 +21,18 @@ use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
 use quorate_types::NodeId;
-use quorate_wal::Io;
+use quorate_wal::{Io, Lsn};
 
 use crate::disk;
 use crate::error::DiskError;
 use crate::hint::{Hint, HintNumber};
+pub use damage::DamagedHints;
 use target::TargetLog;
+
+/// An open log counts as damaged after so many read errors in a row.
+const READ_ERRORS_MAX: u32 = 8;
+/// More than the LSNs that one log ever uses.
+const NUMBERS_PER_LOG: u64 = 1 << 44;
 
 /// Limits of the hint logs.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -62,6 +70,9 @@ pub struct HintLogs {
     dir: PathBuf,
     options: HintOptions,
     logs: BTreeMap<NodeId, TargetLog>,
+    /// For the targets whose log was set aside: what is added to an LSN of the new log to get the hint's number.
+    offsets: BTreeMap<NodeId, u64>,
+    damaged: Vec<DamagedHints>,
 }
 
 impl HintLogs {
@@ -69,7 +80,14 @@ impl HintLogs {
     /// ([`disk::open`]): its lock covers these.
     pub fn open(io: Arc<dyn Io>, data_dir: &Path, options: HintOptions) -> Result<HintLogs, DiskError> {
         let dir = data_dir.join("hints");
-        let mut logs = HintLogs { io, dir, options, logs: BTreeMap::new() };
+        let mut logs = HintLogs {
+            io,
+            dir,
+            options,
+            logs: BTreeMap::new(),
+            offsets: BTreeMap::new(),
+            damaged: Vec::new(),
+        };
         for target in disk::names(&*logs.io, &logs.dir)?.iter().filter_map(|name| target_of(name)) {
             logs.log(target)?;
         }
@@ -81,6 +99,11 @@ impl HintLogs {
         self.logs.values().filter(|log| log.was_torn()).count() as u64
     }
 
+    /// The logs that were set aside since the last call. Their hints have left [`HintLogs::status`].
+    pub fn take_damaged(&mut self) -> Vec<DamagedHints> {
+        std::mem::take(&mut self.damaged)
+    }
+
     /// Appends a hint for `target`; durable after [`HintLogs::sync`].
     ///
     /// [`DiskError::HintsFull`] and errors of the log mean that it was not stored.
@@ -88,18 +111,28 @@ impl HintLogs {
         let log = self.log(target)?;
         let taken = log.append(hint);
         if let Err(failure) = &taken
-            && !matches!(failure, DiskError::HintsFull { .. })
+            && !matches!(
+                failure,
+                DiskError::HintsFull { .. } | DiskError::Wal(quorate_wal::Error::TooLarge { .. })
+            )
         {
             log.recover(failure.clone());
+            if log.has_stopped() {
+                self.set_aside_if_damaged(target, failure)?;
+            }
         }
-        taken
+        taken.map(|lsn| HintNumber(lsn.0 + self.offset(target)))
     }
 
     /// Syncs all hints. Returns the last durable hint, or the error, for each target that had something to sync.
     ///
     /// After an error the hints since the last sync don't count, though some may be delivered; the log stays usable.
     pub fn sync(&mut self) -> Vec<(NodeId, Result<HintNumber, DiskError>)> {
-        self.logs.iter_mut().filter_map(|(&target, log)| Some((target, log.sync().transpose()?))).collect()
+        let synced = self.logs.iter_mut().filter_map(|(&target, log)| {
+            let offset = self.offsets.get(&target).unwrap_or(&0);
+            Some((target, log.sync().transpose()?.map(|lsn| HintNumber(lsn.0 + offset))))
+        });
+        synced.collect()
     }
 
     /// Durable hints for `target` above `after`, in order, one at least if there is one, until they pass `bytes_max`.
@@ -109,19 +142,29 @@ impl HintLogs {
         after: HintNumber,
         bytes_max: usize,
     ) -> Result<Vec<(HintNumber, Hint)>, DiskError> {
+        let offset = self.offset(target);
+        let after = HintNumber(after.0.saturating_sub(offset));
         let Some(log) = self.logs.get_mut(&target) else { return Ok(Vec::new()) };
-        log.page(after, bytes_max).or_else(|failure| {
+        let page = log.page(after, bytes_max).or_else(|failure| {
             if !log.has_stopped() {
                 return Err(failure);
             }
             log.recover(failure);
             log.page(after, bytes_max)
-        })
+        });
+        match page {
+            Ok(page) => {
+                log.read_errors = 0;
+                Ok(page.into_iter().map(|(lsn, hint)| (HintNumber(lsn.0 + offset), hint)).collect())
+            }
+            Err(failure) => self.set_aside_if_damaged(target, &failure).map(|()| Vec::new()),
+        }
     }
 
     /// `target` has all its hints up to `through`: they are deleted, their segments recycled. Durable with the
     /// next [`HintLogs::sync`]; until then a crash brings them back.
     pub fn delivered(&mut self, target: NodeId, through: HintNumber) -> Result<(), DiskError> {
+        let through = HintNumber(through.0.saturating_sub(self.offset(target)));
         self.logs.get_mut(&target).map_or(Ok(()), |log| log.delivered(through))
     }
 
@@ -141,10 +184,43 @@ impl HintLogs {
         results.into_iter().collect()
     }
 
+    fn offset(&self, target: NodeId) -> u64 {
+        self.offsets.get(&target).copied().unwrap_or(0)
+    }
+
+    /// Sets the log of `target` aside if `failure` shows that it is damaged. Any other failure is returned.
+    fn set_aside_if_damaged(&mut self, target: NodeId, failure: &DiskError) -> Result<(), DiskError> {
+        let problem = damage::problem(failure).ok_or_else(|| failure.clone())?;
+        if let Some(log) = self.logs.get_mut(&target).filter(|_| damage::is_read_error(failure)) {
+            log.read_errors += 1;
+            if log.read_errors < READ_ERRORS_MAX {
+                return Err(failure.clone());
+            }
+        }
+        if self.logs.remove(&target).is_some() {
+            *self.offsets.entry(target).or_default() += NUMBERS_PER_LOG;
+        }
+        let moved_to = damage::move_aside(&*self.io, &self.dir.join(target.to_string()))?;
+        self.damaged.push(DamagedHints { target, moved_to, problem });
+        Ok(())
+    }
+
+    fn open_log(&self, target: NodeId) -> Result<TargetLog, DiskError> {
+        TargetLog::open(
+            Arc::clone(&self.io),
+            self.dir.join(target.to_string()),
+            target,
+            self.options,
+            Lsn::ZERO,
+        )
+    }
+
     fn log(&mut self, target: NodeId) -> Result<&mut TargetLog, DiskError> {
         if !self.logs.contains_key(&target) {
-            let dir = self.dir.join(target.to_string());
-            let log = TargetLog::open(Arc::clone(&self.io), dir, target, self.options)?;
+            let log = self.open_log(target).or_else(|failure| {
+                self.set_aside_if_damaged(target, &failure)?;
+                self.open_log(target)
+            })?;
             self.logs.insert(target, log);
         }
         Ok(self.logs.get_mut(&target).expect("it is there or was inserted above"))

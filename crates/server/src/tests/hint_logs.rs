@@ -5,14 +5,14 @@ use std::net::TcpStream;
 use std::sync::Arc;
 use std::time::Duration;
 
+use quorate_store::Hint;
 use quorate_store::hints::{HintLogs, HintOptions};
-use quorate_store::{DiskError, Hint};
 use quorate_types::{NodeId, Record, Timestamp, Version};
 use quorate_wal::{Io, StdIo};
 
 use super::cluster::{Cluster, keyspace, poll};
 use super::disk_fault::Faulty;
-use crate::{Replica, StartError, StartOptions};
+use crate::{Replica, StartOptions};
 
 const TARGET: NodeId = NodeId(7);
 
@@ -44,18 +44,4 @@ fn a_node_serves_before_its_hints_are_read_and_has_started_after() {
     assert!(!start.is_finished());
     disk.release();
     assert_eq!(start.join().unwrap().unwrap().name(), "n1");
-}
-
-#[test]
-fn a_damaged_hint_log_fails_the_start_and_is_named() {
-    let cluster = killed_with_a_hint();
-    let path = cluster.data_dir("n1").join(format!("hints/{TARGET}/0000000001.seg"));
-    let mut bytes = std::fs::read(&path).unwrap();
-    bytes[170] ^= 1;
-    std::fs::write(&path, bytes).unwrap();
-    let refused = Replica::start(&cluster.config(), "n1", &StartOptions::default()).err();
-    let Some(StartError::Disk(DiskError::Wal(quorate_wal::Error::Corrupt(found)))) = refused else {
-        panic!("{refused:?}")
-    };
-    assert_eq!((found.path, found.offset), (path, 128));
 }

@@ -38,6 +38,10 @@ pub(crate) struct TargetLog {
     /// Why some of them may be lost. The next sync fails with it.
     unreported: Option<DiskError>,
     buffer: Vec<u8>,
+    /// A reopened log that ends before this record has lost files.
+    durable: Lsn,
+    /// Read errors since the last page that was read.
+    pub read_errors: u32,
 }
 
 struct Log {
@@ -56,15 +60,17 @@ struct Cursor {
 }
 
 impl TargetLog {
-    /// Opens or makes the log in `dir`, and reads it once.
+    /// Opens or makes the log in `dir`, and reads it once. It must reach the record `durable`.
     pub fn open(
         io: Arc<dyn Io>,
         dir: PathBuf,
         target: NodeId,
         options: HintOptions,
+        durable: Lsn,
     ) -> Result<TargetLog, DiskError> {
         crate::disk::ensure_dir(&*io, &dir)?;
-        let log = Log::open(&io, &dir, options)?;
+        let log = Log::open(&io, &dir, options, durable)?;
+        let durable = log.wal.durable_lsn();
         let (pending, delivered) = scan(&log.recovery, &dir)?;
         let recent = Recent::above(log.last());
         let (log, unsynced, unreported, buffer) = (Ok(log), 0, None, Vec::new());
@@ -80,6 +86,8 @@ impl TargetLog {
             unsynced,
             unreported,
             buffer,
+            durable,
+            read_errors: 0,
         })
     }
 
@@ -121,7 +129,7 @@ impl TargetLog {
         }
         wal.sync_to(last)?;
         crash_point!("hint.synced");
-        self.unsynced = 0;
+        (self.unsynced, self.durable) = (0, last);
         Ok(Some(HintNumber(last.get())))
     }
 
@@ -148,9 +156,9 @@ impl TargetLog {
             return Ok(page);
         }
         // Hints written since the log was opened, too many to keep in memory: only a reopened log can read them.
-        self.close()?;
-        self.unsynced = 0;
-        self.log = Log::open(&self.io, &self.dir, self.options);
+        log.wal.close()?;
+        (self.unsynced, self.durable) = (0, log.wal.durable_lsn());
+        self.log = Log::open(&self.io, &self.dir, self.options, self.durable);
         let log = self.log.as_mut().map_err(|e| e.clone())?;
         self.recent = Recent::above(log.last());
         log.page(&self.dir, after, bytes_max)
@@ -191,7 +199,8 @@ impl TargetLog {
         let unreported = self.unreported.take().or_else(|| (self.unsynced > 0).then(|| failure.clone()));
         // Dropped first: it holds the lock.
         self.log = Err(failure);
-        let reopened = TargetLog::open(Arc::clone(&self.io), self.dir.clone(), self.target, self.options);
+        let reopened =
+            TargetLog::open(Arc::clone(&self.io), self.dir.clone(), self.target, self.options, self.durable);
         let recovered = reopened.and_then(|again| {
             let delivered = std::mem::replace(self, again).delivered;
             self.delivered(delivered.min(self.log.as_ref().map_or(delivered, Log::last)))
@@ -214,9 +223,11 @@ impl TargetLog {
 }
 
 impl Log {
-    fn open(io: &Arc<dyn Io>, dir: &Path, options: HintOptions) -> Result<Log, DiskError> {
+    fn open(io: &Arc<dyn Io>, dir: &Path, options: HintOptions, durable: Lsn) -> Result<Log, DiskError> {
         let options = Options::new(dir)
             .segment_bytes(options.segment_bytes)
+            .shrink_segments()
+            .at_least(durable)
             .spare_segments_max(SPARE_SEGMENTS_MAX)
             .sync(SyncPolicy::Always)
             .maintenance(Maintenance::Inline);

@@ -235,3 +235,35 @@ fn delivery_progress_survives_a_failure_to_log_it() {
     sim.cut_power();
     assert_eq!(bare(all(&mut open(&disk, OPTIONS), HintNumber(0), 1 << 20)), [hint(4)]);
 }
+
+fn first_segment(sim: &SimIo) -> std::path::PathBuf {
+    sim.paths().into_iter().find(|path| path.ends_with(format!("{TARGET}/0000000001.seg"))).unwrap()
+}
+
+#[test]
+fn a_log_that_is_damaged_while_it_is_open_is_set_aside_and_later_hints_are_delivered() {
+    let damages: [fn(&SimIo); 3] = [
+        |sim| sim.flip_bit(first_segment(sim), 20_000, 1),
+        |sim| sim.fail_reads_at(first_segment(sim), 20_000),
+        |sim| sim.paths().iter().for_each(|path| sim.vanish(path)),
+    ];
+    for damage in damages {
+        let sim = SimIo::new(10);
+        let mut hints =
+            open(&Disk::on(Arc::new(sim.clone())), HintOptions { segment_bytes: 4 << 20, ..OPTIONS });
+        // More than it keeps in memory.
+        take(&mut hints, (0..15).map(|i| hint_of(i, 100_000)));
+        let last = hints.sync()[0].1.clone().unwrap();
+        damage(&sim);
+        assert_eq!((0..8).find_map(|_| hints.page(TARGET, HintNumber(0), 1).ok()), Some(Vec::new()));
+        assert_eq!((hints.take_damaged().len(), hints.status()), (1, Vec::new()));
+        sim.end_faults();
+        take(&mut hints, [hint(15)]);
+        let next = hints.sync()[0].1.clone().unwrap();
+        // A late acknowledgement of old hints does not remove the new one.
+        hints.delivered(TARGET, last).unwrap();
+        assert_eq!(all(&mut hints, last, 1 << 20), [(next, hint(15))]);
+        hints.delivered(TARGET, next).unwrap();
+        assert_eq!(hints.status(), Vec::new());
+    }
+}
