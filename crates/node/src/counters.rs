@@ -96,6 +96,8 @@ counters! {
     limit_memory,
     /// Reads refused because `disk_reads_max` waited for the disk.
     limit_disk_reads,
+    /// Writes refused because those in progress already take an eighth of the free disk space.
+    limit_disk_backlog,
     /// Requests refused after a start, because their partition was not loaded by their deadline.
     limit_loading,
     /// Times that writes waited for a checkpoint, because too much had changed.

@@ -12,7 +12,7 @@ use quorate_store::log::{
     self, KIND_CLOCK_CEILING, KIND_DROP, KIND_MUTATION, KIND_PURGE, KIND_SEAL, KIND_TRUNCATION, KIND_VOTE,
     PartitionMark,
 };
-use quorate_types::{BucketId, KeyedRecord, KeyspaceId, Timestamp, Token, TruncationMark};
+use quorate_types::{BucketId, KeyedRecord, KeyspaceId, Refusal, Timestamp, Token, TruncationMark};
 use quorate_wire::{LinkEpoch, Purpose};
 
 use crate::effects::LogBuffer;
@@ -79,11 +79,22 @@ pub(crate) struct LogQueue {
     /// The sequence number of the first entry.
     first: u64,
     durable: u64,
+    /// The sum of [`Entry::bytes`].
+    bytes: usize,
     /// Once the log has failed: the last record that was applied.
     failed: Option<u64>,
 }
 
 impl Entry {
+    /// The bytes of its key and value.
+    fn bytes(&self) -> usize {
+        match self {
+            Entry::Mutation(mutation) => mutation.write.bytes(),
+            Entry::Vote(vote) => vote.bytes(),
+            _ => 0,
+        }
+    }
+
     fn mutation(&self) -> Option<&Mutation> {
         if let Entry::Mutation(mutation) = self { Some(mutation) } else { None }
     }
@@ -91,7 +102,7 @@ impl Entry {
 
 impl LogQueue {
     pub(crate) fn new() -> LogQueue {
-        LogQueue { entries: VecDeque::new(), first: 1, durable: 0, failed: None }
+        LogQueue { entries: VecDeque::new(), first: 1, durable: 0, bytes: 0, failed: None }
     }
 
     /// The number of the next record.
@@ -106,6 +117,7 @@ impl LogQueue {
         log.push(self.next_sequence(), KIND_MUTATION, |out| {
             log::encode_mutation(out, *keyspace, key, record);
         });
+        self.bytes += mutation.write.bytes();
         self.entries.push_back(Entry::Mutation(mutation));
     }
 
@@ -116,6 +128,7 @@ impl LogQueue {
         log.push_durable(self.next_sequence(), KIND_VOTE, |out| {
             log::encode_vote(out, *keyspace, key, vote, pending.record.as_ref());
         });
+        self.bytes += pending.bytes();
         self.entries.push_back(Entry::Vote(pending));
     }
 
@@ -189,7 +202,9 @@ impl LogQueue {
             return None;
         }
         self.first += 1;
-        Some(self.entries.pop_front().expect("durable records were appended"))
+        let entry = self.entries.pop_front().expect("durable records were appended");
+        self.bytes -= entry.bytes();
+        Some(entry)
     }
 
     /// Whether [`LogQueue::next_durable`] has an entry.
@@ -200,13 +215,14 @@ impl LogQueue {
     /// The entry that was just handed out could not be applied: it is the next one again.
     pub(crate) fn put_back(&mut self, entry: Entry) {
         self.first -= 1;
+        self.bytes += entry.bytes();
         self.entries.push_front(entry);
     }
 
     /// The log failed. Returns who waited for its records.
     pub(crate) fn fail(&mut self) -> Vec<Waiter> {
         self.failed = Some(self.applied_through());
-        self.first = self.next_sequence();
+        (self.first, self.bytes) = (self.next_sequence(), 0);
         let entries = std::mem::take(&mut self.entries);
         entries.iter().filter_map(Entry::mutation).map(|mutation| mutation.waiter).collect()
     }
@@ -214,6 +230,16 @@ impl LogQueue {
     /// Whether the log failed.
     pub(crate) fn has_failed(&self) -> bool {
         self.failed.is_some()
+    }
+
+    /// Refuses if the log failed.
+    pub(crate) fn check_running(&self) -> Result<(), Refusal> {
+        if self.has_failed() { Err(Refusal::LogFailed) } else { Ok(()) }
+    }
+
+    /// The bytes of the keys and values that are not applied yet.
+    pub(crate) fn bytes(&self) -> usize {
+        self.bytes
     }
 
     /// The last record that is applied, or is being applied.

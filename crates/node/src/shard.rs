@@ -12,6 +12,7 @@ use std::sync::Arc;
 use quorate_coordinator::{Coordinator, Effect, WriteResult};
 use quorate_membership::Topology;
 use quorate_ring::Ring;
+use quorate_store::disk::SpaceLevel;
 use quorate_store::{Store, Ticket};
 use quorate_types::{
     KeyspaceId, Mono, NodeId, Now, PARTITIONS, PartitionId, Refusal, Timestamp, crash_point, mutant,
@@ -47,6 +48,7 @@ mod agreement;
 mod causal;
 mod changing;
 mod connections;
+mod disk_room;
 mod handover;
 mod hints;
 mod loading;
@@ -110,7 +112,6 @@ pub struct Shard {
 struct Replica {
     store: Store,
     log: LogQueue,
-    is_disk_full: bool,
     /// Reads of this tick.
     reads: Vec<LocalRead>,
     /// Operations that wait for a value from disk.
@@ -133,7 +134,6 @@ impl Replica {
             memory: memory::MemoryState::new(&store),
             store,
             log: LogQueue::new(),
-            is_disk_full: false,
             reads: Vec::new(),
             waiting: BTreeMap::new(),
             stall: None,
@@ -268,7 +268,8 @@ impl Shard {
             Event::TopologyUpdate(update) => self.on_topology_update(now, update, out),
             Event::TopologySaved { number } => self.on_topology_saved(number),
             Event::LogFailed => self.on_log_failed(now, out),
-            Event::DiskFull(is_full) => self.replica.is_disk_full = is_full,
+            Event::DiskFull(true) => self.replica.set_disk_level(SpaceLevel::Exhausted),
+            Event::DiskFull(false) => self.replica.set_disk_level(SpaceLevel::Ample),
             Event::HintsStored { target, settled, refused, backlog } => {
                 self.hints.pending = self.hints.pending.saturating_sub(settled);
                 self.counters.hints_refused += refused;
@@ -481,7 +482,7 @@ impl Shard {
     }
 
     fn reserve_stamps(&mut self, now: Now, out: &mut Effects) {
-        if let Err(why) = self.check_log() {
+        if let Err(why) = self.replica.log.check_running() {
             return self.refuse_parked(now, &why, out);
         }
         // A ceiling that far ahead would keep timestamps there after the clock is corrected.
@@ -498,12 +499,9 @@ impl Shard {
         }
     }
 
-    /// Refuses new writes if the log failed or the disk is full.
+    /// Refuses if the log has failed, or the disk has no room even for deletions.
     fn check_log(&self) -> Result<(), Refusal> {
-        if self.replica.log.has_failed() {
-            return Err(Refusal::LogFailed);
-        }
-        if self.replica.is_disk_full { Err(Refusal::disk_full()) } else { Ok(()) }
+        self.replica.check_disk_below(SpaceLevel::Exhausted)
     }
 
     /// The partitions of this shard.

@@ -13,6 +13,7 @@
 use quorate_types::{KeyspaceId, Token, mutant};
 
 use crate::bucket::HashedKey;
+use crate::disk::DiskRoom;
 use crate::held::{self, Held, Residency};
 use crate::keyspace::Keyspace;
 use crate::memory::Store;
@@ -73,6 +74,7 @@ pub struct MemoryUse {
 #[derive(Debug, Default)]
 pub(crate) struct Cache {
     pub limits: MemoryLimits,
+    disk_room: DiskRoom,
     pub hits: u64,
     pub misses: u64,
     evictions: u64,
@@ -160,6 +162,23 @@ impl Store {
         self.cache.limits = limits;
     }
 
+    /// Sets what the disk has room for. A nearly full disk lowers the limit of [`Store::needs_checkpoint`].
+    pub fn set_disk_room(&mut self, room: DiskRoom) {
+        self.cache.disk_room = room;
+    }
+
+    /// What the disk of the whole node has room for.
+    #[inline]
+    pub fn disk_room(&self) -> DiskRoom {
+        self.cache.disk_room
+    }
+
+    /// Whether a backlog of `bytes` is more than this shard's share of [`DiskRoom::backlog_bytes_max`].
+    #[inline]
+    pub fn exceeds_disk_room(&self, bytes: usize) -> bool {
+        bytes.saturating_mul(self.config().shards) > self.cache.disk_room.backlog_bytes_max
+    }
+
     /// Its memory. O(keyspaces).
     pub fn memory(&self) -> MemoryUse {
         let Cache { hits, misses, evictions, .. } = self.cache;
@@ -181,7 +200,9 @@ impl Store {
     /// Whether the changes have reached their limit, so that the caller should apply no more until they are taken.
     #[inline]
     pub fn needs_checkpoint(&self) -> bool {
-        self.changes.bytes() >= self.cache.limits.changes_bytes_max
+        let bytes = self.changes.bytes();
+        bytes >= self.cache.limits.changes_bytes_max
+            || self.exceeds_disk_room(bytes) && !self.changes.is_empty()
     }
 
     /// Evicts values until the memory is within its limit, or `records_max` were looked at; whether more may be evicted now.

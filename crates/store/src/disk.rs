@@ -9,6 +9,7 @@
 //! runs/N-ID.run          what checkpoints up to N have changed         immutable
 //! checkpoints/N-S.part   a full image of release 0.1.0, until it is turned into runs
 //! hints/NODE/            hints kept for another node, each a log
+//! hints/NODE.damaged/    the last such log that could not be read
 //! reserve                space freed when the disk is full
 //! ```
 //!
@@ -35,6 +36,7 @@ mod run;
 mod runs;
 mod scrub;
 pub mod snapshot;
+mod space;
 mod topology;
 
 pub use catalog::{Catalog, KeyspaceSummary, RunFile, runs_dir};
@@ -52,6 +54,7 @@ pub use run::{RunDamage, RunOptions, verify_run};
 pub(crate) use runs::ValueReader;
 pub use runs::{Runs, for_each_record};
 pub use scrub::Scrub;
+pub use space::{DiskRoom, DiskSpace, SpaceLevel, SpaceLimits};
 pub use topology::{FirstTopology, new_disk_id, publish_topology, read_topology, topology_path};
 
 use std::io::ErrorKind;

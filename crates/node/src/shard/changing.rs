@@ -35,6 +35,9 @@ impl Shard {
             return Ok(());
         }
         self.check_protocol("compare-and-set")?;
+        if super::disk_room::may_write_value(&commands) {
+            self.replica.check_disk(&mut self.counters, || true)?;
+        }
         if self.hints.pending >= self.config.limits.hints_pending_max {
             self.counters.limit_hints_pending += 1;
             return Err(overloaded("hints_pending_max"));

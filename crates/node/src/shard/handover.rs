@@ -218,7 +218,7 @@ impl Shard {
             return;
         }
         self.handover.due = now.mono + STEP;
-        let may_drop = self.check_log().is_ok() && self.active_topology().is_disk_verified;
+        let may_drop = !self.replica.log.has_failed() && self.active_topology().is_disk_verified;
         let mut buckets: Vec<BucketId> = self.handover.buckets.keys().copied().filter(|_| may_drop).collect();
         let first = buckets.partition_point(|bucket| Some(*bucket) < self.handover.next);
         buckets.rotate_left(first);
@@ -238,7 +238,7 @@ impl Shard {
     pub(super) fn on_handover_fetched(&mut self, now: Now, ticket: Ticket, out: &mut Effects) {
         if let Some((_, bucket, records_max)) =
             self.handover.fetching.take_if(|(wanted, ..)| *wanted == ticket)
-            && self.check_log().is_ok()
+            && !self.replica.log.has_failed()
         {
             self.hand_over(now, bucket, records_max, out);
         }

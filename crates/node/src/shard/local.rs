@@ -86,7 +86,9 @@ impl Shard {
         let Mutation { write, purpose, .. } = &mutation;
         let mut promised = self.check_promise(write, *purpose);
         mutant!(OwnCopyIgnoresPromise => promised = Ok(()));
-        let admitted = self.check_log().and(promised).and_then(|()| self.should_log(now, write, *purpose));
+        let has_room =
+            self.replica.check_disk(&mut self.counters, || super::disk_room::has_value(&write.record));
+        let admitted = has_room.and(promised).and_then(|()| self.should_log(now, write, *purpose));
         let should_log = self.check_order(now, write, *purpose, Sender::Current, admitted);
         let result = match should_log {
             Ok(true) => {

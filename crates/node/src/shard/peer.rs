@@ -337,8 +337,8 @@ impl Shard {
         mutation: &Mutation,
         time_left_ms: u32,
     ) -> Result<bool, Refusal> {
-        self.check_log()?;
         let Mutation { write, purpose, .. } = mutation;
+        self.replica.check_disk(&mut self.counters, || super::disk_room::has_value(&write.record))?;
         self.counters.peer_writes_expired += u64::from(time_left_ms == 0);
         self.check_peer_request(tag, write.keyspace, write.token.partition(), time_left_ms)?;
         check_key(write.key.len())?;

@@ -67,7 +67,7 @@ impl Shard {
                 .collect(),
             outdated: self.handover.outdated().map(|bucket| bucket.partition).collect(),
             has_surplus: self.handover.len() > 0,
-            is_writable: self.check_log().is_ok(),
+            is_writable: self.replica.check_disk_below(quorate_store::disk::SpaceLevel::Full).is_ok(),
             // Rounded down, for fewer reports.
             owed: if has_stand_ins {
                 Timestamp::from_parts(owed.wall_ms() / 500 * 500, 0)

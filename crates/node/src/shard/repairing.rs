@@ -258,7 +258,7 @@ impl Shard {
             .find(|checked| !matches!(checked, Ok(()) | Err(Refusal::UnknownKeyspace | Refusal::NotReplica)))
             .unwrap_or(Ok(()))
             .and_then(|()| self.check_not_older(compare.ring_hash))
-            .and_then(|()| self.check_log());
+            .and_then(|()| self.replica.log.check_running());
         if let Err(why) = checked {
             let result = Err(why);
             return out.sends.push((link, PeerMessage::Compared { id: compare.id, result }));
@@ -457,7 +457,8 @@ impl Shard {
             return self.repair.machine.on_applied(pull, Applied::Unchanged);
         }
         let checked = self
-            .check_log()
+            .replica
+            .check_disk(&mut self.counters, || super::disk_room::has_value(&write.record))
             .and_then(|()| self.check_sibling_bytes(&write))
             .and_then(|()| self.check_room(&write));
         // An incomplete replica does not vote, so no round may be able to end the promises of its old disk.

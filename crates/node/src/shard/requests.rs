@@ -249,7 +249,7 @@ impl Shard {
     }
 
     pub(super) fn try_write(&mut self, now: Now, mut pending: PendingWrite) -> Result<(), Refusal> {
-        self.check_log()?;
+        self.replica.check_disk(&mut self.counters, || pending.write.value.is_some())?;
         if self.hints.pending >= self.config.limits.hints_pending_max || rarely!("write.overloaded") {
             self.counters.limit_hints_pending += 1;
             return Err(overloaded("hints_pending_max"));

@@ -107,7 +107,7 @@ impl Shard {
         out: &mut Effects,
     ) -> Result<(), Refusal> {
         self.check_protocol("siblings")?;
-        self.check_log()?;
+        self.replica.check_disk(&mut self.counters, || pending.write.value.is_some())?;
         if pending.version.is_some_and(|version| version.node == NodeId(0)) {
             return Err(Refusal::Unsupported {
                 what: "a retry with a version that no node has issued".to_owned(),

@@ -75,7 +75,7 @@ impl Shard {
         out: &mut Effects,
     ) -> Result<(), ResponseBody> {
         let refused = ResponseBody::Refused;
-        self.check_log().map_err(refused)?;
+        self.replica.log.check_running().map_err(refused)?;
         if self.truncations.is_full() {
             return Err(refused(overloaded("truncations_max")));
         }
@@ -122,7 +122,7 @@ impl Shard {
         if let Err(why) = query.result() {
             return self.respond(origin, rejected(why), out);
         }
-        let begun = self.check_log().and_then(|()| match self.issue(now, Some(above))? {
+        let begun = self.replica.log.check_running().and_then(|()| match self.issue(now, Some(above))? {
             Some(stamp) => {
                 self.truncations.begin(Task::new(now.mono, query.unstamped, stamp));
                 Ok(())
@@ -175,7 +175,7 @@ impl Shard {
             if let Some(held) = self.replica.store.truncation(keyspace) {
                 self.confirm_own(keyspace, held);
             }
-            match self.check_log() {
+            match self.replica.log.check_running() {
                 Ok(()) => self.append_mark(keyspace, mark, Missed::No, out),
                 Err(why) => self.truncations.on_refused(self.config.node, keyspace, mark, &why),
             }
@@ -316,7 +316,7 @@ impl Shard {
         mark: TruncationMark,
         out: &mut Effects,
     ) -> Result<(), Refusal> {
-        self.check_log()?;
+        self.replica.log.check_running()?;
         self.append_mark(keyspace, mark, Missed::No, out);
         Ok(())
     }
@@ -330,7 +330,7 @@ impl Shard {
         out: &mut Effects,
     ) {
         let is_held = self.replica.store.truncation(keyspace) >= Some(mark);
-        if !is_held && self.check_log().is_ok() && self.truncations.stage(keyspace, mark, is_missed) {
+        if !is_held && !self.replica.log.has_failed() && self.truncations.stage(keyspace, mark, is_missed) {
             self.replica.log.append_truncation(keyspace, mark, &mut out.log);
             crash_point!("truncation.queued");
         }

@@ -47,7 +47,7 @@ pub(super) enum VoteWaiter {
 }
 
 impl PendingVote {
-    fn bytes(&self) -> usize {
+    pub(crate) fn bytes(&self) -> usize {
         self.vote.bytes() + value_bytes(self.record.as_ref())
     }
 }
@@ -86,7 +86,10 @@ impl Shard {
         reply: ReplyTo<ReadHandle>,
         out: &mut Effects,
     ) {
-        if let Err(why) = self.check_proposal_size(&proposal) {
+        let has_value =
+            || proposal.accept.iter().flat_map(|accept| &accept.record).any(super::disk_room::has_value);
+        let disk_has_room = self.replica.check_disk(&mut self.counters, has_value);
+        if let Err(why) = self.check_proposal_size(&proposal).and(disk_has_room) {
             return self.reply_vote(now, reply, Err(why), out);
         }
         let Proposal { keyspace, key, ballot, accept } = proposal;
@@ -124,7 +127,6 @@ impl Shard {
 
     /// Whether `ballot` raises the promise. Two ballots never have one timestamp: a round uses other versions of it too.
     fn check_ballot(&self, of: &KeyedRecord, ballot: Version) -> Result<Merge, Refusal> {
-        self.check_log()?;
         let (store, partition) = (&self.replica.store, of.token.partition());
         let mut is_complete = self.is_complete(partition);
         mutant!(LostDiskPromises => is_complete = true);

@@ -158,6 +158,8 @@ counters! {
     hints_bytes_per_target_max_hit,
     /// Hints not stored because of this limit, a full disk or a disk error.
     hints_not_stored,
+    /// Hint logs that were damaged and set aside. Repair brings their writes to the target.
+    hint_logs_damaged,
     /// Checkpoints published.
     checkpoints_published,
     /// Merges of runs that have ended.

@@ -17,6 +17,7 @@ pub(crate) const LIMITS: &[(&str, &str)] = &[
     ("sibling_bytes_max", "limit_sibling_bytes"),
     ("memory_bytes_max", "limit_memory"),
     ("disk_reads_max", "limit_disk_reads"),
+    ("disk_backlog", "limit_disk_backlog"),
     ("loading", "limit_loading"),
     ("peer_requests_max", "limit_peer_requests"),
     ("peer_bytes_max", "limit_peer_bytes"),

@@ -3,24 +3,28 @@
 //! | merged | when |
 //! |---|---|
 //! | 8 or more neighbours | none of them has more than a fifth of their bytes, so a byte is rewritten once for each growth by five |
-//! | one run | half of it is dead, by a sample |
+//! | one run | half of it is dead, by a sample; a tenth, if the disk is low on space |
 //! | one run | it has damage, and its damaged buckets were rewritten |
 //!
 //! Invariants:
 //! - the run of a merge covers the checkpoints of its inputs, so records in memory need no update to find their values;
-//! - a removal, a floor or a truncated record is dropped only if no older run has its key or bucket;
+//! - a removal, a floor or a truncated record is dropped only if it hides nothing in older runs;
 //! - a merge reads only published runs: it never asks a shard.
 
 use std::collections::BTreeMap;
+use std::io;
 use std::ops::Range;
-use std::sync::{Mutex, MutexGuard, PoisonError};
+use std::path::Path;
+use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 
 use quorate_types::{BucketId, crash_point, mutant};
+use quorate_wal::Io;
 
 use super::catalog::runs_dir;
 use super::checkpoints::{Checkpoints, Truncations};
 use super::run::{Contents, ReadAhead, Run, RunWriter, Section};
 use super::runs::Runs;
+use super::space::{DiskSpace, SpaceLevel};
 use crate::entry::{Entry, Kind};
 use crate::error::DiskError;
 
@@ -34,10 +38,11 @@ const SAMPLED_PART_MIN: u64 = 8;
 pub struct Merger {
     /// The last one goes on; each is of newer runs than the one before.
     merges: Vec<Merge>,
-    /// Runs that are half dead, by id, each with the bytes that are not.
+    /// Runs that are worth rewriting, by id, each with its live bytes.
     wasteful: Vec<(u64, u64)>,
     samples: usize,
     tiers: Tiers,
+    space: Option<Arc<DiskSpace>>,
 }
 
 /// The least number of neighbours that are merged, and the least factor by which that grows the largest.
@@ -73,6 +78,8 @@ struct Merge {
     inputs: Range<usize>,
     buckets: std::vec::IntoIter<BucketId>,
     writer: RunWriter,
+    /// It is given up if the disk has less free space than this.
+    margin_bytes: u64,
     /// By the id of each input.
     read_ahead: BTreeMap<u64, ReadAhead>,
 }
@@ -83,6 +90,21 @@ impl Merger {
         Merger { tiers: Tiers { neighbours: 3, growth: 2, run_bytes_min: 0 }, ..Merger::default() }
     }
 
+    /// Makes it reclaim more as `space` gets low, and use the reserve when the disk is full.
+    #[must_use]
+    pub fn with_space(self, space: Arc<DiskSpace>) -> Merger {
+        Merger { space: Some(space), ..self }
+    }
+
+    /// Whether space is so low that [`Merger::find_waste`] should follow every change of the runs.
+    pub fn is_urgent(&self) -> bool {
+        self.space.as_ref().is_some_and(|space| space.level() >= SpaceLevel::Low)
+    }
+
+    fn make_room(&self, io: &dyn Io, dir: &Path, bytes: u64) -> io::Result<()> {
+        self.space.as_ref().map_or_else(|| io.check_room(dir, bytes), |space| space.make_room(bytes))
+    }
+
     /// Merges about `bytes_max`, one bucket at least. It locks `checkpoints` only to begin and to publish a merge.
     /// It also frees the space of removed runs.
     ///
@@ -90,14 +112,14 @@ impl Merger {
     pub fn step(&mut self, checkpoints: &Mutex<Checkpoints>, bytes_max: u64) -> Result<MergeStep, DiskError> {
         let unused = lock_checkpoints(checkpoints).take_unused();
         drop(unused);
-        let (io, dir, free_bytes_min) = {
+        let (io, dir) = {
             let checkpoints = lock_checkpoints(checkpoints);
             let begun = self.begin(&checkpoints)?;
             self.merges.extend(begun);
-            (checkpoints.io.clone(), runs_dir(&checkpoints.dir), checkpoints.options.free_bytes_min)
+            (checkpoints.io.clone(), runs_dir(&checkpoints.dir))
         };
         let Some(mut merge) = self.merges.pop() else { return Ok(MergeStep::Idle) };
-        io.check_room(&dir, free_bytes_min).map_err(DiskError::io("merge runs in", &dir))?;
+        self.make_room(&*io, &dir, merge.margin_bytes).map_err(DiskError::io("merge runs in", &dir))?;
         let mut bytes = 0;
         while let Some(bucket) = merge.buckets.next() {
             let Merge { runs, truncations, inputs, writer, read_ahead, .. } = &mut merge;
@@ -115,7 +137,7 @@ impl Merger {
         merge.publish(checkpoints).map(|()| MergeStep::Published)
     }
 
-    /// Samples the large runs for entries that no longer count. Some milliseconds: call it some seconds after changes.
+    /// Samples the large runs, or all if space is low, for entries that no longer count. Some milliseconds: call it some seconds after changes.
     pub fn find_waste(&mut self, checkpoints: &Mutex<Checkpoints>) {
         let (runs, truncations, all_bytes) = {
             let checkpoints = lock_checkpoints(checkpoints);
@@ -124,13 +146,14 @@ impl Merger {
         self.samples += 1;
         // With many runs, those that are left out have less than half of all bytes.
         let bytes_min = all_bytes / SAMPLED_PART_MIN.max(2 * runs.all.len() as u64);
+        let (bytes_min, live_tenths_max) = if self.is_urgent() { (0, 9) } else { (bytes_min, 5) };
         let large = (0..runs.all.len()).filter(|&at| runs.all[at].file.bytes >= bytes_min);
         let wasteful = large.filter_map(|at| {
             // Damage is noted in its run, and dealt with first.
             let (live, all) = sample(&runs, &truncations, at, self.samples).ok()?;
             let file = runs.all[at].file;
             let live_bytes = (u128::from(file.bytes) * u128::from(live) / u128::from(all.max(1))) as u64;
-            (live < all && live <= all / 2).then_some((file.id, live_bytes))
+            (live < all && live * 10 <= all * live_tenths_max).then_some((file.id, live_bytes))
         });
         self.wasteful = wasteful.collect();
     }
@@ -149,8 +172,11 @@ impl Merger {
         });
         let mut due: Vec<_> = singles.chain(neighbours(&sizes, &is_blocked, first, self.tiers)).collect();
         due.sort_by_key(|(inputs, bytes)| bytes / inputs.len() as u64);
-        let has_room = |bytes: u64| io.check_room(dir, bytes + options.free_bytes_min);
-        let Some((inputs, _)) = due.iter().find(|(_, bytes)| has_room(*bytes).is_ok()).cloned() else {
+        let usual_margin = options.free_bytes_min;
+        let margin =
+            |bytes| self.space.as_ref().map_or(usual_margin, |space| space.merge_margin(bytes, usual_margin));
+        let has_room = |bytes: u64| self.make_room(&**io, dir, bytes + margin(bytes));
+        let Some((inputs, bytes)) = due.iter().find(|(_, bytes)| has_room(*bytes).is_ok()).cloned() else {
             let least = due.iter().map(|(_, bytes)| *bytes).min().filter(|_| self.merges.is_empty());
             return least
                 .map_or(Ok(()), has_room)
@@ -162,7 +188,15 @@ impl Merger {
         let writer = RunWriter::create(io, dir, oldest.first..=newest.last, options)?;
         let buckets = runs.buckets(inputs.clone()).into_iter();
         let (runs, truncations, read_ahead) = (runs.clone(), truncations.clone(), BTreeMap::new());
-        Ok(Some(Merge { runs, truncations, inputs, buckets, writer, read_ahead }))
+        Ok(Some(Merge {
+            runs,
+            truncations,
+            inputs,
+            buckets,
+            writer,
+            margin_bytes: margin(bytes),
+            read_ahead,
+        }))
     }
 }
 
@@ -220,10 +254,10 @@ fn survivors(
     let newer = if inputs.len() == 1 { inputs.end..runs.all.len() } else { 0..0 };
     let (own, newer) = (runs.read_by(bucket, own, read)?, runs.read_either(bucket, newer, Contents::Index)?);
     let (mut entries, newer) = (own.newest()?, newer.newest()?);
-    let has = |entries: &[Entry<'_>], entry: &Entry<'_>| {
-        entries.binary_search_by(|other| other.hashed.cmp(&entry.hashed)).is_ok()
+    let find = |entries: &[Entry<'_>], entry: &Entry<'_>| {
+        entries.binary_search_by(|other| other.hashed.cmp(&entry.hashed)).ok()
     };
-    entries.retain(|entry| !has(&newer, entry));
+    entries.retain(|entry| find(&newer, entry).is_none());
     let mark = truncations.get(&bucket.keyspace).copied().flatten();
     // Such an entry is needed only to hide an older one.
     let is_negative = |entry: &Entry<'_>| {
@@ -241,11 +275,13 @@ fn survivors(
     mutant!(RemovalDroppedEarly => older_bytes = 0);
     if is_floor || older_bytes == 0 {
         entries.retain(|entry| !is_negative(entry));
-    } else if older_bytes <= 4 * index_bytes(inputs.clone()) + 4096 {
-        // Larger indexes would cost a small merge more than it saves.
+    } else if inputs.len() == 1 || older_bytes <= 4 * index_bytes(inputs.clone()) + 4096 {
+        // Larger indexes would cost a merge of small neighbours more than it saves.
         let older = runs.read_either(bucket, ..inputs.start, Contents::Index)?;
         let older = older.newest()?;
-        entries.retain(|entry| !is_negative(entry) || has(&older, entry));
+        entries.retain(|entry| {
+            !is_negative(entry) || find(&older, entry).is_some_and(|at| !is_negative(&older[at]))
+        });
     }
     keep(keeps_floor, &entries)
 }

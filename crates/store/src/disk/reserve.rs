@@ -1,7 +1,7 @@
 //! Reserved disk space: a file that is deleted when the disk is full.
 //!
-//! A node needs space to start (a log segment, a manifest) and, on copy-on-write file systems, to write into existing
-//! segments. The file is recreated as soon as there is space.
+//! A node needs space to start, to record a deletion or a new topology, and, on copy-on-write file systems, to write into
+//! existing segments. [`DiskSpace`](super::DiskSpace) decides when the file is deleted and created again.
 
 use std::io;
 use std::path::{Path, PathBuf};
@@ -22,13 +22,23 @@ const PIECE_BYTES: u64 = 1 << 20;
 pub struct Reserve {
     io: Arc<dyn Io>,
     path: PathBuf,
+    bytes: u64,
     is_spent: AtomicBool,
 }
 
 impl Reserve {
     /// The reserve of the data directory `dir`; nothing is read or written yet.
     pub fn of(io: Arc<dyn Io>, dir: &Path) -> Reserve {
-        Reserve { io, path: dir.join("reserve"), is_spent: AtomicBool::new(false) }
+        Reserve::with_bytes(io, dir, RESERVE_BYTES)
+    }
+
+    pub(super) fn with_bytes(io: Arc<dyn Io>, dir: &Path, bytes: u64) -> Reserve {
+        Reserve { io, path: dir.join("reserve"), bytes, is_spent: AtomicBool::new(false) }
+    }
+
+    /// The bytes that [`Reserve::spend`] would free.
+    pub(super) fn held_bytes(&self) -> u64 {
+        self.io.open(&self.path, OpenMode::Read).and_then(|file| file.len()).unwrap_or(0)
     }
 
     /// Deletes the file; returns whether that freed space.
@@ -44,12 +54,11 @@ impl Reserve {
 
     /// Restores the file. On a full disk it takes the remaining space and [`Reserve::is_spent`] is true. Blocking.
     pub fn refill(&self) -> Result<(), DiskError> {
-        match self.fill() {
-            Ok(()) => self.is_spent.store(false, Ordering::Relaxed),
-            Err(failure) if is_full(&failure) => self.is_spent.store(true, Ordering::Relaxed),
-            Err(failure) => return Err(DiskError::io("write", &self.path)(failure)),
-        }
-        Ok(())
+        let filled = self.fill();
+        // The node can do without this file, so no other failure may keep it from taking writes.
+        let lacks_room = filled.as_ref().is_err_and(is_full);
+        self.is_spent.store(lacks_room, Ordering::Relaxed);
+        if lacks_room { Ok(()) } else { filled.map_err(DiskError::io("write", &self.path)) }
     }
 
     fn fill(&self) -> io::Result<()> {
@@ -60,14 +69,14 @@ impl Reserve {
             file => file?,
         };
         let mut len = file.len()?;
-        if len >= RESERVE_BYTES {
+        if len >= self.bytes {
             return Ok(());
         }
         // Zeros would take no space on a compressing file system.
-        let mut piece = vec![0; PIECE_BYTES as usize];
+        let mut piece = vec![0; PIECE_BYTES.min(self.bytes) as usize];
         self.io.fill_random(&mut piece)?;
-        while len < RESERVE_BYTES {
-            let bytes = PIECE_BYTES.min(RESERVE_BYTES - len);
+        while len < self.bytes {
+            let bytes = PIECE_BYTES.min(self.bytes - len);
             file.write_all_at(&piece[..bytes as usize], len)?;
             len += bytes;
         }

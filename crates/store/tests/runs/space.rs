@@ -97,3 +97,18 @@ fn a_checkpoint_without_changes_writes_no_run() {
     node.checkpoint();
     assert_eq!(run_files(&node.sim).len(), 1);
 }
+
+#[test]
+fn a_truncated_run_goes_although_an_older_run_that_stays_has_its_keys() {
+    let (mut node, mut oracle) = Node::new(2);
+    for key in &*KEYS {
+        let kept = value_of(key, 10, VALUE_BYTES);
+        node.write(&mut oracle, &Write::Record(quorate_types::KeyspaceId(KEYSPACE.0 + 1), key.clone(), kept));
+    }
+    node.put(&mut oracle, &KEYS, 10, 20);
+    node.checkpoint();
+    let older = node.catalog().bytes();
+    node.put(&mut oracle, &KEYS, 11, VALUE_BYTES);
+    node.write(&mut oracle, &Write::Truncation(KEYSPACE, TruncationMark(version(20).timestamp)));
+    assert_eq!(settle(&mut node, &mut oracle), older);
+}

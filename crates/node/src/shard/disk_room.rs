@@ -1,0 +1,68 @@
+//! What a replica logs while its disk is nearly full.
+//!
+//! | record | refused |
+//! |---|---|
+//! | a value | from [`SpaceLevel::Full`] on |
+//! | a deletion, an expiry, a promise, a seal, a purge | at [`SpaceLevel::Exhausted`] |
+//! | a truncation, the drop of a bucket, a clock ceiling | never: they are few and small, and they are the way out |
+
+use quorate_store::disk::{DiskRoom, SpaceLevel};
+use quorate_types::{Record, Refusal, Siblings};
+use quorate_wire::Command;
+
+use super::requests::overloaded;
+use super::{Replica, Shard};
+use crate::counters::NodeCounters;
+
+impl Shard {
+    /// Sets what the node's disk has room for.
+    pub fn set_disk_room(&mut self, room: DiskRoom) {
+        self.replica.store.set_disk_room(room);
+    }
+}
+
+impl Replica {
+    /// Refuses if the log has failed, or the disk has reached `level`.
+    #[inline]
+    pub(super) fn check_disk_below(&self, level: SpaceLevel) -> Result<(), Refusal> {
+        self.log.check_running()?;
+        if self.store.disk_room().level < level { Ok(()) } else { Err(Refusal::disk_full()) }
+    }
+
+    /// Refuses a write for which the disk has no room. `has_value` is called only if the disk is full.
+    #[inline]
+    pub(super) fn check_disk(
+        &self,
+        counters: &mut NodeCounters,
+        has_value: impl FnOnce() -> bool,
+    ) -> Result<(), Refusal> {
+        self.check_disk_below(SpaceLevel::Exhausted)?;
+        if self.store.disk_room().level == SpaceLevel::Full && has_value() {
+            return Err(Refusal::disk_full());
+        }
+        if self.store.exceeds_disk_room(self.log.bytes()) {
+            counters.limit_disk_backlog += 1;
+            return Err(overloaded("disk_backlog"));
+        }
+        Ok(())
+    }
+
+    /// For a driver that only knows whether the disk is full.
+    pub(super) fn set_disk_level(&mut self, level: SpaceLevel) {
+        let mut room = DiskRoom::default();
+        room.level = level;
+        self.store.set_disk_room(room);
+    }
+}
+
+/// Whether `record` has a client's value. A deletion of siblings has only its context.
+pub(super) fn has_value(record: &Record) -> bool {
+    record.value.is_some() && !(record.view().has_siblings() && Siblings::of(record.view()).values.is_empty())
+}
+
+/// Whether a change may write a value. One of the expiry writes the value again.
+pub(super) fn may_write_value(commands: &[Command]) -> bool {
+    !commands.iter().all(|command| {
+        matches!(command, Command::Delete(_) | Command::Get | Command::GetBits(_) | Command::ExpiresAt)
+    })
+}
