@@ -13,6 +13,7 @@ use tokio::time::{Instant, sleep, timeout};
 use crate::connection::Connection;
 use crate::error::{Attempt, ClientError, Trail};
 use crate::inner::Inner;
+use crate::lineage::is_other_lineage;
 use crate::node::Node;
 
 /// The delay after which the next address is tried too, while connecting.
@@ -70,9 +71,27 @@ impl Inner {
             let endpoints = self.config().endpoints.iter().map(|addr| self.new_node(addr, None));
             let routing = self.routing();
             let known = routing.nodes().iter().filter(|node| !node.is_connected()).cloned();
-            let _ = self.connect_any(endpoints.chain(known).collect()).await;
+            if let Err(ClientError::NotConnected { trail }) =
+                self.connect_any(endpoints.chain(known).collect()).await
+            {
+                self.follow_endpoints(&trail).await;
+            }
         }
         *refreshed() = Some(began);
+    }
+
+    /// No node of the client's lineage answers. If most of its endpoints now have another one, the cluster was replaced.
+    async fn follow_endpoints(self: &Arc<Inner>, trail: &Trail) {
+        let endpoints = &self.config().endpoints;
+        let is_replaced = |addr: &&String| {
+            trail.attempts.iter().any(|attempt| attempt.addr == **addr && is_other_lineage(&attempt.fate))
+        };
+        let replaced: Vec<_> =
+            endpoints.iter().filter(is_replaced).map(|addr| self.new_node(addr, None)).collect();
+        if replaced.len() > endpoints.len() / 2 {
+            self.dialler.lineage.forget();
+            let _ = self.connect_any(replaced).await;
+        }
     }
 
     /// Asks the nodes in turn, so that an outdated ring of one is not kept.

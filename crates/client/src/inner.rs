@@ -14,6 +14,7 @@ use crate::ClientConfig;
 use crate::connection::Connection;
 use crate::discovery::Discovery;
 use crate::error::Failure;
+use crate::lineage::KnownLineage;
 use crate::node::{Dialler, Node};
 use crate::routing::Routing;
 
@@ -40,7 +41,14 @@ impl Inner {
         Inner {
             node_count: AtomicUsize::new(nodes.len()),
             routing: RwLock::new(Arc::new(Routing::of_endpoints(nodes))),
-            dialler: Dialler { transport, login, cluster, config, drivers: Mutex::new(JoinSet::new()) },
+            dialler: Dialler {
+                transport,
+                login,
+                cluster,
+                lineage: KnownLineage::default(),
+                config,
+                drivers: Mutex::new(JoinSet::new()),
+            },
             discovery: Discovery::default(),
             rotation: AtomicUsize::new(seed as usize),
             jitter: AtomicU64::new(seed),

@@ -86,6 +86,7 @@ mod credentials;
 mod discovery;
 mod error;
 mod inner;
+mod lineage;
 mod node;
 mod options;
 mod pipeline;

@@ -4,7 +4,7 @@ use std::sync::atomic::{AtomicUsize, Ordering};
 use std::sync::{Arc, Mutex, OnceLock, PoisonError, RwLock};
 use std::time::Duration;
 
-use quorate_transport::{Transport, TransportError, handshake::initiate_as};
+use quorate_transport::{Transport, TransportError, handshake};
 use quorate_types::{ClusterId, NodeId};
 use quorate_wire::{Hello, Login, PROTOCOL_MAX, PROTOCOL_MIN, Role};
 use tokio::sync::Semaphore;
@@ -14,6 +14,7 @@ use tokio::time::{Instant, timeout_at};
 use crate::ClientConfig;
 use crate::connection::Connection;
 use crate::error::Failure;
+use crate::lineage::KnownLineage;
 
 /// Backoff of a node that could not be reached; it doubles with every failure. Meanwhile other nodes are preferred.
 const BACKOFF_MIN: Duration = Duration::from_millis(100);
@@ -25,6 +26,7 @@ pub(crate) struct Dialler {
     pub(crate) login: Option<Login>,
     /// The configured cluster, or else the first that responded.
     pub(crate) cluster: OnceLock<(ClusterId, String)>,
+    pub(crate) lineage: KnownLineage,
     pub(crate) config: ClientConfig,
     /// The drivers of all connections.
     pub(crate) drivers: Mutex<JoinSet<()>>,
@@ -139,8 +141,16 @@ impl Node {
             role: Role::Client {},
         };
         let mut wire = dialler.transport.dial(&self.addr).await?;
-        let welcome =
-            initiate_as(&mut wire, &hello, dialler.login.as_ref(), dialler.config.connect_timeout).await?;
+        let (welcome, lineage) = handshake::initiate_as_client(
+            &mut wire,
+            &hello,
+            dialler.login.as_ref(),
+            dialler.config.connect_timeout,
+        )
+        .await?;
+        if let Some(lineage) = lineage {
+            dialler.lineage.admit(lineage).map_err(|refusal| handshake::refused(&wire, refusal))?;
+        }
         let _ = self.number.set(welcome.node);
         let (connection, driver) = Connection::new(wire, &welcome, &dialler.config);
         dialler.drive(driver);

@@ -83,6 +83,8 @@ pub struct Agreement {
     /// The state in memory; the outbox tracks how much of it is durable.
     state: Saved,
     is_disk_proven: bool,
+    /// Whether all voters run a release that can begin a new lineage, as far as is known.
+    may_begin_lineage: bool,
     proposer: Option<Proposer>,
     wanted: Option<Step>,
     /// The topology after the step that was last checked: usually that step is decided next.
@@ -104,6 +106,7 @@ impl Agreement {
             node,
             state,
             is_disk_proven: false,
+            may_begin_lineage: true,
             proposer: None,
             wanted: None,
             next: None,
@@ -148,6 +151,11 @@ impl Agreement {
     /// Sets the nodes that are linked.
     pub fn set_peers(&mut self, peers: impl Iterator<Item = NodeId>) {
         self.peers = peers.collect();
+    }
+
+    /// `peer` runs a release that can't begin a new lineage. If it has a vote, new disks are registered one by one.
+    pub fn on_older_release(&mut self, peer: NodeId) {
+        self.may_begin_lineage &= !self.topology().voters().contains(&peer);
     }
 
     /// Adopts and spreads a topology of [`Topology::forced`].
@@ -254,16 +262,25 @@ impl Agreement {
             }
             TopologyMessage::Decided { epoch, .. } if epoch > ours => self.tell_current(peer),
             TopologyMessage::Whole(view) if view.epoch > ours => {
-                if !view.lineage.starts_with(&self.topology().view().lineage)
-                    || view.hash_seed != self.topology().ring().seed()
-                {
+                let newer = Topology::of_view(*view, Some(self.topology().ring()))?;
+                if !self.may_adopt(&newer) {
                     return Err(TopologyInvalid::OtherLineage);
                 }
-                self.adopt(Topology::of_view(*view, Some(self.topology().ring()))?);
+                self.adopt(newer);
             }
             TopologyMessage::Decided { .. } | TopologyMessage::Whole(_) => {}
         }
         Ok(())
+    }
+
+    /// Whether `newer` follows from this node's topology, or is of the lineage that began when this node was restored.
+    fn may_adopt(&self, newer: &Topology) -> bool {
+        let ours = self.topology();
+        let is_own_restore = newer.restored_from() == ours.lineage()
+            && self.is_registered_in(newer)
+            && !self.is_registered_in(ours);
+        (newer.view().lineage.starts_with(&ours.view().lineage) || is_own_restore)
+            && newer.ring().seed() == ours.ring().seed()
     }
 
     fn check_parent(&self, theirs: u64) -> Result<(), TopologyInvalid> {
@@ -369,7 +386,9 @@ impl Agreement {
     /// The step that this node proposes if it may choose; `disks` are those of the members that promised.
     fn choice(&self, disks: &[(NodeId, DiskId)]) -> Option<Step> {
         let (node, disk) = (self.node, self.state.disk);
-        if !self.topology().is_founded() {
+        // Without a registered disk, the promises suffice only if they are of all voters.
+        let are_all_new = disks.iter().all(|(node, disk)| self.topology().disk_of(*node) != Some(*disk));
+        if !self.topology().is_founded() || (are_all_new && self.may_begin_lineage) {
             let mut goal = self.topology().goal();
             for member in &mut goal.members {
                 member.disk = disks.iter().find(|(node, _)| *node == member.node).map(|(_, disk)| *disk);

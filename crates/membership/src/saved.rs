@@ -5,7 +5,7 @@
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
-use quorate_types::{DiskId, KeyspaceId, KeyspacePolicy, NodeId};
+use quorate_types::{DiskId, KeyspaceId, KeyspacePolicy, NodeId, PartitionId};
 use quorate_wire::{Contact, DiskMark, TopologyView};
 
 use crate::agreement::Acceptor;
@@ -77,6 +77,11 @@ impl Saved {
             contacts: Arc::new(contacts),
             ..Saved::empty(disk, node, self.topology)
         }
+    }
+
+    /// Whether `partition` is incomplete on this disk.
+    pub fn is_behind(&self, partition: PartitionId) -> bool {
+        self.behind.contains(partition)
     }
 
     /// The payload of the file.

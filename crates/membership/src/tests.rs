@@ -2,6 +2,7 @@
 
 mod exploration;
 mod heartbeats;
+mod lineages;
 mod moves;
 mod planning;
 mod rebalancing;

@@ -332,7 +332,8 @@ impl Starter<'_> {
             Shard::with_agreement(config, agreement, store, opened.clock_start)
         };
         let shards: Vec<Shard> = opened.stores.drain(..).enumerate().map(shard).collect();
-        let mut info = NodeInfo::new(config, shards[0].active_topology().clone(), disk_space);
+        let guard = agreement.lineage_guard(identity.node, &identity.name);
+        let mut info = NodeInfo::new(config, shards[0].active_topology().clone(), disk_space, guard);
         info.started_empty = started_empty;
         info.checkpointed(opened.checkpoints.manifest());
         let state = NodeState::new(identity, count, info, security, options.give_back);

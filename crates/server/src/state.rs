@@ -12,6 +12,7 @@ mod first_inbound_links;
 mod gossip_watch;
 pub(crate) mod heartbeats;
 pub(crate) mod limits;
+mod lineages;
 pub(crate) mod log_limiter;
 mod memory_budget;
 pub(crate) mod node_info;

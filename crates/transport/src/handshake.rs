@@ -7,8 +7,8 @@ use std::time::Duration;
 
 use bytes::Bytes;
 use quorate_wire::{
-    HandshakeRefusal, Hello, HelloReply, Login, Message, Messages, Welcome, WireError, decode,
-    handshake_frame, hello_frame,
+    HandshakeRefusal, Hello, HelloReply, Lineage, Login, Message, Messages, Welcome, WireError, decode,
+    handshake_frame, handshake_frame_with_lineage, hello_frame,
 };
 
 use crate::{Connection, TransportError};
@@ -32,8 +32,38 @@ pub async fn initiate_as(
     login: Option<&Login>,
     within: Duration,
 ) -> Result<Welcome, TransportError> {
+    Ok(initiate_as_client(connection, hello, login, within).await?.0)
+}
+
+/// As [`initiate_as`], and returns the lineage of the node too, unless it runs a release that names none.
+pub async fn initiate_as_client(
+    connection: &mut Connection,
+    hello: &Hello,
+    login: Option<&Login>,
+    within: Duration,
+) -> Result<(Welcome, Option<Lineage>), TransportError> {
     send(connection, hello_frame(hello, login.filter(|_| connection.sink.0.is_confidential()))?)?;
-    let reply = match first_frame(connection, within).await?.0 {
+    receive_welcome(connection, hello, within).await
+}
+
+/// As [`initiate_as_client`] for a node, which names its own `lineage` instead of logging in.
+pub async fn initiate_as_peer(
+    connection: &mut Connection,
+    hello: &Hello,
+    lineage: &Lineage,
+    within: Duration,
+) -> Result<(Welcome, Option<Lineage>), TransportError> {
+    send(connection, handshake_frame_with_lineage(hello, lineage)?)?;
+    receive_welcome(connection, hello, within).await
+}
+
+async fn receive_welcome(
+    connection: &mut Connection,
+    hello: &Hello,
+    within: Duration,
+) -> Result<(Welcome, Option<Lineage>), TransportError> {
+    let (first, rest) = first_frame(connection, within).await?;
+    let reply = match first {
         Message::HelloReply(reply) => reply,
         other => return Err(unexpected(&other, "a handshake reply")),
     };
@@ -41,10 +71,12 @@ pub async fn initiate_as(
         HelloReply::Welcome(welcome) => hello.accept(welcome),
         HelloReply::Refused(refusal) => Err(refusal),
     };
-    checked.map_err(|refusal| TransportError::HandshakeRefused {
-        peer_addr: connection.peer_addr.clone(),
-        refusal,
-    })
+    Ok((checked.map_err(|refusal| refused(connection, refusal))?, rest.lineage()))
+}
+
+/// The error of a dialler whose handshake on `connection` was refused, by the listener or by itself.
+pub fn refused(connection: &Connection, refusal: HandshakeRefusal) -> TransportError {
+    TransportError::HandshakeRefused { peer_addr: connection.peer_addr.clone(), refusal }
 }
 
 /// Receives the dialler's handshake.
@@ -60,15 +92,46 @@ pub async fn receive_hello_and_login(
     connection: &mut Connection,
     within: Duration,
 ) -> Result<(Hello, Option<Login>), TransportError> {
+    receive_introduction(connection, within).await.map(|Introduction { hello, login, .. }| (hello, login))
+}
+
+/// Everything in the handshake of a dialler.
+#[derive(Debug)]
+#[non_exhaustive]
+pub struct Introduction {
+    /// Who it is, and whom it has dialled.
+    pub hello: Hello,
+    /// The user and secret of a client that logs in.
+    pub login: Option<Login>,
+    /// The lineage of a peer, unless it runs a release that names none.
+    pub lineage: Option<Lineage>,
+}
+
+/// As [`receive_hello`], with all that follows the hello in its frame.
+pub async fn receive_introduction(
+    connection: &mut Connection,
+    within: Duration,
+) -> Result<Introduction, TransportError> {
     let (first, mut rest) = first_frame(connection, within).await?;
     let Message::Hello(hello) = first else { return Err(unexpected(&first, "a hello")) };
+    let lineage = rest.lineage();
     // Later releases may add messages.
-    Ok((hello, if let Some(Ok(Message::Login(login))) = rest.next() { Some(login) } else { None }))
+    let login = if let Some(Ok(Message::Login(login))) = rest.next() { Some(login) } else { None };
+    Ok(Introduction { hello, login, lineage })
 }
 
 /// Accepts the handshake.
 pub fn welcome(connection: &Connection, welcome: Welcome) -> Result<(), TransportError> {
     send(connection, handshake_frame(&HelloReply::Welcome(welcome))?)
+}
+
+/// Accepts the handshake and names this node's `lineage`.
+pub fn welcome_with_lineage(
+    connection: &Connection,
+    welcome: Welcome,
+    lineage: &Lineage,
+) -> Result<(), TransportError> {
+    send(connection, handshake_frame_with_lineage(&HelloReply::Welcome(welcome), lineage)?)
 }
 
 /// Refuses the handshake (best effort) and closes the connection.

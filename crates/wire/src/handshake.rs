@@ -205,4 +205,21 @@ pub enum HandshakeRefusal {
     /// The user is unknown or the secret is wrong.
     #[error("wrong user or secret")]
     LoginFailed,
+    /// The two sides are of different [lineages](crate::Lineage).
+    #[error(
+        "{node} is of another lineage: one side was founded separately, or restored from a backup without the other"
+    )]
+    OtherLineage {
+        /// The name of the node on the other side.
+        node: String,
+    },
+    /// One side has a disk that is not registered yet, and the other side has no vote in its topology.
+    #[error(
+        "{node} has a restored or new disk, and links only to the members that it knows until they have registered it; \
+         start them or, if none of them is a member any more, start {node} with an empty data directory"
+    )]
+    DiskNotRegistered {
+        /// The name of the node with that disk.
+        node: String,
+    },
 }

@@ -63,6 +63,7 @@ mod explain;
 mod frame;
 mod gossip;
 mod handshake;
+mod lineage;
 mod login;
 mod message;
 mod peer;
@@ -95,7 +96,7 @@ pub use error::{FirstBytes, WireError};
 pub use explain::{CopyView, Explanation, ReplicaView};
 pub use frame::{
     FRAME_HEADER_BYTES, FRAME_VERSION, FrameReader, FrameWriter, MESSAGE_HEADER_BYTES, frame_of,
-    handshake_frame, hello_frame,
+    handshake_frame, handshake_frame_with_lineage, hello_frame,
 };
 pub use gossip::{Contact, Endpoints, Gossip, Heartbeat};
 pub use handshake::{
@@ -103,6 +104,7 @@ pub use handshake::{
     PROTOCOL_MAX, PROTOCOL_MIN, PROTOCOL_ORDER, PROTOCOL_REPAIR, PROTOCOL_TOPOLOGY, PROTOCOL_TRACED, Role,
     Welcome,
 };
+pub use lineage::Lineage;
 pub use login::Login;
 pub use message::{Kind, Message};
 pub use peer::PeerMessage;

@@ -8,6 +8,7 @@ use xxhash_rust::xxh3::xxh3_64;
 
 use super::{Topology, goal, moves};
 use crate::TopologyInvalid;
+use crate::lineage::RESTORED_FROM;
 use crate::mutants::mutant;
 
 /// A forced change skips at least this many epochs: more than the lost members can have decided without the others.
@@ -21,6 +22,7 @@ impl Topology {
     pub fn after(&self, step: &Step) -> Result<Topology, TopologyInvalid> {
         let mut next = TopologyView { epoch: self.epoch() + 1, ..self.view.clone() };
         let applied = match step {
+            Step::Found(goal) if self.is_founded() => self.begin_lineage(&mut next, goal),
             Step::Found(goal) => return self.founded(next, goal),
             _ if !self.is_founded() => None,
             Step::Change(change) => return self.with_goal(next, change),
@@ -62,7 +64,19 @@ impl Topology {
         goal::set_first_keyspaces(&mut next, goal.keyspaces.clone());
         let next = Topology::of_view(next, Some(&self.ring))?;
         let is_same = next.voters == self.voters && next.ring.placement_hash() == self.ring.placement_hash();
-        if is_same && !self.is_founded() { Ok(next) } else { Err(self.inapplicable()) }
+        if is_same { Ok(next) } else { Err(self.inapplicable()) }
+    }
+
+    /// Registers the disks of `goal` in a new lineage. Applies only if every voter has a new one.
+    fn begin_lineage(&self, next: &mut TopologyView, goal: &Goal) -> Option<()> {
+        for &node in &self.voters {
+            self.admit(next, node, goal.members.iter().find(|member| member.node == node)?.disk?)?;
+        }
+        // The disks make it unique, also among several restores of one backup.
+        let id = hash_of(goal);
+        next.lineage.splice(..0, [id, RESTORED_FROM]);
+        next.tags = Tags { first: None, base: id };
+        Some(())
     }
 
     fn admit(&self, next: &mut TopologyView, node: NodeId, disk: DiskId) -> Option<()> {

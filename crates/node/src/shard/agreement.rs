@@ -23,7 +23,7 @@ use quorate_coordinator::Liveness;
 use quorate_membership::{Agreement, Due, Effect, PartitionSet, Topology, TopologyInvalid};
 use quorate_store::Store;
 use quorate_types::{DiskId, Generation, Mono, NodeId, Now, PartitionId, Timestamp};
-use quorate_wire::{DiskMark, DiskReport, PROTOCOL_TOPOLOGY, PeerMessage, TopologyMessage};
+use quorate_wire::{DiskMark, DiskReport, PROTOCOL_ORDER, PROTOCOL_TOPOLOGY, PeerMessage, TopologyMessage};
 
 use self::admin::Requests;
 use self::automatic::Automatic;
@@ -174,6 +174,9 @@ impl Shard {
         let Some(agreement) = self.agreement.as_mut().filter(|_| peer.shard == 0) else { return };
         if protocol < PROTOCOL_TOPOLOGY {
             return;
+        }
+        if protocol < PROTOCOL_ORDER {
+            agreement.machine.on_older_release(peer.node);
         }
         if agreement.wait == LinkWait::First {
             agreement.wait = LinkWait::Until(now.mono + LINKED_WITHIN);

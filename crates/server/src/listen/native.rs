@@ -18,7 +18,8 @@ use quorate_node::{Direction, LinkPeer};
 use quorate_transport::{Connection, TransportError, handshake};
 use quorate_types::{NodeId, SessionId};
 use quorate_wire::{
-    HandshakeRefusal, Hello, Host, Login, PROTOCOL_MAX, PROTOCOL_TOPOLOGY, PROTOCOL_TRACED, Role, Welcome,
+    HandshakeRefusal, Hello, Host, Lineage, Login, PROTOCOL_MAX, PROTOCOL_TOPOLOGY, PROTOCOL_TRACED, Role,
+    Welcome,
 };
 use tokio::net::{TcpListener, TcpStream};
 use tokio::sync::{OwnedSemaphorePermit, Semaphore};
@@ -179,8 +180,8 @@ impl NativeListener {
         caller: Caller,
     ) -> Result<Accepted, HandshakeError> {
         use HandshakeError::{Failed, Refused};
-        let (hello, login) =
-            handshake::receive_hello_and_login(connection, HANDSHAKE_TIMEOUT).await.map_err(Failed)?;
+        let handshake::Introduction { hello, login, lineage, .. } =
+            handshake::receive_introduction(connection, HANDSHAKE_TIMEOUT).await.map_err(Failed)?;
         if matches!(hello.role, Role::Peer { node, .. } if self.state.is_blocked(node)) {
             return Err(Failed(TransportError::ClosedHere));
         }
@@ -190,6 +191,7 @@ impl NativeListener {
         let shard = self.shard_for(&hello);
         let id = self.state.new_connection(shard);
         let welcome = self.check(&hello, SessionId(id.0)).map_err(Refused)?;
+        let own_lineage = self.check_lineage(&hello, lineage.as_ref()).map_err(Refused)?;
         let client = |caller| NativeClient { caller: Arc::new(caller), user };
         let accepted = match hello.role {
             Role::Storage {} => {
@@ -210,7 +212,7 @@ impl NativeListener {
                 })
             }
         };
-        handshake::welcome(connection, welcome).map_err(Failed)?;
+        handshake::welcome_with_lineage(connection, welcome, &own_lineage).map_err(Failed)?;
         Ok(accepted)
     }
 
@@ -273,6 +275,16 @@ impl NativeListener {
             Some(addr) => Err(HandshakeRefusal::NodeRunning { addr }),
             None => Ok(welcome),
         }
+    }
+
+    /// Refuses a peer of another lineage, and returns this node's. Clients compare it themselves.
+    fn check_lineage(&self, hello: &Hello, theirs: Option<&Lineage>) -> Result<Lineage, HandshakeRefusal> {
+        let (lineages, topology) = (&self.state.info.lineages, self.state.info.topology());
+        let peer = if let Role::Peer { node, .. } = hello.role { Some(node) } else { None };
+        if let Some(peer) = peer {
+            lineages.admit(&topology, peer, theirs)?;
+        }
+        Ok(lineages.guard().announce(&topology, peer))
     }
 
     /// The address of another process that is up under the caller's name.

@@ -17,6 +17,7 @@ pub(super) fn figures(state: &NodeState) -> Vec<(String, u64)> {
         ("unreached", state.unreached().is_some().into()),
         ("clock_ahead_ms", state.peer_health.clock_ahead_ms().unwrap_or_default()),
         ("partitions_behind", state.peer_health.partitions_behind()),
+        ("value_bytes_max", state.info.config.limits.value_bytes_max.0),
         ("lost_values", storage.lost_values),
         ("index_bytes", storage.index_bytes),
         ("memory_bytes_max", storage.memory_bytes_max),
@@ -30,6 +31,7 @@ pub(super) fn figures(state: &NodeState) -> Vec<(String, u64)> {
             figures.push((format!("awaited_peer:{}", member.name), 1));
         }
     }
+    figures.extend(state.info.lineages.others().iter().map(|name| (format!("other_lineage:{name}"), 1)));
     figures
 }
 
@@ -39,6 +41,6 @@ fn is_separate(state: &NodeState) -> bool {
     // After a change of its members, such as `force`, it is the others that are outdated.
     topology.view().lineage.len() == 1
         && topology.view().copies_moved == 0
-        && state.has_refused_topology.load(Ordering::Relaxed)
+        && (state.has_refused_topology.load(Ordering::Relaxed) || !state.info.lineages.others().is_empty())
         && topology.members().len() == 1
 }

@@ -225,7 +225,7 @@ impl LocalShard {
             return Err(TransportError::Tls { why: format!("its certificate is that of node {other}") });
         }
         let hello = self.hello(peer, to_shard, id);
-        let welcome = handshake::initiate(&mut connection, &hello, HANDSHAKE_TIMEOUT).await?;
+        let welcome = self.handshake(&mut connection, &hello, peer.node).await?;
         self.state.counters.links_dialled.increment();
         self.state.info.dialled(peer.node, welcome.generation, &addr);
         let new_shards = peer.set_shards(welcome.shards);
@@ -244,6 +244,21 @@ impl LocalShard {
         Ok(OpenLink { dialled: Dialled { id, addr, tls, policy }, closed })
     }
 
+    /// The peer checks this node's lineage, and this node the peer's, which may run a release that checks none.
+    async fn handshake(
+        &self,
+        connection: &mut Connection,
+        hello: &Hello,
+        peer: NodeId,
+    ) -> Result<Welcome, TransportError> {
+        let info = &self.state.info;
+        let ours = info.lineages.guard().announce(&info.topology(), Some(peer));
+        let (welcome, theirs) =
+            handshake::initiate_as_peer(connection, hello, &ours, HANDSHAKE_TIMEOUT).await?;
+        let admitted = info.lineages.admit(&info.topology(), peer, theirs.as_ref());
+        admitted.map(|()| welcome).map_err(|refusal| handshake::refused(connection, refusal))
+    }
+
     fn dial_failed(&self, peer: &Peer, addr: &str, failure: &TransportError) {
         let refusal =
             if let TransportError::HandshakeRefused { refusal, .. } = failure { Some(refusal) } else { None };
@@ -251,6 +266,9 @@ impl LocalShard {
             Some(HandshakeRefusal::NoSuchShard { shards, .. }) => {
                 peer.set_shards(*shards);
                 return;
+            }
+            Some(HandshakeRefusal::OtherLineage { .. }) => {
+                self.state.info.lineages.note_other(peer.node, &self.state.info.name_of(peer.node));
             }
             Some(HandshakeRefusal::NodeRunning { addr }) => self.state.info.set_other_process(addr),
             _ => {}

@@ -125,6 +125,7 @@ pub(super) async fn ask_without_majority(state: Arc<NodeState>, transport: Arc<d
             let addr = &addresses[attempt % addresses.len()];
             match async { Seed::connect(&*transport, addr).await?.report().await }.await {
                 Ok(report) if report.node == state.identity.node => {}
+                Ok(report) if !state.info.lineages.guard().may_learn_from(&active.topology, report.node) => {}
                 Ok(report) => deliver(&state, report),
                 Err(why) => debug!(addr, %why, "no answer from a seed"),
             }

@@ -4,6 +4,7 @@ use std::collections::BTreeMap;
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::sync::{Arc, Mutex, OnceLock, PoisonError};
 
+use quorate_membership::LineageGuard;
 use quorate_node::{ActiveTopology, Topology};
 use quorate_store::disk::Manifest;
 use quorate_types::{Generation, KeyspaceId, NodeId};
@@ -13,6 +14,7 @@ use tokio::sync::watch;
 
 use crate::config::{Config, SyncPolicy};
 use crate::state::disk_space::{DISK_FULL, DiskSpace};
+use crate::state::lineages::Lineages;
 use crate::state::ring_view;
 
 /// See the module.
@@ -23,6 +25,7 @@ pub(crate) struct NodeInfo {
     pub(crate) active: watch::Sender<ActiveTopology>,
     pub(crate) wal: Wal,
     pub(crate) disk_space: DiskSpace,
+    pub(crate) lineages: Lineages,
     /// Whether the data directory held no keys when the node started.
     pub(crate) started_empty: bool,
     checkpoint: AtomicU64,
@@ -35,12 +38,18 @@ pub(crate) struct NodeInfo {
 }
 
 impl NodeInfo {
-    pub(crate) fn new(config: &Config, active: ActiveTopology, disk_space: DiskSpace) -> NodeInfo {
+    pub(crate) fn new(
+        config: &Config,
+        active: ActiveTopology,
+        disk_space: DiskSpace,
+        guard: LineageGuard,
+    ) -> NodeInfo {
         NodeInfo {
             config: config.clone(),
             active: watch::Sender::new(active),
             wal: disk_space.wal.clone(),
             disk_space,
+            lineages: Lineages::new(guard),
             started_empty: false,
             checkpoint: AtomicU64::new(0),
             replay_lsn: AtomicU64::new(0),

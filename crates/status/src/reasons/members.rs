@@ -45,6 +45,15 @@ pub(super) const REASONS: &[Reason] = &[
         check: Check::Cluster(rings_differ),
     },
     Reason {
+        name: "other-lineage",
+        severity: Severity::Degraded,
+        fails_readiness: false,
+        alert: Alert::critical("QuorateOtherLineage", "1m"),
+        meaning: "Nodes refuse each other, because some were founded separately or were left out of a restore.",
+        action: "Stop the nodes whose data is not wanted, empty their data directories, and start them with --join.",
+        check: Check::Node(other_lineage),
+    },
+    Reason {
         name: "separate-cluster",
         severity: Severity::Degraded,
         fails_readiness: true,
@@ -113,6 +122,18 @@ fn nodes_lost(cluster: &ClusterStatus) -> Vec<String> {
 fn rings_differ(cluster: &ClusterStatus) -> Vec<String> {
     let text = || format!("the nodes have {} different rings", cluster.rings().len());
     cluster.has_ring_conflict().then(text).into_iter().collect()
+}
+
+fn other_lineage(node: &NodeStatus) -> Option<String> {
+    let others: Vec<&str> = labelled(node, "other_lineage").map(|(peer, _)| peer).collect();
+    (!others.is_empty()).then(|| {
+        format!(
+            "{} is of another lineage than {}: one side was founded separately, or restored without the other; stop the \
+             nodes whose data is not wanted, empty their data directories, and start them with --join",
+            node.name,
+            others.join(", ")
+        )
+    })
 }
 
 fn separate_cluster(node: &NodeStatus) -> Option<String> {

@@ -3,7 +3,7 @@
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
-use quorate_membership::{Saved, Topology, TopologyInvalid};
+use quorate_membership::{LineageGuard, Saved, Topology, TopologyInvalid};
 use quorate_store::disk::FirstTopology;
 use quorate_types::{DiskId, KeyspaceId, KeyspacePolicy, NodeId};
 use quorate_wire::KeyspaceSpec;
@@ -67,6 +67,11 @@ impl AgreementStart {
     #[must_use]
     pub fn without_edits(self) -> AgreementStart {
         AgreementStart { edits: Vec::new(), ..self }
+    }
+
+    /// The guard for the handshakes of `node`, which is called `name`.
+    pub fn lineage_guard(&self, node: NodeId, name: &str) -> LineageGuard {
+        LineageGuard::new(node, name, self.saved.disk, &self.saved.topology)
     }
 
     /// The topology with which the node starts.

@@ -1,0 +1,73 @@
+//! The check of lineages in handshakes, and the nodes that it has refused recently.
+
+use std::collections::BTreeMap;
+use std::sync::{Mutex, MutexGuard, PoisonError};
+use std::time::{Duration, Instant};
+
+use quorate_membership::{LineageGuard, Topology};
+use quorate_types::{NodeId, is_name};
+use quorate_wire::{HandshakeRefusal, Lineage};
+use tracing::error;
+
+/// How long a refused node is reported. While it runs, it dials or is dialled every second.
+const REPORTED_FOR: Duration = Duration::from_secs(5);
+/// The most nodes that are reported. Further ones are refused all the same.
+const REPORTED_MAX: usize = 256;
+
+/// This node's lineage, and the running nodes that are known to have another one.
+pub(crate) struct Lineages {
+    guard: Mutex<LineageGuard>,
+    /// The name of each, and the time of the last handshake with it.
+    others: Mutex<BTreeMap<NodeId, (String, Instant)>>,
+}
+
+impl Lineages {
+    pub(crate) fn new(guard: LineageGuard) -> Lineages {
+        Lineages { guard: Mutex::new(guard), others: Mutex::default() }
+    }
+
+    pub(crate) fn guard(&self) -> MutexGuard<'_, LineageGuard> {
+        self.guard.lock().unwrap_or_else(PoisonError::into_inner)
+    }
+
+    /// As [`LineageGuard::admit`], and records the result.
+    pub(crate) fn admit(
+        &self,
+        topology: &Topology,
+        peer: NodeId,
+        theirs: Option<&Lineage>,
+    ) -> Result<(), HandshakeRefusal> {
+        let admitted = self.guard().admit(topology, peer, theirs);
+        if let Err(HandshakeRefusal::OtherLineage { .. }) = admitted {
+            self.note_other(peer, theirs.map_or("", |theirs| &theirs.node_name));
+        } else {
+            self.recent().remove(&peer);
+        }
+        admitted
+    }
+
+    /// Records that `peer`, which calls itself `name`, is of another lineage.
+    pub(crate) fn note_other(&self, peer: NodeId, name: &str) {
+        let name = if is_name(name) { name.to_owned() } else { peer.to_string() };
+        let mut others = self.recent();
+        if others.len() < REPORTED_MAX && others.insert(peer, (name.clone(), Instant::now())).is_none() {
+            error!(
+                peer = name,
+                "a node of another lineage gets no link, and no data was exchanged: one side was founded separately, or \
+                 restored from a backup without the other; stop the nodes whose data is not wanted, empty their data \
+                 directories, and start them with --join"
+            );
+        }
+    }
+
+    /// The names of the nodes of another lineage that were seen in the last seconds.
+    pub(crate) fn others(&self) -> Vec<String> {
+        self.recent().values().map(|(name, _)| name.clone()).collect()
+    }
+
+    fn recent(&self) -> MutexGuard<'_, BTreeMap<NodeId, (String, Instant)>> {
+        let mut others = self.others.lock().unwrap_or_else(PoisonError::into_inner);
+        others.retain(|_, (_, seen)| seen.elapsed() < REPORTED_FOR);
+        others
+    }
+}
