@@ -15,7 +15,7 @@ use std::path::Path;
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 
-use quorate_client::{Client, ClientConfig, Options};
+use quorate_client::Options;
 use quorate_server::config::{Config, SyncPolicy};
 use tokio::task::JoinSet;
 
@@ -28,7 +28,7 @@ use crate::bench::record::{Recorder, UNIQUE_BYTES};
 use crate::bench::report::{ReadBack, Run, cpu_time};
 use crate::bench::tally::Tally;
 use crate::cli::{Bench, Global, Preset};
-use crate::endpoints::{self, Endpoints};
+use crate::endpoints::config_file;
 use crate::progress::Bar;
 use crate::session::Session;
 use crate::text::count;
@@ -44,11 +44,7 @@ const LAST_ANSWERS_MAX: Duration = Duration::from_secs(1);
 
 /// Runs the bench and prints its report.
 pub fn run(args: &Bench, global: &Global, here: &Path, screen: &mut Screen<'_>) -> Ended {
-    let found = endpoints::find(global, here)?;
-    // Nodes of release 0.1.0 don't send all settings of a keyspace; the configuration has the others.
-    let config = found.cluster.is_some().then(|| endpoints::config_file(global, here)).flatten();
-    let config = config.and_then(|file| Config::load(&file).ok());
-    let mut answer = runtime()?.block_on(measure(args, global, config.as_ref(), found))?;
+    let mut answer = runtime()?.block_on(measure(args, global, here))?;
     answer.text = screen.wrapped(answer.text, 2);
     Ok(screen.show(&answer)?)
 }
@@ -67,15 +63,13 @@ fn progress(what: &str, elapsed: Duration, tally: &Tally) -> String {
 }
 
 /// The report, or why nothing was measured, with a note about keys that could not be deleted.
-async fn measure(
-    args: &Bench,
-    global: &Global,
-    config: Option<&Config>,
-    found: Endpoints,
-) -> Result<Answer, Answer> {
-    let first = Session::open(found.clone(), global.timeout).await?;
-    let (recorder, placements) = recorder(args, config, &first).await?.unzip();
-    let groups = groups(args, global, &first, found).await?;
+async fn measure(args: &Bench, global: &Global, here: &Path) -> Result<Answer, Answer> {
+    let first = Session::open(global, here).await?;
+    // Nodes of release 0.1.0 don't send all settings of a keyspace; the configuration has the others.
+    let config = config_file(global, here).filter(|_| first.endpoints.cluster.is_some());
+    let config = config.and_then(|file| Config::load(&file).ok());
+    let (recorder, placements) = recorder(args, config.as_ref(), &first).await?.unzip();
+    let groups = groups(args, &first).await?;
     let input = || io::BufReader::new(io::stdin());
     let events =
         recorder.as_ref().filter(|_| args.events).map(|recorder| Events::read(recorder, input(), &first));
@@ -183,12 +177,7 @@ async fn recorder(
 
 /// Clients with one connection to each node. With fewer connections than nodes: one client per connection, each for one
 /// node.
-async fn groups(
-    args: &Bench,
-    global: &Global,
-    first: &Session,
-    found: Endpoints,
-) -> Result<Vec<WorkerGroup>, Answer> {
+async fn groups(args: &Bench, first: &Session) -> Result<Vec<WorkerGroup>, Answer> {
     let options = |level| first.options(&args.request, level);
     let (read, write) = (options(args.request.read_level())?, options(args.request.write_level())?);
     let nodes = first.client.nodes();
@@ -196,7 +185,9 @@ async fn groups(
     let mut groups = Vec::new();
     let clients = if connections < nodes.len() { connections } else { connections / nodes.len() };
     for at in 0..clients {
-        let client = client(&found, global, args).await?;
+        let client = first
+            .another_client(|config| config.in_flight_max = (args.in_flight as usize * 4).max(64))
+            .await?;
         let node = nodes[at % nodes.len()].0.filter(|_| connections < nodes.len());
         let pinned = |options: &Options| node.into_iter().fold(options.clone(), Options::coordinator);
         let width = if node.is_some() { 1 } else { nodes.len() };
@@ -210,18 +201,6 @@ async fn groups(
         });
     }
     Ok(groups)
-}
-
-async fn client(found: &Endpoints, global: &Global, args: &Bench) -> Result<Client, Answer> {
-    let mut config = ClientConfig::new(found.addrs.clone());
-    config.cluster.clone_from(&found.cluster);
-    config.deadline = global.timeout;
-    config.in_flight_max = (args.in_flight as usize * 4).max(64);
-    let request = crate::failure::RequestInfo { verb: "bench", key: None, level: None };
-    let names = crate::text::Names::default();
-    Client::connect_with(config, &found.credentials)
-        .await
-        .map_err(|error| crate::failure::answer(request, &error, &names, &Vec::new()))
 }
 
 /// Runs all workers until they are done, the time is over, or Ctrl-C.

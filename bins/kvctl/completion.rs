@@ -72,12 +72,12 @@ pub fn answer_scripts() {
 fn known() -> Option<Known> {
     let typed = std::env::args_os().skip_while(|word| word != "--").skip(1);
     let typed = grammar().ignore_errors(true).try_get_matches_from(typed).ok()?;
-    let found = endpoints::find(&Global::from_arg_matches(&typed).ok()?, Path::new("")).ok()?;
-    let file = PathBuf::from(&found.source);
+    let global = Global { timeout: NAMES_TIMEOUT, ..Global::from_arg_matches(&typed).ok()? };
     let asked = async {
-        tokio::time::timeout(NAMES_TIMEOUT, Session::open(found, NAMES_TIMEOUT)).await.ok()?.ok()?.view
+        tokio::time::timeout(NAMES_TIMEOUT, Session::open(&global, Path::new(""))).await.ok()?.ok()?.view
     };
     let Some(view) = runtime().ok()?.block_on(asked) else {
+        let file = PathBuf::from(endpoints::find(&global, Path::new("")).ok()?.source);
         return Config::load(&file).ok().as_ref().map(Known::of);
     };
     let sorted = |names: BTreeSet<String>| Vec::from_iter(names);

@@ -18,7 +18,6 @@ use tokio::sync::watch;
 use crate::answer::{Answer, Ended, Screen};
 use crate::cli::{Dashboard, Global, PageArgs};
 use crate::cluster_status::gather;
-use crate::endpoints;
 use crate::exit::Exit;
 use crate::session::Session;
 use crate::text::{counted, wall_ms};
@@ -34,9 +33,8 @@ pub fn run(args: &Dashboard, global: &Global, here: &Path, screen: &mut Screen<'
     if let Some(path) = &args.play {
         return recording::play(listener, recording::read(path)?, screen);
     }
-    let found = endpoints::find(global, here)?;
     runtime()?.block_on(async {
-        let session = Session::open(found, global.timeout).await?;
+        let session = Session::open(global, here).await?;
         let cluster = gather(&session, "dashboard").await?;
         let what = format!(
             "cluster {}, {}",

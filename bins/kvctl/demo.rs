@@ -9,13 +9,14 @@ pub mod shell_words;
 mod signals;
 
 use std::io;
+use std::path::Path;
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 
-use quorate_client::{Client, ClientConfig};
 use tokio::task::JoinSet;
 
 use crate::answer::{Answer, Ended, Screen};
+use crate::cli::security::CredentialArgs;
 use crate::cli::{Demo, Global};
 use crate::cluster_status::gather;
 use crate::dashboard::{Listener, frontend};
@@ -84,11 +85,10 @@ fn failed(why: &str) -> Answer {
 async fn connect(cluster: &Cluster, global: &Global) -> Result<(Session, Duration), Answer> {
     let started = Instant::now();
     let not_connected = |why: String| failed(&format!("the cluster does not answer: {why}"));
-    let mut config = ClientConfig::new(cluster.config.nodes.iter().map(|node| &node.addr));
-    config.deadline = global.timeout;
-    let client = Client::connect(config).await.map_err(|error| not_connected(error.to_string()))?;
+    let (endpoints, config) = (Vec::new(), Some(cluster.file.clone()));
+    let global = Global { endpoints, config, credentials: CredentialArgs::default(), ..*global };
     let restart = Some("`fault restart n1` starts a killed node again");
-    let session = Session { restart, ..Session::of(client, global.timeout).await };
+    let session = Session { restart, ..Session::open(&global, Path::new("")).await? };
     for name in cluster.names() {
         if seen_as(cluster, &session, &name, Liveness::Up).await.is_none() {
             return Err(not_connected(format!("{name} is not seen by the others")));

@@ -1,5 +1,8 @@
 //! A connected client with the ring, the names in it, and the timeout of requests.
+//!
+//! Invariant: every verb reaches its cluster through [`Session::open`], so the global flags alone decide which cluster that is.
 
+use std::path::Path;
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -9,8 +12,8 @@ use quorate_types::{Level, NodeId};
 use quorate_wire::{NodeStatus, RingView};
 
 use crate::answer::Answer;
-use crate::cli::RequestArgs;
-use crate::endpoints::Endpoints;
+use crate::cli::{Global, RequestArgs};
+use crate::endpoints::{self, Endpoints};
 use crate::exit::Exit;
 use crate::failure::{self, Down, RequestInfo};
 use crate::text::{Names, age};
@@ -22,6 +25,7 @@ const DETAILS_TIMEOUT: Duration = Duration::from_millis(500);
 #[derive(Clone)]
 pub struct Session {
     pub client: Client,
+    pub endpoints: Endpoints,
     pub names: Names,
     pub view: Option<RingView>,
     pub timeout: Duration,
@@ -32,27 +36,19 @@ pub struct Session {
 }
 
 impl Session {
-    /// Connects to the cluster behind `endpoints`, or returns why that failed.
-    pub async fn open(endpoints: Endpoints, timeout: Duration) -> Result<Session, Answer> {
-        let mut config = ClientConfig::new(endpoints.addrs);
-        config.cluster = endpoints.cluster;
-        config.deadline = timeout;
-        config.connect_timeout = config.connect_timeout.min(timeout);
-        let request = RequestInfo { verb: "connect", key: None, level: None };
-        let client = Client::connect_with(config, &endpoints.credentials).await.map_err(|error| {
-            let mut answer = failure::answer(request, &error, &Names::default(), &Vec::new());
-            answer.note.extend(["  endpoints from ", &endpoints.source, "\n"]);
-            answer
-        })?;
-        Ok(Session::of(client, timeout).await)
-    }
-
-    /// The session of a connected client.
-    pub async fn of(client: Client, timeout: Duration) -> Session {
+    /// Connects to the cluster that `global` and the working directory `here` name, or returns why that failed.
+    pub async fn open(global: &Global, here: &Path) -> Result<Session, Answer> {
+        let (endpoints, timeout) = (endpoints::find(global, here)?, global.timeout);
+        let client = connect(&endpoints, timeout, |_| {}).await?;
         let options = Options::default().deadline(timeout);
         let view = client.ring(&options).await.ok().map(|reply| reply.value);
         let names = view.as_ref().map(Names::of).unwrap_or_default();
-        Session { client, names, view, timeout, wait_max: None, restart: None }
+        Ok(Session { client, endpoints, names, view, timeout, wait_max: None, restart: None })
+    }
+
+    /// Another client of the same cluster, with connections of its own and the settings that `configure` changes.
+    pub async fn another_client(&self, configure: impl FnOnce(&mut ClientConfig)) -> Result<Client, Answer> {
+        connect(&self.endpoints, self.timeout, configure).await
     }
 
     /// Fetches the names again; keeps the old ones without a quick answer.
@@ -145,6 +141,24 @@ impl Session {
         let dead = peers.iter().filter(|peer| !peer.alive);
         dead.map(|peer| format!("{} down {}", self.names.name(peer.node), age(peer.since_ms))).collect()
     }
+}
+
+async fn connect(
+    endpoints: &Endpoints,
+    timeout: Duration,
+    configure: impl FnOnce(&mut ClientConfig),
+) -> Result<Client, Answer> {
+    let mut config = ClientConfig::new(&endpoints.addrs);
+    config.cluster.clone_from(&endpoints.cluster);
+    config.deadline = timeout;
+    config.connect_timeout = config.connect_timeout.min(timeout);
+    configure(&mut config);
+    Client::connect_with(config, &endpoints.credentials).await.map_err(|error| {
+        let request = RequestInfo { verb: "connect", key: None, level: None };
+        let mut answer = failure::answer(request, &error, &Names::default(), &Vec::new());
+        answer.note.extend(["  endpoints from ", &endpoints.source, "\n"]);
+        answer
+    })
 }
 
 /// A request that kvctl refuses to send.

@@ -2,11 +2,14 @@
 
 mod archive;
 mod backup;
+mod damage;
+mod destination;
 mod dump;
 mod info;
 mod link;
 mod load;
 mod problem;
+mod rate;
 mod records;
 mod restore;
 mod snapshot;
@@ -23,7 +26,7 @@ use crate::answer::{Abort, Ended, Screen};
 use crate::cli::Cli;
 use crate::cli::storage::{Nodes, SnapshotVerb, StorageVerb};
 use crate::session::{Session, rejected};
-use crate::{endpoints, verbs};
+use crate::verbs;
 
 /// Runs `verb`.
 pub fn run(verb: &StorageVerb, cli: &Cli, here: &Path, screen: &mut Screen<'_>) -> Ended {
@@ -50,7 +53,7 @@ pub fn run(verb: &StorageVerb, cli: &Cli, here: &Path, screen: &mut Screen<'_>) 
             backup::backup(&links(&Nodes { only: Vec::new(), skip: args.skip.clone() })?, args)
         }
         StorageVerb::Restore(args) => match &args.into {
-            Some(cluster) => return load::load(args, cluster, cli, screen),
+            Some(cluster) => return load::load(args, cluster, &cli.global, here, screen),
             None => restore::restore(args, &cli.global, here),
         },
     };
@@ -59,10 +62,9 @@ pub fn run(verb: &StorageVerb, cli: &Cli, here: &Path, screen: &mut Screen<'_>) 
 
 /// The selected nodes, by name; at least one. Members that are lost or were never started only if they are named.
 fn links(cli: &Cli, here: &Path, nodes: &Nodes) -> Result<Vec<Arc<Link>>, Abort> {
-    let (found, timeout) = (endpoints::find(&cli.global, here)?, cli.global.timeout);
+    let timeout = cli.global.timeout;
     verbs::runtime()?.block_on(async {
-        let credentials = found.credentials.clone();
-        let session = Session::open(found, timeout).await?;
+        let session = Session::open(&cli.global, here).await?;
         let options = Options::default().deadline(timeout);
         let request = crate::failure::RequestInfo { verb: "connect", key: None, level: None };
         let view = session.call(request, session.client.ring(&options)).await?.value;
@@ -79,12 +81,13 @@ fn links(cli: &Cli, here: &Path, nodes: &Nodes) -> Result<Vec<Arc<Link>>, Abort>
                     .iter()
                     .find(|(id, _)| *id == Some(node.node))
                     .map_or(&node.addr, |(_, addr)| addr);
-                links.push(Arc::new(Link::new(
+                let link = Link::new(
                     &node.name,
                     addr,
-                    &credentials,
+                    &session.endpoints.credentials,
                     cli.has_timeout.then_some(timeout),
-                )));
+                );
+                links.push(Arc::new(link.within(session.client.lineage())));
             }
         }
         links.sort_by(|a, b| a.node.cmp(&b.node));

@@ -15,7 +15,6 @@ use tokio::time::MissedTickBehavior;
 use crate::answer::{Ended, Screen};
 use crate::cli::{Global, Top};
 use crate::cluster_status::{gather, refresh};
-use crate::endpoints;
 use crate::exit::Exit;
 use crate::session::Session;
 use crate::text::wall_ms;
@@ -25,9 +24,8 @@ use full_screen::{FullScreen, Input};
 
 /// Shows samples until `q`; without a terminal or with `--count`, prints them one after the other.
 pub fn run(args: &Top, global: &Global, here: &Path, screen: &mut Screen<'_>) -> Ended {
-    let found = endpoints::find(global, here)?;
     runtime()?.block_on(async {
-        let session = Session::open(found, global.timeout).await?;
+        let session = Session::open(global, here).await?;
         let cluster = refresh(&session, &gather(&session, "top").await?).await;
         let (sender, samples) =
             watch::channel(Sample { before: Vec::new(), view: View::of(&cluster, wall_ms()) });

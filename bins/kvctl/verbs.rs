@@ -6,16 +6,13 @@ use std::path::Path;
 use crate::answer::{Ended, Screen};
 use crate::cli::{Cli, Request};
 use crate::session::Session;
-use crate::{
-    atomic, data, diff, endpoints, explain, nodes, repair, scan, siblings, status, topology, truncate,
-};
+use crate::{atomic, data, diff, explain, nodes, repair, scan, siblings, status, topology, truncate};
 
 /// Connects to the cluster that `cli` names and runs `request`.
 pub fn run(request: &Request, cli: &Cli, here: &Path, screen: &mut Screen<'_>) -> Ended {
-    let (found, timeout) = (endpoints::find(&cli.global, here)?, cli.global.timeout);
+    let wait_max = cli.has_timeout.then_some(cli.global.timeout);
     runtime()?.block_on(async {
-        let session =
-            Session { wait_max: cli.has_timeout.then_some(timeout), ..Session::open(found, timeout).await? };
+        let session = Session { wait_max, ..Session::open(&cli.global, here).await? };
         perform(&session, request, screen).await
     })
 }

@@ -1,8 +1,12 @@
 //! Snapshots and backups. Links in comments are to the same failure in other systems.
 
+mod incomplete;
+mod lineages;
 mod restore;
 
 use std::collections::BTreeMap;
+use std::fs::Permissions;
+use std::os::unix::fs::PermissionsExt as _;
 use std::path::{Path, PathBuf};
 use std::process::{Child, Command, Stdio};
 
@@ -259,4 +263,37 @@ fn a_node_creates_lists_and_deletes_snapshots_at_its_admin_addr() {
         let answer = send(method, query);
         assert!(answer.0 == status && answer.1.to_string().contains(text), "{method} {query}: {answer:?}");
     }
+}
+
+#[test]
+fn a_backup_and_a_restored_directory_are_for_their_owner_only() {
+    fn open_to_others(path: &Path) -> Vec<PathBuf> {
+        let is_open = path.metadata().expect("there").permissions().mode() & 0o077 != 0;
+        entries(path)
+            .iter()
+            .flat_map(|entry| open_to_others(entry))
+            .chain(is_open.then(|| path.to_owned()))
+            .collect()
+    }
+    let cluster = Cluster::with_keys(&one());
+    run(&cluster, "backup --to @/b", 0, "");
+    // As release 0.2.0 has left it.
+    std::fs::set_permissions(cluster.file("b/node-n1"), Permissions::from_mode(0o755)).expect("changed");
+    run(&cluster, "backup --to @/b", 0, "");
+    run(&cluster, "restore --from @/b --data-dir @/restored", 0, "");
+    assert_eq!(
+        ["b", "restored"].map(|dir| open_to_others(&cluster.file(dir))).concat(),
+        Vec::<PathBuf>::new()
+    );
+}
+
+/// Only a lower bound is checked, which no load on the machine can break.
+#[test]
+fn a_backup_is_no_faster_than_its_limit() {
+    let cluster = Cluster::with_keys(&one());
+    run(&cluster, "backup --to @/b --limit 0B", 2, "at least 16KiB");
+    let backup = run(&cluster, "backup --to @/b --limit 16KiB/s -o json", 0, "").json();
+    let [bytes, us] = ["copied_bytes", "elapsed_us"].map(|field| backup[field].as_u64().expect("a number"));
+    assert!(bytes > 4_096 && us >= bytes * 1_000_000 / 16_384, "{backup}");
+    assert_eq!(dump(&cluster, "--from @/b").len(), 100);
 }

@@ -180,13 +180,11 @@ fn rot_in_the_only_copy_is_refused_by_name_until_the_key_is_written() {
     }
     cluster.spawn(1);
     assert_all(&cluster, 7, bytes, Level::One);
-    let snapshot = || cluster.kvctl(&["snapshot", "create", "s"]);
     cluster.await_that("the loss is counted", || {
         cluster.kvctl(&["info", "n1"]).stdout.contains("1 value not repaired")
     });
-    let refused = snapshot();
-    assert!(refused.code != 0 && refused.stderr.contains("a snapshot would lack them"), "{refused:?}");
+    let snapshot = cluster.run("snapshot create s");
+    assert!(snapshot.stderr.contains("the snapshot of n1 lacks 1 lost value"), "{snapshot:?}");
     write(&cluster, 10, bytes);
     assert_all(&cluster, 10, bytes, Level::One);
-    cluster.await_that("a snapshot is made", || snapshot().code == 0);
 }

@@ -1,6 +1,8 @@
 //! Backups under load, on disks that fill, and restores that are killed or lose power.
 
 use std::fmt::Write as _;
+use std::fs::Permissions;
+use std::os::unix::fs::PermissionsExt as _;
 use std::path::Path;
 use std::process::{Command, Stdio};
 
@@ -105,6 +107,42 @@ fn cut_at(file: &Path, wall_ms: u64, to: &Path) -> Result<u64, Failed> {
     }
     std::fs::write(to, text)?;
     Ok(acknowledged)
+}
+
+/// Files are synced by `fdatasync`, so a failing `fsync` concerns only directories.
+///
+/// <https://github.com/restic/restic/issues/3752>, <https://github.com/postgrespro/pg_probackup/issues/282>
+pub fn a_share_without_directory_syncs_and_permissions_takes_a_backup_with_warnings(
+    _: &Settings,
+) -> Result<Outcome, Failed> {
+    if let Err(why) = probe_strace() {
+        return skipped(why);
+    }
+    let cluster = Cluster::with_keys(&one());
+    let backup = cluster.file("backup");
+    let back_up = |error: &str| {
+        let faults = format!("-f -o /dev/null -e inject=fsync:error={error} -e inject=/chmod:error=EPERM");
+        let mut strace = Command::new("strace");
+        strace.args(faults.split(' ')).arg(binary("kvctl")).args([
+            "--endpoints",
+            &cluster.addr(1),
+            "backup",
+            "--to",
+        ]);
+        let output = strace.arg(&backup).output().expect("strace starts");
+        (output.status.code(), String::from_utf8_lossy(&output.stderr).into_owned())
+    };
+    assert_eq!(back_up("EIO").0, Some(11), "a failure of the disk is not ignored");
+    let (code, said) = back_up("EINVAL");
+    assert!(
+        code == Some(0) && said.contains("can't sync directories") && !said.contains("other users"),
+        "{said}"
+    );
+    std::fs::set_permissions(backup.join("node-n1"), Permissions::from_mode(0o777))?;
+    let (code, said) = back_up("EOPNOTSUPP");
+    assert!(code == Some(0) && said.contains("other users may be able to read"), "{said}");
+    assert_eq!(run(&cluster, "snapshot dump --from", &backup, 0).stdout.lines().count(), 100);
+    passed("all keys are in the backup".to_owned())
 }
 
 /// The target of a backup has no room for the next one, then neither has that of a restore.

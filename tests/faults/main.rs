@@ -75,6 +75,7 @@ const CASES: &[(&str, Case<Settings>)] = cases![
     disks::acknowledged_writes_survive_a_power_cut_of_all_replicas,
     disks::replicas_that_do_not_sync_are_detected_by_a_power_cut,
     backup::writes_acknowledged_before_a_backup_survive_the_loss_of_all_disks,
+    backup::a_share_without_directory_syncs_and_permissions_takes_a_backup_with_warnings,
     backup::a_full_target_disk_keeps_the_previous_backup_and_the_old_data,
     backup::a_snapshot_on_a_full_disk_fails_on_all_nodes_and_loses_nothing,
     backup::a_node_has_old_or_restored_data_or_does_not_start_after_a_killed_restore,

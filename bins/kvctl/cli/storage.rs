@@ -3,6 +3,7 @@
 use std::path::PathBuf;
 
 use clap::{Args, Subcommand};
+use quorate_server::config::ByteSize;
 use quorate_types::is_name;
 
 /// A verb about the files of nodes.
@@ -87,6 +88,9 @@ pub struct Backup {
     /// Leave out these nodes, comma-separated; each partition needs one replica that is not left out
     #[arg(long, value_delimiter = ',', value_name = "NODE")]
     pub skip: Vec<String>,
+    /// Copy at most this much each second from all nodes together, such as 20MiB
+    #[arg(long, value_parser = rate, value_name = "RATE")]
+    pub limit: Option<u64>,
 }
 
 /// `restore`
@@ -113,6 +117,14 @@ pub struct Restore {
     /// With --into: only this keyspace
     #[arg(short, long, value_name = "NAME", requires = "into")]
     pub keyspace: Option<String>,
+    /// With --into: leave out damaged partitions and values that are too large, instead of stopping
+    #[arg(long, requires = "into")]
+    pub partial: bool,
+}
+
+fn rate(text: &str) -> Result<u64, &'static str> {
+    let rate = ByteSize::from_text(text.strip_suffix("/s").unwrap_or(text)).map(|size| size.0);
+    rate.filter(|rate| *rate >= 16 << 10).ok_or("use bytes per second with KiB, MiB or GiB, at least 16KiB")
 }
 
 fn snapshot_name(text: &str) -> Result<String, &'static str> {

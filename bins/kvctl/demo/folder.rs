@@ -1,6 +1,8 @@
 //! The data directory of a demo.
 
+use std::fs::DirBuilder;
 use std::io;
+use std::os::unix::fs::DirBuilderExt as _;
 use std::path::{Path, PathBuf};
 
 /// The folder of the data: kept, or removed when dropped.
@@ -19,7 +21,7 @@ impl Folder {
         let pid = std::process::id();
         for count in 0.. {
             let path = std::env::temp_dir().join(format!("quorate-demo-{pid}-{count}"));
-            match std::fs::create_dir(&path) {
+            match DirBuilder::new().mode(0o700).create(&path) {
                 Ok(()) => return Ok(Folder { path, kept: false }),
                 Err(error) if error.kind() == io::ErrorKind::AlreadyExists => {}
                 Err(error) => return Err(error),

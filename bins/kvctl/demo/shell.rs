@@ -1,4 +1,6 @@
 //! The shell of the demo: the verbs of `kvctl`, with or without its name, and faults.
+//!
+//! Invariant: every verb acts on the demo's cluster, unless its line has `--endpoints` or `--config`.
 
 use std::ffi::OsString;
 use std::io;
@@ -39,6 +41,10 @@ const HELP: &str = "  get KEY      put KEY VALUE [--ttl 30s]      del KEY...    
   help VERB    what it takes; `kvctl --help`: all verbs; Tab completes
   quit         ends the cluster and the shell
 ";
+
+/// The variables with a node or with credentials of another cluster than the demo's.
+const CLUSTER_VARIABLES: [&str; 6] =
+    ["KV_NODE", "KV_CACERT", "KV_CLIENT_CERT", "KV_CLIENT_KEY", "KV_USER", "KV_SECRET_FILE"];
 
 /// The grammar of `kvctl`, and what there is only here.
 fn grammar() -> clap::Command {
@@ -166,12 +172,7 @@ impl<'a> Shell<'a> {
                 let format = if is_given("output") { global.output } else { screen.format };
                 self.request(request, &mut screen.with_format(format))?;
             }
-            verb => {
-                let config = (!is_elsewhere
-                    && matches!(verb, Verb::Bench(_) | Verb::Config(_) | Verb::Top(_) | Verb::Dashboard(_)))
-                .then_some(&*self.cluster.file);
-                self.process(words, config, screen)?;
-            }
+            _ => self.process(words, (!is_elsewhere).then_some(&*self.cluster.file), screen)?,
         }
         Ok(Next::Line)
     }
@@ -200,7 +201,7 @@ impl<'a> Shell<'a> {
         }
     }
 
-    /// Runs a verb that needs none of the demo's connections as a process of its own: Ctrl-C ends it alone.
+    /// Runs a verb that blocks as a process of its own, so that Ctrl-C ends it alone. `config` replaces the cluster of the environment.
     fn process(
         &self,
         words: Vec<OsString>,
@@ -212,6 +213,9 @@ impl<'a> Shell<'a> {
         kvctl.arg0(std::env::args_os().next().unwrap_or_else(|| "kvctl".into()));
         if let Some(config) = config {
             kvctl.arg("--config").arg(config);
+            for variable in CLUSTER_VARIABLES {
+                kvctl.env_remove(variable);
+            }
         }
         let format = screen.format.to_possible_value().expect("no format is hidden");
         kvctl.args(words).env("KV_OUTPUT", format.get_name()).env_remove("KV_ENDPOINTS");

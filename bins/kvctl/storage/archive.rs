@@ -5,23 +5,27 @@
 //! lock                     held by a backup alone, or shared by readers
 //! node-NAME/runs/*.run     shared by the current backup and the next
 //! node-NAME/NUMBER/        the small files of that node's snapshot
+//! before-loss-NUMBER/      an earlier backup that may have values which the nodes have lost since
 //! ```
 //!
 //! Invariant: no file of the current backup is removed or changed before `backup.json` names the next one.
 
-use std::fs::{File, TryLockError};
+use std::fs::{File, Permissions, TryLockError};
 use std::io::ErrorKind;
+use std::os::unix::fs::PermissionsExt as _;
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
 use quorate_membership::Topology;
 use quorate_store::disk::runs_dir;
-use quorate_store::disk::snapshot::remove_tree;
+use quorate_store::disk::snapshot::{copy_run, remove_tree, sync_dir};
 use quorate_wal::io::LockGuard;
 use quorate_wal::{Io, StdIo};
 use serde::{Deserialize, Serialize};
 
 use super::Problem;
+use super::damage::Damage;
+use super::destination::Destination;
 use super::problem::of_io;
 use super::source::Source;
 use crate::exit::Exit;
@@ -42,9 +46,17 @@ struct Index {
     created: String,
     number: u64,
     nodes: Vec<String>,
+    /// A hash of the keys whose values it lacks; 0 if it has all.
+    #[serde(default)]
+    lost_keys_hash: u64,
 }
 
 impl Index {
+    fn write(&self, io: &dyn Io, dir: &Path) -> Result<(), Problem> {
+        let (path, text) = (dir.join(INDEX), format!("{:#}\n", serde_json::json!(self)));
+        io.replace(&path, text.as_bytes()).map_err(of_io("write", &path))
+    }
+
     fn read(dir: &Path) -> Result<Option<Index>, Problem> {
         let path = dir.join(INDEX);
         let bytes = match StdIo::shared().read(&path, INDEX_BYTES_MAX) {
@@ -76,7 +88,7 @@ fn node_dir(dir: &Path, node: &str) -> PathBuf {
 }
 
 fn founding(topology: &Topology) -> String {
-    topology.view().lineage.first().map(|hash| format!("{hash:016x}")).unwrap_or_default()
+    topology.founding().map(|hash| format!("{hash:016x}")).unwrap_or_default()
 }
 
 /// Takes the lock file of `dir` for reading. `Ok(None)`: there is none, or the file system has no locks.
@@ -138,6 +150,21 @@ impl Archive {
         self.number.is_some()
     }
 
+    /// The snapshots of those `nodes` whose small files are intact, at least one, and the damage of the others.
+    pub fn usable_sources(&self, nodes: &[String]) -> Result<(Vec<Source>, Damage), Problem> {
+        let (mut sources, mut damage) = (Vec::new(), Damage::default());
+        for node in nodes {
+            let is_last_chance = sources.is_empty() && Some(node) == nodes.last();
+            match self.source(node) {
+                Err(problem) if problem.exit == Exit::Corrupt && !is_last_chance => {
+                    damage.add(node, None, problem);
+                }
+                source => sources.push(source?),
+            }
+        }
+        Ok((sources, damage))
+    }
+
     /// The snapshot of one of its nodes; its runs are not verified yet.
     pub fn source(&self, node: &str) -> Result<Source, Problem> {
         let Some(number) = self.number else { return Source::on_disk(&self.dir, &self.dir) };
@@ -156,7 +183,7 @@ impl Archive {
 
 /// A directory that gets a new backup.
 pub struct NextBackup {
-    pub io: Arc<dyn Io>,
+    pub io: Arc<Destination>,
     dir: PathBuf,
     current: Option<Index>,
     _lock: Box<dyn LockGuard>,
@@ -165,7 +192,7 @@ pub struct NextBackup {
 impl NextBackup {
     /// Creates and locks `dir`. Refuses one that has other files and no backup.
     pub fn begin(dir: &Path) -> Result<NextBackup, Problem> {
-        let io = StdIo::shared();
+        let io = Arc::new(Destination::default());
         io.ensure_dir(dir).map_err(of_io("create", dir))?;
         let names = io.list(dir).map_err(of_io("list", dir))?;
         let has = |wanted: &str| names.iter().any(|name| name == wanted);
@@ -216,18 +243,58 @@ impl NextBackup {
         (dir.clone(), dir.join(self.number().to_string()))
     }
 
+    /// Closes the directory of `node` to other users: it may have runs that an earlier release left readable. Returns whether
+    /// it is closed; some shares have fixed permissions.
+    pub fn make_private(&self, node: &str) -> bool {
+        let dir = node_dir(&self.dir, node);
+        let _ = std::fs::set_permissions(&dir, Permissions::from_mode(0o700));
+        dir.metadata().is_ok_and(|found| found.permissions().mode() & 0o777 == 0o700)
+    }
+
+    /// Keeps the current backup in a directory of its own if the next one lacks other values than it does: it may have the last
+    /// copy of them. Returns that directory.
+    pub fn keep_before_loss(&self, lost_keys_hash: u64) -> Result<Option<PathBuf>, Problem> {
+        let current =
+            self.current.as_ref().filter(|index| ![0, index.lost_keys_hash].contains(&lost_keys_hash));
+        let Some(index) = current else { return Ok(None) };
+        let (io, number) = (&*self.io, index.number.to_string());
+        let kept = self.dir.join(format!("before-loss-{number}"));
+        io.ensure_dir(&kept).map_err(of_io("create", &kept))?;
+        let keep = |node: &String| -> Result<(), Problem> {
+            let (from, to) = (node_dir(&self.dir, node), node_dir(&kept, node));
+            let snapshot = Source::on_disk(&from.join(&number), &from)?.snapshot;
+            io.ensure_dir(&runs_dir(&to)).map_err(of_io("create", &to))?;
+            for run in &snapshot.catalog.runs {
+                io.link(&run.path(&from), &run.path(&to))
+                    .or_else(|_| copy_run((io, &from), (io, &to), run))?;
+            }
+            sync_dir(io, &runs_dir(&to))?;
+            Ok(snapshot.write(io, &to.join(&number))?)
+        };
+        // Damage in the old backup must not prevent the new one.
+        match index
+            .nodes
+            .iter()
+            .filter_map(|node| keep(node).err())
+            .find(|problem| problem.exit != Exit::Corrupt)
+        {
+            Some(problem) => Err(problem),
+            None => index.write(io, &kept).map(|()| Some(kept)),
+        }
+    }
+
     /// Makes the copies of `sources`, which are durable, the current backup.
-    pub fn publish(&mut self, sources: &[Source]) -> Result<(), Problem> {
+    pub fn publish(&mut self, sources: &[Source], lost_keys_hash: u64) -> Result<(), Problem> {
         let index = Index {
             format: FORMAT,
             cluster: sources[0].snapshot.identity.cluster_name.clone(),
             founding: founding(&sources[0].saved.topology),
             created: time(created_ms(sources)),
             number: self.number(),
+            lost_keys_hash,
             nodes: sources.iter().map(|source| source.node().to_owned()).collect(),
         };
-        let (path, text) = (self.dir.join(INDEX), format!("{:#}\n", serde_json::json!(index)));
-        self.io.replace(&path, text.as_bytes()).map_err(of_io("write", &path))?;
+        index.write(&*self.io, &self.dir)?;
         self.current = Some(index);
         Ok(())
     }

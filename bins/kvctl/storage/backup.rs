@@ -4,17 +4,22 @@
 //! - all snapshots have one topology, so no partition is missed because it moved between two of them;
 //! - every run of a complete backup was verified in its directory by that backup, also those that were there before.
 
+use std::hash::{DefaultHasher, Hash as _, Hasher as _};
 use std::sync::Arc;
-use std::time::Instant;
+use std::time::{Duration, Instant};
 
 use quorate_store::disk::snapshot::{copy_run, sync_dir};
 use quorate_store::disk::{runs_dir, verify_run};
 use quorate_types::{NodeId, PartitionId};
+use quorate_wal::Io as _;
 use quorate_wire::StorageRequest;
 use serde_json::{Value, json};
 
 use super::archive::{NextBackup, created_ms};
+use super::damage::{Damage, Examples, lost_values};
 use super::problem::{OTHER_REPLICAS, of_io};
+use super::rate::RateLimit;
+use super::records::{Records, keyspaces};
 use super::source::{Source, has_data};
 use super::{Link, Problem, all, snapshot};
 use crate::answer::Answer;
@@ -23,6 +28,13 @@ use crate::exit::Exit;
 use crate::table::{Side, Table};
 use crate::text::{bytes, count, counted, elapsed, micros, time};
 
+/// How often a backup is attempted while a node writes a damaged run again, and the pause in between.
+const ATTEMPTS: usize = 20;
+const PAUSE: Duration = Duration::from_secs(2);
+/// The advice for damage on a node that can't be left out.
+const AFTER_REPAIR: &str =
+    "a backup of the current data in a few minutes: the node writes a damaged run again if its disk has room";
+
 /// What was copied of one node.
 #[derive(Default)]
 struct Copied {
@@ -30,6 +42,10 @@ struct Copied {
     bytes: u64,
     /// Runs that were there, but damaged.
     replaced: u64,
+    /// Whether the node may have had lost values when its snapshot was taken.
+    may_lack_values: bool,
+    /// Whether only the owner can read the copy.
+    is_private: bool,
 }
 
 /// Backs up the nodes of `links`.
@@ -41,35 +57,112 @@ pub fn backup(links: &[Arc<Link>], args: &Backup) -> Result<Answer, Answer> {
         Some(created) => format!("no new backup; that of {created} is unchanged"),
         None => "no backup was made; runs that were copied are kept for the next attempt".to_owned(),
     };
-    let (sources, copied) =
-        write(links, args, &mut next).map_err(|problem| problem.answer("backup", &state))?;
-    let mut answer = render(&sources, &copied, args, micros(started.elapsed()));
-    if let Err(problem) = next.prune(&[]) {
-        answer.note.extend(["kvctl: files of the previous backup remain: ", &problem.to_string(), "\n"]);
-    }
+    let advice = if links.len() > 1 { OTHER_REPLICAS } else { AFTER_REPAIR };
+    let failed = |mut problem: Problem| {
+        if problem.advice == OTHER_REPLICAS {
+            advice.clone_into(&mut problem.advice);
+        }
+        problem.answer("backup", &state)
+    };
+    let (sources, copied) = copy_when_intact(links, args, &next).map_err(failed)?;
+    let may_lack_values = args.snapshot.is_some() || copied.iter().any(|copied| copied.may_lack_values);
+    let (lost, lost_hash) =
+        if may_lack_values { lost_keys(&sources, &next).map_err(failed)? } else { Default::default() };
+    let kept = next.keep_before_loss(lost_hash).map_err(failed)?;
+    next.publish(&sources, lost_hash).map_err(failed)?;
+
+    let mut warnings = Vec::from_iter(lost_values(&lost).map(|lacks| {
+        format!("{lacks}; it has all other keys. See `kvctl lost list` and `kvctl lost give-up`")
+    }));
+    warnings.extend(
+        kept.map(|dir| {
+            format!("the previous backup may have these values, and is kept in {}", dir.display())
+        }),
+    );
+    warnings.extend(destination_warnings(&next, &copied, args));
+    warnings.extend(
+        next.prune(&[]).err().map(|problem| format!("files of the previous backup remain: {problem}")),
+    );
+    let mut answer = render(&sources, &copied, args, lost.count, micros(started.elapsed()));
+    answer.note.extend(warnings.iter().flat_map(|warning| ["kvctl: ", warning, "\n"]));
+    answer.json["warnings"] = json!(warnings);
     Ok(answer)
 }
 
-fn write(
+fn destination_warnings(next: &NextBackup, copied: &[Copied], args: &Backup) -> impl Iterator<Item = String> {
+    let dir = args.to.display();
+    let unsynced = next.io.has_skipped_sync().then(|| {
+        format!("the file system of {dir} can't sync directories; if its server loses power, check the backup with `kvctl restore --dry-run`")
+    });
+    let is_open = copied.iter().any(|copied| !copied.is_private);
+    let open = is_open.then(|| {
+        format!(
+            "other users may be able to read {dir}: its permissions can't be changed; check its mount options"
+        )
+    });
+    unsynced.into_iter().chain(open)
+}
+
+/// Copies the named snapshot, or else temporary ones until no node has a damaged run in its own.
+fn copy_when_intact(
     links: &[Arc<Link>],
     args: &Backup,
-    next: &mut NextBackup,
+    next: &NextBackup,
 ) -> Result<(Vec<Source>, Vec<Copied>), Problem> {
-    let names: Vec<String> = match &args.snapshot {
-        Some(name) => vec![name.clone(); links.len()],
-        None => snapshot::create_on_all(links, None)?.into_iter().map(|created| created.name).collect(),
-    };
-    let named: Vec<_> = links.iter().zip(&names).collect();
+    if let Some(name) = &args.snapshot {
+        return copy_all(links, &vec![name.clone(); links.len()], args, next);
+    }
+    let mut attempts = 1;
+    loop {
+        let names: Vec<String> =
+            snapshot::create_on_all(links, None)?.into_iter().map(|created| created.name).collect();
+        match copy_all(links, &names, args, next) {
+            Err(problem) if problem.advice == OTHER_REPLICAS && attempts < ATTEMPTS => attempts += 1,
+            result => return result,
+        }
+        for (link, name) in links.iter().zip(names) {
+            link.execute(&StorageRequest::Delete { name })?;
+        }
+        std::thread::sleep(PAUSE);
+    }
+}
+
+fn copy_all(
+    links: &[Arc<Link>],
+    names: &[String],
+    args: &Backup,
+    next: &NextBackup,
+) -> Result<(Vec<Source>, Vec<Copied>), Problem> {
+    let limit = args.limit.map(RateLimit::new).map(Arc::new);
+    let named: Vec<_> = links.iter().zip(names).collect();
     let sources = all(&named, |(link, name)| {
-        Source::on_node(link, name).map_err(|why| why.if_damaged(OTHER_REPLICAS))
+        Source::on_node(link, name, limit.clone()).map_err(|why| why.if_damaged(OTHER_REPLICAS))
     })?;
     next.check_cluster(&sources[0])?;
     check_complete(&sources, &args.skip)?;
     next.prune(&sources)?;
     let work: Vec<_> = named.into_iter().zip(&sources).collect();
     let copied = all(&work, |((link, name), source)| copy(link, name, source, next))?;
-    next.publish(&sources)?;
     Ok((sources, copied))
+}
+
+/// The keys whose values are in none of the copies of `sources`, and a hash of them, which is 0 if there are none.
+fn lost_keys(sources: &[Source], next: &NextBackup) -> Result<(Examples, u64), Problem> {
+    let copies = all(sources, |source| {
+        let (dir, small) = next.dirs(source.node());
+        Source::on_disk(&small, &dir).map(Arc::new)
+    })?;
+    let (keyspaces, mut lost, mut hasher) =
+        (keyspaces(&sources[0], None)?, Examples::default(), DefaultHasher::new());
+    let mut records = Records::of(&copies, &keyspaces, Damage::default())?;
+    while let Some(entry) = records.next()? {
+        if entry.is_lost {
+            lost.add(entry.name(&keyspaces));
+            (entry.keyspace, entry.key).hash(&mut hasher);
+        }
+    }
+    let hash = if lost.count == 0 { 0 } else { hasher.finish() };
+    Ok((lost, hash))
 }
 
 /// Refuses snapshots that together may lack a partition.
@@ -109,6 +202,8 @@ fn check_complete(sources: &[Source], skipped: &[String]) -> Result<(), Problem>
 fn copy(link: &Link, name: &str, source: &Source, next: &NextBackup) -> Result<Copied, Problem> {
     let (io, (dir, small), mut copied) = (&*next.io, next.dirs(source.node()), Copied::default());
     io.ensure_dir(&runs_dir(&dir)).map_err(of_io("create", &dir))?;
+    copied.is_private = next.make_private(source.node());
+    copied.may_lack_values = link.lost_values() != Some(0);
     for (index, run) in (0..).zip(&source.snapshot.catalog.runs) {
         let is_there = run.path(&dir).exists();
         if is_there && verify_run(io, &dir, run).is_ok() {
@@ -135,7 +230,7 @@ fn copy(link: &Link, name: &str, source: &Source, next: &NextBackup) -> Result<C
     Ok(copied)
 }
 
-fn render(sources: &[Source], copied: &[Copied], args: &Backup, us: u64) -> Answer {
+fn render(sources: &[Source], copied: &[Copied], args: &Backup, lost: u64, us: u64) -> Answer {
     let mut table = Table::new(&[
         ("NODE", Side::Left),
         ("RUNS", Side::Right),
@@ -154,8 +249,10 @@ fn render(sources: &[Source], copied: &[Copied], args: &Backup, us: u64) -> Answ
     let (cluster, created) = (&sources[0].snapshot.identity.cluster_name, time(created_ms(sources)));
     let size: u64 = sources.iter().map(|source| source.snapshot.bytes()).sum();
     let (new, replaced) = copied.iter().fold((0, 0), |sum, one| (sum.0 + one.bytes, sum.1 + one.replaced));
+    let (exit, verdict, result) =
+        if lost == 0 { (Exit::Ok, "ok", "complete") } else { (Exit::Partial, "partial", "partial") };
     let text = format!(
-        "{}ok  cluster {cluster}, {}, {created}: {} verified, {} copied in {}\n",
+        "{}{verdict}  cluster {cluster}, {}, {created}: {} verified, {} copied in {}\n",
         table.render(),
         counted(sources.len() as u64, "node"),
         bytes(size),
@@ -173,8 +270,8 @@ fn render(sources: &[Source], copied: &[Copied], args: &Backup, us: u64) -> Answ
         notes.push(format!("kvctl: writes that only {} had are not in the backup\n", args.skip.join(", ")));
     }
     let fields = json!({
-        "verb": "backup", "result": "complete", "cluster": cluster, "created": created, "bytes": size,
-        "copied_bytes": new, "nodes": rows, "skipped": args.skip, "elapsed_us": us,
+        "verb": "backup", "result": result, "cluster": cluster, "created": created, "bytes": size,
+        "copied_bytes": new, "nodes": rows, "skipped": args.skip, "lost_values": lost, "elapsed_us": us,
     });
-    Answer::new(Exit::Ok, text, fields).with_note(notes.concat())
+    Answer::new(exit, text, fields).with_note(notes.concat())
 }

@@ -9,7 +9,8 @@ use quorate_client::Credentials;
 use quorate_transport::{Connection, TransportError, handshake};
 use quorate_types::NodeId;
 use quorate_wire::{
-    Hello, PROTOCOL_MAX, PROTOCOL_MIN, Role, SnapshotSummary, StorageReply, StorageRequest, decode, frame_of,
+    HandshakeRefusal, Hello, PROTOCOL_MAX, PROTOCOL_MIN, Role, SnapshotSummary, StorageReply, StorageRequest,
+    decode, frame_of,
 };
 use tokio::runtime::Runtime;
 use tokio::time::timeout;
@@ -30,6 +31,8 @@ pub struct Link {
     addr: String,
     credentials: Credentials,
     timeout: Option<Duration>,
+    /// The lineage that the node must have.
+    lineage: Option<u64>,
     open: Mutex<Option<Result<(Connection, Runtime), Problem>>>,
 }
 
@@ -40,8 +43,22 @@ impl Link {
             addr: addr.to_owned(),
             credentials: credentials.clone(),
             timeout,
+            lineage: None,
             open: Mutex::new(None),
         }
+    }
+
+    /// The same link, which fails if its node is of another lineage than this one.
+    pub fn within(self, lineage: Option<u64>) -> Link {
+        Link { lineage, ..self }
+    }
+
+    /// The number of values that the node can't read from its disk; `None` if it does not tell, or has not loaded all keys yet.
+    pub fn lost_values(&self) -> Option<u64> {
+        let report = |reply| if let StorageReply::Report(numbers) = reply { Some(numbers) } else { None };
+        let numbers = self.call(&StorageRequest::Report, report).ok()?;
+        let number = |wanted| numbers.iter().find_map(|(name, number)| (name == wanted).then_some(*number));
+        number("lost_values").filter(|_| number("partitions_loading") == Some(0))
     }
 
     /// The node's snapshots.
@@ -124,7 +141,14 @@ impl Link {
         };
         let mut connection = self.credentials.transport().dial(&self.addr).await?;
         let within = self.timeout.unwrap_or(cli::TIMEOUT * 2);
-        handshake::initiate_as(&mut connection, &hello, self.credentials.login(), within).await?;
+        let (_, theirs) =
+            handshake::initiate_as_client(&mut connection, &hello, self.credentials.login(), within).await?;
+        if theirs.zip(self.lineage).is_some_and(|(theirs, ours)| !theirs.continues(ours)) {
+            return Err(handshake::refused(
+                &connection,
+                HandshakeRefusal::OtherLineage { node: self.node.clone() },
+            ));
+        }
         Ok(connection)
     }
 }

@@ -1,28 +1,35 @@
 //! `restore --into`: writes the keys of a backup into a running cluster, as a client does.
 //!
 //! Values keep their expiry and get new versions. Deleted keys are not written, and other keys of the cluster stay.
+//!
+//! Invariant: a dry run and a real one make the same checks, and the real one writes nothing unless all of them pass.
+
+mod target;
 
 use std::path::Path;
 use std::sync::Arc;
 use std::time::Duration;
 
 use bytes::Bytes;
-use quorate_client::{Client, ClientError, Options, ScanOptions};
-use quorate_types::{CausalContext, ConflictPolicy, Record};
-use quorate_wire::{Change, KeyspaceSettings, KeyspaceSpec};
+use quorate_client::{Client, ClientError, Options};
+use quorate_types::{CausalContext, ConflictPolicy, Record, Refusal};
+use quorate_wire::KeyspaceSpec;
 use serde_json::json;
 use tokio::task::JoinSet;
 
+use self::target::Target;
 use super::archive::{Archive, created_ms};
+use super::damage::{Damage, Examples, lost_values};
+use super::problem::partition;
 use super::records::{Records, keyspaces};
 use super::source::Source;
-use super::{Problem, all};
+use super::{Problem, each};
 use crate::answer::{Answer, Ended, Screen};
-use crate::cli::{Cli, storage::Restore};
+use crate::cli::{Global, storage::Restore};
 use crate::exit::Exit;
 use crate::session::Session;
 use crate::text::{bytes, counted, time, wall_ms};
-use crate::{endpoints, failure, verbs};
+use crate::{failure, verbs};
 
 /// Most keys in flight, and their most bytes, unless one alone has more.
 const IN_FLIGHT_MAX: usize = 256;
@@ -30,138 +37,149 @@ const IN_FLIGHT_BYTES_MAX: usize = 8 << 20;
 /// The least time for one write with its retries.
 const WRITE_TIMEOUT: Duration = Duration::from_secs(30);
 
-/// Writes the backup into the cluster that `cli` names, which must be called `cluster`.
-pub fn load(args: &Restore, cluster: &str, cli: &Cli, screen: &mut Screen<'_>) -> Ended {
+/// Writes the backup into the cluster that `global` names, which must be called `cluster`.
+pub fn load(args: &Restore, cluster: &str, global: &Global, here: &Path, screen: &mut Screen<'_>) -> Ended {
     let unchanged = |problem: Problem| problem.answer("restore", "nothing was written");
     let archive = Archive::open(&args.from).map_err(unchanged)?;
-    let sources = all(&archive.nodes, |node| archive.source(node)).map_err(unchanged)?;
+    let (sources, damage) = archive.usable_sources(&archive.nodes).map_err(unchanged)?;
     let keyspaces = keyspaces(&sources[0], args.keyspace.as_deref()).map_err(unchanged)?;
-    all(&sources, Source::verify).map_err(unchanged)?;
     let (created, size) = (time(created_ms(&sources)), sources.iter().map(|one| one.snapshot.bytes()).sum());
-    let sources: Vec<Arc<Source>> = sources.into_iter().map(Arc::new).collect();
-    let found = endpoints::find(&cli.global, Path::new(""))?;
-    let keys: Result<u64, Answer> = verbs::runtime()?.block_on(async {
-        let session = Session::open(found, cli.global.timeout).await?;
-        let loader = Loader {
-            options: Options::default().deadline(session.timeout.max(WRITE_TIMEOUT)),
-            session,
-            keyspaces,
-        };
-        let missing = loader.check(cluster, args).await.map_err(unchanged)?;
-        if args.dry_run {
-            return Ok(0);
-        }
-        let state = "some keys may be written; repeat the restore with --replace";
-        loader.write(missing, &sources).await.map_err(|problem| problem.answer("restore", state))
-    });
-    let (keys, from) = (keys?, &sources[0].snapshot.identity.cluster_name);
-    let (result, end) = if args.dry_run {
-        ("verified", "nothing written".to_owned())
+    let runtime = verbs::runtime()?;
+    let session = runtime.block_on(Session::open(global, here))?;
+    let target = runtime.block_on(Target::inspect(&session, cluster, &keyspaces, args))?;
+    let loader = Loader { session, target, sources: sources.into_iter().map(Arc::new).collect(), keyspaces };
+
+    let survey = loader.survey(damage).map_err(unchanged)?;
+    write!(screen.err, "{}", survey.damage.notes())?;
+    let obstacles = loader.target.problems.iter().chain(survey.omissions.iter().filter(|_| !args.partial));
+    if let (_, Some(problem)) = partition::<()>(obstacles.cloned().map(Err).collect()) {
+        return Err(unchanged(problem).into());
+    }
+    let (keys, result, end) = if args.dry_run {
+        (0, "verified", "nothing written".to_owned())
     } else {
-        ("restored", format!("{} written into cluster {cluster}", counted(keys, "key")))
+        let state = "some keys may be written; repeat the restore with --replace";
+        let keys = runtime
+            .block_on(loader.write(&survey.damage))
+            .map_err(|problem| problem.answer("restore", state))?;
+        (keys, "restored", format!("{} written into cluster {cluster}", counted(keys, "key")))
     };
-    let nodes = counted(sources.len() as u64, "node");
+
+    let left_out: Vec<String> = survey
+        .omissions
+        .into_iter()
+        .flat_map(|problem| problem.errors)
+        .chain(lost_values(&survey.lost))
+        .collect();
+    let (from, nodes) =
+        (&loader.sources[0].snapshot.identity.cluster_name, counted(loader.sources.len() as u64, "node"));
     let text = format!("cluster {from}, {nodes}, {created}: {} verified, {end}\n", bytes(size));
     let fields = json!({
         "verb": "restore", "result": result, "cluster": from, "into": cluster, "created": created, "bytes": size, "keys": keys,
+        "left_out": left_out,
     });
-    Ok(screen.show(&Answer::new(Exit::Ok, text, fields))?)
+    let note: String = left_out.iter().flat_map(|what| ["kvctl: left out: ", what, "\n"]).collect();
+    let exit = if left_out.is_empty() { Exit::Ok } else { Exit::Partial };
+    Ok(screen.show(&Answer::new(exit, text, fields).with_note(note))?)
 }
 
 struct Loader {
     session: Session,
-    options: Options,
+    target: Target,
+    sources: Vec<Arc<Source>>,
     keyspaces: Vec<KeyspaceSpec>,
 }
 
+/// What reading the whole backup has shown.
+struct Survey {
+    damage: Damage,
+    /// The keys whose values were lost before the backup was made.
+    lost: Examples,
+    /// What can't be restored. It stops the restore, unless `--partial` is given.
+    omissions: Vec<Problem>,
+}
+
 impl Loader {
-    /// Returns the changes that create the keyspaces which the cluster lacks.
-    async fn check(&self, cluster: &str, args: &Restore) -> Result<Vec<Change>, Problem> {
-        let client = &self.session.client;
-        let view = client.ring(&self.options).await.map_err(of_client)?.value;
-        if view.cluster_name != cluster {
-            let error = format!("the nodes are of cluster {}, not {cluster}", view.cluster_name);
-            return Err(Problem::refused(error, "check --into, and --endpoints or --config"));
-        }
-        let existing = client.topology(&self.options).await.map_err(of_client)?.value.topology.keyspaces;
-        let mut missing = Vec::new();
-        for KeyspaceSpec { id, name, policy } in &self.keyspaces {
-            let Some(theirs) = existing.iter().find(|entry| entry.spec.id == *id) else {
-                let settings = KeyspaceSettings {
-                    n: Some(policy.n.min(view.nodes.len())),
-                    ..KeyspaceSettings::between(None, *policy)
-                };
-                let change = Change::CreateKeyspace { name: name.clone(), settings };
-                client.dry_run(change.clone(), &self.options).await.map_err(|error| Problem {
-                    advice: format!("`kvctl keyspace create {name}` with settings that fit this cluster"),
-                    ..of_client(error)
-                })?;
-                missing.push(change);
-                continue;
-            };
-            if policy.conflict == ConflictPolicy::Siblings && theirs.spec.policy.conflict != policy.conflict {
-                let error = format!("keyspace {name} has siblings in the backup, but not in the cluster");
-                return Err(Problem::refused(
-                    error,
-                    "drop it or change its `conflict`: all siblings but one would be lost",
-                ));
-            }
-            if !args.replace && self.has_keys(name).await.map_err(of_client)? {
-                return Err(Problem::refused(
-                    format!("keyspace {name} has keys"),
-                    "--replace overwrites those that the backup has",
-                ));
+    fn survey(&self, mut damage: Damage) -> Result<Survey, Problem> {
+        for (source, verified) in self.sources.iter().zip(each(&self.sources, |source| source.verify())) {
+            if let Err(problem) = verified {
+                damage.report(source.node(), problem);
             }
         }
-        Ok(missing)
+        let (mut lost, mut too_large) = (Examples::default(), Examples::default());
+        let mut records = Records::of(&self.sources, &self.keyspaces, damage)?;
+        while let Some(entry) = records.next()? {
+            if entry.is_lost {
+                lost.add(entry.name(&self.keyspaces));
+            } else if let Some(why) = self.target.too_large(&entry.values(wall_ms())) {
+                too_large.add(format!("{} ({why})", entry.name(&self.keyspaces)));
+            }
+        }
+        let damage = records.into_damage();
+        let missing = |error| {
+            Problem::new(Exit::Corrupt, error, "another backup; or --partial, which restores the rest")
+        };
+        let mut omissions: Vec<Problem> =
+            damage.missing(&self.sources, &self.keyspaces).into_iter().map(missing).collect();
+        if too_large.count > 0 {
+            omissions.push(Problem::refused(
+                format!("the cluster would refuse {}: {too_large}", counted(too_large.count, "key")),
+                "raise that limit on all nodes; or --partial, which restores the rest",
+            ));
+        }
+        Ok(Survey { damage, lost, omissions })
     }
 
-    async fn has_keys(&self, keyspace: &str) -> Result<bool, ClientError> {
-        let mut scan =
-            self.session.client.scan(ScanOptions::default(), &self.options.clone().keyspace(keyspace));
-        while let Some(page) = scan.next().await {
-            if !page?.entries.is_empty() {
-                return Ok(true);
-            }
+    /// Returns the number of keys written. `known` is the damage that the survey has found.
+    async fn write(&self, known: &Damage) -> Result<u64, Problem> {
+        let options = options(&self.session);
+        for change in &self.target.creations {
+            self.session.client.change(change.clone(), &options).await.map_err(of_client)?;
         }
-        Ok(false)
-    }
-
-    /// Returns the number of keys written.
-    async fn write(&self, missing: Vec<Change>, sources: &[Arc<Source>]) -> Result<u64, Problem> {
-        for change in missing {
-            self.session.client.change(change, &self.options).await.map_err(of_client)?;
-        }
-        let mut records = Records::of(sources, &self.keyspaces)?;
+        let mut records = Records::of(&self.sources, &self.keyspaces, Damage::default())?;
         let (mut writes, mut bytes, mut keys) = (JoinSet::new(), 0, 0);
         while let Some(entry) = records.next()? {
-            let values = entry.values(wall_ms());
-            let spec = self.keyspaces.iter().find(|spec| spec.id == entry.keyspace);
-            let Some(spec) = spec.filter(|_| !values.is_empty()) else { continue };
+            let (values, spec) = (entry.values(wall_ms()), entry.spec(&self.keyspaces));
+            if values.is_empty() || self.target.too_large(&values).is_some() {
+                continue;
+            }
             while writes.len() >= IN_FLIGHT_MAX || bytes >= IN_FLIGHT_BYTES_MAX {
                 bytes -= finish_one(&mut writes).await?;
             }
-            let size = entry.record.value.as_ref().map_or(0, Bytes::len);
-            let (client, options, conflict) = (
-                self.session.client.clone(),
-                self.options.clone().keyspace(&spec.name),
-                spec.policy.conflict,
-            );
+            let (size, name) =
+                (entry.record.value.as_ref().map_or(0, Bytes::len), entry.name(&self.keyspaces));
+            let (client, options, conflict) =
+                (self.session.client.clone(), options.clone().keyspace(&spec.name), spec.policy.conflict);
             writes.spawn(async move {
-                write_key(&client, entry.key, values, conflict, options).await.map(|()| size)
+                let failed = |error| Problem {
+                    errors: vec![format!("can't write {name}: {error}")],
+                    ..of_client(error)
+                };
+                write_key(&client, entry.key, values, conflict, options).await.map(|()| size).map_err(failed)
             });
             (bytes, keys) = (bytes + size, keys + 1);
         }
         while !writes.is_empty() {
             finish_one(&mut writes).await?;
         }
+        if !known.includes(&records.into_damage()) {
+            return Err(Problem::new(
+                Exit::Corrupt,
+                "more of the backup became unreadable during the restore",
+                "check its disk, then again",
+            ));
+        }
         Ok(keys)
     }
 }
 
-async fn finish_one(writes: &mut JoinSet<Result<usize, ClientError>>) -> Result<usize, Problem> {
+fn options(session: &Session) -> Options {
+    Options::default().deadline(session.timeout.max(WRITE_TIMEOUT))
+}
+
+async fn finish_one(writes: &mut JoinSet<Result<usize, Problem>>) -> Result<usize, Problem> {
     let joined = writes.join_next().await.expect("a write is in flight");
-    joined.unwrap_or_else(|failure| std::panic::resume_unwind(failure.into_panic())).map_err(of_client)
+    joined.unwrap_or_else(|failure| std::panic::resume_unwind(failure.into_panic()))
 }
 
 /// Siblings are written with the same context: they replace what the key had, but not each other.
@@ -190,5 +208,10 @@ async fn write_key(
 
 #[expect(clippy::needless_pass_by_value, reason = "for `map_err`")]
 fn of_client(error: ClientError) -> Problem {
-    Problem::new(failure::exit(&error), error.to_string(), "`kvctl status`")
+    let advice = if is_denied(&error) { failure::DENIED_ADVICE } else { "`kvctl status`" };
+    Problem::new(failure::exit(&error), error.to_string(), advice)
+}
+
+fn is_denied(error: &ClientError) -> bool {
+    matches!(error, ClientError::Rejected { reason: Refusal::Denied { .. }, .. })
 }

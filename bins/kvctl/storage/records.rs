@@ -1,6 +1,7 @@
 //! The keys of the snapshots of several nodes, each once, with its copies merged as a read at `ALL` does.
 //!
 //! A thread reads each snapshot, in the order of keyspace, token and key. Memory: a few batches for each.
+//! Damaged copies are left out and recorded, so the caller must look at [`Records::into_damage`] after the last key.
 
 use std::cmp::Reverse;
 use std::collections::{BTreeMap, BTreeSet, BinaryHeap};
@@ -8,11 +9,15 @@ use std::ops::ControlFlow;
 use std::sync::{Arc, mpsc};
 
 use bytes::Bytes;
-use quorate_store::disk::for_each_record;
-use quorate_types::{BucketId, KeyspaceId, Record, Sibling, Siblings, Token, TruncationMark};
+use quorate_store::DiskError;
+use quorate_store::disk::snapshot::{Stored, for_each_stored, is_damage};
+use quorate_types::{
+    BucketId, KeyspaceId, Record, Sibling, Siblings, Token, TruncationMark, Version, key_to_text,
+};
 use quorate_wire::KeyspaceSpec;
 
 use super::Problem;
+use super::damage::Damage;
 use super::source::Source;
 use crate::exit::Exit;
 
@@ -21,17 +26,40 @@ const BATCH_BYTES: usize = 256 << 10;
 const ENTRY_BYTES: usize = 128;
 
 type Position = (KeyspaceId, Token, Bytes);
-type Batch = Result<Vec<(Position, Record)>, Problem>;
+
+/// One node's record of a key, or the version of the value that it has lost.
+type Held = Result<Record, Version>;
+
+/// What the thread of a snapshot sends.
+enum Batch {
+    Records(Vec<(Position, Held)>),
+    /// Of one bucket, or of all.
+    Unreadable(Option<BucketId>, DiskError),
+    /// So that a thread that has panicked is not taken for one that is done.
+    End,
+}
 
 /// One key.
 pub struct Entry {
     pub keyspace: KeyspaceId,
     pub key: Bytes,
     pub record: Record,
+    /// Whether no snapshot has its newest value. `record` is then a tombstone of that version.
+    pub is_lost: bool,
     mark: Option<TruncationMark>,
 }
 
 impl Entry {
+    /// Its keyspace among the `keyspaces` that were read.
+    pub fn spec<'a>(&self, keyspaces: &'a [KeyspaceSpec]) -> &'a KeyspaceSpec {
+        keyspaces.iter().find(|spec| spec.id == self.keyspace).expect("only these keyspaces are read")
+    }
+
+    /// `KEYSPACE/KEY`, for messages.
+    pub fn name(&self, keyspaces: &[KeyspaceSpec]) -> String {
+        format!("{}/{}", self.spec(keyspaces).name, key_to_text(&self.key))
+    }
+
     /// The values that a client would get at `wall_ms`, newest first.
     pub fn values(&self, wall_ms: u64) -> Vec<Record> {
         if self.record.view().has_siblings() {
@@ -58,10 +86,11 @@ pub fn keyspaces(source: &Source, only: Option<&str>) -> Result<Vec<KeyspaceSpec
 }
 
 struct Stream {
+    node: String,
     batches: mpsc::Receiver<Batch>,
-    batch: std::vec::IntoIter<(Position, Record)>,
+    batch: std::vec::IntoIter<(Position, Held)>,
     /// The record whose position is in the heap.
-    head: Option<Record>,
+    head: Option<Held>,
 }
 
 /// See the module. Dropping it ends its threads.
@@ -70,19 +99,28 @@ pub struct Records {
     heads: BinaryHeap<Reverse<(Position, usize)>>,
     /// The last truncation of each keyspace: a replica may have missed it.
     marks: BTreeMap<KeyspaceId, TruncationMark>,
+    damage: Damage,
 }
 
 impl Records {
-    /// The records of `keyspaces` in `sources`.
-    pub fn of(sources: &[Arc<Source>], keyspaces: &[KeyspaceSpec]) -> Result<Records, Problem> {
+    /// The records of `keyspaces` in `sources`. `damage` is what is known already.
+    pub fn of(
+        sources: &[Arc<Source>],
+        keyspaces: &[KeyspaceSpec],
+        damage: Damage,
+    ) -> Result<Records, Problem> {
         let summaries = sources.iter().flat_map(|source| &source.snapshot.catalog.keyspaces);
         let cleared = sources.iter().flat_map(|source| &source.saved.topology.view().keyspaces);
         let marks =
             summaries.map(|one| (one.id, one.mark)).chain(cleared.map(|one| (one.spec.id, one.cleared)));
         // Of the marks of a keyspace, the map keeps the last.
         let marks: BTreeSet<_> = marks.filter_map(|(id, mark)| Some((id, mark?))).collect();
-        let mut records =
-            Records { streams: Vec::new(), heads: BinaryHeap::new(), marks: marks.into_iter().collect() };
+        let mut records = Records {
+            streams: Vec::new(),
+            heads: BinaryHeap::new(),
+            marks: marks.into_iter().collect(),
+            damage,
+        };
         let wanted: Vec<KeyspaceId> = keyspaces.iter().map(|spec| spec.id).collect();
         for source in sources {
             let (topology, node) = (Arc::clone(&source.saved.topology), source.snapshot.identity.node);
@@ -113,39 +151,34 @@ impl Records {
         select: impl Fn(BucketId) -> Option<KeyspaceId> + Send + 'static,
     ) {
         let (source, (sender, batches)) = (Arc::clone(source), mpsc::sync_channel(1));
-        self.streams.push(Stream { batches, batch: Vec::new().into_iter(), head: None });
-        std::thread::spawn(move || {
-            let (mut batch, mut bytes) = (Vec::new(), 0);
-            let read = for_each_record(&*source.io, &source.dir, |keyspace, key, record| {
-                let token = Token::of(key, source.snapshot.catalog.hash_seed);
-                if let Some(keyspace) = select(BucketId { keyspace, partition: token.partition() }) {
-                    bytes += ENTRY_BYTES + key.len() + record.value.map_or(0, <[u8]>::len);
-                    batch.push(((keyspace, token, Bytes::copy_from_slice(key)), record.to_record()));
-                }
-                if bytes < BATCH_BYTES {
-                    return ControlFlow::Continue(());
-                }
-                bytes = 0;
-                if sender.send(Ok(std::mem::take(&mut batch))).is_ok() {
-                    ControlFlow::Continue(())
-                } else {
-                    ControlFlow::Break(())
-                }
-            });
-            // An empty batch marks the end, so that a thread that has panicked is not taken for one that is done.
-            let _ = sender
-                .send(read.map(|()| batch).map_err(Problem::from))
-                .and_then(|()| sender.send(Ok(Vec::new())));
+        self.streams.push(Stream {
+            node: source.node().to_owned(),
+            batches,
+            batch: Vec::new().into_iter(),
+            head: None,
         });
+        std::thread::spawn(move || read(&source, select, &sender));
+    }
+
+    /// The damage that was found in the keys so far.
+    pub fn into_damage(self) -> Damage {
+        self.damage
     }
 
     /// Takes the head of a stream, and puts its next record into the heap.
-    fn advance(&mut self, index: usize) -> Result<Option<Record>, Problem> {
+    fn advance(&mut self, index: usize) -> Result<Option<Held>, Problem> {
         let stream = &mut self.streams[index];
-        if stream.batch.len() == 0 {
+        while stream.batch.len() == 0 {
             let ended =
                 |_| Problem::new(Exit::Bug, "a thread that reads a snapshot has ended", "please report this");
-            stream.batch = stream.batches.recv().map_err(ended)??.into_iter();
+            match stream.batches.recv().map_err(ended)? {
+                Batch::Records(records) => stream.batch = records.into_iter(),
+                Batch::Unreadable(bucket, why) if is_damage(&why) || is_bad_sector(&why) => {
+                    self.damage.add(&stream.node, bucket, why.into());
+                }
+                Batch::Unreadable(_, why) => return Err(why.into()),
+                Batch::End => break,
+            }
         }
         let (position, record) = stream.batch.next().unzip();
         self.heads.extend(position.map(|position| Reverse((position, index))));
@@ -165,19 +198,58 @@ impl Records {
     }
 
     fn merge_next(&mut self) -> Result<Option<Entry>, Problem> {
-        let Some(Reverse((position, index))) = self.heads.pop() else { return Ok(None) };
-        let mut record = self.advance(index)?.expect("a stream in the heap has a head");
+        let Some(Reverse((position, _))) = self.heads.peek().cloned() else { return Ok(None) };
+        let (mut merged, mut lost) = (None::<Record>, None);
         while let Some(Reverse((next, index))) = self.heads.peek().filter(|next| next.0.0 <= position) {
             assert_eq!(*next, position, "the records of a snapshot are ordered");
             let index = *index;
             self.heads.pop();
-            record.merge(&self.advance(index)?.expect("a stream in the heap has a head"));
+            match (self.advance(index)?.expect("a stream in the heap has a head"), &mut merged) {
+                (Ok(record), Some(merged)) => {
+                    merged.merge(&record);
+                }
+                (Ok(record), None) => merged = Some(record),
+                (Err(version), _) => lost = lost.max(Some(version)),
+            }
         }
+        let lost = lost.filter(|lost| merged.as_ref().is_none_or(|record| record.version < *lost));
         Ok(Some(Entry {
             keyspace: position.0,
             key: position.2,
-            record,
+            record: lost.map(Record::tombstone).or(merged).expect("at least one stream had the key"),
+            is_lost: lost.is_some(),
             mark: self.marks.get(&position.0).copied(),
         }))
     }
+}
+
+/// Sends the buckets of `source` for which `select` returns a keyspace, until the receiver is dropped.
+fn read(source: &Source, select: impl Fn(BucketId) -> Option<KeyspaceId>, sender: &mpsc::SyncSender<Batch>) {
+    let send = |batch| sender.send(batch).map_or(ControlFlow::Break(()), ControlFlow::Continue);
+    let (mut batch, mut bytes) = (Vec::new(), 0);
+    let read = for_each_stored(&*source.io, &source.dir, |bucket, stored| {
+        let (keyspace, key, held) = match (select(bucket), stored) {
+            (Some(keyspace), Stored::Record(key, record)) => {
+                bytes += record.value.map_or(0, <[u8]>::len);
+                (keyspace, key, Ok(record.to_record()))
+            }
+            (Some(keyspace), Stored::LostValue(key, version)) => (keyspace, key, Err(version)),
+            (Some(_), Stored::Unreadable(why)) => return send(Batch::Unreadable(Some(bucket), why)),
+            _ => return ControlFlow::Continue(()),
+        };
+        let token = Token::of(key, source.snapshot.catalog.hash_seed);
+        batch.push(((keyspace, token, Bytes::copy_from_slice(key)), held));
+        bytes += ENTRY_BYTES + key.len();
+        if bytes < BATCH_BYTES {
+            return ControlFlow::Continue(());
+        }
+        bytes = 0;
+        send(Batch::Records(std::mem::take(&mut batch)))
+    });
+    let last = read.map_or_else(|why| Batch::Unreadable(None, why), |()| Batch::Records(batch));
+    let _ = [last, Batch::End].into_iter().try_for_each(send);
+}
+
+fn is_bad_sector(failure: &DiskError) -> bool {
+    matches!(failure, DiskError::Io { source, .. } if source.raw_os_error() == Some(rustix::io::Errno::IO.raw_os_error()))
 }

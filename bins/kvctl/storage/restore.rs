@@ -3,6 +3,7 @@
 //! Each gets a new disk id and counts as behind in all its partitions, as after a lost disk. So one procedure serves both cases.
 //! Among running nodes it pulls what it lacks and drops what they have purged. If all nodes are restored, they register their
 //! disks together and pull from each other, which also evens out the moments of their snapshots.
+//! That also begins a new lineage, which refuses the disks that were not restored.
 //!
 //! Invariant: no directory is changed before all are locked and all files are verified; none is replaced before all are prepared.
 
@@ -17,11 +18,12 @@ use quorate_store::DiskError;
 use quorate_store::disk::snapshot::{self, Restore, Snapshot};
 use quorate_store::disk::{Identity, new_disk_id};
 use quorate_types::NodeId;
-use quorate_wal::StdIo;
+use quorate_wal::{Io as _, StdIo};
+use rustix::fs::Access;
 use serde_json::{Value, json};
 
 use super::archive::{Archive, created_ms, share_lock};
-use super::problem::of_io;
+use super::problem::{of_io, partition};
 use super::source::{Source, has_data};
 use super::{Link, Problem, all, each};
 use crate::answer::Answer;
@@ -33,6 +35,8 @@ use crate::text::{bytes, counted, time};
 
 const VERB: &str = "restore";
 const UNCHANGED: &str = "no data was changed";
+const OTHER_COPIES: &str = "another backup; or restore the other nodes with --node and start this one empty, if they have copies of its \
+                            keys; or --into CLUSTER, which uses all copies that are intact";
 
 /// One node to restore.
 struct Target {
@@ -59,7 +63,7 @@ pub fn restore(args: &storage::Restore, global: &Global, here: &Path) -> Result<
     if !args.dry_run {
         all(&plan.targets, |target| plan.check(target)).map_err(unchanged)?;
     }
-    all(&plan.sources, Source::verify).map_err(unchanged)?;
+    all(&plan.sources, Source::verify).map_err(|problem| unchanged(problem.if_damaged(OTHER_COPIES)))?;
     let outcomes = if args.dry_run {
         let planned =
             |target| plan.check(target).map_or_else(|why| format!("not now: {why}"), |()| "ready".to_owned());
@@ -122,11 +126,26 @@ impl<'a> Plan<'a> {
         }
     }
 
-    /// Refuses a directory that is in use or has data.
+    /// Refuses a directory that is in use, has data, or can't take the files, with all these reasons.
     fn check(&self, target: &Target) -> Result<(), Problem> {
         let dir = target.dir()?;
-        share_lock(dir).map_err(|_| running(dir))?;
-        self.check_data(target)
+        let is_free = share_lock(dir).map(drop).map_err(|_| running(dir));
+        let (_, problem) = partition(vec![is_free, self.check_data(target), self.check_writable(dir)]);
+        problem.map_or(Ok(()), Err)
+    }
+
+    /// Checks the permissions of `dir`, and that its file system has room for all targets that are on it.
+    fn check_writable(&self, dir: &Path) -> Result<(), Problem> {
+        let (existing, found) = nearest_existing(dir).map_err(of_io("resolve", dir))?;
+        rustix::fs::access(&existing, Access::WRITE_OK)
+            .map_err(|error| of_io("write", &existing)(error.into()))?;
+        let is_here = |dir: &Path| nearest_existing(dir).is_ok_and(|(_, other)| other.dev() == found.dev());
+        let here = self.targets.iter().filter(|target| target.dir.as_deref().is_some_and(is_here));
+        // The files of an interrupted restore are removed first, so its need of room is not known here.
+        let new =
+            here.filter(|target| !target.dir.as_ref().is_some_and(|dir| dir.join("restoring").exists()));
+        let needed = new.filter_map(|target| self.source(target)).map(|source| source.snapshot.bytes()).sum();
+        StdIo.check_room(&existing, needed).map_err(of_io("write", dir))
     }
 
     fn check_data(&self, target: &Target) -> Result<(), Problem> {
@@ -253,34 +272,30 @@ impl<'a> Plan<'a> {
         })
     }
 
-    /// A node with newer data would undo a restore that is meant to go back in time.
+    /// Whether the cluster goes back in time depends on the other members of the backup: on whether they are restored too.
     fn next_steps(&self) -> String {
         let topology = &self.sources[0].saved.topology;
+        let is_target = |node| self.targets.iter().any(|target| NodeId::of_name(&target.node) == node);
+        if topology.voters().iter().copied().all(is_target) {
+            return "next:  start the nodes; they begin a new lineage, and refuse any other node until its data directory is emptied\n".to_owned();
+        }
         let listed = self.config.iter().flat_map(|config| &config.nodes);
-        let others: Vec<_> =
-            listed.filter(|node| self.targets.iter().all(|target| target.node != node.id)).collect();
+        let others: Vec<_> = listed
+            .filter(|node| topology.voters().contains(&node.number()) && !is_target(node.number()))
+            .collect();
         let is_up = each(&others, |node| {
             Link::new(&node.id, &node.addr, &Credentials::default(), Some(cli::TIMEOUT)).is_up()
         });
         let up: Vec<&str> =
             others.iter().zip(is_up).filter(|(_, is_up)| *is_up).map(|(node, _)| &*node.id).collect();
-        let newer: Vec<&str> = others
-            .iter()
-            .filter(|node| topology.member(node.number()).is_none())
-            .map(|node| &*node.id)
-            .collect();
-        if !up.is_empty() {
+        if up.is_empty() {
+            "next:  start it; to go back to the backup, first restore all other nodes that the backup has\n"
+                .to_owned()
+        } else {
             format!(
                 "next:  start it; it takes all later writes and deletions from the running nodes ({})\n",
                 up.join(", ")
             )
-        } else if !newer.is_empty() {
-            format!(
-                "next:  empty the data directories of {}, which joined after the backup; then start all other nodes\n",
-                newer.join(", ")
-            )
-        } else {
-            "next:  start the nodes; to go back to the backup, none may run with newer data\n".to_owned()
         }
     }
 }
@@ -292,6 +307,17 @@ impl Target {
             Problem::refused(format!("no data directory is configured for {}", self.node), advice)
         })
     }
+}
+
+/// `dir`, or the nearest directory above it that exists.
+fn nearest_existing(dir: &Path) -> io::Result<(PathBuf, Metadata)> {
+    for ancestor in std::path::absolute(dir)?.ancestors() {
+        match ancestor.metadata() {
+            Err(error) if error.kind() == io::ErrorKind::NotFound => {}
+            found => return Ok((ancestor.to_owned(), found?)),
+        }
+    }
+    Err(io::ErrorKind::NotFound.into())
 }
 
 /// Whether `path`, which is in `dir`, is a symbolic link or a mount point.
@@ -323,7 +349,7 @@ fn check_cluster(backup: &Identity, config: Option<&Config>) -> Result<(), Probl
 /// could not open files of root.
 fn as_owner<T>(dir: &Path, write: impl FnOnce() -> T) -> Result<T, Problem> {
     let absolute = std::path::absolute(dir).map_err(of_io("resolve", dir))?;
-    let existing = absolute.ancestors().find_map(|ancestor| Some((ancestor, ancestor.metadata().ok()?)));
+    let existing = nearest_existing(dir).ok();
     let written = write();
     if let Some((ancestor, owner)) =
         existing.filter(|(_, owner)| owner.uid() != 0 && rustix::process::geteuid().is_root())

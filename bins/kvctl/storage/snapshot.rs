@@ -44,7 +44,11 @@ pub fn create(links: &[Arc<Link>], name: &str) -> Result<Answer, Answer> {
         counted(rows.len() as u64, "node"),
         elapsed(micros(started.elapsed()))
     );
-    Ok(render(verb, &rows, "created", &line))
+    let lacks = |link: &Arc<Link>| {
+        let lost = counted(link.lost_values().filter(|lost| *lost > 0)?, "lost value");
+        Some(format!("kvctl: the snapshot of {} lacks {lost}; see `kvctl lost list`\n", link.node))
+    };
+    Ok(render(verb, &rows, "created", &line).with_note(links.iter().filter_map(lacks).collect::<String>()))
 }
 
 /// Creates snapshots of one topology on all nodes. After a failure, deletes those that it has created.

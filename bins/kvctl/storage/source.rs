@@ -3,7 +3,7 @@
 use std::io::{self, ErrorKind};
 use std::path::{Path, PathBuf};
 use std::sync::{Arc, Mutex, PoisonError};
-use std::time::Duration;
+use std::time::{Duration, Instant};
 
 use bytes::Bytes;
 use quorate_membership::{Saved, Topology};
@@ -14,6 +14,7 @@ use quorate_wal::io::{IoFile, LockGuard, OpenMode};
 use quorate_wal::{Io, StdIo};
 use quorate_wire::{READ_BYTES_MAX, StorageReply, StorageRequest};
 
+use super::rate::RateLimit;
 use super::{Link, Problem};
 use crate::exit::Exit;
 
@@ -31,15 +32,20 @@ pub struct Source {
 }
 
 impl Source {
-    /// The snapshot `name` on a node.
-    pub fn on_node(link: &Arc<Link>, name: &str) -> Result<Source, Problem> {
+    /// The snapshot `name` on a node, which is read no faster than `limit`.
+    pub fn on_node(link: &Arc<Link>, name: &str, limit: Option<Arc<RateLimit>>) -> Result<Source, Problem> {
         let dir = PathBuf::from(format!("{}:snapshots/{name}", link.node));
         let (link, name, prefix) = (Arc::clone(link), name.to_owned(), dir.clone());
         let io = ReadOnly(move |path: &Path| {
             let file =
                 path.strip_prefix(&prefix).map_err(|_| ErrorKind::NotFound)?.to_string_lossy().into_owned();
-            let file =
-                RemoteFile { link: Arc::clone(&link), name: name.clone(), file, part: Mutex::default() };
+            let file = RemoteFile {
+                link: Arc::clone(&link),
+                name: name.clone(),
+                file,
+                limit: limit.clone(),
+                part: Mutex::default(),
+            };
             Ok(Arc::new(file) as _)
         });
         Source::new(Snapshot::read(&io, &dir)?, Arc::new(io), dir)
@@ -90,6 +96,7 @@ struct RemoteFile {
     link: Arc<Link>,
     name: String,
     file: String,
+    limit: Option<Arc<RateLimit>>,
     part: Mutex<Option<Part>>,
 }
 
@@ -114,11 +121,16 @@ impl RemoteFile {
         let bytes = wanted.clamp(READ_AHEAD_BYTES, READ_BYTES_MAX as usize) as u32;
         let request =
             StorageRequest::Read { name: self.name.clone(), file: self.file.clone(), offset, bytes };
+        let began = Instant::now();
         let part = self.link.call(&request, |reply| match reply {
             StorageReply::Read { file_bytes, bytes } => Some(Part { file_bytes, offset, bytes }),
             _ => None,
         });
-        Ok(last.insert(part.map_err(io::Error::other)?).clone())
+        let part = part.map_err(io::Error::other)?;
+        if let Some(limit) = &self.limit {
+            limit.wait(began, part.bytes.len());
+        }
+        Ok(last.insert(part).clone())
     }
 }
 

@@ -135,12 +135,6 @@ impl Snapshots {
             Some(name) => self.check_new(name)?,
             None => format!("{TEMPORARY}{}", self.temporaries.fetch_add(1, Ordering::Relaxed)),
         };
-        if let lost @ 1.. = self.state.storage.report().lost_values {
-            let why = format!(
-                "{lost} values can't be read, and a snapshot would lack them; the node's log names their keys"
-            );
-            return Err(Damaged.because(why));
-        }
         let mut attempts = (0..ATTEMPTS).map(|_| self.attempt(&name));
         let created = attempts.find_map(Result::transpose).unwrap_or_else(|| {
             Err(TopologyChanging.because("members or keyspaces changed during each attempt"))
@@ -189,12 +183,28 @@ impl Snapshots {
     fn verify(&self, name: &str, run: u32) -> Result<(), StorageFailure> {
         let (io, dir) = (&*self.files.io, self.path(name)?);
         let verified = Snapshot::read(io, &dir).and_then(|snapshot| {
-            snapshot.catalog.runs.get(run as usize).map(|run| disk::verify_run(io, &dir, run)).transpose()
+            snapshot
+                .catalog
+                .runs
+                .get(run as usize)
+                .map(|run| disk::verify_run(io, &dir, run).inspect_err(|_| self.find_damage(run.id)))
+                .transpose()
         });
         let verified = verified.map_err(|failure| of_disk(&failure)).inspect_err(|failure| {
             error!(name, %failure, "snapshot can't be restored");
         });
         verified?.ok_or_else(|| Invalid.because(format!("snapshot {name} has no run {run}")))
+    }
+
+    /// Makes the node repair a damaged run that it still uses. Until the next scrub, no backup would succeed otherwise.
+    fn find_damage(&self, run: u64) {
+        let (reply, runs) = mpsc::channel();
+        self.checkpoints.after_checkpoint(move |checkpoints| {
+            let _ = reply.send(checkpoints.ok().map(|checkpoints| checkpoints.runs().clone()));
+        });
+        if let Ok(Some(runs)) = runs.recv() {
+            runs.find_damage(run);
+        }
     }
 
     fn read(&self, name: &str, file: &str, offset: u64, bytes: u32) -> Result<StorageReply, StorageFailure> {

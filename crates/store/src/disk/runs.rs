@@ -11,7 +11,9 @@ use std::path::Path;
 use std::sync::Arc;
 
 use bytes::Bytes;
-use quorate_types::{BucketId, KeyspaceId, PARTITIONS, PartitionId, Record, RecordRef, mutant, value_hash};
+use quorate_types::{
+    BucketId, KeyspaceId, PARTITIONS, PartitionId, Record, RecordRef, Version, mutant, value_hash,
+};
 use quorate_wal::Io;
 
 use super::catalog::Catalog;
@@ -79,6 +81,15 @@ impl Runs {
     /// The damage that was found since the last call, by any read.
     pub fn take_damage(&self) -> Vec<RunDamage> {
         self.all.iter().flat_map(|run| run.take_damage()).collect()
+    }
+
+    /// Reads all of the run `id`, if it is one of these, so that its damage is noted as by any other read.
+    pub fn find_damage(&self, id: u64) {
+        let Some(run) = self.all.iter().find(|run| run.file.id == id) else { return };
+        let _ = run.verify_frame();
+        for section in &run.sections {
+            let _ = run.verify_section(section);
+        }
     }
 
     /// Whether any run has damage that a merge has not removed yet.
@@ -283,26 +294,66 @@ pub fn for_each_record(
     dir: &Path,
     mut visit: impl FnMut(KeyspaceId, &[u8], RecordRef<'_>) -> ControlFlow<()>,
 ) -> Result<(), DiskError> {
+    let mut failure = None;
+    for_each_stored(io, dir, |bucket, stored| match stored {
+        Stored::Record(key, record) => visit(bucket.keyspace, key, record).map_break(|()| failure = None),
+        Stored::LostValue(key, _) => {
+            failure.get_or_insert_with(|| DiskError::value_lost(dir, key));
+            ControlFlow::Continue(())
+        }
+        Stored::Unreadable(why) => {
+            failure = Some(why);
+            ControlFlow::Break(())
+        }
+    })?;
+    failure.map_or(Ok(()), Err)
+}
+
+/// What [`for_each_stored`] finds in a bucket.
+#[derive(Debug)]
+#[non_exhaustive]
+pub enum Stored<'a> {
+    /// A key with its record.
+    Record(&'a [u8], RecordRef<'a>),
+    /// A key whose value was lost before the run was written, with the version of that value.
+    LostValue(&'a [u8], Version),
+    /// The bucket can't be read. None of its records is visited.
+    Unreadable(DiskError),
+}
+
+/// As [`for_each_record`], but reports lost values and damaged buckets to `visit`, and continues after them.
+///
+/// # Errors
+/// The manifest or a run can't be opened; nothing was visited.
+pub fn for_each_stored(
+    io: &dyn Io,
+    dir: &Path,
+    mut visit: impl FnMut(BucketId, Stored<'_>) -> ControlFlow<()>,
+) -> Result<(), DiskError> {
     let missing = || DiskError::io("read", Manifest::path(dir))(std::io::ErrorKind::NotFound.into());
     let (manifest, catalog) = Catalog::read(io, dir)?.ok_or_else(missing)?;
     let runs = Runs::open(io, dir, &catalog, manifest.checkpoint)?;
-    let mut lost = None;
     for bucket in runs.buckets(..) {
-        let (sections, mark) =
-            (runs.read(bucket, .., Contents::Blocks)?, catalog.truncation(bucket.keyspace));
-        for entry in sections.newest()? {
-            let Some(held) = entry.held().and_then(|held| held.over(mark)) else { continue };
-            if entry.kind == Kind::Lost && held.is_cold() {
-                lost.get_or_insert_with(|| DiskError::value_lost(dir, entry.hashed.key));
-                continue;
+        let mark = catalog.truncation(bucket.keyspace);
+        let visit_entry = |entry: Entry<'_>| match entry.held().and_then(|held| held.over(mark)) {
+            None => ControlFlow::Continue(()),
+            Some(held) if entry.kind == Kind::Lost && held.is_cold() => {
+                visit(bucket, Stored::LostValue(entry.hashed.key, held.version()))
             }
-            let siblings = mark.and_then(|mark| mark.over_siblings(held.record));
-            if visit(bucket.keyspace, entry.hashed.key, siblings.as_ref().map_or(held.record, Record::view))
-                .is_break()
-            {
-                return Ok(());
+            Some(held) => {
+                let siblings = mark.and_then(|mark| mark.over_siblings(held.record));
+                visit(
+                    bucket,
+                    Stored::Record(entry.hashed.key, siblings.as_ref().map_or(held.record, Record::view)),
+                )
             }
+        };
+        let sections = runs.read(bucket, .., Contents::Blocks);
+        let visited =
+            sections.and_then(|sections| Ok(sections.newest()?.into_iter().try_for_each(visit_entry)));
+        if visited.unwrap_or_else(|why| visit(bucket, Stored::Unreadable(why))).is_break() {
+            break;
         }
     }
-    lost.map_or(Ok(()), Err)
+    Ok(())
 }
