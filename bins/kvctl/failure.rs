@@ -246,7 +246,7 @@ fn connection_advice(attempt: &Attempt) -> Option<&'static str> {
     let Failure::NotReached(error) = &attempt.fate else { return None };
     match &**error {
         TransportError::Tls { .. } => Some(
-            "check --ca and --client-cert, and that the node has TLS on; `kvctl cert show` lists hosts and ends of certificates",
+            "check --ca and --client-cert, and that the node has TLS on; `kvctl cert show` lists hosts and expiry dates of certificates",
         ),
         TransportError::HandshakeRefused { refusal, .. } => credentials_advice(refusal),
         _ => None,
@@ -270,8 +270,8 @@ pub fn credentials_advice(refusal: &HandshakeRefusal) -> Option<&'static str> {
     })
 }
 
-/// The advice if the user lacks a right.
-pub const DENIED_ADVICE: &str = "another --user, or add the right to the users file of all nodes";
+/// The advice if the user lacks a permission.
+pub const DENIED_ADVICE: &str = "another --user, or add the permission to the users file of all nodes";
 
 const LIMITS_ADVICE: &str =
     "a request within the limits; `kvctl config show` prints those of the configuration";

@@ -6,7 +6,7 @@
 #   kubectl apply -f kubernetes.yaml
 #   kubectl get configmap quorate -o 'jsonpath={.data.cluster\.toml}' > cluster.toml
 #   kvctl cert init --host quorate-clients
-#   kvctl user add admin --read '*' --write '*' --operate -o raw > admin.secret
+#   kvctl user add admin --read '*' --write '*' --operate --write-secret admin.secret
 #   kubectl create secret generic quorate --from-file={ca.crt,users.toml,admin.secret} --from-file=quorate-{0..3}.{crt,key}
 #
 # The pods wait for the Secret. Then `kubectl exec quorate-0 -- /kvctl status` works, as admin. Nodes reload a changed Secret

@@ -128,7 +128,7 @@ pub(crate) const COMMANDS: &[Command] = commands! {
         "Adds to a decimal fraction; the sum.";
     "info" -1 None LOGIN NONE Server "1.0.0" Verb::Info, &[];
         "INFO [section ...]"
-        "Information and statistics of this node; without the right `observe`, only the sections that clients need to connect.";
+        "Information and statistics of this node; without the `observe` permission, only the sections that clients need to connect.";
     "keys" 2 Read READ NONE Generic "1.0.0" Verb::Keys, &[];
         "KEYS pattern"
         "The matching keys of a small store (keys_listed_max); with resp.cluster, of this node's part of the ring.";
@@ -251,13 +251,13 @@ const ACL: &[Command] = commands! {
         "The categories, one for each right; or the commands of one.";
     "getuser" 3 None OPERATE NONE Server "6.0.0" Verb::AclGetUser, &[];
         "ACL GETUSER username"
-        "The rights of a user at this listener.";
+        "The permissions of a user at this listener.";
     "help" 2 None LOGIN NONE Server "6.0.0" Verb::Help, &[];
         "ACL HELP"
         "What the subcommands are.";
     "list" 2 None OPERATE NONE Server "6.0.0" Verb::AclList, &[];
         "ACL LIST"
-        "The users and their rights at this listener.";
+        "The users and their permissions at this listener.";
     "users" 2 None OPERATE NONE Server "6.0.0" Verb::AclUsers, &[];
         "ACL USERS"
         "The names of the users.";

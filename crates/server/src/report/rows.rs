@@ -272,7 +272,7 @@ metrics! {
     Security Gauge "quorate_tls_clients" ["tls"] = Found(|s| by_tls(s, "clients_plain", "clients_tls")),
         "Open connections of clients, without and with TLS.";
     Security Gauge "quorate_tls_certificate_expiry_timestamp_seconds" = Found(|s| maybe(s.counters.get("certificate_ends_at").copied())),
-        "When the node's certificate or its CA ends, seconds since the Unix epoch.";
+        "When the node's certificate or its CA expires, seconds since the Unix epoch.";
     Security Gauge "quorate_reload_failing" = Found(|s| bare(s.counter("reload_failing"))),
         "1 if the last reload of certificates and users failed, so that older ones are in force.";
     Node Gauge "quorate_health_reason" ["reason"] = Found(reasons),

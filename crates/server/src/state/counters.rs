@@ -134,7 +134,7 @@ counters! {
     logins_failed,
     /// Failed logins that were answered late because their address had `failed_logins_max`, 10, within a minute.
     failed_logins_max_hit,
-    /// Requests and commands refused because their user lacked a right.
+    /// Requests and commands refused because their user lacked a permission.
     requests_denied,
     /// Reloads of certificates and users.
     reloads,
