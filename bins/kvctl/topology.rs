@@ -20,7 +20,12 @@ use report::AdminSession;
 pub async fn topology(session: &Session, args: &Topology, screen: &mut Screen<'_>) -> Ended {
     let admin = AdminSession::new(session, "topology", &args.asked)?;
     let Some(verb) = &args.verb else {
-        return Ok(screen.show(&tables::topology(&admin.newest().await?, screen.terminal()))?);
+        let report = admin.newest().await?;
+        return Ok(screen.show(&tables::topology(
+            &report,
+            &admin.obstacles(&report).await,
+            screen.terminal(),
+        ))?);
     };
     let (change, how) = match verb {
         TopologyVerb::Wait => {
@@ -67,8 +72,8 @@ pub async fn keyspace(session: &Session, args: &Keyspace, screen: &mut Screen<'_
         KeyspaceVerb::Alter(args) => {
             (Change::AlterKeyspace { name: args.name.clone(), settings: settings(args) }, args.how)
         }
-        KeyspaceVerb::Drop { name, force, how } => {
-            (Change::DropKeyspace { name: name.clone(), is_forced: *force }, *how)
+        KeyspaceVerb::Drop { name, how } => {
+            (Change::DropKeyspace { name: name.clone(), is_forced: how.force }, *how)
         }
     };
     admin.change(change, how, screen).await

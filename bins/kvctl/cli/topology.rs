@@ -33,6 +33,7 @@ pub struct AskedNode {
 
 /// The flags of all changes.
 #[derive(Args, Debug, Clone, Copy)]
+#[expect(clippy::struct_excessive_bools, reason = "they are flags")]
 pub struct ChangeArgs {
     /// Show what would move, and change nothing
     #[arg(long)]
@@ -43,6 +44,9 @@ pub struct ChangeArgs {
     /// Don't ask before data is given up
     #[arg(long)]
     pub yes: bool,
+    /// Make the change even if its copies don't fit on a member; moves pause when it has no room
+    #[arg(long)]
+    pub force: bool,
 }
 
 #[derive(Subcommand, Debug)]
@@ -140,13 +144,11 @@ pub enum KeyspaceVerb {
     /// Changes settings of a keyspace; another n moves copies
     Alter(KeyspaceChange),
     /// Deletes a keyspace with all its keys; this can't be undone
+    #[command(mut_arg("force", |flag| flag.help("Drop it even if it is protected")))]
     Drop {
         /// The keyspace
         #[arg(value_name = "NAME")]
         name: String,
-        /// Drop it even if it is protected
-        #[arg(long)]
-        force: bool,
         #[command(flatten)]
         how: ChangeArgs,
     },

@@ -20,6 +20,9 @@ impl AdminSession<'_> {
     pub(super) async fn change(mut self, change: Change, how: ChangeArgs, screen: &mut Screen<'_>) -> Ended {
         let (session, client) = (self.session, &self.session.client);
         let mut options = self.options(session.wait_max.unwrap_or(CHANGE_TIMEOUT.max(session.timeout)));
+        if how.force && !matches!(change, Change::DropKeyspace { .. }) {
+            options = options.without_room_check();
+        }
         let loss = loss(&change).filter(|_| !how.yes);
         if how.dry_run || loss.is_some() {
             let planned = session.call(self.request, client.dry_run(change.clone(), &options)).await?;

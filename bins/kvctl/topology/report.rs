@@ -19,7 +19,7 @@ use crate::text::{counted, elapsed, micros};
 
 /// Time between two polls while waiting.
 const POLL_INTERVAL: Duration = Duration::from_millis(200);
-/// When obstacles are first printed while waiting, and how often from then on.
+/// How often a wait looks for obstacles, and how often it repeats those that it has printed.
 const NOTE_DELAY: Duration = Duration::from_secs(3);
 const NOTE_INTERVAL: Duration = Duration::from_mins(1);
 
@@ -66,6 +66,20 @@ impl<'a> AdminSession<'a> {
         }
     }
 
+    /// Why changes or moves can't go on. Only each node itself knows whether it has room, so all are asked while copies move.
+    pub(super) async fn obstacles(&self, report: &ClusterReport) -> Vec<String> {
+        let mut obstacles = moves::obstacles(report);
+        if report.moves.partitions > 0
+            && let Ok(ring) = self.session.client.ring(&self.options(self.session.timeout)).await
+        {
+            let ask =
+                |client: Client, _, options| async move { Some(client.status(&options).await.ok()?.value) };
+            let statuses = ask_each(self.session, &ring.value, ask).await;
+            obstacles.extend(statuses.iter().flatten().flat_map(moves::obstacles_of));
+        }
+        obstacles
+    }
+
     /// Waits until a topology from `epoch` on is settled. Nodes may restart meanwhile.
     pub(super) async fn wait(&self, epoch: u64, screen: &mut Screen<'_>) -> Result<Answer, Abort> {
         let (started, mut next_note, mut bar) = (Instant::now(), NOTE_DELAY, Bar::new());
@@ -81,7 +95,9 @@ impl<'a> AdminSession<'a> {
             let is_over = self.session.wait_max.is_some_and(|max| started.elapsed() >= max);
             let obstacles = match report {
                 Ok(report) if is_done(&report) => return Ok(settled(&report, started.elapsed())),
-                Ok(report) if is_over => return Ok(unsettled(&report, started.elapsed())),
+                Ok(report) if is_over => {
+                    return Ok(unsettled(&report, &self.obstacles(&report).await, started.elapsed()));
+                }
                 Err(failure) if failure.exit == Exit::Usage => return Ok(failure),
                 Err(failure) if is_over => return Ok(Answer { exit: Exit::Unknown, ..failure }),
                 Err(_) => vec!["no answer from the cluster; still waiting".to_owned()],
@@ -89,10 +105,12 @@ impl<'a> AdminSession<'a> {
                     let moved = moves::copies_moved(&report.topology);
                     let part = moved as f64 / (moved + report.moves.copies()).max(1) as f64;
                     bar.show(part, &moves::progress(&report.topology, &report.moves).unwrap_or_default());
-                    moves::obstacles(&report)
+                    if started.elapsed() >= next_note { self.obstacles(&report).await } else { Vec::new() }
                 }
             };
-            if started.elapsed() >= next_note && !obstacles.is_empty() {
+            if started.elapsed() >= next_note && obstacles.is_empty() {
+                next_note = started.elapsed() + NOTE_DELAY;
+            } else if started.elapsed() >= next_note {
                 (next_note, bar) = (started.elapsed() + NOTE_INTERVAL, Bar::new());
                 obstacles.iter().try_for_each(|obstacle| writeln!(screen.err, "kvctl: {obstacle}"))?;
             }
@@ -118,11 +136,13 @@ fn settled(report: &ClusterReport, took: Duration) -> Answer {
     )
 }
 
-fn unsettled(report: &ClusterReport, took: Duration) -> Answer {
+fn unsettled(report: &ClusterReport, obstacles: &[String], took: Duration) -> Answer {
     let mut note = format!("error: not settled after {}\n", elapsed(micros(took)));
-    for line in moves::progress(&report.topology, &report.moves).into_iter().chain(moves::obstacles(report)) {
-        note.extend(["  state: ", &line, "\n"]);
+    for line in moves::progress(&report.topology, &report.moves).iter().chain(obstacles) {
+        note.extend(["  state: ", line, "\n"]);
     }
     note.push_str("  try:   `kvctl topology wait`; the moves go on without kvctl\n");
-    waited(Exit::Unknown, String::new(), report, took).with_note(note)
+    let mut answer = waited(Exit::Unknown, String::new(), report, took);
+    answer.json["obstacles"] = json!(obstacles);
+    answer.with_note(note)
 }

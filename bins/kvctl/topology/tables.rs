@@ -12,7 +12,7 @@ use crate::table::Table;
 use crate::terminal::Terminal;
 use crate::text::{count, counted, elapsed};
 
-pub(super) fn topology(report: &ClusterReport, terminal: Option<Terminal>) -> Answer {
+pub(super) fn topology(report: &ClusterReport, obstacles: &[String], terminal: Option<Terminal>) -> Answer {
     let words = ["NODE", "ADDRESS", "STATE", "LINK", "ZONE"].map(|name| (name, Left));
     let numbers = ["CAPACITY", "COPIES", "INCOMING", "OUTGOING"].map(|name| (name, Right));
     let mut table = Table::new(&[&words[..], &numbers].concat());
@@ -37,7 +37,7 @@ pub(super) fn topology(report: &ClusterReport, terminal: Option<Terminal>) -> An
         counted(topology.members.len() as u64, "member"),
         moves::progress(topology, &report.moves).as_deref().unwrap_or("settled")
     );
-    for warning in moves::risks(&report.moves).iter().chain(&moves::obstacles(report)) {
+    for warning in moves::risks(&report.moves).iter().chain(obstacles) {
         head.extend(["WARN  ", warning, "\n"]);
     }
     let mut text = terminal.map_or(head.clone(), |terminal| terminal.wrap(&head, 6));
@@ -53,6 +53,7 @@ pub(super) fn topology(report: &ClusterReport, terminal: Option<Terminal>) -> An
     );
     let mut fields = admin_json::topology(report);
     fields["verb"] = json!("topology");
+    fields["obstacles"] = json!(obstacles);
     Answer::new(Exit::Ok, text, fields)
 }
 

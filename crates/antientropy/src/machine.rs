@@ -169,6 +169,11 @@ impl AntiEntropy {
         self.has_changed = true;
     }
 
+    /// Another replica uses these buckets, so the current round compares them too. Call it before the answer that lists them.
+    pub fn on_listed(&mut self, buckets: impl Iterator<Item = BucketId>, replica: &dyn Replica) {
+        buckets.for_each(|bucket| self.rounds.on_listed(replica, self.node, bucket));
+    }
+
     /// A request will not be answered.
     pub fn on_unanswered(&mut self, ticket: u64) {
         match self.pending.remove(&ticket) {
@@ -401,7 +406,7 @@ impl AntiEntropy {
             if let Effect::Pulled(pulled) = effect
                 && pulled.records > 0
             {
-                self.rounds.on_pulled(replica, self.node, pulled.bucket);
+                self.rounds.compare_again(replica, self.node, pulled.bucket);
             }
         }
         let settled = Timestamp::from_parts(before(now, self.config.settle), u16::MAX);

@@ -393,8 +393,8 @@ mod tests {
     struct OneKey;
 
     impl Replica for OneKey {
-        fn replicated(&self) -> Vec<BucketId> {
-            vec![BUCKET]
+        fn replicated(&self, partition: PartitionId) -> Vec<BucketId> {
+            Vec::from_iter((partition == BUCKET.partition).then_some(BUCKET))
         }
 
         fn replicas(&self, _: BucketId) -> &[NodeId] {

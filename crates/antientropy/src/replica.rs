@@ -21,8 +21,15 @@ pub trait Replica {
         false
     }
 
-    /// The buckets of this shard with more than one replica.
-    fn replicated(&self) -> Vec<BucketId>;
+    /// The buckets of a partition that this shard has together with other replicas. Unused buckets are left out if an
+    /// [inventory bucket](Replica::inventory_of) covers them; the inventory buckets come last.
+    fn replicated(&self, partition: PartitionId) -> Vec<BucketId>;
+
+    /// The inventory bucket that is compared instead of `bucket` while no replica uses that. Replicas answer its comparison
+    /// with the buckets that they use: see [`AntiEntropy::on_listed`](crate::AntiEntropy::on_listed).
+    fn inventory_of(&self, _bucket: BucketId) -> Option<BucketId> {
+        None
+    }
 
     /// The replicas of a bucket, nearest first; during a move, the old ones.
     fn replicas(&self, bucket: BucketId) -> &[NodeId];

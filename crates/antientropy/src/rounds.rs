@@ -8,7 +8,7 @@
 use std::collections::BTreeMap;
 use std::time::Duration;
 
-use quorate_types::{AsOf, BucketId, Cut, Mono, NodeId, Now, Timestamp, mutant};
+use quorate_types::{AsOf, BucketId, Cut, Mono, NodeId, Now, PARTITIONS, PartitionId, Timestamp, mutant};
 use quorate_wire::{BucketSummary, DifferenceKind, Stage};
 
 use crate::effect::Request;
@@ -19,12 +19,16 @@ use crate::status::BucketReport;
 pub(crate) const STEP: Duration = Duration::from_millis(20);
 /// Records read per step: about a millisecond.
 pub(crate) const RECORDS_PER_STEP: usize = 16_384;
+/// Buckets whose digests are sent in one step.
+const BUCKETS_PER_STEP: usize = 8_192;
 /// Most buckets of one message.
 pub(crate) const BUCKETS_MAX: usize = 1_024;
 
 /// A bucket whose first live replica is this node.
 #[derive(Clone, Copy, Debug, Default)]
 pub(crate) struct LedBucket {
+    /// The last round that has included it.
+    round: u32,
     /// Replicas found equal in this round, by their position among the bucket's replicas.
     equal: u8,
     /// Replicas that may differ: found unequal, or unanswered for a round.
@@ -78,6 +82,10 @@ impl Batches {
 pub(crate) struct Rounds {
     /// When the next round begins; `None` before the first poll.
     due: Option<Mono>,
+    /// The number of the current round.
+    round: u32,
+    /// The first partition whose digests this round has not sent; `None` once all are sent and answered.
+    next_partition: Option<usize>,
     pub(crate) led: BTreeMap<BucketId, LedBucket>,
     /// Buckets to compare again without recent writes, with the replicas whose digests differed.
     differing_buckets: BTreeMap<BucketId, Vec<NodeId>>,
@@ -88,7 +96,7 @@ pub(crate) struct Rounds {
 
 impl Rounds {
     pub(crate) fn next_timer(&self) -> Mono {
-        match (self.open, self.differing_buckets.is_empty()) {
+        match (self.open, self.differing_buckets.is_empty() && self.next_partition.is_none()) {
             (0, true) => self.due.unwrap_or_default(),
             (0, false) => self.step_due,
             // Waits for answers first.
@@ -101,7 +109,7 @@ impl Rounds {
         self.due = Some(Mono(0));
     }
 
-    /// Starts a round if one is due. Returns its first comparisons.
+    /// Starts a round if one is due. Returns the first comparisons of its next partitions.
     pub(crate) fn begin(
         &mut self,
         now: Now,
@@ -111,37 +119,84 @@ impl Rounds {
     ) -> Option<Batches> {
         // By then a starting node has its connections.
         let due = *self.due.get_or_insert(now.mono + interval / 10);
-        if now.mono < due || self.open > 0 || !self.differing_buckets.is_empty() {
+        if self.open > 0 {
             return None;
         }
-        self.due = Some(now.mono + interval);
-        let before = std::mem::take(&mut self.led);
-        let mut batches = Batches::default();
-        for bucket in replica.replicated() {
-            let is_up =
-                |&other: &NodeId| other == node || replica.connection(other, bucket.partition).is_some();
-            if replica.is_behind(bucket) || replica.replicas(bucket).iter().copied().find(is_up) != Some(node)
-            {
-                continue;
-            }
-            let mut led = before.get(&bucket).copied().unwrap_or_default();
-            let replicas = replica.replicas(bucket);
-            let is_known =
-                |other| is_up(&other) && (other == node || led.equal & replica_bit(replicas, other) != 0);
-            let bits_without = |is_one: &dyn Fn(NodeId) -> bool| {
-                replicas
-                    .iter()
-                    .filter(|one| !is_one(**one))
-                    .fold(0, |bits, one| bits | replica_bit(replicas, *one))
-            };
-            led.mark_differing(now.wall_ms, bits_without(&is_known));
-            (led.equal, led.as_of_ms) = (0, now.wall_ms);
-            mutant!(PurgeOneMissing => led.equal = bits_without(&|other| is_up(&other)));
-            self.led.insert(bucket, led);
-            let digest = replica.digest(bucket);
-            batches.add_all(replica, node, BucketSummary { bucket, digest, purged: Timestamp(0) });
+        if self.next_partition.take_if(|next| *next == PARTITIONS).is_some() {
+            self.led.retain(|_, led| led.round == self.round);
         }
+        let mut next = match self.next_partition {
+            Some(next) if now.mono >= self.step_due => next,
+            None if now.mono >= due && self.differing_buckets.is_empty() => {
+                (self.due, self.round) = (Some(now.mono + interval), self.round.wrapping_add(1));
+                0
+            }
+            _ => return None,
+        };
+        let (mut batches, mut buckets) = (Batches::default(), 0);
+        while next < PARTITIONS && buckets < BUCKETS_PER_STEP {
+            for bucket in replica.replicated(PartitionId(next as u16)) {
+                self.include(now, node, replica, bucket, &mut batches);
+                buckets += 1;
+            }
+            next += 1;
+        }
+        if next < PARTITIONS {
+            self.step_due = now.mono + STEP;
+        }
+        self.next_partition = Some(next);
         Some(batches)
+    }
+
+    /// Compares a bucket in this round if `node` is its first live replica.
+    fn include(
+        &mut self,
+        now: Now,
+        node: NodeId,
+        replica: &dyn Replica,
+        bucket: BucketId,
+        batches: &mut Batches,
+    ) {
+        let replicas = replica.replicas(bucket);
+        let is_up = |&other: &NodeId| other == node || replica.connection(other, bucket.partition).is_some();
+        if replicas.iter().copied().find(is_up) != Some(node) || replica.is_behind(bucket) {
+            return;
+        }
+        let mut led =
+            self.led.get(&bucket).copied().or_else(|| self.inventory_of(replica, bucket)).unwrap_or_default();
+        let is_known =
+            |other| is_up(&other) && (other == node || led.equal & replica_bit(replicas, other) != 0);
+        let bits_without = |is_one: &dyn Fn(NodeId) -> bool| {
+            replicas
+                .iter()
+                .filter(|one| !is_one(**one))
+                .fold(0, |bits, one| bits | replica_bit(replicas, *one))
+        };
+        led.mark_differing(now.wall_ms, bits_without(&is_known));
+        (led.round, led.equal, led.as_of_ms) = (self.round, 0, now.wall_ms);
+        mutant!(PurgeOneMissing => led.equal = bits_without(&|other| is_up(&other)));
+        self.led.insert(bucket, led);
+        let digest = replica.digest(bucket);
+        batches.add_all(replica, node, BucketSummary { bucket, digest, purged: Timestamp(0) });
+    }
+
+    /// The state of the inventory bucket that covers `bucket`. A bucket that comes into use continues from it.
+    fn inventory_of(&self, replica: &dyn Replica, bucket: BucketId) -> Option<LedBucket> {
+        self.led.get(&replica.inventory_of(bucket)?).copied()
+    }
+
+    /// Another replica uses a bucket. If this round has left it out, it is compared like one whose digests differ.
+    pub(crate) fn on_listed(&mut self, replica: &dyn Replica, node: NodeId, bucket: BucketId) {
+        let known = self.led.get(&bucket).copied();
+        if known.is_none_or(|led| led.round != self.round)
+            && let Some(inventory) = self.inventory_of(replica, bucket)
+            && !replica.is_behind(bucket)
+        {
+            let led =
+                LedBucket { round: self.round, as_of_ms: inventory.as_of_ms, ..known.unwrap_or(inventory) };
+            self.led.insert(bucket, led);
+            self.compare_again(replica, node, bucket);
+        }
     }
 
     /// Compares buckets again whose digests differed, for records written up to `written`.
@@ -212,8 +267,8 @@ impl Rounds {
         self.differing_buckets.entry(bucket).or_default().push(from);
     }
 
-    /// A pull changed the local replica: the others may lack the new records.
-    pub(crate) fn on_pulled(&mut self, replica: &dyn Replica, node: NodeId, bucket: BucketId) {
+    /// Compares a bucket with all other replicas again, as after a pull has changed it here.
+    pub(crate) fn compare_again(&mut self, replica: &dyn Replica, node: NodeId, bucket: BucketId) {
         if let Some(led) = self.led.get_mut(&bucket) {
             led.equal = 0;
             let others = replica.replicas(bucket).iter().copied().filter(|other| *other != node);

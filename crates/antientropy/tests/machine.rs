@@ -20,8 +20,8 @@ const PURGE_DELAY: Duration = Duration::from_secs(30);
 struct Bucket;
 
 impl Replica for Bucket {
-    fn replicated(&self) -> Vec<BucketId> {
-        vec![BUCKET]
+    fn replicated(&self, partition: PartitionId) -> Vec<BucketId> {
+        Vec::from_iter((partition == BUCKET.partition).then_some(BUCKET))
     }
 
     fn replicas(&self, _: BucketId) -> &[NodeId] {

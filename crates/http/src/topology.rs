@@ -24,7 +24,7 @@ use crate::{outcome, reply};
 /// The values of `do`, each with its parameters beside [`COMMON`].
 type Actions = [(&'static str, &'static [&'static str])];
 
-const COMMON: &[&str] = &["do", "dry-run", "id", "deadline"];
+const COMMON: &[&str] = &["do", "dry-run", "force", "id", "deadline"];
 const OF_MEMBERS: &Actions = &[
     ("add", &["node", "addr", "capacity", "zone"]),
     ("remove", &["node", "lost", "confirm"]),
@@ -35,8 +35,7 @@ const OF_MEMBERS: &Actions = &[
 ];
 const SETTINGS: &[&str] =
     &["name", "n", "read", "write", "read-repair", "hinted-handoff", "sloppy", "protect", "conflict"];
-const OF_KEYSPACES: &Actions =
-    &[("create", SETTINGS), ("alter", SETTINGS), ("drop", &["name", "force", "confirm"])];
+const OF_KEYSPACES: &Actions = &[("create", SETTINGS), ("alter", SETTINGS), ("drop", &["name", "confirm"])];
 
 /// `GET /api/v1/topology`.
 pub(crate) async fn topology(State(frontend): Shared, request: Request) -> Result<Response, Problem> {
@@ -143,6 +142,8 @@ async fn submit(frontend: &Frontend, params: &Params, change: Change) -> Result<
     let id =
         params.text("id")?.map_or_else(|| format!("{:016x}", RandomState::new().hash_one(())), str::to_owned);
     let is_dry_run = params.flag("dry-run")?;
+    // For a drop, `force` overrides the protection of the keyspace instead.
+    let is_forced = params.flag("force")? && !matches!(change, Change::DropKeyspace { .. });
     let admin = if is_dry_run {
         Admin::DryRun(change)
     } else {
@@ -150,7 +151,7 @@ async fn submit(frontend: &Frontend, params: &Params, change: Change) -> Result<
         Admin::Apply { id: xxh3_64(format!("{id} {change:?}").as_bytes()), change }
     };
     let pending = frontend.submit(
-        RequestBody::Admin(Box::new(admin)),
+        RequestBody::Admin(Box::new(if is_forced { admin.forced() } else { admin })),
         RequestOptions::without_receipt(params.deadline_ms()?),
     )?;
     match pending.reply().await.map_or(Ok(AdminReply::Undecided), |response| admin_reply(response.body))? {

@@ -168,6 +168,8 @@ pub struct MembershipConfig {
     pub cancel_after: Duration,
     /// The partitions that move to this node at a time.
     pub moves_max: usize,
+    /// Moves to this node pause when it can write no more than this until its disk is full.
+    pub disk_margin_bytes: u64,
 }
 
 impl Default for MembershipConfig {
@@ -178,6 +180,7 @@ impl Default for MembershipConfig {
             replace_after: None,
             cancel_after: Duration::from_secs(3),
             moves_max: 256,
+            disk_margin_bytes: 0,
         }
     }
 }

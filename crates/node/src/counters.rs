@@ -94,6 +94,8 @@ counters! {
     limit_admin_requests,
     /// New keys refused because the index had reached `memory_bytes_max`.
     limit_memory,
+    /// Values of other nodes refused because they are larger than half of `segment_bytes`.
+    limit_segment_bytes,
     /// Reads refused because `disk_reads_max` waited for the disk.
     limit_disk_reads,
     /// Writes refused because those in progress already take an eighth of the free disk space.

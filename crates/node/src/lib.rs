@@ -81,7 +81,9 @@ mod dots;
 mod effects;
 mod event;
 mod handoff;
+mod headroom;
 mod inbound;
+mod inventories;
 mod latest_seal;
 mod links;
 mod liveness;
@@ -101,6 +103,7 @@ pub use effects::{Effects, HintCommand, LogBuffer, LogRecord, TopologyState};
 pub use event::{
     DialFailure, Direction, Drain, Event, HintBacklog, LinkId, LinkLoss, LinkPeer, TracedRequest,
 };
+pub use headroom::{Fullness, Shortage};
 pub use liveness::{DownReason, PeerChange, PeerView};
 pub use quorate_antientropy::RepairConfig;
 pub use quorate_membership::{Contacts, KnownContact, Placement, ReplicaSets, Topology, TopologyInvalid};

@@ -180,6 +180,14 @@ impl LogQueue {
         self.entries.push_back(Entry::Truncation(keyspace, mark));
     }
 
+    /// The bucket of each write and vote that is not applied yet.
+    pub(crate) fn pending_buckets(&self) -> impl Iterator<Item = BucketId> {
+        self.entries.iter().filter_map(|entry| match entry {
+            Entry::Vote(pending) => Some(pending.vote.bucket()),
+            entry => Some(entry.mutation()?.write.bucket()),
+        })
+    }
+
     /// The log is durable up to `through`.
     pub(crate) fn on_logged(&mut self, through: u64) {
         assert!(through < self.next_sequence(), "record {through} was never appended");

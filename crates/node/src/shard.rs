@@ -129,9 +129,9 @@ struct Replica {
 }
 
 impl Replica {
-    fn new(store: Store) -> Replica {
+    fn new(config: &ShardConfig, store: Store) -> Replica {
         Replica {
-            memory: memory::MemoryState::new(&store),
+            memory: memory::MemoryState::new(config, &store),
             store,
             log: LogQueue::new(),
             reads: Vec::new(),
@@ -231,7 +231,7 @@ impl Shard {
             handover: Handover::default(),
             repair: Repair::new(config.node, config.repair),
             peers: Peers::new(config.node, members, config.liveness),
-            replica: Replica::new(store),
+            replica: Replica::new(&config, store),
             traces: Traces::default(),
             slow_requests: SlowRequests::default(),
             truncations,
@@ -477,6 +477,8 @@ impl Shard {
         self.expire_dots(now);
         self.restore_lost_values(now, out);
         self.trim_store(now.mono);
+        let lost = self.topology.topology().members().iter().filter(|member| member.state.is_lost());
+        self.replica.memory.own.measure(now, &self.replica.store, lost.count());
         self.clear_recreated(out);
         self.topology.is_report_due = true;
     }

@@ -43,7 +43,7 @@ pub struct ShardStatus {
 
 /// How often each limit of a shard was reached since its start. Compared after every tick, so it is small and has no names.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
-pub struct LimitsReached([u64; 11]);
+pub struct LimitsReached([u64; 12]);
 
 // Named after the counter; the limit's own name is in the table of metrics.
 macro_rules! reached {
@@ -70,6 +70,7 @@ reached! { |node, coordinator|
     node.limit_peer_bytes,
     node.limit_link_outstanding,
     node.limit_memory,
+    node.limit_segment_bytes,
     node.limit_disk_reads,
     node.limit_disk_backlog,
     node.limit_loading,

@@ -1,8 +1,11 @@
 //! The progress of a change of members or keyspaces, as text.
 
 use quorate_types::NodeId;
-use quorate_wire::{ClusterReport, GossipRow, MemberMoves, MemberState, Moves, TopologyMember, TopologyView};
+use quorate_wire::{
+    ClusterReport, GossipRow, MemberMoves, MemberState, Moves, NodeStatus, TopologyMember, TopologyView,
+};
 
+use crate::cluster::counter;
 use crate::text::{age, bytes, count, counted};
 
 /// Whether all copies are where they belong, and all members that leave are removed.
@@ -167,4 +170,29 @@ pub fn obstacles(report: &ClusterReport) -> Vec<String> {
         ));
     }
     found
+}
+
+/// Why copies can't move to a node, by its own status, each with what to do.
+pub fn obstacles_of(node: &NodeStatus) -> impl Iterator<Item = String> {
+    pause(node).into_iter().chain(oversized_value(node))
+}
+
+pub(crate) fn pause(node: &NodeStatus) -> Option<String> {
+    let shortages = [
+        ("moves_wait_for_disk", "its disk is nearly full: free some space"),
+        ("moves_wait_for_memory", "its memory is nearly full: raise memory_bytes_max"),
+    ];
+    let (_, why) = shortages.into_iter().find(|(figure, _)| counter(node, figure) > Some(0))?;
+    Some(format!("moves to {} are paused because {why}, add a node, or run `kvctl topology undo`", node.name))
+}
+
+pub(crate) fn oversized_value(node: &NodeStatus) -> Option<String> {
+    let size = counter(node, "oversized_value_bytes").filter(|size| *size > 0)?;
+    // A record, which has the key too, must fit into half a segment.
+    let segment_mib = size.div_ceil(1 << 19) + 1;
+    Some(format!(
+        "{} can't store a value of {} that other nodes have: restart it with segment_bytes = \"{segment_mib}MiB\" or more",
+        node.name,
+        bytes(size)
+    ))
 }

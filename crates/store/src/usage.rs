@@ -1,4 +1,4 @@
-//! Which buckets of a store are in use, and how much memory its keys need.
+//! Which buckets of a store are in use, and how much memory and disk space its keyspaces need.
 
 use quorate_types::{KeyspaceId, PartitionId, Timestamp};
 
@@ -20,6 +20,22 @@ impl Store {
         let slot = self.slot(partition);
         let buckets = self.keyspaces.iter().map(move |(id, keyspace)| (*id, &keyspace.buckets[slot]));
         buckets.filter(|(_, bucket)| bucket.len() > 0 || bucket.sealed > Timestamp(0)).map(|(id, _)| id)
+    }
+
+    /// The size of the runs, which all shards of the node share.
+    pub fn run_bytes(&self) -> u64 {
+        self.runs.bytes()
+    }
+
+    /// About the disk space that each keyspace of this shard needs, if it compresses as well as the whole node's data.
+    pub fn disk_bytes(&self) -> impl Iterator<Item = (KeyspaceId, u64)> {
+        // A run has keys and versions twice.
+        let plain =
+            self.keyspaces.iter().map(|(id, it)| (*id, it.counts.totals.bytes + index_bytes(&it.counts)));
+        let stored = self.run_bytes() / self.config.shards as u64 + self.changes.bytes() as u64;
+        let all: u64 = plain.clone().map(|(_, bytes)| bytes).sum();
+        let ratio = stored.min(all) as f64 / all.max(1) as f64;
+        plain.map(move |(id, bytes)| (id, (bytes as f64 * ratio) as u64))
     }
 
     /// The limits of its memory.

@@ -41,7 +41,7 @@ impl PendingWrite {
 
     /// Whether it reads first to keep the value or the expiry, and not for its context.
     pub(super) fn keeps_a_part(&self) -> bool {
-        self.causal.is_none() || self.expiry == ExpiryRequest::Keep
+        !self.is_looked_up && (self.causal.is_none() || self.expiry == ExpiryRequest::Keep)
     }
 
     fn deletes_all(&self) -> bool {

@@ -52,6 +52,7 @@ impl Shard {
     pub(super) fn on_link_down(&mut self, now: Now, link: LinkId, why: LinkLoss) {
         self.peers.on_link_down(now.mono, link, why);
         self.on_agreement_link_down(link);
+        self.replica.memory.peers.remove(link);
         let Some(gone) = self.links.down(link) else { return };
         crash_point!("link.lost");
         let from = gone.node();

@@ -14,7 +14,7 @@
 //! - a page that a replica did not take in full is sent again at half its size, so it passes any limit of the replica;
 //! - a step handles about a thousand records, so that requests wait for less than a millisecond.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -132,23 +132,35 @@ impl Shard {
     /// Finds the buckets that are surplus since the topology `old`; `trusted` is the same, unless this node's disk was in doubt.
     pub(super) fn update_surplus(&mut self, old: &Topology, trusted: Option<&Topology>) {
         let (topology, node) = (Arc::clone(self.topology.topology()), self.config.node);
+        self.handover.buckets.retain(|bucket, _| !topology.is_held_by(*bucket, node));
+        let unapplied: BTreeSet<BucketId> = self.replica.log.pending_buckets().collect();
+        let is_continued = old.is_founded() && topology.epoch_of(old.tag()).is_some();
+        // Keyspaces that share a layout in both topologies lose the same partitions.
+        let mut lost_by_layouts = BTreeMap::new();
         for keyspace in topology.keyspaces() {
-            let is_known = old.is_founded()
-                && old.keyspace(keyspace.id()).is_some()
-                && topology.epoch_of(old.tag()).is_some();
-            for partition in self.partitions().filter(|one| !is_known || keyspace.changed(*one) > old.epoch())
-            {
-                let bucket = BucketId { keyspace: keyspace.id(), partition };
-                if keyspace.is_held_by(partition, node) {
-                    self.handover.buckets.remove(&bucket);
-                } else if old.is_held_by(bucket, node) || (!is_known && self.is_in_use(bucket)) {
-                    let is_sent =
-                        is_known && trusted.is_some_and(|old| was_pulled(old, &topology, bucket, node));
+            let before = old.keyspace(keyspace.id()).filter(|_| is_continued);
+            let layouts = (keyspace.entry.layout, before.map(|before| before.entry.layout));
+            let lost: &Vec<_> = lost_by_layouts.entry(layouts).or_insert_with(|| {
+                let may_be_lost = |one| {
+                    before.is_none_or(|before| {
+                        keyspace.changed(one) > old.epoch() && before.is_held_by(one, node)
+                    })
+                };
+                self.partitions()
+                    .filter(|one| may_be_lost(*one) && !keyspace.is_held_by(*one, node))
+                    .collect()
+            });
+            for bucket in lost.iter().map(|&partition| BucketId { keyspace: keyspace.id(), partition }) {
+                if self.is_in_use(bucket) || unapplied.contains(&bucket) {
+                    let is_sent = before.is_some()
+                        && trusted.is_some_and(|old| was_pulled(old, &topology, bucket, node));
                     self.add_surplus(
                         bucket,
                         if is_sent { Phase::Sent } else { Phase::Sending(PageStart::First) },
                         None,
                     );
+                } else {
+                    self.cancel_repair(bucket);
                 }
             }
         }
@@ -161,11 +173,15 @@ impl Shard {
     }
 
     fn add_surplus(&mut self, bucket: BucketId, phase: Phase, oldest: Option<Timestamp>) {
-        self.repair.machine.cancel_pulls(bucket);
-        self.cancel_purge(bucket);
+        self.cancel_repair(bucket);
         let written = self.replica.log.next_sequence() - 1;
         self.handover.buckets.insert(bucket, Surplus::new(phase, written, oldest));
         self.handover.due = Mono(0);
+    }
+
+    fn cancel_repair(&mut self, bucket: BucketId) {
+        self.repair.machine.cancel_pulls(bucket);
+        self.cancel_purge(bucket);
     }
 
     /// Whether a bucket may have anything.

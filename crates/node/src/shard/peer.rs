@@ -56,6 +56,11 @@ impl Shard {
                     self.stamps.begin(now.mono);
                 }
             }
+            PeerMessage::Room(room) => {
+                if let Some(outbound) = self.links.outbound(link) {
+                    self.replica.memory.peers.insert(link, outbound.node(), room);
+                }
+            }
             PeerMessage::Acks(acks) => self.on_acks(now, link, acks),
             PeerMessage::ReadReply { id, result } => {
                 self.on_read_response(now, link, id, Answer::Read(result), out);
@@ -89,6 +94,7 @@ impl Shard {
             PeerMessage::Outlined { id, result } => {
                 self.on_read_response(now, link, id, Answer::Outlined(result), out);
             }
+            PeerMessage::Inventory(inventory) => self.on_inventory(now, link, *inventory, out),
             PeerMessage::Truncated { .. } => {
                 let peer = self.links.outbound(link).map(|outbound| outbound.peer);
                 self.on_truncated(now, peer, message, out);
@@ -218,6 +224,9 @@ impl Shard {
         }
         let wall_ms = self.peers.by_own_clock(now).wall_ms;
         out.sends.push((link, PeerMessage::Pong { number, wall_ms }));
+        if self.links.inbound_speaks(link, PROTOCOL_ORDER) {
+            self.replica.memory.report([link].into_iter(), out);
+        }
     }
 
     fn on_issue_dot(&mut self, now: Now, (link, id): (LinkId, u64), request: DotRequest, out: &mut Effects) {
@@ -239,7 +248,14 @@ impl Shard {
     }
 
     /// Passes the response to read `id` on to its sender.
-    fn on_read_response(&mut self, now: Now, link: LinkId, id: u64, answer: Answer, out: &mut Effects) {
+    pub(super) fn on_read_response(
+        &mut self,
+        now: Now,
+        link: LinkId,
+        id: u64,
+        answer: Answer,
+        out: &mut Effects,
+    ) {
         let Some(outbound) = self.links.outbound(link) else { return };
         let from = outbound.node();
         let effects = &mut self.scratch.effects;

@@ -1,9 +1,7 @@
 //! What each shard reports to shard 0, which proposes the steps of this node's moves.
 
-use std::collections::BTreeMap;
-
 use quorate_membership::PartitionSet;
-use quorate_types::{BucketId, Now, Timestamp};
+use quorate_types::{Now, Timestamp};
 use quorate_wire::PlaceId;
 
 use super::Shard;
@@ -46,14 +44,11 @@ impl Shard {
 
     fn progress(&self, now: Now) -> Progress {
         let topology = self.topology.topology();
-        let mut pulled: BTreeMap<PlaceId, bool> = BTreeMap::new();
-        for keyspace in topology.keyspaces() {
-            for (partition, _) in
-                keyspace.exchanges().filter(|(_, exchange)| exchange.pulling.contains(&self.config.node))
-            {
-                let is_complete = self.transfers.is_complete(BucketId { keyspace: keyspace.id(), partition });
-                *pulled.entry(keyspace.place_id(partition)).or_insert(true) &= is_complete;
-            }
+        let mut pulled = Vec::new();
+        for layout in self.topology.inventories.layouts(topology) {
+            let own = layout.exchanges().filter(|(_, exchange)| exchange.pulling.contains(&self.config.node));
+            let complete = own.filter(|(partition, _)| self.transfers.is_complete(layout, *partition));
+            pulled.extend(complete.map(|(partition, _)| layout.place_id(partition)));
         }
         let accepted = self.oldest_for_stand_in(now);
         let owed = self.handover.oldest().map_or(accepted, |oldest| oldest.min(accepted));
@@ -61,10 +56,7 @@ impl Shard {
         Progress {
             shard: self.config.shard,
             epoch: topology.epoch(),
-            pulled: pulled
-                .into_iter()
-                .filter_map(|(place, is_complete)| is_complete.then_some(place))
-                .collect(),
+            pulled,
             outdated: self.handover.outdated().map(|bucket| bucket.partition).collect(),
             has_surplus: self.handover.len() > 0,
             is_writable: self.replica.check_disk_below(quorate_store::disk::SpaceLevel::Full).is_ok(),

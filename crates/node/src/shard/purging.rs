@@ -78,7 +78,8 @@ impl Shard {
         if purges.open > 0 || self.replica.log.has_failed() || self.is_ending() {
             return None;
         }
-        let round = purges.round_due.filter(|_| self.unreplicated_keyspaces().next().is_some());
+        let layouts = &self.topology.topology().view().layouts;
+        let round = purges.round_due.filter(|_| layouts.iter().any(|layout| layout.n == 1));
         let due = if purges.agreed.is_empty() { round? } else { Mono(0) };
         Some(due.max(purges.step_due))
     }
@@ -179,7 +180,7 @@ impl Shard {
         write: &KeyedRecord,
         purpose: Purpose,
     ) -> Result<bool, Refusal> {
-        self.check_sibling_bytes(write)?;
+        self.check_fits_log(now, write)?;
         self.check_room(write)?;
         if purpose == Purpose::StandIn {
             return self.stand_in(now, write).map(|()| true);

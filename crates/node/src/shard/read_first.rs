@@ -7,6 +7,8 @@
 //!                                     └─ not readable ─► answered; nothing was sent
 //! ```
 //!
+//! A put also reads first if it needs a replica whose memory is full, and this node has no copy that shows whether the key is new.
+//!
 //! Invariants:
 //! - the timestamp is issued after the read and is larger than everything read: the write wins even over a version
 //!   from a fast clock;
@@ -76,6 +78,9 @@ impl Shard {
     /// The read before a write is answered: continues the write.
     pub(super) fn on_read_first(&mut self, now: Now, number: u64, body: ResponseBody, out: &mut Effects) {
         let Some(mut pending) = self.clients.reading_first.remove(&number) else { return };
+        if pending.is_looked_up {
+            return self.on_looked_up(now, pending, body, out);
+        }
         if !pending.keeps_a_part() {
             return self.on_context_read(now, pending, body, out);
         }
@@ -96,6 +101,23 @@ impl Shard {
             other => return self.respond(origin, other, out),
         }
         if let Err(refusal) = self.try_write(now, pending) {
+            self.refuse(origin, refusal, out);
+        }
+    }
+
+    /// Memory is full, so a put continues only if its key has a value.
+    fn on_looked_up(&mut self, now: Now, pending: PendingWrite, body: ResponseBody, out: &mut Effects) {
+        let origin = pending.write.origin;
+        let has_value = match body {
+            ResponseBody::Siblings(found) => !found.values.is_empty(),
+            ResponseBody::Read(ReadOutcome::Found { .. }) => true,
+            ResponseBody::Read(ReadOutcome::Deleted { .. } | ReadOutcome::NotFound { .. }) => false,
+            ResponseBody::Read(outcome) => return self.respond(origin, failed_put(outcome), out),
+            other => return self.respond(origin, other, out),
+        };
+        self.counters.limit_memory += u64::from(!has_value);
+        let started = if has_value { self.try_write(now, pending) } else { Err(Refusal::memory_full()) };
+        if let Err(refusal) = started {
             self.refuse(origin, refusal, out);
         }
     }

@@ -12,20 +12,30 @@ use quorate_wire::{
 
 use super::Shard;
 use super::requests::wrong_shard;
+use crate::inventories::placed;
 
 /// Most keys of one answer to a client: with the longest keys they still fit into a frame.
 const KEYS_MAX: usize = 256;
 
 impl Shard {
-    /// Compares this shard's replicas with the others. O(partitions).
+    /// Compares this shard's replicas with the others. O(partitions × keyspaces in use).
     pub fn repair_view(&self, now: Now) -> RepairView {
         let mut reports: BTreeMap<KeyspaceId, Vec<BucketReport>> = BTreeMap::new();
         for report in self.repair.machine.buckets().filter(|report| self.leads(report.bucket)) {
             reports.entry(report.bucket.keyspace).or_default().push(report);
         }
+        // The keyspaces of one inventory that are not in use all have the same result.
+        let mut unused: BTreeMap<Option<KeyspaceId>, KeyspaceRepair> = BTreeMap::new();
         let keyspaces = self.topology.topology().keyspaces().map(Placement::id).map(|keyspace| {
-            let reports = reports.remove(&keyspace).unwrap_or_default();
-            self.with_dead(now, self.compared(keyspace, &reports))
+            let inventory = self.topology.inventories.of(keyspace);
+            let of_inventory = inventory.and_then(|id| reports.get(&id)).map_or(&[][..], Vec::as_slice);
+            let compared = match reports.get(&keyspace) {
+                Some(own) => self.compared(keyspace, &with_unused(own, of_inventory)),
+                None => {
+                    unused.entry(inventory).or_insert_with(|| self.compared(keyspace, of_inventory)).clone()
+                }
+            };
+            self.with_dead(now, KeyspaceRepair { keyspace, ..compared })
         });
         let RepairStatus { pulls, records: pulled_records, bytes: pulled_bytes } =
             self.repair.machine.status();
@@ -39,9 +49,10 @@ impl Shard {
     }
 
     /// Whether this node is the first live replica now: that may have changed since the last round started.
-    fn leads(&self, BucketId { keyspace, partition }: BucketId) -> bool {
+    fn leads(&self, bucket: BucketId) -> bool {
         let (node, links) = (self.config.node, &self.links);
-        let replicas = self.topology.topology().replicas(BucketId { keyspace, partition });
+        let (topology, partition) = (self.topology.topology(), bucket.partition);
+        let replicas = topology.replicas(placed(topology, bucket));
         let is_up =
             |other: NodeId| other == node || links.speaking_to(other, partition, PROTOCOL_REPAIR).is_some();
         replicas.iter().copied().find(|replica| is_up(*replica)) == Some(node)
@@ -55,7 +66,8 @@ impl Shard {
             let Some(since_ms) = report.unequal_since_ms else { continue };
             let partition = report.bucket.partition;
             partitions.push(DifferingPartition { since_ms, partition });
-            let places = self.topology.topology().replicas(report.bucket).iter().enumerate();
+            let places =
+                self.topology.topology().replicas(BucketId { keyspace, partition }).iter().enumerate();
             for (_, &node) in places.filter(|(place, _)| report.differing >> place & 1 == 1) {
                 let new = DifferingReplica { node, partitions: 0, since_ms };
                 let known = replicas.entry(node).or_insert(new);
@@ -112,4 +124,12 @@ impl Shard {
         };
         Ok(ResponseBody::Outlined { purged: self.replica.store.purged(keyspace, partition), outlined })
     }
+}
+
+/// The reports of a keyspace, which are ordered by partition, and those of its inventory for the other partitions.
+fn with_unused(own: &[BucketReport], of_inventory: &[BucketReport]) -> Vec<BucketReport> {
+    let partition = |report: &BucketReport| report.bucket.partition;
+    let unused =
+        of_inventory.iter().filter(|report| own.binary_search_by_key(&partition(report), partition).is_err());
+    own.iter().chain(unused).copied().collect()
 }

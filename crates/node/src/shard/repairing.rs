@@ -17,12 +17,12 @@ use quorate_coordinator::WriteResult;
 use quorate_store::Store;
 use quorate_store::log::PartitionMark;
 use quorate_types::{
-    AsOf, BucketId, Cut, EncodedChain, KeyVote, KeyedRecord, Mono, NodeId, Now, PARTITIONS, PageStart,
-    PartitionId, Record, Refusal, Timestamp, Version,
+    AsOf, BucketId, Cut, EncodedChain, KeyVote, KeyedRecord, Mono, NodeId, Now, PageStart, PartitionId,
+    Record, Refusal, Timestamp, Version,
 };
 use quorate_wire::{
-    Compare, Difference, Outline, OutlineRequest, Outlined, PROTOCOL_CHANGES, PROTOCOL_REPAIR, PeerMessage,
-    Purpose, Stage,
+    Compare, Difference, Inventory, Outline, OutlineRequest, Outlined, PROTOCOL_CHANGES, PROTOCOL_ORDER,
+    PROTOCOL_REPAIR, PeerMessage, Purpose, Stage,
 };
 
 use super::Shard;
@@ -32,6 +32,7 @@ use super::transfers::Transfers;
 use super::voting::VoteWaiter;
 use crate::effects::Effects;
 use crate::event::LinkId;
+use crate::inventories::{self, placed};
 use crate::links::Links;
 use crate::log_queue::{Mutation, Waiter};
 use crate::outbound::{PendingRead, ReadKind};
@@ -52,8 +53,8 @@ const BUSY_PER_SECOND: u128 = 200;
 #[derive(Debug)]
 pub(super) struct Repair {
     pub(super) machine: AntiEntropy,
-    /// Unanswered comparisons of peers: link and request id.
-    requests: BTreeMap<u64, (LinkId, u64)>,
+    /// Unanswered comparisons of peers: link, request id, and the inventory if that was asked for.
+    requests: BTreeMap<u64, (LinkId, u64, Option<Box<Inventory>>)>,
     last_request: u64,
     /// First requests of pulls that wait for this replica, and until when.
     waiting: Vec<(LinkId, OutlineRequest, Mono)>,
@@ -96,22 +97,35 @@ impl Replica for ShardReplica<'_> {
         self.is_busy && !self.transfers.is_empty() && self.topology.are_all_readable()
     }
 
-    fn replicated(&self) -> Vec<BucketId> {
-        let (shard, shards) = self.shard;
-        let buckets = self.topology.topology().keyspaces().flat_map(|keyspace| {
-            let partitions =
-                (shard..PARTITIONS).step_by(shards).map(|partition| PartitionId(partition as u16));
-            let own = partitions.filter(move |partition| {
-                let replicas = keyspace.replicas(*partition);
-                replicas.len() > 1 && replicas.contains(&self.node)
-            });
-            own.map(move |partition| BucketId { keyspace: keyspace.id(), partition })
+    fn replicated(&self, partition: PartitionId) -> Vec<BucketId> {
+        let (topology, inventories, (shard, shards)) =
+            (self.topology.topology(), &self.topology.inventories, self.shard);
+        if partition.shard(shards) != shard {
+            return Vec::new();
+        }
+        let bucket = |keyspace| BucketId { keyspace, partition };
+        let mut buckets: Vec<BucketId> = if self.links.older_than(PROTOCOL_ORDER, topology).is_some() {
+            topology.keyspaces().map(|keyspace| bucket(keyspace.id())).collect()
+        } else {
+            let in_use = inventories::keyspaces_in_use(self.store, topology, partition);
+            let covered = in_use.into_iter().filter(|keyspace| inventories.of(*keyspace).is_some());
+            let roots = inventories.layouts(topology).map(|layout| inventories.root(layout.id(), partition));
+            covered.map(bucket).chain(roots).collect()
+        };
+        buckets.retain(|bucket| {
+            let replicas = self.replicas(*bucket);
+            replicas.len() > 1 && replicas.contains(&self.node)
         });
-        buckets.collect()
+        buckets
+    }
+
+    fn inventory_of(&self, bucket: BucketId) -> Option<BucketId> {
+        self.topology.inventories.covering(bucket)
     }
 
     fn replicas(&self, bucket: BucketId) -> &[NodeId] {
-        self.topology.topology().replicas(bucket)
+        let topology = self.topology.topology();
+        topology.replicas(placed(topology, bucket))
     }
 
     fn may_prove(&self, bucket: BucketId, through: Timestamp) -> bool {
@@ -227,6 +241,20 @@ impl Shard {
         });
     }
 
+    /// A peer answered a comparison or a pull of inventory buckets.
+    pub(super) fn on_inventory(&mut self, now: Now, link: LinkId, inventory: Inventory, out: &mut Effects) {
+        let listed = inventories::listed(&inventory, &self.replica.store).into_iter();
+        let answer = if let Some(differences) = inventory.differences {
+            self.with_repair(now, out, |machine, replica, _| machine.on_listed(listed, replica));
+            Answer::Compared(Ok(differences))
+        } else {
+            self.add_transfers(listed);
+            // The inventory bucket itself is empty.
+            Answer::Outlined(Outlined::Ranges { digests: vec![0], sealed: Timestamp(0) })
+        };
+        self.on_read_response(now, link, inventory.id, answer, out);
+    }
+
     pub(super) fn on_repair_unanswered(&mut self, ticket: u64) {
         self.repair.machine.on_unanswered(ticket);
     }
@@ -248,10 +276,12 @@ impl Shard {
     /// A peer compares its buckets with ours.
     pub(super) fn on_compare(&mut self, now: Now, link: LinkId, compare: &Compare, out: &mut Effects) {
         let Some(from) = self.links.inbound_peer(link) else { return };
-        let places =
-            compare.buckets.iter().map(|summary| (summary.bucket.keyspace, summary.bucket.partition));
-        let checked = places
-            .map(|(keyspace, partition)| {
+        let (topology, buckets) =
+            (self.topology.topology(), compare.buckets.iter().map(|summary| summary.bucket));
+        let checked = buckets
+            .clone()
+            .map(|bucket| {
+                let BucketId { keyspace, partition } = placed(topology, bucket);
                 self.check_peer_request(compare.ring_hash, keyspace, partition, compare.time_left_ms)
             })
             // Buckets without a replica here are refused one by one.
@@ -266,10 +296,11 @@ impl Shard {
         if matches!(compare.stage, Stage::Written(_)) {
             self.send_held_marks(link, out);
         }
+        let inventory = inventories::answer(&self.replica.store, topology, compare.id, buckets);
         let repair = &mut self.repair;
         repair.last_request += 1;
         let request = repair.last_request;
-        repair.requests.insert(request, (link, compare.id));
+        repair.requests.insert(request, (link, compare.id, inventory));
         self.with_repair(now, out, |machine, replica, effects| {
             machine.on_compare(now, from, request, compare, replica, effects);
         });
@@ -302,19 +333,21 @@ impl Shard {
             return;
         }
         let OutlineRequest { id, bucket, as_of, ref outline, time_left_ms, .. } = request;
-        let keyspace = self.keyspace_of_votes(bucket.keyspace).unwrap_or(bucket.keyspace);
+        let topology = self.topology.topology();
+        let keyspace = self.keyspace_of_votes(bucket.keyspace).unwrap_or(placed(topology, bucket).keyspace);
         let checked = self.check_peer_request(tag, keyspace, bucket.partition, time_left_ms);
         let is_unproven = !self.active_topology().is_disk_verified && if_behind == IfBehind::Refuse;
         let checked = if is_unproven { checked.and(Err(Refusal::CatchingUp)) } else { checked };
         let result = match checked.and_then(|()| self.check_copy(bucket.partition, if_behind)) {
             Err(why) => Outlined::Refused(why),
-            Ok(()) => self.outlined(bucket, as_of, outline, ENTRIES_MAX as usize),
+            Ok(()) => match inventories::answer(&self.replica.store, topology, id, [bucket].into_iter()) {
+                Some(inventory) => return out.sends.push((link, PeerMessage::Inventory(inventory))),
+                None => self.outlined(bucket, as_of, outline, ENTRIES_MAX as usize),
+            },
         };
-        // The copy is not complete without the truncations of its keyspace.
-        if matches!(result, Outlined::Ranges { .. })
-            && self.replica.store.truncation(bucket.keyspace).is_some()
-        {
-            self.send_held_marks(link, out);
+        // The copy is not complete without the truncation of its keyspace.
+        if matches!(result, Outlined::Ranges { .. }) {
+            self.send_mark(link, bucket.keyspace, out);
         }
         let result = match result {
             Outlined::Ranges { digests, sealed }
@@ -428,10 +461,17 @@ impl Shard {
     }
 
     fn reply_compared(&mut self, request: u64, result: Result<Vec<Difference>, Refusal>, out: &mut Effects) {
-        if let Some((link, id)) = self.repair.requests.remove(&request)
+        if let Some((link, id, inventory)) = self.repair.requests.remove(&request)
             && self.links.inbound_peer(link).is_some()
         {
-            out.sends.push((link, PeerMessage::Compared { id, result }));
+            let reply = match (inventory, result) {
+                (Some(mut inventory), Ok(differences)) => {
+                    inventory.differences = Some(differences);
+                    PeerMessage::Inventory(inventory)
+                }
+                (_, result) => PeerMessage::Compared { id, result },
+            };
+            out.sends.push((link, reply));
         }
     }
 
@@ -459,8 +499,13 @@ impl Shard {
         let checked = self
             .replica
             .check_disk(&mut self.counters, || super::disk_room::has_value(&write.record))
-            .and_then(|()| self.check_sibling_bytes(&write))
-            .and_then(|()| self.check_room(&write));
+            .and_then(|()| self.check_fits_log(now, &write))
+            .and_then(|()| {
+                chain
+                    .iter()
+                    .try_for_each(|chain| self.check_vote_size(&write.key, Some(&write.record), Some(chain)))
+            })
+            .and_then(|()| self.check_room_for_pulled(now, &write));
         // An incomplete replica does not vote, so no round may be able to end the promises of its old disk.
         let is_incomplete = self.transfers.is_pending(write.bucket())
             && self.active_topology().behind.contains(write.token.partition());

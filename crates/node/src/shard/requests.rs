@@ -8,7 +8,9 @@ use quorate_coordinator::{
     UnstampedWrite,
 };
 use quorate_types::limits::KEY_BYTES_MAX;
-use quorate_types::{Mono, Now, Refusal, SessionId, Token, Version, crash_point, mutant, rarely};
+use quorate_types::{
+    BucketId, Level, Mono, Now, Refusal, SessionId, Token, Version, crash_point, mutant, rarely,
+};
 use quorate_wire::{ExpiryRequest, Request, RequestBody, Response, ResponseBody};
 
 use super::Shard;
@@ -29,6 +31,8 @@ pub(super) struct PendingWrite {
     /// The version that was read before the write: the new one must be larger.
     pub(super) above: Option<Version>,
     pub(super) causal: Option<Box<Causal>>,
+    /// Whether its key is or was read because memory is full, to find out if it is new.
+    pub(super) is_looked_up: bool,
 }
 
 /// A write that waits for a clock ceiling, and since when.
@@ -52,6 +56,14 @@ pub(super) enum ParkedWrite {
 }
 
 impl PendingWrite {
+    /// Whether it may add a key. A retry does not count: its first attempt may have been applied, so no refusal is exact.
+    fn may_add_key(&self) -> bool {
+        self.write.value.is_some()
+            && self.write.part == RecordPart::Both
+            && self.version.is_none()
+            && !self.is_looked_up
+    }
+
     /// The write as it starts now, from when a time to live counts.
     fn started(self, now: Now) -> UnstampedWrite {
         let expires_at_ms = match self.expiry {
@@ -202,7 +214,7 @@ impl Shard {
             deadline,
             want_receipt: request.want_receipt,
         };
-        let pending = PendingWrite { write, expiry, version, above: None, causal };
+        let pending = PendingWrite { write, expiry, version, above: None, causal, is_looked_up: false };
         match (read_level, self.has_siblings(keyspace)) {
             (None, false) if pending.causal.is_none() => self.try_write(now, pending),
             (None, _) => self.begin_causal_write(now, pending, out),
@@ -253,6 +265,21 @@ impl Shard {
         if self.hints.pending >= self.config.limits.hints_pending_max || rarely!("write.overloaded") {
             self.counters.limit_hints_pending += 1;
             return Err(overloaded("hints_pending_max"));
+        }
+        // If the other replicas took a new key that a full one refuses, the outcome would be indeterminate.
+        if self.replica.memory.is_any_full()
+            && pending.may_add_key()
+            && self.needs_full_replica(now, &pending.write)
+        {
+            let UnstampedWrite { keyspace, token, ref key, .. } = pending.write;
+            let bucket = BucketId { keyspace, partition: token.partition() };
+            if !self.topology.topology().replicas(bucket).contains(&self.config.node)
+                || !self.is_complete(bucket.partition)
+            {
+                self.read_first(now, PendingWrite { is_looked_up: true, ..pending }, Some(Level::One));
+                return Ok(());
+            }
+            self.check_has_value(keyspace, token, key)?;
         }
         mutant!(RetryRestamped => pending.version = None);
         match pending.version {

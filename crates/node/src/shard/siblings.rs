@@ -248,16 +248,6 @@ impl Shard {
             .expire(now.mono, |(token, keyspace, key)| held(store, *keyspace, *token, key).context);
     }
 
-    /// Refuses siblings that the log can't take.
-    #[inline]
-    pub(super) fn check_sibling_bytes(&self, write: &KeyedRecord) -> Result<(), Refusal> {
-        let (record, bytes_max) = (write.record.view(), self.config.limits.record_bytes_max);
-        if record.has_siblings() && record.value.is_some_and(|value| value.len() > bytes_max) {
-            return Err(Refusal::too_many_siblings("half of segment_bytes", bytes_max));
-        }
-        Ok(())
-    }
-
     /// Whether a record with siblings is too late: it has a value from before the seal that this replica has not seen, or
     /// has purged. Unlike under last write wins, a newer record of the key does not make that harmless.
     pub(super) fn are_siblings_late(&self, write: &KeyedRecord, purpose: Purpose) -> bool {

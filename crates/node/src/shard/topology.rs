@@ -20,6 +20,7 @@ use super::progress::Progress;
 use crate::effects::Effects;
 use crate::event::{LinkId, LinkLoss};
 use crate::handoff::HintSlot;
+use crate::inventories::Inventories;
 use crate::log_queue::Waiter;
 
 /// The active topology, as shard 0 sends it to the other shards and to the driver.
@@ -103,6 +104,7 @@ pub(super) struct ShardTopology {
     are_all_readable: bool,
     /// Whether any keyspace has siblings.
     pub(super) has_siblings: bool,
+    pub(super) inventories: Inventories,
     /// The last log record that was accepted under an older topology.
     older_writes: u64,
     pub(super) owed: Timestamp,
@@ -116,6 +118,7 @@ impl ShardTopology {
         let are_all_readable = active.are_all_readable();
         ShardTopology {
             has_siblings: active.has_siblings(),
+            inventories: Inventories::new(&active.topology),
             active,
             are_all_readable,
             older_writes: 0,
@@ -219,6 +222,7 @@ impl Shard {
 
     fn begin_epoch(&mut self, now: Now, old: &ActiveTopology, out: &mut Effects) {
         let topology = Arc::clone(self.topology.topology());
+        self.topology.inventories = Inventories::new(&topology);
         self.topology.older_writes = self.replica.log.next_sequence() - 1;
         self.topology.is_report_due = true;
         self.links.all_outbound().for_each(|(_, outbound)| outbound.set_tag(now.mono, topology.tag()));

@@ -3,7 +3,9 @@
 //! Invariants:
 //! - a bucket is complete when it was pulled from *every* other replica that is not lost, and that is durable here: a write
 //!   acknowledged at ONE may be on any of them;
+//! - a move that has no [room](crate::headroom) stays begun, and is pulled again when there is room;
 //! - a transfer begins again when its partition changes;
+//! - where keyspaces share a layout, their [inventory](crate::inventories) is pulled first, and adds the buckets that are in use;
 //! - a complete bucket refuses the same late writes as its sources, whose tombstones may be purged; until then it refuses
 //!   all that may be late;
 //! - incomplete replicas are pulled last, and only by each other: records that the complete ones have purged do not come back.
@@ -12,16 +14,17 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::time::Duration;
 
-use quorate_antientropy::{PullScope, Pulled, Source};
+use quorate_antientropy::{AntiEntropy, PullScope, Pulled, Source};
 use quorate_membership::{Placement, Topology};
 use quorate_store::log::PartitionMark;
 use quorate_types::{
     BucketId, KeyedRecord, Mono, NodeId, Now, PartitionId, Refusal, Timestamp, crash_point, mutant,
 };
-use quorate_wire::Purpose;
+use quorate_wire::{PROTOCOL_ORDER, Purpose};
 
 use super::Shard;
 use crate::effects::Effects;
+use crate::inventories::{self, Inventories, is_inventory, placed};
 
 /// The ticket of a seal that nobody waits for.
 const NOBODY: u64 = 0;
@@ -78,6 +81,15 @@ impl Transfer {
         }
     }
 
+    /// Starts a pull from each source that has none.
+    fn pull(&mut self, bucket: BucketId, machine: &mut AntiEntropy) {
+        let source = if self.are_all_incomplete() { Source::Any } else { Source::Complete };
+        for (from, other) in self.sources.iter_mut().filter(|(_, other)| !other.is_pulling) {
+            other.is_pulling = true;
+            machine.pull_everything(bucket, *from, source);
+        }
+    }
+
     fn are_all_incomplete(&self) -> bool {
         self.sources.values().all(|other| other.refusals >= BEHIND_AFTER)
     }
@@ -87,22 +99,47 @@ impl Transfer {
 #[derive(Debug, Default)]
 pub(super) struct Transfers {
     buckets: BTreeMap<BucketId, Transfer>,
-    /// How many are not complete.
-    pending: usize,
+    /// How many of them are not complete, for each [root](Inventories::root) that has any.
+    pending: BTreeMap<BucketId, usize>,
+    /// Those by which they were planned.
+    inventories: Inventories,
     due: Mono,
 }
 
 impl Transfers {
     pub(super) fn is_empty(&self) -> bool {
-        self.pending == 0
+        self.pending.is_empty()
     }
 
+    /// Whether a bucket must still be pulled, or its inventory may yet show that.
     pub(super) fn is_pending(&self, bucket: BucketId) -> bool {
-        self.phase(bucket).is_some_and(|phase| phase != Phase::Complete)
+        let phase = || self.phase(bucket).or_else(|| self.phase(self.inventories.covering(bucket)?));
+        !self.is_empty() && phase().is_some_and(|phase| phase != Phase::Complete)
     }
 
-    pub(super) fn is_complete(&self, bucket: BucketId) -> bool {
-        self.phase(bucket) == Some(Phase::Complete)
+    /// Whether a partition was pulled in all keyspaces of a layout.
+    pub(super) fn is_complete(&self, layout: Placement<'_>, partition: PartitionId) -> bool {
+        let root = self.inventories.root(layout.id(), partition);
+        self.buckets.contains_key(&root) && !self.pending.contains_key(&root)
+    }
+
+    fn insert(&mut self, bucket: BucketId, transfer: Transfer) {
+        if transfer.phase != Phase::Complete {
+            *self.pending.entry(self.inventories.root(bucket.keyspace, bucket.partition)).or_default() += 1;
+        }
+        self.buckets.insert(bucket, transfer);
+    }
+
+    fn set_phase(&mut self, bucket: BucketId, phase: Phase) {
+        self.buckets.entry(bucket).and_modify(|transfer| transfer.phase = phase);
+    }
+
+    fn complete(&mut self, bucket: BucketId) {
+        self.set_phase(bucket, Phase::Complete);
+        let root = self.inventories.root(bucket.keyspace, bucket.partition);
+        if let Some(pending @ 2..) = self.pending.remove(&root) {
+            self.pending.insert(root, pending - 1);
+        }
     }
 
     pub(super) fn is_new(&self, bucket: BucketId) -> bool {
@@ -118,28 +155,57 @@ impl Shard {
     /// Begins the transfers that the active topology needs, and cancels the others.
     pub(super) fn plan_transfers(&mut self) {
         let (topology, node) = (Arc::clone(self.topology.topology()), self.config.node);
-        let mut old = std::mem::take(&mut self.transfers).buckets;
-        let mut buckets = BTreeMap::new();
-        let behind: Vec<PartitionId> = self.incomplete_partitions().collect();
-        for keyspace in topology.keyspaces().filter(|_| self.active_topology().is_disk_registered) {
-            let lacking =
-                behind.iter().copied().filter(|partition| keyspace.replicas(*partition).contains(&node));
-            let moving = keyspace.exchanges().filter(|(_, exchange)| exchange.pulling.contains(&node));
-            for partition in
-                lacking.chain(moving.map(|(partition, _)| partition)).filter(|one| self.owns(*one))
+        let (roots, inventories) = (self.roots_to_pull(&topology), self.topology.inventories.clone());
+        let old = std::mem::replace(&mut self.transfers, Transfers { inventories, ..Transfers::default() });
+        let transfers = &mut self.transfers;
+        let are_inventories_valid = old.inventories == transfers.inventories;
+        for (bucket, transfer) in old.buckets {
+            let layout = roots.get(&transfers.inventories.root(bucket.keyspace, bucket.partition));
+            if layout.is_some_and(|layout| layout.changed(bucket.partition) == transfer.changed)
+                && (are_inventories_valid || !is_inventory(&topology, bucket))
             {
-                let bucket = BucketId { keyspace: keyspace.id(), partition };
-                let is_valid = old.get(&bucket).is_some_and(|old| old.changed == keyspace.changed(partition));
-                let kept = if is_valid { old.remove(&bucket) } else { None };
-                let new = || kept.unwrap_or_else(|| Transfer::new(&topology, keyspace, partition, node));
-                buckets.entry(bucket).or_insert_with(new);
+                transfers.insert(bucket, transfer);
+            } else {
+                self.repair.machine.cancel_pulls(bucket);
+                if transfer.phase != Phase::Complete {
+                    self.replica.memory.own.resume_moves();
+                }
             }
         }
-        for bucket in old.into_keys() {
-            self.repair.machine.cancel_pulls(bucket);
+        for (root, layout) in roots {
+            if transfers.phase(root).is_none() {
+                transfers.insert(root, Transfer::new(&topology, layout, root.partition, node));
+            }
         }
-        let pending = buckets.values().filter(|transfer| transfer.phase != Phase::Complete).count();
-        self.transfers = Transfers { buckets, pending, due: Mono(0) };
+    }
+
+    /// The roots of the partitions that are incomplete in this shard or are moving to it, each with its layout.
+    fn roots_to_pull<'a>(&self, topology: &'a Topology) -> BTreeMap<BucketId, Placement<'a>> {
+        let (node, inventories) = (self.config.node, &self.topology.inventories);
+        let mut roots = BTreeMap::new();
+        for layout in inventories.layouts(topology).filter(|_| self.active_topology().is_disk_registered) {
+            let lacking =
+                self.incomplete_partitions().filter(|partition| layout.replicas(*partition).contains(&node));
+            let moving = layout.exchanges().filter(|(_, exchange)| exchange.pulling.contains(&node));
+            let own = lacking.chain(moving.map(|(partition, _)| partition)).filter(|one| self.owns(*one));
+            roots.extend(own.map(|partition| (inventories.root(layout.id(), partition), layout)));
+        }
+        roots
+    }
+
+    /// Begins the transfers of those `buckets` whose inventory is being pulled.
+    pub(super) fn add_transfers(&mut self, buckets: impl Iterator<Item = BucketId>) {
+        let (topology, transfers) = (self.topology.topology(), &mut self.transfers);
+        for bucket in buckets {
+            if transfers.phase(bucket).is_none()
+                && transfers.is_pending(bucket)
+                && let Some(keyspace) = topology.keyspace(bucket.keyspace)
+            {
+                let mut transfer = Transfer::new(topology, keyspace, bucket.partition, self.config.node);
+                transfer.pull(bucket, &mut self.repair.machine);
+                transfers.insert(bucket, transfer);
+            }
+        }
     }
 
     /// When the next pulls are due.
@@ -154,15 +220,23 @@ impl Shard {
             return;
         }
         self.transfers.due = now.mono + RETRY;
-        let mut pulled = Vec::new();
+        let topology = Arc::clone(self.topology.topology());
+        let older: Vec<NodeId> = self.links.all_older_than(PROTOCOL_ORDER).collect();
+        let (mut pulled, mut unlisted) = (Vec::new(), Vec::new());
         for (&bucket, transfer) in &mut self.transfers.buckets {
-            let source = if transfer.are_all_incomplete() { Source::Any } else { Source::Complete };
-            for (from, other) in transfer.sources.iter_mut().filter(|(_, other)| !other.is_pulling) {
-                other.is_pulling = true;
-                self.repair.machine.pull_everything(bucket, *from, source);
+            // An older release has no inventories, so all keyspaces are pulled.
+            if older.iter().any(|node| transfer.sources.contains_key(node)) && is_inventory(&topology, bucket)
+            {
+                unlisted.extend(topology.keyspaces().map(|one| BucketId { keyspace: one.id(), ..bucket }));
+                transfer.sources.clear();
+            }
+            let is_move = || !topology.replicas(placed(&topology, bucket)).contains(&self.config.node);
+            if !(self.replica.memory.own.are_moves_paused() && is_move()) {
+                transfer.pull(bucket, &mut self.repair.machine);
             }
             pulled.extend(transfer.sources.is_empty().then_some(bucket));
         }
+        self.add_transfers(unlisted.into_iter());
         for bucket in pulled {
             self.advance_transfer(bucket, out);
         }
@@ -171,8 +245,9 @@ impl Shard {
     /// A pull has ended.
     pub(super) fn on_source_pulled(&mut self, pulled: Pulled, out: &mut Effects) {
         let Pulled { bucket, from, .. } = pulled;
+        let topology = self.topology.topology();
         let is_behind = self.active_topology().behind.contains(bucket.partition)
-            && self.topology.topology().replicas(bucket).contains(&self.config.node);
+            && topology.replicas(placed(topology, bucket)).contains(&self.config.node);
         let transfer = self.transfers.buckets.get_mut(&bucket).filter(|_| pulled.scope != PullScope::Settled);
         let Some(transfer) = transfer.filter(|transfer| transfer.sources.contains_key(&from)) else { return };
         if pulled.is_complete {
@@ -228,7 +303,7 @@ impl Shard {
                         out,
                     );
                 }
-                self.set_phase(bucket, Phase::Syncing(self.replica.log.next_sequence()));
+                self.transfers.set_phase(bucket, Phase::Syncing(self.replica.log.next_sequence()));
                 self.seal(mark);
                 self.replica.log.append_transferred(mark, &mut out.log);
             }
@@ -243,24 +318,25 @@ impl Shard {
         }
     }
 
-    fn set_phase(&mut self, bucket: BucketId, phase: Phase) {
-        self.transfers.buckets.entry(bucket).and_modify(|transfer| transfer.phase = phase);
-    }
-
     fn complete_transfer(&mut self, bucket: BucketId, out: &mut Effects) {
-        self.set_phase(bucket, Phase::Complete);
-        self.transfers.pending -= 1;
+        let topology = self.topology.topology();
+        if is_inventory(topology, bucket) {
+            // What only this node has must become durable too.
+            let own = inventories::keyspaces_in_use(&self.replica.store, topology, bucket.partition);
+            self.add_transfers(own.into_iter().map(|keyspace| BucketId { keyspace, ..bucket }));
+        }
+        self.transfers.complete(bucket);
         self.topology.is_report_due |= self.transfers.is_empty();
         self.report_if_caught_up(bucket.partition, out);
     }
 
     fn report_if_caught_up(&mut self, partition: PartitionId, out: &mut Effects) {
-        let is_lacking = |keyspace: Placement<'_>| {
-            keyspace.replicas(partition).contains(&self.config.node)
-                && !self.transfers.is_complete(BucketId { keyspace: keyspace.id(), partition })
+        let is_lacking = |layout: Placement<'_>| {
+            layout.replicas(partition).contains(&self.config.node)
+                && !self.transfers.is_complete(layout, partition)
         };
         if self.active_topology().behind.contains(partition)
-            && !self.topology.topology().keyspaces().any(is_lacking)
+            && !self.topology.inventories.layouts(self.topology.topology()).any(is_lacking)
         {
             self.on_pulled(partition, out);
         }

@@ -18,8 +18,8 @@ use quorate_coordinator::{IfBehind, ReadHandle, WriteResult};
 use quorate_store::{Access, Held};
 use quorate_types::limits::{KEY_BYTES_MAX, VALUE_BYTES_MAX};
 use quorate_types::{
-    BucketId, KeyVote, KeyedRecord, KeyspaceId, Merge, NodeId, Now, PartitionId, Record, Refusal, Timestamp,
-    Token, Version, crash_point, mutant,
+    BucketId, EncodedChain, KeyVote, KeyedRecord, KeyspaceId, Merge, NodeId, Now, PartitionId, Record,
+    Refusal, Timestamp, Token, Version, crash_point, mutant,
 };
 use quorate_wire::{CHAIN_BYTES_MAX, ChainedRecord, PageResult, PeerMessage, Promise, Proposal, Purpose};
 
@@ -89,13 +89,19 @@ impl Shard {
         let has_value =
             || proposal.accept.iter().flat_map(|accept| &accept.record).any(super::disk_room::has_value);
         let disk_has_room = self.replica.check_disk(&mut self.counters, has_value);
-        if let Err(why) = self.check_proposal_size(&proposal).and(disk_has_room) {
+        let fits = proposal.accept.iter().try_for_each(|ChainedRecord { record, chain }| {
+            self.check_vote_size(&proposal.key, record.as_ref(), chain.as_ref())
+        });
+        if let Err(why) = fits.and(disk_has_room) {
             return self.reply_vote(now, reply, Err(why), out);
         }
         let Proposal { keyspace, key, ballot, accept } = proposal;
         let promise = KeyedRecord { keyspace, token, key, record: KeyVote::open(ballot) };
-        let has_room =
-            if accept.is_none() { self.check_memory(keyspace, token, &promise.key) } else { Ok(()) };
+        let has_room = if accept.is_none() && self.replica.memory.own.is_memory_full() {
+            self.check_has_value(keyspace, token, &promise.key)
+        } else {
+            Ok(())
+        };
         match has_room.and_then(|()| self.check_ballot(&promise, ballot)) {
             Err(why) => return self.reply_vote(now, reply, Err(why), out),
             Ok(Merge::Unchanged) => {}
@@ -113,11 +119,14 @@ impl Shard {
         self.append_vote(vote, record, VoteWaiter::Proposer(reply), out);
     }
 
-    /// Refuses a proposal that does not fit into a record of the log, which has the key twice.
-    fn check_proposal_size(&self, Proposal { key, accept, .. }: &Proposal) -> Result<(), Refusal> {
-        let Some(ChainedRecord { record, chain }) = accept else { return Ok(()) };
-        let (value, chain) =
-            (value_bytes(record.as_ref()), chain.as_ref().map_or(0, |chain| chain.bytes.len()));
+    /// Refuses a vote that does not fit into a record of the log, which has the key twice.
+    pub(super) fn check_vote_size(
+        &self,
+        key: &[u8],
+        record: Option<&Record>,
+        chain: Option<&EncodedChain>,
+    ) -> Result<(), Refusal> {
+        let (value, chain) = (value_bytes(record), chain.map_or(0, |chain| chain.bytes.len()));
         let room = (self.config.limits.record_bytes_max + KEY_BYTES_MAX).checked_sub(2 * key.len() + chain);
         match room.filter(|_| chain <= CHAIN_BYTES_MAX).map(|room| room.min(VALUE_BYTES_MAX)) {
             Some(room) if value <= room => Ok(()),

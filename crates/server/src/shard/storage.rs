@@ -88,7 +88,11 @@ impl StoreDriver {
         if self.has_changes == changes.is_empty() {
             self.report(state, index, shard);
         }
-        if self.hurry_at.take_if(|bytes| changes.bytes() >= *bytes).is_some() {
+        if self
+            .hurry_at
+            .take_if(|bytes| changes.bytes() >= *bytes || shard.store().needs_checkpoint())
+            .is_some()
+        {
             self.checkpoints.hurry();
         }
     }
@@ -114,6 +118,7 @@ impl StoreDriver {
         self.has_changes = !store.changes().is_empty();
         let storage = ShardStorage {
             memory: store.memory(),
+            fullness: shard.fullness(),
             has_changes: self.has_changes,
             partitions_loading: store.partitions_loading(),
             lost_values: store.lost_values().len(),

@@ -48,6 +48,8 @@ pub(crate) fn shard_config(
     config.repair.purge_delay = repair.purge_delay.max(2 * (limits.request_deadline + clock.clock_skew_max));
     config.repair.bytes_per_second = repair.background_bytes_per_second.0.div_ceil(shards as u64);
     config.membership.endpoints = all.node(&identity.name).map(NodeConfig::endpoints).unwrap_or_default();
+    // The log grows by whole segments.
+    config.membership.disk_margin_bytes = 2 * all.wal.segment_bytes.0;
     config.membership.gossip_every = all.gossip.gossip_every;
     config.membership.replace_after = Some(all.gossip.replace_after).filter(|after| !after.is_zero());
     config

@@ -16,6 +16,7 @@ pub(crate) const LIMITS: &[(&str, &str)] = &[
     ("siblings_warn", "siblings_warned"),
     ("sibling_bytes_max", "limit_sibling_bytes"),
     ("memory_bytes_max", "limit_memory"),
+    ("segment_bytes", "limit_segment_bytes"),
     ("disk_reads_max", "limit_disk_reads"),
     ("disk_backlog", "limit_disk_backlog"),
     ("loading", "limit_loading"),

@@ -50,7 +50,9 @@ pub(crate) fn keyspaces(config: &Config, topology: &Topology) -> Vec<RingKeyspac
         write: spec.policy.write_level,
     };
     let mut all: Vec<RingKeyspace> = topology.view().keyspaces.iter().map(keyspace).collect();
-    let position = |name: &str| config.keyspaces.iter().take_while(|listed| listed.name != name).count();
+    let listed: BTreeMap<&str, usize> =
+        config.keyspaces.iter().map(|listed| listed.name.as_str()).zip(0..).collect();
+    let position = |name: &str| listed.get(name).copied().unwrap_or(usize::MAX);
     all.sort_by_cached_key(|keyspace| (position(&keyspace.name), keyspace.name.clone()));
     all
 }

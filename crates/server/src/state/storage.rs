@@ -3,6 +3,7 @@
 use std::sync::{Mutex, MutexGuard, PoisonError};
 use std::time::{Duration, Instant};
 
+use quorate_node::Fullness;
 use quorate_store::MemoryUse;
 use quorate_store::disk::Checkpoints;
 use quorate_wal::Wal;
@@ -25,6 +26,7 @@ pub(crate) struct Storage {
 #[derive(Clone, Copy, Debug, Default)]
 pub(crate) struct ShardStorage {
     pub(crate) memory: MemoryUse,
+    pub(crate) fullness: Fullness,
     pub(crate) has_changes: bool,
     pub(crate) partitions_loading: usize,
     pub(crate) lost_values: usize,
@@ -91,6 +93,11 @@ impl Storage {
 
     pub(crate) fn set_shard(&self, index: usize, storage: ShardStorage) {
         *lock(&self.shards[index]) = storage;
+    }
+
+    /// How full each shard is.
+    pub(crate) fn fullness(&self) -> Vec<Fullness> {
+        self.shards.iter().map(|shard| lock(shard).fullness).collect()
     }
 
     /// The memory of all stores.

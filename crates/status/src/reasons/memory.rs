@@ -1,28 +1,113 @@
-//! Reasons that concern the memory of a node.
+//! Reasons that concern the room of a node: its memory, and what can't be copied to it.
 
-use quorate_wire::NodeStatus;
+use quorate_wire::{MemberState, NodeStatus};
 
 use super::{Alert, Check, Reason, Severity, nonzero};
+use crate::cluster::{ClusterStatus, NodeSummary};
+use crate::moves;
 
-/// The share of `memory_bytes_max` that keys may take without a warning.
-const KEYS_PERCENT_WARN: u64 = 70;
+/// The share of their memory that keys may take without a warning.
+const KEYS_PERCENT_WARN: u64 = 80;
+/// The same for deleted and expired keys that can't be purged.
+const DEAD_KEYS_PERCENT_WARN: u64 = 10;
 
-pub(super) const REASONS: &[Reason] = &[Reason {
-    name: "memory-fills",
-    severity: Severity::Warning,
-    fails_readiness: false,
-    alert: Alert::warning("QuorateMemoryFills", "10m"),
-    meaning: "Keys and versions take most of memory_bytes_max; soon new keys are refused.",
-    action: "Raise the limit, delete keys, or add nodes.",
-    check: Check::Node(memory_fills),
-}];
+pub(super) const REASONS: &[Reason] = &[
+    Reason {
+        name: "memory-full",
+        severity: Severity::Degraded,
+        fails_readiness: false,
+        alert: Alert::critical("QuorateMemoryFull", "1m"),
+        meaning: "The keys of a node fill its memory, so new keys that need it are refused.",
+        action: "Delete keys, truncate a keyspace, raise memory_bytes_max, or add nodes.",
+        check: Check::Node(memory_full),
+    },
+    Reason {
+        name: "memory-fills",
+        severity: Severity::Warning,
+        fails_readiness: false,
+        alert: Alert::warning("QuorateMemoryFills", "10m"),
+        meaning: "Keys and versions take most of memory_bytes_max; soon new keys are refused.",
+        action: "Raise the limit, delete keys, or add nodes.",
+        check: Check::Node(memory_fills),
+    },
+    Reason {
+        name: "purges-held-back",
+        severity: Severity::Warning,
+        fails_readiness: false,
+        alert: Alert::warning("QuoratePurgesHeldBack", "5m"),
+        meaning: "Deleted and expired keys stay in memory, because one of their replicas is down.",
+        action: "Start that node, or give it up with the command that `kvctl status` shows.",
+        check: Check::Cluster(purges_held_back),
+    },
+    Reason {
+        name: "moves-paused",
+        severity: Severity::Warning,
+        fails_readiness: false,
+        alert: Alert::warning("QuorateMovesPaused", "5m"),
+        meaning: "A node has no disk space or memory for the copies that move to it.",
+        action: "Make room on it, add a node, or run `kvctl topology undo`.",
+        check: Check::Node(moves::pause),
+    },
+    Reason {
+        name: "value-too-large",
+        severity: Severity::Degraded,
+        fails_readiness: false,
+        alert: Alert::warning("QuorateValueTooLarge", "5m"),
+        meaning: "A node lacks a value that is too large for its log. That partition can't be repaired, purged or moved.",
+        action: "Restart the node with the segment_bytes of the others.",
+        check: Check::Node(moves::oversized_value),
+    },
+];
 
-fn memory_fills(node: &NodeStatus) -> Option<String> {
-    let percent = nonzero(node, "index_bytes")? * 100 / nonzero(node, "memory_bytes_max")?;
-    (percent >= KEYS_PERCENT_WARN).then(|| {
+fn memory_full(node: &NodeStatus) -> Option<String> {
+    (nonzero(node, "keys_memory_percent")? >= 100).then(|| {
         format!(
-            "the keys of {} take {percent} % of memory_bytes_max: raise it, delete keys, or add nodes",
+            "the memory of {} is full, and new keys that need it are refused: delete keys, run `kvctl truncate`, raise \
+             memory_bytes_max, or add nodes",
             node.name
         )
     })
+}
+
+fn memory_fills(node: &NodeStatus) -> Option<String> {
+    let percent = nonzero(node, "keys_memory_percent")?;
+    (KEYS_PERCENT_WARN..100).contains(&percent).then(|| {
+        format!(
+            "{} uses {percent} % of its memory for keys: raise memory_bytes_max, delete keys, or add nodes",
+            node.name
+        )
+    })
+}
+
+fn purges_held_back(cluster: &ClusterStatus) -> Vec<String> {
+    let dead = cluster
+        .statuses
+        .iter()
+        .flatten()
+        .filter_map(|it| Some((nonzero(it, "dead_keys_memory_percent")?, &it.name)));
+    let Some((percent, fullest)) = dead.max().filter(|(percent, _)| *percent >= DEAD_KEYS_PERCENT_WARN)
+    else {
+        return Vec::new();
+    };
+    let (lines, n) =
+        (cluster.lines(), cluster.view.keyspaces.iter().map(|it| usize::from(it.n)).max().unwrap_or(1));
+    let has_started = |line: &NodeSummary<'_>| {
+        let member = cluster.topology.as_ref().and_then(|topology| topology.member(line.node.node));
+        member.is_none_or(|member| member.disk.is_some())
+    };
+    let holds_back = |line: &&NodeSummary<'_>| {
+        n > 1 && !line.serves_peers && !line.membership.is_lost() && has_started(line)
+    };
+    let describe = |line: &NodeSummary<'_>| {
+        let name = &line.node.name;
+        let others =
+            lines.iter().filter(|other| other.membership == MemberState::Active && other.node.name != *name);
+        let command =
+            if others.count() >= n { format!("remove {name}") } else { format!("replace {name} --with NEW") };
+        format!(
+            "{name} holds purges back, so deleted and expired keys take {percent} % of the memory for keys on {fullest}: start \
+             {name}, or run `kvctl topology {command} --lost`"
+        )
+    };
+    lines.iter().filter(holds_back).map(describe).collect()
 }

@@ -2,6 +2,9 @@
 //!
 //! Invariant: a change is answered as applied once it is active here, and as refused only if this request can't lead to it.
 
+mod capacity;
+
+use std::collections::BTreeMap;
 use std::sync::Arc;
 
 use quorate_coordinator::{Liveness, Origin};
@@ -13,6 +16,7 @@ use quorate_wire::{
     ResponseBody, Step,
 };
 
+use self::capacity::Resource;
 use super::{AgreementDriver, Backoff};
 use crate::effects::Effects;
 use crate::shard::Shard;
@@ -116,6 +120,9 @@ impl Shard {
             return Ok(None);
         }
         let (mut planned, next) = self.plan(now, &topology, id.unwrap_or(0), change)?;
+        if capacity::applies_to(change) && !request.admin.is_forced() {
+            self.check_capacity(now, &topology, &next)?;
+        }
         if id.is_none() {
             let report = ChangeReport {
                 epoch: next.epoch(),
@@ -149,6 +156,24 @@ impl Shard {
             _ => Timestamp(0),
         };
         topology.plan(id, change, newest.max(Timestamp::from_parts(self.fastest_ms(now), 0)))
+    }
+
+    /// Refuses a change whose copies don't fit on a member.
+    fn check_capacity(&self, now: Now, current: &Topology, next: &Topology) -> Result<(), ChangeRefused> {
+        let (store, memory) = (&self.replica.store, &self.replica.memory);
+        let room =
+            |node| if node == self.config.node { Some(memory.own.room()) } else { memory.peers.of(node) };
+        let disk = Resource {
+            name: "disk space",
+            bytes_per_copy: &self.per_copy(store.disk_bytes()),
+            free_bytes: &|node| room(node)?.disk_bytes,
+        };
+        let memory = Resource {
+            name: "memory",
+            bytes_per_copy: &self.per_copy(store.live_index_bytes(now.wall_ms)),
+            free_bytes: &|node| room(node)?.memory_bytes,
+        };
+        capacity::check(current, next, &[disk, memory])
     }
 
     /// Refuses a change that can't be decided now, or that declares a running node lost.
@@ -239,22 +264,23 @@ impl Shard {
         }
     }
 
-    /// What must move in `topology`. Keys are spread evenly, so the copies of this shard show the size of all.
+    /// What must move in `topology`.
     fn moves(&self, topology: &Topology) -> Moves {
-        let bytes_per_copy = |id| {
-            let Some(keyspace) = self.topology.topology().keyspace(id) else { return Some(0.0) };
-            let held = self
-                .partitions()
-                .filter(|partition| keyspace.is_held_by(*partition, self.config.node))
-                .count();
-            let bytes = self
-                .replica
-                .store
-                .stats()
-                .find(|(stored, _)| *stored == id)
-                .map_or(0, |(_, totals)| totals.bytes);
-            (held > 0).then(|| bytes as f64 / held as f64)
-        };
+        let bytes_per_copy = self.per_copy(self.replica.store.stats().map(|(id, totals)| (id, totals.bytes)));
         topology.moves(bytes_per_copy, self.config.repair.bytes_per_second * self.config.shards as u64)
+    }
+
+    /// The size of one copy of a keyspace, given the `bytes` of each in this shard; `None` if the shard has no copy. Keys are
+    /// spread evenly, so the copies of one shard show the size of all.
+    fn per_copy(&self, bytes: impl Iterator<Item = (KeyspaceId, u64)>) -> impl Fn(KeyspaceId) -> Option<f64> {
+        let (bytes, mut sizes) = (bytes.collect::<BTreeMap<_, _>>(), BTreeMap::new());
+        for keyspaces in self.topology.topology().keyspaces_by_layout() {
+            let held =
+                self.partitions().filter(|one| keyspaces[0].is_held_by(*one, self.config.node)).count();
+            let size =
+                |id| (held > 0).then(|| bytes.get(&id).map_or(0.0, |bytes| *bytes as f64 / held as f64));
+            sizes.extend(keyspaces.iter().map(|keyspace| (keyspace.id(), size(keyspace.id()))));
+        }
+        move |id| sizes.get(&id).copied().unwrap_or(Some(0.0))
     }
 }

@@ -66,6 +66,15 @@ impl Cluster {
                 let (answered, puller) = (copies.pulls.remove(&(link, *id)), self.replicas[to - 1].id);
                 copies.pulled.extend(answered.map(|bucket| (((puller, bucket), sender), epoch)));
             }
+            // It answers a pull for each keyspace that it leaves out.
+            PeerMessage::Inventory(inventory) if copies.pulls.remove(&(link, inventory.id)).is_some() => {
+                let (puller, (partition, listed)) = (self.replicas[to - 1].id, &inventory.partitions[0]);
+                let all = self.topology_of(from).keyspaces().map(Placement::id);
+                for keyspace in all.filter(|id| !listed.contains(id)).collect::<Vec<_>>() {
+                    let bucket = BucketId { keyspace, partition: *partition };
+                    self.invariants.copies.pulled.insert(((puller, bucket), sender), epoch);
+                }
+            }
             PeerMessage::Writes(batch) => {
                 for hint in batch.writes.iter().filter(|write| write.purpose == Purpose::Hint) {
                     let bucket =
