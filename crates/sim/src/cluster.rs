@@ -12,6 +12,7 @@ pub mod client;
 mod contents;
 mod counts;
 mod crash_points;
+mod disk_space;
 mod disks;
 mod inspect;
 mod invariants;
@@ -47,6 +48,7 @@ use changes::Changes;
 pub use client::{ClientResponse, WriteResult};
 pub(crate) use contents::Contents;
 pub use crash_points::Moment;
+pub use disk_space::FullDiskRemedy;
 pub use disks::DiskImage;
 pub(crate) use disks::is_run;
 pub(crate) use inspect::counter_names;
@@ -347,6 +349,7 @@ impl Cluster {
             Task::Synced { k, incarnation } => self.log_synced(k, incarnation),
             Task::Checkpoint { k, incarnation } => self.continue_checkpoint(k, incarnation),
             Task::Merge { k, incarnation } => self.continue_merge(k, incarnation),
+            Task::CheckSpace { k, incarnation } => self.on_space_check(k, incarnation),
             Task::Interval { k, incarnation } => self.on_interval(k, incarnation),
             Task::Fetch { k, incarnation, shard, number } => self.end_fetch(k, incarnation, shard, number),
             Task::SaveTopology { k, incarnation } => self.save_topology(k, incarnation),

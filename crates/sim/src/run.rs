@@ -8,6 +8,7 @@ mod checks;
 mod conditions;
 mod disks;
 mod faults;
+mod full_disks;
 mod liveness;
 mod operator;
 mod quiesce;
@@ -203,6 +204,7 @@ impl<'a> Run<'a> {
         self.run_to(self.begin + self.plan.run_time() + later);
         self.quiesce();
         self.check();
+        self.check_full_disks();
     }
 
     /// Runs until a time, and handles everything that happens before.

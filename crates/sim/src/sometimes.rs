@@ -82,6 +82,8 @@ const COUNTERS: &[&str] = &[
     "hint syncs failed",
     "contents compared after a restart",
     "value lost",
+    "hint log set aside",
+    "writes returned to full disks",
     "values_unreadable",
     "values_restored",
     "values_given_up",

@@ -50,7 +50,7 @@ impl Counts {
 
 impl Cluster {
     /// The hint counts of the present incarnation of replica `k`, which runs. `None` if they are unknown: after a failure of a
-    /// hint log, during a power cut, and if the disk had stale reads or misdirected writes.
+    /// hint log, during a power cut, and if the disk had bad reads, misdirected writes or rotten hints.
     pub fn hint_counts(&self, k: usize, at_ns: u64) -> Option<HintCounts> {
         let running = self.running(k);
         let Counts { hints_found: found, hints_taken: taken, hint_log_failed, .. } = running.counts;
@@ -59,7 +59,7 @@ impl Cluster {
         let (left, durable) = totals(&running.hints);
         let disk = &self.replicas[k - 1].disk;
         let was_correct = disk.fired().reads_stale == 0 && disk.fired().writes_misdirected == 0;
-        let is_known = !hint_log_failed && !disk.is_dark() && was_correct;
+        let is_known = !hint_log_failed && !disk.is_dark() && was_correct && !self.may_have_lost_hints(k);
         is_known.then(|| HintCounts {
             at_ns,
             node: node_id(k),

@@ -15,7 +15,7 @@ use quorate_wal::Lsn;
 use quorate_wal::testkit::{Fired, SimIo, SplitMix};
 
 use super::replica::{Appended, HintAppend, Running};
-use super::{Cluster, Task};
+use super::{Cluster, DiskEvent, Task};
 
 const SECTOR_BYTES: u64 = 512;
 
@@ -148,7 +148,10 @@ impl Cluster {
 
     /// Sets the free space of the disk of replica `k`; `None`: unlimited.
     pub fn set_free_space(&mut self, k: usize, more_bytes: Option<u64>) {
-        let disk = &self.replica(k).disk;
+        let disk = &self.replicas[k - 1].disk;
+        if self.watches_space() {
+            disk.tell_room();
+        }
         let held: u64 =
             disk.paths().iter().filter_map(|path| disk.contents(path)).map(|c| c.len() as u64).sum();
         disk.set_capacity(more_bytes.map(|more| held + more));
@@ -201,6 +204,40 @@ impl Cluster {
             let (bytes, path) = &runs[random.below(runs.len() as u64) as usize];
             disk.flip_bit(path, random.below(*bytes), random.below(8) as u8);
         }
+    }
+
+    /// Flips a bit in the written part of one segment of the hint logs of replica `k`, if it has any.
+    pub(crate) fn flip_bit_of_hints(&mut self, k: usize) {
+        let replica = self.replica(k);
+        let (disk, random) = (&replica.disk, &mut replica.random);
+        let is_of_hints = |path: &std::path::PathBuf| {
+            let is_in_use = path.parent().is_some_and(|dir| dir.extension().is_none());
+            is_in_use
+                && path.iter().any(|name| name == "hints")
+                && path.extension().is_some_and(|it| it == "seg")
+        };
+        let written =
+            |path| Some((disk.contents(&path)?.iter().rposition(|byte| *byte != 0)? as u64 + 1, path));
+        let segments: Vec<_> = disk.paths().into_iter().filter(is_of_hints).filter_map(written).collect();
+        if !segments.is_empty() {
+            let (bytes, path) = &segments[random.below(segments.len() as u64) as usize];
+            disk.flip_bit(path, random.below(*bytes), random.below(8) as u8);
+        }
+    }
+
+    /// Tells the shards of replica `k`, which runs, about the hint logs that it has set aside.
+    pub(super) fn report_damaged_hints(&mut self, k: usize) {
+        for damaged in self.replica(k).running_mut().hints.take_damaged() {
+            self.replica(k).running_mut().counts.hint_log_failed = true;
+            self.disk_events.push((k, DiskEvent::HintsSetAside));
+            let (target, backlog) = (damaged.target, self.running(k).backlog(damaged.target));
+            self.feed_all(k, &Event::HintsStored { target, settled: 0, refused: 0, backlog });
+        }
+    }
+
+    /// Whether replica `k` may have lost hints at a start: a flipped bit looks like a torn tail, or a log was unreadable.
+    pub(crate) fn may_have_lost_hints(&self, k: usize) -> bool {
+        self.storage.rotten_hints == Some(k) || self.fired(k).reads_failed > 0
     }
 
     /// After a failed start: restores the power, if it was lost. Whether it was.
@@ -260,6 +297,7 @@ impl Cluster {
                 let (at, incarnation) = (self.sync_ends(k), self.replicas[k - 1].incarnation);
                 self.kernel.at(at, Task::Synced { k, incarnation });
             }
+            Err(quorate_wal::Error::NoRoom { .. }) if self.watches_space() => {}
             Err(_) => self.log_failed(k),
         }
     }

@@ -7,7 +7,7 @@ use std::sync::Arc;
 use quorate_node::{
     AgreementStart, Effects, Event, HintBacklog, Shard, ShardConfig, Topology, TopologyState,
 };
-use quorate_store::disk::{self, Identity, OpenOptions, RecoveryReport};
+use quorate_store::disk::{self, DiskSpace, Identity, OpenOptions, RecoveryReport};
 use quorate_store::hints::HintLogs;
 use quorate_store::{DiskError, MemoryLimits, Store};
 use quorate_types::{BucketId, ClusterId, Generation, KeyspaceId, Mono, NodeId, Now, PartitionId};
@@ -73,6 +73,7 @@ pub(super) struct Running {
     pub wal: Wal,
     pub shards: Vec<Shard>,
     pub files: RunFiles,
+    pub space: Arc<DiskSpace>,
     /// While it loads: all its data, read from a copy of the disk. Only for inspection.
     preview: Option<Store>,
     pub hints: HintLogs,
@@ -228,14 +229,21 @@ impl SimReplica {
             node: self.id,
             node_name: self.id.to_string(),
         };
+        let space_limits = super::disk_space::limits(spec.tuning.wal_segment_bytes);
+        let space = Arc::new(DiskSpace::new(Arc::clone(&io), dir, space_limits));
+        let reserve = Arc::clone(&space);
         let wal = Options::new(disk::wal_dir(dir))
+            .shrink_segments()
+            .make_room(Arc::new(move || reserve.spend_reserve()))
             .segment_bytes(spec.tuning.wal_segment_bytes)
             .record_bytes_max(spec.tuning.record_bytes_max())
             .maintenance(Maintenance::Inline);
         let (disk, spare) = (disk::new_disk_id(&*io)?, disk::new_disk_id(&*io)?);
         let first = AgreementStart::first(self.id, disk, initial, &[]);
         let options = OpenOptions { identity, shards: self.shards, hash_seed: initial.ring().seed(), wal };
-        let mut opened = disk::open_lazily(Arc::clone(&io), dir, options.clone(), Some(first), now.wall_ms)?;
+        let open =
+            || disk::open_lazily(Arc::clone(&io), dir, options.clone(), Some(first.clone()), now.wall_ms);
+        let mut opened = space.with_reserve(open)?;
         for store in &mut opened.stores {
             store.set_limits(limits);
             if !is_lazy {
@@ -244,7 +252,7 @@ impl SimReplica {
         }
         let is_loading = opened.stores.iter().any(Store::is_loading);
         let preview = is_loading.then(|| read_copy(&self.disk, options)).transpose()?;
-        let hints = HintLogs::open(io, dir, spec.tuning.hints())?;
+        let hints = space.with_reserve(|| HintLogs::open(Arc::clone(&io), dir, spec.tuning.hints()))?;
         self.report = Some(opened.report);
         (self.late_messages, self.torn_hint_logs) = (0, hints.torn());
         self.generation = opened.generation;
@@ -265,7 +273,8 @@ impl SimReplica {
             batch: None,
             wal: opened.wal,
             shards,
-            files: RunFiles::new(opened.checkpoints),
+            files: RunFiles::new(opened.checkpoints, Arc::clone(&space)),
+            space,
             preview,
             hints,
             topology: None,
@@ -360,6 +369,8 @@ impl Cluster {
         };
         self.replicas[k - 1].start(&start)?;
         self.schedule_interval(k);
+        self.schedule_space_check(k, std::time::Duration::ZERO);
+        self.report_damaged_hints(k);
         self.check_topology(k, &self.active_topology(k).clone());
         let replica = &self.replicas[k - 1];
         let running = replica.running.as_ref().expect("just started");

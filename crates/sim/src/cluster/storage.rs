@@ -3,16 +3,16 @@
 //! Each is a chain of tasks with other events in between, as the threads of a server are.
 
 use std::collections::BTreeMap;
-use std::sync::{Mutex, MutexGuard};
+use std::sync::{Arc, Mutex, MutexGuard};
 use std::time::Duration;
 
 use quorate_node::Event;
-use quorate_store::disk::{Checkpoints, MergeStep, Merger, Scrub, lock_checkpoints};
+use quorate_store::disk::{Checkpoints, DiskSpace, MergeStep, Merger, Scrub, lock_checkpoints};
 use quorate_store::{Changes, DiskError, Fetch, MemoryLimits};
 use serde::{Deserialize, Serialize};
 
 use super::replica::Running;
-use super::{Cluster, Task};
+use super::{Cluster, FullDiskRemedy, Task};
 
 /// How long after a failure or during a pause a task is tried again.
 const RETRY_AFTER: Duration = Duration::from_millis(100);
@@ -42,6 +42,12 @@ pub struct Storage {
     pub read_us_most: u64,
     /// Whether a replica serves before its partitions are loaded, as in production. Runs are faster without.
     pub lazy_start: bool,
+    /// Replicas watch their disk space. At the end of a run, data fills their disks and is given up in this way.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub full_disks: Option<FullDiskRemedy>,
+    /// Bits of the hint logs of this node flip, just before or after each of its restarts.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub rotten_hints: Option<usize>,
 }
 
 impl Default for Storage {
@@ -53,6 +59,8 @@ impl Default for Storage {
             changes_bytes_max: None,
             read_us_most: 100,
             lazy_start: true,
+            full_disks: None,
+            rotten_hints: None,
         }
     }
 }
@@ -67,6 +75,8 @@ impl Storage {
 pub(super) struct RunFiles {
     checkpoints: Mutex<Checkpoints>,
     is_checkpointing: bool,
+    /// Of the last attempt.
+    pub checkpoint_failure: Option<DiskError>,
     /// The buffers of the last checkpoint.
     spare: Vec<Changes>,
     merger: Merger,
@@ -78,17 +88,22 @@ pub(super) struct RunFiles {
 }
 
 impl RunFiles {
-    pub fn new(checkpoints: Checkpoints) -> RunFiles {
+    pub fn new(checkpoints: Checkpoints, space: Arc<DiskSpace>) -> RunFiles {
         RunFiles {
             checkpoints: Mutex::new(checkpoints),
             is_checkpointing: false,
+            checkpoint_failure: None,
             spare: Vec::new(),
-            merger: Merger::eager(),
+            merger: Merger::eager().with_space(space),
             is_merging: false,
             scrub: Scrub::default(),
             fetches: BTreeMap::new(),
             fetches_begun: 0,
         }
+    }
+
+    pub fn find_waste(&mut self) {
+        self.merger.find_waste(&self.checkpoints);
     }
 
     pub fn checkpoints(&self) -> MutexGuard<'_, Checkpoints> {
@@ -108,8 +123,9 @@ impl Running {
     fn checkpoint_step(&mut self) -> Result<CheckpointStep, DiskError> {
         let next = self.files.checkpoints().added();
         if next == self.shards.len() {
-            let spare = self.files.checkpoints().write(&self.wal)?;
-            (self.files.spare, self.files.is_checkpointing) = (spare, false);
+            let written = self.space.with_reserve(|| self.files.checkpoints().write(&self.wal));
+            self.files.checkpoint_failure = written.as_ref().err().cloned();
+            (self.files.spare, self.files.is_checkpointing) = (written?, false);
             return Ok(CheckpointStep::Published);
         }
         let (applied, ceiling) = (self.applied_through(next), self.shards[next].clock_ceiling());
@@ -122,9 +138,13 @@ impl Running {
 impl Cluster {
     /// Sets how all replicas use memory and disk from now on.
     pub fn set_storage(&mut self, storage: Storage) {
+        let watched_space = self.watches_space();
         let had_interval = std::mem::replace(&mut self.storage, storage).checkpoint_interval_ms.is_some();
         for k in 1..=self.spec.nodes {
             self.apply_memory_limits(k);
+            if !watched_space {
+                self.schedule_space_check(k, Duration::ZERO);
+            }
             if !had_interval {
                 self.schedule_interval(k);
             }
@@ -188,6 +208,8 @@ impl Cluster {
                 self.on_checkpoint_step(k, step);
                 if self.running(k).files.is_checkpointing {
                     self.after_slice(task);
+                } else {
+                    self.check_space(k);
                 }
             }
         }
@@ -200,13 +222,15 @@ impl Cluster {
         }
         self.announce_runs(k);
         let replica = self.replica(k);
-        let (incarnation, is_sampled) = (replica.incarnation, replica.random.one_in(SAMPLE_ONE_IN));
-        let files = &mut replica.running_mut().files;
-        if is_sampled {
-            files.merger.find_waste(&files.checkpoints);
+        if replica.random.one_in(SAMPLE_ONE_IN) {
+            replica.running_mut().files.find_waste();
         }
-        if !std::mem::replace(&mut files.is_merging, true) {
-            self.after_slice(Task::Merge { k, incarnation });
+        self.begin_merges(k);
+    }
+
+    pub(super) fn begin_merges(&mut self, k: usize) {
+        if !std::mem::replace(&mut self.replica(k).running_mut().files.is_merging, true) {
+            self.after_slice(Task::Merge { k, incarnation: self.incarnation(k) });
         }
     }
 
@@ -296,7 +320,7 @@ impl Cluster {
     }
 
     /// Whether this incarnation of replica `k` runs. If it is paused, `task` is put off.
-    fn may_work(&mut self, k: usize, incarnation: u64, task: Task) -> bool {
+    pub(super) fn may_work(&mut self, k: usize, incarnation: u64, task: Task) -> bool {
         if !self.is_up(k) || self.incarnation(k) != incarnation {
             return false;
         }
@@ -307,7 +331,7 @@ impl Cluster {
     }
 
     /// Calls `work` with the crash points of replica `k`. `None`: it has lost power.
-    fn on_disk<R>(&mut self, k: usize, work: impl FnOnce(&mut Running) -> R) -> Option<R> {
+    pub(super) fn on_disk<R>(&mut self, k: usize, work: impl FnOnce(&mut Running) -> R) -> Option<R> {
         let result = self.replica(k).with_points(|this| work(this.running_mut()));
         self.replica(k).crash_now();
         let is_dark = self.detect_power_loss(k);
@@ -328,4 +352,6 @@ pub(crate) enum DiskEvent {
     ValueLost,
     /// It has removed a record whose value no replica has.
     ValueGivenUp,
+    /// It has set a damaged hint log aside.
+    HintsSetAside,
 }

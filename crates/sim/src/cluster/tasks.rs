@@ -18,6 +18,8 @@ pub(crate) enum Task {
     Merge { k: usize, incarnation: u64 },
     /// A checkpoint interval ends.
     Interval { k: usize, incarnation: u64 },
+    /// A replica measures its free disk space.
+    CheckSpace { k: usize, incarnation: u64 },
     /// A read from the runs ends.
     Fetch { k: usize, incarnation: u64, shard: usize, number: u64 },
     /// The state of the agreement on the topology is saved.

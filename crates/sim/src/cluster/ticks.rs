@@ -103,6 +103,7 @@ impl Cluster {
             if self.detect_power_loss(k) {
                 return;
             }
+            self.report_damaged_hints(k);
         }
         for peer in out.redial.drain(..) {
             self.dial_now((k, shard), peer);

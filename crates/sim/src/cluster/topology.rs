@@ -53,7 +53,7 @@ impl Cluster {
             return;
         };
         let Some(state) = running.topology.take() else { return };
-        let saved = publish_topology(&io, Path::new(DIR), &state.payload);
+        let saved = running.space.with_reserve(|| publish_topology(&io, Path::new(DIR), &state.payload));
         if self.detect_power_loss(k) {
             return;
         }

@@ -5,6 +5,7 @@
 //! reads, misdirected writes, rot; a stalled disk may take half a minute.
 
 use super::{Fault, Plan, Restart};
+use crate::cluster::FullDiskRemedy;
 use crate::random::{Stream, pick};
 
 /// The number of kinds of [`disk_fault`].
@@ -68,4 +69,31 @@ pub(super) fn long_stalls(draw: &mut Stream, plan: &mut Plan) {
         let fault = if draw.one_in(2) { Fault::Pause { node, ms } } else { Fault::Stall { node, ms } };
         plan.add_fault(draw.below(plan.run_ms), fault);
     }
+}
+
+/// In a tenth of the plans, data fills the disks at the end. If replicas may lose data, a disk is also full amid the faults.
+pub(super) fn full_disks(draw: &mut Stream, plan: &mut Plan) {
+    if !draw.one_in(10) {
+        return;
+    }
+    plan.storage.full_disks =
+        Some(pick(draw, &[FullDiskRemedy::Delete, FullDiskRemedy::Truncate, FullDiskRemedy::Drop]));
+    if plan.faults().any(|(_, fault)| fault.may_lose_state()) {
+        let (node, room_bytes, ms) =
+            (plan.random_node(draw), pick(draw, &[0, 100_000]), 500 + draw.below(4_000));
+        plan.add_fault(draw.below(plan.run_ms), Fault::Full { node, room_bytes, ms });
+    }
+}
+
+/// In an eighth of the plans in which replicas may lose data, a node with rotten hints restarts twice while another is down.
+pub(super) fn rotten_hints(draw: &mut Stream, plan: &mut Plan) {
+    if !plan.faults().any(|(_, fault)| fault.may_lose_state()) || !draw.one_in(8) {
+        return;
+    }
+    let (holder, at_ms) = (plan.random_node(draw), draw.below(plan.run_ms));
+    plan.storage.rotten_hints = Some(holder);
+    let kill = |node, after_ms| Fault::Kill { node, back: Restart { after_ms, ..Restart::default() } };
+    plan.add_fault(at_ms / 2, kill(1 + holder % plan.cluster.nodes, 3_000));
+    plan.add_fault(at_ms / 2 + 1_000, kill(holder, 50));
+    plan.add_fault(at_ms / 2 + 2_500, kill(holder, 50));
 }

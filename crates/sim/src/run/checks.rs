@@ -72,7 +72,7 @@ impl Run<'_> {
     }
 
     /// Reports what the cluster's own checks have found after the first `reported`. Returns how many there are in all.
-    fn report_cluster_violations(&mut self, reported: usize) -> usize {
+    pub(super) fn report_cluster_violations(&mut self, reported: usize) -> usize {
         let found = self.cluster.violations()[reported..].to_vec();
         for what in found {
             self.violation(None, what);

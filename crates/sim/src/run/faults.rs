@@ -245,8 +245,19 @@ impl Run<'_> {
             if back.unseen {
                 self.cluster.hide(k);
             }
+            // Every other start finds the damage; after the others, the delivery of the hints does.
+            let has_rotten_hints = self.plan.storage.rotten_hints == Some(k);
+            let rots_before = self.cluster.incarnation(k) % 2 == 1;
+            if has_rotten_hints && rots_before {
+                self.cluster.flip_bit_of_hints(k);
+            }
             match self.cluster.try_restart(k) {
-                Ok(()) => self.started(k, back),
+                Ok(()) => {
+                    self.started(k, back);
+                    if has_rotten_hints && !rots_before {
+                        self.cluster.flip_bit_of_hints(k);
+                    }
+                }
                 Err(error) => {
                     self.start_failed(k, &error);
                     let back = Restart { dark_after: None, ..back };
@@ -328,7 +339,7 @@ impl Run<'_> {
         let found = self.cluster.durable_hints(k);
         for (target, before) in hints {
             let now = found.get(&target).copied().unwrap_or(0);
-            if now < before {
+            if now < before && !self.cluster.may_have_lost_hints(k) {
                 self.violation(
                     None,
                     format!("n{k} had {before} durable hints for {target}, and has {now} after its restart"),

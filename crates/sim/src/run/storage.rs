@@ -23,10 +23,13 @@ impl Run<'_> {
     /// Handles the losses that replicas have found on their disks.
     pub(super) fn take_disk_events(&mut self) {
         for (k, event) in self.cluster.take_disk_events() {
-            if !self.had_bad_reads(k) {
+            let is_planned =
+                matches!(event, DiskEvent::HintsSetAside) && self.plan.storage.rotten_hints == Some(k);
+            if !is_planned && !self.had_bad_reads(k) {
                 self.violation(None, format!("n{k} loses data on a sound disk: {event:?}"));
             }
             match event {
+                DiskEvent::HintsSetAside => self.count("hint log set aside"),
                 DiskEvent::ValueLost => self.count("value lost"),
                 DiskEvent::ValueGivenUp => self.disk_lost(k, NodeEventKind::OldDisk),
                 DiskEvent::LoadFailed(error) => {

@@ -7,6 +7,7 @@ mod chaos;
 #[cfg(feature = "mutants")]
 mod convicted;
 mod determinism;
+mod disks;
 mod interleavings;
 mod keyspaces;
 mod linearizable;

@@ -1,0 +1,159 @@
+//! The way out of full disks, judged only by the replies that a client gets.
+//!
+//! After all other checks, a new keyspace fills the disks, and another program takes what is left on the first full one. The
+//! operator gives the data up, and then every member must take writes again. No disk grows and no replica restarts meanwhile.
+
+use std::time::Duration;
+
+use bytes::Bytes;
+use quorate_types::{KeyspaceId, Level, ReadOutcome, WriteOutcome};
+use quorate_wal::testkit::SplitMix;
+use quorate_wire::{Admin, AdminReply, Change, ExpiryRequest, KeyspaceSettings, RequestBody, ResponseBody};
+
+use super::Run;
+use crate::cluster::{Cluster, FullDiskRemedy, node_id};
+
+/// The keyspace that fills the disks, and one whose data must stay.
+const FILLER: &str = "filler";
+const KEPT: &str = "kept";
+const FREE_BYTES: u64 = 2 << 20;
+/// The least size of a log segment leaves room for a record with this value.
+const VALUE_BYTES: usize = 1_500;
+/// A request is repeated for a minute.
+const ATTEMPTS: usize = 240;
+const REPEAT_AFTER: Duration = Duration::from_millis(250);
+
+impl Run<'_> {
+    pub(super) fn check_full_disks(&mut self) {
+        let Some(remedy) = self.plan.storage.full_disks.filter(|_| self.violations.is_empty()) else {
+            return;
+        };
+        // An earlier check may have left a replica down.
+        for k in 1..=self.plan.cluster.nodes {
+            if !self.cluster.is_up(k) {
+                self.cluster.restart(k);
+            }
+        }
+        let is_member = |k: &usize| self.cluster.topology().ring().contains(node_id(*k));
+        let members = (1..=self.plan.cluster.nodes).filter(is_member).collect();
+        let reported = self.cluster.violations().len();
+        match (Client { cluster: &mut self.cluster, members, changes: 0 }).fill_and_recover(remedy) {
+            Ok(()) => self.count("writes returned to full disks"),
+            Err(what) => self.violation(None, format!("full disks, {remedy:?}: {what}")),
+        }
+        self.report_cluster_violations(reported);
+    }
+}
+
+struct Client<'a> {
+    cluster: &'a mut Cluster,
+    members: Vec<usize>,
+    changes: u64,
+}
+
+impl Client<'_> {
+    fn fill_and_recover(&mut self, remedy: FullDiskRemedy) -> Result<(), String> {
+        let settings = KeyspaceSettings { n: Some(self.members.len().min(3)), ..KeyspaceSettings::default() };
+        for name in [FILLER, KEPT] {
+            self.change(self.members[0], Change::CreateKeyspace { name: name.to_owned(), settings })?;
+        }
+        self.write("a write before the disks fill", self.members[0], &put(KEPT, 0))?;
+        let (full, keys) = self.fill()?;
+        self.cluster.set_free_space(full, Some(0));
+        let (keyspace, level) = (KeyspaceId::of_name(FILLER), Some(Level::All));
+        match remedy {
+            FullDiskRemedy::Delete => (0..keys).try_for_each(|number| {
+                self.write(
+                    "a deletion",
+                    full,
+                    &RequestBody::Delete { keyspace, key: key(number), level, version: None },
+                )
+            }),
+            FullDiskRemedy::Truncate => self.write(
+                "the truncation",
+                full,
+                &RequestBody::Truncate { keyspace, level, version: None, force: false },
+            ),
+            FullDiskRemedy::Drop => {
+                self.change(full, Change::DropKeyspace { name: FILLER.to_owned(), is_forced: false })
+            }
+        }?;
+        for k in self.members.clone() {
+            self.write("a write after the data was given up", k, &put(KEPT, k))?;
+        }
+        let get = RequestBody::Get { keyspace: KeyspaceId::of_name(KEPT), key: key(0), level };
+        self.repeat("a read of data that was not given up", full, &get, |reply| {
+            matches!(reply, ResponseBody::Read(ReadOutcome::Found { record }) if record.value == Some(value(0)))
+        })
+    }
+
+    /// Writes until a member says that its disk is full. Returns that member and the number of keys.
+    fn fill(&mut self) -> Result<(usize, usize), String> {
+        for &k in &self.members {
+            self.cluster.set_free_space(k, Some(FREE_BYTES));
+        }
+        // Replicas also give the space of their logs and of dead data to these values.
+        let keys_max = 20 * FREE_BYTES as usize / VALUE_BYTES;
+        for number in 0..keys_max {
+            let k = self.members[number % self.members.len()];
+            if matches!(self.ask(k, &put(FILLER, number)), ResponseBody::Refused(why) if why.is_disk_full()) {
+                return Ok((k, number));
+            }
+        }
+        Err(format!("no member says that its disk is full after {keys_max} writes"))
+    }
+
+    fn change(&mut self, k: usize, change: Change) -> Result<(), String> {
+        self.changes += 1;
+        // The changes of the plan count their ids upwards.
+        let (what, id) = (format!("{change:?}"), u64::MAX - self.changes);
+        self.repeat(
+            &what,
+            k,
+            &RequestBody::Admin(Box::new(Admin::Apply { id, change })),
+            |reply| matches!(reply, ResponseBody::Admin(reply) if matches!(**reply, AdminReply::Applied(_))),
+        )
+    }
+
+    fn write(&mut self, what: &str, k: usize, body: &RequestBody) -> Result<(), String> {
+        self.repeat(what, k, body, |reply| matches!(reply, ResponseBody::Write(WriteOutcome::Written { .. })))
+    }
+
+    fn repeat(
+        &mut self,
+        what: &str,
+        k: usize,
+        body: &RequestBody,
+        is_done: fn(&ResponseBody) -> bool,
+    ) -> Result<(), String> {
+        let mut reply = self.ask(k, body);
+        for _ in 0..ATTEMPTS {
+            if is_done(&reply) {
+                return Ok(());
+            }
+            self.cluster.run_for(REPEAT_AFTER);
+            reply = self.ask(k, body);
+        }
+        Err(format!("{what} keeps failing through n{k}: {reply:?}"))
+    }
+
+    fn ask(&mut self, k: usize, body: &RequestBody) -> ResponseBody {
+        let request = self.cluster.request(body.clone());
+        self.cluster.ask(k, request).body
+    }
+}
+
+fn key(number: usize) -> Bytes {
+    format!("key-{number}").into()
+}
+
+/// Random bytes, which runs can't compress.
+fn value(number: usize) -> Bytes {
+    let mut random = SplitMix::new(number as u64);
+    (0..VALUE_BYTES).map(|_| random.below(256) as u8).collect()
+}
+
+fn put(keyspace: &str, number: usize) -> RequestBody {
+    let (keyspace, level, expiry) = (KeyspaceId::of_name(keyspace), Some(Level::All), ExpiryRequest::Never);
+    RequestBody::Put { keyspace, key: key(number), value: value(number), level, expiry, version: None }
+}

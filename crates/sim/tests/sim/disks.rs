@@ -1,0 +1,30 @@
+//! Random plans with full disks and with rotten hints. `DISK_SEEDS` sets how many of each kind run.
+
+use quorate_sim::cluster::FullDiskRemedy;
+use quorate_sim::plan::{Plan, Shape};
+use quorate_sim::run::run;
+
+/// Runs the first `plans` that are `wanted`, and returns how often `event` happened.
+fn count(event: &str, plans: u64, wanted: impl Fn(&Plan) -> bool) -> u64 {
+    let drawn = (1..).map(|seed| Plan::draw(seed, Shape { run_ms: 9_000, ..Shape::default() }));
+    let reports = drawn
+        .filter(wanted)
+        .take(crate::number("DISK_SEEDS").unwrap_or(plans) as usize)
+        .map(|plan| run(&plan));
+    let checked = reports.inspect(|report| assert!(report.is_well(), "{}", report.text));
+    checked.filter_map(|report| report.tally.get(event).copied()).sum()
+}
+
+#[test]
+fn writes_return_to_full_disks_after_each_remedy() {
+    for remedy in [FullDiskRemedy::Delete, FullDiskRemedy::Truncate, FullDiskRemedy::Drop] {
+        assert!(
+            count("writes returned to full disks", 1, |plan| plan.storage.full_disks == Some(remedy)) > 0
+        );
+    }
+}
+
+#[test]
+fn rotten_hints_are_set_aside_and_break_no_promise() {
+    assert!(count("hint log set aside", 3, |plan| plan.storage.rotten_hints.is_some()) > 0);
+}
