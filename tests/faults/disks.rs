@@ -68,14 +68,14 @@ pub fn a_replica_whose_disk_is_full_reads_and_starts_and_writes_when_there_is_ro
             nemesis.pause(PAUSE_MS);
             fill(&disk.join("ballast"))?;
             nemesis.count("disk full");
-            write_until(&mut nemesis, "n2 finds its disk full", |cluster| says_full(cluster))?;
+            write_until(&mut nemesis, "n2 finds its disk full", |cluster| says_full(cluster, K))?;
             others_serve(&nemesis);
             if nemesis.chance.one_in(2) {
                 nemesis.kill(K);
                 nemesis.start(K);
             }
             std::fs::remove_file(disk.join("ballast"))?;
-            nemesis.cluster.await_that("n2 finds room", || !says_full(&nemesis.cluster));
+            nemesis.cluster.await_that("n2 finds room", || !says_full(&nemesis.cluster, K));
         }
         let judged = nemesis.end()?;
         drop(mount);
@@ -120,8 +120,8 @@ pub fn a_failed_sync_stops_one_replica_and_a_restart_brings_it_back(
     passed(judged.to_string())
 }
 
-fn says_full(cluster: &Cluster) -> bool {
-    let why = cluster.status(K).and_then(|status| status.wal.failed);
+pub fn says_full(cluster: &Cluster, k: usize) -> bool {
+    let why = cluster.status(k).and_then(|status| status.wal.failed);
     why.is_some_and(|why| why.contains("is full: writes are refused"))
 }
 

@@ -25,6 +25,7 @@ mod backup;
 mod clocks;
 mod disks;
 mod epilogue;
+mod full_disks;
 mod kills;
 mod nemesis;
 mod network;
@@ -69,6 +70,11 @@ const CASES: &[(&str, Case<Settings>)] = cases![
     proxied::delay_and_cut_connections_break_no_promise,
     proxied::corrupted_bytes_are_noticed_and_no_wrong_value_is_ever_read,
     disks::a_replica_whose_disk_is_full_reads_and_starts_and_writes_when_there_is_room,
+    full_disks::writes_return_after_a_third_of_the_keys_is_deleted,
+    full_disks::a_backup_and_a_truncation_work_without_one_free_byte,
+    full_disks::a_node_that_started_without_one_free_byte_drops_a_keyspace,
+    full_disks::a_change_is_undone_and_a_new_node_relieves_a_full_one,
+    full_disks::an_unprivileged_node_on_ext4_refuses_values_before_its_space_ends,
     runs::a_disk_that_fills_during_a_merge_and_a_checkpoint_loses_nothing,
     disks::a_failed_sync_stops_one_replica_and_a_restart_brings_it_back,
     disks::acknowledged_writes_survive_a_power_cut_of_one_replica,

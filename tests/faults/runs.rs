@@ -15,7 +15,7 @@ use crate::settings::Settings;
 
 const VALUE_BYTES: usize = 100 << 10;
 
-fn value(number: usize) -> String {
+pub fn value(number: usize) -> String {
     let mut random = SplitMix::new(number as u64);
     (0..VALUE_BYTES).map(|_| char::from(b'!' + random.below(90) as u8)).collect()
 }

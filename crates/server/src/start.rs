@@ -23,10 +23,10 @@ use std::sync::mpsc;
 use quorate_http::Frontend;
 use quorate_http::NodeEvent;
 use quorate_node::{AgreementStart, Shard, Topology};
+use quorate_store::Store;
 use quorate_store::disk::{
-    self, Catalog, Checkpoints, FirstTopology, Manifest, OpenOptions, Opened, Reserve,
+    self, Catalog, Checkpoints, DiskSpace, FirstTopology, Manifest, OpenOptions, Opened, SpaceLimits,
 };
-use quorate_store::{DiskError, Store};
 use quorate_wal::Io;
 use tracing::{info, warn};
 
@@ -53,7 +53,6 @@ use crate::start::retry::StartRetry;
 use crate::start::setup::NodeSetup;
 use crate::start::shard_thread::ShardThread;
 use crate::state::clock::wall_ms;
-use crate::state::disk_space::DiskSpace;
 use crate::state::node_info::NodeInfo;
 use crate::state::security::Security;
 use crate::state::security::audit::Audit;
@@ -119,8 +118,7 @@ struct Starter<'a> {
     setup: NodeSetup,
     io: &'a Arc<dyn Io>,
     initial: Option<Arc<Topology>>,
-    /// Disk space that a start may use if the disk is full.
-    reserve: Arc<Reserve>,
+    space: Arc<DiskSpace>,
 }
 
 impl Replica {
@@ -153,8 +151,9 @@ impl Replica {
         security.set_cluster(&cluster_name)?;
         let config = &mut config.clone();
         config.cluster.name = cluster_name;
-        let reserve = Arc::new(Reserve::of(Arc::clone(io), &setup.data_dir));
-        let starter = Starter { config, setup, io, initial, reserve };
+        let limits = SpaceLimits::new(config.wal.segment_bytes.0, config.limits.value_bytes_max.0);
+        let space = Arc::new(DiskSpace::new(Arc::clone(io), &setup.data_dir, limits));
+        let starter = Starter { config, setup, io, initial, space };
         let (mut opened, agreement) = attempts.retry(|| starter.open())?;
         if starter.initial.is_none() {
             join::check_not_separate(config, agreement.topology(), &security)?;
@@ -218,15 +217,15 @@ impl Replica {
 impl Starter<'_> {
     /// Recovers the data directory.
     fn open(&self) -> Result<(Opened, AgreementStart), StartError> {
-        let Starter { config, setup, io, initial, reserve } = self;
-        let reserve = Arc::clone(reserve);
+        let Starter { config, setup, io, initial, space } = self;
+        let reserve = Arc::clone(space);
         let (disk_id, spare_id) = (disk::new_disk_id(&***io)?, disk::new_disk_id(&***io)?);
         let wal = settings::wal(config, disk::wal_dir(&setup.data_dir));
         let options = OpenOptions {
             identity: settings::identity(config, setup.node, &setup.name),
             shards: config.shards(),
             hash_seed: config.cluster_id().0,
-            wal: wal.make_room(Arc::new(move || reserve.spend())),
+            wal: wal.shrink_segments().make_room(Arc::new(move || reserve.spend_reserve())),
         };
         let configured = config.configured_keyspaces();
         let first = match initial {
@@ -245,7 +244,7 @@ impl Starter<'_> {
         };
         let has_image = Manifest::read(&***io, &setup.data_dir).is_ok_and(|found| found.is_some())
             && Catalog::read(&***io, &setup.data_dir).is_ok_and(|found| found.is_none());
-        let mut opened = self.on_full_disk(open)?;
+        let mut opened = space.with_reserve(open)?;
         if has_image {
             warn!(
                 node = setup.name,
@@ -286,17 +285,6 @@ impl Starter<'_> {
         Ok((opened, if config.has_keyspace_entries() { agreement } else { agreement.without_edits() }))
     }
 
-    /// The result of `open`; if the disk is too full for it, of a second attempt without the reserve.
-    fn on_full_disk<T>(&self, open: impl Fn() -> Result<T, DiskError>) -> Result<T, DiskError> {
-        match open() {
-            Err(failure) if failure.is_disk_full() && self.reserve.spend() => {
-                warn!(%failure, "disk full: starting with the reserved disk space");
-                open()
-            }
-            opened => opened,
-        }
-    }
-
     /// Such a node starts, but the others never reach it.
     fn warn_if_hidden(&self, local_addr: SocketAddr) {
         let addr = &self.setup.addr;
@@ -317,7 +305,7 @@ impl Starter<'_> {
         security: Arc<Security>,
         options: &StartOptions,
     ) -> (Arc<NodeState>, Vec<Shard>) {
-        let Starter { config, setup, reserve, .. } = self;
+        let Starter { config, setup, space, .. } = self;
         let identity = NodeIdentity {
             node: setup.node,
             name: setup.name.clone(),
@@ -325,7 +313,7 @@ impl Starter<'_> {
             cluster_name: config.cluster.name.clone(),
             generation: opened.generation,
         };
-        let disk_space = DiskSpace { wal: opened.wal.clone(), reserve: Arc::clone(reserve) };
+        space.measure(&opened.wal, None);
         let (count, started_empty) = (opened.stores.len(), has_no_keys(&opened.stores));
         let shard = |(index, store)| {
             let config = settings::shard_config(config, &identity, index, count);
@@ -333,7 +321,13 @@ impl Starter<'_> {
         };
         let shards: Vec<Shard> = opened.stores.drain(..).enumerate().map(shard).collect();
         let guard = agreement.lineage_guard(identity.node, &identity.name);
-        let mut info = NodeInfo::new(config, shards[0].active_topology().clone(), disk_space, guard);
+        let mut info = NodeInfo::new(
+            config,
+            shards[0].active_topology().clone(),
+            opened.wal.clone(),
+            Arc::clone(space),
+            guard,
+        );
         info.started_empty = started_empty;
         info.checkpointed(opened.checkpoints.manifest());
         let state = NodeState::new(identity, count, info, security, options.give_back);
@@ -363,8 +357,7 @@ impl Starter<'_> {
     ) -> Result<(AdminCommands, HintsOpening), StartError> {
         let Replica { state, threads, .. } = replica;
         // The shards own the queues: when the last shard ends, so do these two threads.
-        let (thread, hints, opening) =
-            HintThread::start(state, self.io, &self.setup.data_dir, &self.reserve)?;
+        let (thread, hints, opening) = HintThread::start(state, self.io, &self.setup.data_dir)?;
         threads.others.push(("the hint thread", thread));
         let (topology, states) = mpsc::channel();
         let (node, io, dir) = (Arc::clone(state), Arc::clone(self.io), self.setup.data_dir.clone());

@@ -15,7 +15,7 @@ use std::time::{Duration, Instant};
 
 use quorate_http::{Checkpointed, NodeEvent};
 use quorate_node::Event;
-use quorate_store::disk::{Checkpoints, lock_checkpoints};
+use quorate_store::disk::{Checkpoints, SpaceLevel, lock_checkpoints};
 use quorate_store::{Changes, DiskError};
 use thiserror::Error;
 use tokio::sync::oneshot;
@@ -193,7 +193,7 @@ impl Writer {
         let has_few_runs = || lock_checkpoints(&self.checkpoints).catalog().runs.len() < RUNS_MAX;
         (self.is_hurried || since >= interval) && has_few_runs()
             || self.is_hurried && since >= SPACED_BY
-            || since >= RETRY_AFTER && (is_large() || info.disk_space.is_low())
+            || since >= RETRY_AFTER && (is_large() || info.disk_room().level >= SpaceLevel::Low)
     }
 
     /// Afterwards the runs have every write that was applied before the call.
@@ -238,10 +238,10 @@ impl Writer {
     /// Writes the changes that were added.
     fn write(&mut self) -> Result<(), CheckpointFailure> {
         let state = &self.state;
-        let mut written = Checkpoints::write_shared(&self.checkpoints, &state.info.wal);
-        if written.as_ref().is_err_and(DiskError::is_disk_full) && state.info.disk_space.reserve.spend() {
-            written = Checkpoints::write_shared(&self.checkpoints, &state.info.wal);
-        }
+        let written = state
+            .info
+            .disk_space
+            .with_reserve(|| Checkpoints::write_shared(&self.checkpoints, &state.info.wal));
         self.spares = match written {
             Ok(spares) => spares,
             Err(failure) => {

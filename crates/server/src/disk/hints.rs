@@ -17,8 +17,7 @@ use std::thread::JoinHandle;
 
 use quorate_http::NodeEvent;
 use quorate_node::{Event, HintBacklog, HintCommand};
-use quorate_store::disk::Reserve;
-use quorate_store::hints::{HintLogs, HintOptions, HintStatus};
+use quorate_store::hints::{DamagedHints, HintLogs, HintOptions, HintStatus};
 use quorate_store::{DiskError, Hint, HintNumber};
 use quorate_types::NodeId;
 use quorate_wal::Io;
@@ -27,9 +26,6 @@ use tracing::{error, warn};
 use crate::error::StartError;
 use crate::inbox::message::ShardMessage;
 use crate::state::NodeState;
-
-/// More than one, because the running node may refill the reserve between its removal and the retry.
-const FULL_DISK_RETRIES: usize = 3;
 
 /// Sends commands to the thread, which ends when the last of these is dropped.
 pub(crate) type HintQueue = mpsc::Sender<Commands>;
@@ -93,14 +89,13 @@ impl HintThread {
         state: &Arc<NodeState>,
         io: &Arc<dyn Io>,
         data_dir: &Path,
-        reserve: &Arc<Reserve>,
     ) -> Result<(JoinHandle<()>, HintQueue, HintsOpening), StartError> {
         let ((queue, batches), (report, opened)) = (mpsc::channel(), mpsc::channel());
-        let (node, io, dir, reserve) =
-            (Arc::clone(state), Arc::clone(io), data_dir.to_owned(), Arc::clone(reserve));
-        let run = move || match open(&node, &io, &dir, &reserve) {
+        let (node, io, dir) = (Arc::clone(state), Arc::clone(io), data_dir.to_owned());
+        let run = move || match open(&node, &io, &dir) {
             Ok(logs) => {
                 let mut thread = HintThread::new(node, logs, batches);
+                thread.report_damaged();
                 thread.report_found();
                 drop(report.send(Ok(())));
                 thread.run();
@@ -203,6 +198,24 @@ impl HintThread {
         for request in std::mem::take(&mut self.pages) {
             self.send_page(&request);
         }
+        self.report_damaged();
+    }
+
+    fn report_damaged(&mut self) {
+        for DamagedHints { target, moved_to, problem, .. } in self.logs.take_damaged() {
+            self.state.counters.hint_logs_damaged.increment();
+            error!(
+                target = self.state.info.name_of(target),
+                problem,
+                moved_to = %moved_to.display(),
+                "a hint log is damaged and was set aside: repair brings its writes to the target. Check the disk; the moved \
+                 files can be deleted"
+            );
+            self.batch_for(target);
+        }
+        if !self.changed.is_empty() {
+            self.report_stored();
+        }
     }
 
     fn sync(&mut self) {
@@ -244,7 +257,8 @@ impl HintThread {
 
     fn send_page(&mut self, request: &PageRequest) {
         let PageRequest { shard, target, after, bytes_max } = *request;
-        let event = match self.logs.page(target, after, bytes_max) {
+        let event = match self.state.info.disk_space.with_reserve(|| self.logs.page(target, after, bytes_max))
+        {
             Ok(hints) => Event::HintPage { target, hints },
             Err(failure) => {
                 error!(target = %target, %failure, "can't read hints; they are unchanged, and it is tried again");
@@ -264,23 +278,13 @@ impl HintThread {
 }
 
 /// Opens the logs, on a full disk with the space of the reserve.
-fn open(state: &NodeState, io: &Arc<dyn Io>, dir: &Path, reserve: &Reserve) -> Result<HintLogs, DiskError> {
+fn open(state: &NodeState, io: &Arc<dyn Io>, dir: &Path) -> Result<HintLogs, DiskError> {
     let hints = &state.info.config.hints;
     let options = HintOptions {
         segment_bytes: hints.hint_segment_bytes.0,
         bytes_per_target_max: hints.hints_bytes_per_target_max.0,
     };
-    let open = || HintLogs::open(Arc::clone(io), dir, options);
-    for _ in 0..FULL_DISK_RETRIES {
-        match open() {
-            Err(failure) if failure.is_disk_full() => {
-                warn!(%failure, "disk full: opening the hint logs with the reserved disk space");
-                reserve.spend();
-            }
-            opened => return opened,
-        }
-    }
-    open()
+    state.info.disk_space.with_reserve(|| HintLogs::open(Arc::clone(io), dir, options))
 }
 
 fn backlog(status: &HintStatus) -> HintBacklog {

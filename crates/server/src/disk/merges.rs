@@ -31,6 +31,8 @@ pub(super) struct MergeThread {
     checkpoints: Arc<Mutex<Checkpoints>>,
     step_bytes: u64,
     merger: Merger,
+    /// Whether disk space was low at the last step.
+    was_urgent: bool,
     scrub: Scrub,
     merge_due: Instant,
     scrub_due: Instant,
@@ -47,9 +49,10 @@ impl MergeThread {
         let later = Instant::now() + CHECK_EVERY;
         MergeThread {
             step_bytes: state.info.config.checkpoint.checkpoint_slice_bytes.0,
+            merger: Merger::default().with_space(Arc::clone(&state.info.disk_space)),
+            was_urgent: false,
             state,
             checkpoints,
-            merger: Merger::default(),
             scrub: Scrub::default(),
             merge_due: later,
             scrub_due: later,
@@ -88,8 +91,12 @@ impl MergeThread {
         if now < self.merge_due {
             return false;
         }
+        let is_urgent = self.merger.is_urgent();
+        if std::mem::replace(&mut self.was_urgent, is_urgent) != is_urgent {
+            self.unsampled_since.get_or_insert(now);
+        }
         let is_quiet = now >= self.last_checkpoint + SAMPLE_WHEN_QUIET;
-        let wait = if is_quiet { CHECK_EVERY } else { SAMPLE_WHEN_BUSY };
+        let wait = if is_quiet || is_urgent { CHECK_EVERY } else { SAMPLE_WHEN_BUSY };
         if self.unsampled_since.take_if(|since| now >= *since + wait).is_some() {
             self.merger.find_waste(&self.checkpoints);
         }
@@ -104,7 +111,7 @@ impl MergeThread {
             }
             Err(failure) => {
                 self.state.counters.merges_failed.increment();
-                self.merge_due = now + RETRY_AFTER;
+                self.merge_due = now + if is_urgent { CHECK_EVERY } else { RETRY_AFTER };
                 self.report_failure(
                     "a merge failed: the runs are unchanged, and it is tried again",
                     &failure,

@@ -12,7 +12,7 @@ use std::sync::{Arc, Mutex, PoisonError, mpsc};
 use quorate_membership::Saved;
 use quorate_store::DiskError;
 use quorate_store::disk::snapshot::{self, SMALL_FILES, Snapshot};
-use quorate_store::disk::{self, Checkpoints, Identity};
+use quorate_store::disk::{self, Checkpoints, DiskSpace, Identity};
 use quorate_types::is_name;
 use quorate_wal::Io;
 use quorate_wal::io::OpenMode;
@@ -45,6 +45,7 @@ pub(crate) struct Snapshots {
 struct Files {
     io: Arc<dyn Io>,
     dir: PathBuf,
+    space: Arc<DiskSpace>,
 }
 
 impl Snapshots {
@@ -58,10 +59,11 @@ impl Snapshots {
         if let Err(failure) = snapshot::sweep(&*io, &dir) {
             warn!(%failure, "can't delete the temporary snapshots of an earlier start");
         }
+        let space = Arc::clone(&state.info.disk_space);
         Snapshots {
             state,
             checkpoints,
-            files: Files { io, dir },
+            files: Files { io, dir, space },
             temporaries: AtomicU64::new(0),
             changing: Mutex::new(()),
         }
@@ -266,7 +268,9 @@ impl Files {
         let identity = identity.ok_or_else(|| Damaged.because("the data directory has no identity file"))?;
         let (manifest, catalog) = (checkpoints.manifest().clone(), checkpoints.catalog().clone());
         let snapshot = Snapshot { identity, manifest, catalog, topology, created_ms, epoch };
-        snapshot.create(&*self.io, &self.dir, name).map_err(|failure| of_disk(&failure))?;
+        self.space
+            .with_reserve(|| snapshot.create(&*self.io, &self.dir, name))
+            .map_err(|failure| of_disk(&failure))?;
         Ok(Some(snapshot))
     }
 }

@@ -75,8 +75,6 @@ pub(crate) struct ShardLoop {
     pub(crate) draining: Draining,
     pub(crate) meter: Meter,
     pub(crate) slow_log: SlowLog,
-    /// As last reported to the state machine.
-    pub(crate) is_disk_full: bool,
     /// The time of this tick.
     pub(crate) now: Now,
     /// As they were last added to the node's limit hits.
@@ -101,7 +99,7 @@ impl ShardLoop {
         let mut timer = Box::pin(tokio::time::sleep(Duration::ZERO));
         while self.state.run_state.may_run() {
             let now = self.update_clock();
-            self.update_disk_full(now);
+            self.shard.set_disk_room(self.state.info.disk_room());
             self.store_driver.measure(now.mono, &self.state, self.index, &mut self.shard);
             let has_more = self.take_messages(now);
             self.finish_tick(now);
@@ -149,13 +147,6 @@ impl ShardLoop {
         self.state.heartbeats.beat(self.index, self.now.mono);
         self.redis.set_time(self.now);
         self.now
-    }
-
-    fn update_disk_full(&mut self, now: Now) {
-        let is_full = self.state.info.disk_space.is_full();
-        if std::mem::replace(&mut self.is_disk_full, is_full) != is_full {
-            self.shard.on_event(now, Event::DiskFull(is_full), &mut self.effects);
-        }
     }
 
     fn report_durable(&mut self, now: Now) {

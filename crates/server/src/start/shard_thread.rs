@@ -80,7 +80,6 @@ impl ShardThread {
             refused: Vec::new(),
             draining: Draining::No,
             meter: Meter::new(&state.info.keyspaces(), &levels),
-            is_disk_full: false,
             now: Now::default(),
             limits_reported: LimitsReached::default(),
             state,

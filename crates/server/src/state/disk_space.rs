@@ -1,69 +1,48 @@
-//! Whether the disk has space for writes.
+//! Checks the free space of the disk, and logs when it becomes full or has space again.
 //!
-//! While it is full, writes are refused and reads are answered; that ends as soon as there is space. The log checks the
-//! space for its next segment itself; the reserve is refilled here.
-
-use std::sync::Arc;
-use std::time::{Duration, Instant};
+//! What a nearly full disk may be used for is decided in the store (`disk::DiskSpace`).
 
 use quorate_store::DiskError;
-use quorate_store::disk::Reserve;
-use quorate_wal::Wal;
+use quorate_store::disk::SpaceLevel;
 use tracing::{info, warn};
 
 use crate::state::NodeState;
 
-/// The least time between two attempts to refill the reserve.
-const REFILL_EVERY: Duration = Duration::from_secs(1);
-
-/// Shown to operators while the disk is full.
-pub(crate) const DISK_FULL: &str = "the disk of the data directory is full: writes are refused, reads are answered. Free \
-                                    some space: writes are then accepted again without a restart";
-
-/// See the module.
-pub(crate) struct DiskSpace {
-    pub(crate) wal: Wal,
-    pub(crate) reserve: Arc<Reserve>,
+/// What operators are told if the disk is full.
+pub(crate) fn why_full(level: SpaceLevel) -> Option<String> {
+    let remedy = match level {
+        SpaceLevel::Full => {
+            "Free some space, or give data up with `kvctl del`, `truncate`, `keyspace drop` or `snapshot delete`"
+        }
+        SpaceLevel::Exhausted => {
+            "The reserve is used up too. Delete snapshots or other files, enlarge the disk, and check its quota and inodes"
+        }
+        _ => return None,
+    };
+    Some(format!(
+        "the disk of the data directory is full: writes are refused, reads are answered. {remedy}: writes are then accepted \
+         again without a restart"
+    ))
 }
 
-impl DiskSpace {
-    /// Whether a checkpoint must free space of the log. Costs a relaxed load.
-    pub(crate) fn is_low(&self) -> bool {
-        self.wal.is_short_of_room()
-    }
-
-    /// Whether writes are refused. Costs two relaxed loads.
-    pub(crate) fn is_full(&self) -> bool {
-        self.wal.is_out_of_room() || self.reserve.is_spent()
-    }
-}
-
-/// Refills the reserve and logs when the disk becomes full or has space again. Runs in a thread that may block on the disk.
+/// Runs in a thread that may block on the disk.
 #[derive(Default)]
 pub(crate) struct DiskSpaceMonitor {
-    refilled: Option<Instant>,
-    was_full: bool,
+    logged: Option<String>,
 }
 
 impl DiskSpaceMonitor {
-    /// `failure`: that of the last checkpoint. If it waits for space, it gets it before the reserve.
+    /// `failure` is that of the last checkpoint.
     pub(crate) fn check(&mut self, state: &NodeState, failure: Option<&DiskError>) {
-        let disk_space = &state.info.disk_space;
-        let is_due = |last: Instant| disk_space.reserve.is_spent() && last.elapsed() >= REFILL_EVERY;
-        if !failure.is_some_and(DiskError::is_disk_full) && self.refilled.is_none_or(is_due) {
-            if let Err(failure) = disk_space.reserve.refill() {
-                warn!(%failure, "can't reserve disk space");
-            }
-            self.refilled = Some(Instant::now());
+        if let Err(failure) = state.info.disk_space.check(&state.info.wal, failure) {
+            warn!(%failure, "can't reserve disk space: the node runs without a reserve");
         }
-        let is_full = disk_space.is_full();
-        if std::mem::replace(&mut self.was_full, is_full) == is_full {
-            return;
+        let why = why_full(state.info.disk_room().level);
+        match &why {
+            _ if why == self.logged => {}
+            Some(why) => warn!("{why}"),
+            None => info!("the disk has space again: writes are accepted"),
         }
-        if is_full {
-            warn!("{DISK_FULL}");
-        } else {
-            info!("the disk has space again: writes are accepted");
-        }
+        self.logged = why;
     }
 }

@@ -6,14 +6,14 @@ use std::sync::{Arc, Mutex, OnceLock, PoisonError};
 
 use quorate_membership::LineageGuard;
 use quorate_node::{ActiveTopology, Topology};
-use quorate_store::disk::Manifest;
+use quorate_store::disk::{DiskRoom, DiskSpace, Manifest};
 use quorate_types::{Generation, KeyspaceId, NodeId};
 use quorate_wal::Wal;
 use quorate_wire::{PeerStatus, RingKeyspace, WalStatus};
 use tokio::sync::watch;
 
 use crate::config::{Config, SyncPolicy};
-use crate::state::disk_space::{DISK_FULL, DiskSpace};
+use crate::state::disk_space::why_full;
 use crate::state::lineages::Lineages;
 use crate::state::ring_view;
 
@@ -24,7 +24,7 @@ pub(crate) struct NodeInfo {
     /// For handshakes and reports. Reads and writes never lock it.
     pub(crate) active: watch::Sender<ActiveTopology>,
     pub(crate) wal: Wal,
-    pub(crate) disk_space: DiskSpace,
+    pub(crate) disk_space: Arc<DiskSpace>,
     pub(crate) lineages: Lineages,
     /// Whether the data directory held no keys when the node started.
     pub(crate) started_empty: bool,
@@ -41,13 +41,14 @@ impl NodeInfo {
     pub(crate) fn new(
         config: &Config,
         active: ActiveTopology,
-        disk_space: DiskSpace,
+        wal: Wal,
+        disk_space: Arc<DiskSpace>,
         guard: LineageGuard,
     ) -> NodeInfo {
         NodeInfo {
             config: config.clone(),
             active: watch::Sender::new(active),
-            wal: disk_space.wal.clone(),
+            wal,
             disk_space,
             lineages: Lineages::new(guard),
             started_empty: false,
@@ -126,10 +127,15 @@ impl NodeInfo {
         }
     }
 
+    /// What the disk has room for. Takes no lock.
+    pub(crate) fn disk_room(&self) -> DiskRoom {
+        self.disk_space.room(&self.wal)
+    }
+
     /// Why the log takes no records, if it does not: it failed, or the disk is full.
     pub(crate) fn log_stopped(&self) -> Option<String> {
         let stopped = self.wal.stopped().map(|error| error.to_string());
-        stopped.or_else(|| self.disk_space.is_full().then(|| DISK_FULL.to_owned()))
+        stopped.or_else(|| why_full(self.disk_room().level))
     }
 
     /// The status of the log.

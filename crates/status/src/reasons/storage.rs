@@ -12,7 +12,7 @@ pub(super) const REASONS: &[Reason] = &[
         fails_readiness: true,
         alert: Alert::critical("QuorateLogFailed", "0m"),
         meaning: "The node refuses writes and answers reads: its disk is full, or the log could not be written or synced.",
-        action: "Free disk space: writes are then accepted again. After a disk error, repair the disk and restart the node.",
+        action: "Free disk space, or delete keys, keyspaces or snapshots: writes are then accepted again. After a disk error, repair the disk and restart the node.",
         check: Check::Node(log_stopped),
     },
     Reason {

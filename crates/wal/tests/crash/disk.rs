@@ -79,13 +79,18 @@ pub struct Ext4 {
 impl Ext4 {
     /// Made and mounted in `folder`.
     pub fn make(folder: &Path) -> Result<Self, String> {
+        Self::make_with(folder, &[])
+    }
+
+    /// The same with these options of `mkfs.ext4`.
+    pub fn make_with(folder: &Path, options: &[&str]) -> Result<Self, String> {
         let memory = Mount::tmpfs(&folder.join("memory"), 2 * IMAGE_BYTES)?;
         let image = memory.point.join("image");
         StdIo
             .open(&image, OpenMode::Create)
             .and_then(|file| file.write_all_at(&[0], IMAGE_BYTES - 1))
             .map_err(|error| format!("{}: {error}", image.display()))?;
-        tool(Command::new("mkfs.ext4").args(["-q", "-F"]).arg(&image))?;
+        tool(Command::new("mkfs.ext4").args(["-q", "-F"]).args(options).arg(&image))?;
         let mount = Self::mount(&image, &folder.join("disk"))?;
         Ok(Self { mount, image, memory, folder: folder.to_owned(), released: false })
     }
