@@ -46,7 +46,7 @@ pub const DIFFERENCES: &[Difference] = &[
     ),
     difference(
         &["UNLINK"],
-        "the number of keys that were named: nothing is read",
+        "returns the number of keys that were named, because it reads nothing",
         &["DEL a", "UNLINK a"],
         |command, ours, theirs| {
             matches!((ours, theirs), (Reply::Integer(ours), Reply::Integer(theirs))
@@ -75,7 +75,7 @@ pub const DIFFERENCES: &[Difference] = &[
     difference(&[], "errors do not quote unprintable bytes", &["EXPIRE a 100 \x01"], repeats_no_text),
     difference(
         &["GETEX"],
-        "a wrong expiry is an error also if the key does not exist",
+        "a wrong expiry is an error even if the key does not exist",
         &["DEL a", "GETEX a EX abc"],
         |_, ours, theirs| {
             let wrong = is_error(ours, "expire time") || is_error(ours, "not an integer");
@@ -137,26 +137,36 @@ pub const DIFFERENCES: &[Difference] = &[
     ),
     difference(
         &["SET", "DELEX"],
-        "`IFDEQ` and `IFDNE` are not offered, and a wrong condition is an error also if the key does not exist",
+        "`IFDEQ` and `IFDNE` are not offered, and a wrong condition is an error even if the key does not exist",
         &["DEL a", "DELEX a IFDEQ 0123456789abcdef"],
         |_, ours, theirs| {
             is_error(ours, "Invalid condition")
                 && (is_error(theirs, "Invalid condition") || *theirs == Reply::Integer(0))
         },
     ),
-    difference(&["MEMORY USAGE"], "an estimate of other memory", &["SET a v", "MEMORY USAGE a"], same_memory),
-    difference(&["CLIENT ID", "CLIENT LIST", "INFO", "TIME"], "another server", &["CLIENT LIST"], same_type),
-    difference(&["CLIENT INFO"], "another connection", &["CLIENT INFO"], same_client_info),
+    difference(
+        &["MEMORY USAGE"],
+        "the estimate is for Quorate's memory layout",
+        &["SET a v", "MEMORY USAGE a"],
+        same_memory,
+    ),
+    difference(
+        &["CLIENT ID", "CLIENT LIST", "INFO", "TIME"],
+        "the reply describes this server",
+        &["CLIENT LIST"],
+        same_type,
+    ),
+    difference(&["CLIENT INFO"], "the reply describes this connection", &["CLIENT INFO"], same_client_info),
     difference(
         &["ACL CAT", "ACL GETUSER", "ACL LIST"],
-        "one category for each right, and no hashes",
+        "there is one category for each permission, and hashes are not shown",
         &["ACL CAT"],
         same_type,
     ),
-    difference(&["CONFIG GET"], "other settings", &["CONFIG GET *"], same_settings),
+    difference(&["CONFIG GET"], "the settings differ", &["CONFIG GET *"], same_settings),
     difference(
         &["COMMAND", "COMMAND COUNT", "COMMAND LIST"],
-        "other commands",
+        "the commands differ",
         &["COMMAND COUNT"],
         same_type,
     ),
@@ -169,7 +179,7 @@ pub const DIFFERENCES: &[Difference] = &[
     difference(&["COMMAND DOCS"], "summary, since and group only", &["COMMAND DOCS get"], same_docs),
     difference(
         &["ACL HELP", "CLIENT HELP", "CLUSTER HELP", "COMMAND HELP", "CONFIG HELP", "MEMORY HELP"],
-        "other subcommands",
+        "the subcommands differ",
         &["CLIENT HELP"],
         same_type,
     ),

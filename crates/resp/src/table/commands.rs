@@ -32,7 +32,7 @@ pub(crate) const COMMANDS: &[Command] = commands! {
         "Shows the users. They are changed in the users file.";
     "append" 3 Write READ_WRITE ONE String "2.0.0" Verb::Atomic(Atomic::Append), &[];
         "APPEND key value"
-        "Appends to a value; its new length.";
+        "Appends to a value, and returns its new length.";
     "auth" -2 None NONE NONE Connection "1.0.0" Verb::Auth, &[];
         "AUTH [username] password"
         "Authenticates the connection.";
@@ -41,55 +41,55 @@ pub(crate) const COMMANDS: &[Command] = commands! {
         "Reads, writes and increments integers within a value.";
     "bitfield_ro" -2 Read READ ONE Bitmap "6.0.0" Verb::Atomic(Atomic::BitField), &[];
         "BITFIELD_RO key [GET type offset ...]"
-        "Integers within a value, read from a majority.";
+        "Returns integers within a value, read from a majority.";
     "client" -2 None LOGIN NONE Connection "2.4.0" Verb::Client, CLIENT;
         "CLIENT subcommand"
-        "About this connection and the others of this node.";
+        "Inspects and manages the connections of this node.";
     "cluster" -2 None LOGIN NONE Server "3.0.0" Verb::Cluster, CLUSTER;
         "CLUSTER subcommand"
         "For cluster clients, with `resp.cluster`; without it, answers as a Redis without cluster support.";
     "command" -1 None LOGIN NONE Server "2.8.13" Verb::Command, COMMAND;
         "COMMAND [subcommand]"
-        "How commands are called.";
+        "Describes the arguments and flags of commands.";
     "config" -2 None LOGIN NONE Server "2.0.0" Verb::Config, CONFIG;
         "CONFIG subcommand"
-        "The few settings that clients ask for.";
+        "Returns the few settings that clients ask for.";
     "dbsize" 1 Read READ NONE Server "1.0.0" Verb::DbSize, &[];
         "DBSIZE"
-        "How many keys the keyspace has; above about 10,000 keys or 16 MiB estimated from this node's share; with resp.cluster, of its part of the ring.";
+        "Returns the number of keys in the keyspace, or with resp.cluster in this node's part of the ring. Above about 10,000 keys or 16 MiB, it is estimated from this node's share.";
     "decr" 2 Write READ_WRITE ONE String "1.0.0" Verb::Atomic(Atomic::Decr), &[];
         "DECR key"
-        "Subtracts 1 from an integer; the result.";
+        "Subtracts 1 from an integer, and returns the result.";
     "decrby" 3 Write READ_WRITE ONE String "1.0.0" Verb::Atomic(Atomic::Decr), &[];
         "DECRBY key decrement"
-        "Subtracts from an integer; the result.";
+        "Subtracts from an integer, and returns the result.";
     "del" -2 Write WRITE ALL Generic "1.0.0" Verb::Del, &[];
         "DEL key [key ...]"
-        "Deletes keys; how many of them existed. From QUORUM up, only one of several clients counts a key.";
+        "Deletes keys, and returns how many of them existed. From QUORUM up, only one of several clients counts a key.";
     "delex" -2 Write READ_WRITE ONE String "8.4.0" Verb::Atomic(Atomic::DelEx), &[];
         "DELEX key [IFEQ value | IFNE value]"
-        "Deletes a key if it has this value, or another; 1 if it did.";
+        "Deletes a key if its value equals (IFEQ) or differs from (IFNE) the given one. Returns 1 if it did.";
     "discard" 1 None LOGIN NONE Transactions "2.0.0" Verb::Discard, &[];
         "DISCARD"
         "Drops the commands since MULTI.";
     "echo" 2 None LOGIN NONE Connection "1.0.0" Verb::Echo, &[];
         "ECHO message"
-        "The message.";
+        "Returns the message.";
     "exec" 1 None LOGIN NONE Transactions "1.2.0" Verb::Exec, &[];
         "EXEC"
         "Runs the commands since MULTI atomically.";
     "exists" -2 Read READ ALL Generic "1.0.0" Verb::Exists, &[];
         "EXISTS key [key ...]"
-        "How many of the keys exist.";
+        "Returns how many of the keys exist.";
     "expire" -3 Write WRITE ONE Generic "1.0.0" Verb::Expire(InSeconds), &[];
         "EXPIRE key seconds [NX | XX | GT | LT]"
-        "Lets a key expire; its value keeps its own version, so that a racing write loses nothing.";
+        "Sets the time to live of a key in seconds, without overwriting a concurrent write of its value.";
     "expireat" -3 Write WRITE ONE Generic "1.2.0" Verb::Expire(AtSeconds), &[];
         "EXPIREAT key unix-time-seconds [NX | XX | GT | LT]"
-        "Lets a key expire at a time.";
+        "Sets the time at which a key expires.";
     "expiretime" 2 Read READ ONE Generic "7.0.0" Verb::ExpireTime(Seconds), &[];
         "EXPIRETIME key"
-        "When a key expires, seconds since 1970.";
+        "Returns when a key expires, in seconds since 1970.";
     "flushall" -1 Write WRITE NONE Server "1.0.0" Verb::Flush, &[];
         "FLUSHALL [ASYNC | SYNC]"
         "Deletes all keys of the listener's keyspace, as FLUSHDB does.";
@@ -98,40 +98,40 @@ pub(crate) const COMMANDS: &[Command] = commands! {
         "Deletes all keys of the keyspace, on all nodes, unless it is protected; memory is freed soon after, either way.";
     "get" 2 Read READ ONE String "1.0.0" Verb::Get, &[];
         "GET key"
-        "The value of a key.";
+        "Returns the value of a key.";
     "getbit" 3 Read READ ONE Bitmap "2.2.0" Verb::Atomic(Atomic::Bit), &[];
         "GETBIT key offset"
-        "A bit of a value, read from a majority.";
+        "Returns a bit of a value, read from a majority.";
     "getdel" 2 Write READ_WRITE ONE String "6.2.0" Verb::Atomic(Atomic::GetDel), &[];
         "GETDEL key"
-        "Deletes a key; its value.";
+        "Deletes a key, and returns its value.";
     "getex" -2 Write READ_WRITE ONE String "6.2.0" Verb::GetEx, &[];
         "GETEX key [EX seconds | PX milliseconds | EXAT unix-time-seconds | PXAT unix-time-milliseconds | PERSIST]"
-        "The value of a key, whose expiry is set: a read, then a write of the expiry.";
+        "Returns the value of a key, and then sets its expiry in a separate write.";
     "getrange" 4 Read READ ONE String "2.4.0" Verb::GetRange, &[];
         "GETRANGE key start end"
-        "A part of the value of a key.";
+        "Returns a part of the value of a key.";
     "getset" 3 Write READ_WRITE ONE String "1.0.0" Verb::Atomic(Atomic::GetSet), &[];
         "GETSET key value"
-        "Sets the value of a key; the old one.";
+        "Sets the value of a key, and returns the old one.";
     "hello" -1 None NONE NONE Connection "6.0.0" Verb::Hello, &[];
         "HELLO [protover [AUTH username password] [SETNAME name]]"
-        "Chooses the version of the protocol; what this server is.";
+        "Chooses the protocol version, and returns a description of the server.";
     "incr" 2 Write READ_WRITE ONE String "1.0.0" Verb::Atomic(Atomic::Incr), &[];
         "INCR key"
-        "Adds 1 to an integer; the sum.";
+        "Adds 1 to an integer, and returns the sum.";
     "incrby" 3 Write READ_WRITE ONE String "1.0.0" Verb::Atomic(Atomic::Incr), &[];
         "INCRBY key increment"
-        "Adds to an integer; the sum.";
+        "Adds to an integer, and returns the sum.";
     "incrbyfloat" 3 Write READ_WRITE ONE String "2.6.0" Verb::Atomic(Atomic::IncrByFloat), &[];
         "INCRBYFLOAT key increment"
-        "Adds to a decimal fraction; the sum.";
+        "Adds to a decimal fraction, and returns the sum.";
     "info" -1 None LOGIN NONE Server "1.0.0" Verb::Info, &[];
         "INFO [section ...]"
-        "Information and statistics of this node; without the `observe` permission, only the sections that clients need to connect.";
+        "Returns information and statistics of this node; without the `observe` permission, only the sections that clients need to connect.";
     "keys" 2 Read READ NONE Generic "1.0.0" Verb::Keys, &[];
         "KEYS pattern"
-        "The matching keys of a small store (keys_listed_max); with resp.cluster, of this node's part of the ring.";
+        "Returns the matching keys of a small store (keys_listed_max); with resp.cluster, of this node's part of the ring.";
     "kv.consistency" -1 None LOGIN NONE Quorate "0.1.0" Verb::KvConsistency, &[];
         "KV.CONSISTENCY [READ level] [WRITE level]"
         "Sets how many replicas must answer the reads and writes of this connection; without arguments, shows it.";
@@ -140,13 +140,13 @@ pub(crate) const COMMANDS: &[Command] = commands! {
         "Deletes a key without reading it.";
     "kv.explain" 2 Read READ ONE Quorate "0.1.0" Verb::KvExplain, &[];
         "KV.EXPLAIN key"
-        "The replicas of a key, and the version that each has.";
+        "Returns the replicas of a key, and the version that each has.";
     "kv.get" -2 Read READ ONE Quorate "0.1.0" Verb::KvGet, &[];
         "KV.GET key [LEVEL level] [CONTEXT context] [META]"
-        "The value of a key; with META, its version and expiry too, or all its siblings.";
+        "Returns the value of a key; with META, its version and expiry too, or all its siblings.";
     "kv.put" -3 Write WRITE ONE Quorate "0.1.0" Verb::KvPut, &[];
         "KV.PUT key value [LEVEL level] [EX seconds | PX milliseconds | EXAT unix-time-seconds | PXAT unix-time-milliseconds | KEEPTTL] [VERSION version] [CONTEXT context] [META]"
-        "Sets the value of a key; with META, the version that it got and how many replicas had acknowledged.";
+        "Sets the value of a key. With META, returns its version and how many replicas had acknowledged.";
     "kv.receipt" -1 None LOGIN NONE Quorate "0.1.0" Verb::KvReceipt, &[];
         "KV.RECEIPT [ON | OFF]"
         "Turns receipts on or off, or shows that of the last read or write: which replicas answered when, and for which a hint was kept.";
@@ -155,13 +155,13 @@ pub(crate) const COMMANDS: &[Command] = commands! {
         "Lets this connection read its own writes, and never an older value than before, at any level; without arguments, shows it.";
     "memory" -2 Read LOGIN NONE Server "4.0.0" Verb::Memory, MEMORY;
         "MEMORY subcommand"
-        "About memory.";
+        "Reports memory usage.";
     "mget" -2 Read READ ALL String "1.0.0" Verb::MGet, &[];
         "MGET key [key ...]"
-        "The values of keys, each read on its own.";
+        "Returns the values of keys, each read on its own.";
     "mset" -3 Write WRITE PAIRS String "1.0.1" Verb::MSet, &[];
         "MSET key value [key value ...]"
-        "Sets keys, each a write of its own: an error says which were not written.";
+        "Sets several keys, each in a separate write. An error names the keys that were not written.";
     "multi" 1 None LOGIN NONE Transactions "1.2.0" Verb::Multi, &[];
         "MULTI"
         "Begins a transaction on one key.";
@@ -170,22 +170,22 @@ pub(crate) const COMMANDS: &[Command] = commands! {
         "Removes the expiry of a key.";
     "pexpire" -3 Write WRITE ONE Generic "2.6.0" Verb::Expire(InMilliseconds), &[];
         "PEXPIRE key milliseconds [NX | XX | GT | LT]"
-        "Lets a key expire.";
+        "Sets the time to live of a key in milliseconds.";
     "pexpireat" -3 Write WRITE ONE Generic "2.6.0" Verb::Expire(AtMilliseconds), &[];
         "PEXPIREAT key unix-time-milliseconds [NX | XX | GT | LT]"
-        "Lets a key expire at a time.";
+        "Sets the time at which a key expires.";
     "pexpiretime" 2 Read READ ONE Generic "7.0.0" Verb::ExpireTime(Milliseconds), &[];
         "PEXPIRETIME key"
-        "When a key expires, milliseconds since 1970.";
+        "Returns when a key expires, in milliseconds since 1970.";
     "ping" -1 None LOGIN NONE Connection "1.0.0" Verb::Ping, &[];
         "PING [message]"
-        "PONG, or the message.";
+        "Returns PONG, or the message.";
     "psetex" 4 Write WRITE ONE String "2.6.0" Verb::SetEx(Milliseconds), &[];
         "PSETEX key milliseconds value"
         "Sets the value of a key and its expiry.";
     "pttl" 2 Read READ ONE Generic "2.6.0" Verb::Ttl(Milliseconds), &[];
         "PTTL key"
-        "How long a key has to live, milliseconds.";
+        "Returns how long a key has to live, in milliseconds.";
     "quit" -1 None NONE NONE Connection "1.0.0" Verb::Quit, &[];
         "QUIT"
         "Ends the connection.";
@@ -203,88 +203,88 @@ pub(crate) const COMMANDS: &[Command] = commands! {
         "Iterates over all keys, with resp.cluster over those of this node's part of the ring. Any node accepts a cursor.";
     "select" 2 None LOGIN NONE Connection "1.0.0" Verb::Select, &[];
         "SELECT index"
-        "There is database 0 only.";
+        "Selects a database. Only database 0 exists.";
     "set" -3 Write WRITE ONE String "1.0.0" Verb::Set, &[];
         "SET key value [NX | XX | IFEQ value | IFNE value] [GET] [EX seconds | PX milliseconds | EXAT unix-time-seconds | PXAT unix-time-milliseconds | KEEPTTL]"
-        "Sets the value of a key; nil if the condition is false, with GET the old value.";
+        "Sets the value of a key. Returns nil if the condition is false, or the old value with GET.";
     "setbit" 4 Write READ_WRITE ONE Bitmap "2.2.0" Verb::Atomic(Atomic::Bit), &[];
         "SETBIT key offset 0|1"
-        "Sets a bit of a value; the old one.";
+        "Sets a bit of a value, and returns the old one.";
     "setex" 4 Write WRITE ONE String "2.0.0" Verb::SetEx(Seconds), &[];
         "SETEX key seconds value"
         "Sets the value of a key and its expiry.";
     "setnx" 3 Write READ_WRITE ONE String "1.0.0" Verb::Atomic(Atomic::SetNx), &[];
         "SETNX key value"
-        "Sets a key that has no value; 1 if it did.";
+        "Sets a key that has no value, and returns 1 if it did.";
     "setrange" 4 Write READ_WRITE ONE String "2.2.0" Verb::Atomic(Atomic::SetRange), &[];
         "SETRANGE key offset value"
-        "Overwrites a part of a value; its new length.";
+        "Overwrites a part of a value, and returns its new length.";
     "strlen" 2 Read READ ONE String "2.2.0" Verb::Strlen, &[];
         "STRLEN key"
-        "The length of the value of a key.";
+        "Returns the length of the value of a key.";
     "substr" 4 Read READ ONE String "1.0.0" Verb::GetRange, &[];
         "SUBSTR key start end"
-        "A part of the value of a key: the old name of GETRANGE.";
+        "Returns a part of the value of a key: the old name of GETRANGE.";
     "time" 1 None LOGIN NONE Server "2.6.0" Verb::Time, &[];
         "TIME"
-        "The time of this node.";
+        "Returns the time of this node.";
     "touch" -2 Read READ ALL Generic "3.2.1" Verb::Exists, &[];
         "TOUCH key [key ...]"
-        "How many of the keys exist; nothing is recorded.";
+        "Returns how many of the keys exist; nothing is recorded.";
     "ttl" 2 Read READ ONE Generic "1.0.0" Verb::Ttl(Seconds), &[];
         "TTL key"
-        "How long a key has to live, seconds.";
+        "Returns how long a key has to live, in seconds.";
     "type" 2 Read READ ONE Generic "1.0.0" Verb::Type, &[];
         "TYPE key"
-        "string, or none.";
+        "Returns string, or none if the key does not exist.";
     "unlink" -2 Write WRITE ALL Generic "4.0.0" Verb::Unlink, &[];
         "UNLINK key [key ...]"
-        "Deletes keys without reading them; how many were named.";
+        "Deletes keys without reading them, and returns how many were named.";
     "wait" 3 None LOGIN NONE Generic "3.0.0" Verb::Wait, &[];
         "WAIT numreplicas timeout"
-        "How many replicas beside the first have all writes since a WAIT last got as many as it wanted; waits for them until the timeout, 0 for ever.";
+        "Waits until this many replicas besides the first have the connection's writes since its last successful WAIT, and returns how many do. A timeout of 0 waits forever.";
 };
 
 const ACL: &[Command] = commands! {
     "cat" -2 None LOGIN NONE Server "6.0.0" Verb::AclCat, &[];
         "ACL CAT [category]"
-        "The categories, one for each right; or the commands of one.";
+        "Returns the categories, one for each right; or the commands of one.";
     "getuser" 3 None OPERATE NONE Server "6.0.0" Verb::AclGetUser, &[];
         "ACL GETUSER username"
-        "The permissions of a user at this listener.";
+        "Returns the permissions of a user at this listener.";
     "help" 2 None LOGIN NONE Server "6.0.0" Verb::Help, &[];
         "ACL HELP"
-        "What the subcommands are.";
+        "Lists the subcommands.";
     "list" 2 None OPERATE NONE Server "6.0.0" Verb::AclList, &[];
         "ACL LIST"
-        "The users and their permissions at this listener.";
+        "Returns the users and their permissions at this listener.";
     "users" 2 None OPERATE NONE Server "6.0.0" Verb::AclUsers, &[];
         "ACL USERS"
-        "The names of the users.";
+        "Returns the names of the users.";
     "whoami" 2 None LOGIN NONE Server "6.0.0" Verb::AclWhoAmI, &[];
         "ACL WHOAMI"
-        "The user of this connection.";
+        "Returns the user of this connection.";
 };
 
 const CLIENT: &[Command] = commands! {
     "getname" 2 None LOGIN NONE Connection "2.6.9" Verb::ClientGetName, &[];
         "CLIENT GETNAME"
-        "The name of this connection.";
+        "Returns the name of this connection.";
     "help" 2 None LOGIN NONE Connection "5.0.0" Verb::Help, &[];
         "CLIENT HELP"
-        "What the subcommands are.";
+        "Lists the subcommands.";
     "id" 2 None LOGIN NONE Connection "5.0.0" Verb::ClientId, &[];
         "CLIENT ID"
-        "The number of this connection.";
+        "Returns the number of this connection.";
     "info" 2 None LOGIN NONE Connection "6.2.0" Verb::ClientInfo, &[];
         "CLIENT INFO"
-        "Information about this connection.";
+        "Returns information about this connection.";
     "kill" -3 None OPERATE NONE Connection "2.4.0" Verb::ClientKill, &[];
         "CLIENT KILL addr:port | [ID id] [ADDR addr:port] [LADDR addr:port] [SKIPME yes|no]"
         "Ends connections of this node.";
     "list" -2 None OBSERVE NONE Connection "2.4.0" Verb::ClientList, &[];
         "CLIENT LIST"
-        "The connections of this node, a line each.";
+        "Returns the connections of this node, a line each.";
     "no-evict" 3 None LOGIN NONE Connection "7.0.0" Verb::ClientNoOp, &[];
         "CLIENT NO-EVICT ON|OFF"
         "Accepted without effect: no connection is evicted.";
@@ -293,7 +293,7 @@ const CLIENT: &[Command] = commands! {
         "Accepted without effect: reads are not recorded.";
     "reply" 3 None LOGIN NONE Connection "3.2.0" Verb::ClientReply, &[];
         "CLIENT REPLY ON|OFF|SKIP"
-        "Whether this connection is replied to.";
+        "Turns replies to this connection on or off.";
     "setinfo" 4 None LOGIN NONE Connection "7.2.0" Verb::ClientSetInfo, &[];
         "CLIENT SETINFO LIB-NAME name | LIB-VER version"
         "Notes the name or version of the client library.";
@@ -305,62 +305,62 @@ const CLIENT: &[Command] = commands! {
 const CLUSTER: &[Command] = commands! {
     "help" 2 None LOGIN NONE Server "5.0.0" Verb::Help, &[];
         "CLUSTER HELP"
-        "What the subcommands are.";
+        "Lists the subcommands.";
     "info" 2 None LOGIN NONE Server "3.0.0" Verb::ClusterInfo, &[];
         "CLUSTER INFO"
-        "How many slots and nodes there are.";
+        "Returns how many slots and nodes there are.";
     "keyslot" 3 None LOGIN NONE Server "3.0.0" Verb::ClusterKeySlot, &[];
         "CLUSTER KEYSLOT key"
-        "The slot of a key.";
+        "Returns the slot of a key.";
     "myid" 2 None LOGIN NONE Server "3.0.0" Verb::ClusterMyId, &[];
         "CLUSTER MYID"
-        "The id of this node for cluster clients.";
+        "Returns the id of this node for cluster clients.";
     "nodes" 2 None LOGIN NONE Server "3.0.0" Verb::ClusterNodes, &[];
         "CLUSTER NODES"
-        "The nodes and their slots, a line each.";
+        "Returns the nodes and their slots, a line each.";
     "shards" 2 None LOGIN NONE Server "7.0.0" Verb::ClusterShards, &[];
         "CLUSTER SHARDS"
-        "The nodes and their slots; a node that is down has none.";
+        "Returns the nodes and their slots; a node that is down has none.";
     "slots" 2 None LOGIN NONE Server "3.0.0" Verb::ClusterSlots, &[];
         "CLUSTER SLOTS"
-        "The slots and their nodes.";
+        "Returns the slots and their nodes.";
 };
 
 const COMMAND: &[Command] = commands! {
     "count" 2 None LOGIN NONE Server "2.8.13" Verb::CommandCount, &[];
         "COMMAND COUNT"
-        "How many commands there are.";
+        "Returns how many commands there are.";
     "docs" -2 None LOGIN NONE Server "7.0.0" Verb::CommandDocs, &[];
         "COMMAND DOCS [name ...]"
-        "What commands do.";
+        "Returns the documentation of commands.";
     "getkeys" -3 None LOGIN NONE Server "2.8.13" Verb::CommandGetKeys, &[];
         "COMMAND GETKEYS command [argument ...]"
-        "The keys among the arguments of a command.";
+        "Returns the keys among the arguments of a command.";
     "help" 2 None LOGIN NONE Server "5.0.0" Verb::Help, &[];
         "COMMAND HELP"
-        "What the subcommands are.";
+        "Lists the subcommands.";
     "info" -2 None LOGIN NONE Server "2.8.13" Verb::CommandInfo, &[];
         "COMMAND INFO [name ...]"
-        "How commands are called.";
+        "Describes the arguments and flags of commands.";
     "list" -2 None LOGIN NONE Server "7.0.0" Verb::CommandList, &[];
         "COMMAND LIST"
-        "The names of all commands.";
+        "Returns the names of all commands.";
 };
 
 const CONFIG: &[Command] = commands! {
     "get" -3 None LOGIN NONE Server "2.0.0" Verb::ConfigGet, &[];
         "CONFIG GET pattern [pattern ...]"
-        "The few settings that clients ask for.";
+        "Returns the few settings that clients ask for.";
     "help" 2 None LOGIN NONE Server "5.0.0" Verb::Help, &[];
         "CONFIG HELP"
-        "What the subcommands are.";
+        "Lists the subcommands.";
 };
 
 const MEMORY: &[Command] = commands! {
     "help" 2 None LOGIN NONE Server "5.0.0" Verb::Help, &[];
         "MEMORY HELP"
-        "What the subcommands are.";
+        "Lists the subcommands.";
     "usage" -3 Read READ SECOND Server "4.0.0" Verb::MemoryUsage, &[];
         "MEMORY USAGE key [SAMPLES count]"
-        "An estimate of the memory that a key takes on one replica.";
+        "Returns an estimate of the memory that a key takes on one replica.";
 };
