@@ -5,7 +5,7 @@ use std::io;
 use std::path::{Path, PathBuf};
 
 use quorate_auth::{Rights, SecretHash, User, Users};
-use quorate_server::config::Config;
+use quorate_server::config::{Config, InputLimit};
 use quorate_types::toml_text;
 use serde_json::{Value, json};
 use toml_edit::{Array, ArrayOfTables, DocumentMut, Item, Table, value};
@@ -72,7 +72,7 @@ impl UsersFile {
             },
             (None, None) => (here.join("users.toml"), false),
         };
-        let bytes = match std::fs::read(&path) {
+        let bytes = match InputLimit::USERS.read_file(&path) {
             Err(error)
                 if error.kind() == io::ErrorKind::NotFound && matches!(args.verb, UserVerb::Add(_)) =>
             {

@@ -9,11 +9,14 @@ use std::thread;
 
 use quorate_checker::history::NodeEventKind;
 use quorate_client::{NodeId, Options};
+use quorate_server::config::InputLimit;
 use tokio::runtime::Handle;
 use tokio::sync::watch;
 
 use crate::bench::record::Recorder;
 use crate::session::Session;
+
+const LINE_LIMIT: InputLimit = InputLimit::new("an event", 4 << 10);
 
 /// The result of reading the input; `None` until its end.
 pub struct Events(watch::Receiver<Option<Result<(), String>>>);
@@ -50,13 +53,17 @@ async fn has_joined(session: &Session, name: &str) -> bool {
 
 fn record_all(
     recorder: &Recorder,
-    input: impl BufRead,
+    mut input: impl BufRead,
     is_known: impl Fn(&str) -> bool,
 ) -> Result<(), String> {
     let mut checked = BTreeSet::new();
-    for (number, line) in (1..).zip(input.lines()) {
-        let line = line.map_err(|error| format!("line {number}: {error}"))?;
-        if !line.trim().is_empty() {
+    for number in 1_u64.. {
+        let bytes = LINE_LIMIT.read_line(&mut input).map_err(|error| format!("line {number}: {error}"))?;
+        if bytes.is_empty() {
+            break;
+        }
+        let line = String::from_utf8_lossy(bytes.trim_ascii());
+        if !line.is_empty() {
             let wrong = |why: String| format!("line {number}, {line:?}: {why}");
             let (node, what) = parse(&line).map_err(wrong)?;
             // Before the check, which takes time.

@@ -4,15 +4,15 @@
 
 use std::borrow::Cow;
 use std::fs::{self, File};
-use std::io::{self, Read as _};
+use std::io;
 use std::path::Path;
 
+use quorate_server::config::InputLimit;
 use quorate_types::toml_text;
 
 use super::refusal::Refusal;
 
-/// The largest plan file.
-const PLAN_BYTES_MAX: u64 = 64 << 20;
+const PLAN_LIMIT: InputLimit = InputLimit::new("a plan", 64 << 20);
 
 /// A new file with its path, if its flag was given.
 pub type Output<'a> = Option<(&'a Path, File)>;
@@ -54,12 +54,7 @@ pub fn plan_text(name: &str) -> Result<String, Refusal> {
         Refusal::new(format!("{name} is no scenario, and can't be read as a file: {why}"))
             .try_this("`kvctl sim list` shows the scenarios; docs/simulation.md describes plan files")
     };
-    let mut bytes = Vec::new();
-    let file = File::open(name).map_err(|error| unread(&error))?;
-    file.take(PLAN_BYTES_MAX + 1).read_to_end(&mut bytes).map_err(|error| unread(&error))?;
-    if bytes.len() as u64 > PLAN_BYTES_MAX {
-        return Err(unread(&format!("it is larger than {PLAN_BYTES_MAX} bytes")));
-    }
+    let bytes = PLAN_LIMIT.read_file(name).map_err(|error| unread(&error))?;
     toml_text(&bytes).map(Cow::into_owned).map_err(|error| unread(&error))
 }
 

@@ -24,7 +24,7 @@ const BASE64: GeneralPurpose = GeneralPurpose::new(
 #[derive(Debug, Default)]
 pub(crate) struct JsonRequest {
     pub(crate) op: Option<Op>,
-    key: Option<String>,
+    key: Option<LenientKey>,
     key64: Option<String>,
     pub(crate) value: Option<String>,
     pub(crate) encoding: Option<Encoding>,
@@ -137,7 +137,7 @@ impl JsonRequest {
 
     /// The key in `key` or `key64`, if there is one.
     pub(crate) fn key(&self) -> Result<Option<Bytes>, Problem> {
-        key::one_of(self.key.as_deref().map(str::as_bytes), self.key64.as_deref().map(str::as_bytes))
+        key::one_of(self.key.as_ref().map(|key| key.0.as_bytes()), self.key64.as_deref().map(str::as_bytes))
     }
 }
 
@@ -244,5 +244,27 @@ impl<'de> Deserialize<'de> for LenientInteger {
         let text = number.as_str().map_or_else(|| number.to_string(), |text| text.trim().to_owned());
         let integer = text.strip_suffix(".0").unwrap_or(&text).parse();
         integer.map(LenientInteger).map_err(|_| D::Error::custom(format!("{number} is not an integer")))
+    }
+}
+
+/// A key: a string, or a number, which stands for its decimal text. `42.0` is `42`, as data frames export it.
+#[derive(Debug, Deserialize)]
+#[serde(try_from = "serde_json::Value")]
+struct LenientKey(String);
+
+impl TryFrom<serde_json::Value> for LenientKey {
+    type Error = &'static str;
+
+    fn try_from(key: serde_json::Value) -> Result<LenientKey, Self::Error> {
+        match key {
+            serde_json::Value::String(text) => Ok(LenientKey(text)),
+            serde_json::Value::Number(integer) if !integer.is_f64() => Ok(LenientKey(integer.to_string())),
+            other => {
+                let text = other.as_f64().ok_or("key must be a string or a number")?.to_string();
+                // With more digits the parser may have rounded it, and two keys would become one.
+                let is_exact = text.bytes().filter(u8::is_ascii_digit).count() <= f64::DIGITS as usize;
+                is_exact.then_some(LenientKey(text)).ok_or("a key with so many digits must be a string")
+            }
+        }
     }
 }

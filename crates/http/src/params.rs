@@ -4,6 +4,7 @@ use std::fmt::Display;
 use std::str::FromStr;
 
 use bytes::Bytes;
+use quorate_status::text::{DURATION_SYNTAX, duration_from_text};
 use quorate_types::{KeyspaceId, Level};
 use quorate_wire::{ExpiryRequest, RequestBody};
 
@@ -146,7 +147,7 @@ impl Params {
     /// A duration above 0, milliseconds.
     pub(crate) fn duration_ms(&self, name: &str) -> Result<Option<u64>, Problem> {
         let Some(text) = self.text(name)? else { return Ok(None) };
-        let invalid = || bad(name, &format!("invalid duration {text:?}: use 200ms, 30s, 5m, 12h or 7d"));
+        let invalid = || bad(name, &format!("invalid duration {text:?}: {DURATION_SYNTAX}"));
         milliseconds(text).filter(|ms| *ms > 0).map(Some).ok_or_else(invalid)
     }
 }
@@ -156,11 +157,9 @@ pub(crate) fn bad(name: &str, why: &str) -> Problem {
     Problem::bad("bad-parameter", format!("{name}: {why}")).with("parameter", name)
 }
 
-/// `200ms`, `30s`, `5m`, `12h`, `7d`.
+/// A duration in milliseconds, rounded up.
 fn milliseconds(text: &str) -> Option<u64> {
-    const UNITS: [(&str, u64); 5] =
-        [("d", 86_400_000), ("h", 3_600_000), ("m", 60_000), ("s", 1_000), ("ms", 1)];
-    quorate_types::number_with_unit(text, &UNITS)
+    duration_from_text(text)?.as_nanos().div_ceil(1_000_000).try_into().ok()
 }
 
 #[cfg(test)]
@@ -171,7 +170,8 @@ mod tests {
     fn a_duration_has_a_unit_and_fits() {
         assert_eq!(milliseconds("200ms"), Some(200));
         assert_eq!(milliseconds("7d"), Some(604_800_000));
-        for bad in ["", "30", "s", "-1s", "1.5s", "30 s", "99999999999999999999s", "18446744073709551615d"] {
+        assert_eq!(["1m30s", "30 s", "1us"].map(milliseconds), [90_000, 30_000, 1].map(Some));
+        for bad in ["", "30", "s", "-1s", "1.5s", "99999999999999999999s", "18446744073709551615d"] {
             assert_eq!(milliseconds(bad), None, "{bad}");
         }
     }

@@ -64,6 +64,12 @@ impl Problem {
         self
     }
 
+    /// Adds a sentence to the explanation.
+    pub(crate) fn with_advice(mut self, advice: &str) -> Problem {
+        self.0.detail.extend([". ", advice]);
+        self
+    }
+
     /// Adds a header.
     pub(crate) fn header(mut self, name: HeaderName, value: HeaderValue) -> Problem {
         self.0.headers.push((name, value));

@@ -24,6 +24,8 @@ use crate::{condition, key, siblings};
 /// The path before a key.
 const PREFIX: &str = "/api/v1/store/";
 const PUT_EXPECTED: &str = r#"{"key": "...", "value": "..."}, with "key64" for a key and "encoding": "base64" for a value that is not text"#;
+/// A document is never stored by guessing: one that happens to look like a request would be stored differently from the others.
+const DOCUMENT_ADVICE: &str = "To store the body itself as the value, send it to /api/v1/store/KEY with Content-Type: application/octet-stream";
 const KEY_EXPECTED: &str = r#"{"key": "..."} or {"key64": "..."}"#;
 
 /// A key and its keyspace.
@@ -175,6 +177,10 @@ fn put_parts(body: &BufferedBody, named: Option<Bytes>, media: Media) -> Result<
     if media != Media::Json {
         return Ok((named.ok_or_else(no_key)?, body.bytes.clone()));
     }
+    json_parts(body, named).map_err(|problem| problem.with_advice(DOCUMENT_ADVICE))
+}
+
+fn json_parts(body: &BufferedBody, named: Option<Bytes>) -> Result<(Bytes, Bytes), Problem> {
     let request = JsonRequest::of_body(&body.bytes, PUT_EXPECTED, &["value", "encoding"])?;
     let key = one_key(named, request.key()?)?.ok_or_else(no_key)?;
     let value = request.value.ok_or_else(|| json_request::bad(PUT_EXPECTED, "value is missing"))?;

@@ -26,6 +26,7 @@ mod check;
 mod discovery;
 mod error;
 mod hosts;
+mod input_limit;
 mod listeners;
 pub(crate) mod log_filter;
 mod overlay;
@@ -44,6 +45,7 @@ pub use address::is_listenable;
 pub use discovery::{NodeUnknown, SYSTEM_DATA_DIR, default_file};
 pub use error::{ConfigError, Origin, Problem, ProblemKind};
 pub use hosts::HostNames;
+pub use input_limit::InputLimit;
 pub use listeners::{RespListener, RespListeners};
 pub use overlay::{Flag, Overlay};
 pub use quorate_types::ReadRepairPolicy;
@@ -143,7 +145,8 @@ impl Config {
 
     /// The file at `path` with `overlay` over it.
     pub fn load_with(path: &Path, overlay: &Overlay) -> Result<Config, ConfigError> {
-        let bytes = std::fs::read(path)
+        let bytes = InputLimit::CONFIG
+            .read_file(path)
             .map_err(|source| ConfigError::Unreadable { path: path.to_owned(), source })?;
         let text = toml_text(&bytes).map_err(|not_text| ConfigError::of_bytes(path, not_text))?;
         let base_dir = path.parent().unwrap_or(Path::new(""));

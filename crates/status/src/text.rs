@@ -1,5 +1,9 @@
 //! Numbers and ages in messages.
 
+mod duration;
+
+pub use duration::{DURATION_SYNTAX, duration_from_text, duration_to_text};
+
 /// `1234567` as `1,234,567`.
 pub fn count(number: u64) -> String {
     let digits = number.to_string();

@@ -127,6 +127,8 @@ async fn an_invalid_body_is_refused_with_its_fault() {
         ("PUT", "{\n\u{201c}key\u{201d}:\"a\"}", "line 2 column 1: found a typographic quote (U+201C)"),
         ("PUT", "{key:a,value:v}", "names and texts need \"double quotes\""),
         ("PUT", "'{key:a,value:v}'", "names and texts need \"double quotes\""),
+        ("PUT", r#"{"key":true,"value":"v"}"#, "key must be a string or a number"),
+        ("PUT", r#"{"key":100000000000000000001,"value":"v"}"#, "so many digits must be a string"),
         ("PUT", r#"["a","v"]"#, "expected an object"),
         ("PUT", r#"{"key":"a","Key":"b","value":"v"}"#, "duplicate field `key`"),
         ("PUT", r#"{"key":"a","value":null}"#, "value is missing"),
@@ -142,4 +144,32 @@ async fn an_invalid_body_is_refused_with_its_fault() {
         assert!(document["detail"].as_str().unwrap().contains(why), "{body}: {}", document["detail"]);
     }
     assert!(server.node.asked.lock().unwrap().is_empty());
+}
+
+#[tokio::test(start_paused = true)]
+async fn the_error_for_a_json_document_names_the_content_type_that_stores_it() {
+    let server = TestServer::new();
+    for document in [r#"{"name":"ann"}"#, "[1]", "{}", r#"{"value":7}"#, r#"{"key":"other","value":"v"}"#] {
+        let refused = server.send("PUT /api/v1/store/user", JSON, document).await;
+        let advised = "Content-Type: application/octet-stream";
+        assert!(refused.status == 400 && refused.text().contains(advised), "{}", refused.text());
+        assert_eq!(server.send("PUT /api/v1/store/user", advised, document).await.status, 201);
+        assert_eq!(written(&server), ("user".into(), document.into()));
+    }
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_number_as_key_is_its_decimal_text() {
+    let server = TestServer::new();
+    let largest = "18446744073709551615";
+    for (number, key) in
+        [("42", "42"), ("-7", "-7"), ("42.0", "42"), ("1.5", "1.5"), ("1e3", "1000"), (largest, largest)]
+    {
+        server.send("PUT /api/v1/store", JSON, &format!(r#"{{"key":{number},"value":"v"}}"#)).await;
+        assert_eq!(written(&server), (key.into(), "v".into()));
+        server
+            .send("POST /api/v1/batch", JSON, &format!(r#"{{"op":"put","key":{number},"value":"w"}}"#))
+            .await;
+        assert_eq!(written(&server), (key.into(), "w".into()));
+    }
 }

@@ -7,6 +7,7 @@
 use std::path::PathBuf;
 use std::time::Duration;
 
+pub use quorate_status::text::{duration_from_text, duration_to_text};
 use quorate_types::{ConflictPolicy, Level, ReadRepairPolicy, number_with_unit};
 
 /// Which TOML types a setting may be written as.
@@ -41,53 +42,24 @@ pub trait Setting: Clone + PartialEq {
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub struct ByteSize(pub u64);
 
-const SIZE_UNITS: [(&str, u64); 4] = [("GiB", 1 << 30), ("MiB", 1 << 20), ("KiB", 1 << 10), ("B", 1)];
-const DURATION_UNITS: [(&str, u64); 6] = [
-    ("h", 3_600_000_000_000),
-    ("m", 60_000_000_000),
-    ("s", 1_000_000_000),
-    ("ms", 1_000_000),
-    ("us", 1_000),
-    ("ns", 1),
-];
-
-/// The number in the largest unit that divides it.
-fn in_largest_unit(value: u64, units: &[(&str, u64)], zero: &str) -> String {
-    let fits = |&&(_, factor): &&(&str, u64)| value != 0 && value.is_multiple_of(factor);
-    units
-        .iter()
-        .find(fits)
-        .map_or_else(|| zero.to_owned(), |(unit, factor)| format!("{}{unit}", value / factor))
-}
-
-/// The number and unit of `text`, with blanks between them or not.
-fn with_unit(text: &str, units: &[(&str, u64)]) -> Option<u64> {
-    let (number, unit) = text.trim().split_at(text.trim().find(|c: char| !c.is_ascii_digit())?);
-    number_with_unit(&format!("{number}{}", unit.trim_start()), units)
-}
+const SIZE_UNITS: [(&str, u64); 5] =
+    [("TiB", 1 << 40), ("GiB", 1 << 30), ("MiB", 1 << 20), ("KiB", 1 << 10), ("B", 1)];
 
 impl ByteSize {
-    /// Parses a size: a number and one of B, KiB, MiB, GiB. `None`: it is invalid.
+    /// Parses a size: a number and one of B, KiB, MiB, GiB, TiB. `None`: it is invalid.
     pub fn from_text(text: &str) -> Option<ByteSize> {
-        with_unit(text, &SIZE_UNITS).map(ByteSize)
+        let (number, unit) = text.trim().split_at(text.trim().find(|c: char| !c.is_ascii_digit())?);
+        number_with_unit(&format!("{number}{}", unit.trim_start()), &SIZE_UNITS).map(ByteSize)
     }
 }
 
 impl std::fmt::Display for ByteSize {
     fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
-        f.write_str(&in_largest_unit(self.0, &SIZE_UNITS, "0B"))
+        match SIZE_UNITS.iter().find(|(_, factor)| self.0 != 0 && self.0.is_multiple_of(*factor)) {
+            Some((unit, factor)) => write!(f, "{}{unit}", self.0 / factor),
+            None => f.write_str("0B"),
+        }
     }
-}
-
-/// Parses a duration: a number and one of ns, us, ms, s, m, h. `None`: it is invalid.
-pub fn duration_from_text(text: &str) -> Option<Duration> {
-    with_unit(text, &DURATION_UNITS).map(Duration::from_nanos)
-}
-
-/// The duration as [`duration_from_text`] reads it.
-pub fn duration_to_text(duration: Duration) -> String {
-    let nanos = u64::try_from(duration.as_nanos()).unwrap_or(u64::MAX);
-    in_largest_unit(nanos, &DURATION_UNITS, "0s")
 }
 
 /// Implements [`Setting`] from rows of: type, TOML type, description; parser; formatter.
@@ -110,10 +82,10 @@ macro_rules! settings {
 }
 
 settings! {
-    ByteSize: Text "a size like \"64MiB\" (units B, KiB, MiB, GiB)",
+    ByteSize: Text "a size like \"64MiB\" (units B, KiB, MiB, GiB, TiB)",
         |text| ByteSize::from_text(text),
         |size| format!("\"{size}\"");
-    Duration: Text "a duration like \"2s\" (units us, ms, s, m, h)",
+    Duration: Text "a duration like \"2s\" (units us, ms, s, m, h, d)",
         |text| duration_from_text(text),
         |duration| quoted(&duration_to_text(*duration));
     Level: TextOrInteger "a level: \"ONE\", \"TWO\", \"THREE\", \"QUORUM\", \"ALL\", \"LINEARIZABLE\" or a number",
@@ -201,6 +173,9 @@ mod tests {
     fn sizes_and_durations_need_a_known_unit() {
         assert_eq!(ByteSize::from_text("256MiB"), Some(ByteSize(256 << 20)));
         assert_eq!(duration_from_text("3h"), Some(Duration::from_hours(3)));
+        assert_eq!(ByteSize::from_text("2TiB"), Some(ByteSize(2 << 40)));
+        assert_eq!(duration_from_text("2d 4h"), Some(Duration::from_hours(52)));
+        assert_eq!(duration_from_text("1h30m"), Some(Duration::from_mins(90)));
         assert_eq!(duration_from_text("250ms"), Some(Duration::from_millis(250)));
         assert_eq!(
             (ByteSize::from_text("5 MiB"), duration_from_text("3 h ")),
@@ -209,7 +184,7 @@ mod tests {
         for bad in ["", "5", "MiB", "5MB", "5 M B", "-1B", "99999999999GiB", "1.5GiB"] {
             assert_eq!(ByteSize::from_text(bad), None, "{bad}");
         }
-        for bad in ["", "5", "h", "3hours", "-2s", "9999999999999h"] {
+        for bad in ["", "5", "h", "3hours", "-2s", "1.5h", "1h30", "5s5s", "1m1h", "9999999999999h"] {
             assert_eq!(duration_from_text(bad), None, "{bad}");
         }
     }

@@ -102,11 +102,11 @@ fn impossible_values_are_refused_where_they_are_written() {
     let cases = [
         (
             "[limits]\nrequest_deadline = 5",
-            "cluster.toml:2:20: `request_deadline` must be a duration like \"2s\" (units us, ms, s, m, h), not the integer 5",
+            "cluster.toml:2:20: `request_deadline` must be a duration like \"2s\" (units us, ms, s, m, h, d), not the integer 5",
         ),
         (
             "[limits]\nrequest_deadline = \"5\"",
-            "cluster.toml:2:20: `request_deadline` must be a duration like \"2s\" (units us, ms, s, m, h), not the string \"5\"",
+            "cluster.toml:2:20: `request_deadline` must be a duration like \"2s\" (units us, ms, s, m, h, d), not the string \"5\"",
         ),
         (
             "[limits]\nvalue_bytes_max = \"1GiB\"",
