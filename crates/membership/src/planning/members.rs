@@ -56,6 +56,15 @@ impl Planner<'_> {
             return Err(Invalid.because(format!("{name} can't replace itself"), advice));
         }
         let TopologyMember { capacity, zone, .. } = self.member(name)?.clone();
+        let new = &with.name;
+        if self.active().any(|member| member.name == *new) {
+            let lost = if state.is_lost() { " --lost" } else { "" };
+            let advice = format!(
+                "`kvctl topology remove {name}{lost}` completes the replacement; \
+                 before that, `kvctl topology set {new}` can give it the capacity and zone of {name}"
+            );
+            return Err(Exists.because(format!("{new} is a member already"), advice));
+        }
         self.deactivate(name, state)?;
         self.activate(with, capacity, zone)?;
         Ok(format!("replace {name}{} with {}", remark(state), with.name))
