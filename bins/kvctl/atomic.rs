@@ -1,6 +1,6 @@
-//! `create`, `update`, `incr` and `del` with a condition.
+//! `create`, `update`, `incr`, `expire`, and `del` with a condition.
 
-use std::time::Instant;
+use std::time::{Duration, Instant};
 
 use quorate_client::{
     Changed, ClientError, Command, CommandResult, Condition, ExpiryRequest, Options, Version,
@@ -8,7 +8,7 @@ use quorate_client::{
 use serde_json::{Value, json};
 
 use crate::answer::Answer;
-use crate::cli::{Create, Entry, Incr, RequestArgs, Update};
+use crate::cli::{Create, Entry, Expire, Incr, RequestArgs, Update};
 use crate::data::{reply_json, value_of};
 use crate::exit::Exit;
 use crate::failure::{self, RequestInfo};
@@ -37,6 +37,15 @@ pub async fn incr(session: &Session, args: &Incr) -> Result<Answer, Answer> {
     change.run(session, &args.request).await
 }
 
+pub async fn expire(session: &Session, args: &Expire) -> Result<Answer, Answer> {
+    let command = Command::Expire(expiry_after(args.ttl));
+    Change { verb: "expire", key: &args.key, command, id: args.id }.run(session, &args.request).await
+}
+
+fn expiry_after(ttl: Option<Duration>) -> ExpiryRequest {
+    ttl.map_or(ExpiryRequest::Never, |ttl| ExpiryRequest::TtlMs(micros(ttl).div_ceil(1000)))
+}
+
 async fn set(
     session: &Session,
     verb: &'static str,
@@ -44,7 +53,7 @@ async fn set(
     condition: Condition,
 ) -> Result<Answer, Answer> {
     let Entry { key, value, ttl, request } = &args.entry;
-    let expiry = ttl.map_or(ExpiryRequest::Never, |ttl| ExpiryRequest::TtlMs(micros(ttl).div_ceil(1000)));
+    let expiry = expiry_after(*ttl);
     let command = Command::Set { value: value_of(verb, value)?.into(), expiry, condition };
     Change { verb, key, command, id: args.id }.run(session, request).await
 }

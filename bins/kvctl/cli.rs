@@ -1,7 +1,9 @@
 //! The command line: verbs, flags and help texts.
 
 mod bench;
+mod command_line;
 mod data;
+mod help;
 pub mod security;
 mod sim;
 pub mod storage;
@@ -14,14 +16,13 @@ use std::time::Duration;
 use clap::builder::{
     EnumValueParser, PathBufValueParser, PossibleValue, PossibleValuesParser, Resettable, TypedValueParser,
 };
-use clap::error::ErrorKind;
-use clap::parser::ValueSource;
-use clap::{Arg, ArgMatches, Args, Command, CommandFactory, FromArgMatches, Parser, Subcommand, ValueEnum};
-use quorate_server::config::duration_from_text;
+use clap::{Arg, Args, Command, CommandFactory, FromArgMatches, Parser, Subcommand, ValueEnum};
+use quorate_status::text::{DURATION_SYNTAX, duration_from_text};
 use quorate_types::{Level, ReadRepairPolicy, bare_value};
 
 pub use self::bench::{Bench, Check, Preset};
-pub use self::data::{Create, Del, Entry, Get, Incr, Put, Resolve, Scan, Truncate, Update};
+pub use self::command_line::CommandLine;
+pub use self::data::{Create, Del, Entry, Expire, Get, Incr, Put, Resolve, Scan, Truncate, Update};
 pub use self::sim::{SimReplay, SimRun, SimShape, SimShrink, SimVerb};
 use crate::exit::Exit;
 use crate::wal_verbs::args::WalVerb;
@@ -37,7 +38,7 @@ const CLUSTER_ARGS: [&str; 8] =
 /// The grammar of the command line. Verbs that need no cluster hide the flags about it.
 pub fn grammar() -> Command {
     let hidden = |arg: &Arg| arg.clone().hide(true);
-    let command = without_empty_variables(Cli::command());
+    let command = help::with_groups_and_examples(without_empty_variables(Cli::command()));
     let of_clusters: Vec<Arg> = command
         .get_arguments()
         .filter(|arg| CLUSTER_ARGS.contains(&arg.get_id().as_str()))
@@ -48,27 +49,11 @@ pub fn grammar() -> Command {
     })
 }
 
-/// Parses `words`, the program's name first. Verbs that need no cluster refuse the flags about it.
-pub fn matches<T: Into<OsString> + Clone>(
-    mut grammar: Command,
-    words: impl IntoIterator<Item = T>,
-) -> Result<ArgMatches, clap::Error> {
-    let matches = grammar.try_get_matches_from_mut(words)?;
-    let verb = matches.subcommand_name().unwrap_or_default();
-    let typed = |arg: &&str| matches.value_source(arg) == Some(ValueSource::CommandLine);
-    if let Some(arg) = CLUSTER_ARGS.into_iter().find(typed).filter(|_| OFFLINE.contains(&verb)) {
-        let why = format!("{verb} needs no cluster, so it has no --{}\n", arg.replace('_', "-"));
-        return Err(grammar.error(ErrorKind::ArgumentConflict, why));
-    }
-    Ok(matches)
-}
-
 impl Cli {
     /// Parses `words`, the program's name first.
-    pub fn of<T: Into<OsString> + Clone>(words: impl IntoIterator<Item = T>) -> Result<Self, clap::Error> {
-        let matches = matches(grammar(), words)?;
-        let has_timeout = matches.value_source("timeout") == Some(ValueSource::CommandLine);
-        Ok(Cli { has_timeout, ..Self::from_arg_matches(&matches)? })
+    pub fn of<T: Into<OsString>>(words: impl IntoIterator<Item = T>) -> Result<Self, clap::Error> {
+        let line = CommandLine::parse(grammar(), words.into_iter().map(Into::into).collect(), None)?;
+        Ok(Cli { has_timeout: line.has("timeout"), ..Self::from_arg_matches(&line.matches)? })
     }
 }
 
@@ -76,6 +61,9 @@ impl Cli {
 #[derive(Parser, Debug)]
 #[command(name = "kvctl", version, about, after_help = Exit::table(), max_term_width = 110)]
 pub struct Cli {
+    /// The keyspace, for commands that take one; before or after the command
+    #[arg(short, long, value_name = "NAME")]
+    keyspace: Option<String>,
     #[command(flatten)]
     pub global: Global,
     #[command(subcommand)]
@@ -159,6 +147,15 @@ pub enum Verb {
     /// Runs a cluster inside this process, with a shell to try it, kill nodes and watch it recover
     #[command(alias = "playground")]
     Demo(Demo),
+    /// Opens a shell on a running cluster, with history and completion
+    #[command(
+        after_help = "Lines from a file or pipe are all run; the exit code is that of the first one that failed."
+    )]
+    Shell {
+        /// The keyspace of lines that name none
+        #[arg(short, long, value_name = "NAME")]
+        keyspace: Option<String>,
+    },
     #[command(flatten)]
     Request(Request),
     #[command(flatten)]
@@ -201,12 +198,13 @@ pub enum Verb {
     },
 }
 
-/// A request to a running cluster, also in the shell of the demo.
+/// A request to a running cluster, also in the shell.
 #[derive(Subcommand, Debug)]
 pub enum Request {
     /// Prints the value of a key
     Get(Get),
     /// Sets the value of a key
+    #[command(visible_alias = "set")]
     Put(Put),
     /// Sets the value of a key if it has none; atomic, on a majority whatever the level
     Create(Create),
@@ -217,12 +215,18 @@ pub enum Request {
     /// Replaces the siblings of a key by one value
     Resolve(Resolve),
     /// Deletes keys
-    #[command(visible_alias = "delete")]
+    #[command(visible_aliases = ["delete", "rm"])]
     Del(Del),
     /// Deletes all keys of a keyspace, on all nodes
     Truncate(Truncate),
     /// Lists keys and values in ring order
+    #[command(visible_aliases = ["ls", "list"])]
     Scan(Scan),
+    /// Prints how long the value of a key has left to live
+    #[command(after_help = "-o raw prints the seconds, or -1 if the value does not expire.")]
+    Ttl(Get),
+    /// Sets or removes the expiry of a value; atomic, on a majority whatever the level
+    Expire(Expire),
     /// Shows the health of the cluster
     Status(Status),
     /// Shows each node's share of the ring
@@ -264,6 +268,7 @@ impl Request {
                 | Self::Create(_)
                 | Self::Update(_)
                 | Self::Incr(_)
+                | Self::Expire(_)
                 | Self::Resolve(_)
                 | Self::Del(_)
         )
@@ -430,7 +435,8 @@ fn read_repair() -> impl TypedValueParser<Value = ReadRepairPolicy> {
 fn positive_duration(text: &str) -> Result<Duration, String> {
     match duration(text)? {
         Duration::ZERO => Err("it must be above 0; to delete a key, use `kvctl del`".to_owned()),
-        time => Ok(time),
+        // Expiry is counted in milliseconds.
+        time => Ok(time.max(Duration::from_millis(1))),
     }
 }
 
@@ -440,8 +446,7 @@ fn interval(text: &str) -> Result<Duration, String> {
 }
 
 fn duration(text: &str) -> Result<Duration, String> {
-    duration_from_text(text)
-        .ok_or_else(|| "write a number and a unit: us, ms, s, m or h, such as 500ms".to_owned())
+    duration_from_text(text).ok_or_else(|| DURATION_SYNTAX.to_owned())
 }
 
 #[cfg(test)]
@@ -453,26 +458,6 @@ mod tests {
         grammar().debug_assert();
         let help = grammar().render_help().to_string();
         assert!(help.contains("10  get: the key was deleted"), "{help}");
-        for verb in [
-            "demo",
-            "get",
-            "put",
-            "del",
-            "scan",
-            "status",
-            "ring",
-            "nodes",
-            "hints",
-            "repair",
-            "explain",
-            "bench",
-            "check",
-            "config",
-            "wal",
-            "completions",
-        ] {
-            assert!(help.contains(&format!("  {verb} ")), "{verb} is missing in\n{help}");
-        }
     }
 
     #[test]

@@ -1,4 +1,4 @@
-//! Completion by Tab: of a system's shell, and of the one of the demo, by one grammar.
+//! Completion by Tab: of a system's shell, and of our own, by one grammar.
 //!
 //! Names of nodes and keyspaces come from the cluster if it answers soon, else from the configuration.
 
@@ -15,11 +15,12 @@ use clap_complete::Shell;
 use clap_complete::engine::{ArgValueCandidates, CompletionCandidate, complete};
 use clap_complete::env::{CompleteEnv, Shells};
 use quorate_server::config::Config;
+use quorate_wire::RingView;
 
 use crate::cli::{Global, grammar};
-use crate::demo::shell_words;
 use crate::endpoints;
 use crate::session::Session;
+use crate::shell::words;
 use crate::verbs::runtime;
 
 /// Set by the scripts of [`script`] when they ask for completions; its value is the name of the shell.
@@ -36,7 +37,15 @@ pub struct Known {
 }
 
 impl Known {
-    pub fn of(config: &Config) -> Known {
+    pub fn of_ring(view: &RingView) -> Known {
+        let sorted = |names: BTreeSet<String>| Vec::from_iter(names);
+        Known {
+            nodes: sorted(view.nodes.iter().map(|node| node.name.clone()).collect()),
+            keyspaces: sorted(view.keyspaces.iter().map(|keyspace| keyspace.name.clone()).collect()),
+        }
+    }
+
+    fn of(config: &Config) -> Known {
         Known {
             nodes: config.nodes.iter().map(|node| node.id.clone()).collect(),
             keyspaces: config.keyspaces.iter().map(|keyspace| keyspace.name.clone()).collect(),
@@ -80,11 +89,7 @@ fn known() -> Option<Known> {
         let file = PathBuf::from(endpoints::find(&global, Path::new("")).ok()?.source);
         return Config::load(&file).ok().as_ref().map(Known::of);
     };
-    let sorted = |names: BTreeSet<String>| Vec::from_iter(names);
-    Some(Known {
-        nodes: sorted(view.nodes.into_iter().map(|node| node.name).collect()),
-        keyspaces: sorted(view.keyspaces.into_iter().map(|keyspace| keyspace.name).collect()),
-    })
+    Some(Known::of_ring(&view))
 }
 
 /// What makes `shell` complete the words of kvctl.
@@ -117,8 +122,8 @@ pub fn of_line(grammar: &Command, line: &str) -> (usize, Vec<String>) {
     let start = line.rfind(' ').map_or(0, |blank| blank + 1);
     let (before, last) = line.split_at(start);
     // Nothing, within quotes.
-    let Ok(mut words) = shell_words::split(before) else { return (start, Vec::new()) };
-    if !words.first().is_some_and(|word| shell_words::is_kvctl(word)) {
+    let Ok(mut words) = words::split(before) else { return (start, Vec::new()) };
+    if !words.first().is_some_and(|word| words::is_kvctl(word)) {
         words.insert(0, "kvctl".to_owned());
     }
     let index = words.len();

@@ -1,9 +1,10 @@
-//! `get`, `put` and `del`.
+//! `get`, `ttl`, `put` and `del`.
 
-use std::io::Read as _;
 use std::time::Instant;
 
 use quorate_client::{Bytes, CausalContext, Command, Condition, Options, Read, Reply, Written};
+use quorate_server::config::InputLimit;
+use quorate_types::limits::VALUE_BYTES_MAX;
 use quorate_types::{Receipt, Record, Version};
 use serde_json::{Value, json};
 
@@ -14,8 +15,12 @@ use crate::exit::Exit;
 use crate::failure::RequestInfo;
 use crate::key::quoted_key;
 use crate::session::{Session, rejected};
-use crate::text::{Names, bytes, elapsed, json_bytes, micros, plain, time};
+use crate::text::{Names, age, bytes, elapsed, json_bytes, micros, plain, time, wall_ms};
 use crate::{receipt, siblings};
+
+/// No cluster accepts a larger value; its own `value_bytes_max` may be lower.
+const VALUE_LIMIT: InputLimit =
+    InputLimit::new("a value with the highest value_bytes_max", VALUE_BYTES_MAX as u64);
 
 /// Prints the value of a key.
 pub async fn get(session: &Session, args: &Get) -> Result<Answer, Answer> {
@@ -37,6 +42,29 @@ pub async fn get(session: &Session, args: &Get) -> Result<Answer, Answer> {
         ]);
     }
     Ok(answer)
+}
+
+/// Prints the time until the value of a key expires, by the clock of this machine. Of siblings, that is the newest value.
+pub async fn ttl(session: &Session, args: &Get) -> Result<Answer, Answer> {
+    let (key, level) = (&args.key.0, args.request.read_level());
+    let options = session.options(&args.request, level)?.with_receipt();
+    let request = RequestInfo { verb: "ttl", key: Some(key), level };
+    let (started, nothing) = (Instant::now(), CausalContext::default());
+    let reply = session.call(request, session.client.get_all(key.clone(), &nothing, &options)).await?;
+    let mut fields = reply_json("ttl", key, &reply, &session.names, micros(started.elapsed()));
+    let Read::Found(record) = &reply.value.newest else {
+        fields["result"] = json!("not_found");
+        return Err(Answer::failure(Exit::No, fields, format!("kvctl: key {} not found\n", quoted_key(key))));
+    };
+    let left_ms = record.expiry.at_ms.map(|at_ms| at_ms.saturating_sub(wall_ms()));
+    fields["result"] = json!("found");
+    fields["expires_at"] = record.expiry.at_ms.map(time).into();
+    fields["ttl_ms"] = json!(left_ms);
+    let Some((at_ms, left_ms)) = record.expiry.at_ms.zip(left_ms) else {
+        return Ok(Answer::new(Exit::Ok, "no expiry\n", fields).with_raw("-1"));
+    };
+    let text = format!("{}  expires {}\n", age(left_ms), time(at_ms));
+    Ok(Answer::new(Exit::Ok, text, fields).with_raw(left_ms.div_ceil(1000).to_string()))
 }
 
 /// The JSON fields that all replies have.
@@ -152,13 +180,11 @@ pub fn value_of(verb: &str, argument: &str) -> Result<Vec<u8>, Answer> {
         Answer::failure(Exit::Usage, fields, note)
     };
     if argument == "-" {
-        let mut value = Vec::new();
-        std::io::stdin().read_to_end(&mut value).map_err(|error| unreadable("standard input", error))?;
-        return Ok(value);
+        return VALUE_LIMIT.read(std::io::stdin()).map_err(|error| unreadable("standard input", error));
     }
     match argument.strip_prefix('@') {
         Some(text) if text.starts_with('@') => Ok(text.as_bytes().to_vec()),
-        Some(file) => std::fs::read(file).map_err(|error| unreadable(file, error)),
+        Some(file) => VALUE_LIMIT.read_file(file).map_err(|error| unreadable(file, error)),
         None => Ok(argument.as_bytes().to_vec()),
     }
 }

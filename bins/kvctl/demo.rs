@@ -1,12 +1,8 @@
 //! `demo`: a cluster inside this process, with real TCP and disks, a dashboard and a shell.
 
-mod cluster;
-mod faults;
+pub mod cluster;
+pub mod faults;
 mod folder;
-mod lines;
-mod shell;
-pub mod shell_words;
-mod signals;
 
 use std::io;
 use std::path::Path;
@@ -21,12 +17,12 @@ use crate::cli::{Demo, Global};
 use crate::cluster_status::gather;
 use crate::dashboard::{Listener, frontend};
 use crate::demo::cluster::Cluster;
-use crate::demo::faults::{Liveness, seen_as};
+use crate::demo::faults::{Liveness, seen_as, unstarted_members};
 use crate::demo::folder::Folder;
-use crate::demo::shell::Shell;
-use crate::demo::signals::Background;
 use crate::exit::Exit;
 use crate::session::Session;
+use crate::shell::signals::Background;
+use crate::shell::{Kind, Shell};
 
 /// Starts the cluster, runs the shell, stops the cluster.
 pub fn run(args: &Demo, global: &Global, screen: &mut Screen<'_>) -> Ended {
@@ -41,7 +37,7 @@ pub fn run(args: &Demo, global: &Global, screen: &mut Screen<'_>) -> Ended {
     writeln!(screen.out, "dashboard       {}", listener.url)?;
     writeln!(screen.out, "starting {} replicas in this process (data: {where_to})", args.nodes)?;
     screen.out.flush()?;
-    let background = Background::start(&folder)?;
+    let background = Background::start(Kind::DEMO, (!folder.kept).then(|| folder.path.clone()))?;
     let exit = match Cluster::start(&folder.path, args.nodes).map(Arc::new) {
         Ok(cluster) => {
             let exit = serve(&cluster, listener, &background, global, screen);
@@ -62,6 +58,8 @@ fn serve(
     global: &Global,
     screen: &mut Screen<'_>,
 ) -> Ended {
+    let (endpoints, config) = (Vec::new(), Some(cluster.file.clone()));
+    let global = &Global { endpoints, config, credentials: CredentialArgs::default(), ..*global };
     let (session, took) = background.handle.block_on(connect(cluster, global))?;
     let status = background.handle.block_on(gather(&session, "demo"))?;
     let frontend = frontend(session.clone(), status, Arc::clone(&cluster.feed))
@@ -72,7 +70,7 @@ fn serve(
         .handle
         .block_on(async { listener.serve(frontend, screen).map(|serving| dashboard.spawn(serving)) })?;
     print_banner(cluster, took, screen)?;
-    Shell::open(cluster, session, background)?.run(screen)
+    Shell::open(Some(cluster), session, global, background)?.run(screen)
 }
 
 fn failed(why: &str) -> Answer {
@@ -85,11 +83,12 @@ fn failed(why: &str) -> Answer {
 async fn connect(cluster: &Cluster, global: &Global) -> Result<(Session, Duration), Answer> {
     let started = Instant::now();
     let not_connected = |why: String| failed(&format!("the cluster does not answer: {why}"));
-    let (endpoints, config) = (Vec::new(), Some(cluster.file.clone()));
-    let global = Global { endpoints, config, credentials: CredentialArgs::default(), ..*global };
     let restart = Some("`fault restart n1` starts a killed node again");
-    let session = Session { restart, ..Session::open(&global, Path::new("")).await? };
-    for name in cluster.names() {
+    let session = Session { restart, ..Session::open(global, Path::new("")).await? };
+    for name in unstarted_members(cluster, &session).iter().filter(|name| cluster.was_added(name)) {
+        cluster.add(name).map_err(|why| failed(&why))?;
+    }
+    for name in cluster.names().into_iter().filter(|name| session.node(name).is_ok()) {
         if seen_as(cluster, &session, &name, Liveness::Up).await.is_none() {
             return Err(not_connected(format!("{name} is not seen by the others")));
         }

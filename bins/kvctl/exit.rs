@@ -25,7 +25,11 @@ pub enum Exit {
 
 const TABLE: [(Exit, u8, &str); 16] = [
     (Exit::Ok, 0, "done; get: the key has a value, which may be empty"),
-    (Exit::No, 1, "get: not found; create, update, del: the condition is false; repair, diff: copies differ"),
+    (
+        Exit::No,
+        1,
+        "get, ttl, expire: not found; create, update, del: the condition is false; repair, diff: copies differ",
+    ),
     (
         Exit::Usage,
         2,
@@ -54,6 +58,11 @@ impl Exit {
     /// The number for the shell.
     pub fn code(self) -> u8 {
         TABLE.iter().find(|(exit, ..)| *exit == self).map_or(70, |(_, code, _)| *code)
+    }
+
+    /// The exit with this number.
+    pub fn of_code(code: i32) -> Exit {
+        TABLE.iter().find(|(_, own, _)| i32::from(*own) == code).map_or(Exit::Bug, |(exit, ..)| *exit)
     }
 
     /// The table as text, for the help of the root command.

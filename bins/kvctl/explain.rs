@@ -29,8 +29,9 @@ fn render(key: &[u8], explanation: &Explanation, coordinator: &str, names: &Name
         token.0
     );
     let width = replicas.iter().map(|replica| names.name(replica.node).chars().count()).max().unwrap_or(0);
-    for replica in replicas {
-        let _ = writeln!(text, "  {}", replica_text(replica, explanation, names, width));
+    for (place, replica) in replicas.iter().enumerate() {
+        let (name, role) = (names.name(replica.node), role(place, *n));
+        let _ = writeln!(text, "  {name:width$}  {role:9}  {}", replica_text(replica, explanation, names));
     }
     let _ = writeln!(text, "verdict: {}", verdict(explanation, names));
     let fields = json!({
@@ -42,9 +43,20 @@ fn render(key: &[u8], explanation: &Explanation, coordinator: &str, names: &Name
         "coordinator": coordinator,
         "winner": winner.map_or(Value::Null, |version| names.version_json(version)),
         "current_replicas": current(explanation).count(),
-        "replicas": replicas.iter().map(|replica| replica_json(replica, explanation, names)).collect::<Vec<_>>(),
+        "replicas": (0..replicas.len()).map(|place| replica_json(place, explanation, names)).collect::<Vec<_>>(),
     });
     Answer::new(Exit::Ok, text, fields)
+}
+
+/// The name of a place in the preference list. While a partition moves, its future replicas follow the `n` present ones.
+fn role(place: usize, n: u8) -> String {
+    match place {
+        _ if place >= usize::from(n) => "incoming".to_owned(),
+        0 => "primary".to_owned(),
+        1 => "secondary".to_owned(),
+        2 => "tertiary".to_owned(),
+        _ => format!("{}th", place + 1),
+    }
 }
 
 /// The replicas with the newest version; without one, those without the key.
@@ -86,7 +98,7 @@ fn newest_expiry(explanation: &Explanation) -> Option<Version> {
     explanation.replicas.iter().filter_map(expiry).max()
 }
 
-fn replica_text(replica: &ReplicaView, explanation: &Explanation, names: &Names, width: usize) -> String {
+fn replica_text(replica: &ReplicaView, explanation: &Explanation, names: &Names) -> String {
     let is_behind = is_answering(replica) && !is_current(replica, explanation);
     let stale = if is_behind { "  BEHIND" } else { "" };
     let copy = copy_text(&replica.copy, names);
@@ -95,11 +107,7 @@ fn replica_text(replica: &ReplicaView, explanation: &Explanation, names: &Names,
         0 => String::new(),
         hints => format!("  {} at the coordinator", counted(hints, "hint")),
     };
-    format!(
-        "{:width$}  {copy}{stale}  {}{alive}{hints}",
-        names.name(replica.node),
-        elapsed(replica.elapsed_us.into())
-    )
+    format!("{copy}{stale}  {}{alive}{hints}", elapsed(replica.elapsed_us.into()))
 }
 
 /// A replica's copy, as text.
@@ -155,8 +163,10 @@ fn is_answering(replica: &ReplicaView) -> bool {
     !matches!(replica.copy, CopyView::Silent | CopyView::Refused(_))
 }
 
-fn replica_json(replica: &ReplicaView, explanation: &Explanation, names: &Names) -> Value {
+fn replica_json(place: usize, explanation: &Explanation, names: &Names) -> Value {
+    let replica = &explanation.replicas[place];
     let mut fields = copy_json(&replica.copy, names);
+    fields["role"] = json!(role(place, explanation.n));
     fields["node"] = json!(names.name(replica.node));
     fields["alive"] = json!(replica.alive);
     fields["elapsed_us"] = json!(replica.elapsed_us);
@@ -252,13 +262,15 @@ mod tests {
         assert_eq!(
             answer.text,
             "token 9f3c000000000001  partition 2547  n = 3  replicas 00000004, 00000001, 00000003  coordinator n4\n\
-             \x20 00000004  present  1970-01-01T00:00:02.000Z/0 00000004  24 B  200us\n\
-             \x20 00000001  present  1970-01-01T00:00:01.000Z/0 00000004  24 B  BEHIND  200us\n\
-             \x20 00000003  no answer  200us  (down)  1 hint at the coordinator\n\
+             \x20 00000004  primary    present  1970-01-01T00:00:02.000Z/0 00000004  24 B  200us\n\
+             \x20 00000001  secondary  present  1970-01-01T00:00:01.000Z/0 00000004  24 B  BEHIND  200us\n\
+             \x20 00000003  tertiary   no answer  200us  (down)  1 hint at the coordinator\n\
              verdict: 1 of 3 replicas have the newest version; a read at ONE may miss it, at QUORUM returns it, at ALL fails without 00000003\n"
         );
         assert_eq!(answer.json["current_replicas"], json!(1));
         assert_eq!(answer.json["replicas"][2]["copy"], json!("silent"));
+        assert_eq!(answer.json["replicas"][2]["role"], json!("tertiary"));
+        assert_eq!([role(3, 4), role(3, 3)], ["4th", "incoming"]);
     }
 
     /// What a read may return is tried with every set of replicas that it may ask.

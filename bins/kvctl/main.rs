@@ -28,6 +28,7 @@ mod repair;
 mod repair_status;
 mod scan;
 mod session;
+mod shell;
 mod siblings;
 mod sim_verbs;
 mod status;
@@ -84,6 +85,7 @@ fn run(cli: &Cli, screen: &mut Screen<'_>) -> Ended {
         Verb::Wal(verb) => wal_verbs::run(verb, screen),
         Verb::Sim(verb) => sim_verbs::run(verb, screen),
         Verb::Demo(args) => demo::run(args, &cli.global, screen),
+        Verb::Shell { keyspace } => shell::run(keyspace.as_deref(), &cli.global, here, screen),
         Verb::Dashboard(args) => dashboard::run(args, &cli.global, here, screen),
         Verb::Top(args) => top::run(args, &cli.global, here, screen),
         Verb::Check(args) => Ok(screen.show(&check::run(args)?)?),

@@ -16,6 +16,9 @@ use crate::terminal::{Terminal, begin, width};
 use crate::text::{Names, bytes, json_bytes, plain, time};
 use crate::{key, siblings};
 
+/// `-o json` is one object. It is written entry by entry, so that `--all` needs no more memory than a page.
+const JSON_START: &str = "{\n  \"entries\": [";
+
 /// Lists what `args` asks for.
 pub async fn scan(session: &Session, args: &Scan, screen: &mut Screen<'_>) -> Ended {
     let options = session.options(&args.request, args.request.read_level())?;
@@ -45,6 +48,9 @@ pub async fn scan(session: &Session, args: &Scan, screen: &mut Screen<'_>) -> En
     }
     listing.end(screen)?;
     write!(screen.err, "{}", listing.go_on_text())?;
+    if listing.is_full() && listing.next.is_some() {
+        writeln!(screen.err, "kvctl: --all lists every key; `kvctl export FILE` saves them in a file")?;
+    }
     Ok(Exit::Ok)
 }
 
@@ -62,8 +68,6 @@ struct Listing<'a> {
     args: &'a Scan,
     names: &'a Names,
     listed: u64,
-    /// For `-o json`, which is one object.
-    entries: Vec<Value>,
     /// Of the keys of this page, in a keyspace with siblings.
     siblings: BTreeMap<bytes::Bytes, Values>,
     next: Option<Cursor>,
@@ -74,19 +78,11 @@ struct Listing<'a> {
 impl<'a> Listing<'a> {
     fn new(args: &'a Scan, names: &'a Names, from: Option<Cursor>) -> Listing<'a> {
         let next = from.or(Some(Cursor { partition: PartitionId(0), after: None }));
-        Listing {
-            args,
-            names,
-            listed: 0,
-            entries: Vec::new(),
-            siblings: BTreeMap::new(),
-            next,
-            is_cut: false,
-        }
+        Listing { args, names, listed: 0, siblings: BTreeMap::new(), next, is_cut: false }
     }
 
     fn is_full(&self) -> bool {
-        self.listed >= self.args.limit
+        !self.args.all && self.listed >= self.args.limit
     }
 
     /// Reads the keys of `page`, which has only their newest values.
@@ -152,9 +148,8 @@ impl<'a> Listing<'a> {
             }
             Format::Ndjson => writeln!(screen.out, "{}", self.entry_json(key, record)),
             Format::Json => {
-                let entry = self.entry_json(key, record);
-                self.entries.push(entry);
-                Ok(())
+                let entry = format!("{:#}", self.entry_json(key, record)).replace('\n', "\n    ");
+                write!(screen.out, "{}\n    {entry}", if self.listed == 1 { JSON_START } else { "," })
             }
         }
     }
@@ -174,12 +169,12 @@ impl<'a> Listing<'a> {
         entry
     }
 
-    fn end(&mut self, screen: &mut Screen<'_>) -> io::Result<()> {
+    fn end(&self, screen: &mut Screen<'_>) -> io::Result<()> {
         if screen.format == Format::Json {
-            let cursor = self.next.as_ref().map(write_cursor);
-            let entries = std::mem::take(&mut self.entries);
-            let object = json!({ "schema": SCHEMA, "verb": "scan", "entries": entries, "cursor": cursor });
-            writeln!(screen.out, "{object:#}")?;
+            write!(screen.out, "{}],", if self.listed == 0 { JSON_START } else { "\n  " })?;
+            let rest =
+                json!({ "schema": SCHEMA, "verb": "scan", "cursor": self.next.as_ref().map(write_cursor) });
+            writeln!(screen.out, "{}", format!("{rest:#}").trim_start_matches('{'))?;
         }
         screen.out.flush()
     }
@@ -275,6 +270,7 @@ mod tests {
         let args = Scan {
             prefix: key::Key(b"a".into()),
             limit: 2,
+            all: false,
             cursor: None,
             keys_only: false,
             request: crate::cli::RequestArgs::default(),

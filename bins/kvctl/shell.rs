@@ -1,27 +1,29 @@
-//! The shell of the demo: the verbs of `kvctl`, with or without its name, and faults.
+//! The shell of `kvctl shell` and `kvctl demo`: the verbs of `kvctl`, with or without its name. The demo adds faults.
 //!
-//! Invariant: every verb acts on the demo's cluster, unless its line has `--endpoints` or `--config`.
+//! Invariant: every verb acts on the shell's cluster, unless its line has `--endpoints` or `--config`.
+
+mod lines;
+mod process;
+pub mod signals;
+pub mod words;
 
 use std::ffi::OsString;
 use std::io;
-use std::os::unix::process::CommandExt as _;
 use std::path::Path;
-use std::process::{Command, Stdio};
+use std::process::Stdio;
 use std::sync::Arc;
-use std::time::Duration;
 
 use clap::error::ErrorKind;
-use clap::parser::ValueSource;
-use clap::{ArgMatches, FromArgMatches as _, Subcommand as _, ValueEnum as _};
+use clap::{FromArgMatches as _, Subcommand as _};
+use serde_json::json;
 
-use crate::answer::{Ended, Screen};
-use crate::cli::{self, Cli, Request, Verb};
+use self::lines::{Lines, Typed};
+use self::signals::{Background, CtrlC};
+use crate::answer::{Answer, Ended, Screen};
+use crate::cli::{self, Cli, CommandLine, Global, Request, Verb};
 use crate::completion::{Known, with_names};
 use crate::demo::cluster::Cluster;
-use crate::demo::faults::Fault;
-use crate::demo::lines::{Lines, PROMPT, Typed};
-use crate::demo::shell_words;
-use crate::demo::signals::{Background, CtrlC, EXIT_HINT};
+use crate::demo::faults::{Fault, unstarted_members};
 use crate::exit::Exit;
 use crate::session::Session;
 use crate::terminal::is_dumb;
@@ -31,202 +33,272 @@ const HELP: &str = "  get KEY      put KEY VALUE [--ttl 30s]      del KEY...    
                -r LEVEL, -w LEVEL: one, two, three, quorum, all, linearizable
                --coordinator NODE, -o json
   create KEY VALUE      update KEY VALUE      incr KEY      resolve KEY VALUE
+  ttl KEY      expire KEY 7d
   explain KEY  where it lives, what each replica has
   status  nodes  ring  hints  repair  top  topology  keyspace  gossip
-  fault kill NODE      its threads stop, nothing is flushed, its sockets are reset
+  help VERB    what it takes; `kvctl --help`: all verbs; Tab completes
+  quit         ends the shell
+";
+const DEMO_HELP: &str = "  fault kill NODE      its threads stop, nothing is flushed, its sockets are reset
   fault restart NODE   back from its disk
   fault pause NODE     its threads stop, its sockets stay open;  fault resume NODE
   fault isolate NODE   clients reach it, other nodes don't
   fault recover NODE   ends any fault
-  help VERB    what it takes; `kvctl --help`: all verbs; Tab completes
-  quit         ends the cluster and the shell
+  fault start NODE     starts a new node, after `topology add NODE`
 ";
 
-/// The variables with a node or with credentials of another cluster than the demo's.
-const CLUSTER_VARIABLES: [&str; 6] =
-    ["KV_NODE", "KV_CACERT", "KV_CLIENT_CERT", "KV_CLIENT_KEY", "KV_USER", "KV_SECRET_FILE"];
-
-/// The grammar of `kvctl`, and what there is only here.
-fn grammar() -> clap::Command {
-    let fault = Fault::augment_subcommands(clap::Command::new("fault")).subcommand_required(true);
-    let fault = fault.about("Makes a node fail, or brings it back");
-    let quit = clap::Command::new("quit").alias("exit").about("Ends the cluster and the shell");
-    cli::grammar().subcommand(fault).subcommand(quit)
+/// The texts in which the two shells differ.
+#[derive(Clone, Copy)]
+pub struct Kind {
+    prompt: &'static str,
+    exit_hint: &'static str,
+    history_file: &'static str,
 }
 
-/// See the module's head.
+impl Kind {
+    pub const DEMO: Kind =
+        Kind { prompt: "demo> ", exit_hint: "`quit` or Ctrl-D ends the demo", history_file: "demo_history" };
+    const CLUSTER: Kind = Kind {
+        prompt: "kvctl> ",
+        exit_hint: "`quit` or Ctrl-D ends the shell",
+        history_file: "shell_history",
+    };
+}
+
+/// `kvctl shell`: connects to the cluster that `global` names, and runs lines on it.
+pub fn run(keyspace: Option<&str>, global: &Global, here: &Path, screen: &mut Screen<'_>) -> Ended {
+    let background = Background::start(Kind::CLUSTER, None)?;
+    let ended =
+        background.handle.block_on(Session::open(global, here)).map_err(Into::into).and_then(|session| {
+            keyspace.into_iter().try_for_each(|name| session.check_keyspace(name))?;
+            let shell = Shell { keyspace, ..Shell::open(None, session, global, &background)? };
+            if let Some(view) = shell.session.view.as_ref().filter(|_| shell.lines.are_typed()) {
+                writeln!(
+                    screen.err,
+                    "connected to cluster {}; `help` lists the commands",
+                    view.cluster_name
+                )?;
+            }
+            shell.run(screen)
+        });
+    background.end();
+    ended
+}
+
+/// Reads lines and runs them on one connection to a cluster.
 pub struct Shell<'a> {
-    cluster: &'a Cluster,
+    kind: Kind,
+    demo: Option<&'a Cluster>,
     session: Session,
-    /// How long a request may take, if its line does not say.
-    timeout: Duration,
+    /// The flags that `session` was opened with.
+    global: &'a Global,
+    /// The keyspace of lines that name none.
+    keyspace: Option<&'a str>,
     background: &'a Background,
     lines: Lines,
-}
-
-#[derive(PartialEq, Eq)]
-enum Next {
-    Line,
-    Quit,
+    has_ended: bool,
 }
 
 impl<'a> Shell<'a> {
-    pub fn open(cluster: &'a Cluster, session: Session, background: &'a Background) -> io::Result<Shell<'a>> {
-        let known = Known::of(&cluster.config);
-        let lines = Lines::open(with_names(grammar(), &(Arc::new(move || known.clone()) as _)))?;
-        Ok(Shell { cluster, timeout: session.timeout, session, background, lines })
+    pub fn open(
+        demo: Option<&'a Cluster>,
+        session: Session,
+        global: &'a Global,
+        background: &'a Background,
+    ) -> io::Result<Shell<'a>> {
+        let kind = if demo.is_some() { Kind::DEMO } else { Kind::CLUSTER };
+        let lines = Lines::open(kind.history_file)?;
+        Ok(Shell { kind, demo, session, global, keyspace: None, background, lines, has_ended: false })
     }
 
-    /// Runs lines until `quit` or the end of input.
+    /// Runs lines until `quit` or the end of input. A script for a real cluster exits as its first line that failed.
     pub fn run(mut self, screen: &mut Screen<'_>) -> Ended {
-        'input: loop {
+        self.update_completion();
+        let mut first_failure = None;
+        while !self.has_ended {
             // Ctrl-C after a line is sent ends its command; earlier ones are ignored.
             self.background.forget_interrupts();
             self.on_ctrl_c(if is_dumb() { CtrlC::Advises } else { CtrlC::EndsCommand });
-            let line = match self.lines.next()? {
-                Typed::Line(line) => line,
+            let text = match self.lines.next(self.kind.prompt).map_err(|error| unreadable(&error))? {
+                Typed::Line(text) => text,
                 Typed::CtrlC => {
-                    writeln!(screen.err, "{EXIT_HINT}")?;
+                    writeln!(screen.err, "{}", self.kind.exit_hint)?;
                     continue;
                 }
                 Typed::End => break,
             };
             self.on_ctrl_c(CtrlC::EndsCommand);
             // Pasted text arrives as one line.
-            for line in shell_words::lines(&line) {
-                let next = self.run_line(line.strip_prefix(PROMPT).unwrap_or(line), screen)?;
+            for line in words::lines(&text) {
+                let exit = self.run_line(line.strip_prefix(self.kind.prompt).unwrap_or(line), screen)?;
+                first_failure = first_failure.or((exit != Exit::Ok).then_some(exit));
                 screen.out.flush()?;
-                if next == Next::Quit {
-                    break 'input;
+                if self.has_ended {
+                    break;
                 }
             }
         }
-        self.on_ctrl_c(CtrlC::EndsDemo);
-        Ok(Exit::Ok)
+        self.on_ctrl_c(CtrlC::EndsShell);
+        Ok(first_failure.filter(|_| self.demo.is_none() && !self.lines.are_typed()).unwrap_or(Exit::Ok))
     }
 
-    /// With commands from a file or pipe, Ctrl-C always ends the demo.
+    /// The grammar of `kvctl`, and the verbs that only the shell has.
+    fn grammar(&self) -> clap::Command {
+        let fault = Fault::augment_subcommands(clap::Command::new("fault")).subcommand_required(true);
+        let fault = fault.about("Makes a node fail, or brings it back");
+        let quit = clap::Command::new("quit").alias("exit").about("Ends the shell");
+        cli::grammar().subcommands(self.demo.map(|_| fault)).subcommand(quit)
+    }
+
+    fn update_completion(&mut self) {
+        let known = self.session.view.as_ref().map(Known::of_ring).unwrap_or_default();
+        self.lines.complete_by(with_names(self.grammar(), &(Arc::new(move || known.clone()) as _)));
+    }
+
+    /// Fetches the names of nodes and keyspaces again.
+    fn refresh(&mut self) {
+        self.background.handle.block_on(self.session.refresh());
+        self.update_completion();
+    }
+
+    /// With commands from a file or pipe, Ctrl-C always ends the shell.
     fn on_ctrl_c(&self, then: CtrlC) {
         if self.lines.are_typed() {
             self.background.on_ctrl_c(then);
         }
     }
 
-    fn run_line(&mut self, line: &str, screen: &mut Screen<'_>) -> io::Result<Next> {
-        let mut words = match shell_words::split(line) {
-            Ok(words) if words.first().is_some_and(|word| word.starts_with('#')) => return Ok(Next::Line),
+    fn run_line(&mut self, line: &str, screen: &mut Screen<'_>) -> io::Result<Exit> {
+        if line.trim().is_empty() || line.trim_start().starts_with('#') {
+            return Ok(Exit::Ok);
+        }
+        let mut words = match words::split(line) {
             Ok(words) => words,
-            Err(why) => {
-                writeln!(screen.err, "error: {why}")?;
-                return Ok(Next::Line);
-            }
+            Err(why) => return refuse(&why, screen),
         };
-        let is_named = words.first().is_some_and(|word| shell_words::is_kvctl(word));
-        if is_named {
+        if words.first().is_some_and(|word| words::is_kvctl(word)) {
             words.remove(0);
         }
-        match words.iter().map(String::as_str).collect::<Vec<_>>()[..] {
-            [] if !is_named => return Ok(Next::Line),
-            [] | ["?" | "help"] => {
-                write!(screen.out, "{HELP}")?;
-                return Ok(Next::Line);
-            }
-            _ => {}
+        if words.is_empty() || words == ["?"] || words == ["help"] {
+            write!(screen.out, "{HELP}{}", self.demo.map_or("", |_| DEMO_HELP))?;
+            return Ok(Exit::Ok);
         }
-        let words = || words.iter().map(OsString::from);
-        match cli::matches(grammar(), std::iter::once("kvctl".into()).chain(words())) {
-            Ok(typed) => self.run_typed(&typed, words().collect(), screen),
-            Err(error) => explained(&error, screen).map(|()| Next::Line),
+        let words = ["kvctl".to_owned()].into_iter().chain(words).map(OsString::from).collect();
+        match CommandLine::parse(self.grammar(), words, self.keyspace) {
+            Ok(line) => self.run_parsed(&line, screen),
+            Err(error) => {
+                explained(&error, screen)?;
+                Ok(Exit::of_code(error.exit_code()))
+            }
         }
     }
 
-    fn run_typed(
-        &mut self,
-        typed: &ArgMatches,
-        words: Vec<OsString>,
-        screen: &mut Screen<'_>,
-    ) -> io::Result<Next> {
-        match typed.subcommand() {
-            Some(("quit", _)) => return Ok(Next::Quit),
-            Some(("fault", fault)) => {
-                let fault = Fault::from_arg_matches(fault).map_err(io::Error::other)?;
-                match fault.inject(self.cluster, &self.session, self.background) {
-                    Ok(said) => {
-                        let said = screen.wrapped(said + "\n", 2);
-                        write!(screen.out, "{said}")?;
-                    }
-                    Err(why) => writeln!(screen.err, "error: {why}")?,
-                }
-                return Ok(Next::Line);
+    fn run_parsed(&mut self, line: &CommandLine, screen: &mut Screen<'_>) -> io::Result<Exit> {
+        match (line.matches.subcommand(), self.demo) {
+            (Some(("quit", _)), _) => {
+                self.has_ended = true;
+                return Ok(Exit::Ok);
+            }
+            (Some(("fault", fault)), Some(cluster)) => {
+                return self.fault(
+                    &Fault::from_arg_matches(fault).map_err(io::Error::other)?,
+                    cluster,
+                    screen,
+                );
             }
             _ => {}
         }
-        let is_given = |flag| typed.value_source(flag) == Some(ValueSource::CommandLine);
-        let is_elsewhere = is_given("endpoints") || is_given("config");
-        let Cli { global, verb, .. } = Cli::from_arg_matches(typed).map_err(io::Error::other)?;
+        let Cli { global, verb, .. } = Cli::from_arg_matches(&line.matches).map_err(io::Error::other)?;
         match verb {
-            Verb::Demo(_) => writeln!(screen.err, "error: this is the shell of a demo\n  try:   help")?,
-            Verb::Request(request) if !is_elsewhere => {
-                self.session.timeout = if is_given("timeout") { global.timeout } else { self.timeout };
-                self.session.wait_max = is_given("timeout").then_some(global.timeout);
-                let format = if is_given("output") { global.output } else { screen.format };
-                self.request(request, &mut screen.with_format(format))?;
+            Verb::Demo(_) | Verb::Shell { .. } => {
+                refuse("this is a shell already\n  try:   `quit` first", screen)
             }
-            _ => self.process(words, (!is_elsewhere).then_some(&*self.cluster.file), screen)?,
-        }
-        Ok(Next::Line)
-    }
-
-    fn request(&mut self, mut request: Request, screen: &mut Screen<'_>) -> io::Result<()> {
-        if let Some(value) = request.value_mut()
-            && value == "-"
-            && self.lines.are_typed()
-        {
-            let Some(text) = self.lines.rest()? else { return Ok(()) };
-            *value = if text.starts_with('@') { format!("@{text}") } else { text };
-        }
-        let ended = self.background.unless_interrupted(async {
-            let ended = perform(&self.session, &request, screen).await;
-            if matches!(request, Request::Topology(_) | Request::Keyspace(_)) {
-                self.session.refresh().await;
+            Verb::Request(request) if !process::has_own_connection(line) => {
+                self.session.wait_max = line.has("timeout").then_some(global.timeout);
+                self.session.timeout = self.session.wait_max.unwrap_or(self.global.timeout);
+                let format = if line.has("output") { global.output } else { screen.format };
+                self.request(request, &mut screen.with_format(format))
             }
-            ended
-        });
-        match ended.map(|ended| screen.finish(ended)).transpose()? {
-            Some(_) => Ok(()),
-            None if request.writes_keys() => {
-                writeln!(screen.err, "\ninterrupted: the write may survive; `explain KEY` shows who has it")
+            Verb::Request(mut request) if !self.lines.are_typed() => {
+                if request.value_mut().is_some_and(|value| value == "-") {
+                    self.has_ended = true;
+                    return refuse(
+                        "a line with its own connection can't read its value from the script; use @FILE",
+                        screen,
+                    );
+                }
+                self.process(line, screen)
             }
-            None => writeln!(screen.err),
+            _ => self.process(line, screen),
         }
     }
 
-    /// Runs a verb that blocks as a process of its own, so that Ctrl-C ends it alone. `config` replaces the cluster of the environment.
-    fn process(
-        &self,
-        words: Vec<OsString>,
-        config: Option<&Path>,
-        screen: &mut Screen<'_>,
-    ) -> io::Result<()> {
+    fn fault(&mut self, fault: &Fault, cluster: &Cluster, screen: &mut Screen<'_>) -> io::Result<Exit> {
+        self.refresh();
+        match fault.inject(cluster, &self.session, self.background) {
+            Ok(said) => {
+                let said = screen.wrapped(said + "\n", 2);
+                write!(screen.out, "{said}").map(|()| Exit::Ok)
+            }
+            Err(why) => refuse(&why, screen),
+        }
+    }
+
+    fn request(&mut self, mut request: Request, screen: &mut Screen<'_>) -> io::Result<Exit> {
+        if let Some(value) = request.value_mut().filter(|value| *value == "-") {
+            if self.lines.are_typed() {
+                let Some(text) = self.lines.rest()? else { return Ok(Exit::Interrupted) };
+                *value = if text.starts_with('@') { format!("@{text}") } else { text };
+            } else {
+                // The rest of the input is the value. If that is refused, it must not be run as commands.
+                self.has_ended = true;
+            }
+        }
+        // Others may have changed the cluster while the prompt was waiting.
+        if self.demo.is_none() && self.lines.are_typed() {
+            self.refresh();
+        }
+        let Some(ended) = self.background.unless_interrupted(perform(&self.session, &request, screen)) else {
+            let warning = "\ninterrupted: the write may survive; `explain KEY` shows who has it";
+            writeln!(screen.err, "{}", if request.writes_keys() { warning } else { "" })?;
+            return Ok(Exit::Interrupted);
+        };
+        let exit = screen.finish(ended)?;
+        if matches!(request, Request::Topology(_) | Request::Keyspace(_)) {
+            self.refresh();
+            for name in self.demo.iter().flat_map(|cluster| unstarted_members(cluster, &self.session)) {
+                writeln!(screen.err, "demo: `fault start {name}` starts the new node")?;
+            }
+        }
+        Ok(exit)
+    }
+
+    fn process(&mut self, line: &CommandLine, screen: &mut Screen<'_>) -> io::Result<Exit> {
         screen.out.flush()?;
-        let mut kvctl = Command::new("/proc/self/exe");
-        kvctl.arg0(std::env::args_os().next().unwrap_or_else(|| "kvctl".into()));
-        if let Some(config) = config {
-            kvctl.arg("--config").arg(config);
-            for variable in CLUSTER_VARIABLES {
-                kvctl.env_remove(variable);
-            }
+        let mut kvctl = process::command(line, self.global);
+        if self.demo.is_some() && !process::names_cluster(line) {
+            kvctl.env_remove("KV_NODE");
         }
-        let format = screen.format.to_possible_value().expect("no format is hidden");
-        kvctl.args(words).env("KV_OUTPUT", format.get_name()).env_remove("KV_ENDPOINTS");
         if !self.lines.are_typed() {
             kvctl.stdin(Stdio::null());
         }
-        if let Err(error) = kvctl.status() {
-            writeln!(screen.err, "error: can't start kvctl: {error}")?;
+        let status = kvctl.status();
+        self.refresh();
+        match status {
+            Ok(status) => Ok(status.code().map_or(Exit::Interrupted, Exit::of_code)),
+            Err(error) => refuse(&format!("can't start kvctl: {error}"), screen),
         }
-        Ok(())
     }
+}
+
+fn refuse(why: &str, screen: &mut Screen<'_>) -> io::Result<Exit> {
+    writeln!(screen.err, "error: {why}").map(|()| Exit::Usage)
+}
+
+fn unreadable(error: &io::Error) -> Answer {
+    let why = format!("can't read the next command: {error}");
+    let note = format!("error: {why}\n  state: only the lines before it were run\n");
+    Answer::failure(Exit::Usage, json!({ "verb": "shell", "result": "rejected", "error": why }), note)
 }
 
 /// Help that was asked for, or why a line means nothing.

@@ -102,9 +102,12 @@ impl Job {
         results.took = begun.elapsed();
         let name = self.name.as_deref();
         let again = self.again(results.reports.first().map(|report| report.seed));
-        let is_printed = self.plans.iter().all(|(_, plan)| plan.is_scenario()) && self.runs() == 1;
-        let summary =
-            if is_printed && screen.terminal().is_some() { summary::after_printed_run } else { summary::of };
+        let is_printed = self.plans.first().is_some_and(|(_, plan)| plan.is_scenario()) && self.runs() == 1;
+        let summary = if is_printed && screen.format == Format::Table {
+            summary::after_printed_run
+        } else {
+            summary::of
+        };
         Ok(screen.show(&observers::with_incomplete_files(summary(&results, name, again), &incomplete))?)
     }
 

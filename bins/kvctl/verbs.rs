@@ -1,4 +1,4 @@
-//! Requests to a running cluster, from the command line and the shell of the demo.
+//! Requests to a running cluster, from the command line and the shell.
 
 use std::io;
 use std::path::Path;
@@ -27,6 +27,8 @@ pub async fn perform(session: &Session, request: &Request, screen: &mut Screen<'
     let terminal = screen.terminal();
     let answer = match request {
         Request::Get(args) => data::get(session, args).await,
+        Request::Ttl(args) => data::ttl(session, args).await,
+        Request::Expire(args) => atomic::expire(session, args).await,
         Request::Put(args) => data::put(session, args).await,
         Request::Create(args) => atomic::create(session, args).await,
         Request::Update(args) => atomic::update(session, args).await,

@@ -26,7 +26,7 @@ fn offered(words: &[&str]) -> Vec<String> {
 
 #[test]
 fn completions_know_the_verbs_and_the_nodes_and_keyspaces_of_the_configuration() {
-    assert_eq!(offered(&["exp"]), ["explain"]);
+    assert_eq!(offered(&["expl"]), ["explain"]);
     assert_eq!(offered(&["get", "k", "--coordinator", ""])[..2], ["east", "west"]);
     assert_eq!(offered(&["ring", "--node", "w"]), ["west"]);
     assert_eq!(offered(&["put", "k", "v", "--keyspace", "c"]), ["carts"]);

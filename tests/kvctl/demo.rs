@@ -159,3 +159,25 @@ fn at_linearizable_a_put_tells_both_of_its_phases_and_a_scan_is_refused_by_name(
     assert_eq!(answers[4], "3", "{answers:?} {}", ran.err);
     assert!(ran.err.contains("a page at LINEARIZABLE; read it at QUORUM"), "{}", ran.err);
 }
+
+#[test]
+fn an_added_node_is_started_replaces_another_as_advised_and_is_there_in_the_next_demo() {
+    let dir = tempfile::tempdir().unwrap();
+    let demo = ["demo", "--nodes", "2", "--dir", "kept"];
+    let script = "put k v\nfault start n3\ntopology add n3\nfault start n3\ntopology replace n1 --with n3\n\
+                  topology remove n1 --wait\nfault kill n3\nfault restart n3\n";
+    let ran = kvctl(dir.path(), &demo, script);
+    for advice in
+        ["`topology add n3` first", "`fault start n3` starts", "`kvctl topology remove n1` completes"]
+    {
+        assert!(ran.err.contains(advice), "{}{}", ran.out, ran.err);
+    }
+    assert!(
+        ran.out.contains("n3 started; ") && ran.out.contains("n3 back from its disk"),
+        "{}{}",
+        ran.out,
+        ran.err
+    );
+    let next = kvctl(dir.path(), &demo, "get k -r all --coordinator n3 --timeout 30s\n");
+    assert_eq!(next.out.lines().last(), Some("v"), "{}", next.err);
+}

@@ -6,9 +6,11 @@
 mod completions;
 mod dashboard;
 mod demo;
+mod input_limits;
 mod offline;
 mod pty;
 mod readme;
+mod shell;
 mod sim;
 mod top;
 mod typed;

@@ -135,9 +135,11 @@ fn answers_fit_the_terminal_and_are_in_colours_unless_nobody_wants_them() {
 
     let listing = ["sim", "run", "tour"];
     let mut tour = Pty::run(dir.path(), &listing, &[("NO_COLOR", "1")]);
-    let story = tour.wait_for("ok: every promise was kept\r\n");
+    let story = tour.wait_for("ok: every promise was kept in 1 run\r\n");
     assert!(!story.contains("operations:") && !story.contains('\x1b'), "{story}");
-    assert!(kvctl(dir.path(), &listing, "").out.ends_with("ok: every promise was kept in 1 run\n"));
+    let piped = kvctl(dir.path(), &listing, "").out;
+    let (_, after_story) = piped.split_once("`kvctl sim list` shows the others.").unwrap();
+    assert_eq!(after_story.trim().lines().count(), 2, "{after_story}");
 }
 
 #[test]

@@ -4,6 +4,8 @@ use std::path::PathBuf;
 use std::time::Duration;
 
 use clap::{Args, ValueEnum};
+use quorate_server::config::ByteSize;
+use quorate_types::limits::VALUE_BYTES_MAX;
 use quorate_types::{Level, ReadRepairPolicy};
 
 use super::{RequestArgs, duration, level, read_repair};
@@ -29,8 +31,8 @@ pub struct Bench {
     /// Distinct keys
     #[arg(long, default_value_t = 100_000, value_parser = clap::value_parser!(u64).range(1..))]
     pub keys: u64,
-    /// Bytes of each value
-    #[arg(long, default_value_t = 100, value_parser = clap::value_parser!(u32).range(0..=8_388_608))]
+    /// Size of each value, in bytes or with a unit, such as 4KiB
+    #[arg(long, default_value_t = 100, value_parser = value_size, value_name = "SIZE")]
     pub value_size: u32,
     /// Seed of the random numbers
     #[arg(long, default_value_t = 1)]
@@ -84,4 +86,12 @@ pub struct Check {
     /// Allow values from before the history
     #[arg(long)]
     pub initial_unknown: bool,
+}
+
+fn value_size(text: &str) -> Result<u32, String> {
+    let largest = ByteSize(VALUE_BYTES_MAX as u64);
+    let size = text.parse().ok().map(ByteSize).or_else(|| ByteSize::from_text(text));
+    size.filter(|size| *size <= largest)
+        .map(|size| size.0 as u32)
+        .ok_or_else(|| format!("use 0B to {largest}"))
 }

@@ -8,7 +8,7 @@ use quorate_types::{CausalContext, Level, Version};
 use super::{RequestArgs, level, positive_duration};
 use crate::key::Key;
 
-/// `get` and `explain`
+/// `get`, `ttl` and `explain`
 #[derive(Args, Debug)]
 pub struct Get {
     /// The key, as text or as kvctl prints it: '\xac\xed', '{"base64":"rO0="}'
@@ -25,7 +25,7 @@ pub struct Entry {
     /// The value; - reads it from standard input, @FILE from a file, @@text is "@text"
     #[arg(allow_hyphen_values = true)]
     pub value: String,
-    /// Time to live of the value
+    /// Time to live of the value, such as 30s or 7d
     #[arg(long, value_parser = positive_duration, value_name = "TIME")]
     pub ttl: Option<Duration>,
     #[command(flatten)]
@@ -70,6 +70,24 @@ pub struct Incr {
     /// The integer to add
     #[arg(default_value_t = 1, allow_negative_numbers = true)]
     pub by: i64,
+    /// Repeat the command whose unknown outcome printed this id: it is made once
+    #[arg(long)]
+    pub id: Option<Version>,
+    #[command(flatten)]
+    pub request: RequestArgs,
+}
+
+/// `expire`
+#[derive(Args, Debug)]
+pub struct Expire {
+    /// The key
+    pub key: Key,
+    /// Time to live from now on, such as 30s or 7d
+    #[arg(value_parser = positive_duration, value_name = "TIME", required_unless_present = "never")]
+    pub ttl: Option<Duration>,
+    /// Remove the expiry
+    #[arg(long, conflicts_with = "ttl")]
+    pub never: bool,
     /// Repeat the command whose unknown outcome printed this id: it is made once
     #[arg(long)]
     pub id: Option<Version>,
@@ -140,6 +158,9 @@ pub struct Scan {
     /// Most keys to list
     #[arg(long, default_value_t = 1000, value_name = "N")]
     pub limit: u64,
+    /// List all keys, without a limit
+    #[arg(long, conflicts_with = "limit")]
+    pub all: bool,
     /// Continue an earlier scan
     #[arg(long, value_name = "CURSOR")]
     pub cursor: Option<String>,

@@ -139,10 +139,9 @@ pub struct NewUser {
     pub write_secret: Option<PathBuf>,
 }
 
-/// A duration, which may be in days.
 fn validity(text: &str) -> Result<Duration, String> {
-    let days = text.strip_suffix('d').and_then(|days| days.parse::<u32>().ok());
     let valid = Duration::from_secs(1)..=Duration::from_hours(24 * 3650);
-    let time = days.map(|days| Duration::from_hours(24) * days).or_else(|| duration(text).ok());
-    time.filter(|time| valid.contains(time)).ok_or_else(|| "use 1s to 3650d, such as 90d".to_owned())
+    Some(duration(text)?)
+        .filter(|time| valid.contains(time))
+        .ok_or_else(|| "use 1s to 3650d, such as 90d".to_owned())
 }

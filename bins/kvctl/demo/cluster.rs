@@ -13,6 +13,12 @@ use quorate_testkit::Addresses;
 use crate::dashboard::new_feed;
 use crate::text::{wall_ms, with_causes};
 
+/// What all configuration files of a demo have before and after their nodes.
+const CONFIG_START: &str = "# Written by `kvctl demo` at every start.\n[cluster]\nname = \"demo\"\n";
+const CONFIG_END: &str = "\n# Small files: a demo should not fill a disk.\n\
+                          [wal]\nsegment_bytes = \"4MiB\"\nwal_bytes_max = \"64MiB\"\n\n\
+                          [server]\ndrain_timeout = \"2s\"\n";
+
 /// A cluster inside this process.
 pub struct Cluster {
     pub config: Config,
@@ -20,10 +26,26 @@ pub struct Cluster {
     /// The events of the dashboard.
     pub feed: Arc<Feed>,
     /// Locked while a fault is injected, by the shell or the dashboard.
-    nodes: Mutex<quorate_testkit::Cluster>,
-    /// Not in `nodes`, so that the dashboard does not wait for a node's start.
+    groups: Mutex<Vec<Group>>,
+    /// This and `names` are not in `groups`, so that the dashboard does not wait for a node's start.
     faults: Mutex<BTreeMap<String, Fault>>,
+    names: Mutex<Vec<String>>,
+}
+
+/// The nodes of one configuration file: the founders, or one node that was added later.
+struct Group {
+    nodes: quorate_testkit::Cluster,
     _addresses: Addresses,
+}
+
+impl Group {
+    /// Writes the configuration `text` to `file`, and starts its nodes.
+    fn start(file: &Path, text: &str, addresses: Addresses) -> Result<Group, String> {
+        std::fs::write(file, text).map_err(|error| format!("can't write {}: {error}", file.display()))?;
+        let config = Config::load(file).map_err(|error| error.to_string())?;
+        let nodes = quorate_testkit::Cluster::from_config(config).map_err(|error| with_causes(&error))?;
+        Ok(Group { nodes, _addresses: addresses })
+    }
 }
 
 impl Cluster {
@@ -31,18 +53,49 @@ impl Cluster {
     pub fn start(dir: &Path, count: u8) -> Result<Cluster, String> {
         let file = dir.join("cluster.toml");
         let (text, addresses) = config_text(&file, count)?;
-        std::fs::write(&file, text).map_err(|error| format!("can't write {}: {error}", file.display()))?;
-        let config = Config::load(&file).map_err(|error| error.to_string())?;
-        let nodes = quorate_testkit::Cluster::from_config(config.clone())
-            .map_err(|error| with_causes(&error))?
-            .into();
-        Ok(Cluster { config, file, feed: new_feed(), nodes, faults: Mutex::default(), _addresses: addresses })
+        let founders = Group::start(&file, &text, addresses)?;
+        let config = founders.nodes.config().clone();
+        let names = Mutex::new(config.nodes.iter().map(|node| node.id.clone()).collect());
+        Ok(Cluster {
+            config,
+            file,
+            feed: new_feed(),
+            groups: vec![founders].into(),
+            faults: Mutex::default(),
+            names,
+        })
+    }
+
+    /// Starts a member that is not a founder, with the other nodes as its seeds. Returns what was done.
+    pub fn add(&self, name: &str) -> Result<String, String> {
+        let mut groups = lock(&self.groups);
+        let others = groups.iter().flat_map(|group| &group.nodes.config().nodes);
+        let seeds: Vec<&str> = others.map(|node| node.addr.as_str()).collect();
+        let addresses = Addresses::reserve(1).map_err(|error| format!("no free addresses: {error}"))?;
+        let node = addresses.to_toml().replace("id = \"n1\"", &format!("id = {name:?}"));
+        let node = node.replace("data_dir = \"n1\"", &format!("data_dir = \"added-{name}\""));
+        let text = format!("{CONFIG_START}seeds = {seeds:?}\njoin_timeout = \"10s\"\n{node}{CONFIG_END}");
+        groups.push(Group::start(&self.file_of_added(name), &text, addresses)?);
+        lock(&self.names).push(name.to_owned());
+        Ok(format!("{name} started"))
+    }
+
+    /// Whether [`Cluster::add`] has started this node, perhaps in an earlier demo with the same directory.
+    pub fn was_added(&self, name: &str) -> bool {
+        self.file_of_added(name).exists()
+    }
+
+    fn file_of_added(&self, name: &str) -> PathBuf {
+        self.file.with_file_name(format!("added-{name}.toml"))
     }
 
     /// Injects a fault or ends it. Returns what was done, or why nothing was. Blocks while a node starts or ends.
     pub fn apply(&self, name: &str, action: FaultAction) -> Result<String, String> {
-        let mut nodes = lock(&self.nodes);
-        let done = match (action, self.fault(name)?, nodes.replica(name)) {
+        let mut groups = lock(&self.groups);
+        let fault = self.fault(name)?;
+        let group = groups.iter_mut().find(|group| group.nodes.config().node(name).is_some());
+        let nodes = &mut group.expect("`fault` has found the node").nodes;
+        let done = match (action, fault, nodes.replica(name)) {
             (FaultAction::Recover, None, _) => return Err(format!("{name} has no fault")),
             (FaultAction::Recover, _, None) => {
                 nodes.restart(name).map_err(|error| with_causes(&error))?;
@@ -80,34 +133,35 @@ impl Cluster {
 
     /// The fault of a node, or an error if there is no such node.
     pub fn fault(&self, name: &str) -> Result<Option<FaultAction>, String> {
-        self.config
-            .node(name)
-            .ok_or_else(|| format!("no node {name:?}; the nodes are {}", self.names().join(", ")))?;
+        let names = self.names();
+        if !names.iter().any(|known| known == name) {
+            return Err(format!("no node {name:?}; the nodes are {}", names.join(", ")));
+        }
         Ok(lock(&self.faults).get(name).map(|fault| fault.kind))
     }
 
     /// Shuts all nodes down.
     pub fn end(&self) {
-        let mut nodes = lock(&self.nodes);
+        let mut groups = lock(&self.groups);
         // So that no late request starts a node again.
         lock(&self.faults).clear();
-        nodes.shut_down();
+        for group in groups.iter_mut() {
+            group.nodes.shut_down();
+        }
     }
 
     /// The names of all nodes.
     pub fn names(&self) -> Vec<String> {
-        self.config.nodes.iter().map(|node| node.id.clone()).collect()
-    }
-
-    /// The nodes other than `name` that have no fault.
-    pub fn working_peers(&self, name: &str) -> Vec<String> {
-        self.names().into_iter().filter(|other| other != name && self.fault(other) == Ok(None)).collect()
+        lock(&self.names).clone()
     }
 
     /// The nodes that are not killed, and how long each took to start.
     pub fn started(&self) -> Vec<(String, Duration)> {
-        let nodes = lock(&self.nodes);
-        self.names().into_iter().filter_map(|name| nodes.start_time(&name).map(|took| (name, took))).collect()
+        let groups = lock(&self.groups);
+        let nodes = groups
+            .iter()
+            .flat_map(|group| group.nodes.config().nodes.iter().map(move |node| (group, &node.id)));
+        nodes.filter_map(|(group, name)| Some((name.clone(), group.nodes.start_time(name)?))).collect()
     }
 }
 
@@ -154,10 +208,7 @@ fn config_text(file: &Path, count: u8) -> Result<(String, Addresses), String> {
     let addresses = Addresses::reserve(count).map_err(|error| format!("no free addresses: {error}"))?;
     let n = count.min(3);
     let text = format!(
-        "# Written by `kvctl demo` at every start.\n\
-         [cluster]\nname = \"demo\"\n{}\n[[keyspace]]\nname = \"default\"\nn = {n}\n\n\
-         # Small files: a demo should not fill a disk.\n[wal]\nsegment_bytes = \"4MiB\"\nwal_bytes_max = \"64MiB\"\n\n\
-         [server]\ndrain_timeout = \"2s\"\n",
+        "{CONFIG_START}{}\n[[keyspace]]\nname = \"default\"\nn = {n}\n{CONFIG_END}",
         addresses.to_toml()
     );
     Ok((text, addresses))

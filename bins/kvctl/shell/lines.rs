@@ -1,8 +1,9 @@
-//! Where the lines of a demo's shell come from: a person, with history and completion by Tab, or a file or a pipe.
+//! Where the lines of the shell come from: a person, with history and completion by Tab, or a file or a pipe.
 
-use std::io::{self, BufRead as _, IsTerminal};
+use std::io::{self, IsTerminal};
 use std::path::PathBuf;
 
+use quorate_server::config::InputLimit;
 use quorate_types::decode_text;
 use rustyline::completion::{Completer, Pair};
 use rustyline::error::ReadlineError;
@@ -14,10 +15,9 @@ use rustyline::{Behavior, CompletionType, Config, Context, Editor, Helper};
 
 use crate::completion;
 
-/// The prompt.
-pub const PROMPT: &str = "demo> ";
+const LINE_LIMIT: InputLimit = InputLimit::new("a line of the shell", 16 << 20);
 
-/// See the module's head.
+/// The source of lines.
 pub enum Lines {
     Terminal {
         editor: Box<Editor<Words, FileHistory>>,
@@ -36,8 +36,8 @@ pub enum Typed {
 }
 
 impl Lines {
-    /// A person's, if standard input is a terminal; `grammar` is what Tab completes.
-    pub fn open(grammar: clap::Command) -> io::Result<Lines> {
+    /// A person's, if standard input is a terminal; `history` names the file of earlier lines.
+    pub fn open(history: &str) -> io::Result<Lines> {
         if !io::stdin().is_terminal() {
             return Ok(Lines::Input(0));
         }
@@ -49,12 +49,18 @@ impl Lines {
             .behavior(behavior)
             .build();
         let mut editor = Editor::with_config(config).map_err(io::Error::other)?;
-        editor.set_helper(Some(Words(grammar)));
-        let history = history_file();
+        let history = history_file(history);
         if let Some(file) = &history {
             let _ = editor.load_history(file);
         }
         Ok(Lines::Terminal { editor: Box::new(editor), history })
+    }
+
+    /// Sets the grammar by which Tab completes.
+    pub fn complete_by(&mut self, grammar: clap::Command) {
+        if let Lines::Terminal { editor, .. } = self {
+            editor.set_helper(Some(Words(grammar)));
+        }
     }
 
     /// Whether a person types them.
@@ -62,10 +68,10 @@ impl Lines {
         matches!(self, Lines::Terminal { .. })
     }
 
-    pub fn next(&mut self) -> io::Result<Typed> {
-        let typed = self.read(PROMPT)?;
+    pub fn next(&mut self, prompt: &str) -> io::Result<Typed> {
+        let typed = self.read(prompt)?;
         if let (Lines::Terminal { editor, history }, Typed::Line(line)) = (self, &typed) {
-            // History is a convenience: nothing depends on it. It is written at once, as a signal may end the demo.
+            // History is a convenience: nothing depends on it. It is written at once, as a signal may end the shell.
             let _ = editor.add_history_entry(line);
             let _ = history.as_ref().map(|file| editor.append_history(file));
         }
@@ -90,9 +96,12 @@ impl Lines {
             Lines::Input(lines) => {
                 *lines += 1;
                 // Without keeping the lock of standard input: `put KEY -` reads it, too.
-                let mut line = Vec::new();
-                let bytes = io::stdin().lock().read_until(b'\n', &mut line)?;
-                return if bytes == 0 { Ok(Typed::End) } else { text_of(&line, *lines).map(Typed::Line) };
+                let line = LINE_LIMIT.read_line(io::stdin().lock())?;
+                return if line.is_empty() {
+                    Ok(Typed::End)
+                } else {
+                    text_of(&line, *lines).map(Typed::Line)
+                };
             }
         };
         match editor.readline(prompt) {
@@ -111,12 +120,12 @@ fn text_of(line: &[u8], number: usize) -> io::Result<String> {
     Ok(text.into_owned())
 }
 
-/// Where lines are kept from one demo to the next.
-fn history_file() -> Option<PathBuf> {
+/// Where lines are kept from one run to the next.
+fn history_file(name: &str) -> Option<PathBuf> {
     let state = std::env::var_os("XDG_STATE_HOME").map(PathBuf::from).filter(|folder| folder.is_absolute());
     let folder = state.or_else(|| Some(std::env::home_dir()?.join(".local/state")))?.join("quorate");
     std::fs::create_dir_all(&folder).ok()?;
-    Some(folder.join("demo_history"))
+    Some(folder.join(name))
 }
 
 /// Completes words by the grammar of the shell.

@@ -1,4 +1,4 @@
-//! Signals: SIGTERM and SIGHUP end the demo, Ctrl-C ends the running command.
+//! Signals: SIGTERM and SIGHUP end the shell, Ctrl-C ends the running command.
 
 use std::fs::File;
 use std::future::Future;
@@ -14,18 +14,14 @@ use tokio::runtime::Handle;
 use tokio::signal::unix::{SignalKind, signal};
 use tokio::sync::{oneshot, watch};
 
-use crate::demo::folder::Folder;
-use crate::demo::lines::PROMPT;
+use crate::shell::Kind;
 use crate::verbs::runtime;
-
-/// How to leave the demo.
-pub const EXIT_HINT: &str = "`quit` or Ctrl-D ends the demo";
 
 /// What Ctrl-C does.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum CtrlC {
-    /// Ends the demo: no person types commands, or not yet.
-    EndsDemo,
+    /// Ends the shell: no person types commands, or not yet.
+    EndsShell,
     /// Ends the command that runs, if one does.
     EndsCommand,
     /// Says how to leave: a line is being typed, on a terminal that sends a signal all the same.
@@ -46,15 +42,16 @@ pub struct Background {
 }
 
 impl Background {
-    pub fn start(folder: &Folder) -> io::Result<Background> {
+    /// `temporary` is a directory to remove if a signal ends the process.
+    pub fn start(kind: Kind, temporary: Option<PathBuf>) -> io::Result<Background> {
         let runtime = runtime()?;
         let handle = runtime.handle().clone();
         let (stop, mut stopped) = oneshot::channel();
         let listen = |kind| runtime.block_on(async { signal(kind) });
         let (mut sigint, mut sigterm) = (listen(SignalKind::interrupt())?, listen(SignalKind::terminate())?);
         let mut sighup = listen(SignalKind::hangup())?;
-        let (ctrl_c, action) = watch::channel(CtrlC::EndsDemo);
-        let left = Cleanup::of(folder)?;
+        let (ctrl_c, action) = watch::channel(CtrlC::EndsShell);
+        let left = Cleanup::of(temporary)?;
         let (interrupt, interrupts) = watch::channel(0);
         let thread = std::thread::Builder::new().name("client".to_owned()).spawn(move || {
             let signal = runtime.block_on(async {
@@ -67,8 +64,8 @@ impl Background {
                     }
                     let action = *action.borrow();
                     match action {
-                        CtrlC::EndsDemo => return Some(SignalKind::interrupt()),
-                        CtrlC::Advises => drop(write!(&left.err, "\n{EXIT_HINT}\n{PROMPT}")),
+                        CtrlC::EndsShell => return Some(SignalKind::interrupt()),
+                        CtrlC::Advises => drop(write!(&left.err, "\n{}\n{}", kind.exit_hint, kind.prompt)),
                         CtrlC::EndsCommand => interrupt.send_modify(|count| *count += 1),
                     }
                 }
@@ -120,9 +117,9 @@ struct Cleanup {
 }
 
 impl Cleanup {
-    fn of(folder: &Folder) -> io::Result<Cleanup> {
+    fn of(temporary: Option<PathBuf>) -> io::Result<Cleanup> {
         Ok(Cleanup {
-            temporary: (!folder.kept).then(|| folder.path.clone()),
+            temporary,
             terminal: tcgetattr(io::stdin()).ok(),
             err: io::stderr().as_fd().try_clone_to_owned()?.into(),
         })

@@ -53,8 +53,13 @@ impl<'a> Observers<'a> {
         events: Output<'a>,
         history: Output<'a>,
     ) -> Observers<'a> {
-        let printer =
-            out.map(|out| Printer { out, asked: BTreeMap::new(), failed: None, about: plan.about.clone() });
+        let printer = out.map(|out| Printer {
+            out,
+            asked: BTreeMap::new(),
+            failed: None,
+            about: plan.about.clone(),
+            is_story_over: false,
+        });
         let events = events.map(|(path, to)| (path, EventWriter::new(BufWriter::new(to), plan)));
         let history =
             history.map(|(path, to)| (path, Writer::new(BufWriter::new(to), &history_header(plan))));
@@ -106,6 +111,8 @@ struct Printer<'a> {
     out: &'a mut dyn Write,
     asked: BTreeMap<u64, String>,
     about: String,
+    /// What follows are the simulator's own final reads and restarts, which are not printed.
+    is_story_over: bool,
     failed: Option<io::Error>,
 }
 
@@ -163,9 +170,13 @@ impl Printer<'_> {
             RunEvent::FaultEnd(name, _) => self.line(at_ns, &format!("over: {name}")),
             RunEvent::ConditionMet(wanted) => self.line(at_ns, &format!("now: {wanted}")),
             RunEvent::Violation(what) => self.line(at_ns, &format!("VIOLATION: {what}")),
-            RunEvent::History(event) => self.event(event),
-            RunEvent::Quiescence => self.line(at_ns, "all faults are over"),
-            RunEvent::Links { .. } | RunEvent::Message(_) | RunEvent::Trace(_) | RunEvent::Change(_) => {}
+            RunEvent::History(event) if !self.is_story_over => self.event(event),
+            RunEvent::Quiescence => self.is_story_over = true,
+            RunEvent::History(_)
+            | RunEvent::Links { .. }
+            | RunEvent::Message(_)
+            | RunEvent::Trace(_)
+            | RunEvent::Change(_) => {}
         }
     }
 }

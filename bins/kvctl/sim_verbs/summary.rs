@@ -27,10 +27,7 @@ pub fn after_printed_run(results: &Results, name: Option<&str>, again: Option<St
     for report in &results.reports {
         let _ = writeln!(text, "{}", report.text);
     }
-    match total.ending() {
-        Ending::Well => text += "ok: every promise was kept\n",
-        _ => write_ending(&total, again, &mut text),
-    }
+    write_ending(&total, again, &mut text);
     Answer { text, ..counted }
 }
 

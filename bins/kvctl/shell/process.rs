@@ -1,0 +1,49 @@
+//! Runs a line of the shell as a process of its own, so that Ctrl-C can end a verb that blocks without ending the shell.
+
+use std::ffi::OsString;
+use std::os::unix::process::CommandExt as _;
+use std::process::Command;
+
+use clap::ValueEnum as _;
+use quorate_status::text::duration_to_text;
+
+use crate::cli::security::CredentialArgs;
+use crate::cli::{CommandLine, Global};
+
+/// Whether `line` needs another connection than that of the shell.
+pub fn has_own_connection(line: &CommandLine) -> bool {
+    names_cluster(line)
+        || ["ca", "client_cert", "client_key", "user", "secret_file"].iter().any(|id| line.has(id))
+}
+
+/// Whether `line` is meant for a cluster that it names itself.
+pub fn names_cluster(line: &CommandLine) -> bool {
+    line.has("endpoints") || line.has("config")
+}
+
+/// The process for `line`. It gets the shell's flags as variables, so that its own flags override them.
+///
+/// The shell's credentials are not passed on to a line that names a cluster.
+pub fn command(line: &CommandLine, shell: &Global) -> Command {
+    let mut kvctl = Command::new("/proc/self/exe");
+    kvctl.arg0(std::env::args_os().next().unwrap_or_else(|| "kvctl".into())).args(&line.words[1..]);
+    let format = shell.output.to_possible_value().expect("no format is hidden");
+    kvctl.env("KV_OUTPUT", format.get_name()).env("KV_TIMEOUT", duration_to_text(shell.timeout));
+    if names_cluster(line) {
+        kvctl.env_remove("KV_ENDPOINTS");
+        return kvctl;
+    }
+    let CredentialArgs { ca, client_cert, client_key, user, secret_file } = shell.credentials.clone();
+    let variables: [(_, Option<OsString>); 7] = [
+        ("KV_ENDPOINTS", Some(shell.endpoints.join(",").into())),
+        ("KV_CONFIG", shell.config.clone().map(Into::into)),
+        ("KV_CACERT", ca.map(Into::into)),
+        ("KV_CLIENT_CERT", client_cert.map(Into::into)),
+        ("KV_CLIENT_KEY", client_key.map(Into::into)),
+        ("KV_USER", user.map(Into::into)),
+        ("KV_SECRET_FILE", secret_file.map(Into::into)),
+    ];
+    // An empty variable counts as unset.
+    kvctl.envs(variables.map(|(name, value)| (name, value.unwrap_or_default())));
+    kvctl
+}
