@@ -8,7 +8,7 @@ groups:
         labels:
           severity: critical
         annotations:
-          summary: "{{ $labels.instance }}: The node does not answer scrapes, or Prometheus has no node to scrape. A node also ends if its disk fails."
+          summary: "{{ $labels.instance }}: The node does not answer scrapes, or Prometheus has no node to scrape. A node also exits if its disk fails."
           action: "Check the process and its last log lines. The other nodes store hints for it for hint_window."
       - alert: QuoratePeerDown
         expr: "quorate_peer_alive == 0"
@@ -209,7 +209,7 @@ groups:
           severity: warning
         annotations:
           summary: "{{ $labels.instance }}: The node has started more than twice within an hour."
-          action: "The last log lines before each end show the reason. Exit code 12: the log is damaged."
+          action: "The last log lines before each exit show the reason. Exit code 12: the log is damaged."
       - alert: QuorateCertificateEnds
         expr: "quorate_tls_certificate_expiry_timestamp_seconds - time() < 30 * 86400"
         for: 1h

@@ -37,7 +37,7 @@ counters! {
     writes_restamped,
     /// Requests started again because the replicas of their partition had changed, or a minority had a newer version.
     requests_replanned,
-    /// Changes that wrote.
+    /// Changes (compare-and-set or read-modify-write requests) that wrote a record.
     changes_written,
     /// Changes that wrote nothing because a condition was false.
     changes_unmet,
@@ -109,9 +109,9 @@ counters! {
     repair_acks,
     /// Reads whose replicas were not compared because `background_max` was reached.
     background_skipped,
-    /// Pages answered.
+    /// Pages of scans that were answered.
     pages_answered,
-    /// Explains answered.
+    /// `explain` requests that were answered.
     explains_answered,
     /// Answers to requests that had ended, or from replicas that were not asked.
     answers_stale,

@@ -84,7 +84,7 @@ counters! {
     pulled,
     /// Writes stored in place of a replica that was down (sloppy quorum).
     stand_in_writes,
-    /// Records sent to their replicas because this node is none: as a stand-in, or after it missed a move.
+    /// Records sent to their replicas by this node as a stand-in, or after it missed a move.
     handed_over,
     /// Rounds that this replica began because a proposer left its own unfinished.
     promises_recovered,

@@ -96,13 +96,14 @@ section! {
 section! {
     /// How a node joins; a part of `[cluster]`.
     pub struct JoinConfig = "cluster" {
-        /// Addresses of some nodes, instead of a list of all. A node without data joins through the first that answers; the first
-        /// node of a new cluster needs `replica --bootstrap`. A node with data asks them only while it reaches no majority.
+        /// Addresses of some members, in place of a list of all nodes. A node without data joins through the first one that
+        /// answers; the first node of a new cluster needs `replica --bootstrap`. A node with data asks them only while it can't
+        /// reach a majority.
         seeds: Seeds = Seeds::default();
         /// How long a node tries to join before it exits.
         join_timeout: Duration = secs(60), millis(0) => secs(86_400);
-        /// Newest protocol for other nodes until the cluster is founded. With 2, that of release 0.1.0, an upgraded cluster is not
-        /// founded yet, and its members can't change.
+        /// Newest protocol version that this node offers its peers until the cluster is founded. Set it to 2, the version of
+        /// release 0.1.0, to postpone the founding of an upgraded cluster. Its members can't change until then.
         protocol_max: u16 = PROTOCOL_MAX, PROTOCOL_TRACED => PROTOCOL_MAX;
     }
 }
@@ -125,8 +126,8 @@ section! {
         capacity: f64 = 1.0, 0.001 => 1_000_000.0;
         /// Failure zone. The replicas of a key are in different zones if there are enough.
         zone: String = String::new();
-        /// Data directory, relative to this file (to the link, if this file is one). Without it: $STATE_DIRECTORY/ID under systemd,
-        /// /var/lib/quorate/ID for a file in /etc/quorate, else data/ID.
+        /// Data directory, relative to this file (or to the symbolic link, if this file is one). The default is
+        /// $STATE_DIRECTORY/ID under systemd, /var/lib/quorate/ID if this file is in /etc/quorate, and otherwise data/ID.
         data_dir: PathBuf = PathBuf::new();
     }
 }
@@ -143,7 +144,7 @@ section! {
         read: Level = Level::Quorum;
         /// Default consistency level of writes.
         write: Level = Level::Quorum;
-        /// How a read updates stale replicas. At LINEARIZABLE always "blocking".
+        /// How a read updates stale replicas. Reads at LINEARIZABLE always use "blocking".
         read_repair: ReadRepairPolicy = ReadRepairPolicy::Blocking;
         /// Whether a coordinator stores writes that a replica missed, and delivers them when it is back.
         hinted_handoff: bool = true;
@@ -159,8 +160,8 @@ section! {
 section! {
     /// The kind of quorum, conflict resolution and compression; a part of `[[keyspace]]`.
     pub struct KeyspaceOptions = "keyspace" {
-        /// Whether other nodes stand in for replicas that are down. More writes succeed, but a read may miss an acknowledged one
-        /// until it is handed over. Never at ALL and LINEARIZABLE.
+        /// Whether other nodes stand in for replicas that are down (sloppy quorum). More writes succeed, but a read may miss an
+        /// acknowledged write until it is handed over. ALL and LINEARIZABLE never use stand-ins.
         sloppy: bool = false;
         /// What becomes of concurrent writes of a key: the newest wins, or all are kept until a client resolves them. Fixed when
         /// the keyspace is created. Siblings exclude LINEARIZABLE, conditional writes and increments.
@@ -173,13 +174,14 @@ section! {
 section! {
     /// The server process.
     pub struct ServerConfig = "server" {
-        /// Threads that own data; 0: one for every two cores, at most 8. A restart may change it.
+        /// Number of threads that own data. 0 means one for every two cores, up to 8. You can change it at a restart.
         shards: usize = 0, 0 => SHARDS_MAX;
-        /// Host to listen on instead of those in `addr`, `resp_addr` and `http_addr`, which others still connect to: "0.0.0.0" or
-        /// "::" for all addresses of the machine. Empty: those hosts. Set it if the machine resolves its own name to 127.0.1.1, as Debian does.
+        /// Host to listen on, such as "0.0.0.0" or "::" for all addresses of the machine. Others still connect to the hosts in
+        /// `addr`, `resp_addr` and `http_addr`, on which the node listens if this is empty. Set it if the machine resolves its
+        /// own name to 127.0.1.1, as Debian does.
         listen_host: String = String::new();
-        /// Longest time for requests in progress at a shutdown. Before that, the node writes a checkpoint and still serves, for half of
-        /// this at most.
+        /// How long a shutdown waits for requests in progress. Before that, the node keeps serving while it writes a
+        /// checkpoint, for up to half of this time.
         drain_timeout: Duration = secs(10), millis(0) => secs(600);
     }
 }
@@ -193,25 +195,25 @@ section! {
 }
 
 section! {
-    /// Limits. Above a limit, requests are refused at once with its name.
+    /// Limits. A request that exceeds one is refused at once, and the error names the limit.
     pub struct LimitsConfig = "limits" {
-        /// Longest time for a request, and the default.
+        /// Deadline of a request. A client can ask for a shorter one.
         request_deadline: Duration = secs(2), millis(1) => secs(600);
-        /// Largest value.
+        /// Maximum size of a value.
         value_bytes_max: ByteSize = ByteSize(VALUE_BYTES_DEFAULT as u64), ByteSize(1) => ByteSize(VALUE_BYTES_MAX as u64);
         /// Values of this size or more are logged as a warning.
         value_bytes_warn: ByteSize = kib(64), ByteSize(1) => ByteSize(VALUE_BYTES_MAX as u64);
-        /// Requests in progress that this node coordinates.
+        /// Maximum number of requests that this node coordinates at a time.
         requests_max: usize = 16_384, 1 => 1_048_576;
-        /// Bytes of these requests.
+        /// Maximum total size of these requests.
         request_bytes_max: ByteSize = mib(256), mib(1) => ByteSize(64 << 30);
-        /// Requests in progress from other coordinators.
+        /// Maximum number of requests in progress from other coordinators.
         peer_requests_max: usize = 16_384, 1 => 1_048_576;
-        /// Bytes in the send queue of one connection.
+        /// Maximum size of the send queue of one connection.
         link_queue_bytes_max: ByteSize = mib(32), mib(16) => ByteSize(4 << 30);
-        /// Connections of native clients.
+        /// Maximum number of connections from `kvctl` and the Rust client.
         connections_max: usize = 4_096, 1 => 1_000_000;
-        /// Batches in the queue of one shard from the others.
+        /// Maximum number of batches that other shards can queue for one shard.
         shard_queue_max: usize = 1_024, 1 => 1_048_576;
     }
 }
@@ -219,8 +221,8 @@ section! {
 section! {
     /// The memory of a node; a part of `[limits]`.
     pub struct MemoryConfig = "limits" {
-        /// Resident memory of the process, 32 MiB at least; 0: three quarters of the machine's memory or of its container's limit.
-        /// Values that don't fit are read from disk. If the keys alone fill it, new ones are refused.
+        /// Memory budget of the process, at least 32 MiB. 0 means three quarters of the machine's memory or of the container's
+        /// limit. Values that don't fit are read from disk. If the keys alone fill it, new keys are refused.
         memory_bytes_max: ByteSize = ByteSize(0), ByteSize(0) => ByteSize(1 << 50);
     }
 }
@@ -228,34 +230,34 @@ section! {
 section! {
     /// Redis clients. The address is `resp_addr` of each node.
     pub struct RespConfig = "resp" {
-        /// Keyspace of their keys.
+        /// Keyspace that Redis clients use.
         keyspace: String = "default".to_owned();
         /// File with the password of clients (AUTH) in its first line, relative to this file; empty: no password. With a users file
         /// it is a secret of the user `default`. Reloaded at SIGHUP.
         password_file: PathBuf = PathBuf::new();
         /// Whether cluster clients get the addresses of all nodes (CLUSTER SLOTS), to distribute their requests.
         cluster: bool = false;
-        /// Connections of Redis clients.
+        /// Maximum number of connections from Redis clients.
         connections_max: usize = 10_000, 1 => 1_000_000;
-        /// Arguments of a command.
+        /// Maximum number of arguments of a command.
         arguments_max: u32 = redis().arguments_max, 16 => 1_048_576;
-        /// Bytes of a command with its arguments.
+        /// Maximum size of a command with its arguments.
         command_bytes_max: ByteSize = ByteSize(redis().command_bytes_max.into()), mib(1) => ByteSize(2 << 30);
-        /// Commands in progress of one connection; further ones wait.
+        /// Maximum number of commands in progress on one connection. Further commands wait.
         pipeline_max: usize = redis().pipeline_max, 1 => 65_536;
-        /// Reads in progress of one connection; bounds the memory for their values.
+        /// Maximum number of reads in progress on one connection, which bounds the memory for their values.
         reads_max: usize = redis().reads_max, 1 => 65_536;
-        /// Bytes of replies that wait to be sent to one client; above, its further commands wait.
+        /// When a client's unsent replies exceed this size, its further commands wait.
         output_pause_bytes: ByteSize = ByteSize(redis().output_pause_bytes as u64), kib(16) => ByteSize(1 << 30);
-        /// Bytes of the values in one reply; above, the command is refused.
+        /// Maximum size of the values in one reply. A command with a larger reply is refused.
         output_bytes_max: ByteSize = ByteSize(redis().output_bytes_max as u64), mib(1) => ByteSize(4 << 30);
-        /// Longest time in which a client reads nothing of its replies.
+        /// A client that reads none of its replies for this long is disconnected.
         write_timeout: Duration = redis().write_timeout, millis(10) => secs(3600);
         /// Longest time from the first byte of a command to the last.
         command_timeout: Duration = redis().command_timeout, millis(10) => secs(3600);
-        /// Bytes of commands that one client may send before it reads a reply; above, nothing more is read from it.
+        /// How much a client may send before it reads a reply. Beyond that, the node stops reading from it.
         pipeline_bytes_max: ByteSize = ByteSize(redis().pipeline_bytes_max as u64), mib(1) => ByteSize(4 << 30);
-        /// Bytes of the incomplete and waiting commands of all clients.
+        /// Maximum total size of the incomplete and waiting commands of all clients.
         commands_bytes_max: ByteSize = ByteSize(redis().commands_bytes_max as u64), mib(1) => ByteSize(4 << 30);
     }
 }
@@ -263,27 +265,28 @@ section! {
 section! {
     /// HTTP clients. The address is `http_addr` of each node.
     pub struct HttpConfig = "http" {
-        /// Keyspace of requests without one.
+        /// Keyspace for requests that don't name one.
         keyspace: String = "default".to_owned();
-        /// Host names of the nodes beside those in the addresses, separated by commas. Web pages of other hosts are refused.
+        /// Host names of the nodes in addition to those in their addresses. Requests from web pages for other host names are
+        /// refused.
         hosts: HostNames = HostNames::default();
-        /// Connections of HTTP clients.
+        /// Maximum number of connections from HTTP clients.
         connections_max: usize = http().connections_max, 1 => 1_000_000;
-        /// Requests in progress.
+        /// Maximum number of requests in progress.
         requests_max: usize = http().requests_max, 1 => 1_048_576;
-        /// Bytes of the request line and headers.
+        /// Maximum size of the request line and headers.
         head_bytes_max: ByteSize = ByteSize(http().head_bytes_max as u64), kib(8) => mib(1);
-        /// Bytes of a request body.
+        /// Maximum size of a request body.
         body_bytes_max: ByteSize = ByteSize(http().body_bytes_max as u64), kib(64) => mib(256);
-        /// Bytes of all request bodies in progress.
+        /// Maximum total size of all request bodies in progress.
         bodies_bytes_max: ByteSize = ByteSize(http().bodies_bytes_max as u64), mib(1) => ByteSize(4 << 30);
-        /// Longest time for the request line and headers, and between two requests.
+        /// How long a client may take to send the request line and headers, or stay idle between two requests.
         head_timeout: Duration = http().head_timeout, millis(10) => secs(3600);
-        /// Longest time for a request body.
+        /// How long a client may take to send a request body.
         body_timeout: Duration = http().body_timeout, millis(10) => secs(3600);
-        /// Longest time in which a client reads nothing of its response.
+        /// A client that reads nothing of its response for this long is disconnected.
         write_timeout: Duration = http().write_timeout, millis(10) => secs(3600);
-        /// Open event streams.
+        /// Maximum number of open event streams.
         subscribers_max: usize = http().subscribers_max, 1 => 65_536;
         /// Events kept for clients that reconnect. A client that is further behind is disconnected.
         events_kept_max: usize = 1_024, 16 => 65_536;
@@ -295,7 +298,7 @@ section! {
 section! {
     /// Operators. The address is `admin_addr` of each node.
     pub struct AdminConfig = "admin" {
-        /// Connections of operators.
+        /// Maximum number of connections to `admin_addr`.
         connections_max: usize = 16, 1 => 1_024;
         /// Whether other machines may reach `admin_addr`. Without users, everyone who reaches it can drain the node.
         allow_remote: bool = false;
@@ -315,8 +318,8 @@ section! {
     pub struct ReadsConfig = "reads" {
         /// Larger values are read from one replica, and only their digest from the others.
         digest_above: ByteSize = kib(4), ByteSize(0) => ByteSize(VALUE_BYTES_MAX as u64);
-        /// Extra requests to replicas because others are slow, per 100 reads; 0: none.
-        /// Above 0, a replica that has stopped answering is replaced whatever this limit.
+        /// How many of 100 reads may ask an extra replica because another one is slow. 0 turns this off. With any other value,
+        /// a replica that has stopped answering is replaced regardless of the limit.
         hedge_percent_max: u32 = 5, 0 => 100;
     }
 }
@@ -336,8 +339,8 @@ section! {
     pub struct GossipConfig = "liveness" {
         /// Time between two heartbeats of this node.
         gossip_every: Duration = millis(500), millis(10) => secs(60);
-        /// Time after which the copies of a member that a majority misses are made again on other nodes; "0s": never. A majority
-        /// needs this setting.
+        /// When a majority has not heard from a member for this long, its copies are rebuilt on other nodes. "0s" means never.
+        /// It takes effect only if a majority of the members set it.
         replace_after: Duration = secs(0), secs(0) => secs(30 * 86_400);
     }
 }
@@ -345,11 +348,11 @@ section! {
 section! {
     /// Clocks. The versions of values come from them.
     pub struct ClockConfig = "clock" {
-        /// Difference to a peer's clock from which on a warning is logged.
+        /// A warning is logged when the clock differs from that of a peer by this much.
         clock_skew_warn: Duration = millis(500), millis(1) => secs(3600);
         /// A node whose clock is ahead of most nodes' clocks by more than this refuses writes.
         clock_skew_max: Duration = secs(5), millis(1) => secs(3600);
-        /// How far the durable clock ceiling is ahead of the clock.
+        /// How far ahead the node reserves timestamps on disk, so that it never issues one twice after a restart.
         clock_ahead: Duration = secs(1), millis(10) => secs(60);
     }
 }
@@ -361,11 +364,12 @@ section! {
         sync: SyncPolicy = SyncPolicy::Always;
         /// Time between two syncs under sync = "interval".
         sync_interval: Duration = millis(10), millis(1) => secs(60);
-        /// Size of a segment. A record has at most half of it. A start reads two segments.
+        /// Size of a log file. A record can take at most half of it. A node reads two such files when it starts.
         segment_bytes: ByteSize = mib(20), mib(1) => ByteSize(1 << 30);
         /// Size of the log that triggers a checkpoint.
         wal_bytes_max: ByteSize = ByteSize(1 << 30), mib(4) => ByteSize(1 << 40);
-        /// If recent syncs took less, an idle shard syncs few records in its own thread instead of the flusher thread.
+        /// If recent syncs took less than this, an idle shard syncs small batches itself, which saves a switch to the flusher
+        /// thread.
         inline_sync_below: Duration = Duration::from_micros(300), Duration::ZERO => secs(1);
     }
 }
@@ -393,9 +397,9 @@ section! {
     pub struct HintsConfig = "hints" {
         /// How long a replica may be down before no more hints are stored for it.
         hint_window: Duration = secs(3 * 3600), secs(0) => secs(30 * 86_400);
-        /// Bytes on disk of the hints for one node; further ones are dropped.
+        /// Maximum disk space for the hints for one node. Further hints are dropped.
         hints_bytes_per_target_max: ByteSize = mib(256), mib(1) => ByteSize(1 << 40);
-        /// Hints that wait for the disk; above, writes are refused before anything is sent.
+        /// Maximum number of hints that wait to be written to disk. Beyond that, writes are refused before anything is sent.
         hints_pending_max: usize = 16_384, 1 => 1_048_576;
         /// Size of a hint file.
         hint_segment_bytes: ByteSize = mib(4), kib(64) => mib(256);
@@ -409,10 +413,10 @@ section! {
     pub struct RepairConfig = "repair" {
         /// Time between two comparisons of all replicas.
         repair_interval: Duration = secs(10), secs(1) => secs(86_400);
-        /// Bytes a second that this node reads from others for repair.
+        /// Maximum rate at which this node reads from others for repair and moves.
         background_bytes_per_second: ByteSize = mib(32), kib(64) => ByteSize(1 << 40);
-        /// Deleted and expired keys are removed from memory after twice this time if n > 1, and after
-        /// 4 × (request_deadline + clock_skew_max) at least.
+        /// Deleted and expired keys are removed from memory after about twice this time, or after this time if n = 1. A value
+        /// below 2 × (request_deadline + clock_skew_max) is raised to that.
         purge_delay: Duration = secs(30), secs(1) => secs(86_400);
     }
 }
@@ -424,7 +428,8 @@ section! {
         filter: String = "info".to_owned();
         /// Format of the lines.
         format: LogFormat = LogFormat::Text;
-        /// Requests that take this long or longer are logged with what they waited for, at most one a second and shard; "0s": none.
+        /// Requests that take at least this long are logged with what they waited for, at most one per second in each shard.
+        /// "0s" turns this off.
         slow_request: Duration = millis(500), millis(0) => secs(600);
     }
 }

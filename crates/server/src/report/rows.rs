@@ -182,9 +182,9 @@ metrics! {
     Log Gauge "quorate_wal_retained_bytes" = Found(|s| bare(s.wal.0.retained_bytes)),
         "Bytes of the log that are kept on disk.";
     Log Counter "quorate_wal_rotations" = Found(|s| bare(s.wal.0.rotations)),
-        "Changes to the next segment.";
+        "Rotations of the log to its next segment.";
     Log Counter "quorate_wal_rotation_stalls" = Found(|s| bare(s.wal.0.rotation_stalls)),
-        "Changes that had to wait until the next segment was created.";
+        "Rotations that had to wait until the next segment was created.";
     Log Gauge "quorate_wal_failed" = Found(|s| bare(u64::from(s.status.wal.failed.is_some()))),
         "1 while the node refuses writes: its disk is full, or its log has failed.";
     Store Gauge "quorate_store_keys" ["keyspace"] = Found(|s| per_keyspace(s, |keyspace| keyspace.keys)),
@@ -194,7 +194,7 @@ metrics! {
     Store Gauge "quorate_store_bytes" ["keyspace"] = Found(|s| per_keyspace(s, |keyspace| keyspace.bytes)),
         "Bytes of keys and values in this node's copies.";
     Store Gauge "quorate_memory_max_bytes" = Found(|s| bare(s.storage.memory_bytes_max)),
-        "The memory that the process may use: `memory_bytes_max`, or what follows from the machine.";
+        "The memory that the process may use: `memory_bytes_max`, or its default for this machine or container.";
     Store Gauge "quorate_store_index_bytes" = Found(|s| bare(s.storage.index_bytes)),
         "Memory that can't be evicted: keys and versions of values on disk, tombstones, small values, siblings.";
     Store Gauge "quorate_store_cache_bytes" = Found(|s| bare(s.storage.cache_bytes)),

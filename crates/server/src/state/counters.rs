@@ -23,7 +23,7 @@ macro_rules! counters {
 counters! {
     /// Client connections accepted.
     connections_accepted,
-    /// Connections closed during the handshake, but for `connections_max`.
+    /// Connections closed during the handshake for any reason other than `connections_max`.
     handshakes_refused,
     /// Connections refused because `connections_max` were open.
     connections_max_hit,
@@ -42,7 +42,7 @@ counters! {
     status_requests_max_hit,
     /// Scrapes refused because `scrapes_max` were in progress.
     scrapes_max_hit,
-    /// Requests answered after `log.slow_request` or later. At most one a second and shard is logged.
+    /// Requests answered after `log.slow_request` or later. Each shard logs at most one per second.
     slow_requests,
     /// Values of at least `value_bytes_warn`.
     values_large,
@@ -156,7 +156,7 @@ counters! {
     hint_batches,
     /// Hints not stored because those for their target have `hints_bytes_per_target_max`.
     hints_bytes_per_target_max_hit,
-    /// Hints not stored because of this limit, a full disk or a disk error.
+    /// Hints not stored because of `hints_bytes_per_target_max`, a full disk or a disk error.
     hints_not_stored,
     /// Hint logs that were damaged and set aside. Repair brings their writes to the target.
     hint_logs_damaged,
