@@ -39,12 +39,17 @@ pub fn replay(path: &str) {
 
 /// The same beside the nodes of `place`.
 pub fn replay_on(place: Cluster, path: &str) {
+    replay_with(place, path, "");
+}
+
+/// The same with further environment variables, given as `NAME=VALUE` and separated by spaces.
+pub fn replay_with(place: Cluster, path: &str, variables: &str) {
     let page = std::fs::read_to_string(format!("{}/tests/cluster/{path}", env!("CARGO_MANIFEST_DIR")))
         .expect("a page");
     let page = page.replace("127.0.0.", &format!("{}.", place.subnet()));
     let binaries = binary("");
     let exports = format!(
-        "export PATH='{}':$PATH SOURCE='{}' KV_ENDPOINTS={} KV__WAL__SEGMENT_BYTES=4MiB no_proxy='*'\n",
+        "export PATH='{}':$PATH SOURCE='{}' KV_ENDPOINTS={} KV__WAL__SEGMENT_BYTES=4MiB no_proxy='*' {variables}\n",
         binaries.display(),
         env!("CARGO_MANIFEST_DIR"),
         place.addr(1)
