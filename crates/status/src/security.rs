@@ -7,7 +7,7 @@ use serde::Serialize;
 use crate::text::{age, count};
 use crate::{ClusterStatus, counter};
 
-/// How long before the end of a certificate there are warnings.
+/// How long before a certificate expires the warnings begin, at most. A short lifetime shortens it.
 pub const CERTIFICATE_WARNING: Duration = Duration::from_hours(30 * 24);
 
 /// The connections of a cluster in which some node has TLS on. A link counts at both of its ends.
@@ -21,7 +21,7 @@ pub struct TlsSummary {
     pub clients: u64,
     /// Those with TLS.
     pub clients_tls: u64,
-    /// The node whose certificate or CA ends first.
+    /// The node whose certificate or CA expires first.
     pub first_to_end: String,
     /// The time until then.
     pub seconds_left: u64,
@@ -34,7 +34,7 @@ impl TlsSummary {
             [self.links_tls, self.links, self.clients_tls, self.clients].map(count);
         let (left, node) = (age(self.seconds_left * 1000), &self.first_to_end);
         format!(
-            "{links_tls} of {links} links, {clients_tls} of {clients} clients; first certificate ends in {left} ({node})"
+            "{links_tls} of {links} links, {clients_tls} of {clients} clients; first certificate expires in {left} ({node})"
         )
     }
 }

@@ -10,9 +10,7 @@ use quorate_wire::{HintStatus, KeyspaceStatus, NodeStatus, PeerStatus};
 
 use crate::report::conditions;
 use crate::state::NodeState;
-use crate::state::clock::wall_ms;
 use crate::state::process;
-use crate::state::security::policy::Tls;
 use crate::state::topology_log::partitions_to_move;
 
 /// The status with the counts of requests, which metrics have in more detail.
@@ -144,15 +142,14 @@ fn counters(state: &NodeState, parts: &[ShardStatus]) -> Vec<(String, u64)> {
 fn security(state: &NodeState) -> impl Iterator<Item = (&'static str, u64)> {
     let security = &state.security;
     let (links, clients) = (security.links.plain_and_tls(), security.clients.plain_and_tls());
-    let ends_at = security.policy().tls.as_ref().and_then(Tls::ends_at);
-    let certificate = ends_at.into_iter().flat_map(|at| {
-        [("certificate_ends_at", at), ("certificate_seconds_left", at.saturating_sub(wall_ms() / 1000))]
-    });
+    let policy = security.policy();
+    let certificate = policy.tls.as_ref().map_or_else(Vec::new, |tls| tls.expiry.counters());
     let always = [
         ("links_plain", links.0),
         ("links_tls", links.1),
         ("clients_plain", clients.0),
         ("clients_tls", clients.1),
+        ("allow_unnamed_peers", (policy.tls.is_some() && policy.config.trust.allow_unnamed_peers).into()),
         ("reload_failing", security.is_reload_failing.load(Ordering::Relaxed).into()),
     ];
     always.into_iter().chain(certificate)

@@ -6,24 +6,35 @@ use super::{Alert, Check, Reason, Severity, nonzero};
 use crate::text::{age, count};
 use crate::{CERTIFICATE_WARNING, counter};
 
+const RENEW: &str = "Run `kvctl cert renew`, and copy the file to the node. If it is the CA, change the CA as security.md describes.";
+
 pub(super) const REASONS: &[Reason] = &[
     Reason {
         name: "certificate-expired",
         severity: Severity::Degraded,
         fails_readiness: false,
         alert: Alert::critical("QuorateCertificateExpired", "0m"),
-        meaning: "The certificate of the node or its CA has expired; no peer or client can connect with TLS.",
-        action: "`kvctl cert renew`, and copy the file to the node.",
+        meaning: "The certificate of the node or its CA has expired; new connections with TLS fail.",
+        action: RENEW,
         check: Check::Node(certificate_expired),
     },
     Reason {
         name: "certificate-expires",
         severity: Severity::Warning,
         fails_readiness: false,
-        alert: Alert::warning("QuorateCertificateEnds", "1h"),
-        meaning: "The certificate of the node or its CA expires soon; no peer or client can connect after that.",
-        action: "`kvctl cert renew`, and copy the file to the node.",
+        alert: Alert::warning("QuorateCertificateEnds", "5m"),
+        meaning: "The certificate of the node or its CA expires soon; new connections with TLS fail after that.",
+        action: RENEW,
         check: Check::Node(certificate_expires),
+    },
+    Reason {
+        name: "unnamed-peers-allowed",
+        severity: Severity::Warning,
+        fails_readiness: false,
+        alert: Alert::warning("QuorateUnnamedPeersAllowed", "1h"),
+        meaning: "tls.allow_unnamed_peers is set, so every server certificate of the CA can join the cluster and receive its data.",
+        action: "Give each node a certificate with the URI urn:quorate:node:ID, then remove the setting and send SIGHUP.",
+        check: Check::Node(unnamed_peers_allowed),
     },
     Reason {
         name: "reload-failing",
@@ -47,17 +58,44 @@ pub(super) const REASONS: &[Reason] = &[
 ];
 
 fn certificate_expired(node: &NodeStatus) -> Option<String> {
-    (counter(node, "certificate_seconds_left")? == 0)
-        .then(|| format!("the certificate of {0} has expired: run `kvctl cert renew {0}`", node.name))
+    expiry(node).filter(|(left, _)| *left == 0).map(|(_, text)| text)
 }
 
 fn certificate_expires(node: &NodeStatus) -> Option<String> {
-    let left =
-        nonzero(node, "certificate_seconds_left").filter(|left| *left < CERTIFICATE_WARNING.as_secs())?;
+    expiry(node).filter(|(left, _)| *left > 0).map(|(_, text)| text)
+}
+
+/// The seconds that are left and the sentence for the most urgent certificate of which the node warns.
+fn expiry(node: &NodeStatus) -> Option<(u64, String)> {
+    let name = &node.name;
+    // Nodes of release 0.2.0 report only the time that is left, and not of which certificate.
+    let unspecified = counter(node, "certificate_seconds_left").filter(|left| {
+        *left < CERTIFICATE_WARNING.as_secs() && counter(node, "certificate_warning_at").is_none()
+    });
+    let cases = [
+        (
+            counter(node, "ca_warning_seconds_left"),
+            "CA",
+            "change the CA, beginning with `kvctl cert init --dir new`",
+        ),
+        (
+            counter(node, "certificate_warning_seconds_left"),
+            "certificate",
+            &format!("run `kvctl cert renew {name}`"),
+        ),
+        (unspecified, "certificate or CA", "see `kvctl cert show`"),
+    ];
+    let due = cases.into_iter().filter_map(|(left, what, advice)| Some((left?, what, advice)));
+    let (left, what, advice) = due.min_by_key(|(left, ..)| *left)?;
+    let when = if left == 0 { "has expired".to_owned() } else { format!("expires in {}", age(left * 1000)) };
+    Some((left, format!("the {what} of {name} {when}: {advice}")))
+}
+
+fn unnamed_peers_allowed(node: &NodeStatus) -> Option<String> {
+    nonzero(node, "allow_unnamed_peers")?;
     Some(format!(
-        "the certificate of {} or its CA ends in {}: see `kvctl cert show`",
-        node.name,
-        age(left * 1000)
+        "{} lets every server certificate of its CA join: remove tls.allow_unnamed_peers once all certificates name their node",
+        node.name
     ))
 }
 

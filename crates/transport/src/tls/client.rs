@@ -10,7 +10,7 @@ use tokio::net::TcpStream;
 use tokio_rustls::TlsConnector;
 
 use super::certificate::server_name;
-use super::{Authority, Identity, PROVIDER, Stream, explain};
+use super::{Authority, Identity, PROVIDER, RequiredNames, Stream, TlsPeer, explain};
 use crate::{Connection, Listener, Tcp, Transport, TransportError};
 
 /// The settings for connections that are dialled. Cheap to clone.
@@ -18,6 +18,7 @@ use crate::{Connection, Listener, Tcp, Transport, TransportError};
 pub struct ClientTls {
     config: Arc<ClientConfig>,
     is_optional: bool,
+    names: Option<Arc<RequiredNames>>,
 }
 
 impl ClientTls {
@@ -32,7 +33,13 @@ impl ClientTls {
             None => builder.with_no_client_auth(),
         };
         config.resumption = Resumption::disabled();
-        ClientTls { config: Arc::new(config), is_optional: false }
+        ClientTls { config: Arc::new(config), is_optional: false, names: None }
+    }
+
+    /// The same, but a handshake fails unless the node's certificate has these names.
+    #[must_use]
+    pub fn requiring(self, names: RequiredNames) -> ClientTls {
+        ClientTls { names: Some(Arc::new(names)), ..self }
     }
 
     /// The same, but a failed handshake is followed by a connection without TLS. That protects against nobody: it is for the time
@@ -49,6 +56,10 @@ impl ClientTls {
             server_name(addr).ok_or_else(|| failed(io::Error::other("no certificate can name its host")))?;
         let connected =
             TlsConnector::from(Arc::clone(&self.config)).connect(host, stream).await.map_err(failed)?;
+        if let Some(names) = &self.names {
+            let checked = names.check(&TlsPeer::of(connected.get_ref().1));
+            checked.map_err(|problem| TransportError::Tls { why: format!("its certificate {problem}") })?;
+        }
         Ok(Stream::Tls(Box::new(connected.into())))
     }
 }

@@ -9,8 +9,7 @@ use quorate_transport::tls::{ClientTls, TlsPeer};
 use quorate_types::{decode_text, toml_text};
 use quorate_wire::HandshakeRefusal;
 
-pub(crate) use super::tls::Tls;
-use super::tls::Trust;
+use super::tls::{Tls, Trust};
 use crate::config::security::Exposed;
 use crate::config::{Config, TlsMode};
 use crate::error::StartError;

@@ -63,7 +63,7 @@ impl Tls {
         names.is_node_required = own.node.is_some() && !config.trust.allow_unnamed_peers;
         names.cluster = cluster.or(own.cluster.as_deref()).map(str::to_owned);
         Ok(Tls {
-            client: ClientTls::new(&authority, Some(&identity)),
+            client: ClientTls::new(&authority, Some(&identity)).requiring(names.clone()),
             expiry: Expiry { own: own.validity, issuers: issuers.iter().map(|ca| ca.validity).collect() },
             rechecked: Mutex::default(),
             authority,
@@ -72,11 +72,6 @@ impl Tls {
             identity,
             server,
         })
-    }
-
-    /// When the first certificate of its chain expires.
-    pub(crate) fn ends_at(&self) -> Option<u64> {
-        self.expiry.counters().first().map(|(_, at)| *at)
     }
 
     /// The contents of its files, to see whether they have changed.
