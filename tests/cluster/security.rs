@@ -1,19 +1,27 @@
 //! TLS, users and the audit log on real processes.
 
 mod audit;
+mod certificates;
+mod files;
 mod listeners;
 mod nodes;
+mod other_tool;
 mod reloading;
 mod rights;
+mod shared_ca;
 
 use std::process::Stdio;
 
 use quorate_test_support::cluster::{Cluster, Spec};
+use quorate_test_support::connection::{Connection, Tls};
 
 use crate::transcript::replay_on;
 
 const TLS: &str = "[tls]\nmode = \"required\"\n";
 const USERS: &str = "[auth]\nusers_file = \"users.toml\"\n[audit]\nfile = \"audit-{node}.jsonl\"\n";
+
+/// The flags by which `kvctl` logs in.
+const AS_ADMIN: &str = "--user admin --secret-file @admin.secret";
 
 /// The ports of n1.
 const NATIVE: u16 = 7381;
@@ -41,10 +49,19 @@ fn secured(nodes: usize, sections: &str) -> Cluster {
     cluster
 }
 
+/// A connection to the native port of n1 that presents certs/NAME.crt.
+fn connect(cluster: &Cluster, name: Option<&str>) -> Connection {
+    let cert = name.map(|name| format!("certs/{name}.crt"));
+    Connection::to(&cluster.at(NATIVE), Some(&Tls::of(cluster, cert.as_deref())))
+}
+
 #[test]
 #[cfg_attr(not(all_tests), ignore = "uses curl or redis-cli: needs QUORATE_TESTS=all")]
 fn every_command_of_the_manual_answers_as_shown() {
-    replay_on(prepare(3), "../../docs/operations/security.md");
+    replay_on(
+        Cluster::prepare_shipped(include_str!("../../cluster.toml"), 4),
+        "../../docs/operations/security.md",
+    );
 }
 
 /// tests/install starts such a node, in a network of its own.

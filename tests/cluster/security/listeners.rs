@@ -9,7 +9,7 @@ use super::{ADMIN, HTTP, NATIVE, REDIS, TLS, USERS, secured};
 const GOOD: Option<&str> = Some("certs/client.admin.crt");
 
 /// `served`, or what the client was told.
-fn outcome(cluster: &Cluster, port: u16, tls: Option<&Tls>) -> String {
+pub fn outcome(cluster: &Cluster, port: u16, tls: Option<&Tls>) -> String {
     let (mut connection, secret) = (Connection::to(&cluster.at(port), tls), cluster.secret("admin"));
     let answer = match port {
         NATIVE => connection.hello(Role::Client {}, Some(&Login::new("admin", secret))),

@@ -1,33 +1,13 @@
 //! Only a node's own certificate makes a caller that node.
 
-use quorate_test_support::cluster::{Cluster, node_id};
-use quorate_test_support::connection::{Connection, Tls};
-use quorate_transport::tls::NODE_URI_PREFIX;
+use quorate_test_support::cluster::node_id;
+use quorate_test_support::connection::Connection;
 use quorate_types::Generation;
 use quorate_wire::{Admin, Change, Message, NodeSettings, Request, RequestBody, ResponseBody, Role};
-use rcgen::ExtendedKeyUsagePurpose::{self, ClientAuth, ServerAuth};
-use rcgen::{CertificateParams, Issuer, KeyPair, SanType};
+use rcgen::ExtendedKeyUsagePurpose::ClientAuth;
 
-use super::{NATIVE, TLS, USERS, secured};
-
-/// Writes certs/NAME.crt as another tool would, signed by the cluster's CA.
-fn issue(cluster: &Cluster, name: &str, host: &str, usages: &[ExtendedKeyUsagePurpose], node: Option<&str>) {
-    let ca_key = KeyPair::from_pem(&cluster.text("certs/ca.key")).expect("a key");
-    let issuer = Issuer::from_ca_cert_pem(&cluster.text("certs/ca.crt"), ca_key).expect("a CA");
-    let (mut params, key) =
-        (CertificateParams::new([host.to_owned()]).expect("a host"), KeyPair::generate().expect("a key"));
-    params.extended_key_usages = usages.to_vec();
-    params
-        .subject_alt_names
-        .extend(node.map(|id| SanType::URI(format!("{NODE_URI_PREFIX}{id}").try_into().expect("ASCII"))));
-    cluster.write(&format!("certs/{name}.key"), &key.serialize_pem());
-    cluster.write(&format!("certs/{name}.crt"), &params.signed_by(&key, &issuer).expect("signed").pem());
-}
-
-fn connect(cluster: &Cluster, cert: Option<&str>) -> Connection {
-    let cert = cert.map(|name| format!("certs/{name}.crt"));
-    Connection::to(&cluster.at(NATIVE), Some(&Tls::of(cluster, cert.as_deref())))
-}
+use super::other_tool::Draft;
+use super::{NATIVE, TLS, USERS, connect, secured};
 
 #[test]
 fn the_certificate_of_a_client_or_of_n3_is_not_that_of_n2() {
@@ -36,12 +16,17 @@ fn the_certificate_of_a_client_or_of_n3_is_not_that_of_n2() {
     cluster.await_members(&[1, 2, 3]);
     cluster.kill(2);
     cluster.await_peers_up(1, 1);
-    let (host_2, host_3) = (format!("{}.2", cluster.subnet()), format!("{}.3", cluster.subnet()));
-    issue(&cluster, "client-at-2", &host_2, &[ClientAuth], Some("n2"));
-    issue(&cluster, "any-purpose", &host_2, &[], Some("n2"));
-    issue(&cluster, "n3-at-2", &host_2, &[ClientAuth, ServerAuth], Some("n3"));
-    issue(&cluster, "host-3", &host_3, &[ClientAuth, ServerAuth], None);
-    issue(&cluster, "host-2", &host_2, &[ClientAuth, ServerAuth], None);
+    let (host_2, at) = (format!("{}.2", cluster.subnet()), |k| Draft::server(&cluster, k));
+    for (name, draft) in [
+        ("client-at-2", at(2).of_node("n2").used_for(&[ClientAuth])),
+        ("any-purpose", at(2).of_node("n2").used_for(&[])),
+        ("n3-at-2", at(2).of_node("n3")),
+        ("no-cluster", at(2).of_node("n2")),
+        ("host-3", at(3)),
+        ("host-2", at(2)),
+    ] {
+        draft.write(&cluster, name, "ca");
+    }
     let n2 = Role::Peer {
         node: node_id(2),
         generation: Generation(99),
@@ -51,6 +36,10 @@ fn the_certificate_of_a_client_or_of_n3_is_not_that_of_n2() {
         shards: 1,
         ring_hash: 0,
     };
+    let unnamed = connect(&cluster, Some("host-2")).hello(n2.clone(), None).expect("an answer");
+    assert!(unnamed.contains("names no node"), "{unnamed}");
+    cluster.edit_config(|text| text.replace(TLS, &format!("{TLS}allow_unnamed_peers = true\n")));
+    cluster.reload(1);
     for (cert, answer) in [
         (None, "the caller's certificate is missing"),
         (Some("client.admin"), "has the wrong extendedKeyUsage"),
@@ -60,6 +49,7 @@ fn the_certificate_of_a_client_or_of_n3_is_not_that_of_n2() {
         (Some("n3-at-2"), "the caller's certificate is that of node n3"),
         (Some("host-3"), &format!("is not valid for {host_2}")),
         (Some("host-2"), "welcome"),
+        (Some("no-cluster"), "welcome"),
         (Some("n2"), "welcome"),
     ] {
         let found = connect(&cluster, cert).hello(n2.clone(), None).expect("an answer");

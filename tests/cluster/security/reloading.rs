@@ -132,7 +132,7 @@ fn short_certificates_a_broken_file_and_another_ca_fail_no_request() {
     for _ in 0..3 {
         let renewed = Instant::now();
         await_renewal(&cluster, || drop(cluster.run("cert renew --valid-for 20s")));
-        assert!(cluster.run("status").stdout.contains("WARN  the certificate of n1 or its CA ends in"));
+        assert!(cluster.run("status").stdout.contains("WARN  the certificate of n1 expires in"));
         cluster.await_that("half of their time is over", || renewed.elapsed() >= Duration::from_secs(10));
     }
     await_renewal(&cluster, || drop(cluster.run("cert renew")));
