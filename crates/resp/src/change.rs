@@ -5,6 +5,7 @@
 //! - if that fails too, the outcome stays unknown, whatever the second failure says.
 
 mod bits;
+mod restore;
 mod statement;
 
 use quorate_types::{Refusal, Version, WriteOutcome};

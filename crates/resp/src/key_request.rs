@@ -4,6 +4,7 @@
 //! `DEL` has up to three steps. Other operations on the key wait until the last one is answered.
 
 use bytes::Bytes;
+use quorate_interchange::rdb;
 use quorate_types::{CausalContext, KeyspaceId, Level, ReadOutcome, Record, Version, WriteOutcome};
 use quorate_wire::{Command, CommandResult, CopyView, ExpiryRequest, Explanation, RequestBody, ResponseBody};
 
@@ -20,6 +21,7 @@ use crate::table::TimeUnit;
 pub(crate) enum Operation {
     Get,
     Strlen,
+    Dump,
     GetRange {
         start: i64,
         end: i64,
@@ -185,6 +187,7 @@ impl KeyRequest {
         let mode = match operation {
             Operation::Get
             | Operation::Strlen
+            | Operation::Dump
             | Operation::GetRange { .. }
             | Operation::Type
             | Operation::Ttl(_)
@@ -382,6 +385,7 @@ impl KeyRequest {
         let (record, value) = (self.record(), self.value());
         match &self.operation {
             Operation::Get | Operation::GetEx { .. } => w.bulk_or_null(value.map(|value| &value[..])),
+            Operation::Dump => w.bulk_or_null(value.map(|value| rdb::to_payload(value)).as_deref()),
             Operation::Strlen => w.count(value.map_or(0, |value| value.len() as u64)),
             Operation::GetRange { start, end } => {
                 w.bulk(value.map_or(&[], |value| range(value, *start, *end)));

@@ -124,8 +124,8 @@ mod tests {
         assert!(order.admit(1, Mode::Read, request(2)).is_none());
         assert!(order.admit(2, Mode::Write, request(3)).is_some());
         assert_eq!(released(&mut order, 1, Mode::Write), [2]);
-        assert_eq!(released(&mut order, 1, Mode::Read), []);
-        assert_eq!(released(&mut order, 2, Mode::Write), []);
+        assert!(released(&mut order, 1, Mode::Read).is_empty());
+        assert!(released(&mut order, 2, Mode::Write).is_empty());
         assert!(order.busy.is_empty() && order.queued.is_empty());
     }
 
@@ -137,7 +137,7 @@ mod tests {
         assert!(order.admit(1, Mode::Write, request(3)).is_none());
         assert!(order.admit(1, Mode::Read, request(4)).is_none(), "it would overtake the write");
         assert!(order.admit(1, Mode::Read, request(5)).is_none());
-        assert_eq!(released(&mut order, 1, Mode::Read), []);
+        assert!(released(&mut order, 1, Mode::Read).is_empty());
         assert_eq!(released(&mut order, 1, Mode::Read), [3]);
         assert_eq!(released(&mut order, 1, Mode::Write), [4, 5]);
     }

@@ -173,6 +173,7 @@ pub(crate) enum Verb {
     Set,
     SetEx(TimeUnit),
     Strlen,
+    Dump,
     Time,
     Ttl(TimeUnit),
     Type,
@@ -192,6 +193,7 @@ pub(crate) enum Atomic {
     GetSet,
     Incr,
     IncrByFloat,
+    Restore,
     SetNx,
     SetRange,
 }

@@ -64,9 +64,17 @@ impl Transaction {
         let (frame, spans) = args.copied();
         let statement = Statement::parse(command.verb, &Args::new(&frame, 0, spans), wall_ms, limits)
             .ok_or_else(|| NotQueued::Unsupported(args.text(0).to_uppercase()))?;
+        if command.verb == Verb::Atomic(Atomic::Restore) {
+            // Its value is a decompressed copy, and not a part of the arguments.
+            self.bytes += statement.commands.iter().map(quorate_wire::Command::bytes).sum::<usize>();
+        }
         self.commands += statement.commands.len().max(1);
         self.statements.push(statement);
-        if self.commands > COMMANDS_MAX { Err(NotQueued::TooLarge) } else { Ok(()) }
+        if self.commands > COMMANDS_MAX || self.bytes > TRANSACTION_BYTES_MAX {
+            Err(NotQueued::TooLarge)
+        } else {
+            Ok(())
+        }
     }
 
     /// Drops the commands. `EXEC` repeats the reason, as many clients show only its error.

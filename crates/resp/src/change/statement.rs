@@ -1,9 +1,10 @@
 //! Translates a Redis command into commands of a change, and their results into its reply.
 
 use bytes::Bytes;
+use quorate_interchange::rdb;
 use quorate_wire::{Command, CommandError, CommandResult, Condition, ExpiryCondition, ExpiryRequest};
 
-use super::bits;
+use super::{bits, restore};
 use crate::Limits;
 use crate::encode::Writer;
 use crate::key_request::{range, time_left};
@@ -26,6 +27,8 @@ enum Format {
     /// The number of commands that wrote, or found the key.
     Count,
     Length,
+    Dump,
+    Restore,
     Range(i64, i64),
     Type,
     Ttl(TimeUnit),
@@ -42,7 +45,7 @@ impl Statement {
     pub(crate) fn parse(verb: Verb, args: &Args<'_>, wall_ms: u64, limits: &Limits) -> Option<Statement> {
         let each_key = |command| vec![command; args.len() - 1];
         let parsed = match verb {
-            Verb::Atomic(atomic) => parse_atomic(atomic, args, limits),
+            Verb::Atomic(atomic) => parse_atomic(atomic, args, wall_ms, limits),
             Verb::Set => {
                 options::of_set(args, wall_ms).map(|SetOptions { expiry, condition, returns_old }| {
                     let set = Command::Set { value: args.bytes(2), expiry, condition };
@@ -76,6 +79,7 @@ impl Statement {
             },
             Verb::MGet => Ok((each_key(Command::Get), Format::Array)),
             Verb::Strlen => Ok((vec![Command::Get], Format::Length)),
+            Verb::Dump => Ok((vec![Command::Get], Format::Dump)),
             Verb::Exists => Ok((each_key(Command::ExpiresAt), Format::Count)),
             Verb::Type => Ok((vec![Command::ExpiresAt], Format::Type)),
             Verb::Ttl(unit) => Ok((vec![Command::ExpiresAt], Format::Ttl(unit))),
@@ -111,7 +115,9 @@ impl Statement {
             (Format::ExpireTime(unit), [CommandResult::Integer(at @ 0..)]) => {
                 w.integer(time_left(*at as u64, *unit, 0));
             }
-            (Format::First | Format::Ttl(_) | Format::ExpireTime(_), _) => {
+            (Format::Dump, [CommandResult::Value(Some(_))]) => w.bulk(&rdb::to_payload(value)),
+            (Format::Restore, [CommandResult::Unmet]) => w.error("BUSYKEY Target key name already exists."),
+            (Format::First | Format::Dump | Format::Restore | Format::Ttl(_) | Format::ExpireTime(_), _) => {
                 write(results.first().unwrap_or(&CommandResult::Unmet), w);
             }
             (Format::Array, _) => {
@@ -131,7 +137,7 @@ impl Statement {
     }
 }
 
-fn parse_atomic(atomic: Atomic, args: &Args<'_>, limits: &Limits) -> Parsed {
+fn parse_atomic(atomic: Atomic, args: &Args<'_>, wall_ms: u64, limits: &Limits) -> Parsed {
     let number = || if args.len() == 2 { Ok(1) } else { args.integer(2).ok_or(NOT_A_NUMBER) };
     let command = match atomic {
         Atomic::Append => Command::Append(args.bytes(2)),
@@ -146,6 +152,7 @@ fn parse_atomic(atomic: Atomic, args: &Args<'_>, limits: &Limits) -> Parsed {
         Atomic::BitField => return Ok((bits::fields(args, limits.value_bytes_max)?, Format::Array)),
         Atomic::GetDel => return Ok((vec![Command::Get, Command::Delete(Condition::Exists)], Format::First)),
         Atomic::GetSet => return Ok((vec![Command::Get, set(args, Condition::Always)], Format::First)),
+        Atomic::Restore => return Ok((vec![restore::parse(args, wall_ms, limits)?], Format::Restore)),
         Atomic::SetNx => return Ok((vec![set(args, Condition::Absent)], Format::Count)),
         Atomic::DelEx => {
             let condition = match args.len() {

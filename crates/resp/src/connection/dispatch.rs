@@ -42,6 +42,7 @@ impl Connection {
     fn run(&mut self, command: &Command, args: &Args<'_>, effects: &mut Effects) {
         match command.verb {
             Verb::Get => self.read(Operation::Get, args.bytes(1), effects),
+            Verb::Dump => self.read(Operation::Dump, args.bytes(1), effects),
             Verb::Set => self.set(args, effects),
             Verb::SetEx(unit) => self.set_ex(unit, args, effects),
             Verb::MGet => self.begin_multi_key(ForEach::Get, args, effects),

@@ -72,6 +72,9 @@ pub(crate) const COMMANDS: &[Command] = commands! {
     "discard" 1 None LOGIN NONE Transactions "2.0.0" Verb::Discard, &[];
         "DISCARD"
         "Drops the commands since MULTI.";
+    "dump" 2 Read READ ONE Generic "2.6.0" Verb::Dump, &[];
+        "DUMP key"
+        "The value of a key in the format that RESTORE takes, here or in any Redis.";
     "echo" 2 None LOGIN NONE Connection "1.0.0" Verb::Echo, &[];
         "ECHO message"
         "Returns the message.";
@@ -198,6 +201,12 @@ pub(crate) const COMMANDS: &[Command] = commands! {
     "reset" 1 None NONE NONE Connection "6.2.0" Verb::Reset, &[];
         "RESET"
         "Resets the connection to its initial state.";
+    "restore" -4 Write READ_WRITE ONE Generic "2.6.0" Verb::Atomic(Atomic::Restore), &[];
+        "RESTORE key milliseconds payload [REPLACE] [ABSTTL] [IDLETIME seconds | FREQ frequency]"
+        "Sets a key to the string that DUMP returned. IDLETIME and FREQ have no effect.";
+    "restore-asking" -4 Write READ_WRITE ONE Server "3.0.0" Verb::Atomic(Atomic::Restore), &[];
+        "RESTORE-ASKING key milliseconds payload [REPLACE] [ABSTTL]"
+        "RESTORE, as the MIGRATE of a Redis Cluster sends it.";
     "scan" -2 Read READ NONE Generic "2.8.0" Verb::Scan, &[];
         "SCAN cursor [MATCH pattern] [COUNT count] [TYPE type]"
         "Iterates over all keys, with resp.cluster over those of this node's part of the ring. Any node accepts a cursor.";

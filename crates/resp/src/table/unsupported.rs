@@ -29,8 +29,8 @@ pub(crate) const UNSUPPORTED: [(RefusalReason, &str); 10] = [
     (RefusalReason::AllKeys, "move randomkey swapdb"),
     (
         RefusalReason::Administration,
-        "asking bgrewriteaof bgsave debug dump failover lastsave migrate module monitor psync \
-         replconf replicaof restore restore-asking role save shutdown slaveof sync waitaof",
+        "asking bgrewriteaof bgsave debug failover lastsave migrate module monitor psync \
+         replconf replicaof role save shutdown slaveof sync waitaof",
     ),
     (RefusalReason::NotKept, "lolwut object"),
     (RefusalReason::SlowLog, "latency slowlog"),

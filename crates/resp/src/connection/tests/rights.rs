@@ -8,11 +8,10 @@ use super::node::TestClient;
 use crate::Effects;
 use crate::table::COMMANDS;
 
-const READ: &str = "bitfield_ro dbsize exists expiretime get getbit getrange keys kv.explain kv.get memory|usage mget \
+const READ: &str = "bitfield_ro dbsize dump exists expiretime get getbit getrange keys kv.explain kv.get memory|usage mget \
     pexpiretime pttl scan strlen substr touch ttl type";
 const WRITE: &str = "del expire expireat flushall flushdb kv.del kv.put mset persist pexpire pexpireat psetex set setex unlink";
-const BOTH: &str =
-    "append bitfield decr decrby delex getdel getex getset incr incrby incrbyfloat setbit setnx setrange";
+const BOTH: &str = "append bitfield decr decrby delex getdel getex getset incr incrby incrbyfloat restore restore-asking setbit setnx setrange";
 const OBSERVE: &str = "client|list";
 const OPERATE: &str = "acl|getuser acl|list acl|users client|kill";
 

@@ -1,0 +1,115 @@
+//! What all formats have in common: a key with its values, and the events of a reader.
+
+use std::io;
+
+use bytes::Bytes;
+use quorate_types::key_to_text;
+use time::OffsetDateTime;
+use time::format_description::well_known::Rfc3339;
+
+/// The longest line of a text file. It holds the largest value, even if every character needs an escape.
+pub const RECORD_BYTES_MAX: usize = 20 << 20;
+
+/// A key with its values.
+#[derive(Clone, Debug, PartialEq, Eq)]
+#[non_exhaustive]
+pub struct Entry {
+    /// Any bytes.
+    pub key: Bytes,
+    /// One value, or the siblings of the key with the newest first.
+    pub values: Vec<Value>,
+}
+
+impl Entry {
+    /// An entry with these fields.
+    pub fn new(key: impl Into<Bytes>, values: impl Into<Vec<Value>>) -> Entry {
+        Entry { key: key.into(), values: values.into() }
+    }
+
+    /// The length of the key and all values.
+    pub fn bytes(&self) -> usize {
+        self.key.len() + self.values.iter().map(|value| value.bytes.len()).sum::<usize>()
+    }
+}
+
+/// A value with its expiry.
+#[derive(Clone, Debug, PartialEq, Eq)]
+#[non_exhaustive]
+pub struct Value {
+    /// Any bytes.
+    pub bytes: Bytes,
+    /// Milliseconds since the Unix epoch.
+    pub expires_at_ms: Option<u64>,
+}
+
+impl Value {
+    /// A value with these fields.
+    pub fn new(bytes: impl Into<Bytes>, expires_at_ms: Option<u64>) -> Value {
+        Value { bytes: bytes.into(), expires_at_ms }
+    }
+}
+
+/// What a reader has found.
+#[derive(Clone, Debug, PartialEq, Eq)]
+#[non_exhaustive]
+pub enum Event {
+    /// A record that was understood.
+    Entry(Entry),
+    /// A record that was not. The reader goes on with the next one.
+    Rejected {
+        /// What is wrong, and what to do about it.
+        reason: String,
+        /// The text of the record, or only its key if the input is not text.
+        text: String,
+    },
+    /// A key that the source lists as deleted.
+    Deleted,
+    /// An assumption about the input that the user should know of.
+    Note(String),
+}
+
+impl Event {
+    pub(crate) fn of_record(read: Result<Entry, String>, text: &[u8]) -> Event {
+        read.map_or_else(
+            |reason| Event::Rejected { reason, text: String::from_utf8_lossy(text).into_owned() },
+            Event::Entry,
+        )
+    }
+
+    pub(crate) fn of_key(key: Vec<u8>, read: Result<Value, String>) -> Event {
+        match read {
+            Ok(value) => Event::Entry(Entry::new(key, [value])),
+            Err(reason) => Event::Rejected { reason, text: key_to_text(&key) },
+        }
+    }
+}
+
+/// Receives each event with the number of its line, or of its key if the input is not text. An error ends the reader.
+pub type Sink<'a> = &'a mut dyn FnMut(u64, Event) -> io::Result<()>;
+
+pub(crate) fn invalid(why: impl Into<String>) -> io::Error {
+    io::Error::new(io::ErrorKind::InvalidData, why.into())
+}
+
+pub(crate) fn record_too_long(line: u64) -> io::Error {
+    invalid(format!(
+        "the record in line {line} is longer than record_bytes_max = {} MiB; a closing quote or bracket may be missing",
+        RECORD_BYTES_MAX >> 20
+    ))
+}
+
+/// Reads a time of RFC 3339, or milliseconds since the Unix epoch.
+pub(crate) fn expiry_from_text(text: &str) -> Result<u64, String> {
+    let date = |_| {
+        OffsetDateTime::parse(text, &Rfc3339).map(|at| (at.unix_timestamp_nanos() / 1_000_000).max(0) as u64)
+    };
+    text.parse()
+        .or_else(date)
+        .map_err(|_| format!("the expiry {text:?} is not a time like 2030-01-31T12:00:00Z"))
+}
+
+/// The time of RFC 3339, or the number itself after the year 9999.
+pub(crate) fn expiry_to_text(at_ms: u64) -> String {
+    let date = OffsetDateTime::from_unix_timestamp_nanos(i128::from(at_ms) * 1_000_000).ok();
+    date.and_then(|date| date.format(&Rfc3339).ok()).unwrap_or_else(|| at_ms.to_string())
+}

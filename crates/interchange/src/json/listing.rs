@@ -1,0 +1,158 @@
+//! The lines in which Quorate itself lists keys.
+//!
+//! | source | bytes that are not text | expiry | siblings |
+//! |---|---|---|---|
+//! | `kvctl export`, `GET /scan` | `key64`, `encoding` | `expires_at_ms` | a list in `siblings` |
+//! | `kvctl scan -o ndjson` | `{"base64":…}` in place of `{"utf8":…}` | `expires_at` | a list in `siblings` |
+//! | `kvctl snapshot dump` | the same | `expires_at` | a line for each, of the `type` `sibling` |
+
+use std::io;
+
+use base64::prelude::{BASE64_STANDARD, BASE64_URL_SAFE_NO_PAD, Engine as _};
+use quorate_types::limits::SIBLINGS_MAX;
+
+use super::object::{Object, parse};
+use crate::entry::{Entry, Event, RECORD_BYTES_MAX, Sink, Value, expiry_from_text, invalid};
+
+const FIELDS: [&str; 13] = [
+    "key",
+    "value",
+    "key64",
+    "encoding",
+    "expires_at_ms",
+    "expires_at",
+    "siblings",
+    "version",
+    "context",
+    "clock",
+    "keyspace",
+    "timestamp",
+    "type",
+];
+
+/// What the earlier lines of a listing mean for the next one.
+#[derive(Default)]
+pub(super) struct Listing {
+    has_begun: bool,
+    keyspace: Option<String>,
+    /// The siblings of one key so far, and their first line.
+    siblings: Option<(u64, Entry)>,
+    /// The line of the last cursor, if the scan had not ended there.
+    open_cursor: Option<u64>,
+}
+
+impl Listing {
+    pub(super) fn on_line(
+        &mut self,
+        line: u64,
+        object: &Object<'_>,
+        text: &str,
+        sink: Sink<'_>,
+    ) -> io::Result<()> {
+        if object.names().eq(["next"]) {
+            self.open_cursor = object.json("next").map(|_| line);
+            return Ok(());
+        }
+        if !std::mem::replace(&mut self.has_begun, true) && object.names().any(|name| !FIELDS.contains(&name))
+        {
+            return Err(invalid(format!(
+                "name the field that has the key with --key; line {line} has {}",
+                object.list()
+            )));
+        }
+        let read = match object.json("type") {
+            Some("\"tombstone\"") if is_wrapped(object) => return sink(line, Event::Deleted),
+            _ => self.check(object).and_then(|()| entry(object)),
+        };
+        match read {
+            Ok(entry) if object.json("type") == Some("\"sibling\"") => self.add_sibling(line, entry, sink),
+            read => self.flush(sink).and_then(|()| sink(line, Event::of_record(read, text.as_bytes()))),
+        }
+    }
+
+    pub(super) fn finish(mut self, sink: Sink<'_>) -> io::Result<()> {
+        self.flush(sink)?;
+        let note = "the last page has a cursor, so this file has only a part of the scan";
+        self.open_cursor.map_or(Ok(()), |line| sink(line, Event::Note(note.to_owned())))
+    }
+
+    fn check(&mut self, object: &Object<'_>) -> Result<(), String> {
+        let is_foreign = |name: &&str| {
+            !FIELDS.contains(name) || (["type", "timestamp"].contains(name) && !is_wrapped(object))
+        };
+        if let Some(name) = object.names().find(is_foreign) {
+            return Err(format!(
+                "the field {name:?} would be lost; --key key stores whole objects, and --value only one field"
+            ));
+        }
+        match object.json("keyspace").map(|name| (name, self.keyspace.get_or_insert_with(|| name.to_owned())))
+        {
+            Some((name, first)) if name != first => Err(format!(
+                "it is of keyspace {name}, and earlier lines are of {first}; dump one keyspace at a time, with -k"
+            )),
+            _ => Ok(()),
+        }
+    }
+
+    fn add_sibling(&mut self, line: u64, entry: Entry, sink: Sink<'_>) -> io::Result<()> {
+        if let Some((_, earlier)) = self.siblings.as_mut().filter(|(_, earlier)| earlier.key == entry.key) {
+            earlier.values.extend(entry.values);
+            // Replicas that accept siblings at the same time can exceed the limit together, but not by this much.
+            if earlier.values.len() > SIBLINGS_MAX * SIBLINGS_MAX || earlier.bytes() > RECORD_BYTES_MAX {
+                return Err(invalid(format!(
+                    "the key in line {line} has more siblings than a cluster can hold"
+                )));
+            }
+        } else {
+            self.flush(sink)?;
+            self.siblings = Some((line, entry));
+        }
+        Ok(())
+    }
+
+    fn flush(&mut self, sink: Sink<'_>) -> io::Result<()> {
+        self.siblings.take().map_or(Ok(()), |(line, entry)| sink(line, Event::Entry(entry)))
+    }
+}
+
+/// Whether key and values are objects that name their encoding.
+fn is_wrapped(object: &Object<'_>) -> bool {
+    object.json("key").is_some_and(|key| key.starts_with('{'))
+}
+
+fn entry(object: &Object<'_>) -> Result<Entry, String> {
+    let bytes = |of: &Object<'_>, name| {
+        let text = of.text(name)?;
+        if is_wrapped(object) { unwrapped(&text) } else { Ok(text.into_bytes()) }
+    };
+    let value = |of: &Object<'_>| {
+        let expiry = ["expires_at_ms", "expires_at"].into_iter().find(|name| of.json(name).is_some());
+        let value = match of.json("encoding") {
+            None | Some("\"utf8\"") => bytes(of, "value")?,
+            Some("\"base64\"") => {
+                BASE64_STANDARD.decode(bytes(of, "value")?).map_err(|_| "the value is not base64")?
+            }
+            Some(other) => return Err(format!("the encoding {other} is unknown; use \"base64\" or none")),
+        };
+        Ok(Value::new(value, expiry.map(|name| expiry_from_text(&of.text(name)?)).transpose()?))
+    };
+    let key = match object.json("key64") {
+        Some(_) => BASE64_URL_SAFE_NO_PAD
+            .decode(object.text("key64")?.trim_end_matches('='))
+            .map_err(|_| "key64 is not base64url")?,
+        None => bytes(object, "key")?,
+    };
+    let siblings: Vec<Object<'_>> = object.json("siblings").map(parse).transpose()?.unwrap_or_default();
+    let holders = if siblings.is_empty() { std::slice::from_ref(object) } else { &siblings };
+    Ok(Entry::new(key, holders.iter().map(value).collect::<Result<Vec<_>, String>>()?))
+}
+
+fn unwrapped(json: &str) -> Result<Vec<u8>, String> {
+    let wrapper: Object<'_> = parse(json)?;
+    match wrapper.json("base64") {
+        Some(_) => BASE64_STANDARD
+            .decode(wrapper.text("base64")?)
+            .map_err(|error| format!("invalid base64: {error}")),
+        None => wrapper.text("utf8").map(String::into_bytes),
+    }
+}

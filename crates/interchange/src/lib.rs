@@ -1,0 +1,22 @@
+//! The formats in which keys enter and leave a cluster: JSON Lines, CSV, and the files and protocol of Redis.
+//!
+//! A reader takes a stream of bytes and reports an [`Event`] for each record. It opens no file or socket and knows nothing
+//! of a cluster: `kvctl import` and `kvctl export` do that. This is an inner crate, whose interface may change in any release.
+//!
+//! # Guaranteed
+//! - No record is dropped in silence. It becomes an entry, or it is reported as rejected or deleted.
+//! - Values stay as they were written: `007` is not 7, and `1.10` is not 1.1.
+//! - Memory is bounded by the size of one record, at most [`RECORD_BYTES_MAX`], whatever lengths the input claims.
+//! - An error of the kind `InvalidData` means that the rest of the input can't be read. Its text says why.
+
+#![forbid(unsafe_code)]
+
+pub mod csv;
+mod entry;
+pub mod json;
+pub mod rdb;
+pub mod redis;
+mod text;
+
+pub use entry::{Entry, Event, RECORD_BYTES_MAX, Sink, Value};
+pub use text::{Encoding, TextOptions};

@@ -1,0 +1,105 @@
+//! The layouts of the types that are not imported. The format does not store their lengths, so they must be walked.
+
+use std::io;
+
+use self::Part::{Bytes, ElementOfArray, FieldsOfModule, List, Numbers, Score, Text};
+use super::input::Input;
+
+pub(super) enum Part {
+    Bytes(u64),
+    Numbers(u8),
+    Text,
+    /// A count, and then these parts that many times.
+    List(&'static [Part]),
+    /// A floating-point number as text.
+    Score,
+    FieldsOfModule,
+    ElementOfArray,
+}
+
+/// The parts of a stream.
+const NODES: Part = List(&[Text, Text]);
+const PENDING: Part = List(&[Bytes(24), Numbers(1)]);
+const IDS: Part = List(&[Bytes(16)]);
+const CONSUMERS_BEFORE_7_2: Part = List(&[Text, Bytes(8), IDS]);
+const CONSUMERS: Part = List(&[Text, Bytes(16), IDS]);
+const GROUPS: Part = List(&[Text, Numbers(3), PENDING, CONSUMERS]);
+const PRODUCERS: Part = List(&[Text, List(&[Text, Numbers(2)])]);
+
+/// Skips a value of the type `code`, and returns the name of that type.
+pub(super) fn skip_value(input: &mut Input<'_>, code: u8) -> io::Result<&'static str> {
+    let (name, parts): (_, &[Part]) = match code {
+        1 | 14 => ("list", &[List(&[Text])]),
+        10 => ("list", &[Text]),
+        18 => ("list", &[List(&[Numbers(1), Text])]),
+        2 => ("set", &[List(&[Text])]),
+        11 | 20 => ("set", &[Text]),
+        3 => ("zset", &[List(&[Text, Score])]),
+        5 => ("zset", &[List(&[Text, Bytes(8)])]),
+        12 | 17 => ("zset", &[Text]),
+        4 => ("hash", &[List(&[Text, Text])]),
+        9 | 13 | 16 => ("hash", &[Text]),
+        24 => ("hash", &[Bytes(8), List(&[Numbers(1), Text, Text])]),
+        25 => ("hash", &[Bytes(8), Text]),
+        7 => ("module", &[FieldsOfModule]),
+        15 => ("stream", &[NODES, Numbers(3), List(&[Text, Numbers(2), PENDING, CONSUMERS_BEFORE_7_2])]),
+        19 => ("stream", &[NODES, Numbers(8), List(&[Text, Numbers(3), PENDING, CONSUMERS_BEFORE_7_2])]),
+        21 => ("stream", &[NODES, Numbers(8), GROUPS]),
+        26 => ("stream", &[NODES, Numbers(8), GROUPS, Numbers(2), PRODUCERS, Numbers(2)]),
+        27 => (
+            "stream",
+            &[
+                NODES,
+                Numbers(8),
+                List(&[Text, Numbers(3), PENDING, CONSUMERS, IDS]),
+                Numbers(2),
+                PRODUCERS,
+                Numbers(2),
+            ],
+        ),
+        28 => {
+            // An optional position for inserts stands between the count and the elements.
+            let count = input.number()?;
+            skip(input, &[List(&[Numbers(1)])])?;
+            return (0..count).try_for_each(|_| skip(input, &[Numbers(1), ElementOfArray])).map(|()| "array");
+        }
+        _ => return Err(input.unexpected(&format!("the unknown type {code}"))),
+    };
+    skip(input, parts).map(|()| name)
+}
+
+pub(super) fn skip(input: &mut Input<'_>, parts: &[Part]) -> io::Result<()> {
+    parts.iter().try_for_each(|part| match part {
+        Bytes(count) => input.skip(*count),
+        Numbers(count) => (0..*count).try_for_each(|_| input.number().map(drop)),
+        Text => input.string(0).map(drop),
+        List(element) => (0..input.number()?).try_for_each(|_| skip(input, element)),
+        Score => match input.byte()? {
+            // Infinite, or not a number.
+            253.. => Ok(()),
+            length => input.skip(length.into()),
+        },
+        ElementOfArray => match input.number()? {
+            0 | 3 => skip(input, &[Text]),
+            1 | 2 => input.skip(8),
+            _ => Err(input.unexpected("an unknown element of an array")),
+        },
+        FieldsOfModule => skip_module(input),
+    })
+}
+
+fn skip_module(input: &mut Input<'_>) -> io::Result<()> {
+    // The first number identifies the module.
+    let mut field = Numbers(1);
+    loop {
+        skip(input, &[field])?;
+        field = match input.number()? {
+            0 => return Ok(()),
+            1 | 2 => Numbers(1),
+            3 => Bytes(4),
+            4 => Bytes(8),
+            5 => Text,
+            _ => return Err(input.unexpected("an unknown field of a module")),
+        };
+    }
+}
