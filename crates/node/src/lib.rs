@@ -106,7 +106,9 @@ pub use event::{
 pub use headroom::{Fullness, Shortage};
 pub use liveness::{DownReason, PeerChange, PeerView};
 pub use quorate_antientropy::RepairConfig;
-pub use quorate_membership::{Contacts, KnownContact, Placement, ReplicaSets, Topology, TopologyInvalid};
+pub use quorate_membership::{
+    Contacts, KnownContact, LineageGuard, Placement, ReplicaSets, Saved, Topology, TopologyInvalid,
+};
 pub use shard::{ActiveTopology, AgreementStart, Queue, Shard, ShardUpdate, TopologyUpdate};
 pub use slow::{SlowAnswer, Wait, WaitedFor};
 pub use span::{FinishedSpan, Span, SpanKind, SpanOutcome};

@@ -7,6 +7,7 @@
 //! - every message is encoded, sent as bytes and decoded, and every disk write goes through the log's own code;
 //! - a shard works in ticks as in production: all events that have arrived, then the end of the tick, then its effects.
 
+mod backups;
 mod changes;
 pub mod client;
 mod contents;

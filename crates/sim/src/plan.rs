@@ -18,6 +18,7 @@ mod limits;
 mod load;
 mod references;
 mod relays;
+mod restores;
 mod sessions;
 mod storage;
 

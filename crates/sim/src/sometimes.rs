@@ -19,6 +19,8 @@ const COUNTERS: &[&str] = &[
     "frames duplicated",
     "frames reordered",
     "checkpoint recovered",
+    "backup restored",
+    "old disk started before the restored ones",
     "torn tail cut",
     "recovery interrupted",
     "number of shards changed",

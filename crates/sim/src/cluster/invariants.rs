@@ -43,6 +43,8 @@ pub(super) struct Invariants {
     requests: requests::Requests,
     votes: votes::Votes,
     violated: Vec<String>,
+    /// These checks assume one history, so they end when a backup is restored.
+    pub have_ended: bool,
 }
 
 impl Cluster {
@@ -61,6 +63,9 @@ impl Cluster {
 
     /// Checks the effects of a tick that a shard began in `epoch`.
     pub(super) fn check_effects(&mut self, shard: ShardId, epoch: u64, out: &Effects) {
+        if self.invariants.have_ended {
+            return;
+        }
         let k = shard.0;
         for update in &out.topology_updates {
             if let TopologyUpdate::Active(active) = update {
@@ -115,6 +120,9 @@ impl Cluster {
 
     /// A message arrives at a running shard.
     pub(super) fn check_arrival(&mut self, link: LinkId, to: ShardId, message: &PeerMessage) {
+        if self.invariants.have_ended {
+            return;
+        }
         self.note_read(link, to, message);
         if let (PeerMessage::Vote(vote), Some(from)) = (message, self.links.sender(link, to)) {
             self.note_vote(from, vote);
@@ -146,6 +154,9 @@ impl Cluster {
     }
 
     pub(super) fn check_topology(&mut self, k: usize, active: &ActiveTopology) {
+        if self.invariants.have_ended {
+            return;
+        }
         let (topology, epoch) = (&active.topology, active.topology.epoch());
         if self.invariants.erased.remove(&epoch) && self.topologies.get(&epoch) != Some(topology) {
             self.topologies.retain(|known, _| *known < epoch);

@@ -4,6 +4,7 @@
 //! back, the link is *half open*, and messages from an earlier incarnation may arrive after the node has started again.
 
 use std::collections::BTreeMap;
+use std::sync::Arc;
 use std::time::Duration;
 
 use bytes::Bytes;
@@ -80,6 +81,11 @@ impl Cluster {
         {
             return self.redial(from, to);
         }
+        if !(self.admits(to.0, from.0) && self.admits(from.0, to.0)) {
+            let why = DialFailure::HandshakeRefused;
+            self.feed(from.0, from.1, Event::DialFailed { peer: super::node_id(to.0), why });
+            return self.redial(from, to);
+        }
         self.links.dialled += 1;
         let link = LinkId(self.links.dialled);
         self.links.up.insert(link, (from, to));
@@ -92,6 +98,14 @@ impl Cluster {
         let outbound =
             Event::LinkUp { link, peer: answerer, direction: Direction::Outbound { epoch, protocol } };
         self.feed(from.0, from.1, outbound);
+    }
+
+    /// Whether node `k` accepts the lineage that node `peer` names in a handshake.
+    fn admits(&mut self, k: usize, peer: usize) -> bool {
+        let theirs =
+            self.running(peer).lineage.announce(self.topology_of((peer, 0)), Some(super::node_id(k)));
+        let topology = Arc::clone(&self.active_topology(k).topology);
+        self.replica(k).running_mut().lineage.admit(&topology, super::node_id(peer), Some(&theirs)).is_ok()
     }
 
     fn link_peer(&mut self, place: ShardId) -> LinkPeer {

@@ -5,7 +5,7 @@ use std::path::Path;
 use std::sync::Arc;
 
 use quorate_node::{
-    AgreementStart, Effects, Event, HintBacklog, Shard, ShardConfig, Topology, TopologyState,
+    AgreementStart, Effects, Event, HintBacklog, LineageGuard, Shard, ShardConfig, Topology, TopologyState,
 };
 use quorate_store::disk::{self, DiskSpace, Identity, OpenOptions, RecoveryReport};
 use quorate_store::hints::HintLogs;
@@ -72,6 +72,7 @@ pub(super) struct Running {
     pub batch: Option<Underway>,
     pub wal: Wal,
     pub shards: Vec<Shard>,
+    pub lineage: LineageGuard,
     pub files: RunFiles,
     pub space: Arc<DiskSpace>,
     /// While it loads: all its data, read from a copy of the disk. Only for inspection.
@@ -273,6 +274,7 @@ impl SimReplica {
             batch: None,
             wal: opened.wal,
             shards,
+            lineage: agreement.lineage_guard(self.id, &self.id.to_string()),
             files: RunFiles::new(opened.checkpoints, Arc::clone(&space)),
             space,
             preview,

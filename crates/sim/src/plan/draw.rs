@@ -63,6 +63,7 @@ const STAGES: &[(&str, Stage)] = &[
     ("plan: sessions", super::sessions::requests),
     ("plan: storage", super::storage::storage),
     ("plan: fast machines", relays::fast_machines),
+    ("plan: restores", super::restores::restores),
     ("plan: full disks", disks::full_disks),
     ("plan: rotten hints", disks::rotten_hints),
 ];

@@ -1,6 +1,8 @@
 //! The checks at the end of a run: those of the checker, and what a history does not show: the cluster recovers from
 //! all faults.
 
+mod restore;
+
 use std::time::Duration;
 
 use quorate_types::Record;
@@ -69,6 +71,9 @@ impl Run<'_> {
         self.recorder.record_tally(self.cluster.now().mono, &self.tally);
         self.report_events();
         self.check_history();
+        if self.plan.ends_with_restore() && self.violations.is_empty() {
+            self.check_restore();
+        }
     }
 
     /// Reports what the cluster's own checks have found after the first `reported`. Returns how many there are in all.

@@ -1,0 +1,168 @@
+//! Backs up what a run has left, and restores it after a new node has joined and all keyspaces were truncated.
+//!
+//! The nodes that were no members at the backup start with their old disks, before or after the restored ones. Only replies are
+//! judged: every key has the value that it had at the backup, writes succeed again, and no old disk changes either.
+
+use std::time::Duration;
+
+use bytes::Bytes;
+use quorate_types::{Level, ReadOutcome, WriteOutcome};
+use quorate_wire::{Admin, AdminReply, Capacity, Change, NodeSettings, RequestBody, ResponseBody};
+
+use crate::cluster::{Cluster, node_id};
+use crate::random::{Stream, Streams, pick};
+use crate::run::Run;
+use crate::run::recorder::Key;
+
+/// How often a request is sent until it must have succeeded, and the pause in between.
+const ATTEMPTS: usize = 120;
+const PAUSE: Duration = Duration::from_millis(500);
+/// Longest virtual time until the restored nodes have compared their copies, with the smallest limits that plans have.
+const CATCH_UP_MAX: Duration = Duration::from_mins(5);
+
+/// Keys with their values; `None` if a key must have none.
+type Expected = Vec<(Key, Option<Bytes>)>;
+
+impl Run<'_> {
+    pub(super) fn check_restore(&mut self) {
+        let failed = self.back_up_and_restore().err();
+        for what in failed.into_iter().chain(self.cluster.violations().to_vec()) {
+            self.violation(None, format!("in the restore of a backup, {what}"));
+        }
+    }
+
+    fn back_up_and_restore(&mut self) -> Result<(), String> {
+        let streams = Streams::new(self.plan.seed);
+        let (cluster, mut draw) = (&mut self.cluster, streams.stream("restore", &[]));
+        let is_member = |k: &usize| cluster.topology().voters().contains(&node_id(*k));
+        let (members, mut others): (Vec<_>, Vec<_>) = (1..=self.plan.cluster.nodes).partition(is_member);
+        let mut expected = vec![put(cluster, members[0], "before-the-backup")?];
+        for key in &self.recorder.keys {
+            let (value, expires) = read(cluster, members[0], key)?;
+            expected.extend((!expires).then(|| (key.clone(), value)));
+        }
+        members
+            .iter()
+            .try_for_each(|k| cluster.back_up(*k))
+            .map_err(|why| format!("the backup fails: {why}"))?;
+
+        others.push(join_and_truncate(cluster, members[0], streams)?);
+        expected.push((put(cluster, members[0], "after-the-backup")?.0, None));
+        members.iter().chain(&others).for_each(|k| cluster.kill(*k));
+        members
+            .iter()
+            .try_for_each(|k| cluster.restore_backup(*k))
+            .map_err(|why| format!("the restore fails: {why}"))?;
+
+        let (early, late): (Vec<usize>, Vec<usize>) = others.iter().partition(|_| draw.one_in(2));
+        start(cluster, &early, &mut draw);
+        start(cluster, &members, &mut draw);
+        let is_complete =
+            |cluster: &Cluster| members.iter().all(|k| cluster.active_topology(*k).behind.is_empty());
+        cluster
+            .run_until("the copies are complete", CATCH_UP_MAX, is_complete)
+            .map_err(|late| late.to_string())?;
+        for &k in &members {
+            expected.push(put(cluster, k, &format!("after-the-restore-{k}"))?);
+        }
+        start(cluster, &late, &mut draw);
+        cluster.run_for(Duration::from_secs(2));
+        check_values(cluster, &members, expected)?;
+        self.count("backup restored");
+        self.add("old disk started before the restored ones", early.len() as u64);
+        Ok(())
+    }
+}
+
+/// Makes the changes that a restore must undo. Returns the new node.
+fn join_and_truncate(cluster: &mut Cluster, by: usize, streams: Streams) -> Result<usize, String> {
+    let new = cluster.start_spare(streams);
+    let settings =
+        NodeSettings { capacity: Some(Capacity::from(0.1)), ..NodeSettings::named(&format!("n{new}")) };
+    let add = Admin::Apply { id: u64::MAX, change: Change::Add(vec![settings]) };
+    let is_applied = |body: &ResponseBody| matches!(body, ResponseBody::Admin(reply) if matches!(**reply, AdminReply::Applied(_)));
+    ask(cluster, by, &RequestBody::Admin(Box::new(add)), is_applied)?;
+    for space in cluster.spec().keyspaces.clone() {
+        let truncate = RequestBody::Truncate {
+            keyspace: space.id(),
+            level: Some(Level::All),
+            version: None,
+            force: true,
+        };
+        ask(cluster, by, &truncate, is_written)?;
+    }
+    cluster.run_for(PAUSE);
+    Ok(new)
+}
+
+/// Starts `nodes`, and cuts the power of some while they may be agreeing on the new lineage.
+fn start(cluster: &mut Cluster, nodes: &[usize], draw: &mut Stream) {
+    for &k in nodes {
+        cluster.run_for(Duration::from_millis(draw.below(300)));
+        cluster.restart(k);
+    }
+    for _ in 0..draw.below(nodes.len() as u64 + 1) {
+        let k = pick(draw, nodes);
+        cluster.run_for(Duration::from_millis(draw.below(150)));
+        cluster.cut_power(k);
+        cluster.restart(k);
+    }
+}
+
+fn check_values(cluster: &mut Cluster, members: &[usize], expected: Expected) -> Result<(), String> {
+    for ((key, value), &by) in expected.into_iter().zip(members.iter().cycle()) {
+        let (found, _) = read(cluster, by, &key)?;
+        if found != value {
+            return Err(format!("a read of {key} through n{by} finds {found:?} instead of {value:?}"));
+        }
+    }
+    Ok(())
+}
+
+/// Writes a key at ALL with its name as the value.
+fn put(cluster: &mut Cluster, by: usize, name: &str) -> Result<(Key, Option<Bytes>), String> {
+    let body = cluster.put_request(name, name, Level::All).body;
+    ask(cluster, by, &body, is_written)?;
+    Ok((Key { space: 0, name: name.to_owned() }, Some(name.to_owned().into())))
+}
+
+/// The value of `key` at ALL, and whether it expires.
+fn read(cluster: &mut Cluster, by: usize, key: &Key) -> Result<(Option<Bytes>, bool), String> {
+    let keyspace = cluster.spec().keyspaces[key.space].id();
+    let get = RequestBody::Get { keyspace, key: key.name.clone().into(), level: Some(Level::All) };
+    let is_answered = |body: &ResponseBody| {
+        matches!(
+            body,
+            ResponseBody::Read(
+                ReadOutcome::Found { .. } | ReadOutcome::Deleted { .. } | ReadOutcome::NotFound { .. }
+            )
+        )
+    };
+    Ok(match ask(cluster, by, &get, is_answered)? {
+        ResponseBody::Read(ReadOutcome::Found { record }) => (record.value, record.expiry.at_ms.is_some()),
+        _ => (None, false),
+    })
+}
+
+fn is_written(body: &ResponseBody) -> bool {
+    matches!(body, ResponseBody::Write(WriteOutcome::Written { .. }))
+}
+
+/// Repeats a request through node `by` until its response `is_success`.
+fn ask(
+    cluster: &mut Cluster,
+    by: usize,
+    body: &RequestBody,
+    is_success: impl Fn(&ResponseBody) -> bool,
+) -> Result<ResponseBody, String> {
+    let mut last = None;
+    for _ in 0..ATTEMPTS {
+        let request = cluster.request(body.clone());
+        match cluster.ask(by, request).body {
+            response if is_success(&response) => return Ok(response),
+            response => last = Some(response),
+        }
+        cluster.run_for(PAUSE);
+    }
+    Err(format!("{body:?} through n{by} keeps failing: {last:?}"))
+}
