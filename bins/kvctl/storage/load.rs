@@ -4,6 +4,7 @@
 //!
 //! Invariant: a dry run and a real one make the same checks, and the real one writes nothing unless all of them pass.
 
+mod capacity;
 mod target;
 
 use std::path::Path;
@@ -17,6 +18,7 @@ use quorate_wire::KeyspaceSpec;
 use serde_json::json;
 use tokio::task::JoinSet;
 
+use self::capacity::Need;
 use self::target::Target;
 use super::archive::{Archive, created_ms};
 use super::damage::{Damage, Examples, lost_values};
@@ -51,7 +53,11 @@ pub fn load(args: &Restore, cluster: &str, global: &Global, here: &Path, screen:
 
     let survey = loader.survey(damage).map_err(unchanged)?;
     write!(screen.err, "{}", survey.damage.notes())?;
-    let obstacles = loader.target.problems.iter().chain(survey.omissions.iter().filter(|_| !args.partial));
+    let obstacles = loader
+        .target
+        .problems
+        .iter()
+        .chain(survey.omissions.iter().chain(&survey.shortages).filter(|_| !args.partial));
     if let (_, Some(problem)) = partition::<()>(obstacles.cloned().map(Err).collect()) {
         return Err(unchanged(problem).into());
     }
@@ -97,6 +103,8 @@ struct Survey {
     lost: Examples,
     /// What can't be restored. It stops the restore, unless `--partial` is given.
     omissions: Vec<Problem>,
+    /// What the cluster has too little of. These are estimates, so `--partial` overrides them too.
+    shortages: Vec<Problem>,
 }
 
 impl Loader {
@@ -106,13 +114,17 @@ impl Loader {
                 damage.report(source.node(), problem);
             }
         }
+        let (capacity, mut need) = (&self.target.capacity, Need::default());
         let (mut lost, mut too_large) = (Examples::default(), Examples::default());
         let mut records = Records::of(&self.sources, &self.keyspaces, damage)?;
         while let Some(entry) = records.next()? {
+            let (values, spec) = (entry.values(wall_ms()), entry.spec(&self.keyspaces));
             if entry.is_lost {
                 lost.add(entry.name(&self.keyspaces));
-            } else if let Some(why) = self.target.too_large(&entry.values(wall_ms())) {
+            } else if let Some(why) = capacity.too_large(spec, &values) {
                 too_large.add(format!("{} ({why})", entry.name(&self.keyspaces)));
+            } else {
+                capacity.add(&mut need, spec, &entry.key, &values);
             }
         }
         let damage = records.into_damage();
@@ -127,7 +139,7 @@ impl Loader {
                 "raise that limit on all nodes; or --partial, which restores the rest",
             ));
         }
-        Ok(Survey { damage, lost, omissions })
+        Ok(Survey { damage, lost, omissions, shortages: capacity.shortages(&need, &self.sources) })
     }
 
     /// Returns the number of keys written. `known` is the damage that the survey has found.
@@ -140,7 +152,7 @@ impl Loader {
         let (mut writes, mut bytes, mut keys) = (JoinSet::new(), 0, 0);
         while let Some(entry) = records.next()? {
             let (values, spec) = (entry.values(wall_ms()), entry.spec(&self.keyspaces));
-            if values.is_empty() || self.target.too_large(&values).is_some() {
+            if values.is_empty() || self.target.capacity.too_large(spec, &values).is_some() {
                 continue;
             }
             while writes.len() >= IN_FLIGHT_MAX || bytes >= IN_FLIGHT_BYTES_MAX {

@@ -54,7 +54,7 @@ fn a_restore_into_a_cluster_takes_each_partition_from_the_copies_that_are_intact
     run(&source, "snapshot dump --from @/b", 12, &missing);
     run(&target, &format!("{restore} --dry-run"), 12, &missing);
     run(&target, &restore, 12, &missing);
-    run(&target, "get second", 1, "");
+    run(&target, "get second", 10, "");
     run(&target, &format!("{restore} --partial"), 8, &missing);
     run(&target, "get second", 0, MARKED[1]);
 }
@@ -84,6 +84,26 @@ fn a_dry_run_names_all_that_the_restore_would_stop_at() {
     run(&target, &by("admin", "snapshot create s"), 0, "");
     assert_eq!(dump(&target, &by("admin", "s")).keys().collect::<Vec<_>>(), ["own"]);
     run(&target, &by("admin", &format!("{restore} --replace --partial")), 8, "101 keys written");
+}
+
+#[test]
+#[cfg_attr(not(all_tests), ignore = "long: needs QUORATE_TESTS=all")]
+fn a_dry_run_finds_that_keys_do_not_fit_into_memory_or_siblings_into_a_record() {
+    let source = Cluster::start(&one());
+    for i in 0..1_000 {
+        source.put(1, &format!("{i:032000}"), "v", Level::One).expect("written");
+    }
+    run(&source, "keyspace create carts --n 1 --conflict siblings", 0, "");
+    for item in ["a", "b"] {
+        run(&source, &format!("put -k carts cart {}", item.repeat(125_000)), 0, "");
+    }
+    run(&source, "backup --to @/b", 0, "");
+    let more = "[limits]\nmemory_bytes_max = \"32MiB\"\nvalue_bytes_max = \"128KiB\"\n";
+    let target = Cluster::start(&Spec { more, wal: "segment_bytes = \"1MiB\"\n", ..one() });
+    target.await_that("it has measured its memory", || target.counter(1, "keys_memory_free_bytes").is_some());
+    let dry_run = format!("restore --from {} --into test --dry-run", source.file("b").display());
+    run(&target, &format!("{dry_run} -k default"), 4, "the keys need about 30.6 MiB of memory");
+    run(&target, &format!("{dry_run} -k carts"), 2, "carts/cart (250,000 bytes, sibling_bytes_max is ");
 }
 
 /// <https://github.com/basho/riak_kv/issues/1766>

@@ -1,10 +1,11 @@
 //! Finds all that keeps a running cluster from taking the keyspaces of a backup. Changes nothing.
 
 use quorate_client::{ClientError, ScanOptions};
-use quorate_status::{ClusterStatus, counter};
-use quorate_types::{ConflictPolicy, Record};
+use quorate_status::ClusterStatus;
+use quorate_types::ConflictPolicy;
 use quorate_wire::{Change, ExpiryRequest, KeyspaceSettings, KeyspaceSpec, RequestBody};
 
+use super::capacity::Capacity;
 use super::{is_denied, of_client, options};
 use crate::answer::Answer;
 use crate::cli::storage::Restore;
@@ -12,7 +13,7 @@ use crate::cluster_status::gather;
 use crate::exit::Exit;
 use crate::session::Session;
 use crate::storage::Problem;
-use crate::text::{count, wall_ms};
+use crate::text::wall_ms;
 
 /// The cluster that a backup is written into.
 pub struct Target {
@@ -20,8 +21,7 @@ pub struct Target {
     pub creations: Vec<Change>,
     /// Why it can't take the keys.
     pub problems: Vec<Problem>,
-    /// The smallest limit among its nodes. Those of releases up to 0.2.0 don't tell theirs.
-    value_bytes_max: Option<u64>,
+    pub capacity: Capacity,
 }
 
 impl Target {
@@ -40,9 +40,7 @@ impl Target {
         }
         let report =
             session.client.topology(&options(session)).await.map_err(of_client).map_err(failed)?.value;
-        let limits =
-            cluster.statuses.iter().flatten().filter_map(|status| counter(status, "value_bytes_max"));
-        let (value_bytes_max, mut creations, mut problems) = (limits.min(), Vec::new(), Vec::new());
+        let (mut creations, mut problems) = (Vec::new(), Vec::new());
         for spec in keyspaces {
             problems.extend(check_may_write(session, spec).await.err());
             if let Some(theirs) = report.topology.keyspaces.iter().find(|entry| entry.spec.id == spec.id) {
@@ -61,14 +59,7 @@ impl Target {
         if !creations.is_empty() {
             problems.extend(check_may_create(session).await.err());
         }
-        Ok(Target { creations, problems, value_bytes_max })
-    }
-
-    /// Why the cluster would refuse one of the `values` of a key, if it would.
-    pub fn too_large(&self, values: &[Record]) -> Option<String> {
-        let largest = values.iter().filter_map(|record| Some(record.value.as_ref()?.len() as u64)).max()?;
-        let limit = self.value_bytes_max.filter(|limit| largest > *limit)?;
-        Some(format!("{} bytes, value_bytes_max is {}", count(largest), count(limit)))
+        Ok(Target { creations, problems, capacity: Capacity::of(cluster) })
     }
 }
 

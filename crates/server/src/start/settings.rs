@@ -34,9 +34,7 @@ pub(crate) fn shard_config(
     config.clock.skew_warn = clock.clock_skew_warn;
     config.clock.ahead = clock.clock_ahead;
     config.limits.value_bytes_max = limits.value_bytes_max.0 as u32;
-    let fitting =
-        (all.wal.segment_bytes.0 as usize / 2).saturating_sub(KEY_BYTES_MAX + 2 * RECORD_OVERHEAD_BYTES);
-    config.limits.record_bytes_max = fitting.min(VALUE_BYTES_MAX);
+    config.limits.record_bytes_max = all.record_bytes_max();
     config.limits.peer_requests_max = limits.peer_requests_max.div_ceil(shards);
     config.limits.hints_pending_max = hints.hints_pending_max.div_ceil(shards) as u64;
     config.liveness.ping_every = liveness.ping_every;
@@ -67,6 +65,15 @@ pub(crate) fn identity(config: &Config, node: NodeId, name: &str) -> Identity {
 
 /// More than the bytes of a record beside its key and value.
 const RECORD_OVERHEAD_BYTES: usize = 4096;
+
+impl Config {
+    /// The most bytes of values that one record of the log can have.
+    pub(crate) fn record_bytes_max(&self) -> usize {
+        let fitting =
+            (self.wal.segment_bytes.0 as usize / 2).saturating_sub(KEY_BYTES_MAX + 2 * RECORD_OVERHEAD_BYTES);
+        fitting.min(VALUE_BYTES_MAX)
+    }
+}
 
 /// The options of the log in `dir`. A record with the largest key and value fits.
 pub(crate) fn wal(config: &Config, dir: PathBuf) -> wal::Options {
