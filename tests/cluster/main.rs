@@ -21,6 +21,7 @@ mod process;
 mod released;
 mod repairing;
 mod rolling;
+mod room;
 mod security;
 mod service;
 mod storage;

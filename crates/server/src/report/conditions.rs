@@ -4,6 +4,8 @@
 
 use std::sync::atomic::Ordering;
 
+use quorate_node::{Fullness, Shortage};
+
 use crate::state::NodeState;
 use crate::state::heartbeats::UNREADY_AFTER;
 
@@ -19,10 +21,9 @@ pub(super) fn figures(state: &NodeState) -> Vec<(String, u64)> {
         ("partitions_behind", state.peer_health.partitions_behind()),
         ("value_bytes_max", state.info.config.limits.value_bytes_max.0),
         ("lost_values", storage.lost_values),
-        ("index_bytes", storage.index_bytes),
-        ("memory_bytes_max", storage.memory_bytes_max),
     ];
     let mut figures = Vec::from(plain.map(|(name, value)| (name.to_owned(), value)));
+    figures.extend(of_fullness(&state.storage.fullness()).map(|(name, value)| (name.to_owned(), value)));
     for (shard, idle) in state.heartbeats.idle_longer_than(now, UNREADY_AFTER) {
         figures.push((format!("shard_stalled_seconds:{shard}"), idle.as_secs()));
     }
@@ -43,4 +44,16 @@ fn is_separate(state: &NodeState) -> bool {
         && topology.view().copies_moved == 0
         && (state.has_refused_topology.load(Ordering::Relaxed) || !state.info.lineages.others().is_empty())
         && topology.members().len() == 1
+}
+
+/// Each figure is that of the shard for which it is worst.
+fn of_fullness(shards: &[Fullness]) -> [(&'static str, u64); 5] {
+    let worst = |figure: fn(&Fullness) -> u64| shards.iter().map(figure).max().unwrap_or(0);
+    [
+        ("keys_memory_percent", worst(|it| it.key_bytes * 100 / it.key_bytes_max.max(1))),
+        ("dead_keys_memory_percent", worst(|it| it.dead_key_bytes * 100 / it.key_bytes_max.max(1))),
+        ("moves_wait_for_disk", worst(|it| (it.shortage == Some(Shortage::Disk)).into())),
+        ("moves_wait_for_memory", worst(|it| (it.shortage == Some(Shortage::Memory)).into())),
+        ("oversized_value_bytes", worst(|it| it.oversized_value_bytes)),
+    ]
 }

@@ -76,13 +76,6 @@ impl RunFile {
     }
 }
 
-impl super::Runs {
-    /// The size of their files.
-    pub(crate) fn bytes(&self) -> u64 {
-        self.all.iter().map(|run| run.file.bytes).sum()
-    }
-}
-
 impl Catalog {
     /// The manifest of `dir`; `None` if it has none, or one of version 1.
     pub fn read(io: &dyn Io, dir: &Path) -> Result<Option<(Manifest, Catalog)>, DiskError> {

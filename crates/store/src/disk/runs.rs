@@ -78,6 +78,11 @@ impl Runs {
         self.checkpoint
     }
 
+    /// The size of their files.
+    pub(crate) fn bytes(&self) -> u64 {
+        self.all.iter().map(|run| run.file.bytes).sum()
+    }
+
     /// The damage that was found since the last call, by any read.
     pub fn take_damage(&self) -> Vec<RunDamage> {
         self.all.iter().flat_map(|run| run.take_damage()).collect()
