@@ -41,7 +41,8 @@ section! {
 section! {
     /// Whose certificates are accepted; a part of `[tls]`.
     pub struct TrustConfig = "tls" {
-        /// Certificates of the CAs that sign for clients, PEM. They can't make a node. Empty: those in `ca` sign for clients too.
+        /// Certificates of the CAs that sign client certificates, in PEM format. They are never trusted for nodes. If this is
+        /// empty, clients are verified with `ca`.
         client_ca: PathBuf = PathBuf::new();
         /// Whether a peer's certificate may lack the URI urn:quorate:node:ID although that of this node has it. Every server
         /// certificate of the CA can then join the cluster, so set it only until all nodes have the URI.
@@ -54,8 +55,8 @@ section! {
     pub struct AuthConfig = "auth" {
         /// File with the users and their permissions, relative to this file; `kvctl user add` writes it. Empty: no users.
         users_file: PathBuf = PathBuf::new();
-        /// With a users file: whether all clients must log in. If not, those that don't have all permissions; for turning users on
-        /// without a restart.
+        /// Whether clients must log in if there is a users file. If false, a client that does not log in has all permissions,
+        /// so use that only while you introduce users in a running cluster.
         required: bool = true;
     }
 }
@@ -63,8 +64,8 @@ section! {
 section! {
     /// The audit log: logins, refusals, requests of operators, reloads. Reloaded at SIGHUP.
     pub struct AuditConfig = "audit" {
-        /// File for its JSON lines, relative to this file; {node} is the node's id. Opened again at SIGHUP. Empty: standard error if
-        /// there is a users file, else no audit log.
+        /// File for the audit log, relative to this file; {node} is the node's id. It is reopened at SIGHUP. If this is empty,
+        /// a node with a users file writes the audit log to standard error, and other nodes write none.
         file: PathBuf = PathBuf::new();
     }
 }

@@ -360,7 +360,8 @@ section! {
 section! {
     /// The write-ahead log.
     pub struct WalConfig = "wal" {
-        /// When a write counts as durable.
+        /// When the log is synced to disk: before each write is acknowledged ("always"), every `sync_interval` ("interval"), or
+        /// when the operating system decides ("os"). With the last two, a power loss can lose acknowledged writes.
         sync: SyncPolicy = SyncPolicy::Always;
         /// Time between two syncs under sync = "interval".
         sync_interval: Duration = millis(10), millis(1) => secs(60);
