@@ -10,7 +10,7 @@ use quorate_types::NodeId;
 use quorate_wire::{NodeStatus, RingNode, RingView};
 
 use crate::answer::Answer;
-use crate::failure::RequestInfo;
+use crate::failure::{RequestInfo, is_denial};
 use crate::session::Session;
 
 /// Timeout of a node's status.
@@ -23,24 +23,19 @@ pub async fn gather(session: &Session, verb: &'static str) -> Result<ClusterStat
     let options = Options::default().deadline(session.timeout);
     let request = RequestInfo { verb, key: None, level: None };
     let view = session.call(request, session.client.ring(&options)).await?.value;
-    let ask = |client: Client, _, options| async move { Some(client.status(&options).await.ok()?.value) };
-    let statuses = ask_each(session, &view, ask).await;
-    if statuses.iter().all(Option::is_none)
-        && let Err(denied @ ClientError::Rejected { .. }) =
-            session.client.status(&Options::default().deadline(NODE_TIMEOUT)).await
-    {
-        return Err(session.failed(request, &denied).await);
-    }
+    let ask = |client: Client, _, options| async move { Ok(client.status(&options).await?.value) };
+    let statuses = session.call(request, ask_each(session, &view, ask)).await?;
     let first = ClusterStatus::new(view.clone(), ring_of(&view).map(Arc::new), statuses);
     let mut cluster = newest_placement(session, &first).await;
     if !cluster.view.nodes.iter().map(|one| one.node).eq(view.nodes.iter().map(|one| one.node)) {
-        cluster.statuses = ask_each(session, &cluster.view, ask).await;
+        cluster.statuses = session.call(request, ask_each(session, &cluster.view, ask)).await?;
     }
     Ok(cluster)
 }
 
-/// The next status after `last`, with that of the repair. Succeeds even if no node answers.
-pub async fn refresh(session: &Session, last: &ClusterStatus) -> ClusterStatus {
+/// The next status after `last`, with that of the repair. Succeeds even if no node answers, but not if one
+/// refuses the user.
+pub async fn refresh(session: &Session, last: &ClusterStatus) -> Result<ClusterStatus, ClientError> {
     let cluster = newest_placement(session, last).await;
     let down = last.lines().into_iter().filter(|line| line.health == NodeHealth::Down && line.down.is_some());
     let down: Vec<NodeId> = down.map(|line| line.node.node).collect();
@@ -48,13 +43,13 @@ pub async fn refresh(session: &Session, last: &ClusterStatus) -> ClusterStatus {
         let timeout = if down.contains(&node) { DOWN_NODE_TIMEOUT } else { NODE_TIMEOUT };
         async move {
             let both = async { tokio::join!(client.status(&options), client.repair(Round::AsDue, &options)) };
-            let (status, repair) = tokio::time::timeout(timeout, both).await.ok()?;
-            Some((status.ok()?.value, repair.ok().map(|repair| (node, repair.value))))
+            let Ok((status, repair)) = tokio::time::timeout(timeout, both).await else { return Ok(None) };
+            Ok(Some((status?.value, repair.ok().map(|repair| (node, repair.value)))))
         }
     };
-    let replies = ask_each(session, &cluster.view, ask).await;
-    let (statuses, repairs): (_, Vec<_>) = replies.into_iter().map(Option::unzip).unzip();
-    ClusterStatus { statuses, repairs: repairs.into_iter().flatten().flatten().collect(), ..cluster }
+    let replies = ask_each(session, &cluster.view, ask).await?;
+    let (statuses, repairs): (_, Vec<_>) = replies.into_iter().map(|reply| reply.flatten().unzip()).unzip();
+    Ok(ClusterStatus { statuses, repairs: repairs.into_iter().flatten().flatten().collect(), ..cluster })
 }
 
 /// `last` with the ring and topology of the node that had the newest epoch, or of any if none answered.
@@ -82,18 +77,21 @@ async fn newest_placement(session: &Session, last: &ClusterStatus) -> ClusterSta
     cluster
 }
 
-/// Sends a request to each node in parallel, without retries. `None`: no answer.
-pub async fn ask_each<T: Send + 'static, F: Future<Output = Option<T>> + Send + 'static>(
+/// Sends a request to each node in parallel, without retries. `None`: no answer. Fails if any node refuses the user.
+pub async fn ask_each<T: Send + 'static, F: Future<Output = Result<T, ClientError>> + Send + 'static>(
     session: &Session,
     view: &RingView,
     ask: impl Fn(Client, NodeId, Options) -> F,
-) -> Vec<Option<T>> {
+) -> Result<Vec<Option<T>>, ClientError> {
     let options = Options::default().deadline(NODE_TIMEOUT.min(session.timeout)).without_retries();
     let ask =
         |node: &RingNode| ask(session.client.clone(), node.node, options.clone().coordinator(node.node));
     let mut replies = Vec::new();
     for task in view.nodes.iter().map(ask).map(tokio::spawn).collect::<Vec<_>>() {
-        replies.push(task.await.ok().flatten());
+        match task.await {
+            Ok(Err(error)) if is_denial(&error) => return Err(error),
+            reply => replies.push(reply.ok().and_then(Result::ok)),
+        }
     }
-    replies
+    Ok(replies)
 }

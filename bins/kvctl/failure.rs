@@ -101,7 +101,8 @@ fn headline(request: RequestInfo<'_>, error: &ClientError, names: &Names, down: 
     let down = if down.is_empty() { String::new() } else { format!(" ({})", down.join(", ")) };
     match error {
         ClientError::NotConnected { trail } if was_refused(trail) => {
-            "all nodes refused the connection".to_owned()
+            let who = only_node(trail).map_or_else(|| "all nodes".to_owned(), |node| names.name(node));
+            format!("{who} refused the connection")
         }
         ClientError::NotConnected { trail } => {
             let named = |node| format!("{} could not be reached", names.name(node));
@@ -219,6 +220,7 @@ fn advice(request: RequestInfo<'_>, error: &ClientError) -> String {
         }
         ClientError::Unavailable { .. } if request.level == Some(Level::One) => "`kvctl status`".to_owned(),
         ClientError::Unavailable { .. } => format!("a lower level ({level_flag} one), or `kvctl status`"),
+        ClientError::Overloaded { reason, .. } if *reason == Refusal::value_unreadable() => "`kvctl lost list`".to_owned(),
         ClientError::Overloaded { .. } => "again in a moment; `kvctl status` shows which limit was hit".to_owned(),
         ClientError::Indeterminate { .. } | ClientError::Unheard { .. } if request.verb == "truncate" => {
             "again; this also deletes later writes".to_owned()
@@ -250,6 +252,20 @@ fn connection_advice(attempt: &Attempt) -> Option<&'static str> {
         ),
         TransportError::HandshakeRefused { refusal, .. } => credentials_advice(refusal),
         _ => None,
+    }
+}
+
+/// Whether a node has refused the user or its credentials. That says nothing about the health of the node, and waiting does
+/// not help, so a verb that tolerates nodes that are down must not tolerate this.
+pub fn is_denial(error: &ClientError) -> bool {
+    let wants_credentials = |attempt: &Attempt| {
+        let Failure::NotReached(error) = &attempt.fate else { return false };
+        matches!(&**error, TransportError::HandshakeRefused { refusal, .. } if credentials_advice(refusal).is_some())
+    };
+    match error {
+        ClientError::Rejected { reason, .. } => matches!(reason, Refusal::Denied { .. }),
+        ClientError::NotConnected { trail } => trail.attempts.iter().any(wants_credentials),
+        _ => false,
     }
 }
 
@@ -321,6 +337,9 @@ fn fields(request: RequestInfo<'_>, error: &ClientError, names: &Names) -> Value
             DataState::Unknown => "unknown",
         },
     });
+    if is_denial(error) {
+        fields["denied"] = json!(true);
+    }
     if let Some(key) = request.key {
         fields["key"] = json_bytes(key);
     }

@@ -9,6 +9,7 @@ use quorate_wire::{KeyspaceRepair, RepairView, RingKeyspace};
 
 use crate::answer::Answer;
 use crate::cluster_status::{ask_each, gather};
+use crate::failure::RequestInfo;
 use crate::session::Session;
 
 /// A node's answer about its copies.
@@ -37,14 +38,15 @@ impl RepairStatus {
         let cluster = gather(session, "repair").await?;
         let ask = |client: Client, _, options| async move {
             match client.repair(round, &options).await {
-                Ok(reply) => Some(RepairReply::View(reply.value)),
+                Ok(reply) => Ok(RepairReply::View(reply.value)),
                 Err(ClientError::Rejected { reason: Refusal::PeerTooOld { .. }, .. }) => {
-                    Some(RepairReply::TooOld)
+                    Ok(RepairReply::TooOld)
                 }
-                Err(_) => None,
+                Err(error) => Err(error),
             }
         };
-        let replies = ask_each(session, &cluster.view, ask).await.into_iter();
+        let request = RequestInfo { verb: "repair", key: None, level: None };
+        let replies = session.call(request, ask_each(session, &cluster.view, ask)).await?.into_iter();
         Ok(RepairStatus::of(cluster, replies.map(|reply| reply.unwrap_or(RepairReply::NoAnswer)).collect()))
     }
 

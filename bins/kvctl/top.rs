@@ -3,7 +3,6 @@
 mod frame;
 mod full_screen;
 
-use std::convert::Infallible;
 use std::io;
 use std::path::Path;
 use std::time::Duration;
@@ -12,21 +11,24 @@ use quorate_status::{ClusterStatus, View};
 use tokio::sync::watch;
 use tokio::time::MissedTickBehavior;
 
-use crate::answer::{Ended, Screen};
+use crate::answer::{Answer, Ended, Screen};
 use crate::cli::{Global, Top};
 use crate::cluster_status::{gather, refresh};
 use crate::exit::Exit;
+use crate::failure::RequestInfo;
 use crate::session::Session;
 use crate::text::wall_ms;
 use crate::verbs::runtime;
 use frame::{Controls, Sample};
 use full_screen::{FullScreen, Input};
 
+const REQUEST: RequestInfo<'static> = RequestInfo { verb: "top", key: None, level: None };
+
 /// Shows samples until `q`; without a terminal or with `--count`, prints them one after the other.
 pub fn run(args: &Top, global: &Global, here: &Path, screen: &mut Screen<'_>) -> Ended {
     runtime()?.block_on(async {
         let session = Session::open(global, here).await?;
-        let cluster = refresh(&session, &gather(&session, "top").await?).await;
+        let cluster = session.call(REQUEST, refresh(&session, &gather(&session, "top").await?)).await?;
         let (sender, samples) =
             watch::channel(Sample { before: Vec::new(), view: View::of(&cluster, wall_ms()) });
         let shown = async {
@@ -40,23 +42,27 @@ pub fn run(args: &Top, global: &Global, here: &Path, screen: &mut Screen<'_>) ->
         // Concurrently, so that keys work while a node does not answer.
         tokio::select! {
             exit = shown => Ok(exit?),
-            never = sample(&session, cluster, args.interval, sender) => match never {},
+            denial = sample(&session, cluster, args.interval, sender) => Err(denial.into()),
         }
     })
 }
 
+/// Samples until a node refuses the user, and returns that refusal.
 async fn sample(
     session: &Session,
     mut cluster: ClusterStatus,
     interval: Duration,
     samples: watch::Sender<Sample>,
-) -> Infallible {
+) -> Answer {
     let mut ticks = tokio::time::interval(interval);
     ticks.set_missed_tick_behavior(MissedTickBehavior::Delay);
     ticks.reset();
     loop {
         ticks.tick().await;
-        cluster = refresh(session, &cluster).await;
+        cluster = match session.call(REQUEST, refresh(session, &cluster)).await {
+            Ok(next) => next,
+            Err(denial) => return denial,
+        };
         let view = View::of(&cluster, wall_ms());
         samples.send_modify(|sample| sample.before = std::mem::replace(&mut sample.view, view).nodes);
     }

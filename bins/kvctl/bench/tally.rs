@@ -42,6 +42,8 @@ pub struct Tally {
     pub outcomes: BTreeMap<&'static str, u64>,
     /// How often it failed with this exit.
     failures: BTreeMap<Exit, u64>,
+    /// The exit of a refusal of the user, if there was one.
+    denial: Option<Exit>,
     /// The last failure, in words.
     pub last_failure: Option<String>,
 }
@@ -58,6 +60,7 @@ impl Tally {
     pub fn failed_with(&mut self, error: &ClientError) {
         *self.outcomes.entry(failure::kind(error)).or_default() += 1;
         *self.failures.entry(failure::exit(error)).or_default() += 1;
+        self.denial = self.denial.or(failure::is_denial(error).then(|| failure::exit(error)));
         self.last_failure = Some(error.to_string());
     }
 
@@ -86,8 +89,11 @@ impl Tally {
         all
     }
 
-    /// The most frequent failure's exit, if nothing succeeded.
+    /// The most frequent failure's exit, if nothing succeeded. A run in which the user was refused fails in any case.
     pub fn exit(&self) -> Exit {
+        if let Some(exit) = self.denial {
+            return exit;
+        }
         let worst = self.failures.iter().max_by_key(|(_, count)| **count).map(|(exit, _)| *exit);
         if self.ops() > 0 { Exit::Ok } else { worst.unwrap_or(Exit::Ok) }
     }

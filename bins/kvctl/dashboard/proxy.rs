@@ -20,13 +20,15 @@ pub fn frontend(session: Session, cluster: ClusterStatus, feed: Arc<Feed>) -> Fr
     let default = keyspaces().find(|name| *name == "default").or(keyspaces().next());
     let info = ServerInfo { keyspace: default.cloned().unwrap_or_default(), ..super::server_info() };
     let last = watch::Sender::new((coordinator(&cluster), Arc::new(cluster)));
-    Frontend::for_dashboard(Arc::new(Proxy { session, last, feed }), info)
+    Frontend::for_dashboard(Arc::new(Proxy { session, last, denial: watch::Sender::default(), feed }), info)
 }
 
 struct Proxy {
     session: Session,
     /// The last status, and the [`coordinator`] by it.
     last: watch::Sender<(Option<NodeId>, Arc<ClusterStatus>)>,
+    /// Why the last status was refused, if it was.
+    denial: watch::Sender<Option<String>>,
     feed: Arc<Feed>,
 }
 
@@ -70,9 +72,15 @@ impl Node for Proxy {
         let last = Arc::clone(&self.last.borrow().1);
         Box::pin(async move {
             let cluster = refresh(&self.session, &last).await;
+            self.denial.send_replace(cluster.as_ref().err().map(ToString::to_string));
+            let cluster = cluster.ok()?;
             self.last.send_replace((coordinator(&cluster), Arc::new(cluster.clone())));
             Some(cluster)
         })
+    }
+
+    fn denial(&self) -> Option<String> {
+        self.denial.borrow().clone()
     }
 
     fn names(&self) -> Arc<Names> {

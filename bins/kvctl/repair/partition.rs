@@ -11,6 +11,7 @@ use serde_json::json;
 use crate::answer::Answer;
 use crate::cluster_status::gather;
 use crate::exit::Exit;
+use crate::failure::{RequestInfo, is_denial};
 use crate::session::{Session, rejected};
 use crate::text::Names;
 
@@ -34,22 +35,19 @@ pub(super) async fn repair(
         let bucket = BucketId { keyspace: keyspace.id, partition };
         let nodes = cluster.holders(keyspace, partition);
         let replicas = Replicas { session, options: &options, names: &names, bucket, nodes };
-        let mut result = replicas.compare().await;
-        while result.is_err() && started.elapsed() < wait {
-            replicas.start_round().await;
-            tokio::time::sleep(COMPARE_EVERY).await;
-            result = replicas.compare().await;
-        }
+        let request = RequestInfo { verb: "repair", key: None, level: None };
+        let difference =
+            session.call(request, replicas.repair(wait.saturating_sub(started.elapsed()))).await?;
         let nodes: Vec<_> = nodes.iter().map(|node| names.name(*node)).collect();
-        let state = match &result {
-            Ok(()) => format!("identical on {}", nodes.join(", ")),
-            Err(why) => {
+        let state = match &difference {
+            None => format!("identical on {}", nodes.join(", ")),
+            Some(why) => {
                 exit = Exit::No;
                 format!("not identical: {why}")
             }
         };
         let _ = writeln!(text, "{}: partition {partition} is {state}", keyspace.name);
-        keyspaces.push(json!({ "name": keyspace.name, "replicas": nodes, "why": result.err() }));
+        keyspaces.push(json!({ "name": keyspace.name, "replicas": nodes, "why": difference }));
     }
     let result = if exit == Exit::Ok { "identical" } else { "different" };
     let fields =
@@ -67,34 +65,55 @@ struct Replicas<'a> {
 }
 
 impl Replicas<'_> {
-    /// `Err`: why they are not known to be identical.
-    async fn compare(&self) -> Result<(), String> {
+    /// Has them repair the bucket for up to `wait`. Returns why they are not known to be identical, if they are not. Fails
+    /// only if a node refuses the user.
+    async fn repair(&self, wait: Duration) -> Result<Option<String>, ClientError> {
+        let started = Instant::now();
+        loop {
+            if started.elapsed() < wait {
+                self.start_round().await?;
+            }
+            let difference = match self.difference().await {
+                Ok(difference) => difference,
+                Err((_, error)) if is_denial(&error) => return Err(error),
+                Err((node, error)) => Some(format!("{} can't be compared: {error}", self.names.name(node))),
+            };
+            if difference.is_none() || started.elapsed() >= wait {
+                return Ok(difference);
+            }
+            tokio::time::sleep(COMPARE_EVERY).await;
+        }
+    }
+
+    async fn difference(&self) -> Result<Option<String>, (NodeId, ClientError)> {
         // What one replica has purged and another has not yet is no difference.
         let purged = self.digests(Timestamp(0)).await?.iter().map(|copy| copy.purged).max();
         let copies = self.digests(purged.unwrap_or_default()).await?;
-        let Some(at) = copies.iter().position(|copy| copy.outlined != copies[0].outlined) else {
-            return Ok(());
-        };
-        let [first, other] = [0, at].map(|at| self.names.name(self.nodes[at]));
-        Err(format!("`kvctl diff {first} {other}` shows the keys"))
+        Ok(copies.iter().position(|copy| copy.outlined != copies[0].outlined).map(|at| {
+            let [first, other] = [0, at].map(|at| self.names.name(self.nodes[at]));
+            format!("`kvctl diff {first} {other}` shows the keys")
+        }))
     }
 
-    async fn digests(&self, purged: Timestamp) -> Result<Vec<CopyOutline>, String> {
+    async fn digests(&self, purged: Timestamp) -> Result<Vec<CopyOutline>, (NodeId, ClientError)> {
         let (as_of, mut copies) = (AsOf::stamped(Timestamp(u64::MAX), purged), Vec::new());
         for &node in self.nodes {
             let options = self.options.clone().coordinator(node);
             let reply =
                 self.session.client.outline(self.bucket, as_of, Outline::Ranges(Cut::WHOLE), &options);
-            let failed = |error: ClientError| format!("{} can't be compared: {error}", self.names.name(node));
-            copies.push(reply.await.map_err(failed)?.value);
+            copies.push(reply.await.map_err(|error| (node, error))?.value);
         }
         Ok(copies)
     }
 
-    async fn start_round(&self) {
+    async fn start_round(&self) -> Result<(), ClientError> {
         for &node in self.nodes {
-            // The next comparison names a replica that does not answer.
-            let _ = self.session.client.repair(Round::Now, &self.options.clone().coordinator(node)).await;
+            match self.session.client.repair(Round::Now, &self.options.clone().coordinator(node)).await {
+                Err(error) if is_denial(&error) => return Err(error),
+                // The next comparison names a replica that does not answer.
+                _ => {}
+            }
         }
+        Ok(())
     }
 }

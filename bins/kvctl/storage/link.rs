@@ -126,6 +126,11 @@ impl Link {
                 format!("{} runs a release without snapshots", self.node),
                 "upgrade it; until then, copy its data directory while it is stopped",
             )),
+            Err(TransportError::HandshakeRefused { refusal, .. })
+                if let Some(advice) = crate::failure::credentials_advice(&refusal) =>
+            {
+                Err(Problem::new(Exit::NotConnected, format!("{}: {refusal}", self.node), advice))
+            }
             Err(failure) => Err(failed(crate::text::with_causes(&failure))),
         }
     }

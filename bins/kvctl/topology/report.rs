@@ -52,9 +52,8 @@ impl<'a> AdminSession<'a> {
         if self.coordinator.is_none()
             && let Ok(ring) = self.session.client.ring(&self.options(self.session.timeout)).await
         {
-            let ask =
-                |client: Client, _, options| async move { Some(client.topology(&options).await.ok()?.value) };
-            reports = ask_each(self.session, &ring.value, ask).await;
+            let ask = |client: Client, _, options| async move { Ok(client.topology(&options).await?.value) };
+            reports = self.session.call(self.request, ask_each(self.session, &ring.value, ask)).await?;
         }
         match reports
             .into_iter()
@@ -72,9 +71,8 @@ impl<'a> AdminSession<'a> {
         if report.moves.partitions > 0
             && let Ok(ring) = self.session.client.ring(&self.options(self.session.timeout)).await
         {
-            let ask =
-                |client: Client, _, options| async move { Some(client.status(&options).await.ok()?.value) };
-            let statuses = ask_each(self.session, &ring.value, ask).await;
+            let ask = |client: Client, _, options| async move { Ok(client.status(&options).await?.value) };
+            let statuses = ask_each(self.session, &ring.value, ask).await.unwrap_or_default();
             obstacles.extend(statuses.iter().flatten().flat_map(moves::obstacles_of));
         }
         obstacles
@@ -98,7 +96,9 @@ impl<'a> AdminSession<'a> {
                 Ok(report) if is_over => {
                     return Ok(unsettled(&report, &self.obstacles(&report).await, started.elapsed()));
                 }
-                Err(failure) if failure.exit == Exit::Usage => return Ok(failure),
+                Err(failure) if failure.exit == Exit::Usage || failure.json["denied"] == true => {
+                    return Ok(failure);
+                }
                 Err(failure) if is_over => return Ok(Answer { exit: Exit::Unknown, ..failure }),
                 Err(_) => vec!["no answer from the cluster; still waiting".to_owned()],
                 Ok(report) => {

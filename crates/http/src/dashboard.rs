@@ -50,7 +50,10 @@ async fn snapshot(frontend: &Frontend) -> Result<Arc<Snapshot>, Problem> {
     if let Some((snapshot, _)) = last.as_ref().filter(|(_, expires)| Instant::now() < *expires) {
         return Ok(Arc::clone(snapshot));
     }
-    let mut cluster = frontend.node.cluster().await.ok_or_else(outcome::read_lost)?;
+    let mut cluster = frontend.node.cluster().await.ok_or_else(|| {
+        let forbidden = |why| Problem::rejected(StatusCode::FORBIDDEN, "forbidden", why);
+        frontend.node.denial().map_or_else(outcome::read_lost, forbidden)
+    })?;
     cluster.faults.extend(frontend.faults.iter().flat_map(|faults| faults.active()));
     let mut view = View::of(&cluster, frontend.node.wall_ms());
     if let Some(faults) = &frontend.faults {

@@ -23,6 +23,11 @@ pub trait Node: Send + Sync + 'static {
     /// The status of the cluster, with the answers that arrive within about a second. `None`: there is no cluster.
     fn cluster(&self) -> BoxFuture<'_, Option<ClusterStatus>>;
 
+    /// If [`Node::cluster`] has no answer because the nodes refuse the user of this process: what they said.
+    fn denial(&self) -> Option<String> {
+        None
+    }
+
     /// The current members and keyspaces. Called for every request.
     fn names(&self) -> Arc<Names>;
 
