@@ -56,7 +56,28 @@ impl ClusterStatus {
         let up: Vec<NodeId> = self.lines().iter().filter(answers).map(|line| line.node.node).collect();
         let mut keyspaces: Vec<_> = self.view.keyspaces.iter().filter(|_| self.ring.is_some()).collect();
         keyspaces.sort_by_key(|keyspace| &keyspace.name);
-        keyspaces.into_iter().map(|keyspace| self.covered(keyspace, &up)).collect()
+        let mut all: Vec<Coverage<'_>> = Vec::new();
+        for keyspace in keyspaces {
+            all.push(match all.iter().find(|known| self.are_alike(known.keyspace, keyspace)) {
+                Some(known) => Coverage { keyspace, ..*known },
+                None => self.covered(keyspace, &up),
+            });
+        }
+        all
+    }
+
+    /// Whether two keyspaces have the same replicas and need as many of them, so that one count serves both.
+    fn are_alike(&self, one: &RingKeyspace, other: &RingKeyspace) -> bool {
+        let needs = |keyspace: &RingKeyspace| {
+            let placement = self.topology.as_ref().and_then(|topology| topology.keyspace(keyspace.id));
+            (
+                keyspace.n,
+                keyspace.read,
+                keyspace.write,
+                placement.map(|it| (it.entry.layout, it.policy().sloppy)),
+            )
+        };
+        needs(one) == needs(other)
     }
 
     fn covered<'a>(&self, keyspace: &'a RingKeyspace, up: &[NodeId]) -> Coverage<'a> {

@@ -1,5 +1,5 @@
-use quorate_types::{KeyspaceId, NodeId, PARTITIONS, PartitionId};
-use quorate_wire::{DifferingReplica, KeyspaceRepair, RepairView};
+use quorate_types::{KeyspaceId, Level, NodeId, PARTITIONS, PartitionId};
+use quorate_wire::{DifferingReplica, KeyspaceRepair, RepairView, RingKeyspace};
 
 use crate::NodeHealth::{Down, Suspect, Up};
 use crate::sample::cluster;
@@ -175,4 +175,26 @@ fn a_cluster_is_degraded_while_a_node_catches_up() {
     cluster.statuses[2].as_mut().unwrap().counters.push(("partitions_behind".to_owned(), 1));
     assert_eq!(cluster.health(), ClusterHealth::Degraded);
     assert!(cluster.reasons()[0].starts_with("n3 lost its disk and recovers 1 partition"));
+}
+
+#[test]
+fn a_warning_is_in_the_view_of_a_healthy_cluster_and_comes_after_what_degrades_it() {
+    let mut cluster = cluster(3, &[]);
+    cluster.statuses[0].as_mut().unwrap().counters.push(("reload_failing".to_owned(), 1));
+    let verdict = View::of(&cluster, 0).verdict;
+    assert_eq!((verdict.word, verdict.reasons.len()), (ClusterHealth::Healthy, 1));
+    cluster.statuses[1].as_mut().unwrap().counters.push(("lost_values".to_owned(), 2));
+    let reasons: Vec<_> = cluster.findings().iter().map(|finding| finding.reason).collect();
+    assert_eq!((cluster.health(), reasons), (ClusterHealth::Degraded, vec!["values-lost", "reload-failing"]));
+}
+
+#[test]
+fn keyspaces_with_the_same_replicas_are_judged_by_their_own_levels() {
+    let mut cluster = cluster(3, &[3]);
+    for (name, write) in [("strict", Level::All), ("twin", Level::Quorum)] {
+        let like_default = cluster.view.keyspaces[0].clone();
+        cluster.view.keyspaces.push(RingKeyspace { name: name.into(), write, ..like_default });
+    }
+    let lacking: Vec<_> = cluster.coverage().iter().map(|covered| covered.lacking).collect();
+    assert_eq!(lacking, [0, PARTITIONS, 0]);
 }

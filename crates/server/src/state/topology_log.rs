@@ -38,5 +38,9 @@ pub(super) fn warn_if_no_member(NodeIdentity { node, name, .. }: &NodeIdentity, 
 
 /// The partitions that are not where they belong; each keyspace counts separately.
 pub(crate) fn partitions_to_move(topology: &Topology) -> u64 {
-    topology.keyspaces().map(|keyspace| keyspace.misplaced().count() as u64).sum()
+    topology
+        .keyspaces_by_layout()
+        .iter()
+        .map(|alike| (alike[0].misplaced().count() * alike.len()) as u64)
+        .sum()
 }
