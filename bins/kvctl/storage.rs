@@ -1,4 +1,4 @@
-//! `info`, `snapshot`, `backup` and `restore`. They block: each node has a thread with its own connection.
+//! `info`, `snapshot`, `backup`, `restore` and `lost`. They block: each node has a thread with its own connection.
 
 mod archive;
 mod backup;
@@ -8,6 +8,7 @@ mod dump;
 mod info;
 mod link;
 mod load;
+mod lost;
 mod problem;
 mod rate;
 mod records;
@@ -24,13 +25,14 @@ use self::link::Link;
 use self::problem::Problem;
 use crate::answer::{Abort, Ended, Screen};
 use crate::cli::Cli;
-use crate::cli::storage::{Nodes, SnapshotVerb, StorageVerb};
+use crate::cli::storage::{LostVerb, Nodes, SnapshotVerb, StorageVerb};
 use crate::session::{Session, rejected};
+use crate::text::Names;
 use crate::verbs;
 
 /// Runs `verb`.
 pub fn run(verb: &StorageVerb, cli: &Cli, here: &Path, screen: &mut Screen<'_>) -> Ended {
-    let links = |nodes: &Nodes| links(cli, here, nodes);
+    let links = |nodes: &Nodes| connect(cli, here, nodes).map(|(links, _)| links);
     let answer = match verb {
         StorageVerb::Info { node } => {
             info::info(&links(&Nodes { only: vec![node.clone()], skip: Vec::new() })?[0])
@@ -52,6 +54,14 @@ pub fn run(verb: &StorageVerb, cli: &Cli, here: &Path, screen: &mut Screen<'_>) 
         StorageVerb::Backup(args) => {
             backup::backup(&links(&Nodes { only: Vec::new(), skip: args.skip.clone() })?, args)
         }
+        StorageVerb::Lost(LostVerb::List(nodes)) => {
+            let (links, names) = connect(cli, here, nodes)?;
+            lost::list(&links, &names)
+        }
+        StorageVerb::Lost(LostVerb::GiveUp(args)) => {
+            let (links, names) = connect(cli, here, &args.nodes)?;
+            Ok(lost::give_up(&links, &names, args, screen)?)
+        }
         StorageVerb::Restore(args) => match &args.into {
             Some(cluster) => return load::load(args, cluster, &cli.global, here, screen),
             None => restore::restore(args, &cli.global, here),
@@ -61,7 +71,8 @@ pub fn run(verb: &StorageVerb, cli: &Cli, here: &Path, screen: &mut Screen<'_>) 
 }
 
 /// The selected nodes, by name; at least one. Members that are lost or were never started only if they are named.
-fn links(cli: &Cli, here: &Path, nodes: &Nodes) -> Result<Vec<Arc<Link>>, Abort> {
+/// Also returns the names of nodes and keyspaces.
+fn connect(cli: &Cli, here: &Path, nodes: &Nodes) -> Result<(Vec<Arc<Link>>, Names), Abort> {
     let timeout = cli.global.timeout;
     verbs::runtime()?.block_on(async {
         let session = Session::open(&cli.global, here).await?;
@@ -91,7 +102,11 @@ fn links(cli: &Cli, here: &Path, nodes: &Nodes) -> Result<Vec<Arc<Link>>, Abort>
             }
         }
         links.sort_by(|a, b| a.node.cmp(&b.node));
-        if links.is_empty() { Err(rejected("--skip leaves no node").into()) } else { Ok(links) }
+        if links.is_empty() {
+            Err(rejected("--skip leaves no node").into())
+        } else {
+            Ok((links, session.names))
+        }
     })
 }
 

@@ -1,4 +1,4 @@
-//! The arguments of `snapshot`, `backup`, `restore` and `info`.
+//! The arguments of `snapshot`, `backup`, `restore`, `lost` and `info`.
 
 use std::path::PathBuf;
 
@@ -21,6 +21,29 @@ pub enum StorageVerb {
     Backup(Backup),
     /// Makes data directories of a backup, or writes its keys into a running cluster
     Restore(Restore),
+    /// Lists the keys whose values can't be read from disk, and gives them up
+    #[command(subcommand)]
+    Lost(LostVerb),
+}
+
+/// `lost`
+#[derive(Subcommand, Debug)]
+pub enum LostVerb {
+    /// Lists the keys whose values a node can't read from its disk
+    #[command(alias = "ls")]
+    List(Nodes),
+    /// Deletes those of them that have no other replica, so that scans and moves work again
+    GiveUp(GiveUp),
+}
+
+/// `lost give-up`
+#[derive(Args, Debug)]
+pub struct GiveUp {
+    /// Do not ask for confirmation
+    #[arg(long)]
+    pub yes: bool,
+    #[command(flatten)]
+    pub nodes: Nodes,
 }
 
 /// `snapshot`

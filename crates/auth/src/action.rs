@@ -98,6 +98,8 @@ impl<'a> Action<'a> {
             StorageRequest::Create { name } => ("snapshot create", Rights::OPERATE, name.as_ref()),
             StorageRequest::Delete { name } => ("snapshot delete", Rights::OPERATE, Some(name)),
             StorageRequest::Verify { name, .. } => ("snapshot verify", Rights::OPERATE, Some(name)),
+            StorageRequest::LostKeys { .. } => ("lost list", Rights::OBSERVE.with(Rights::READ), None),
+            StorageRequest::GiveUp(_) => ("lost give-up", Rights::OPERATE, None),
             // Its files have the values of all keyspaces.
             StorageRequest::Read { name, .. } => {
                 ("snapshot read", Rights::OPERATE.with(Rights::READ), Some(name))

@@ -2,6 +2,7 @@
 
 pub(crate) mod checkpoints;
 pub(crate) mod hints;
+pub(crate) mod lost_values;
 mod merges;
 pub(crate) mod readers;
 pub(crate) mod snapshots;

@@ -10,6 +10,7 @@ mod disks;
 mod faults;
 mod full_disks;
 mod liveness;
+mod lost_values;
 mod operator;
 mod quiesce;
 mod recorder;

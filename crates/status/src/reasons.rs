@@ -101,8 +101,20 @@ impl Reason {
             Check::Node(check) => cluster.statuses.iter().flatten().filter_map(check).collect(),
             Check::Cluster(check) => check(cluster),
         };
+        let peers = cluster.statuses.iter().flatten().flat_map(|node| labelled(node, self.name));
+        cases.extend(peers.map(|(peer, _)| format!("{peer}: {} See `kvctl status`", self.meaning)));
         cases.sort_unstable();
         cases
+    }
+
+    /// Whether the status of one node shows this reason by itself.
+    pub fn applies_to(&self, node: &NodeStatus) -> bool {
+        matches!(self.check, Check::Node(check) if check(node).is_some())
+    }
+
+    /// The figure with which a node that lacks the status of `peer` passes on that `peer` has this reason.
+    pub fn reported_by(&self, peer: &str) -> (String, u64) {
+        (format!("{}:{peer}", self.name), 1)
     }
 }
 

@@ -87,7 +87,12 @@ impl Store {
 
     /// Removes the record of a corrupt value that no replica has; whether there was one. The store may then get an older one.
     pub fn give_up_value(&mut self, lost: &LostValue) -> bool {
-        let is_lost = self.damage.lost.get(lost) == Some(&Unreadable::Corrupt)
+        self.damage.lost.get(lost) == Some(&Unreadable::Corrupt) && self.remove_lost_value(lost)
+    }
+
+    /// The same for any lost value, even after an I/O error that may pass. Only an operator can decide that.
+    pub fn remove_lost_value(&mut self, lost: &LostValue) -> bool {
+        let is_lost = self.damage.lost.contains_key(lost)
             && self.unchecked(lost.keyspace, lost.hashed()).is_some_and(Held::is_cold);
         if is_lost {
             self.replace(lost.keyspace, lost.hashed(), None);

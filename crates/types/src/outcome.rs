@@ -277,7 +277,7 @@ fn overloaded(limit: &str) -> String {
     match limit {
         DISK_SPACE => "the node's disk is full; it takes writes again when there is room".to_owned(),
         MEMORY => "the keys of a replica fill its memory_bytes_max, so it takes no new ones; overwrites and deletions work. Raise the limit, delete keys, or add nodes".to_owned(),
-        UNREADABLE => "a replica can't read a value from its disk; its log names the file and the key. Try again; if no other replica has the value, write or delete the key".to_owned(),
+        UNREADABLE => "a replica can't read a value from its disk; `kvctl lost list` shows the keys. Try again; if no other replica has the value, write the key again or run `kvctl lost give-up`".to_owned(),
         CATCHING_UP => "the replicas of the key that answer are catching up after the loss of their disks; ask again later".to_owned(),
         CONTENDED => "other changes of the key came first; try again, and send changes of one key to one node".to_owned(),
         NEWER_VERSION => "the replica has a newer version of the key".to_owned(),

@@ -120,6 +120,7 @@ impl sealed::Body for PeerMessage {
             PeerMessage::LatestSeal { through } => out.put(through),
             PeerMessage::Inventory(inventory) => out.put(inventory),
             PeerMessage::Room(room) => out.put(room),
+            PeerMessage::Reasons(names) => out.put(names),
             PeerMessage::Compare(compare) => out.put(compare),
             PeerMessage::Compared { id, result } => out.put(&(id, result)),
             PeerMessage::Outline(request) => out.put(request),

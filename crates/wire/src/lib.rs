@@ -121,7 +121,8 @@ pub use ring_view::{Capacity, RingKeyspace, RingNode, RingView};
 pub use room::Room;
 pub use status::{HintStatus, KeyspaceStatus, NodeStatus, PeerStatus, WalStatus};
 pub use storage::{
-    READ_BYTES_MAX, SnapshotSummary, StorageFailure, StorageFailureKind, StorageReply, StorageRequest,
+    LostKey, READ_BYTES_MAX, SnapshotSummary, StorageFailure, StorageFailureKind, StorageReply,
+    StorageRequest,
 };
 pub use topology::{Ballot, DiskMark, DiskReport, GoalChange, Phase, Step, TopologyMessage, Vote};
 pub use topology_view::{

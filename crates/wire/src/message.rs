@@ -69,6 +69,7 @@ kinds! {
     LatestSeal = 48,
     Inventory = 49,
     Room = 50,
+    Reasons = 52,
 }
 
 impl Kind {

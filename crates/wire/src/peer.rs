@@ -148,6 +148,9 @@ pub enum PeerMessage {
     Inventory(Box<Inventory>),
     /// Sent to the dialler with each `Pong`, and when memory becomes full. Needs [`PROTOCOL_ORDER`](crate::PROTOCOL_ORDER).
     Room(Room),
+    /// The names of the sender's own reasons for attention, for the dashboard of the receiver. Sent each second while there
+    /// are any, from [`PROTOCOL_ORDER`](crate::PROTOCOL_ORDER) on.
+    Reasons(Vec<String>),
     /// Asks for a promise, or to accept.
     Propose {
         /// The id of the request.

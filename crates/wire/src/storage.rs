@@ -4,6 +4,7 @@
 //! client. Each request gets one reply, in order.
 
 use bytes::Bytes;
+use quorate_types::{KeyspaceId, Token};
 use serde::{Deserialize, Serialize};
 use thiserror::Error;
 
@@ -45,6 +46,13 @@ pub enum StorageRequest {
         /// Its length; cut at [`READ_BYTES_MAX`] and at the end of the file.
         bytes: u32,
     },
+    /// The next keys whose values the node can't read from its disk. Release 0.2.0 closes the connection instead.
+    LostKeys {
+        /// The last key of the previous page.
+        after: Option<LostKey>,
+    },
+    /// Deletes those of the keys whose values are still lost and have no other replica.
+    GiveUp(Vec<LostKey>),
 }
 
 /// The answer to a [`StorageRequest`].
@@ -67,6 +75,21 @@ pub enum StorageReply {
     },
     /// The request failed and changed nothing.
     Failed(StorageFailure),
+    /// To `LostKeys`: a page, which is empty at the end. To `GiveUp`: the keys that were deleted.
+    LostKeys(Vec<LostKey>),
+}
+
+/// A key whose value a node can't read from its disk. Pages are in the order of these fields.
+#[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
+pub struct LostKey {
+    /// Its keyspace.
+    pub keyspace: KeyspaceId,
+    /// Its token.
+    pub token: Token,
+    /// The key.
+    pub key: Bytes,
+    /// Whether no other replica could supply the value.
+    pub is_only_copy: bool,
 }
 
 /// One snapshot on one node.

@@ -8,6 +8,11 @@ use crate::effects::Effects;
 use crate::event::{Direction, LinkId, LinkLoss, LinkPeer};
 
 impl Shard {
+    /// The links that this shard has dialled to peers that speak `protocol`.
+    pub fn outbound_links(&self, protocol: u16) -> impl Iterator<Item = LinkId> {
+        self.links.asking(protocol)
+    }
+
     pub(super) fn on_link_up(
         &mut self,
         now: Now,

@@ -3,7 +3,7 @@
 //! Invariants:
 //! - a value is taken only if it has the hash that the own record names;
 //! - the record is given up only if its value is corrupt and every other replica has answered with an older one or none. Without
-//!   other replicas it stays, and reads of it are refused;
+//!   other replicas it stays, and reads of it are refused, until an operator gives it up;
 //! - a newer record of another replica is never stored from here. While an open promise keeps it out, promises are answered with
 //!   it: else no round might get a majority.
 
@@ -13,6 +13,7 @@ use std::time::Duration;
 
 use bytes::Bytes;
 use quorate_coordinator::IfBehind;
+use quorate_membership::ReplicaSets;
 use quorate_store::LostValue;
 use quorate_types::{KeyVote, KeyedRecord, NodeId, Now, Version};
 use quorate_wire::{ChainedRecord, FullIf, PeerMessage, ReadResult};
@@ -154,6 +155,27 @@ impl Shard {
             self.replica.restores.newer.get(&lost)?,
         );
         (theirs.record.as_ref()?.version > ours.newest()).then(|| theirs.clone())
+    }
+
+    /// Whether no other node holds the partition of `lost`. A node to which the partition is moving does not hold it yet.
+    pub fn is_only_copy(&self, lost: &LostValue) -> bool {
+        let topology = self.topology.topology();
+        topology.keyspace(lost.keyspace).is_some_and(|placement| {
+            let (ReplicaSets::Settled(holders) | ReplicaSets::Joint(holders, _)) =
+                placement.replica_sets(lost.token.partition());
+            holders.iter().all(|node| *node == self.config.node || topology.is_lost(*node))
+        })
+    }
+
+    /// Removes a record at an operator's request, if its value is still lost and is the only copy. Returns whether it did.
+    /// The next checkpoint makes that durable.
+    pub fn give_up_only_copy(&mut self, lost: &LostValue) -> bool {
+        let is_removed = self.replica.store.lost_values().contains_key(lost)
+            && self.is_only_copy(lost)
+            && self.replica.store.is_loaded(lost.token.partition())
+            && self.replica.store.remove_lost_value(lost);
+        self.counters.values_given_up += u64::from(is_removed);
+        is_removed
     }
 
     /// Removes the record of a corrupt value; whether there was one.

@@ -21,6 +21,7 @@ use quorate_wire::{READ_BYTES_MAX, SnapshotSummary, StorageFailure, StorageReply
 use tracing::{error, info, warn};
 
 use crate::disk::checkpoints::CheckpointRequests;
+use crate::disk::lost_values;
 use crate::state::NodeState;
 use crate::state::clock::wall_ms;
 
@@ -78,6 +79,12 @@ impl Snapshots {
             StorageRequest::Delete { name } => self.delete(&name).map(|()| StorageReply::Done),
             StorageRequest::Verify { name, run } => self.verify(&name, run).map(|()| StorageReply::Done),
             StorageRequest::Read { name, file, offset, bytes } => self.read(&name, &file, offset, bytes),
+            StorageRequest::LostKeys { after } => {
+                lost_values::list(&self.state, after).map(StorageReply::LostKeys)
+            }
+            StorageRequest::GiveUp(keys) => {
+                lost_values::give_up(&self.state, &self.checkpoints, keys).map(StorageReply::LostKeys)
+            }
         };
         reply.unwrap_or_else(StorageReply::Failed)
     }
@@ -106,6 +113,7 @@ impl Snapshots {
             scrub_percent,
             damage_found
         ];
+        numbers.push(("has_damage", report.has_damage.into()));
         if let Some((ago, took)) = report.last_checkpoint {
             numbers.push(("checkpoint_ago_us", ago.as_micros() as u64));
             numbers.push(("checkpoint_took_us", took.as_micros() as u64));

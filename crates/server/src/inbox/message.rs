@@ -8,7 +8,7 @@ use quorate_node::{ActiveTopology, DialFailure, Drain, Event, LinkLoss};
 use quorate_store::Changes;
 use quorate_types::{NodeId, Timestamp, Trace};
 use quorate_wal::Lsn;
-use quorate_wire::{Request, Response};
+use quorate_wire::{LostKey, Request, Response};
 use tokio::sync::oneshot;
 use tracing::Span;
 
@@ -72,6 +72,8 @@ pub(crate) enum ShardMessage {
     Heartbeat,
     /// A checkpoint begins.
     TakeChanges(Box<ChangesRequest>),
+    /// An operator's request; the keys that it has listed or deleted go to the sender.
+    LostValues(Box<LostValuesRequest>, mpsc::Sender<Vec<LostKey>>),
     /// Add this shard's part to a status.
     Status(Arc<StatusRequest>),
     /// Add this shard's part to a view of the repair.
@@ -84,6 +86,13 @@ pub(crate) enum ShardMessage {
     DrainTimeout(Drain),
     /// How busy the thread was; free memory can go back to the system.
     ReleaseMemory(Pace),
+}
+
+/// What to do with the values that a shard can't read from disk.
+#[derive(Clone, Debug)]
+pub(crate) enum LostValuesRequest {
+    List { after: Option<LostKey> },
+    GiveUp(Vec<LostKey>),
 }
 
 /// Requests what a shard has changed since the last checkpoint.

@@ -14,8 +14,15 @@ use crate::state::heartbeats::UNREADY_AFTER;
 /// If the shards take longer, the view has no figures of this node.
 const SHARDS_TIMEOUT: Duration = Duration::from_secs(1);
 
+/// The cluster for the dashboard, with the reasons that the peers report about themselves.
 pub(crate) async fn status(state: &NodeState) -> ClusterStatus {
-    let (own, repair) = of_shards(state).await.unzip();
+    let (mut own, repair) = of_shards(state).await.unzip();
+    if let Some(own) = &mut own {
+        for peer in state.info.topology().members() {
+            let reasons = state.peer_health.reasons(state.clock.mono(), peer.node);
+            own.counters.extend(reasons.iter().map(|reason| reason.reported_by(&peer.name)));
+        }
+    }
     let repairs = repair.map(|repair| (state.identity.node, repair)).into_iter().collect();
     ClusterStatus { repairs, ..with_own(state, own) }
 }

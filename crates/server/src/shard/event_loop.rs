@@ -38,6 +38,7 @@ use crate::shard::storage::StoreDriver;
 use crate::state::NodeState;
 
 mod connecting;
+mod health;
 mod input;
 mod output;
 

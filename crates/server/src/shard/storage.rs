@@ -67,7 +67,7 @@ impl StoreDriver {
                 values = lost.len(),
                 keys = keys.join(" "),
                 "values can't be read from disk: this replica refuses reads of them until another one has supplied them. If \
-                 none does, write or delete these keys"
+                 none does, see `kvctl lost list`, and write the keys again or run `kvctl lost give-up`"
             );
         }
     }

@@ -7,12 +7,16 @@ use std::sync::{Mutex, MutexGuard, PoisonError};
 use std::time::Duration;
 
 use quorate_node::{ActiveTopology, DownReason, PeerChange};
+use quorate_status::Reason;
 use quorate_types::{Mono, NodeId};
 use tracing::{info, warn};
 
 use crate::state::topology_log::partitions_to_move;
 
-/// See the module.
+/// A peer repeats its reasons each second while they last. They are forgotten after this time.
+const REASONS_KEPT_FOR: Duration = Duration::from_secs(3);
+
+/// What this node knows about its peers, its copies and its clock.
 #[derive(Debug)]
 pub(crate) struct PeerHealth {
     peers: Mutex<BTreeMap<NodeId, PeerState>>,
@@ -32,6 +36,8 @@ struct PeerState {
     shards: Vec<Option<DownReason>>,
     /// When it went down, if it was up before.
     lost: Option<Mono>,
+    /// The reasons that it last reported about itself, and when.
+    reasons: Option<(Mono, Vec<&'static Reason>)>,
 }
 
 impl PeerState {
@@ -64,7 +70,8 @@ impl PeerHealth {
     /// Replaces the peers. A new one is down until every shard has a link to it.
     pub(crate) fn set_peers(&self, peers: impl Iterator<Item = NodeId>) {
         let shards = self.clock_ahead_ms.len();
-        let unseen = || PeerState { shards: vec![Some(DownReason::NotConnected); shards], lost: None };
+        let unseen =
+            || PeerState { shards: vec![Some(DownReason::NotConnected); shards], lost: None, reasons: None };
         let mut known = self.lock();
         *known = peers.map(|peer| (peer, known.remove(&peer).unwrap_or_else(unseen))).collect();
     }
@@ -89,6 +96,20 @@ impl PeerHealth {
             }
             _ => None,
         }
+    }
+
+    /// Records the reasons that `peer` reports about itself. Names that this release does not know are ignored.
+    pub(crate) fn set_reasons(&self, now: Mono, peer: NodeId, names: &[String]) {
+        let known = Reason::all().filter(|reason| names.iter().any(|name| name == reason.name)).collect();
+        if let Some(peer) = self.lock().get_mut(&peer) {
+            peer.reasons = Some((now, known));
+        }
+    }
+
+    /// The reasons that `peer` currently reports.
+    pub(crate) fn reasons(&self, now: Mono, peer: NodeId) -> Vec<&'static Reason> {
+        let last = self.lock().get(&peer).and_then(|peer| peer.reasons.clone());
+        last.filter(|(at, _)| now.since(*at) < REASONS_KEPT_FOR).map_or_else(Vec::new, |(_, reasons)| reasons)
     }
 
     /// The peers that are down.

@@ -82,6 +82,17 @@ impl Cluster {
         shards.flat_map(|shard| shard.store().lost_values().keys().cloned()).collect()
     }
 
+    /// Does on replica `k`, which runs, what `kvctl lost give-up` does. Returns the values that it has given up.
+    pub(crate) fn give_up_lost_values(&mut self, k: usize) -> Vec<LostValue> {
+        let mut lost = self.lost_values(k);
+        let shards = &mut self.replica(k).running_mut().shards;
+        lost.retain(|lost| shards.iter_mut().any(|shard| shard.give_up_only_copy(lost)));
+        if !lost.is_empty() {
+            self.begin_checkpoint(k);
+        }
+        lost
+    }
+
     /// How the copy of each other replica compares with one whose value replica `k` has lost; `None`: it can't answer.
     pub(crate) fn other_copies(&self, k: usize, lost: &LostValue) -> Vec<Option<Ordering>> {
         let (keyspace, partition) = (lost.keyspace, lost.token.partition());

@@ -41,6 +41,12 @@ pub(super) fn storage(draw: &mut Stream, plan: &mut Plan) {
     if draw.one_in(2) {
         rot(draw, plan);
     }
+    // Damage after the last write leaves values without another replica, which the operator must give up.
+    if plan.cluster.keyspaces.iter().any(|keyspace| keyspace.n == 1) {
+        for node in 1..=plan.cluster.nodes {
+            plan.add_fault(plan.run_ms - 1, Fault::RotRuns { node, bits: 5, place: draw.below(1 << 32) });
+        }
+    }
 }
 
 /// Bits of runs flip, under a running replica or while it is down.

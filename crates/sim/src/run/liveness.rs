@@ -28,6 +28,7 @@ impl Run<'_> {
         self.recorder.stop_sampling();
         // Hints that were delivered are sent again after a restart.
         self.wait_for_hints();
+        self.check_keys_given_up();
         let is_of_plan = |key: &&Key| !key.name.starts_with(LAST_KEYS);
         let keys = [
             self.newest_keys(self.recorder.keys.iter().filter(is_of_plan)),
@@ -71,7 +72,7 @@ impl Run<'_> {
     }
 
     /// Writes `name` through each running node, and reads it back.
-    fn overwrite(&mut self, name: &Key) {
+    pub(super) fn overwrite(&mut self, name: &Key) {
         let (keyspace, nodes) = (self.plan.cluster.keyspaces[name.space].id(), self.plan.cluster.nodes);
         let (key, level) = (Bytes::from(name.name.clone()), Some(Level::Quorum));
         for by in (1..=nodes).cycle().skip(self.plan.seed as usize % nodes).take(nodes) {
@@ -103,7 +104,7 @@ impl Run<'_> {
         }
     }
 
-    fn ask_now(&mut self, by: usize, body: RequestBody) -> ResponseBody {
+    pub(super) fn ask_now(&mut self, by: usize, body: RequestBody) -> ResponseBody {
         let request: Request = self.cluster.request(body);
         self.cluster.ask(by, request).body
     }

@@ -5,6 +5,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use quorate_node::Topology;
+use quorate_store::LostValue;
 use quorate_types::{Mono, PartitionId};
 use quorate_wire::{Admin, AdminReply, ChangeRefusedKind, RequestBody, ResponseBody};
 
@@ -32,11 +33,20 @@ pub(super) struct Operator {
     topology: Arc<Topology>,
     /// The copies that all changes so far would move if each waited for the one before.
     copies_to_move: u64,
+    /// The lost values that the operator has given up.
+    pub(super) given_up: Vec<LostValue>,
 }
 
 impl Operator {
     pub(super) fn new(topology: Arc<Topology>) -> Operator {
-        Operator { open: BTreeMap::new(), last_id: 0, sent: BTreeMap::new(), topology, copies_to_move: 0 }
+        Operator {
+            open: BTreeMap::new(),
+            last_id: 0,
+            sent: BTreeMap::new(),
+            topology,
+            copies_to_move: 0,
+            given_up: Vec::new(),
+        }
     }
 
     pub(super) fn next_timer(&self) -> Option<Mono> {

@@ -2,7 +2,8 @@
 //!
 //! Invariants:
 //! - a replica with a sound disk never finds damage;
-//! - after the faults all damage is repaired, unless no other replica has the value: then the disk is replaced;
+//! - after the faults all damage is repaired, unless no other replica has the value. The operator gives up such a value
+//!   if it was the only copy, and otherwise replaces the disk;
 //! - a replica that had applied its whole log has the same records, seals and purges after its restart.
 
 use std::cmp::Ordering;
@@ -69,6 +70,7 @@ impl Run<'_> {
                 if scrubbed[k].replace(self.cluster.incarnation(k)) != Some(self.cluster.incarnation(k)) {
                     self.cluster.scrub(k);
                 }
+                self.give_up_lost_values(k);
                 if self.cluster.has_damage(k) {
                     if !self.had_bad_reads(k) {
                         return self.violation(None, format!("n{k} has a damaged run on a sound disk"));

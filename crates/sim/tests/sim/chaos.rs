@@ -6,7 +6,7 @@
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::thread;
 
-use quorate_sim::plan::{Plan, Shape};
+use quorate_sim::plan::{Fault, Plan, Shape};
 use quorate_sim::run::run;
 use quorate_sim::sweep::Sweep;
 
@@ -58,6 +58,27 @@ fn whatever_fails_nothing_acknowledged_is_lost_and_every_promise_of_the_levels_h
         let missing: Vec<_> = sweep.never_fired().filter(|name| !RARE.contains(name)).collect();
         assert!(missing.is_empty(), "never happened: {missing:?}");
     }
+}
+
+/// `LOST_PLANS=20` asks for that many plans in which a value is given up.
+#[test]
+fn keys_work_again_once_the_operator_has_given_up_their_lost_values() {
+    let may_lose_an_only_copy = |plan: &Plan| {
+        plan.cluster.keyspaces[0].n == 1
+            && plan.storage.memory_bytes_max == Some(0)
+            && plan.faults().any(|(_, fault)| matches!(fault, Fault::RotRuns { .. }))
+    };
+    let wanted = number("LOST_PLANS").unwrap_or(1);
+    let plans = (1..1_000 * wanted).map(|seed| Plan::draw(seed, Shape { run_ms: 3_000, ..Shape::default() }));
+    let gives_up = |plan: &Plan| {
+        let report = run(plan);
+        assert!(report.is_well(), "{}", report.text);
+        report.tally.contains_key("lost values given up by the operator")
+    };
+    assert_eq!(
+        plans.filter(may_lose_an_only_copy).filter(gives_up).take(wanted as usize).count() as u64,
+        wanted
+    );
 }
 
 /// Events that so few seeds may miss, or that no plan reaches. `kvctl sim run --seeds` reports each.

@@ -81,6 +81,7 @@ impl<'a> Body<'a> {
             Kind::LatestSeal => self.take().map(|through| PeerMessage::LatestSeal { through }),
             Kind::Inventory => self.inventory(),
             Kind::Room => self.take().map(PeerMessage::Room),
+            Kind::Reasons => self.take().map(PeerMessage::Reasons),
             Kind::Compare => self.compare(),
             Kind::Compared => self.take().map(|(id, result)| PeerMessage::Compared { id, result }),
             Kind::Outline => self.outline(),

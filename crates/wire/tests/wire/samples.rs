@@ -16,6 +16,7 @@ use quorate_wire::{
 
 mod admin;
 mod changes;
+mod health;
 mod repair;
 mod room;
 mod security;
@@ -88,6 +89,7 @@ pub fn all() -> Vec<(String, Message)> {
     add("security", security::all());
     add("order", order().into_iter().map(Message::Peer).collect());
     add("room", room::all());
+    add("health", health::all());
     named
 }
 

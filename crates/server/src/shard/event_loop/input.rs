@@ -114,6 +114,7 @@ impl ShardLoop {
             ShardMessage::TakeChanges(request) => {
                 self.store_driver.send_changes(&self.state, &mut self.shard, &self.log, *request);
             }
+            ShardMessage::LostValues(request, reply) => drop(reply.send(self.on_lost_values(*request))),
             ShardMessage::Status(request) => self.on_status(now, &request),
             ShardMessage::Repair(request) => self.on_repair(now, &request),
             ShardMessage::Scrape(request) => self.on_scrape(now, &request),
@@ -124,9 +125,7 @@ impl ShardLoop {
                 taken.messages += self.take_redis_requests(now);
                 self.drain(now, drain);
             }
-            ShardMessage::Heartbeat if self.index == 0 => {
-                self.state.on_gossip_table(&self.shard.gossip_table(now.mono));
-            }
+            ShardMessage::Heartbeat if self.index == 0 => self.share_health(now),
             ShardMessage::DrainTimeout(_) | ShardMessage::Heartbeat => {}
             ShardMessage::ReleaseMemory(pace) => self.release_memory(pace),
         }
@@ -205,7 +204,10 @@ impl ShardLoop {
         for message in frames.into_iter().flat_map(decode) {
             let message = PeerMessage::try_from(message?)?;
             taken += 1;
-            self.event(now, Event::Peer { link: LinkId(link.0), message });
+            match message {
+                PeerMessage::Reasons(names) => self.on_peer_reasons(now, link, &names),
+                message => self.event(now, Event::Peer { link: LinkId(link.0), message }),
+            }
         }
         Ok(taken)
     }

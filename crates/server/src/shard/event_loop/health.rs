@@ -1,0 +1,38 @@
+//! What a shard does for the health of its node: it exchanges reasons with peers, and answers for its lost values.
+
+use quorate_status::Reason;
+use quorate_types::Now;
+use quorate_wire::{LostKey, PROTOCOL_ORDER, PeerMessage};
+
+use crate::disk::lost_values;
+use crate::inbox::connection_id::ConnectionId;
+use crate::inbox::message::LostValuesRequest;
+use crate::report::status;
+use crate::shard::connections::ConnectionKind;
+use crate::shard::event_loop::ShardLoop;
+
+impl ShardLoop {
+    /// Runs each second in shard 0: checks the gossip table, and tells the peers what is wrong with this node.
+    pub(super) fn share_health(&mut self, now: Now) {
+        self.state.on_gossip_table(&self.shard.gossip_table(now.mono));
+        let own = status::merged(&self.state, &[]);
+        let found = Reason::all().filter(|reason| reason.applies_to(&own));
+        let names: Vec<String> = found.map(|reason| reason.name.to_owned()).collect();
+        if !names.is_empty() {
+            let links = self.shard.outbound_links(PROTOCOL_ORDER);
+            self.effects.sends.extend(links.map(|link| (link, PeerMessage::Reasons(names.clone()))));
+        }
+    }
+
+    pub(super) fn on_peer_reasons(&self, now: Now, link: ConnectionId, names: &[String]) {
+        if let Some(ConnectionKind::Link(peer, ..)) = self.connections.kind(link) {
+            self.state.peer_health.set_reasons(now.mono, *peer, names);
+        }
+    }
+
+    pub(super) fn on_lost_values(&mut self, request: LostValuesRequest) -> Vec<LostKey> {
+        let keys = lost_values::answer(&mut self.shard, request);
+        self.store_driver.report(&self.state, self.index, &self.shard);
+        keys
+    }
+}
