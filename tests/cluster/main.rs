@@ -28,4 +28,5 @@ mod storage;
 mod topology_manual;
 mod transcript;
 mod truncating;
+mod tutorial;
 mod upgrade;

@@ -1,0 +1,56 @@
+//! Relative links in the documentation lead to a file, and to a heading if they name one.
+
+use std::path::{Path, PathBuf};
+
+use crate::{read, root};
+
+const FOLDERS: [&str; 7] =
+    [".", "docs", "docs/adr", "docs/operations", "benches", "benches/peers", "crates/wal"];
+
+fn pages() -> Vec<PathBuf> {
+    let entries = FOLDERS.iter().flat_map(|folder| std::fs::read_dir(root().join(folder)).unwrap());
+    entries
+        .map(|entry| entry.unwrap().path())
+        .filter(|path| path.extension() == Some("md".as_ref()))
+        .collect()
+}
+
+/// The text of a page without its code blocks.
+fn prose(page: &Path) -> String {
+    read(page).split("```").step_by(2).collect()
+}
+
+/// The anchor that GitHub gives a heading.
+fn anchor_of(heading: &str) -> String {
+    let text = heading.trim_start_matches('#').trim().to_lowercase().replace(' ', "-");
+    text.chars().filter(|c| c.is_alphanumeric() || matches!(c, '-' | '_')).collect()
+}
+
+fn resolves(page: &Path, link: &str) -> bool {
+    let (file, anchor) = link.split_once('#').unwrap_or((link, ""));
+    let target = if file.is_empty() { page.to_owned() } else { page.with_file_name(file) };
+    let is_heading = |line: &str| line.starts_with('#') && anchor_of(line) == anchor;
+    target.exists() && (anchor.is_empty() || prose(&target).lines().any(is_heading))
+}
+
+#[test]
+fn every_relative_link_resolves() {
+    let mut links = Vec::new();
+    for page in pages() {
+        let text = prose(&page);
+        let targets = text.split("](").skip(1).filter_map(|rest| rest.split(')').next());
+        links
+            .extend(targets.filter(|link| !link.contains("://")).map(|link| (page.clone(), link.to_owned())));
+    }
+    assert!(links.len() > 100, "only {} links found", links.len());
+    links.retain(|(page, link)| !resolves(page, link));
+    assert!(links.is_empty(), "broken links: {links:#?}");
+}
+
+#[test]
+fn a_link_needs_both_its_file_and_its_heading() {
+    let readme = root().join("README.md");
+    assert!(resolves(&readme, "docs/tutorial.md#n-r-and-w"));
+    assert!(!resolves(&readme, "docs/tutorial.md#missing"));
+    assert!(!resolves(&readme, "docs/missing.md"));
+}

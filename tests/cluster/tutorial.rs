@@ -1,0 +1,17 @@
+//! The tutorial, on the shipped configuration.
+
+use quorate_test_support::cluster::Cluster;
+
+use crate::transcript::replay_with;
+
+/// On a busy machine, no request may time out, no slow node may count as down, and no read may ask a second replica.
+/// The page itself postpones anti-entropy, so a replica stays stale until a command repairs it.
+const WITHOUT_TIMING: &str = "KV_TIMEOUT=20s KV__LIMITS__REQUEST_DEADLINE=20s KV__LIVENESS__SILENT_AFTER=20s \
+                              KV__READS__HEDGE_PERCENT_MAX=0 KV__SERVER__SHARDS=1";
+
+#[test]
+#[cfg_attr(not(all_tests), ignore = "long: needs QUORATE_TESTS=all")]
+fn every_command_of_the_tutorial_answers_as_shown() {
+    let place = Cluster::prepare_shipped(include_str!("../../cluster.toml"), 4);
+    replay_with(place, "../../docs/tutorial.md", WITHOUT_TIMING);
+}
