@@ -5,6 +5,7 @@ use std::net::TcpStream;
 use std::process::Stdio;
 
 use quorate_test_support::cluster::{Cluster, Spec, copy_at};
+use quorate_test_support::connection::{Connection, Tls, basic};
 use quorate_test_support::http::request;
 use quorate_types::Level;
 use serde_json::{Value, json};
@@ -14,13 +15,18 @@ const ADMIN: u16 = 7382;
 const FAULTS: &str = "[admin]\nfaults = true\n";
 
 /// Three nodes; n1 has all listeners.
-fn start(more: &'static str) -> Cluster {
-    let mut cluster = Cluster::prepare(&Spec { nodes: 3, shards: 2, more, ..Spec::default() });
+fn prepare(more: &'static str) -> Cluster {
+    let cluster = Cluster::prepare(&Spec { nodes: 3, shards: 2, more, ..Spec::default() });
     let (text, net) = (std::fs::read_to_string(cluster.config()).expect("read"), cluster.subnet());
     let n1 = format!(
         "id = \"n1\"\nhttp_addr = \"{net}.1:{HTTP}\"\nresp_addr = \"{net}.1:7379\"\nadmin_addr = \"{net}.1:{ADMIN}\""
     );
     std::fs::write(cluster.config(), text.replace("id = \"n1\"", &n1)).expect("written");
+    cluster
+}
+
+fn start(more: &'static str) -> Cluster {
+    let mut cluster = prepare(more);
     cluster.start_all();
     cluster
 }
@@ -74,6 +80,49 @@ fn a_node_without_a_quorum_has_a_view_with_its_requests_and_events() {
             [&requests, &json!("impaired")]
         );
     }
+}
+
+#[test]
+fn the_view_of_a_node_has_earlier_changes_and_follows_peers_and_their_snapshots_through_a_restart() {
+    let mut cluster = start("");
+    cluster.change("keyspace create carts");
+    cluster.await_members(&[1, 2, 3]);
+    cluster.await_that("a write", || cluster.put(1, "k", "v", Level::All).is_ok());
+    cluster.run("snapshot create nightly");
+    let await_figures_of = |cluster: &Cluster, nodes: &[&str]| {
+        cluster.await_that(&format!("figures of {nodes:?}"), || {
+            let details = &view(cluster, HTTP)["details"];
+            let mut keyspaces = details["keyspaces"].as_array().into_iter().flatten();
+            details["snapshots"][0]["nodes"] == json!(nodes)
+                && keyspaces.any(|keyspace| keyspace["name"] == "default" && keyspace["keys"] == 1)
+        });
+    };
+    await_figures_of(&cluster, &["n1", "n2", "n3"]);
+    let events = view(&cluster, HTTP)["events"].clone();
+    let changes = events.as_array().expect("a list").iter().filter(|event| event["kind"] == "topology");
+    assert_eq!(changes.filter(|event| event.to_string().contains("carts")).count(), 1, "{events}");
+    cluster.kill(3);
+    await_figures_of(&cluster, &["n1", "n2"]);
+    cluster.start_all();
+    await_figures_of(&cluster, &["n1", "n2", "n3"]);
+    cluster.run("snapshot delete nightly");
+    cluster.await_that("no snapshot", || view(&cluster, HTTP)["details"]["snapshots"] == json!([]));
+}
+
+#[test]
+fn with_tls_and_users_a_node_gets_the_figures_of_its_peers_by_its_certificate() {
+    let mut cluster = prepare("[tls]\nmode = \"required\"\n[auth]\nusers_file = \"users.toml\"\n");
+    cluster.run("cert init");
+    cluster.run("cert client viewer");
+    cluster.add_user("viewer --observe");
+    cluster.credentials = cluster.credentials_of("viewer");
+    cluster.start_all();
+    let (tls, login) = (Tls::of(&cluster, None), basic("viewer", &cluster.secret("viewer")));
+    let version = format!("\"version\":\"{}\"", env!("CARGO_PKG_VERSION"));
+    cluster.await_that("the versions of three nodes", || {
+        let answer = Connection::to(&cluster.at(HTTP), Some(&tls)).http("GET /api/v1/view", &login, "");
+        answer.is_ok_and(|(_, text)| text.matches(&version).count() == 3)
+    });
 }
 
 #[test]

@@ -43,7 +43,11 @@ export async function open(url, prepare) {
   return page;
 }
 
-/** Repeats `check` until it does not throw. @param {() => Promise<unknown>} check */
+/**
+ * Repeats `check` until it does not throw.
+ * @template Result
+ * @param {() => Promise<Result>} check
+ */
 export async function eventually(check) {
   const deadline = performance.now() + TIMEOUT_MS;
   for (;;) {
@@ -69,6 +73,10 @@ export const shows = (page, selector, expected) =>
       `${selector} is "${actual.slice(0, 2000)}", not ${expected}`,
     );
   });
+
+/** Waits for the text in the editor. @param {Page} page @param {string} expected */
+export const showsValue = (page, expected) =>
+  eventually(async () => assert.equal(await page.inputValue("#value"), expected));
 
 /** @param {Page} page @param {string} node @param {string | RegExp} state */
 export const showsState = (page, node, state) => shows(page, `#nodes [data-id=${node}] .state`, state);

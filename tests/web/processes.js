@@ -51,6 +51,9 @@ export function file(name, text) {
   return `${folder}/${name}`;
 }
 
+/** The output of `kvctl` with these words. @param {string} line */
+export const command = (line) => execFileSync(KVCTL, line.split(" "), { encoding: "utf8", stdio: "pipe" });
+
 /** The address of the dashboard that `kvctl` serves with these arguments. @param {string[]} args */
 export const kvctl = async (...args) => (await start(KVCTL, args, /http:/)).urls[0] ?? "";
 

@@ -55,10 +55,11 @@ function chart({ title, format, series }, samples) {
   const last = samples[samples.length - 1];
   const span = SPANS_MS.find((ms) => last.at_ms - samples[0].at_ms <= ms) ?? HISTORY_MS;
   const peak = Math.max(...series.flatMap(({ figure }) => samples.map((sample) => sample[figure] ?? 0)));
+  const top = axisTop(peak);
   /** @param {number} ms */
   const x = (ms) => (100 - (100 * (last.at_ms - ms)) / span).toFixed(2);
   /** @param {number} value */
-  const y = (value) => (100 - (95 * value) / (peak || 1)).toFixed(1);
+  const y = (value) => (100 - (100 * value) / top).toFixed(1);
   // A second series that is always zero would only cover the axis.
   const drawn = series.filter(({ figure }, index) => index === 0 || samples.some((sample) => sample[figure]));
   const curves = drawn.map(({ figure, tone }) => {
@@ -78,16 +79,27 @@ function chart({ title, format, series }, samples) {
     );
     return element("span", {}, value, element("small", {}, label));
   });
-  const axis = [`last ${duration(span)}`, peak ? `peak ${format(peak)}` : ""];
+  const grid = element("path", { class: "grid", d: "M0,0H100M0,50H100M0,100H100M0,0V100M50,0V100M100,0V100" });
   return element(
     "section",
     {},
     element("h2", {}, title),
     element("p", {}, figures),
-    element("svg", { viewBox: "0 0 100 100", preserveAspectRatio: "none", "aria-hidden": "true" }, curves),
-    element("p", { class: "axis" }, ...axis.map((text) => element("span", {}, text))),
+    axis("y-axis", [format(top), format(top / 2), "0"]),
+    element("svg", { viewBox: "0 0 100 100", preserveAspectRatio: "none", "aria-hidden": "true" }, grid, curves),
+    axis("x-axis", [`−${duration(span)}`, `−${duration(span / 2)}`, "now"]),
   );
 }
+
+/** A round number that is not below `peak`, and whose half is whole. @param {number} peak */
+function axisTop(peak) {
+  const power = 10 ** Math.floor(Math.log10(Math.max(1, peak)));
+  const tops = [1, 2, 4, 6, 8].map((digit) => digit * power);
+  return tops.find((top) => top >= Math.max(2, peak)) ?? 10 * power;
+}
+
+/** @param {string} style @param {string[]} labels evenly spaced */
+const axis = (style, labels) => element("div", { class: style }, ...labels.map((text) => element("span", {}, text)));
 
 /** The known values as runs of [time, value] without gaps. @param {Sample[]} samples @param {Figure} figure */
 function connected(samples, figure) {

@@ -1,6 +1,6 @@
 // Builds and updates elements. Text is only ever added as text nodes, so keys and values can't inject markup.
 
-const SVG_TAGS = new Set(["svg", "g", "path", "circle", "text", "title"]);
+const SVG_TAGS = new Set(["svg", "g", "path", "rect", "circle", "text", "title"]);
 
 /**
  * A new element. Attributes and children that are false, null or undefined are left out.
@@ -96,3 +96,37 @@ export const item = (tone, text) => element("li", {}, element("span", { class: `
 
 /** @param {string} text @param {string} [style] */
 export const columnHead = (text, style) => element("th", { scope: "col", class: style }, text);
+
+/**
+ * A table whose first column names the rows. A column is left out if no row has content for it.
+ * @template Row
+ * @param {Row[]} rows
+ * @param {[title: string, style: string, cell: (row: Row) => Child | Child[]][]} columns
+ * @param {(row: Row) => Parameters<typeof element>[1]} [attributes] of a row
+ */
+export function dataTable(rows, columns, attributes) {
+  const shown = columns.filter(([, , cell]) => rows.some(cell));
+  /** @param {Row} row */
+  const cells = (row) =>
+    shown.map(([, style, cell], index) =>
+      element(index ? "td" : "th", { class: style, scope: !index && "row" }, cell(row)),
+    );
+  const heads = shown.map(([title, style]) => columnHead(title, style));
+  const body = rows.map((row) => element("tr", attributes?.(row), cells(row)));
+  return element("table", {}, element("thead", {}, element("tr", {}, heads)), element("tbody", {}, body));
+}
+
+/** A stacked bar. It only illustrates figures that are also given as text. @param {number} total @param {...[style: string, amount: number]} parts */
+export function bar(total, ...parts) {
+  let end = 0;
+  const rectangles = parts.map(([style, amount]) => {
+    const [x, width] = [end, Math.max(0, (100 * amount) / (total || 1))];
+    end += width;
+    return element("rect", { class: style, x: x.toFixed(1), width: width.toFixed(1), height: 1 });
+  });
+  return element(
+    "svg",
+    { class: "bar", viewBox: "0 0 100 1", preserveAspectRatio: "none", "aria-hidden": "true" },
+    rectangles,
+  );
+}

@@ -27,6 +27,7 @@ export const faultButtons = ({ id, actions }) =>
 /** @param {LiveView["may"]} may @param {() => void} refresh asks for a new view */
 export function enableFaults(may, refresh) {
   onButton("nodes", async ({ action, node = "" }) => {
+    if (!action) return;
     const { verb, consequence } = ACTIONS[/** @type {FaultAction} */ (action)];
     const hasDuration = may.fault_ms_max !== null && action !== "recover";
     const note = hasDuration && action === "fail" ? " This page gets no answers until the fault ends." : "";

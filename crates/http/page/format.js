@@ -31,6 +31,19 @@ const ofSeconds = withUnits({ s: 1, min: 60, h: 3600, d: 86_400 });
 /** Of milliseconds. @type {Format} */
 export const duration = (ms) => ofSeconds(ms && Math.floor(ms / 1000));
 
+/** A time to live as the server takes it: a whole number of the largest unit that fits twice. @param {number} ms */
+export function ttlText(ms) {
+  const units = Object.entries({ d: 86_400_000, h: 3_600_000, m: 60_000 });
+  const [unit, factor] = units.find(([, unitMs]) => ms >= 2 * unitMs) ?? ["s", 1000];
+  return `${Math.max(1, Math.round(ms / factor))}${unit}`;
+}
+
+/** Rounded down, so that 100 % means all. @param {number} value */
+export const percent = (value) => `${Math.floor(value)} %`;
+
+/** Sorts n2 before n10. */
+export const byName = new Intl.Collator("en", { numeric: true }).compare;
+
 /** @param {number} number @param {string} noun */
 export const plural = (number, noun) => `${count(number)} ${noun}${number === 1 ? "" : "s"}`;
 
@@ -43,6 +56,9 @@ export function wallTime(ms, nowMs) {
   const day = date.toDateString();
   return (day === new Date(nowMs).toDateString() ? "" : day.slice(4, 11)) + date.toTimeString().slice(0, 8);
 }
+
+/** Local date and time. @param {number} ms */
+export const dateTime = (ms) => new Date(ms).toLocaleString("en-GB", { dateStyle: "medium", timeStyle: "medium" });
 
 /** At most `length` characters, without the middle. @param {string} text */
 export function shorten(text, length = 80) {

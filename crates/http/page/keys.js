@@ -1,27 +1,40 @@
 // The form that gets, puts and deletes keys.
 
 import { RequestError, request } from "./api.js";
-import { escapeBytes, fromBase64, textOf, toBase64Url, unescapeBytes, utf8 } from "./bytes.js";
+import { bytesOf, escapeBytes, textOf, toBase64Url, unescapeBytes } from "./bytes.js";
 import { confirmed } from "./dialog.js";
 import { badge, byId, element, field, onButton, render } from "./dom.js";
+import { closeValue, editorContent, enableEditor, openValue, PREVIEW_LENGTH, updateEditor } from "./editor.js";
 import { messageOf, shorten, size } from "./format.js";
-import { enableListing } from "./listing.js";
+import { enableListing, updateListedKey, updateListing } from "./listing.js";
+import { preview } from "./values.js";
 
-/** @typedef {{method: string, keyspace: string, key: Bytes, level: string, body?: Bytes, version?: string}} Operation */
+/**
+ * @typedef {object} Operation
+ * @property {string} method
+ * @property {string} keyspace
+ * @property {Bytes} key
+ * @property {string} level
+ * @property {Bytes} [body]
+ * @property {import("./editor.js").Expiry} [expiry]
+ * @property {string} [version] of an earlier attempt whose outcome is unknown
+ */
 
-/** Of a longer value only the beginning is shown. */
-const SHOWN_LENGTH_MAX = 4096;
 const BINARY = "application/octet-stream";
 
 /** Answers to earlier operations are not shown. @type {Operation} */
 let latest;
+/** Whether the form was edited since then. The answer must not replace what was typed. */
+let isEdited = false;
 /** @type {string[]} */
 const downloadUrls = [];
 /** The last key that was read in a keyspace with siblings: a write of it replaces those that were shown. */
 let seen = { place: "", context: "" };
 
 /** @param {LiveView} view */
-export function updateKeyForm({ may, keyspaces }) {
+export function updateKeyForm({ may, keyspaces, at_ms }) {
+  updateEditor(at_ms);
+  updateListing(at_ms);
   byId("keys").hidden = !may.keys;
   byId("keyspace-field").hidden = keyspaces.length === 1;
   render(
@@ -37,6 +50,7 @@ export function enableKeys(select) {
     field("key").value = name;
     byId("get").click();
   });
+  enableEditor();
   byId("key-form").hidden = false;
   byId("key-form").addEventListener("submit", async (event) => {
     event.preventDefault();
@@ -46,16 +60,16 @@ export function enableKeys(select) {
     const consequence = `The key is deleted from the keyspace ${keyspace}, on all replicas.`;
     if (method === "DELETE" && !(await confirmed({ verb: "Delete", subject: shorten(escapeBytes(key)), consequence })))
       return;
-    send({ method, keyspace, key, level, body: method === "PUT" ? utf8(field("value").value) : undefined }, select);
+    try {
+      send({ method, keyspace, key, level, ...(method === "PUT" && editorContent()) }, select);
+    } catch (error) {
+      render("answer", badge("bad", "not sent"), ` ${messageOf(error)}`);
+    }
   });
   byId("key-form").addEventListener("input", () => {
+    isEdited = true;
     // The answer is about the earlier input. One that is awaited or unknown still needs attention.
     if (!["waiting", "unknown"].includes(byId("answer").firstChild?.textContent ?? "")) render("answer");
-  });
-  byId("value").addEventListener("keydown", (event) => {
-    if (event.key !== "Enter" || event.shiftKey || event.isComposing) return;
-    event.preventDefault();
-    byId("put").click();
   });
   onButton("answer", () => {
     byId("key").focus();
@@ -65,11 +79,19 @@ export function enableKeys(select) {
 
 /** @param {Operation} operation @param {import("./selection.js").Select} select */
 async function send(operation, select) {
-  const { method, keyspace, key, level, body, version } = operation;
-  const query = { keyspace, level, version, key64: toBase64Url(key), return: method === "GET" ? "" : "minimal" };
+  const { method, keyspace, key, level, body, expiry, version } = operation;
+  const query = {
+    keyspace,
+    level,
+    version,
+    ...expiry,
+    key64: toBase64Url(key),
+    return: method === "GET" ? "" : "minimal",
+  };
   const place = `${keyspace} ${query.key64}`;
   const replaces = method !== "GET" && seen.place === place;
   latest = operation;
+  isEdited = false;
   for (const url of downloadUrls.splice(0)) URL.revokeObjectURL(url);
   render("answer", badge("muted", "waiting"));
   try {
@@ -79,47 +101,53 @@ async function send(operation, select) {
       headers: { accept: BINARY, "content-type": BINARY, ...(replaces && { "x-kv-context": seen.context }) },
     });
     const value = new Uint8Array(await response.arrayBuffer());
-    if (latest === operation && (replaces || response.headers.has("x-kv-siblings")))
+    const values = method === "GET" ? valuesOf(response.headers, value) : body ? [body] : [];
+    const expiresAtMs = response.headers.get("x-kv-expires-at-ms");
+    updateListedKey(keyspace, key, values, expiresAtMs === null ? undefined : Number(expiresAtMs));
+    if (latest !== operation) return;
+    if (replaces || response.headers.has("x-kv-siblings"))
       seen = { place, context: response.headers.get("x-kv-context") ?? "" };
-    if (latest === operation) render("answer", success(method, response.headers, value));
+    if (method === "GET" && !isEdited) {
+      if (values.length) openValue(values[0], expiresAtMs);
+      else closeValue();
+    }
+    render("answer", success(method, response.headers, values));
   } catch (error) {
     const problem = error instanceof RequestError ? error.problem : {};
     operation.version ??= problem.version;
+    if (problem.expires_at_ms && expiry?.ttl) operation.expiry = { "expires-at-ms": `${problem.expires_at_ms}` };
     if (latest === operation) render("answer", failure(operation, problem.outcome, messageOf(error)));
   }
   if (latest === operation) select(keyspace, key);
 }
 
-/** @param {string} method @param {Headers} headers @param {Bytes} value */
-function success(method, headers, value) {
+/** The values that a get has found, the newest first. @param {Headers} headers @param {Bytes} body @returns {Bytes[]} */
+function valuesOf(headers, body) {
+  if (headers.has("x-kv-absent")) return [];
+  return Number(headers.get("x-kv-siblings")) > 1 ? JSON.parse(textOf(body) ?? "").siblings.map(bytesOf) : [body];
+}
+
+/** @param {string} method @param {Headers} headers @param {Bytes[]} values */
+function success(method, headers, values) {
   const [replicas, absent] = [headers.get("x-kv-replicas")?.replace("/", " of "), headers.get("x-kv-absent")];
   const receipt = replicas && ` Answered after ${replicas} replicas.`;
   if (absent) return [badge("muted", "not found"), ` (${absent})`, receipt];
-  if (Number(headers.get("x-kv-siblings")) > 1) {
-    /** @type {{value: string, encoding?: string}[]} */
-    const siblings = JSON.parse(textOf(value) ?? "").siblings;
-    const shown = siblings.flatMap((one) => shownValue(one.encoding ? fromBase64(one.value) : utf8(one.value)));
-    return [badge("warn", `${siblings.length} siblings`), receipt, " Put a value to replace them.", ...shown];
-  }
-  if (method === "GET") return [badge("good", "found"), receipt, ...shownValue(value)];
-  return [badge("good", method === "PUT" ? "written" : "deleted"), receipt];
+  if (method !== "GET") return [badge("good", method === "PUT" ? "written" : "deleted"), receipt];
+  if (values.length === 1) return [badge("good", "found"), receipt, " ", downloadLink(values[0])];
+  const siblings = values.flatMap((value) => [
+    element("pre", { tabindex: 0 }, preview(value, PREVIEW_LENGTH)),
+    downloadLink(value),
+  ]);
+  const advice = " The editor has the newest. Put replaces them all.";
+  return [badge("warn", `${values.length} siblings`), receipt, advice, ...siblings];
 }
 
 /** @param {Bytes} value */
-function shownValue(value) {
-  if (!value.length) return [" The value is empty."];
-  const text = textOf(value);
-  const isText = text !== undefined && !/(?![\t\n\r])\p{Cc}/u.test(text);
-  const shown = isText ? text.slice(0, SHOWN_LENGTH_MAX) : escapeBytes(value.subarray(0, SHOWN_LENGTH_MAX));
-  const downloadUrl = URL.createObjectURL(new Blob([value], { type: BINARY }));
-  downloadUrls.push(downloadUrl);
-  return [
-    !isText && " The value is binary.",
-    (isText ? text : value).length > SHOWN_LENGTH_MAX && " Only the beginning is shown.",
-    " ",
-    element("a", { href: downloadUrl, download: "value" }, `Download ${size(value.length)}`),
-    element("pre", { tabindex: 0 }, shown),
-  ];
+function downloadLink(value) {
+  if (!value.length) return "The value is empty.";
+  const href = URL.createObjectURL(new Blob([value], { type: BINARY }));
+  downloadUrls.push(href);
+  return element("a", { href, download: "value" }, `Download ${size(value.length)}`);
 }
 
 /** @param {Operation} operation @param {string | undefined} outcome as the server states it @param {string} message */

@@ -1,17 +1,22 @@
-// Lists keys by prefix. A scan reads all partitions, so each page is requested by the user.
+// Lists keys with their values, by prefix. A scan reads all partitions, so each page is requested by the user.
 
 import { request } from "./api.js";
-import { escapeBytes, fromBase64, utf8 } from "./bytes.js";
-import { element, onButton, render } from "./dom.js";
-import { messageOf, plural, shorten } from "./format.js";
+import { bytesOf, escapeBytes, fromBase64, utf8 } from "./bytes.js";
+import { badge, byId, dataTable, element, onButton, render } from "./dom.js";
+import { byName, duration, messageOf, plural, shorten, size } from "./format.js";
+import { preview } from "./values.js";
 
 /** @typedef {{keyspace: string, level: string, prefix: Bytes}} Scan */
-/** @typedef {{scan: Scan, names: string[], cursor?: string, isLoading?: boolean}} Listing */
+/** @typedef {ReturnType<typeof rowOf>} Row */
+/** @typedef {{scan: Scan, rows: Row[], cursor?: string, isLoading?: boolean}} Listing */
 
 const PAGE_KEYS = 50;
+const VALUE_LENGTH_MAX = 120;
 
-/** @type {Listing} */
+/** @type {Listing | undefined} */
 let shown;
+/** The server's time. */
+let nowMs = 0;
 
 /**
  * Returns the function that starts a listing.
@@ -19,11 +24,13 @@ let shown;
  * @returns {(scan: Scan) => void}
  */
 export function enableListing(open) {
-  onButton("key-list", ({ index }) =>
-    index ? open(shown.scan.keyspace, shown.names[Number(index)]) : loadPage(shown),
-  );
+  onButton("key-list", ({ name }) => {
+    if (!shown) return;
+    if (name === undefined) loadPage(shown);
+    else open(shown.scan.keyspace, name);
+  });
   return (scan) => {
-    shown = { scan, names: [] };
+    shown = { scan, rows: [] };
     loadPage(shown);
   };
 }
@@ -40,9 +47,16 @@ async function loadPage(listing) {
       .split("\n")
       .map((line) => JSON.parse(line));
     listing.cursor = lines.pop().next;
-    listing.names.push(...lines.map(({ key, key64 }) => escapeBytes(key64 ? fromBase64(key64) : utf8(key))));
+    const rows = lines.map((line) =>
+      rowOf(
+        line.key64 ? fromBase64(line.key64) : utf8(line.key),
+        (line.siblings ?? [line]).map(bytesOf),
+        line.expires_at_ms,
+      ),
+    );
+    listing.rows = [...listing.rows, ...rows].sort((a, b) => byName(a.name, b.name));
     const prefix = shorten(escapeBytes(listing.scan.prefix));
-    const found = plural(listing.names.length, "key") + (prefix && ` with the prefix ${prefix}`);
+    const found = plural(listing.rows.length, "key") + (prefix && ` with the prefix ${prefix}`);
     show(listing, "muted", listing.cursor ? `${found} so far` : found);
   } catch (error) {
     show(listing, "bad", messageOf(error));
@@ -54,8 +68,60 @@ async function loadPage(listing) {
 function show(listing, tone, status) {
   if (listing !== shown) return;
   const more = listing.cursor && element("button", { type: "button", class: "primary" }, "More");
-  const keys = listing.names.map((name, index) =>
-    element("li", {}, element("button", { type: "button", "data-index": index }, element("code", {}, shorten(name)))),
-  );
-  render("key-list", element("p", { class: tone, role: "status" }, `${status} `, more), element("ul", {}, keys));
+  byId("key-list").hidden = false;
+  render("list-status", element("span", { class: tone }, `${status} `), more);
+  drawRows(listing);
+}
+
+/** Counts the times to live down. @param {number} serverMs */
+export function updateListing(serverMs) {
+  nowMs = serverMs;
+  if (shown?.rows.some((row) => row.expiresAtMs)) drawRows(shown);
+}
+
+/**
+ * Shows what was just read or written, if the key is listed.
+ * @param {string} keyspace @param {Bytes} key @param {Bytes[]} values none if it is deleted @param {number} [expiresAtMs]
+ */
+export function updateListedKey(keyspace, key, values, expiresAtMs) {
+  if (shown?.scan.keyspace !== keyspace) return;
+  const updated = rowOf(key, values, expiresAtMs);
+  shown.rows = shown.rows.map((row) => (row.name === updated.name ? updated : row));
+  drawRows(shown);
+}
+
+/** @param {Bytes} key @param {Bytes[]} values the newest first @param {number} [expiresAtMs] */
+const rowOf = (key, values, expiresAtMs) => ({
+  name: escapeBytes(key),
+  values: values.length,
+  beginning: values.length ? preview(values[0], VALUE_LENGTH_MAX) : "",
+  bytes: values.at(0)?.length,
+  expiresAtMs,
+});
+
+/** @param {Listing} listing */
+function drawRows({ rows }) {
+  const table = dataTable(rows, [
+    [
+      "Key",
+      "key",
+      ({ name }) => element("button", { type: "button", class: "plain", "data-name": name }, shorten(name)),
+    ],
+    ["Value", "value", valueCell],
+    ["Size", "number", ({ bytes }) => size(bytes)],
+    ["Time to live", "number ttl", timeToLive],
+  ]);
+  render("list-rows", rows.length > 0 && table);
+}
+
+/** @param {Row} row */
+function valueCell({ values, beginning }) {
+  if (!values) return badge("muted", "not found");
+  return [values > 1 && badge("warn", `${values} siblings`), element("code", {}, beginning)];
+}
+
+/** @param {Row} row */
+function timeToLive({ expiresAtMs }) {
+  if (!expiresAtMs) return element("span", { class: "muted" }, "none");
+  return expiresAtMs > nowMs ? duration(expiresAtMs - nowMs) : badge("muted", "expired");
 }

@@ -7,6 +7,7 @@ import { EVENTS_MAX } from "./events.js";
 import { enableFaults } from "./faults.js";
 import { duration, messageOf } from "./format.js";
 import { enableKeys, updateKeyForm } from "./keys.js";
+import { enableNodeDetails } from "./nodes.js";
 import { decodeTable } from "./placement.js";
 import { HISTORY_MS, sampleBetween } from "./rates.js";
 import { watchSelection } from "./selection.js";
@@ -34,6 +35,7 @@ export function watchCluster(first) {
     if (!isDenied) await update().then(showSource, showFailure);
   });
   enableFaults(first.may, refresh);
+  enableNodeDetails(() => view && draw(view, table, copies, samples));
   enableKeys(
     watchSelection((selected) => {
       copies = selected;
@@ -71,12 +73,11 @@ async function update() {
 }
 
 /** @param {LiveView} shown */
-function showSource({ seen_by, draining }) {
+function showSource({ seen_by, draining, nodes }) {
   byId("main").classList.remove("stale");
-  render(
-    "source",
-    seen_by ? `Live, as ${seen_by} sees it; “kvctl dashboard” has all nodes' figures` : "Live, from all nodes",
-  );
+  const answered = nodes.filter((node) => node.generation !== null).length;
+  const sources = answered === nodes.length ? "all nodes" : `${answered} of ${nodes.length} nodes`;
+  render("source", `Live, from ${sources}`, seen_by && `, through ${seen_by}`);
   render("notice", draining && `${seen_by} is draining: it refuses clients and reports no more events.`);
 }
 

@@ -1,30 +1,26 @@
-// Draws the table of nodes.
+// Draws the table of nodes, and the details of the one that is opened.
 
-import { badge, columnHead, element } from "./dom.js";
+import { badge, dataTable, element, onButton } from "./dom.js";
 import { faultButtons } from "./faults.js";
-import { count, duration, latency, size } from "./format.js";
+import { byName, count, duration, size } from "./format.js";
+import { diskCell, memoryCell, resourceCards, resourcesOf } from "./resources.js";
 
 /** @type {Record<NodeView["state"], Tone>} */
 export const STATE_TONES = { up: "good", suspect: "warn", down: "bad" };
 const FAULT_STATES = { fail: "down", pause: "paused", isolate: "isolated" };
 const DETAILED_NODES_MAX = 12;
-const BY_NAME = new Intl.Collator("en", { numeric: true });
 
-/**
- * A column is left out if no node has content for it. The buttons are first, so that narrow screens show them.
- * @type {[title: string, style: string, cell: (node: NodeView) => Child | Child[]][]}
- */
-const COLUMNS = [
-  ["State", "state", (node) => badge(STATE_TONES[node.state], stateOf(node))],
-  ["Faults", "actions", (node) => node.actions.length > 0 && faultButtons(node)],
-  ["Address", "muted", (node) => node.addr],
-  ["Zone", "muted", (node) => node.zone],
-  ["Since", "number", (node) => duration(node.since_ms)],
-  ["Keys", "number", (node) => count(node.keys)],
-  ["Size", "number", (node) => node.bytes !== undefined && size(node.bytes)],
-  ["Log sync", "number", (node) => node.sync_us !== undefined && latency(node.sync_us || null)],
-  ["Hints for it", "number hints", (node) => (node.hints ? badge("warn", count(node.hints)) : "0")],
-];
+/** The node whose resources are shown. @type {string | undefined} */
+let openedId;
+
+/** @param {() => void} redraw */
+export function enableNodeDetails(redraw) {
+  onButton("nodes", ({ open }) => {
+    if (open === undefined) return;
+    openedId = open === openedId ? undefined : open;
+    redraw();
+  });
+}
 
 /** Whether the cluster has too many nodes to show each in detail. @param {View} view */
 export const isLarge = (view) => view.nodes.length > DETAILED_NODES_MAX;
@@ -34,18 +30,38 @@ export const stateOf = ({ state, fault }) => (fault && state !== "up" ? FAULT_ST
 
 /** @param {View} view */
 export function nodesTable(view) {
-  const columns = COLUMNS.filter(([, , cell]) => view.nodes.some(cell));
-  const heads = [columnHead("Node"), ...columns.map(([title, style]) => columnHead(title, style))];
   /** In a table that scrolls, problems are first. @param {NodeView} node */
   const rank = (node) => Number(isLarge(view) && node.state === "up");
-  const rows = view.nodes
-    .toSorted((a, b) => rank(a) - rank(b) || BY_NAME.compare(a.id, b.id))
-    .map((node) => {
-      const cells = columns.map(([, style, cell]) => element("td", { class: style }, cell(node)));
-      const row = element("tr", { title: reasonOf(view, node) }, element("th", { scope: "row" }, node.id), cells);
-      return element("tbody", { "data-id": node.id }, row);
-    });
-  return [element("thead", {}, element("tr", {}, heads)), ...rows];
+  return dataTable(
+    view.nodes.toSorted((a, b) => rank(a) - rank(b) || byName(a.id, b.id)),
+    // The buttons are first, so that narrow screens show them.
+    [
+      ["Node", "", ({ id }) => (view.details ? openButton(id) : id)],
+      ["State", "state", (node) => badge(STATE_TONES[node.state], stateOf(node))],
+      ["Faults", "actions", (node) => node.actions.length > 0 && faultButtons(node)],
+      ["Address", "muted", (node) => view.nodes.every(({ actions }) => !actions.length) && node.addr],
+      ["Zone", "muted", (node) => node.zone],
+      ["Since", "number", (node) => duration(node.since_ms)],
+      ["Keys", "number keys", (node) => count(node.keys)],
+      ["Size", "number", (node) => node.bytes !== undefined && size(node.bytes)],
+      ["Memory", "number gauge", ({ id }) => view.details && memoryCell(resourcesOf(view, id))],
+      ["Disk free", "number gauge", ({ id }) => view.details && diskCell(resourcesOf(view, id))],
+      ["Hints for it", "number hints", (node) => (node.hints ? badge("warn", count(node.hints)) : "0")],
+    ],
+    (node) => ({ "data-id": node.id, title: reasonOf(view, node) }),
+  );
+}
+
+/** @param {string} id */
+function openButton(id) {
+  const state = { "aria-expanded": `${id === openedId}`, "aria-controls": "node-details" };
+  return element("button", { type: "button", class: "plain", "data-open": id, ...state }, id);
+}
+
+/** @param {View} view @param {Sample[]} samples oldest first */
+export function nodeDetails(view, samples) {
+  const node = view.nodes.find(({ id }) => id === openedId);
+  return node && resourceCards(view, node, samples);
 }
 
 /** The reasons of all nodes. They share one line, so that the controls below do not move. @param {View} view */

@@ -1,6 +1,6 @@
 // Computes rates and percentiles from the counters of two views.
 
-/** @typedef {Pick<View, "nodes" | "latency_bounds_us">} Counters */
+/** @typedef {Pick<View, "nodes" | "latency_bounds_us" | "details">} Counters */
 
 export const HISTORY_MS = 10 * 60_000;
 
@@ -40,6 +40,7 @@ export function sampleBetween(before, after, at_ms) {
     hints: sum(after.nodes.map((node) => node.hints)),
     readRepairs: rate("repairs", 0),
     pulled: rate("repairs", 1),
+    diskFree: new Map(after.details?.nodes.map((node) => [node.id, node.disk_available_bytes])),
   };
 }
 

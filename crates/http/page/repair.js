@@ -20,9 +20,9 @@ export function repairItems(view) {
 }
 
 /** Only the hints of nodes that have answered are known. @param {View} view */
-function noHints({ nodes, seen_by }) {
+function noHints({ nodes }) {
   if (nodes.every((node) => node.generation !== null)) return item("good", "No hints are waiting");
-  return item("muted", `No hints on ${seen_by ?? "the nodes that answer"}`);
+  return item("muted", "No hints on the nodes that answer");
 }
 
 /** @param {KeyspaceRepair} keyspace @param {number} nowMs */

@@ -1,10 +1,10 @@
-// Draws the topology, its moves, and the keyspaces.
+// Draws the topology, the moves of each node, and the last changes.
 
-import { item } from "./dom.js";
-import { plural } from "./format.js";
+import { bar, element, item } from "./dom.js";
+import { byName, count, plural } from "./format.js";
 
 /** @param {View} view */
-export function topologyItems({ topology, nodes, keyspaces }) {
+export function topologyItems({ topology, nodes }) {
   const members = plural(nodes.length, "member");
   const epoch =
     topology?.epoch == null
@@ -13,11 +13,33 @@ export function topologyItems({ topology, nodes, keyspaces }) {
           topology.agreed ? "good" : "warn",
           `${members}, epoch ${topology.epoch}, ${topology.agreed ? "agreed" : "not yet on all nodes"}`,
         );
-  const settings = keyspaces.map(({ name, n, read, write }) =>
-    item("muted", `${name}: ${plural(n, "replica")}${read ? `, read ${read}, write ${write}` : ""}`),
-  );
   const inactive = nodes
     .filter(({ membership }) => membership && membership !== "active")
     .map(({ id, membership }) => item(membership === "leaving" ? "accent" : "warn", `${id} is ${membership}`));
-  return [epoch, topology?.progress && item("accent", topology.progress), ...inactive, ...settings];
+  return [epoch, ...inactive, topology?.progress && item("accent", topology.progress)];
 }
+
+/** For each node, the copies that stay, those that it will hand over, and those that it will receive. @param {View} view */
+export function moveItems({ details }) {
+  const moves = details?.moves.toSorted((a, b) => byName(a.node, b.node)) ?? [];
+  const longest = Math.max(...moves.map(({ copies, incoming }) => copies + incoming));
+  return moves.map(({ node, copies, incoming, outgoing }) => {
+    const left = [incoming && `${count(incoming)} to receive`, outgoing && `${count(outgoing)} to hand over`];
+    const text = `holds ${count(copies)}, ${left.filter(Boolean).join(", ") || "done"}`;
+    return element(
+      "li",
+      { "data-id": node },
+      element("b", {}, node),
+      element("small", {}, text),
+      bar(longest, ["accent", copies - outgoing], ["warn", outgoing], ["accent faint", incoming]),
+    );
+  });
+}
+
+/** The newest is first. @param {View} view */
+export const historyItems = ({ details }) =>
+  details?.history
+    .toReversed()
+    .map(({ epoch, description }) =>
+      element("li", {}, element("span", { class: "epoch muted" }, `epoch ${epoch}`), description),
+    );

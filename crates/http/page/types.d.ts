@@ -12,7 +12,7 @@ interface View {
   seen_by?: string | null;
   at_ms: number;
   verdict: { word: "healthy" | "degraded" | "impaired"; reasons: string[] };
-  keyspaces: { name: string; n: number; read?: string; write?: string }[];
+  keyspaces: { name: string; n: number; read?: string; write?: string; partitions_lacking?: number }[];
   nodes: NodeView[];
   latency_bounds_us: number[];
   /** By sender and receiver. A row of null is unknown; a cell of null is not reached. */
@@ -21,6 +21,8 @@ interface View {
   events: ClusterEvent[];
   repair?: { pulls: number; keyspaces: KeyspaceRepair[] };
   topology?: { epoch: number | null; agreed: boolean; progress: string | null };
+  /** Missing in recordings. */
+  details?: Details;
   /** What only a recording knows: the links with recent messages, and how many keys have different copies. */
   recorded?: { busy: number[][]; differing: number };
 }
@@ -56,6 +58,50 @@ interface NodeView {
   sync_us?: number | null;
   partitions_behind?: number | null;
   catch_up_seconds_left?: number | null;
+}
+
+interface Details {
+  findings: { severity: string; text: string }[];
+  nodes: Resources[];
+  keyspaces: { name: string; keys: number | null; bytes: number | null; settings: KeyspaceSettings | null }[];
+  moves: { node: string; copies: number; incoming: number; outgoing: number }[];
+  history: { epoch: number; description: string }[];
+  snapshots: { name: string; created_ms: number | null; bytes: number; nodes: string[]; damaged: string[] }[];
+}
+
+interface Resources {
+  id: string;
+  version: string | null;
+  shards: number;
+  sync: string;
+  memory_bytes_max: number | null;
+  process_resident_bytes: number | null;
+  index_bytes: number | null;
+  keys_memory_percent: number | null;
+  cache_bytes: number | null;
+  cache_hits: number | null;
+  cache_misses: number | null;
+  run_bytes: number | null;
+  log_bytes: number | null;
+  disk_available_bytes: number | null;
+  scrub_percent: number | null;
+  damage_found: number | null;
+  lost_values: number | null;
+  certificate_ends_at: number | null;
+}
+
+interface KeyspaceSettings {
+  conflict: "lww" | "siblings";
+  read_repair: "blocking" | "background" | "off";
+  hinted_handoff: boolean;
+  sloppy: boolean;
+  protect: boolean;
+}
+
+/** A value in a JSON answer. */
+interface JsonValue {
+  value: string;
+  encoding?: "base64";
 }
 
 interface KeyspaceRepair {
@@ -97,7 +143,7 @@ interface Copy {
 }
 
 /** One point of the charts. Null is unknown. */
-type Sample = { at_ms: number } & Record<Figure, number | null>;
+type Sample = { at_ms: number; diskFree: Map<string, number | null> } & Record<Figure, number | null>;
 type Figure = "requests" | "failed" | "p50" | "p99" | "hints" | "readRepairs" | "pulled";
 
 type RecordedBytes = string | { hex: string } | { hash: string; bytes: number };

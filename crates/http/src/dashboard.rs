@@ -34,6 +34,7 @@ pub(crate) struct ViewCache(Mutex<Option<(Arc<Snapshot>, Instant)>>);
 struct Snapshot {
     cluster: ClusterStatus,
     view: View,
+    details: Value,
 }
 
 impl ViewCache {
@@ -65,7 +66,7 @@ async fn snapshot(frontend: &Frontend) -> Result<Arc<Snapshot>, Problem> {
     for event in last.iter().flat_map(|(before, _)| view.changes(&before.view)) {
         frontend.node.feed().log(event);
     }
-    let snapshot = Arc::new(Snapshot { cluster, view });
+    let snapshot = Arc::new(Snapshot { details: cluster.details(), cluster, view });
     *last = Some((Arc::clone(&snapshot), Instant::now() + VIEW_AGE_MAX));
     Ok(snapshot)
 }
@@ -75,6 +76,7 @@ async fn snapshot(frontend: &Frontend) -> Result<Arc<Snapshot>, Problem> {
 struct Body<'a> {
     #[serde(flatten)]
     view: &'a View,
+    details: &'a Value,
     #[serde(flatten)]
     rest: Value,
 }
@@ -95,13 +97,13 @@ pub(crate) async fn view(State(frontend): Shared, request: Request) -> Result<Re
         "draining": feed.is_closed(),
         "may": { "keys": has_keys, "fault": faults.is_some(), "fault_ms_max": fault_ms_max },
     });
-    Ok(reply::json(StatusCode::OK, &Body { view: &snapshot.view, rest }))
+    Ok(reply::json(StatusCode::OK, &Body { view: &snapshot.view, details: &snapshot.details, rest }))
 }
 
 /// `GET /api/v1/replicas`.
 pub(crate) async fn replicas(State(frontend): Shared, request: Request) -> Result<Response, Problem> {
     Params::parse(request.uri().query(), params::REPLICAS)?;
-    let Snapshot { cluster, view } = &*snapshot(&frontend).await?;
+    let Snapshot { cluster, view, .. } = &*snapshot(&frontend).await?;
     let indexes = cluster.replicas().ok_or_else(|| {
         let detail = "the members have just changed";
         Problem::failed(StatusCode::SERVICE_UNAVAILABLE, "unavailable", detail).retry_soon()

@@ -109,7 +109,7 @@ impl NodeEvent {
         }
     }
 
-    /// As the dashboard lists it. It finds changes of the topology by comparing views.
+    /// As the dashboard lists it. For the topology it gets [`Event::of_topology`] instead.
     fn described(&self, at_ms: u64) -> Option<Event> {
         let text = match self {
             NodeEvent::Topology { .. } => return None,

@@ -26,12 +26,14 @@ const FILES: &[(&str, &[u8])] = files![
     "dialog.js",
     "dom.js",
     "draw.js",
+    "editor.js",
     "events.js",
     "faults.js",
     "format.js",
     "icon.svg",
     "index.html",
     "keys.js",
+    "keyspaces.js",
     "links.js",
     "listing.js",
     "live.js",
@@ -43,10 +45,14 @@ const FILES: &[(&str, &[u8])] = files![
     "rates.js",
     "recording.js",
     "repair.js",
+    "resources.js",
     "ring.js",
     "selection.js",
+    "snapshots.js",
     "style.css",
-    "topology.js"
+    "topology.js",
+    "values.js",
+    "verdict.js"
 ];
 
 /// `GET /`. On a node, programs get 404, so that a health check of this path does not pass by mistake.

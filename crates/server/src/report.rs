@@ -12,9 +12,12 @@
 mod alerts;
 pub(crate) mod cluster;
 mod conditions;
+mod details;
 mod exposition;
+pub(crate) mod node_client;
 #[cfg(test)]
 mod pages;
+pub(crate) mod peers;
 pub(crate) mod readiness;
 pub(crate) mod repair;
 mod rows;

@@ -46,6 +46,7 @@ use crate::listen::http_node::HttpNode;
 use crate::listen::http_security::HttpSecurity;
 use crate::listen::recovering;
 use crate::listen::thread::ListenerThread;
+use crate::report::peers::PeerReports;
 use crate::shard::storage::StoreDriver;
 use crate::start::join::Membership;
 use crate::start::replica::{Replica, StartOptions, Threads};
@@ -194,7 +195,8 @@ impl Replica {
     ) -> Result<(), StartError> {
         let Replica { state, threads, .. } = self;
         let config = &state.info.config;
-        let node = |pauses| Arc::new(HttpNode { state: Arc::clone(state), pauses });
+        let node =
+            |pauses| Arc::new(HttpNode { state: Arc::clone(state), pauses, peers: PeerReports::default() });
         let security = Arc::new(HttpSecurity(Arc::clone(state)));
         if let Some(bound) = http {
             let (info, limits) = settings::http(config, &state.identity, &bound);

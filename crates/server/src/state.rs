@@ -185,7 +185,7 @@ impl NodeState {
         topology_log::log_changes(&self.identity, &old, active);
         if old.topology != active.topology {
             self.names.send_replace(Arc::new(Names::of_topology(active.topology.view())));
-            self.events.publish(&NodeEvent::of_topology(active.topology.view()));
+            self.events.publish_topology(old.topology.view(), active.topology.view());
         }
     }
 

@@ -8,7 +8,6 @@ use crate::moves::{self, MemberReport};
 /// Members, keyspaces and the progress of moves.
 pub fn topology(report: &ClusterReport) -> Value {
     let topology = &report.topology;
-    let past = |change: &PastChange| json!({ "epoch": change.epoch, "description": change.description });
     let fields = json!({
         "seen_by": moves::name_of(topology, report.node),
         "epoch": topology.epoch,
@@ -20,7 +19,7 @@ pub fn topology(report: &ClusterReport) -> Value {
         "copies_moved_total": topology.copies_moved,
         "members": MemberReport::all(report).iter().map(member).collect::<Value>(),
         "keyspaces": keyspaces(topology),
-        "history": topology.history.iter().map(past).collect::<Value>(),
+        "history": topology.history.iter().map(past_change).collect::<Value>(),
         "undo": topology.undo.as_ref().map(|(description, _)| description),
         "obstacles": moves::obstacles(report),
     });
@@ -51,7 +50,11 @@ fn with_moves(mut fields: Value, moves: &Moves) -> Value {
     fields
 }
 
-fn copies(moves: &MemberMoves) -> Value {
+pub(crate) fn past_change(change: &PastChange) -> Value {
+    json!({ "epoch": change.epoch, "description": change.description })
+}
+
+pub(crate) fn copies(moves: &MemberMoves) -> Value {
     json!({ "node": moves.name, "copies": moves.copies, "incoming": moves.incoming, "outgoing": moves.outgoing })
 }
 

@@ -23,7 +23,7 @@ pub struct ClusterStatus {
     pub topology: Option<Arc<Topology>>,
     /// In the order of the ring's nodes; `None`: no answer. A node that is not a member puts its own status last.
     pub statuses: Vec<Option<NodeStatus>>,
-    /// The only node that was asked; `None`: all were.
+    /// The node that gathered this; its peers count as up while it reaches them. `None`: a client asked all nodes.
     pub seen_by: Option<NodeId>,
     /// The repair status of the nodes that reported it.
     pub repairs: BTreeMap<NodeId, RepairView>,

@@ -2,9 +2,11 @@
 
 use std::collections::VecDeque;
 
+use quorate_wire::{PastChange, TopologyView};
 use serde::Serialize;
 
 use crate::cluster::NodeHealth;
+use crate::moves::is_settled;
 use crate::text::counted;
 use crate::view::{NodeView, View};
 
@@ -68,6 +70,23 @@ impl Event {
         let hints = if hints == 0 { "no hints".to_owned() } else { counted(hints, "hint") };
         Event::of_node(at_ms, EventKind::Hints, node, format!("{hints} pending for {node}"))
     }
+
+    /// The changes from `old` to `new`, and the end of their moves. The many epochs of moves would displace all other events.
+    pub fn of_topology(at_ms: u64, old: &TopologyView, new: &TopologyView) -> Vec<Event> {
+        let ended = (!is_settled(old) && is_settled(new)).then(|| moves_ended(at_ms));
+        new_changes(at_ms, &old.history, &new.history).chain(ended).collect()
+    }
+}
+
+fn new_changes(at_ms: u64, old: &[PastChange], new: &[PastChange]) -> impl Iterator<Item = Event> {
+    new.iter().filter(move |change| old.iter().all(|known| known.epoch < change.epoch)).map(move |change| {
+        let text = format!("epoch {}: {}", change.epoch, change.description);
+        Event { at_ms, kind: EventKind::Topology, node: None, text }
+    })
+}
+
+fn moves_ended(at_ms: u64) -> Event {
+    Event { at_ms, kind: EventKind::Topology, node: None, text: "all copies have moved".to_owned() }
 }
 
 /// The last 200 events, numbered from 1.
@@ -96,8 +115,8 @@ impl EventLog {
 }
 
 impl View {
-    /// What has changed since `before`. In the view of a single node, changes of peers and hints are left out: the node
-    /// logs those when they happen.
+    /// What has changed since `before`. In the view of a node, changes of peers, hints and the topology are left out:
+    /// the node logs those when they happen.
     pub fn changes(&self, before: &View) -> Vec<Event> {
         let mut events = Vec::new();
         for now in self.nodes.iter().filter(|_| self.seen_by.is_none()) {
@@ -111,15 +130,11 @@ impl View {
                 add(EventKind::Repair, format!("copies of keyspace {} {what}", now.name));
             }
         }
-        // Moves take many epochs, which would displace all other events.
-        let (old, new) = (&before.topology, &self.topology);
-        for change in
-            new.history.iter().filter(|change| old.history.iter().all(|known| known.epoch < change.epoch))
-        {
-            add(EventKind::Topology, format!("epoch {}: {}", change.epoch, change.description));
-        }
-        if old.progress.is_some() && new.progress.is_none() {
-            add(EventKind::Topology, "all copies have moved".to_owned());
+        if self.seen_by.is_none() {
+            let (old, new) = (&before.topology, &self.topology);
+            events.extend(new_changes(self.at_ms, &old.history, &new.history));
+            events
+                .extend((old.progress.is_some() && new.progress.is_none()).then(|| moves_ended(self.at_ms)));
         }
         events
     }

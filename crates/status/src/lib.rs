@@ -28,6 +28,7 @@
 pub mod admin_json;
 mod cluster;
 mod coverage;
+mod details;
 mod events;
 mod fault;
 pub mod moves;

@@ -190,7 +190,7 @@ fn nonzero(node: &NodeStatus, name: &str) -> Option<u64> {
 }
 
 /// The figures of a node that are called `name:LABEL`, each with its label.
-fn labelled<'a>(node: &'a NodeStatus, name: &'a str) -> impl Iterator<Item = (&'a str, u64)> {
+pub(crate) fn labelled<'a>(node: &'a NodeStatus, name: &'a str) -> impl Iterator<Item = (&'a str, u64)> {
     let figures = node.counters.iter();
     figures.filter_map(move |(known, value)| Some((known.strip_prefix(name)?.strip_prefix(':')?, *value)))
 }

@@ -240,7 +240,8 @@ fn repair(cluster: &ClusterStatus) -> Repair {
 
 fn comparison(cluster: &ClusterStatus, keyspace: &RingKeyspace, repair: &KeyspaceRepair) -> Comparison {
     // A single node knows only the partitions that it compares.
-    let is_complete = repair.compared as usize >= if cluster.seen_by.is_some() { 1 } else { PARTITIONS };
+    let is_single = cluster.seen_by.is_some() && cluster.repairs.len() == 1;
+    let is_complete = repair.compared as usize >= if is_single { 1 } else { PARTITIONS };
     let equal = is_complete && repair.identical == repair.compared;
     let differing = repair.differing.iter().map(|replica| Differing {
         node: name(cluster, replica.node),

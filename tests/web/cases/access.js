@@ -36,6 +36,9 @@ export async function the_page_is_accessible_in_light_and_dark_and_fits_390_pixe
   await showsState(page, "n3", "down");
   await put(page, "hello", "world");
   await submit(page, "get", /^found/);
+  await page.click("#list");
+  await page.click("[data-open=n1]");
+  await shows(page, "#list-status", /^(?!Scanning)/);
   await shows(page, "#repair", /for n3/);
   assert.equal(await page.locator("script:not([src])").count(), 0);
   await checkAppearance(page, "live");

@@ -1,7 +1,7 @@
 // The page while nodes and its own server fail. In a demo, the key `hello` is on n3, n4 and n1.
 
 import assert from "node:assert/strict";
-import { eventually, fault, open, put, recover, shows, showsState, submit, text } from "../browser.js";
+import { eventually, fault, open, put, recover, shows, showsState, showsValue, submit, text } from "../browser.js";
 import { demo, kill, replica } from "../processes.js";
 
 export async function a_failed_replica_is_shown_down_and_its_copy_comes_back() {
@@ -44,7 +44,9 @@ export async function the_page_works_while_any_node_is_down() {
     type(`fault recover ${node}`);
     await shows(page, "#nodes td.state", "up|up|up|up");
   }
-  await submit(page, "get", /^found.*n4$/);
+  await page.click("#clear");
+  await submit(page, "get", /^found/);
+  await showsValue(page, "n4");
 }
 
 export async function an_isolated_node_refuses_quorum_and_its_copy_is_repaired_later() {
@@ -89,7 +91,7 @@ export async function a_real_node_offers_faults_only_to_operators_and_with_an_en
   const { url, admin } = await replica();
   const [clients, operators] = [await open(url), await open(admin)];
   await showsState(clients, "n1", "up");
-  assert.equal(await text(clients, "#nodes button"), "");
+  assert.equal(await text(clients, "#nodes [data-action]"), "");
   await operators.getByRole("button", { name: "Isolate n1" }).click();
   await operators.selectOption("#duration", "10m");
   await operators.click("#confirm");
@@ -103,6 +105,7 @@ export async function a_write_with_an_unknown_outcome_is_sent_again_with_its_ver
   // The peers never detect the pause, so the write is sent and times out instead of being refused.
   const page = await open((await demo({ KV__LIVENESS__SILENT_AFTER: "10m" })).url);
   await page.selectOption("#level", "ALL");
+  await page.fill("#ttl", "1h");
   await put(page, "hello", "world");
   await fault(page, "Pause n1");
   await showsState(page, "n1", "paused");

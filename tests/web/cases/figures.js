@@ -33,10 +33,10 @@ export async function rates_survive_restarts_and_wrong_clocks_and_history_is_bou
   await step(7, 3000, 7000, "1,000|100|150 µs|199 µs");
   await step(8, 4000, 10, "–|–|–|–");
   await step(8, 5000, 60, "50|5|150 µs|199 µs");
-  assert.match(await text(page, ".axis"), /peak 1,000/);
+  assert.match(await text(page, ".y-axis span"), /^1,000\|500\|0\|200 µs\|100 µs\|0\|/);
   await page.clock.fastForward("11:00");
   await step(8, 6000, 80, "20|2|150 µs|199 µs");
-  assert.match(await text(page, ".axis"), /^last 10 speak 20\|/);
+  assert.match(await text(page, ".y-axis span, .x-axis span"), /^20\|10\|0\|−10 s\|−5 s\|now\|/);
   assert.equal(await page.locator("#events li").count(), 200);
 }
 

@@ -3,14 +3,22 @@
 import assert from "node:assert/strict";
 import { execFileSync } from "node:child_process";
 import fs from "node:fs";
-import { eventually, open, put, shows, submit, text } from "../browser.js";
+import { eventually, open, put, shows, showsValue, submit, text } from "../browser.js";
 import { kvctl, replica } from "../processes.js";
 
 /** Writes without the page. @param {string} url @param {string | Buffer} key @param {string | Bytes} body */
-function store(url, key, body) {
-  const address = `${url}api/v1/store?return=minimal&key64=${Buffer.from(key).toString("base64url")}`;
+function store(url, key, body, query = "") {
+  const address = `${url}api/v1/store?return=minimal&key64=${Buffer.from(key).toString("base64url")}${query}`;
   return eventually(async () => assert.equal((await fetch(address, { method: "PUT", body })).status, 204));
 }
+
+/** Reads without the page. @param {string} url @param {string} key */
+const stored = (url, key) =>
+  eventually(async () => {
+    const response = await fetch(`${url}api/v1/store/${key}`, { headers: { accept: "application/octet-stream" } });
+    assert.equal(response.status, 200);
+    return { value: Buffer.from(await response.arrayBuffer()), expiry: response.headers.get("x-kv-expires-at-ms") };
+  });
 
 /** Lists all pages. @param {import("../browser.js").Page} page @param {string} prefix */
 async function list(page, prefix) {
@@ -20,7 +28,7 @@ async function list(page, prefix) {
     await shows(page, "#key-list p", /^(?!Scanning)/);
     assert.match(await text(page, "#key-list p"), /^\d+ key(?!.*More)/);
   });
-  return page.locator("#key-list li").allTextContents();
+  return page.locator("#key-list tbody th").allTextContents();
 }
 
 export async function markup_in_keys_and_values_is_shown_as_text() {
@@ -28,8 +36,9 @@ export async function markup_in_keys_and_values_is_shown_as_text() {
   const page = await open((await replica()).url);
   await put(page, markup, markup);
   await submit(page, "get", /^found/);
-  await shows(page, "#answer pre, #copies code", `${markup}|${markup}`);
+  await shows(page, "#copies code", markup);
   assert.deepEqual(await list(page, "<img"), [markup]);
+  await shows(page, "#key-list code", markup);
   await page.click("#key-list button");
   await page.click("#delete");
   await shows(page, "#question", `Delete ${markup}?`);
@@ -57,7 +66,7 @@ export async function any_key_is_listed_opened_and_deleted() {
   assert.deepEqual([names.length, new Set(names).size], [66, 66]);
   for (const name of Object.keys(keys)) {
     await page.getByRole("button", { name, exact: true }).click();
-    await shows(page, "#answer pre", `of ${name}`);
+    await showsValue(page, `of ${name}`);
   }
   await submit(page, "delete", /^deleted/);
   await submit(page, "get", /^not found \(deleted\)/);
@@ -70,16 +79,77 @@ export async function values_are_unchanged_and_large_ones_are_downloaded() {
   const page = await open(url);
   const json = '{"value": 66110734225681139,\n "path": "\\x41"} ';
   await put(page, "k", json);
+  await page.click("#clear");
   await submit(page, "get", /^found/);
-  await shows(page, "#answer pre", json);
+  await showsValue(page, json);
   await put(page, "k", "");
   await submit(page, "get", /The value is empty/);
 
   const large = Buffer.alloc(2 ** 20, "ff0041", "hex");
   await store(url, "k", large);
-  await submit(page, "get", /binary\. Only the beginning is shown\. Download 1 MiB\\xff\\x00A.{1,16384}$/);
+  await submit(page, "get", /Download 1 MiB$/);
+  assert.match(await page.inputValue("#value"), /^\\xff\\x00A.{1,16384}…$/);
+  assert.equal(await page.isEditable("#value"), false);
   const [download] = await Promise.all([page.waitForEvent("download"), page.click("#answer a")]);
   assert.ok(large.equals(fs.readFileSync(await download.path())));
+}
+
+export async function opening_and_saving_changes_no_byte_and_an_edit_changes_only_what_was_edited() {
+  const { url } = await replica();
+  const page = await open(url);
+  const json = '{"2":66110734225681139,"1":[1.0,1e999,{}],"1":"OLD \\u00e9\\", [\\\\"}';
+  /** One character is one byte. */
+  const editable = [json, '{\n\t"a": "OLD"\n}\n', "OLD\r\n", "\xef\xbb\xbfOLD \\x41 ", "\xff\x00OLD\\x41"];
+  await page.fill("#key", "k");
+  for (const original of [...editable, ' {"a": 1}\n', "x".repeat(200_000)]) {
+    await store(url, "k", Buffer.from(original, "latin1"));
+    await submit(page, "get", /^found/);
+    const shown = await page.inputValue("#value");
+    if (original === json)
+      assert.match(shown, /^{\n {2}"2": 66110734225681139,\n {2}"1": \[\n {4}1\.0,\n.*\n {4}{}\n {2}],/);
+    await submit(page, "put", /^written/);
+    assert.equal((await stored(url, "k")).value.toString("latin1"), original);
+    if (!editable.includes(original)) continue;
+    await put(page, "k", shown.replace("OLD", "NEW"));
+    assert.equal((await stored(url, "k")).value.toString("latin1"), original.replace("OLD", "NEW"));
+  }
+  await page.click("#clear");
+  await page.selectOption("#format", "json");
+  await page.fill("#value", "{a b");
+  await page.click("#put");
+  await shows(page, "#answer", /^not sent The value is not valid JSON/);
+}
+
+export async function keys_are_listed_with_value_and_time_to_live_and_put_keeps_the_expiry() {
+  const { url } = await replica();
+  await store(url, "session", "ann", "&ttl=30d");
+  await store(url, "user", "bob");
+  const { expiry } = await stored(url, "session");
+  const page = await open(url);
+  await list(page, "");
+  await shows(page, "#key-list td", "ann|3 B|30 d|bob|3 B|none");
+  await page.click("[data-name=session]");
+  await showsValue(page, "ann");
+  assert.equal(await page.inputValue("#ttl"), "30d");
+  await put(page, "session", "anna");
+  assert.deepEqual(await stored(url, "session"), { value: Buffer.from("anna"), expiry });
+  await page.fill("#ttl", "20d");
+  await submit(page, "put", /^written/);
+  await page.click("[data-name=user]");
+  await showsValue(page, "bob");
+  await put(page, "user", "bobby");
+  await shows(page, "#key-list td", "anna|4 B|20 d|bobby|5 B|none");
+
+  await page.click("[data-name=session]");
+  await showsValue(page, "anna");
+  const view = await (await fetch(`${url}api/v1/view`)).json();
+  await page.route("**/api/v1/view*", (route) => route.fulfill({ json: { ...view, at_ms: Number(expiry) } }));
+  await shows(page, "#key-list td.ttl", "expired|none");
+  await page.click("#put");
+  await shows(page, "#answer", /^not sent The value has expired/);
+  await page.fill("#ttl", "");
+  await submit(page, "put", /^written/);
+  assert.equal((await stored(url, "session")).expiry, null);
 }
 
 export async function all_siblings_are_shown_and_a_put_replaces_them() {
@@ -93,6 +163,7 @@ export async function all_siblings_are_shown_and_a_put_replaces_them() {
   await shows(page, "#answer pre", "b|a");
   await shows(page, "#copies", /2 siblings.*\(n1, 2\)/);
   await put(page, "ann", "ab");
+  await page.click("#clear");
   await submit(page, "get", /^found/);
-  await shows(page, "#answer pre", "ab");
+  await showsValue(page, "ab");
 }

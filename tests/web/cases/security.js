@@ -25,6 +25,8 @@ export async function with_tls_and_users_the_page_needs_observe_and_explains_den
 
   const page = await open(urlOf("viewer"));
   await showsState(page, "n1", "up");
+  await page.click("[data-open=n1]");
+  await shows(page, ".card[data-id=Certificate] strong", /^Expires in [\d,]+ d$/);
   await put(page, "hello", "world", /^rejected .*viewer lacks write in keyspace default/);
   await shows(page, "#copies", /unknown: .*viewer lacks read in keyspace default/);
   await screenshot(page, "denied");

@@ -40,6 +40,8 @@ pub(crate) struct Snapshots {
     temporaries: AtomicU64,
     /// Held while a snapshot is created or deleted.
     changing: Mutex<()>,
+    /// Held while they are listed, so that an older list does not replace a newer one.
+    listing: Mutex<()>,
 }
 
 #[derive(Clone)]
@@ -61,17 +63,22 @@ impl Snapshots {
             warn!(%failure, "can't delete the temporary snapshots of an earlier start");
         }
         let space = Arc::clone(&state.info.disk_space);
-        Snapshots {
+        let snapshots = Snapshots {
             state,
             checkpoints,
             files: Files { io, dir, space },
             temporaries: AtomicU64::new(0),
             changing: Mutex::new(()),
-        }
+            listing: Mutex::new(()),
+        };
+        snapshots.update_status();
+        snapshots
     }
 
     /// The reply to `request`. The caller deletes the temporary snapshots that it has created.
     pub(crate) fn execute(&self, request: StorageRequest) -> StorageReply {
+        let changes_list =
+            matches!(request, StorageRequest::Create { name: Some(_) } | StorageRequest::Delete { .. });
         let reply = match request {
             StorageRequest::Report => Ok(StorageReply::Report(self.report())),
             StorageRequest::List => self.list().map(StorageReply::Snapshots),
@@ -86,7 +93,16 @@ impl Snapshots {
                 lost_values::give_up(&self.state, &self.checkpoints, keys).map(StorageReply::LostKeys)
             }
         };
+        if changes_list {
+            self.update_status();
+        }
         reply.unwrap_or_else(StorageReply::Failed)
+    }
+
+    fn update_status(&self) {
+        if let Err(failure) = self.list() {
+            warn!(%failure, "can't list the snapshots; the dashboard shows an older list");
+        }
     }
 
     fn report(&self) -> Vec<(String, u64)> {
@@ -126,7 +142,9 @@ impl Snapshots {
         snapshot::list(&*self.files.io, &self.files.dir).map_err(|failure| of_disk(&failure))
     }
 
+    /// Reads the snapshots from disk, and keeps the list for the status of the node.
     fn list(&self) -> Result<Vec<SnapshotSummary>, StorageFailure> {
+        let _listing = self.listing.lock().unwrap_or_else(PoisonError::into_inner);
         let parent = snapshot::snapshots_dir(&self.files.dir);
         let describe = |name: String| match Snapshot::read(&*self.files.io, &parent.join(&name)) {
             Ok(snapshot) => summary(name, &snapshot),
@@ -136,7 +154,9 @@ impl Snapshots {
                 ..SnapshotSummary::default()
             },
         };
-        Ok(self.names()?.into_iter().map(describe).collect())
+        let all: Vec<_> = self.names()?.into_iter().map(describe).collect();
+        self.state.storage.snapshots.send_replace(all.clone());
+        Ok(all)
     }
 
     fn create(&self, name: Option<String>) -> Result<SnapshotSummary, StorageFailure> {

@@ -12,6 +12,7 @@ use tokio::sync::oneshot;
 use tracing::Span;
 
 use crate::inbox::message::{HttpReply, ShardMessage};
+use crate::report::peers::PeerReports;
 use crate::report::{Snapshot, cluster, exposition, readiness};
 use crate::shard::event_loop::shard_for;
 use crate::state::NodeState;
@@ -23,6 +24,7 @@ pub(crate) struct HttpNode {
     pub(crate) state: Arc<NodeState>,
     /// Whether this listener stops while the node is paused. One that injects faults must be able to end them.
     pub(crate) pauses: bool,
+    pub(crate) peers: PeerReports,
 }
 
 impl Node for HttpNode {
@@ -35,7 +37,7 @@ impl Node for HttpNode {
     }
 
     fn cluster(&self) -> BoxFuture<'_, Option<ClusterStatus>> {
-        Box::pin(async { Some(cluster::status(&self.state).await) })
+        Box::pin(async { Some(cluster::status(&self.state, &self.peers).await) })
     }
 
     fn names(&self) -> Arc<Names> {

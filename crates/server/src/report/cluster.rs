@@ -1,12 +1,13 @@
-//! The cluster as this node sees it, for the dashboard, health checks and metrics. No other node is asked.
+//! The cluster as this node sees it, for the dashboard, health checks and metrics. Only the dashboard asks other nodes.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::time::Duration;
 
 use quorate_status::ClusterStatus;
-use quorate_wire::{NodeStatus, RepairView};
+use quorate_wire::NodeStatus;
 
+use crate::report::peers::{NodeReport, PeerReports};
 use crate::report::{repair, status};
 use crate::state::NodeState;
 use crate::state::heartbeats::UNREADY_AFTER;
@@ -14,17 +15,27 @@ use crate::state::heartbeats::UNREADY_AFTER;
 /// If the shards take longer, the view has no figures of this node.
 const SHARDS_TIMEOUT: Duration = Duration::from_secs(1);
 
-/// The cluster for the dashboard, with the reasons that the peers report about themselves.
-pub(crate) async fn status(state: &NodeState) -> ClusterStatus {
-    let (mut own, repair) = of_shards(state).await.unzip();
+/// The cluster for the dashboard, with the figures of all `peers` that answer. Of the others it has the reasons that they
+/// report on their links.
+pub(crate) async fn status(state: &NodeState, peers: &PeerReports) -> ClusterStatus {
+    let (own, others) = tokio::join!(of_shards(state), peers.gather(state));
+    let (mut own, repair) = own.unzip();
     if let Some(own) = &mut own {
-        for peer in state.info.topology().members() {
+        let has_answered = |node| others.iter().any(|(status, _)| status.node == node);
+        for peer in state.info.topology().members().iter().filter(|peer| !has_answered(peer.node)) {
             let reasons = state.peer_health.reasons(state.clock.mono(), peer.node);
             own.counters.extend(reasons.iter().map(|reason| reason.reported_by(&peer.name)));
         }
     }
-    let repairs = repair.map(|repair| (state.identity.node, repair)).into_iter().collect();
-    ClusterStatus { repairs, ..with_own(state, own) }
+    let mut cluster = with_own(state, own);
+    cluster.repairs.extend(repair.map(|repair| (state.identity.node, repair)));
+    for (status, repair) in others {
+        if let Some(at) = cluster.view.nodes.iter().position(|member| member.node == status.node) {
+            cluster.repairs.insert(status.node, repair);
+            cluster.statuses[at] = Some(status);
+        }
+    }
+    cluster
 }
 
 /// The cluster with `own` as the status of this node.
@@ -44,7 +55,7 @@ pub(super) fn with_own(state: &NodeState, mut own: Option<NodeStatus>) -> Cluste
     }
 }
 
-async fn of_shards(state: &NodeState) -> Option<(NodeStatus, RepairView)> {
+async fn of_shards(state: &NodeState) -> Option<NodeReport> {
     // Requests to shards that don't run would use up `scrapes_max`.
     if state.run_state.is_paused() || !state.heartbeats.stalled(state.clock.mono(), UNREADY_AFTER).is_empty()
     {

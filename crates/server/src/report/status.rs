@@ -8,12 +8,12 @@ use quorate_status::Requests;
 use quorate_types::{KeyspaceId, Mono};
 use quorate_wire::{HintStatus, KeyspaceStatus, NodeStatus, PeerStatus};
 
-use crate::report::conditions;
+use crate::report::{conditions, details};
 use crate::state::NodeState;
 use crate::state::process;
 use crate::state::topology_log::partitions_to_move;
 
-/// The status with the counts of requests, which metrics have in more detail.
+/// The status with the counts of requests and the figures of storage, which metrics have in more detail.
 pub(crate) fn with_requests(state: &NodeState, parts: Vec<(ShardStatus, Requests)>) -> NodeStatus {
     let mut requests = Requests::default();
     for (_, of_shard) in &parts {
@@ -22,6 +22,7 @@ pub(crate) fn with_requests(state: &NodeState, parts: Vec<(ShardStatus, Requests
     let parts: Vec<ShardStatus> = parts.into_iter().map(|(status, _)| status).collect();
     let mut status = merged(state, &parts);
     status.counters.extend(requests.counters());
+    status.counters.extend(details::figures(state));
     status
 }
 

@@ -28,7 +28,7 @@ use crate::config::{Config, NodeConfig};
 use crate::error::{JoinError, StartError};
 use crate::listen::bound::Bound;
 use crate::listen::native::secure;
-use crate::start::seed::{Seed, SeedError};
+use crate::report::node_client::{CallError, NodeClient};
 use crate::start::setup::NodeSetup;
 use crate::state::security::Security;
 use crate::state::thread::runtime;
@@ -107,7 +107,8 @@ pub(super) fn check_not_separate(
     }
     let transport = security.transport();
     for seed in config.seeds() {
-        let report = runtime()?.block_on(async { Seed::connect(&*transport, seed).await?.report().await });
+        let report =
+            runtime()?.block_on(async { NodeClient::connect(&*transport, seed).await?.report().await });
         if report.is_ok_and(|report| report.topology.lineage.first() != saved.view().lineage.first()) {
             return Err(JoinError::Separate { seed: seed.clone() }.into());
         }
@@ -122,8 +123,8 @@ enum Failure {
     Final(JoinError),
 }
 
-impl From<SeedError> for Failure {
-    fn from(why: SeedError) -> Failure {
+impl From<CallError> for Failure {
+    fn from(why: CallError) -> Failure {
         Failure::NotNow(why.to_string())
     }
 }
@@ -144,8 +145,8 @@ impl Joiner<'_> {
         loop {
             let mut reasons = Vec::new();
             for seed in self.config.seeds() {
-                let connected = Seed::connect(&*self.transport, seed).await;
-                has_answer |= connected.as_ref().map_or_else(SeedError::is_of_a_node, |_| true);
+                let connected = NodeClient::connect(&*self.transport, seed).await;
+                has_answer |= connected.as_ref().map_or_else(CallError::is_of_a_node, |_| true);
                 match async { self.attempt(seed, connected?).await }.await {
                     Ok(joined) => return Ok(joined),
                     Err(Failure::Final(why)) => return Err(why),
@@ -167,7 +168,7 @@ impl Joiner<'_> {
         }
     }
 
-    async fn attempt(&self, addr: &str, mut seed: Seed) -> Result<Membership, Failure> {
+    async fn attempt(&self, addr: &str, mut seed: NodeClient) -> Result<Membership, Failure> {
         let (ours, theirs) = (self.config.cluster.name.clone(), seed.cluster_name().await?);
         if self.config.is_set("cluster.name") && ours != theirs {
             return Err(Failure::Final(JoinError::OtherCluster { seed: addr.to_owned(), ours, theirs }));
@@ -186,7 +187,7 @@ impl Joiner<'_> {
         Ok(Membership { cluster_name: theirs, initial: Some(Arc::new(topology)), report: Some(report) })
     }
 
-    async fn add(&self, seed: &mut Seed) -> Result<(), Failure> {
+    async fn add(&self, seed: &mut NodeClient) -> Result<(), Failure> {
         let NodeConfig { id, addr, capacity, zone, .. } = self.own.clone();
         let capacity = self.config.is_set(&format!("node.{id}.capacity")).then(|| capacity.into());
         let settings =

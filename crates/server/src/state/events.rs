@@ -4,6 +4,8 @@ use std::collections::BTreeMap;
 use std::sync::{Arc, Mutex, PoisonError};
 
 use quorate_http::{Feed, NodeEvent};
+use quorate_status::Event;
+use quorate_wire::TopologyView;
 
 use crate::state::clock::wall_ms;
 use crate::state::counters::Counters;
@@ -30,6 +32,14 @@ impl Events {
     /// Publishes an event of this moment.
     pub(crate) fn publish(&self, event: &NodeEvent) {
         self.feed.publish(wall_ms(), event);
+    }
+
+    /// Publishes that `new` is active. The dashboard lists each change since `old`, also those of skipped epochs.
+    pub(crate) fn publish_topology(&self, old: &TopologyView, new: &TopologyView) {
+        self.publish(&NodeEvent::of_topology(new));
+        for event in Event::of_topology(wall_ms(), old, new) {
+            self.feed.log(event);
+        }
     }
 
     /// Adds hits of the limit that the shards count as `counter`.

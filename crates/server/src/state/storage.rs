@@ -7,6 +7,8 @@ use quorate_node::Fullness;
 use quorate_store::MemoryUse;
 use quorate_store::disk::Checkpoints;
 use quorate_wal::Wal;
+use quorate_wire::SnapshotSummary;
+use tokio::sync::watch;
 
 use crate::config::Config;
 use crate::state::clock::wall_ms;
@@ -16,6 +18,8 @@ use crate::state::process::resident_bytes;
 /// See the module.
 pub(crate) struct Storage {
     pub(crate) budget: MemoryBudget,
+    /// The snapshots as they were last listed, so that a status does not wait for the disk.
+    pub(crate) snapshots: watch::Sender<Vec<SnapshotSummary>>,
     scrub_interval: Duration,
     wal: Wal,
     shards: Vec<Mutex<ShardStorage>>,
@@ -84,6 +88,7 @@ impl Storage {
     pub(crate) fn new(config: &Config, wal: Wal, shards: usize) -> Storage {
         Storage {
             budget: MemoryBudget::of_this_machine(config.memory_bytes_max(), shards),
+            snapshots: watch::Sender::default(),
             scrub_interval: config.scrub_interval(),
             wal,
             shards: (0..shards).map(|_| Mutex::default()).collect(),

@@ -1,0 +1,38 @@
+// Draws the keyspaces with their size and settings.
+
+import { badge, dataTable } from "./dom.js";
+import { byName, count, plural, size } from "./format.js";
+
+/** @param {View} view */
+export function keyspacesTable({ keyspaces, details, nodes }) {
+  const detailsByName = new Map(details?.keyspaces.map((keyspace) => [keyspace.name, keyspace]));
+  const rows = keyspaces.map((keyspace) => ({ ...keyspace, ...detailsByName.get(keyspace.name) }));
+  const isEstimate = details?.moves.length || nodes.some((node) => node.keys === null);
+  /** @param {import("./format.js").Format} format @param {number | null | undefined} value */
+  const figure = (format, value) => details && (isEstimate && value != null ? "≈ " : "") + format(value);
+  return dataTable(
+    rows.sort((a, b) => byName(a.name, b.name)),
+    [
+      ["Keyspace", "", ({ name }) => name],
+      ["Keys", "number keys", ({ keys }) => figure(count, keys)],
+      ["Size", "number size", ({ bytes }) => figure(size, bytes)],
+      ["Replicas", "number", ({ n }) => count(n)],
+      ["Read", "", ({ read }) => read],
+      ["Write", "", ({ write }) => write],
+      ["Unavailable", "", ({ partitions_lacking: lacking }) => !!lacking && badge("bad", plural(lacking, "partition"))],
+      ["Settings", "settings muted", ({ settings }) => settings && describe(settings)],
+    ],
+  );
+}
+
+/** @param {KeyspaceSettings} settings */
+function describe({ conflict, read_repair, hinted_handoff, sloppy, protect }) {
+  const phrases = [
+    conflict === "siblings" ? "siblings" : "last write wins",
+    `${read_repair === "off" ? "no" : read_repair} read repair`,
+    hinted_handoff ? "hints" : "no hints",
+    sloppy && "sloppy quorum",
+    protect && "protected",
+  ];
+  return phrases.filter(Boolean).join(", ");
+}

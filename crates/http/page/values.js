@@ -1,0 +1,70 @@
+// Converts values to text for editing, and back. JSON is never rebuilt from parsed data, which would round large
+// numbers, reorder members and drop duplicates: only the white space between its tokens changes.
+
+import { escapeBytes, textOf, unescapeBytes, utf8 } from "./bytes.js";
+
+/** @typedef {"text" | "json" | "bytes"} ValueFormat */
+
+const JSON_TOKEN = /"[^"\\]*(?:\\.[^"\\]*)*"|[{}[\],:]|[^\s"{}[\],:]+/g;
+/** Without a limit, the formatted text would grow with the square of the depth. */
+const INDENT_LEVELS_MAX = 16;
+/** A text area hides control characters, and replaces carriage returns. */
+const NOT_EDITABLE = /(?![\t\n])\p{Cc}/u;
+
+/** The formats that can show a value without loss, the most suitable first. @param {Bytes} bytes @returns {ValueFormat[]} */
+export function formatsOf(bytes) {
+  const text = textOf(bytes);
+  if (text === undefined || NOT_EDITABLE.test(text)) return ["bytes"];
+  if (!/^\s*[{[]/.test(text) || !isJson(text)) return ["text", "bytes"];
+  // A document of several lines has a layout of its own, which an edit should keep.
+  return text.trim().includes("\n") ? ["text", "json", "bytes"] : ["json", "text", "bytes"];
+}
+
+/** @param {Bytes} bytes @param {ValueFormat} format one of {@link formatsOf} */
+export function toText(bytes, format) {
+  if (format === "bytes") return escapeBytes(bytes);
+  const text = textOf(bytes) ?? "";
+  return format === "json" ? indent(tokensOf(text)) : text;
+}
+
+/** Throws if the text is not valid in this format. @param {string} text @param {ValueFormat} format */
+export function toBytes(text, format) {
+  if (format === "bytes") return unescapeBytes(text);
+  if (format === "text") return utf8(text);
+  if (!isJson(text)) throw new Error("The value is not valid JSON. Correct it, or choose the format Text.");
+  return utf8(tokensOf(text).join(""));
+}
+
+/** The first `length` characters or bytes, for reading only. @param {Bytes} bytes @param {number} length */
+export function preview(bytes, length) {
+  const text = textOf(bytes);
+  const isText = text !== undefined && !NOT_EDITABLE.test(text);
+  const shown = isText ? text.slice(0, length) : escapeBytes(bytes.subarray(0, length));
+  return (isText ? text : bytes).length > length ? `${shown}…` : shown;
+}
+
+/** @param {string} text */
+function isJson(text) {
+  try {
+    JSON.parse(text);
+    return true;
+  } catch {
+    return false;
+  }
+}
+
+/** @param {string} json */
+const tokensOf = (json) => json.match(JSON_TOKEN) ?? [];
+
+/** @param {string[]} tokens of valid JSON */
+function indent(tokens) {
+  let [text, depth, previous] = ["", 0, ""];
+  for (const token of tokens) {
+    const [hasOpened, closes] = [previous === "{" || previous === "[", token === "}" || token === "]"];
+    depth += Number(hasOpened) - Number(closes);
+    if (previous === "," || hasOpened !== closes) text += `\n${"  ".repeat(Math.min(depth, INDENT_LEVELS_MAX))}`;
+    text += token === ":" ? ": " : token;
+    previous = token;
+  }
+  return text;
+}

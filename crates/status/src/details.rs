@@ -1,0 +1,130 @@
+//! What the dashboard shows in addition to the [`View`](crate::View): resources, keyspaces, moves and snapshots.
+//!
+//! The schema `ViewDetails` in crates/http/openapi.json describes the fields. Nodes of older releases lack most figures.
+
+use std::cmp::Reverse;
+use std::collections::{BTreeMap, BTreeSet};
+
+use quorate_types::{KeyspaceId, NodeId, PARTITIONS, PartitionId};
+use quorate_wire::{NodeStatus, RingKeyspace};
+use serde::Serialize;
+use serde_json::{Map, Value, json};
+
+use crate::admin_json;
+use crate::cluster::{ClusterStatus, counter};
+use crate::moves::is_settled;
+use crate::reasons::labelled;
+
+/// The figures of a node's status that are passed on under their own names.
+const NODE_FIGURES: [&str; 14] = [
+    "memory_bytes_max",
+    "process_resident_bytes",
+    "index_bytes",
+    "keys_memory_percent",
+    "cache_bytes",
+    "cache_hits",
+    "cache_misses",
+    "run_bytes",
+    "log_bytes",
+    "disk_available_bytes",
+    "scrub_percent",
+    "damage_found",
+    "lost_values",
+    "certificate_ends_at",
+];
+
+/// The snapshots of one name on all nodes that answered.
+#[derive(Default, Serialize)]
+struct Snapshot<'a> {
+    name: &'a str,
+    created_ms: Option<u64>,
+    bytes: u64,
+    nodes: BTreeSet<&'a str>,
+    damaged: BTreeSet<&'a str>,
+}
+
+impl ClusterStatus {
+    /// The member `details` of `/api/v1/view`.
+    pub fn details(&self) -> Value {
+        let nodes = self.statuses.iter().flatten().map(node);
+        let history = self.topology.iter().flat_map(|topology| &topology.view().history);
+        json!({
+            "findings": self.findings(),
+            "nodes": nodes.collect::<Value>(),
+            "keyspaces": keyspaces(self),
+            "moves": moves(self),
+            "history": history.map(admin_json::past_change).collect::<Value>(),
+            "snapshots": snapshots(self),
+        })
+    }
+}
+
+fn node(status: &NodeStatus) -> Value {
+    let mut fields = json!({
+        "id": status.name,
+        "version": labelled(status, "version").next().map(|(version, _)| version),
+        "shards": status.shards,
+        "sync": status.wal.sync,
+    });
+    for name in NODE_FIGURES {
+        fields[name] = json!(counter(status, name));
+    }
+    fields
+}
+
+/// Keys and bytes count each key once. If nodes are missing, they are extrapolated from the partitions of the others.
+fn keyspaces(cluster: &ClusterStatus) -> Vec<Value> {
+    let mut totals: BTreeMap<KeyspaceId, (u64, u64)> = BTreeMap::new();
+    for keyspace in cluster.statuses.iter().flatten().flat_map(|status| &status.keyspaces) {
+        let (keys, bytes) = totals.entry(keyspace.id).or_default();
+        *keys += keyspace.keys;
+        *bytes += keyspace.bytes;
+    }
+    let settings = cluster.topology.iter().flat_map(|topology| admin_json::keyspaces(topology.view()));
+    let mut settings: Map<String, Value> =
+        settings.filter_map(|fields| Some((fields["name"].as_str()?.to_owned(), fields))).collect();
+    let mut copies_by_n = BTreeMap::new();
+    let describe = |RingKeyspace { id, name, n, .. }: &RingKeyspace| {
+        let copies = *copies_by_n.entry(*n).or_insert_with(|| copies_reported(cluster, usize::from(*n)));
+        let once = |total: u64| (total.saturating_mul(PARTITIONS as u64) + copies / 2).checked_div(copies);
+        let (keys, bytes) = totals.get(id).copied().unwrap_or_default();
+        json!({ "name": name, "keys": once(keys), "bytes": once(bytes), "settings": settings.remove(name) })
+    };
+    cluster.view.keyspaces.iter().map(describe).collect()
+}
+
+/// How many copies of the partitions of a keyspace with `n` replicas belong on the nodes that answered.
+fn copies_reported(cluster: &ClusterStatus, n: usize) -> u64 {
+    let Some(ring) = &cluster.ring else { return 0 };
+    let answered: BTreeSet<NodeId> = cluster.statuses.iter().flatten().map(|status| status.node).collect();
+    let replicas = PartitionId::all().flat_map(|partition| ring.replicas(partition, n));
+    replicas.filter(|node| answered.contains(*node)).count() as u64
+}
+
+fn moves(cluster: &ClusterStatus) -> Vec<Value> {
+    let changing = cluster.topology.iter().filter(|topology| !is_settled(topology.view()));
+    let members = changing.flat_map(|topology| topology.moves(|_| None, 0).members);
+    members.map(|member| admin_json::copies(&member)).collect()
+}
+
+/// The newest is first.
+fn snapshots(cluster: &ClusterStatus) -> Vec<Snapshot<'_>> {
+    let mut by_name: BTreeMap<&str, Snapshot<'_>> = BTreeMap::new();
+    for status in cluster.statuses.iter().flatten() {
+        for (name, bytes) in labelled(status, "snapshot_bytes") {
+            let snapshot = by_name.entry(name).or_default();
+            snapshot.bytes += bytes;
+            snapshot.nodes.insert(&status.name);
+        }
+        for (name, created_ms) in labelled(status, "snapshot_created_ms") {
+            let earliest = by_name.entry(name).or_default().created_ms.get_or_insert(created_ms);
+            *earliest = created_ms.min(*earliest);
+        }
+        for (name, _) in labelled(status, "snapshot_damaged") {
+            by_name.entry(name).or_default().damaged.insert(&status.name);
+        }
+    }
+    let mut all: Vec<_> = by_name.into_iter().map(|(name, snapshot)| Snapshot { name, ..snapshot }).collect();
+    all.sort_by_key(|snapshot| Reverse(snapshot.created_ms));
+    all
+}
