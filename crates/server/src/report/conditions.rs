@@ -19,11 +19,11 @@ pub(super) fn figures(state: &NodeState) -> Vec<(String, u64)> {
         ("unreached", state.unreached().is_some().into()),
         ("clock_ahead_ms", state.peer_health.clock_ahead_ms().unwrap_or_default()),
         ("partitions_behind", state.peer_health.partitions_behind()),
-        ("value_bytes_max", state.info.config.limits.value_bytes_max.0),
         ("lost_values", storage.lost_values),
     ];
     let mut figures = Vec::from(plain.map(|(name, value)| (name.to_owned(), value)));
     figures.extend(of_fullness(&state.storage.fullness()).map(|(name, value)| (name.to_owned(), value)));
+    figures.extend(capacity(state).map(|(name, value)| (name.to_owned(), value)));
     for (shard, idle) in state.heartbeats.idle_longer_than(now, UNREADY_AFTER) {
         figures.push((format!("shard_stalled_seconds:{shard}"), idle.as_secs()));
     }
@@ -56,4 +56,18 @@ fn of_fullness(shards: &[Fullness]) -> [(&'static str, u64); 5] {
         ("moves_wait_for_memory", worst(|it| (it.shortage == Some(Shortage::Memory)).into())),
         ("oversized_value_bytes", worst(|it| it.oversized_value_bytes)),
     ]
+}
+
+/// What `kvctl restore --into` compares a backup with.
+fn capacity(state: &NodeState) -> impl Iterator<Item = (&'static str, u64)> {
+    let free =
+        state.storage.fullness().into_iter().map(|shard| shard.key_bytes_max.saturating_sub(shard.key_bytes));
+    let known = [
+        ("value_bytes_max", state.info.config.limits.value_bytes_max.0),
+        ("record_bytes_max", state.info.config.record_bytes_max() as u64),
+    ];
+    let is_measured = state.storage.fullness().iter().all(|shard| shard.key_bytes_max > 0);
+    let memory = is_measured.then(|| ("keys_memory_free_bytes", free.fold(0, u64::saturating_add)));
+    let disk = state.info.disk_room().available_bytes.map(|bytes| ("values_disk_free_bytes", bytes));
+    known.into_iter().chain(memory).chain(disk)
 }
