@@ -29,7 +29,7 @@ fn start_and_fill(cluster: &mut Cluster) -> usize {
     cluster.start_all();
     cluster.await_members(&[1]);
     cluster.change("keyspace create kept --n 1");
-    cluster.change("--keyspace kept put old v");
+    cluster.change("put --keyspace kept old v");
     let refusal = |i| Some((i, cluster.put(1, &format!("key-{i}"), &value(i), Level::One).err()?));
     let (keys, why) = (0..2_000).find_map(refusal).expect("the disk fills");
     assert!(why.to_string().contains("disk is full") && says_full(cluster, 1), "{why}");
@@ -39,8 +39,8 @@ fn start_and_fill(cluster: &mut Cluster) -> usize {
 fn await_writes(cluster: &Cluster) {
     cluster.await_that("the disk has space", || !says_full(cluster, 1));
     cluster
-        .await_that("writes return", || cluster.kvctl(&["--keyspace", "kept", "put", "new", "v"]).code == 0);
-    assert_eq!(cluster.kvctl(&["--keyspace", "kept", "get", "old"]).stdout.trim(), "v");
+        .await_that("writes return", || cluster.kvctl(&["put", "--keyspace", "kept", "new", "v"]).code == 0);
+    assert_eq!(cluster.kvctl(&["get", "--keyspace", "kept", "old"]).stdout.trim(), "v");
 }
 
 struct FullNode {

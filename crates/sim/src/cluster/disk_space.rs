@@ -1,5 +1,6 @@
 //! Replicas that watch their free disk space as a server does, with smaller limits.
 
+use std::path::PathBuf;
 use std::time::Duration;
 
 use quorate_store::disk::{SpaceLevel, SpaceLimits};
@@ -9,6 +10,7 @@ use super::replica::Running;
 use super::{Cluster, Task};
 
 const CHECK_EVERY: Duration = Duration::from_millis(250);
+const RESERVE_BYTES: u64 = 512 << 10;
 
 /// How the operator gives data up when it has filled the disks.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
@@ -25,7 +27,7 @@ pub enum FullDiskRemedy {
 
 pub(super) fn limits(segment_bytes: u64) -> SpaceLimits {
     let mut limits = SpaceLimits::new(segment_bytes, 0);
-    (limits.reserve_bytes, limits.margin_bytes) = (512 << 10, 256 << 10);
+    (limits.reserve_bytes, limits.margin_bytes) = (RESERVE_BYTES, RESERVE_BYTES / 2);
     limits
 }
 
@@ -41,6 +43,19 @@ impl Running {
 }
 
 impl Cluster {
+    /// The files of replica `k`, with their sizes.
+    pub(crate) fn file_sizes(&self, k: usize) -> Vec<(PathBuf, u64)> {
+        let disk = &self.replicas[k - 1].disk;
+        let with_size = |path: PathBuf| disk.contents(&path).map(|bytes| (path, bytes.len() as u64));
+        disk.paths().into_iter().filter_map(with_size).collect()
+    }
+
+    /// Leaves replica `k` no other space than that of its reserve, which it may be using just now.
+    pub(crate) fn leave_only_the_reserve(&mut self, k: usize) {
+        let reserve = self.file_sizes(k).into_iter().find(|(path, _)| path.ends_with("reserve"));
+        self.set_free_space(k, Some(RESERVE_BYTES - reserve.map_or(0, |(_, bytes)| bytes)));
+    }
+
     /// Without this, a log that finds its disk full counts as failed.
     pub(super) fn watches_space(&self) -> bool {
         self.storage.full_disks.is_some()

@@ -101,8 +101,12 @@ impl Merger {
         self.space.as_ref().is_some_and(|space| space.level() >= SpaceLevel::Low)
     }
 
-    fn make_room(&self, io: &dyn Io, dir: &Path, bytes: u64) -> io::Result<()> {
-        self.space.as_ref().map_or_else(|| io.check_room(dir, bytes), |space| space.make_room(bytes))
+    /// Only the rewrite of one run may use the reserve: a merge of neighbours may free nothing.
+    fn make_room(&self, io: &dyn Io, dir: &Path, inputs: &Range<usize>, bytes: u64) -> io::Result<()> {
+        match &self.space {
+            Some(space) if inputs.len() == 1 => space.make_room(bytes),
+            _ => io.check_room(dir, bytes),
+        }
     }
 
     /// Merges about `bytes_max`, one bucket at least. It locks `checkpoints` only to begin and to publish a merge.
@@ -119,7 +123,8 @@ impl Merger {
             (checkpoints.io.clone(), runs_dir(&checkpoints.dir))
         };
         let Some(mut merge) = self.merges.pop() else { return Ok(MergeStep::Idle) };
-        self.make_room(&*io, &dir, merge.margin_bytes).map_err(DiskError::io("merge runs in", &dir))?;
+        self.make_room(&*io, &dir, &merge.inputs, merge.margin_bytes)
+            .map_err(DiskError::io("merge runs in", &dir))?;
         let mut bytes = 0;
         while let Some(bucket) = merge.buckets.next() {
             let Merge { runs, truncations, inputs, writer, read_ahead, .. } = &mut merge;
@@ -175,9 +180,11 @@ impl Merger {
         let usual_margin = options.free_bytes_min;
         let margin =
             |bytes| self.space.as_ref().map_or(usual_margin, |space| space.merge_margin(bytes, usual_margin));
-        let has_room = |bytes: u64| self.make_room(&**io, dir, bytes + margin(bytes));
-        let Some((inputs, bytes)) = due.iter().find(|(_, bytes)| has_room(*bytes).is_ok()).cloned() else {
-            let least = due.iter().map(|(_, bytes)| *bytes).min().filter(|_| self.merges.is_empty());
+        let has_room = |(inputs, bytes): &(Range<usize>, u64)| {
+            self.make_room(&**io, dir, inputs, bytes + margin(*bytes))
+        };
+        let Some((inputs, bytes)) = due.iter().find(|merge| has_room(merge).is_ok()).cloned() else {
+            let least = due.iter().min_by_key(|(_, bytes)| *bytes).filter(|_| self.merges.is_empty());
             return least
                 .map_or(Ok(()), has_room)
                 .map(|()| None)
