@@ -27,6 +27,7 @@ mod disks;
 mod epilogue;
 mod full_disks;
 mod kills;
+mod moves;
 mod nemesis;
 mod network;
 mod order;
@@ -86,6 +87,7 @@ const CASES: &[(&str, Case<Settings>)] = cases![
     backup::a_snapshot_on_a_full_disk_fails_on_all_nodes_and_loses_nothing,
     backup::a_node_has_old_or_restored_data_or_does_not_start_after_a_killed_restore,
     backup::a_backup_and_a_restore_survive_a_power_cut_right_after_them,
+    moves::a_removal_that_would_fill_a_disk_is_refused_and_if_forced_pauses_while_writes_go_on,
     clocks::clocks_that_jump_an_hour_break_no_promise,
     order::a_later_write_wins_while_nodes_restart,
     order::a_later_write_wins_while_nodes_restart_and_clocks_differ,

@@ -49,7 +49,7 @@ use changes::Changes;
 pub use client::{ClientResponse, WriteResult};
 pub(crate) use contents::Contents;
 pub use crash_points::Moment;
-pub use disk_space::FullDiskRemedy;
+pub use disk_space::Remedy;
 pub use disks::DiskImage;
 pub(crate) use disks::is_run;
 pub(crate) use inspect::counter_names;

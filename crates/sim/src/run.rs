@@ -9,6 +9,7 @@ mod conditions;
 mod disks;
 mod faults;
 mod full_disks;
+mod full_memory;
 mod liveness;
 mod lost_values;
 mod operator;
@@ -206,6 +207,7 @@ impl<'a> Run<'a> {
         self.quiesce();
         self.check();
         self.check_full_disks();
+        self.check_full_memory();
     }
 
     /// Runs until a time, and handles everything that happens before.

@@ -91,4 +91,5 @@ const COUNTERS: &[&str] = &[
     "values_given_up",
     "writes_stalled",
     "limit_memory",
+    "writes returned to full memory",
 ];

@@ -12,11 +12,11 @@ use super::{Cluster, Task};
 const CHECK_EVERY: Duration = Duration::from_millis(250);
 const RESERVE_BYTES: u64 = 512 << 10;
 
-/// How the operator gives data up when it has filled the disks.
+/// How the operator gives data up when it has filled the disks or the memory.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "snake_case")]
 #[non_exhaustive]
-pub enum FullDiskRemedy {
+pub enum Remedy {
     /// Deletes each key.
     Delete,
     /// Truncates the keyspace.

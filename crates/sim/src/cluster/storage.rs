@@ -12,7 +12,7 @@ use quorate_store::{Changes, DiskError, Fetch, MemoryLimits};
 use serde::{Deserialize, Serialize};
 
 use super::replica::Running;
-use super::{Cluster, FullDiskRemedy, Task};
+use super::{Cluster, Remedy, Task};
 
 /// How long after a failure or during a pause a task is tried again.
 const RETRY_AFTER: Duration = Duration::from_millis(100);
@@ -44,7 +44,10 @@ pub struct Storage {
     pub lazy_start: bool,
     /// Replicas watch their disk space. At the end of a run, data fills their disks and is given up in this way.
     #[serde(skip_serializing_if = "Option::is_none")]
-    pub full_disks: Option<FullDiskRemedy>,
+    pub full_disks: Option<Remedy>,
+    /// At the end of a run, keys fill the memory of the replicas and are given up in this way. Not with `full_disks`.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub full_memory: Option<Remedy>,
     /// Bits of the hint logs of this node flip, just before or after each of its restarts.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub rotten_hints: Option<usize>,
@@ -60,6 +63,7 @@ impl Default for Storage {
             read_us_most: 100,
             lazy_start: true,
             full_disks: None,
+            full_memory: None,
             rotten_hints: None,
         }
     }
@@ -155,6 +159,11 @@ impl Cluster {
     pub fn set_index_bytes_max(&mut self, k: usize, bytes: Option<usize>) {
         self.replica(k).index_bytes_max = bytes;
         self.apply_memory_limits(k);
+    }
+
+    /// The memory that the keys take in the fullest shard of replica `k`, which runs.
+    pub(crate) fn key_bytes(&self, k: usize) -> usize {
+        self.running(k).shards.iter().map(|shard| shard.fullness().key_bytes as usize).max().unwrap_or(0)
     }
 
     pub(super) fn memory_limits(&self, k: usize) -> MemoryLimits {

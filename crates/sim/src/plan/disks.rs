@@ -5,7 +5,7 @@
 //! reads, misdirected writes, rot; a stalled disk may take half a minute.
 
 use super::{Fault, Plan, Restart};
-use crate::cluster::FullDiskRemedy;
+use crate::cluster::Remedy;
 use crate::random::{Stream, pick};
 
 /// The number of kinds of [`disk_fault`].
@@ -76,8 +76,7 @@ pub(super) fn full_disks(draw: &mut Stream, plan: &mut Plan) {
     if !draw.one_in(10) {
         return;
     }
-    plan.storage.full_disks =
-        Some(pick(draw, &[FullDiskRemedy::Delete, FullDiskRemedy::Truncate, FullDiskRemedy::Drop]));
+    plan.storage.full_disks = Some(pick(draw, &[Remedy::Delete, Remedy::Truncate, Remedy::Drop]));
     if plan.faults().any(|(_, fault)| fault.may_lose_state()) {
         let (node, room_bytes, ms) =
             (plan.random_node(draw), pick(draw, &[0, 100_000]), 500 + draw.below(4_000));

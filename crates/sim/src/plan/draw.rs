@@ -65,6 +65,7 @@ const STAGES: &[(&str, Stage)] = &[
     ("plan: fast machines", relays::fast_machines),
     ("plan: restores", super::restores::restores),
     ("plan: full disks", disks::full_disks),
+    ("plan: full memory", super::storage::full_memory),
     ("plan: rotten hints", disks::rotten_hints),
 ];
 

@@ -1,6 +1,7 @@
 //! Little memory, many checkpoints, slow reads and damaged runs.
 
 use super::{Action, Fault, Plan, RequestKind, Restart};
+use crate::cluster::{Remedy, Tuning};
 use crate::random::{Stream, pick};
 
 /// Two fifths of the plans stress the storage engine. The others mostly load their data before they serve, which takes
@@ -47,6 +48,18 @@ pub(super) fn storage(draw: &mut Stream, plan: &mut Plan) {
             plan.add_fault(plan.run_ms - 1, Fault::RotRuns { node, bits: 5, place: draw.below(1 << 32) });
         }
     }
+}
+
+/// In about a tenth of the plans, keys fill the memory at the end.
+pub(super) fn full_memory(draw: &mut Stream, plan: &mut Plan) {
+    use Remedy::{Delete, Drop, Truncate};
+    if plan.storage.full_disks.is_some() || !draw.one_in(9) {
+        return;
+    }
+    // A deleted key is purged only by repair, and only when the clocks have passed its version.
+    let purges = plan.cluster.tuning.repair_interval_ms < Tuning::default().repair_interval_ms
+        && !plan.faults().any(|(_, fault)| matches!(fault, Fault::Clock { .. }));
+    plan.storage.full_memory = Some(if purges { Delete } else { pick(draw, &[Truncate, Drop]) });
 }
 
 /// Bits of runs flip, under a running replica or while it is down.

@@ -11,10 +11,10 @@ use quorate_wal::testkit::SplitMix;
 use quorate_wire::{Admin, AdminReply, Change, ExpiryRequest, KeyspaceSettings, RequestBody, ResponseBody};
 
 use super::Run;
-use crate::cluster::{Cluster, FullDiskRemedy, node_id};
+use crate::cluster::{Cluster, Remedy, node_id};
 
 /// The keyspace that fills the disks, and one whose data must stay.
-const FILLER: &str = "filler";
+pub(super) const FILLER: &str = "filler";
 const KEPT: &str = "kept";
 const FREE_BYTES: u64 = 2 << 20;
 /// The least size of a log segment leaves room for a record with this value.
@@ -28,16 +28,8 @@ impl Run<'_> {
         let Some(remedy) = self.plan.storage.full_disks.filter(|_| self.violations.is_empty()) else {
             return;
         };
-        // An earlier check may have left a replica down.
-        for k in 1..=self.plan.cluster.nodes {
-            if !self.cluster.is_up(k) {
-                self.cluster.restart(k);
-            }
-        }
-        let is_member = |k: &usize| self.cluster.topology().ring().contains(node_id(*k));
-        let members = (1..=self.plan.cluster.nodes).filter(is_member).collect();
         let reported = self.cluster.violations().len();
-        match (Client { cluster: &mut self.cluster, members, changes: 0 }).fill_and_recover(remedy) {
+        match Client::new(&mut self.cluster).fill_and_recover(remedy) {
             Ok(()) => self.count("writes returned to full disks"),
             Err(what) => self.violation(None, format!("full disks, {remedy:?}: {what}")),
         }
@@ -45,36 +37,58 @@ impl Run<'_> {
     }
 }
 
-struct Client<'a> {
-    cluster: &'a mut Cluster,
-    members: Vec<usize>,
+/// Repeats requests until they succeed.
+pub(super) struct Client<'a> {
+    pub(super) cluster: &'a mut Cluster,
+    pub(super) members: Vec<usize>,
     changes: u64,
 }
 
 impl Client<'_> {
-    fn fill_and_recover(&mut self, remedy: FullDiskRemedy) -> Result<(), String> {
+    pub(super) fn new(cluster: &mut Cluster) -> Client<'_> {
+        // An earlier check may have left a replica down.
+        for k in 1..=cluster.spec().nodes {
+            if !cluster.is_up(k) {
+                cluster.restart(k);
+            }
+        }
+        let is_member = |k: &usize| cluster.topology().ring().contains(node_id(*k));
+        Client { members: (1..=cluster.spec().nodes).filter(is_member).collect(), cluster, changes: 0 }
+    }
+
+    pub(super) fn create_keyspaces(&mut self) -> Result<(), String> {
         let settings = KeyspaceSettings { n: Some(self.members.len().min(3)), ..KeyspaceSettings::default() };
         for name in [FILLER, KEPT] {
             self.change(self.members[0], Change::CreateKeyspace { name: name.to_owned(), settings })?;
         }
-        self.write("a write before the disks fill", self.members[0], &put(KEPT, 0))?;
+        self.write("a write before the nodes fill", self.members[0], &put(KEPT, 0))
+    }
+
+    fn fill_and_recover(&mut self, remedy: Remedy) -> Result<(), String> {
+        self.create_keyspaces()?;
         let (full, keys) = self.fill()?;
         self.cluster.set_free_space(full, Some(0));
+        self.recover(remedy, full, (0..keys).map(key))
+    }
+
+    /// Gives up the filler, which has these `keys`, through the member `full`. Then writes must return.
+    pub(super) fn recover(
+        &mut self,
+        remedy: Remedy,
+        full: usize,
+        mut keys: impl Iterator<Item = Bytes>,
+    ) -> Result<(), String> {
         let (keyspace, level) = (KeyspaceId::of_name(FILLER), Some(Level::All));
         match remedy {
-            FullDiskRemedy::Delete => (0..keys).try_for_each(|number| {
-                self.write(
-                    "a deletion",
-                    full,
-                    &RequestBody::Delete { keyspace, key: key(number), level, version: None },
-                )
+            Remedy::Delete => keys.try_for_each(|key| {
+                self.write("a deletion", full, &RequestBody::Delete { keyspace, key, level, version: None })
             }),
-            FullDiskRemedy::Truncate => self.write(
+            Remedy::Truncate => self.write(
                 "the truncation",
                 full,
                 &RequestBody::Truncate { keyspace, level, version: None, force: false },
             ),
-            FullDiskRemedy::Drop => {
+            Remedy::Drop => {
                 self.change(full, Change::DropKeyspace { name: FILLER.to_owned(), is_forced: false })
             }
         }?;
@@ -119,7 +133,7 @@ impl Client<'_> {
         self.repeat(what, k, body, |reply| matches!(reply, ResponseBody::Write(WriteOutcome::Written { .. })))
     }
 
-    fn repeat(
+    pub(super) fn repeat(
         &mut self,
         what: &str,
         k: usize,

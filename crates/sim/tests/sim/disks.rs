@@ -1,6 +1,6 @@
-//! Random plans with full disks and with rotten hints. `DISK_SEEDS` sets how many of each kind run.
+//! Random plans with full disks, full memory and rotten hints. `DISK_SEEDS` sets how many of each kind run.
 
-use quorate_sim::cluster::FullDiskRemedy;
+use quorate_sim::cluster::Remedy;
 use quorate_sim::plan::{Plan, Shape};
 use quorate_sim::run::run;
 
@@ -17,9 +17,18 @@ fn count(event: &str, plans: u64, wanted: impl Fn(&Plan) -> bool) -> u64 {
 
 #[test]
 fn writes_return_to_full_disks_after_each_remedy() {
-    for remedy in [FullDiskRemedy::Delete, FullDiskRemedy::Truncate, FullDiskRemedy::Drop] {
+    for remedy in [Remedy::Delete, Remedy::Truncate, Remedy::Drop] {
         assert!(
             count("writes returned to full disks", 1, |plan| plan.storage.full_disks == Some(remedy)) > 0
+        );
+    }
+}
+
+#[test]
+fn writes_return_to_full_memory_after_each_remedy() {
+    for remedy in [Remedy::Delete, Remedy::Truncate, Remedy::Drop] {
+        assert!(
+            count("writes returned to full memory", 1, |plan| plan.storage.full_memory == Some(remedy)) > 0
         );
     }
 }

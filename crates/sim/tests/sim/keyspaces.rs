@@ -6,9 +6,9 @@ use quorate_sim::cluster::{Cluster, ClusterSpec};
 use quorate_types::{Level, ReadOutcome, Refusal};
 use quorate_wire::{Admin, AdminReply, Change, ChangeRefusedKind, KeyspaceSettings};
 
-const KEYS: usize = 40;
+pub const KEYS: usize = 40;
 
-fn create(name: &str) -> Change {
+pub fn create(name: &str) -> Change {
     Change::CreateKeyspace { name: name.to_owned(), settings: KeyspaceSettings::default() }
 }
 
@@ -17,14 +17,14 @@ fn drop_default() -> Change {
 }
 
 /// Returns the epoch of the change.
-fn apply(cluster: &mut Cluster, k: usize, id: u64, change: Change) -> u64 {
+pub fn apply(cluster: &mut Cluster, k: usize, id: u64, change: Change) -> u64 {
     match cluster.admin(k, Admin::Apply { id, change }) {
         AdminReply::Applied(report) => report.epoch,
         other => panic!("{other:?}"),
     }
 }
 
-fn put_all(cluster: &mut Cluster, prefix: &str) {
+pub fn put_all(cluster: &mut Cluster, prefix: &str) {
     for i in 0..KEYS {
         assert!(cluster.put(1, &format!("{prefix}{i}"), "v", Level::Quorum).is_written());
     }

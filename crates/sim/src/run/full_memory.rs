@@ -1,0 +1,109 @@
+//! The way out of full memory, judged only by the replies that a client gets.
+//!
+//! After all other checks, the members get different limits, one of them may go down, and new keys fill the others. Full memory
+//! must not leave a write undecided, and no refused key may be read later. Then the operator gives the data up, and every member
+//! must take new keys again under the same limit.
+
+use std::time::Duration;
+
+use bytes::Bytes;
+use quorate_types::{KeyspaceId, Level, ReadOutcome, WriteOutcome};
+use quorate_wire::{ExpiryRequest, Request, RequestBody, ResponseBody};
+
+use super::Run;
+use super::full_disks::{Client, FILLER};
+use crate::cluster::Remedy;
+
+/// The least room of a shard, and how much more each next member has.
+const ROOM_BYTES: usize = 16_000;
+const ROOM_STEP_BYTES: usize = 3_000;
+const KEY_BYTES: usize = 400;
+/// The keys are written until so many were refused.
+const REFUSALS: usize = 20;
+const KEYS_MAX: usize = 20_000;
+/// Enough for all replicas to apply a write and report their room.
+const BETWEEN_WRITES: Duration = Duration::from_millis(50);
+/// Enough for links to come up or go down, and for hints to be delivered.
+const SETTLE: Duration = Duration::from_secs(5);
+
+impl Run<'_> {
+    pub(super) fn check_full_memory(&mut self) {
+        let Some(remedy) = self.plan.storage.full_memory.filter(|_| self.violations.is_empty()) else {
+            return;
+        };
+        let reported = self.cluster.violations().len();
+        match fill_and_recover(&mut Client::new(&mut self.cluster), remedy, self.plan.seed as usize) {
+            Ok(()) => self.count("writes returned to full memory"),
+            Err(what) => self.violation(None, format!("full memory, {remedy:?}: {what}")),
+        }
+        self.report_cluster_violations(reported);
+    }
+}
+
+fn fill_and_recover(client: &mut Client<'_>, remedy: Remedy, seed: usize) -> Result<(), String> {
+    client.create_keyspaces()?;
+    let mut running = client.members.clone();
+    client.cluster.run_for(SETTLE);
+    for &k in &running {
+        let limit = client.cluster.key_bytes(k) / 4 * 5 + ROOM_BYTES + k * ROOM_STEP_BYTES;
+        client.cluster.set_index_bytes_max(k, Some(limit));
+    }
+    let down =
+        (running.len() > 2 && seed.is_multiple_of(2)).then(|| running.remove(seed / 2 % running.len()));
+    down.into_iter().for_each(|k| client.cluster.kill(k));
+    client.cluster.run_for(SETTLE);
+    let (accepted, refused) = fill(client, &running)?;
+    down.into_iter().for_each(|k| client.cluster.restart(k));
+    client.cluster.run_for(SETTLE);
+    for key in refused {
+        let get = RequestBody::Get { keyspace: KeyspaceId::of_name(FILLER), key, level: Some(Level::All) };
+        client.repeat("the check that a refused key is absent", running[0], &get, |reply| {
+            matches!(reply, ResponseBody::Read(ReadOutcome::NotFound { .. }))
+        })?;
+    }
+    client.recover(remedy, running[0], accepted.into_iter())
+}
+
+/// Writes new keys through the `running` members. Returns those that may exist, and those that were refused for memory.
+fn fill(client: &mut Client<'_>, running: &[usize]) -> Result<(Vec<Bytes>, Vec<Bytes>), String> {
+    let (mut accepted, mut refused) = (Vec::new(), Vec::new());
+    for (number, &k) in (0..KEYS_MAX).zip(running.iter().cycle()) {
+        let key = Bytes::from(format!("{number:0KEY_BYTES$}"));
+        let put = client.cluster.request(RequestBody::Put {
+            keyspace: KeyspaceId::of_name(FILLER),
+            key: key.clone(),
+            value: "v".into(),
+            level: Some(Level::Quorum),
+            expiry: ExpiryRequest::Never,
+            version: None,
+        });
+        let response = client.cluster.ask(k, Request { want_receipt: true, ..put });
+        match response.body {
+            ResponseBody::Refused(reason) | ResponseBody::Write(WriteOutcome::Rejected { reason })
+                if reason.is_memory_full() =>
+            {
+                refused.push(key);
+            }
+            // Rare branches close links, and that makes a write indeterminate too.
+            ResponseBody::Write(WriteOutcome::Indeterminate { .. })
+                if !client.cluster.spec().tuning.rare_branches
+                    && response
+                        .receipt
+                        .iter()
+                        .flat_map(|it| &it.refused)
+                        .any(|(_, why)| why.is_memory_full()) =>
+            {
+                return Err(format!(
+                    "a new key through n{k} is neither written nor refused: {:?}",
+                    response.receipt
+                ));
+            }
+            _ => accepted.push(key),
+        }
+        if refused.len() == REFUSALS {
+            return Ok((accepted, refused));
+        }
+        client.cluster.run_for(BETWEEN_WRITES);
+    }
+    Err(format!("only {} of {KEYS_MAX} new keys were refused", refused.len()))
+}
