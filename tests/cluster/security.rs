@@ -6,6 +6,7 @@ mod files;
 mod listeners;
 mod nodes;
 mod other_tool;
+mod refusals;
 mod reloading;
 mod rights;
 mod shared_ca;

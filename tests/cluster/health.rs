@@ -1,0 +1,203 @@
+//! What `status`, `top`, the dashboard, health checks and metrics say about bad states, and the ways out of them.
+
+use std::collections::BTreeSet;
+use std::fs;
+
+use quorate_client::Level;
+use quorate_test_support::cluster::{Cluster, Spec, is_replica};
+use quorate_test_support::connection::Connection;
+use quorate_test_support::http::request;
+use serde_json::{Value, json};
+
+/// A healthy cluster whose nodes have HTTP and admin listeners, and don't compress their values.
+fn start(nodes: usize, n: usize) -> Cluster {
+    let mut cluster = Cluster::prepare(&Spec { nodes, n, shards: 2, ..Spec::default() });
+    for k in 1..=nodes {
+        let (id, host) = (format!("id = \"n{k}\"\n"), format!("{}.{k}", cluster.subnet()));
+        let listeners = format!("{id}http_addr = \"{host}:7380\"\nadmin_addr = \"{host}:7382\"\n");
+        cluster.edit_config(|text| text.replace(&id, &listeners));
+    }
+    cluster.edit_config(|text| text.replace("[[keyspace]]\n", "[[keyspace]]\ncompression = \"none\"\n"));
+    cluster.start_all();
+    cluster.await_members(&cluster.running());
+    await_healthy(&cluster);
+    cluster
+}
+
+fn await_healthy(cluster: &Cluster) {
+    cluster.await_that("the cluster is healthy", || cluster.attempt("status --exit-code").code == 0);
+}
+
+fn http(cluster: &Cluster, k: usize) -> String {
+    format!("{}.{k}:7380", cluster.subnet())
+}
+
+fn ready(cluster: &Cluster, k: usize) -> (u16, Value) {
+    request(&http(cluster, k), "GET /health/ready")
+}
+
+/// The verdict on the dashboard of node `k`.
+fn verdict(cluster: &Cluster, k: usize) -> Value {
+    request(&http(cluster, k), "GET /api/v1/view").1["verdict"].take()
+}
+
+fn has_metric_of(cluster: &Cluster, k: usize, reason: &str) -> bool {
+    let (_, metrics) =
+        Connection::to(&http(cluster, k), None).http("GET /metrics", "", "").expect("an answer");
+    metrics.contains(&format!("quorate_health_reason{{reason=\"{reason}\"}} 1"))
+}
+
+/// Writes `keys`, and restarts n1 with their values corrupt on its disk. The nodes in `stopped` stay down.
+fn corrupt_on_n1(cluster: &mut Cluster, keys: &[String], stopped: &[usize]) {
+    const MARK: &str = "this value will be corrupt";
+    for key in keys {
+        cluster.put(1, key, &format!("{MARK:.^8000}"), Level::All).expect("written");
+    }
+    for k in stopped.iter().chain(&[1]) {
+        assert_eq!(cluster.terminate(*k), Some(0));
+    }
+    for run in fs::read_dir(cluster.data_dir(1).join("runs")).expect("runs") {
+        let path = run.expect("a run").path();
+        let mut bytes = fs::read(&path).expect("read");
+        for at in 0..bytes.len() {
+            bytes[at] ^= u8::from(bytes[at..].starts_with(MARK.as_bytes()));
+        }
+        fs::write(path, bytes).expect("written");
+    }
+    cluster.spawn(1);
+    cluster.await_that("the loss is found", || {
+        keys.iter().all(|key| cluster.get(1, key, Level::One).is_err())
+            && cluster.counter(1, "lost_values") == Some(keys.len() as u64)
+    });
+}
+
+fn printed_keys(cluster: &Cluster, line: &str) -> BTreeSet<String> {
+    cluster.run(&format!("{line} -o raw")).stdout.lines().map(str::to_owned).collect()
+}
+
+#[test]
+#[cfg_attr(not(all_tests), ignore = "long: needs QUORATE_TESTS=all")]
+fn lost_values_are_shown_everywhere_and_once_they_are_given_up_scans_and_moves_work() {
+    let mut cluster = start(2, 1);
+    let on_n1 = (0..).map(|i| format!("key-{i}")).filter(|key| is_replica(&cluster.explain(1, key), 1));
+    let keys: Vec<String> = on_n1.take(4).collect();
+    cluster.run(&format!("put {} intact", keys[0]));
+    corrupt_on_n1(&mut cluster, &keys[1..], &[]);
+    cluster.await_whole();
+
+    let text = "n1 can't read 3 values from its disk: `kvctl lost list` shows the keys, and `kvctl lost give-up` deletes \
+                those that have no other replica";
+    let expected = json!({ "word": "degraded", "reasons": [text] });
+    cluster.await_that("the dashboard of n1 shows it", || verdict(&cluster, 1) == expected);
+    cluster.await_that("that of n2 too", || {
+        verdict(&cluster, 2).to_string().contains("n1: Values can't be read")
+    });
+    let status = cluster.attempt("status --exit-code");
+    assert!(status.code == 9 && status.stdout.contains(text), "{status:?}");
+    assert_eq!(cluster.run("top --interval 100ms -o json").json()["verdict"], expected);
+    assert_eq!([1, 2].map(|k| has_metric_of(&cluster, k, "values-lost")), [true, false]);
+    assert_eq!(ready(&cluster, 1).0, 200, "it serves its other keys");
+    for line in ["scan", &format!("get {}", keys[1])] {
+        let refused = cluster.attempt(line);
+        assert!(refused.code != 0 && refused.stderr.contains("`kvctl lost give-up`"), "{refused:?}");
+    }
+
+    assert_eq!(cluster.attempt("lost give-up").code, 2, "it is not confirmed");
+    assert_eq!(printed_keys(&cluster, "lost list"), keys[1..].iter().cloned().collect());
+    cluster.run(&format!("put {} again", keys[1]));
+    cluster.run("topology remove n1");
+    cluster.await_that("all other partitions have moved", || {
+        cluster.counter(1, "partitions_to_move") == Some(2)
+    });
+    assert_eq!(printed_keys(&cluster, "lost give-up --yes"), keys[2..].iter().cloned().collect());
+    cluster.await_members(&[2]);
+    await_healthy(&cluster);
+    assert_eq!(printed_keys(&cluster, "scan --keys-only"), keys[..2].iter().cloned().collect());
+}
+
+#[test]
+#[cfg_attr(not(all_tests), ignore = "long: needs QUORATE_TESTS=all")]
+fn several_pages_of_lost_values_are_given_up_and_stay_so_after_a_kill() {
+    let mut cluster = start(1, 1);
+    let keys: Vec<String> = (0..12).map(|i| format!("{i:060000}")).collect();
+    corrupt_on_n1(&mut cluster, &keys, &[]);
+    assert!(printed_keys(&cluster, "lost give-up --yes") == keys.iter().cloned().collect());
+    cluster.kill(1);
+    cluster.spawn(1);
+    assert_eq!(cluster.run("lost list").stdout, "0 values lost\n");
+    assert_eq!(cluster.get(1, &keys[0], Level::One).unwrap(), None);
+}
+
+#[test]
+#[cfg_attr(not(all_tests), ignore = "long: needs QUORATE_TESTS=all")]
+fn a_lost_value_whose_other_replica_is_down_is_not_given_up_and_comes_back() {
+    let mut cluster = start(2, 2);
+    corrupt_on_n1(&mut cluster, &["k".to_owned()], &[2]);
+    let kept = cluster.attempt("lost give-up --yes --skip n2");
+    assert_eq!((kept.code, &*kept.stdout), (8, "0 values given up\n"), "{kept:?}");
+    cluster.spawn(2);
+    await_healthy(&cluster);
+    assert_eq!(cluster.counter(1, "values_restored"), Some(1));
+}
+
+#[test]
+fn a_keyspace_that_no_listener_uses_impairs_the_cluster_but_leaves_the_nodes_ready() {
+    let mut cluster = start(3, 3);
+    cluster.change("keyspace create scratch -n 1");
+    cluster.kill(3);
+    for k in [1, 2] {
+        cluster.await_that("the shortage is seen", || has_metric_of(&cluster, k, "too-few-replicas"));
+        assert_eq!(ready(&cluster, k).0, 200);
+    }
+    let status = cluster.run("status -o json").json();
+    assert_eq!([&status["verdict"], &status["reasons"][0]["reason"]], ["impaired", "too-few-replicas"]);
+
+    cluster.kill(2);
+    cluster.set_variable(2, "KV__HTTP__KEYSPACE", "scratch");
+    cluster.spawn(2);
+    let (code, why) = ready(&cluster, 2);
+    assert!(code == 503 && why.to_string().contains("keyspace scratch: "), "{why}");
+    cluster.spawn(3);
+    await_healthy(&cluster);
+    assert_eq!(ready(&cluster, 2).0, 200);
+}
+
+/// scylladb#8275: a rolling restart goes on while peers still count the restarted node as down.
+#[test]
+fn a_node_that_reaches_its_peers_is_not_ready_until_they_reach_it() {
+    let mut cluster = start(3, 3);
+    cluster.kill(3);
+    cluster.set_flags(3, "--listen @.13:7381");
+    cluster.spawn(3);
+    cluster.await_that("it reaches both peers", || {
+        let (code, why) = ready(&cluster, 3);
+        assert_eq!(code, 503);
+        ["n1, n2", "n2, n1"]
+            .iter()
+            .any(|peers| why.to_string().contains(&format!("waits for {peers} to connect")))
+    });
+    assert_eq!(cluster.attempt("status --exit-code").code, 9);
+    cluster.kill(3);
+    cluster.set_flags(3, "");
+    cluster.spawn(3);
+    cluster.await_that("it is ready", || ready(&cluster, 3).0 == 200);
+    await_healthy(&cluster);
+}
+
+/// scylladb#1460: the status of the cluster does not show a drained node.
+#[test]
+#[cfg_attr(not(all_tests), ignore = "long: needs QUORATE_TESTS=all")]
+fn a_drained_node_degrades_the_cluster_also_on_the_dashboard_of_its_peer_until_it_is_restarted() {
+    let mut cluster = start(2, 2);
+    let (code, body) = request(&format!("{}.2:7382", cluster.subnet()), "POST /api/v1/admin/drain");
+    assert!((200..300).contains(&code), "{body}");
+    cluster.await_that("n1 shows it", || {
+        verdict(&cluster, 1).to_string().contains("n2: The node is shutting down")
+    });
+    assert_eq!(cluster.attempt("status --exit-code").code, 9);
+    cluster.kill(2);
+    cluster.spawn(2);
+    cluster.await_that("n1 shows no reason", || {
+        verdict(&cluster, 1) == json!({ "word": "healthy", "reasons": [] })
+    });
+}
