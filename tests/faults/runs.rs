@@ -1,5 +1,7 @@
 //! A disk that fills while runs are written.
 
+use std::sync::LazyLock;
+
 use libtest_mimic::Failed;
 use quorate_store::disk::{Catalog, runs_dir};
 use quorate_test_support::cluster::{Cluster, Spec};
@@ -15,9 +17,13 @@ use crate::settings::Settings;
 
 const VALUE_BYTES: usize = 100 << 10;
 
+/// Each value is compressed on its own, so all can have the same random text.
 pub fn value(number: usize) -> String {
-    let mut random = SplitMix::new(number as u64);
-    (0..VALUE_BYTES).map(|_| char::from(b'!' + random.below(90) as u8)).collect()
+    static TEXT: LazyLock<String> = LazyLock::new(|| {
+        let mut random = SplitMix::new(0);
+        (0..VALUE_BYTES).map(|_| char::from(b'!' + random.below(90) as u8)).collect()
+    });
+    format!("{number:8}{}", &TEXT[8..])
 }
 
 /// One node, most of whose values are on disk only. Its disk is filled when a merge has begun, and stays full for the next checkpoints.

@@ -17,8 +17,8 @@ use crate::cluster::{Cluster, Remedy, node_id};
 pub(super) const FILLER: &str = "filler";
 const KEPT: &str = "kept";
 const FREE_BYTES: u64 = 2 << 20;
-/// The least size of a log segment leaves room for a record with this value.
-const VALUE_BYTES: usize = 1_500;
+/// The record of such a value needs log segments of 64 KiB.
+const VALUE_BYTES: usize = 5_000;
 /// A request is repeated for a minute.
 const ATTEMPTS: usize = 240;
 const REPEAT_AFTER: Duration = Duration::from_millis(250);
@@ -67,7 +67,7 @@ impl Client<'_> {
     fn fill_and_recover(&mut self, remedy: Remedy) -> Result<(), String> {
         self.create_keyspaces()?;
         let (full, keys) = self.fill()?;
-        self.cluster.set_free_space(full, Some(0));
+        self.cluster.leave_only_the_reserve(full);
         self.recover(remedy, full, (0..keys).map(key))
     }
 
@@ -148,7 +148,10 @@ impl Client<'_> {
             self.cluster.run_for(REPEAT_AFTER);
             reply = self.ask(k, body);
         }
-        Err(format!("{what} keeps failing through n{k}: {reply:?}"))
+        Err(format!(
+            "{what} keeps failing through n{k}: {reply:?}; its files: {:?}",
+            self.cluster.file_sizes(k)
+        ))
     }
 
     fn ask(&mut self, k: usize, body: &RequestBody) -> ResponseBody {
