@@ -35,7 +35,8 @@ fn open(file: &Path) -> io::Result<Box<dyn io::Read>> {
         return Err(io::ErrorKind::IsADirectory.into());
     }
     let bytes = open.metadata().map_or(0, |is| is.len());
-    Ok(Box::new(Reading { of: open, bytes, read: 0, bar: Bar::new() }))
+    let bar = Bar::new();
+    Ok(Box::new(Reading::new(open, move |read| bar.show(read as f64 / bytes.max(1) as f64, "reading"))))
 }
 
 /// Replaces the promises in the history by those in `args`.

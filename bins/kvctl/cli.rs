@@ -4,6 +4,7 @@ mod bench;
 mod command_line;
 mod data;
 mod help;
+pub mod interchange;
 pub mod security;
 mod sim;
 pub mod storage;
@@ -222,6 +223,10 @@ pub enum Request {
     /// Lists keys and values in ring order
     #[command(visible_aliases = ["ls", "list"])]
     Scan(Scan),
+    /// Writes keys from JSON, CSV, a snapshot of Redis or a running Redis into a keyspace
+    Import(interchange::Import),
+    /// Writes all keys of a keyspace to a file of JSON Lines or CSV
+    Export(interchange::Export),
     /// Prints how long the value of a key has left to live
     #[command(after_help = "-o raw prints the seconds, or -1 if the value does not expire.")]
     Ttl(Get),

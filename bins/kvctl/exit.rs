@@ -42,7 +42,11 @@ const TABLE: [(Exit, u8, &str); 16] = [
     (Exit::Partial, 8, "some keys of the command failed"),
     (Exit::Unhealthy, 9, "status --exit-code: the cluster is not healthy"),
     (Exit::Deleted, 10, "get: the key was deleted"),
-    (Exit::Files, 11, "backup, restore, cert, user: a directory or file here is locked, full or unusable"),
+    (
+        Exit::Files,
+        11,
+        "import, export, backup, restore, cert, user: a directory or file here is locked, full or unusable",
+    ),
     (Exit::Corrupt, 12, "wal: the log is corrupt or not a log; snapshot, backup, restore: a file is damaged"),
     (Exit::Violated, 13, "check, sim: a promise was broken, or a scenario did not end as it says"),
     (

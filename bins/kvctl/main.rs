@@ -3,6 +3,7 @@
 mod answer;
 mod atomic;
 mod bench;
+mod bulk;
 mod cert;
 mod check;
 mod cli;
@@ -17,8 +18,10 @@ mod diff;
 mod endpoints;
 mod exit;
 mod explain;
+mod export;
 mod failure;
 mod files;
+mod import;
 mod key;
 mod man;
 mod nodes;

@@ -24,8 +24,7 @@ pub async fn scan(session: &Session, args: &Scan, screen: &mut Screen<'_>) -> En
     let options = session.options(&args.request, args.request.read_level())?;
     let from = args.cursor.as_deref().map(read_cursor).transpose()?;
     let request = RequestInfo { verb: "scan", key: None, level: args.request.read_level() };
-    let has_siblings =
-        !args.keys_only && session.call(request, has_siblings(&session.client, args, &options)).await?;
+    let has_siblings = !args.keys_only && session.call(request, session.has_siblings(&args.request)).await?;
     let page_limit = u32::try_from(args.limit.clamp(1, 1000)).unwrap_or(1000);
     let mut walk = session
         .client
@@ -52,15 +51,6 @@ pub async fn scan(session: &Session, args: &Scan, screen: &mut Screen<'_>) -> En
         writeln!(screen.err, "kvctl: --all lists every key; `kvctl export FILE` saves them in a file")?;
     }
     Ok(Exit::Ok)
-}
-
-async fn has_siblings(client: &Client, args: &Scan, options: &Options) -> Result<bool, ClientError> {
-    let name = args.request.keyspace.as_deref().unwrap_or("default");
-    let keyspaces = match client.topology(options).await {
-        Err(ClientError::Rejected { .. }) => return Ok(false), // Release 0.1.0 has no topology.
-        reply => reply?.value.topology.keyspaces,
-    };
-    Ok(keyspaces.iter().any(|entry| entry.spec.name == name && entry.spec.policy.has_siblings()))
 }
 
 /// What has been listed, and where to go on.

@@ -64,6 +64,16 @@ impl Session {
         Topology::of_view(self.client.topology(options).await.ok()?.value.topology, None).ok().map(Arc::new)
     }
 
+    /// Whether the keyspace of `request` keeps concurrent values.
+    pub async fn has_siblings(&self, request: &RequestArgs) -> Result<bool, ClientError> {
+        let name = request.keyspace.as_deref().unwrap_or("default");
+        let keyspaces = match self.client.topology(&Options::default().deadline(self.timeout)).await {
+            Err(ClientError::Rejected { .. }) => return Ok(false), // Release 0.1.0 has no topology.
+            reply => reply?.value.topology.keyspaces,
+        };
+        Ok(keyspaces.iter().any(|entry| entry.spec.name == name && entry.spec.policy.has_siblings()))
+    }
+
     /// The options of a request at `level`, or an error for an unknown node or keyspace.
     pub fn options(&self, request: &RequestArgs, level: Option<Level>) -> Result<Options, Answer> {
         let mut options = Options::default().deadline(self.timeout);

@@ -22,7 +22,8 @@ use std::sync::Arc;
 use quorate_client::Options;
 
 use self::link::Link;
-use self::problem::Problem;
+pub use self::problem::Problem;
+pub use self::rate::RateLimit;
 use crate::answer::{Abort, Ended, Screen};
 use crate::cli::Cli;
 use crate::cli::storage::{LostVerb, Nodes, SnapshotVerb, StorageVerb};

@@ -6,7 +6,9 @@ use std::path::Path;
 use crate::answer::{Ended, Screen};
 use crate::cli::{Cli, Request};
 use crate::session::Session;
-use crate::{atomic, data, diff, explain, nodes, repair, scan, siblings, status, topology, truncate};
+use crate::{
+    atomic, data, diff, explain, export, import, nodes, repair, scan, siblings, status, topology, truncate,
+};
 
 /// Connects to the cluster that `cli` names and runs `request`.
 pub fn run(request: &Request, cli: &Cli, here: &Path, screen: &mut Screen<'_>) -> Ended {
@@ -37,6 +39,8 @@ pub async fn perform(session: &Session, request: &Request, screen: &mut Screen<'
         Request::Del(args) => data::del(session, args).await,
         Request::Truncate(args) => return truncate::truncate(session, args, screen).await,
         Request::Scan(args) => return scan::scan(session, args, screen).await,
+        Request::Import(args) => return import::import(session, args, screen).await,
+        Request::Export(args) => return export::export(session, args, screen).await,
         Request::Status(args) => return status::status(session, args, screen).await,
         Request::Ring(args) => nodes::ring(session, args, terminal).await,
         Request::Nodes => nodes::nodes(session, terminal).await,

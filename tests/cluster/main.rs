@@ -12,6 +12,7 @@ mod emptied;
 mod founding;
 mod hints;
 mod history;
+mod import;
 mod joining;
 mod kvctl;
 mod logs;

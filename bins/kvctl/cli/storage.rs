@@ -145,7 +145,7 @@ pub struct Restore {
     pub partial: bool,
 }
 
-fn rate(text: &str) -> Result<u64, &'static str> {
+pub(super) fn rate(text: &str) -> Result<u64, &'static str> {
     let rate = ByteSize::from_text(text.strip_suffix("/s").unwrap_or(text)).map(|size| size.0);
     rate.filter(|rate| *rate >= 16 << 10).ok_or("use bytes per second with KiB, MiB or GiB, at least 16KiB")
 }

@@ -11,12 +11,10 @@ use std::path::Path;
 use std::sync::Arc;
 use std::time::Duration;
 
-use bytes::Bytes;
-use quorate_client::{Client, ClientError, Options};
-use quorate_types::{CausalContext, ConflictPolicy, Record, Refusal};
+use quorate_client::{ClientError, Options};
+use quorate_types::Refusal;
 use quorate_wire::KeyspaceSpec;
 use serde_json::json;
-use tokio::task::JoinSet;
 
 use self::capacity::Need;
 use self::target::Target;
@@ -27,15 +25,13 @@ use super::records::{Records, keyspaces};
 use super::source::Source;
 use super::{Problem, each};
 use crate::answer::{Answer, Ended, Screen};
+use crate::bulk::{Destination, Finished, Writes, entry_of};
 use crate::cli::{Global, storage::Restore};
 use crate::exit::Exit;
 use crate::session::Session;
 use crate::text::{bytes, counted, time, wall_ms};
 use crate::{failure, verbs};
 
-/// Most keys in flight, and their most bytes, unless one alone has more.
-const IN_FLIGHT_MAX: usize = 256;
-const IN_FLIGHT_BYTES_MAX: usize = 8 << 20;
 /// The least time for one write with its retries.
 const WRITE_TIMEOUT: Duration = Duration::from_secs(30);
 
@@ -149,30 +145,27 @@ impl Loader {
             self.session.client.change(change.clone(), &options).await.map_err(of_client)?;
         }
         let mut records = Records::of(&self.sources, &self.keyspaces, Damage::default())?;
-        let (mut writes, mut bytes, mut keys) = (JoinSet::new(), 0, 0);
+        let (mut writes, mut keys) = (Writes::default(), 0);
         while let Some(entry) = records.next()? {
             let (values, spec) = (entry.values(wall_ms()), entry.spec(&self.keyspaces));
             if values.is_empty() || self.target.capacity.too_large(spec, &values).is_some() {
                 continue;
             }
-            while writes.len() >= IN_FLIGHT_MAX || bytes >= IN_FLIGHT_BYTES_MAX {
-                bytes -= finish_one(&mut writes).await?;
+            let (name, entry) = (entry.name(&self.keyspaces), entry_of(&entry.key, &values));
+            while let Some(finished) = writes.make_room(&entry).await {
+                check_written(finished)?;
             }
-            let (size, name) =
-                (entry.record.value.as_ref().map_or(0, Bytes::len), entry.name(&self.keyspaces));
-            let (client, options, conflict) =
-                (self.session.client.clone(), options.clone().keyspace(&spec.name), spec.policy.conflict);
-            writes.spawn(async move {
-                let failed = |error| Problem {
-                    errors: vec![format!("can't write {name}: {error}")],
-                    ..of_client(error)
-                };
-                write_key(&client, entry.key, values, conflict, options).await.map(|()| size).map_err(failed)
-            });
-            (bytes, keys) = (bytes + size, keys + 1);
+            let destination = Destination {
+                client: self.session.client.clone(),
+                options: options.clone().keyspace(&spec.name),
+                has_siblings: spec.policy.has_siblings(),
+                keeps_existing: false,
+            };
+            writes.start(&Arc::new(destination), name, entry);
+            keys += 1;
         }
-        while !writes.is_empty() {
-            finish_one(&mut writes).await?;
+        while let Some(finished) = writes.next().await {
+            check_written(finished)?;
         }
         if !known.includes(&records.into_damage()) {
             return Err(Problem::new(
@@ -189,33 +182,10 @@ fn options(session: &Session) -> Options {
     Options::default().deadline(session.timeout.max(WRITE_TIMEOUT))
 }
 
-async fn finish_one(writes: &mut JoinSet<Result<usize, Problem>>) -> Result<usize, Problem> {
-    let joined = writes.join_next().await.expect("a write is in flight");
-    joined.unwrap_or_else(|failure| std::panic::resume_unwind(failure.into_panic()))
-}
-
-/// Siblings are written with the same context: they replace what the key had, but not each other.
-async fn write_key(
-    client: &Client,
-    key: Bytes,
-    values: Vec<Record>,
-    conflict: ConflictPolicy,
-    options: Options,
-) -> Result<(), ClientError> {
-    let seen = match conflict {
-        ConflictPolicy::Siblings => {
-            Some(client.get_all(key.clone(), &CausalContext::default(), &options).await?.value.context)
-        }
-        ConflictPolicy::Lww => None,
-    };
-    for record in values.into_iter().rev() {
-        let options = record.expiry.at_ms.into_iter().fold(options.clone(), Options::expires_at_ms);
-        match &seen {
-            Some(seen) => drop(client.replace(key.clone(), record.value, seen, &options).await?),
-            None => drop(client.put(key.clone(), record.value.unwrap_or_default(), &options).await?),
-        }
-    }
-    Ok(())
+fn check_written(Finished { label: name, result, .. }: Finished<String>) -> Result<(), Problem> {
+    result
+        .map(drop)
+        .map_err(|error| Problem { errors: vec![format!("can't write {name}: {error}")], ..of_client(error) })
 }
 
 #[expect(clippy::needless_pass_by_value, reason = "for `map_err`")]

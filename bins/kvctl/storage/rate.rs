@@ -1,4 +1,4 @@
-//! The limit of `backup --limit`, which all threads of a backup share.
+//! The `--limit` of a backup, which all its threads share, or of an import.
 
 use std::sync::{Mutex, PoisonError};
 use std::time::{Duration, Instant};

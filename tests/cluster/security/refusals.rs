@@ -26,7 +26,7 @@ const COMMANDS: [(&str, &str); 4] = [
     ),
     (
         "write",
-        "put k w; expire k 1h; create new v; update k w; incr c; del k; del k c; resolve k w -k carts; truncate default --yes; \
+        "import @keys.csv; import @keys.csv --dry-run; put k w; expire k 1h; create new v; update k w; incr c; del k; del k c; resolve k w -k carts; truncate default --yes; \
          restore --from @backup --into test --replace; restore --from @backup --into test --replace --dry-run; \
          bench --preset a --keys 10 --duration 1s",
     ),
@@ -54,6 +54,7 @@ fn start() -> Cluster {
     for user in LIMITED_USERS {
         cluster.add_user(user);
     }
+    cluster.write("keys.csv", "key,value\nk,w\n");
     cluster.write("users-of-n3.toml", &cluster.text("users.toml"));
     cluster.set_variable(3, "KV__AUTH__USERS_FILE", &cluster.file("users-of-n3.toml").to_string_lossy());
     cluster.start_all();
@@ -143,6 +144,7 @@ fn a_node_that_does_not_know_the_user_is_named_and_not_shown_as_down() {
     let (_dashboard, url) = Watcher::start(&cluster, "dashboard");
     let view = || request(url.split('/').nth(2).expect("an address"), "GET /api/v1/view").0;
     let users = cluster.text("users-of-n3.toml");
+    cluster.write("keys.csv", "key,value\nk,w\n");
     cluster.write("users-of-n3.toml", &users.replace("no-operate", "someone-else"));
     cluster.reload(3);
 
@@ -155,6 +157,7 @@ fn a_node_that_does_not_know_the_user_is_named_and_not_shown_as_down() {
     assert_eq!(top.0.wait().unwrap().code(), Some(3));
     cluster.await_that("the dashboard is denied", || view() == 403);
 
+    cluster.write("keys.csv", "key,value\nk,w\n");
     cluster.write("users-of-n3.toml", &users);
     cluster.reload(3);
     cluster
