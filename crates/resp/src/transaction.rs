@@ -5,7 +5,7 @@ use bytes::Bytes;
 use crate::Limits;
 use crate::change::{Change, Statement};
 use crate::parse::Args;
-use crate::table::{Command, RefusalReason};
+use crate::table::{Atomic, Command, RefusalReason, Verb};
 
 /// Bytes of the commands of a transaction.
 pub(crate) const TRANSACTION_BYTES_MAX: usize = 16 << 20;
