@@ -7,10 +7,13 @@ use std::time::{Duration, Instant};
 use bytes::Bytes;
 use quorate_client::{CausalContext, Client, ClientError, Conditional, Options, Record};
 use quorate_interchange::{Entry, Value};
+use quorate_types::{KeyspaceId, Refusal};
+use quorate_wire::{ExpiryRequest, RequestBody};
 use tokio::task::JoinSet;
 
 use crate::exit::Exit;
 use crate::failure;
+use crate::text::wall_ms;
 
 /// Most keys in flight, and their most bytes, unless one alone has more.
 const IN_FLIGHT_MAX: usize = 1024;
@@ -54,6 +57,30 @@ pub enum Stored {
 }
 
 impl Destination {
+    /// Fails if the user lacks a permission that the writes need. It removes the expiry of a key that does not exist, which
+    /// writes nothing.
+    pub async fn probe(&self, keyspace: KeyspaceId, timeout: Duration) -> Result<(), ClientError> {
+        let key = Bytes::from(format!("kvctl-probe-{}", wall_ms()));
+        let options = self.options.clone().deadline(timeout).without_retries();
+        let denial = |error: Option<ClientError>| {
+            error
+                .filter(|error| matches!(error, ClientError::Rejected { reason: Refusal::Denied { .. }, .. }))
+                .map_or(Ok(()), Err)
+        };
+        if self.has_siblings || self.keeps_existing {
+            denial(self.client.get(key.clone(), &options).await.err())?;
+        }
+        let probe = RequestBody::Expire {
+            keyspace,
+            key,
+            expiry: ExpiryRequest::Never,
+            read: None,
+            write: None,
+            version: None,
+        };
+        denial(self.client.forward(probe, &options).await.err())
+    }
+
     async fn write(&self, entry: &Entry) -> Result<Stored, ClientError> {
         let (mut patience, mut keeps_existing) = (Patience::default(), self.keeps_existing);
         loop {

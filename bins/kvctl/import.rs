@@ -14,6 +14,7 @@ use std::sync::Arc;
 
 use quorate_client::{ClientError, Options, Refusal};
 use quorate_interchange::{Entry, Event};
+use quorate_types::KeyspaceId;
 use quorate_types::limits::{SIBLINGS_MAX, VALUE_BYTES_MAX};
 use serde_json::json;
 
@@ -41,6 +42,8 @@ pub async fn import(session: &Session, args: &Import, screen: &mut Screen<'_>) -
         has_siblings: session.call(request, session.has_siblings(&args.request)).await?,
         keeps_existing: args.if_absent,
     });
+    let keyspace = KeyspaceId::of_name(args.request.keyspace.as_deref().unwrap_or("default"));
+    session.call(request, destination.probe(keyspace, session.timeout)).await?;
     let mut importer = Importer {
         args,
         destination,

@@ -8,7 +8,7 @@ use std::time::Duration;
 
 use quorate_client::{Client, ClientConfig, ClientError, Options};
 use quorate_status::Topology;
-use quorate_types::{Level, NodeId};
+use quorate_types::{CausalContext, Level, NodeId, Refusal};
 use quorate_wire::{NodeStatus, RingView};
 
 use crate::answer::Answer;
@@ -67,11 +67,24 @@ impl Session {
     /// Whether the keyspace of `request` keeps concurrent values.
     pub async fn has_siblings(&self, request: &RequestArgs) -> Result<bool, ClientError> {
         let name = request.keyspace.as_deref().unwrap_or("default");
-        let keyspaces = match self.client.topology(&Options::default().deadline(self.timeout)).await {
-            Err(ClientError::Rejected { .. }) => return Ok(false), // Release 0.1.0 has no topology.
-            reply => reply?.value.topology.keyspaces,
+        let options = Options::default().deadline(self.timeout).keyspace(name).level(Level::One);
+        let found = match self.client.topology(&options).await {
+            // Without the permission to observe, a read of any key tells it.
+            Err(ClientError::Rejected { reason: Refusal::Denied { .. }, .. }) => {
+                let read = self.client.get_all("kvctl-probe", &CausalContext::default(), &options).await;
+                read.map(|reply| reply.value.context.is_of_siblings())
+            }
+            shown => shown.map(|reply| {
+                reply
+                    .value
+                    .topology
+                    .keyspaces
+                    .iter()
+                    .any(|entry| entry.spec.name == name && entry.spec.policy.has_siblings())
+            }),
         };
-        Ok(keyspaces.iter().any(|entry| entry.spec.name == name && entry.spec.policy.has_siblings()))
+        // Release 0.1.0 has neither topology nor siblings, and a user who may not read can only add values.
+        if matches!(found, Err(ClientError::Rejected { .. })) { Ok(false) } else { found }
     }
 
     /// The options of a request at `level`, or an error for an unknown node or keyspace.

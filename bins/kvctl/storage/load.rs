@@ -155,13 +155,7 @@ impl Loader {
             while let Some(finished) = writes.make_room(&entry).await {
                 check_written(finished)?;
             }
-            let destination = Destination {
-                client: self.session.client.clone(),
-                options: options.clone().keyspace(&spec.name),
-                has_siblings: spec.policy.has_siblings(),
-                keeps_existing: false,
-            };
-            writes.start(&Arc::new(destination), name, entry);
+            writes.start(&Arc::new(destination(&self.session, spec)), name, entry);
             keys += 1;
         }
         while let Some(finished) = writes.next().await {
@@ -180,6 +174,15 @@ impl Loader {
 
 fn options(session: &Session) -> Options {
     Options::default().deadline(session.timeout.max(WRITE_TIMEOUT))
+}
+
+fn destination(session: &Session, spec: &KeyspaceSpec) -> Destination {
+    Destination {
+        client: session.client.clone(),
+        options: options(session).keyspace(&spec.name),
+        has_siblings: spec.policy.has_siblings(),
+        keeps_existing: false,
+    }
 }
 
 fn check_written(Finished { label: name, result, .. }: Finished<String>) -> Result<(), Problem> {

@@ -102,6 +102,9 @@ fn every_verb_names_the_permission_that_its_user_lacks_and_exits_with_2() {
             wrong.push(format!("{line}: {ran:?}"));
         }
     }
+    assert_eq!(attempt_as(&cluster, "admin", "put k second -k carts").code, 0);
+    let exported = attempt_as(&cluster, "no-observe", "export - -k carts");
+    assert!(exported.stdout.contains("\"siblings\""), "a missing permission hides no value: {exported:?}");
     let verbs: Vec<String> = remote_verbs().collect();
     assert!(verbs.contains(&"snapshot delete".to_owned()), "{verbs:?}");
     let untried = verbs

@@ -3,17 +3,16 @@
 use quorate_client::{ClientError, ScanOptions};
 use quorate_status::ClusterStatus;
 use quorate_types::ConflictPolicy;
-use quorate_wire::{Change, ExpiryRequest, KeyspaceSettings, KeyspaceSpec, RequestBody};
+use quorate_wire::{Change, KeyspaceSettings, KeyspaceSpec};
 
 use super::capacity::Capacity;
-use super::{is_denied, of_client, options};
+use super::{destination, is_denied, of_client, options};
 use crate::answer::Answer;
 use crate::cli::storage::Restore;
 use crate::cluster_status::gather;
 use crate::exit::Exit;
 use crate::session::Session;
 use crate::storage::Problem;
-use crate::text::wall_ms;
 
 /// The cluster that a backup is written into.
 pub struct Target {
@@ -42,7 +41,9 @@ impl Target {
             session.client.topology(&options(session)).await.map_err(of_client).map_err(failed)?.value;
         let (mut creations, mut problems) = (Vec::new(), Vec::new());
         for spec in keyspaces {
-            problems.extend(check_may_write(session, spec).await.err());
+            problems.extend(
+                check_allowed(destination(session, spec).probe(spec.id, session.timeout).await).err(),
+            );
             if let Some(theirs) = report.topology.keyspaces.iter().find(|entry| entry.spec.id == spec.id) {
                 problems.extend(check_siblings(spec, &theirs.spec).err());
                 match check_available(&cluster, spec) {
@@ -109,25 +110,6 @@ async fn check_empty(session: &Session, keyspace: &str) -> Result<(), Problem> {
         }
     }
     Ok(())
-}
-
-/// Removes the expiry of a key that does not exist, which needs the permission to write and writes nothing.
-async fn check_may_write(session: &Session, spec: &KeyspaceSpec) -> Result<(), Problem> {
-    let key = format!("kvctl-restore-probe-{}", wall_ms());
-    let options = options(session).deadline(session.timeout).keyspace(&spec.name).without_retries();
-    // Siblings are read before they are replaced.
-    if spec.policy.has_siblings() {
-        check_allowed(session.client.get(key.clone(), &options).await)?;
-    }
-    let probe = RequestBody::Expire {
-        keyspace: spec.id,
-        key: key.into(),
-        expiry: ExpiryRequest::Never,
-        read: None,
-        write: None,
-        version: None,
-    };
-    check_allowed(session.client.forward(probe, &options).await)
 }
 
 /// Asks for a keyspace without a name, which needs the permission to operate and is always refused.
