@@ -5,11 +5,13 @@ use std::sync::Arc;
 use quorate_coordinator::Liveness;
 use quorate_coordinator::WriteResult;
 use quorate_membership::Topology;
+use quorate_store::disk::SpaceLevel;
 use quorate_store::{Hint, HintNumber};
 use quorate_types::{KeyedRecord, NodeId, Now, Refusal, crash_point, rarely};
 use quorate_wire::Purpose;
 
 use super::Shard;
+use super::disk_room::has_value;
 use super::topology::Update;
 use crate::effects::{Effects, HintCommand};
 use crate::handoff::HintSlot;
@@ -27,6 +29,10 @@ impl Shard {
             return;
         }
         let KeyedRecord { keyspace, key, record, .. } = hint;
+        // The writes that were in progress when the disk filled must not take the room that is kept for deletions.
+        if self.replica.store.disk_room().level >= SpaceLevel::Full && has_value(&record) {
+            return self.counters.hints_refused += 1;
+        }
         if !self.hints.handoff.is_within_window(now.wall_ms, target) {
             return self.counters.hints_beyond_window += 1;
         }
