@@ -103,8 +103,6 @@ spec:
   replicas: 4
   # By default the second pod would wait for the first, which is never ready alone.
   podManagementPolicy: Parallel
-  # A restarted pod is ready before its peers' cached DNS answers (30 s) have expired.
-  minReadySeconds: 35
   selector:
     matchLabels: {app: quorate}
   template:
@@ -135,7 +133,7 @@ spec:
             - {name: redis, containerPort: 7379}
             - {name: http, containerPort: 7380}
             - {name: native, containerPort: 7381}
-          # /health needs neither TLS nor a user.
+          # /health needs neither TLS nor a user. A restarted pod is ready once its peers have connected to its new address.
           readinessProbe:
             httpGet: {path: /health/ready, port: http}
             periodSeconds: 2

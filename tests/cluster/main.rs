@@ -10,6 +10,7 @@ mod configs;
 mod dashboard;
 mod emptied;
 mod founding;
+mod health;
 mod hints;
 mod history;
 mod import;
