@@ -73,7 +73,8 @@ impl<'a> AdminSession<'a> {
         {
             let ask = |client: Client, _, options| async move { Ok(client.status(&options).await?.value) };
             let statuses = ask_each(self.session, &ring.value, ask).await.unwrap_or_default();
-            obstacles.extend(statuses.iter().flatten().flat_map(moves::obstacles_of));
+            obstacles
+                .extend(statuses.iter().flatten().flat_map(|node| moves::obstacles_of(node, &report.moves)));
         }
         obstacles
     }

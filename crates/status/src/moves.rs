@@ -173,8 +173,12 @@ pub fn obstacles(report: &ClusterReport) -> Vec<String> {
 }
 
 /// Why copies can't move to a node, by its own status, each with what to do.
-pub fn obstacles_of(node: &NodeStatus) -> impl Iterator<Item = String> {
-    pause(node).into_iter().chain(oversized_value(node))
+pub fn obstacles_of(node: &NodeStatus, moves: &Moves) -> Vec<String> {
+    if !moves.members.iter().any(|member| member.name == node.name && member.incoming > 0) {
+        return Vec::new();
+    }
+    let unwritable = node.wal.failed.as_ref().map(|why| format!("moves to {} are paused: {why}", node.name));
+    unwritable.or_else(|| pause(node)).into_iter().chain(oversized_value(node)).collect()
 }
 
 pub(crate) fn pause(node: &NodeStatus) -> Option<String> {

@@ -151,6 +151,13 @@ impl Keyspace {
         self.filter[bucket] & filter_bit(token) != 0
     }
 
+    /// Whether the `bucket`-th bucket has records or a seal. The filter spares most empty ones a cache miss.
+    #[inline]
+    pub fn is_in_use(&self, bucket: usize) -> bool {
+        (self.filter[bucket] != 0 && self.buckets[bucket].len() > 0)
+            || (self.sealed > Timestamp(0) && self.buckets[bucket].sealed > Timestamp(0))
+    }
+
     /// The visible record of a key.
     pub fn read(&self, bucket: usize, hashed: HashedKey<'_>) -> Option<Held<'_>> {
         self.visible(self.buckets[bucket].find(hashed, &self.records))

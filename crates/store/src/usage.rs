@@ -1,6 +1,6 @@
 //! Which buckets of a store are in use, and how much memory and disk space its keyspaces need.
 
-use quorate_types::{KeyspaceId, PartitionId, Timestamp};
+use quorate_types::{KeyspaceId, PartitionId};
 
 use crate::cache::MemoryLimits;
 use crate::counts::Counts;
@@ -18,8 +18,7 @@ impl Store {
     /// The keyspaces that have records or a seal in a partition, in order. O(keyspaces that ever had any).
     pub fn keyspaces_in(&self, partition: PartitionId) -> impl Iterator<Item = KeyspaceId> {
         let slot = self.slot(partition);
-        let buckets = self.keyspaces.iter().map(move |(id, keyspace)| (*id, &keyspace.buckets[slot]));
-        buckets.filter(|(_, bucket)| bucket.len() > 0 || bucket.sealed > Timestamp(0)).map(|(id, _)| id)
+        self.keyspaces.iter().filter(move |(_, keyspace)| keyspace.is_in_use(slot)).map(|(id, _)| *id)
     }
 
     /// The size of the runs, which all shards of the node share.
