@@ -102,7 +102,8 @@ pub(super) fn check_not_separate(
     saved: &Topology,
     security: &Security,
 ) -> Result<(), StartError> {
-    if saved.members().len() > 1 {
+    // After a restore, a seed that still has its old disk must not prevent the start.
+    if saved.members().len() > 1 || saved.restored_from().is_some() {
         return Ok(());
     }
     let transport = security.transport();
