@@ -209,6 +209,7 @@ impl<'a> Shell<'a> {
             _ => {}
         }
         let Cli { global, verb, .. } = Cli::from_arg_matches(&line.matches).map_err(io::Error::other)?;
+        let reads_input = line.words.iter().any(|word| word == "-") && !matches!(verb, Verb::Export(_));
         match verb {
             Verb::Demo(_) | Verb::Shell { .. } => {
                 refuse("this is a shell already\n  try:   `quit` first", screen)
@@ -219,15 +220,10 @@ impl<'a> Shell<'a> {
                 let format = if line.has("output") { global.output } else { screen.format };
                 self.request(request, &mut screen.with_format(format))
             }
-            Verb::Request(mut request) if !self.lines.are_typed() => {
-                if request.value_mut().is_some_and(|value| value == "-") {
-                    self.has_ended = true;
-                    return refuse(
-                        "a line with its own connection can't read its value from the script; use @FILE",
-                        screen,
-                    );
-                }
-                self.process(line, screen)
+            _ if reads_input && !self.lines.are_typed() => {
+                // The lines that follow are its data, and must not be run as commands.
+                self.has_ended = true;
+                refuse("this command can't read its input from the script; name a file instead of -", screen)
             }
             _ => self.process(line, screen),
         }

@@ -33,8 +33,10 @@ fn a_script_has_the_cluster_user_and_keyspace_of_the_shell_and_exits_as_its_firs
     assert!(ran.err.contains("unrecognized subcommand 'fault'"), "{}", ran.err);
     let denied = shell("carts", &format!("get k --user guest --secret-file {folder}/guest.secret"));
     assert_eq!((denied.code, denied.out.as_str()), (2, ""), "{}", denied.err);
-    let refused = shell("carts", "put k - -k unknown\nget k\n");
-    assert_eq!((refused.code, refused.out.as_str()), (2, ""), "the value was run as a command");
+    for script in ["put k - -k unknown\nget k\n", "import -\nget k\n"] {
+        let refused = shell("carts", script);
+        assert_eq!((refused.code, refused.out.as_str()), (2, ""), "data was run as a command");
+    }
 }
 
 #[test]

@@ -11,7 +11,7 @@ use quorate_wire::HandshakeRefusal;
 
 use super::tls::{Tls, Trust};
 use crate::config::security::Exposed;
-use crate::config::{Config, TlsMode};
+use crate::config::{Config, InputLimit, TlsMode};
 use crate::error::StartError;
 use crate::inbox::caller::Caller;
 use crate::inbox::new_connection::NativeClient;
@@ -156,7 +156,7 @@ impl Policy {
 
 fn read_users(path: &Path) -> Result<Users, StartError> {
     let invalid = |problem: String| StartError::UsersFile { path: path.to_owned(), problem };
-    let bytes = std::fs::read(path).map_err(|error| invalid(error.to_string()))?;
+    let bytes = InputLimit::USERS.read_file(path).map_err(|error| invalid(error.to_string()))?;
     let text = toml_text(&bytes).map_err(|_| invalid("it is not text; save it as UTF-8".to_owned()))?;
     Users::parse(&text).map_err(|error| invalid(error.to_string()))
 }
@@ -166,12 +166,12 @@ fn read_password(path: &Path) -> Result<SecretHash, StartError> {
     Ok(SecretHash::of(&read_secret(path).map_err(unreadable)?))
 }
 
-/// The secret in the first line of the file at `path`.
+/// The secret in the first line of the file at `path`, without white space at its end.
 pub fn read_secret(path: &Path) -> io::Result<Vec<u8>> {
-    let bytes = std::fs::read(path)?;
+    let bytes = InputLimit::SECRET.read_file(path)?;
     // A byte order mark shows the encoding; other bytes are taken as they are.
     let text = decode_text(&bytes).map_or_else(|_| bytes.clone(), |text| text.into_owned().into_bytes());
-    match text.split(|byte| matches!(byte, b'\n' | b'\r')).next() {
+    match text.split(|byte| matches!(byte, b'\n' | b'\r')).next().map(<[u8]>::trim_ascii_end) {
         Some(line @ [_, ..]) => Ok(line.to_vec()),
         _ => Err(io::Error::new(io::ErrorKind::UnexpectedEof, "its first line is empty")),
     }
@@ -189,9 +189,14 @@ mod tests {
             std::fs::write(&file, bytes).unwrap();
             read_secret(&file).ok()
         };
-        for saved in
-            [&b"s3 cret"[..], b"s3 cret\n", b"s3 cret\r\nnote", b"s3 cret\r", b"\xef\xbb\xbfs3 cret\n"]
-        {
+        for saved in [
+            &b"s3 cret"[..],
+            b"s3 cret\n",
+            b"s3 cret\r\nnote",
+            b"s3 cret\r",
+            b"s3 cret \t\n",
+            b"\xef\xbb\xbfs3 cret\n",
+        ] {
             assert_eq!(read(saved).as_deref(), Some(&b"s3 cret"[..]), "{saved:?}");
         }
         assert_eq!(read(b"\xff\xfea\0b\0\r\0\n\0").as_deref(), Some(&b"ab"[..]));
