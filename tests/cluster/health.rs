@@ -88,10 +88,7 @@ fn lost_values_are_shown_everywhere_and_once_they_are_given_up_scans_and_moves_w
     let text = "n1 can't read 3 values from its disk: `kvctl lost list` shows the keys, and `kvctl lost give-up` deletes \
                 those that have no other replica";
     let expected = json!({ "word": "degraded", "reasons": [text] });
-    cluster.await_that("the dashboard of n1 shows it", || verdict(&cluster, 1) == expected);
-    cluster.await_that("that of n2 too", || {
-        verdict(&cluster, 2).to_string().contains("n1: Values can't be read")
-    });
+    cluster.await_that("both dashboards show it", || (1..=2).all(|k| verdict(&cluster, k) == expected));
     let status = cluster.attempt("status --exit-code");
     assert!(status.code == 9 && status.stdout.contains(text), "{status:?}");
     assert_eq!(cluster.run("top --interval 100ms -o json").json()["verdict"], expected);
@@ -119,7 +116,7 @@ fn lost_values_are_shown_everywhere_and_once_they_are_given_up_scans_and_moves_w
 #[cfg_attr(not(all_tests), ignore = "long: needs QUORATE_TESTS=all")]
 fn several_pages_of_lost_values_are_given_up_and_stay_so_after_a_kill() {
     let mut cluster = start(1, 1);
-    let keys: Vec<String> = (0..12).map(|i| format!("{i:060000}")).collect();
+    let keys: Vec<String> = (0..20).map(|i| format!("{i:030000}")).collect();
     corrupt_on_n1(&mut cluster, &keys, &[]);
     assert!(printed_keys(&cluster, "lost give-up --yes") == keys.iter().cloned().collect());
     cluster.kill(1);
@@ -141,6 +138,7 @@ fn a_lost_value_whose_other_replica_is_down_is_not_given_up_and_comes_back() {
 }
 
 #[test]
+#[cfg_attr(not(all_tests), ignore = "long: needs QUORATE_TESTS=all")]
 fn a_keyspace_that_no_listener_uses_impairs_the_cluster_but_leaves_the_nodes_ready() {
     let mut cluster = start(3, 3);
     cluster.change("keyspace create scratch -n 1");
@@ -153,6 +151,7 @@ fn a_keyspace_that_no_listener_uses_impairs_the_cluster_but_leaves_the_nodes_rea
     assert_eq!([&status["verdict"], &status["reasons"][0]["reason"]], ["impaired", "too-few-replicas"]);
 
     cluster.kill(2);
+    cluster.edit_config(|text| text + "[[keyspace]]\nname = \"scratch\"\nn = 1\n");
     cluster.set_variable(2, "KV__HTTP__KEYSPACE", "scratch");
     cluster.spawn(2);
     let (code, why) = ready(&cluster, 2);
@@ -189,7 +188,8 @@ fn a_node_that_reaches_its_peers_is_not_ready_until_they_reach_it() {
 #[cfg_attr(not(all_tests), ignore = "long: needs QUORATE_TESTS=all")]
 fn a_drained_node_degrades_the_cluster_also_on_the_dashboard_of_its_peer_until_it_is_restarted() {
     let mut cluster = start(2, 2);
-    let (code, body) = request(&format!("{}.2:7382", cluster.subnet()), "POST /api/v1/admin/drain");
+    let (code, body) =
+        request(&format!("{}.2:7382", cluster.subnet()), "POST /api/v1/admin/drain?confirm=n2");
     assert!((200..300).contains(&code), "{body}");
     cluster.await_that("n1 shows it", || {
         verdict(&cluster, 1).to_string().contains("n2: The node is shutting down")

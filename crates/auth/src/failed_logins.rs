@@ -10,8 +10,9 @@ use quorate_types::Mono;
 
 /// The limit `failed_logins_max`: failed logins of one address within a minute that are answered at once.
 pub const FAILED_LOGINS_MAX: u32 = 10;
-/// How long the answers to further ones wait.
-pub const LOGIN_DELAY: Duration = Duration::from_secs(1);
+/// How long the answers to further ones wait. Clients give up on a connection after a second, and would then report the
+/// node as unreachable instead of the login as failed.
+pub const LOGIN_DELAY: Duration = Duration::from_millis(500);
 const WINDOW: Duration = Duration::from_mins(1);
 /// Addresses that are counted on their own; further ones share a count.
 const ADDRESSES_MAX: usize = 10_000;

@@ -21,12 +21,12 @@ const LIMITED_USERS: [&str; 4] = [
 const COMMANDS: [(&str, &str); 4] = [
     (
         "read",
-        "get k; ttl k; scan; explain k; incr c; diff n1 n2; repair 7; lost list; snapshot dump s; backup --to @other; \
+        "get k; ttl k; export -; scan; explain k; incr c; diff n1 n2; repair 7; lost list; snapshot dump s; backup --to @other; \
          bench --preset a --keys 10 --duration 1s",
     ),
     (
         "write",
-        "import @keys.csv; import @keys.csv --dry-run; put k w; expire k 1h; create new v; update k w; incr c; del k; del k c; resolve k w -k carts; truncate default --yes; \
+        "import @keys.csv; import @keys.csv --dry-run; put k w; import @keys.jsonl; expire k 1h; create new v; update k w; incr c; del k; del k c; resolve k w -k carts; truncate default --yes; \
          restore --from @backup --into test --replace; restore --from @backup --into test --replace --dry-run; \
          bench --preset a --keys 10 --duration 1s",
     ),
@@ -81,11 +81,12 @@ fn remote_verbs() -> impl Iterator<Item = String> {
 fn every_verb_names_the_permission_that_its_user_lacks_and_exits_with_2() {
     let cluster = start();
     let setup = "keyspace create carts -n 2 --conflict siblings; put k v; put k v -k carts; snapshot create s; \
-                 backup --to @backup; topology set n2 --zone b; topology wait";
+                 backup --to @backup; topology set n2 --capacity 1.01; topology wait";
     for line in setup.split("; ") {
         let ran = attempt_as(&cluster, "admin", line);
         assert_eq!(ran.code, 0, "{line}: {ran:?}");
     }
+    cluster.write("keys.jsonl", &attempt_as(&cluster, "admin", "export -").stdout);
     let commands =
         || COMMANDS.iter().flat_map(|(needed, lines)| lines.split("; ").map(move |line| (needed, line)));
     let mut wrong = Vec::new();
@@ -151,6 +152,11 @@ fn a_node_that_does_not_know_the_user_is_named_and_not_shown_as_down() {
     cluster.write("users-of-n3.toml", &users.replace("no-operate", "someone-else"));
     cluster.reload(3);
 
+    // From then on the node delays its refusals.
+    cluster.await_that("many logins have failed", || {
+        attempt_as(&cluster, "no-operate", "info n3");
+        cluster.counter(3, "failed_logins_max_hit") > Some(0)
+    });
     for line in ["status --exit-code", "nodes", "repair", "topology wait", "snapshot list"] {
         let ran = attempt_as(&cluster, "no-operate", line);
         assert!(ran.code == 3 && ran.stderr.starts_with("error: n3"), "{line}: {ran:?}");
