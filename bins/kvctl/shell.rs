@@ -209,12 +209,16 @@ impl<'a> Shell<'a> {
             _ => {}
         }
         let Cli { global, verb, .. } = Cli::from_arg_matches(&line.matches).map_err(io::Error::other)?;
-        let reads_input = line.words.iter().any(|word| word == "-") && !matches!(verb, Verb::Export(_));
+        let reads_input =
+            line.words.iter().any(|word| word == "-") && !matches!(verb, Verb::Request(Request::Export(_)));
         match verb {
             Verb::Demo(_) | Verb::Shell { .. } => {
                 refuse("this is a shell already\n  try:   `quit` first", screen)
             }
-            Verb::Request(request) if !process::has_own_connection(line) => {
+            // An import reads its source in a thread, which Ctrl-C could not end here.
+            Verb::Request(request)
+                if !process::has_own_connection(line) && !matches!(request, Request::Import(_)) =>
+            {
                 self.session.wait_max = line.has("timeout").then_some(global.timeout);
                 self.session.timeout = self.session.wait_max.unwrap_or(self.global.timeout);
                 let format = if line.has("output") { global.output } else { screen.format };
