@@ -113,7 +113,7 @@ fn the_view_of_a_node_has_earlier_changes_and_follows_peers_and_their_snapshots_
 fn with_tls_and_users_a_node_gets_the_figures_of_its_peers_by_its_certificate() {
     let mut cluster = prepare("[tls]\nmode = \"required\"\n[auth]\nusers_file = \"users.toml\"\n");
     cluster.run("cert init");
-    cluster.run("cert client viewer");
+    cluster.run("cert client admin");
     cluster.add_user("viewer --observe");
     cluster.credentials = cluster.credentials_of("viewer");
     cluster.start_all();

@@ -40,7 +40,7 @@ export const diskCell = (node) => [size(node?.disk_available_bytes), node && dis
 /** @param {View} view @param {NodeView} node @param {Sample[]} samples oldest first */
 export function resourceCards(view, node, samples) {
   const resources = resourcesOf(view, node.id);
-  if (!resources) return element("p", { class: "muted" }, `${node.id} at ${node.addr} has not reported its figures.`);
+  if (!resources) return element("p", { class: "muted" }, `${node.id} has not reported its figures.`);
   return [
     memory(resources),
     disk(resources, samples),

@@ -25,7 +25,7 @@ export function moveItems({ details }) {
   const longest = Math.max(...moves.map(({ copies, incoming }) => copies + incoming));
   return moves.map(({ node, copies, incoming, outgoing }) => {
     const left = [incoming && `${count(incoming)} to receive`, outgoing && `${count(outgoing)} to hand over`];
-    const text = `holds ${count(copies)}, ${left.filter(Boolean).join(", ") || "done"}`;
+    const text = `has ${count(copies)} copies; ${left.filter(Boolean).join(", ") || "done"}`;
     return element(
       "li",
       { "data-id": node },

@@ -27,11 +27,12 @@ export async function the_page_of_a_node_shows_resources_keyspaces_snapshots_and
   await shows(page, "#snapshots tbody :is(th, .badge)", "nightly|4 of 4");
 
   // The node never starts, so the moves stay at their beginning.
-  run(`topology add n5 --addr ${new URL(n1).hostname}:7391 --yes`);
-  await shows(page, "#moves small", /^(holds [\d,]+, [^|]*to hand over\|){4}holds 0, [\d,]+ to receive$/);
+  run("topology add n5");
+  await shows(page, "#moves small", /^(has [\d,]+ copies; [^|]*to hand over\|){4}has 0 copies; [\d,]+ to receive$/);
+  await shows(page, "#keyspaces td.size", "≈ 0 B|≈ 10 B");
   await screenshot(page, "moves");
   await page.click("[data-open=n5]");
-  await shows(page, "#node-details", /^n5 at .* has not reported its figures/);
+  await shows(page, "#node-details", /^n5 has not reported its figures/);
   await page.click("#show-findings");
   await shows(page, "#findings", /degradedn5 down/);
   run("topology undo --yes");
