@@ -113,7 +113,9 @@ fn prepare(io: &dyn Io, dir: &Path, index: u64, from: Option<u64>, bytes: u64) -
 
 /// Makes `path` an allocated file of `bytes` bytes whose first 4 KiB are zero. All but its name is durable.
 fn blank_file(io: &dyn Io, path: &Path, bytes: u64) -> io::Result<Arc<dyn IoFile>> {
-    if let Ok(file) = io.open(path, OpenMode::ReadWrite)
+    let spare = io.open(path, OpenMode::ReadWrite);
+    let is_spare = spare.is_ok();
+    if let Ok(file) = spare
         && file.len()? == bytes
     {
         mutant!(RecycledNotBlanked => return fix_size(&*file, bytes).and_then(|()| file.sync_data()).map(|()| file));
@@ -125,7 +127,8 @@ fn blank_file(io: &dyn Io, path: &Path, bytes: u64) -> io::Result<Arc<dyn IoFile
     // Check first: a failing attempt would briefly take the remaining space from others.
     let check_room = || io.check_room(path.parent().unwrap_or(path), bytes);
     // A spare of another size may have the space that is missing.
-    check_room().or_else(|full| io.remove(path).map_or(Err(full), |()| check_room()))?;
+    check_room()
+        .or_else(|full| if is_spare { io.remove(path).and_then(|()| check_room()) } else { Err(full) })?;
     let file = io.open(path, OpenMode::Create)?;
     if let Err(e) = fill_zero(&*file, bytes, ZERO_PIECE_BYTES as u64) {
         drop(file);

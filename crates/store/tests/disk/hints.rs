@@ -152,8 +152,12 @@ fn a_corrupt_hint_log_is_named_and_nothing_is_overwritten() {
     hints.close().unwrap();
     let segment = disk.file("hints/00000abc", "1.seg");
     disk.damage(&segment, 400);
-    let Err(error) = HintLogs::open(disk.io.clone(), &disk.dir, OPTIONS) else { panic!("opened") };
-    assert!(error.to_string().contains(&segment.display().to_string()), "{error}");
+    let bytes = disk.io.read(&segment, u64::MAX).unwrap();
+    let mut hints = open(&disk, OPTIONS);
+    let [damaged] = &hints.take_damaged()[..] else { panic!("not set aside") };
+    assert!(damaged.problem.contains(&segment.display().to_string()), "{damaged:?}");
+    assert_eq!(disk.io.read(&damaged.moved_to.join("0000000001.seg"), u64::MAX).unwrap(), bytes);
+    assert_eq!(hints.status(), Vec::new());
 }
 
 #[test]
