@@ -64,7 +64,7 @@ fn transcript() -> Result<(), Failed> {
         return Err(format!("only {} exchanges are in the transcript", exchanges.len()).into());
     }
     for Exchange { typed, expected } in exchanges {
-        let output = output_of(&node, &typed);
+        let output = output_of_all_pages(&node, &typed);
         let lines: Vec<&str> = output.lines().collect();
         let fits = lines.len() == expected.len()
             && lines.iter().zip(&expected).all(|(line, pattern)| matches(line, pattern));
@@ -73,6 +73,16 @@ fn transcript() -> Result<(), Failed> {
         }
     }
     Ok(())
+}
+
+/// On a busy machine a page of a scan ends at its time limit. This follows its cursor, as a client would.
+fn output_of_all_pages(node: &OneNode, typed: &str) -> String {
+    let mut output = output_of(node, typed);
+    while let Some((records, rest)) = output.rsplit_once("{\"next\":\"") {
+        let cursor = rest.split('"').next().unwrap_or_default();
+        output = records.to_owned() + &output_of(node, &format!("{typed} --get --data cursor={cursor}"));
+    }
+    output
 }
 
 fn terminated() -> Result<(), Failed> {
