@@ -261,7 +261,7 @@ fn command_describes_the_table() {
     assert_eq!(client.call("COMMAND INFO nope"), "*1\r\n$-1\r\n");
     assert_eq!(client.call("COMMAND GETKEYS MSET a 1 b 2"), "*2\r\n$1\r\na\r\n$1\r\nb\r\n");
     assert_eq!(client.call("COMMAND GETKEYS PING"), "-ERR The command has no key arguments\r\n");
-    assert!(client.call("COMMAND DOCS client|id").contains("The number of this connection."));
+    assert!(client.call("COMMAND DOCS client|id").contains("Returns the number of this connection."));
     let help = client.call("CONFIG HELP");
     assert!(
         help.starts_with(

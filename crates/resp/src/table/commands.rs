@@ -74,7 +74,7 @@ pub(crate) const COMMANDS: &[Command] = commands! {
         "Drops the commands since MULTI.";
     "dump" 2 Read READ ONE Generic "2.6.0" Verb::Dump, &[];
         "DUMP key"
-        "The value of a key in the format that RESTORE takes, here or in any Redis.";
+        "Returns the value of a key in the format that RESTORE takes, here or in any Redis.";
     "echo" 2 None LOGIN NONE Connection "1.0.0" Verb::Echo, &[];
         "ECHO message"
         "Returns the message.";
