@@ -73,7 +73,8 @@ pub(super) fn long_stalls(draw: &mut Stream, plan: &mut Plan) {
 
 /// In a tenth of the plans, data fills the disks at the end. If replicas may lose data, a disk is also full amid the faults.
 pub(super) fn full_disks(draw: &mut Stream, plan: &mut Plan) {
-    if !draw.one_in(10) {
+    // A restore leaves nodes of two lineages.
+    if !draw.one_in(10) || plan.ends_with_restore() {
         return;
     }
     plan.storage.full_disks = Some(pick(draw, &[Remedy::Delete, Remedy::Truncate, Remedy::Drop]));

@@ -53,7 +53,7 @@ pub(super) fn storage(draw: &mut Stream, plan: &mut Plan) {
 /// In about a tenth of the plans, keys fill the memory at the end.
 pub(super) fn full_memory(draw: &mut Stream, plan: &mut Plan) {
     use Remedy::{Delete, Drop, Truncate};
-    if plan.storage.full_disks.is_some() || !draw.one_in(9) {
+    if plan.storage.full_disks.is_some() || plan.ends_with_restore() || !draw.one_in(9) {
         return;
     }
     // A deleted key is purged only by repair, and only when the clocks have passed its version.

@@ -71,6 +71,14 @@ impl Run<'_> {
         self.recorder.record_tally(self.cluster.now().mono, &self.tally);
         self.report_events();
         self.check_history();
+        // The checks that follow need the replica that `check_overwrites` has left down.
+        let storage = self.plan.storage;
+        let has_more = self.plan.ends_with_restore() || storage.full_disks.or(storage.full_memory).is_some();
+        for k in (1..=self.plan.cluster.nodes).filter(|_| has_more && self.violations.is_empty()) {
+            if !self.cluster.is_up(k) {
+                self.cluster.restart(k);
+            }
+        }
         if self.plan.ends_with_restore() && self.violations.is_empty() {
             self.check_restore();
         }

@@ -46,12 +46,6 @@ pub(super) struct Client<'a> {
 
 impl Client<'_> {
     pub(super) fn new(cluster: &mut Cluster) -> Client<'_> {
-        // An earlier check may have left a replica down.
-        for k in 1..=cluster.spec().nodes {
-            if !cluster.is_up(k) {
-                cluster.restart(k);
-            }
-        }
         let is_member = |k: &usize| cluster.topology().ring().contains(node_id(*k));
         Client { members: (1..=cluster.spec().nodes).filter(is_member).collect(), cluster, changes: 0 }
     }
