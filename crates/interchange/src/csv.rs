@@ -39,6 +39,8 @@ pub fn read(input: &mut dyn BufRead, options: &TextOptions, sink: Sink<'_>) -> i
         );
         sink(header.line, Event::Note(note))?;
     }
+    // If the header has a space after each delimiter, that space is not a part of the cells.
+    let is_spaced = !options.has_no_header && header.cells().skip(1).all(|name| name.starts_with(b" "));
     let mut rows = Rows::new(sample.chain(input), delimiter);
     while let Some(row) = rows.next()? {
         // Programs of DOS end a file with the byte 0x1a.
@@ -54,7 +56,11 @@ pub fn read(input: &mut dyn BufRead, options: &TextOptions, sink: Sink<'_>) -> i
         {
             Err("it repeats the header".to_owned())
         } else {
-            columns.entry(&row.cells().map(|cell| charset.text(cell)).collect::<Vec<_>>())
+            let cells = row
+                .cells()
+                .enumerate()
+                .map(|(at, cell)| cell.strip_prefix(b" ").filter(|_| is_spaced && at > 0).unwrap_or(cell));
+            columns.entry(&cells.map(|cell| charset.text(cell)).collect::<Vec<_>>())
         };
         sink(row.line, Event::of_record(read, charset.text(&row.text).as_bytes()))?;
     }

@@ -31,6 +31,7 @@ fn every_saved_form_of_a_table_gives_the_same_keys() {
         "id,price\n007,\"1,50 €\"\nZoë,1e3\n",
         "id;price\n007;1,50 €\nZoë;1e3\n",
         "id\tprice\n007\t1,50 €\nZoë\t1e3\n",
+        "id; price\n007; 1,50 €\nZoë; 1e3\n",
         "sep=^\nid^price\n007^1,50 €\nZoë^1e3\n",
         "Prices, May\n\n ID ;Price\n007;1,50 €\n;\n\nZoë;1e3\n",
         "Prices;;;\n;;;\n;\"id\";\"price\";\n;\"007\";\"1,50 €\";\n;Zoë;1e3;\n",
