@@ -233,8 +233,9 @@ async fn drive(
                 let of_all = |all| (tally.ops() + tally.failed()) as f64 / all as f64;
                 let of_time = || elapsed.as_secs_f64() / duration.unwrap_or(Duration::MAX).as_secs_f64();
                 bar.show(work.operations().map_or_else(of_time, of_all), &progress(what, elapsed, &tally));
+                let is_denied = tally.denial.is_some();
                 drop(tally);
-                if plan.recorder.as_deref().is_some_and(Recorder::has_failed) {
+                if is_denied || plan.recorder.as_deref().is_some_and(Recorder::has_failed) {
                     shared.stop();
                 }
             }

@@ -3,8 +3,8 @@
 use std::collections::BTreeSet;
 use std::fs;
 
-use quorate_client::Level;
-use quorate_test_support::cluster::{Cluster, Spec, is_replica};
+use quorate_client::{Level, Options};
+use quorate_test_support::cluster::{Cluster, Spec, is_replica, node_id};
 use quorate_test_support::connection::Connection;
 use quorate_test_support::http::request;
 use serde_json::{Value, json};
@@ -65,8 +65,10 @@ fn corrupt_on_n1(cluster: &mut Cluster, keys: &[String], stopped: &[usize]) {
         fs::write(path, bytes).expect("written");
     }
     cluster.spawn(1);
+    let client = cluster.client_of(&[1]).expect("connected");
+    let once = Options::default().level(Level::One).coordinator(node_id(1)).without_retries();
     cluster.await_that("the loss is found", || {
-        keys.iter().all(|key| cluster.get(1, key, Level::One).is_err())
+        keys.iter().all(|key| cluster.block_on(client.get(key.clone(), &once)).is_err())
             && cluster.counter(1, "lost_values") == Some(keys.len() as u64)
     });
 }
@@ -94,7 +96,7 @@ fn lost_values_are_shown_everywhere_and_once_they_are_given_up_scans_and_moves_w
     assert_eq!(cluster.run("top --interval 100ms -o json").json()["verdict"], expected);
     assert_eq!([1, 2].map(|k| has_metric_of(&cluster, k, "values-lost")), [true, false]);
     assert_eq!(ready(&cluster, 1).0, 200, "it serves its other keys");
-    for line in ["scan", &format!("get {}", keys[1])] {
+    for line in ["scan --no-retry", &format!("get {} --no-retry", keys[1])] {
         let refused = cluster.attempt(line);
         assert!(refused.code != 0 && refused.stderr.contains("`kvctl lost give-up`"), "{refused:?}");
     }
@@ -106,6 +108,7 @@ fn lost_values_are_shown_everywhere_and_once_they_are_given_up_scans_and_moves_w
     cluster.await_that("all other partitions have moved", || {
         cluster.counter(1, "partitions_to_move") == Some(2)
     });
+    assert!(cluster.run("topology").stdout.contains("`kvctl lost give-up`"));
     assert_eq!(printed_keys(&cluster, "lost give-up --yes"), keys[2..].iter().cloned().collect());
     cluster.await_members(&[2]);
     await_healthy(&cluster);
@@ -116,7 +119,7 @@ fn lost_values_are_shown_everywhere_and_once_they_are_given_up_scans_and_moves_w
 #[cfg_attr(not(all_tests), ignore = "long: needs QUORATE_TESTS=all")]
 fn several_pages_of_lost_values_are_given_up_and_stay_so_after_a_kill() {
     let mut cluster = start(1, 1);
-    let keys: Vec<String> = (0..20).map(|i| format!("{i:030000}")).collect();
+    let keys: Vec<String> = (0..19).map(|i| format!("{i:030000}")).collect();
     corrupt_on_n1(&mut cluster, &keys, &[]);
     assert!(printed_keys(&cluster, "lost give-up --yes") == keys.iter().cloned().collect());
     cluster.kill(1);

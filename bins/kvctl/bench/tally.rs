@@ -42,8 +42,8 @@ pub struct Tally {
     pub outcomes: BTreeMap<&'static str, u64>,
     /// How often it failed with this exit.
     failures: BTreeMap<Exit, u64>,
-    /// The exit of a refusal of the user, if there was one.
-    denial: Option<Exit>,
+    /// The exit of a refusal of the user, if there was one. It ends the run.
+    pub denial: Option<Exit>,
     /// The last failure, in words.
     pub last_failure: Option<String>,
 }

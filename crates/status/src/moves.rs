@@ -6,6 +6,7 @@ use quorate_wire::{
 };
 
 use crate::cluster::counter;
+use crate::reasons::storage::values_lost;
 use crate::text::{age, bytes, count, counted};
 
 /// Whether all copies are where they belong, and all members that leave are removed.
@@ -172,13 +173,18 @@ pub fn obstacles(report: &ClusterReport) -> Vec<String> {
     found
 }
 
-/// Why copies can't move to a node, by its own status, each with what to do.
+/// Why copies can't move to or from a node, by its own status, each with what to do.
 pub fn obstacles_of(node: &NodeStatus, moves: &Moves) -> Vec<String> {
     if !moves.members.iter().any(|member| member.name == node.name && member.incoming > 0) {
-        return Vec::new();
+        return values_lost(node).into_iter().collect();
     }
     let unwritable = node.wal.failed.as_ref().map(|why| format!("moves to {} are paused: {why}", node.name));
-    unwritable.or_else(|| pause(node)).into_iter().chain(oversized_value(node)).collect()
+    unwritable
+        .or_else(|| pause(node))
+        .into_iter()
+        .chain(oversized_value(node))
+        .chain(values_lost(node))
+        .collect()
 }
 
 pub(crate) fn pause(node: &NodeStatus) -> Option<String> {

@@ -9,7 +9,7 @@
 mod members;
 mod memory;
 mod security;
-mod storage;
+pub(crate) mod storage;
 
 use std::cmp::Reverse;
 

@@ -142,6 +142,7 @@ impl Shard {
         if let Some(Restore { lost, version, .. }) =
             restores.on_answered(number, |ours| record.is_none_or(|theirs| theirs.version < ours))
             && store.held(lost.keyspace, lost.token, &lost.key).is_some_and(|held| held.version() == version)
+            && !self.is_only_copy(&lost)
         {
             self.give_up_value(&lost);
         }

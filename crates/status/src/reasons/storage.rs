@@ -66,7 +66,7 @@ fn catching_up(node: &NodeStatus) -> Option<String> {
     ))
 }
 
-fn values_lost(node: &NodeStatus) -> Option<String> {
+pub(crate) fn values_lost(node: &NodeStatus) -> Option<String> {
     let values = counted(nonzero(node, "lost_values")?, "value");
     Some(format!(
         "{} can't read {values} from its disk: `kvctl lost list` shows the keys, and `kvctl lost give-up` deletes \
