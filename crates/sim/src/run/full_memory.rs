@@ -50,10 +50,14 @@ fn fill_and_recover(client: &mut Client<'_>, remedy: Remedy, seed: usize) -> Res
     }
     let down =
         (running.len() > 2 && seed.is_multiple_of(2)).then(|| running.remove(seed / 2 % running.len()));
-    down.into_iter().for_each(|k| client.cluster.kill(k));
+    if let Some(k) = down {
+        client.cluster.kill(k);
+    }
     client.cluster.run_for(SETTLE);
     let (accepted, refused) = fill(client, &running)?;
-    down.into_iter().for_each(|k| client.cluster.restart(k));
+    if let Some(k) = down {
+        client.cluster.restart(k);
+    }
     client.cluster.run_for(SETTLE);
     for key in refused {
         let get = RequestBody::Get { keyspace: KeyspaceId::of_name(FILLER), key, level: Some(Level::All) };
