@@ -43,8 +43,13 @@ impl Running {
 }
 
 impl Cluster {
-    /// The files of replica `k`, with their sizes.
-    pub(crate) fn file_sizes(&self, k: usize) -> Vec<(PathBuf, u64)> {
+    /// The room and the files of replica `k`, for the report of a violation.
+    pub(crate) fn describe_disk(&self, k: usize) -> String {
+        let room = self.replicas[k - 1].running.as_ref().map(|running| running.space.room(&running.wal));
+        format!("  n{k}: {room:?}, {:?}", self.file_sizes(k))
+    }
+
+    fn file_sizes(&self, k: usize) -> Vec<(PathBuf, u64)> {
         let disk = &self.replicas[k - 1].disk;
         let with_size = |path: PathBuf| disk.contents(&path).map(|bytes| (path, bytes.len() as u64));
         disk.paths().into_iter().filter_map(with_size).collect()

@@ -34,6 +34,7 @@ impl Run<'_> {
             Err(what) => self.violation(None, format!("full disks, {remedy:?}: {what}")),
         }
         self.report_cluster_violations(reported);
+        self.report_events();
     }
 }
 
@@ -142,10 +143,8 @@ impl Client<'_> {
             self.cluster.run_for(REPEAT_AFTER);
             reply = self.ask(k, body);
         }
-        Err(format!(
-            "{what} keeps failing through n{k}: {reply:?}; its files: {:?}",
-            self.cluster.file_sizes(k)
-        ))
+        let disks: Vec<String> = self.members.iter().map(|k| self.cluster.describe_disk(*k)).collect();
+        Err(format!("{what} keeps failing through n{k}: {reply:?}\n{}", disks.join("\n")))
     }
 
     fn ask(&mut self, k: usize, body: &RequestBody) -> ResponseBody {
