@@ -2,6 +2,198 @@
 groups:
   - name: quorate
     rules:
+      - alert: QuorateTooFewReplicas
+        expr: "quorate_health_reason{reason=\"too-few-replicas\"} == 1"
+        for: 1m
+        labels:
+          severity: critical
+        annotations:
+          summary: "{{ $labels.instance }}: Some partitions have fewer replicas up than the levels of their keyspace need."
+          action: "Start the missing nodes. Until then clients can use a lower level."
+      - alert: QuoratePeerDown
+        expr: "quorate_peer_alive == 0"
+        for: 1m
+        labels:
+          severity: warning
+        annotations:
+          summary: "{{ $labels.instance }}: A member is down, or some nodes can't reach it."
+          action: "`kvctl status` shows the cause. If both nodes are up, check the network between them."
+      - alert: QuorateMemberLost
+        expr: "quorate_health_reason{reason=\"node-lost\"} == 1"
+        for: 1h
+        labels:
+          severity: warning
+        annotations:
+          summary: "{{ $labels.instance }}: A member is declared lost, and its copies are not yet rebuilt on other nodes."
+          action: "`kvctl topology` shows what the moves wait for."
+      - alert: QuorateRingsDiffer
+        expr: "quorate_health_reason{reason=\"rings-differ\"} == 1"
+        for: 5m
+        labels:
+          severity: warning
+        annotations:
+          summary: "{{ $labels.instance }}: The nodes of a new cluster were configured with different members."
+          action: "Give all nodes the same list of members, and restart them."
+      - alert: QuorateOtherLineage
+        expr: "quorate_health_reason{reason=\"other-lineage\"} == 1"
+        for: 1m
+        labels:
+          severity: critical
+        annotations:
+          summary: "{{ $labels.instance }}: Nodes refuse each other, because some were founded separately or were left out of a restore."
+          action: "Stop the nodes whose data is not wanted, empty their data directories, and start them with --join."
+      - alert: QuorateSeparateCluster
+        expr: "quorate_health_reason{reason=\"separate-cluster\"} == 1"
+        for: 0m
+        labels:
+          severity: critical
+        annotations:
+          summary: "{{ $labels.instance }}: The node is a cluster of its own, but other nodes have it as a member."
+          action: "Check data_dir. If the data is lost, start the node with an empty directory and --join."
+      - alert: QuorateNotAMember
+        expr: "quorate_health_reason{reason=\"not-a-member\"} == 1"
+        for: 1h
+        labels:
+          severity: warning
+        annotations:
+          summary: "{{ $labels.instance }}: The node was removed or never added, and only forwards requests."
+          action: "Stop it, or make it a member with `kvctl topology add`."
+      - alert: QuorateDrained
+        expr: "quorate_health_reason{reason=\"shutting-down\"} == 1"
+        for: 15m
+        labels:
+          severity: warning
+        annotations:
+          summary: "{{ $labels.instance }}: The node is shutting down, or was drained."
+          action: "Restart it if it is to serve clients again."
+      - alert: QuorateNotReached
+        expr: "quorate_health_reason{reason=\"not-reached\"} == 1"
+        for: 5m
+        labels:
+          severity: warning
+        annotations:
+          summary: "{{ $labels.instance }}: The node connects to its peers, but they don't connect to it."
+          action: "Check the firewall, the node's addr, and what its name resolves to on the peers."
+      - alert: QuorateClockAhead
+        expr: "quorate_health_reason{reason=\"clock-ahead\"} == 1"
+        for: 0m
+        labels:
+          severity: critical
+        annotations:
+          summary: "{{ $labels.instance }}: The node refuses writes: its clock is more than clock_skew_max ahead of most nodes' clocks."
+          action: "Correct its clock."
+      - alert: QuorateLogFailed
+        expr: "quorate_health_reason{reason=\"log-stopped\"} == 1"
+        for: 0m
+        labels:
+          severity: critical
+        annotations:
+          summary: "{{ $labels.instance }}: The node refuses writes and answers reads: its disk is full, or the log could not be written or synced."
+          action: "Free disk space, or delete keys, keyspaces or snapshots: writes are then accepted again. After a disk error, repair the disk and restart the node."
+      - alert: QuorateShardStalled
+        expr: "quorate_health_reason{reason=\"shard-stalled\"} == 1"
+        for: 1m
+        labels:
+          severity: critical
+        annotations:
+          summary: "{{ $labels.instance }}: A shard has done nothing for seconds, and requests for its keys wait."
+          action: "Check whether the disk answers."
+      - alert: QuorateBehind
+        expr: "quorate_health_reason{reason=\"catching-up\"} == 1"
+        for: 15m
+        labels:
+          severity: warning
+        annotations:
+          summary: "{{ $labels.instance }}: The node lost its disk, or was started with an older copy of it, and its copies are still incomplete."
+          action: "Start the nodes that are down: it reads its partitions from all other replicas."
+      - alert: QuorateValuesLost
+        expr: "quorate_health_reason{reason=\"values-lost\"} == 1"
+        for: 5m
+        labels:
+          severity: critical
+        annotations:
+          summary: "{{ $labels.instance }}: Values can't be read from disk, and no other replica has supplied them."
+          action: "Start the other replicas. If there are none, see `kvctl lost list`, and write the keys again or run `kvctl lost give-up`."
+      - alert: QuorateMemoryFull
+        expr: "quorate_health_reason{reason=\"memory-full\"} == 1"
+        for: 1m
+        labels:
+          severity: critical
+        annotations:
+          summary: "{{ $labels.instance }}: The keys of a node fill its memory, so new keys that need it are refused."
+          action: "Delete keys, truncate a keyspace, raise memory_bytes_max, or add nodes."
+      - alert: QuorateMemoryFills
+        expr: "quorate_health_reason{reason=\"memory-fills\"} == 1"
+        for: 10m
+        labels:
+          severity: warning
+        annotations:
+          summary: "{{ $labels.instance }}: Keys and versions take most of memory_bytes_max; soon new keys are refused."
+          action: "Raise the limit, delete keys, or add nodes."
+      - alert: QuoratePurgesHeldBack
+        expr: "quorate_health_reason{reason=\"purges-held-back\"} == 1"
+        for: 5m
+        labels:
+          severity: warning
+        annotations:
+          summary: "{{ $labels.instance }}: Deleted and expired keys stay in memory, because one of their replicas is down."
+          action: "Start that node, or give it up with the command that `kvctl status` shows."
+      - alert: QuorateMovesPaused
+        expr: "quorate_health_reason{reason=\"moves-paused\"} == 1"
+        for: 5m
+        labels:
+          severity: warning
+        annotations:
+          summary: "{{ $labels.instance }}: A node has no disk space or memory for the copies that move to it."
+          action: "Make room on it, add a node, or run `kvctl topology undo`."
+      - alert: QuorateValueTooLarge
+        expr: "quorate_health_reason{reason=\"value-too-large\"} == 1"
+        for: 5m
+        labels:
+          severity: warning
+        annotations:
+          summary: "{{ $labels.instance }}: A node lacks a value that is too large for its log. That partition can't be repaired, purged or moved."
+          action: "Restart the node with the segment_bytes of the others."
+      - alert: QuorateCertificateExpired
+        expr: "quorate_health_reason{reason=\"certificate-expired\"} == 1"
+        for: 0m
+        labels:
+          severity: critical
+        annotations:
+          summary: "{{ $labels.instance }}: The certificate of the node or its CA has expired; new connections with TLS fail."
+          action: "Run `kvctl cert renew`, and copy the file to the node. If it is the CA, change the CA as security.md describes."
+      - alert: QuorateCertificateEnds
+        expr: "quorate_health_reason{reason=\"certificate-expires\"} == 1"
+        for: 5m
+        labels:
+          severity: warning
+        annotations:
+          summary: "{{ $labels.instance }}: The certificate of the node or its CA expires soon; new connections with TLS fail after that."
+          action: "Run `kvctl cert renew`, and copy the file to the node. If it is the CA, change the CA as security.md describes."
+      - alert: QuorateUnnamedPeersAllowed
+        expr: "quorate_health_reason{reason=\"unnamed-peers-allowed\"} == 1"
+        for: 1h
+        labels:
+          severity: warning
+        annotations:
+          summary: "{{ $labels.instance }}: tls.allow_unnamed_peers is set, so every server certificate of the CA can join the cluster and receive its data."
+          action: "Give each node a certificate with the URI urn:quorate:node:ID, then remove the setting and send SIGHUP."
+      - alert: QuorateReloadFailing
+        expr: "quorate_health_reason{reason=\"reload-failing\"} == 1"
+        for: 5m
+        labels:
+          severity: warning
+        annotations:
+          summary: "{{ $labels.instance }}: Certificates, users or their settings on disk can't be used. The older ones are in force, and a restart may fail."
+          action: "The log line \"reload failed\" names the file and its error."
+      - alert: QuorateAuditLinesLost
+        expr: "rate(quorate_audit_lines_lost_total[5m]) > 0"
+        for: 1m
+        labels:
+          severity: critical
+        annotations:
+          summary: "{{ $labels.instance }}: Lines of the audit log can't be written; requests go on without them."
+          action: "Check the space and the speed of the disk with audit.file."
       - alert: QuorateNodeDown
         expr: "up{job=\"quorate\"} == 0 or absent(up{job=\"quorate\"})"
         for: 1m
@@ -10,14 +202,6 @@ groups:
         annotations:
           summary: "{{ $labels.instance }}: The node does not answer scrapes, or Prometheus has no node to scrape. A node also exits if its disk fails."
           action: "Check the process and its last log lines. The other nodes store hints for it for hint_window."
-      - alert: QuoratePeerDown
-        expr: "quorate_peer_alive == 0"
-        for: 1m
-        labels:
-          severity: warning
-        annotations:
-          summary: "{{ $labels.instance }}: This node sends no requests to the peer."
-          action: "`kvctl status` shows the reason: refused, silent, or another ring. If both nodes are up, check the network between them."
       - alert: QuorateUnavailable
         expr: "sum by (instance) (rate(quorate_requests_total{outcome=\"unavailable\"}[5m])) > 0"
         for: 1m
@@ -58,14 +242,6 @@ groups:
         annotations:
           summary: "{{ $labels.instance }}: Keys have ten or more siblings; at 64 their writes are refused."
           action: "Clients must write with the context of a read. `kvctl resolve` replaces the siblings of a key."
-      - alert: QuorateLogFailed
-        expr: "quorate_wal_failed == 1"
-        for: 0m
-        labels:
-          severity: critical
-        annotations:
-          summary: "{{ $labels.instance }}: The node refuses writes and answers reads: its disk is full, or the log could not be written or synced."
-          action: "Free disk space: writes are then accepted again. If the log line shows a disk error, repair the disk and restart the node."
       - alert: QuorateSyncSlow
         expr: "rate(quorate_wal_sync_duration_seconds_total[5m]) / rate(quorate_wal_syncs_total[5m]) > 0.05"
         for: 10m
@@ -90,22 +266,6 @@ groups:
         annotations:
           summary: "{{ $labels.instance }}: A run on disk was corrupt or could not be read; the node repairs it from other replicas."
           action: "The log line shows the file and the partition. Check the disk."
-      - alert: QuorateValuesLost
-        expr: "quorate_store_lost_values > 0"
-        for: 5m
-        labels:
-          severity: critical
-        annotations:
-          summary: "{{ $labels.instance }}: Values can't be read from disk, and no other replica has supplied them."
-          action: "Start the other replicas. If there are none, write or delete the keys that the log line names, or restore a backup."
-      - alert: QuorateMemoryFills
-        expr: "quorate_store_index_bytes > 0.7 * quorate_memory_max_bytes"
-        for: 10m
-        labels:
-          severity: warning
-        annotations:
-          summary: "{{ $labels.instance }}: Keys and versions take most of memory_bytes_max; soon new keys are refused."
-          action: "Raise the limit, delete keys, or add nodes."
       - alert: QuorateCheckpointsFail
         expr: "increase(quorate_checkpoints_failed_total[15m]) > 0"
         for: 0m
@@ -146,14 +306,6 @@ groups:
         annotations:
           summary: "{{ $labels.instance }}: For an hour, some partition was not found identical on all replicas. Its deleted keys stay in memory."
           action: "`kvctl repair` shows the node that differs or is down, `kvctl diff` the keys. Ignore it if repair_interval is that long."
-      - alert: QuorateBehind
-        expr: "quorate_partitions_behind > 0"
-        for: 15m
-        labels:
-          severity: warning
-        annotations:
-          summary: "{{ $labels.instance }}: The node lost its disk, or was started with an older copy of it, and its copies are still incomplete."
-          action: "Start the nodes that are down: it reads its partitions from all other replicas."
       - alert: QuorateMovesWait
         expr: "quorate_topology_partitions_to_move > 0 and increase(quorate_topology_copies_moved_total[15m]) == 0"
         for: 15m
@@ -210,30 +362,6 @@ groups:
         annotations:
           summary: "{{ $labels.instance }}: The node has started more than twice within an hour."
           action: "The last log lines before each exit show the reason. Exit code 12: the log is damaged."
-      - alert: QuorateCertificateEnds
-        expr: "quorate_tls_certificate_expiry_timestamp_seconds - time() < 30 * 86400"
-        for: 1h
-        labels:
-          severity: warning
-        annotations:
-          summary: "{{ $labels.instance }}: The certificate of the node or its CA ends within 30 days; no peer or client can connect after that."
-          action: "`kvctl cert renew`, and copy the file to the node."
-      - alert: QuorateReloadFailing
-        expr: "quorate_reload_failing == 1"
-        for: 5m
-        labels:
-          severity: warning
-        annotations:
-          summary: "{{ $labels.instance }}: Certificates, users or their settings on disk can't be used. The older ones are in force, and a restart may fail."
-          action: "The log line \"reload failed\" names the file and its error."
-      - alert: QuorateAuditLinesLost
-        expr: "rate(quorate_audit_lines_lost_total[5m]) > 0"
-        for: 1m
-        labels:
-          severity: critical
-        annotations:
-          summary: "{{ $labels.instance }}: Lines of the audit log can't be written; requests go on without them."
-          action: "Check the space and the speed of the disk with audit.file."
       - alert: QuorateLoginsFail
         expr: "rate(quorate_logins_failed_total[5m]) > 0.1"
         for: 10m
