@@ -101,6 +101,8 @@ impl Client<'_> {
         for &k in &self.members {
             self.cluster.set_free_space(k, Some(FREE_BYTES));
         }
+        // The disks were unlimited until now, and a fast client would fill them before they are measured again.
+        self.cluster.run_for(Duration::from_secs(1));
         // Replicas also give the space of their logs and of dead data to these values.
         let keys_max = 20 * FREE_BYTES as usize / VALUE_BYTES;
         for number in 0..keys_max {
