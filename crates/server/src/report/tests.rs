@@ -21,6 +21,7 @@ const FIXED: &[&str] = &[
     "key_bytes_max",
     "peer_bytes_max",
     "disk_reads_max",
+    "disk_backlog",
     "loading",
     "link_outstanding_bytes_max",
     "status_requests_max",
