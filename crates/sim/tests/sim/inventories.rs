@@ -52,7 +52,7 @@ fn a_join_with_200_keyspaces_sends_less_than_twice_as_much_as_with_one() {
 
 #[test]
 fn repair_moves_and_a_new_disk_find_all_keys_with_inventories_and_with_a_release_that_has_none() {
-    for protocol in [PROTOCOL_MAX, PROTOCOL_CHANGES] {
+    for protocol in [PROTOCOL_MAX, PROTOCOL_CHANGES].into_iter().take(crate::size(1, 2) as usize) {
         let mut cluster = start(2, protocol);
         // n3 then leads the comparison of buckets in which it has nothing.
         cluster.kill(3);
