@@ -7,6 +7,7 @@
 
 mod arrows;
 mod bans;
+mod failures;
 mod links;
 mod manifests;
 mod package;

@@ -80,3 +80,9 @@ fn a_key_that_an_emptied_node_had_deleted_stays_deleted_after_kvctl_repair() {
         }
     }
 }
+
+#[test]
+#[cfg_attr(not(all_tests), ignore = "long: needs QUORATE_TESTS=all")]
+fn a_corrupt_log_a_lost_machine_and_a_lost_majority_each_have_a_way_out() {
+    crate::transcript::replay("transcripts/losses.md");
+}
