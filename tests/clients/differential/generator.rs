@@ -108,7 +108,8 @@ fn fixed() -> Vec<Command> {
 }
 
 /// Commands on data by how often each is generated: `K` a key, `V` a value, `N` a number, `I` a small one, `B` the type of a
-/// bit field, `O` its offset, `a/b` one of these words. Fractions are binary, as Redis rounds others by its processor.
+/// bit field, `O` its offset, `P` the payload of a value,
+/// `a/b` one of these words. Fractions are binary, as Redis rounds others by its processor.
 const DATA: &[(u32, &str)] = &[
     (12, "SET K V"),
     (2, "SET K V EX N"),
@@ -169,6 +170,12 @@ const DATA: &[(u32, &str)] = &[
     (1, "DELEX K"),
     (4, "DELEX K IFEQ/IFNE 1/2"),
     (2, "SETNX K V"),
+    (2, "RESTORE K 0/3000000000000 P ABSTTL"),
+    (1, "RESTORE K 0/5/-1/x P REPLACE ABSTTL/x"),
+    (1, "RESTORE K 0 V REPLACE"),
+    (1, "RESTORE-ASKING K 0 P"),
+    // The payload of a value has the version of its server. tests/cluster/import.rs has Redis restore one of ours.
+    (1, "DUMP missing"),
     (2, "GETSET K 1/2"),
     (2, "GETDEL K"),
     (4, "INCR K"),
@@ -199,6 +206,7 @@ fn word(template: &'static str) -> BoxedStrategy<Vec<u8>> {
             1 => (0..70_000_usize).prop_map(|len| vec![b'v'; len]),
         ]
         .boxed(),
+        "P" => word("V").prop_map(|value| quorate_interchange::rdb::to_payload(&value)).boxed(),
         "N" => number().boxed(),
         "I" => (-14_i64..14).prop_map(|number| number.to_string().into_bytes()).boxed(),
         "B" => word("u1/u5/u8/u16/u63/i1/i4/i8/i33/i63/i64/u64/i0"),
