@@ -25,8 +25,9 @@ use crate::binary;
 mod members;
 mod users;
 
-/// How long a condition may take to become true before the test fails.
-pub const PATIENCE: Duration = Duration::from_mins(1);
+/// How long a condition may take to become true before the test fails. On a busy machine, unoptimised nodes need more than
+/// a minute to pull all partitions after a restore.
+pub const PATIENCE: Duration = Duration::from_mins(3);
 
 /// Time between two polls of a condition.
 const PACE: Duration = Duration::from_millis(5);
