@@ -85,7 +85,7 @@ the_image_starts_only_with_the_variables_of_a_documented_command() {
     ln -s "$SOURCE/packaging" .
     grep -E '^kvctl (cert|user) ' "$page" | PATH=$ROOT/usr/bin:$PATH sh -e
     mv certs/ca.key .
-    chown 12345 certs/{n1.key,users.toml}
+    chown 12345 certs/{n1.key,users.toml} admin.secret
     mv certs "$ROOT/etc/quorate"
     mv admin.secret "$ROOT"
     mapfile -t variables < <(grep -oP -- '-e \KKV__(TLS|AUTH)\S+' "$page")
