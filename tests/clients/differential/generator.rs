@@ -41,7 +41,7 @@ const OPTIONS: &[&str] = &[
 const FIXED: &str = "PING|PING x|PING a b|ECHO x|ECHO|ECHO a b|SELECT 0|SELECT 1|SELECT -1|SELECT x|\
     SELECT 9223372036854775808|HELLO|HELLO 2|HELLO 3|HELLO 3 SETNAME me|HELLO 3 SETNAME a¤b|HELLO 2 SETNAME a¤b AUTH default x|CLIENT SETNAME a¤b|HELLO 3 SETNAME|HELLO 4|HELLO x|HELLO 3 BOGUS|\
     HELLO 2 AUTH default x|HELLO 2 AUTH nobody x|HELLO 3 AUTH default|AUTH x|AUTH default x|AUTH nobody x|AUTH|AUTH a b c|\
-    RESET|RESET x|READONLY|READWRITE|READONLY x|TIME|TIME x|DBSIZE|DBSIZE x|\
+    RESET|RESET x|READONLY|READWRITE|READONLY x|TIME|TIME x|DBSIZE|DBSIZE x|DUMP|DUMP missing|\
     EXEC|EXEC x|DISCARD|DISCARD x|MULTI x|KEYS|KEYS *|KEYS key:?|BITFIELD a|BITFIELD a OVERFLOW x|BITFIELD a GET u8|\
     GETBIT a -1|GETBIT a #1|SETBIT a 4294967296 1|SETBIT a 4294967295 1|BITFIELD a SET u8 0 1 SET u8 #2000000 1|\
     COMMAND INFO append bitfield bitfield_ro decr decrby getbit getdel getset incr incrby incrbyfloat setbit setnx setrange|\
@@ -174,8 +174,6 @@ const DATA: &[(u32, &str)] = &[
     (1, "RESTORE K 0/5/-1/x P REPLACE ABSTTL/x"),
     (1, "RESTORE K 0 V REPLACE"),
     (1, "RESTORE-ASKING K 0 P"),
-    // The payload of a value has the version of its server. tests/cluster/import.rs has Redis restore one of ours.
-    (1, "DUMP missing"),
     (2, "GETSET K 1/2"),
     (2, "GETDEL K"),
     (4, "INCR K"),
