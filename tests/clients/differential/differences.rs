@@ -45,6 +45,12 @@ pub const DIFFERENCES: &[Difference] = &[
         near,
     ),
     difference(
+        &["RESTORE", "RESTORE-ASKING"],
+        "a wrong argument is reported before an existing key is",
+        &["SET a 1", "RESTORE a 0 x"],
+        |_, ours, theirs| matches!((ours, theirs), (Reply::Error(_), Reply::Error(theirs)) if theirs.starts_with("BUSYKEY")),
+    ),
+    difference(
         &["UNLINK"],
         "returns the number of keys that were named, because it reads nothing",
         &["DEL a", "UNLINK a"],
