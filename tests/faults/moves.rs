@@ -10,7 +10,6 @@ use quorate_wal::testkit::SplitMix;
 
 use crate::cases::{Outcome, passed, skipped};
 use crate::disk::{Mount, probe_tmpfs};
-use crate::disks::fill;
 use crate::folder::Folder;
 use crate::settings::Settings;
 
@@ -34,11 +33,13 @@ pub fn a_removal_that_would_fill_a_disk_is_refused_and_if_forced_pauses_while_wr
     cluster.start_all();
     cluster.await_members(&[1, 2]);
     write_values(&cluster)?;
-    fill(&ballast)?;
-    fs::File::options().write(true).open(&ballast)?.set_len(fs::metadata(&ballast)?.len() - FREE_BYTES)?;
+    // The disk is never quite full: the node would then delete its spare segments, and have room for the copies.
+    let space = rustix::fs::statvfs(&disk)?;
+    fs::write(&ballast, vec![0; (space.f_bavail * space.f_frsize - FREE_BYTES) as usize])?;
 
     let is_refused = |flag| {
-        let ran = cluster.kvctl(&["topology", "remove", "n2", "--coordinator", "n2", flag]);
+        let ran =
+            cluster.kvctl(&["topology", "remove", "n2", "--coordinator", "n2", "--timeout", "1m", flag]);
         ran.code == 2 && ran.stderr.contains("n1 needs about") && ran.stderr.contains("more disk space")
     };
     cluster.await_that("the dry run is refused", || is_refused("--dry-run"));
