@@ -95,6 +95,9 @@ impl Cluster {
                 Ok(LogEntry::Truncation { keyspace, mark }) => {
                     self.note_truncation(k, keyspace, mark.version());
                 }
+                Ok(LogEntry::ClockCeiling(ceiling)) => {
+                    self.invariants.logged.on_ceiling(shard, through, ceiling)
+                }
                 Ok(LogEntry::Seal(mark)) => self.note_seal(k, mark),
                 Ok(LogEntry::Vote { keyspace, key, vote, record }) => {
                     self.check_key_vote(k, keyspace, key, quorate_types::KeyVote(vote));

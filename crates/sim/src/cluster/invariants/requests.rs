@@ -27,6 +27,8 @@ pub(super) struct Requests {
     too_early: BTreeMap<ReadId, PartitionId>,
     /// Clients' writes and LINEARIZABLE reads by session and number; `None` once answered.
     writes: BTreeMap<(u64, u64), Option<Write>>,
+    /// Those of them that are puts and bring no version.
+    new_puts: BTreeSet<(u64, u64)>,
     /// The newest truncation of each keyspace that each node has logged. It supersedes a write as a record does.
     truncated: BTreeMap<(KeyspaceId, NodeId), Version>,
     /// The last epoch in which each coordinator has sent each key to each node.
@@ -41,6 +43,9 @@ impl Cluster {
         {
             let write = self.invariants.requests.writes.entry((session, request.number));
             write.or_insert_with(|| Some((*keyspace, key.clone(), *level)));
+            if matches!(request.body, RequestBody::Put { version: None, .. }) {
+                self.invariants.requests.new_puts.insert((session, request.number));
+            }
         }
     }
 
@@ -70,6 +75,9 @@ impl Cluster {
             ResponseBody::Read(ReadOutcome::Found { record }) => (record.version, true),
             _ => return,
         };
+        if self.invariants.requests.new_puts.remove(&(origin.session.0, origin.number)) {
+            self.check_ceiling(by, version);
+        }
         let partition = self.partition_of(&key);
         let Requests { truncated, sent_in, .. } = &self.invariants.requests;
         let newest = |node: NodeId| {
@@ -102,6 +110,15 @@ impl Cluster {
         let mut topologies = self.topologies.range(epoch..=self.topology_of(by).epoch());
         if !topologies.any(|(_, topology)| is_met(topology)) {
             self.violated(format!("n{} acknowledges {version} without {level} in every replica set", by.0));
+        }
+    }
+
+    /// A version from a node's own clock lies below a durable ceiling. Otherwise a restart could assign it again.
+    fn check_ceiling(&mut self, by: ShardId, version: Version) {
+        let is_from_own_clock =
+            version.node == node_id(by.0) && version.timestamp.wall_ms() <= self.now_at(by.0).wall_ms;
+        if is_from_own_clock && self.invariants.logged.awaits_ceiling(by, version.timestamp) {
+            self.violated(format!("n{} acknowledges {version} before its clock ceiling is durable", by.0));
         }
     }
 
