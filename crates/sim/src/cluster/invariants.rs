@@ -96,7 +96,7 @@ impl Cluster {
                     self.note_truncation(k, keyspace, mark.version());
                 }
                 Ok(LogEntry::ClockCeiling(ceiling)) => {
-                    self.invariants.logged.on_ceiling(shard, through, ceiling)
+                    self.invariants.logged.on_ceiling(shard, through, ceiling);
                 }
                 Ok(LogEntry::Seal(mark)) => self.note_seal(k, mark),
                 Ok(LogEntry::Vote { keyspace, key, vote, record }) => {
