@@ -152,7 +152,7 @@ impl Headroom {
         self.oversized = Some((self.oversized.map_or(bytes, |(largest, _)| largest.max(bytes)), now));
     }
 
-    /// What peers are told.
+    /// The free room that this shard reports to its peers.
     pub(crate) fn room(&self) -> Room {
         let memory_bytes = self.share(MOVES_SHARE).saturating_sub(self.live_key_bytes());
         Room {

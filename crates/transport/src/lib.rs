@@ -60,7 +60,7 @@
 //! - [`memory::Network`] gives the same deliveries for the same seed and calls, and accounts for every frame.
 //!
 //! # Cancellation
-//! The functions of [`handshake`] are not safe to cancel: the greeting may be half done, so drop the connection. All other async
+//! The functions of [`handshake`] are not safe to cancel: the handshake may be half done, so drop the connection. All other async
 //! functions are. A cancelled dial or TLS handshake closes its socket.
 //!
 //! # Not guaranteed

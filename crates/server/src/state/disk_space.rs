@@ -8,7 +8,7 @@ use tracing::{info, warn};
 
 use crate::state::NodeState;
 
-/// What operators are told if the disk is full.
+/// The message for operators if the disk is full.
 pub(crate) fn why_full(level: SpaceLevel) -> Option<String> {
     let remedy = match level {
         SpaceLevel::Full => {
