@@ -5,6 +5,7 @@ mod command_line;
 mod data;
 mod help;
 pub mod interchange;
+pub mod key;
 pub mod security;
 mod sim;
 pub mod storage;
@@ -25,8 +26,8 @@ pub use self::bench::{Bench, Check, Preset};
 pub use self::command_line::CommandLine;
 pub use self::data::{Create, Del, Entry, Expire, Get, Incr, Put, Resolve, Scan, Truncate, Update};
 pub use self::sim::{SimReplay, SimRun, SimShape, SimShrink, SimVerb};
-use crate::exit::Exit;
-use crate::wal_verbs::args::WalVerb;
+use crate::commands::wal::args::WalVerb;
+use crate::output::exit::Exit;
 
 /// The default of `--timeout`.
 pub const TIMEOUT: Duration = Duration::from_secs(2);

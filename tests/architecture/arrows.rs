@@ -94,11 +94,13 @@ fn the_table_itself_has_no_upward_arrow() {
 }
 
 /// The modules of `crates/server`: each may use those before it.
-const SERVER_MODULES: [&str; 11] = [
+const SERVER_MODULES: [&str; 13] = [
     "config",
     "error",
     "release_memory",
     "logs",
+    "connection_id",
+    "metrics",
     "inbox",
     "state",
     "disk",

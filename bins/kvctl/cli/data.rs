@@ -6,7 +6,7 @@ use clap::Args;
 use quorate_types::{CausalContext, Level, Version};
 
 use super::{RequestArgs, level, positive_duration};
-use crate::key::Key;
+use crate::cli::key::Key;
 
 /// `get`, `ttl` and `explain`
 #[derive(Args, Debug)]

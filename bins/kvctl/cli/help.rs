@@ -9,7 +9,7 @@ use std::fmt::Write as _;
 
 use clap::Command;
 
-use crate::terminal::Terminal;
+use crate::output::terminal::Terminal;
 
 const EXAMPLES: &str = include_str!("examples.txt");
 /// The width of the column of verbs.

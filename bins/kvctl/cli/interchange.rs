@@ -8,7 +8,7 @@ use clap::{Args, ValueEnum};
 use quorate_interchange::Encoding;
 
 use super::{RequestArgs, positive_duration};
-use crate::key::Key;
+use crate::cli::key::Key;
 
 /// The format of a file with keys.
 #[derive(ValueEnum, Clone, Copy, Debug, PartialEq, Eq)]

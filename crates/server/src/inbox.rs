@@ -13,12 +13,8 @@ use std::sync::{Mutex, MutexGuard, PoisonError};
 use tokio::sync::Notify;
 
 pub(crate) mod caller;
-pub(crate) mod connection_id;
-pub(crate) mod latency;
 pub(crate) mod message;
 pub(crate) mod new_connection;
-pub(crate) mod request_counts;
-pub(crate) mod request_labels;
 pub(crate) mod scatter_gather;
 
 use message::ShardMessage;
@@ -149,7 +145,7 @@ mod tests {
     use quorate_node::Drain;
 
     use super::*;
-    use crate::inbox::connection_id::ConnectionId;
+    use crate::connection_id::ConnectionId;
 
     fn inbox() -> Inbox {
         Inbox::new(InboxLimits { frame_bytes_max: 100, batches_max: 2 })

@@ -42,6 +42,7 @@
 //! | `disk` | threads that wait for the disk: checkpoints, hints, topology |
 //! | `state` | what all threads share, certificates and users included |
 //! | `inbox` | messages to a shard |
+//! | `metrics`, `connection_id` | counts and latencies of requests; the numbers of connections |
 //! | `logs`, `config` | log lines, configuration |
 //!
 //! # Guaranteed
@@ -62,11 +63,13 @@
 #![forbid(unsafe_code)]
 
 pub mod config;
+mod connection_id;
 mod disk;
 mod error;
 mod inbox;
 mod listen;
 pub mod logs;
+mod metrics;
 mod release_memory;
 mod report;
 mod shard;

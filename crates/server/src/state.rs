@@ -41,8 +41,8 @@ use quorate_types::{ClusterId, Generation, NodeId, Refusal, SessionId};
 use tokio::sync::{Semaphore, oneshot, watch};
 use tracing::{info, warn};
 
+use crate::connection_id::ConnectionId;
 use crate::inbox::caller::Caller;
-use crate::inbox::connection_id::ConnectionId;
 use crate::inbox::message::ShardMessage;
 use crate::inbox::scatter_gather::{
     RepairRequester, SCRAPES_MAX, ScatterGather, ScrapeReply, ShardMetrics, StatusQueue, StatusQueueFull,

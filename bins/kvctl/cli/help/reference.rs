@@ -6,7 +6,7 @@ use clap::{Arg, Args as _, Command, CommandFactory as _};
 
 use super::{examples, groups, summary};
 use crate::cli::{Cli, RequestArgs};
-use crate::exit::Exit;
+use crate::output::exit::Exit;
 
 fn page() -> String {
     let root = Cli::command();

@@ -6,7 +6,7 @@ use std::sync::atomic::{AtomicU64, Ordering};
 
 use quorate_transport::tls::{CertificateFields, TlsPeer};
 
-use crate::inbox::request_labels::Protocol;
+use crate::metrics::request_labels::Protocol;
 
 /// A client or peer that was accepted.
 #[derive(Debug)]

@@ -12,7 +12,7 @@ use quorate_wire::{LostKey, Request, Response};
 use tokio::sync::oneshot;
 use tracing::Span;
 
-use crate::inbox::connection_id::ConnectionId;
+use crate::connection_id::ConnectionId;
 use crate::inbox::new_connection::{NewConnection, NewRedisClient};
 use crate::inbox::scatter_gather::{RepairRequest, ScrapeRequest, StatusRequest};
 use crate::release_memory::Pace;

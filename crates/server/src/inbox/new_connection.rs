@@ -8,8 +8,8 @@ use quorate_resp::{Peer, Settings};
 use quorate_transport::{Connection, Detached, DetachedSocket, TransportError};
 use tokio::sync::{OwnedSemaphorePermit, oneshot};
 
+use crate::connection_id::ConnectionId;
 use crate::inbox::caller::Caller;
-use crate::inbox::connection_id::ConnectionId;
 
 /// What is at the other end.
 #[derive(Debug)]

@@ -12,7 +12,7 @@ use quorate_types::NodeId;
 use quorate_wire::{GossipRow, RepairView};
 use tokio::sync::{OwnedSemaphorePermit, oneshot};
 
-use crate::inbox::request_counts::RequestCounts;
+use crate::metrics::request_counts::RequestCounts;
 
 /// `scrapes_max`: scrapes in progress on a node; further ones are `Overloaded`.
 pub(crate) const SCRAPES_MAX: usize = 64;

@@ -11,7 +11,7 @@ use quorate_wire::Login;
 use tokio::net::TcpStream;
 
 use crate::inbox::caller::{Caller, Counted};
-use crate::inbox::request_labels::Protocol;
+use crate::metrics::request_labels::Protocol;
 use crate::state::NodeState;
 use crate::state::security::policy::Policy;
 

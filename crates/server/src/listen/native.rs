@@ -26,12 +26,12 @@ use tokio::sync::{OwnedSemaphorePermit, Semaphore};
 use tokio::task::JoinSet;
 use tracing::{debug, info, warn};
 
+use crate::connection_id::ConnectionId;
 use crate::inbox::caller::Caller;
-use crate::inbox::connection_id::ConnectionId;
 use crate::inbox::message::ShardMessage;
 use crate::inbox::new_connection::{NativeClient, NewConnection, Remote, Socket};
-use crate::inbox::request_labels::Protocol;
 use crate::listen::bound::ACCEPT_PAUSE;
+use crate::metrics::request_labels::Protocol;
 use crate::state::NodeState;
 use crate::state::security::Security;
 use crate::state::storage_queue::{STORAGE_JOBS_MAX, StorageJob};

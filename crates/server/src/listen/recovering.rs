@@ -18,10 +18,10 @@ use tokio::sync::Semaphore;
 use tracing::error;
 
 use crate::error::StartError;
-use crate::inbox::request_labels::Protocol;
 use crate::listen::bound::{ACCEPT_PAUSE, Bound};
 use crate::listen::redis::send_last;
 use crate::listen::thread::ListenerThread;
+use crate::metrics::request_labels::Protocol;
 use crate::state::security::Security;
 use crate::state::thread::{runtime, spawn};
 

@@ -21,8 +21,8 @@ use tracing::{debug, info, warn};
 use crate::inbox::caller::Caller;
 use crate::inbox::message::ShardMessage;
 use crate::inbox::new_connection::NewRedisClient;
-use crate::inbox::request_labels::Protocol;
 use crate::listen::bound::{ACCEPT_PAUSE, Bound};
+use crate::metrics::request_labels::Protocol;
 use crate::state::NodeState;
 use crate::state::log_limiter::LogLimiter;
 

@@ -8,7 +8,7 @@ use serde_json::{Value, json};
 
 use super::alerts::{self, Alert, alerts};
 use super::table::{Group, Kind, Metric, Source, table};
-use crate::inbox::request_labels::{LEVELS, Outcome, Protocol, Verb};
+use crate::metrics::request_labels::{LEVELS, Outcome, Protocol, Verb};
 use crate::state::limits::LIMITS;
 
 /// The name of the samples; those of a histogram have further suffixes.

@@ -8,9 +8,9 @@ use quorate_wire::{KeyspaceRepair, KeyspaceStatus, MemberState};
 use super::snapshot::{PeerMetrics, Sample, Snapshot, Value};
 use super::table::Source::{Counter, Counters, Found};
 use super::table::{Group, Kind, Metric};
-use crate::inbox::latency::LatencyHistogram;
-use crate::inbox::request_counts::AnswerCount;
-use crate::inbox::request_labels::Protocol;
+use crate::metrics::latency::LatencyHistogram;
+use crate::metrics::request_counts::AnswerCount;
+use crate::metrics::request_labels::Protocol;
 use crate::report::repair;
 use crate::state::limits::LIMITS;
 

@@ -10,8 +10,8 @@ use quorate_types::NodeId;
 use quorate_wal::{Marks, Stats};
 use quorate_wire::{GossipRow, NodeStatus, RepairView};
 
-use crate::inbox::request_counts::RequestCounts;
 use crate::inbox::scatter_gather::ShardMetrics;
+use crate::metrics::request_counts::RequestCounts;
 use crate::report::status::merged;
 use crate::report::{cluster, repair};
 use crate::state::NodeState;

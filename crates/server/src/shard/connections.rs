@@ -17,8 +17,8 @@ use quorate_wire::{Encode, FrameWriter, PeerMessage, Response, ResponseBody, Wir
 use tokio::task::AbortHandle;
 use tracing::{error, warn};
 
+use crate::connection_id::ConnectionId;
 use crate::inbox::caller::Caller;
-use crate::inbox::connection_id::ConnectionId;
 use crate::inbox::new_connection::NativeClient;
 use crate::shard::in_flight::InFlightLimit;
 use crate::state::counters::Counters;

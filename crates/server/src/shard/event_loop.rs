@@ -25,7 +25,7 @@ use tracing::error;
 use crate::disk::hints::HintQueue;
 use crate::disk::topology::TopologyQueue;
 use crate::inbox::message::ShardMessage;
-use crate::inbox::request_counts::Meter;
+use crate::metrics::request_counts::Meter;
 use crate::shard::admission::Admission;
 use crate::shard::connections::ConnectionTable;
 use crate::shard::cross_shard::CrossShard;

@@ -10,7 +10,7 @@ use quorate_types::SessionId;
 use quorate_wire::Response;
 use tracing::Span;
 
-use crate::inbox::connection_id::ConnectionId;
+use crate::connection_id::ConnectionId;
 use crate::inbox::message::HttpReply;
 use crate::shard::connections::NumberHasher;
 

@@ -6,8 +6,8 @@ use bytes::Bytes;
 use quorate_node::LinkLoss;
 use quorate_transport::{FrameSource, TransportError};
 
+use crate::connection_id::ConnectionId;
 use crate::inbox::Inbox;
-use crate::inbox::connection_id::ConnectionId;
 use crate::inbox::message::ShardMessage;
 use crate::shard::in_flight::InFlightLimit;
 

@@ -14,8 +14,8 @@ use quorate_types::{Mono, NodeId, NodeTiming, PageStart, ReadRepair, key_to_text
 use quorate_wire::ResponseBody;
 use tracing::warn;
 
-use crate::inbox::connection_id::ConnectionId;
-use crate::inbox::request_labels::{LEVELS, Labels, Outcome, Protocol, Verb};
+use crate::connection_id::ConnectionId;
+use crate::metrics::request_labels::{LEVELS, Labels, Outcome, Protocol, Verb};
 use crate::state::log_limiter::LogLimiter;
 use crate::state::node_info::NodeInfo;
 

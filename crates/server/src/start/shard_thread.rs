@@ -11,7 +11,7 @@ use tokio::runtime::Runtime;
 use crate::disk::hints::HintQueue;
 use crate::disk::topology::TopologyQueue;
 use crate::inbox::message::ShardMessage;
-use crate::inbox::request_counts::Meter;
+use crate::metrics::request_counts::Meter;
 use crate::release_memory::report_pace;
 use crate::shard::admission::Admission;
 use crate::shard::connections::ConnectionTable;

@@ -5,7 +5,7 @@ use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 
 use quorate_resp::{ClientFilter, ClientInfo};
 
-use crate::inbox::connection_id::ConnectionId;
+use crate::connection_id::ConnectionId;
 use crate::state::partial_commands::PartialCommands;
 
 /// See the module. Locked only when a client connects, disconnects, changes its name or lists the others.

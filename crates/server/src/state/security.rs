@@ -27,7 +27,7 @@ use tracing::info;
 
 use crate::error::StartError;
 use crate::inbox::caller::{Caller, OpenConnections};
-use crate::inbox::request_labels::Protocol;
+use crate::metrics::request_labels::Protocol;
 use crate::state::clock::Clock;
 use crate::state::counters::Counters;
 use audit::{Audit, Entry};

@@ -6,7 +6,7 @@ use quorate_node::{Direction, Event, LinkId, LinkLoss};
 use quorate_types::{Now, SessionId};
 use tracing::debug;
 
-use crate::inbox::connection_id::ConnectionId;
+use crate::connection_id::ConnectionId;
 use crate::inbox::message::ShardMessage;
 use crate::inbox::new_connection::{NewConnection, Remote};
 use crate::shard::connections::ConnectionKind;

@@ -4,8 +4,8 @@ use quorate_status::Reason;
 use quorate_types::Now;
 use quorate_wire::{LostKey, PROTOCOL_ORDER, PeerMessage};
 
+use crate::connection_id::ConnectionId;
 use crate::disk::lost_values;
-use crate::inbox::connection_id::ConnectionId;
 use crate::inbox::message::LostValuesRequest;
 use crate::report::status;
 use crate::shard::connections::ConnectionKind;

@@ -10,7 +10,7 @@ use quorate_types::{Now, PartitionId, Refusal, SessionId, Token, Trace};
 use quorate_wire::{PeerMessage, Request, RequestBody, Response, ResponseBody, WireError, decode};
 use tracing::info;
 
-use crate::inbox::connection_id::ConnectionId;
+use crate::connection_id::ConnectionId;
 use crate::inbox::message::{CrossShardResponses, ShardMessage};
 use crate::inbox::new_connection::NativeClient;
 use crate::inbox::scatter_gather::{

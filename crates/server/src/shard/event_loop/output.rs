@@ -8,8 +8,8 @@ use quorate_types::{Refusal, WriteOutcome};
 use quorate_wire::{PeerMessage, Response, ResponseBody};
 use tracing::{Span, error, info, warn};
 
+use crate::connection_id::ConnectionId;
 use crate::disk::hints::Commands;
-use crate::inbox::connection_id::ConnectionId;
 use crate::inbox::message::ShardMessage;
 use crate::shard::admission::count_limits;
 use crate::shard::event_loop::{SHARD_QUEUE_MAX, STATUS_REQUESTS_MAX, ShardLoop};

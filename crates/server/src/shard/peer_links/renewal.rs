@@ -15,7 +15,7 @@ use tokio::sync::oneshot;
 use tracing::info;
 
 use super::{LocalShard, Peer, describe};
-use crate::inbox::connection_id::ConnectionId;
+use crate::connection_id::ConnectionId;
 use crate::inbox::message::ShardMessage;
 use crate::state::security::LINK_RENEWAL_PAUSE;
 use crate::state::security::policy::Policy;

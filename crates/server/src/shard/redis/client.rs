@@ -11,8 +11,8 @@ use tokio::sync::OwnedSemaphorePermit;
 use tokio::task::AbortHandle;
 
 use super::reader::ReadControl;
+use crate::connection_id::ConnectionId;
 use crate::inbox::caller::{Caller, Counted};
-use crate::inbox::connection_id::ConnectionId;
 use crate::state::counters::Counters;
 use crate::state::partial_commands::PartialCommand;
 

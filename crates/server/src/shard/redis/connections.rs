@@ -24,7 +24,7 @@ use tracing::{debug, info, warn};
 use super::client::{Blocked, Closing, RedisClient};
 use super::reader::{ReadControl, Reader};
 use super::settings::CurrentSettings;
-use crate::inbox::connection_id::ConnectionId;
+use crate::connection_id::ConnectionId;
 use crate::inbox::message::ShardMessage;
 use crate::inbox::new_connection::NewRedisClient;
 use crate::shard::connections::NumberHasher;

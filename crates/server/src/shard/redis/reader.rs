@@ -14,8 +14,8 @@ use quorate_node::LinkLoss;
 use quorate_transport::Socket;
 use tokio::sync::Notify;
 
+use crate::connection_id::ConnectionId;
 use crate::inbox::Inbox;
-use crate::inbox::connection_id::ConnectionId;
 use crate::inbox::message::ShardMessage;
 
 /// The buffer of a read doubles while reads fill it.

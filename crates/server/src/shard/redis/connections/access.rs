@@ -6,7 +6,7 @@ use quorate_auth::{Action, Subject};
 use quorate_resp::{AccessEvent, DriverReply};
 
 use super::RedisConnections;
-use crate::inbox::connection_id::ConnectionId;
+use crate::connection_id::ConnectionId;
 use crate::inbox::message::ShardMessage;
 
 impl RedisConnections {

@@ -6,7 +6,7 @@
 use std::sync::Arc;
 
 use super::RedisConnections;
-use crate::inbox::connection_id::ConnectionId;
+use crate::connection_id::ConnectionId;
 
 impl RedisConnections {
     /// From now on each client is closed after its next replies.

@@ -9,8 +9,8 @@ use tracing::warn;
 
 use super::super::client::Closing;
 use super::{CLOSING_TIMEOUT, RedisConnections};
+use crate::connection_id::ConnectionId;
 use crate::inbox::Inbox;
-use crate::inbox::connection_id::ConnectionId;
 use crate::inbox::message::ShardMessage;
 
 /// Checks within the shortest timeout.

@@ -1,0 +1,7 @@
+//! How commands reach a running cluster: finding it, connecting, and asking all of its nodes.
+
+pub mod bulk;
+pub mod cluster_status;
+pub mod endpoints;
+pub mod repair_status;
+pub mod session;

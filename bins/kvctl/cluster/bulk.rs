@@ -1,0 +1,179 @@
+//! What the verbs share that read or write many keys: patience with failing nodes, and a window of concurrent writes.
+
+use std::collections::HashSet;
+use std::sync::Arc;
+use std::time::{Duration, Instant};
+
+use bytes::Bytes;
+use quorate_client::{CausalContext, Client, ClientError, Conditional, Options, Record};
+use quorate_interchange::{Entry, Value};
+use quorate_types::{KeyspaceId, Refusal};
+use quorate_wire::{ExpiryRequest, RequestBody};
+use tokio::task::JoinSet;
+
+use crate::output::exit::Exit;
+use crate::output::failure;
+use crate::output::text::wall_ms;
+
+/// Most keys in flight, and their most bytes, unless one alone has more.
+const IN_FLIGHT_MAX: usize = 1024;
+const IN_FLIGHT_BYTES_MAX: usize = 8 << 20;
+/// For how long a request is repeated, which is enough for a node to restart.
+const PATIENCE: Duration = Duration::from_secs(30);
+const PAUSE: Duration = Duration::from_millis(200);
+
+/// Decides whether a request that is safe to repeat is sent again.
+#[derive(Default)]
+pub struct Patience {
+    first_failure: Option<Instant>,
+}
+
+impl Patience {
+    /// Pauses if `error` may pass by itself, and returns it if it will not or has lasted too long.
+    pub async fn wait(&mut self, error: ClientError) -> Result<(), ClientError> {
+        let may_pass =
+            matches!(failure::exit(&error), Exit::NotConnected | Exit::Unavailable | Exit::Unknown);
+        if !may_pass || self.first_failure.get_or_insert_with(Instant::now).elapsed() > PATIENCE {
+            return Err(error);
+        }
+        tokio::time::sleep(PAUSE).await;
+        Ok(())
+    }
+}
+
+/// The keyspace into which keys are written, and how.
+pub struct Destination {
+    pub client: Client,
+    pub options: Options,
+    pub has_siblings: bool,
+    pub keeps_existing: bool,
+}
+
+/// What became of a key that the cluster accepted.
+#[derive(Clone, Copy, Debug)]
+pub enum Stored {
+    Written,
+    ExistingKept,
+}
+
+impl Destination {
+    /// Fails if the user lacks a permission that the writes need. It removes the expiry of a key that does not exist, which
+    /// writes nothing.
+    pub async fn probe(&self, keyspace: KeyspaceId, timeout: Duration) -> Result<(), ClientError> {
+        let key = Bytes::from(format!("kvctl-probe-{}", wall_ms()));
+        let options = self.options.clone().deadline(timeout).without_retries();
+        let denial = |error: Option<ClientError>| {
+            error
+                .filter(|error| matches!(error, ClientError::Rejected { reason: Refusal::Denied { .. }, .. }))
+                .map_or(Ok(()), Err)
+        };
+        if self.has_siblings || self.keeps_existing {
+            denial(self.client.get(key.clone(), &options).await.err())?;
+        }
+        let probe = RequestBody::Expire {
+            keyspace,
+            key,
+            expiry: ExpiryRequest::Never,
+            read: None,
+            write: None,
+            version: None,
+        };
+        denial(self.client.forward(probe, &options).await.err())
+    }
+
+    async fn write(&self, entry: &Entry) -> Result<Stored, ClientError> {
+        let (mut patience, mut keeps_existing) = (Patience::default(), self.keeps_existing);
+        loop {
+            let (key, value) = (entry.key.clone(), &entry.values[0]);
+            // The rarer cases are boxed, which keeps the task of a plain put small.
+            let attempt = if self.has_siblings {
+                Box::pin(self.write_siblings(entry, &mut keeps_existing)).await
+            } else if keeps_existing {
+                Box::pin(self.client.create(key, value.bytes.clone(), &self.options_of(value))).await.map(
+                    |reply| {
+                        if matches!(reply.value, Conditional::Applied { .. }) {
+                            Stored::Written
+                        } else {
+                            Stored::ExistingKept
+                        }
+                    },
+                )
+            } else {
+                self.client
+                    .put(key, value.bytes.clone(), &self.options_of(value))
+                    .await
+                    .map(|_| Stored::Written)
+            };
+            match attempt {
+                Ok(stored) => return Ok(stored),
+                Err(error) => patience.wait(error).await?,
+            }
+        }
+    }
+
+    /// Siblings are written with the same context, so that they replace what the key had, but not each other.
+    async fn write_siblings(&self, entry: &Entry, keeps_existing: &mut bool) -> Result<Stored, ClientError> {
+        let seen =
+            self.client.get_all(entry.key.clone(), &CausalContext::default(), &self.options).await?.value;
+        // Once the key was found absent, the values that a later attempt finds are those of this one.
+        if std::mem::take(keeps_existing) && seen.records().next().is_some() {
+            return Ok(Stored::ExistingKept);
+        }
+        for value in entry.values.iter().rev() {
+            self.client
+                .replace(entry.key.clone(), Some(value.bytes.clone()), &seen.context, &self.options_of(value))
+                .await?;
+        }
+        Ok(Stored::Written)
+    }
+
+    fn options_of(&self, value: &Value) -> Options {
+        value.expires_at_ms.into_iter().fold(self.options.clone(), Options::expires_at_ms)
+    }
+}
+
+/// A write that has ended. `label` is what the caller passed to [`Writes::start`].
+pub struct Finished<T> {
+    pub label: T,
+    pub entry: Entry,
+    pub result: Result<Stored, ClientError>,
+}
+
+/// The writes in flight. No two have the same key, so that the later of two entries wins.
+#[derive(Default)]
+pub struct Writes<T> {
+    tasks: JoinSet<Finished<T>>,
+    keys: HashSet<Bytes>,
+    bytes: usize,
+}
+
+impl<T: Send + 'static> Writes<T> {
+    /// Waits for a write that must end before that of `entry` starts. `None`: it may start now.
+    pub async fn make_room(&mut self, entry: &Entry) -> Option<Finished<T>> {
+        let is_full = self.tasks.len() >= IN_FLIGHT_MAX || self.bytes >= IN_FLIGHT_BYTES_MAX;
+        if is_full || self.keys.contains(&entry.key) { self.next().await } else { None }
+    }
+
+    /// Starts to write an entry that has at least one value.
+    pub fn start(&mut self, destination: &Arc<Destination>, label: T, entry: Entry) {
+        self.keys.insert(entry.key.clone());
+        self.bytes += entry.bytes();
+        let destination = Arc::clone(destination);
+        self.tasks.spawn(async move { Finished { result: destination.write(&entry).await, label, entry } });
+    }
+
+    /// Waits for any write. `None`: all have ended. It is safe to cancel.
+    pub async fn next(&mut self) -> Option<Finished<T>> {
+        let finished =
+            self.tasks.join_next().await?.unwrap_or_else(|task| std::panic::resume_unwind(task.into_panic()));
+        self.keys.remove(&finished.entry.key);
+        self.bytes -= finished.entry.bytes();
+        Some(finished)
+    }
+}
+
+/// The entry with the values of `records`.
+pub fn entry_of<'a>(key: &Bytes, records: impl IntoIterator<Item = &'a Record>) -> Entry {
+    let value = |record: &Record| Some(Value::new(record.value.clone()?, record.expiry.at_ms));
+    Entry::new(key.clone(), records.into_iter().filter_map(value).collect::<Vec<_>>())
+}

@@ -1,0 +1,97 @@
+//! Requests the status of all nodes in parallel, once or repeatedly.
+
+use std::sync::Arc;
+use std::time::Duration;
+
+use quorate_client::{Client, ClientError, Options, Round, ring_of};
+use quorate_status::moves::is_settled;
+use quorate_status::{ClusterStatus, NodeHealth, Topology, counter};
+use quorate_types::NodeId;
+use quorate_wire::{NodeStatus, RingNode, RingView};
+
+use crate::cluster::session::Session;
+use crate::output::answer::Answer;
+use crate::output::failure::{RequestInfo, is_denial};
+
+/// Timeout of a node's status.
+pub const NODE_TIMEOUT: Duration = Duration::from_secs(1);
+/// The same for a node that its peers see down, so that it does not delay every refresh.
+const DOWN_NODE_TIMEOUT: Duration = Duration::from_millis(100);
+
+/// Asks for the ring, then all nodes for their status.
+pub async fn gather(session: &Session, verb: &'static str) -> Result<ClusterStatus, Answer> {
+    let options = Options::default().deadline(session.timeout);
+    let request = RequestInfo { verb, key: None, level: None };
+    let view = session.call(request, session.client.ring(&options)).await?.value;
+    let ask = |client: Client, _, options| async move { Ok(client.status(&options).await?.value) };
+    let statuses = session.call(request, ask_each(session, &view, ask)).await?;
+    let first = ClusterStatus::new(view.clone(), ring_of(&view).map(Arc::new), statuses);
+    let mut cluster = newest_placement(session, &first).await;
+    if !cluster.view.nodes.iter().map(|one| one.node).eq(view.nodes.iter().map(|one| one.node)) {
+        cluster.statuses = session.call(request, ask_each(session, &cluster.view, ask)).await?;
+    }
+    Ok(cluster)
+}
+
+/// The next status after `last`, with that of the repair. Succeeds even if no node answers, but not if one
+/// refuses the user.
+pub async fn refresh(session: &Session, last: &ClusterStatus) -> Result<ClusterStatus, ClientError> {
+    let cluster = newest_placement(session, last).await;
+    let down = last.lines().into_iter().filter(|line| line.health == NodeHealth::Down && line.down.is_some());
+    let down: Vec<NodeId> = down.map(|line| line.node.node).collect();
+    let ask = |client: Client, node, options: Options| {
+        let timeout = if down.contains(&node) { DOWN_NODE_TIMEOUT } else { NODE_TIMEOUT };
+        async move {
+            let both = async { tokio::join!(client.status(&options), client.repair(Round::AsDue, &options)) };
+            let Ok((status, repair)) = tokio::time::timeout(timeout, both).await else { return Ok(None) };
+            Ok(Some((status?.value, repair.ok().map(|repair| (node, repair.value)))))
+        }
+    };
+    let replies = ask_each(session, &cluster.view, ask).await?;
+    let (statuses, repairs): (_, Vec<_>) = replies.into_iter().map(|reply| reply.flatten().unzip()).unzip();
+    Ok(ClusterStatus { statuses, repairs: repairs.into_iter().flatten().flatten().collect(), ..cluster })
+}
+
+/// `last` with the ring and topology of the node that had the newest epoch, or of any if none answered.
+async fn newest_placement(session: &Session, last: &ClusterStatus) -> ClusterStatus {
+    let mut cluster = last.clone();
+    let peers_up = |status: &NodeStatus| status.peers.iter().filter(|peer| peer.alive).count();
+    let newest = last
+        .statuses
+        .iter()
+        .flatten()
+        .max_by_key(|status| (counter(status, "topology_epoch"), peers_up(status)));
+    let options = Options::default().deadline(NODE_TIMEOUT).without_retries();
+    let options = newest.map(|status| status.node).into_iter().fold(options, Options::coordinator);
+    let Ok(reply) = session.client.ring(&options).await else { return cluster };
+    cluster.view = reply.value;
+    let is_same_ring = cluster.view.ring_hash == last.view.ring_hash;
+    if !is_same_ring {
+        cluster.ring = ring_of(&cluster.view).map(Arc::new);
+    }
+    let epoch = newest.and_then(|status| counter(status, "topology_epoch"));
+    let is_current = |known: &Arc<Topology>| Some(known.epoch()) == epoch && is_settled(known.view());
+    if !(is_same_ring && last.topology.as_ref().is_some_and(is_current)) {
+        cluster.topology = session.topology(&options).await.or(cluster.topology);
+    }
+    cluster
+}
+
+/// Sends a request to each node in parallel, without retries. `None`: no answer. Fails if any node refuses the user.
+pub async fn ask_each<T: Send + 'static, F: Future<Output = Result<T, ClientError>> + Send + 'static>(
+    session: &Session,
+    view: &RingView,
+    ask: impl Fn(Client, NodeId, Options) -> F,
+) -> Result<Vec<Option<T>>, ClientError> {
+    let options = Options::default().deadline(NODE_TIMEOUT.min(session.timeout)).without_retries();
+    let ask =
+        |node: &RingNode| ask(session.client.clone(), node.node, options.clone().coordinator(node.node));
+    let mut replies = Vec::new();
+    for task in view.nodes.iter().map(ask).map(tokio::spawn).collect::<Vec<_>>() {
+        match task.await {
+            Ok(Err(error)) if is_denial(&error) => return Err(error),
+            reply => replies.push(reply.ok().and_then(Result::ok)),
+        }
+    }
+    Ok(replies)
+}

@@ -1,0 +1,176 @@
+//! Where the cluster is: `--endpoints`, else `KV_ENDPOINTS`, else `--config FILE` or `KV_CONFIG`, else `./cluster.toml`, else
+//! `/etc/quorate/cluster.toml`, else the first node of a cluster on this machine.
+
+use std::net::Ipv6Addr;
+use std::path::{Path, PathBuf};
+
+use quorate_client::{Credentials, TlsFileError};
+use quorate_server::config::{Config, Origin, TlsMode, default_file};
+use quorate_server::read_secret;
+use quorate_types::ClusterId;
+
+use crate::cli::Global;
+use crate::cli::security::CredentialArgs;
+use crate::output::answer::Answer;
+use crate::output::files::refused;
+
+const DEFAULT_ENDPOINT: &str = "127.0.0.1:7381";
+
+/// Nodes to begin with, and how they were found.
+#[derive(Clone, Debug)]
+pub struct Endpoints {
+    /// host:port each.
+    pub addrs: Vec<String>,
+    /// The cluster that must answer, where the configuration names it.
+    pub cluster: Option<(ClusterId, String)>,
+    /// For error texts: `--endpoints`, `cluster.toml`.
+    pub source: String,
+    pub credentials: Credentials,
+}
+
+/// The endpoints that `global` and the folder `here` say.
+pub fn find(global: &Global, here: &Path) -> Result<Endpoints, Answer> {
+    // KV_ENDPOINTS="" is as good as none; files of variables leave quotes around the whole list.
+    let quotes = |c: char| c.is_whitespace() || matches!(c, '"' | '\'' | '\u{feff}');
+    let named =
+        || global.endpoints.iter().map(|addr| addr.trim_matches(quotes)).filter(|addr| !addr.is_empty());
+    if named().next().is_some() {
+        let addrs = named().map(with_port).collect();
+        let (source, credentials) = ("--endpoints or KV_ENDPOINTS".to_owned(), credentials(global, None)?);
+        return Ok(Endpoints { addrs, cluster: None, source, credentials });
+    }
+    let file = config_file(global, here);
+    let Some(file) = file else {
+        let source = "the default, as there is no ./cluster.toml".to_owned();
+        return Ok(Endpoints {
+            addrs: vec![DEFAULT_ENDPOINT.to_owned()],
+            cluster: None,
+            source,
+            credentials: credentials(global, None)?,
+        });
+    };
+    let config = Config::load(&file)?;
+    // With seeds, a node learns the name from its cluster.
+    let is_named = config.has_member_list() || config.origin("cluster.name") != Origin::Default;
+    Ok(Endpoints {
+        addrs: config
+            .nodes
+            .iter()
+            .map(|node| node.addr.clone())
+            .chain(config.seeds().iter().cloned())
+            .collect(),
+        cluster: is_named.then(|| (config.cluster_id(), config.cluster.name.clone())),
+        source: file.display().to_string(),
+        credentials: credentials(global, Some(&config))?,
+    })
+}
+
+/// TLS by `--ca`, else as in `config`; and the user.
+pub fn credentials(global: &Global, config: Option<&Config>) -> Result<Credentials, Answer> {
+    let CredentialArgs { ca, client_cert, client_key, user, secret_file } = &global.credentials;
+    let unusable = |why: TlsFileError| {
+        refused(&why.to_string(), "the right file with --ca, --client-cert or --client-key")
+    };
+    let credentials = Credentials::default();
+    let mut credentials = match (ca, config.map(|config| &config.tls).filter(|tls| tls.mode != TlsMode::Off))
+    {
+        (Some(ca), _) => credentials.with_ca(ca),
+        (None, Some(tls)) if tls.mode == TlsMode::Optional => {
+            credentials.with_optional_tls().with_ca(&tls.ca)
+        }
+        (None, Some(tls)) => credentials.with_ca(&tls.ca),
+        (None, None) => Ok(credentials),
+    }
+    .map_err(unusable)?;
+    if let Some(cert) = client_cert {
+        let key = client_key.clone().unwrap_or_else(|| cert.with_extension("key"));
+        credentials = credentials.with_certificate(cert, key).map_err(unusable)?;
+    }
+    match (user, secret_file) {
+        (None, None) => Ok(credentials),
+        (Some(user), Some(file)) => {
+            let unreadable = |why| {
+                refused(
+                    &format!("can't read a secret from {}: {why}", file.display()),
+                    "another --secret-file",
+                )
+            };
+            Ok(credentials.with_user(user, read_secret(file).map_err(unreadable)?))
+        }
+        _ => Err(refused(
+            "a login needs a user and a secret",
+            "both --user (KV_USER) and --secret-file (KV_SECRET_FILE)",
+        )),
+    }
+}
+
+/// The configuration that is named, else the one in `here`, else the system's.
+pub fn config_file(global: &Global, here: &Path) -> Option<PathBuf> {
+    global.config.clone().or_else(|| default_file(here))
+}
+
+fn with_port(addr: &str) -> String {
+    // A last group of four digits is taken as the port: `::1:7391`.
+    let is_bare = addr.rsplit_once(':').is_some_and(|(host, last)| {
+        last.len() < 4 || last.parse::<u16>().is_err() || host.parse::<Ipv6Addr>().is_err()
+    });
+    if is_bare && addr.parse::<Ipv6Addr>().is_ok() {
+        return format!("[{addr}]:7381");
+    }
+    let has_port = addr.rsplit_once(':').is_some_and(|(_, port)| port.parse::<u16>().is_ok());
+    if has_port { addr.to_owned() } else { format!("{addr}:7381") }
+}
+
+#[cfg(test)]
+mod tests {
+    use std::time::Duration;
+
+    use super::*;
+    use crate::cli::Format;
+
+    fn global(endpoints: &[&str], config: Option<&Path>) -> Global {
+        Global {
+            endpoints: endpoints.iter().map(|text| (*text).to_owned()).collect(),
+            config: config.map(Path::to_owned),
+            output: Format::Table,
+            timeout: Duration::from_secs(2),
+            credentials: CredentialArgs::default(),
+        }
+    }
+
+    #[test]
+    fn endpoints_win_over_a_configuration_and_that_over_the_one_in_the_working_directory() {
+        let dir = tempfile::tempdir().unwrap();
+        let text = |name: &str, addr: &str| {
+            format!(
+                "[cluster]\nname = \"{name}\"\n[[node]]\nid = \"n1\"\naddr = \"{addr}\"\n[[keyspace]]\nn = 1\n"
+            )
+        };
+        std::fs::write(dir.path().join("cluster.toml"), text("here", "127.0.0.1:1")).unwrap();
+        let other = dir.path().join("other.toml");
+        std::fs::write(&other, text("other", "127.0.0.1:2")).unwrap();
+
+        let here = find(&global(&[""], None), dir.path()).unwrap();
+        assert_eq!(here.addrs, ["127.0.0.1:1"]);
+        assert_eq!(here.cluster, Some((ClusterId::of_name("here"), "here".to_owned())));
+        assert_eq!(find(&global(&[], Some(&other)), dir.path()).unwrap().addrs, ["127.0.0.1:2"]);
+        let named = find(&global(&["\"h", "h:9\"\r"], Some(&other)), dir.path()).unwrap();
+        assert_eq!((named.addrs, named.cluster), (vec!["h:7381".to_owned(), "h:9".to_owned()], None));
+    }
+
+    #[test]
+    fn an_ipv6_address_without_a_port_gets_the_default_one() {
+        for bare in ["::1", "fd00::1:2", "fd00::1234", "fd00::1:abcd"] {
+            assert_eq!(with_port(bare), format!("[{bare}]:7381"));
+        }
+        assert_eq!(["[::1]", "[::1]:9", "::1:7391"].map(with_port), ["[::1]:7381", "[::1]:9", "::1:7391"]);
+    }
+
+    #[test]
+    fn a_configuration_that_is_named_and_missing_is_an_error() {
+        let dir = tempfile::tempdir().unwrap();
+        let missing = dir.path().join("nope.toml");
+        let refused = find(&global(&[], Some(&missing)), dir.path()).unwrap_err();
+        assert!(refused.note.starts_with("error: can't read the configuration"), "{refused:?}");
+    }
+}

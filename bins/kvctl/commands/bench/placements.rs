@@ -1,0 +1,67 @@
+//! Records in the history when copies move or the keyspace changes: both change what `kvctl check` may expect.
+
+use std::sync::Arc;
+use std::time::Duration;
+
+use quorate_client::{Client, Options};
+use quorate_types::KeyspacePolicy;
+use tokio::sync::oneshot;
+
+use crate::cluster::session::Session;
+use crate::commands::bench::record::Recorder;
+
+/// Settings that last for a shorter time are missed.
+const POLL_INTERVAL: Duration = Duration::from_secs(1);
+
+/// Polls the topology.
+pub struct Placements {
+    client: Client,
+    keyspace: String,
+    /// The epoch of the last change that was seen, and the copies moved until then.
+    last: Option<(Option<u64>, u64)>,
+    /// What is not recorded yet.
+    pending: Vec<KeyspacePolicy>,
+}
+
+impl Placements {
+    pub fn new(session: &Session, keyspace: &str) -> Placements {
+        Placements {
+            client: session.client.clone(),
+            keyspace: keyspace.to_owned(),
+            last: None,
+            pending: Vec::new(),
+        }
+    }
+
+    /// The settings of the keyspace; `None` without an answer.
+    pub async fn poll(&mut self) -> Option<KeyspacePolicy> {
+        let topology = self.client.topology(&Options::default()).await.ok()?.value.topology;
+        let entry = topology.keyspaces.iter().find(|entry| entry.spec.name == self.keyspace)?;
+        let (policy, places) = (entry.spec.policy, &topology.layouts.get(usize::from(entry.layout))?.places);
+        let now = (topology.history.last().map(|change| change.epoch), topology.copies_moved);
+        if self.last.replace(now).map_or(policy.sloppy || !places.is_empty(), |last| last != now) {
+            let other_n =
+                places.values().map(|place| place.replicas.len()).max_by_key(|n| n.abs_diff(policy.n));
+            self.pending.extend(other_n.filter(|n| *n != policy.n).map(|n| KeyspacePolicy { n, ..policy }));
+            self.pending.push(policy);
+        }
+        Some(policy)
+    }
+
+    /// Records in the background until the result is dropped or awaited, and once more then.
+    pub fn watch(mut self, recorder: Arc<Recorder>) -> impl Future<Output = ()> {
+        let (stop, mut stopped) = oneshot::channel::<()>();
+        let task = tokio::spawn(async move {
+            let mut is_last = false;
+            while !is_last {
+                is_last = tokio::time::timeout(POLL_INTERVAL, &mut stopped).await.is_ok();
+                self.poll().await;
+                self.pending.drain(..).for_each(|policy| recorder.placement(policy));
+            }
+        });
+        async {
+            drop(stop);
+            task.await.expect("it is not aborted and does not panic");
+        }
+    }
+}

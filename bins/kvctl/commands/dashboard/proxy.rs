@@ -1,0 +1,174 @@
+//! Forwards the requests of the dashboard to the cluster.
+
+use std::sync::Arc;
+use std::time::Duration;
+
+use quorate_client::{Client, ClientError, DataState, Options};
+use quorate_http::{BoxFuture, Feed, Frontend, Names, Node, ServerInfo};
+use quorate_status::{ClusterStatus, NodeHealth};
+use quorate_types::{NodeId, ReadOutcome, Trace, WriteOutcome};
+use quorate_wire::{CopyView, Explanation, Request, RequestBody, Response, ResponseBody};
+use tokio::sync::{oneshot, watch};
+
+use crate::cluster::cluster_status::{NODE_TIMEOUT, refresh};
+use crate::cluster::session::Session;
+use crate::output::text::wall_ms;
+
+/// The front end for the cluster of `session`, whose last status is `cluster`.
+pub fn frontend(session: Session, cluster: ClusterStatus, feed: Arc<Feed>) -> Frontend {
+    let keyspaces = || cluster.view.keyspaces.iter().map(|keyspace| &keyspace.name);
+    let default = keyspaces().find(|name| *name == "default").or(keyspaces().next());
+    let info = ServerInfo { keyspace: default.cloned().unwrap_or_default(), ..super::server_info() };
+    let last = watch::Sender::new((coordinator(&cluster), Arc::new(cluster)));
+    Frontend::for_dashboard(Arc::new(Proxy { session, last, denial: watch::Sender::default(), feed }), info)
+}
+
+struct Proxy {
+    session: Session,
+    /// The last status, and the [`coordinator`] by it.
+    last: watch::Sender<(Option<NodeId>, Arc<ClusterStatus>)>,
+    /// Why the last status was refused, if it was.
+    denial: watch::Sender<Option<String>>,
+    feed: Arc<Feed>,
+}
+
+/// A node that is up, unless all are. The client could choose a paused node, or an isolated one, which sees no other copy.
+fn coordinator(cluster: &ClusterStatus) -> Option<NodeId> {
+    let (up, others): (Vec<_>, Vec<_>) =
+        cluster.lines().into_iter().partition(|line| line.health == NodeHealth::Up);
+    up.first().filter(|_| !others.is_empty()).map(|line| line.node.node)
+}
+
+impl Node for Proxy {
+    fn submit(&self, request: Request, _: Option<Trace>) -> oneshot::Receiver<Response> {
+        let (mut sender, receiver) = oneshot::channel();
+        let deadline = match request.time_left_ms {
+            0 => self.session.timeout,
+            ms => Duration::from_millis(ms.into()),
+        };
+        let options = Options::default().deadline(deadline);
+        let options = if request.want_receipt { options.with_receipt() } else { options };
+        let (client, (coordinator, cluster)) = (self.session.client.clone(), self.last.borrow().clone());
+        let forwarded = async move {
+            let mut response = forward(&client, &request.body, &options, coordinator).await?;
+            if let ResponseBody::Explain(explanation) = &mut response.body {
+                add_isolated_copies(&client, &request.body, &cluster, explanation).await;
+            }
+            Some(response)
+        };
+        // The task ends with the HTTP request, so `requests_max` limits their number.
+        tokio::spawn(async move {
+            tokio::select! {
+                response = forwarded => if let Some(response) = response {
+                    let _ = sender.send(response);
+                },
+                () = sender.closed() => {}
+            }
+        });
+        receiver
+    }
+
+    fn cluster(&self) -> BoxFuture<'_, Option<ClusterStatus>> {
+        let last = Arc::clone(&self.last.borrow().1);
+        Box::pin(async move {
+            let cluster = refresh(&self.session, &last).await;
+            self.denial.send_replace(cluster.as_ref().err().map(ToString::to_string));
+            let cluster = cluster.ok()?;
+            self.last.send_replace((coordinator(&cluster), Arc::new(cluster.clone())));
+            Some(cluster)
+        })
+    }
+
+    fn denial(&self) -> Option<String> {
+        self.denial.borrow().clone()
+    }
+
+    fn names(&self) -> Arc<Names> {
+        let cluster = &self.last.borrow().1;
+        Arc::new(
+            cluster
+                .topology
+                .as_ref()
+                .map_or_else(|| Names::of_ring(&cluster.view), |agreed| Names::of_topology(agreed.view())),
+        )
+    }
+
+    fn wall_ms(&self) -> u64 {
+        wall_ms()
+    }
+
+    fn feed(&self) -> Arc<Feed> {
+        Arc::clone(&self.feed)
+    }
+}
+
+/// The response of `coordinator`, or of any node if that can't take the request. `None`: there was no response.
+async fn forward(
+    client: &Client,
+    body: &RequestBody,
+    options: &Options,
+    coordinator: Option<NodeId>,
+) -> Option<Response> {
+    let first = coordinator
+        .map_or_else(|| options.clone(), |node| options.clone().coordinator(node).without_retries());
+    let mut result = client.forward(body.clone(), &first).await;
+    if coordinator.is_some()
+        && result.as_ref().is_err_and(|error| error.data_state() == DataState::NothingSent)
+    {
+        result = client.forward(body.clone(), options).await;
+    }
+    let (receipt, body) = match result {
+        Ok(reply) => (reply.receipt, reply.value),
+        Err(error) => (error.trail().and_then(|trail| trail.receipt.clone()), outcome(body, error)?),
+    };
+    Some(Response { number: 0, body, receipt })
+}
+
+/// Asks replicas for their copies that the coordinator sees down, but that answer this process.
+async fn add_isolated_copies(
+    client: &Client,
+    request: &RequestBody,
+    cluster: &ClusterStatus,
+    explanation: &mut Explanation,
+) {
+    let answers = |node| cluster.statuses.iter().flatten().any(|status| status.node == node);
+    let silent =
+        explanation.replicas.iter_mut().filter(|replica| !replica.alive && replica.copy == CopyView::Silent);
+    for replica in silent.filter(|replica| answers(replica.node)) {
+        let options = Options::default().coordinator(replica.node).deadline(NODE_TIMEOUT).without_retries();
+        if let Ok(ResponseBody::Explain(own)) =
+            client.forward(request.clone(), &options).await.map(|reply| reply.value)
+            && let Some(found) = own.replicas.iter().find(|found| found.node == replica.node)
+        {
+            replica.copy = found.copy.clone();
+            explanation.winner = explanation.winner.max(own.winner);
+        }
+    }
+}
+
+/// The response with the meaning of `error`.
+fn outcome(request: &RequestBody, error: ClientError) -> Option<ResponseBody> {
+    let unavailable = |required, alive| match request {
+        RequestBody::Put { .. }
+        | RequestBody::Delete { .. }
+        | RequestBody::Change { .. }
+        | RequestBody::CausalWrite { .. } => {
+            ResponseBody::Write(WriteOutcome::Unavailable { required, alive })
+        }
+        _ => ResponseBody::Read(ReadOutcome::Unavailable { required, alive }),
+    };
+    Some(match error {
+        ClientError::NotConnected { .. } => unavailable(1, 0),
+        ClientError::Unavailable { required, alive, .. } => unavailable(required, alive),
+        ClientError::Overloaded { reason, .. } | ClientError::Rejected { reason, .. } => {
+            ResponseBody::Refused(reason)
+        }
+        ClientError::ReadTimedOut { answered, required, .. } => {
+            ResponseBody::Read(ReadOutcome::TimedOut { answered, required })
+        }
+        ClientError::Indeterminate { acked, required, version, expires_at_ms, .. } => {
+            ResponseBody::Write(WriteOutcome::Indeterminate { acked, required, version, expires_at_ms })
+        }
+        _ => return None,
+    })
+}

@@ -1,0 +1,241 @@
+//! The cluster of a demo: its configuration, and the faults that the shell and the dashboard inject.
+
+use std::collections::BTreeMap;
+use std::path::{Path, PathBuf};
+use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::time::Duration;
+
+use quorate_http::{BoxFuture, Faults, Feed};
+use quorate_server::config::Config;
+use quorate_status::{Event, EventKind, Fault, FaultAction};
+use quorate_testkit::Addresses;
+
+use crate::commands::dashboard::new_feed;
+use crate::output::text::{wall_ms, with_causes};
+
+/// What all configuration files of a demo have before and after their nodes.
+const CONFIG_START: &str = "# Written by `kvctl demo` at every start.\n[cluster]\nname = \"demo\"\n";
+const CONFIG_END: &str = "\n# Small files: a demo should not fill a disk.\n\
+                          [wal]\nsegment_bytes = \"4MiB\"\nwal_bytes_max = \"64MiB\"\n\n\
+                          [server]\ndrain_timeout = \"2s\"\n";
+
+/// A cluster inside this process.
+pub struct Cluster {
+    pub config: Config,
+    pub file: PathBuf,
+    /// The events of the dashboard.
+    pub feed: Arc<Feed>,
+    /// Locked while a fault is injected, by the shell or the dashboard.
+    groups: Mutex<Vec<Group>>,
+    /// This and `names` are not in `groups`, so that the dashboard does not wait for a node's start.
+    faults: Mutex<BTreeMap<String, Fault>>,
+    names: Mutex<Vec<String>>,
+}
+
+/// The nodes of one configuration file: the founders, or one node that was added later.
+struct Group {
+    nodes: quorate_testkit::Cluster,
+    _addresses: Addresses,
+}
+
+impl Group {
+    /// Writes the configuration `text` to `file`, and starts its nodes.
+    fn start(file: &Path, text: &str, addresses: Addresses) -> Result<Group, String> {
+        std::fs::write(file, text).map_err(|error| format!("can't write {}: {error}", file.display()))?;
+        let config = Config::load(file).map_err(|error| error.to_string())?;
+        let nodes = quorate_testkit::Cluster::from_config(config).map_err(|error| with_causes(&error))?;
+        Ok(Group { nodes, _addresses: addresses })
+    }
+}
+
+impl Cluster {
+    /// `count` nodes n1… with their data below `dir`, which also gets the `cluster.toml` that describes them.
+    pub fn start(dir: &Path, count: u8) -> Result<Cluster, String> {
+        let file = dir.join("cluster.toml");
+        let (text, addresses) = config_text(&file, count)?;
+        let founders = Group::start(&file, &text, addresses)?;
+        let config = founders.nodes.config().clone();
+        let names = Mutex::new(config.nodes.iter().map(|node| node.id.clone()).collect());
+        Ok(Cluster {
+            config,
+            file,
+            feed: new_feed(),
+            groups: vec![founders].into(),
+            faults: Mutex::default(),
+            names,
+        })
+    }
+
+    /// Starts a member that is not a founder, with the other nodes as its seeds. Returns what was done.
+    pub fn add(&self, name: &str) -> Result<String, String> {
+        let mut groups = lock(&self.groups);
+        let others = groups.iter().flat_map(|group| &group.nodes.config().nodes);
+        let seeds: Vec<&str> = others.map(|node| node.addr.as_str()).collect();
+        let addresses = Addresses::reserve(1).map_err(|error| format!("no free addresses: {error}"))?;
+        let node = addresses.to_toml().replace("id = \"n1\"", &format!("id = {name:?}"));
+        let node = node.replace("data_dir = \"n1\"", &format!("data_dir = \"added-{name}\""));
+        let text = format!("{CONFIG_START}seeds = {seeds:?}\njoin_timeout = \"10s\"\n{node}{CONFIG_END}");
+        groups.push(Group::start(&self.file_of_added(name), &text, addresses)?);
+        lock(&self.names).push(name.to_owned());
+        Ok(format!("{name} started"))
+    }
+
+    /// Whether [`Cluster::add`] has started this node, perhaps in an earlier demo with the same directory.
+    pub fn was_added(&self, name: &str) -> bool {
+        self.file_of_added(name).exists()
+    }
+
+    fn file_of_added(&self, name: &str) -> PathBuf {
+        self.file.with_file_name(format!("added-{name}.toml"))
+    }
+
+    /// Injects a fault or ends it. Returns what was done, or why nothing was. Blocks while a node starts or ends.
+    pub fn apply(&self, name: &str, action: FaultAction) -> Result<String, String> {
+        let mut groups = lock(&self.groups);
+        let fault = self.fault(name)?;
+        let group = groups.iter_mut().find(|group| group.nodes.config().node(name).is_some());
+        let nodes = &mut group.expect("`fault` has found the node").nodes;
+        let done = match (action, fault, nodes.replica(name)) {
+            (FaultAction::Recover, None, _) => return Err(format!("{name} has no fault")),
+            (FaultAction::Recover, _, None) => {
+                nodes.restart(name).map_err(|error| with_causes(&error))?;
+                &format!("back from its disk in {}ms", nodes.start_time(name).unwrap_or_default().as_millis())
+            }
+            (FaultAction::Recover, active, Some(node)) => {
+                node.resume();
+                if active == Some(FaultAction::Pause) { "resumed" } else { "no longer isolated" }
+            }
+            (FaultAction::Fail, _, Some(_)) => {
+                nodes.kill(name);
+                "killed: nothing was flushed, its sockets were reset"
+            }
+            (FaultAction::Pause, None, Some(node)) => {
+                node.pause();
+                "paused, its sockets are open"
+            }
+            (FaultAction::Isolate, None, Some(node)) => {
+                node.isolate();
+                "isolated: clients reach it, other nodes don't"
+            }
+            (_, active, _) => {
+                let state = active.unwrap_or(FaultAction::Fail).state();
+                return Err(format!("{name} is {state} already; `fault recover {name}` brings it back"));
+            }
+        };
+        match action {
+            FaultAction::Recover => lock(&self.faults).remove(name),
+            kind => lock(&self.faults).insert(name.to_owned(), Fault { kind, until_ms: None }),
+        };
+        let event = if action == FaultAction::Fail { "killed: its data stays on disk" } else { done };
+        self.feed.log(Event::of_node(wall_ms(), EventKind::Fault, name, format!("{name} {event}")));
+        Ok(format!("{name} {done}"))
+    }
+
+    /// The fault of a node, or an error if there is no such node.
+    pub fn fault(&self, name: &str) -> Result<Option<FaultAction>, String> {
+        let names = self.names();
+        if !names.iter().any(|known| known == name) {
+            return Err(format!("no node {name:?}; the nodes are {}", names.join(", ")));
+        }
+        Ok(lock(&self.faults).get(name).map(|fault| fault.kind))
+    }
+
+    /// Shuts all nodes down.
+    pub fn end(&self) {
+        let mut groups = lock(&self.groups);
+        // So that no late request starts a node again.
+        lock(&self.faults).clear();
+        for group in groups.iter_mut() {
+            group.nodes.shut_down();
+        }
+    }
+
+    /// The names of all nodes.
+    pub fn names(&self) -> Vec<String> {
+        lock(&self.names).clone()
+    }
+
+    /// The nodes that are not killed, and how long each took to start.
+    pub fn started(&self) -> Vec<(String, Duration)> {
+        let groups = lock(&self.groups);
+        let nodes = groups
+            .iter()
+            .flat_map(|group| group.nodes.config().nodes.iter().map(move |node| (group, &node.id)));
+        nodes.filter_map(|(group, name)| Some((name.clone(), group.nodes.start_time(name)?))).collect()
+    }
+}
+
+impl Faults for Cluster {
+    fn duration_max(&self) -> Option<Duration> {
+        None
+    }
+
+    fn active(&self) -> BTreeMap<String, Fault> {
+        lock(&self.faults).clone()
+    }
+
+    fn possible(&self, _: &str) -> Vec<FaultAction> {
+        FaultAction::FAULTS.into()
+    }
+
+    fn inject(
+        self: Arc<Self>,
+        node: String,
+        action: FaultAction,
+        _: Duration,
+    ) -> BoxFuture<'static, Result<String, String>> {
+        let applied = tokio::task::spawn_blocking(move || self.apply(&node, action));
+        Box::pin(async { applied.await.map_err(|error| error.to_string())? })
+    }
+}
+
+fn lock<T>(mutex: &Mutex<T>) -> MutexGuard<'_, T> {
+    mutex.lock().unwrap_or_else(PoisonError::into_inner)
+}
+
+/// The configuration of `count` nodes on addresses that are free now; refused if `file` describes another cluster.
+fn config_text(file: &Path, count: u8) -> Result<(String, Addresses), String> {
+    if file.exists() {
+        let earlier = Config::load(file).map_err(|error| error.to_string())?;
+        let (name, nodes) = (&earlier.cluster.name, earlier.nodes.len());
+        if name != "demo" || nodes != usize::from(count) {
+            return Err(format!(
+                "{} is of cluster {name:?} with {nodes} nodes; take another --dir, or --nodes {nodes} if it was a demo",
+                file.display()
+            ));
+        }
+    }
+    let addresses = Addresses::reserve(count).map_err(|error| format!("no free addresses: {error}"))?;
+    let n = count.min(3);
+    let text = format!(
+        "{CONFIG_START}{}\n[[keyspace]]\nname = \"default\"\nn = {n}\n{CONFIG_END}",
+        addresses.to_toml()
+    );
+    Ok((text, addresses))
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn the_configuration_is_valid_for_every_number_of_nodes_and_another_cluster_is_refused() {
+        let dir = tempfile::tempdir().unwrap();
+        let file = dir.path().join("cluster.toml");
+        for count in 1..=9 {
+            let (text, _) = config_text(&file, count).unwrap();
+            let config = Config::parse(&text, dir.path()).unwrap();
+            assert_eq!(
+                (config.nodes.len(), config.keyspaces[0].n),
+                (usize::from(count), usize::from(count.min(3)))
+            );
+        }
+        std::fs::write(&file, config_text(&file, 4).unwrap().0).unwrap();
+        assert!(config_text(&file, 4).is_ok());
+        let refused = config_text(&file, 3).unwrap_err();
+        assert!(
+            refused.contains("of cluster \"demo\" with 4 nodes; take another --dir, or --nodes 4"),
+            "{refused}"
+        );
+    }
+}

@@ -1,0 +1,260 @@
+//! `import`: writes the keys of a file or of a Redis server into a keyspace.
+//!
+//! Every record is counted once: as imported, existing, expired, deleted or rejected. What is wrong with one record rejects
+//! that record. What would go wrong with all others too, such as a missing permission or a full disk, ends the import.
+
+mod duplicates;
+mod redis;
+mod rejects;
+mod source;
+
+use std::io;
+use std::path::{Path, PathBuf};
+use std::sync::Arc;
+
+use quorate_client::{ClientError, Options, Refusal};
+use quorate_interchange::{Entry, Event};
+use quorate_types::KeyspaceId;
+use quorate_types::limits::{SIBLINGS_MAX, VALUE_BYTES_MAX};
+use serde_json::json;
+
+use self::duplicates::Duplicates;
+use self::redis::Url;
+use self::rejects::Rejects;
+use crate::cli::interchange::Import;
+use crate::cli::key;
+use crate::cluster::bulk::{Destination, Finished, Stored, Writes};
+use crate::cluster::session::{Session, rejected};
+use crate::commands::storage::Problem;
+use crate::output::answer::{Answer, Ended, Screen};
+use crate::output::exit::Exit;
+use crate::output::failure;
+use crate::output::failure::RequestInfo;
+use crate::output::progress::KeyProgress;
+use crate::output::text::{count, counted, wall_ms};
+
+/// Imports what `args` name.
+pub async fn import(session: &Session, args: &Import, screen: &mut Screen<'_>) -> Ended {
+    let request = RequestInfo { verb: "import", key: None, level: args.request.write_level() };
+    let options = session.options(&args.request, request.level)?;
+    let destination = Arc::new(Destination {
+        client: session.client.clone(),
+        options: args.ttl.into_iter().fold(options, Options::ttl),
+        has_siblings: session.call(request, session.has_siblings(&args.request)).await?,
+        keeps_existing: args.if_absent,
+    });
+    let keyspace = KeyspaceId::of_name(args.request.keyspace.as_deref().unwrap_or("default"));
+    session.call(request, destination.probe(keyspace, session.timeout)).await?;
+    let mut importer = Importer {
+        args,
+        destination,
+        value_bytes_max: value_bytes_max(session).await,
+        writes: Writes::default(),
+        counts: Counts::default(),
+        duplicates: Duplicates::new(),
+        rejects: Rejects::new(rejects_path(args)?),
+    };
+    let ended = importer.run(screen).await;
+    Ok(screen.show(&importer.answer(ended.err()))?)
+}
+
+/// The limit of one node, or the highest possible one if the user may not read its status.
+async fn value_bytes_max(session: &Session) -> usize {
+    let status = session.client.status(&Options::default().deadline(session.timeout)).await.ok();
+    let limit = status.and_then(|reply| quorate_status::counter(&reply.value, "value_bytes_max"));
+    limit.map_or(VALUE_BYTES_MAX, |bytes| bytes as usize)
+}
+
+fn rejects_path(args: &Import) -> Result<PathBuf, Answer> {
+    let name =
+        args.source.file_name().filter(|_| args.source.is_file()).map_or(Path::new("import"), Path::new);
+    let path = args.rejects.clone().unwrap_or_else(|| name.with_added_extension("rejects.jsonl"));
+    match (path.canonicalize(), args.source.canonicalize()) {
+        (Ok(rejects), Ok(source)) if rejects == source => {
+            Err(rejected("--rejects would overwrite the source; name another file"))
+        }
+        _ => Ok(path),
+    }
+}
+
+#[derive(Default)]
+struct Counts {
+    sent: u64,
+    imported: u64,
+    existing: u64,
+    expired: u64,
+    deleted: u64,
+}
+
+struct Importer<'a> {
+    args: &'a Import,
+    destination: Arc<Destination>,
+    value_bytes_max: usize,
+    /// Each with its line.
+    writes: Writes<u64>,
+    counts: Counts,
+    duplicates: Duplicates,
+    rejects: Rejects,
+}
+
+impl Importer<'_> {
+    async fn run(&mut self, screen: &mut Screen<'_>) -> Result<(), Problem> {
+        let (mut batches, reader) =
+            source::start(self.args.clone()).map_err(|error| self.unreadable(&error))?;
+        let mut progress = KeyProgress::new();
+        loop {
+            tokio::select! {
+                biased;
+                Some(batch) = batches.recv() => {
+                    self.on_events(batch.events, screen).await?;
+                    progress.show(self.counts.imported + self.counts.existing, batch.part);
+                }
+                Some(finished) = self.writes.next() => self.on_finished(finished)?,
+                else => break,
+            }
+        }
+        reader
+            .join()
+            .unwrap_or_else(|panic| std::panic::resume_unwind(panic))
+            .map_err(|error| self.unreadable(&error))
+    }
+
+    async fn on_events(&mut self, events: Vec<(u64, Event)>, screen: &mut Screen<'_>) -> Result<(), Problem> {
+        let now_ms = wall_ms();
+        for (line, event) in events {
+            match event {
+                Event::Entry(entry) => self.on_entry(line, entry, now_ms).await?,
+                Event::Rejected { reason, text } => self.reject(line, reason, &text)?,
+                // The import goes on without standard error.
+                Event::Note(note) => drop(writeln!(screen.err, "kvctl: {note}")),
+                _ => self.counts.deleted += 1,
+            }
+        }
+        Ok(())
+    }
+
+    async fn on_entry(&mut self, line: u64, mut entry: Entry, now_ms: u64) -> Result<(), Problem> {
+        entry.values.retain(|value| value.expires_at_ms.is_none_or(|at_ms| at_ms > now_ms));
+        if entry.values.is_empty() {
+            self.counts.expired += 1;
+            return Ok(());
+        }
+        // An empty key stays empty, and is rejected.
+        if !self.args.prefix.0.is_empty() && !entry.key.is_empty() {
+            entry.key = [&self.args.prefix.0, &entry.key[..]].concat().into();
+        }
+        if let Err(reason) = self.check(&entry) {
+            return self.reject(line, reason, &key::to_text(&entry.key));
+        }
+        self.duplicates.add(&entry.key);
+        if self.args.dry_run {
+            self.counts.imported += 1;
+            return Ok(());
+        }
+        while let Some(finished) = self.writes.make_room(&entry).await {
+            self.on_finished(finished)?;
+        }
+        self.counts.sent += 1;
+        self.writes.start(&self.destination, line, entry);
+        Ok(())
+    }
+
+    /// Finds what the cluster would refuse, so that a dry run finds it too.
+    fn check(&self, entry: &Entry) -> Result<(), String> {
+        quorate_types::Key::new(entry.key.clone()).map_err(|why| why.to_string())?;
+        let (bytes, siblings, bytes_max) =
+            (entry.bytes() - entry.key.len(), entry.values.len(), self.value_bytes_max);
+        if bytes > bytes_max {
+            Err(format!("its value has {bytes} bytes, and value_bytes_max is {bytes_max}"))
+        } else if siblings > 1 && !self.destination.has_siblings {
+            Err(format!("it has {siblings} siblings; import it into a keyspace with conflict = \"siblings\""))
+        } else if siblings > SIBLINGS_MAX {
+            Err(format!(
+                "it has {siblings} siblings, and a key takes {SIBLINGS_MAX}; resolve them in the source"
+            ))
+        } else {
+            Ok(())
+        }
+    }
+
+    fn on_finished(&mut self, Finished { label: line, entry, result }: Finished<u64>) -> Result<(), Problem> {
+        match result {
+            Ok(Stored::Written) => self.counts.imported += 1,
+            Ok(Stored::ExistingKept) => self.counts.existing += 1,
+            Err(ClientError::Rejected { reason, .. })
+                if matches!(reason, Refusal::ValueTooLarge { .. }) || reason.is_too_many_siblings() =>
+            {
+                self.reject(line, reason.to_string(), &key::to_text(&entry.key))?;
+            }
+            Err(error) => {
+                let why = format!("key {} of record {line}: {error}", key::quoted_key(&entry.key));
+                let advice = match error {
+                    ClientError::Rejected { reason: Refusal::Denied { .. }, .. } => failure::DENIED_ADVICE,
+                    _ => "`kvctl status`; then run the same import again",
+                };
+                return Err(Problem::new(failure::exit(&error), why, advice));
+            }
+        }
+        Ok(())
+    }
+
+    fn reject(&mut self, line: u64, reason: String, text: &str) -> Result<(), Problem> {
+        self.rejects.add(line, reason, text).map_err(|error| {
+            let why = format!(
+                "record {line} is rejected, and {} can't be written: {error}",
+                self.rejects.path().display()
+            );
+            Problem::new(Exit::Files, why, "name another file with --rejects, and run the import again")
+        })
+    }
+
+    fn unreadable(&self, error: &io::Error) -> Problem {
+        let url = Url::of(&self.args.source);
+        let exit = match error.kind() {
+            _ if self.counts.sent > 0 => Exit::Partial,
+            io::ErrorKind::InvalidData | io::ErrorKind::InvalidInput | io::ErrorKind::UnexpectedEof => {
+                Exit::Usage
+            }
+            _ if url.is_some() => Exit::NotConnected,
+            _ => Exit::Files,
+        };
+        let name = url.map_or_else(|| self.args.source.display().to_string(), |url| url.without_password());
+        Problem::new(exit, format!("can't import {name}: {error}"), "correct that, and run the import again")
+    }
+
+    fn answer(&self, problem: Option<Problem>) -> Answer {
+        let Counts { sent, imported, existing, expired, deleted } = self.counts;
+        let (duplicates, rejected) = (self.duplicates.count(), self.rejects.count());
+        let result = if self.args.dry_run { "checked" } else { "imported" };
+        let others = [
+            (duplicates, "with the key of an earlier one"),
+            (existing, "existed already"),
+            (expired, "expired"),
+            (deleted, "deleted in the source"),
+            (rejected, "rejected"),
+        ];
+        let others: Vec<String> = others
+            .iter()
+            .filter(|(number, _)| *number > 0)
+            .map(|(number, what)| format!(", {} {what}", count(*number)))
+            .collect();
+        let summary = format!("{} {result}{}", counted(imported, "record"), others.concat());
+        let mut answer = match problem {
+            Some(problem) if sent == 0 => problem.answer("import", "nothing was written"),
+            Some(problem) => problem
+                .answer("import", &format!("the import is incomplete, and what it wrote stays: {summary}")),
+            None => {
+                let exit = if rejected == 0 { Exit::Ok } else { Exit::Partial };
+                let end = if self.args.dry_run { "; nothing was written" } else { "" };
+                Answer::new(exit, format!("{summary}{end}\n"), json!({ "verb": "import", "result": result }))
+            }
+        };
+        answer.json["records"] = json!({
+            "imported": imported, "duplicates": duplicates, "existing": existing, "expired": expired, "deleted": deleted, "rejected": rejected,
+        });
+        answer.json["rejects"] = json!((rejected > 0).then(|| self.rejects.path().to_string_lossy()));
+        answer.note.extend(self.duplicates.caveat().map(|caveat| format!("kvctl: {caveat}\n")));
+        answer.note += &self.rejects.note();
+        answer
+    }
+}

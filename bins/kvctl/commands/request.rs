@@ -1,0 +1,50 @@
+//! Requests to a running cluster, from the command line and the shell.
+
+use std::path::Path;
+
+use crate::cli::{Cli, Request};
+use crate::cluster::session::{Session, runtime};
+use crate::commands::{
+    atomic, data, diff, explain, export, import, nodes, repair, scan, siblings, status, topology, truncate,
+};
+use crate::output::answer::{Ended, Screen};
+
+/// Connects to the cluster that `cli` names and runs `request`.
+pub fn run(request: &Request, cli: &Cli, here: &Path, screen: &mut Screen<'_>) -> Ended {
+    let wait_max = cli.has_timeout.then_some(cli.global.timeout);
+    runtime()?.block_on(async {
+        let session = Session { wait_max, ..Session::open(&cli.global, here).await? };
+        perform(&session, request, screen).await
+    })
+}
+
+/// Runs `request`.
+pub async fn perform(session: &Session, request: &Request, screen: &mut Screen<'_>) -> Ended {
+    let terminal = screen.terminal();
+    let answer = match request {
+        Request::Get(args) => data::get(session, args).await,
+        Request::Ttl(args) => data::ttl(session, args).await,
+        Request::Expire(args) => atomic::expire(session, args).await,
+        Request::Put(args) => data::put(session, args).await,
+        Request::Create(args) => atomic::create(session, args).await,
+        Request::Update(args) => atomic::update(session, args).await,
+        Request::Incr(args) => atomic::incr(session, args).await,
+        Request::Resolve(args) => siblings::resolve(session, args).await,
+        Request::Del(args) => data::del(session, args).await,
+        Request::Truncate(args) => return truncate::truncate(session, args, screen).await,
+        Request::Scan(args) => return scan::scan(session, args, screen).await,
+        Request::Import(args) => return import::import(session, args, screen).await,
+        Request::Export(args) => return export::export(session, args, screen).await,
+        Request::Status(args) => return status::status(session, args, screen).await,
+        Request::Ring(args) => nodes::ring(session, args, terminal).await,
+        Request::Nodes => nodes::nodes(session, terminal).await,
+        Request::Hints => nodes::hints(session).await,
+        Request::Repair(args) => repair::repair(session, args).await,
+        Request::Diff(args) => diff::diff(session, args).await,
+        Request::Topology(args) => return topology::topology(session, args, screen).await,
+        Request::Keyspace(args) => return topology::keyspace(session, args, screen).await,
+        Request::Gossip(args) => return topology::gossip(session, args, screen).await,
+        Request::Explain(args) => explain::explain(session, args).await,
+    };
+    Ok(screen.show(&answer?)?)
+}

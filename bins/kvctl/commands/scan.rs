@@ -1,0 +1,279 @@
+//! `scan`: lists keys and values as they arrive.
+
+use std::collections::BTreeMap;
+use std::io;
+
+use quorate_client::{CausalContext, Client, ClientError, Cursor, Options, ScanOptions, ScanPage, Values};
+use quorate_types::{PARTITIONS, PartitionId, Record};
+use serde_json::{Value, json};
+
+use crate::cli::key;
+use crate::cli::{Format, Scan};
+use crate::cluster::session::Session;
+use crate::commands::siblings;
+use crate::output::answer::{Answer, Ended, SCHEMA, Screen};
+use crate::output::exit::Exit;
+use crate::output::failure::RequestInfo;
+use crate::output::terminal::{Terminal, begin, width};
+use crate::output::text::{Names, bytes, json_bytes, plain, time};
+
+/// `-o json` is one object. It is written entry by entry, so that `--all` needs no more memory than a page.
+const JSON_START: &str = "{\n  \"entries\": [";
+
+/// Lists what `args` asks for.
+pub async fn scan(session: &Session, args: &Scan, screen: &mut Screen<'_>) -> Ended {
+    let options = session.options(&args.request, args.request.read_level())?;
+    let from = args.cursor.as_deref().map(read_cursor).transpose()?;
+    let request = RequestInfo { verb: "scan", key: None, level: args.request.read_level() };
+    let has_siblings = !args.keys_only && session.call(request, session.has_siblings(&args.request)).await?;
+    let page_limit = u32::try_from(args.limit.clamp(1, 1000)).unwrap_or(1000);
+    let mut walk = session
+        .client
+        .scan(ScanOptions { from: from.clone(), page_limit, ..ScanOptions::default() }, &options);
+    let mut listing = Listing::new(args, &session.names, from);
+    while !listing.is_full() {
+        let Some(mut page) = walk.next().await else { break };
+        if has_siblings && let Ok(found) = page {
+            page = listing.read_siblings(&session.client, found, &options).await;
+        }
+        match page {
+            Ok(page) => listing.page(page.entries, page.next, screen)?,
+            Err(error) => {
+                let mut answer = session.failed(request, &error).await;
+                answer.note.push_str(&listing.go_on_text());
+                listing.end(screen)?;
+                return Ok(screen.show(&answer)?);
+            }
+        }
+    }
+    listing.end(screen)?;
+    write!(screen.err, "{}", listing.go_on_text())?;
+    if listing.is_full() && listing.next.is_some() {
+        writeln!(screen.err, "kvctl: --all lists every key; `kvctl export FILE` saves them in a file")?;
+    }
+    Ok(Exit::Ok)
+}
+
+/// What has been listed, and where to go on.
+struct Listing<'a> {
+    args: &'a Scan,
+    names: &'a Names,
+    listed: u64,
+    /// Of the keys of this page, in a keyspace with siblings.
+    siblings: BTreeMap<bytes::Bytes, Values>,
+    next: Option<Cursor>,
+    /// Whether some value is not shown whole.
+    is_cut: bool,
+}
+
+impl<'a> Listing<'a> {
+    fn new(args: &'a Scan, names: &'a Names, from: Option<Cursor>) -> Listing<'a> {
+        let next = from.or(Some(Cursor { partition: PartitionId(0), after: None }));
+        Listing { args, names, listed: 0, siblings: BTreeMap::new(), next, is_cut: false }
+    }
+
+    fn is_full(&self) -> bool {
+        !self.args.all && self.listed >= self.args.limit
+    }
+
+    /// Reads the keys of `page`, which has only their newest values.
+    async fn read_siblings(
+        &mut self,
+        client: &Client,
+        mut page: ScanPage,
+        options: &Options,
+    ) -> Result<ScanPage, ClientError> {
+        self.siblings.clear();
+        for (key, _) in std::mem::take(&mut page.entries)
+            .into_iter()
+            .filter(|(key, _)| key.starts_with(&self.args.prefix.0))
+        {
+            let values = client.get_all(key.clone(), &CausalContext::default(), options).await?.value;
+            page.entries.extend(values.records().next().map(|newest| (key.clone(), newest.clone())));
+            self.siblings.insert(key, values);
+        }
+        Ok(page)
+    }
+
+    fn page(
+        &mut self,
+        entries: Vec<(bytes::Bytes, Record)>,
+        next: Option<Cursor>,
+        screen: &mut Screen<'_>,
+    ) -> io::Result<()> {
+        let partition = self.next.as_ref().map_or(PartitionId(0), |next| next.partition);
+        for (key, record) in entries {
+            if self.is_full() {
+                return Ok(());
+            }
+            self.next = Some(Cursor { partition, after: Some(key.clone()) });
+            if key.starts_with(&self.args.prefix.0) {
+                self.listed += 1;
+                self.entry(&key, &record, screen)?;
+                if let (Some(values), Format::Table | Format::Raw) =
+                    (self.siblings.remove(&key), screen.format)
+                {
+                    values.older.iter().try_for_each(|older| self.entry(&key, older, screen))?;
+                }
+            }
+        }
+        self.next = next;
+        Ok(())
+    }
+
+    fn entry(&mut self, key: &[u8], record: &Record, screen: &mut Screen<'_>) -> io::Result<()> {
+        let value = record.value.as_deref().unwrap_or_default();
+        match screen.format {
+            Format::Table if self.args.keys_only => writeln!(screen.out, "{}", key::to_text(key)),
+            Format::Table => match screen.terminal() {
+                None => writeln!(screen.out, "{}\t{}", key::to_text(key), plain(value)),
+                Some(terminal) => {
+                    let (line, is_cut) = entry_line(key, value, terminal);
+                    self.is_cut |= is_cut;
+                    writeln!(screen.out, "{line}")
+                }
+            },
+            Format::Raw => {
+                screen.out.write_all(if self.args.keys_only { key } else { value })?;
+                screen.out.write_all(b"\n")
+            }
+            Format::Ndjson => writeln!(screen.out, "{}", self.entry_json(key, record)),
+            Format::Json => {
+                let entry = format!("{:#}", self.entry_json(key, record)).replace('\n', "\n    ");
+                write!(screen.out, "{}\n    {entry}", if self.listed == 1 { JSON_START } else { "," })
+            }
+        }
+    }
+
+    fn entry_json(&self, key: &[u8], record: &Record) -> Value {
+        let mut entry = json!({
+            "key": json_bytes(key),
+            "version": self.names.version_json(record.version),
+            "expires_at": record.expiry.at_ms.map(time),
+        });
+        if !self.args.keys_only {
+            entry["value"] = json_bytes(record.value.as_deref().unwrap_or_default());
+        }
+        if let Some(values) = self.siblings.get(key) {
+            siblings::add_fields(&mut entry, values, self.names);
+        }
+        entry
+    }
+
+    fn end(&self, screen: &mut Screen<'_>) -> io::Result<()> {
+        if screen.format == Format::Json {
+            write!(screen.out, "{}],", if self.listed == 0 { JSON_START } else { "\n  " })?;
+            let rest =
+                json!({ "schema": SCHEMA, "verb": "scan", "cursor": self.next.as_ref().map(write_cursor) });
+            writeln!(screen.out, "{}", format!("{rest:#}").trim_start_matches('{'))?;
+        }
+        screen.out.flush()
+    }
+
+    fn go_on_text(&self) -> String {
+        let cut =
+            if self.is_cut { "kvctl: long values are cut; `kvctl get KEY` prints all of one\n" } else { "" };
+        match &self.next {
+            Some(next) => {
+                format!("{cut}kvctl: {} listed; continue with --cursor {}\n", self.listed, write_cursor(next))
+            }
+            None => cut.to_owned(),
+        }
+    }
+}
+
+/// A key, which is always whole, so that it can be typed again, and as much of the value as the line has room for;
+/// whether that is not all.
+fn entry_line(key: &[u8], value: &[u8], terminal: Terminal) -> (String, bool) {
+    const VALUE_COLUMNS_MIN: usize = 20;
+    let (key, size) = (key::to_text(key), format!(" ... {}", bytes(value.len() as u64)));
+    let room = terminal.columns.saturating_sub(width(&key) + 2).max(VALUE_COLUMNS_MIN);
+    let text = plain(value);
+    if width(&text) <= room {
+        return (format!("{key}  {text}"), false);
+    }
+    (format!("{key}  {}{size}", begin(&text, room.saturating_sub(size.len()))), true)
+}
+
+/// `PARTITION` or `PARTITION:KEY IN HEX`.
+fn write_cursor(cursor: &Cursor) -> String {
+    let key = cursor.after.as_ref().map_or_else(String::new, |key| {
+        let digits = key.iter().flat_map(|byte| [byte >> 4, byte & 15]);
+        let hex: String = digits.filter_map(|digit| char::from_digit(digit.into(), 16)).collect();
+        format!(":{hex}")
+    });
+    format!("{}{key}", cursor.partition)
+}
+
+fn read_cursor(text: &str) -> Result<Cursor, Answer> {
+    let (partition, key) =
+        text.split_once(':').map_or((text, None), |(partition, key)| (partition, Some(key)));
+    let partition = partition.parse::<u16>().ok().filter(|partition| usize::from(*partition) < PARTITIONS);
+    let key = key.map(|hex| key::from_hex(hex).ok_or(())).transpose();
+    if let (Some(partition), Ok(key)) = (partition, key) {
+        return Ok(Cursor { partition: PartitionId(partition), after: key.map(bytes::Bytes::from) });
+    }
+    let note = format!("error: {text:?} is not a cursor; use one that an earlier scan printed\n");
+    let fields =
+        json!({ "verb": "scan", "result": "rejected", "error": note.trim_end(), "state": "nothing_sent" });
+    Err(Answer::failure(Exit::Usage, fields, note))
+}
+
+#[cfg(test)]
+mod tests {
+    use proptest::prelude::*;
+
+    use super::*;
+
+    proptest! {
+        #[test]
+        fn a_cursor_is_read_back_as_it_was_written(partition in 0u16..4096, key in proptest::option::of(proptest::collection::vec(any::<u8>(), 1..9))) {
+            let cursor = Cursor { partition: PartitionId(partition), after: key.map(bytes::Bytes::from) };
+            prop_assert_eq!(read_cursor(&write_cursor(&cursor)).unwrap(), cursor);
+        }
+
+        #[test]
+        fn what_is_no_cursor_is_refused(text in "[0-9a-z:]{0,6}") {
+            if let Err(answer) = read_cursor(&text) {
+                prop_assert_eq!(answer.exit, Exit::Usage);
+            }
+        }
+    }
+
+    #[test]
+    fn on_a_terminal_a_long_value_is_cut_and_the_key_is_not() {
+        let terminal = Terminal { columns: 40, colours: false, moves: true };
+        let long = "v".repeat(5_000);
+        assert_eq!(entry_line(b"key", b"value", terminal), ("key  value".to_owned(), false));
+        let (line, is_cut) = entry_line(b"key", long.as_bytes(), terminal);
+        assert_eq!((line.chars().count(), line.ends_with("vvv ... 4.9 KiB"), is_cut), (40, true, true));
+        let wide = "東京".repeat(50);
+        let (line, is_cut) = entry_line("鍵".as_bytes(), wide.as_bytes(), terminal);
+        assert_eq!((width(&line), line.ends_with("東京東 ... 300 B"), is_cut), (40, true, true), "{line}");
+        let (line, _) = entry_line(long.as_bytes(), long.as_bytes(), terminal);
+        assert!(line.starts_with(&format!("{long}  v")));
+        let (line, is_cut) = entry_line(b"key", &[0xff; 300], terminal);
+        assert!(is_cut && line.starts_with("key  \\xff\\xff"), "{line}");
+    }
+
+    #[test]
+    fn a_listing_keeps_to_prefix_and_limit_and_knows_where_it_stopped() {
+        let args = Scan {
+            prefix: key::Key(b"a".into()),
+            limit: 2,
+            all: false,
+            cursor: None,
+            keys_only: false,
+            request: crate::cli::RequestArgs::default(),
+        };
+        let names = Names::default();
+        let mut listing = Listing::new(&args, &names, None);
+        let version = quorate_types::Version::new(quorate_types::Timestamp(0), quorate_types::NodeId(1));
+        let entry = |key: &'static str| (bytes::Bytes::from(key), Record::put(version, "v", None));
+        let (mut out, mut err) = (Vec::new(), Vec::new());
+        let mut screen = Screen { format: Format::Table, look: || None, out: &mut out, err: &mut err };
+        listing.page(vec![entry("a1"), entry("b1"), entry("a2"), entry("a3")], None, &mut screen).unwrap();
+        assert_eq!(String::from_utf8(out).unwrap(), "a1\tv\na2\tv\n");
+        assert_eq!(listing.go_on_text(), "kvctl: 2 listed; continue with --cursor 0:6132\n");
+    }
+}

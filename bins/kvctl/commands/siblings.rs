@@ -1,0 +1,78 @@
+//! Concurrent values of a key: how they are printed, and `resolve`.
+
+use std::time::Instant;
+
+use quorate_client::{CausalContext, Options, Record, Values};
+use quorate_types::limits::SIBLINGS_MAX;
+use serde_json::{Value, json};
+
+use crate::cli::Resolve;
+use crate::cli::key::quoted_key;
+use crate::cluster::session::{Session, rejected};
+use crate::commands::data::{self, value_of};
+use crate::output::answer::Answer;
+use crate::output::exit::Exit;
+use crate::output::failure::RequestInfo;
+use crate::output::text::{Names, counted, json_bytes, micros, plain, time};
+
+/// Adds `siblings`, `context` and `clock`.
+pub fn add_fields(fields: &mut Value, values: &Values, names: &Names) {
+    let sibling = |record: &Record| {
+        json!({
+            "value": record.value.as_deref().map(json_bytes),
+            "version": names.version_json(record.version),
+            "expires_at": record.expiry.at_ms.map(time),
+        })
+    };
+    fields["siblings"] = values.records().map(sibling).collect();
+    fields["context"] = json!(values.context.to_string());
+    fields["clock"] = json!(names.clock(&values.context.clock()));
+}
+
+/// The answer to a get, from that for the `newest` value.
+pub fn answer(mut newest: Answer, key: &[u8], values: &Values, names: &Names) -> Answer {
+    let context = &values.context;
+    if context.is_of_siblings() {
+        add_fields(&mut newest.json, values, names);
+    }
+    if values.older.is_empty() {
+        return newest;
+    }
+    newest.json["result"] = json!("siblings");
+    let lines: Vec<String> = values.to_vec().iter().map(|value| plain(value) + "\n").collect();
+    let (key, count, clock) = (quoted_key(key), lines.len(), names.clock_text(&context.clock()));
+    let note = format!(
+        "kvctl: key {key} has {count} siblings (at most {SIBLINGS_MAX}), clock {clock}\n  \
+         try:   `kvctl resolve`; or, to replace only these, `kvctl put` with --context {context}\n"
+    );
+    Answer::new(Exit::Siblings, lines.concat(), newest.json).with_note(note).with_raw("")
+}
+
+/// Reads the siblings of a key and replaces them.
+pub async fn resolve(session: &Session, args: &Resolve) -> Result<Answer, Answer> {
+    let given = args.value.as_deref().map(|value| value_of("resolve", value)).transpose()?;
+    let (key, level, started) = (&args.key.0, args.request.read_level(), Instant::now());
+    let (options, nothing) = (session.options(&args.request, level)?, CausalContext::default());
+    let request = RequestInfo { verb: "get", key: Some(key), level };
+    let read = session.call(request, session.client.get_all(key.clone(), &nothing, &options)).await?;
+    if !read.value.context.is_of_siblings() {
+        return Err(rejected("this keyspace has no siblings; name another one with -k, or use `kvctl put`"));
+    }
+    let Some(newest) = read.value.records().next() else {
+        return Err(data::got(
+            key,
+            &read.map(|values| values.newest),
+            &session.names,
+            micros(started.elapsed()),
+        ));
+    };
+    let (value, at_ms) =
+        given.map_or((newest.value.clone(), newest.expiry.at_ms), |value| (Some(value.into()), None));
+    let options = session.options(&args.request, args.request.write_level())?.with_receipt();
+    let options = at_ms.into_iter().fold(options, Options::expires_at_ms);
+    let request = RequestInfo { verb: "resolve", level: args.request.write_level(), ..request };
+    let mut answer = data::write(session, request, value, Some(&read.value.context), &options).await?;
+    let replaced = read.value.records().count() as u64;
+    answer.json["replaced"] = json!(replaced);
+    Ok(answer.with_note(format!("kvctl: replaced {}\n", counted(replaced, "sibling"))))
+}

@@ -1,0 +1,349 @@
+//! `sim`: simulates clusters.
+//!
+//! Runs are independent, so several threads run one seed each. The output does not depend on their number.
+
+mod files;
+mod observers;
+mod refusal;
+mod summary;
+
+use std::io::{self, Write as _};
+use std::sync::{Mutex, PoisonError, mpsc};
+use std::thread;
+use std::time::{Duration, Instant};
+
+use quorate_sim::plan::{Plan, PlanInvalid, RUN_MS_MAX, Shape};
+use quorate_sim::run::{Report, run as run_plan, run_observed, silence_panics};
+use quorate_sim::scenarios::{Scenario, all};
+use quorate_sim::shrink::shrink;
+use quorate_sim::sweep::Sweep;
+use serde_json::json;
+
+use crate::cli::{Format, SimReplay, SimRun, SimShape, SimShrink, SimVerb};
+use crate::commands::dashboard::{Listener, recording};
+use crate::output::answer::{Abort, Answer, Ended, Screen};
+use crate::output::exit::Exit;
+use crate::output::progress::Bar;
+use crate::output::table::{Side, Table};
+use crate::output::text::counted;
+use observers::{IncompleteFile, Observers};
+use refusal::Refusal;
+
+/// Reports of failed runs that are printed.
+const REPORTS_PRINTED_MAX: usize = 3;
+
+/// Runs `verb`.
+pub fn run(verb: &SimVerb, screen: &mut Screen<'_>) -> Ended {
+    silence_panics();
+    match verb {
+        SimVerb::Run(args) if args.watch => Job::of(args)?.watch(args, screen),
+        SimVerb::Run(args) => Job::of(args)?.run(args, screen),
+        SimVerb::Replay(args) => replay(args, screen),
+        SimVerb::Shrink(args) => shrink_one(args, screen),
+        SimVerb::List => Ok(screen.show(&list())?),
+    }
+}
+
+/// The runs of a command.
+struct Job {
+    /// The scenario or file in the command.
+    name: Option<String>,
+    /// The variants of a scenario, with their names; empty: random plans.
+    plans: Vec<(String, Plan)>,
+    seeds: std::ops::Range<u64>,
+    shape: Shape,
+}
+
+impl Job {
+    fn of(args: &SimRun) -> Result<Job, Refusal> {
+        let plans = match &args.scenario {
+            Some(name) => find_scenario(name, args.shape)?.variants(),
+            None => Vec::new(),
+        };
+        let shape = shape_of(args.shape)?;
+        let own = plans.first().map_or(1, |(_, plan)| plan.seed);
+        let from = args.seed.or(args.from).unwrap_or(own);
+        let to = from.checked_add(args.seeds.unwrap_or(1)).ok_or_else(|| {
+            Refusal::new(format!("there are no {} seeds from {from} on", args.seeds.unwrap_or(1)))
+                .try_this(format!("seeds below {}", u64::MAX))
+        })?;
+        let one = plans.len() < 2 && to - from == 1;
+        if !one && (args.events.is_some() || args.history.is_some() || args.watch) {
+            return Err(Refusal::new("--watch, --events and --history need a single run")
+                .try_this("one --seed, and no scenario with a grid"));
+        }
+        if !args.watch && (args.page.open || args.page.port.is_some()) {
+            return Err(Refusal::new("--open and --port need --watch").try_this("the same with --watch"));
+        }
+        Ok(Job { name: args.scenario.clone(), plans, seeds: from..to, shape })
+    }
+
+    /// The plans of all runs, with the names of their variants.
+    fn plans(&self) -> impl Iterator<Item = (&str, Plan)> {
+        let random =
+            self.plans.is_empty().then(|| self.seeds.clone().map(|seed| ("", Plan::draw(seed, self.shape))));
+        let variants = self.plans.iter().flat_map(|(name, plan)| {
+            self.seeds.clone().map(|seed| (name.as_str(), Plan { seed, ..plan.clone() }))
+        });
+        random.into_iter().flatten().chain(variants)
+    }
+
+    fn runs(&self) -> u64 {
+        (self.seeds.end - self.seeds.start) * self.plans.len().max(1) as u64
+    }
+
+    fn run(&self, args: &SimRun, screen: &mut Screen<'_>) -> Ended {
+        let begun = Instant::now();
+        let (mut results, incomplete) = if self.runs() == 1 {
+            self.run_one(args, screen)?
+        } else {
+            (self.run_many(args.jobs, screen)?, Vec::new())
+        };
+        results.took = begun.elapsed();
+        let name = self.name.as_deref();
+        let again = self.again(results.reports.first().map(|report| report.seed));
+        let is_printed = self.plans.first().is_some_and(|(_, plan)| plan.is_scenario()) && self.runs() == 1;
+        let summary = if is_printed && screen.format == Format::Table {
+            summary::after_printed_run
+        } else {
+            summary::of
+        };
+        Ok(screen.show(&observers::with_incomplete_files(summary(&results, name, again), &incomplete))?)
+    }
+
+    /// Runs a single plan, then serves its recording. The exit code is that of the run.
+    fn watch(&self, args: &SimRun, screen: &mut Screen<'_>) -> Ended {
+        let listener = Listener::bind(args.page)?;
+        let exit = self.run(args, screen)?;
+        let (_, plan) = self.plans().next().expect("one seed");
+        recording::play(listener, recording::record(&plan)?, screen)?;
+        Ok(exit)
+    }
+
+    /// Runs a single plan with observers.
+    fn run_one(
+        &self,
+        args: &SimRun,
+        screen: &mut Screen<'_>,
+    ) -> Result<(Results, Vec<IncompleteFile>), Abort> {
+        let [events, history] =
+            files::create([("--events", args.events.as_deref()), ("--history", args.history.as_deref())])?;
+        let (_, plan) = self.plans().next().expect("one seed");
+        let is_printed = plan.is_scenario() && screen.format == Format::Table;
+        let mut observers = Observers::new(&plan, is_printed.then_some(&mut *screen.out), events, history);
+        let report = run_observed(&plan, &mut observers);
+        let incomplete = observers.finish(&report)?;
+        let mut results = Results::default();
+        results.add(String::new(), report);
+        Ok((results, incomplete))
+    }
+
+    fn run_many(&self, jobs: Option<u64>, screen: &mut Screen<'_>) -> io::Result<Results> {
+        let cores = thread::available_parallelism().map_or(1, std::num::NonZero::get);
+        let jobs = jobs.map_or(cores, |jobs| jobs as usize);
+        let plans = Mutex::new(self.plans());
+        let (sender, reports) = mpsc::channel();
+        thread::scope(|scope| {
+            for _ in 0..jobs {
+                let (plans, sender) = (&plans, sender.clone());
+                scope.spawn(move || {
+                    let next = || plans.lock().unwrap_or_else(PoisonError::into_inner).next();
+                    while let Some((name, plan)) = next() {
+                        if sender.send((name.to_owned(), run_plan(&plan))).is_err() {
+                            return;
+                        }
+                    }
+                });
+            }
+            drop(sender);
+            collect_reports(&reports, self.runs(), screen)
+        })
+    }
+
+    /// The command that repeats the run of a seed.
+    fn again(&self, seed: Option<u64>) -> Option<String> {
+        let seed = seed?;
+        Some(if let Some(name) = &self.name {
+            format!("kvctl sim run {name} --seed {seed}")
+        } else {
+            let nodes = self.shape.nodes.map_or(String::new(), |nodes| format!(" --nodes {nodes}"));
+            format!("kvctl sim replay {seed} --until {}ms{nodes}", self.shape.run_ms)
+        })
+    }
+}
+
+/// The results of all runs.
+#[derive(Default)]
+struct Results {
+    /// By variant.
+    sweeps: Vec<(String, Sweep)>,
+    /// The first reports of failed runs, violations before undecided ones.
+    reports: Vec<Report>,
+    /// The hash of the last run's trace.
+    hash: u64,
+    took: Duration,
+}
+
+impl Results {
+    fn add(&mut self, variant: String, report: Report) {
+        let place = self.sweeps.iter().position(|(name, _)| *name == variant).unwrap_or_else(|| {
+            self.sweeps.push((variant, Sweep::default()));
+            self.sweeps.len() - 1
+        });
+        self.sweeps[place].1.add(&report);
+        self.hash = report.trace.hash();
+        if !report.is_well() {
+            self.reports.push(report);
+            self.reports.sort_by_key(|report| (std::cmp::Reverse(report.ending()), report.seed));
+            self.reports.truncate(REPORTS_PRINTED_MAX);
+        }
+    }
+}
+
+/// Collects the reports, and prints the progress every second.
+fn collect_reports(
+    reports: &mpsc::Receiver<(String, Report)>,
+    total: u64,
+    screen: &mut Screen<'_>,
+) -> io::Result<Results> {
+    let (mut results, begun, mut simulated) = (Results::default(), Instant::now(), Duration::ZERO);
+    let mut next = Duration::from_secs(1);
+    let bar = Bar::new();
+    for (runs, (variant, report)) in (1_u64..).zip(reports) {
+        simulated += report.simulated;
+        results.add(variant, report);
+        let took = begun.elapsed();
+        if took >= next {
+            next = took + Duration::from_secs(1);
+            let seconds = took.as_secs_f64();
+            let bad: usize =
+                results.sweeps.iter().map(|(_, sweep)| sweep.bad.len() + sweep.undecided.len()).sum();
+            let line = format!(
+                "{runs} of {total} runs, {:.1}/s, {:.1} simulated hours, {:.0} simulated s/s, {bad} failed",
+                runs as f64 / seconds,
+                simulated.as_secs_f64() / 3_600.0,
+                simulated.as_secs_f64() / seconds,
+            );
+            if bar.is_shown() {
+                bar.show(runs as f64 / total as f64, &line);
+            } else {
+                writeln!(screen.err, "{line}")?;
+            }
+        }
+    }
+    Ok(results)
+}
+
+/// The default virtual duration of random plans.
+const RUN_TIME_DEFAULT: Duration = Duration::from_secs(20);
+
+fn shape_of(shape: SimShape) -> Result<Shape, Refusal> {
+    let run_ms = shape.until.unwrap_or(RUN_TIME_DEFAULT).as_millis();
+    match u64::try_from(run_ms) {
+        Ok(run_ms) if (1..=RUN_MS_MAX).contains(&run_ms) => {
+            Ok(Shape { run_ms, nodes: shape.nodes.map(|nodes| nodes as usize) })
+        }
+        _ => Err(Refusal::new(format!("--until is {run_ms} ms"))
+            .try_this(format!("1ms to {}h; more seeds find more than longer runs", RUN_MS_MAX / 3_600_000))),
+    }
+}
+
+/// The plan of a scenario or file. `shape` only applies to random plans.
+fn find_scenario(name: &str, shape: SimShape) -> Result<Plan, Refusal> {
+    let given = [("--until", shape.until.is_some()), ("--nodes", shape.nodes.is_some())];
+    if let Some((flag, _)) = given.into_iter().find(|(_, is_given)| *is_given) {
+        return Err(Refusal::new(format!("{flag} applies to random plans only, not to {name}")).try_this(
+            format!("without {flag}; or the plan in a file, with another `run_ms` or `cluster.nodes`"),
+        ));
+    }
+    let wrong = |error: PlanInvalid| {
+        Refusal::new(format!("{name}: {error}")).try_this("docs/simulation.md says what a plan may hold")
+    };
+    match Scenario::named(name) {
+        Some(scenario) => scenario.plan().map_err(wrong),
+        None => Plan::parse(&files::plan_text(name)?).map_err(wrong),
+    }
+}
+
+/// The plan of a seed, scenario or file.
+fn find_plan(what: &str, shape: SimShape) -> Result<Plan, Refusal> {
+    match what.parse() {
+        Ok(seed) => Ok(Plan::draw(seed, shape_of(shape)?)),
+        Err(_) => find_scenario(what, shape),
+    }
+}
+
+fn replay(args: &SimReplay, screen: &mut Screen<'_>) -> Ended {
+    let plan = find_plan(&args.what, args.shape)?;
+    let report = if args.trace {
+        let mut trace = observers::TracePrinter { out: &mut *screen.out, printed: Ok(()) };
+        let report = run_observed(&plan, &mut trace);
+        trace.printed?;
+        report
+    } else {
+        run_plan(&plan)
+    };
+    let mut results = Results::default();
+    results.add(String::new(), report);
+    Ok(screen.show(&summary::of(&results, Some(&args.what), None))?)
+}
+
+fn shrink_one(args: &SimShrink, screen: &mut Screen<'_>) -> Ended {
+    let plan = find_plan(&args.what, args.shape)?.with_loads_drawn();
+    let [mut into] = files::create([("--into", args.into.as_deref())])?;
+    let first = run_plan(&plan);
+    let Some(about) = first.violations.first().map(|violation| violation.about) else {
+        drop(into.map(|(path, _)| std::fs::remove_file(path)));
+        let nothing = Refusal::new(format!("{} has no violation, so there is nothing to shrink", args.what))
+            .state("it was run once, no file was written")
+            .try_this("a seed that `kvctl sim run --seeds COUNT` prints as VIOLATED");
+        return Err(nothing.into());
+    };
+    // The violated invariant must stay the same, or the search could end at another bug.
+    let (bar, mut runs) = (Bar::new(), 0_u64);
+    let same = |plan: &Plan| {
+        runs += 1;
+        bar.show(runs as f64 / args.runs.max(1) as f64, &format!("{} steps in this one", plan.steps.len()));
+        run_plan(plan).violations.iter().any(|violation| violation.about == about)
+    };
+    let shrunk = shrink(&plan, args.runs, same);
+    drop(bar);
+    let (before, after) = (plan.steps.len(), shrunk.plan.steps.len());
+    let note = format!(
+        "{about}: {before} steps became {after}, {}{}\n",
+        counted(shrunk.runs, "run"),
+        if shrunk.gave_up { "; more runs (--runs) may reduce it further" } else { "" }
+    );
+    let text = shrunk.plan.to_toml();
+    let fields = json!({
+        "verb": "sim shrink", "about": about, "steps_before": before, "steps_after": after,
+        "runs": shrunk.runs, "gave_up": shrunk.gave_up, "plan": text,
+    });
+    let shown = match &mut into {
+        Some((path, file)) => {
+            if let Err(error) = file.write_all(text.as_bytes()) {
+                let lost = Refusal::new(format!("--into {}: {error}", path.display()))
+                    .state("the plan was reduced, but the file is incomplete")
+                    .try_this("a file on a disk with more free space");
+                return Err(lost.into());
+            }
+            format!("the plan is in {0}; again: kvctl sim replay {0}\n", path.display())
+        }
+        None => text,
+    };
+    Ok(screen.show(&Answer::new(Exit::Ok, shown, fields).with_note(note))?)
+}
+
+fn list() -> Answer {
+    let mut table = Table::new(&[("NAME", Side::Left), ("WHAT IT SHOWS", Side::Left)]);
+    let mut rows = Vec::new();
+    for scenario in all() {
+        let plan = scenario.plan().expect("a test reads every file");
+        table.row([scenario.name.to_owned(), plan.about.clone()]);
+        let kind = if scenario.is_regression { "regression" } else { "scenario" };
+        rows.push(json!({ "name": scenario.name, "kind": kind, "about": plan.about, "origin": plan.origin }));
+    }
+    let text =
+        format!("{}\n`kvctl sim run NAME` runs one; without a name it runs random faults\n", table.render());
+    Answer::new(Exit::Ok, text, json!({ "verb": "sim list", "scenarios": rows })).with_rows(rows)
+}

@@ -1,0 +1,281 @@
+//! `status`: the health of the cluster on one screen.
+
+use std::fmt::Write;
+use std::time::Duration;
+
+use quorate_status::{ClusterHealth, ClusterStatus, NodeHealth, counter};
+use quorate_types::PARTITIONS;
+use serde_json::{Value, json};
+
+use crate::cli::Status;
+use crate::cluster::cluster_status::gather;
+use crate::cluster::session::Session;
+use crate::output::answer::{Answer, Ended, Screen};
+use crate::output::exit::Exit;
+use crate::output::terminal::{BAD, GOOD, Terminal, WARNING};
+use crate::output::text::{age, count, counted, time, wall_ms};
+
+/// Refresh interval of `--watch`.
+const WATCH_INTERVAL: Duration = Duration::from_secs(1);
+
+/// Shows the health of the cluster, once or until Ctrl-C.
+pub async fn status(session: &Session, args: &Status, screen: &mut Screen<'_>) -> Ended {
+    if !args.watch {
+        let answer = current(session, args, screen.terminal()).await;
+        return Ok(screen.show(&answer)?);
+    }
+    tokio::select! {
+        // Listen for Ctrl-C before anything is shown.
+        biased;
+        _ = tokio::signal::ctrl_c() => {}
+        ended = watch(session, args, screen) => return ended,
+    }
+    if screen.terminal().is_some() {
+        // The terminal shows `^C`; the next prompt starts on a new line.
+        writeln!(screen.out)?;
+    }
+    Ok(Exit::Interrupted)
+}
+
+async fn watch(session: &Session, args: &Status, screen: &mut Screen<'_>) -> Ended {
+    loop {
+        let answer = current(session, args, screen.terminal()).await;
+        if let Some(terminal) = screen.terminal() {
+            let now = time(wall_ms() / 1_000 * 1_000).replace(".000", "");
+            writeln!(
+                screen.out,
+                "{}{now}  every {}s, Ctrl-C ends",
+                terminal.clear(),
+                WATCH_INTERVAL.as_secs()
+            )?;
+        }
+        screen.show(&answer)?;
+        tokio::time::sleep(WATCH_INTERVAL).await;
+    }
+}
+
+async fn current(session: &Session, args: &Status, terminal: Option<Terminal>) -> Answer {
+    match gather(session, "status").await {
+        Ok(cluster) => render(&cluster, args, terminal),
+        Err(answer) => answer,
+    }
+}
+
+/// Colours the health and the first word of each line.
+fn painted(text: &str, terminal: Terminal) -> String {
+    let styles = [
+        ("   healthy   ", if text.contains("\nWARN") { WARNING } else { GOOD }),
+        ("   degraded   ", WARNING),
+        ("   impaired   ", BAD),
+        ("OK  ", GOOD),
+        ("WARN", WARNING),
+    ];
+    let paint = |line: &str| {
+        let marked = styles
+            .iter()
+            .find(|(mark, _)| line.starts_with(mark) || mark.starts_with(' ') && line.contains(mark));
+        marked.map_or_else(
+            || line.to_owned(),
+            |(mark, style)| line.replacen(mark, &terminal.paint(*style, mark), 1),
+        )
+    };
+    terminal.wrap(text, 6).lines().map(|line| paint(line) + "\n").collect()
+}
+
+fn render(cluster: &ClusterStatus, args: &Status, terminal: Option<Terminal>) -> Answer {
+    let health = cluster.health();
+    let exit = if args.exit_code && health != ClusterHealth::Healthy { Exit::Unhealthy } else { Exit::Ok };
+    let text = text(cluster, health);
+    let text = terminal.map_or_else(|| text.clone(), |terminal| painted(&text, terminal));
+    Answer::new(exit, text, fields(cluster, health))
+}
+
+fn text(cluster: &ClusterStatus, health: ClusterHealth) -> String {
+    let lines = cluster.lines();
+    let nodes = |wanted| lines.iter().filter(|line| line.health == wanted).count();
+    let (up, down, suspect) = (nodes(NodeHealth::Up), nodes(NodeHealth::Down), nodes(NodeHealth::Suspect));
+    let suspects = if suspect == 0 { String::new() } else { format!(", {suspect} suspect") };
+    let mut text = format!(
+        "cluster {}   {}   {}: {up} up, {down} down{suspects}   {}\n",
+        cluster.view.cluster_name,
+        health.name(),
+        counted(lines.len() as u64, "node"),
+        rings_text(cluster),
+    );
+    for reason in cluster.reasons() {
+        let _ = writeln!(text, "WARN  {reason}");
+    }
+    text.extend(cluster.progress().map(|progress| format!("NOTE  {progress}   -> kvctl topology\n")));
+    let empty = cluster.started_empty();
+    let empty: Vec<_> = empty.iter().map(|(name, ms)| format!("{name} {} ago", age(*ms))).collect();
+    if !empty.is_empty() {
+        let _ = writeln!(
+            text,
+            "NOTE  started without data: {}. Normal in a new cluster or node; lost keys are copied from \
+             other replicas: see `kvctl repair`",
+            empty.join(", ")
+        );
+    }
+    coverage_text(cluster, &mut text);
+    text.extend(cluster.tls().map(|tls| format!("TLS   {}\n", tls.text())));
+    let _ = writeln!(text, "{}", totals_text(cluster));
+    text
+}
+
+fn rings_text(cluster: &ClusterStatus) -> String {
+    let rings = cluster.rings();
+    let answered: usize = rings.values().sum();
+    match rings.iter().max_by_key(|(_, agreed)| **agreed) {
+        Some((hash, agreed)) if !cluster.has_ring_conflict() => {
+            format!("ring {hash:016x} (agreed by {agreed} of {answered})")
+        }
+        Some(_) => format!("{} DIFFERENT RINGS among {answered} nodes", rings.len()),
+        None => "no node answered".to_owned(),
+    }
+}
+
+/// The keyspaces that are available. The others are among the reasons.
+fn coverage_text(cluster: &ClusterStatus, text: &mut String) {
+    for covered in cluster.coverage().iter().filter(|covered| covered.lacking == 0) {
+        let keyspace = covered.keyspace;
+        let fewer = match covered.reduced {
+            0 => String::new(),
+            reduced => format!("; {} have fewer than {} up", count(reduced as u64), keyspace.n),
+        };
+        let _ = writeln!(
+            text,
+            "OK    keyspace {} (n={} r={} w={}): all partitions have enough replicas for its levels{fewer}",
+            keyspace.name, keyspace.n, keyspace.read, keyspace.write
+        );
+    }
+}
+
+fn totals_text(cluster: &ClusterStatus) -> String {
+    let statuses = || cluster.statuses.iter().flatten();
+    let copies: u64 = statuses().flat_map(|status| &status.keyspaces).map(|keyspace| keyspace.keys).sum();
+    let hints: u64 = statuses().flat_map(|status| &status.hints).map(|hint| hint.durable).sum();
+    let clients = match statuses().filter_map(|status| counter(status, "resp_connections")).sum() {
+        0 => String::new(),
+        clients => format!(", {}", counted(clients, "Redis client")),
+    };
+    let slowest = statuses().map(|status| status.wal.sync_us).max().unwrap_or(0);
+    format!(
+        "      {} {} of keys, {} pending, slowest log sync {}{clients}",
+        count(copies),
+        if copies == 1 { "copy" } else { "copies" },
+        counted(hints, "hint"),
+        crate::output::text::elapsed(slowest.into())
+    )
+}
+
+fn fields(cluster: &ClusterStatus, health: ClusterHealth) -> Value {
+    let nodes: Vec<Value> =
+        cluster.lines().iter().map(|line| crate::commands::nodes::node_json(line)).collect();
+    let keyspaces = cluster
+        .coverage()
+        .iter()
+        .map(|covered| {
+            json!({
+                "name": covered.keyspace.name,
+                "n": covered.keyspace.n,
+                "read": covered.keyspace.read.to_string(),
+                "write": covered.keyspace.write.to_string(),
+                "partitions": PARTITIONS,
+                "partitions_lacking": covered.lacking,
+                "partitions_reduced": covered.reduced,
+            })
+        })
+        .collect::<Vec<_>>();
+    let rings: Vec<String> = cluster.rings().keys().map(|hash| format!("{hash:016x}")).collect();
+    json!({
+        "verb": "status",
+        "cluster": cluster.view.cluster_name,
+        "verdict": health.name(),
+        "reasons": cluster.findings(),
+        "progress": cluster.progress(),
+        "rings": rings,
+        "nodes": nodes,
+        "keyspaces": keyspaces,
+        "tls": cluster.tls(),
+    })
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use quorate_status::sample::cluster;
+
+    const NONE: Status = Status { watch: false, exit_code: false };
+
+    #[test]
+    fn a_healthy_cluster_is_three_lines() {
+        let answer = render(&cluster(4, &[]), &NONE, None);
+        assert_eq!(
+            answer.text,
+            "cluster demo   healthy   4 nodes: 4 up, 0 down   ring 0000000000000abc (agreed by 4 of 4)\n\
+             OK    keyspace default (n=3 r=QUORUM w=QUORUM): all partitions have enough replicas for its levels\n\
+             \x20     4,800 copies of keys, 0 hints pending, slowest log sync 90us\n"
+        );
+        assert_eq!(answer.json["verdict"], json!("healthy"));
+    }
+
+    #[test]
+    fn nodes_that_started_without_data_are_named_with_what_brings_it_back() {
+        let mut cluster = cluster(4, &[]);
+        for k in [1, 3] {
+            let status = cluster.statuses[k].as_mut().unwrap();
+            status.counters.push(("started_empty".to_owned(), 1));
+        }
+        let answer = render(&cluster, &NONE, None);
+        let line = answer.text.lines().nth(1).unwrap();
+        assert!(
+            line.starts_with("NOTE  started without data: n2 4m 10s ago, n4 4m 10s ago. Normal in a new"),
+            "{line}"
+        );
+        assert!(line.contains("`kvctl repair`"), "{line}");
+        assert_eq!(answer.json["verdict"], json!("healthy"));
+    }
+
+    #[test]
+    fn a_node_whose_clock_is_ahead_is_named_and_the_cluster_is_not_healthy() {
+        let mut cluster = cluster(4, &[]);
+        let status = cluster.statuses[0].as_mut().unwrap();
+        status.counters.push(("clock_ahead_ms".to_owned(), 86_400_000));
+        let answer = render(&cluster, &NONE, None);
+        assert_eq!(
+            answer.text.lines().nth(1),
+            Some("WARN  n1 takes no writes: its clock is 1d 0h ahead of most nodes'; correct it")
+        );
+        assert_eq!(answer.json["verdict"], json!("degraded"));
+    }
+
+    #[test]
+    fn a_node_that_lost_its_disk_is_named_with_what_it_lacks() {
+        let mut cluster = cluster(4, &[]);
+        let status = cluster.statuses[2].as_mut().unwrap();
+        status.counters.extend([("topology_epoch".to_owned(), 3), ("partitions_behind".to_owned(), 3_072)]);
+        status.counters.push(("catch_up_seconds_left".to_owned(), 75));
+        let answer = render(&cluster, &NONE, None);
+        assert_eq!(
+            answer.text.lines().nth(1),
+            Some(
+                "WARN  n3 lost its disk and recovers 3,072 partitions: it takes writes, other replicas answer reads; about 1m 15s left"
+            )
+        );
+        let nodes = answer.json["nodes"].as_array().unwrap();
+        let behind: Vec<_> = nodes.iter().map(|node| node["partitions_behind"].as_u64()).collect();
+        assert_eq!(behind, [Some(0), Some(0), Some(3_072), Some(0)]);
+        assert_eq!(nodes[2]["topology_epoch"], json!(3));
+    }
+
+    #[test]
+    fn a_node_that_is_down_is_named_with_the_hints_that_wait_for_it() {
+        let cluster = cluster(4, &[3]);
+        let answer = render(&cluster, &Status { exit_code: true, ..NONE }, None);
+        assert_eq!(answer.exit, Exit::Unhealthy);
+        let second = answer.text.lines().nth(1).unwrap();
+        assert_eq!(second, "WARN  n3 down 38s (refused), 1,200 hints for it");
+        assert_eq!(answer.json["nodes"][2]["state"], json!("down"));
+        assert_eq!(render(&cluster, &NONE, None).exit, Exit::Ok);
+    }
+}

@@ -1,0 +1,277 @@
+//! `backup`: copies a snapshot of each node over the network.
+//!
+//! Invariants:
+//! - all snapshots have one topology, so no partition is missed because it moved between two of them;
+//! - every run of a complete backup was verified in its directory by that backup, also those that were there before.
+
+use std::hash::{DefaultHasher, Hash as _, Hasher as _};
+use std::sync::Arc;
+use std::time::{Duration, Instant};
+
+use quorate_store::disk::snapshot::{copy_run, sync_dir};
+use quorate_store::disk::{runs_dir, verify_run};
+use quorate_types::{NodeId, PartitionId};
+use quorate_wal::Io as _;
+use quorate_wire::StorageRequest;
+use serde_json::{Value, json};
+
+use super::archive::{NextBackup, created_ms};
+use super::damage::{Damage, Examples, lost_values};
+use super::problem::{OTHER_REPLICAS, of_io};
+use super::rate::RateLimit;
+use super::records::{Records, keyspaces};
+use super::source::{Source, has_data};
+use super::{Link, Problem, all, snapshot};
+use crate::cli::storage::Backup;
+use crate::output::answer::Answer;
+use crate::output::exit::Exit;
+use crate::output::table::{Side, Table};
+use crate::output::text::{bytes, count, counted, elapsed, micros, time};
+
+/// How often a backup is attempted while a node writes a damaged run again, and the pause in between.
+const ATTEMPTS: usize = 20;
+const PAUSE: Duration = Duration::from_secs(2);
+/// The advice for damage on a node that can't be left out.
+const AFTER_REPAIR: &str =
+    "a backup of the current data in a few minutes: the node writes a damaged run again if its disk has room";
+
+/// What was copied of one node.
+#[derive(Default)]
+struct Copied {
+    runs: u64,
+    bytes: u64,
+    /// Runs that were there, but damaged.
+    replaced: u64,
+    /// Whether the node may have had lost values when its snapshot was taken.
+    may_lack_values: bool,
+    /// Whether only the owner can read the copy.
+    is_private: bool,
+}
+
+/// Backs up the nodes of `links`.
+pub fn backup(links: &[Arc<Link>], args: &Backup) -> Result<Answer, Answer> {
+    let started = Instant::now();
+    let mut next =
+        NextBackup::begin(&args.to).map_err(|problem| problem.answer("backup", "nothing was written"))?;
+    let state = match next.previous() {
+        Some(created) => format!("no new backup; that of {created} is unchanged"),
+        None => "no backup was made; runs that were copied are kept for the next attempt".to_owned(),
+    };
+    let advice = if links.len() > 1 { OTHER_REPLICAS } else { AFTER_REPAIR };
+    let failed = |mut problem: Problem| {
+        if problem.advice == OTHER_REPLICAS {
+            advice.clone_into(&mut problem.advice);
+        }
+        problem.answer("backup", &state)
+    };
+    let (sources, copied) = copy_when_intact(links, args, &next).map_err(failed)?;
+    let may_lack_values = args.snapshot.is_some() || copied.iter().any(|copied| copied.may_lack_values);
+    let (lost, lost_hash) =
+        if may_lack_values { lost_keys(&sources, &next).map_err(failed)? } else { Default::default() };
+    let kept = next.keep_before_loss(lost_hash).map_err(failed)?;
+    next.publish(&sources, lost_hash).map_err(failed)?;
+
+    let mut warnings = Vec::from_iter(lost_values(&lost).map(|lacks| {
+        format!("{lacks}; it has all other keys. See `kvctl lost list` and `kvctl lost give-up`")
+    }));
+    warnings.extend(
+        kept.map(|dir| {
+            format!("the previous backup may have these values, and is kept in {}", dir.display())
+        }),
+    );
+    warnings.extend(destination_warnings(&next, &copied, args));
+    warnings.extend(
+        next.prune(&[]).err().map(|problem| format!("files of the previous backup remain: {problem}")),
+    );
+    let mut answer = render(&sources, &copied, args, lost.count, micros(started.elapsed()));
+    answer.note.extend(warnings.iter().flat_map(|warning| ["kvctl: ", warning, "\n"]));
+    answer.json["warnings"] = json!(warnings);
+    Ok(answer)
+}
+
+fn destination_warnings(next: &NextBackup, copied: &[Copied], args: &Backup) -> impl Iterator<Item = String> {
+    let dir = args.to.display();
+    let unsynced = next.io.has_skipped_sync().then(|| {
+        format!("the file system of {dir} can't sync directories; if its server loses power, check the backup with `kvctl restore --dry-run`")
+    });
+    let is_open = copied.iter().any(|copied| !copied.is_private);
+    let open = is_open.then(|| {
+        format!(
+            "other users may be able to read {dir}: its permissions can't be changed; check its mount options"
+        )
+    });
+    unsynced.into_iter().chain(open)
+}
+
+/// Copies the named snapshot, or else temporary ones until no node has a damaged run in its own.
+fn copy_when_intact(
+    links: &[Arc<Link>],
+    args: &Backup,
+    next: &NextBackup,
+) -> Result<(Vec<Source>, Vec<Copied>), Problem> {
+    if let Some(name) = &args.snapshot {
+        return copy_all(links, &vec![name.clone(); links.len()], args, next);
+    }
+    let mut attempts = 1;
+    loop {
+        let names: Vec<String> =
+            snapshot::create_on_all(links, None)?.into_iter().map(|created| created.name).collect();
+        match copy_all(links, &names, args, next) {
+            Err(problem) if problem.advice == OTHER_REPLICAS && attempts < ATTEMPTS => attempts += 1,
+            result => return result,
+        }
+        for (link, name) in links.iter().zip(names) {
+            link.execute(&StorageRequest::Delete { name })?;
+        }
+        std::thread::sleep(PAUSE);
+    }
+}
+
+fn copy_all(
+    links: &[Arc<Link>],
+    names: &[String],
+    args: &Backup,
+    next: &NextBackup,
+) -> Result<(Vec<Source>, Vec<Copied>), Problem> {
+    let limit = args.limit.map(RateLimit::new).map(Arc::new);
+    let named: Vec<_> = links.iter().zip(names).collect();
+    let sources = all(&named, |(link, name)| {
+        Source::on_node(link, name, limit.clone()).map_err(|why| why.if_damaged(OTHER_REPLICAS))
+    })?;
+    next.check_cluster(&sources[0])?;
+    check_complete(&sources, &args.skip)?;
+    next.prune(&sources)?;
+    let work: Vec<_> = named.into_iter().zip(&sources).collect();
+    let copied = all(&work, |((link, name), source)| copy(link, name, source, next))?;
+    Ok((sources, copied))
+}
+
+/// The keys whose values are in none of the copies of `sources`, and a hash of them, which is 0 if there are none.
+fn lost_keys(sources: &[Source], next: &NextBackup) -> Result<(Examples, u64), Problem> {
+    let copies = all(sources, |source| {
+        let (dir, small) = next.dirs(source.node());
+        Source::on_disk(&small, &dir).map(Arc::new)
+    })?;
+    let (keyspaces, mut lost, mut hasher) =
+        (keyspaces(&sources[0], None)?, Examples::default(), DefaultHasher::new());
+    let mut records = Records::of(&copies, &keyspaces, Damage::default())?;
+    while let Some(entry) = records.next()? {
+        if entry.is_lost {
+            lost.add(entry.name(&keyspaces));
+            (entry.keyspace, entry.key).hash(&mut hasher);
+        }
+    }
+    let hash = if lost.count == 0 { 0 } else { hasher.finish() };
+    Ok((lost, hash))
+}
+
+/// Refuses snapshots that together may lack a partition.
+fn check_complete(sources: &[Source], skipped: &[String]) -> Result<(), Problem> {
+    let topology = &sources[0].saved.topology;
+    if sources.iter().any(|source| source.saved.topology != *topology) {
+        return Err(Problem::refused(
+            "the snapshots are of different topologies",
+            "a new snapshot of all nodes",
+        ));
+    }
+    let is_copied = |node: &NodeId| sources.iter().any(|source| source.snapshot.identity.node == *node);
+    let mut members = topology.members().iter().filter(|member| has_data(topology, member.node));
+    if let Some(member) = members.find(|member| !is_copied(&member.node) && !skipped.contains(&member.name)) {
+        let error = format!("{} is a member in the snapshots, but has none", member.name);
+        return Err(Problem::new(Exit::Unavailable, error, "again, with a new snapshot"));
+    }
+    for keyspace in topology.view().keyspaces.iter().map(|entry| &entry.spec) {
+        let replicas =
+            |partition| topology.replicas(quorate_types::BucketId { keyspace: keyspace.id, partition });
+        let is_missing = |replicas: &&[NodeId]| {
+            !replicas.iter().any(is_copied) && replicas.iter().any(|node| has_data(topology, *node))
+        };
+        let missing = PartitionId::all().map(replicas).filter(is_missing).count() as u64;
+        if missing > 0 {
+            let error = format!(
+                "only skipped nodes have {} of keyspace {}",
+                counted(missing, "partition"),
+                keyspace.name
+            );
+            return Err(Problem::new(Exit::Unavailable, error, "skip fewer nodes"));
+        }
+    }
+    Ok(())
+}
+
+fn copy(link: &Link, name: &str, source: &Source, next: &NextBackup) -> Result<Copied, Problem> {
+    let (io, (dir, small), mut copied) = (&*next.io, next.dirs(source.node()), Copied::default());
+    io.ensure_dir(&runs_dir(&dir)).map_err(of_io("create", &dir))?;
+    copied.is_private = next.make_private(source.node());
+    copied.may_lack_values = link.lost_values() != Some(0);
+    for (index, run) in (0..).zip(&source.snapshot.catalog.runs) {
+        let is_there = run.path(&dir).exists();
+        if is_there && verify_run(io, &dir, run).is_ok() {
+            continue;
+        }
+        if let Err(failure) = copy_run((&*source.io, &source.dir), (io, &dir), run) {
+            let problem = Problem::from(failure);
+            if problem.exit != Exit::Corrupt {
+                return Err(problem);
+            }
+            link.execute(&StorageRequest::Verify { name: name.to_owned(), run: index })?;
+            let error = format!(
+                "{} does not read back as it was written; the node's file is intact",
+                run.path(&dir).display()
+            );
+            return Err(Problem::new(Exit::Corrupt, error, "check the disk and memory of this machine"));
+        }
+        copied.runs += 1;
+        copied.bytes += run.bytes;
+        copied.replaced += u64::from(is_there);
+    }
+    sync_dir(io, &runs_dir(&dir))?;
+    source.snapshot.write(io, &small)?;
+    Ok(copied)
+}
+
+fn render(sources: &[Source], copied: &[Copied], args: &Backup, lost: u64, us: u64) -> Answer {
+    let mut table = Table::new(&[
+        ("NODE", Side::Left),
+        ("RUNS", Side::Right),
+        ("SIZE", Side::Right),
+        ("COPIED", Side::Right),
+    ]);
+    let mut rows: Vec<Value> = Vec::new();
+    for (source, copied) in sources.iter().zip(copied) {
+        let (runs, size) = (source.snapshot.catalog.runs.len() as u64, source.snapshot.bytes());
+        table.row([source.node().to_owned(), count(runs), bytes(size), bytes(copied.bytes)]);
+        rows.push(json!({
+            "node": source.node(), "runs": runs, "bytes": size,
+            "copied_runs": copied.runs, "copied_bytes": copied.bytes, "replaced_runs": copied.replaced,
+        }));
+    }
+    let (cluster, created) = (&sources[0].snapshot.identity.cluster_name, time(created_ms(sources)));
+    let size: u64 = sources.iter().map(|source| source.snapshot.bytes()).sum();
+    let (new, replaced) = copied.iter().fold((0, 0), |sum, one| (sum.0 + one.bytes, sum.1 + one.replaced));
+    let (exit, verdict, result) =
+        if lost == 0 { (Exit::Ok, "ok", "complete") } else { (Exit::Partial, "partial", "partial") };
+    let text = format!(
+        "{}{verdict}  cluster {cluster}, {}, {created}: {} verified, {} copied in {}\n",
+        table.render(),
+        counted(sources.len() as u64, "node"),
+        bytes(size),
+        bytes(new),
+        elapsed(us)
+    );
+    let mut notes = Vec::new();
+    if replaced > 0 {
+        notes.push(format!(
+            "kvctl: copied {} again that had become damaged in the backup; check its disk\n",
+            counted(replaced, "run")
+        ));
+    }
+    if !args.skip.is_empty() {
+        notes.push(format!("kvctl: writes that only {} had are not in the backup\n", args.skip.join(", ")));
+    }
+    let fields = json!({
+        "verb": "backup", "result": result, "cluster": cluster, "created": created, "bytes": size,
+        "copied_bytes": new, "nodes": rows, "skipped": args.skip, "lost_values": lost, "elapsed_us": us,
+    });
+    Answer::new(exit, text, fields).with_note(notes.concat())
+}

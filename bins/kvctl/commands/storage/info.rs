@@ -1,0 +1,119 @@
+//! `info`: the memory and disk of one node.
+
+use std::collections::BTreeMap;
+
+use quorate_wire::{StorageReply, StorageRequest};
+use serde_json::json;
+
+use super::Link;
+use crate::output::answer::Answer;
+use crate::output::exit::Exit;
+use crate::output::text::{age, bytes, counted, elapsed};
+
+/// Asks the node.
+pub fn info(link: &Link) -> Result<Answer, Answer> {
+    let report = |reply| if let StorageReply::Report(numbers) = reply { Some(numbers) } else { None };
+    let numbers = link.call(&StorageRequest::Report, report).map_err(|mut problem| {
+        if problem.exit != Exit::Usage {
+            "`kvctl status`".clone_into(&mut problem.advice);
+        }
+        problem.answer("info", "nothing was changed")
+    })?;
+    Ok(render(&link.node, &numbers.into_iter().collect()))
+}
+
+fn render(node: &str, numbers: &BTreeMap<String, u64>) -> Answer {
+    let number = |name: &str| numbers.get(name).copied().unwrap_or_default();
+    let size = |name: &str| bytes(number(name));
+    let ratio = |part: &str, whole: u64| (whole > 0).then(|| number(part) as f64 / whole as f64);
+    let hit_rate = ratio("hits", number("hits") + number("misses"));
+    let (space, written) =
+        (ratio("run_bytes", number("live_bytes")), ratio("bytes_written", number("bytes_accepted")));
+    let shown = |ratio: Option<f64>| ratio.map_or("-".to_owned(), |ratio| format!("{ratio:.1}"));
+    let limit = if matches!(number("memory_bytes_max"), 0 | u64::MAX) {
+        ", no limit".to_owned()
+    } else {
+        format!(" of {}", size("memory_bytes_max"))
+    };
+    let checkpoint = numbers.get("checkpoint_ago_us").map_or("none since the start".to_owned(), |&us| {
+        let ago = if us < 60_000_000 { elapsed(us) } else { age(us / 1_000) };
+        format!("{ago} ago, took {}", elapsed(number("checkpoint_took_us")))
+    });
+    let damage = match (number("damage_found"), number("lost_values")) {
+        (0, 0) => "no damage".to_owned(),
+        (found, lost) => {
+            format!("damage found {}, {} not repaired yet", counted(found, "time"), counted(lost, "value"))
+        }
+    };
+    let mut lines = vec![
+        format!(
+            "memory      {}{limit}: index {}, changed {}, cache {}; hit rate {} %",
+            size("process_bytes"),
+            size("index_bytes"),
+            size("changed_bytes"),
+            size("cache_bytes"),
+            shown(hit_rate.map(|rate| rate * 100.0))
+        ),
+        format!(
+            "disk        {} in {}, {} × live data; log {}; {} B written per byte; {}",
+            size("run_bytes"),
+            counted(number("runs"), "run"),
+            shown(space),
+            size("log_bytes"),
+            shown(written),
+            counted(number("snapshots"), "snapshot")
+        ),
+        format!("checkpoint  {checkpoint}; scrub {} %, {damage}", number("scrub_percent")),
+    ];
+    if number("partitions_loading") > 0 {
+        lines
+            .push(format!("loading     the index of {}", counted(number("partitions_loading"), "partition")));
+    }
+    let mut fields = json!({
+        "verb": "info", "node": node, "hit_rate": hit_rate, "run_bytes_per_live_byte": space,
+        "bytes_written_per_byte": written, "checkpoint_ago_us": null, "checkpoint_took_us": null,
+    });
+    for (name, value) in numbers {
+        fields[name] = json!(value);
+    }
+    Answer::new(Exit::Ok, lines.join("\n") + "\n", fields)
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn the_report_has_ratios_and_a_new_node_has_dashes_for_them() {
+        let numbers = [
+            ("memory_bytes_max", 1 << 30),
+            ("process_bytes", 812 << 20),
+            ("index_bytes", 610 << 20),
+            ("changed_bytes", 21 << 20),
+            ("cache_bytes", 181 << 20),
+            ("hits", 941),
+            ("misses", 59),
+            ("runs", 14),
+            ("run_bytes", 13 << 30),
+            ("live_bytes", 10 << 30),
+            ("log_bytes", 3 << 20),
+            ("bytes_accepted", 10),
+            ("bytes_written", 51),
+            ("scrub_percent", 61),
+            ("checkpoint_ago_us", 400_000),
+            ("checkpoint_took_us", 18_000),
+            ("snapshots", 1),
+        ];
+        let answer =
+            render("n1", &numbers.into_iter().map(|(name, value)| (name.to_owned(), value)).collect());
+        assert_eq!(
+            answer.text,
+            "memory      812.0 MiB of 1.0 GiB: index 610.0 MiB, changed 21.0 MiB, cache 181.0 MiB; hit rate 94.1 %\n\
+             disk        13.0 GiB in 14 runs, 1.3 × live data; log 3.0 MiB; 5.1 B written per byte; 1 snapshot\n\
+             checkpoint  400.0ms ago, took 18.0ms; scrub 61 %, no damage\n"
+        );
+        assert_eq!((&answer.json["hit_rate"], &answer.json["runs"]), (&json!(0.941), &json!(14)));
+        let new = render("n1", &BTreeMap::new());
+        assert!(new.text.contains("hit rate - %") && new.json["hit_rate"].is_null(), "{}", new.text);
+    }
+}

@@ -1,0 +1,123 @@
+//! Finds all that keeps a running cluster from taking the keyspaces of a backup. Changes nothing.
+
+use quorate_client::{ClientError, ScanOptions};
+use quorate_status::ClusterStatus;
+use quorate_types::ConflictPolicy;
+use quorate_wire::{Change, KeyspaceSettings, KeyspaceSpec};
+
+use super::capacity::Capacity;
+use super::{destination, is_denied, of_client, options};
+use crate::cli::storage::Restore;
+use crate::cluster::cluster_status::gather;
+use crate::cluster::session::Session;
+use crate::commands::storage::Problem;
+use crate::output::answer::Answer;
+use crate::output::exit::Exit;
+
+/// The cluster that a backup is written into.
+pub struct Target {
+    /// The changes that create the keyspaces which it lacks.
+    pub creations: Vec<Change>,
+    /// Why it can't take the keys.
+    pub problems: Vec<Problem>,
+    pub capacity: Capacity,
+}
+
+impl Target {
+    /// Inspects the cluster of `session`, which must be called `name`.
+    pub async fn inspect(
+        session: &Session,
+        name: &str,
+        keyspaces: &[KeyspaceSpec],
+        args: &Restore,
+    ) -> Result<Target, Answer> {
+        let failed = |problem: Problem| problem.answer("restore", "nothing was written");
+        let cluster = gather(session, "restore").await?;
+        if cluster.view.cluster_name != name {
+            let error = format!("the nodes are of cluster {}, not {name}", cluster.view.cluster_name);
+            return Err(failed(Problem::refused(error, "check --into, and --endpoints or --config")));
+        }
+        let report =
+            session.client.topology(&options(session)).await.map_err(of_client).map_err(failed)?.value;
+        let (mut creations, mut problems) = (Vec::new(), Vec::new());
+        for spec in keyspaces {
+            problems.extend(
+                check_allowed(destination(session, spec).probe(spec.id, session.timeout).await).err(),
+            );
+            if let Some(theirs) = report.topology.keyspaces.iter().find(|entry| entry.spec.id == spec.id) {
+                problems.extend(check_siblings(spec, &theirs.spec).err());
+                match check_available(&cluster, spec) {
+                    Ok(()) if !args.replace => problems.extend(check_empty(session, &spec.name).await.err()),
+                    available => problems.extend(available.err()),
+                }
+            } else {
+                match creation(session, spec, cluster.view.nodes.len()).await {
+                    Ok(change) => creations.push(change),
+                    Err(problem) => problems.push(problem),
+                }
+            }
+        }
+        if !creations.is_empty() {
+            problems.extend(check_may_create(session).await.err());
+        }
+        Ok(Target { creations, problems, capacity: Capacity::of(cluster) })
+    }
+}
+
+/// The change that creates a keyspace like `spec` in a cluster of `nodes`.
+async fn creation(session: &Session, spec: &KeyspaceSpec, nodes: usize) -> Result<Change, Problem> {
+    let settings = KeyspaceSettings {
+        n: Some(spec.policy.n.min(nodes)),
+        ..KeyspaceSettings::between(None, spec.policy)
+    };
+    let change = Change::CreateKeyspace { name: spec.name.clone(), settings };
+    session.client.dry_run(change.clone(), &options(session)).await.map_err(|error| Problem {
+        advice: format!("`kvctl keyspace create {}` with settings that fit this cluster", spec.name),
+        ..of_client(error)
+    })?;
+    Ok(change)
+}
+
+fn check_siblings(ours: &KeyspaceSpec, theirs: &KeyspaceSpec) -> Result<(), Problem> {
+    if ours.policy.conflict == ConflictPolicy::Siblings && theirs.policy.conflict != ours.policy.conflict {
+        let error = format!("keyspace {} has siblings in the backup, but not in the cluster", ours.name);
+        return Err(Problem::refused(
+            error,
+            "drop it or change its `conflict`: all siblings but one would be lost",
+        ));
+    }
+    Ok(())
+}
+
+fn check_available(cluster: &ClusterStatus, spec: &KeyspaceSpec) -> Result<(), Problem> {
+    let coverage = cluster.coverage().into_iter().find(|covered| covered.keyspace.id == spec.id);
+    match coverage.and_then(|covered| covered.shortage()) {
+        Some(why) => {
+            Err(Problem::new(Exit::Unavailable, format!("keyspace {}: {why}", spec.name), "`kvctl status`"))
+        }
+        None => Ok(()),
+    }
+}
+
+async fn check_empty(session: &Session, keyspace: &str) -> Result<(), Problem> {
+    let mut scan = session.client.scan(ScanOptions::default(), &options(session).keyspace(keyspace));
+    while let Some(page) = scan.next().await {
+        if !page.map_err(of_client)?.entries.is_empty() {
+            return Err(Problem::refused(
+                format!("keyspace {keyspace} has keys"),
+                "--replace overwrites those that the backup has",
+            ));
+        }
+    }
+    Ok(())
+}
+
+/// Asks for a keyspace without a name, which needs the permission to operate and is always refused.
+async fn check_may_create(session: &Session) -> Result<(), Problem> {
+    let probe = Change::CreateKeyspace { name: String::new(), settings: KeyspaceSettings::default() };
+    check_allowed(session.client.change(probe, &options(session).without_retries()).await)
+}
+
+fn check_allowed<T>(probed: Result<T, ClientError>) -> Result<(), Problem> {
+    probed.err().filter(is_denied).map(of_client).map_or(Ok(()), Err)
+}

@@ -1,0 +1,85 @@
+//! Makes a change: dry run, confirmation if data is given up, decision, wait.
+
+use std::time::Duration;
+
+use quorate_status::{admin_json, moves};
+use quorate_wire::{Change, ChangeReport};
+use serde_json::json;
+
+use super::report::AdminSession;
+use crate::cli::Format;
+use crate::cli::topology::ChangeArgs;
+use crate::output::answer::{Answer, Ended, Screen};
+use crate::output::confirm::confirm;
+use crate::output::exit::Exit;
+
+/// The time for a decision without `--timeout`: it takes several syncs on a majority, and may compete with others.
+const CHANGE_TIMEOUT: Duration = Duration::from_secs(15);
+
+impl AdminSession<'_> {
+    pub(super) async fn change(mut self, change: Change, how: ChangeArgs, screen: &mut Screen<'_>) -> Ended {
+        let (session, client) = (self.session, &self.session.client);
+        let mut options = self.options(session.wait_max.unwrap_or(CHANGE_TIMEOUT.max(session.timeout)));
+        if how.force && !matches!(change, Change::DropKeyspace { .. }) {
+            options = options.without_room_check();
+        }
+        let loss = loss(&change).filter(|_| !how.yes);
+        if how.dry_run || loss.is_some() {
+            let planned = session.call(self.request, client.dry_run(change.clone(), &options)).await?;
+            let Some((warning, names)) = loss.filter(|_| !how.dry_run) else {
+                let text = summary(&planned.value) + "dry run: nothing was changed\n";
+                return Ok(screen.show(&self.answer("planned", text, &planned.value))?);
+            };
+            screen.err.write_all(summary(&planned.value).as_bytes())?;
+            confirm(self.request.verb, &format!("{warning} Type {names} to confirm: "), &names, screen)?;
+            options = options.coordinator(planned.coordinator);
+        }
+        let report = session.call(self.request, client.change(change, &options)).await?.value;
+        let mut text = format!("ok  epoch {}  {}", report.epoch, summary(&report));
+        if !how.wait && report.moves.partitions > 0 {
+            text.push_str("progress: `kvctl topology`; until it ends: `kvctl topology wait`\n");
+        }
+        let applied = self.answer("applied", text, &report);
+        if !how.wait || matches!(screen.format, Format::Table | Format::Raw) {
+            screen.show(&applied)?;
+        }
+        if !how.wait {
+            return Ok(Exit::Ok);
+        }
+        // The change may remove the coordinator.
+        self.coordinator = None;
+        let waited = self.wait(report.epoch, screen).await?;
+        let mut fields = applied.json;
+        fields["settled"] = json!(waited.exit == Exit::Ok);
+        Ok(screen.show(&Answer { json: fields, ..waited })?)
+    }
+
+    fn answer(&self, result: &str, text: String, report: &ChangeReport) -> Answer {
+        let mut fields = admin_json::change(result, report);
+        fields["verb"] = json!(self.request.verb);
+        Answer::new(Exit::Ok, text, fields)
+    }
+}
+
+fn summary(report: &ChangeReport) -> String {
+    let mut text = format!("{}: {}\n", report.description, moves::plan(&report.moves));
+    text.extend(moves::risks(&report.moves).iter().flat_map(|risk| ["WARN  ", risk, "\n"]));
+    text
+}
+
+/// For a change that gives up data: the warning, and the names that confirm it.
+fn loss(change: &Change) -> Option<(&'static str, String)> {
+    let lost = "Writes that no other member has are given up.";
+    match change {
+        Change::Remove { names, is_lost: true } => Some((lost, names.join(","))),
+        Change::Replace { name, is_lost: true, .. } => Some((lost, name.clone())),
+        Change::Force(names) => Some((
+            "This can't be undone. If these members still run, there are two clusters afterwards.",
+            names.join(","),
+        )),
+        Change::DropKeyspace { name, .. } => {
+            Some(("All its keys will be deleted, on all nodes.", name.clone()))
+        }
+        _ => None,
+    }
+}

@@ -1,0 +1,106 @@
+//! The tables of `topology`, `keyspace list` and `gossip`.
+
+use quorate_status::admin_json;
+use quorate_status::moves::{self, MemberReport};
+use quorate_wire::{ClusterReport, TopologyView};
+use serde_json::{Value, json};
+
+use crate::output::answer::Answer;
+use crate::output::exit::Exit;
+use crate::output::table::Side::{Left, Right};
+use crate::output::table::Table;
+use crate::output::terminal::Terminal;
+use crate::output::text::{count, counted, elapsed};
+
+pub(super) fn topology(report: &ClusterReport, obstacles: &[String], terminal: Option<Terminal>) -> Answer {
+    let words = ["NODE", "ADDRESS", "STATE", "LINK", "ZONE"].map(|name| (name, Left));
+    let numbers = ["CAPACITY", "COPIES", "INCOMING", "OUTGOING"].map(|name| (name, Right));
+    let mut table = Table::new(&[&words[..], &numbers].concat());
+    for one in MemberReport::all(report) {
+        let member = one.member;
+        let settings = [
+            member.name.clone(),
+            address(&one),
+            moves::state_name(member.state).to_owned(),
+            one.link(),
+            or_dash(member.zone.as_ref()),
+            ((member.capacity.value() * 1e3).round() / 1e3).to_string(),
+        ];
+        table.row(
+            settings.into_iter().chain([one.moves.copies, one.moves.incoming, one.moves.outgoing].map(count)),
+        );
+    }
+    let topology = &report.topology;
+    let mut head = format!(
+        "epoch {}, {}; {}\n",
+        topology.epoch,
+        counted(topology.members.len() as u64, "member"),
+        moves::progress(topology, &report.moves).as_deref().unwrap_or("settled")
+    );
+    for warning in moves::risks(&report.moves).iter().chain(obstacles) {
+        head.extend(["WARN  ", warning, "\n"]);
+    }
+    let mut text = terminal.map_or(head.clone(), |terminal| terminal.wrap(&head, 6));
+    text.push_str(&table.fitted(terminal, &["CAPACITY", "ZONE", "ADDRESS"]));
+    text.extend(
+        topology
+            .history
+            .last()
+            .map(|last| format!("last change: {} (epoch {})\n", last.description, last.epoch)),
+    );
+    text.extend(
+        topology.undo.as_ref().map(|(change, _)| format!("`kvctl topology undo` takes back: {change}\n")),
+    );
+    let mut fields = admin_json::topology(report);
+    fields["verb"] = json!("topology");
+    fields["obstacles"] = json!(obstacles);
+    Answer::new(Exit::Ok, text, fields)
+}
+
+pub(super) fn keyspaces(topology: &TopologyView) -> Answer {
+    let columns =
+        ["NAME", "N", "READ", "WRITE", "READ_REPAIR", "HINTED_HANDOFF", "SLOPPY", "PROTECT", "CONFLICT"];
+    let (mut table, rows) = (Table::new(&columns.map(|name| (name, Left))), admin_json::keyspaces(topology));
+    let cell = |value: &Value| value.as_str().map_or_else(|| value.to_string(), str::to_owned);
+    for row in &rows {
+        table.row(columns.map(|name| cell(&row[name.to_lowercase()])));
+    }
+    Answer::new(Exit::Ok, table.render(), json!({ "verb": "keyspace", "keyspaces": rows })).with_rows(rows)
+}
+
+pub(super) fn gossip(report: &ClusterReport, terminal: Option<Terminal>) -> Answer {
+    let words = ["NODE", "ADDRESS", "LINK", "SUSPECTED"].map(|name| (name, Left));
+    let numbers = ["PHI", "HEARTBEAT", "AGE", "EPOCH", "DISK"].map(|name| (name, Right));
+    let mut table = Table::new(&[&words[..], &numbers].concat());
+    for one in MemberReport::all(report) {
+        let (row, heartbeat) = (one.gossip, one.gossip.heartbeat.as_ref());
+        table.row([
+            one.member.name.clone(),
+            address(&one),
+            one.link(),
+            if row.is_suspected { "yes" } else { "no" }.to_owned(),
+            format!("{:.1}", row.phi_milli as f64 / 1e3),
+            or_dash(heartbeat.map(|heartbeat| count(heartbeat.count))),
+            or_dash(heartbeat.map(|_| elapsed(row.silent_ms * 1000))),
+            or_dash(heartbeat.map(|heartbeat| heartbeat.epoch)),
+            or_dash(row.disk),
+        ]);
+    }
+    let text = format!(
+        "{}as {} sees it; PHI grows with the AGE of the last heartbeat\n",
+        table.fitted(terminal, &["DISK", "ADDRESS"]),
+        moves::name_of(&report.topology, report.node)
+    );
+    let mut fields = admin_json::gossip(report);
+    fields["verb"] = json!("gossip");
+    let rows = fields["members"].as_array().cloned().unwrap_or_default();
+    Answer::new(Exit::Ok, text, fields).with_rows(rows)
+}
+
+fn address(member: &MemberReport<'_>) -> String {
+    or_dash(Some(member.addr()).filter(|addr| !addr.is_empty()))
+}
+
+fn or_dash(value: Option<impl ToString>) -> String {
+    value.map_or_else(|| "-".to_owned(), |value| value.to_string())
+}

@@ -1,0 +1,294 @@
+//! Counts requests by protocol, verb, level and outcome, with their latency.
+//!
+//! Invariants:
+//! - each shard counts the requests of its connections in plain integers: no lock, no atomic, no allocation;
+//! - verb, level and arrival time travel with the request in [`Origin::tag`], so that its response needs no lookup;
+//! - all label values are in lists here: clients can't add any.
+//!
+//! The latency is the time from the tick that took the request to the tick that sent the response. Time in the inbox before that
+//! is not included.
+
+use quorate_coordinator::{Origin, Tag};
+use quorate_status::Requests;
+use quorate_types::{KeyspaceId, Level, Mono};
+use quorate_wire::{RequestBody, ResponseBody, RingKeyspace};
+
+use super::latency::LatencyHistogram;
+use super::request_labels::{LEVELS, Labels, Outcome, Protocol, Verb};
+use crate::connection_id::ConnectionId;
+
+const PROTOCOLS: usize = Protocol::ALL.len();
+const VERBS: usize = Verb::ALL.len();
+const OUTCOMES: usize = Outcome::ALL.len();
+
+/// The counts of one shard.
+#[derive(Clone, Debug)]
+pub(crate) struct RequestCounts {
+    answers: Box<[u64]>,
+    /// Verbs with their default levels, which are shown from the start.
+    usual: Vec<Labels>,
+    latencies: Box<[LatencyHistogram]>,
+}
+
+/// The number of responses with the same labels.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) struct AnswerCount {
+    pub(crate) protocol: &'static str,
+    pub(crate) verb: &'static str,
+    pub(crate) level: &'static str,
+    pub(crate) outcome: &'static str,
+    pub(crate) count: u64,
+}
+
+impl RequestCounts {
+    pub(crate) fn new() -> RequestCounts {
+        RequestCounts {
+            answers: vec![0; PROTOCOLS * VERBS * LEVELS.len() * OUTCOMES].into(),
+            usual: Vec::new(),
+            latencies: vec![LatencyHistogram::default(); PROTOCOLS * VERBS].into(),
+        }
+    }
+
+    fn count(&mut self, protocol: Protocol, labels: Labels, outcome: Outcome) {
+        let at = (protocol as usize * VERBS + labels.verb()) * LEVELS.len() + labels.level();
+        self.answers[at * OUTCOMES + outcome as usize] += 1;
+    }
+
+    /// Adds what another shard counted.
+    pub(crate) fn add(&mut self, other: &RequestCounts) {
+        self.answers.iter_mut().zip(&other.answers).for_each(|(sum, more)| *sum += more);
+        let new: Vec<Labels> = other.usual.iter().filter(|one| !self.usual.contains(one)).copied().collect();
+        self.usual.extend(new);
+        self.latencies.iter_mut().zip(&other.latencies).for_each(|(sum, more)| sum.add(more));
+    }
+
+    /// All counts above 0, and with 0 all possible outcomes of default levels and of levels in use: `rate()` does not see the first
+    /// event of a count that begins with 1.
+    pub(crate) fn answers(&self) -> impl Iterator<Item = AnswerCount> {
+        self.answers.chunks(OUTCOMES).enumerate().flat_map(|(at, counts)| {
+            let (protocol, verb, level) =
+                (at / LEVELS.len() / VERBS, at / LEVELS.len() % VERBS, at % LEVELS.len());
+            let is_usual = self.usual.iter().any(|usual| (usual.verb(), usual.level()) == (verb, level));
+            let is_shown = is_usual || counts.iter().any(|count| *count > 0);
+            let outcomes = Outcome::ALL.iter().zip(counts).filter(move |(outcome, count)| {
+                **count > 0 || is_shown && Verb::ALL[verb].outcomes().contains(outcome)
+            });
+            outcomes.map(move |(outcome, &count)| AnswerCount {
+                protocol: Protocol::WORDS[protocol],
+                verb: Verb::WORDS[verb],
+                level: LEVELS[level],
+                outcome: Outcome::WORDS[*outcome as usize],
+                count,
+            })
+        })
+    }
+
+    /// The requests for single keys. Without those for a status, so that an idle cluster shows no load while it is watched.
+    pub(crate) fn of_keys(&self) -> Requests {
+        let mut requests = Requests::default();
+        let rows = self.latencies.iter().zip(self.answers.chunks(LEVELS.len() * OUTCOMES));
+        for ((latency, answers), verb) in rows.zip(Verb::ALL.iter().cycle()) {
+            if matches!(verb, Verb::Get | Verb::Put | Verb::Delete | Verb::Expire | Verb::Change) {
+                let outcomes = answers.iter().zip(Outcome::ALL.iter().cycle());
+                let failed = outcomes.filter(|(_, outcome)| outcome.is_error()).map(|(count, _)| count).sum();
+                requests.add(&Requests { latency: latency.buckets, failed });
+            }
+        }
+        requests
+    }
+
+    /// The latencies by protocol and verb.
+    pub(crate) fn latencies(&self) -> impl Iterator<Item = (&'static str, &'static str, &LatencyHistogram)> {
+        let all = self.latencies.iter().enumerate();
+        all.map(|(at, latency)| (Protocol::WORDS[at / VERBS], Verb::WORDS[at % VERBS], latency))
+    }
+}
+
+/// Counts the requests of one shard; see the module.
+#[derive(Debug)]
+pub(crate) struct Meter {
+    /// The default levels of each keyspace, for reads and writes.
+    keyspaces: Vec<(KeyspaceId, Level, Level)>,
+    counts: RequestCounts,
+}
+
+impl Meter {
+    /// For these keyspaces, and listeners with levels of their own.
+    pub(crate) fn new(keyspaces: &[RingKeyspace], listeners: &[(Option<Level>, Option<Level>)]) -> Meter {
+        let mut meter = Meter { keyspaces: Vec::new(), counts: RequestCounts::new() };
+        meter.counts.usual = [Verb::Change, Verb::Explain, Verb::Status, Verb::Ring]
+            .map(|verb| Labels::new(verb, None))
+            .into();
+        meter.show_levels(listeners.iter().copied());
+        meter.set_keyspaces(keyspaces);
+        meter
+    }
+
+    /// Replaces the keyspaces. The counts stay.
+    pub(crate) fn set_keyspaces(&mut self, keyspaces: &[RingKeyspace]) {
+        self.keyspaces =
+            keyspaces.iter().map(|keyspace| (keyspace.id, keyspace.read, keyspace.write)).collect();
+        self.show_levels(keyspaces.iter().map(|keyspace| (Some(keyspace.read), Some(keyspace.write))));
+    }
+
+    /// Shows the counts of these read and write levels before their first request.
+    fn show_levels(&mut self, levels: impl Iterator<Item = (Option<Level>, Option<Level>)>) {
+        let verbs = [Verb::Get, Verb::Page, Verb::Put, Verb::Delete, Verb::Expire];
+        for (verb, level) in
+            levels.flat_map(|(read, write)| verbs.into_iter().zip([read, read, write, write, write]))
+        {
+            let labels = Labels::new(verb, level);
+            if level.is_some() && !self.counts.usual.contains(&labels) {
+                self.counts.usual.push(labels);
+            }
+        }
+    }
+
+    /// The tag of a request that arrived at `now`.
+    pub(crate) fn tag(&self, now: Mono, body: &RequestBody) -> Tag {
+        let of = |id| self.keyspaces.iter().find(|(known, ..)| *known == id);
+        let read = |id, named: Option<Level>| named.or_else(|| of(id).map(|(_, read, _)| *read));
+        let write = |id, named: Option<Level>| named.or_else(|| of(id).map(|(_, _, write)| *write));
+        let (verb, level) = match *body {
+            RequestBody::Get { keyspace, level, .. } | RequestBody::CausalGet { keyspace, level, .. } => {
+                (Verb::Get, read(keyspace, level))
+            }
+            RequestBody::Page { keyspace, level, .. } => (Verb::Page, read(keyspace, level)),
+            RequestBody::Put { keyspace, level, .. }
+            | RequestBody::CausalWrite { value: Some(_), keyspace, level, .. } => {
+                (Verb::Put, write(keyspace, level))
+            }
+            RequestBody::Delete { keyspace, level, .. }
+            | RequestBody::CausalWrite { value: None, keyspace, level, .. } => {
+                (Verb::Delete, write(keyspace, level))
+            }
+            RequestBody::Expire { keyspace, write: level, .. } => (Verb::Expire, write(keyspace, level)),
+            RequestBody::Truncate { keyspace, level, .. } => (Verb::Truncate, write(keyspace, level)),
+            RequestBody::Change { .. } => (Verb::Change, None),
+            RequestBody::Explain { .. } => (Verb::Explain, None),
+            RequestBody::Status => (Verb::Status, None),
+            RequestBody::Ring => (Verb::Ring, None),
+            RequestBody::Repair { .. } => (Verb::Repair, None),
+            RequestBody::Outline { .. } => (Verb::Outline, None),
+            RequestBody::Admin(_) => (Verb::Admin, None),
+        };
+        Tag::new(now, Labels::new(verb, level).0)
+    }
+
+    /// Counts a response, and returns its latency in nanoseconds.
+    pub(crate) fn answered(&mut self, now: Mono, origin: &Origin, body: &ResponseBody) -> u64 {
+        let (protocol, labels) = (Protocol::of(ConnectionId(origin.connection)), Labels::of(origin.tag));
+        let elapsed_ns = origin.tag.elapsed_ns(now);
+        self.counts.count(protocol, labels, Outcome::of(body));
+        self.counts.latencies[protocol as usize * VERBS + labels.verb()].record(elapsed_ns);
+        elapsed_ns
+    }
+
+    /// Counts a duplicate, which gets no response.
+    pub(crate) fn unanswered(&mut self, origin: &Origin) {
+        self.counts.count(
+            Protocol::of(ConnectionId(origin.connection)),
+            Labels::of(origin.tag),
+            Outcome::Duplicate,
+        );
+    }
+
+    pub(crate) fn counts(&self) -> &RequestCounts {
+        &self.counts
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use bytes::Bytes;
+    use quorate_types::{Refusal, SessionId};
+
+    use super::*;
+
+    fn meter() -> Meter {
+        let id = KeyspaceId(1);
+        let (read, write) = (Level::One, Level::Quorum);
+        let keyspace = RingKeyspace { id, name: "default".into(), n: 3, read, write };
+        Meter::new(&[keyspace], &[(None, None), (Some(Level::Two), None)])
+    }
+
+    fn get(level: Option<Level>) -> RequestBody {
+        RequestBody::Get { keyspace: KeyspaceId(1), key: Bytes::from_static(b"k"), level }
+    }
+
+    fn origin(connection: ConnectionId, tag: Tag) -> Origin {
+        Origin { connection: connection.0, session: SessionId::NONE, number: 1, tag }
+    }
+
+    #[test]
+    fn verb_and_level_survive_the_tag() {
+        let meter = meter();
+        let word = |level| LEVELS[Labels::of(meter.tag(Mono(u64::MAX), &get(level))).level()];
+        let named = [Level::One, Level::Two, Level::Three, Level::Quorum, Level::All, Level::Linearizable];
+        for level in named.into_iter().chain((1..=7).map(Level::Exactly)) {
+            assert_eq!(word(Some(level)), level.to_string());
+        }
+        assert_eq!((word(Some(Level::Exactly(200))), word(None)), ("other", "ONE"));
+        for &verb in Verb::ALL {
+            let labels = Labels::new(verb, Some(Level::Exactly(200)));
+            let tag = Tag::new(Mono(77), labels.0);
+            assert_eq!((Labels::of(tag), labels.verb()), (labels, verb as usize));
+        }
+        assert_eq!(Labels::of(meter.tag(Mono(0), &RequestBody::Status)).level(), 0);
+    }
+
+    #[test]
+    fn the_counts_of_shards_add_up() {
+        let mut shards = [meter(), meter()];
+        let refused = ResponseBody::Refused(Refusal::Overloaded { limit: "requests_max".into() });
+        let connections = [ConnectionId::new(1, 0), ConnectionId::redis(2, 0), ConnectionId::http(0)];
+        for (at, protocol) in connections.into_iter().enumerate() {
+            for shard in &mut shards {
+                let tag = shard.tag(Mono(1_000), &get(Some(Level::All)));
+                let took = shard.answered(Mono(31_000), &origin(protocol, tag), &refused);
+                assert_eq!(took, 30_000);
+                (0..at).for_each(|_| shard.unanswered(&origin(protocol, tag)));
+            }
+        }
+        let mut sum = shards[0].counts().clone();
+        sum.add(shards[1].counts());
+        let counted = || sum.answers().filter(|row| row.count > 0);
+        let rows: Vec<_> = counted().map(|row| (row.protocol, row.outcome, row.count)).collect();
+        let overloaded = |protocol| (protocol, "overloaded", 2);
+        let duplicates = |protocol, count| (protocol, "duplicate", count);
+        let expected = [
+            overloaded("tcp"),
+            overloaded("resp"),
+            duplicates("resp", 2),
+            overloaded("http"),
+            duplicates("http", 4),
+        ];
+        assert_eq!(rows, expected);
+        assert!(counted().all(|row| (row.verb, row.level) == ("get", "ALL")));
+        let counts = sum.latencies().map(|(.., latency)| latency.count()).filter(|count| *count > 0);
+        let counts: Vec<_> = counts.collect();
+        assert_eq!(counts, [2, 2, 2]);
+    }
+
+    #[test]
+    fn every_outcome_of_a_default_level_is_shown_from_the_start() {
+        let counts = meter().counts().clone();
+        let unavailable: Vec<_> = counts
+            .answers()
+            .filter(|row| row.outcome == "unavailable" && row.protocol == "http")
+            .map(|row| (row.verb, row.level, row.count))
+            .collect();
+        let expected = [
+            ("get", "ONE", 0),
+            ("get", "TWO", 0),
+            ("put", "QUORUM", 0),
+            ("delete", "QUORUM", 0),
+            ("expire", "QUORUM", 0),
+            ("page", "ONE", 0),
+            ("page", "TWO", 0),
+            ("change", "none", 0),
+        ];
+        assert_eq!(unavailable, expected);
+        assert_eq!(counts.latencies().count(), PROTOCOLS * VERBS);
+    }
+}

@@ -1,0 +1,182 @@
+//! The labels of requests in metrics and log lines.
+
+use quorate_coordinator::Tag;
+use quorate_types::{Level, ReadOutcome, Refusal, WriteOutcome};
+use quorate_wire::{PageOutcome, ResponseBody};
+
+use crate::connection_id::ConnectionId;
+
+/// Declares a list of label values.
+macro_rules! labels {
+    ($(#[$doc:meta])* $Name:ident: $($Value:ident = $word:literal),* $(,)?) => {
+        $(#[$doc])*
+        #[derive(Clone, Copy, Debug, PartialEq, Eq)]
+        pub(crate) enum $Name { $($Value),* }
+
+        impl $Name {
+            pub(crate) const ALL: &[$Name] = &[$($Name::$Value),*];
+            /// The label values, in the order of the enum.
+            pub(crate) const WORDS: &[&str] = &[$($word),*];
+        }
+    };
+}
+
+labels! {
+    /// The protocol of a connection; the label is `door`.
+    Protocol: Tcp = "tcp", Resp = "resp", Http = "http"
+}
+
+impl Protocol {
+    pub(crate) fn word(self) -> &'static str {
+        Protocol::WORDS[self as usize]
+    }
+}
+
+labels! {
+    /// The kind of a request.
+    Verb: Get = "get", Put = "put", Delete = "delete", Expire = "expire", Page = "page", Explain = "explain",
+        Status = "status", Ring = "ring", Truncate = "truncate",
+        Repair = "repair", Outline = "outline", Admin = "admin", Change = "change"
+}
+
+labels! {
+    /// The result of a request.
+    Outcome: Found = "found", Deleted = "deleted", NotFound = "not_found", Written = "written", Answered = "answered",
+        Unavailable = "unavailable", TimedOut = "timed_out", Indeterminate = "indeterminate", Rejected = "rejected",
+        Overloaded = "overloaded", Refused = "refused", Duplicate = "duplicate", Unchanged = "unchanged"
+}
+
+/// The label values of consistency levels; `none`: the verb has no level.
+pub(crate) const LEVELS: [&str; 15] = [
+    "none",
+    "ONE",
+    "TWO",
+    "THREE",
+    "QUORUM",
+    "ALL",
+    "LINEARIZABLE",
+    "1",
+    "2",
+    "3",
+    "4",
+    "5",
+    "6",
+    "7",
+    "other",
+];
+
+fn level_at(level: Option<Level>) -> u8 {
+    match level {
+        None => 0,
+        Some(Level::One) => 1,
+        Some(Level::Two) => 2,
+        Some(Level::Three) => 3,
+        Some(Level::Quorum) => 4,
+        Some(Level::All) => 5,
+        Some(Level::Linearizable) => 6,
+        Some(Level::Exactly(k @ 1..=7)) => 6 + k,
+        Some(Level::Exactly(_)) => 14,
+    }
+}
+
+impl Protocol {
+    pub(crate) fn of(connection: ConnectionId) -> Protocol {
+        if connection.is_http() {
+            Protocol::Http
+        } else if connection.is_redis() {
+            Protocol::Resp
+        } else {
+            Protocol::Tcp
+        }
+    }
+}
+
+impl Outcome {
+    pub(crate) fn of(body: &ResponseBody) -> Outcome {
+        match body {
+            ResponseBody::Write(WriteOutcome::Written { .. }) | ResponseBody::SiblingWritten { .. } => {
+                Outcome::Written
+            }
+            ResponseBody::Write(WriteOutcome::Indeterminate { .. }) => Outcome::Indeterminate,
+            ResponseBody::Changed(changed) if changed.is_written => Outcome::Written,
+            ResponseBody::Changed(_) => Outcome::Unchanged,
+            ResponseBody::Siblings(siblings) if siblings.values.is_empty() => Outcome::NotFound,
+            ResponseBody::Read(ReadOutcome::Found { .. }) | ResponseBody::Siblings(_) => Outcome::Found,
+            ResponseBody::Read(ReadOutcome::Deleted { .. }) => Outcome::Deleted,
+            ResponseBody::Read(ReadOutcome::NotFound { .. }) => Outcome::NotFound,
+            ResponseBody::Write(WriteOutcome::Unavailable { .. })
+            | ResponseBody::Read(ReadOutcome::Unavailable { .. })
+            | ResponseBody::Page(PageOutcome::Unavailable { .. }) => Outcome::Unavailable,
+            ResponseBody::Read(ReadOutcome::TimedOut { .. })
+            | ResponseBody::Page(PageOutcome::TimedOut { .. }) => Outcome::TimedOut,
+            ResponseBody::Write(WriteOutcome::Rejected { reason })
+            | ResponseBody::Read(ReadOutcome::Rejected { reason })
+            | ResponseBody::Page(PageOutcome::Rejected { reason }) => {
+                Outcome::declined(reason, Outcome::Rejected)
+            }
+            ResponseBody::Refused(reason) if *reason == Refusal::behind_session() => Outcome::TimedOut,
+            ResponseBody::Refused(reason) => Outcome::declined(reason, Outcome::Refused),
+            ResponseBody::Page(PageOutcome::Page { .. })
+            | ResponseBody::Explain(_)
+            | ResponseBody::Status(_)
+            | ResponseBody::Ring(_)
+            | ResponseBody::Repair(_)
+            | ResponseBody::Admin(_)
+            | ResponseBody::Outlined { .. } => Outcome::Answered,
+        }
+    }
+
+    pub(crate) fn is_error(self) -> bool {
+        use Outcome::{Answered, Deleted, Duplicate, Found, NotFound, Unchanged, Written};
+        !matches!(self, Found | Deleted | NotFound | Written | Unchanged | Answered | Duplicate)
+    }
+
+    fn declined(reason: &Refusal, otherwise: Outcome) -> Outcome {
+        if matches!(reason, Refusal::Overloaded { .. }) { Outcome::Overloaded } else { otherwise }
+    }
+}
+
+impl Verb {
+    /// The possible outcomes.
+    pub(crate) fn outcomes(self) -> &'static [Outcome] {
+        use Outcome::{
+            Answered, Deleted, Duplicate, Found, Indeterminate, NotFound, Overloaded, Refused, Rejected,
+            TimedOut, Unavailable, Unchanged, Written,
+        };
+        match self {
+            Verb::Get => &[Found, Deleted, NotFound, Unavailable, TimedOut, Rejected, Overloaded, Refused],
+            Verb::Put | Verb::Delete | Verb::Expire | Verb::Truncate => {
+                &[Written, Unavailable, Indeterminate, Rejected, Overloaded, Refused, Duplicate]
+            }
+            Verb::Change => {
+                &[Written, Unchanged, Unavailable, Indeterminate, Rejected, Overloaded, Refused, Duplicate]
+            }
+            Verb::Page => &[Answered, Unavailable, TimedOut, Rejected, Overloaded, Refused],
+            Verb::Explain | Verb::Status | Verb::Ring | Verb::Repair | Verb::Outline | Verb::Admin => {
+                &[Answered, Overloaded, Refused]
+            }
+        }
+    }
+}
+
+/// Verb and level of a request, as one byte of its [`Tag`].
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) struct Labels(pub(crate) u8);
+
+impl Labels {
+    pub(crate) fn new(verb: Verb, level: Option<Level>) -> Labels {
+        Labels((verb as u8) << 4 | level_at(level))
+    }
+
+    pub(crate) fn of(tag: Tag) -> Labels {
+        Labels(tag.own())
+    }
+
+    pub(crate) fn verb(self) -> usize {
+        usize::from(self.0 >> 4)
+    }
+
+    pub(crate) fn level(self) -> usize {
+        usize::from(self.0 & 0xf)
+    }
+}
