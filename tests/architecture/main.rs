@@ -8,6 +8,7 @@
 mod arrows;
 mod bans;
 mod failures;
+mod imports;
 mod links;
 mod manifests;
 mod package;
