@@ -1,4 +1,4 @@
-//! The settings of a keyspace.
+//! The options of a keyspace: one table declares them, and two encodings keep the bytes that older nodes expect.
 
 use std::fmt;
 use std::str::FromStr;
@@ -36,26 +36,93 @@ impl FromStr for ConflictPolicy {
     }
 }
 
-/// How one keyspace is replicated, read and written.
-#[derive(Clone, Copy, Debug, PartialEq, Eq, Hash, Serialize, Deserialize)]
-#[serde(try_from = "Encoded", into = "Encoded")]
-pub struct KeyspacePolicy {
+/// Declares [`KeyspacePolicy`] and [`KeyspaceSettings`]. Each row has a field, its default and its configuration key.
+macro_rules! keyspace_options {
+    ($($(#[$doc:meta])+ $field:ident: $type:ty = $default:expr, $key:literal;)*) => {
+        /// How one keyspace is replicated, read and written.
+        #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash, Serialize, Deserialize)]
+        #[serde(try_from = "Encoded", into = "Encoded")]
+        pub struct KeyspacePolicy {
+            $($(#[$doc])+ pub $field: $type,)*
+        }
+
+        impl Default for KeyspacePolicy {
+            fn default() -> KeyspacePolicy {
+                KeyspacePolicy { $($field: $default,)* }
+            }
+        }
+
+        /// Fields of a [`KeyspacePolicy`]; `None`: the default, or unchanged.
+        #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Hash, Serialize, Deserialize)]
+        #[serde(from = "EncodedSettings", into = "EncodedSettings")]
+        pub struct KeyspaceSettings {
+            $(#[doc = concat!("`", $key, "`.")] pub $field: Option<$type>,)*
+        }
+
+        impl KeyspaceSettings {
+            /// The configuration keys of all options.
+            pub const KEYS: &[&str] = &[$($key),*];
+
+            /// Sets the option with the configuration key `key`. The error says what is wrong with `text`.
+            pub fn set(&mut self, key: &str, text: &str) -> Result<(), String> {
+                match key {
+                    $($key => self.$field = Some(text.parse::<$type>().map_err(|why| why.to_string())?),)*
+                    _ => return Err(format!("a keyspace has no option {key}")),
+                }
+                Ok(())
+            }
+
+            /// The settings of `new` that differ from `old`; all if there is no `old`.
+            pub fn between(old: Option<KeyspacePolicy>, new: KeyspacePolicy) -> KeyspaceSettings {
+                KeyspaceSettings {
+                    $($field: old.is_none_or(|old| old.$field != new.$field).then_some(new.$field),)*
+                }
+            }
+
+            /// `policy` with these settings.
+            pub fn applied_to(self, policy: KeyspacePolicy) -> KeyspacePolicy {
+                KeyspacePolicy { $($field: self.$field.unwrap_or(policy.$field),)* }
+            }
+
+            /// The configuration key and the value of each.
+            pub fn given(self) -> impl Iterator<Item = (&'static str, String)> {
+                [$(self.$field.map(|value| ($key, value.to_string()))),*].into_iter().flatten()
+            }
+
+            /// Without the settings that `others` has.
+            #[must_use]
+            pub fn except(self, others: KeyspaceSettings) -> KeyspaceSettings {
+                KeyspaceSettings { $($field: self.$field.filter(|_| others.$field.is_none()),)* }
+            }
+        }
+
+        /// As in a configuration: `n = 5, write = ALL`.
+        impl fmt::Display for KeyspaceSettings {
+            fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+                let given = self.given().map(|(key, value)| format!("{key} = {value}"));
+                f.write_str(&given.collect::<Vec<_>>().join(", "))
+            }
+        }
+    };
+}
+
+keyspace_options! {
     /// Replicas of a key.
-    pub n: usize,
+    n: usize = 3, "n";
     /// The default level of reads.
-    pub read_level: Level,
+    read_level: Level = Level::Quorum, "read";
     /// The default level of writes.
-    pub write_level: Level,
+    write_level: Level = Level::Quorum, "write";
     /// How reads repair stale replicas. LINEARIZABLE reads always repair before they answer.
-    pub read_repair: ReadRepairPolicy,
+    read_repair: ReadRepairPolicy = ReadRepairPolicy::default(), "read_repair";
     /// Whether a replica that did not acknowledge a write gets a hint.
-    pub hinted_handoff: bool,
+    hinted_handoff: bool = true, "hinted_handoff";
     /// Whether truncating it needs `force`.
-    pub protect: bool,
+    protect: bool = false, "protect";
     /// Whether other nodes stand in for replicas that are down, except at ALL and LINEARIZABLE.
-    pub sloppy: bool,
+    sloppy: bool = false, "sloppy";
     /// What becomes of concurrent writes.
-    pub conflict: ConflictPolicy,
+    conflict: ConflictPolicy = ConflictPolicy::Lww, "conflict";
 }
 
 /// `sloppy` and `conflict` share the last byte, so that keyspaces without siblings keep the bytes of protocol 4.
@@ -77,16 +144,40 @@ impl TryFrom<Encoded> for KeyspacePolicy {
         };
         let (sloppy, conflict) =
             (flags & 1 != 0, if flags & 2 == 0 { ConflictPolicy::Lww } else { ConflictPolicy::Siblings });
-        Ok(KeyspacePolicy {
-            n,
-            read_level,
-            write_level,
-            read_repair,
-            hinted_handoff,
-            protect,
-            sloppy,
-            conflict,
-        })
+        Ok(Self { n, read_level, write_level, read_repair, hinted_handoff, protect, sloppy, conflict })
+    }
+}
+
+type EncodedSettings =
+    (Option<usize>, [Option<Level>; 2], Option<ReadRepairPolicy>, [Option<bool>; 2], LastSettings);
+
+/// Without `conflict` these are the bytes of protocol 4, where `sloppy` is the last field.
+#[derive(Serialize, Deserialize)]
+enum LastSettings {
+    None,
+    Sloppy(bool),
+    Conflict(Option<bool>, ConflictPolicy),
+}
+
+impl From<KeyspaceSettings> for EncodedSettings {
+    fn from(it: KeyspaceSettings) -> EncodedSettings {
+        let last = match it.conflict {
+            Some(conflict) => LastSettings::Conflict(it.sloppy, conflict),
+            None => it.sloppy.map_or(LastSettings::None, LastSettings::Sloppy),
+        };
+        (it.n, [it.read_level, it.write_level], it.read_repair, [it.hinted_handoff, it.protect], last)
+    }
+}
+
+impl From<EncodedSettings> for KeyspaceSettings {
+    fn from(encoded: EncodedSettings) -> KeyspaceSettings {
+        let (n, [read_level, write_level], read_repair, [hinted_handoff, protect], last) = encoded;
+        let (sloppy, conflict) = match last {
+            LastSettings::None => (None, None),
+            LastSettings::Sloppy(sloppy) => (Some(sloppy), None),
+            LastSettings::Conflict(sloppy, conflict) => (sloppy, Some(conflict)),
+        };
+        Self { n, read_level, write_level, read_repair, hinted_handoff, protect, sloppy, conflict }
     }
 }
 
@@ -112,21 +203,6 @@ impl KeyspacePolicy {
         match level {
             Level::Linearizable => ReadRepairPolicy::Blocking,
             _ => self.read_repair,
-        }
-    }
-}
-
-impl Default for KeyspacePolicy {
-    fn default() -> KeyspacePolicy {
-        KeyspacePolicy {
-            n: 3,
-            read_level: Level::Quorum,
-            write_level: Level::Quorum,
-            read_repair: ReadRepairPolicy::default(),
-            hinted_handoff: true,
-            protect: false,
-            sloppy: false,
-            conflict: ConflictPolicy::Lww,
         }
     }
 }

@@ -36,11 +36,13 @@ mod key_text;
 mod keyspace_policy;
 mod level;
 pub mod limits;
+mod metrics;
 pub mod mutants;
 mod outcome;
 mod page_start;
 mod read_repair;
 mod record;
+mod record_kind;
 mod siblings;
 mod text;
 mod time;
@@ -60,23 +62,27 @@ pub use ident::{
 };
 pub use key::{Key, KeyInvalid};
 pub use key_text::{key_from_text, key_to_text};
-pub use keyspace_policy::{ConflictPolicy, KeyspacePolicy};
+pub use keyspace_policy::{ConflictPolicy, KeyspacePolicy, KeyspaceSettings};
 pub use level::{Level, LevelInvalid, LevelUnmeetable};
 pub use outcome::{DISK_SPACE, NodeTiming, ReadOutcome, ReadRepair, Receipt, Refusal, WriteOutcome};
 pub use page_start::PageStart;
 pub use read_repair::ReadRepairPolicy;
 pub use record::{Expiry, KeyedRecord, Merge, Record, RecordRef, value_hash};
+pub use record_kind::RecordKind;
 pub use siblings::{Sibling, Siblings};
 pub use text::{NotText, bare_value, decode_text, line_and_column, lookalike};
 pub use time::{Mono, Now};
 pub use token::{PARTITIONS, PartitionId, Token};
-pub use token_range::{AsOf, BucketId, Cut, ListedKey};
+pub use token_range::{AsOf, BucketId, ListedKey, RangeCount};
 pub use toml_errors::{TomlFault, toml_faults, toml_text};
 pub use trace::{HexId, SpanId, Trace, TraceId};
 pub use truncation::TruncationMark;
 pub use units::number_with_unit;
 pub use version::{Timestamp, Version, VersionInvalid};
 pub use vote::{EncodedChain, KeyVote};
+
+/// The former name of [`RangeCount`].
+pub type Cut = RangeCount;
 
 /// The former name of [`failpoints`].
 #[deprecated = "renamed to `failpoints`"]

@@ -27,3 +27,12 @@ impl fmt::Display for ReadRepairPolicy {
         })
     }
 }
+
+impl std::str::FromStr for ReadRepairPolicy {
+    type Err = &'static str;
+
+    fn from_str(text: &str) -> Result<ReadRepairPolicy, &'static str> {
+        let mut all = [Self::Blocking, Self::Background, Self::Off].into_iter();
+        all.find(|it| text.eq_ignore_ascii_case(&it.to_string())).ok_or("use blocking, background or off")
+    }
+}

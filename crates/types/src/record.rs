@@ -15,7 +15,7 @@ use bytes::Bytes;
 use serde::{Deserialize, Serialize};
 use xxhash_rust::xxh3::xxh3_128;
 
-use crate::{KeyspaceId, Siblings, Timestamp, Token, Version};
+use crate::{KeyspaceId, Timestamp, Token, Version};
 
 /// The hash by which nodes compare values: the low 64 bits of xxh3-128. One pass over the value.
 ///
@@ -41,7 +41,7 @@ impl Expiry {
     }
 }
 
-/// One key's state on one replica. Under `conflict = "siblings"` its value is encoded [`Siblings`].
+/// One key's state on one replica. Under `conflict = "siblings"` its value is encoded [`Siblings`](crate::Siblings).
 #[derive(Clone, Debug, PartialEq, Eq, Hash, Serialize, Deserialize)]
 pub struct Record {
     /// The write that set the value or deleted it.
@@ -97,10 +97,9 @@ impl Record {
         Record { version, value: None, expiry: Expiry { version, at_ms: None } }
     }
 
-    /// Merges in the newer parts of `other`, or its [`Siblings`].
+    /// Merges in the newer parts of `other`, or its [`Siblings`](crate::Siblings).
     pub fn merge(&mut self, other: &Record) -> Merge {
-        if self.view().has_siblings() || other.view().has_siblings() {
-            let merged = Siblings::merged(self.view(), other.view());
+        if let Some(merged) = self.view().combined(other.view()) {
             return if std::mem::replace(self, merged) == *self { Merge::Unchanged } else { Merge::Changed };
         }
         let value_wins = other.view().value_wins_over(self.view());
@@ -157,8 +156,8 @@ impl<'a> RecordRef<'a> {
 
     /// Whether a merge with `other` would change nothing.
     pub fn includes(mut self, other: RecordRef<'a>) -> bool {
-        if self.has_siblings() || other.has_siblings() {
-            return Siblings::merged(self, other).view() == self;
+        if let Some(merged) = self.combined(other) {
+            return merged.view() == self;
         }
         self.merge(other) == Merge::Unchanged
     }

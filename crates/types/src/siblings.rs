@@ -20,7 +20,7 @@ use crate::{
 };
 
 /// The first bytes of the encoded state: a marker and the format.
-const HEADER: [u8; 2] = [0xd7, 1];
+pub(crate) const HEADER: [u8; 2] = [0xd7, 1];
 
 /// One of the concurrent values of a key.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
@@ -56,29 +56,11 @@ pub struct Siblings {
     pub context: CausalContext,
 }
 
-impl Expiry {
-    /// Whether it marks the record of `version` as one with [`Siblings`]: by the node 0, which no cluster has.
-    #[inline]
-    pub fn marks_siblings(self, version: Version) -> bool {
-        self.version.node == NodeId(0)
-            && version.node != NodeId(0)
-            && self.version.timestamp == version.timestamp
-    }
-}
-
-impl RecordRef<'_> {
-    /// Whether its value is encoded [`Siblings`].
-    #[inline]
-    pub fn has_siblings(self) -> bool {
-        self.expiry.marks_siblings(self.version) && self.value.is_some_and(|value| value.starts_with(&HEADER))
-    }
-}
-
 impl TruncationMark {
     /// `record` without the siblings that the mark hides; `None` if it has no such siblings.
     #[inline]
     pub fn over_siblings(self, record: RecordRef<'_>) -> Option<Record> {
-        let mut siblings = record.has_siblings().then(|| Siblings::of(record))?;
+        let mut siblings = record.siblings()?;
         siblings.truncate(self).then(|| siblings.into_record(record.version))
     }
 }

@@ -68,17 +68,17 @@ impl AsOf {
 /// How many equal ranges a partition's tokens are cut into: a power of two up to 256.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize)]
 #[serde(try_from = "u8")]
-pub struct Cut(u8);
+pub struct RangeCount(u8);
 
-impl Cut {
+impl RangeCount {
     /// One range: the whole partition.
-    pub const WHOLE: Cut = Cut(0);
+    pub const WHOLE: RangeCount = RangeCount(0);
     /// 256 ranges.
-    pub const FINEST: Cut = Cut(8);
+    pub const FINEST: RangeCount = RangeCount(8);
 
-    /// The cut with the fewest ranges that has at least `ranges`; [`Cut::FINEST`] if none has.
-    pub fn of_at_least(ranges: usize) -> Cut {
-        Cut(ranges.clamp(1, 256).next_power_of_two().trailing_zeros() as u8)
+    /// The smallest count that is at least `ranges`, or else [`RangeCount::FINEST`].
+    pub fn of_at_least(ranges: usize) -> RangeCount {
+        RangeCount(ranges.clamp(1, 256).next_power_of_two().trailing_zeros() as u8)
     }
 
     /// How many ranges it has, 1 to 256.
@@ -86,7 +86,7 @@ impl Cut {
         1 << self.0
     }
 
-    /// The range of `token` in its partition, below [`Cut::ranges`].
+    /// The range of `token` in its partition, below [`RangeCount::ranges`].
     pub fn range_of(self, token: Token) -> u8 {
         let within = token.0 - token.partition().first_token().0;
         (within >> (RANGE_SHIFT - u32::from(self.0))) as u8
@@ -101,11 +101,15 @@ impl Cut {
 /// Bits of a token below its partition.
 const RANGE_SHIFT: u32 = 64 - crate::PARTITIONS.trailing_zeros();
 
-impl TryFrom<u8> for Cut {
+impl TryFrom<u8> for RangeCount {
     type Error = &'static str;
 
-    fn try_from(bits: u8) -> Result<Cut, &'static str> {
-        if bits <= Cut::FINEST.0 { Ok(Cut(bits)) } else { Err("a partition is cut into 256 ranges at most") }
+    fn try_from(bits: u8) -> Result<RangeCount, &'static str> {
+        if bits <= RangeCount::FINEST.0 {
+            Ok(RangeCount(bits))
+        } else {
+            Err("a partition is cut into 256 ranges at most")
+        }
     }
 }
 
@@ -115,7 +119,7 @@ mod tests {
 
     #[test]
     fn ranges_are_equal_and_in_the_order_of_tokens() {
-        for cut in [Cut::WHOLE, Cut::of_at_least(3), Cut::FINEST] {
+        for cut in [RangeCount::WHOLE, RangeCount::of_at_least(3), RangeCount::FINEST] {
             let last = (cut.ranges() - 1) as u8;
             for range in 0..=last {
                 let first = cut.first_token(PartitionId(4095), range);
@@ -128,9 +132,9 @@ mod tests {
 
     #[test]
     fn a_cut_has_a_power_of_two_of_ranges_up_to_256() {
-        let of = |ranges| Cut::of_at_least(ranges).ranges();
+        let of = |ranges| RangeCount::of_at_least(ranges).ranges();
         assert_eq!([0, 1, 2, 3, 17, 256, 1000].map(of), [1, 1, 2, 4, 32, 256, 256]);
-        assert_eq!(Cut::try_from(8), Ok(Cut::FINEST));
-        assert!(Cut::try_from(9).is_err());
+        assert_eq!(RangeCount::try_from(8), Ok(RangeCount::FINEST));
+        assert!(RangeCount::try_from(9).is_err());
     }
 }

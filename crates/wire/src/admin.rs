@@ -1,9 +1,9 @@
 //! Requests of operators that show or change members and keyspaces.
 
-use quorate_types::{ConflictPolicy, KeyspacePolicy, Level, ReadRepairPolicy};
+use quorate_types::KeyspaceSettings;
 use serde::{Deserialize, Serialize};
 
-use crate::Capacity;
+use crate::{Capacity, PROTOCOL_CHANGES, PROTOCOL_ORDER, PROTOCOL_TOPOLOGY};
 
 /// A request about the topology. Any node answers it.
 #[derive(Clone, Debug, PartialEq, Eq, Hash, Serialize, Deserialize)]
@@ -19,9 +19,9 @@ pub enum Admin {
         /// The change.
         change: Change,
     },
-    /// As `DryRun`, even if the copies would not fit on a member. Needs [`PROTOCOL_ORDER`](crate::PROTOCOL_ORDER).
+    /// As `DryRun`, even if the copies would not fit on a member. Needs [`PROTOCOL_ORDER`].
     ForcedDryRun(Change),
-    /// As `Apply`, even if the copies would not fit on a member. Needs [`PROTOCOL_ORDER`](crate::PROTOCOL_ORDER).
+    /// As `Apply`, even if the copies would not fit on a member. Needs [`PROTOCOL_ORDER`].
     ForcedApply {
         /// As in `Apply`.
         id: u64,
@@ -44,6 +44,19 @@ impl Admin {
     /// Whether it is [forced](Admin::forced).
     pub fn is_forced(&self) -> bool {
         matches!(self, Admin::ForcedDryRun(_) | Admin::ForcedApply { .. })
+    }
+
+    /// The oldest protocol in which a node can decode it.
+    pub(crate) fn protocol_min(&self) -> u16 {
+        match self {
+            Admin::Show => PROTOCOL_TOPOLOGY,
+            Admin::ForcedDryRun(_) | Admin::ForcedApply { .. } => PROTOCOL_ORDER,
+            Admin::DryRun(change) | Admin::Apply { change, .. } => {
+                let sets_conflict = matches!(change,
+                    Change::CreateKeyspace { settings, .. } | Change::AlterKeyspace { settings, .. } if settings.conflict.is_some());
+                if sets_conflict { PROTOCOL_CHANGES } else { PROTOCOL_TOPOLOGY }
+            }
+        }
     }
 
     /// Whether it asks for a change to be made.
@@ -121,115 +134,5 @@ impl NodeSettings {
     /// Only a name.
     pub fn named(name: &str) -> NodeSettings {
         NodeSettings { name: name.to_owned(), ..NodeSettings::default() }
-    }
-}
-
-macro_rules! keyspace_settings {
-    ($($field:ident: $type:ty = $key:literal,)*) => {
-        /// Fields of a [`KeyspacePolicy`]; `None`: the default, or unchanged.
-        #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Hash, Serialize, Deserialize)]
-        #[serde(from = "EncodedSettings", into = "EncodedSettings")]
-        pub struct KeyspaceSettings {
-            $(#[doc = concat!("`", $key, "`.")] pub $field: Option<$type>,)*
-        }
-
-        impl KeyspaceSettings {
-            /// The settings of `new` that differ from `old`; all if there is no `old`.
-            pub fn between(old: Option<KeyspacePolicy>, new: KeyspacePolicy) -> KeyspaceSettings {
-                KeyspaceSettings {
-                    $($field: old.is_none_or(|old| old.$field != new.$field).then_some(new.$field),)*
-                }
-            }
-
-            /// `policy` with these settings.
-            pub fn applied_to(self, policy: KeyspacePolicy) -> KeyspacePolicy {
-                KeyspacePolicy { $($field: self.$field.unwrap_or(policy.$field),)* }
-            }
-
-            /// The configuration key and the value of each.
-            pub fn given(self) -> impl Iterator<Item = (&'static str, String)> {
-                [$(self.$field.map(|value| ($key, value.to_string()))),*].into_iter().flatten()
-            }
-
-            /// Without the settings that `others` has.
-            #[must_use]
-            pub fn except(self, others: KeyspaceSettings) -> KeyspaceSettings {
-                KeyspaceSettings { $($field: self.$field.filter(|_| others.$field.is_none()),)* }
-            }
-        }
-
-        /// As in a configuration: `n = 5, write = ALL`.
-        impl std::fmt::Display for KeyspaceSettings {
-            fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
-                let given = self.given().map(|(key, value)| format!("{key} = {value}"));
-                f.write_str(&given.collect::<Vec<_>>().join(", "))
-            }
-        }
-    };
-}
-
-keyspace_settings! {
-    n: usize = "n",
-    read_level: Level = "read",
-    write_level: Level = "write",
-    read_repair: ReadRepairPolicy = "read_repair",
-    hinted_handoff: bool = "hinted_handoff",
-    protect: bool = "protect",
-    sloppy: bool = "sloppy",
-    conflict: ConflictPolicy = "conflict",
-}
-
-#[derive(Serialize, Deserialize)]
-struct EncodedSettings(
-    Option<usize>,
-    [Option<Level>; 2],
-    Option<ReadRepairPolicy>,
-    [Option<bool>; 2],
-    LastSettings,
-);
-
-/// Without `conflict` these are the bytes of protocol 4, where `sloppy` is the last field.
-#[derive(Serialize, Deserialize)]
-enum LastSettings {
-    None,
-    Sloppy(bool),
-    Conflict(Option<bool>, ConflictPolicy),
-}
-
-impl From<KeyspaceSettings> for EncodedSettings {
-    fn from(it: KeyspaceSettings) -> EncodedSettings {
-        let last = match it.conflict {
-            Some(conflict) => LastSettings::Conflict(it.sloppy, conflict),
-            None => it.sloppy.map_or(LastSettings::None, LastSettings::Sloppy),
-        };
-        EncodedSettings(
-            it.n,
-            [it.read_level, it.write_level],
-            it.read_repair,
-            [it.hinted_handoff, it.protect],
-            last,
-        )
-    }
-}
-
-impl From<EncodedSettings> for KeyspaceSettings {
-    fn from(encoded: EncodedSettings) -> KeyspaceSettings {
-        let EncodedSettings(n, [read_level, write_level], read_repair, [hinted_handoff, protect], last) =
-            encoded;
-        let (sloppy, conflict) = match last {
-            LastSettings::None => (None, None),
-            LastSettings::Sloppy(sloppy) => (Some(sloppy), None),
-            LastSettings::Conflict(sloppy, conflict) => (sloppy, Some(conflict)),
-        };
-        KeyspaceSettings {
-            n,
-            read_level,
-            write_level,
-            read_repair,
-            hinted_handoff,
-            protect,
-            sloppy,
-            conflict,
-        }
     }
 }

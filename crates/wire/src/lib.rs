@@ -82,7 +82,7 @@ mod topology;
 mod topology_view;
 mod traced;
 
-pub use admin::{Admin, Change, KeyspaceSettings, NodeSettings};
+pub use admin::{Admin, Change, NodeSettings};
 pub use admin_reply::{
     AdminReply, ChangeRefused, ChangeRefusedKind, ChangeReport, ClusterReport, GossipRow, MemberMoves, Moves,
 };
@@ -109,12 +109,14 @@ pub use login::Login;
 pub use message::{Kind, Message};
 pub use peer::PeerMessage;
 pub use proposal::{Bases, CHAIN_BYTES_MAX, Chain, ChainedRecord, MadeChange, Promise, Proposal};
+pub use quorate_types::KeyspaceSettings;
 pub use reading::{FullIf, PageResult, ReadDigest, ReadResult};
 pub use repair::{
     BucketSummary, Compare, Difference, DifferenceKind, Inventory, Outline, OutlineRequest, Outlined, Stage,
 };
 pub use repair_view::{DifferingPartition, DifferingReplica, KeyspaceRepair, RepairView};
 pub use replication::{Acks, BatchRange, LinkEpoch, PartialBatch, Purpose, ReplicaWrite, WriteBatch};
+pub use request::description::{Target, Verb};
 pub use request::{ExpiryRequest, Request, RequestBody};
 pub use response::{PageOutcome, Response, ResponseBody};
 pub use ring_view::{Capacity, RingKeyspace, RingNode, RingView};

@@ -4,7 +4,7 @@
 
 use bytes::Bytes;
 use quorate_types::{
-    AsOf, BucketId, Cut, KeyspaceId, ListedKey, PartitionId, Refusal, Timestamp, TruncationMark,
+    AsOf, BucketId, KeyspaceId, ListedKey, PartitionId, RangeCount, Refusal, Timestamp, TruncationMark,
 };
 use serde::{Deserialize, Serialize};
 
@@ -75,11 +75,11 @@ pub enum DifferenceKind {
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub enum Outline {
     /// The digest of each range.
-    Ranges(Cut),
+    Ranges(RangeCount),
     /// The keys of one range with the digests of their records.
     Keys {
         /// How the bucket is cut.
-        cut: Cut,
+        cut: RangeCount,
         /// The range.
         range: u8,
         /// Start after this key.

@@ -6,6 +6,8 @@
 //! - keys and values are within the format's limits when a request has been decoded; `value_bytes_max` of the
 //!   configuration may be lower and is the node's to check.
 
+pub(crate) mod description;
+
 use bytes::Bytes;
 use quorate_types::{AsOf, BucketId, CausalContext, KeyspaceId, Level, PageStart, PartitionId, Version};
 use serde::{Deserialize, Serialize};
@@ -87,7 +89,7 @@ pub enum RequestBody<B = Bytes> {
         partition: PartitionId,
         /// Where it begins.
         start: PageStart<B>,
-        /// Most entries.
+        /// The maximum number of entries.
         limit: u32,
         /// How many replicas must answer.
         level: Option<Level>,
@@ -134,7 +136,7 @@ pub enum RequestBody<B = Bytes> {
     },
     /// The node's anti-entropy status. This and `Outline` need [`PROTOCOL_REPAIR`](crate::PROTOCOL_REPAIR).
     Repair {
-        /// Whether the node begins to compare them now, instead of when the next round is due.
+        /// Whether the node begins to compare its copies with other replicas now, instead of when the next round is due.
         start: bool,
     },
     /// The range digests or keys of the node's own copy of a bucket; no other replica is asked.

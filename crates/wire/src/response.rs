@@ -22,36 +22,36 @@ pub struct Response {
 /// The answer itself.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub enum ResponseBody {
-    /// To a put or a delete.
+    /// The outcome of a write.
     Write(WriteOutcome),
-    /// To a get.
+    /// The outcome of a get.
     Read(ReadOutcome),
-    /// To a page.
+    /// One page of a scan.
     Page(PageOutcome),
-    /// To an explain.
+    /// The replicas of a key, and the copy that each holds.
     Explain(Box<Explanation>),
-    /// To a status.
+    /// The status of the node.
     Status(Box<NodeStatus>),
-    /// To a ring.
+    /// The ring as the node sees it.
     Ring(Box<RingView>),
     /// Refused before execution: nothing was sent to any replica, nothing has changed.
     Refused(Refusal),
-    /// To a repair.
+    /// The state of the node's anti-entropy.
     Repair(Box<RepairView>),
-    /// To an outline.
+    /// Range digests or keys of one bucket.
     Outlined {
         /// The copy's purge time: records dead by then are gone here, but may exist on other replicas.
         purged: Timestamp,
         /// The digests or keys.
         outlined: Outlined,
     },
-    /// To an admin request.
+    /// The topology, or the result of a change to it.
     Admin(Box<AdminReply>),
-    /// To a change that was decided.
+    /// The results of a change that was decided.
     Changed(Box<Changed>),
-    /// To a causal get in a keyspace with siblings, unless it failed.
+    /// The values that a causal get found in a keyspace with siblings.
     Siblings(Box<Siblings>),
-    /// To a causal write in a keyspace with siblings, unless it failed.
+    /// A successful causal write in a keyspace with siblings.
     SiblingWritten {
         /// Always [`WriteOutcome::Written`].
         outcome: WriteOutcome,

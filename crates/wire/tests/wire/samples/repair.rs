@@ -1,6 +1,6 @@
 //! What is said of copies that may differ, between replicas and to clients.
 
-use quorate_types::{AsOf, BucketId, Cut, ListedKey, PartitionId, Refusal, Timestamp};
+use quorate_types::{AsOf, BucketId, ListedKey, PartitionId, RangeCount, Refusal, Timestamp};
 use quorate_wire::{
     BucketSummary, Compare, Difference, DifferenceKind, DifferingPartition, DifferingReplica, KeyspaceRepair,
     Outline, OutlineRequest, Outlined, PeerMessage, RepairView, Request, RequestBody, Response, ResponseBody,
@@ -24,7 +24,7 @@ pub fn repairs() -> Vec<PeerMessage> {
     };
     let kinds = [DifferenceKind::Digest { purged }, DifferenceKind::CatchingUp, DifferenceKind::Refused];
     let differences = kinds.into_iter().zip(4..).map(|(kind, index)| Difference { index, kind }).collect();
-    let cut = Cut::of_at_least(16);
+    let cut = RangeCount::of_at_least(16);
     let outlined = |result| PeerMessage::Outlined { id: 8, result };
     vec![
         compare(Stage::Now),
@@ -47,7 +47,7 @@ pub fn repairs() -> Vec<PeerMessage> {
 
 pub fn repair_requests() -> Vec<Request> {
     let (bucket, as_of) = (BucketId { keyspace: KS, partition: PartitionId(9) }, AsOf::default());
-    let outline = Outline::Keys { cut: Cut::WHOLE, range: 0, after: Some("k1".into()) };
+    let outline = Outline::Keys { cut: RangeCount::WHOLE, range: 0, after: Some("k1".into()) };
     let bodies = [RequestBody::Repair { start: true }, RequestBody::Outline { bucket, as_of, outline }];
     let of = |body| Request { number: 33, time_left_ms: 1500, want_receipt: false, body };
     bodies.map(of).into()

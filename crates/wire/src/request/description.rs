@@ -1,0 +1,161 @@
+//! What each request is: its verb, its target, and whether it writes.
+//!
+//! Routing, retries, metrics and the slow log ask here instead of matching on [`RequestBody`]. No match in this file has a
+//! wildcard arm, so a new request does not compile until it has answered every question.
+
+#![deny(clippy::wildcard_enum_match_arm)]
+
+use quorate_types::{KeyspaceId, Level, PartitionId, Version};
+
+use super::ExpiryRequest;
+use super::RequestBody::{
+    self, Admin, CausalGet, CausalWrite, Change, Delete, Expire, Explain, Get, Outline, Page, Put, Repair,
+    Ring, Status, Truncate,
+};
+use crate::{PROTOCOL_CHANGES, PROTOCOL_MIN, PROTOCOL_REPAIR};
+
+quorate_types::labels! {
+    /// The name of a request in metrics and logs.
+    pub Verb: Get = "get", Put = "put", Delete = "delete", Expire = "expire", Page = "page", Explain = "explain",
+        Status = "status", Ring = "ring", Truncate = "truncate", Repair = "repair", Outline = "outline", Admin = "admin",
+        Change = "change"
+}
+
+/// What a request concerns, which decides where it is answered. It is exhaustive, so that no router can overlook a new target.
+#[derive(Debug, PartialEq, Eq)]
+pub enum Target<'a, B = bytes::Bytes> {
+    /// One key. The shard that owns its partition answers.
+    Key(KeyspaceId, &'a B),
+    /// One partition of a keyspace. The shard that owns it answers.
+    Partition(KeyspaceId, PartitionId),
+    /// A whole keyspace. Shard 0 answers.
+    Keyspace(KeyspaceId),
+    /// The members and keyspaces of the cluster. Shard 0 answers.
+    Topology,
+    /// The node that receives the request. Its driver answers, because no single shard can.
+    Node,
+}
+
+impl<B> RequestBody<B> {
+    /// What the request concerns.
+    #[inline]
+    pub fn target(&self) -> Target<'_, B> {
+        match self {
+            Get { keyspace, key, .. }
+            | Put { keyspace, key, .. }
+            | Delete { keyspace, key, .. }
+            | Expire { keyspace, key, .. }
+            | Change { keyspace, key, .. }
+            | CausalGet { keyspace, key, .. }
+            | CausalWrite { keyspace, key, .. }
+            | Explain { keyspace, key } => Target::Key(*keyspace, key),
+            Page { keyspace, partition, .. } => Target::Partition(*keyspace, *partition),
+            Outline { bucket, .. } => Target::Partition(bucket.keyspace, bucket.partition),
+            Truncate { keyspace, .. } => Target::Keyspace(*keyspace),
+            Admin(_) => Target::Topology,
+            Status | Ring | Repair { .. } => Target::Node,
+        }
+    }
+
+    /// The keyspace of its target.
+    #[inline]
+    pub fn keyspace(&self) -> Option<KeyspaceId> {
+        match self.target() {
+            Target::Key(id, _) | Target::Partition(id, _) | Target::Keyspace(id) => Some(id),
+            Target::Topology | Target::Node => None,
+        }
+    }
+
+    /// Its key, if its target is one key.
+    #[inline]
+    pub fn key(&self) -> Option<&B> {
+        if let Target::Key(_, key) = self.target() { Some(key) } else { None }
+    }
+
+    /// Its verb, and its consistency level if it has one. `default` is called if the request leaves the level to its keyspace.
+    #[inline]
+    pub fn verb_and_level(&self, default: impl FnOnce() -> Option<Level>) -> (Verb, Option<Level>) {
+        match self {
+            Get { level, .. } | CausalGet { level, .. } => (Verb::Get, level.or_else(default)),
+            Put { level, .. } | CausalWrite { value: Some(_), level, .. } => {
+                (Verb::Put, level.or_else(default))
+            }
+            Delete { level, .. } | CausalWrite { level, .. } => (Verb::Delete, level.or_else(default)),
+            Page { level, .. } => (Verb::Page, level.or_else(default)),
+            Expire { write, .. } => (Verb::Expire, write.or_else(default)),
+            Truncate { level, .. } => (Verb::Truncate, level.or_else(default)),
+            Change { .. } => (Verb::Change, None),
+            Explain { .. } => (Verb::Explain, None),
+            Status => (Verb::Status, None),
+            Ring => (Verb::Ring, None),
+            Repair { .. } => (Verb::Repair, None),
+            Outline { .. } => (Verb::Outline, None),
+            Admin(_) => (Verb::Admin, None),
+        }
+    }
+
+    /// The oldest protocol in which a node can decode it.
+    pub fn protocol_min(&self) -> u16 {
+        match self {
+            Get { .. }
+            | Page { .. }
+            | Explain { .. }
+            | Status
+            | Ring
+            | Put { .. }
+            | Delete { .. }
+            | Expire { .. } => PROTOCOL_MIN,
+            Truncate { .. } | Repair { .. } | Outline { .. } => PROTOCOL_REPAIR,
+            Change { .. } | CausalGet { .. } | CausalWrite { .. } => PROTOCOL_CHANGES,
+            Admin(admin) => admin.protocol_min(),
+        }
+    }
+}
+
+/// The version field of a write, and its expiry field if it has one; `None` if the request writes no record. It is a macro so
+/// that one list serves both shared and mutable references.
+macro_rules! write_fields {
+    ($body:expr) => {
+        match $body {
+            Put { version, expiry, .. } | CausalWrite { version, expiry, .. } | Expire { version, expiry, .. } => Some((version, Some(expiry))),
+            Delete { version, .. } | Truncate { version, .. } | Change { id: version, .. } => Some((version, None)),
+            Get { .. } | CausalGet { .. } | Page { .. } | Explain { .. } | Outline { .. } => None,
+            // A change of the topology has an id from its first attempt on, by which the nodes recognise a repetition.
+            Admin(_) | Status | Ring | Repair { .. } => None,
+        }
+    };
+}
+
+impl<B> RequestBody<B> {
+    /// Whether it may write records.
+    #[inline]
+    pub fn is_write(&self) -> bool {
+        write_fields!(self).is_some()
+    }
+
+    /// Whether it may be sent again after its answer was lost. A write without a version may not: the second attempt would get
+    /// a new version, and could overwrite what another client wrote in between.
+    pub fn is_repeatable(&self) -> bool {
+        !self.is_write() || self.first_attempt().is_some()
+    }
+
+    /// For the retry of a write, the version of the first attempt and its expiry in wall milliseconds.
+    pub fn first_attempt(&self) -> Option<(Version, Option<u64>)> {
+        let (version, expiry) = write_fields!(self)?;
+        Some(((*version)?, if let Some(&ExpiryRequest::AtMs(at_ms)) = expiry { Some(at_ms) } else { None }))
+    }
+
+    /// The field in which a write carries the version of its first attempt.
+    pub fn version_mut(&mut self) -> Option<&mut Option<Version>> {
+        Some(write_fields!(self)?.0)
+    }
+
+    /// Turns a write into the retry of an attempt that got this version and expiry. Other requests stay as they are.
+    pub fn set_first_attempt(&mut self, first: Version, expires_at_ms: Option<u64>) {
+        let Some((version, expiry)) = write_fields!(self) else { return };
+        *version = Some(first);
+        if let Some(expiry) = expiry {
+            *expiry = expires_at_ms.map_or(ExpiryRequest::Never, ExpiryRequest::AtMs);
+        }
+    }
+}
