@@ -19,7 +19,6 @@
 //!
 //! Source: Rystsov, CASPaxos: Replicated State Machines without logs (2018).
 
-mod commands;
 mod proposal;
 mod round;
 mod waiter;

@@ -4,32 +4,28 @@
 //! - after an unknown outcome it is sent once more with its id, so it is made at most once;
 //! - if that fails too, the outcome stays unknown, whatever the second failure says.
 
-mod bits;
-mod restore;
-mod statement;
-
+use quorate_commands::{Atomic, failure};
 use quorate_types::{Refusal, Version, WriteOutcome};
 use quorate_wire::{Command, CommandResult, ResponseBody};
 
-pub(crate) use self::statement::Statement;
 use crate::encode::Writer;
 use crate::outcome;
 
-/// See the module.
+/// The statements of one change, kept to send it again and to turn its results into replies.
 #[derive(Debug)]
 pub(crate) struct Change {
-    statements: Vec<Statement>,
+    statements: Vec<Atomic>,
     is_transaction: bool,
     /// The first response, if it was sent again.
     unknown: Option<ResponseBody>,
 }
 
 impl Change {
-    pub(crate) fn single(statement: Statement) -> Change {
+    pub(crate) fn single(statement: Atomic) -> Change {
         Change { statements: vec![statement], is_transaction: false, unknown: None }
     }
 
-    pub(crate) fn transaction(statements: Vec<Statement>) -> Change {
+    pub(crate) fn transaction(statements: Vec<Atomic>) -> Change {
         Change { statements, is_transaction: true, unknown: None }
     }
 
@@ -74,7 +70,7 @@ impl Change {
                     .into(),
             ),
             ResponseBody::Changed(_) if self.is_transaction => None,
-            ResponseBody::Changed(changed) => statement::error(&changed.results),
+            ResponseBody::Changed(changed) => failure(&changed.results),
             ResponseBody::Write(WriteOutcome::Indeterminate { required, .. }) => Some(format!(
                 "WRITETIMEOUT needed={required}: too few replicas acknowledged in time; the command may be applied, at most \
                  once: read the key before repeating it"
@@ -94,7 +90,8 @@ impl Change {
             w.array(self.statements.len());
         }
         for statement in &self.statements {
-            statement.reply(results.split_off(..statement.commands.len()).unwrap_or_default(), wall_ms, w);
+            let own = results.split_off(..statement.commands.len()).unwrap_or_default();
+            w.reply(&statement.reply(own, wall_ms));
         }
     }
 }

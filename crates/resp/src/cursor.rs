@@ -20,7 +20,7 @@ const REST_BITS: u32 = 8;
 const MARK_BITS: u32 = 16;
 const MARK: u64 = 0x5ca9;
 
-/// See the module.
+/// The position on the ring at which a `SCAN` continues.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) struct Cursor {
     /// The first token of the place.

@@ -68,7 +68,7 @@ enum Step {
     Spreading(AtomicPlan, Option<Version>),
 }
 
-/// See the module.
+/// The progress of deleting one key, and whether the key existed.
 #[derive(Debug)]
 pub(crate) struct Deletion {
     step: Step,

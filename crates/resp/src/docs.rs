@@ -3,12 +3,24 @@
 use std::fmt::Write;
 use std::time::Duration;
 
+use quorate_commands::Group;
+
 use crate::Limits;
-use crate::connection::{NAME_BYTES_MAX, SCAN_COUNT_MAX};
+use crate::handlers::client::NAME_BYTES_MAX;
+use crate::handlers::keyspace::SCAN_COUNT_MAX;
 use crate::limits::{UNAUTHENTICATED_ARGUMENT_BYTES_MAX, UNAUTHENTICATED_ARGUMENTS_MAX};
-use crate::table::{COMMANDS, Command, Group, UNSUPPORTED};
+use crate::table::{COMMANDS, Command, UNSUPPORTED};
 
 const TEMPLATE: &str = include_str!("docs/redis.md");
+const HEADINGS: &[(Group, &str)] = &[
+    (Group::String, "Values"),
+    (Group::Bitmap, "Bits"),
+    (Group::Generic, "Keys"),
+    (Group::Transactions, "Transactions on one key"),
+    (Group::Quorate, "Levels, sessions and receipts"),
+    (Group::Connection, "The connection"),
+    (Group::Server, "The server"),
+];
 
 fn page() -> String {
     let limits = Limits::default();
@@ -44,11 +56,10 @@ fn page() -> String {
 
 fn commands() -> String {
     let mut text = String::new();
-    for group in Group::ALL {
+    for &(group, heading) in HEADINGS {
         let _ = write!(
             text,
-            "\n### {}\n\n| command | since | needs | what it does |\n|---|---|---|---|\n",
-            heading(group)
+            "\n### {heading}\n\n| command | since | needs | what it does |\n|---|---|---|---|\n"
         );
         for command in COMMANDS.iter().filter(|command| command.group == group) {
             row(command, &mut text);
@@ -61,18 +72,6 @@ fn commands() -> String {
 fn row(command: &Command, text: &mut String) {
     let syntax = command.syntax.replace('|', "\\|");
     let _ = writeln!(text, "| `{syntax}` | {} | {} | {} |", command.since, command.needs, command.summary);
-}
-
-fn heading(group: Group) -> &'static str {
-    match group {
-        Group::String => "Values",
-        Group::Bitmap => "Bits",
-        Group::Transactions => "Transactions on one key",
-        Group::Generic => "Keys",
-        Group::Quorate => "Levels, sessions and receipts",
-        Group::Connection => "The connection",
-        Group::Server => "The server",
-    }
 }
 
 fn unsupported() -> String {

@@ -3,6 +3,7 @@
 //! Invariant: keys and other input in a status or error can't end the line, as control characters are replaced.
 
 use bytes::{BufMut, BytesMut};
+use quorate_commands::Reply;
 
 /// The protocol version.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord)]
@@ -25,6 +26,23 @@ impl<'a> Writer<'a> {
     /// Appends to `out` in `proto`.
     pub fn new(out: &'a mut BytesMut, proto: Proto) -> Writer<'a> {
         Writer { out, proto }
+    }
+
+    /// The reply of a command.
+    pub(crate) fn reply(&mut self, reply: &Reply) {
+        match reply {
+            Reply::Null => self.null(),
+            Reply::Status(text) => self.status(text),
+            Reply::Error(text) => self.error(text),
+            Reply::Integer(number) => self.integer(*number),
+            Reply::Bulk(bytes) => self.bulk(bytes),
+            Reply::Array(items) => {
+                self.array(items.len());
+                for item in items {
+                    self.reply(item);
+                }
+            }
+        }
     }
 
     /// `+OK` and the like.

@@ -18,7 +18,7 @@ const WRITING_BYTES_MAX: usize = 8 << 20;
 /// The initial read window.
 const READS_INITIAL: usize = 8;
 
-/// See the module.
+/// Counts what a client has in progress, to decide whether its next command or request may start.
 #[derive(Debug)]
 pub(crate) struct FlowControl {
     reads: usize,

@@ -8,12 +8,13 @@
 use std::collections::VecDeque;
 
 use bytes::{Bytes, BytesMut};
+use quorate_commands::Span;
 use quorate_types::Mono;
 
 use crate::limits::{AuthState, Limits};
-use crate::parse::{InlineCommand, Parser, ProtocolError, Span, Step};
+use crate::parse::{InlineCommand, Parser, ProtocolError, Step};
 
-/// See the module.
+/// The bytes that a client has sent, from which commands are taken one at a time.
 #[derive(Debug, Default)]
 pub(crate) struct Input {
     /// The current buffer; commands before `at` were taken.
@@ -49,7 +50,7 @@ impl Input {
     /// Adds input.
     pub(crate) fn push(&mut self, more: Bytes) {
         if !self.has_unparsed() {
-            return self.follow(more);
+            return self.append_to_partial(more);
         }
         self.backlog_bytes += more.len();
         match self.backlog.back_mut().filter(|last| last.len() + more.len() <= BACKLOG_PIECE_BYTES) {
@@ -59,7 +60,7 @@ impl Input {
     }
 
     /// Appends `more` to the incomplete command, if there is one; the chunk and the backlog are empty.
-    fn follow(&mut self, more: Bytes) {
+    fn append_to_partial(&mut self, more: Bytes) {
         if self.tail.is_empty() {
             (self.chunk, self.at) = (more, 0);
             return;
@@ -132,7 +133,7 @@ impl Input {
             }
             let Some(piece) = self.backlog.pop_front() else { return Ok(None) };
             self.backlog_bytes -= piece.len();
-            self.follow(piece.freeze());
+            self.append_to_partial(piece.freeze());
         }
     }
 

@@ -4,7 +4,7 @@
 //! `DEL` has up to three steps. Other operations on the key wait until the last one is answered.
 
 use bytes::Bytes;
-use quorate_interchange::rdb;
+use quorate_commands::{KeyState, Part, Read};
 use quorate_types::{CausalContext, KeyspaceId, Level, ReadOutcome, Record, Version, WriteOutcome};
 use quorate_wire::{Command, CommandResult, CopyView, ExpiryRequest, Explanation, RequestBody, ResponseBody};
 
@@ -14,26 +14,15 @@ use crate::encode::Writer;
 use crate::order::Mode;
 use crate::outcome;
 use crate::settings::ServerInfo;
-use crate::table::TimeUnit;
 
 /// The operation, and with it the format of the reply.
 #[derive(Debug)]
 pub(crate) enum Operation {
     Get,
-    Strlen,
-    Dump,
-    GetRange {
-        start: i64,
-        end: i64,
-    },
-    Type,
-    Ttl(TimeUnit),
-    ExpireTime(TimeUnit),
-    /// 1 or 0.
+    /// A get whose reply is computed from the record.
+    Read(Read),
+    /// A get whose reply is 1 if the key exists, and 0 otherwise.
     Exists,
-    Usage {
-        key_bytes: usize,
-    },
     /// A write with the reply `OK`.
     Set,
     /// A write with version and acknowledgements in the reply.
@@ -55,7 +44,7 @@ pub(crate) enum Operation {
     GetMeta,
     Explain,
     /// A read from as many replicas as should have the key, then an explanation to count those that do.
-    Held {
+    CountReplicas {
         read: bool,
     },
 }
@@ -80,7 +69,7 @@ impl Operation {
             Operation::Del(_)
                 | Operation::GetEx { .. }
                 | Operation::Persist { .. }
-                | Operation::Held { .. }
+                | Operation::CountReplicas { .. }
                 | Operation::Change(_)
         )
     }
@@ -159,7 +148,7 @@ impl RequestOptions {
     }
 }
 
-/// See the module.
+/// An operation on one key that has started. It keeps the last response until its reply is written.
 #[derive(Debug)]
 pub(crate) struct KeyRequest {
     pub(crate) operation: Operation,
@@ -186,17 +175,11 @@ impl KeyRequest {
     ) -> KeyRequest {
         let mode = match operation {
             Operation::Get
-            | Operation::Strlen
-            | Operation::Dump
-            | Operation::GetRange { .. }
-            | Operation::Type
-            | Operation::Ttl(_)
-            | Operation::ExpireTime(_)
+            | Operation::Read(_)
             | Operation::Exists
-            | Operation::Usage { .. }
             | Operation::GetMeta
             | Operation::Explain
-            | Operation::Held { .. } => Mode::Read,
+            | Operation::CountReplicas { .. } => Mode::Read,
             Operation::Set
             | Operation::PutMeta
             | Operation::Unlink
@@ -280,7 +263,7 @@ impl KeyRequest {
         }
         if let ResponseBody::Read(outcome) = &body {
             match (&mut self.operation, outcome) {
-                (Operation::Held { read: read @ false }, _) => {
+                (Operation::CountReplicas { read: read @ false }, _) => {
                     *read = true;
                     return Some(RequestBody::Explain {
                         keyspace: self.options.keyspace,
@@ -303,11 +286,7 @@ impl KeyRequest {
         self.answer = Some(body);
         if matches!(
             self.operation,
-            Operation::Exists
-                | Operation::Type
-                | Operation::Ttl(_)
-                | Operation::ExpireTime(_)
-                | Operation::Del(_)
+            Operation::Exists | Operation::Read(Read { part: Part::Expiry, .. }) | Operation::Del(_)
         ) {
             self.drop_value();
         }
@@ -385,22 +364,16 @@ impl KeyRequest {
         let (record, value) = (self.record(), self.value());
         match &self.operation {
             Operation::Get | Operation::GetEx { .. } => w.bulk_or_null(value.map(|value| &value[..])),
-            Operation::Dump => w.bulk_or_null(value.map(|value| rdb::to_payload(value)).as_deref()),
-            Operation::Strlen => w.count(value.map_or(0, |value| value.len() as u64)),
-            Operation::GetRange { start, end } => {
-                w.bulk(value.map_or(&[], |value| range(value, *start, *end)));
-            }
-            Operation::Type => w.status(if record.is_some() { "string" } else { "none" }),
-            Operation::Ttl(unit) => w.integer(record.map_or(-2, |record| ttl(record, *unit, wall_ms))),
-            Operation::ExpireTime(unit) => w.integer(record.map_or(-2, |record| ttl(record, *unit, 0))),
+            Operation::Read(read) => w.reply(&read.reply(&KeyState {
+                value: record.map(|_| value.cloned().unwrap_or_default()),
+                expires_at_ms: record.and_then(|record| record.expiry.at_ms),
+                wall_ms,
+                ..KeyState::default()
+            })),
             Operation::Exists | Operation::Del(_) | Operation::Unlink => w.integer(self.count()),
-            Operation::Usage { key_bytes } => match value {
-                Some(value) => w.count(usage(*key_bytes, value.len())),
-                None => w.null(),
-            },
             Operation::Change(change) => change.reply(self.results(), wall_ms, w),
             Operation::Set => w.status("OK"),
-            Operation::Held { .. } => w.count(self.acked().unwrap_or(0).into()),
+            Operation::CountReplicas { .. } => w.count(self.acked().unwrap_or(0).into()),
             Operation::Expire | Operation::Persist { .. } => w.integer(i64::from(self.acked().is_some())),
             Operation::PutMeta | Operation::GetMeta | Operation::Explain => self.reply_kv(about, w),
         }
@@ -443,56 +416,4 @@ fn holders(explanation: &Explanation) -> u8 {
     let held: Vec<Option<Version>> = held.collect();
     let newest = held.iter().max();
     held.iter().filter(|version| Some(*version) == newest).count() as u8
-}
-
-/// `value` from `start` to `end` inclusive; negative positions count from the end.
-pub(crate) fn range(value: &[u8], start: i64, end: i64) -> &[u8] {
-    let len = signed(value.len() as u64);
-    let place = |at: i64| if at < 0 { (len + at).max(0) } else { at };
-    if start < 0 && end < 0 && start > end {
-        return &[];
-    }
-    let (start, end) = (place(start), place(end).min(len - 1));
-    if start > end || len == 0 { &[] } else { &value[start as usize..=end as usize] }
-}
-
-/// The time from `wall_ms` to the expiry; -1 if there is none.
-fn ttl(record: &Record, unit: TimeUnit, wall_ms: u64) -> i64 {
-    record.expiry.at_ms.map_or(-1, |at_ms| time_left(at_ms, unit, wall_ms))
-}
-
-pub(crate) fn time_left(at_ms: u64, unit: TimeUnit, wall_ms: u64) -> i64 {
-    let left = at_ms.saturating_sub(wall_ms);
-    signed(match unit {
-        // Rounded as in Redis.
-        TimeUnit::Seconds => left.saturating_add(500) / 1_000,
-        TimeUnit::Milliseconds => left,
-    })
-}
-
-fn signed(number: u64) -> i64 {
-    i64::try_from(number).unwrap_or(i64::MAX)
-}
-
-/// An estimate: key, value, record header, hash table slot and allocation.
-fn usage(key_bytes: usize, value_bytes: usize) -> u64 {
-    const HEADER_SLOT_ALLOCATION: usize = 13 + 2 + 18 + 16;
-    (key_bytes + value_bytes + HEADER_SLOT_ALLOCATION) as u64
-}
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-
-    #[test]
-    fn a_range_is_counted_from_either_end_and_never_goes_beyond() {
-        let cut = |start, end| std::str::from_utf8(range(b"This is a string", start, end)).unwrap();
-        assert_eq!(cut(0, 3), "This");
-        assert_eq!(cut(-3, -1), "ing");
-        assert_eq!(cut(0, -1), "This is a string");
-        assert_eq!(cut(10, 100), "string");
-        assert_eq!((cut(5, 3), cut(-1, -5), cut(100, 200)), ("", "", ""));
-        assert_eq!(cut(i64::MIN, i64::MAX), "This is a string");
-        assert_eq!(range(b"", 0, -1), b"");
-    }
 }

@@ -46,9 +46,11 @@
 
 #![forbid(unsafe_code)]
 
+mod call;
 mod change;
 mod cluster;
 mod connection;
+mod context;
 mod cursor;
 mod deletion;
 #[cfg(test)]
@@ -57,17 +59,19 @@ mod effects;
 mod encode;
 mod flow_control;
 mod glob;
+mod handlers;
 mod info;
 mod input;
 mod key_request;
 mod kv_replies;
 mod limits;
+mod login;
 mod multi_key;
-mod options;
 mod order;
 mod outcome;
 mod parse;
 mod pending;
+mod pipeline;
 mod scan;
 mod sections;
 mod seen;

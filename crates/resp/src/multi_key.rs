@@ -6,6 +6,7 @@
 //! - of a finished request only its value is kept, if the reply has values, else only counts.
 
 use bytes::Bytes;
+use quorate_commands::OwnedArgs;
 use quorate_types::{Token, key_to_text};
 use quorate_wire::{ExpiryRequest, RequestBody};
 
@@ -15,7 +16,6 @@ use crate::encode::Writer;
 use crate::flow_control::FlowControl;
 use crate::key_request::{KeyRequest, Operation, RequestOptions};
 use crate::outcome;
-use crate::parse::OwnedArgs;
 use crate::wait::Wait;
 
 /// Concurrent requests of one command.
@@ -33,7 +33,7 @@ pub(crate) enum ForEach {
     /// Every second argument is a value.
     Set,
     /// Counts the replicas that have the key.
-    Held(Wait),
+    CountReplicas(Wait),
 }
 
 impl ForEach {
@@ -62,18 +62,18 @@ impl ForEach {
             }
             ForEach::Unlink => (Operation::Unlink, options.delete(key)),
             ForEach::Set => (Operation::Set, options.put(key, value(), ExpiryRequest::Never)),
-            ForEach::Held(_) => (Operation::Held { read: false }, options.get(key)),
+            ForEach::CountReplicas(_) => (Operation::CountReplicas { read: false }, options.get(key)),
         }
     }
 }
 
-/// See the module.
+/// A command on several keys: its requests in progress, and the results of the finished ones.
 #[derive(Debug)]
 pub(crate) struct MultiKey {
     each: ForEach,
     options: RequestOptions,
     /// The command, and the number of keys whose requests were started.
-    args: OwnedArgs,
+    command: OwnedArgs,
     started: usize,
     /// Requests in progress by request index, with the index of their key.
     requests: Vec<Option<(usize, KeyRequest)>>,
@@ -103,11 +103,11 @@ struct Results {
 
 impl MultiKey {
     /// `each` on all arguments after the command name. No request is started.
-    pub(crate) fn new(each: ForEach, args: OwnedArgs, options: RequestOptions) -> MultiKey {
+    pub(crate) fn new(each: ForEach, command: OwnedArgs, options: RequestOptions) -> MultiKey {
         let mut many = MultiKey {
             each,
             options,
-            args,
+            command,
             started: 0,
             requests: Vec::new(),
             free: Vec::new(),
@@ -120,7 +120,7 @@ impl MultiKey {
     }
 
     fn keys(&self) -> usize {
-        (self.args.len() - 1) / self.each.arguments()
+        (self.command.args().len() - 1) / self.each.arguments()
     }
 
     /// Starts the next request, if flow control allows, and returns its index.
@@ -132,8 +132,9 @@ impl MultiKey {
             return None;
         }
         let first = 1 + at * self.each.arguments();
-        let key = self.args.bytes(first);
-        let (operation, body) = self.each.begin(key.clone(), || self.args.bytes(first + 1), options);
+        let key = self.command.args().bytes(first);
+        let (operation, body) =
+            self.each.begin(key.clone(), || self.command.args().bytes(first + 1), options);
         let token = Token::of(&key, hash_seed).0;
         let request = KeyRequest::new(operation, token, key, &body, options);
         self.started += 1;
@@ -181,7 +182,7 @@ impl MultiKey {
 
     /// The `WAIT` of this command with the replicas counted so far, if it is one.
     pub(crate) fn wait(&self) -> Option<Wait> {
-        let ForEach::Held(wait) = self.each else { return None };
+        let ForEach::CountReplicas(wait) = self.each else { return None };
         Some(wait.with_acked(self.results.acked))
     }
 
@@ -221,7 +222,7 @@ impl MultiKey {
             }
             ForEach::Exists | ForEach::Del(_) | ForEach::Unlink => w.integer(self.results.count),
             ForEach::Set => w.status("OK"),
-            ForEach::Held(wait) => w.count(wait.with_acked(self.results.acked).reply()),
+            ForEach::CountReplicas(wait) => w.count(wait.with_acked(self.results.acked).reply()),
         }
     }
 
@@ -229,7 +230,7 @@ impl MultiKey {
     /// automatically.
     fn failure(&self) -> Option<String> {
         let Results { failures, failed, first_failure, sent, .. } = &self.results;
-        let first = first_failure.as_ref().filter(|_| !matches!(self.each, ForEach::Held(_)))?;
+        let first = first_failure.as_ref().filter(|_| !matches!(self.each, ForEach::CountReplicas(_)))?;
         let keys = self.keys();
         let nothing_written = *failures == keys && !sent;
         let writes = matches!(self.each, ForEach::Del(_) | ForEach::Unlink | ForEach::Set);

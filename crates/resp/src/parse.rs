@@ -16,7 +16,7 @@
 
 mod inline;
 
-use bytes::Bytes;
+use quorate_commands::{Span, integer};
 use thiserror::Error;
 
 use crate::limits::{AuthState, Limits};
@@ -98,9 +98,6 @@ pub enum ProtocolError {
     Quotes,
 }
 
-/// Start and end of an argument, relative to the command's first byte.
-pub(crate) type Span = (u32, u32);
-
 /// The result of a parser step.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(crate) enum Step {
@@ -114,7 +111,7 @@ pub(crate) enum Step {
     Incomplete { wanted: usize },
 }
 
-/// The state of the parser within a command; see the module.
+/// The state of the parser within a command, which lets it continue when more bytes arrive.
 #[derive(Debug, Default)]
 pub(crate) struct Parser {
     spans: Vec<Span>,
@@ -123,104 +120,6 @@ pub(crate) struct Parser {
     /// The length of the argument at `at`, once it is known.
     length: Option<u32>,
     at: usize,
-}
-
-/// The arguments of a command, including its name.
-#[derive(Clone, Copy, Debug)]
-pub(crate) struct Args<'a> {
-    frame: &'a Bytes,
-    base: usize,
-    spans: &'a [Span],
-}
-
-/// Arguments that outlive the call that parsed them.
-#[derive(Clone, Debug)]
-pub(crate) struct OwnedArgs {
-    frame: Bytes,
-    base: usize,
-    spans: Box<[Span]>,
-}
-
-impl OwnedArgs {
-    /// The arguments in `frame` at `spans`.
-    pub(crate) fn new(frame: Bytes, spans: Box<[Span]>) -> OwnedArgs {
-        OwnedArgs { frame, base: 0, spans }
-    }
-
-    pub(crate) fn len(&self) -> usize {
-        self.spans.len()
-    }
-
-    /// Argument `at` as a reference to the buffer.
-    pub(crate) fn bytes(&self, at: usize) -> Bytes {
-        Args::new(&self.frame, self.base, &self.spans).bytes(at)
-    }
-}
-
-impl<'a> Args<'a> {
-    pub(crate) fn new(frame: &'a Bytes, base: usize, spans: &'a [Span]) -> Args<'a> {
-        Args { frame, base, spans }
-    }
-
-    pub(crate) fn len(&self) -> usize {
-        self.spans.len()
-    }
-
-    pub(crate) fn owned(&self) -> OwnedArgs {
-        OwnedArgs { frame: self.frame.clone(), base: self.base, spans: self.spans.into() }
-    }
-
-    /// A copy of the command, and the positions of its arguments there. It does not keep the whole buffer alive.
-    pub(crate) fn copied(&self) -> (Bytes, &'a [Span]) {
-        let end = self.spans.last().map_or(0, |(_, to)| *to as usize);
-        (Bytes::copy_from_slice(&self.frame[self.base..self.base + end]), self.spans)
-    }
-
-    /// The first `len` arguments.
-    pub(crate) fn upto(&self, len: usize) -> Args<'a> {
-        Args { spans: &self.spans[..len.min(self.spans.len())], ..*self }
-    }
-
-    /// The positions in the buffer of all arguments except those in `positions`, which ascend, for [`Args::with`].
-    pub(crate) fn spans_except(&self, positions: &[usize]) -> Vec<Span> {
-        let spans = self.spans.iter().enumerate();
-        spans.filter(|(at, _)| positions.binary_search(at).is_err()).map(|(_, span)| *span).collect()
-    }
-
-    /// Other arguments of the same buffer.
-    pub(crate) fn with<'b>(&self, spans: &'b [Span]) -> Args<'b>
-    where
-        'a: 'b,
-    {
-        Args { spans, ..*self }
-    }
-
-    /// Argument `at`; it must exist.
-    pub(crate) fn at(&self, at: usize) -> &'a [u8] {
-        let (from, to) = self.spans[at];
-        &self.frame[self.base + from as usize..self.base + to as usize]
-    }
-
-    /// Argument `at` as a reference to the buffer, which it keeps alive.
-    pub(crate) fn bytes(&self, at: usize) -> Bytes {
-        let (from, to) = self.spans[at];
-        self.frame.slice(self.base + from as usize..self.base + to as usize)
-    }
-
-    /// Argument `at` as text; invalid UTF-8 is replaced.
-    pub(crate) fn text(&self, at: usize) -> String {
-        String::from_utf8_lossy(self.at(at)).into_owned()
-    }
-
-    /// Whether argument `at` is `word`, in any case.
-    pub(crate) fn is(&self, at: usize, word: &str) -> bool {
-        self.at(at).eq_ignore_ascii_case(word.as_bytes())
-    }
-
-    /// Argument `at` as an integer in the syntax of Redis: no plus sign, no leading zeros.
-    pub(crate) fn integer(&self, at: usize) -> Option<i64> {
-        integer(self.at(at))
-    }
 }
 
 impl Parser {
@@ -355,29 +254,6 @@ fn number_line(
         None if line.len() == NUMBER_BYTES_MAX => Err(ProtocolError::NumberTooLong { what }),
         _ => Ok(None),
     }
-}
-
-/// Parses an integer in the syntax of Redis.
-pub(crate) fn integer(text: &[u8]) -> Option<i64> {
-    let (digits, negative) = match text {
-        [b'-', digits @ ..] => (digits, true),
-        digits => (digits, false),
-    };
-    match digits {
-        [b'0'] => return (!negative).then_some(0),
-        [b'1'..=b'9', ..] if digits.len() <= 19 => {}
-        _ => return None,
-    }
-    let mut value: i64 = 0;
-    for digit in digits {
-        if !digit.is_ascii_digit() {
-            return None;
-        }
-        let digit = i64::from(digit - b'0');
-        value = value.checked_mul(10)?;
-        value = if negative { value.checked_sub(digit)? } else { value.checked_add(digit)? };
-    }
-    Some(value)
 }
 
 #[cfg(test)]

@@ -24,7 +24,7 @@ struct Seen {
     used: u64,
 }
 
-/// See the module.
+/// The causal context of each key that the session has used, which later requests on that key carry.
 #[derive(Debug, Default)]
 pub(crate) struct SeenKeys {
     by_token: BTreeMap<u64, Seen>,

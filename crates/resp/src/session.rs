@@ -1,10 +1,8 @@
 //! Settings of a connection that commands change. Changes apply to later commands only.
 
-use quorate_auth::{Principal, Rights};
 use quorate_types::{Level, Receipt};
 
 use crate::Proto;
-use crate::limits::AuthState;
 use crate::seen::SeenKeys;
 use crate::transaction::Transaction;
 use crate::unreplicated_writes::UnreplicatedWrites;
@@ -19,14 +17,10 @@ pub(crate) enum ReplyMode {
     SkipNext,
 }
 
-/// See the module.
+/// What the client has chosen for its connection. `RESET` restores the defaults.
 #[derive(Debug, Default)]
 pub(crate) struct Session {
     pub(crate) proto: Proto,
-    /// `None`: the client must log in.
-    pub(crate) user: Option<Principal>,
-    /// Commands that need no other rights of the user run without a further check.
-    pub(crate) unaudited: Rights,
     pub(crate) name: String,
     pub(crate) lib_name: String,
     pub(crate) lib_version: String,
@@ -38,6 +32,8 @@ pub(crate) struct Session {
     pub(crate) is_causal: bool,
     pub(crate) receipts: bool,
     pub(crate) reply: ReplyMode,
+    /// Whether the current command gets no reply.
+    pub(crate) muted: bool,
     /// Between `MULTI` and `EXEC`.
     pub(crate) transaction: Option<Box<Transaction>>,
     /// Whether a `WATCH` was refused since the last `MULTI` or `UNWATCH`.
@@ -74,7 +70,11 @@ impl Session {
         Session { since_ms, ..Session::default() }
     }
 
-    pub(crate) fn auth(&self) -> AuthState {
-        if self.user.is_some() { AuthState::Authenticated } else { AuthState::Unauthenticated }
+    /// Decides whether the command that starts now gets a reply.
+    pub(crate) fn begin_command(&mut self) {
+        self.muted = self.reply != ReplyMode::On;
+        if self.reply == ReplyMode::SkipNext {
+            self.reply = ReplyMode::On;
+        }
     }
 }

@@ -5,110 +5,38 @@
 mod commands;
 mod unsupported;
 
-use quorate_auth::Rights;
+use std::sync::LazyLock;
 
-pub(crate) use commands::COMMANDS;
+use quorate_auth::Rights;
+use quorate_commands::{Access, Keys, Parse, Spec};
+
 pub(crate) use unsupported::{UNSUPPORTED, UNSUPPORTED_OF_ACL, UNSUPPORTED_OF_CLUSTER};
 
-/// The group of a command in the docs and in `COMMAND DOCS`.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(crate) enum Group {
-    Connection,
-    Server,
-    Generic,
-    String,
-    Bitmap,
-    Transactions,
-    Quorate,
-}
+pub(crate) type Command = Spec<Verb>;
 
-impl Group {
-    #[cfg(test)]
-    pub(crate) const ALL: [Group; 7] = [
-        Group::String,
-        Group::Bitmap,
-        Group::Generic,
-        Group::Transactions,
-        Group::Quorate,
-        Group::Connection,
-        Group::Server,
-    ];
-
-    /// The name in `COMMAND DOCS`.
-    pub(crate) fn word(self) -> &'static str {
-        match self {
-            Group::Connection => "connection",
-            Group::Server => "server",
-            Group::Generic => "generic",
-            Group::String => "string",
-            Group::Bitmap => "bitmap",
-            Group::Transactions => "transactions",
-            Group::Quorate => "quorate",
-        }
+/// The commands of this crate and of `quorate-commands`, sorted by name.
+pub(crate) static COMMANDS: LazyLock<Vec<Command>> = LazyLock::new(|| {
+    let mut all = commands::COMMANDS.to_vec();
+    for row in quorate_commands::COMMANDS.iter() {
+        let Spec { name, arity, access, needs, keys, group, since, syntax, summary, .. } = *row;
+        let (verb, subcommands) = (Verb::Statement(row.verb), &[]);
+        all.push(Spec { name, arity, access, needs, keys, group, since, syntax, summary, verb, subcommands });
     }
-}
-
-/// Whether a command reads or writes keys.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(crate) enum Access {
-    /// No keys.
-    None,
-    /// Reads.
-    Read,
-    /// Writes.
-    Write,
-}
-
-/// Which arguments are keys: from `first` to `last` (from the end, if negative) every `step`; `first` 0: none.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(crate) struct Keys {
-    pub(crate) first: i8,
-    pub(crate) last: i8,
-    pub(crate) step: i8,
-}
-
-/// No keys.
-pub(crate) const NONE: Keys = Keys { first: 0, last: 0, step: 0 };
-/// The first argument.
-pub(crate) const ONE: Keys = Keys { first: 1, last: 1, step: 1 };
-/// The second argument, after a subcommand.
-pub(crate) const SECOND: Keys = Keys { first: 2, last: 2, step: 1 };
-/// All arguments.
-pub(crate) const ALL: Keys = Keys { first: 1, last: -1, step: 1 };
-/// Every second argument: key, value, key, value.
-pub(crate) const PAIRS: Keys = Keys { first: 1, last: -1, step: 2 };
-
-/// A supported command or subcommand.
-#[derive(Clone, Copy, Debug)]
-pub(crate) struct Command {
-    pub(crate) name: &'static str,
-    /// The number of arguments with the name; the minimum if negative.
-    pub(crate) arity: i8,
-    pub(crate) access: Access,
-    /// The rights that a user needs for it.
-    pub(crate) needs: Rights,
-    pub(crate) keys: Keys,
-    pub(crate) group: Group,
-    /// The first version of Redis with this command; of Quorate for `KV.` commands.
-    pub(crate) since: &'static str,
-    /// The syntax.
-    pub(crate) syntax: &'static str,
-    /// One line for the docs.
-    pub(crate) summary: &'static str,
-    pub(crate) verb: Verb,
-    pub(crate) subcommands: &'static [Command],
-}
+    all.sort_unstable_by_key(|command| command.name);
+    all
+});
 
 /// The implementation.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+#[derive(Clone, Copy, Debug)]
 pub(crate) enum Verb {
+    /// A command of `quorate-commands`.
+    Statement(Parse),
     Acl,
     AclCat,
     AclGetUser,
     AclList,
     AclUsers,
     AclWhoAmI,
-    Atomic(Atomic),
     Auth,
     Client,
     ClientGetName,
@@ -137,16 +65,8 @@ pub(crate) enum Verb {
     ConfigGet,
     DbSize,
     Flush,
-    Del,
     Discard,
-    Echo,
     Exec,
-    Exists,
-    Expire(ExpireUnit),
-    ExpireTime(TimeUnit),
-    Get,
-    GetEx,
-    GetRange,
     Hello,
     Help,
     Info,
@@ -160,58 +80,14 @@ pub(crate) enum Verb {
     KvSession,
     Memory,
     MemoryUsage,
-    MGet,
-    MSet,
     Multi,
     NoOp,
-    Persist,
-    Ping,
     Quit,
     Reset,
     Scan,
     Select,
-    Set,
-    SetEx(TimeUnit),
-    Strlen,
-    Dump,
     Time,
-    Ttl(TimeUnit),
-    Type,
-    Unlink,
     Wait,
-}
-
-/// A command that always runs as a change.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(crate) enum Atomic {
-    Append,
-    Bit,
-    BitField,
-    Decr,
-    DelEx,
-    GetDel,
-    GetSet,
-    Incr,
-    IncrByFloat,
-    Restore,
-    SetNx,
-    SetRange,
-}
-
-/// The unit of a time.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(crate) enum TimeUnit {
-    Seconds,
-    Milliseconds,
-}
-
-/// The unit of an expiry, relative (`In`) or absolute (`At`).
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(crate) enum ExpireUnit {
-    InSeconds,
-    InMilliseconds,
-    AtSeconds,
-    AtMilliseconds,
 }
 
 /// Why a command of Redis is not supported.
@@ -279,23 +155,18 @@ impl RefusalReason {
 
 /// The supported command of this name, in any case.
 pub(crate) fn command(name: &[u8]) -> Option<&'static Command> {
-    const FREQUENT: [&Command; 2] = [named("get"), named("set")];
-    let frequent = FREQUENT.into_iter().find(|command| command.name.as_bytes().eq_ignore_ascii_case(name));
-    frequent.or_else(|| find(COMMANDS, name))
-}
-
-/// A command, looked up at compile time.
-const fn named(name: &str) -> &'static Command {
-    let mut at = 0;
-    while !COMMANDS[at].name.eq_ignore_ascii_case(name) {
-        at += 1;
+    static GET: LazyLock<Option<&Command>> = LazyLock::new(|| Spec::find(&COMMANDS, b"get"));
+    static SET: LazyLock<Option<&Command>> = LazyLock::new(|| Spec::find(&COMMANDS, b"set"));
+    match name {
+        b"GET" | b"get" => *GET,
+        b"SET" | b"set" => *SET,
+        _ => Spec::find(&COMMANDS, name),
     }
-    &COMMANDS[at]
 }
 
 /// The subcommand of this name.
 pub(crate) fn subcommand(command: &'static Command, name: &[u8]) -> Option<&'static Command> {
-    find(command.subcommands, name)
+    Spec::find(command.subcommands, name)
 }
 
 /// Why the command of this name is not supported; `None` if Redis does not have it.
@@ -308,53 +179,20 @@ pub(crate) fn is_among(names: &str, name: &[u8]) -> bool {
     names.split(' ').any(|known| known.as_bytes().eq_ignore_ascii_case(name))
 }
 
-fn find(commands: &'static [Command], name: &[u8]) -> Option<&'static Command> {
-    let at = commands.binary_search_by(|command| by_name(command.name, name)).ok()?;
-    Some(&commands[at])
-}
-
-fn by_name(known: &str, name: &[u8]) -> std::cmp::Ordering {
-    known.bytes().cmp(name.iter().map(u8::to_ascii_lowercase))
-}
-
-impl Command {
-    /// Its name; `client|kill` if it is a subcommand `of` another.
-    pub(crate) fn full_name(&self, of: Option<&Command>) -> String {
-        of.map_or_else(|| self.name.to_owned(), |of| format!("{}|{}", of.name, self.name))
+/// The flags of a command in `COMMAND`.
+pub(crate) fn flags(command: &Command) -> Vec<&'static str> {
+    let mut flags = match command.access {
+        Access::Read => vec!["readonly"],
+        Access::Write => vec!["write"],
+        Access::None => vec!["loading", "stale"],
+    };
+    if command.needs == Rights::NONE {
+        flags.push("no_auth");
     }
-
-    /// Whether it can have `arguments` arguments, including its name.
-    pub(crate) fn takes(&self, arguments: usize) -> bool {
-        let wanted = usize::from(self.arity.unsigned_abs());
-        if self.arity < 0 { arguments >= wanted } else { arguments == wanted }
+    if command.keys == Keys::ONE || command.keys == Keys::NONE && !matches!(command.verb, Verb::Keys) {
+        flags.push("fast");
     }
-
-    /// The positions of its keys among `arguments` arguments.
-    pub(crate) fn key_positions(&self, arguments: usize) -> impl Iterator<Item = usize> {
-        let Keys { first, last, step } = self.keys;
-        let end = match last {
-            ..0 => arguments.saturating_sub(usize::from(last.unsigned_abs()) - 1),
-            last => arguments.min(last as usize + 1),
-        };
-        let from = if first == 0 { end } else { first as usize };
-        (from..end).step_by(usize::from(step.unsigned_abs()).max(1))
-    }
-
-    /// Its flags in `COMMAND`.
-    pub(crate) fn flags(&self) -> Vec<&'static str> {
-        let mut flags = match self.access {
-            Access::Read => vec!["readonly"],
-            Access::Write => vec!["write"],
-            Access::None => vec!["loading", "stale"],
-        };
-        if self.needs == Rights::NONE {
-            flags.push("no_auth");
-        }
-        if self.keys == ONE || self.keys == NONE && self.verb != Verb::Keys {
-            flags.push("fast");
-        }
-        flags
-    }
+    flags
 }
 
 #[cfg(test)]
@@ -376,7 +214,7 @@ mod tests {
                 assert!(all.insert(name), "{name} is listed twice");
             }
         }
-        for command in COMMANDS {
+        for command in COMMANDS.iter() {
             let names: Vec<_> = command.subcommands.iter().map(|sub| sub.name).collect();
             assert!(names.is_sorted_by(|a, b| a < b), "{names:?}");
         }
@@ -389,7 +227,7 @@ mod tests {
 
     #[test]
     fn every_command_is_found_in_any_case_and_has_a_syntax() {
-        for command in COMMANDS {
+        for command in COMMANDS.iter() {
             assert_eq!(
                 super::command(command.name.to_uppercase().as_bytes()).map(|c| c.name),
                 Some(command.name)

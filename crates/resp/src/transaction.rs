@@ -1,21 +1,20 @@
 //! The commands between `MULTI` and `EXEC`. They run as one change, so they must all be on one key.
 
 use bytes::Bytes;
+use quorate_commands::{Args, Atomic, Context, Reply, Statement};
 
-use crate::Limits;
-use crate::change::{Change, Statement};
-use crate::parse::Args;
-use crate::table::{Atomic, Command, RefusalReason, Verb};
+use crate::change::Change;
+use crate::table::{Command, RefusalReason, Verb};
 
 /// Bytes of the commands of a transaction.
 pub(crate) const TRANSACTION_BYTES_MAX: usize = 16 << 20;
 const COMMANDS_MAX: usize = quorate_wire::Command::PER_CHANGE_MAX;
 
-/// See the module.
+/// The commands that were queued since `MULTI`, or the reason why `EXEC` will fail.
 #[derive(Debug, Default)]
 pub(crate) struct Transaction {
     key: Option<Bytes>,
-    statements: Vec<Statement>,
+    statements: Vec<Atomic>,
     commands: usize,
     bytes: usize,
     /// The reply to `EXEC` after a command was refused.
@@ -46,8 +45,7 @@ impl Transaction {
         &mut self,
         command: &Command,
         args: &Args<'_>,
-        wall_ms: u64,
-        limits: &Limits,
+        context: Context,
     ) -> Result<(), NotQueued> {
         if self.aborted.is_some() {
             return Ok(());
@@ -62,9 +60,14 @@ impl Transaction {
             return Err(NotQueued::TooLarge);
         }
         let (frame, spans) = args.copied();
-        let statement = Statement::parse(command.verb, &Args::new(&frame, 0, spans), wall_ms, limits)
-            .ok_or_else(|| NotQueued::Unsupported(args.text(0).to_uppercase()))?;
-        if command.verb == Verb::Atomic(Atomic::Restore) {
+        let statement = match command.verb {
+            Verb::Statement(parse) => parse(&Args::new(&frame, 0, spans), context),
+            Verb::Select if args.is(1, "0") => Ok(Statement::Reply(Reply::OK)),
+            _ => return Err(NotQueued::Unsupported(args.text(0).to_uppercase())),
+        };
+        // As in Redis, an invalid argument fails only its own command, in the reply to `EXEC`.
+        let statement = statement.unwrap_or_else(|error| Statement::Reply(Reply::Error(error))).into_atomic();
+        if command.name.starts_with("restore") {
             // Its value is a decompressed copy, and not a part of the arguments.
             self.bytes += statement.commands.iter().map(quorate_wire::Command::bytes).sum::<usize>();
         }

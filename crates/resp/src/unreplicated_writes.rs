@@ -4,15 +4,15 @@
 //! - all such keys since the last successful `WAIT` are stored, unless they exceed [`KEYS_BYTES_MAX`], which is recorded.
 
 use bytes::{Bytes, BytesMut};
+use quorate_commands::{OwnedArgs, Span};
 
 use crate::key_request::KeyRequest;
 use crate::order::Mode;
-use crate::parse::{OwnedArgs, Span};
 
 /// Bytes of stored keys. Above, `WAIT` returns the number of acknowledgements at the time of the replies.
 const KEYS_BYTES_MAX: usize = 2 << 10;
 
-/// See the module.
+/// The keys that the next `WAIT` must check, because a replica may still lack their writes.
 #[derive(Debug, Default)]
 pub(crate) struct UnreplicatedWrites {
     keys: BytesMut,

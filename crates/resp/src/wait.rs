@@ -8,7 +8,8 @@ use quorate_types::Mono;
 const PAUSE_MIN: Duration = Duration::from_millis(20);
 const PAUSE_MAX: Duration = Duration::from_millis(500);
 
-/// See the module. Counts include the first replica, which Redis calls the master.
+/// How many replicas a `WAIT` wants and has found, and when it checks again or gives up.
+/// Counts include the first replica, which Redis calls the master.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) struct Wait {
     wanted: u8,

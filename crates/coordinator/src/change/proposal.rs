@@ -1,9 +1,9 @@
 //! Computes what a round proposes, from what the replicas hold and the requests that wait.
 
+use quorate_commands::KeyState;
 use quorate_types::{Expiry, NodeId, Record, Timestamp, Version, mutant};
 use quorate_wire::{Chain, ChainedRecord, Changed, CommandResult, MadeChange, Promise};
 
-use super::commands::KeyState;
 use super::waiter::{ChangeKind, SentPut, Waiter};
 use crate::context::Context;
 

@@ -1,12 +1,12 @@
 //! A request that waits for a round, and its answer.
 
 use bytes::Bytes;
+use quorate_commands::is_unconditional;
 use quorate_types::{
     KeyspaceId, Level, Mono, ReadOutcome, Record, Refusal, Token, Version, WriteOutcome, mutant,
 };
 use quorate_wire::{Changed, Command, CommandResult, ResponseBody};
 
-use super::commands::is_unconditional;
 use crate::context::Context;
 use crate::effect::{ChangeEffect, RoundEnd};
 use crate::plan::NotServed;

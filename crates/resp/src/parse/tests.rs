@@ -1,4 +1,6 @@
+use bytes::Bytes;
 use proptest::prelude::*;
+use quorate_commands::Args;
 use redis_protocol::resp2::decode::decode_bytes;
 use redis_protocol::resp2::types::{BytesFrame, Resp2Frame};
 

@@ -1,47 +1,16 @@
-//! The supported commands and subcommands, each list sorted by name.
+//! The commands on the connection, the node and the keyspace. Those on keys are in `quorate-commands`.
 
-use quorate_auth::Rights;
+use quorate_commands::commands;
 
-use super::ExpireUnit::{AtMilliseconds, AtSeconds, InMilliseconds, InSeconds};
-use super::TimeUnit::{Milliseconds, Seconds};
-use super::{ALL, Access, Atomic, Command, Group, NONE, ONE, PAIRS, SECOND, Verb};
+use super::{Command, Verb};
 
-/// Rows of: name, arity, access, rights, keys, group, version of Redis, verb, subcommands; then syntax and summary.
-macro_rules! commands {
-    ($($name:literal $arity:literal $access:ident $needs:ident $keys:ident $group:ident $since:literal $verb:expr, $subcommands:expr;
-        $syntax:literal $summary:literal;)*) => {
-        &[$(Command {
-            name: $name,
-            arity: $arity,
-            access: Access::$access,
-            needs: Rights::$needs,
-            keys: $keys,
-            group: Group::$group,
-            since: $since,
-            syntax: $syntax,
-            summary: $summary,
-            verb: $verb,
-            subcommands: $subcommands,
-        }),*]
-    };
-}
-
-pub(crate) const COMMANDS: &[Command] = commands! {
+pub(super) const COMMANDS: &[Command] = commands! {
     "acl" -2 None LOGIN NONE Server "6.0.0" Verb::Acl, ACL;
         "ACL subcommand"
         "Shows the users. They are changed in the users file.";
-    "append" 3 Write READ_WRITE ONE String "2.0.0" Verb::Atomic(Atomic::Append), &[];
-        "APPEND key value"
-        "Appends to a value, and returns its new length.";
-    "auth" -2 None NONE NONE Connection "1.0.0" Verb::Auth, &[];
+    "auth" -2 None NONE NONE Connection "1.0.0" Verb::Auth;
         "AUTH [username] password"
         "Authenticates the connection.";
-    "bitfield" -2 Write READ_WRITE ONE Bitmap "3.2.0" Verb::Atomic(Atomic::BitField), &[];
-        "BITFIELD key [GET type offset | SET type offset value | INCRBY type offset increment | OVERFLOW WRAP|SAT|FAIL ...]"
-        "Reads, writes and increments integers within a value.";
-    "bitfield_ro" -2 Read READ ONE Bitmap "6.0.0" Verb::Atomic(Atomic::BitField), &[];
-        "BITFIELD_RO key [GET type offset ...]"
-        "Returns integers within a value, read from a majority.";
     "client" -2 None LOGIN NONE Connection "2.4.0" Verb::Client, CLIENT;
         "CLIENT subcommand"
         "Inspects and manages the connections of this node.";
@@ -54,322 +23,199 @@ pub(crate) const COMMANDS: &[Command] = commands! {
     "config" -2 None LOGIN NONE Server "2.0.0" Verb::Config, CONFIG;
         "CONFIG subcommand"
         "Returns the few settings that clients ask for.";
-    "dbsize" 1 Read READ NONE Server "1.0.0" Verb::DbSize, &[];
+    "dbsize" 1 Read READ NONE Server "1.0.0" Verb::DbSize;
         "DBSIZE"
         "Returns the number of keys in the keyspace, or with resp.cluster in this node's part of the ring. Above about 10,000 keys or 16 MiB, it is estimated from this node's share.";
-    "decr" 2 Write READ_WRITE ONE String "1.0.0" Verb::Atomic(Atomic::Decr), &[];
-        "DECR key"
-        "Subtracts 1 from an integer, and returns the result.";
-    "decrby" 3 Write READ_WRITE ONE String "1.0.0" Verb::Atomic(Atomic::Decr), &[];
-        "DECRBY key decrement"
-        "Subtracts from an integer, and returns the result.";
-    "del" -2 Write WRITE ALL Generic "1.0.0" Verb::Del, &[];
-        "DEL key [key ...]"
-        "Deletes keys, and returns how many of them existed. From QUORUM up, only one of several clients counts a key.";
-    "delex" -2 Write READ_WRITE ONE String "8.4.0" Verb::Atomic(Atomic::DelEx), &[];
-        "DELEX key [IFEQ value | IFNE value]"
-        "Deletes a key if its value equals (IFEQ) or differs from (IFNE) the given one. Returns 1 if it did.";
-    "discard" 1 None LOGIN NONE Transactions "2.0.0" Verb::Discard, &[];
+    "discard" 1 None LOGIN NONE Transactions "2.0.0" Verb::Discard;
         "DISCARD"
         "Drops the commands since MULTI.";
-    "dump" 2 Read READ ONE Generic "2.6.0" Verb::Dump, &[];
-        "DUMP key"
-        "Returns the value of a key in the format that RESTORE takes, here or in any Redis.";
-    "echo" 2 None LOGIN NONE Connection "1.0.0" Verb::Echo, &[];
-        "ECHO message"
-        "Returns the message.";
-    "exec" 1 None LOGIN NONE Transactions "1.2.0" Verb::Exec, &[];
+    "exec" 1 None LOGIN NONE Transactions "1.2.0" Verb::Exec;
         "EXEC"
         "Runs the commands since MULTI atomically.";
-    "exists" -2 Read READ ALL Generic "1.0.0" Verb::Exists, &[];
-        "EXISTS key [key ...]"
-        "Returns how many of the keys exist.";
-    "expire" -3 Write WRITE ONE Generic "1.0.0" Verb::Expire(InSeconds), &[];
-        "EXPIRE key seconds [NX | XX | GT | LT]"
-        "Sets the time to live of a key in seconds, without overwriting a concurrent write of its value.";
-    "expireat" -3 Write WRITE ONE Generic "1.2.0" Verb::Expire(AtSeconds), &[];
-        "EXPIREAT key unix-time-seconds [NX | XX | GT | LT]"
-        "Sets the time at which a key expires.";
-    "expiretime" 2 Read READ ONE Generic "7.0.0" Verb::ExpireTime(Seconds), &[];
-        "EXPIRETIME key"
-        "Returns when a key expires, in seconds since 1970.";
-    "flushall" -1 Write WRITE NONE Server "1.0.0" Verb::Flush, &[];
+    "flushall" -1 Write WRITE NONE Server "1.0.0" Verb::Flush;
         "FLUSHALL [ASYNC | SYNC]"
         "Deletes all keys of the listener's keyspace, as FLUSHDB does.";
-    "flushdb" -1 Write WRITE NONE Server "1.0.0" Verb::Flush, &[];
+    "flushdb" -1 Write WRITE NONE Server "1.0.0" Verb::Flush;
         "FLUSHDB [ASYNC | SYNC]"
         "Deletes all keys of the keyspace, on all nodes, unless it is protected; memory is freed soon after, either way.";
-    "get" 2 Read READ ONE String "1.0.0" Verb::Get, &[];
-        "GET key"
-        "Returns the value of a key.";
-    "getbit" 3 Read READ ONE Bitmap "2.2.0" Verb::Atomic(Atomic::Bit), &[];
-        "GETBIT key offset"
-        "Returns a bit of a value, read from a majority.";
-    "getdel" 2 Write READ_WRITE ONE String "6.2.0" Verb::Atomic(Atomic::GetDel), &[];
-        "GETDEL key"
-        "Deletes a key, and returns its value.";
-    "getex" -2 Write READ_WRITE ONE String "6.2.0" Verb::GetEx, &[];
-        "GETEX key [EX seconds | PX milliseconds | EXAT unix-time-seconds | PXAT unix-time-milliseconds | PERSIST]"
-        "Returns the value of a key, and then sets its expiry in a separate write.";
-    "getrange" 4 Read READ ONE String "2.4.0" Verb::GetRange, &[];
-        "GETRANGE key start end"
-        "Returns a part of the value of a key.";
-    "getset" 3 Write READ_WRITE ONE String "1.0.0" Verb::Atomic(Atomic::GetSet), &[];
-        "GETSET key value"
-        "Sets the value of a key, and returns the old one.";
-    "hello" -1 None NONE NONE Connection "6.0.0" Verb::Hello, &[];
+    "hello" -1 None NONE NONE Connection "6.0.0" Verb::Hello;
         "HELLO [protover [AUTH username password] [SETNAME name]]"
         "Chooses the protocol version, and returns a description of the server.";
-    "incr" 2 Write READ_WRITE ONE String "1.0.0" Verb::Atomic(Atomic::Incr), &[];
-        "INCR key"
-        "Adds 1 to an integer, and returns the sum.";
-    "incrby" 3 Write READ_WRITE ONE String "1.0.0" Verb::Atomic(Atomic::Incr), &[];
-        "INCRBY key increment"
-        "Adds to an integer, and returns the sum.";
-    "incrbyfloat" 3 Write READ_WRITE ONE String "2.6.0" Verb::Atomic(Atomic::IncrByFloat), &[];
-        "INCRBYFLOAT key increment"
-        "Adds to a decimal fraction, and returns the sum.";
-    "info" -1 None LOGIN NONE Server "1.0.0" Verb::Info, &[];
+    "info" -1 None LOGIN NONE Server "1.0.0" Verb::Info;
         "INFO [section ...]"
         "Returns information and statistics of this node; without the `observe` permission, only the sections that clients need to connect.";
-    "keys" 2 Read READ NONE Generic "1.0.0" Verb::Keys, &[];
+    "keys" 2 Read READ NONE Generic "1.0.0" Verb::Keys;
         "KEYS pattern"
         "Returns the matching keys of a small store (keys_listed_max); with resp.cluster, of this node's part of the ring.";
-    "kv.consistency" -1 None LOGIN NONE Quorate "0.1.0" Verb::KvConsistency, &[];
+    "kv.consistency" -1 None LOGIN NONE Quorate "0.1.0" Verb::KvConsistency;
         "KV.CONSISTENCY [READ level] [WRITE level]"
         "Sets how many replicas must answer the reads and writes of this connection; without arguments, shows it.";
-    "kv.del" -2 Write WRITE ONE Quorate "0.1.0" Verb::KvDel, &[];
+    "kv.del" -2 Write WRITE ONE Quorate "0.1.0" Verb::KvDel;
         "KV.DEL key [LEVEL level] [VERSION version] [CONTEXT context] [META]"
         "Deletes a key without reading it.";
-    "kv.explain" 2 Read READ ONE Quorate "0.1.0" Verb::KvExplain, &[];
+    "kv.explain" 2 Read READ ONE Quorate "0.1.0" Verb::KvExplain;
         "KV.EXPLAIN key"
         "Returns the replicas of a key, and the version that each has.";
-    "kv.get" -2 Read READ ONE Quorate "0.1.0" Verb::KvGet, &[];
+    "kv.get" -2 Read READ ONE Quorate "0.1.0" Verb::KvGet;
         "KV.GET key [LEVEL level] [CONTEXT context] [META]"
         "Returns the value of a key; with META, its version and expiry too, or all its siblings.";
-    "kv.put" -3 Write WRITE ONE Quorate "0.1.0" Verb::KvPut, &[];
+    "kv.put" -3 Write WRITE ONE Quorate "0.1.0" Verb::KvPut;
         "KV.PUT key value [LEVEL level] [EX seconds | PX milliseconds | EXAT unix-time-seconds | PXAT unix-time-milliseconds | KEEPTTL] [VERSION version] [CONTEXT context] [META]"
         "Sets the value of a key. With META, returns its version and how many replicas had acknowledged.";
-    "kv.receipt" -1 None LOGIN NONE Quorate "0.1.0" Verb::KvReceipt, &[];
+    "kv.receipt" -1 None LOGIN NONE Quorate "0.1.0" Verb::KvReceipt;
         "KV.RECEIPT [ON | OFF]"
         "Turns receipts on or off, or shows that of the last read or write: which replicas answered when, and for which a hint was kept.";
-    "kv.session" -1 None LOGIN NONE Quorate "0.2.0" Verb::KvSession, &[];
+    "kv.session" -1 None LOGIN NONE Quorate "0.2.0" Verb::KvSession;
         "KV.SESSION [ON | OFF]"
         "Lets this connection read its own writes, and never an older value than before, at any level; without arguments, shows it.";
     "memory" -2 Read LOGIN NONE Server "4.0.0" Verb::Memory, MEMORY;
         "MEMORY subcommand"
         "Reports memory usage.";
-    "mget" -2 Read READ ALL String "1.0.0" Verb::MGet, &[];
-        "MGET key [key ...]"
-        "Returns the values of keys, each read on its own.";
-    "mset" -3 Write WRITE PAIRS String "1.0.1" Verb::MSet, &[];
-        "MSET key value [key value ...]"
-        "Sets several keys, each in a separate write. An error names the keys that were not written.";
-    "multi" 1 None LOGIN NONE Transactions "1.2.0" Verb::Multi, &[];
+    "multi" 1 None LOGIN NONE Transactions "1.2.0" Verb::Multi;
         "MULTI"
         "Begins a transaction on one key.";
-    "persist" 2 Write WRITE ONE Generic "2.2.0" Verb::Persist, &[];
-        "PERSIST key"
-        "Removes the expiry of a key.";
-    "pexpire" -3 Write WRITE ONE Generic "2.6.0" Verb::Expire(InMilliseconds), &[];
-        "PEXPIRE key milliseconds [NX | XX | GT | LT]"
-        "Sets the time to live of a key in milliseconds.";
-    "pexpireat" -3 Write WRITE ONE Generic "2.6.0" Verb::Expire(AtMilliseconds), &[];
-        "PEXPIREAT key unix-time-milliseconds [NX | XX | GT | LT]"
-        "Sets the time at which a key expires.";
-    "pexpiretime" 2 Read READ ONE Generic "7.0.0" Verb::ExpireTime(Milliseconds), &[];
-        "PEXPIRETIME key"
-        "Returns when a key expires, in milliseconds since 1970.";
-    "ping" -1 None LOGIN NONE Connection "1.0.0" Verb::Ping, &[];
-        "PING [message]"
-        "Returns PONG, or the message.";
-    "psetex" 4 Write WRITE ONE String "2.6.0" Verb::SetEx(Milliseconds), &[];
-        "PSETEX key milliseconds value"
-        "Sets the value of a key and its expiry.";
-    "pttl" 2 Read READ ONE Generic "2.6.0" Verb::Ttl(Milliseconds), &[];
-        "PTTL key"
-        "Returns how long a key has to live, in milliseconds.";
-    "quit" -1 None NONE NONE Connection "1.0.0" Verb::Quit, &[];
+    "quit" -1 None NONE NONE Connection "1.0.0" Verb::Quit;
         "QUIT"
         "Ends the connection.";
-    "readonly" 1 None LOGIN NONE Connection "3.0.0" Verb::NoOp, &[];
+    "readonly" 1 None LOGIN NONE Connection "3.0.0" Verb::NoOp;
         "READONLY"
         "Accepted without effect: every node takes reads.";
-    "readwrite" 1 None LOGIN NONE Connection "3.0.0" Verb::NoOp, &[];
+    "readwrite" 1 None LOGIN NONE Connection "3.0.0" Verb::NoOp;
         "READWRITE"
         "Accepted without effect: every node takes writes.";
-    "reset" 1 None NONE NONE Connection "6.2.0" Verb::Reset, &[];
+    "reset" 1 None NONE NONE Connection "6.2.0" Verb::Reset;
         "RESET"
         "Resets the connection to its initial state.";
-    "restore" -4 Write READ_WRITE ONE Generic "2.6.0" Verb::Atomic(Atomic::Restore), &[];
-        "RESTORE key milliseconds payload [REPLACE] [ABSTTL] [IDLETIME seconds | FREQ frequency]"
-        "Sets a key to the string that DUMP returned. IDLETIME and FREQ have no effect.";
-    "restore-asking" -4 Write READ_WRITE ONE Server "3.0.0" Verb::Atomic(Atomic::Restore), &[];
-        "RESTORE-ASKING key milliseconds payload [REPLACE] [ABSTTL]"
-        "RESTORE, as the MIGRATE of a Redis Cluster sends it.";
-    "scan" -2 Read READ NONE Generic "2.8.0" Verb::Scan, &[];
+    "scan" -2 Read READ NONE Generic "2.8.0" Verb::Scan;
         "SCAN cursor [MATCH pattern] [COUNT count] [TYPE type]"
         "Iterates over all keys, with resp.cluster over those of this node's part of the ring. Any node accepts a cursor.";
-    "select" 2 None LOGIN NONE Connection "1.0.0" Verb::Select, &[];
+    "select" 2 None LOGIN NONE Connection "1.0.0" Verb::Select;
         "SELECT index"
         "Selects a database. Only database 0 exists.";
-    "set" -3 Write WRITE ONE String "1.0.0" Verb::Set, &[];
-        "SET key value [NX | XX | IFEQ value | IFNE value] [GET] [EX seconds | PX milliseconds | EXAT unix-time-seconds | PXAT unix-time-milliseconds | KEEPTTL]"
-        "Sets the value of a key. Returns nil if the condition is false, or the old value with GET.";
-    "setbit" 4 Write READ_WRITE ONE Bitmap "2.2.0" Verb::Atomic(Atomic::Bit), &[];
-        "SETBIT key offset 0|1"
-        "Sets a bit of a value, and returns the old one.";
-    "setex" 4 Write WRITE ONE String "2.0.0" Verb::SetEx(Seconds), &[];
-        "SETEX key seconds value"
-        "Sets the value of a key and its expiry.";
-    "setnx" 3 Write READ_WRITE ONE String "1.0.0" Verb::Atomic(Atomic::SetNx), &[];
-        "SETNX key value"
-        "Sets a key that has no value, and returns 1 if it did.";
-    "setrange" 4 Write READ_WRITE ONE String "2.2.0" Verb::Atomic(Atomic::SetRange), &[];
-        "SETRANGE key offset value"
-        "Overwrites a part of a value, and returns its new length.";
-    "strlen" 2 Read READ ONE String "2.2.0" Verb::Strlen, &[];
-        "STRLEN key"
-        "Returns the length of the value of a key.";
-    "substr" 4 Read READ ONE String "1.0.0" Verb::GetRange, &[];
-        "SUBSTR key start end"
-        "Returns a part of the value of a key: the old name of GETRANGE.";
-    "time" 1 None LOGIN NONE Server "2.6.0" Verb::Time, &[];
+    "time" 1 None LOGIN NONE Server "2.6.0" Verb::Time;
         "TIME"
         "Returns the time of this node.";
-    "touch" -2 Read READ ALL Generic "3.2.1" Verb::Exists, &[];
-        "TOUCH key [key ...]"
-        "Returns how many of the keys exist; nothing is recorded.";
-    "ttl" 2 Read READ ONE Generic "1.0.0" Verb::Ttl(Seconds), &[];
-        "TTL key"
-        "Returns how long a key has to live, in seconds.";
-    "type" 2 Read READ ONE Generic "1.0.0" Verb::Type, &[];
-        "TYPE key"
-        "Returns string, or none if the key does not exist.";
-    "unlink" -2 Write WRITE ALL Generic "4.0.0" Verb::Unlink, &[];
-        "UNLINK key [key ...]"
-        "Deletes keys without reading them, and returns how many were named.";
-    "wait" 3 None LOGIN NONE Generic "3.0.0" Verb::Wait, &[];
+    "wait" 3 None LOGIN NONE Generic "3.0.0" Verb::Wait;
         "WAIT numreplicas timeout"
         "Waits until this many replicas besides the first have the connection's writes since its last successful WAIT, and returns how many do. A timeout of 0 waits forever.";
 };
 
 const ACL: &[Command] = commands! {
-    "cat" -2 None LOGIN NONE Server "6.0.0" Verb::AclCat, &[];
+    "cat" -2 None LOGIN NONE Server "6.0.0" Verb::AclCat;
         "ACL CAT [category]"
         "Returns the categories, one for each right; or the commands of one.";
-    "getuser" 3 None OPERATE NONE Server "6.0.0" Verb::AclGetUser, &[];
+    "getuser" 3 None OPERATE NONE Server "6.0.0" Verb::AclGetUser;
         "ACL GETUSER username"
         "Returns the permissions of a user at this listener.";
-    "help" 2 None LOGIN NONE Server "6.0.0" Verb::Help, &[];
+    "help" 2 None LOGIN NONE Server "6.0.0" Verb::Help;
         "ACL HELP"
         "Lists the subcommands.";
-    "list" 2 None OPERATE NONE Server "6.0.0" Verb::AclList, &[];
+    "list" 2 None OPERATE NONE Server "6.0.0" Verb::AclList;
         "ACL LIST"
         "Returns the users and their permissions at this listener.";
-    "users" 2 None OPERATE NONE Server "6.0.0" Verb::AclUsers, &[];
+    "users" 2 None OPERATE NONE Server "6.0.0" Verb::AclUsers;
         "ACL USERS"
         "Returns the names of the users.";
-    "whoami" 2 None LOGIN NONE Server "6.0.0" Verb::AclWhoAmI, &[];
+    "whoami" 2 None LOGIN NONE Server "6.0.0" Verb::AclWhoAmI;
         "ACL WHOAMI"
         "Returns the user of this connection.";
 };
 
 const CLIENT: &[Command] = commands! {
-    "getname" 2 None LOGIN NONE Connection "2.6.9" Verb::ClientGetName, &[];
+    "getname" 2 None LOGIN NONE Connection "2.6.9" Verb::ClientGetName;
         "CLIENT GETNAME"
         "Returns the name of this connection.";
-    "help" 2 None LOGIN NONE Connection "5.0.0" Verb::Help, &[];
+    "help" 2 None LOGIN NONE Connection "5.0.0" Verb::Help;
         "CLIENT HELP"
         "Lists the subcommands.";
-    "id" 2 None LOGIN NONE Connection "5.0.0" Verb::ClientId, &[];
+    "id" 2 None LOGIN NONE Connection "5.0.0" Verb::ClientId;
         "CLIENT ID"
         "Returns the number of this connection.";
-    "info" 2 None LOGIN NONE Connection "6.2.0" Verb::ClientInfo, &[];
+    "info" 2 None LOGIN NONE Connection "6.2.0" Verb::ClientInfo;
         "CLIENT INFO"
         "Returns information about this connection.";
-    "kill" -3 None OPERATE NONE Connection "2.4.0" Verb::ClientKill, &[];
+    "kill" -3 None OPERATE NONE Connection "2.4.0" Verb::ClientKill;
         "CLIENT KILL addr:port | [ID id] [ADDR addr:port] [LADDR addr:port] [SKIPME yes|no]"
         "Ends connections of this node.";
-    "list" -2 None OBSERVE NONE Connection "2.4.0" Verb::ClientList, &[];
+    "list" -2 None OBSERVE NONE Connection "2.4.0" Verb::ClientList;
         "CLIENT LIST"
         "Returns the connections of this node, a line each.";
-    "no-evict" 3 None LOGIN NONE Connection "7.0.0" Verb::ClientNoOp, &[];
+    "no-evict" 3 None LOGIN NONE Connection "7.0.0" Verb::ClientNoOp;
         "CLIENT NO-EVICT ON|OFF"
         "Accepted without effect: no connection is evicted.";
-    "no-touch" 3 None LOGIN NONE Connection "7.2.0" Verb::ClientNoOp, &[];
+    "no-touch" 3 None LOGIN NONE Connection "7.2.0" Verb::ClientNoOp;
         "CLIENT NO-TOUCH ON|OFF"
         "Accepted without effect: reads are not recorded.";
-    "reply" 3 None LOGIN NONE Connection "3.2.0" Verb::ClientReply, &[];
+    "reply" 3 None LOGIN NONE Connection "3.2.0" Verb::ClientReply;
         "CLIENT REPLY ON|OFF|SKIP"
         "Turns replies to this connection on or off.";
-    "setinfo" 4 None LOGIN NONE Connection "7.2.0" Verb::ClientSetInfo, &[];
+    "setinfo" 4 None LOGIN NONE Connection "7.2.0" Verb::ClientSetInfo;
         "CLIENT SETINFO LIB-NAME name | LIB-VER version"
         "Notes the name or version of the client library.";
-    "setname" 3 None LOGIN NONE Connection "2.6.9" Verb::ClientSetName, &[];
+    "setname" 3 None LOGIN NONE Connection "2.6.9" Verb::ClientSetName;
         "CLIENT SETNAME name"
         "Names this connection.";
 };
 
 const CLUSTER: &[Command] = commands! {
-    "help" 2 None LOGIN NONE Server "5.0.0" Verb::Help, &[];
+    "help" 2 None LOGIN NONE Server "5.0.0" Verb::Help;
         "CLUSTER HELP"
         "Lists the subcommands.";
-    "info" 2 None LOGIN NONE Server "3.0.0" Verb::ClusterInfo, &[];
+    "info" 2 None LOGIN NONE Server "3.0.0" Verb::ClusterInfo;
         "CLUSTER INFO"
         "Returns how many slots and nodes there are.";
-    "keyslot" 3 None LOGIN NONE Server "3.0.0" Verb::ClusterKeySlot, &[];
+    "keyslot" 3 None LOGIN NONE Server "3.0.0" Verb::ClusterKeySlot;
         "CLUSTER KEYSLOT key"
         "Returns the slot of a key.";
-    "myid" 2 None LOGIN NONE Server "3.0.0" Verb::ClusterMyId, &[];
+    "myid" 2 None LOGIN NONE Server "3.0.0" Verb::ClusterMyId;
         "CLUSTER MYID"
         "Returns the id of this node for cluster clients.";
-    "nodes" 2 None LOGIN NONE Server "3.0.0" Verb::ClusterNodes, &[];
+    "nodes" 2 None LOGIN NONE Server "3.0.0" Verb::ClusterNodes;
         "CLUSTER NODES"
         "Returns the nodes and their slots, a line each.";
-    "shards" 2 None LOGIN NONE Server "7.0.0" Verb::ClusterShards, &[];
+    "shards" 2 None LOGIN NONE Server "7.0.0" Verb::ClusterShards;
         "CLUSTER SHARDS"
         "Returns the nodes and their slots; a node that is down has none.";
-    "slots" 2 None LOGIN NONE Server "3.0.0" Verb::ClusterSlots, &[];
+    "slots" 2 None LOGIN NONE Server "3.0.0" Verb::ClusterSlots;
         "CLUSTER SLOTS"
         "Returns the slots and their nodes.";
 };
 
 const COMMAND: &[Command] = commands! {
-    "count" 2 None LOGIN NONE Server "2.8.13" Verb::CommandCount, &[];
+    "count" 2 None LOGIN NONE Server "2.8.13" Verb::CommandCount;
         "COMMAND COUNT"
         "Returns how many commands there are.";
-    "docs" -2 None LOGIN NONE Server "7.0.0" Verb::CommandDocs, &[];
+    "docs" -2 None LOGIN NONE Server "7.0.0" Verb::CommandDocs;
         "COMMAND DOCS [name ...]"
         "Returns the documentation of commands.";
-    "getkeys" -3 None LOGIN NONE Server "2.8.13" Verb::CommandGetKeys, &[];
+    "getkeys" -3 None LOGIN NONE Server "2.8.13" Verb::CommandGetKeys;
         "COMMAND GETKEYS command [argument ...]"
         "Returns the keys among the arguments of a command.";
-    "help" 2 None LOGIN NONE Server "5.0.0" Verb::Help, &[];
+    "help" 2 None LOGIN NONE Server "5.0.0" Verb::Help;
         "COMMAND HELP"
         "Lists the subcommands.";
-    "info" -2 None LOGIN NONE Server "2.8.13" Verb::CommandInfo, &[];
+    "info" -2 None LOGIN NONE Server "2.8.13" Verb::CommandInfo;
         "COMMAND INFO [name ...]"
         "Describes the arguments and flags of commands.";
-    "list" -2 None LOGIN NONE Server "7.0.0" Verb::CommandList, &[];
+    "list" -2 None LOGIN NONE Server "7.0.0" Verb::CommandList;
         "COMMAND LIST"
         "Returns the names of all commands.";
 };
 
 const CONFIG: &[Command] = commands! {
-    "get" -3 None LOGIN NONE Server "2.0.0" Verb::ConfigGet, &[];
+    "get" -3 None LOGIN NONE Server "2.0.0" Verb::ConfigGet;
         "CONFIG GET pattern [pattern ...]"
         "Returns the few settings that clients ask for.";
-    "help" 2 None LOGIN NONE Server "5.0.0" Verb::Help, &[];
+    "help" 2 None LOGIN NONE Server "5.0.0" Verb::Help;
         "CONFIG HELP"
         "Lists the subcommands.";
 };
 
 const MEMORY: &[Command] = commands! {
-    "help" 2 None LOGIN NONE Server "5.0.0" Verb::Help, &[];
+    "help" 2 None LOGIN NONE Server "5.0.0" Verb::Help;
         "MEMORY HELP"
         "Lists the subcommands.";
-    "usage" -3 Read READ SECOND Server "4.0.0" Verb::MemoryUsage, &[];
+    "usage" -3 Read READ SECOND Server "4.0.0" Verb::MemoryUsage;
         "MEMORY USAGE key [SAMPLES count]"
         "Returns an estimate of the memory that a key takes on one replica.";
 };

@@ -4,32 +4,31 @@ use bytes::BytesMut;
 use quorate_types::Now;
 use quorate_wire::{NodeStatus, ResponseBody};
 
-use super::Connection;
 use crate::cluster::ClusterMap;
+use crate::context::Context;
 use crate::effects::{Counts, Effects};
 use crate::encode::Writer;
-use crate::info;
 use crate::key_request::KeyRequest;
-use crate::kv_replies;
-use crate::outcome;
 use crate::pending::{Flush, PendingCommand, StatusReply, Work};
+use crate::pipeline::Pipeline;
 use crate::sections::RingSections;
 use crate::session::LastResults;
 use crate::settings::Settings;
+use crate::{info, kv_replies, outcome};
 
-impl Connection {
+impl Pipeline {
     /// Writes replies up to `output_pause_bytes`, then starts the oldest command if it has waited for the others.
-    pub(super) fn advance(&mut self, effects: &mut Effects) {
-        self.write_replies(effects);
+    pub(crate) fn advance(&mut self, context: &Context, effects: &mut Effects) {
+        self.write_replies(context, effects);
         if self.flow.has_barrier() {
-            self.begin_wait(effects);
-            self.begin_flush(effects);
-            self.begin_deferred(effects);
+            self.begin_wait(context, effects);
+            self.begin_flush(context, effects);
+            self.begin_deferred(context, effects);
         }
     }
 
-    fn write_replies(&mut self, effects: &mut Effects) {
-        let Connection { settings, last, pending, flow, output, now, .. } = self;
+    fn write_replies(&mut self, context: &Context, effects: &mut Effects) {
+        let (Pipeline { last, pending, flow, output, .. }, Context { settings, now, .. }) = (self, context);
         let mut replies = Replies { settings, last, now: *now };
         while output.len() < settings.limits.output_pause_bytes {
             let Some(entry) = pending.oldest_done() else { return };

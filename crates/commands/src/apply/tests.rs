@@ -1,7 +1,9 @@
 //! The results of commands, and the state that they leave.
 
-use quorate_types::{NodeId, Timestamp};
+use bytes::Bytes;
+use quorate_types::{NodeId, Timestamp, Version};
 use quorate_wire::CommandResult::{Done, Failed, Integer, Unmet, Value};
+use quorate_wire::{BitField, ExpiryCondition, Overflow};
 
 use super::*;
 
@@ -107,7 +109,7 @@ fn fractions_are_added_exactly_to_17_places() {
         ("9223372036854775807", "1.", "9223372036854775808"),
         ("1e22", "1", "10000000000000000000000"),
     ] {
-        assert_eq!(decimal::sum(a.as_bytes(), b.as_bytes()).as_deref(), Ok(sum));
+        assert_eq!(numbers::sum(a.as_bytes(), b.as_bytes()).as_deref(), Ok(sum));
     }
 }
 

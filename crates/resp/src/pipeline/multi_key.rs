@@ -2,22 +2,15 @@
 
 use quorate_wire::{Request, ResponseBody};
 
-use super::Connection;
+use crate::context::Context;
 use crate::effects::Effects;
-use crate::multi_key::{ForEach, MultiKey};
-use crate::parse::Args;
 use crate::pending::{PendingCommand, Work, number};
+use crate::pipeline::Pipeline;
 
-impl Connection {
-    /// Starts a command that does `each` on all of its keys.
-    pub(super) fn begin_multi_key(&mut self, each: ForEach, args: &Args<'_>, effects: &mut Effects) {
-        self.push(Work::MultiKey(Box::new(MultiKey::new(each, args.owned(), self.request_options()))));
-        self.continue_multi_key(effects);
-    }
-
+impl Pipeline {
     /// Starts more requests of the newest command if it has several keys.
-    pub(super) fn continue_multi_key(&mut self, effects: &mut Effects) {
-        let (want_receipt, seed) = (self.session.receipts, self.settings.hash_seed);
+    pub(super) fn continue_multi_key(&mut self, context: &Context, effects: &mut Effects) {
+        let (want_receipt, seed) = (context.session.receipts, context.settings.hash_seed);
         let Some(position) = self.pending.next_position().checked_sub(1) else { return };
         let Some(PendingCommand { work: Work::MultiKey(command), .. }) = self.pending.at(position) else {
             return;
@@ -42,9 +35,10 @@ impl Connection {
         position: u64,
         at: usize,
         body: ResponseBody,
+        context: &Context,
         effects: &mut Effects,
     ) {
-        let limits = &self.settings.limits;
+        let limits = &context.settings.limits;
         let Some(PendingCommand { work: Work::MultiKey(command), .. }) = self.pending.at(position) else {
             return;
         };
@@ -52,7 +46,7 @@ impl Connection {
         let (token, mode) = (request.token, request.order_mode());
         self.last.seen.record(request, &body, &mut effects.counts);
         if let Some(body) = request.on_response(body) {
-            let (want_receipt, time_left_ms) = (self.session.receipts, command.time_left_ms());
+            let (want_receipt, time_left_ms) = (context.session.receipts, command.time_left_ms());
             return effects.asks.push(Request {
                 number: number(position, at),
                 want_receipt,
@@ -61,13 +55,13 @@ impl Connection {
             });
         }
         self.flow.finish(request, limits);
-        self.last.writes.record(request, self.settings.about.replicas);
+        self.last.writes.record(request, context.settings.about.replicas);
         self.order.release(token, mode, &mut effects.asks);
         let was_barrier = command.is_barrier();
         self.flow.release_bytes(command.finish(at, limits.output_bytes_max));
         if was_barrier && !command.is_barrier() {
             self.flow.remove_barrier();
-            self.continue_wait(position);
+            self.continue_wait(position, context);
         }
     }
 }

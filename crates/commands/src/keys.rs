@@ -1,0 +1,83 @@
+//! Commands on a key as a whole, whatever its value is.
+
+use quorate_interchange::rdb;
+use quorate_wire::{Command, CommandResult, Condition, ExpiryRequest};
+
+use crate::args::{Args, SYNTAX_ERROR};
+use crate::expiry::{MILLISECONDS, ttl};
+use crate::reply::Reply;
+use crate::spec::Spec;
+use crate::statement::{Context, Parse, Parsed, Part, Statement, first};
+
+pub(crate) const COMMANDS: &[Spec<Parse>] = crate::commands! {
+    "del" -2 Write WRITE ALL Generic "1.0.0" |_, _| Ok(Statement::Delete);
+        "DEL key [key ...]"
+        "Deletes keys, and returns how many of them existed. From QUORUM up, only one of several clients counts a key.";
+    "dump" 2 Read READ ONE Generic "2.6.0" dump;
+        "DUMP key"
+        "Returns the value of a key in the format that RESTORE takes, here or in any Redis.";
+    "exists" -2 Read READ ALL Generic "1.0.0" exists;
+        "EXISTS key [key ...]"
+        "Returns how many of the keys exist.";
+    "restore" -4 Write READ_WRITE ONE Generic "2.6.0" restore;
+        "RESTORE key milliseconds payload [REPLACE] [ABSTTL] [IDLETIME seconds | FREQ frequency]"
+        "Sets a key to the string that DUMP returned. IDLETIME and FREQ have no effect.";
+    "restore-asking" -4 Write READ_WRITE ONE Server "3.0.0" restore;
+        "RESTORE-ASKING key milliseconds payload [REPLACE] [ABSTTL]"
+        "RESTORE, as the MIGRATE of a Redis Cluster sends it.";
+    "touch" -2 Read READ ALL Generic "3.2.1" exists;
+        "TOUCH key [key ...]"
+        "Returns how many of the keys exist; nothing is recorded.";
+    "type" 2 Read READ ONE Generic "1.0.0" type_of;
+        "TYPE key"
+        "Returns string, or none if the key does not exist.";
+    "unlink" -2 Write WRITE ALL Generic "4.0.0" |_, _| Ok(Statement::Unlink);
+        "UNLINK key [key ...]"
+        "Deletes keys without reading them, and returns how many were named.";
+};
+
+fn exists(args: &Args<'_>, _: Context) -> Parsed {
+    Ok(Statement::CountExisting(args.len() - 1))
+}
+
+fn type_of(_: &Args<'_>, _: Context) -> Parsed {
+    Ok(Statement::read(Part::Expiry, |key| {
+        Ok(Reply::Status(if key.value.is_some() { "string" } else { "none" }.into()))
+    }))
+}
+
+fn dump(_: &Args<'_>, _: Context) -> Parsed {
+    Ok(Statement::read(Part::Value, |key| {
+        Ok(key.value.as_ref().map_or(Reply::Null, |value| Reply::Bulk(rdb::to_payload(value).into())))
+    }))
+}
+
+/// `RESTORE` becomes a `SET` once its payload is checked and decoded.
+fn restore(args: &Args<'_>, context: Context) -> Parsed {
+    let (mut condition, mut is_absolute, mut rest) = (Condition::Absent, false, 4..args.len());
+    while let Some(at) = rest.next() {
+        if args.is(at, "REPLACE") {
+            condition = Condition::Always;
+        } else if args.is(at, "ABSTTL") {
+            is_absolute = true;
+        } else if args.is(at, "IDLETIME") || args.is(at, "FREQ") {
+            args.number(rest.next().ok_or(SYNTAX_ERROR)?)?;
+        } else {
+            return Err(SYNTAX_ERROR.into());
+        }
+    }
+    let expiry = match args.number(2)? {
+        ..0 => return Err("ERR Invalid TTL value, must be >= 0".into()),
+        0 => ExpiryRequest::Never,
+        at_ms if is_absolute => ExpiryRequest::AtMs(at_ms.unsigned_abs()),
+        _ => ttl(args, 2, MILLISECONDS, context.wall_ms)?,
+    };
+    let value = rdb::from_payload(args.at(3), context.value_bytes_max).map_err(|why| format!("ERR {why}"))?;
+    Ok(Statement::atomic(
+        [Command::Set { value: value.into(), expiry, condition }],
+        |results| match results {
+            [CommandResult::Unmet] => Reply::Error("BUSYKEY Target key name already exists.".into()),
+            _ => first(results),
+        },
+    ))
+}

@@ -1,0 +1,50 @@
+//! The Redis commands on keys: their arguments, their effect on a key, and their replies.
+//!
+//! This crate is internal to Quorate: its API may change in any release.
+//!
+//! Each family of commands is one file, with its rows of the table of commands and its functions. A row's function parses
+//! the arguments into a [`Statement`], which says what to do with the key. Running it on a [`KeyState`] gives a [`Reply`]:
+//!
+//! ```
+//! use quorate_commands::{KeyState, OwnedArgs, Reply, call};
+//!
+//! let mut key = KeyState { value: Some("41".into()), value_bytes_max: 64, ..KeyState::default() };
+//! let words: OwnedArgs = ["INCR", "visits"].into_iter().collect();
+//! assert_eq!(call(&words.args(), &mut key), Reply::Integer(42));
+//! ```
+//!
+//! In a cluster these steps happen in different places. `quorate-resp` parses `INCR visits` and sends the wire command
+//! `Increment(1)`, as a native client would. The coordinator applies it in a round of Paxos with [`KeyState::run_all`], and
+//! [`Atomic::reply`] turns the result into the reply. A [`Read`] such as `STRLEN` needs no round: it is evaluated on the record
+//! that a plain get returns.
+//!
+//! A round may be attempted several times, so a command depends only on its arguments and the [`KeyState`], which includes the
+//! time. Replicas, connections and the encoding of RESP are left to other crates.
+//!
+//! Source: the command reference of Redis (redis.io).
+
+#![forbid(unsafe_code)]
+#![allow(clippy::unnecessary_wraps, reason = "all parsers have the type `Parse`")]
+
+mod apply;
+mod args;
+mod bits;
+mod echo;
+mod expiry;
+mod keys;
+mod numbers;
+mod reply;
+mod spec;
+mod state;
+mod statement;
+mod strings;
+mod table;
+
+pub use apply::is_unconditional;
+pub use args::{Args, NOT_A_NUMBER, OwnedArgs, SYNTAX_ERROR, Span, integer, wrong_arity};
+pub use expiry::expiry_option;
+pub use reply::Reply;
+pub use spec::{Access, Group, Keys, Spec};
+pub use state::KeyState;
+pub use statement::{Atomic, Context, Parse, Part, Read, Statement, failure};
+pub use table::{COMMANDS, call, find};

@@ -1,0 +1,90 @@
+//! The state of one key, which is all that a command can read or write.
+
+use bytes::{Bytes, BytesMut};
+use quorate_types::Version;
+use quorate_wire::{CommandError, CommandResult, Condition, ExpiryRequest};
+
+/// A key while commands run on it.
+#[derive(Clone, Debug, Default)]
+pub struct KeyState {
+    /// The value, or `None` if the key is absent, deleted or expired.
+    pub value: Option<Bytes>,
+    /// When the value expires, in milliseconds since 1970.
+    pub expires_at_ms: Option<u64>,
+    /// The first and the last version with this value; `None` if it was written in this round.
+    pub versions: Option<(Version, Version)>,
+    /// Whether a command wrote.
+    pub is_written: bool,
+    /// The current time, which does not advance while commands run.
+    pub wall_ms: u64,
+    /// The size of the largest value that may be written.
+    pub value_bytes_max: u32,
+}
+
+impl KeyState {
+    pub(crate) fn meets(&self, condition: &Condition) -> bool {
+        match condition {
+            Condition::Always => true,
+            Condition::Absent => self.value.is_none(),
+            Condition::Exists => self.value.is_some(),
+            Condition::Equals(value) => self.value.as_ref() == Some(value),
+            Condition::Differs(value) => self.value.as_ref() != Some(value),
+            Condition::Version(given) => {
+                self.versions.filter(|_| self.value.is_some()).is_some_and(|(first, last)| {
+                    *given == first
+                        || *given == last
+                        || (first.timestamp < given.timestamp && given.timestamp < last.timestamp)
+                })
+            }
+        }
+    }
+
+    pub(crate) fn at_ms(&self, expiry: ExpiryRequest) -> Option<u64> {
+        match expiry {
+            ExpiryRequest::Never => None,
+            ExpiryRequest::TtlMs(ttl) => Some(self.wall_ms.saturating_add(ttl)),
+            ExpiryRequest::AtMs(at) => Some(at),
+            ExpiryRequest::Keep => self.expires_at_ms,
+        }
+    }
+
+    pub(crate) fn bytes(&self) -> &[u8] {
+        self.value.as_deref().unwrap_or_default()
+    }
+
+    pub(crate) fn check_size(&self, bytes: usize) -> Result<(), CommandError> {
+        let max = self.value_bytes_max;
+        if bytes > max as usize { Err(CommandError::TooLarge(max)) } else { Ok(()) }
+    }
+
+    /// Writes a value and keeps the expiry.
+    pub(crate) fn replace(&mut self, value: Bytes) -> Result<(), CommandError> {
+        self.check_size(value.len())?;
+        self.write(Some(value), ExpiryRequest::Keep);
+        Ok(())
+    }
+
+    /// Pads the value with zeros to `bytes_min`, and edits it. Of several edits in a row only the first copies it.
+    pub(crate) fn edit(
+        &mut self,
+        bytes_min: usize,
+        edit: impl FnOnce(&mut [u8]),
+    ) -> Result<(), CommandError> {
+        let bytes = bytes_min.max(self.bytes().len());
+        self.check_size(bytes)?;
+        let mut value = BytesMut::from(self.value.take().unwrap_or_default());
+        value.resize(bytes, 0);
+        edit(&mut value);
+        self.write(Some(value.freeze()), ExpiryRequest::Keep);
+        Ok(())
+    }
+
+    /// Writes a value, or deletes the key if there is none or its expiry has passed.
+    pub(crate) fn write(&mut self, value: Option<Bytes>, expiry: ExpiryRequest) -> CommandResult {
+        let at_ms = self.at_ms(expiry);
+        self.value = value.filter(|_| at_ms.is_none_or(|at| at > self.wall_ms));
+        self.expires_at_ms = at_ms.filter(|_| self.value.is_some());
+        (self.versions, self.is_written) = (None, true);
+        CommandResult::Done
+    }
+}

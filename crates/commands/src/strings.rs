@@ -1,0 +1,184 @@
+//! Commands that read and write a value as a string of bytes.
+
+use quorate_wire::{Command, CommandError, Condition, ExpiryRequest};
+
+use crate::args::{Args, SYNTAX_ERROR, wrong_arity};
+use crate::expiry::{EXPIRIES, MILLISECONDS, SECONDS, expiry_option, ttl};
+use crate::reply::Reply;
+use crate::spec::Spec;
+use crate::state::KeyState;
+use crate::statement::{Context, Parse, Parsed, Part, Statement, count, first};
+
+pub(crate) const COMMANDS: &[Spec<Parse>] = crate::commands! {
+    "append" 3 Write READ_WRITE ONE String "2.0.0" append;
+        "APPEND key value"
+        "Appends to a value, and returns its new length.";
+    "delex" -2 Write READ_WRITE ONE String "8.4.0" del_ex;
+        "DELEX key [IFEQ value | IFNE value]"
+        "Deletes a key if its value equals (IFEQ) or differs from (IFNE) the given one. Returns 1 if it did.";
+    "get" 2 Read READ ONE String "1.0.0" |_, _| Ok(Statement::Get);
+        "GET key"
+        "Returns the value of a key.";
+    "getdel" 2 Write READ_WRITE ONE String "6.2.0" get_del;
+        "GETDEL key"
+        "Deletes a key, and returns its value.";
+    "getex" -2 Write READ_WRITE ONE String "6.2.0" get_ex;
+        "GETEX key [EX seconds | PX milliseconds | EXAT unix-time-seconds | PXAT unix-time-milliseconds | PERSIST]"
+        "Returns the value of a key, and then sets its expiry in a separate write.";
+    "getrange" 4 Read READ ONE String "2.4.0" get_range;
+        "GETRANGE key start end"
+        "Returns a part of the value of a key.";
+    "getset" 3 Write READ_WRITE ONE String "1.0.0" get_set;
+        "GETSET key value"
+        "Sets the value of a key, and returns the old one.";
+    "mget" -2 Read READ ALL String "1.0.0" |args, _| Ok(Statement::GetEach(args.len() - 1));
+        "MGET key [key ...]"
+        "Returns the values of keys, each read on its own.";
+    "mset" -3 Write WRITE PAIRS String "1.0.1" mset;
+        "MSET key value [key value ...]"
+        "Sets several keys, each in a separate write. An error names the keys that were not written.";
+    "psetex" 4 Write WRITE ONE String "2.6.0" set_ex::<MILLISECONDS>;
+        "PSETEX key milliseconds value"
+        "Sets the value of a key and its expiry.";
+    "set" -3 Write WRITE ONE String "1.0.0" set;
+        "SET key value [NX | XX | IFEQ value | IFNE value] [GET] [EX seconds | PX milliseconds | EXAT unix-time-seconds | PXAT unix-time-milliseconds | KEEPTTL]"
+        "Sets the value of a key. Returns nil if the condition is false, or the old value with GET.";
+    "setex" 4 Write WRITE ONE String "2.0.0" set_ex::<SECONDS>;
+        "SETEX key seconds value"
+        "Sets the value of a key and its expiry.";
+    "setnx" 3 Write READ_WRITE ONE String "1.0.0" set_nx;
+        "SETNX key value"
+        "Sets a key that has no value, and returns 1 if it did.";
+    "setrange" 4 Write READ_WRITE ONE String "2.2.0" set_range;
+        "SETRANGE key offset value"
+        "Overwrites a part of a value, and returns its new length.";
+    "strlen" 2 Read READ ONE String "2.2.0" strlen;
+        "STRLEN key"
+        "Returns the length of the value of a key.";
+    "substr" 4 Read READ ONE String "1.0.0" get_range;
+        "SUBSTR key start end"
+        "Returns a part of the value of a key: the old name of GETRANGE.";
+};
+
+fn set(args: &Args<'_>, context: Context) -> Parsed {
+    if args.len() == 3 {
+        return Ok(Statement::Put(args.bytes(2), ExpiryRequest::Never));
+    }
+    set_with_options(args, context)
+}
+
+fn set_with_options(args: &Args<'_>, context: Context) -> Parsed {
+    let (mut condition, mut returns_old, mut taken, mut at) = (Condition::Always, false, Vec::new(), 3);
+    while at < args.len() {
+        let has_argument = EXPIRIES.iter().chain(&["IFEQ", "IFNE"]).any(|word| args.is(at, word));
+        let end = at + 1 + usize::from(has_argument);
+        let flags = [("NX", Condition::Absent), ("XX", Condition::Exists)];
+        let flag = flags.into_iter().find_map(|(word, condition)| args.is(at, word).then_some(condition));
+        if let Some(new) = flag.or_else(|| comparison(args, at)) {
+            if condition != Condition::Always
+                && std::mem::discriminant(&condition) != std::mem::discriminant(&new)
+            {
+                return Err(SYNTAX_ERROR.into());
+            }
+            condition = new;
+            taken.extend(at..end);
+        } else if args.is(at, "GET") {
+            returns_old = true;
+            taken.push(at);
+        }
+        at = end;
+    }
+    let rest = (!taken.is_empty()).then(|| args.spans_except(&taken));
+    let rest = rest.as_ref().map_or(*args, |rest| args.with(rest));
+    let (value, expiry) = (args.bytes(2), expiry_option(&rest, 3, context.wall_ms)?.unwrap_or_default());
+    if condition == Condition::Always && !returns_old {
+        return Ok(Statement::Put(value, expiry));
+    }
+    let set = Command::Set { value, expiry, condition };
+    Ok(Statement::atomic(if returns_old { vec![Command::Get, set] } else { vec![set] }, first))
+}
+
+/// `IFEQ value` or `IFNE value`, from argument `at` on.
+fn comparison(args: &Args<'_>, at: usize) -> Option<Condition> {
+    let value = |word| (args.is(at, word) && at + 1 < args.len()).then(|| args.bytes(at + 1));
+    value("IFEQ").map(Condition::Equals).or_else(|| value("IFNE").map(Condition::Differs))
+}
+
+fn set_ex<const UNIT_MS: u32>(args: &Args<'_>, context: Context) -> Parsed {
+    Ok(Statement::Put(args.bytes(3), ttl(args, 2, UNIT_MS, context.wall_ms)?))
+}
+
+fn set_nx(args: &Args<'_>, _: Context) -> Parsed {
+    Ok(Statement::atomic([set_if(args, Condition::Absent)], count))
+}
+
+fn get_set(args: &Args<'_>, _: Context) -> Parsed {
+    Ok(Statement::atomic([Command::Get, set_if(args, Condition::Always)], first))
+}
+
+fn set_if(args: &Args<'_>, condition: Condition) -> Command {
+    Command::Set { value: args.bytes(2), expiry: ExpiryRequest::Never, condition }
+}
+
+fn mset(args: &Args<'_>, _: Context) -> Parsed {
+    if args.len().is_multiple_of(2) {
+        return Err(wrong_arity("mset"));
+    }
+    Ok(Statement::PutEach(args.bytes(args.len() - 1)))
+}
+
+fn get_ex(args: &Args<'_>, context: Context) -> Parsed {
+    Ok(expiry_option(args, 2, context.wall_ms)?.map_or(Statement::Get, Statement::GetEx))
+}
+
+fn get_del(_: &Args<'_>, _: Context) -> Parsed {
+    Ok(Statement::atomic([Command::Get, Command::Delete(Condition::Exists)], first))
+}
+
+fn del_ex(args: &Args<'_>, _: Context) -> Parsed {
+    let condition = match args.len() {
+        2 => Condition::Exists,
+        4 => comparison(args, 2).ok_or("ERR Invalid condition. Use IFEQ or IFNE")?,
+        _ => return Err(wrong_arity("delex")),
+    };
+    Ok(Statement::atomic([Command::Delete(condition)], count))
+}
+
+fn strlen(_: &Args<'_>, _: Context) -> Parsed {
+    Ok(Statement::read(Part::Value, |key| Ok(Reply::count(key.bytes().len()))))
+}
+
+fn get_range(args: &Args<'_>, _: Context) -> Parsed {
+    let (start, end) = (args.number(2)?, args.number(3)?);
+    Ok(Statement::read(Part::Value, move |key| {
+        let value = key.value.clone().unwrap_or_default();
+        Ok(Reply::Bulk(value.slice_ref(range(&value, start, end))))
+    }))
+}
+
+/// `value` from `start` to `end` inclusive; negative positions count from the end.
+fn range(value: &[u8], start: i64, end: i64) -> &[u8] {
+    let len = (value.len() as u64).cast_signed();
+    let place = |at: i64| if at < 0 { (len + at).max(0) } else { at };
+    if start < 0 && end < 0 && start > end {
+        return &[];
+    }
+    let (start, end) = (place(start), place(end).min(len - 1));
+    if start > end || len == 0 { &[] } else { &value[start as usize..=end as usize] }
+}
+
+fn append(args: &Args<'_>, _: Context) -> Parsed {
+    Ok(Statement::atomic([Command::Append(args.bytes(2))], first))
+}
+
+fn set_range(args: &Args<'_>, _: Context) -> Parsed {
+    let offset @ 0.. = args.number(2)? else { return Err("ERR offset is out of range".into()) };
+    Ok(Statement::atomic([Command::SetRange(offset.try_into().unwrap_or(u32::MAX), args.bytes(3))], first))
+}
+
+/// Writes `part` at `offset`, and returns the new length of the value.
+pub(crate) fn overwrite(key: &mut KeyState, offset: usize, part: &[u8]) -> Result<u64, CommandError> {
+    let end = offset.saturating_add(part.len());
+    key.edit(end, |value| value[offset..end].copy_from_slice(part))?;
+    Ok(key.bytes().len() as u64)
+}

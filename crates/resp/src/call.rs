@@ -1,0 +1,67 @@
+//! What a handler may use while it starts one command.
+
+use bytes::Bytes;
+use quorate_types::Token;
+use quorate_wire::RequestBody;
+
+use crate::context::Context;
+use crate::effects::{DriverRequest, Effects};
+use crate::encode::Writer;
+use crate::key_request::{KeyRequest, Operation, RequestOptions};
+use crate::login::Login;
+use crate::pending::{ReplyFormat, Work};
+use crate::pipeline::Pipeline;
+use crate::settings::Settings;
+
+/// A handler has replied or started its command, or else returns the text of an error reply.
+pub(crate) type Handled = Result<(), String>;
+
+/// The parts of a connection, borrowed for one command.
+pub(crate) struct Call<'a> {
+    pub(crate) context: &'a mut Context,
+    pub(crate) login: &'a mut Login,
+    pub(crate) pipeline: &'a mut Pipeline,
+    pub(crate) effects: &'a mut Effects,
+    /// Whether the connection must close after this command.
+    pub(crate) closes: bool,
+}
+
+#[expect(clippy::unnecessary_wraps, reason = "each of these is the last expression of a handler")]
+impl Call<'_> {
+    pub(crate) fn reply(&mut self, write: impl FnOnce(&mut Writer<'_>)) -> Handled {
+        self.pipeline.reply(self.context, write);
+        Ok(())
+    }
+
+    pub(crate) fn ok(&mut self) -> Handled {
+        self.reply(|w| w.status("OK"))
+    }
+
+    pub(crate) fn start(&mut self, work: Work) -> Handled {
+        self.pipeline.start(work, self.context, self.effects);
+        Ok(())
+    }
+
+    pub(crate) fn request_from_driver(&mut self, request: DriverRequest, format: ReplyFormat) -> Handled {
+        self.pipeline.request_from_driver(request, format, self.context, self.effects);
+        Ok(())
+    }
+
+    /// Starts an operation on one key, whose first request `body` makes.
+    pub(crate) fn begin(
+        &mut self,
+        operation: Operation,
+        key: Bytes,
+        options: RequestOptions,
+        body: impl FnOnce(Bytes) -> RequestBody,
+    ) -> Handled {
+        let Settings { about, hash_seed, .. } = &*self.context.settings;
+        let is_needed = operation.may_need_second_request() || !operation.reads() && about.replicas > 1;
+        let kept = if is_needed { key.clone() } else { Bytes::new() };
+        let token = Token::of(&key, *hash_seed).0;
+        let body = body(key);
+        let request = KeyRequest::new(operation, token, kept, &body, options);
+        self.pipeline.start_request(request, body, self.context, self.effects);
+        Ok(())
+    }
+}

@@ -1,0 +1,76 @@
+//! What the handlers of commands and the pipeline know about their connection.
+
+use std::sync::Arc;
+
+use quorate_types::{KeyspacePolicy, Now, Token};
+use quorate_wire::{Request, RequestBody};
+
+use crate::cluster::ClusterMap;
+use crate::cursor::Cursor;
+use crate::effects::Effects;
+use crate::key_request::RequestOptions;
+use crate::pending::Work;
+use crate::scan::{Scan, ScanOptions, ScanReply};
+use crate::sections::RingSections;
+use crate::session::Session;
+use crate::settings::{ClientInfo, Peer, Settings};
+
+/// The settings and the time under which commands run. Handlers may change it; the pipeline only reads it.
+#[derive(Debug)]
+pub(crate) struct Context {
+    pub(crate) settings: Arc<Settings>,
+    pub(crate) policy: Option<KeyspacePolicy>,
+    /// Whether the nodes have changed since the client connected or last asked for them here.
+    pub(crate) has_outdated_slots: bool,
+    pub(crate) peer: Peer,
+    pub(crate) session: Session,
+    /// Whether the client has closed its sending side.
+    pub(crate) eof: bool,
+    pub(crate) now: Now,
+}
+
+impl Context {
+    pub(crate) fn for_parsing(&self) -> quorate_commands::Context {
+        quorate_commands::Context {
+            wall_ms: self.now.wall_ms,
+            value_bytes_max: self.settings.limits.value_bytes_max,
+        }
+    }
+
+    pub(crate) fn request_options(&self) -> RequestOptions {
+        RequestOptions {
+            keyspace: self.settings.keyspace,
+            read: self.session.read.or(self.settings.read),
+            write: self.session.write.or(self.settings.write),
+            version: None,
+            is_in_session: self.session.is_causal,
+        }
+    }
+
+    pub(crate) fn submit(&self, number: u64, body: RequestBody, effects: &mut Effects) {
+        effects.asks.push(Request { number, want_receipt: self.session.receipts, time_left_ms: 0, body });
+    }
+
+    pub(crate) fn new_scan(&self, mut wanted: ScanOptions) -> Work {
+        let sections = self.settings.cluster.as_ref().map_or(RingSections::WHOLE, ClusterMap::sections);
+        // Without redirects, a client may not know of new nodes, and would miss their sections.
+        if self.has_outdated_slots && !matches!(wanted.reply, ScanReply::Count { .. }) {
+            wanted.cursor.get_or_insert(Cursor { from: Token(0), rest: sections.count - 1, is_long: false });
+        }
+        let RequestOptions { keyspace, read, .. } = self.request_options();
+        Work::Scan(Box::new(Scan::new(keyspace, self.settings.hash_seed, read, wanted, sections)))
+    }
+
+    /// The connection, for `CLIENT LIST`.
+    pub(crate) fn client_info(&self, user: &str) -> ClientInfo {
+        ClientInfo {
+            peer: self.peer.clone(),
+            name: self.session.name.clone(),
+            user: user.to_owned(),
+            lib_name: self.session.lib_name.clone(),
+            lib_version: self.session.lib_version.clone(),
+            protocol: self.session.proto as u8 + 2,
+            since_ms: self.session.since_ms,
+        }
+    }
+}

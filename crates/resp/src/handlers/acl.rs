@@ -1,0 +1,88 @@
+//! `ACL` shows the users in the terms of Redis, with their rights in the keyspace of the listener. It shows no hash.
+
+use quorate_auth::{Rights, User};
+use quorate_commands::{Args, wrong_arity};
+
+use crate::call::{Call, Handled};
+use crate::context::Context;
+use crate::table::{COMMANDS, Verb};
+
+/// The category of each right.
+const CATEGORIES: [(&str, Rights); 5] = [
+    ("connection", Rights::LOGIN),
+    ("read", Rights::READ),
+    ("write", Rights::WRITE),
+    ("observe", Rights::OBSERVE),
+    ("admin", Rights::OPERATE),
+];
+
+pub(super) fn acl(call: &mut Call<'_>, verb: Verb, args: &Args<'_>) -> Handled {
+    match verb {
+        Verb::AclWhoAmI => {
+            let name = call.login.user_name().to_owned();
+            call.reply(|w| w.bulk(name.as_bytes()))
+        }
+        Verb::AclUsers => reply_for_each_user(call, |_, user| user.name().to_owned()),
+        Verb::AclList => reply_for_each_user(call, |context, user| {
+            format!("user {} on ~* resetchannels {}", user.name(), rules(context, user))
+        }),
+        Verb::AclGetUser => get_user(call, args.at(2)),
+        _ if args.len() == 2 => call.reply(|w| w.bulks(CATEGORIES.iter().map(|(name, _)| name))),
+        _ if args.len() == 3 => category(call, args),
+        _ => Err(wrong_arity("acl|cat")),
+    }
+}
+
+/// Subcommands that change users.
+#[cold]
+pub(super) fn refused(args: &Args<'_>) -> Handled {
+    let name = args.text(1).to_uppercase();
+    let why = "users are in the file of [auth] users_file on each node. Use `kvctl user`; refusals are in the audit log";
+    Err(format!("ERR ACL {name} is not offered: {why}."))
+}
+
+fn reply_for_each_user(call: &mut Call<'_>, text: impl Fn(&Context, &User) -> String) -> Handled {
+    let lines: Vec<String> = call.login.users().all().map(|user| text(call.context, user)).collect();
+    call.reply(|w| w.bulks(lines.iter()))
+}
+
+/// `-@all +@connection +@read`.
+fn rules(context: &Context, user: &User) -> String {
+    let rights = user.rights(Some(context.settings.keyspace));
+    let held = CATEGORIES.iter().filter(|(_, right)| rights.contains(*right));
+    held.fold("-@all".to_owned(), |rules, (name, _)| format!("{rules} +@{name}"))
+}
+
+fn get_user(call: &mut Call<'_>, name: &[u8]) -> Handled {
+    let rules = call.login.users().named(name).map(|user| rules(call.context, user));
+    call.reply(|w| {
+        let Some(rules) = rules else { return w.null() };
+        w.map(6);
+        w.bulk(b"flags");
+        w.set(1);
+        w.bulk(b"on");
+        w.bulk(b"passwords");
+        w.array(0);
+        w.field("commands", rules);
+        w.field("keys", "~*");
+        w.field("channels", "");
+        w.bulk(b"selectors");
+        w.array(0);
+    })
+}
+
+fn category(call: &mut Call<'_>, args: &Args<'_>) -> Handled {
+    let Some(&(_, right)) = CATEGORIES.iter().find(|(name, _)| args.is(2, name)) else {
+        return Err(format!("ERR Unknown category '{}'", args.text(2)));
+    };
+    let mut names = Vec::new();
+    for command in COMMANDS.iter() {
+        let subcommands = command.subcommands.iter().map(|sub| (sub, Some(command)));
+        for (one, of) in subcommands.chain([(command, None)]) {
+            if one.needs.contains(right) || one.needs == Rights::NONE && right == Rights::LOGIN {
+                names.push(one.full_name(of));
+            }
+        }
+    }
+    call.reply(|w| w.bulks(names.iter()))
+}

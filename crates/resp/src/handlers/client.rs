@@ -1,0 +1,231 @@
+//! Commands for the connection: `HELLO`, `CLIENT` and others.
+
+use quorate_auth::DEFAULT_USER;
+use quorate_commands::{Args, NOT_A_NUMBER, SYNTAX_ERROR, wrong_arity};
+
+use crate::call::{Call, Handled};
+use crate::effects::{AccessEvent, ClientFilter, DriverRequest};
+use crate::encode::Proto;
+use crate::login::Login;
+use crate::pending::ReplyFormat;
+use crate::session::{ReplyMode, Session};
+use crate::settings::REDIS_VERSION;
+use crate::table::Verb;
+
+const HELLO_WITHOUT_AUTH: &str = "NOAUTH HELLO must be called with the client already authenticated, otherwise the HELLO \
+    <proto> AUTH <user> <pass> option can be used to authenticate the client and select the RESP protocol version at \
+    the same time";
+const NO_PASSWORD: &str = "ERR AUTH <password> called without any password configured for the default user. Are you \
+    sure your configuration is correct?";
+/// Bytes of the name of a client or library.
+pub(crate) const NAME_BYTES_MAX: usize = 256;
+
+pub(super) fn connection_command(call: &mut Call<'_>, verb: Verb, args: &Args<'_>) -> Handled {
+    match verb {
+        Verb::Hello => hello(call, args),
+        Verb::Auth => auth(call, args),
+        Verb::Select => match args.integer(1) {
+            Some(0) => call.ok(),
+            Some(_) => Err("ERR DB index is out of range".into()),
+            None => Err(NOT_A_NUMBER.into()),
+        },
+        Verb::Quit => {
+            call.closes = true;
+            call.ok()
+        }
+        Verb::Reset => reset(call),
+        Verb::NoOp => call.ok(),
+        Verb::Client => Err(wrong_arity("client")),
+        other => client(call, other, args),
+    }
+}
+
+fn client(call: &mut Call<'_>, verb: Verb, args: &Args<'_>) -> Handled {
+    match verb {
+        Verb::ClientId => {
+            let id = call.context.peer.id;
+            call.reply(|w| w.count(id))
+        }
+        Verb::ClientGetName => {
+            let name = call.context.session.name.clone();
+            call.reply(|w| if name.is_empty() { w.null() } else { w.bulk(name.as_bytes()) })
+        }
+        Verb::ClientSetName => {
+            call.context.session.name = name(args.at(2), "Client names")?;
+            call.effects.client_info_changed = true;
+            call.ok()
+        }
+        Verb::ClientSetInfo => set_info(call, args),
+        Verb::ClientInfo => {
+            let line = call.context.client_info(call.login.user_name()).line(call.context.now.wall_ms);
+            call.reply(|w| w.verbatim(&line))
+        }
+        Verb::ClientList if args.len() == 2 => {
+            call.request_from_driver(DriverRequest::Clients, ReplyFormat::AsIs)
+        }
+        Verb::ClientKill => kill(call, args),
+        Verb::ClientNoOp if args.is(2, "ON") || args.is(2, "OFF") => call.ok(),
+        Verb::ClientReply => reply_mode(call, args),
+        _ => Err(SYNTAX_ERROR.into()),
+    }
+}
+
+fn set_info(call: &mut Call<'_>, args: &Args<'_>) -> Handled {
+    let text = name(args.at(3), &args.text(2))?;
+    if args.is(2, "LIB-NAME") {
+        call.context.session.lib_name = text;
+    } else if args.is(2, "LIB-VER") {
+        call.context.session.lib_version = text;
+    } else {
+        return Err(format!("ERR Unrecognized option '{}'", args.text(2)));
+    }
+    call.effects.client_info_changed = true;
+    call.ok()
+}
+
+fn reply_mode(call: &mut Call<'_>, args: &Args<'_>) -> Handled {
+    if args.is(2, "ON") {
+        (call.context.session.reply, call.context.session.muted) = (ReplyMode::On, false);
+        return call.ok();
+    }
+    call.context.session.reply = if args.is(2, "OFF") {
+        ReplyMode::Off
+    } else if !args.is(2, "SKIP") {
+        return Err(SYNTAX_ERROR.into());
+    } else if call.context.session.reply == ReplyMode::Off {
+        ReplyMode::Off
+    } else {
+        ReplyMode::SkipNext
+    };
+    Ok(())
+}
+
+fn kill(call: &mut Call<'_>, args: &Args<'_>) -> Handled {
+    if args.len() == 3 {
+        let filter = ClientFilter { addr: Some(args.text(2)), ..ClientFilter::default() };
+        return call.request_from_driver(DriverRequest::Kill(filter), ReplyFormat::OneClient);
+    }
+    let mut filter = ClientFilter { except: Some(call.context.peer.id), ..ClientFilter::default() };
+    for at in (2..args.len()).step_by(2) {
+        if at + 1 == args.len() {
+            return Err(SYNTAX_ERROR.into());
+        }
+        if args.is(at, "ID") {
+            let Some(id) = args.integer(at + 1).and_then(|id| u64::try_from(id).ok()).filter(|id| *id > 0)
+            else {
+                return Err("ERR client-id should be greater than 0".into());
+            };
+            filter.id = Some(id);
+        } else if args.is(at, "ADDR") {
+            filter.addr = Some(args.text(at + 1));
+        } else if args.is(at, "LADDR") {
+            filter.local_addr = Some(args.text(at + 1));
+        } else if args.is(at, "SKIPME") && args.is(at + 1, "no") {
+            filter.except = None;
+        } else if !(args.is(at, "SKIPME") && args.is(at + 1, "yes")) {
+            return Err(SYNTAX_ERROR.into());
+        }
+    }
+    call.request_from_driver(DriverRequest::Kill(filter), ReplyFormat::AsIs)
+}
+
+fn reset(call: &mut Call<'_>) -> Handled {
+    // The client library remains the same.
+    let Session { since_ms, lib_name, lib_version, .. } = std::mem::take(&mut call.context.session);
+    call.context.session = Session { lib_name, lib_version, ..Session::new(since_ms) };
+    *call.login = Login::new(call.login.users().clone(), call.context.settings.keyspace);
+    call.pipeline.forget_receipt();
+    call.effects.client_info_changed = true;
+    call.reply(|w| w.status("RESET"))
+}
+
+fn hello(call: &mut Call<'_>, args: &Args<'_>) -> Handled {
+    let proto = match (args.len(), args.len().checked_sub(2).and_then(|_| args.integer(1))) {
+        (1, _) => call.context.session.proto,
+        (_, Some(2)) => Proto::Resp2,
+        (_, Some(3)) => Proto::Resp3,
+        (_, Some(_)) => return Err("NOPROTO unsupported protocol version".into()),
+        (_, None) => {
+            return Err("ERR Protocol version is not an integer or out of range".into());
+        }
+    };
+    let (mut at, mut named) = (2, None);
+    while at < args.len() {
+        if args.is(at, "AUTH") && at + 2 < args.len() {
+            if !log_in(call, args.at(at + 1), args.at(at + 2)) {
+                return refuse_login(call, args.at(at + 1));
+            }
+            at += 3;
+        } else if args.is(at, "SETNAME") && at + 1 < args.len() {
+            named = Some(name(args.at(at + 1), "Client names")?);
+            at += 2;
+        } else {
+            let option = args.text(at);
+            return Err(format!("ERR Syntax error in HELLO option '{option}'"));
+        }
+    }
+    if !call.login.is_authenticated() {
+        return Err(HELLO_WITHOUT_AUTH.into());
+    }
+    call.context.session.proto = proto;
+    if let Some(named) = named {
+        call.context.session.name = named;
+    }
+    call.effects.client_info_changed = true;
+    reply_hello(call)
+}
+
+fn reply_hello(call: &mut Call<'_>) -> Handled {
+    let (id, proto, mode) =
+        (call.context.peer.id, call.context.session.proto as u64 + 2, call.context.settings.mode());
+    call.reply(|w| {
+        w.map(7);
+        w.field("server", "redis");
+        w.field("version", REDIS_VERSION);
+        w.count_field("proto", proto);
+        w.count_field("id", id);
+        w.field("mode", mode);
+        w.field("role", "master");
+        w.bulk(b"modules");
+        w.array(0);
+    })
+}
+
+/// Checks a name: printable ASCII without blanks, at most [`NAME_BYTES_MAX`]. `what` is for the error.
+fn name(text: &[u8], what: &str) -> Result<String, String> {
+    if !text.iter().all(u8::is_ascii_graphic) {
+        return Err(format!("ERR {what} cannot contain spaces, newlines or special characters."));
+    }
+    if text.len() > NAME_BYTES_MAX {
+        return Err(format!("ERR {what} can have {NAME_BYTES_MAX} bytes at most."));
+    }
+    Ok(String::from_utf8_lossy(text).into_owned())
+}
+
+fn auth(call: &mut Call<'_>, args: &Args<'_>) -> Handled {
+    let default = DEFAULT_USER.as_bytes();
+    let (user, secret) = match args.len() {
+        2 if call.login.users().log_in(default, b"").is_some_and(|user| user.is_anonymous()) => {
+            return Err(NO_PASSWORD.into());
+        }
+        2 => (default, args.at(1)),
+        3 => (args.at(1), args.at(2)),
+        _ => return Err(SYNTAX_ERROR.into()),
+    };
+    if log_in(call, user, secret) { call.ok() } else { refuse_login(call, user) }
+}
+
+/// Returns whether user and secret are right.
+fn log_in(call: &mut Call<'_>, user: &[u8], secret: &[u8]) -> bool {
+    let Some(user) = call.login.log_in(user, secret, call.context.settings.keyspace) else { return false };
+    call.effects.access.push(AccessEvent::LoggedIn(user));
+    call.effects.client_info_changed = true;
+    true
+}
+
+/// Reports a failed login to the driver, which decides when the client gets the error.
+fn refuse_login(call: &mut Call<'_>, user: &[u8]) -> Handled {
+    call.effects.counts.auth_failures += 1;
+    let user = call.login.users().named(user).map(|known| known.name().to_owned());
+    call.request_from_driver(DriverRequest::LoginFailed { user }, ReplyFormat::AsIs)
+}

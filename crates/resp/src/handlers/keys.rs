@@ -1,0 +1,89 @@
+//! Chooses the requests for commands on keys. What the commands mean is defined in `quorate-commands`.
+
+use bytes::Bytes;
+use quorate_commands::{Args, NOT_A_NUMBER, Part, Reply, SYNTAX_ERROR, Statement};
+
+use crate::call::{Call, Handled};
+use crate::change::Change;
+use crate::deletion::AtomicPlan;
+use crate::key_request::Operation;
+use crate::multi_key::{ForEach, MultiKey};
+use crate::pending::Work;
+use crate::wait::Wait;
+
+/// Starts a parsed command outside a transaction.
+pub(super) fn start(call: &mut Call<'_>, statement: Statement, args: &Args<'_>) -> Handled {
+    let options = call.context.request_options();
+    match statement {
+        Statement::Reply(reply) => call.reply(|w| w.reply(&reply)),
+        Statement::Get => get(call, Operation::Get, args.bytes(1)),
+        Statement::Read(read) => get(call, Operation::Read(read), args.bytes(1)),
+        Statement::GetEx(expiry) => get(call, Operation::GetEx { expiry, found: None }, args.bytes(1)),
+        Statement::Persist => get(call, Operation::Persist { expires: false }, args.bytes(1)),
+        Statement::Put(value, expiry) => {
+            call.begin(Operation::Set, args.bytes(1), options, |key| options.put(key, value, expiry))
+        }
+        Statement::Expire(expiry) => {
+            call.begin(Operation::Expire, args.bytes(1), options, |key| options.expire(key, expiry))
+        }
+        Statement::Atomic(atomic) => begin_change(call, args.bytes(1), Change::single(atomic)),
+        Statement::GetEach(_) => on_each(call, ForEach::Get, args),
+        Statement::PutEach(_) => on_each(call, ForEach::Set, args),
+        Statement::CountExisting(_) => on_each(call, ForEach::Exists, args),
+        Statement::Unlink => on_each(call, ForEach::Unlink, args),
+        Statement::Delete => {
+            let plan = call.context.policy.and_then(|policy| AtomicPlan::of(policy, options.write));
+            on_each(call, ForEach::Del(plan), args)
+        }
+    }
+}
+
+/// Starts an operation whose first request is a read.
+fn get(call: &mut Call<'_>, operation: Operation, key: Bytes) -> Handled {
+    let options = call.context.request_options();
+    call.begin(operation, key, options, |key| options.get(key))
+}
+
+/// Starts one request for each key. `MGET` replies with an array even for one key.
+fn on_each(call: &mut Call<'_>, each: ForEach, args: &Args<'_>) -> Handled {
+    let options = call.context.request_options();
+    if args.len() > 2 || each == ForEach::Get {
+        return call.start(Work::MultiKey(Box::new(MultiKey::new(each, args.owned(), options))));
+    }
+    let (operation, body) = each.begin(args.bytes(1), Bytes::new, options);
+    call.begin(operation, args.bytes(1), options, |_| body)
+}
+
+pub(super) fn begin_change(call: &mut Call<'_>, key: Bytes, change: Change) -> Handled {
+    if change.commands().next().is_none() {
+        return call.reply(|w| change.reply(&[], 0, w));
+    }
+    let options = call.context.request_options();
+    let body = options.change(key.clone(), &change, None);
+    call.login.authorize_change(&key, &body, &call.context.settings, call.effects)?;
+    call.begin(Operation::Change(Box::new(change)), key, options, |_| body)
+}
+
+/// Estimates the memory of key, value, record header, hash table slot and allocation.
+pub(super) fn memory_usage(call: &mut Call<'_>, args: &Args<'_>) -> Handled {
+    const HEADER_SLOT_ALLOCATION: usize = 13 + 2 + 18 + 16;
+    if args.len() > 3 && (args.len() != 5 || !args.is(3, "SAMPLES") || args.number(4)? < 0) {
+        return Err(SYNTAX_ERROR.into());
+    }
+    let overhead = args.at(2).len() + HEADER_SLOT_ALLOCATION;
+    let usage = Statement::read(Part::Value, move |key| {
+        Ok(key.value.as_ref().map_or(Reply::Null, |value| Reply::count(overhead + value.len())))
+    });
+    start(call, usage, &args.skip(1))
+}
+
+pub(super) fn wait(call: &mut Call<'_>, args: &Args<'_>) -> Handled {
+    match (args.integer(1), args.integer(2).map(u64::try_from)) {
+        (None, _) => Err(NOT_A_NUMBER.into()),
+        (_, None) => Err("ERR timeout is not an integer or out of range".into()),
+        (_, Some(Err(_))) => Err("ERR timeout is negative".into()),
+        (Some(wanted), Some(Ok(timeout_ms))) => {
+            call.start(Work::Wait(Wait::new(wanted, call.context.settings.about.replicas, timeout_ms)))
+        }
+    }
+}

@@ -1,0 +1,112 @@
+//! The user of a connection, and the checks of its permissions.
+
+use std::sync::Arc;
+
+use bytes::Bytes;
+use quorate_auth::{Action, Decision, Principal, Rights, Subject, Users};
+use quorate_types::KeyspaceId;
+use quorate_wire::RequestBody;
+
+use crate::effects::{AccessEvent, Effects};
+use crate::settings::Settings;
+
+pub(crate) const NO_AUTH: &str = "NOAUTH Authentication required.";
+pub(crate) const WRONG_PASSWORD: &str = "WRONGPASS invalid username-password pair or user is disabled.";
+/// The verb of a conditional command or a transaction in the audit log.
+const CHANGE: &str = "change";
+
+/// The known users, and which of them the client is.
+#[derive(Debug)]
+pub(crate) struct Login {
+    users: Arc<Users>,
+    /// `None` until the client has logged in, if it must.
+    user: Option<Principal>,
+    unaudited: Rights,
+}
+
+impl Login {
+    /// A client that has not logged in.
+    pub(crate) fn new(users: Arc<Users>, keyspace: KeyspaceId) -> Login {
+        let user = users.anonymous().filter(|_| users.password().is_none());
+        let mut login = Login { users, user: None, unaudited: Rights::NONE };
+        login.set_user(user, keyspace);
+        login
+    }
+
+    pub(crate) fn users(&self) -> &Arc<Users> {
+        &self.users
+    }
+
+    pub(crate) fn user_name(&self) -> &str {
+        self.user.as_ref().map_or("", |user| user.name())
+    }
+
+    pub(crate) fn is_authenticated(&self) -> bool {
+        self.user.is_some()
+    }
+
+    /// Commands that need only these rights run without a call of [`Login::authorize`].
+    pub(crate) fn unaudited(&self) -> Rights {
+        self.unaudited
+    }
+
+    /// Replaces the users. Returns false if the client's user or its secret was removed.
+    pub(crate) fn renew(&mut self, users: Arc<Users>, keyspace: KeyspaceId) -> bool {
+        self.users = users;
+        let Some(user) = &self.user else { return true };
+        let Some(renewed) = self.users.renew(user) else { return false };
+        self.set_user(Some(renewed), keyspace);
+        true
+    }
+
+    /// Becomes `user` and returns it, if the secret is right.
+    pub(crate) fn log_in(&mut self, user: &[u8], secret: &[u8], keyspace: KeyspaceId) -> Option<Principal> {
+        self.set_user(Some(self.users.log_in(user, secret)?), keyspace);
+        self.user.clone()
+    }
+
+    fn set_user(&mut self, user: Option<Principal>, keyspace: KeyspaceId) {
+        self.unaudited = user.as_ref().map_or(Rights::NONE, |user| user.unaudited_rights(Some(keyspace)));
+        self.user = user;
+    }
+
+    /// Checks that the user may run the command `name`, and passes it to the audit log.
+    #[cold]
+    pub(crate) fn authorize(
+        &self,
+        name: &str,
+        needs: Rights,
+        keys: Vec<Bytes>,
+        settings: &Settings,
+        effects: &mut Effects,
+    ) -> Result<(), String> {
+        let (user, keyspace) = (self.user.clone().ok_or(NO_AUTH)?, Some(settings.keyspace));
+        let decision = user.decide(&Action { verb: name, needs, keyspace, subject: Subject::None });
+        effects.access.push(AccessEvent::Command { user, name: name.to_owned(), needs, keyspace, keys });
+        let Decision::Deny { missing } = decision else { return Ok(()) };
+        let (user, missing) = (self.user_name(), missing.in_keyspace(Some(&settings.about.keyspace)));
+        // A change is named by its request, which is no command of Redis.
+        let which = if name == CHANGE { "this".to_owned() } else { format!("the '{name}'") };
+        Err(format!("NOPERM User {user} has no permissions to run {which} command: it needs {missing}"))
+    }
+
+    /// Checks the change that a command or a transaction has become: its options may read, and the rights may have changed
+    /// since its commands were queued.
+    pub(crate) fn authorize_change(
+        &self,
+        key: &Bytes,
+        change: &RequestBody,
+        settings: &Settings,
+        effects: &mut Effects,
+    ) -> Result<(), String> {
+        if self.unaudited.contains(Rights::READ_WRITE) {
+            return Ok(());
+        }
+        let action = Action::of_request(change);
+        let is_allowed = |user: &Principal| !matches!(user.decide(&action), Decision::Deny { .. });
+        if self.user.as_ref().is_some_and(is_allowed) {
+            return Ok(());
+        }
+        self.authorize(CHANGE, action.needs, vec![key.clone()], settings, effects)
+    }
+}

@@ -1,0 +1,253 @@
+//! The commands of a connection that have started, from their first request until their reply is sent.
+//!
+//! Commands overlap, but the client must not notice. Take `SET a 1`, `GET b` and `GET a`, sent together. The first two go to
+//! the node at once, while [`KeyOrder`] holds the third back until the `SET` is answered. If `GET b` is answered first, its
+//! value waits in [`Pending`] for the reply to the `SET`, and [`FlowControl`] counts its bytes.
+//!
+//! A command that concerns all keys, such as `FLUSHDB` or `KEYS`, is a barrier: it starts when it has become the oldest one,
+//! and no later command starts until it has finished.
+
+mod multi_key;
+mod replies;
+mod ring;
+mod wait;
+
+use bytes::BytesMut;
+use quorate_wire::{Request, RequestBody, Response};
+
+use crate::context::Context;
+use crate::effects::{DriverReply, DriverRequest, Effects};
+use crate::encode::Writer;
+use crate::flow_control::FlowControl;
+use crate::key_request::KeyRequest;
+use crate::limits::Limits;
+use crate::login::WRONG_PASSWORD;
+use crate::order::KeyOrder;
+use crate::pending::{Flush, Pending, PendingCommand, ReplyFormat, Work, command_and_request, number};
+use crate::seen::SeenKeys;
+use crate::session::LastResults;
+
+/// The started commands of one connection, and their encoded replies.
+#[derive(Debug)]
+pub(crate) struct Pipeline {
+    pending: Pending,
+    order: KeyOrder,
+    flow: FlowControl,
+    last: LastResults,
+    output: BytesMut,
+}
+
+impl Pipeline {
+    pub(crate) fn new(limits: &Limits) -> Pipeline {
+        let (pending, order, last, output) = Default::default();
+        Pipeline { pending, order, flow: FlowControl::new(limits), last, output }
+    }
+
+    pub(crate) fn is_empty(&self) -> bool {
+        self.pending.is_empty()
+    }
+
+    pub(crate) fn output(&mut self) -> &mut BytesMut {
+        &mut self.output
+    }
+
+    pub(crate) fn output_bytes(&self) -> usize {
+        self.output.len()
+    }
+
+    pub(crate) fn forget_receipt(&mut self) {
+        self.last.receipt = None;
+    }
+
+    pub(crate) fn can_start_command(&self, limits: &Limits) -> bool {
+        self.flow.admits_command() && self.can_buffer_replies(limits)
+    }
+
+    pub(crate) fn can_buffer_replies(&self, limits: &Limits) -> bool {
+        self.pending.len() < limits.pipeline_max
+            && self.output.len() + self.flow.buffered() < limits.output_pause_bytes
+    }
+
+    /// Replies to the current command.
+    pub(crate) fn reply(&mut self, context: &Context, write: impl FnOnce(&mut Writer<'_>)) {
+        if self.pending.is_empty() {
+            if !context.session.muted {
+                write(&mut Writer::new(&mut self.output, context.session.proto));
+            }
+            return;
+        }
+        let mut reply = BytesMut::new();
+        write(&mut Writer::new(&mut reply, context.session.proto));
+        self.push(Work::Ready(reply.freeze()), context);
+    }
+
+    /// Starts the current command, which consists of one request, after earlier ones on its key.
+    #[inline]
+    pub(crate) fn start_request(
+        &mut self,
+        request: KeyRequest,
+        body: RequestBody,
+        context: &Context,
+        effects: &mut Effects,
+    ) {
+        let (token, mode) = (request.token, request.order_mode());
+        let number = number(self.pending.next_position(), 0);
+        self.push(Work::One(request), context);
+        let first = Request { number, want_receipt: context.session.receipts, time_left_ms: 0, body };
+        effects.asks.extend(self.order.admit(token, mode, first));
+    }
+
+    /// Starts the current command, or lets it wait until it is the oldest.
+    pub(crate) fn start(&mut self, work: Work, context: &Context, effects: &mut Effects) {
+        let position = self.pending.next_position();
+        self.push(work, context);
+        match self.pending.at(position).map(|entry| &entry.work) {
+            Some(Work::MultiKey(_)) => self.continue_multi_key(context, effects),
+            Some(Work::Scan(_) | Work::Status { .. }) => self.find_sections(position, context, effects),
+            _ => self.advance(context, effects),
+        }
+    }
+
+    pub(crate) fn request_from_driver(
+        &mut self,
+        request: DriverRequest,
+        format: ReplyFormat,
+        context: &Context,
+        effects: &mut Effects,
+    ) {
+        effects.driver_requests.push((number(self.pending.next_position(), 0), request));
+        self.push(Work::Driver(format, None), context);
+    }
+
+    /// Adds the current command to the pending ones.
+    #[inline(always)]
+    #[expect(clippy::inline_always, reason = "a call copies the work once more")]
+    fn push(&mut self, work: Work, context: &Context) {
+        match &work {
+            Work::Ready(reply) => self.flow.buffer(reply.len()),
+            Work::MultiKey(_)
+            | Work::Scan(_)
+            | Work::Deferred(_)
+            | Work::Status { .. }
+            | Work::Driver(..)
+            | Work::Wait(_)
+            | Work::Flush(_) => {
+                self.flow.add_barrier();
+            }
+            Work::One(request) => self.flow.start(request),
+            Work::Receipt | Work::Count(_) => {}
+        }
+        self.pending.push(PendingCommand {
+            proto: context.session.proto,
+            muted: context.session.muted,
+            work,
+        });
+    }
+
+    /// Continues the command that sent the request.
+    pub(crate) fn on_response(&mut self, response: Response, context: &Context, effects: &mut Effects) {
+        let Response { number: id, body, receipt } = response;
+        let (position, request) = command_and_request(id);
+        let is_superseded = self.last.keep_receipt(receipt);
+        let Some(entry) = self.pending.at(position) else { return };
+        match &mut entry.work {
+            Work::One(one) => {
+                one.is_superseded = is_superseded;
+                self.last.seen.record(one, &body, &mut effects.counts);
+                if let Some(body) = one.on_response(body) {
+                    context.submit(id, body, effects);
+                } else {
+                    self.flow.finish(one, &context.settings.limits);
+                    self.last.writes.record(one, context.settings.about.replicas);
+                    self.order.release(one.token, one.order_mode(), &mut effects.asks);
+                }
+            }
+            Work::MultiKey(_) => self.on_multi_key_response(position, request, body, context, effects),
+            Work::Scan(scan) => {
+                if scan.on_page(context.now.mono, request, body) {
+                    let pages = scan.next_pages();
+                    if pages.is_empty() {
+                        self.flow.buffer(scan.found_bytes());
+                        self.flow.remove_barrier();
+                    }
+                    request_pages(position, pages, context, effects);
+                }
+            }
+            Work::Status { .. } => self.on_status(position, body, context, effects),
+            Work::Flush(flush) => {
+                *flush = Flush::Answered(Box::new(body));
+                self.flow.remove_barrier();
+            }
+            _ => return,
+        }
+        if self.flow.has_barrier() {
+            self.continue_multi_key(context, effects);
+        }
+        self.advance(context, effects);
+    }
+
+    /// Continues the command that asked the driver.
+    pub(crate) fn on_driver_reply(
+        &mut self,
+        id: u64,
+        reply: &DriverReply,
+        context: &Context,
+        effects: &mut Effects,
+    ) {
+        let wall_ms = context.now.wall_ms;
+        if let (DriverReply::Down(down), Some(map)) = (reply, &context.settings.cluster) {
+            let taken_over = map.taken_over(down);
+            if self.continue_ring_command(id, taken_over, context, effects) {
+                return;
+            }
+        }
+        let Some(PendingCommand { proto, work: Work::Driver(format, answer), .. }) =
+            self.pending.at(command_and_request(id).0)
+        else {
+            return;
+        };
+        let mut encoded = BytesMut::new();
+        let mut w = Writer::new(&mut encoded, *proto);
+        match (reply, format) {
+            (DriverReply::LoginFailed, _) => {
+                effects.counts.errors += 1;
+                w.error(WRONG_PASSWORD);
+            }
+            (DriverReply::Killed(0), ReplyFormat::OneClient) => {
+                effects.counts.errors += 1;
+                w.error("ERR No such client");
+            }
+            (DriverReply::Killed(_), ReplyFormat::OneClient) => w.status("OK"),
+            (DriverReply::Clients(clients), _) => {
+                w.verbatim(&clients.iter().map(|client| client.line(wall_ms)).collect::<String>());
+            }
+            (DriverReply::Killed(count), _) => w.count(*count),
+            (DriverReply::Down(down), ReplyFormat::Cluster(view)) => {
+                if let Some(map) = &context.settings.cluster {
+                    map.reply(*view, down, &mut w);
+                }
+            }
+            (DriverReply::Down(_), _) => w.null(),
+        }
+        self.flow.buffer(encoded.len());
+        self.flow.remove_barrier();
+        *answer = Some(encoded.freeze());
+        self.advance(context, effects);
+    }
+
+    /// Gives the requests in `effects` what the session has seen of their keys.
+    pub(crate) fn add_causal_contexts(&mut self, context: &Context, effects: &mut Effects) {
+        if !self.last.seen.is_empty() {
+            self.last.seen.add_contexts(&mut effects.asks, context.settings.hash_seed);
+            if !context.session.is_causal && self.pending.is_empty() {
+                self.last.seen = SeenKeys::default();
+            }
+        }
+    }
+}
+
+fn request_pages(position: u64, pages: Vec<RequestBody>, context: &Context, effects: &mut Effects) {
+    for (at, body) in pages.into_iter().enumerate() {
+        context.submit(number(position, at), body, effects);
+    }
+}

@@ -1,0 +1,105 @@
+//! Runs the commands that concern all keys: `SCAN`, `KEYS`, `DBSIZE`, `INFO` and `FLUSHDB`.
+
+use quorate_wire::{RequestBody, ResponseBody};
+
+use super::replies::estimated_keys;
+use super::request_pages;
+use crate::context::Context;
+use crate::effects::{DriverRequest, Effects};
+use crate::pending::{Flush, PendingCommand, StatusReply, Work, command_and_request, number};
+use crate::pipeline::Pipeline;
+use crate::scan::{ScanOptions, ScanReply};
+use crate::sections::RingSections;
+
+/// `DBSIZE` counts up to about this many keys, and bytes on this node; above, it estimates.
+const COUNTED_KEYS_MAX: u64 = 10_000;
+const COUNTED_BYTES_MAX: u64 = 16 << 20;
+
+impl Pipeline {
+    /// Continues `DBSIZE` as a scan if the store is small, and its keys are not exactly those of this node.
+    pub(super) fn on_status(
+        &mut self,
+        position: u64,
+        body: ResponseBody,
+        context: &Context,
+        effects: &mut Effects,
+    ) {
+        let Some(PendingCommand { work: Work::Status { reply, taken_over, answer }, .. }) =
+            self.pending.at(position)
+        else {
+            return;
+        };
+        let (settings, taken_over) = (&context.settings, *taken_over);
+        if let (StatusReply::DbSize, ResponseBody::Status(status)) = (reply, &body)
+            && (settings.cluster.is_some() || settings.about.partitions_held < RingSections::WHOLE.covered(0))
+            && let (estimate @ ..=COUNTED_KEYS_MAX, _) = estimated_keys(settings, status, taken_over)
+            && status
+                .keyspaces
+                .iter()
+                .all(|held| held.id != settings.keyspace || held.bytes <= COUNTED_BYTES_MAX)
+        {
+            let scan = context.new_scan(ScanOptions::all(ScanReply::Count { estimate }));
+            if let Some(entry) = self.pending.at(position) {
+                entry.work = scan;
+            }
+            self.continue_ring_command(number(position, 0), taken_over, context, effects);
+        } else {
+            *answer = Some(Box::new(body));
+            self.flow.remove_barrier();
+        }
+    }
+
+    /// Starts the oldest command if it was deferred.
+    pub(super) fn begin_deferred(&mut self, context: &Context, effects: &mut Effects) {
+        let Some((position, Work::Deferred(_))) = self.pending.oldest() else { return };
+        if let Some(entry) = self.pending.at(position)
+            && let Work::Deferred(work) = std::mem::replace(&mut entry.work, Work::Count(0))
+        {
+            entry.work = *work;
+            self.find_sections(position, context, effects);
+        }
+    }
+
+    /// For cluster clients, this node's part of the ring depends on which nodes are down.
+    pub(super) fn find_sections(&mut self, position: u64, context: &Context, effects: &mut Effects) {
+        if context.settings.cluster.is_some() {
+            effects.driver_requests.push((number(position, 0), DriverRequest::Down));
+        } else {
+            self.continue_ring_command(number(position, 0), 0, context, effects);
+        }
+    }
+
+    /// Continues a command on the ring, if `id` is one, on a node that replaces `taken_over` others.
+    pub(super) fn continue_ring_command(
+        &mut self,
+        id: u64,
+        taken_over: usize,
+        context: &Context,
+        effects: &mut Effects,
+    ) -> bool {
+        let position = command_and_request(id).0;
+        match self.pending.at(position).map(|entry| &mut entry.work) {
+            Some(Work::Scan(scan)) => {
+                let pages = scan.begin(context.now.mono, taken_over);
+                request_pages(position, pages, context, effects);
+            }
+            Some(Work::Status { taken_over: known, .. }) => {
+                *known = taken_over;
+                context.submit(id, RequestBody::Status, effects);
+            }
+            _ => return false,
+        }
+        true
+    }
+
+    /// Starts the truncation if it is the oldest command.
+    pub(super) fn begin_flush(&mut self, context: &Context, effects: &mut Effects) {
+        let Some((position, Work::Flush(Flush::Waiting))) = self.pending.oldest() else { return };
+        if let Some(entry) = self.pending.at(position) {
+            entry.work = Work::Flush(Flush::Sent);
+        }
+        let (keyspace, level) = (context.settings.keyspace, context.request_options().write);
+        let body = RequestBody::Truncate { keyspace, level, version: None, force: false };
+        context.submit(number(position, 0), body, effects);
+    }
+}
