@@ -1,6 +1,7 @@
 //! What a handler may use while it starts one command.
 
 use bytes::Bytes;
+use quorate_commands::{Args, Parse, Spec};
 use quorate_types::Token;
 use quorate_wire::RequestBody;
 
@@ -16,12 +17,29 @@ use crate::settings::Settings;
 /// A handler has replied or started its command, or else returns the text of an error reply.
 pub(crate) type Handled = Result<(), String>;
 
+pub(crate) type Command = Spec<Verb>;
+
+/// The implementation of a command.
+#[derive(Clone, Copy, Debug)]
+pub(crate) enum Verb {
+    /// A command of `quorate-commands`, which can be a part of a transaction.
+    Statement(Parse),
+    /// A command that runs only outside transactions.
+    Handler(fn(&mut Call<'_>, &Args<'_>) -> Handled),
+    /// A command that runs at once even after `MULTI`.
+    Unqueued(fn(&mut Call<'_>, &Args<'_>) -> Handled),
+    /// A command that does nothing without a subcommand.
+    Subcommands,
+}
+
 /// The parts of a connection, borrowed for one command.
 pub(crate) struct Call<'a> {
     pub(crate) context: &'a mut Context,
     pub(crate) login: &'a mut Login,
     pub(crate) pipeline: &'a mut Pipeline,
     pub(crate) effects: &'a mut Effects,
+    /// The table of commands, for those that describe it.
+    pub(crate) commands: &'static [Command],
     /// Whether the connection must close after this command.
     pub(crate) closes: bool,
 }

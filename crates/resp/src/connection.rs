@@ -30,7 +30,7 @@ use quorate_wire::Response;
 use crate::call::Call;
 use crate::context::Context;
 use crate::effects::{DriverReply, Effects};
-use crate::handlers;
+use crate::handlers::{self, table::COMMANDS};
 use crate::input::{Input, Parsed};
 use crate::limits::{AuthState, Limits};
 use crate::login::Login;
@@ -75,8 +75,16 @@ impl Connection {
     pub fn with_users(settings: Arc<Settings>, users: Arc<Users>, peer: Peer, now: Now) -> Connection {
         let (login, pipeline) = (Login::new(users, settings.keyspace), Pipeline::new(&settings.limits));
         let session = Session::new(now.wall_ms);
-        let context =
-            Context { settings, policy: None, has_outdated_slots: false, peer, session, eof: false, now };
+        let context = Context {
+            settings,
+            policy: None,
+            has_outdated_slots: false,
+            peer,
+            session,
+            eof: false,
+            muted: false,
+            now,
+        };
         Connection { context, login, input: Input::default(), pipeline, closing: Closing::No }
     }
 
@@ -175,7 +183,7 @@ impl Connection {
     /// Drops the input and closes the connection with an error after the pending replies.
     fn close_with_error(&mut self, why: &str, effects: &mut Effects) {
         self.input = Input::default();
-        self.context.session.muted = false;
+        self.context.muted = false;
         self.error(&format!("{why}; the commands were not executed, the connection is closed"), effects);
         self.closing = Closing::DiscardInput;
     }
@@ -294,7 +302,7 @@ impl Connection {
                 }
                 Err(error) => {
                     effects.counts.garbled += 1;
-                    self.context.session.muted = false;
+                    self.context.muted = false;
                     self.error(&format!("ERR Protocol error: {error}"), effects);
                     self.closing = Closing::DiscardInput;
                 }
@@ -305,8 +313,8 @@ impl Connection {
     fn command(&mut self, args: &Args<'_>, effects: &mut Effects) {
         effects.counts.commands += 1;
         let Connection { context, login, pipeline, .. } = self;
-        context.session.begin_command();
-        let mut call = Call { context, login, pipeline, effects, closes: false };
+        context.begin_command();
+        let mut call = Call { context, login, pipeline, effects, commands: &COMMANDS, closes: false };
         match handlers::dispatch(&mut call, args) {
             Ok(()) if call.closes => self.closing = Closing::Close,
             Ok(()) => {}

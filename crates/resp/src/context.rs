@@ -12,7 +12,7 @@ use crate::key_request::RequestOptions;
 use crate::pending::Work;
 use crate::scan::{Scan, ScanOptions, ScanReply};
 use crate::sections::RingSections;
-use crate::session::Session;
+use crate::session::{ReplyMode, Session};
 use crate::settings::{ClientInfo, Peer, Settings};
 
 /// The settings and the time under which commands run. Handlers may change it; the pipeline only reads it.
@@ -26,10 +26,20 @@ pub(crate) struct Context {
     pub(crate) session: Session,
     /// Whether the client has closed its sending side.
     pub(crate) eof: bool,
+    /// Whether the current command gets no reply.
+    pub(crate) muted: bool,
     pub(crate) now: Now,
 }
 
 impl Context {
+    /// Decides whether the command that starts now gets a reply.
+    pub(crate) fn begin_command(&mut self) {
+        self.muted = self.session.reply != ReplyMode::On;
+        if self.session.reply == ReplyMode::SkipNext {
+            self.session.reply = ReplyMode::On;
+        }
+    }
+
     pub(crate) fn for_parsing(&self) -> quorate_commands::Context {
         quorate_commands::Context {
             wall_ms: self.now.wall_ms,

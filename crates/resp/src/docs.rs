@@ -6,10 +6,12 @@ use std::time::Duration;
 use quorate_commands::Group;
 
 use crate::Limits;
+use crate::call::Command;
 use crate::handlers::client::NAME_BYTES_MAX;
 use crate::handlers::keyspace::SCAN_COUNT_MAX;
+use crate::handlers::table::COMMANDS;
 use crate::limits::{UNAUTHENTICATED_ARGUMENT_BYTES_MAX, UNAUTHENTICATED_ARGUMENTS_MAX};
-use crate::table::{COMMANDS, Command, UNSUPPORTED};
+use crate::unsupported::UNSUPPORTED;
 
 const TEMPLATE: &str = include_str!("docs/redis.md");
 const HEADINGS: &[(Group, &str)] = &[

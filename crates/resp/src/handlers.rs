@@ -7,14 +7,14 @@ mod introspection;
 mod keys;
 pub(crate) mod keyspace;
 mod kv;
+pub(crate) mod table;
 mod transaction;
 
 use quorate_commands::{Args, wrong_arity};
 
-use crate::call::{Call, Handled};
+use crate::call::{Call, Command, Handled, Verb};
 use crate::login::NO_AUTH;
-use crate::table;
-use crate::table::{Command, Verb};
+use crate::unsupported::{RefusalReason, UNSUPPORTED_OF_ACL, UNSUPPORTED_OF_CLUSTER, is_among, refused};
 
 /// Bytes of an unknown command that its error quotes.
 const QUOTED_BYTES_MAX: usize = 128;
@@ -25,7 +25,7 @@ pub(crate) fn dispatch(call: &mut Call<'_>, args: &Args<'_>) -> Handled {
     let (command, of) = if command.subcommands.is_empty() || args.len() < 2 {
         (command, None)
     } else {
-        let Some(sub) = table::subcommand(command, args.at(1)) else {
+        let Some(sub) = Command::find(command.subcommands, args.at(1)) else {
             return no_subcommand(call, command, args);
         };
         (sub, Some(command))
@@ -34,7 +34,8 @@ pub(crate) fn dispatch(call: &mut Call<'_>, args: &Args<'_>) -> Handled {
     if needs_check && !call.login.is_authenticated() {
         return Err(NO_AUTH.into());
     }
-    if !command.takes(args.len()) && !matches!(command.verb, Verb::Exec) {
+    // `EXEC` checks its own arity, as it ends the transaction in any case.
+    if !command.takes(args.len()) && command.name != "exec" {
         return Err(wrong_arity(&command.full_name(of)));
     }
     if needs_check {
@@ -42,46 +43,12 @@ pub(crate) fn dispatch(call: &mut Call<'_>, args: &Args<'_>) -> Handled {
         let name = command.full_name(of);
         call.login.authorize(&name, command.needs, keys, &call.context.settings, call.effects)?;
     }
-    transaction::queue(call, command, args).unwrap_or_else(|| run(call, command, args))
-}
-
-fn run(call: &mut Call<'_>, command: &Command, args: &Args<'_>) -> Handled {
     match command.verb {
+        Verb::Unqueued(handler) => handler(call, args),
+        _ if call.context.session.transaction.is_some() => transaction::queue(call, command, args),
         Verb::Statement(parse) => keys::start(call, parse(args, call.context.for_parsing())?, args),
-        Verb::MemoryUsage => keys::memory_usage(call, args),
-        Verb::Multi | Verb::Exec | Verb::Discard => transaction::transaction(call, command.verb, args),
-        Verb::Keys => keyspace::keys(call, args),
-        Verb::DbSize => keyspace::db_size(call),
-        Verb::Scan => keyspace::scan(call, args),
-        Verb::KvGet => kv::get(call, args),
-        Verb::KvPut => kv::put(call, args),
-        Verb::KvDel => kv::del(call, args),
-        Verb::KvConsistency => kv::consistency(call, args),
-        Verb::KvExplain => kv::explain(call, args),
-        Verb::KvSession => kv::session(call, args),
-        Verb::KvReceipt => kv::receipt(call, args),
-        Verb::Command
-        | Verb::CommandCount
-        | Verb::CommandDocs
-        | Verb::CommandGetKeys
-        | Verb::CommandInfo
-        | Verb::CommandList => introspection::describe_commands(call, command.verb, args),
-        Verb::Info | Verb::ConfigGet | Verb::Config | Verb::Memory | Verb::Time => {
-            introspection::server(call, command.verb, args)
-        }
-        Verb::AclCat | Verb::AclGetUser | Verb::AclList | Verb::AclUsers | Verb::AclWhoAmI => {
-            acl::acl(call, command.verb, args)
-        }
-        Verb::Wait => keys::wait(call, args),
-        Verb::Flush => keyspace::flush(call, args),
-        Verb::Help => introspection::help(call, args),
-        Verb::ClusterInfo
-        | Verb::ClusterKeySlot
-        | Verb::ClusterMyId
-        | Verb::ClusterNodes
-        | Verb::ClusterShards
-        | Verb::ClusterSlots => cluster::cluster(call, command.verb, args),
-        _ => client::connection_command(call, command.verb, args),
+        Verb::Handler(handler) => handler(call, args),
+        Verb::Subcommands => Err(wrong_arity(command.name)),
     }
 }
 
@@ -98,8 +65,8 @@ fn unsupported(call: &mut Call<'_>, args: &Args<'_>) -> Handled {
     if !call.login.is_authenticated() {
         return Err(NO_AUTH.into());
     }
-    if let Some(why) = table::refused(name) {
-        if why == table::RefusalReason::Watch && call.context.session.transaction.is_none() {
+    if let Some(why) = refused(name) {
+        if why == RefusalReason::Watch && call.context.session.transaction.is_none() {
             call.context.session.has_refused_watch = args.is(0, "WATCH");
         }
         let name = args.text(0).to_uppercase();
@@ -123,10 +90,10 @@ fn no_subcommand(call: &mut Call<'_>, command: &Command, args: &Args<'_>) -> Han
     if !call.login.is_authenticated() {
         return Err(NO_AUTH.into());
     }
-    if matches!(command.verb, Verb::Cluster) && table::is_among(table::UNSUPPORTED_OF_CLUSTER, args.at(1)) {
+    if command.name == "cluster" && is_among(UNSUPPORTED_OF_CLUSTER, args.at(1)) {
         return cluster::refused(call, args);
     }
-    if matches!(command.verb, Verb::Acl) && table::is_among(table::UNSUPPORTED_OF_ACL, args.at(1)) {
+    if command.name == "acl" && is_among(UNSUPPORTED_OF_ACL, args.at(1)) {
         return acl::refused(args);
     }
     let (sub, name) = (clipped(args.at(1), QUOTED_BYTES_MAX), command.name.to_uppercase());

@@ -77,9 +77,9 @@ mod sections;
 mod seen;
 mod session;
 mod settings;
-mod table;
 mod transaction;
 mod unreplicated_writes;
+mod unsupported;
 mod wait;
 
 pub use cluster::{ClusterEndpoint, ClusterMap};

@@ -71,7 +71,7 @@ impl Pipeline {
     /// Replies to the current command.
     pub(crate) fn reply(&mut self, context: &Context, write: impl FnOnce(&mut Writer<'_>)) {
         if self.pending.is_empty() {
-            if !context.session.muted {
+            if !context.muted {
                 write(&mut Writer::new(&mut self.output, context.session.proto));
             }
             return;
@@ -82,7 +82,8 @@ impl Pipeline {
     }
 
     /// Starts the current command, which consists of one request, after earlier ones on its key.
-    #[inline]
+    #[inline(always)]
+    #[expect(clippy::inline_always, reason = "a call copies the request once more")]
     pub(crate) fn start_request(
         &mut self,
         request: KeyRequest,
@@ -137,11 +138,7 @@ impl Pipeline {
             Work::One(request) => self.flow.start(request),
             Work::Receipt | Work::Count(_) => {}
         }
-        self.pending.push(PendingCommand {
-            proto: context.session.proto,
-            muted: context.session.muted,
-            work,
-        });
+        self.pending.push(PendingCommand { proto: context.session.proto, muted: context.muted, work });
     }
 
     /// Continues the command that sent the request.

@@ -32,8 +32,6 @@ pub(crate) struct Session {
     pub(crate) is_causal: bool,
     pub(crate) receipts: bool,
     pub(crate) reply: ReplyMode,
-    /// Whether the current command gets no reply.
-    pub(crate) muted: bool,
     /// Between `MULTI` and `EXEC`.
     pub(crate) transaction: Option<Box<Transaction>>,
     /// Whether a `WATCH` was refused since the last `MULTI` or `UNWATCH`.
@@ -68,13 +66,5 @@ impl Session {
     /// The initial state, also after `RESET`.
     pub(crate) fn new(since_ms: u64) -> Session {
         Session { since_ms, ..Session::default() }
-    }
-
-    /// Decides whether the command that starts now gets a reply.
-    pub(crate) fn begin_command(&mut self) {
-        self.muted = self.reply != ReplyMode::On;
-        if self.reply == ReplyMode::SkipNext {
-            self.reply = ReplyMode::On;
-        }
     }
 }

@@ -1,10 +1,10 @@
 //! The commands between `MULTI` and `EXEC`. They run as one change, so they must all be on one key.
 
 use bytes::Bytes;
-use quorate_commands::{Args, Atomic, Context, Reply, Statement};
+use quorate_commands::{Args, Atomic, Context, Parse, Reply, Spec, Statement};
 
 use crate::change::Change;
-use crate::table::{Command, RefusalReason, Verb};
+use crate::unsupported::RefusalReason;
 
 /// Bytes of the commands of a transaction.
 pub(crate) const TRANSACTION_BYTES_MAX: usize = 16 << 20;
@@ -40,10 +40,11 @@ pub(crate) enum NotQueued {
 }
 
 impl Transaction {
-    /// Adds a command. After an error, the caller aborts the transaction.
-    pub(crate) fn queue(
+    /// Adds a command, or refuses it if it has no `parse`. After an error, the caller aborts the transaction.
+    pub(crate) fn queue<Verb>(
         &mut self,
-        command: &Command,
+        command: &Spec<Verb>,
+        parse: Option<Parse>,
         args: &Args<'_>,
         context: Context,
     ) -> Result<(), NotQueued> {
@@ -60,11 +61,8 @@ impl Transaction {
             return Err(NotQueued::TooLarge);
         }
         let (frame, spans) = args.copied();
-        let statement = match command.verb {
-            Verb::Statement(parse) => parse(&Args::new(&frame, 0, spans), context),
-            Verb::Select if args.is(1, "0") => Ok(Statement::Reply(Reply::OK)),
-            _ => return Err(NotQueued::Unsupported(args.text(0).to_uppercase())),
-        };
+        let parse = parse.ok_or_else(|| NotQueued::Unsupported(args.text(0).to_uppercase()))?;
+        let statement = parse(&Args::new(&frame, 0, spans), context);
         // As in Redis, an invalid argument fails only its own command, in the reply to `EXEC`.
         let statement = statement.unwrap_or_else(|error| Statement::Reply(Reply::Error(error))).into_atomic();
         if command.name.starts_with("restore") {

@@ -255,7 +255,7 @@ fn a_scan_started_by_release_0_1_0_continues_with_its_cursors() {
 fn command_describes_the_table() {
     let mut client = TestClient::new();
     let count = client.call("COMMAND COUNT");
-    assert_eq!(count, format!(":{}\r\n", crate::table::COMMANDS.len()));
+    assert_eq!(count, format!(":{}\r\n", crate::handlers::table::COMMANDS.len()));
     let about = "*1\r\n*10\r\n$3\r\nget\r\n:2\r\n*2\r\n+readonly\r\n+fast\r\n:1\r\n:1\r\n:1\r\n*1\r\n+@read\r\n*0\r\n*0\r\n*0\r\n";
     assert_eq!(client.call("COMMAND INFO get"), about);
     assert_eq!(client.call("COMMAND INFO nope"), "*1\r\n$-1\r\n");

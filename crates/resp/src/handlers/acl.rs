@@ -5,7 +5,6 @@ use quorate_commands::{Args, wrong_arity};
 
 use crate::call::{Call, Handled};
 use crate::context::Context;
-use crate::table::{COMMANDS, Verb};
 
 /// The category of each right.
 const CATEGORIES: [(&str, Rights); 5] = [
@@ -16,21 +15,19 @@ const CATEGORIES: [(&str, Rights); 5] = [
     ("admin", Rights::OPERATE),
 ];
 
-pub(super) fn acl(call: &mut Call<'_>, verb: Verb, args: &Args<'_>) -> Handled {
-    match verb {
-        Verb::AclWhoAmI => {
-            let name = call.login.user_name().to_owned();
-            call.reply(|w| w.bulk(name.as_bytes()))
-        }
-        Verb::AclUsers => reply_for_each_user(call, |_, user| user.name().to_owned()),
-        Verb::AclList => reply_for_each_user(call, |context, user| {
-            format!("user {} on ~* resetchannels {}", user.name(), rules(context, user))
-        }),
-        Verb::AclGetUser => get_user(call, args.at(2)),
-        _ if args.len() == 2 => call.reply(|w| w.bulks(CATEGORIES.iter().map(|(name, _)| name))),
-        _ if args.len() == 3 => category(call, args),
-        _ => Err(wrong_arity("acl|cat")),
-    }
+pub(super) fn who_am_i(call: &mut Call<'_>, _: &Args<'_>) -> Handled {
+    let name = call.login.user_name().to_owned();
+    call.reply(|w| w.bulk(name.as_bytes()))
+}
+
+pub(super) fn users(call: &mut Call<'_>, _: &Args<'_>) -> Handled {
+    reply_for_each_user(call, |_, user| user.name().to_owned())
+}
+
+pub(super) fn list(call: &mut Call<'_>, _: &Args<'_>) -> Handled {
+    reply_for_each_user(call, |context, user| {
+        format!("user {} on ~* resetchannels {}", user.name(), rules(context, user))
+    })
 }
 
 /// Subcommands that change users.
@@ -53,8 +50,8 @@ fn rules(context: &Context, user: &User) -> String {
     held.fold("-@all".to_owned(), |rules, (name, _)| format!("{rules} +@{name}"))
 }
 
-fn get_user(call: &mut Call<'_>, name: &[u8]) -> Handled {
-    let rules = call.login.users().named(name).map(|user| rules(call.context, user));
+pub(super) fn get_user(call: &mut Call<'_>, args: &Args<'_>) -> Handled {
+    let rules = call.login.users().named(args.at(2)).map(|user| rules(call.context, user));
     call.reply(|w| {
         let Some(rules) = rules else { return w.null() };
         w.map(6);
@@ -71,12 +68,17 @@ fn get_user(call: &mut Call<'_>, name: &[u8]) -> Handled {
     })
 }
 
-fn category(call: &mut Call<'_>, args: &Args<'_>) -> Handled {
+pub(super) fn category(call: &mut Call<'_>, args: &Args<'_>) -> Handled {
+    match args.len() {
+        2 => return call.reply(|w| w.bulks(CATEGORIES.iter().map(|(name, _)| name))),
+        3 => {}
+        _ => return Err(wrong_arity("acl|cat")),
+    }
     let Some(&(_, right)) = CATEGORIES.iter().find(|(name, _)| args.is(2, name)) else {
         return Err(format!("ERR Unknown category '{}'", args.text(2)));
     };
     let mut names = Vec::new();
-    for command in COMMANDS.iter() {
+    for command in call.commands {
         let subcommands = command.subcommands.iter().map(|sub| (sub, Some(command)));
         for (one, of) in subcommands.chain([(command, None)]) {
             if one.needs.contains(right) || one.needs == Rights::NONE && right == Rights::LOGIN {

@@ -1,7 +1,7 @@
 //! Commands for the connection: `HELLO`, `CLIENT` and others.
 
 use quorate_auth::DEFAULT_USER;
-use quorate_commands::{Args, NOT_A_NUMBER, SYNTAX_ERROR, wrong_arity};
+use quorate_commands::{Args, SYNTAX_ERROR};
 
 use crate::call::{Call, Handled};
 use crate::effects::{AccessEvent, ClientFilter, DriverRequest};
@@ -10,7 +10,6 @@ use crate::login::Login;
 use crate::pending::ReplyFormat;
 use crate::session::{ReplyMode, Session};
 use crate::settings::REDIS_VERSION;
-use crate::table::Verb;
 
 const HELLO_WITHOUT_AUTH: &str = "NOAUTH HELLO must be called with the client already authenticated, otherwise the HELLO \
     <proto> AUTH <user> <pass> option can be used to authenticate the client and select the RESP protocol version at \
@@ -20,57 +19,48 @@ const NO_PASSWORD: &str = "ERR AUTH <password> called without any password confi
 /// Bytes of the name of a client or library.
 pub(crate) const NAME_BYTES_MAX: usize = 256;
 
-pub(super) fn connection_command(call: &mut Call<'_>, verb: Verb, args: &Args<'_>) -> Handled {
-    match verb {
-        Verb::Hello => hello(call, args),
-        Verb::Auth => auth(call, args),
-        Verb::Select => match args.integer(1) {
-            Some(0) => call.ok(),
-            Some(_) => Err("ERR DB index is out of range".into()),
-            None => Err(NOT_A_NUMBER.into()),
-        },
-        Verb::Quit => {
-            call.closes = true;
-            call.ok()
-        }
-        Verb::Reset => reset(call),
-        Verb::NoOp => call.ok(),
-        Verb::Client => Err(wrong_arity("client")),
-        other => client(call, other, args),
-    }
+pub(super) fn select(call: &mut Call<'_>, args: &Args<'_>) -> Handled {
+    if args.number(1)? == 0 { call.ok() } else { Err("ERR DB index is out of range".into()) }
 }
 
-fn client(call: &mut Call<'_>, verb: Verb, args: &Args<'_>) -> Handled {
-    match verb {
-        Verb::ClientId => {
-            let id = call.context.peer.id;
-            call.reply(|w| w.count(id))
-        }
-        Verb::ClientGetName => {
-            let name = call.context.session.name.clone();
-            call.reply(|w| if name.is_empty() { w.null() } else { w.bulk(name.as_bytes()) })
-        }
-        Verb::ClientSetName => {
-            call.context.session.name = name(args.at(2), "Client names")?;
-            call.effects.client_info_changed = true;
-            call.ok()
-        }
-        Verb::ClientSetInfo => set_info(call, args),
-        Verb::ClientInfo => {
-            let line = call.context.client_info(call.login.user_name()).line(call.context.now.wall_ms);
-            call.reply(|w| w.verbatim(&line))
-        }
-        Verb::ClientList if args.len() == 2 => {
-            call.request_from_driver(DriverRequest::Clients, ReplyFormat::AsIs)
-        }
-        Verb::ClientKill => kill(call, args),
-        Verb::ClientNoOp if args.is(2, "ON") || args.is(2, "OFF") => call.ok(),
-        Verb::ClientReply => reply_mode(call, args),
-        _ => Err(SYNTAX_ERROR.into()),
-    }
+pub(super) fn quit(call: &mut Call<'_>, _: &Args<'_>) -> Handled {
+    call.closes = true;
+    call.ok()
 }
 
-fn set_info(call: &mut Call<'_>, args: &Args<'_>) -> Handled {
+pub(super) fn id(call: &mut Call<'_>, _: &Args<'_>) -> Handled {
+    let id = call.context.peer.id;
+    call.reply(|w| w.count(id))
+}
+
+pub(super) fn get_name(call: &mut Call<'_>, _: &Args<'_>) -> Handled {
+    let name = call.context.session.name.clone();
+    call.reply(|w| if name.is_empty() { w.null() } else { w.bulk(name.as_bytes()) })
+}
+
+pub(super) fn set_name(call: &mut Call<'_>, args: &Args<'_>) -> Handled {
+    call.context.session.name = name(args.at(2), "Client names")?;
+    call.effects.client_info_changed = true;
+    call.ok()
+}
+
+pub(super) fn info(call: &mut Call<'_>, _: &Args<'_>) -> Handled {
+    let line = call.context.client_info(call.login.user_name()).line(call.context.now.wall_ms);
+    call.reply(|w| w.verbatim(&line))
+}
+
+pub(super) fn list(call: &mut Call<'_>, args: &Args<'_>) -> Handled {
+    if args.len() > 2 {
+        return Err(SYNTAX_ERROR.into());
+    }
+    call.request_from_driver(DriverRequest::Clients, ReplyFormat::AsIs)
+}
+
+pub(super) fn ignore_switch(call: &mut Call<'_>, args: &Args<'_>) -> Handled {
+    if args.is(2, "ON") || args.is(2, "OFF") { call.ok() } else { Err(SYNTAX_ERROR.into()) }
+}
+
+pub(super) fn set_info(call: &mut Call<'_>, args: &Args<'_>) -> Handled {
     let text = name(args.at(3), &args.text(2))?;
     if args.is(2, "LIB-NAME") {
         call.context.session.lib_name = text;
@@ -83,9 +73,9 @@ fn set_info(call: &mut Call<'_>, args: &Args<'_>) -> Handled {
     call.ok()
 }
 
-fn reply_mode(call: &mut Call<'_>, args: &Args<'_>) -> Handled {
+pub(super) fn reply_mode(call: &mut Call<'_>, args: &Args<'_>) -> Handled {
     if args.is(2, "ON") {
-        (call.context.session.reply, call.context.session.muted) = (ReplyMode::On, false);
+        (call.context.session.reply, call.context.muted) = (ReplyMode::On, false);
         return call.ok();
     }
     call.context.session.reply = if args.is(2, "OFF") {
@@ -100,7 +90,7 @@ fn reply_mode(call: &mut Call<'_>, args: &Args<'_>) -> Handled {
     Ok(())
 }
 
-fn kill(call: &mut Call<'_>, args: &Args<'_>) -> Handled {
+pub(super) fn kill(call: &mut Call<'_>, args: &Args<'_>) -> Handled {
     if args.len() == 3 {
         let filter = ClientFilter { addr: Some(args.text(2)), ..ClientFilter::default() };
         return call.request_from_driver(DriverRequest::Kill(filter), ReplyFormat::OneClient);
@@ -129,17 +119,18 @@ fn kill(call: &mut Call<'_>, args: &Args<'_>) -> Handled {
     call.request_from_driver(DriverRequest::Kill(filter), ReplyFormat::AsIs)
 }
 
-fn reset(call: &mut Call<'_>) -> Handled {
+pub(super) fn reset(call: &mut Call<'_>, _: &Args<'_>) -> Handled {
     // The client library remains the same.
     let Session { since_ms, lib_name, lib_version, .. } = std::mem::take(&mut call.context.session);
     call.context.session = Session { lib_name, lib_version, ..Session::new(since_ms) };
     *call.login = Login::new(call.login.users().clone(), call.context.settings.keyspace);
     call.pipeline.forget_receipt();
+    call.context.muted = false;
     call.effects.client_info_changed = true;
     call.reply(|w| w.status("RESET"))
 }
 
-fn hello(call: &mut Call<'_>, args: &Args<'_>) -> Handled {
+pub(super) fn hello(call: &mut Call<'_>, args: &Args<'_>) -> Handled {
     let proto = match (args.len(), args.len().checked_sub(2).and_then(|_| args.integer(1))) {
         (1, _) => call.context.session.proto,
         (_, Some(2)) => Proto::Resp2,
@@ -202,7 +193,7 @@ fn name(text: &[u8], what: &str) -> Result<String, String> {
     Ok(String::from_utf8_lossy(text).into_owned())
 }
 
-fn auth(call: &mut Call<'_>, args: &Args<'_>) -> Handled {
+pub(super) fn auth(call: &mut Call<'_>, args: &Args<'_>) -> Handled {
     let default = DEFAULT_USER.as_bytes();
     let (user, secret) = match args.len() {
         2 if call.login.users().log_in(default, b"").is_some_and(|user| user.is_anonymous()) => {

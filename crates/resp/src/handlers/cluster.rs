@@ -3,26 +3,26 @@
 use quorate_commands::Args;
 
 use crate::call::{Call, Handled};
-use crate::cluster::{ClusterView, slot};
+use crate::cluster::{ClusterMap, ClusterView, slot};
 use crate::effects::DriverRequest;
 use crate::pending::ReplyFormat;
-use crate::table::Verb;
 
-pub(super) const DISABLED: &str = "ERR This instance has cluster support disabled";
+pub(super) fn map<'a>(call: &'a Call<'_>) -> Result<&'a ClusterMap, &'static str> {
+    call.context.settings.cluster.as_ref().ok_or("ERR This instance has cluster support disabled")
+}
 
-pub(super) fn cluster(call: &mut Call<'_>, verb: Verb, args: &Args<'_>) -> Handled {
-    let Some(map) = &call.context.settings.cluster else { return Err(DISABLED.into()) };
-    let view = match verb {
-        Verb::ClusterSlots => ClusterView::Slots,
-        Verb::ClusterShards => ClusterView::Shards,
-        Verb::ClusterNodes => ClusterView::Nodes,
-        Verb::ClusterMyId => {
-            let id = map.own_id();
-            return call.reply(|w| w.bulk(id.as_bytes()));
-        }
-        Verb::ClusterKeySlot => return call.reply(|w| w.count(slot(args.at(2)).into())),
-        _ => ClusterView::Summary,
-    };
+pub(super) fn my_id(call: &mut Call<'_>, _: &Args<'_>) -> Handled {
+    let id = map(call)?.own_id();
+    call.reply(|w| w.bulk(id.as_bytes()))
+}
+
+pub(super) fn key_slot(call: &mut Call<'_>, args: &Args<'_>) -> Handled {
+    map(call)?;
+    call.reply(|w| w.count(slot(args.at(2)).into()))
+}
+
+pub(super) fn view(call: &mut Call<'_>, view: ClusterView) -> Handled {
+    map(call)?;
     call.context.has_outdated_slots &= view == ClusterView::Summary;
     call.request_from_driver(DriverRequest::Down, ReplyFormat::Cluster(view))
 }
@@ -30,11 +30,9 @@ pub(super) fn cluster(call: &mut Call<'_>, verb: Verb, args: &Args<'_>) -> Handl
 /// Subcommands that manage the assignment of slots.
 #[cold]
 pub(super) fn refused(call: &mut Call<'_>, args: &Args<'_>) -> Handled {
-    if call.context.settings.cluster.is_none() {
-        return Err(DISABLED.into());
-    }
+    map(call)?;
     let name = args.text(1).to_uppercase();
     let why = "slots only distribute clients over the nodes and do not place keys. Use SCAN to iterate over keys, KV.EXPLAIN \
-                   for the replicas of a key, and kvctl to manage nodes";
+               for the replicas of a key, and kvctl to manage nodes";
     Err(format!("ERR CLUSTER {name} is not offered: {why}."))
 }

@@ -1,44 +1,43 @@
 //! Commands that describe the server: `COMMAND`, `CONFIG GET`, `INFO` and `TIME`.
 
-use quorate_commands::{Access, Args, SYNTAX_ERROR, wrong_arity};
+use quorate_auth::Rights;
+use quorate_commands::{Access, Args, Keys, SYNTAX_ERROR};
 
-use crate::call::{Call, Handled};
+use crate::call::{Call, Command, Handled};
 use crate::encode::Writer;
+use crate::glob;
 use crate::info::Sections;
 use crate::pending::{StatusReply, Work};
-use crate::table::{COMMANDS, Command, Verb};
-use crate::{glob, table};
 
-pub(super) fn describe_commands(call: &mut Call<'_>, verb: Verb, args: &Args<'_>) -> Handled {
-    match verb {
-        Verb::CommandCount => call.reply(|w| w.count(COMMANDS.len() as u64)),
-        Verb::Command | Verb::CommandInfo if args.len() <= 2 => call.reply(|w| {
-            w.array(COMMANDS.len());
-            for command in COMMANDS.iter() {
-                write_info(command, command.name, w);
+pub(super) fn count(call: &mut Call<'_>, _: &Args<'_>) -> Handled {
+    let count = call.commands.len();
+    call.reply(|w| w.count(count as u64))
+}
+
+pub(super) fn list(call: &mut Call<'_>, args: &Args<'_>) -> Handled {
+    let names = call.commands.iter().map(|command| command.name);
+    if args.len() == 2 { call.reply(|w| w.bulks(names)) } else { Err(SYNTAX_ERROR.into()) }
+}
+
+/// `COMMAND` and `COMMAND INFO`.
+pub(super) fn describe(call: &mut Call<'_>, args: &Args<'_>) -> Handled {
+    let asked = asked(call.commands, args);
+    call.reply(|w| {
+        w.array(asked.len());
+        for found in asked {
+            match found {
+                Some((command, name)) => write_info(command, &name, w),
+                None => w.null(),
             }
-        }),
-        Verb::CommandInfo => call.reply(|w| {
-            w.array(args.len() - 2);
-            for at in 2..args.len() {
-                match named(args.at(at)) {
-                    Some((command, name)) => write_info(command, &name, w),
-                    None => w.null(),
-                }
-            }
-        }),
-        Verb::CommandDocs => docs(call, args),
-        Verb::CommandList if args.len() == 2 => call.reply(|w| w.bulks(COMMANDS.iter().map(|c| c.name))),
-        Verb::CommandGetKeys => get_keys(call, args),
-        _ => Err(SYNTAX_ERROR.into()),
-    }
+        }
+    })
 }
 
 /// The subcommands of a command, in the format of Redis.
 pub(super) fn help(call: &mut Call<'_>, args: &Args<'_>) -> Handled {
-    let Some(command) = table::command(args.at(0)) else { return Ok(()) };
-    if matches!(command.verb, Verb::Cluster) && call.context.settings.cluster.is_none() {
-        return Err(super::cluster::DISABLED.into());
+    let Some(command) = Command::find(call.commands, args.at(0)) else { return Ok(()) };
+    if command.name == "cluster" {
+        super::cluster::map(call)?;
     }
     let name = command.name.to_uppercase();
     call.reply(|w| {
@@ -51,12 +50,8 @@ pub(super) fn help(call: &mut Call<'_>, args: &Args<'_>) -> Handled {
     })
 }
 
-fn docs(call: &mut Call<'_>, args: &Args<'_>) -> Handled {
-    let asked: Vec<(&Command, String)> = if args.len() == 2 {
-        COMMANDS.iter().map(|command| (command, command.name.to_owned())).collect()
-    } else {
-        (2..args.len()).filter_map(|at| named(args.at(at))).collect()
-    };
+pub(super) fn docs(call: &mut Call<'_>, args: &Args<'_>) -> Handled {
+    let asked: Vec<_> = asked(call.commands, args).into_iter().flatten().collect();
     call.reply(|w| {
         w.map(asked.len());
         for (command, name) in &asked {
@@ -66,17 +61,13 @@ fn docs(call: &mut Call<'_>, args: &Args<'_>) -> Handled {
     })
 }
 
-fn get_keys(call: &mut Call<'_>, args: &Args<'_>) -> Handled {
-    let Some(command) = table::command(args.at(2)) else {
-        return Err("ERR Invalid command specified".into());
-    };
-    let (command, arguments) = match command.subcommands {
-        [] => (command, args.len() - 2),
-        _ => match args.len().checked_sub(4).and_then(|_| table::subcommand(command, args.at(3))) {
-            Some(sub) => (sub, args.len() - 2),
-            None => return Err("ERR Invalid command specified".into()),
-        },
-    };
+pub(super) fn get_keys(call: &mut Call<'_>, args: &Args<'_>) -> Handled {
+    let command = Command::find(call.commands, args.at(2)).and_then(|command| match command.subcommands {
+        [] => Some(command),
+        _ if args.len() < 4 => None,
+        subcommands => Command::find(subcommands, args.at(3)),
+    });
+    let (command, arguments) = (command.ok_or("ERR Invalid command specified")?, args.len() - 2);
     if !command.takes(arguments) {
         return Err("ERR Invalid number of arguments specified for command".into());
     }
@@ -87,25 +78,19 @@ fn get_keys(call: &mut Call<'_>, args: &Args<'_>) -> Handled {
     call.reply(|w| w.bulks(keys.iter().map(|at| args.at(at + 2))))
 }
 
-pub(super) fn server(call: &mut Call<'_>, verb: Verb, args: &Args<'_>) -> Handled {
-    match verb {
-        Verb::Info => {
-            let names = (1..args.len()).map(|at| args.text(at).to_lowercase()).collect();
-            let reply = StatusReply::Info(Sections::new(names, call.login.unaudited()));
-            call.start(Work::Status { reply, taken_over: 0, answer: None })
-        }
-        Verb::ConfigGet => config_get(call, args),
-        Verb::Time => {
-            let ms = call.context.now.wall_ms;
-            call.reply(|w| w.bulks([ms / 1_000, ms % 1_000 * 1_000].iter().map(u64::to_string)))
-        }
-        Verb::Config => Err(wrong_arity("config")),
-        _ => Err(wrong_arity("memory")),
-    }
+pub(super) fn info(call: &mut Call<'_>, args: &Args<'_>) -> Handled {
+    let names = (1..args.len()).map(|at| args.text(at).to_lowercase()).collect();
+    let reply = StatusReply::Info(Sections::new(names, call.login.unaudited()));
+    call.start(Work::Status { reply, taken_over: 0, answer: None })
+}
+
+pub(super) fn time(call: &mut Call<'_>, _: &Args<'_>) -> Handled {
+    let ms = call.context.now.wall_ms;
+    call.reply(|w| w.bulks([ms / 1_000, ms % 1_000 * 1_000].iter().map(u64::to_string)))
 }
 
 /// The settings that clients and load generators read.
-fn config_get(call: &mut Call<'_>, args: &Args<'_>) -> Handled {
+pub(super) fn config_get(call: &mut Call<'_>, args: &Args<'_>) -> Handled {
     let (limits, about) = (&call.context.settings.limits, &call.context.settings.about);
     let settings = [
         ("appendfsync", about.appendfsync.to_owned()),
@@ -130,17 +115,34 @@ fn config_get(call: &mut Call<'_>, args: &Args<'_>) -> Handled {
     })
 }
 
-/// The command or subcommand of this name, and its full name.
-fn named(name: &[u8]) -> Option<(&'static Command, String)> {
-    let mut words = name.splitn(2, |byte| *byte == b'|');
-    let command = table::command(words.next()?)?;
-    match words.next() {
-        None => Some((command, command.name.to_owned())),
-        Some(sub) => {
-            let sub = table::subcommand(command, sub)?;
-            Some((sub, sub.full_name(Some(command))))
-        }
+/// The commands and subcommands that the arguments name, or else all commands, with their full names.
+fn asked<'a>(commands: &'a [Command], args: &Args<'_>) -> Vec<Option<(&'a Command, String)>> {
+    if args.len() <= 2 {
+        return commands.iter().map(|command| Some((command, command.full_name(None)))).collect();
     }
+    let named = |at| {
+        let mut words = args.at(at).splitn(2, |byte| *byte == b'|');
+        let command = Command::find(commands, words.next()?)?;
+        let Some(sub) = words.next() else { return Some((command, command.full_name(None))) };
+        Command::find(command.subcommands, sub).map(|sub| (sub, sub.full_name(Some(command))))
+    };
+    (2..args.len()).map(named).collect()
+}
+
+/// The flags of a command in `COMMAND`.
+fn flags(command: &Command) -> Vec<&'static str> {
+    let mut flags = match command.access {
+        Access::Read => vec!["readonly"],
+        Access::Write => vec!["write"],
+        Access::None => vec!["loading", "stale"],
+    };
+    if command.needs == Rights::NONE {
+        flags.push("no_auth");
+    }
+    if command.keys == Keys::ONE || command.keys == Keys::NONE && command.name != "keys" {
+        flags.push("fast");
+    }
+    flags
 }
 
 /// Writes the entry of `COMMAND INFO`.
@@ -148,7 +150,7 @@ fn write_info(command: &Command, name: &str, w: &mut Writer<'_>) {
     w.array(10);
     w.bulk(name.as_bytes());
     w.integer(i64::from(command.arity));
-    let flags = table::flags(command);
+    let flags = flags(command);
     w.set(flags.len());
     for flag in flags {
         w.status(flag);

@@ -1,7 +1,7 @@
 //! Chooses the requests for commands on keys. What the commands mean is defined in `quorate-commands`.
 
 use bytes::Bytes;
-use quorate_commands::{Args, NOT_A_NUMBER, Part, Reply, SYNTAX_ERROR, Statement};
+use quorate_commands::{Args, Part, Reply, SYNTAX_ERROR, Statement};
 
 use crate::call::{Call, Handled};
 use crate::change::Change;
@@ -78,12 +78,8 @@ pub(super) fn memory_usage(call: &mut Call<'_>, args: &Args<'_>) -> Handled {
 }
 
 pub(super) fn wait(call: &mut Call<'_>, args: &Args<'_>) -> Handled {
-    match (args.integer(1), args.integer(2).map(u64::try_from)) {
-        (None, _) => Err(NOT_A_NUMBER.into()),
-        (_, None) => Err("ERR timeout is not an integer or out of range".into()),
-        (_, Some(Err(_))) => Err("ERR timeout is negative".into()),
-        (Some(wanted), Some(Ok(timeout_ms))) => {
-            call.start(Work::Wait(Wait::new(wanted, call.context.settings.about.replicas, timeout_ms)))
-        }
-    }
+    let wanted = args.number(1)?;
+    let timeout_ms = args.integer(2).ok_or("ERR timeout is not an integer or out of range")?;
+    let timeout_ms = u64::try_from(timeout_ms).or(Err("ERR timeout is negative"))?;
+    call.start(Work::Wait(Wait::new(wanted, call.context.settings.about.replicas, timeout_ms)))
 }

@@ -1,6 +1,6 @@
 //! Commands that concern all keys: `SCAN`, `KEYS`, `DBSIZE` and `FLUSHDB`.
 
-use quorate_commands::{Args, NOT_A_NUMBER, SYNTAX_ERROR};
+use quorate_commands::{Args, SYNTAX_ERROR};
 
 use crate::call::{Call, Handled};
 use crate::cursor::Cursor;
@@ -28,11 +28,8 @@ pub(super) fn scan(call: &mut Call<'_>, args: &Args<'_>) -> Handled {
         if args.is(at, "MATCH") {
             wanted.pattern = Some(args.bytes(at + 1)).filter(|pattern| &pattern[..] != b"*");
         } else if args.is(at, "COUNT") {
-            match args.integer(at + 1) {
-                None => return Err(NOT_A_NUMBER.into()),
-                Some(..1) => return Err(SYNTAX_ERROR.into()),
-                Some(count) => wanted.count = count.min(SCAN_COUNT_MAX) as usize,
-            }
+            let count @ 1.. = args.number(at + 1)? else { return Err(SYNTAX_ERROR.into()) };
+            wanted.count = count.min(SCAN_COUNT_MAX) as usize;
         } else if args.is(at, "TYPE") {
             wanted.strings = args.is(at + 1, "string");
         } else {
@@ -48,7 +45,7 @@ pub(super) fn keys(call: &mut Call<'_>, args: &Args<'_>) -> Handled {
     call.start(Work::Deferred(Box::new(call.context.new_scan(wanted))))
 }
 
-pub(super) fn db_size(call: &mut Call<'_>) -> Handled {
+pub(super) fn db_size(call: &mut Call<'_>, _: &Args<'_>) -> Handled {
     call.start(Work::Deferred(Box::new(Work::Status {
         reply: StatusReply::DbSize,
         taken_over: 0,

@@ -6,7 +6,7 @@ use quorate_auth::{SecretHash, Users};
 
 use super::node::TestClient;
 use crate::Effects;
-use crate::table::COMMANDS;
+use crate::handlers::table::COMMANDS;
 
 const READ: &str = "bitfield_ro dbsize dump exists expiretime get getbit getrange keys kv.explain kv.get memory|usage mget \
     pexpiretime pttl scan strlen substr touch ttl type";
@@ -39,7 +39,7 @@ fn calls() -> Vec<(String, String)> {
     let all = COMMANDS
         .iter()
         .flat_map(|of| of.subcommands.iter().map(move |sub| (sub, Some(of))).chain([(of, None)]));
-    let call = |(command, of): (&crate::table::Command, _)| {
+    let call = |(command, of): (&crate::call::Command, _)| {
         let name = command.full_name(of);
         let arguments = usize::from(command.arity.unsigned_abs()) - name.split('|').count();
         (name.clone(), name.replace('|', " ") + &" 1".repeat(arguments))

@@ -1,0 +1,309 @@
+//! The table of supported commands. Dispatch, the check of arguments, `COMMAND` and docs/redis.md use it.
+//!
+//! Invariant: names are lower case and unique, and subcommands are sorted.
+
+use std::sync::LazyLock;
+
+use quorate_commands::{Spec, commands};
+
+use super::{acl, client, cluster, introspection, keys, keyspace, kv, transaction};
+use crate::call::Command;
+use crate::call::Verb::{Handler, Statement, Subcommands, Unqueued};
+use crate::cluster::ClusterView;
+
+/// The commands of this crate and of `quorate-commands`, sorted by name.
+pub(crate) static COMMANDS: LazyLock<Vec<Command>> = LazyLock::new(|| {
+    let mut all = OWN.to_vec();
+    for row in quorate_commands::COMMANDS.iter() {
+        let Spec { name, arity, access, needs, keys, group, since, syntax, summary, .. } = *row;
+        let (verb, subcommands) = (Statement(row.verb), &[]);
+        all.push(Spec { name, arity, access, needs, keys, group, since, syntax, summary, verb, subcommands });
+    }
+    all.sort_unstable_by_key(|command| command.name);
+    all
+});
+
+/// The supported command of this name, in any case.
+pub(crate) fn command(name: &[u8]) -> Option<&'static Command> {
+    static GET: LazyLock<Option<&Command>> = LazyLock::new(|| Spec::find(&COMMANDS, b"get"));
+    static SET: LazyLock<Option<&Command>> = LazyLock::new(|| Spec::find(&COMMANDS, b"set"));
+    match name {
+        b"GET" | b"get" => *GET,
+        b"SET" | b"set" => *SET,
+        _ => Spec::find(&COMMANDS, name),
+    }
+}
+
+/// The commands on the connection, the node and the keyspace.
+const OWN: &[Command] = commands! {
+    "acl" -2 None LOGIN NONE Server "6.0.0" Subcommands, ACL;
+        "ACL subcommand"
+        "Shows the users. They are changed in the users file.";
+    "auth" -2 None NONE NONE Connection "1.0.0" Handler(client::auth);
+        "AUTH [username] password"
+        "Authenticates the connection.";
+    "client" -2 None LOGIN NONE Connection "2.4.0" Subcommands, CLIENT;
+        "CLIENT subcommand"
+        "Inspects and manages the connections of this node.";
+    "cluster" -2 None LOGIN NONE Server "3.0.0" Subcommands, CLUSTER;
+        "CLUSTER subcommand"
+        "For cluster clients, with `resp.cluster`; without it, answers as a Redis without cluster support.";
+    "command" -1 None LOGIN NONE Server "2.8.13" Handler(introspection::describe), COMMAND;
+        "COMMAND [subcommand]"
+        "Describes the arguments and flags of commands.";
+    "config" -2 None LOGIN NONE Server "2.0.0" Subcommands, CONFIG;
+        "CONFIG subcommand"
+        "Returns the few settings that clients ask for.";
+    "dbsize" 1 Read READ NONE Server "1.0.0" Handler(keyspace::db_size);
+        "DBSIZE"
+        "Returns the number of keys in the keyspace, or with resp.cluster in this node's part of the ring. Above about 10,000 keys or 16 MiB, it is estimated from this node's share.";
+    "discard" 1 None LOGIN NONE Transactions "2.0.0" Unqueued(transaction::discard);
+        "DISCARD"
+        "Drops the commands since MULTI.";
+    "exec" 1 None LOGIN NONE Transactions "1.2.0" Unqueued(transaction::exec);
+        "EXEC"
+        "Runs the commands since MULTI atomically.";
+    "flushall" -1 Write WRITE NONE Server "1.0.0" Handler(keyspace::flush);
+        "FLUSHALL [ASYNC | SYNC]"
+        "Deletes all keys of the listener's keyspace, as FLUSHDB does.";
+    "flushdb" -1 Write WRITE NONE Server "1.0.0" Handler(keyspace::flush);
+        "FLUSHDB [ASYNC | SYNC]"
+        "Deletes all keys of the keyspace, on all nodes, unless it is protected; memory is freed soon after, either way.";
+    "hello" -1 None NONE NONE Connection "6.0.0" Handler(client::hello);
+        "HELLO [protover [AUTH username password] [SETNAME name]]"
+        "Chooses the protocol version, and returns a description of the server.";
+    "info" -1 None LOGIN NONE Server "1.0.0" Handler(introspection::info);
+        "INFO [section ...]"
+        "Returns information and statistics of this node; without the `observe` permission, only the sections that clients need to connect.";
+    "keys" 2 Read READ NONE Generic "1.0.0" Handler(keyspace::keys);
+        "KEYS pattern"
+        "Returns the matching keys of a small store (keys_listed_max); with resp.cluster, of this node's part of the ring.";
+    "kv.consistency" -1 None LOGIN NONE Quorate "0.1.0" Handler(kv::consistency);
+        "KV.CONSISTENCY [READ level] [WRITE level]"
+        "Sets how many replicas must answer the reads and writes of this connection; without arguments, shows it.";
+    "kv.del" -2 Write WRITE ONE Quorate "0.1.0" Handler(kv::del);
+        "KV.DEL key [LEVEL level] [VERSION version] [CONTEXT context] [META]"
+        "Deletes a key without reading it.";
+    "kv.explain" 2 Read READ ONE Quorate "0.1.0" Handler(kv::explain);
+        "KV.EXPLAIN key"
+        "Returns the replicas of a key, and the version that each has.";
+    "kv.get" -2 Read READ ONE Quorate "0.1.0" Handler(kv::get);
+        "KV.GET key [LEVEL level] [CONTEXT context] [META]"
+        "Returns the value of a key; with META, its version and expiry too, or all its siblings.";
+    "kv.put" -3 Write WRITE ONE Quorate "0.1.0" Handler(kv::put);
+        "KV.PUT key value [LEVEL level] [EX seconds | PX milliseconds | EXAT unix-time-seconds | PXAT unix-time-milliseconds | KEEPTTL] [VERSION version] [CONTEXT context] [META]"
+        "Sets the value of a key. With META, returns its version and how many replicas had acknowledged.";
+    "kv.receipt" -1 None LOGIN NONE Quorate "0.1.0" Handler(kv::receipt);
+        "KV.RECEIPT [ON | OFF]"
+        "Turns receipts on or off, or shows that of the last read or write: which replicas answered when, and for which a hint was kept.";
+    "kv.session" -1 None LOGIN NONE Quorate "0.2.0" Handler(kv::session);
+        "KV.SESSION [ON | OFF]"
+        "Lets this connection read its own writes, and never an older value than before, at any level; without arguments, shows it.";
+    "memory" -2 Read LOGIN NONE Server "4.0.0" Subcommands, MEMORY;
+        "MEMORY subcommand"
+        "Reports memory usage.";
+    "multi" 1 None LOGIN NONE Transactions "1.2.0" Unqueued(transaction::multi);
+        "MULTI"
+        "Begins a transaction on one key.";
+    "quit" -1 None NONE NONE Connection "1.0.0" Unqueued(client::quit);
+        "QUIT"
+        "Ends the connection.";
+    "readonly" 1 None LOGIN NONE Connection "3.0.0" Handler(|call, _| call.ok());
+        "READONLY"
+        "Accepted without effect: every node takes reads.";
+    "readwrite" 1 None LOGIN NONE Connection "3.0.0" Handler(|call, _| call.ok());
+        "READWRITE"
+        "Accepted without effect: every node takes writes.";
+    "reset" 1 None NONE NONE Connection "6.2.0" Unqueued(client::reset);
+        "RESET"
+        "Resets the connection to its initial state.";
+    "scan" -2 Read READ NONE Generic "2.8.0" Handler(keyspace::scan);
+        "SCAN cursor [MATCH pattern] [COUNT count] [TYPE type]"
+        "Iterates over all keys, with resp.cluster over those of this node's part of the ring. Any node accepts a cursor.";
+    "select" 2 None LOGIN NONE Connection "1.0.0" Handler(client::select);
+        "SELECT index"
+        "Selects a database. Only database 0 exists.";
+    "time" 1 None LOGIN NONE Server "2.6.0" Handler(introspection::time);
+        "TIME"
+        "Returns the time of this node.";
+    "wait" 3 None LOGIN NONE Generic "3.0.0" Handler(keys::wait);
+        "WAIT numreplicas timeout"
+        "Waits until this many replicas besides the first have the connection's writes since its last successful WAIT, and returns how many do. A timeout of 0 waits forever.";
+};
+
+const ACL: &[Command] = commands! {
+    "cat" -2 None LOGIN NONE Server "6.0.0" Handler(acl::category);
+        "ACL CAT [category]"
+        "Returns the categories, one for each right; or the commands of one.";
+    "getuser" 3 None OPERATE NONE Server "6.0.0" Handler(acl::get_user);
+        "ACL GETUSER username"
+        "Returns the permissions of a user at this listener.";
+    "help" 2 None LOGIN NONE Server "6.0.0" Handler(introspection::help);
+        "ACL HELP"
+        "Lists the subcommands.";
+    "list" 2 None OPERATE NONE Server "6.0.0" Handler(acl::list);
+        "ACL LIST"
+        "Returns the users and their permissions at this listener.";
+    "users" 2 None OPERATE NONE Server "6.0.0" Handler(acl::users);
+        "ACL USERS"
+        "Returns the names of the users.";
+    "whoami" 2 None LOGIN NONE Server "6.0.0" Handler(acl::who_am_i);
+        "ACL WHOAMI"
+        "Returns the user of this connection.";
+};
+
+const CLIENT: &[Command] = commands! {
+    "getname" 2 None LOGIN NONE Connection "2.6.9" Handler(client::get_name);
+        "CLIENT GETNAME"
+        "Returns the name of this connection.";
+    "help" 2 None LOGIN NONE Connection "5.0.0" Handler(introspection::help);
+        "CLIENT HELP"
+        "Lists the subcommands.";
+    "id" 2 None LOGIN NONE Connection "5.0.0" Handler(client::id);
+        "CLIENT ID"
+        "Returns the number of this connection.";
+    "info" 2 None LOGIN NONE Connection "6.2.0" Handler(client::info);
+        "CLIENT INFO"
+        "Returns information about this connection.";
+    "kill" -3 None OPERATE NONE Connection "2.4.0" Handler(client::kill);
+        "CLIENT KILL addr:port | [ID id] [ADDR addr:port] [LADDR addr:port] [SKIPME yes|no]"
+        "Ends connections of this node.";
+    "list" -2 None OBSERVE NONE Connection "2.4.0" Handler(client::list);
+        "CLIENT LIST"
+        "Returns the connections of this node, a line each.";
+    "no-evict" 3 None LOGIN NONE Connection "7.0.0" Handler(client::ignore_switch);
+        "CLIENT NO-EVICT ON|OFF"
+        "Accepted without effect: no connection is evicted.";
+    "no-touch" 3 None LOGIN NONE Connection "7.2.0" Handler(client::ignore_switch);
+        "CLIENT NO-TOUCH ON|OFF"
+        "Accepted without effect: reads are not recorded.";
+    "reply" 3 None LOGIN NONE Connection "3.2.0" Handler(client::reply_mode);
+        "CLIENT REPLY ON|OFF|SKIP"
+        "Turns replies to this connection on or off.";
+    "setinfo" 4 None LOGIN NONE Connection "7.2.0" Handler(client::set_info);
+        "CLIENT SETINFO LIB-NAME name | LIB-VER version"
+        "Notes the name or version of the client library.";
+    "setname" 3 None LOGIN NONE Connection "2.6.9" Handler(client::set_name);
+        "CLIENT SETNAME name"
+        "Names this connection.";
+};
+
+const CLUSTER: &[Command] = commands! {
+    "help" 2 None LOGIN NONE Server "5.0.0" Handler(introspection::help);
+        "CLUSTER HELP"
+        "Lists the subcommands.";
+    "info" 2 None LOGIN NONE Server "3.0.0" Handler(|call, _| cluster::view(call, ClusterView::Summary));
+        "CLUSTER INFO"
+        "Returns how many slots and nodes there are.";
+    "keyslot" 3 None LOGIN NONE Server "3.0.0" Handler(cluster::key_slot);
+        "CLUSTER KEYSLOT key"
+        "Returns the slot of a key.";
+    "myid" 2 None LOGIN NONE Server "3.0.0" Handler(cluster::my_id);
+        "CLUSTER MYID"
+        "Returns the id of this node for cluster clients.";
+    "nodes" 2 None LOGIN NONE Server "3.0.0" Handler(|call, _| cluster::view(call, ClusterView::Nodes));
+        "CLUSTER NODES"
+        "Returns the nodes and their slots, a line each.";
+    "shards" 2 None LOGIN NONE Server "7.0.0" Handler(|call, _| cluster::view(call, ClusterView::Shards));
+        "CLUSTER SHARDS"
+        "Returns the nodes and their slots; a node that is down has none.";
+    "slots" 2 None LOGIN NONE Server "3.0.0" Handler(|call, _| cluster::view(call, ClusterView::Slots));
+        "CLUSTER SLOTS"
+        "Returns the slots and their nodes.";
+};
+
+const COMMAND: &[Command] = commands! {
+    "count" 2 None LOGIN NONE Server "2.8.13" Handler(introspection::count);
+        "COMMAND COUNT"
+        "Returns how many commands there are.";
+    "docs" -2 None LOGIN NONE Server "7.0.0" Handler(introspection::docs);
+        "COMMAND DOCS [name ...]"
+        "Returns the documentation of commands.";
+    "getkeys" -3 None LOGIN NONE Server "2.8.13" Handler(introspection::get_keys);
+        "COMMAND GETKEYS command [argument ...]"
+        "Returns the keys among the arguments of a command.";
+    "help" 2 None LOGIN NONE Server "5.0.0" Handler(introspection::help);
+        "COMMAND HELP"
+        "Lists the subcommands.";
+    "info" -2 None LOGIN NONE Server "2.8.13" Handler(introspection::describe);
+        "COMMAND INFO [name ...]"
+        "Describes the arguments and flags of commands.";
+    "list" -2 None LOGIN NONE Server "7.0.0" Handler(introspection::list);
+        "COMMAND LIST"
+        "Returns the names of all commands.";
+};
+
+const CONFIG: &[Command] = commands! {
+    "get" -3 None LOGIN NONE Server "2.0.0" Handler(introspection::config_get);
+        "CONFIG GET pattern [pattern ...]"
+        "Returns the few settings that clients ask for.";
+    "help" 2 None LOGIN NONE Server "5.0.0" Handler(introspection::help);
+        "CONFIG HELP"
+        "Lists the subcommands.";
+};
+
+const MEMORY: &[Command] = commands! {
+    "help" 2 None LOGIN NONE Server "5.0.0" Handler(introspection::help);
+        "MEMORY HELP"
+        "Lists the subcommands.";
+    "usage" -3 Read READ SECOND Server "4.0.0" Handler(keys::memory_usage);
+        "MEMORY USAGE key [SAMPLES count]"
+        "Returns an estimate of the memory that a key takes on one replica.";
+};
+
+#[cfg(test)]
+mod tests {
+    use std::collections::BTreeSet;
+
+    use super::*;
+    use crate::unsupported::*;
+
+    #[test]
+    fn names_are_lower_case_sorted_and_unique() {
+        let mut all = BTreeSet::new();
+        let mut unsupported: Vec<_> = UNSUPPORTED.iter().flat_map(|(_, names)| names.split(' ')).collect();
+        unsupported.sort_unstable();
+        let lists = [COMMANDS.iter().map(|command| command.name).collect::<Vec<_>>(), unsupported];
+        for names in lists {
+            assert!(names.is_sorted_by(|a, b| a < b), "{names:?}");
+            for name in names {
+                assert_eq!(name, name.to_ascii_lowercase());
+                assert!(all.insert(name), "{name} is listed twice");
+            }
+        }
+        for command in COMMANDS.iter() {
+            let names: Vec<_> = command.subcommands.iter().map(|sub| sub.name).collect();
+            assert!(names.is_sorted_by(|a, b| a < b), "{names:?}");
+        }
+        for names in
+            UNSUPPORTED.iter().map(|(_, names)| *names).chain([UNSUPPORTED_OF_ACL, UNSUPPORTED_OF_CLUSTER])
+        {
+            assert!(names.split(' ').is_sorted_by(|a, b| a < b), "{names}");
+        }
+    }
+
+    #[test]
+    fn every_command_is_found_in_any_case_and_has_a_syntax() {
+        for command in COMMANDS.iter() {
+            assert_eq!(
+                super::command(command.name.to_uppercase().as_bytes()).map(|c| c.name),
+                Some(command.name)
+            );
+            assert!(command.syntax.starts_with(&command.name.to_uppercase()), "{}", command.name);
+            assert!(command.summary.ends_with('.'), "{}", command.name);
+        }
+        assert_eq!(refused(b"MSetNX"), Some(RefusalReason::SeveralKeys));
+        assert!(command(b"nope").is_none() && refused(b"get").is_none());
+    }
+
+    #[test]
+    fn keys_are_where_the_table_says() {
+        let positions =
+            |name: &str, len| command(name.as_bytes()).unwrap().key_positions(len).collect::<Vec<_>>();
+        assert_eq!(positions("get", 2), [1]);
+        assert_eq!(positions("set", 5), [1]);
+        assert_eq!(positions("mset", 5), [1, 3]);
+        assert_eq!(positions("del", 4), [1, 2, 3]);
+        assert_eq!(positions("ping", 2), [0; 0]);
+    }
+}

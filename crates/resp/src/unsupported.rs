@@ -1,0 +1,117 @@
+//! Commands of Redis that are not supported, by reason.
+
+/// Why a command of Redis is not supported.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) enum RefusalReason {
+    /// Atomic over several keys.
+    SeveralKeys,
+    /// Optimistic locking.
+    Watch,
+    /// Scripts.
+    Script,
+    /// Publish and subscribe.
+    PubSub,
+    /// For types other than strings.
+    OtherType,
+    /// For all keys at once.
+    AllKeys,
+    /// Persistence, replication and administration of Redis.
+    Administration,
+    /// For data that nodes do not record.
+    NotKept,
+    /// The slow log.
+    SlowLog,
+    /// Reads parts of a value.
+    PartOfValue,
+}
+
+impl RefusalReason {
+    /// The error text after `NAME is not offered: `.
+    pub(crate) fn text(self) -> &'static str {
+        match self {
+            RefusalReason::SeveralKeys => {
+                "commands on several keys are not atomic, as each key has its own replicas. Use one command or MULTI per \
+                 key, or a plain pipeline (redis-py: pipeline(transaction=False))"
+            }
+            RefusalReason::Watch => {
+                "a node does not see the writes that other nodes take. Use GET, then SET key new IFEQ old, and repeat \
+                 both if the reply is nil"
+            }
+            RefusalReason::Script => {
+                "scripts can't run atomically, as each key has its own replicas. Use DELEX key IFEQ token to release a \
+                 lock, SET key token IFEQ token PX ms to extend it, and MULTI for several commands on one key"
+            }
+            RefusalReason::PubSub => "there is no publish/subscribe. Use a message broker",
+            RefusalReason::OtherType => {
+                "all values are strings. Store a serialised value, or use one key per element"
+            }
+            RefusalReason::AllKeys => {
+                "keys are distributed over all nodes. Use SCAN to iterate over them, and UNLINK to delete them"
+            }
+            RefusalReason::Administration => "nodes are administered by kvctl",
+            RefusalReason::NotKept => {
+                "nodes do not record this. Use KV.EXPLAIN for the versions of a key on its replicas"
+            }
+            RefusalReason::SlowLog => {
+                "slow requests are in the node's log (log.slow_request) and in its metrics (quorate_slow_requests_total). Use \
+                 KV.RECEIPT for the time that each replica took"
+            }
+            RefusalReason::PartOfValue => {
+                "use GETRANGE for a part of a value, or GET and process it in the client"
+            }
+        }
+    }
+}
+
+/// The names of each reason, sorted.
+pub(crate) const UNSUPPORTED: [(RefusalReason, &str); 10] = [
+    (RefusalReason::SeveralKeys, "bitop copy msetex msetnx rename renamenx"),
+    (RefusalReason::Watch, "unwatch watch"),
+    (RefusalReason::Script, "eval eval_ro evalsha evalsha_ro fcall fcall_ro function script"),
+    (
+        RefusalReason::PubSub,
+        "psubscribe publish pubsub punsubscribe spublish ssubscribe subscribe sunsubscribe unsubscribe",
+    ),
+    (
+        RefusalReason::OtherType,
+        "blmove blmpop blpop brpop brpoplpush bzmpop bzpopmax bzpopmin geoadd geodist geohash geopos \
+         georadius georadius_ro georadiusbymember georadiusbymember_ro geosearch geosearchstore hdel \
+         hexists hexpire hexpireat hexpiretime hget hgetall hgetdel hgetex hincrby hincrbyfloat hkeys \
+         hlen hmget hmset hpersist hpexpire hpexpireat hpexpiretime hpttl hrandmember hscan hset hsetex \
+         hsetnx hstrlen httl hvals lindex linsert llen lmove lmpop lpop lpos lpush lpushx lrange lrem \
+         lset ltrim pfadd pfcount pfdebug pfmerge pfselftest rpop rpoplpush rpush rpushx sadd scard sdiff \
+         sdiffstore sinter sintercard sinterstore sismember smembers smismember smove sort sort_ro spop \
+         srandmember srem sscan sunion sunionstore xack xadd xautoclaim xclaim xdel xgroup xinfo xlen \
+         xpending xrange xread xreadgroup xrevrange xsetid xtrim zadd zcard zcount zdiff zdiffstore \
+         zincrby zinter zintercard zinterstore zlexcount zmpop zmscore zpopmax zpopmin zrandmember zrange \
+         zrangebylex zrangebyscore zrangestore zrank zrem zremrangebylex zremrangebyrank zremrangebyscore \
+         zrevrange zrevrangebylex zrevrangebyscore zrevrank zscan zscore zunion zunionstore",
+    ),
+    (RefusalReason::AllKeys, "move randomkey swapdb"),
+    (
+        RefusalReason::Administration,
+        "asking bgrewriteaof bgsave debug failover lastsave migrate module monitor psync \
+         replconf replicaof role save shutdown slaveof sync waitaof",
+    ),
+    (RefusalReason::NotKept, "lolwut object"),
+    (RefusalReason::SlowLog, "latency slowlog"),
+    (RefusalReason::PartOfValue, "bitcount bitpos digest lcs"),
+];
+
+/// Subcommands of `ACL` that change users or belong to that.
+pub(crate) const UNSUPPORTED_OF_ACL: &str = "deluser dryrun genpass load log save setuser";
+
+/// Subcommands of `CLUSTER` that manage slots.
+pub(crate) const UNSUPPORTED_OF_CLUSTER: &str = "addslots addslotsrange bumpepoch count-failure-reports countkeysinslot delslots delslotsrange \
+     failover flushslots forget getkeysinslot links meet myshardid replicas replicate reset \
+     saveconfig set-config-epoch setslot slaves slot-stats";
+
+/// Why the command of this name is not supported; `None` if Redis does not have it.
+pub(crate) fn refused(name: &[u8]) -> Option<RefusalReason> {
+    UNSUPPORTED.iter().find(|(_, names)| is_among(names, name)).map(|(reason, _)| *reason)
+}
+
+/// Whether `name` is one of `names`, which have blanks between them.
+pub(crate) fn is_among(names: &str, name: &[u8]) -> bool {
+    names.split(' ').any(|known| known.as_bytes().eq_ignore_ascii_case(name))
+}
