@@ -12,7 +12,7 @@ use quorate_test_support::cluster::{Cluster, Ran, Spec};
 use quorate_types::{Level, Version};
 use serde_json::{Value, json};
 
-use crate::cases::{Outcome, passed, skipped};
+use crate::cases::{Outcome, passed, skip_unless};
 use crate::disk::{Ext4, Mount, probe_power, probe_tmpfs};
 use crate::disks::{fill, probe_strace};
 use crate::epilogue;
@@ -115,9 +115,7 @@ fn cut_at(file: &Path, wall_ms: u64, to: &Path) -> Result<u64, Failed> {
 pub fn a_share_without_directory_syncs_and_permissions_takes_a_backup_with_warnings(
     _: &Settings,
 ) -> Result<Outcome, Failed> {
-    if let Err(why) = probe_strace() {
-        return skipped(why);
-    }
+    skip_unless!(probe_strace());
     let cluster = Cluster::with_keys(&one());
     let backup = cluster.file("backup");
     let back_up = |error: &str| {
@@ -149,9 +147,7 @@ pub fn a_share_without_directory_syncs_and_permissions_takes_a_backup_with_warni
 pub fn a_full_target_disk_keeps_the_previous_backup_and_the_old_data(
     _: &Settings,
 ) -> Result<Outcome, Failed> {
-    if let Err(why) = probe_tmpfs() {
-        return skipped(why);
-    }
+    skip_unless!(probe_tmpfs());
     let (cluster, folder) = (Cluster::with_keys(&one()), Folder::make()?);
     let disk = folder.path().join("small");
     let (mount, backup, ballast) = (Mount::tmpfs(&disk, 8 << 20)?, disk.join("backup"), disk.join("ballast"));
@@ -195,9 +191,7 @@ pub fn a_full_target_disk_keeps_the_previous_backup_and_the_old_data(
 pub fn a_snapshot_on_a_full_disk_fails_on_all_nodes_and_loses_nothing(
     _: &Settings,
 ) -> Result<Outcome, Failed> {
-    if let Err(why) = probe_tmpfs() {
-        return skipped(why);
-    }
+    skip_unless!(probe_tmpfs());
     let (mut cluster, folder) = (Cluster::prepare(&Spec { nodes: 3, ..Spec::default() }), Folder::make()?);
     let (disk, backup) = (folder.path().join("small"), cluster.folder().join("backup"));
     let mount = Mount::tmpfs(&disk, 48 << 20)?;
@@ -234,9 +228,7 @@ pub fn a_snapshot_on_a_full_disk_fails_on_all_nodes_and_loses_nothing(
 pub fn a_node_has_old_or_restored_data_or_does_not_start_after_a_killed_restore(
     _: &Settings,
 ) -> Result<Outcome, Failed> {
-    if let Err(why) = probe_strace() {
-        return skipped(why);
-    }
+    skip_unless!(probe_strace());
     let mut cluster = Cluster::with_keys(&one());
     let (backup, mut seen) = (cluster.folder().join("backup"), [0; 3]);
     run(&cluster, "backup --to", &backup, 0);
@@ -279,9 +271,7 @@ pub fn a_node_has_old_or_restored_data_or_does_not_start_after_a_killed_restore(
 
 /// The same report as above.
 pub fn a_backup_and_a_restore_survive_a_power_cut_right_after_them(_: &Settings) -> Result<Outcome, Failed> {
-    if let Err(why) = probe_power() {
-        return skipped(why);
-    }
+    skip_unless!(probe_power());
     let (mut cluster, folder) = (Cluster::with_keys(&one()), Folder::make()?);
     let mut disk = Ext4::make(folder.path())?;
     let (backup, data) = (disk.path().join("backup"), disk.path().join("data"));

@@ -15,7 +15,7 @@ use quorate_checker::history::NodeEventKind;
 use quorate_test_support::cluster::{Cluster, PATIENCE, Spec};
 use quorate_types::Level;
 
-use crate::cases::{Outcome, passed, skipped};
+use crate::cases::{Outcome, passed, skip_unless};
 use crate::disk::{Ext4, Mount, probe_power, probe_tmpfs};
 use crate::folder::Folder;
 use crate::nemesis::{Nemesis, rounds, spec};
@@ -53,9 +53,7 @@ fn no_new_files() -> Spec {
 pub fn a_replica_whose_disk_is_full_reads_and_starts_and_writes_when_there_is_room(
     settings: &Settings,
 ) -> Result<Outcome, Failed> {
-    if let Err(why) = probe_tmpfs() {
-        return skipped(why);
-    }
+    skip_unless!(probe_tmpfs());
     let judged = rounds(settings, |seed| {
         let mut cluster = Cluster::prepare(&small_log());
         let folder = Folder::make()?;
@@ -100,9 +98,7 @@ pub fn fill(ballast: &Path) -> Result<(), Failed> {
 pub fn a_failed_sync_stops_one_replica_and_a_restart_brings_it_back(
     settings: &Settings,
 ) -> Result<Outcome, Failed> {
-    if let Err(why) = probe_strace() {
-        return skipped(why);
-    }
+    skip_unless!(probe_strace());
     let judged = rounds(settings, |seed| {
         let mut nemesis = Nemesis::begin("eio", seed, settings, Cluster::start(&spec()))?;
         while nemesis.rages() {
@@ -232,9 +228,7 @@ pub fn acknowledged_writes_survive_a_power_cut_of_all_replicas(
 }
 
 fn power_cuts(case: &str, settings: &Settings, whose: &[usize]) -> Result<Outcome, Failed> {
-    if let Err(why) = probe_power() {
-        return skipped(why);
-    }
+    skip_unless!(probe_power());
     let judged = rounds(settings, |seed| {
         let (mut cluster, mut disks) = (Cluster::prepare(&spec()), Disks::make(whose)?);
         disks.lend(&mut cluster);
@@ -253,9 +247,7 @@ fn power_cuts(case: &str, settings: &Settings, whose: &[usize]) -> Result<Outcom
 
 /// These cases would notice replicas that acknowledge before the sync: here the kernel pretends that it synced.
 pub fn replicas_that_do_not_sync_are_detected_by_a_power_cut(settings: &Settings) -> Result<Outcome, Failed> {
-    if let Err(why) = probe_strace().and_then(|()| probe_power()) {
-        return skipped(why);
-    }
+    skip_unless!(probe_strace().and_then(|()| probe_power()));
     let (mut cluster, mut disks) = (Cluster::prepare(&no_new_files()), Disks::make(&[1, 2, 3, 4])?);
     disks.lend(&mut cluster);
     cluster.start_all();

@@ -7,7 +7,7 @@ use libtest_mimic::Failed;
 use quorate_test_support::cluster::{Cluster, Spec};
 use quorate_types::Level;
 
-use crate::cases::{Outcome, passed, skipped};
+use crate::cases::{Outcome, passed, skip_unless};
 use crate::disk::{Ext4, Mount, probe_power, probe_tmpfs};
 use crate::disks::{fill, says_full};
 use crate::folder::Folder;
@@ -51,9 +51,7 @@ struct FullNode {
 
 /// Fills the disk of a node. After `remedy` it must take writes again.
 fn recover_by(remedy: fn(&mut FullNode) -> Result<(), Failed>) -> Result<Outcome, Failed> {
-    if let Err(why) = probe_tmpfs() {
-        return skipped(why);
-    }
+    skip_unless!(probe_tmpfs());
     let folder = Folder::make()?;
     let disk = folder.path().join("small");
     let (mount, mut cluster) = (Mount::tmpfs(&disk, 64 << 20)?, prepare_on(&disk));
@@ -122,10 +120,7 @@ pub fn an_unprivileged_node_on_ext4_refuses_values_before_its_space_ends(
     _: &Settings,
 ) -> Result<Outcome, Failed> {
     let as_nobody = [format!("--reuid={NOBODY}"), format!("--regid={NOBODY}"), "--clear-groups".to_owned()];
-    if let Err(why) = probe_power().and_then(|()| tool(Command::new("setpriv").args(&as_nobody).arg("true")))
-    {
-        return skipped(why);
-    }
+    skip_unless!(probe_power().and_then(|()| tool(Command::new("setpriv").args(&as_nobody).arg("true"))));
     let folder = Folder::make()?;
     let disk = Ext4::make_with(folder.path(), &["-m", "25"])?;
     let mut cluster = prepare_on(disk.path());

@@ -8,7 +8,7 @@ use quorate_test_support::cluster::{Cluster, Spec};
 use quorate_types::Level;
 use quorate_wal::testkit::SplitMix;
 
-use crate::cases::{Outcome, passed, skipped};
+use crate::cases::{Outcome, passed, skip_unless};
 use crate::disk::{Mount, probe_tmpfs};
 use crate::folder::Folder;
 use crate::settings::Settings;
@@ -22,9 +22,7 @@ const FREE_BYTES: u64 = 24 << 20;
 pub fn a_removal_that_would_fill_a_disk_is_refused_and_if_forced_pauses_while_writes_go_on(
     _: &Settings,
 ) -> Result<Outcome, Failed> {
-    if let Err(why) = probe_tmpfs() {
-        return skipped(why);
-    }
+    skip_unless!(probe_tmpfs());
     let folder = Folder::make()?;
     let (disk, ballast) = (folder.path().join("small"), folder.path().join("small/ballast"));
     let mount = Mount::tmpfs(&disk, 256 << 20)?;

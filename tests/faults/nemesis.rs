@@ -38,7 +38,7 @@ pub fn spec() -> Spec {
     Spec { shards: 2, more, ..Spec::default() }
 }
 
-/// See the module's head.
+/// Injects faults into a cluster while its load is recorded.
 pub struct Nemesis {
     pub cluster: Cluster,
     pub chance: SplitMix,

@@ -9,7 +9,7 @@ use std::sync::atomic::{AtomicU8, Ordering};
 use libtest_mimic::Failed;
 use quorate_test_support::cluster::{Cluster, Spec};
 
-use crate::cases::{Outcome, passed, skipped};
+use crate::cases::{Outcome, passed, skip_unless};
 use crate::namespace;
 use crate::nemesis::{Nemesis, rounds, spec};
 use crate::settings::Settings;
@@ -23,9 +23,7 @@ const HUB: usize = 254;
 
 /// Cuts one direction between two replicas, the links between two groups, or all links, for a while.
 pub fn one_way_cuts_and_partitions_break_no_promise(settings: &Settings) -> Result<Outcome, Failed> {
-    if let Err(why) = probe() {
-        return skipped(why);
-    }
+    skip_unless!(probe());
     let judged = rounds(settings, |seed| {
         let nets = Nets::make(spec().nodes)?;
         let mut cluster = Cluster::prepare(&Spec { subnet: Some(nets.subnet.clone()), ..spec() });

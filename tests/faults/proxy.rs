@@ -36,7 +36,7 @@ pub struct Conditions {
     pub connections: AtomicU64,
 }
 
-/// See the module's head.
+/// Forwards connections under conditions that a test can change.
 pub struct Proxy {
     pub conditions: Arc<Conditions>,
     /// A change closes all connections.

@@ -9,7 +9,7 @@ use quorate_types::Level;
 use quorate_wal::StdIo;
 use quorate_wal::testkit::SplitMix;
 
-use crate::cases::{Outcome, passed, skipped};
+use crate::cases::{Outcome, passed, skip_unless};
 use crate::disk::{Mount, probe_tmpfs};
 use crate::disks::fill;
 use crate::folder::Folder;
@@ -30,9 +30,7 @@ pub fn value(number: usize) -> String {
 pub fn a_disk_that_fills_during_a_merge_and_a_checkpoint_loses_nothing(
     _: &Settings,
 ) -> Result<Outcome, Failed> {
-    if let Err(why) = probe_tmpfs() {
-        return skipped(why);
-    }
+    skip_unless!(probe_tmpfs());
     let more = "[limits]\nmemory_bytes_max = \"32MiB\"\n[checkpoint]\ncheckpoint_interval = \"100ms\"\n";
     let mut cluster = Cluster::prepare(&Spec { nodes: 1, n: 1, more, ..Spec::default() });
     let folder = Folder::make()?;

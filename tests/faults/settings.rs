@@ -4,7 +4,7 @@ use std::env;
 use std::fmt;
 use std::time::Duration;
 
-/// See the module's head.
+/// The duration, the number of rounds and the seed of the cases.
 #[derive(Clone, Copy, Debug)]
 pub struct Settings {
     /// Seeds the random choices; the timing of processes and networks is not repeatable.

@@ -72,7 +72,7 @@ impl Batch {
         self.frames.iter().map(|placed| placed.frame.bytes.len() as u64).sum()
     }
 
-    /// Records in it.
+    /// The number of records in the batch.
     pub fn records(&self) -> u64 {
         self.frames.iter().map(|placed| u64::from(placed.frame.count)).sum()
     }
@@ -105,7 +105,7 @@ impl Batch {
         Ok(())
     }
 
-    /// Syncs, if due.
+    /// Syncs the segment if this batch asks for a sync.
     pub fn sync(&self) -> io::Result<()> {
         mutant!(AckBeforeSync => return Ok(()));
         if self.syncs { sync(&*self.file) } else { Ok(()) }

@@ -58,3 +58,15 @@ impl Machine {
         self.stop_if_prepare_failed();
     }
 }
+
+impl crate::testkit::SimIo {
+    #[deprecated(note = "renamed to `power_off`")]
+    pub fn darken(&self) {
+        self.power_off();
+    }
+
+    #[deprecated(note = "renamed to `is_powered_off`")]
+    pub fn is_dark(&self) -> bool {
+        self.is_powered_off()
+    }
+}

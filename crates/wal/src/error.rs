@@ -263,7 +263,7 @@ pub enum CorruptionProof {
     /// A successful sync in this process covered more.
     #[error("unreadable, but the disk acknowledged up to LSN {durable} to this process")]
     Acknowledged {
-        /// Up to where.
+        /// The LSN up to which the log was durable.
         durable: Lsn,
     },
 }

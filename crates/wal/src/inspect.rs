@@ -29,7 +29,7 @@ pub struct SegmentFile {
     pub index: u64,
     /// Its length.
     pub bytes: u64,
-    /// What it is.
+    /// The state in which the segment was found.
     pub state: SegmentState,
 }
 
@@ -107,7 +107,7 @@ pub struct Verdict {
     pub witnessed_lsn: Lsn,
     /// How the log ends.
     pub tail: TailState,
-    /// Segment by segment.
+    /// The verdict on each segment.
     pub segments: Vec<SegmentVerdict>,
 }
 
@@ -121,9 +121,9 @@ pub struct SegmentVerdict {
     pub header: SegmentHeader,
     /// Its last valid record.
     pub last_lsn: Lsn,
-    /// Its valid frames.
+    /// The number of valid frames.
     pub frames: u64,
-    /// Records in them.
+    /// The number of records in those frames.
     pub records: u64,
     /// Where the last one ends.
     pub end: u64,

@@ -18,7 +18,7 @@ impl Lsn {
         Self(number)
     }
 
-    /// Its number.
+    /// The LSN as an integer.
     pub const fn get(self) -> u64 {
         self.0
     }
@@ -55,7 +55,7 @@ impl LogId {
         Self(bits)
     }
 
-    /// Its bits.
+    /// The id as an integer.
     pub const fn get(self) -> u128 {
         self.0
     }

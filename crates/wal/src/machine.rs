@@ -1,4 +1,10 @@
-//! The log's core: no thread, no wait, no call to the disk.
+//! The state machine of the log. It starts no thread, never waits and never calls the disk, so a test can choose any order of
+//! events.
+//!
+//! A record gets its LSN when it is staged in memory. The driver takes the staged records as a batch, writes it, and reports the
+//! result. If records 1 to 3 are in flight and record 4 is staged meanwhile, a successful sync makes 3 the durable LSN, and 4
+//! goes into the next batch. A failed sync is final: the kernel may have dropped the pages, so a second sync could succeed
+//! without them.
 //!
 //! ```text
 //!   stage ──▶ [staged] ──take_batch──▶ [in flight] ──completed──▶ [written] ─sync─▶ [durable]

@@ -14,7 +14,7 @@ use crate::{Error, Lsn};
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 #[non_exhaustive]
 pub enum SyncPolicy {
-    /// Until the record is on the disk. Survives power loss.
+    /// An append waits until its record is on the disk, so the record survives a power loss.
     Always,
     /// Like `Always`, but blocking waiters and futures wait up to `max_wait` for more records to share a slow or costly
     /// sync. The delay ends early when half of `staged_bytes_max` is staged. Zero equals `Always`, which suits most disks.
@@ -229,7 +229,7 @@ impl Options {
     }
 }
 
-/// Checked sizes.
+/// The sizes of the options, after they were validated.
 #[derive(Clone, Copy, Debug)]
 pub(crate) struct Limits {
     pub(crate) segment_size: SegmentSize,

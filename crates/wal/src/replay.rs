@@ -103,12 +103,12 @@ pub(crate) struct Cursor {
 }
 
 impl Cursor {
-    /// Before the first record of the segment with this header.
+    /// Starts before the first record of the segment with this header.
     pub(crate) fn new(window: Window, header: &SegmentHeader) -> Self {
         Self::over(Scanner::new(window, header), header.previous.last_lsn)
     }
 
-    /// After record `lsn`.
+    /// Continues with `scanner` after record `lsn`.
     pub(crate) fn over(scanner: Scanner, lsn: Lsn) -> Self {
         Self { scanner, frame: None, left: 0, at: 0, end: 0, lsn }
     }

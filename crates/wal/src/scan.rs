@@ -157,7 +157,7 @@ impl Window {
     }
 }
 
-/// Without an early exit, so that it compiles to vector instructions.
+/// Whether all bytes are zero. It has no early exit, so that it compiles to vector instructions.
 fn is_zero(bytes: &[u8]) -> bool {
     bytes.iter().fold(0, |bits, byte| bits | byte) == 0
 }
@@ -293,7 +293,7 @@ impl Scanner {
         self.search(|head| head.count > 0 && head.last_lsn() > last || head.first_lsn > last.next())
     }
 
-    /// No more frames.
+    /// Skips the rest of the segment, so that no further frame is returned.
     pub(crate) fn go_to_end(&mut self) {
         self.offset = self.limit;
     }

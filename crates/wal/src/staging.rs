@@ -10,7 +10,7 @@ use std::collections::VecDeque;
 use crate::Lsn;
 use crate::frame::{COUNT_MAX, FRAME_ALIGN, FRAME_HEADER_BYTES, RECORD_HEADER_BYTES};
 
-/// Idle buffers kept.
+/// The largest number of idle buffers that are kept for reuse.
 const POOL_MAX: usize = 8;
 /// Larger idle buffers are freed.
 const POOLED_BYTES_MAX: usize = 1 << 20;

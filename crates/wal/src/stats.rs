@@ -10,13 +10,13 @@ use crate::Lsn;
 pub struct Stats {
     /// Records appended.
     pub appends: u64,
-    /// Their bytes, without headers.
+    /// The bytes of the appended records, without headers.
     pub append_bytes: u64,
     /// Batches written.
     pub batches: u64,
     /// Bytes written in frames, padding and headers included.
     pub batch_bytes: u64,
-    /// Records in them.
+    /// The number of records in the written batches.
     pub batch_records: u64,
     /// Batches that synced.
     pub syncs: u64,

@@ -123,7 +123,7 @@ impl<T> fmt::Debug for TypedWal<T> {
 }
 
 impl<T: Entry> TypedWal<T> {
-    /// Over `wal`.
+    /// Wraps `wal`, so that it takes values of type `T`.
     pub fn new(wal: Wal) -> Self {
         Self { wal, entries: PhantomData }
     }

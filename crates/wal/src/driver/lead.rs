@@ -1,4 +1,8 @@
-//! The group commit leader: runs a batch for all waiters, then hands over.
+//! The leader of a group commit, which writes one batch for all waiting threads and then hands over.
+//!
+//! A sync costs about as much for many records as for one. Suppose that thread A appends while the log is idle: it becomes the
+//! leader, and syncs its record at once. B and C append during that sync, and wait. When A is done it hands over to B, which
+//! syncs the records of both B and C. Batches thus grow with the load, and no timer delays a single writer.
 
 use std::io;
 use std::sync::{Arc, PoisonError};

@@ -276,7 +276,7 @@ impl Wal {
         }
     }
 
-    /// Counters.
+    /// The current values of the log's counters.
     pub fn stats(&self) -> Stats {
         let state = self.shared().state();
         let machine = &state.machine;

@@ -41,7 +41,7 @@ pub struct MetricsHooks {
     sync_duration: Histogram,
     rotations: Counter,
     recycled_segments: Counter,
-    /// By tail state: created, closed, open, torn.
+    /// Counts how often a log was opened, by the state of its tail: created, closed, open, torn.
     opened: [Counter; 4],
     copied_records: Counter,
     failed: Gauge,

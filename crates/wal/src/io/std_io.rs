@@ -19,7 +19,7 @@ use super::{Io, IoFile, LockGuard, OpenMode};
 pub struct StdIo;
 
 impl StdIo {
-    /// Ready to share.
+    /// The real file system, in the form that [`Wal::open`](crate::Wal::open) takes.
     pub fn shared() -> Arc<dyn Io> {
         Arc::new(Self)
     }

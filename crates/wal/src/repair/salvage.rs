@@ -52,7 +52,7 @@ pub fn salvage(io: Arc<dyn Io>, dir: &Path) -> Result<Salvage, Error> {
     Ok(Salvage { io, dir, log_id, files, before: None, last: None, recycled: None, current: None })
 }
 
-/// See [`salvage`]. Holds one frame, at least 1 MiB, in memory.
+/// The reader that [`salvage`] returns. It holds one frame, and at least 1 MiB, in memory.
 pub struct Salvage {
     io: Arc<dyn Io>,
     dir: PathBuf,

@@ -34,7 +34,7 @@ pub(super) struct Disk {
     pub(super) generation: u64,
     pub(super) is_off: bool,
     pub(super) operations: u64,
-    /// For the program.
+    /// The source of the random bytes that the program under test asks for.
     entropy: SplitMix,
     /// For faults. Separate, so that an extra fault does not change the program's random numbers.
     chance: SplitMix,

@@ -56,11 +56,11 @@ pub struct Fired {
 /// A bit that was flipped.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct RottenBit {
-    /// In this file.
+    /// The file that is affected.
     pub path: PathBuf,
-    /// In this byte of it.
+    /// The offset of the affected byte.
     pub offset: u64,
-    /// This one, 0 to 7.
+    /// The position of the bit in that byte, from 0 to 7.
     pub bit: u8,
 }
 
@@ -71,7 +71,7 @@ pub(super) fn count_down(counter: &mut Option<u64>) -> bool {
     fires
 }
 
-/// Faults.
+/// Methods that inject faults.
 impl SimIo {
     /// Cancels all pending faults, the capacity limit and read faults. Existing damage stays.
     pub fn end_faults(&self) {
@@ -98,7 +98,7 @@ impl SimIo {
     }
 
     /// The power fails now: until [`SimIo::cut_power`] everything fails, and changes nothing.
-    pub fn darken(&self) {
+    pub fn power_off(&self) {
         self.disk().is_off = true;
     }
 

@@ -2,7 +2,7 @@
 //!
 //! Source: Steele, Lea, Flood: Fast splittable pseudorandom number generators (OOPSLA 2014), SplitMix64.
 
-/// SplitMix64.
+/// The SplitMix64 generator: the same seed always gives the same numbers.
 #[derive(Clone, Debug)]
 pub struct SplitMix(u64);
 

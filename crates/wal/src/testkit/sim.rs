@@ -48,7 +48,7 @@ impl SimIo {
     }
 
     /// Whether the power is off.
-    pub fn is_dark(&self) -> bool {
+    pub fn is_powered_off(&self) -> bool {
         self.disk().is_off
     }
 

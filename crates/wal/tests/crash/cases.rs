@@ -30,6 +30,16 @@ pub fn skipped(why: String) -> Result<Outcome, Failed> {
     Ok(Outcome::Skipped(why))
 }
 
+/// Ends the case as skipped, with the reason, if `$probe` finds that this machine cannot run it.
+macro_rules! skip_unless {
+    ($probe:expr) => {
+        if let Err(why) = $probe {
+            return $crate::cases::skipped(why);
+        }
+    };
+}
+pub(crate) use skip_unless;
+
 pub type Case<S> = fn(&S) -> Result<Outcome, Failed>;
 
 /// Cases by their paths, which are their names.

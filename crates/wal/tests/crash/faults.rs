@@ -9,7 +9,7 @@ use std::path::Path;
 use libtest_mimic::Failed;
 use quorate_wal::testkit::SplitMix;
 
-use crate::cases::{Outcome, passed, skipped};
+use crate::cases::{Outcome, passed, skip_unless};
 use crate::folder::Folder;
 use crate::log::{Log, Moment, Reports, Stop};
 use crate::oracle::CrashKind;
@@ -98,9 +98,7 @@ impl Point {
 
 /// Killed on entering each of the calls that change the disk.
 pub fn acknowledged_records_survive_a_kill_at_each_call(settings: &Settings) -> Result<Outcome, Failed> {
-    if let Err(why) = strace::probe() {
-        return skipped(why);
-    }
+    skip_unless!(strace::probe());
     let points = points(settings, |_| true)?;
     for point in &points {
         let reports = point.inject(settings, "signal=SIGKILL")?;
@@ -139,9 +137,7 @@ pub fn a_write_that_takes_nothing_loses_nothing_acknowledged(settings: &Settings
 pub fn a_write_that_was_only_pretended_is_never_read_as_a_record(
     settings: &Settings,
 ) -> Result<Outcome, Failed> {
-    if let Err(why) = strace::probe() {
-        return skipped(why);
-    }
+    skip_unless!(strace::probe());
     let (mut unharmed, mut noticed) = (0, 0);
     for point in points(settings, |call| call == "pwrite64")? {
         let folder = Folder::make()?;
@@ -173,9 +169,7 @@ fn fail_each(
     os_error: i32,
     then: Then,
 ) -> Result<Outcome, Failed> {
-    if let Err(why) = strace::probe() {
-        return skipped(why);
-    }
+    skip_unless!(strace::probe());
     let points = points(settings, |call| calls.split(',').any(|wanted| wanted == call))?;
     let (mut stopped, mut refused) = (0, 0);
     for point in &points {
@@ -213,9 +207,7 @@ pub fn must_be_clear(reports: &Reports, os_error: i32) -> Result<(), Failed> {
 
 /// Many threads wait, in all ways there are, when a sync fails.
 pub fn a_failed_sync_reaches_every_waiter_and_is_not_retried(settings: &Settings) -> Result<Outcome, Failed> {
-    if let Err(why) = strace::probe() {
-        return skipped(why);
-    }
+    skip_unless!(strace::probe());
     // Opening takes fewer syncs than this, so that a waiter or the flusher meets the fault.
     for nth in [30, 45, 70] {
         let folder = Folder::make()?;

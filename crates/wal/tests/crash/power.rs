@@ -7,7 +7,7 @@ use std::path::Path;
 
 use libtest_mimic::Failed;
 
-use crate::cases::{Outcome, passed, skipped};
+use crate::cases::{Outcome, passed, skip_unless};
 use crate::disk::{Ext4, probe_power};
 use crate::faults::{Point, by_call, play, points};
 use crate::folder::Folder;
@@ -22,9 +22,7 @@ const ACKS_MAX: u64 = 500;
 
 /// Stress runs on one disk, each ended by a power cut.
 pub fn durable_records_survive_power_cuts(settings: &Settings) -> Result<Outcome, Failed> {
-    if let Err(why) = probe_power() {
-        return skipped(why);
-    }
+    skip_unless!(probe_power());
     let folder = Folder::make()?;
     let mut disk = Ext4::make(folder.path())?;
     let mut log = Log::new(&disk.path().join("log"), settings.seed);
@@ -78,9 +76,7 @@ fn cut_one(disk: &mut Ext4, log: &mut Log) -> Result<Checked, Failed> {
 
 /// The power fails at each sync of the script, before it is done.
 pub fn durable_records_survive_a_power_cut_at_each_sync(settings: &Settings) -> Result<Outcome, Failed> {
-    if let Err(why) = strace::probe().and_then(|()| probe_power()) {
-        return skipped(why);
-    }
+    skip_unless!(strace::probe().and_then(|()| probe_power()));
     let points = points(settings, |call| SYNCS.split(',').any(|sync| sync == call))?;
     let mut lost = 0;
     for point in &points {
@@ -118,9 +114,7 @@ fn said(why: &Failed) -> String {
 
 /// The loops above would notice a log that acknowledges before the sync: here the kernel pretends that it synced.
 pub fn a_sync_that_does_nothing_is_detected(settings: &Settings) -> Result<Outcome, Failed> {
-    if let Err(why) = strace::probe().and_then(|()| probe_power()) {
-        return skipped(why);
-    }
+    skip_unless!(strace::probe().and_then(|()| probe_power()));
     let folder = Folder::make()?;
     let lies = Fault { calls: SYNCS.to_owned(), what: "retval=0", when: "1+".to_owned() };
     let (disk, mut log) = play_and_cut(&lies, folder.path(), settings)?;

@@ -8,7 +8,7 @@ use libtest_mimic::Failed;
 use quorate_wal::io::OpenMode;
 use quorate_wal::{Io, Options, StdIo, TailState, Wal};
 
-use crate::cases::{Outcome, passed, skipped};
+use crate::cases::{Outcome, passed, skip_unless};
 use crate::disk::{Mount, probe_tmpfs};
 use crate::faults::must_be_clear;
 use crate::folder::Folder;
@@ -60,9 +60,7 @@ fn cut_short(
     wrapper: &[OsString],
     expected: impl Fn(&Reports, Option<i32>) -> Result<(), Failed>,
 ) -> Result<Outcome, Failed> {
-    if let Err(why) = tool(Command::new("prlimit").arg("--fsize")) {
-        return skipped(why);
-    }
+    skip_unless!(tool(Command::new("prlimit").arg("--fsize")));
     let folder = Folder::make()?;
     let mut log = Log::new(&folder.path().join("log"), settings.seed);
     let task = log.task(Workload::Fill { segment_bytes: LONG_SEGMENT_BYTES });
@@ -85,9 +83,7 @@ fn cut_short(
 /// Fills the disk: a clear error, no loss, and the log continues once there is space. Later, with recycled segments, it
 /// opens without a free byte.
 pub fn a_full_disk_is_named_and_space_lets_the_log_continue(settings: &Settings) -> Result<Outcome, Failed> {
-    if let Err(why) = probe_tmpfs() {
-        return skipped(why);
-    }
+    skip_unless!(probe_tmpfs());
     let folder = Folder::make()?;
     let disk = folder.path().join("disk");
     let mount = Mount::tmpfs(&disk, DISK_BYTES)?;

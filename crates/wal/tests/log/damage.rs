@@ -4,12 +4,11 @@
 use quorate_wal::testkit::{SimIo, SplitMix};
 use quorate_wal::{CorruptionProof, Error, Lsn, TailState};
 
-use crate::{DIR, Records, append, open, records, segment};
+use crate::{DIR, Records, append, new_log, open, records, segment};
 
 /// Three frames of one record each: 1 and 2 are confirmed by the frames behind them, 3 by nobody.
 fn three_frames() -> SimIo {
-    let disk = SimIo::new(1);
-    let (wal, _) = open(&disk).unwrap();
+    let (disk, wal) = new_log(1);
     for payload in [&b"first"[..], b"the second record", b"3"] {
         append(&wal, payload);
     }
@@ -77,8 +76,7 @@ fn every_flipped_bit_stops_with_its_place_or_tears_only_the_last_frame() {
 
 /// A log whose only frame, of two records, begins at byte 128 of segment `index`.
 fn one_frame(index: u64) -> SimIo {
-    let disk = SimIo::new(6);
-    let (wal, _) = open(&disk).unwrap();
+    let (disk, wal) = new_log(6);
     let batch: [(u8, &[&[u8]]); 2] = [(1, &[b"one"]), (1, &[b"two"])];
     for _ in 1..index {
         wal.append(1, &[&[7; 1900]]).unwrap().wait().unwrap();
@@ -182,8 +180,7 @@ fn a_file_cut_at_any_length_stops() {
 
 #[test]
 fn a_zeroed_page_in_the_middle_stops() {
-    let disk = SimIo::new(2);
-    let (wal, _) = open(&disk).unwrap();
+    let (disk, wal) = new_log(2);
     for number in 0..30_u8 {
         append(&wal, &[number; 60]);
     }
@@ -266,8 +263,7 @@ fn a_corrupt_log_names_file_and_offset_and_says_what_to_do() {
 #[test]
 fn the_idle_watermark_and_the_close_confirm_the_last_frame_too() {
     for close in [false, true] {
-        let disk = SimIo::new(4);
-        let (wal, _) = open(&disk).unwrap();
+        let (disk, wal) = new_log(4);
         append(&wal, b"only");
         if close {
             wal.close().unwrap();

@@ -10,7 +10,7 @@ use quorate_wal::testkit::SimIo;
 use quorate_wal::{Append, Error, Lsn, SyncPolicy, Wal};
 
 use crate::waiting::{await_until, gated};
-use crate::{append, block_on, open, options, shared};
+use crate::{append, block_on, new_log, options, shared};
 
 /// A waker whose references are counted.
 struct Counted;
@@ -75,8 +75,7 @@ fn a_request_for_future_records_does_not_spin_and_ends_with_its_waiter() {
 fn a_waiter_for_a_record_that_never_comes_gets_the_reason_the_log_stopped() {
     let never = Lsn::new(1000);
     let ended = |end: fn(Wal, &SimIo)| {
-        let disk = SimIo::new(1);
-        let (wal, _) = open(&disk).unwrap();
+        let (disk, wal) = new_log(1);
         append(&wal, b"the only one");
         let (blocked, mut awaited) = (wal.when_durable(never), Box::pin(wal.when_durable(never)));
         assert!(is_pending(&mut awaited));

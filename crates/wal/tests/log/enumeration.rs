@@ -100,7 +100,7 @@ impl Session {
         for step in history.split(", ") {
             let (what, number) = step.split_once(' ').unwrap_or((step, "1"));
             self.step(what, number.parse().expect("a number"));
-            if self.disk.is_dark() {
+            if self.disk.is_powered_off() {
                 return;
             }
         }
@@ -174,7 +174,7 @@ impl Session {
                 self.forget_behind(opened.recovery.last_lsn().get());
                 self.log = Some(opened);
             }
-            Err(Error::Io { .. }) if self.disk.is_dark() => {}
+            Err(Error::Io { .. }) if self.disk.is_powered_off() => {}
             Err(error) => panic!("{error}"),
         }
     }
@@ -209,7 +209,7 @@ impl Session {
     }
 
     fn flush(&mut self) {
-        while self.log.is_some() && !self.disk.is_dark() {
+        while self.log.is_some() && !self.disk.is_powered_off() {
             match self.machine().take_batch() {
                 Take::Batch(batch) => self.carry_out(batch),
                 Take::NeedsSegment => {
@@ -229,7 +229,7 @@ impl Session {
         self.acked = self.machine().marks().durable.get();
         if failed {
             self.log = None;
-            if !self.disk.is_dark() {
+            if !self.disk.is_powered_off() {
                 self.kill();
             }
         }
@@ -279,7 +279,7 @@ impl Session {
         });
         match read {
             Ok(()) => assert_eq!(expected, last + 1),
-            Err(error) => assert!(self.disk.is_dark(), "{error}"),
+            Err(error) => assert!(self.disk.is_powered_off(), "{error}"),
         }
     }
 
@@ -324,7 +324,7 @@ fn enumerate(history: &str, explored: &Explored) {
         let mut session = Session::until(operation);
         session.arm();
         session.live(history);
-        let over = !session.disk.is_dark();
+        let over = !session.disk.is_powered_off();
         for state in session.disk.crash_states(CRASH_OPERATIONS_MAX) {
             state.end_faults();
             let nth = count(&explored.states);
@@ -349,7 +349,7 @@ fn interrupt_recovery(session: &Session, state: &SimIo, explored: &Explored) {
             Some(last) => again.end_after(last),
             None => again.open(),
         }
-        if !again.disk.is_dark() {
+        if !again.disk.is_powered_off() {
             return;
         }
         // What recovery had read is not acknowledged: the caller has not heard of it yet.

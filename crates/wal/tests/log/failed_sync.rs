@@ -11,7 +11,7 @@ use quorate_wal::testkit::SimIo;
 use quorate_wal::{Durability, Error, Hooks, Lead, Lsn, Maintenance, Wal};
 
 use crate::waiting::Gate;
-use crate::{TIMEOUT, append, block_on, open, options, records, shared};
+use crate::{TIMEOUT, append, block_on, new_log, open, options, records, shared};
 
 /// Counts how often it is woken.
 #[derive(Default)]
@@ -110,7 +110,7 @@ fn futures(wal: &Wal) -> Vec<Waiting> {
 fn every_waiter_and_every_later_call_gets_the_error_and_the_disk_is_left_alone() {
     let (gate, recorded) = (Gate::new(), Arc::new(Poisonings::default()));
     let options = options().segment_bytes(1 << 20).hooks(recorded.clone());
-    let (wal, _) = Wal::open(&options, Arc::new(gate.clone())).unwrap();
+    let (wal, _) = Wal::open(&options, gate.io()).unwrap();
     append(&wal, b"safe");
     let told = Arc::new(AtomicU64::new(0));
     let counted = Arc::clone(&told);
@@ -197,8 +197,7 @@ fn whichever_write_or_sync_fails_in_a_batch_a_rotation_or_a_task_nothing_is_retr
     for (what, fail) in FAILURES {
         let (mut stopped, mut unharmed, mut actions) = (0, 0, Vec::new());
         for nth in 1.. {
-            let disk = SimIo::new(nth);
-            let (wal, _) = open(&disk).unwrap();
+            let (disk, wal) = new_log(nth);
             fail(&disk, nth);
             let (acked, error) = live(&wal);
             let operations = disk.operations();

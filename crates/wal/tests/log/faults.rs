@@ -222,11 +222,11 @@ fn synced_operations_are_in_every_state_and_a_powered_off_disk_can_be_visited() 
     disk.cut_power_after(2);
     file.write_all_at(&[3; 512], 0).unwrap();
     assert!(file.sync_data().is_err());
-    assert!(disk.is_dark());
+    assert!(disk.is_powered_off());
     let states: BTreeSet<Vec<u8>> = left(&disk, 6, F).into_iter().flatten().collect();
     assert_eq!(states, [vec![2; 512], vec![3; 512]].into());
     let state = disk.crash_states(6).next().unwrap();
-    assert!(!state.is_dark() && file.len().is_err(), "there the power is back, here it is not");
+    assert!(!state.is_powered_off() && file.len().is_err(), "there the power is back, here it is not");
     assert_eq!(state.unsynced_operations(), 0);
 }
 
@@ -249,7 +249,7 @@ fn cancelled_faults_do_not_occur() {
     file.sync_data().unwrap();
     disk.sync_dir(Path::new("/d")).unwrap();
     assert_eq!(read(&file, 1024), [2; 1024]);
-    assert!(disk.busy_time() < Duration::from_secs(1) && !disk.is_dark());
+    assert!(disk.busy_time() < Duration::from_secs(1) && !disk.is_powered_off());
 }
 
 #[test]

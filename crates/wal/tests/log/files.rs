@@ -1,14 +1,14 @@
 //! The file system seam: what both implementations do, and what the simulated disk does to programs that forget a sync.
 
 use std::collections::BTreeSet;
-use std::io::{self, ErrorKind, Write};
+use std::io::{ErrorKind, Write};
 use std::path::Path;
-use std::sync::Arc;
-use std::time::Duration;
 
-use quorate_wal::io::{FileWriter, IoFile, LockGuard, OpenMode};
+use quorate_wal::io::{FileWriter, OpenMode};
 use quorate_wal::testkit::SimIo;
 use quorate_wal::{Io, StdIo};
+
+use crate::intercept::{Call, intercept};
 
 /// What a program may rely on, tried on one implementation.
 fn behaves(io: &dyn Io, dir: &Path) {
@@ -217,60 +217,17 @@ fn a_forked_disk_is_independent_and_deterministic_for_its_seed() {
     assert_eq!(disk.contents("/d/f").unwrap(), [7; 4096], "the original is untouched");
 }
 
-/// A disk on which `/srv` may be searched and written to, but not read.
-struct Unreadable(SimIo);
-
-impl Unreadable {
-    fn check(dir: &Path) -> io::Result<()> {
-        if dir == Path::new("/srv") { Err(ErrorKind::PermissionDenied.into()) } else { Ok(()) }
-    }
-}
-
-impl Io for Unreadable {
-    fn list(&self, dir: &Path) -> io::Result<Vec<String>> {
-        Self::check(dir)?;
-        self.0.list(dir)
-    }
-    fn sync_dir(&self, dir: &Path) -> io::Result<()> {
-        Self::check(dir)?;
-        self.0.sync_dir(dir)
-    }
-    fn sync_file_system(&self, dir: &Path) -> io::Result<()> {
-        Self::check(dir)?;
-        dir.ancestors().skip(1).try_for_each(|above| self.0.sync_dir(above))
-    }
-    fn create_dir(&self, dir: &Path) -> io::Result<()> {
-        self.0.create_dir(dir)
-    }
-    fn open(&self, path: &Path, mode: OpenMode) -> io::Result<Arc<dyn IoFile>> {
-        self.0.open(path, mode)
-    }
-    fn rename(&self, from: &Path, to: &Path) -> io::Result<()> {
-        self.0.rename(from, to)
-    }
-    fn remove(&self, path: &Path) -> io::Result<()> {
-        self.0.remove(path)
-    }
-    fn lock(&self, path: &Path) -> io::Result<Box<dyn LockGuard>> {
-        self.0.lock(path)
-    }
-    fn fill_random(&self, bytes: &mut [u8]) -> io::Result<()> {
-        self.0.fill_random(bytes)
-    }
-    fn monotonic(&self) -> Duration {
-        self.0.monotonic()
-    }
-    fn unix_ms(&self) -> u64 {
-        self.0.unix_ms()
-    }
-}
-
 #[test]
 fn a_directory_whose_parent_may_only_be_searched_is_made_durably() {
     let disk = SimIo::new(1);
     disk.create_dir(Path::new("/srv")).unwrap();
     disk.sync_dir(Path::new("/")).unwrap();
-    let io = Unreadable(disk.clone());
+    let io = intercept(&disk, |call| match call {
+        Call::List(dir) | Call::SyncDir(dir) if dir == Path::new("/srv") => {
+            Err(ErrorKind::PermissionDenied.into())
+        }
+        _ => Ok(()),
+    });
     for _ in 0..2 {
         io.ensure_dir(Path::new("/srv/n1")).unwrap();
     }

@@ -6,7 +6,7 @@ use quorate_wal::inspect::{SegmentState, segments};
 use quorate_wal::testkit::SimIo;
 use quorate_wal::{Begun, Error, Io, LogId, Lsn, Predecessor, SegmentHeader, StdIo, TailState};
 
-use crate::{DIR, append, open, records, segment};
+use crate::{DIR, append, new_log, open, records, segment};
 
 const HEADER: &[u8] = include_bytes!("../golden/header.bin");
 const FRAMES: &[u8] = include_bytes!("../golden/frames.bin");
@@ -62,8 +62,7 @@ fn the_golden_header_reads_back() {
 /// The frame that a clean shutdown writes, behind one record.
 #[test]
 fn the_close_has_its_golden_bytes() {
-    let disk = SimIo::new(42);
-    let (wal, _) = open(&disk).unwrap();
+    let (disk, wal) = new_log(42);
     append(&wal, b"last");
     wal.close().unwrap();
     let file = disk.contents(segment(1)).unwrap();
@@ -76,8 +75,7 @@ fn the_close_has_its_golden_bytes() {
 
 /// Ten records of two segments: a batch, one alone, and so on; the first segment is sealed, the second closed.
 fn two_segments() -> (SimIo, Vec<(u64, u8, Vec<u8>)>) {
-    let disk = SimIo::new(43);
-    let (wal, _) = open(&disk).unwrap();
+    let (disk, wal) = new_log(43);
     let mut all = Vec::new();
     for number in 0..5_u8 {
         let (one, two) = (vec![number; 500], vec![number + 100; 300]);
@@ -130,8 +128,7 @@ fn frames_have_their_golden_bytes() {
 /// The end of a full segment: its seal, and zeros.
 #[test]
 fn the_seal_has_its_golden_bytes() {
-    let disk = SimIo::new(42);
-    let (wal, _) = open(&disk).unwrap();
+    let (disk, wal) = new_log(42);
     while disk.contents(segment(2)).is_none_or(|file| file[0] == 0) {
         append(&wal, &[7; 300]);
     }

@@ -1,22 +1,18 @@
 //! Looking at a log from outside, while it is in use and when it is damaged.
 
-use std::io;
-use std::path::Path;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
-use std::time::Duration;
 
 use quorate_wal::inspect::{self, SegmentState};
-use quorate_wal::io::{LockGuard, OpenMode};
 use quorate_wal::testkit::SimIo;
-use quorate_wal::{Error, FrameKind, Io, IoFile, Lsn, TailState, Wal};
+use quorate_wal::{Error, FrameKind, Lsn, TailState, Wal};
 
-use crate::{DIR, append, open, segment, shared};
+use crate::intercept::{Call, intercept};
+use crate::{DIR, append, new_log, segment, shared};
 
 #[test]
 fn a_log_in_use_is_listed_verified_and_dumped_without_its_lock() {
-    let disk = SimIo::new(1);
-    let (wal, _) = open(&disk).unwrap();
+    let (disk, wal) = new_log(1);
     for number in 0..100_u8 {
         append(&wal, &[number; 60]);
     }
@@ -41,8 +37,7 @@ fn a_log_in_use_is_listed_verified_and_dumped_without_its_lock() {
 
 #[test]
 fn frames_show_their_places_kinds_and_records() {
-    let disk = SimIo::new(1);
-    let (wal, _) = open(&disk).unwrap();
+    let (disk, wal) = new_log(1);
     let batch: [(u8, &[&[u8]]); 2] = [(7, &[b"one"]), (8, &[b"two"])];
     wal.append_batch(batch).unwrap().wait().unwrap();
     wal.close().unwrap();
@@ -58,8 +53,7 @@ fn frames_show_their_places_kinds_and_records() {
 
 #[test]
 fn verify_finds_what_opening_would_and_in_old_segments_too() {
-    let disk = SimIo::new(1);
-    let (wal, _) = open(&disk).unwrap();
+    let (disk, wal) = new_log(1);
     for number in 0..100_u8 {
         append(&wal, &[number; 60]);
     }
@@ -79,71 +73,6 @@ fn where_there_is_no_log_there_is_no_verdict() {
     disk.set_contents("/log/README", b"not a segment".to_vec());
     assert_eq!(inspect::verify(&disk, DIR.as_ref()).unwrap(), None);
     assert!(inspect::segments(&disk, DIR.as_ref()).unwrap().is_empty());
-}
-
-/// A disk on which something happens in the middle of what a reader does.
-#[derive(Clone)]
-struct Busy {
-    disk: SimIo,
-    meanwhile: Arc<dyn Fn(Step) + Send + Sync>,
-}
-
-/// A step of the reader, before it is taken.
-enum Step {
-    List,
-    Read,
-}
-
-struct BusyFile(Arc<dyn IoFile>, Busy);
-
-impl Io for Busy {
-    fn list(&self, dir: &Path) -> io::Result<Vec<String>> {
-        (self.meanwhile)(Step::List);
-        self.disk.list(dir)
-    }
-    fn open(&self, path: &Path, mode: OpenMode) -> io::Result<Arc<dyn IoFile>> {
-        Ok(Arc::new(BusyFile(self.disk.open(path, mode)?, self.clone())))
-    }
-    fn rename(&self, from: &Path, to: &Path) -> io::Result<()> {
-        self.disk.rename(from, to)
-    }
-    fn remove(&self, path: &Path) -> io::Result<()> {
-        self.disk.remove(path)
-    }
-    fn create_dir(&self, dir: &Path) -> io::Result<()> {
-        self.disk.create_dir(dir)
-    }
-    fn sync_dir(&self, dir: &Path) -> io::Result<()> {
-        self.disk.sync_dir(dir)
-    }
-    fn lock(&self, path: &Path) -> io::Result<Box<dyn LockGuard>> {
-        self.disk.lock(path)
-    }
-    fn fill_random(&self, bytes: &mut [u8]) -> io::Result<()> {
-        self.disk.fill_random(bytes)
-    }
-    fn monotonic(&self) -> Duration {
-        self.disk.monotonic()
-    }
-    fn unix_ms(&self) -> u64 {
-        self.disk.unix_ms()
-    }
-}
-
-impl IoFile for BusyFile {
-    fn pread(&self, buf: &mut [u8], offset: u64) -> io::Result<usize> {
-        (self.1.meanwhile)(Step::Read);
-        self.0.pread(buf, offset)
-    }
-    fn pwrite(&self, buf: &[u8], offset: u64) -> io::Result<usize> {
-        self.0.pwrite(buf, offset)
-    }
-    fn sync_data(&self) -> io::Result<()> {
-        self.0.sync_data()
-    }
-    fn len(&self) -> io::Result<u64> {
-        self.0.len()
-    }
 }
 
 /// What a log in use does between two reads of somebody who looks at it.
@@ -172,20 +101,19 @@ fn a_log_that_changes_at_any_read_of_it_is_sound_and_read_up_to_where_it_was() {
     let mut looks = 0;
     for change in CHANGES {
         for nth in 1.. {
-            let disk = SimIo::new(nth);
-            let (wal, _) = open(&disk).unwrap();
+            let (disk, wal) = new_log(nth);
             fill(&wal, 100);
             wal.note_idle();
             let before = wal.last_lsn();
             let reads = Arc::new(AtomicU64::new(0));
             let (writer, count) = (wal.clone(), Arc::clone(&reads));
-            let meanwhile = Arc::new(move |step| {
-                if matches!(step, Step::Read) && count.fetch_add(1, Ordering::Relaxed) + 1 == nth {
+            let busy = intercept(&disk, move |call| {
+                if matches!(call, Call::Read) && count.fetch_add(1, Ordering::Relaxed) + 1 == nth {
                     change(&writer);
                 }
+                Ok(())
             });
-            let busy = Busy { disk: disk.clone(), meanwhile };
-            let verdict = inspect::verify(&busy, DIR.as_ref());
+            let verdict = inspect::verify(&*busy, DIR.as_ref());
             let verdict = verdict.unwrap_or_else(|error| panic!("read {nth}: {error}")).expect("a log");
             assert!(verdict.last_lsn >= before && verdict.tail == TailState::Open, "read {nth}: {verdict:?}");
             looks += 1;
@@ -203,8 +131,7 @@ fn a_frame_that_is_being_written_is_no_torn_tail_and_one_that_stays_cut_short_is
         append(wal, &[2; 600]);
     };
     for (last_frame, missing) in [(record, 400), (Wal::note_idle, 4)] {
-        let disk = SimIo::new(1);
-        let (wal, _) = open(&disk).unwrap();
+        let (disk, wal) = new_log(1);
         append(&wal, &[1; 60]);
         last_frame(&wal);
         let whole = disk.contents(segment(1)).unwrap();
@@ -218,12 +145,13 @@ fn a_frame_that_is_being_written_is_no_torn_tail_and_one_that_stays_cut_short_is
             disk.set_contents(segment(1), cut.clone());
             let (disk, then, lists) = (disk.clone(), then.to_vec(), AtomicU64::new(0));
             let written = disk.clone();
-            let meanwhile = Arc::new(move |step| {
-                if matches!(step, Step::List) && lists.fetch_add(1, Ordering::Relaxed) + 1 == nth {
+            let busy = intercept(&disk, move |call| {
+                if matches!(call, Call::List(_)) && lists.fetch_add(1, Ordering::Relaxed) + 1 == nth {
                     written.set_contents(segment(1), then.clone());
                 }
+                Ok(())
             });
-            inspect::verify(&Busy { disk, meanwhile }, DIR.as_ref()).unwrap().expect("a log").tail
+            inspect::verify(&*busy, DIR.as_ref()).unwrap().expect("a log").tail
         };
         assert_eq!([tail(2, &whole), tail(3, &whole)], [TailState::Open; 2]);
         assert!(matches!(tail(2, &cut), TailState::Torn { .. }));

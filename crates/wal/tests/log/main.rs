@@ -10,6 +10,7 @@ mod files;
 mod golden;
 mod hooks;
 mod inspection;
+mod intercept;
 mod links;
 #[cfg(feature = "mmap")]
 mod mapped;
@@ -65,6 +66,13 @@ fn shared(disk: &SimIo) -> Arc<dyn Io> {
 
 fn open(disk: &SimIo) -> Result<(Wal, Recovery), Error> {
     Wal::open(&options(), shared(disk))
+}
+
+/// An empty log on a new disk.
+fn new_log(seed: u64) -> (SimIo, Wal) {
+    let disk = SimIo::new(seed);
+    let (wal, _) = open(&disk).unwrap();
+    (disk, wal)
 }
 
 /// Records as (LSN, kind, payload).

@@ -8,7 +8,7 @@ use quorate_wal::io::OpenMode;
 use quorate_wal::testkit::SimIo;
 use quorate_wal::{Error, Foreign, Io, Lsn, Maintenance, Options, RecoveryMode, StdIo, TailState, Wal};
 
-use crate::{DIR, append, block_on, open, options, records, segment, shared};
+use crate::{DIR, append, block_on, new_log, open, options, records, segment, shared};
 
 #[test]
 fn a_second_opener_is_refused_and_the_directory_named() {
@@ -29,8 +29,7 @@ fn a_second_opener_is_refused_and_the_directory_named() {
 
 #[test]
 fn a_record_larger_than_the_bound_is_not_taken_and_one_of_the_bound_is() {
-    let disk = SimIo::new(1);
-    let (wal, _) = open(&disk).unwrap();
+    let (_, wal) = new_log(1);
     let bound = (4096 - 128 - 48 - 32) / 2;
     let Err(Error::TooLarge { bytes, bytes_max }) = wal.stage(1, &[&vec![1; bound - 4]]) else {
         panic!("taken")
@@ -41,8 +40,7 @@ fn a_record_larger_than_the_bound_is_not_taken_and_one_of_the_bound_is() {
 
 #[test]
 fn an_empty_batch_and_one_beyond_the_bound_leave_no_trace() {
-    let disk = SimIo::new(1);
-    let (wal, _) = open(&disk).unwrap();
+    let (_, wal) = new_log(1);
     assert!(matches!(wal.append_batch([]), Err(Error::EmptyBatch)));
     let half: &[&[u8]] = &[&[1; 1000]];
     assert!(matches!(wal.append_batch([(1, half), (1, half)]), Err(Error::TooLarge { .. })));
@@ -79,8 +77,7 @@ fn options_out_of_range_are_refused_by_name() {
 
 #[test]
 fn a_failed_sync_is_reported_to_every_waiter_and_every_later_call_and_never_retried() {
-    let disk = SimIo::new(1);
-    let (wal, _) = open(&disk).unwrap();
+    let (disk, wal) = new_log(1);
     append(&wal, b"safe");
     let first = wal.append(1, &[b"in doubt"]).unwrap();
     let second = wal.append(1, &[b"in doubt too"]).unwrap();
@@ -101,8 +98,7 @@ fn a_failed_sync_is_reported_to_every_waiter_and_every_later_call_and_never_retr
 
 #[test]
 fn what_only_the_page_cache_has_after_a_failed_sync_is_copied_before_it_is_trusted() {
-    let disk = SimIo::new(1);
-    let (wal, _) = open(&disk).unwrap();
+    let (disk, wal) = new_log(1);
     append(&wal, b"safe");
     let doubtful = wal.append(1, &[b"in doubt"]).unwrap();
     disk.fail_sync_after(1);
@@ -120,8 +116,7 @@ fn what_only_the_page_cache_has_after_a_failed_sync_is_copied_before_it_is_trust
 
 #[test]
 fn records_that_find_no_space_wait_in_memory_and_are_written_when_there_is_some() {
-    let disk = SimIo::new(1);
-    let (wal, _) = open(&disk).unwrap();
+    let (disk, wal) = new_log(1);
     disk.set_capacity(Some(4096 + 2048));
     let refused = loop {
         if let Err(error) = wal.append(1, &[&[5; 100]]).and_then(|append| append.wait()) {
@@ -236,8 +231,7 @@ fn a_write_that_finds_no_space_where_files_are_copied_on_write_is_repeated_once_
 
 #[test]
 fn recovery_works_on_a_full_disk_if_a_prepared_segment_is_there() {
-    let disk = SimIo::new(1);
-    let (wal, _) = open(&disk).unwrap();
+    let (disk, wal) = new_log(1);
     while disk.contents(segment(2)).is_none() {
         append(&wal, &[5; 100]);
     }
@@ -252,8 +246,7 @@ fn recovery_works_on_a_full_disk_if_a_prepared_segment_is_there() {
 
 #[test]
 fn recovery_with_a_prepared_segment_works_by_the_space_that_is_made_where_files_are_copied_on_write() {
-    let disk = SimIo::new(1);
-    let (wal, _) = open(&disk).unwrap();
+    let (disk, wal) = new_log(1);
     while disk.contents(segment(2)).is_none() {
         append(&wal, &[5; 100]);
     }
@@ -301,8 +294,7 @@ fn a_segment_of_another_log_and_one_of_a_later_format_are_foreign() {
 
 #[test]
 fn a_log_read_as_it_was_before_its_last_record_is_refused_unsealed_if_that_record_is_asked_for() {
-    let disk = SimIo::new(1);
-    let (wal, _) = open(&disk).unwrap();
+    let (disk, wal) = new_log(1);
     for record in [b"one", b"two", b"end"] {
         append(&wal, record);
     }
@@ -339,8 +331,7 @@ fn a_closed_log_says_so_and_takes_nothing_more() {
 
 #[test]
 fn a_log_that_is_cut_in_time_is_never_out_of_space_and_nothing_is_written_where_there_is_none() {
-    let disk = SimIo::new(1);
-    let (wal, _) = open(&disk).unwrap();
+    let (disk, wal) = new_log(1);
     let append_some = || (0..100).for_each(|_| _ = append(&wal, &[5; 100]));
     append_some();
     disk.set_capacity(Some(disk.used_bytes()));

@@ -7,14 +7,13 @@ use quorate_wal::repair::{self, Salvaged, salvage, truncate};
 use quorate_wal::testkit::SimIo;
 use quorate_wal::{CorruptionProof, Error, Lsn, RecoveryMode, Wal};
 
-use crate::{DIR, append, open, options, records, segment, shared};
+use crate::{DIR, append, new_log, open, options, records, segment, shared};
 
 const ALL: u64 = 150;
 
 /// Records 1 to [`ALL`] over several segments; the payload begins with the LSN.
 fn log() -> (SimIo, u64) {
-    let disk = SimIo::new(1);
-    let (wal, _) = open(&disk).unwrap();
+    let (disk, wal) = new_log(1);
     for number in 1..=ALL {
         append(&wal, &number.to_le_bytes().repeat(8));
     }
@@ -115,8 +114,7 @@ enum Ending {
 
 /// A log whose last record is confirmed by a frame without records; where that record lies, and its LSN.
 fn ended(ending: Ending) -> (SimIo, String, u64, u64) {
-    let disk = SimIo::new(6);
-    let (wal, _) = open(&disk).unwrap();
+    let (disk, wal) = new_log(6);
     let mut last = 0_u64;
     let mut record = |count: u64| {
         for _ in 0..count {
@@ -219,8 +217,7 @@ fn salvaged_live(disk: &SimIo, mut meanwhile: impl FnMut(usize)) -> (Vec<u64>, V
 fn a_log_in_use_that_goes_over_to_its_next_segments_is_salvaged_without_a_gap() {
     for burst in [1, 7, 40, 200] {
         for at in [0, 1, 20, 36, 37, 38, 45] {
-            let disk = SimIo::new(7);
-            let (wal, _) = open(&disk).unwrap();
+            let (disk, wal) = new_log(7);
             (0..45).for_each(|_| _ = append(&wal, &[1; 64]));
             let (lsns, gaps) = salvaged_live(&disk, |items| {
                 if items == at {
@@ -238,8 +235,7 @@ fn a_log_in_use_that_goes_over_to_its_next_segments_is_salvaged_without_a_gap() 
 fn records_recycled_during_salvage_are_reported_as_recycled_not_as_damage() {
     let mut recycled = 0;
     for at in 0..100 {
-        let disk = SimIo::new(8);
-        let (wal, _) = open(&disk).unwrap();
+        let (disk, wal) = new_log(8);
         (0..100).for_each(|_| _ = append(&wal, &[1; 64]));
         let (lsns, gaps) = salvaged_live(&disk, |items| {
             if items == at {
@@ -317,8 +313,7 @@ fn a_log_damaged_in_the_middle_is_ended_before_the_damage_and_the_evidence_is_ke
 
 #[test]
 fn an_atomic_batch_is_not_cut_in_two() {
-    let disk = SimIo::new(2);
-    let (wal, _) = open(&disk).unwrap();
+    let (disk, wal) = new_log(2);
     append(&wal, b"one");
     let batch: [(u8, &[&[u8]]); 3] = [(1, &[b"two"]), (1, &[b"three"]), (1, &[b"four"])];
     wal.append_batch(batch).unwrap().wait().unwrap();
@@ -388,8 +383,7 @@ fn a_log_can_be_ended_on_a_full_disk_with_a_page_of_space_or_a_spare_segment() {
     disk.set_capacity(Some(used + 8192));
     assert_eq!(open(&disk).unwrap().1.last_lsn(), Lsn::new(30));
 
-    let disk = SimIo::new(3);
-    let (wal, _) = open(&disk).unwrap();
+    let (disk, wal) = new_log(3);
     (0..160).for_each(|_| _ = append(&wal, &[1; 64]));
     wal.checkpoint(Lsn::new(90));
     let oldest = wal.oldest_lsn();
@@ -408,8 +402,7 @@ fn a_log_can_be_ended_on_a_full_disk_with_a_page_of_space_or_a_spare_segment() {
 
 #[test]
 fn records_behind_a_torn_tail_stay_dead_when_their_numbers_were_used_again() {
-    let disk = SimIo::new(4);
-    let (wal, _) = open(&disk).unwrap();
+    let (disk, wal) = new_log(4);
     append(&wal, &[0; 450]);
     // One batch, three frames: none of them confirms another.
     for old in [&[1; 450], &[2; 450], &[3; 450]] {

@@ -1,14 +1,12 @@
 //! Pins keep records from being recycled.
 
-use quorate_wal::testkit::SimIo;
 use quorate_wal::{Error, Lsn};
 
-use crate::{append, open, segment};
+use crate::{append, new_log, open, segment};
 
 #[test]
 fn a_checkpoint_respects_the_least_pin_and_continues_when_it_is_dropped() {
-    let disk = SimIo::new(1);
-    let (wal, _) = open(&disk).unwrap();
+    let (disk, wal) = new_log(1);
     (0..100).for_each(|_| _ = append(&wal, &[5; 100]));
     let mut backup = wal.retain("backup", Lsn::new(60)).unwrap();
     let cdc = wal.retain("cdc", Lsn::new(10)).unwrap();
@@ -37,8 +35,7 @@ fn a_checkpoint_respects_the_least_pin_and_continues_when_it_is_dropped() {
 
 #[test]
 fn recycled_records_cannot_be_retained() {
-    let disk = SimIo::new(2);
-    let (wal, _) = open(&disk).unwrap();
+    let (_, wal) = new_log(2);
     (0..100).for_each(|_| _ = append(&wal, &[5; 100]));
     wal.checkpoint(Lsn::new(90));
     let Err(Error::Recycled { from, oldest }) = wal.retain("late", Lsn::new(3)).map(drop) else {
@@ -51,8 +48,7 @@ fn recycled_records_cannot_be_retained() {
 
 #[test]
 fn a_pin_outlives_a_failed_owner_of_the_log_without_harm() {
-    let disk = SimIo::new(3);
-    let (wal, _) = open(&disk).unwrap();
+    let (disk, wal) = new_log(3);
     append(&wal, b"one");
     let pin = wal.retain("orphan", Lsn::ZERO).unwrap();
     drop(wal);

@@ -3,7 +3,7 @@
 use quorate_wal::testkit::SimIo;
 use quorate_wal::{CorruptionProof, Error, Io as _, Lsn, Wal};
 
-use crate::{append, open, options, records, segment, shared};
+use crate::{append, new_log, open, options, records, segment, shared};
 
 /// Appends until the log has `segments` begun segments; returns the last LSN.
 fn fill(wal: &quorate_wal::Wal, segments: u64) -> Lsn {
@@ -121,8 +121,7 @@ fn power_may_fail_at_any_change_of_recovery_itself() {
 
 #[test]
 fn a_checkpoint_recycles_whole_segments_and_never_a_record_above_it() {
-    let disk = SimIo::new(4);
-    let (wal, _) = open(&disk).unwrap();
+    let (disk, wal) = new_log(4);
     let last = fill(&wal, 6);
     let before = wal.stats();
     wal.checkpoint(Lsn::new(30));
@@ -162,8 +161,7 @@ fn a_recycled_segments_old_frames_are_never_taken_for_new_ones() {
 
 #[test]
 fn opening_again_and_again_without_appending_does_not_make_the_log_grow() {
-    let disk = SimIo::new(6);
-    let (wal, _) = open(&disk).unwrap();
+    let (disk, wal) = new_log(6);
     append(&wal, b"once");
     drop(wal);
     for _ in 0..20 {

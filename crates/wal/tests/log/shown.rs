@@ -6,7 +6,7 @@ use std::thread;
 use quorate_wal::testkit::SimIo;
 use quorate_wal::{Error, Lsn, Wal};
 
-use crate::{TIMEOUT, open, options, shared};
+use crate::{TIMEOUT, new_log, open, options, shared};
 
 #[test]
 fn debug_output_needs_no_lock_and_shows_no_payload() {
@@ -38,8 +38,7 @@ fn debug_output_needs_no_lock_and_shows_no_payload() {
 
 #[test]
 fn a_refusal_can_be_unwrapped() {
-    let disk = SimIo::new(1);
-    let (wal, _) = open(&disk).unwrap();
+    let (disk, wal) = new_log(1);
     assert!(matches!(wal.append(1, &[&[0; 4096]]).unwrap_err(), Error::TooLarge { .. }));
     assert!(matches!(Wal::open(&options(), shared(&disk)).unwrap_err(), Error::Locked { .. }));
 }

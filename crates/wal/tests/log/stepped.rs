@@ -5,7 +5,7 @@ use std::collections::BTreeSet;
 use quorate_wal::testkit::SimIo;
 use quorate_wal::{Error, Lsn, Wal};
 
-use crate::{open, records};
+use crate::{new_log, open, records};
 
 fn staged(disk: &SimIo, count: u8) -> Wal {
     let (wal, _) = open(disk).unwrap();
@@ -107,8 +107,7 @@ fn a_batch_is_written_once_however_often_it_is_asked_to_be() {
 
 #[test]
 fn a_batch_that_fills_the_segment_rotates_on_its_way() {
-    let disk = SimIo::new(1);
-    let (wal, _) = open(&disk).unwrap();
+    let (disk, wal) = new_log(1);
     for i in 0..200_u8 {
         drop(wal.append(1, &[&[i; 200]]).unwrap());
         let mut batch = wal.begin_batch().unwrap().unwrap();

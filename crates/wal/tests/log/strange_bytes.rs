@@ -4,13 +4,12 @@ use proptest::prelude::*;
 use quorate_wal::inspect;
 use quorate_wal::testkit::SimIo;
 
-use crate::{DIR, append, open, records, segment, shared};
+use crate::{DIR, append, new_log, open, records, segment, shared};
 
 /// Bytes that look like a log here and there: zeros, pieces of a real one, noise.
 fn piece() -> impl Strategy<Value = Vec<u8>> {
     let real = {
-        let disk = SimIo::new(1);
-        let (wal, _) = open(&disk).unwrap();
+        let (disk, wal) = new_log(1);
         (0..30_u8).for_each(|n| {
             append(&wal, &[n; 50]);
         });
@@ -51,8 +50,7 @@ proptest! {
     fn what_is_delivered_from_a_damaged_log_was_appended(
         damage in piece(), at in 0..4000_usize, index in 1..4_u64,
     ) {
-        let disk = SimIo::new(3);
-        let (wal, _) = open(&disk).unwrap();
+        let (disk, wal) = new_log(3);
         for n in 0..100_u8 {
             append(&wal, &[n; 90]);
         }
@@ -78,8 +76,7 @@ proptest! {
         all in prop::collection::vec(prop::collection::vec((any::<u8>(), prop::collection::vec(any::<u8>(), 0..300)), 1..5), 1..40),
         seed in any::<u64>(),
     ) {
-        let disk = SimIo::new(seed);
-        let (wal, _) = open(&disk).unwrap();
+        let (disk, wal) = new_log(seed);
         let mut expected = Vec::new();
         for batch in &all {
             let parts: Vec<_> = batch.iter().map(|(kind, payload)| (*kind, [&payload[..]])).collect();

@@ -8,7 +8,7 @@ use std::thread;
 use quorate_wal::testkit::SimIo;
 use quorate_wal::{CorruptionProof, Error, Lsn, Options, StdIo, SyncPolicy, Tail, Wal};
 
-use crate::{TIMEOUT, append, block_on, open, options, segment, shared};
+use crate::{TIMEOUT, append, block_on, new_log, open, options, segment, shared};
 
 /// Everything the tail has to give now.
 fn drain(tail: &mut Tail) -> Vec<(u64, Vec<u8>)> {
@@ -36,8 +36,7 @@ fn a_tail_never_passes_what_is_durable() {
 
 #[test]
 fn a_tail_reads_frames_that_were_written_over_an_idle_watermark_it_has_seen() {
-    let disk = SimIo::new(1);
-    let (wal, _) = open(&disk).unwrap();
+    let (_, wal) = new_log(1);
     let mut tail = wal.tail(Lsn::ZERO).unwrap();
     for number in 1..40_u64 {
         append(&wal, &number.to_le_bytes());
@@ -73,8 +72,7 @@ fn a_tail_goes_through_rotations_restarts_and_copied_records() {
 #[test]
 fn a_tail_under_which_segments_are_recycled_says_so_wherever_it_stood() {
     for read_first in [0, 1, 30] {
-        let disk = SimIo::new(3);
-        let (wal, _) = open(&disk).unwrap();
+        let (_, wal) = new_log(3);
         (0..100).for_each(|_| _ = append(&wal, &[5; 100]));
         let mut tail = wal.tail(Lsn::ZERO).unwrap();
         for _ in 0..read_first {
@@ -99,8 +97,7 @@ fn a_tail_under_which_segments_are_recycled_says_so_wherever_it_stood() {
 
 #[test]
 fn a_tail_at_the_end_of_a_segment_that_is_recycled_continues_in_the_next() {
-    let disk = SimIo::new(8);
-    let (wal, _) = open(&disk).unwrap();
+    let (disk, wal) = new_log(8);
     // The tail has all there is, of the segment that is being written.
     let mut tail = wal.tail(Lsn::ZERO).unwrap();
     while wal.stats().retained_bytes < 3900 {
@@ -125,8 +122,7 @@ fn a_tail_at_the_end_of_a_segment_that_is_recycled_continues_in_the_next() {
 
 #[test]
 fn rot_of_what_was_acknowledged_is_an_error_and_no_end() {
-    let disk = SimIo::new(4);
-    let (wal, _) = open(&disk).unwrap();
+    let (disk, wal) = new_log(4);
     (0..3).for_each(|_| _ = append(&wal, b"payload"));
     disk.flip_bit(segment(1), 128 + 48 + 40, 1);
     let mut tail = wal.tail(Lsn::ZERO).unwrap();
@@ -173,8 +169,7 @@ fn blocked_tails_get_everything_written_by_many_threads_on_real_files_and_end_at
 
 #[test]
 fn awaiting_tails_and_subscribers_are_woken_and_end_when_the_log_goes() {
-    let disk = SimIo::new(5);
-    let (wal, _) = open(&disk).unwrap();
+    let (_, wal) = new_log(5);
     let (mut tail, watermark) = (wal.tail(Lsn::ZERO).unwrap(), wal.subscribe());
     let (told, recorded) = mpsc::channel();
     let readers: Vec<_> = (0..2)
@@ -202,8 +197,7 @@ fn awaiting_tails_and_subscribers_are_woken_and_end_when_the_log_goes() {
 
 #[test]
 fn an_await_that_is_given_up_loses_no_record_and_leaves_nothing_behind() {
-    let disk = SimIo::new(6);
-    let (wal, _) = open(&disk).unwrap();
+    let (_, wal) = new_log(6);
     let mut tail = wal.tail(Lsn::ZERO).unwrap();
     for _ in 0..10 {
         let mut context = Context::from_waker(Waker::noop());
@@ -215,8 +209,7 @@ fn an_await_that_is_given_up_loses_no_record_and_leaves_nothing_behind() {
 
 #[test]
 fn a_poisoned_log_gives_its_tails_what_is_durable_and_then_the_cause() {
-    let disk = SimIo::new(7);
-    let (wal, _) = open(&disk).unwrap();
+    let (disk, wal) = new_log(7);
     append(&wal, b"safe");
     let mut tail = wal.tail(Lsn::ZERO).unwrap();
     let begun = Arc::new(Barrier::new(2));

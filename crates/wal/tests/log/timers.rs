@@ -3,7 +3,6 @@
 //! When a thread sleeps cannot be seen from outside, so each test is run a number of times: where the wake-up is lost,
 //! most of them hang.
 
-use std::sync::Arc;
 use std::sync::mpsc::{self, Receiver};
 use std::thread;
 use std::time::Duration;
@@ -20,7 +19,7 @@ const TICK: Duration = Duration::from_millis(1);
 fn open(sync: SyncPolicy) -> (Gate, Wal) {
     let gate = Gate::new();
     let options = options().segment_bytes(1 << 20).sync(sync);
-    let (wal, _) = Wal::open(&options, Arc::new(gate.clone())).unwrap();
+    let (wal, _) = Wal::open(&options, gate.io()).unwrap();
     (gate, wal)
 }
 

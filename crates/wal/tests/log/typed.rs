@@ -1,11 +1,10 @@
 //! Values in a log: what comes back, and what is notified apart.
 
-use quorate_wal::testkit::SimIo;
 use quorate_wal::typed::{Entry, TypedError, TypedWal, decode};
 use quorate_wal::{Durability, Error, Lsn, Record};
 use serde::{Deserialize, Serialize};
 
-use crate::{append, open};
+use crate::{append, new_log, open};
 
 #[derive(Serialize, Deserialize, Debug, PartialEq, Clone)]
 struct Moved {
@@ -24,8 +23,7 @@ fn moved(who: &str, steps: u32) -> Moved {
 
 #[test]
 fn values_come_back_in_order_after_a_crash_and_other_kinds_are_passed_over() {
-    let disk = SimIo::new(1);
-    let (wal, _) = open(&disk).unwrap();
+    let (disk, wal) = new_log(1);
     let log = TypedWal::new(wal.clone());
     log.append(&moved("ann", 1)).unwrap().wait().unwrap();
     append(&wal, b"of kind 1");
@@ -50,8 +48,7 @@ fn values_come_back_in_order_after_a_crash_and_other_kinds_are_passed_over() {
 
 #[test]
 fn the_payload_is_a_version_byte_and_postcard() {
-    let disk = SimIo::new(2);
-    let (wal, _) = open(&disk).unwrap();
+    let (disk, wal) = new_log(2);
     TypedWal::new(wal.clone()).append(&moved("ann", 300)).unwrap().wait().unwrap();
     let mut tail = wal.tail(Lsn::ZERO).unwrap();
     let record = tail.try_next().unwrap().unwrap();

@@ -8,9 +8,10 @@ use std::thread;
 use std::time::Duration;
 
 use quorate_wal::testkit::SimIo;
-use quorate_wal::{Error, Io, IoFile, Lead, Lsn, Maintenance, Options, Recovery, StdIo, SyncPolicy, Wal};
+use quorate_wal::{Error, Io, Lead, Lsn, Maintenance, Options, Recovery, StdIo, SyncPolicy, Wal};
 
-use crate::{TIMEOUT, block_on, open, options, records, shared};
+use crate::intercept::{Call, intercept};
+use crate::{TIMEOUT, block_on, new_log, open, options, records, shared};
 
 /// A disk whose syncs wait until they are let through.
 #[derive(Clone)]
@@ -32,11 +33,6 @@ struct Permits {
     closed: bool,
     waiting: u64,
     let_through: u64,
-}
-
-struct GatedFile {
-    file: Arc<dyn IoFile>,
-    gate: Arc<(Mutex<Permits>, Condvar)>,
 }
 
 impl Gate {
@@ -79,68 +75,24 @@ impl Gate {
     pub fn syncs(&self) -> u64 {
         self.open.0.lock().unwrap().let_through
     }
-}
 
-impl IoFile for GatedFile {
-    fn pread(&self, buf: &mut [u8], offset: u64) -> std::io::Result<usize> {
-        self.file.pread(buf, offset)
-    }
-    fn pwrite(&self, buf: &[u8], offset: u64) -> std::io::Result<usize> {
-        self.file.pwrite(buf, offset)
-    }
-    fn len(&self) -> std::io::Result<u64> {
-        self.file.len()
-    }
-    fn sync_data(&self) -> std::io::Result<()> {
-        let mut permits = self.gate.0.lock().unwrap();
-        permits.waiting += 1;
-        self.gate.1.notify_all();
-        let mut permits = self.gate.1.wait_while(permits, |permits| permits.closed).unwrap();
-        permits.waiting -= 1;
-        permits.let_through += 1;
-        drop(permits);
-        self.file.sync_data()
-    }
-}
-
-impl Io for Gate {
-    fn open(
-        &self,
-        path: &std::path::Path,
-        mode: quorate_wal::io::OpenMode,
-    ) -> std::io::Result<Arc<dyn IoFile>> {
-        let file = self.disk.open(path, mode)?;
-        Ok(Arc::new(GatedFile { file, gate: Arc::clone(&self.open) }))
-    }
-    fn rename(&self, from: &std::path::Path, to: &std::path::Path) -> std::io::Result<()> {
-        self.disk.rename(from, to)
-    }
-    fn remove(&self, path: &std::path::Path) -> std::io::Result<()> {
-        self.disk.remove(path)
-    }
-    fn list(&self, dir: &std::path::Path) -> std::io::Result<Vec<String>> {
-        self.disk.list(dir)
-    }
-    fn create_dir(&self, dir: &std::path::Path) -> std::io::Result<()> {
-        self.disk.create_dir(dir)
-    }
-    fn sync_dir(&self, dir: &std::path::Path) -> std::io::Result<()> {
-        self.disk.sync_dir(dir)
-    }
-    fn lock(&self, path: &std::path::Path) -> std::io::Result<Box<dyn quorate_wal::io::LockGuard>> {
-        self.disk.lock(path)
-    }
-    fn fill_random(&self, bytes: &mut [u8]) -> std::io::Result<()> {
-        self.disk.fill_random(bytes)
-    }
-    fn monotonic(&self) -> Duration {
-        let now = self.disk.monotonic();
-        self.clock.latest_nanos.fetch_max(nanos(now), Ordering::SeqCst);
-        self.clock.count.fetch_add(1, Ordering::SeqCst);
-        now
-    }
-    fn unix_ms(&self) -> u64 {
-        self.disk.unix_ms()
+    /// The disk as the log sees it.
+    pub fn io(&self) -> Arc<dyn Io> {
+        let gate = self.clone();
+        intercept(&self.disk, move |call| {
+            if let Call::Sync = call {
+                let mut permits = gate.open.0.lock().unwrap();
+                permits.waiting += 1;
+                gate.open.1.notify_all();
+                let mut permits = gate.open.1.wait_while(permits, |permits| permits.closed).unwrap();
+                permits.waiting -= 1;
+                permits.let_through += 1;
+            } else if let Call::Clock(now) = call {
+                gate.clock.latest_nanos.fetch_max(nanos(now), Ordering::SeqCst);
+                gate.clock.count.fetch_add(1, Ordering::SeqCst);
+            }
+            Ok(())
+        })
     }
 }
 
@@ -158,7 +110,7 @@ pub fn await_until(otherwise: &str, mut is_so: impl FnMut() -> bool) {
 
 pub fn gated() -> (Gate, Wal) {
     let gate = Gate::new();
-    let (wal, _) = Wal::open(&options().segment_bytes(1 << 20), Arc::new(gate.clone())).unwrap();
+    let (wal, _) = Wal::open(&options().segment_bytes(1 << 20), gate.io()).unwrap();
     (gate, wal)
 }
 
@@ -216,8 +168,7 @@ fn try_lead_returns_at_once_while_another_leads_and_its_records_are_still_writte
 
 #[test]
 fn try_lead_alone_writes_and_syncs_in_the_callers_thread() {
-    let disk = SimIo::new(1);
-    let (wal, _) = open(&disk).unwrap();
+    let (_, wal) = new_log(1);
     assert_eq!(wal.try_lead().unwrap(), Lead::Led(Lsn::ZERO), "nothing to do");
     wal.stage(1, &[b"a"]).unwrap();
     wal.stage(1, &[b"b"]).unwrap();
@@ -229,8 +180,7 @@ fn try_lead_alone_writes_and_syncs_in_the_callers_thread() {
 
 #[test]
 fn futures_are_woken_by_the_flusher_on_any_executor() {
-    let disk = SimIo::new(1);
-    let (wal, _) = open(&disk).unwrap();
+    let (_, wal) = new_log(1);
     assert_eq!(block_on(wal.append(1, &[b"awaited"]).unwrap()).unwrap(), Lsn::new(1));
     let all: Vec<_> = (0..100).map(|_| wal.append(1, &[b"x"]).unwrap()).collect();
     for append in all {
@@ -259,8 +209,7 @@ fn a_thousand_futures_on_one_thread_share_few_syncs() {
 
 #[test]
 fn a_poisoned_log_wakes_futures_and_callbacks_with_the_error() {
-    let disk = SimIo::new(1);
-    let (wal, _) = open(&disk).unwrap();
+    let (disk, wal) = new_log(1);
     let calls = Arc::new(AtomicU64::new(0));
     let counted = Arc::clone(&calls);
     wal.on_durable(Arc::new(move |_| {
@@ -324,7 +273,7 @@ fn dropping_the_last_handle_fails_waiters_and_nothing_is_written_after_the_unloc
         assert!(awaited.as_mut().poll(&mut Context::from_waker(Waker::noop())).is_pending());
         let dropped = scope.spawn(move || drop(wal));
         assert!(matches!(block_on(awaited), Err(Error::Dropped { .. })), "told at once");
-        let refused = Wal::open(&options(), Arc::new(gate.clone())).map(drop);
+        let refused = Wal::open(&options(), gate.io()).map(drop);
         assert!(matches!(refused, Err(Error::Locked { .. })), "a sync is under way: {refused:?}");
         gate.open();
         dropped.join().unwrap();

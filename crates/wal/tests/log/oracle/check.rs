@@ -67,7 +67,7 @@ impl World {
                 Ok(Some(record)) => record,
                 Ok(None) => break,
                 // The power may fail while reading.
-                Err(Error::Io { .. }) if self.disk.is_dark() => return false,
+                Err(Error::Io { .. }) if self.disk.is_powered_off() => return false,
                 Err(error) => panic!("{error}"),
             };
             assert_eq!(record.lsn.get(), expected);

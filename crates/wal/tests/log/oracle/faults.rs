@@ -32,7 +32,7 @@ impl World {
     }
 
     pub fn note_cut(&mut self, what: &'static str) {
-        if self.disk.is_dark() {
+        if self.disk.is_powered_off() {
             self.seen.note(what);
         }
     }
@@ -53,7 +53,7 @@ impl World {
     }
 
     pub fn kill(&mut self) {
-        if self.disk.is_dark() {
+        if self.disk.is_powered_off() {
             return self.crash();
         }
         self.note_marks();
@@ -126,7 +126,7 @@ impl World {
             // Frees disk space.
             self.disk.set_capacity(None);
             self.seen.note("recovery met a full disk");
-        } else if !self.disk.is_dark() {
+        } else if !self.disk.is_powered_off() {
             self.seen.note("recovery met a failed sync or write");
         }
         self.note_cut(match self.known.ending_at {

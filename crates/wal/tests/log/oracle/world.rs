@@ -197,7 +197,7 @@ impl World {
     }
 
     fn stop_between_write_and_sync(&mut self) {
-        if self.chance.one_in(2) && !self.disk.is_dark() {
+        if self.chance.one_in(2) && !self.disk.is_powered_off() {
             self.seen.note("the process died between write and sync");
             self.kill();
         } else {
@@ -227,7 +227,7 @@ impl World {
         self.note_cut(went);
         if format!("{done:?}").contains("Failed") {
             self.seen.note("the disk was full");
-        } else if !self.disk.is_dark() {
+        } else if !self.disk.is_powered_off() {
             self.seen.note(did);
         }
         self.machine().task_completed(task, done);
