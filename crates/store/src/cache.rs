@@ -179,7 +179,7 @@ impl Store {
         bytes.saturating_mul(self.config().shards) > self.cache.disk_room.backlog_bytes_max
     }
 
-    /// Its memory. O(keyspaces).
+    /// How much memory the store uses. O(keyspaces).
     pub fn memory(&self) -> MemoryUse {
         let Cache { hits, misses, evictions, .. } = self.cache;
         let changes_bytes = self.changes.bytes();

@@ -43,7 +43,7 @@ impl Changes {
     /// How long their memory should be kept without writes. Getting it back costs a tenth of a write's time.
     pub const KEPT_FOR: Duration = Duration::from_secs(3);
 
-    /// Their memory.
+    /// The memory that these changes take, in bytes.
     pub fn bytes(&self) -> usize {
         self.bytes.len() + self.taken.len() + size_of_val(&self.places[..]) + self.cold.bytes()
     }
@@ -169,7 +169,7 @@ impl Changes {
                 entries.push(Entry { hashed, kind, bytes, checkpoint: self.checkpoint });
             }
         }
-        // Only if two keys have one token.
+        // The entries can be out of order only if two keys have the same token.
         if !entries.is_sorted_by(|a, b| a.hashed < b.hashed) {
             entry::keep_first(entries);
         }

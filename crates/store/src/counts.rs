@@ -24,7 +24,7 @@ pub(crate) struct Counts {
     pub unevictable_bytes: u64,
     /// Records with a value that expire, or have.
     pub expiring: u64,
-    /// When they do.
+    /// The times at which the records expire.
     pub expiries: Expiries,
 }
 

@@ -147,21 +147,22 @@ impl Store {
         });
         let next = damaged.iter().find(|bucket| Some(**bucket) > self.damage.last).or(damaged.first());
         let Some(&bucket) = next.filter(|_| !self.damage.is_fetching) else { return };
-        let wanted =
-            self.at_hand(bucket.keyspace).wanted(&self.ordered(bucket.keyspace, bucket.partition, ALL).0);
+        let wanted = self
+            .available_values(bucket.keyspace)
+            .wanted(&self.ordered(bucket.keyspace, bucket.partition, ALL).0);
         (self.damage.is_fetching, self.damage.last) = (true, Some(bucket));
         self.fetch_values(bucket.keyspace, bucket.partition, wanted, Purpose::Rewrite);
     }
 
-    /// The cold values of a damaged bucket are at hand. If one is missing, a later attempt fetches them again.
+    /// The cold values of a damaged bucket are in memory. If one is missing, a later attempt fetches them again.
     pub(crate) fn finish_rewrite(&mut self, bucket: BucketId) {
         self.damage.is_fetching = false;
         let BucketId { keyspace, partition } = bucket;
         let slot = self.slot(partition);
         self.keyspace(keyspace).sweep_bucket(slot);
-        let mut at_hand = self.at_hand(keyspace);
+        let mut available = self.available_values(keyspace);
         let copy = |(hashed, held): (HashedKey<'_>, Held<'_>)| {
-            let fetched = if held.is_cold() { Some(at_hand.value(hashed, held)?) } else { None };
+            let fetched = if held.is_cold() { Some(available.value(hashed, held)?) } else { None };
             let held = match &fetched {
                 Some(Ok(value)) => held.with(value, Residency::Cached),
                 Some(Err(Unreadable::Io)) => return None,

@@ -30,7 +30,7 @@ fn cell(round: u64) -> u8 {
 pub(crate) struct Cells(u32);
 
 impl Cells {
-    /// Those of `from ..= through`.
+    /// The cells that cover the times `from..=through`.
     pub fn between(from: Timestamp, through: Timestamp) -> Cells {
         let (first, last) = (from.0 >> CELL_BITS, through.0 >> CELL_BITS);
         let mut cells = Cells::default();

@@ -34,13 +34,13 @@ pub(crate) enum Kind {
     Marks = 5,
 }
 
-/// One entry, checked.
+/// One entry of a run, whose encoding has been checked.
 #[derive(Clone, Copy, Debug)]
 pub(crate) struct Entry<'a> {
     /// Empty for [`Kind::Marks`], which thus comes first.
     pub hashed: HashedKey<'a>,
     pub kind: Kind,
-    /// All of it.
+    /// The whole encoded entry.
     pub bytes: &'a [u8],
     /// The last checkpoint of its run.
     pub checkpoint: u64,

@@ -52,7 +52,7 @@ pub enum DiskError {
         dir: PathBuf,
         /// The directory's owner.
         found: Box<Identity>,
-        /// This node.
+        /// The identity of the node that tried to open the directory.
         expected: Box<Identity>,
     },
     /// The directory has data, but a required file is missing. Nothing was changed.
@@ -226,7 +226,7 @@ pub enum Damage {
     /// Trailing bytes.
     #[error("{extra} bytes follow its end")]
     Long {
-        /// How many.
+        /// The number of bytes after the end.
         extra: u64,
     },
     /// The file is intact, but not the one that the manifest names.
@@ -241,7 +241,7 @@ pub enum Damage {
     /// An invalid record.
     #[error("it has an invalid record: {0}")]
     Entry(EntryInvalid),
-    /// Its fields do not fill it.
+    /// The lengths of the fields do not add up to the length of the data.
     #[error("its fields do not fit its length")]
     Fields,
 }

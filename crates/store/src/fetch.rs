@@ -1,4 +1,7 @@
-//! Reads from runs. The store asks for them, and its owner carries them out in any thread.
+//! Reads of values that are not in memory. The store asks for them, and its owner carries them out in any thread.
+//!
+//! A shard must not wait for the disk, so a `get` of an evicted value returns a ticket, and the caller repeats the call when the
+//! fetch is done. If the key was overwritten in between, the second call finds the new record and ignores the fetched value.
 //!
 //! ```text
 //! get ─► Pending(ticket)     take_fetches ─► Fetch::run ─► Fetched
@@ -7,7 +10,7 @@
 //!
 //! Invariants:
 //! - a call is repeated on the state after the fetch, so its answer is never older than the moment at which it is given;
-//! - fetched values are at hand until [`Store::release_fetched`], however little memory there is;
+//! - fetched values stay in memory until [`Store::release_fetched`], however little memory there is;
 //! - a value is used only if it has the hash that the record names.
 
 use std::collections::VecDeque;
@@ -41,7 +44,7 @@ pub enum Unreadable {
     Io,
 }
 
-/// A cold value.
+/// A value that is to be read from a run.
 #[derive(Clone, Debug)]
 pub(crate) struct Wanted {
     pub token: Token,
@@ -85,7 +88,7 @@ pub(crate) enum Purpose {
 
 #[derive(Clone, Debug)]
 pub(crate) enum Job {
-    /// Of one bucket, in (token, key) order.
+    /// Reads values of one bucket, in (token, key) order.
     Values {
         bucket: BucketId,
         wanted: Vec<Wanted>,
@@ -166,14 +169,14 @@ impl Fetched {
 #[derive(Debug, Default)]
 pub(crate) struct Fetches {
     queued: VecDeque<Fetch>,
-    /// Retries, until [`Fetches::resume`].
+    /// Failed fetches, which are tried again after [`Fetches::resume`].
     delayed: Vec<Fetch>,
-    /// Since the last write that has stopped waiting for a value.
+    /// The number of retries since a write last stopped waiting for a value.
     pub retries: u32,
     in_flight_bytes: usize,
     last_ticket: u64,
     /// Between [`Store::on_fetched`] and [`Store::release_fetched`].
-    at_hand: Option<FetchedValues>,
+    available: Option<FetchedValues>,
 }
 
 impl Fetches {
@@ -194,14 +197,14 @@ impl Fetches {
 }
 
 /// The values of a keyspace's cold records that are in memory: those of the last fetch, and those that no run has yet.
-pub(crate) struct AtHand<'a> {
+pub(crate) struct AvailableValues<'a> {
     store: &'a Store,
     keyspace: KeyspaceId,
     /// Without those before the last key that was asked for: the next key is usually the first.
     fetched: &'a [FetchedValue],
 }
 
-impl<'a> AtHand<'a> {
+impl<'a> AvailableValues<'a> {
     /// The value of a cold record. Ask in the order of the keys.
     #[inline]
     pub fn value(&mut self, hashed: HashedKey<'_>, held: Held<'_>) -> Option<Result<Bytes, Unreadable>> {
@@ -284,7 +287,7 @@ impl Store {
         hashed: HashedKey<'_>,
     ) -> Access<Result<Option<Record>, Unreadable>> {
         let held = self.unchecked(keyspace, hashed).expect("it was just found");
-        if let Some(record) = self.at_hand(keyspace).record(hashed, held) {
+        if let Some(record) = self.available_values(keyspace).record(hashed, held) {
             self.cache.hits += u64::from(held.checkpoint > self.runs.checkpoint());
             return Access::Ready(record.map(Some));
         }
@@ -293,9 +296,9 @@ impl Store {
         Access::Pending(self.fetch_values(keyspace, hashed.token.partition(), wanted, Purpose::Read))
     }
 
-    pub(crate) fn at_hand(&self, keyspace: KeyspaceId) -> AtHand<'_> {
-        let fetched = self.fetches.at_hand.as_ref().filter(|it| it.bucket.keyspace == keyspace);
-        AtHand { store: self, keyspace, fetched: fetched.map_or(&[], |it| &it.values) }
+    pub(crate) fn available_values(&self, keyspace: KeyspaceId) -> AvailableValues<'_> {
+        let fetched = self.fetches.available.as_ref().filter(|it| it.bucket.keyspace == keyspace);
+        AvailableValues { store: self, keyspace, fetched: fetched.map_or(&[], |it| &it.values) }
     }
 
     /// [`Store::page`], with values on disk fetched as by [`Store::get`], but not cached. An error names a key that can't be read.
@@ -308,19 +311,19 @@ impl Store {
     ) -> Access<Result<Page, LostValue>> {
         let (found, done) =
             self.ordered(keyspace, partition, Bounds { start, limit: limit.max(1), bytes_max });
-        let (mut entries, mut at_hand) = (Vec::with_capacity(found.len()), self.at_hand(keyspace));
+        let (mut entries, mut available) = (Vec::with_capacity(found.len()), self.available_values(keyspace));
         let mut keys = joined(found.iter().map(|(hashed, _)| hashed.key));
         for &(hashed, held) in &found {
             let key = keys.split_to(hashed.key.len());
-            match at_hand.record(hashed, held) {
+            match available.record(hashed, held) {
                 Some(Ok(record)) => entries.push((key, record)),
                 Some(Err(_)) => return Access::Ready(Err(LostValue { keyspace, token: hashed.token, key })),
                 // Evicted during the fetch. A shorter page is as good.
-                None if self.fetches.at_hand.is_some() && !entries.is_empty() => {
+                None if self.fetches.available.is_some() && !entries.is_empty() => {
                     return Access::Ready(Ok(Page { entries, done: false }));
                 }
                 None => {
-                    let wanted = at_hand.wanted(&found);
+                    let wanted = available.wanted(&found);
                     return Access::Pending(self.fetch_values(keyspace, partition, wanted, Purpose::Once));
                 }
             }
@@ -366,7 +369,7 @@ impl Store {
             Outcome::Values(values) => {
                 let (bucket, purpose) = (values.bucket, values.purpose);
                 self.note_lost(&values);
-                self.fetches.at_hand = Some(values);
+                self.fetches.available = Some(values);
                 if purpose == Purpose::Rewrite {
                     self.finish_rewrite(bucket);
                 }
@@ -377,7 +380,7 @@ impl Store {
 
     /// Caches or frees the values of the last fetch.
     pub fn release_fetched(&mut self) {
-        let Some(FetchedValues { bucket, values, purpose: Purpose::Read }) = self.fetches.at_hand.take()
+        let Some(FetchedValues { bucket, values, purpose: Purpose::Read }) = self.fetches.available.take()
         else {
             return;
         };
@@ -434,7 +437,7 @@ impl Store {
     ) -> Result<Option<Record>, Unreadable> {
         let Some(held) = self.held(keyspace, token, key) else { return Ok(None) };
         let hashed = HashedKey { token, key };
-        if let Some(record) = self.at_hand(keyspace).record(hashed, held) {
+        if let Some(record) = self.available_values(keyspace).record(hashed, held) {
             return record.map(Some);
         }
         let mut reader = ValueReader::new(&self.runs, BucketId { keyspace, partition: token.partition() }, 1);

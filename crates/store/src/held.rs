@@ -26,9 +26,9 @@ const PINNED_BYTES_MAX: usize = 16;
 /// Where a record's value is.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum Residency {
-    /// In memory, for good.
+    /// The value is in memory and is never evicted.
     Pinned,
-    /// In memory, until it is evicted.
+    /// The value is in memory and may be evicted.
     Cached,
     /// In a run only, or in the changes that will be one.
     Cold,

@@ -58,7 +58,7 @@ pub struct HintStatus {
     pub durable: u64,
     /// Hints taken, those not yet synced too.
     pub taken: u64,
-    /// Their bytes.
+    /// The size of these hints in bytes.
     pub bytes: u64,
     /// When the oldest was taken, wall milliseconds since the Unix epoch, at most a second too early.
     pub oldest_wall_ms: Option<u64>,
@@ -77,7 +77,7 @@ pub struct HintLogs {
 
 impl HintLogs {
     /// The hint logs of the data directory `data_dir`; reads each of them once. Open the directory itself first
-    /// ([`disk::open`]): its lock covers these.
+    /// ([`disk::open_lazily`]): its lock covers these.
     pub fn open(io: Arc<dyn Io>, data_dir: &Path, options: HintOptions) -> Result<HintLogs, DiskError> {
         let dir = data_dir.join("hints");
         let mut logs = HintLogs {

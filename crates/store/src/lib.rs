@@ -111,17 +111,16 @@ mod slab;
 mod testing;
 mod unpublished;
 mod usage;
-mod walk;
 
 pub use cache::{MemoryLimits, MemoryUse};
 pub use changes::Changes;
 pub use counts::Totals;
 pub use damage::LostValue;
 pub use digest::{BucketDigest, record_digest};
+pub use disk::legacy::walk::Walk;
 pub use error::{Damage, DiskError};
 pub use fetch::{Fetch, Fetched, Unreadable};
 pub use held::Held;
 pub use hint::{Hint, HintNumber};
 pub use memory::{Access, Page, Store, StoreConfig, Ticket};
 pub use outline::{Listing, key_digest};
-pub use walk::Walk;

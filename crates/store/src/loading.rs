@@ -1,4 +1,7 @@
-//! The lazy start: partitions are loaded from the runs one by one, those that are asked for first.
+//! Loads the partitions from the runs after a start, one by one, so that a node can serve before it has read all its keys.
+//!
+//! Recovery only sorts the log by partition. If a request needs partition 3,000 while partition 10 is being loaded, 3,000 goes
+//! first: its keys are read from the runs, its log entries are replayed on top, and then the request continues.
 //!
 //! Invariants:
 //! - a partition's records, seal and digest are used only when it is loaded;
@@ -28,7 +31,7 @@ const RECORD_BYTES: u64 = 40;
 
 #[derive(Debug, Default)]
 pub(crate) struct Loading {
-    /// By partition; empty once all are loaded.
+    /// The state of each partition that is not loaded yet. The list is empty once all are loaded.
     unloaded: Vec<Option<Unloaded>>,
     /// How many are not loaded.
     left: usize,
@@ -43,9 +46,9 @@ pub(crate) struct Loading {
 #[derive(Clone, Copy, Debug, Default)]
 struct Unloaded {
     phase: Phase,
-    /// Its last entry of the log.
+    /// The last log entry that waits for this partition.
     last: Option<Place>,
-    /// Its entries that are applied.
+    /// How many of its waiting log entries have been applied.
     replayed: usize,
 }
 

@@ -48,7 +48,7 @@ pub enum LogEntry<'a> {
         keyspace: KeyspaceId,
         /// The key.
         key: &'a [u8],
-        /// Promise and chain.
+        /// The key's promise and its chain of recent changes, encoded as a record.
         vote: RecordRef<'a>,
         /// The record.
         record: Option<RecordRef<'a>>,
@@ -65,7 +65,7 @@ pub enum LogEntry<'a> {
     Truncation {
         /// The keyspace, which the configuration may not know any more.
         keyspace: KeyspaceId,
-        /// Up to where.
+        /// The time up to which its records are deleted.
         mark: TruncationMark,
     },
 }
@@ -115,7 +115,7 @@ pub enum EntryInvalid {
     /// A tombstone with bytes after its key.
     #[error("a tombstone with {bytes} bytes of value")]
     TombstoneWithValue {
-        /// How many.
+        /// The number of bytes.
         bytes: usize,
     },
     /// A partition that the ring does not have.
@@ -127,7 +127,7 @@ pub enum EntryInvalid {
     /// Bytes after an entry of fixed size.
     #[error("{bytes} bytes too many")]
     TooLong {
-        /// How many.
+        /// The number of bytes.
         bytes: usize,
     },
 }

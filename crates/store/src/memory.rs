@@ -189,7 +189,7 @@ impl Store {
         let (wanted, stub) = (Wanted::of(hashed, held), held.stub());
         let mut lost = held.with(&stub, Residency::Cold);
         lost.record.expiry = incoming.expiry;
-        let (partition, fetched) = (hashed.token.partition(), self.at_hand(id).value(hashed, held));
+        let (partition, fetched) = (hashed.token.partition(), self.available_values(id).value(hashed, held));
         let is_retry = fetched == Some(Err(Unreadable::Io)) && self.fetches.may_retry();
         let Some(fetched) = fetched.filter(|_| !is_retry) else {
             let ticket = self.fetch_values(id, partition, vec![wanted], Purpose::Once);

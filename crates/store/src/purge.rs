@@ -1,4 +1,8 @@
-//! Purges: dropping dead records without letting late writes resurrect them.
+//! Purges drop tombstones and expired records without letting late writes bring their keys back.
+//!
+//! Suppose that a key was written at time 3 and deleted at 5. Once the tombstone is dropped, a delayed copy of the write would
+//! look like a new key. A purge up to 7 therefore leaves a *seal* at 7 on the bucket, by which the owner recognises that write as
+//! too old.
 //!
 //! Invariants:
 //! - a purge depends only on the records and its timestamp, so equal replicas drop the same records;

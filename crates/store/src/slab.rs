@@ -51,7 +51,7 @@ impl Slot {
         Slot { index: index.to_le_bytes(), len: len.to_le_bytes() }
     }
 
-    /// Its number among those of its size.
+    /// The slot's index within its size class.
     pub fn index(self) -> usize {
         (u32::from_le_bytes(self.index) & !(1 << POOL_BIT)) as usize
     }
@@ -89,10 +89,10 @@ pub(crate) struct Slab([Classes; 2]);
 
 /// The records of one pool.
 struct Classes {
-    /// By [`class_of`].
+    /// The size classes, indexed by [`class_of`].
     shared: Box<[SizeClass]>,
     large: Vec<Box<[u8]>>,
-    /// Of all slots in use.
+    /// The total size of the slots in use.
     bytes: usize,
 }
 

@@ -38,7 +38,7 @@ impl ColdEntries {
         ColdEntries(HashTable::with_capacity(self.0.len()))
     }
 
-    /// Their memory.
+    /// The memory that these values take, in bytes.
     pub fn bytes(&self) -> usize {
         self.0.len() * size_of::<Place>()
     }

@@ -15,9 +15,9 @@ use crate::error::DiskError;
 pub struct Catalog {
     /// The seed of the tokens by which the runs are sorted.
     pub hash_seed: u64,
-    /// By id.
+    /// The summary of each keyspace, sorted by id.
     pub keyspaces: Vec<KeyspaceSummary>,
-    /// From the oldest to the newest.
+    /// The runs, from the oldest to the newest.
     pub runs: Vec<RunFile>,
     /// Up to where the runs have the log's entries of partition p, at p modulo the length; empty if that is not known.
     ///
@@ -36,7 +36,7 @@ pub struct KeyspaceSummary {
     pub newest: Timestamp,
     /// The latest seal of any partition.
     pub sealed: Timestamp,
-    /// Its counts.
+    /// The counts of the keyspace's records.
     pub totals: Totals,
 }
 
@@ -53,7 +53,7 @@ pub struct RunFile {
     pub bytes: u64,
     /// Where its directory begins.
     pub directory_at: u64,
-    /// Its records, removals and marks.
+    /// The number of records, removals and marks in the run.
     pub entries: u64,
     /// When it was written or last scrubbed, wall milliseconds.
     pub verified_ms: u64,
@@ -97,7 +97,7 @@ impl Catalog {
         self.keyspaces.iter().map(|keyspace| keyspace.totals.keys + keyspace.totals.tombstones).sum()
     }
 
-    /// See [`Catalog::applied`].
+    /// The LSN up to which the runs contain the log entries of `partition`.
     pub(super) fn applied_of(&self, partition: PartitionId) -> Lsn {
         self.applied.get(partition.shard(self.applied.len().max(1))).copied().unwrap_or(Lsn::ZERO)
     }

@@ -19,6 +19,7 @@ use quorate_wal::io::{LockGuard, OpenMode};
 use quorate_wal::{Io, IoFile, Lsn, Wal};
 
 use super::catalog::{Catalog, KeyspaceSummary, RunFile, runs_dir};
+use super::legacy::image::Images;
 use super::manifest::Manifest;
 use super::merge::lock_checkpoints;
 use super::run::{Run, RunOptions, RunWriter};
@@ -35,16 +36,16 @@ pub struct Checkpoints {
     pub(super) catalog: Catalog,
     pub(super) runs: Runs,
     pub(super) options: RunOptions,
-    /// Those that every shard has applied. A shard that has not may still read the values under a newer one.
+    /// The truncations that every shard has applied. A shard that has not applied a newer one may still read the values it hides.
     pub(super) truncations: Truncations,
-    /// Of each shard, for the next checkpoint.
+    /// The changes that the shards have added to the next checkpoint, in the order of the shards.
     taken: Vec<Taken>,
     /// Runs that are removed when the next manifest is durable.
     pub(super) retired: Vec<PathBuf>,
     /// Removed runs that are still open. Closing one frees its space, which may take seconds: the merges do that.
     pub(super) unlinked: Vec<Arc<dyn IoFile>>,
     bytes_written: u64,
-    pub(super) images: super::image::Images,
+    pub(super) images: Images,
     _lock: Arc<dyn LockGuard>,
 }
 
@@ -102,7 +103,7 @@ impl Checkpoints {
             retired: Vec::new(),
             unlinked: Vec::new(),
             bytes_written: 0,
-            images: super::image::Images::default(),
+            images: Images::default(),
             _lock: lock,
         }
     }
@@ -112,12 +113,12 @@ impl Checkpoints {
         &self.manifest
     }
 
-    /// Its runs and keyspaces.
+    /// The runs and keyspaces that the current manifest names.
     pub fn catalog(&self) -> &Catalog {
         &self.catalog
     }
 
-    /// Its runs, for [`Store::set_runs`](crate::Store::set_runs) after each checkpoint and merge.
+    /// The open runs. Pass them to [`Store::set_runs`](crate::Store::set_runs) after each checkpoint and merge.
     pub fn runs(&self) -> &Runs {
         &self.runs
     }
@@ -257,7 +258,7 @@ impl Checkpoints {
         }
     }
 
-    /// Only after a manifest was published.
+    /// Removes the files of replaced runs. This is safe only after a manifest without them was published.
     pub(super) fn remove_retired(&mut self) {
         let is_left = |error: std::io::Error| error.kind() != std::io::ErrorKind::NotFound;
         self.retired.retain(|path| self.io.remove(path).is_err_and(is_left));

@@ -25,7 +25,7 @@ const CRC_BYTES: usize = 4;
 pub(crate) struct Kind {
     pub magic: [u8; 8],
     pub version: u32,
-    /// Longest file, bytes.
+    /// The largest valid size of such a file.
     pub bytes_max: u64,
 }
 

@@ -16,7 +16,7 @@ use super::envelope::{self, Kind};
 use crate::error::DiskError;
 
 const KIND: Kind = Kind { magic: *b"QRMANIF\n", version: 2, bytes_max: 64 << 20 };
-/// Without a catalog.
+/// The manifest of release 0.1.0, which names the parts of an image and has no catalog.
 const KIND_OF_IMAGE: Kind = Kind { version: 1, ..KIND };
 
 /// The contents of the manifest file.

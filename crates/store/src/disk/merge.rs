@@ -36,7 +36,7 @@ const SAMPLED_PART_MIN: u64 = 8;
 /// Chooses and carries out the merges of a directory, step by step. A long merge pauses for those of newer runs.
 #[derive(Default)]
 pub struct Merger {
-    /// The last one goes on; each is of newer runs than the one before.
+    /// Only the last merge is active. Each one covers newer runs than the one before it, which it has paused.
     merges: Vec<Merge>,
     /// Runs that are worth rewriting, by id, each with its live bytes.
     wasteful: Vec<(u64, u64)>,
@@ -72,7 +72,7 @@ pub enum MergeStep {
 }
 
 struct Merge {
-    /// As of its beginning.
+    /// The runs as they were when the merge began.
     runs: Runs,
     truncations: Truncations,
     inputs: Range<usize>,
@@ -80,7 +80,7 @@ struct Merge {
     writer: RunWriter,
     /// It is given up if the disk has less free space than this.
     margin_bytes: u64,
-    /// By the id of each input.
+    /// The read buffer of each input, by the id of its run.
     read_ahead: BTreeMap<u64, ReadAhead>,
 }
 

@@ -1,4 +1,8 @@
-//! Recovery: opens the runs, then replays the log.
+//! Recovery opens the runs that the manifest names, and replays the log on top of them.
+//!
+//! Shards add their changes to a checkpoint at different moments. If one had applied the log up to LSN 100 and another up to 120,
+//! the replay starts at 101 and skips the entries of the second up to 120. Applying those again would not be harmless: an old
+//! write could bring back a key whose tombstone has been purged since.
 
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
@@ -10,13 +14,12 @@ use quorate_wal::{Io, Lsn, Options, Recovery, TailState, Wal};
 use super::catalog::{Catalog, runs_dir};
 use super::checkpoints::{Checkpoints, remove_unnamed_runs};
 use super::identity::Identity;
-use super::image::{self, parts_dir};
+use super::legacy::image::{self, parts_dir};
+use super::legacy::migration::{self, migrate};
 use super::manifest::{self, Manifest};
-use super::migration::{self, migrate};
 use super::runs::Runs;
 use super::topology::{FirstTopology, ensure_topology};
 use super::{ensure_dir, lock, names};
-use crate::changes::Changes;
 use crate::error::DiskError;
 use crate::log::{self, LogEntry};
 use crate::memory::{Store, StoreConfig};
@@ -57,7 +60,7 @@ pub struct Opened {
 pub struct RecoveryReport {
     /// The checkpoint's number; 0 if there was none.
     pub checkpoint: u64,
-    /// Its records.
+    /// The number of records in that checkpoint.
     pub checkpoint_records: u64,
     /// Records of the log replayed on top.
     pub log_records: u64,
@@ -70,27 +73,6 @@ pub struct RecoveryReport {
 /// Where the log of the data directory `dir` is.
 pub fn wal_dir(dir: &Path) -> PathBuf {
     dir.join("wal")
-}
-
-/// Opens or creates the data directory `dir`, and reads all durable data into memory. Its checkpoints are
-/// [full images](Checkpoints::begin).
-///
-/// O(records). On a [`DiskError`], nothing is overwritten. `wall_ms` only seeds the generation.
-pub fn open(io: Arc<dyn Io>, dir: &Path, options: OpenOptions, wall_ms: u64) -> Result<Opened, DiskError> {
-    let mut opened = open_files(io, dir, options, &Format::AsFound, wall_ms)?;
-    opened.checkpoints.unlinked.clear();
-    for store in &mut opened.stores {
-        store.finish_fetches()?;
-        // Open runs would keep their space after the next full image.
-        (store.changes, store.runs) = (Changes::default(), Runs::default());
-        if let Some(lost) = store.lost_values().keys().next() {
-            return Err(DiskError::value_lost(dir, &lost.key));
-        }
-    }
-    if let Some(damage) = opened.checkpoints.runs.take_damage().into_iter().find(|it| it.bucket.is_some()) {
-        return Err(damage.error);
-    }
-    Ok(opened)
 }
 
 /// Opens or creates the data directory `dir`. The stores load their partitions through [`Store::take_fetches`], and their
@@ -108,8 +90,8 @@ pub fn open_lazily(
     open_files(io, dir, options, &Format::Runs(topology), wall_ms)
 }
 
-/// What a directory is to have after it was opened.
-enum Format {
+/// Whether a directory keeps the format of its checkpoint when it is opened, or is migrated to runs.
+pub(super) enum Format {
     AsFound,
     Runs(Option<FirstTopology>),
 }
@@ -127,7 +109,7 @@ struct Found {
     catalog: Option<Catalog>,
 }
 
-fn open_files(
+pub(super) fn open_files(
     io: Arc<dyn Io>,
     dir: &Path,
     options: OpenOptions,

@@ -105,7 +105,7 @@ pub struct DiskSpace {
     dir: PathBuf,
     limits: SpaceLimits,
     reserve: Reserve,
-    /// By the clock of `io`; 0 until the first attempt.
+    /// When to create the reserve again, by the clock of `io`. It is 0 until the first attempt.
     refill_due_ms: AtomicU64,
     /// The free bytes and those of the reserve at the last check.
     usable_bytes: AtomicU64,

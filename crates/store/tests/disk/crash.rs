@@ -7,7 +7,7 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 
 use quorate_store::DiskError;
-use quorate_store::disk::{self, CheckpointRun, FirstTopology, Opened, PartDone};
+use quorate_store::disk::Opened;
 use quorate_store::log;
 use quorate_types::{Generation, KeyspaceId, Record, Timestamp, TruncationMark};
 use quorate_wal::testkit::{SimIo, SplitMix};
@@ -75,18 +75,22 @@ impl World {
             self.sim.cut_power_after(1 + self.chance.below(operations));
         }
         let shards = 1 + self.chance.below(2) as usize;
-        match self.disk.try_open(shards) {
+        match self.disk.try_open(self.disk.options(shards)) {
             Ok(mut node) => {
                 self.check(&node);
                 let steps = self.chance.below(30);
                 if let Err(error) = (0..steps).try_for_each(|_| self.step(&mut node)) {
-                    assert!(self.sim.is_dark(), "seed {}: {error}", self.seed);
+                    assert!(self.sim.is_powered_off(), "seed {}: {error}", self.seed);
                 }
             }
-            Err(error) => assert!(self.sim.is_dark(), "seed {}: {error}", self.seed),
+            Err(error) => assert!(self.sim.is_powered_off(), "seed {}: {error}", self.seed),
         }
-        self.completed.cuts += u64::from(self.sim.is_dark());
-        if self.sim.is_dark() || self.chance.one_in(2) { self.sim.cut_power() } else { self.sim.kill() }
+        self.completed.cuts += u64::from(self.sim.is_powered_off());
+        if self.sim.is_powered_off() || self.chance.one_in(2) {
+            self.sim.cut_power();
+        } else {
+            self.sim.kill();
+        }
     }
 
     fn check(&mut self, node: &Opened) {
@@ -177,45 +181,21 @@ impl World {
 
     fn raise_ceiling(&mut self, node: &mut Opened) -> Result<(), DiskError> {
         let ceiling = Timestamp(self.acked_ceiling.0.max(node.clock_start.0) + 1 + self.chance.below(50));
-        let mut payload = Vec::new();
-        log::encode_ceiling(&mut payload, ceiling);
-        node.wal.append(log::KIND_CLOCK_CEILING, &[&payload])?.wait()?;
+        append(node, log::KIND_CLOCK_CEILING, |out| log::encode_ceiling(out, ceiling))?;
         self.acked_ceiling = ceiling;
         Ok(())
     }
 
-    /// A fuzzy checkpoint: writes go on between the slices.
+    /// Writes go on during the checkpoint. Some checkpoints are left unpublished.
     fn checkpoint(&mut self, node: &mut Opened) -> Result<(), DiskError> {
-        let shards = node.stores.len();
-        let run = node.checkpoints.begin(shards)?;
-        let ceiling = self.acked_ceiling.max(node.clock_start);
-        let mut done = Vec::new();
-        for shard in 0..shards {
-            done.push(self.part(node, &run, shard)?);
+        let (format, ceiling) = (self.disk.format, self.acked_ceiling.max(node.clock_start));
+        let write = |node: &mut Opened| if self.chance.one_in(2) { self.write_some(node) } else { Ok(()) };
+        let unpublished = format.collect(node, ceiling, write)?;
+        if !self.chance.one_in(4) {
+            unpublished.publish(node)?;
+            self.completed.checkpoints += 1;
         }
-        if self.chance.one_in(4) {
-            return Ok(());
-        }
-        node.checkpoints.publish(run, done, &node.wal, ceiling)?;
-        self.completed.checkpoints += 1;
         Ok(())
-    }
-
-    fn part(&mut self, node: &mut Opened, run: &CheckpointRun, shard: usize) -> Result<PartDone, DiskError> {
-        let applied = if self.relaxed { node.wal.last_lsn() } else { node.wal.durable_lsn() };
-        let mut writer = run.part(shard, applied)?;
-        let mut walk = node.stores[shard].begin_walk();
-        loop {
-            let mut slice = Vec::new();
-            let more = walk.next_slice(&node.stores[shard], &mut slice, 2000);
-            writer.write(&slice)?;
-            if !more {
-                return writer.finish();
-            }
-            if self.chance.one_in(2) {
-                self.write_some(node)?;
-            }
-        }
     }
 }
 
@@ -224,6 +204,12 @@ fn every_acknowledged_write_survives_power_cuts_around_checkpoints() {
     let mut all = Completed::default();
     for seed in 0..seeds() {
         let mut world = World::new(seed);
+        // A third of the directories begin with full images, and are migrated.
+        if seed % 3 == 0 {
+            world.disk.format = Format::Images;
+            (0..6).for_each(|_| world.live());
+            world.disk.format = Format::Runs;
+        }
         (0..8).for_each(|_| world.live());
         world.sim.cut_power();
         world.check(&world.disk.open(1));
@@ -243,8 +229,8 @@ fn a_first_start_cut_off_at_any_step_is_finished_by_the_next() {
             let sim = SimIo::new(seed);
             let disk = Disk::on(Arc::new(sim.clone()));
             sim.cut_power_after(operations);
-            let first = disk.try_open(2).map(drop);
-            let done = !sim.is_dark();
+            let first = disk.try_open(disk.options(2)).map(drop);
+            let done = !sim.is_powered_off();
             assert_eq!(first.is_ok(), done, "seed {seed}, cut at {operations}: {first:?}");
             sim.cut_power();
             let mut node = disk.open(1);
@@ -262,12 +248,12 @@ fn a_first_start_cut_off_at_any_step_is_finished_by_the_next() {
 
 #[test]
 fn a_checkpoint_cut_off_at_any_step_loses_nothing() {
-    for shards in [1, 2] {
+    for (format, shards) in [(Format::Runs, 1), (Format::Runs, 2), (Format::Images, 1), (Format::Images, 2)] {
         let base = SimIo::new(9);
-        let disk = Disk::on(Arc::new(base.clone()));
+        let disk = Disk::on(Arc::new(base.clone())).with(format);
         let mut node = disk.open(shards);
         (0..80u8).for_each(|i| write(&mut node, KEYSPACE, &[i], &put(1, &"v".repeat(500))));
-        checkpoint(&mut node, Timestamp(0)).unwrap();
+        disk.checkpoint(&mut node, Timestamp(0)).unwrap();
         (40..120u8).for_each(|i| write(&mut node, KEYSPACE, &[i], &put(2, &"w".repeat(500))));
         let expected = contents(&node.stores);
         drop(node);
@@ -277,16 +263,18 @@ fn a_checkpoint_cut_off_at_any_step_loses_nothing() {
             operations += 1;
             for seed in 0..6 {
                 let sim = base.fork(seed);
-                let disk = Disk::on(Arc::new(sim.clone()));
+                let disk = Disk::on(Arc::new(sim.clone())).with(format);
                 let mut node = disk.open(shards);
                 sim.cut_power_after(operations);
-                done = checkpoint(&mut node, Timestamp(5)).is_ok();
-                assert_eq!(done, !sim.is_dark());
+                let is_published = disk.checkpoint(&mut node, Timestamp(5)).is_ok();
+                done = !sim.is_powered_off();
+                // A run counts even if the power fails while the log is truncated after it.
+                assert!(is_published == done || (is_published && format == Format::Runs));
                 drop(node);
                 sim.cut_power();
                 let node = disk.open(3 - shards);
                 assert_eq!(contents(&node.stores), expected, "cut at {operations}, seed {seed}");
-                assert!(!done || node.report.checkpoint == 2);
+                assert!(!is_published || node.report.checkpoint == 2);
             }
         }
         assert!(operations > 8, "only {operations} operations");
@@ -295,18 +283,20 @@ fn a_checkpoint_cut_off_at_any_step_loses_nothing() {
 
 #[test]
 fn a_failed_sync_leaves_the_old_checkpoint_or_the_new_and_the_node_can_try_again() {
-    // Two parts and the manifest are synced; the log already is.
-    for syncs in 1..=3 {
+    // One run or two parts are synced, and then the manifest; the log already is.
+    for (format, syncs) in
+        [(Format::Runs, 1), (Format::Runs, 2), (Format::Images, 1), (Format::Images, 2), (Format::Images, 3)]
+    {
         let sim = SimIo::new(syncs);
-        let disk = Disk::on(Arc::new(sim.clone()));
+        let disk = Disk::on(Arc::new(sim.clone())).with(format);
         let mut node = disk.open(2);
         (0..60u8).for_each(|i| write(&mut node, KEYSPACE, &[i], &put(1, "v")));
-        checkpoint(&mut node, Timestamp(0)).unwrap();
+        disk.checkpoint(&mut node, Timestamp(0)).unwrap();
         (30..90u8).for_each(|i| write(&mut node, KEYSPACE, &[i], &put(2, "w")));
         let expected = contents(&node.stores);
         sim.fail_sync_after(syncs);
-        checkpoint(&mut node, Timestamp(0)).unwrap_err();
-        checkpoint(&mut node, Timestamp(0)).unwrap();
+        disk.checkpoint(&mut node, Timestamp(0)).unwrap_err();
+        disk.checkpoint(&mut node, Timestamp(0)).unwrap();
         drop(node);
         sim.cut_power();
         assert_eq!(contents(&disk.open(1).stores), expected);
@@ -322,9 +312,7 @@ fn replaying_twice_is_replaying_once() {
         write(&mut node, KEYSPACE, &[i % 20], &put(u64::from(i.reverse_bits()) + 1, &i.to_string()));
     }
     let once = contents(&node.stores);
-    drop(node);
-    let mut node = disk.open(2);
-    assert_eq!(contents(&node.stores), once);
+    let mut node = disk.restart(node, 2);
     for i in 0..100u8 {
         apply(&mut node.stores, KEYSPACE, &[i % 20], &put(u64::from(i.reverse_bits()) + 1, &i.to_string()));
     }
@@ -333,24 +321,20 @@ fn replaying_twice_is_replaying_once() {
 
 #[test]
 fn a_first_start_cut_off_at_any_step_never_passes_for_one_beside_data() {
-    let first = FirstTopology { in_empty: b"empty".to_vec(), beside_data: b"older".to_vec() };
-    let open = |disk: &Disk| {
-        disk::open_lazily(Arc::clone(&disk.io), &disk.dir, disk.options(1), Some(first.clone()), WALL_MS)
-    };
     for operations in 1.. {
         let sim = SimIo::new(operations);
         let disk = Disk::on(Arc::new(sim.clone()));
         sim.cut_power_after(operations);
-        drop(open(&disk));
-        let done = !sim.is_dark();
+        drop(disk.try_open(disk.options(1)));
+        let done = !sim.is_powered_off();
         sim.cut_power();
-        assert_eq!(open(&disk).unwrap().topology, Some(b"empty".to_vec()), "cut at {operations}");
+        assert_eq!(disk.open(1).topology, Some(b"empty".to_vec()), "cut at {operations}");
         if done {
             break;
         }
     }
     // A directory of a release that knew no such file.
-    let disk = Disk::real();
+    let disk = Disk::real().with(Format::Images);
     assert_eq!(disk.open(1).topology, None);
-    assert_eq!(open(&disk).unwrap().topology, Some(b"older".to_vec()));
+    assert_eq!(disk.with(Format::Runs).open(1).topology, Some(b"older".to_vec()));
 }

@@ -52,9 +52,13 @@ impl World {
             (0..self.chance.below(60)).try_for_each(|_| self.step(&mut hints))
         });
         if let Err(error) = lived {
-            assert!(self.sim.is_dark(), "seed {}: {error}", self.seed);
+            assert!(self.sim.is_powered_off(), "seed {}: {error}", self.seed);
         }
-        if self.sim.is_dark() || self.chance.one_in(2) { self.sim.cut_power() } else { self.sim.kill() }
+        if self.sim.is_powered_off() || self.chance.one_in(2) {
+            self.sim.cut_power();
+        } else {
+            self.sim.kill();
+        }
     }
 
     fn check(&mut self, hints: &mut HintLogs) -> Result<(), DiskError> {

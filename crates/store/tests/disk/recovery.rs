@@ -35,31 +35,26 @@ fn the_log_alone_brings_everything_back_whatever_the_number_of_shards() {
     }
     write(&mut node, KEYSPACE, &key(5), &Record::tombstone(version(900)));
     write(&mut node, REMOVED, &key(5), &put(1, "kept though no config names the keyspace"));
-    let expected = contents(&node.stores);
-    drop(node);
     for shards in [2, 1, 3, 8] {
-        let node = disk.open(shards);
+        node = disk.restart(node, shards);
         assert_eq!(node.stores.len(), shards);
-        assert_eq!(contents(&node.stores), expected);
         assert_eq!(node.report.log_records, 502);
     }
 }
 
 #[test]
-fn snapshot_plus_log() {
+fn the_log_is_replayed_on_top_of_the_checkpoint() {
     for shards in [1, 2] {
         let disk = Disk::real();
         let mut node = disk.open(shards);
         for i in 0..200 {
             write(&mut node, KEYSPACE, &key(i), &put(1, "before"));
         }
-        checkpoint(&mut node, Timestamp(0)).unwrap();
+        disk.checkpoint(&mut node, Timestamp(0)).unwrap();
         write(&mut node, KEYSPACE, &key(1), &put(2, "after"));
         write(&mut node, KEYSPACE, &key(2), &Record::tombstone(version(2)));
         let expected = contents(&node.stores);
-        drop(node);
-        let node = disk.open(shards);
-        assert_eq!(contents(&node.stores), expected);
+        let node = disk.restart(node, shards);
         assert_eq!(expected[&(KEYSPACE, key(1))], put(2, "after"));
         assert_eq!(expected[&(KEYSPACE, key(2))], Record::tombstone(version(2)));
         assert_eq!((node.report.checkpoint, node.report.checkpoint_records), (1, 200));
@@ -69,90 +64,88 @@ fn snapshot_plus_log() {
 
 #[test]
 fn a_truncation_survives_the_log_and_the_checkpoint_and_hides_what_is_replayed_after_it() {
-    let disk = Disk::real();
-    let mut node = disk.open(2);
-    (0..200).for_each(|i| write(&mut node, KEYSPACE, &key(i), &put(u64::from(i) + 1, "before")));
-    write(&mut node, REMOVED, &key(1), &put(1, "of another keyspace"));
-    truncate(&mut node, KEYSPACE, TruncationMark(Timestamp(150))).unwrap();
-    let expected = contents(&node.stores);
-    assert_eq!(expected.len(), 50 + 1);
-    drop(node);
-    // From the log alone, then from a checkpoint alone, each with another number of shards.
-    let mut node = disk.open(1);
-    assert_eq!(contents(&node.stores), expected);
-    checkpoint(&mut node, Timestamp(0)).unwrap();
-    drop(node);
-    let mut node = disk.open(3);
-    assert_eq!((node.report.log_records, node.report.checkpoint_records), (0, 51));
-    assert_eq!(contents(&node.stores), expected);
-    // A hint of before, that comes late.
-    write(&mut node, KEYSPACE, &key(7), &put(8, "before"));
-    assert_eq!(contents(&node.stores), expected);
-    drop(node);
-    assert_eq!(contents(&disk.open(2).stores), expected);
+    for format in FORMATS {
+        let disk = Disk::real().with(format);
+        let mut node = disk.open(2);
+        (0..200).for_each(|i| write(&mut node, KEYSPACE, &key(i), &put(u64::from(i) + 1, "before")));
+        write(&mut node, REMOVED, &key(1), &put(1, "of another keyspace"));
+        truncate(&mut node, KEYSPACE, TruncationMark(Timestamp(150))).unwrap();
+        let expected = contents(&node.stores);
+        assert_eq!(expected.len(), 50 + 1);
+        // From the log alone, then from a checkpoint alone, each with another number of shards.
+        let mut node = disk.restart(node, 1);
+        disk.checkpoint(&mut node, Timestamp(0)).unwrap();
+        let mut node = disk.restart(node, 3);
+        assert_eq!((node.report.log_records, node.report.checkpoint_records), (0, 51));
+        // A hint from before the truncation arrives late.
+        write(&mut node, KEYSPACE, &key(7), &put(8, "before"));
+        assert_eq!(contents(&node.stores), expected);
+        disk.restart(node, 2);
+    }
 }
 
 #[test]
 fn the_log_is_cut_and_old_parts_go() {
-    let disk = Disk::real();
-    let mut node = disk.open(2);
-    let value = "v".repeat(1000);
-    for round in 1..=5 {
-        for i in 0..100 {
-            write(&mut node, KEYSPACE, &key(i), &put(round, &value));
+    for format in FORMATS {
+        let disk = Disk::real().with(format);
+        let mut node = disk.open(2);
+        let value = "v".repeat(1000);
+        for round in 1..=5 {
+            for i in 0..100 {
+                write(&mut node, KEYSPACE, &key(i), &put(round, &value));
+            }
+            disk.checkpoint(&mut node, Timestamp(0)).unwrap();
+            if format == Format::Images {
+                let parts = disk.io.list(&disk.dir.join("checkpoints")).unwrap();
+                assert_eq!(parts, [format!("{round:010}-00.part"), format!("{round:010}-01.part")]);
+            }
         }
-        checkpoint(&mut node, Timestamp(0)).unwrap();
-        let parts = disk.io.list(&disk.dir.join("checkpoints")).unwrap();
-        assert_eq!(parts, [format!("{round:010}-00.part"), format!("{round:010}-01.part")]);
+        assert!(node.wal.oldest_lsn() > quorate_wal::Lsn::new(450), "{}", node.wal.oldest_lsn());
+        disk.restart(node, 1);
     }
-    assert!(node.wal.oldest_lsn() > quorate_wal::Lsn::new(450), "{}", node.wal.oldest_lsn());
-    let expected = contents(&node.stores);
-    drop(node);
-    assert_eq!(contents(&disk.open(1).stores), expected);
 }
 
 #[test]
-fn writes_between_the_walks_of_two_shards_are_replayed() {
-    let disk = Disk::real();
-    let mut node = disk.open(2);
-    (0..100).for_each(|i| write(&mut node, KEYSPACE, &key(i), &put(1, "old")));
-    let run = node.checkpoints.begin(2).unwrap();
-    let mut done = vec![part(&run, 0, &node, 100).unwrap()];
-    (0..100).for_each(|i| write(&mut node, KEYSPACE, &key(i), &put(2, "new")));
-    done.insert(0, part(&run, 1, &node, 100).unwrap());
-    node.checkpoints.publish(run, done, &node.wal, Timestamp(0)).unwrap();
-    assert_eq!(node.checkpoints.manifest().replay_point.get(), 100);
-    let expected = contents(&node.stores);
-    drop(node);
-    let node = disk.open(2);
-    assert_eq!(node.report.log_records, 100);
-    assert_eq!(contents(&node.stores), expected);
+fn writes_between_two_shards_of_a_checkpoint_are_replayed() {
+    for format in FORMATS {
+        let disk = Disk::real().with(format);
+        let mut node = disk.open(2);
+        (0..100).for_each(|i| write(&mut node, KEYSPACE, &key(i), &put(1, "old")));
+        let mut unwritten = 0..100;
+        let unpublished = format.collect(&mut node, Timestamp(0), |node| {
+            unwritten.by_ref().for_each(|i| write(node, KEYSPACE, &key(i), &put(2, "new")));
+            Ok(())
+        });
+        unpublished.unwrap().publish(&mut node).unwrap();
+        assert_eq!(node.checkpoints.manifest().replay_point.get(), 100);
+        assert_eq!(disk.restart(node, 2).report.log_records, 100);
+    }
 }
 
 #[test]
 fn the_clock_starts_above_every_ceiling_in_manifest_and_log() {
-    let disk = Disk::real();
-    let mut node = disk.open(1);
-    assert_eq!(node.clock_start, Timestamp(0));
-    raise(&mut node, Timestamp(1_000));
-    drop(node);
-    let mut node = disk.open(1);
-    assert_eq!(node.clock_start, Timestamp(1_000));
-    checkpoint(&mut node, Timestamp(2_000)).unwrap();
-    drop(node);
-    let mut node = disk.open(1);
-    assert_eq!((node.clock_start, node.report.log_records), (Timestamp(2_000), 0));
-    raise(&mut node, Timestamp(1_500));
-    drop(node);
-    assert_eq!(disk.open(1).clock_start, Timestamp(2_000));
+    for format in FORMATS {
+        let disk = Disk::real().with(format);
+        let mut node = disk.open(1);
+        assert_eq!(node.clock_start, Timestamp(0));
+        raise(&mut node, Timestamp(1_000));
+        drop(node);
+        let mut node = disk.open(1);
+        assert_eq!(node.clock_start, Timestamp(1_000));
+        disk.checkpoint(&mut node, Timestamp(2_000)).unwrap();
+        drop(node);
+        let mut node = disk.open(1);
+        assert_eq!((node.clock_start, node.report.log_records), (Timestamp(2_000), 0));
+        raise(&mut node, Timestamp(1_500));
+        drop(node);
+        assert_eq!(disk.open(1).clock_start, Timestamp(2_000));
+    }
 }
 
 fn mark(node: &mut Opened, kind: u8, key: &[u8], through: u64) {
     let partition = Token::of(key, SEED).partition();
     let mark = PartitionMark { keyspace: KEYSPACE, partition, through: Timestamp(through) };
-    let mut payload = Vec::new();
-    log::encode_partition_mark(&mut payload, mark);
-    node.wal.append(kind, &[&payload]).unwrap().wait().unwrap();
+    append(node, kind, |out| log::encode_partition_mark(out, mark)).unwrap();
 }
 
 fn seals(stores: &[Store]) -> BTreeSet<(u16, Timestamp)> {
@@ -161,33 +154,33 @@ fn seals(stores: &[Store]) -> BTreeSet<(u16, Timestamp)> {
 
 #[test]
 fn seals_and_purges_are_replayed_in_their_place_among_the_writes_and_survive_the_checkpoint() {
-    let disk = Disk::real();
-    let mut node = disk.open(2);
-    write(&mut node, KEYSPACE, b"gone", &Record::tombstone(version(5)));
-    write(&mut node, KEYSPACE, b"kept", &Record::tombstone(version(5)));
-    mark(&mut node, KIND_PURGE, b"gone", 7);
-    mark(&mut node, KIND_SEAL, b"kept", 8);
-    write(&mut node, KEYSPACE, b"late", &Record::tombstone(version(6)));
-    mark(&mut node, KIND_PURGE, b"late", 5);
-    drop(node);
-    let mut node = disk.open(3);
-    let held: Vec<Vec<u8>> = contents(&node.stores).into_keys().map(|(_, key)| key).collect();
-    assert_eq!(held, [b"kept", b"late"]);
-    let sealed = [(b"gone", 7), (b"kept", 8), (b"late", 5)]
-        .map(|(key, through)| (Token::of(key, SEED).partition().0, Timestamp(through)));
-    assert_eq!(seals(&node.stores), BTreeSet::from(sealed));
-    checkpoint(&mut node, Timestamp(0)).unwrap();
-    drop(node);
-    let node = disk.open(1);
-    assert_eq!((node.report.log_records, seals(&node.stores)), (0, BTreeSet::from(sealed)));
+    for format in FORMATS {
+        let disk = Disk::real().with(format);
+        let mut node = disk.open(2);
+        write(&mut node, KEYSPACE, b"gone", &Record::tombstone(version(5)));
+        write(&mut node, KEYSPACE, b"kept", &Record::tombstone(version(5)));
+        mark(&mut node, KIND_PURGE, b"gone", 7);
+        mark(&mut node, KIND_SEAL, b"kept", 8);
+        write(&mut node, KEYSPACE, b"late", &Record::tombstone(version(6)));
+        mark(&mut node, KIND_PURGE, b"late", 5);
+        drop(node);
+        let mut node = disk.open(3);
+        let held: Vec<Vec<u8>> = contents(&node.stores).into_keys().map(|(_, key)| key).collect();
+        assert_eq!(held, [b"kept", b"late"]);
+        let sealed = [(b"gone", 7), (b"kept", 8), (b"late", 5)]
+            .map(|(key, through)| (Token::of(key, SEED).partition().0, Timestamp(through)));
+        assert_eq!(seals(&node.stores), BTreeSet::from(sealed));
+        disk.checkpoint(&mut node, Timestamp(0)).unwrap();
+        drop(node);
+        let node = disk.open(1);
+        assert_eq!((node.report.log_records, seals(&node.stores)), (0, BTreeSet::from(sealed)));
+    }
 }
 
 /// Logs and applies the drop of a key's bucket. Returns the number of its records.
 fn drop_bucket(node: &mut Opened, key: &[u8]) -> usize {
     let bucket = BucketId { keyspace: KEYSPACE, partition: Token::of(key, SEED).partition() };
-    let mut payload = Vec::new();
-    log::encode_drop(&mut payload, bucket);
-    node.wal.append(KIND_DROP, &[&payload]).unwrap().wait().unwrap();
+    append(node, KIND_DROP, |out| log::encode_drop(out, bucket)).unwrap();
     let shard = bucket.partition.shard(node.stores.len());
     node.stores[shard].drop_bucket(bucket)
 }
@@ -211,7 +204,7 @@ fn a_drop_removes_the_earlier_records_and_seal_of_its_bucket_wherever_a_checkpoi
         steps[..checkpoint_at].iter().for_each(|step| step(&mut node));
         drop(node);
         let mut node = disk.open(2);
-        checkpoint(&mut node, Timestamp(0)).unwrap();
+        disk.checkpoint(&mut node, Timestamp(0)).unwrap();
         steps[checkpoint_at..].iter().for_each(|step| step(&mut node));
         drop(node);
         let stores = disk.open(3).stores;
@@ -223,49 +216,37 @@ fn a_drop_removes_the_earlier_records_and_seal_of_its_bucket_wherever_a_checkpoi
 }
 
 #[test]
-fn buckets_that_are_dropped_during_the_walk_of_a_checkpoint_stay_dropped() {
-    let disk = Disk::real();
-    let mut node = disk.open(1);
-    (0..200).for_each(|i| write(&mut node, KEYSPACE, &key(i), &put(1, "v")));
-    let run = node.checkpoints.begin(1).unwrap();
-    let mut writer = run.part_with(0, node.wal.durable_lsn(), &node.stores[0].preamble()).unwrap();
-    let (mut walk, mut dropped) = (node.stores[0].begin_walk(), 0);
-    for i in 0..200 {
-        dropped += drop_bucket(&mut node, &key(i));
-        let mut slice = Vec::new();
-        let more = walk.next_slice(&node.stores[0], &mut slice, 100);
-        writer.write(&slice).unwrap();
-        if !more {
-            break;
-        }
+fn buckets_that_are_dropped_during_a_checkpoint_stay_dropped() {
+    for format in FORMATS {
+        let disk = Disk::real().with(format);
+        let mut node = disk.open(1);
+        (0..200).for_each(|i| write(&mut node, KEYSPACE, &key(i), &put(1, &"v".repeat(500))));
+        let (mut keys, mut dropped) = ((0..).map(key), 0);
+        let unpublished = format.collect(&mut node, Timestamp(0), |node| {
+            dropped += drop_bucket(node, &keys.next().unwrap());
+            Ok(())
+        });
+        unpublished.unwrap().publish(&mut node).unwrap();
+        let node = disk.restart(node, 2);
+        let left = contents(&node.stores).len();
+        assert!(left == 200 - dropped && node.report.checkpoint_records as usize > left);
     }
-    node.checkpoints.publish(run, vec![writer.finish().unwrap()], &node.wal, Timestamp(0)).unwrap();
-    let expected = contents(&node.stores);
-    drop(node);
-    let node = disk.open(2);
-    assert!(expected.len() == 200 - dropped && node.report.checkpoint_records as usize > expected.len());
-    assert_eq!(contents(&node.stores), expected);
 }
 
 fn raise(node: &mut Opened, ceiling: Timestamp) {
-    let mut payload = Vec::new();
-    log::encode_ceiling(&mut payload, ceiling);
-    node.wal.append(KIND_CLOCK_CEILING, &[&payload]).unwrap().wait().unwrap();
+    append(node, KIND_CLOCK_CEILING, |out| log::encode_ceiling(out, ceiling)).unwrap();
 }
 
 #[test]
 fn an_abandoned_checkpoint_changes_nothing_and_its_files_go() {
-    let disk = Disk::real();
-    let mut node = disk.open(1);
-    (0..50).for_each(|i| write(&mut node, KEYSPACE, &key(i), &put(1, "v")));
-    let run = node.checkpoints.begin(1).unwrap();
-    drop(parts(&node, &run, 100).unwrap());
-    let expected = contents(&node.stores);
-    drop(node);
-    let mut node = disk.open(1);
-    assert_eq!(disk.io.list(&disk.dir.join("checkpoints")).unwrap(), Vec::<String>::new());
-    assert_eq!(contents(&node.stores), expected);
-    checkpoint(&mut node, Timestamp(0)).unwrap();
-    drop(node);
-    assert_eq!(contents(&disk.open(1).stores), expected);
+    for format in FORMATS {
+        let disk = Disk::real().with(format);
+        let mut node = disk.open(1);
+        (0..50).for_each(|i| write(&mut node, KEYSPACE, &key(i), &put(1, "v")));
+        format.collect(&mut node, Timestamp(0), |_| Ok(())).unwrap();
+        let mut node = disk.restart(node, 1);
+        assert_eq!(disk.io.list(&disk.dir.join(format.folder())).unwrap(), Vec::<String>::new());
+        disk.checkpoint(&mut node, Timestamp(0)).unwrap();
+        disk.restart(node, 1);
+    }
 }

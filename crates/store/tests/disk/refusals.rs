@@ -10,23 +10,23 @@ use quorate_wal::Lsn;
 
 use crate::support::*;
 
-/// A directory with a checkpoint and some log behind it.
-fn filled() -> Disk {
-    let disk = Disk::real();
+/// A directory with a checkpoint and some log after it. Whatever `format` wrote it, it is opened as the programs do.
+fn filled(format: Format) -> Disk {
+    let disk = Disk::real().with(format);
     let mut node = disk.open(1);
     (0..20u8).for_each(|i| write(&mut node, KEYSPACE, &[i], &put(1, "v")));
-    checkpoint(&mut node, Timestamp(0)).unwrap();
+    disk.checkpoint(&mut node, Timestamp(0)).unwrap();
     (20..30u8).for_each(|i| write(&mut node, KEYSPACE, &[i], &put(1, "v")));
     node.wal.close().unwrap();
-    disk
+    disk.with(Format::Runs)
 }
 
 /// All files with their bytes, the logs' own housekeeping left out.
 fn files(disk: &Disk) -> BTreeMap<PathBuf, Vec<u8>> {
     let mut files = BTreeMap::new();
-    for sub in ["", "checkpoints", "wal"] {
+    for sub in ["", "checkpoints", "runs", "wal"] {
         let dir = disk.dir.join(sub);
-        for name in disk.io.list(&dir).unwrap() {
+        for name in disk.io.list(&dir).unwrap_or_default() {
             if let Ok(bytes) = disk.io.read(&dir.join(&name), 1 << 30) {
                 files.insert(dir.join(name), bytes);
             }
@@ -49,10 +49,10 @@ fn refused_unchanged(disk: &Disk) -> DiskError {
 
 #[test]
 fn another_nodes_directory() {
-    let disk = filled();
+    let disk = filled(Format::Runs);
     let mut options = disk.options(1);
     options.identity = Identity { node: NodeId::of_name("n2"), node_name: "n2".into(), ..identity() };
-    let Err(error) = disk::open(disk.io.clone(), &disk.dir, options, WALL_MS) else { panic!("opened") };
+    let Err(error) = disk.try_open(options) else { panic!("opened") };
     let expected = "belongs to node n1 of cluster ring, this is node n2 of cluster ring: start that node, or give \
                     this one a directory of its own; nothing was changed";
     assert!(error.to_string().ends_with(expected), "{error}");
@@ -60,11 +60,11 @@ fn another_nodes_directory() {
 
 #[test]
 fn another_clusters_directory() {
-    let disk = filled();
+    let disk = filled(Format::Runs);
     let mut options = disk.options(1);
     options.identity =
         Identity { cluster: ClusterId::of_name("other"), cluster_name: "other".into(), ..identity() };
-    let Err(error) = disk::open(disk.io.clone(), &disk.dir, options, WALL_MS) else { panic!("opened") };
+    let Err(error) = disk.try_open(options) else { panic!("opened") };
     assert!(matches!(error, DiskError::OtherIdentity { .. }), "{error}");
 }
 
@@ -79,19 +79,21 @@ fn a_directory_in_use() {
 
 #[test]
 fn a_manifest_that_is_gone_is_no_first_start() {
-    let disk = filled();
-    disk.io.remove(&Manifest::path(&disk.dir)).unwrap();
-    let DiskError::Lost { path, proof } = refused_unchanged(&disk) else { panic!() };
-    assert_eq!(path, Manifest::path(&disk.dir));
-    assert_eq!(proof, disk.file("checkpoints", ".part"));
-    disk.io.remove(&proof).unwrap();
-    let DiskError::Lost { proof, .. } = refused_unchanged(&disk) else { panic!() };
-    assert_eq!(proof, disk::wal_dir(&disk.dir));
+    for format in FORMATS {
+        let disk = filled(format);
+        disk.io.remove(&Manifest::path(&disk.dir)).unwrap();
+        let DiskError::Lost { path, proof } = refused_unchanged(&disk) else { panic!() };
+        assert_eq!(path, Manifest::path(&disk.dir));
+        assert_eq!(proof, disk.file(format.folder(), ""));
+        disk.io.remove(&proof).unwrap();
+        let DiskError::Lost { proof, .. } = refused_unchanged(&disk) else { panic!() };
+        assert_eq!(proof, disk::wal_dir(&disk.dir));
+    }
 }
 
 #[test]
 fn an_identity_that_is_gone_is_no_first_start() {
-    let disk = filled();
+    let disk = filled(Format::Runs);
     disk.io.remove(&Identity::path(&disk.dir)).unwrap();
     let DiskError::Lost { path, proof } = refused_unchanged(&disk) else { panic!() };
     assert_eq!((path, proof), (Identity::path(&disk.dir), Manifest::path(&disk.dir)));
@@ -99,7 +101,7 @@ fn an_identity_that_is_gone_is_no_first_start() {
 
 #[test]
 fn a_log_that_is_gone() {
-    let disk = filled();
+    let disk = filled(Format::Runs);
     let wal = disk::wal_dir(&disk.dir);
     for name in disk.io.list(&wal).unwrap() {
         disk.io.remove(&wal.join(name)).unwrap();
@@ -109,17 +111,19 @@ fn a_log_that_is_gone() {
 }
 
 #[test]
-fn a_part_that_is_gone() {
-    let disk = filled();
-    let part = disk.file("checkpoints", ".part");
-    disk.io.remove(&part).unwrap();
-    let DiskError::Lost { path, proof } = refused_unchanged(&disk) else { panic!() };
-    assert_eq!((path, proof), (part, Manifest::path(&disk.dir)));
+fn a_checkpoint_that_is_gone() {
+    for format in FORMATS {
+        let disk = filled(format);
+        let part = disk.file(format.folder(), "");
+        disk.io.remove(&part).unwrap();
+        let DiskError::Lost { path, proof } = refused_unchanged(&disk) else { panic!() };
+        assert_eq!((path, proof), (part, Manifest::path(&disk.dir)));
+    }
 }
 
 #[test]
 fn a_corrupt_part_is_named_with_the_block() {
-    let disk = filled();
+    let disk = filled(Format::Images);
     let part = disk.file("checkpoints", ".part");
     disk.damage(&part, 50);
     let error = refused_unchanged(&disk);
@@ -129,22 +133,29 @@ fn a_corrupt_part_is_named_with_the_block() {
 }
 
 #[test]
-fn a_part_of_another_time_is_not_taken() {
-    let disk = filled();
-    let part = disk.file("checkpoints", ".part");
-    let old = disk.io.read(&part, 1 << 20).unwrap();
-    let mut node = disk.open(1);
-    checkpoint(&mut node, Timestamp(0)).unwrap();
-    drop(node);
-    disk.io.replace(&disk.file("checkpoints", ".part"), &old).unwrap();
-    let error = refused_unchanged(&disk);
-    assert!(matches!(error, DiskError::Corrupt { damage: Damage::NotTheOne, .. }), "{error}");
+fn a_checkpoint_of_another_time_is_not_taken() {
+    for format in FORMATS {
+        let disk = filled(format).with(format);
+        let old = disk.io.read(&disk.file(format.folder(), ""), 1 << 20).unwrap();
+        disk.checkpoint(&mut disk.open(1), Timestamp(0)).unwrap();
+        let folder = disk.dir.join(format.folder());
+        let newest = folder.join(disk.io.list(&folder).unwrap().into_iter().max().unwrap());
+        disk.io.replace(&newest, &old).unwrap();
+        let DiskError::Corrupt { path, damage, .. } = refused_unchanged(&disk.with(Format::Runs)) else {
+            panic!()
+        };
+        // The checksums of a run cover its id, so another run fails those.
+        assert_eq!(
+            (path, damage),
+            (newest, if format == Format::Runs { Damage::Checksum } else { Damage::NotTheOne })
+        );
+    }
 }
 
 #[test]
 fn a_corrupt_manifest_and_a_corrupt_identity() {
     for file in ["MANIFEST", "identity"] {
-        let disk = filled();
+        let disk = filled(Format::Runs);
         let path = disk.dir.join(file);
         disk.damage(&path, 20);
         let DiskError::Corrupt { path: named, damage, .. } = refused_unchanged(&disk) else { panic!() };
@@ -158,17 +169,19 @@ fn a_corrupt_manifest_and_a_corrupt_identity() {
 
 #[test]
 fn a_corrupt_log() {
-    let disk = filled();
-    let wal = disk::wal_dir(&disk.dir);
-    let first = wal.join(disk.io.list(&wal).unwrap().into_iter().find(|n| n.ends_with(".seg")).unwrap());
-    disk.damage(&first, 300);
-    let error = refused_unchanged(&disk);
-    assert!(matches!(error, DiskError::Wal(quorate_wal::Error::Corrupt(_))), "{error}");
+    for format in FORMATS {
+        let disk = filled(format);
+        let wal = disk::wal_dir(&disk.dir);
+        let first = wal.join(disk.io.list(&wal).unwrap().into_iter().find(|n| n.ends_with(".seg")).unwrap());
+        disk.damage(&first, 300);
+        let error = refused_unchanged(&disk);
+        assert!(matches!(error, DiskError::Wal(quorate_wal::Error::Corrupt(_))), "{error}");
+    }
 }
 
 #[test]
 fn a_log_with_another_id() {
-    let (disk, other) = (filled(), filled());
+    let (disk, other) = (filled(Format::Runs), filled(Format::Runs));
     swap_log(&disk, &other);
     let error = disk.refused();
     assert!(matches!(error, DiskError::OtherLog { .. }), "{error}");
@@ -197,7 +210,7 @@ fn a_log_that_ends_below_the_replay_point() {
     swap_log(&old, &disk);
     let mut node = disk.open(1);
     (0..30u8).for_each(|i| write(&mut node, KEYSPACE, &[i], &put(1, "v")));
-    checkpoint(&mut node, Timestamp(0)).unwrap();
+    disk.checkpoint(&mut node, Timestamp(0)).unwrap();
     node.wal.close().unwrap();
     drop(node);
     let whole = Disk::real();

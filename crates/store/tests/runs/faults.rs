@@ -49,7 +49,7 @@ fn cut_power_everywhere(work: fn(&mut Node) -> Result<(), DiskError>) {
             node.check(&mut oracle);
             node.check_files();
         }
-        if !node.sim.is_dark() {
+        if !node.sim.is_powered_off() {
             return assert!(result.is_ok() && operation > 7, "{operation}: {result:?}");
         }
     }

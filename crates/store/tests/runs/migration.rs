@@ -85,7 +85,7 @@ fn a_power_cut_at_any_step_of_a_migration_loses_nothing() {
         sim.cut_power_after(operation);
         let result = Node::open(&sim, 2);
         sim.crash_states(long_seeds().map_or(2, |_| 6)).for_each(|sim| check_migrated(&sim, &mut oracle));
-        if !sim.is_dark() {
+        if !sim.is_powered_off() {
             return assert!(result.is_ok() && operation > 10);
         }
     }

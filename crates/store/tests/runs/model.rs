@@ -222,7 +222,7 @@ impl World {
         let is_log_stopped = self.node.wal.stopped().is_some();
         let is_rot = self.rot.is_some() && matches!(result, Err(DiskError::Corrupt { .. }));
         assert!(result.is_ok() || fault < 5 || is_rot, "{result:?}");
-        if sim.is_dark() || is_log_stopped { self.restart() } else { sim.end_faults() }
+        if sim.is_powered_off() || is_log_stopped { self.restart() } else { sim.end_faults() }
     }
 
     fn checkpoint(&mut self) {
@@ -241,7 +241,7 @@ impl World {
     fn restart(&mut self) {
         self.seen[1] += self.node.stores.iter().map(|store| store.memory().misses).sum::<u64>();
         let sim = self.node.sim.clone();
-        if sim.is_dark() || self.chance.one_in(2) {
+        if sim.is_powered_off() || self.chance.one_in(2) {
             sim.cut_power();
         } else {
             sim.kill();

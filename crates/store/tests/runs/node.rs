@@ -218,7 +218,7 @@ impl Node {
         }
     }
 
-    /// Carries out one of the fetches, and leaves its values at hand.
+    /// Carries out one of the fetches, and leaves its values in memory.
     pub fn fetch(&mut self, at: usize) -> (usize, Ticket) {
         let (shard, fetch) = self.fetches.remove(at);
         let fetched = fetch.run();

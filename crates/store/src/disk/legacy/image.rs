@@ -1,7 +1,5 @@
-//! Full images: the checkpoints of release 0.1.0, with a manifest of version 1.
-//!
-//! A node reads one once, and [turns it into runs](super::migration). Programs that keep all records in memory, from
-//! [`open`](super::open), write them in the order of [any checkpoint](super::checkpoints): each shard's walk becomes a part.
+//! Reads and writes full images. The walk of each shard becomes one part, and a manifest of version 1 names the parts. They are
+//! published in the same order of steps as [any checkpoint](crate::disk::checkpoints).
 
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
@@ -9,18 +7,18 @@ use std::sync::Arc;
 use quorate_types::Timestamp;
 use quorate_wal::{Io, Lsn, Wal};
 
-use super::catalog::Catalog;
-use super::checkpoints::{Checkpoints, remove_unnamed_runs};
-use super::manifest::Manifest;
 use super::part::{self, PartDone, PartId, PartWriter};
 use super::preamble::Preamble;
-use super::runs::Runs;
+use crate::disk::catalog::Catalog;
+use crate::disk::checkpoints::{Checkpoints, remove_unnamed_runs};
+use crate::disk::manifest::Manifest;
+use crate::disk::runs::Runs;
 use crate::error::DiskError;
 use crate::log::LogEntry;
 
 /// The numbers of unpublished images.
 #[derive(Default)]
-pub(super) struct Images {
+pub(crate) struct Images {
     begun: u64,
     /// One whose manifest may or may not have reached the disk.
     in_doubt: Option<u64>,
@@ -70,7 +68,7 @@ impl Checkpoints {
         self.sweep()?;
         self.images.begun = self.images.begun.max(self.manifest.checkpoint) + 1;
         let (io, parts_dir) = (Arc::clone(&self.io), parts_dir(&self.dir));
-        super::ensure_dir(&*io, &parts_dir)?;
+        crate::disk::ensure_dir(&*io, &parts_dir)?;
         Ok(CheckpointRun { io, parts_dir, number: self.images.begun, shards })
     }
 
@@ -116,7 +114,7 @@ impl Checkpoints {
     /// Removes the parts that no manifest on disk can name.
     pub fn sweep(&self) -> Result<(), DiskError> {
         let dir = parts_dir(&self.dir);
-        for name in super::names(&*self.io, &dir)? {
+        for name in crate::disk::names(&*self.io, &dir)? {
             let number = PartId::checkpoint_of(&name);
             let current = Some(self.manifest.checkpoint).filter(|_| !self.manifest.parts.is_empty());
             if number.is_some() && number != current && number != self.images.in_doubt {
@@ -129,7 +127,7 @@ impl Checkpoints {
 }
 
 /// Reads the image that `manifest` names.
-pub(super) fn load(
+pub(crate) fn load(
     io: &dyn Io,
     dir: &Path,
     manifest: &Manifest,

@@ -8,13 +8,13 @@ use std::sync::Arc;
 use quorate_types::{RecordRef, Token};
 use quorate_wal::Io;
 
-use super::catalog::{Catalog, RunFile};
-use super::checkpoints::{remove_unnamed_runs, write_changes};
 use super::image;
-use super::manifest::Manifest;
-use super::run::RunOptions;
-use super::runs::Runs;
 use crate::changes::Changes;
+use crate::disk::catalog::{Catalog, RunFile};
+use crate::disk::checkpoints::{remove_unnamed_runs, write_changes};
+use crate::disk::manifest::Manifest;
+use crate::disk::run::RunOptions;
+use crate::disk::runs::Runs;
 use crate::error::DiskError;
 use crate::log::LogEntry;
 use crate::memory::{Store, StoreConfig};
@@ -23,7 +23,7 @@ use crate::memory::{Store, StoreConfig};
 const RUN_BYTES: usize = 32 << 20;
 
 /// Writes the runs, and returns their catalog; `manifest` gets the number of the last one instead of its parts.
-pub(super) fn migrate(
+pub(crate) fn migrate(
     io: &Arc<dyn Io>,
     dir: &Path,
     manifest: &mut Manifest,
@@ -65,7 +65,7 @@ pub(super) fn migrate(
 }
 
 /// Removes the runs of a migration that has not ended. The next one, or the older release, may need their space.
-pub(super) fn remove_runs(io: &dyn Io, dir: &Path) -> Result<(), DiskError> {
+pub(crate) fn remove_runs(io: &dyn Io, dir: &Path) -> Result<(), DiskError> {
     // The manifest must be durable before it says what is not needed.
     io.sync_dir(dir).map_err(DiskError::io("sync", dir))?;
     if Catalog::read(io, dir)?.is_none() { remove_unnamed_runs(io, dir, &[]).map(drop) } else { Ok(()) }

@@ -24,15 +24,15 @@ use quorate_types::limits::{KEY_BYTES_MAX, VALUE_BYTES_MAX};
 use quorate_wal::io::{FileWriter, OpenMode};
 use quorate_wal::{Io, IoFile, Lsn};
 
-use super::manifest::{Manifest, PartSummary};
 use super::preamble::{self, Preamble};
+use crate::disk::manifest::{Manifest, PartSummary};
 use crate::error::{Damage, DiskError};
 use crate::log::{self, KIND_MUTATION, LogEntry};
 use crate::packed::read_u32;
 
 const MAGIC: [u8; 8] = *b"QRPART\r\n";
 const VERSION: u32 = 1;
-/// With a preamble.
+/// The version of a part that begins with a preamble.
 const VERSION_PREAMBLE: u32 = 2;
 const HEADER_BYTES: usize = 28;
 const BLOCK_HEAD_BYTES: usize = 8;
@@ -288,7 +288,7 @@ mod tests {
 
     use super::*;
 
-    const GOLDEN: &[u8] = include_bytes!("../../tests/golden/part.bin");
+    const GOLDEN: &[u8] = include_bytes!("../../../tests/golden/part.bin");
     const ID: PartId = PartId { checkpoint: 3, shard: 1 };
     const PART: PartSummary = PartSummary { bytes: 152, records: 3, crc: 0xdb50_8944 };
 
@@ -321,7 +321,7 @@ mod tests {
         let _ = store.truncate(KeyspaceId(7), mark);
         let writer = PartWriter::create(&io, dir, ID, Lsn::ZERO, &store.preamble()).unwrap();
         let part = writer.finish().unwrap().part;
-        let golden = include_bytes!("../../tests/golden/part2.bin");
+        let golden = include_bytes!("../../../tests/golden/part2.bin");
         assert_eq!(io.read(&ID.path(dir), 1000).unwrap(), golden);
 
         let mut found = Vec::new();
@@ -331,7 +331,7 @@ mod tests {
 
     #[test]
     fn the_file_is_frozen_because_it_is_on_disk() {
-        let mutations = include_bytes!("../../tests/golden/mutations.bin");
+        let mutations = include_bytes!("../../../tests/golden/mutations.bin");
         let (put, rest) = mutations.split_at(4 + 13 + 1 + 3 + 5);
         let (_, rest) = rest.split_at(4 + 13 + 8 + 2 + 200);
         let (tombstone, all) = rest.split_at(4 + 13 + 1 + 4);

@@ -7,7 +7,7 @@ use bytes::BufMut;
 use crate::log::{self, EntryInvalid, KIND_PURGE, KIND_SEAL, KIND_TRUNCATION, LogEntry};
 use crate::memory::Store;
 
-/// After this a block is full.
+/// A block that has reached this size takes no further entry.
 const BLOCK_BYTES: usize = 64 << 10;
 
 /// The encoded truncations, purges and seals of a store, in blocks: see [`Store::preamble`].

@@ -26,12 +26,12 @@ pub(crate) struct Section {
 }
 
 impl Section {
-    /// Its bytes in the file.
+    /// The size of the section in the file.
     pub fn bytes(&self) -> u64 {
         self.blocks.end - self.blocks.start + self.index_bytes()
     }
 
-    /// Those of its index.
+    /// The size of the section's index in the file.
     pub fn index_bytes(&self) -> u64 {
         self.index.end - self.index.start
     }

@@ -78,7 +78,7 @@ impl BlockTable {
 }
 
 impl Section {
-    /// Keeps the table of its `index`, which is at hand, so that the first read of a value is one read from the file.
+    /// Keeps the table of its `index`, which is in memory, so that the first read of a value is one read from the file.
     pub(super) fn keep_table(&self, index: &[u8]) {
         if self.index_bytes() >= KEPT_INDEX_BYTES_MIN
             && self.table.get().is_none()
