@@ -7,7 +7,7 @@ use quorate_server::config::{ConfigError, NodeUnknown};
 use quorate_server::logs::LogError;
 use quorate_server::{JoinError, StartError};
 
-/// See the module.
+/// Why the process ends, in the words that the operator reads.
 #[derive(Debug)]
 pub(crate) struct Failure {
     pub(crate) code: u8,

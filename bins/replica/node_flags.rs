@@ -2,7 +2,7 @@
 
 use quorate_server::config::Overlay;
 
-/// See the module.
+/// Settings of the node and its cluster that may be given on the command line.
 #[derive(Debug, clap::Args)]
 #[command(next_help_heading = "Without a list of nodes")]
 pub(crate) struct NodeFlags {

@@ -15,7 +15,7 @@ pub struct Conversation {
 
 type Kept = Arc<Mutex<Vec<Conversation>>>;
 
-/// See the module.
+/// Forwards connections to a node and keeps the bytes that pass.
 pub struct Recorder {
     pub addr: String,
     kept: Kept,

@@ -5,7 +5,7 @@ use std::env::{self, VarError};
 use crate::install;
 use crate::roster::{APPLICATIONS, CLIENTS, Client};
 
-/// See the module.
+/// Which clients are tested, and how thoroughly.
 #[derive(Clone, Debug)]
 pub struct Settings {
     /// The clients of `CLIENTS`; `None`: those that are quick to install.

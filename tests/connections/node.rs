@@ -11,7 +11,7 @@ use quorate_test_support::one_node::OneNode;
 use crate::DEADLINE;
 use crate::clients::Protocol;
 
-/// See the module; killed when dropped.
+/// A replica process, which is killed when dropped.
 pub struct Node(OneNode);
 
 impl Node {

@@ -19,11 +19,11 @@ const DEFAULT_ENDPOINT: &str = "127.0.0.1:7381";
 /// Nodes to begin with, and how they were found.
 #[derive(Clone, Debug)]
 pub struct Endpoints {
-    /// host:port each.
+    /// The addresses of the nodes, each as `host:port`.
     pub addrs: Vec<String>,
     /// The cluster that must answer, where the configuration names it.
     pub cluster: Option<(ClusterId, String)>,
-    /// For error texts: `--endpoints`, `cluster.toml`.
+    /// Where the addresses came from, such as `--endpoints` or `cluster.toml`. Error texts name it.
     pub source: String,
     pub credentials: Credentials,
 }

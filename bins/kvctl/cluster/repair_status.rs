@@ -26,7 +26,7 @@ pub enum RepairReply {
 /// The answers of all nodes, and their sum.
 pub struct RepairStatus {
     pub cluster: ClusterStatus,
-    /// In the order of the ring's nodes.
+    /// The reply of each node, in the order of the ring's nodes.
     pub replies: Vec<RepairReply>,
     /// The sum of the views.
     pub total: RepairView,

@@ -26,7 +26,7 @@ pub fn runtime() -> std::io::Result<tokio::runtime::Runtime> {
 /// Timeout of requests that only add details to an error.
 const DETAILS_TIMEOUT: Duration = Duration::from_millis(500);
 
-/// See the module.
+/// A connection to the cluster, with what commands need to name its nodes and to limit their waiting.
 #[derive(Clone)]
 pub struct Session {
     pub client: Client,

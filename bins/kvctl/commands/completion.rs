@@ -120,7 +120,7 @@ fn program() -> String {
 pub fn of_line(grammar: &Command, line: &str) -> (usize, Vec<String>) {
     let start = line.rfind(' ').map_or(0, |blank| blank + 1);
     let (before, last) = line.split_at(start);
-    // Nothing, within quotes.
+    // Nothing is completed inside an open quote.
     let Ok(mut words) = words::split(before) else { return (start, Vec::new()) };
     if !words.first().is_some_and(|word| words::is_kvctl(word)) {
         words.insert(0, "kvctl".to_owned());

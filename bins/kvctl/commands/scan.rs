@@ -59,7 +59,7 @@ struct Listing<'a> {
     args: &'a Scan,
     names: &'a Names,
     listed: u64,
-    /// Of the keys of this page, in a keyspace with siblings.
+    /// The concurrent values of the keys of this page, if the keyspace has siblings.
     siblings: BTreeMap<bytes::Bytes, Values>,
     next: Option<Cursor>,
     /// Whether some value is not shown whole.

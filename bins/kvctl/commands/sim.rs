@@ -175,7 +175,7 @@ impl Job {
 /// The results of all runs.
 #[derive(Default)]
 struct Results {
-    /// By variant.
+    /// The name of each variant, with the results of its seeds.
     sweeps: Vec<(String, Sweep)>,
     /// The first reports of failed runs, violations before undecided ones.
     reports: Vec<Report>,

@@ -18,7 +18,7 @@ use crate::output::exit::Exit;
 use crate::output::files::{self, Readers, refused};
 use crate::output::table::{self, Side};
 
-/// 160 bits.
+/// A generated secret has 160 random bits.
 const SECRET_BYTES: usize = 20;
 const CORRECT_IT: &str = "correct the file";
 

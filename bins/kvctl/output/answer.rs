@@ -16,7 +16,7 @@ use crate::output::terminal::Terminal;
 /// The version of the JSON answers.
 pub const SCHEMA: &str = "kvctl/v1";
 
-/// See the module.
+/// What a command prints, as text and as JSON, and the exit code with which it ends.
 #[derive(Clone, Debug, PartialEq)]
 pub struct Answer {
     /// How the command ends.

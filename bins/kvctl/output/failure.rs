@@ -17,7 +17,7 @@ use crate::output::text::{Names, counted, json_bytes, with_causes};
 /// The failed request, for error texts.
 #[derive(Clone, Copy, Debug)]
 pub struct RequestInfo<'a> {
-    /// `get`, `put`, `scan`.
+    /// The command that failed, such as `get` or `put`.
     pub verb: &'static str,
     /// The key, if it has one.
     pub key: Option<&'a [u8]>,

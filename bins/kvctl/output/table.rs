@@ -5,9 +5,9 @@ use crate::output::terminal::{Terminal, width};
 /// The alignment of a column.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Side {
-    /// Words.
+    /// Aligned to the left, as words are.
     Left,
-    /// Numbers.
+    /// Aligned to the right, as numbers are.
     Right,
 }
 

@@ -46,14 +46,14 @@ pub enum Effect {
         ticket: u64,
         /// The bucket.
         bucket: BucketId,
-        /// Up to when.
+        /// The time up to which the bucket is sealed.
         through: Timestamp,
     },
     /// Purge a bucket, through the log.
     Purge {
         /// The bucket.
         bucket: BucketId,
-        /// Up to when.
+        /// Records that were dead by this time are dropped.
         through: Timestamp,
     },
     /// A pull has ended.
@@ -166,12 +166,12 @@ impl Request {
 /// The answer to a [`Request`].
 #[derive(Clone, Debug, PartialEq)]
 pub enum Answer {
-    /// To `Compare`: the buckets that differ.
+    /// The answer to `Compare`: the buckets that differ.
     Compared(Result<Vec<Difference>, Refusal>),
-    /// To `Outline`.
+    /// The answer to `Outline`: the range digests or the keys of one bucket.
     Outlined(Outlined),
-    /// To `Read`.
+    /// The answer to `Read`: the record of one key, or its digest.
     Read(ReadResult),
-    /// To `Page`.
+    /// The answer to `Page`: the next records of a bucket.
     Page(PageResult),
 }

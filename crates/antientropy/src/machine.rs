@@ -1,4 +1,13 @@
-//! The entry point: connects rounds, pulls, proofs and purges.
+//! The state machine of anti-entropy, which repairs the differences that hints and read repair have missed.
+//!
+//! It has four parts. A *round* compares the digests of buckets with the other replicas. A *pull* fetches the records of a bucket
+//! that differs. A *proof* establishes that all replicas are equal up to some time, and a *purge* then drops what was dead by
+//! then.
+//!
+//! Suppose that replica C was down while a key was deleted on A and B. In A's next round, the digest of that bucket differs on C.
+//! Writes in flight cause differences too, so they compare again as of some seconds ago. The bucket still differs, and C pulls
+//! the tombstone. Only now can a proof succeed. Had A and B dropped the tombstone earlier, they would have pulled the old value
+//! from C.
 
 use std::collections::BTreeMap;
 use std::time::Duration;

@@ -1,4 +1,7 @@
-//! Proves that all replicas of some buckets are equal up to a time: seals them everywhere, then compares.
+//! Proves that all replicas of some buckets are equal up to a time, so that their tombstones may be purged.
+//!
+//! Equal digests alone would not prove that: a write with timestamp 5 could reach one replica just after all were compared up to
+//! 7. So each replica first logs a *seal* at 7, which makes it refuse such late writes, and only then computes its digest.
 //!
 //! Invariants:
 //! - the digest of a replica is taken when its seal is applied, in log order: earlier writes are included, and no

@@ -1,4 +1,8 @@
-//! One pull: fetches the records of a bucket that another replica has and this one lacks.
+//! A pull fetches the records of a bucket that another replica has and this one lacks.
+//!
+//! It narrows the difference down first, so that a small difference causes little traffic. If one of 500 records differs, the
+//! pull compares the digests of 32 token ranges, lists the 16 or so keys of the range that differs, and reads one record. A
+//! replica whose bucket is empty has nothing to compare, and fetches whole pages instead.
 //!
 //! Invariants:
 //! - one step at a time: small records in groups, large values alone;
@@ -123,7 +127,7 @@ impl Pull {
                     (Request::Outline { bucket, as_of, outline }, None)
                 }
                 Step::Page(start) => (Request::Page { bucket, start: start.clone() }, None),
-                // Only a list of keys carries it: this one is empty.
+                // Only a list of keys tells up to when the source has purged, so ask for an empty one.
                 Step::Done if self.lacks_purged => {
                     let outline = Outline::Keys { cut: Cut::WHOLE, range: 0, after: None };
                     (

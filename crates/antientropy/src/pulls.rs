@@ -15,7 +15,7 @@ use crate::effect::{Answer, Applied, Effect, PullScope, Pulled, Request, Source}
 use crate::pull::Pull;
 use crate::replica::Replica;
 
-/// Most active pulls.
+/// The largest number of pulls that run at the same time.
 const ACTIVE_MAX: usize = 16;
 /// The same while clients come first. Each pull waits for its answers, so they slow down as the nodes get busier.
 const ACTIVE_YIELDING_MAX: usize = 2;

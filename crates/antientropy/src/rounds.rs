@@ -35,9 +35,9 @@ pub(crate) struct LedBucket {
     differing: u8,
     /// The time that this round's comparison refers to.
     as_of_ms: u64,
-    /// As of when all replicas were last identical.
+    /// The latest wall time as of which all replicas were identical.
     identical_ms: Option<u64>,
-    /// Since when any is in `differing`.
+    /// The wall time since which `differing` has not been empty.
     unequal_since_ms: Option<u64>,
 }
 

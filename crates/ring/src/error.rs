@@ -9,10 +9,10 @@ use crate::MEMBERS_MAX;
 #[derive(Clone, Debug, Error, PartialEq)]
 #[non_exhaustive]
 pub enum RingError {
-    /// No members.
+    /// The list of members is empty.
     #[error("a ring needs at least one node")]
     NoMembers,
-    /// More than [`MEMBERS_MAX`].
+    /// There are more than [`MEMBERS_MAX`] members.
     #[error("{count} nodes in one ring; at most {MEMBERS_MAX} are supported")]
     TooManyMembers {
         /// How many there were.
@@ -37,7 +37,7 @@ pub enum RingError {
     ZonesMixed {
         /// A member with a zone.
         with: NodeId,
-        /// A member without.
+        /// A member that has no zone.
         without: NodeId,
     },
     /// A token outside the ring.
@@ -69,7 +69,7 @@ pub enum RingError {
     ReplicasInvalid {
         /// The keyspace.
         keyspace: KeyspaceId,
-        /// Its `n`.
+        /// The keyspace's number of replicas.
         n: usize,
     },
     /// The node to remove is not a member.

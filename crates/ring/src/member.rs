@@ -17,7 +17,7 @@ pub const MEMBERS_MAX: usize = 1024;
 /// One node of the ring.
 #[derive(Clone, Debug, PartialEq)]
 pub struct Member {
-    /// Its number, unique.
+    /// The node's number, which is unique in the ring.
     pub id: NodeId,
     /// How much it should carry relative to the others; finite and above zero, in any unit.
     pub capacity: f64,

@@ -21,7 +21,7 @@ pub struct Ring {
     members: Vec<Member>,
     pub(crate) nodes: Topology,
     vnodes: Vnodes,
-    /// Sorted.
+    /// Each keyspace with its number of replicas, sorted by id.
     keyspaces: Vec<(KeyspaceId, usize)>,
     /// `width` nodes per partition, nearest first.
     table: Vec<NodeId>,

@@ -80,37 +80,37 @@ pub struct Config {
     pub keyspaces: Vec<KeyspaceConfig>,
     /// The process.
     pub server: ServerConfig,
-    /// Limits.
+    /// The `[limits]` section.
     pub limits: LimitsConfig,
-    /// Redis clients.
+    /// Settings for Redis clients.
     pub resp: RespConfig,
-    /// HTTP clients.
+    /// Settings for HTTP clients.
     pub http: HttpConfig,
-    /// Operators.
+    /// Settings of the listener for operators.
     pub admin: AdminConfig,
-    /// TLS.
+    /// Certificates, and which connections use TLS.
     pub tls: TlsConfig,
-    /// Users.
+    /// How users are authenticated.
     pub auth: AuthConfig,
     /// The audit log.
     pub audit: AuditConfig,
-    /// Safe defaults.
+    /// The `[security]` section.
     pub security: SecurityConfig,
-    /// Reads.
+    /// How reads are coordinated.
     pub reads: ReadsConfig,
-    /// Failure detection.
+    /// How failed peers are detected.
     pub liveness: LivenessConfig,
-    /// Clocks.
+    /// The `[clock]` section.
     pub clock: ClockConfig,
     /// The log.
     pub wal: WalConfig,
-    /// Checkpoints.
+    /// When checkpoints are written.
     pub checkpoint: CheckpointConfig,
-    /// Hints.
+    /// How writes are kept for replicas that missed them.
     pub hints: HintsConfig,
     /// Repair and removal of deleted keys.
     pub repair: RepairConfig,
-    /// Log lines.
+    /// Which log lines are written, and in which format.
     pub log: LogConfig,
     pub(crate) join: table::JoinConfig,
     pub(crate) trust: security::TrustConfig,

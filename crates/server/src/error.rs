@@ -42,7 +42,7 @@ pub enum StartError {
     Listen {
         /// The address.
         addr: String,
-        /// Why.
+        /// The error of the transport.
         source: TransportError,
     },
     /// The data directory is locked, damaged or of another node. Nothing in it was overwritten.
@@ -53,7 +53,7 @@ pub enum StartError {
     Topology {
         /// The file.
         path: PathBuf,
-        /// Why.
+        /// What is wrong with the topology.
         source: TopologyInvalid,
     },
     /// It can't take part in the cluster.
@@ -70,7 +70,7 @@ pub enum StartError {
     PasswordFile {
         /// The file.
         path: PathBuf,
-        /// Why.
+        /// The error of the operating system.
         source: io::Error,
     },
     /// It would listen beyond loopback without TLS and users.
@@ -92,7 +92,7 @@ pub enum StartError {
     AuditFile {
         /// The file.
         path: PathBuf,
-        /// Why.
+        /// The error of the operating system.
         source: io::Error,
     },
     /// A thread or its runtime could not be started.
@@ -119,7 +119,7 @@ pub enum JoinError {
     /// No seed has confirmed the node in time. It may have been added.
     #[error("can't join within join_timeout = {after:?}: {why}")]
     TimedOut {
-        /// `cluster.join_timeout`.
+        /// How long the node has tried, which is `cluster.join_timeout`.
         after: Duration,
         /// The last failure at each seed.
         why: String,

@@ -86,7 +86,7 @@ impl BoundListeners {
         recovering::start(name, security, self.resp.iter(), self.http.iter().chain(&self.admin))
     }
 
-    /// Those that other machines can reach.
+    /// The listeners that other machines can reach.
     fn exposed(&self, node: &str) -> Vec<Exposed> {
         let all = self.resp.iter().map(|bound| ("resp_addr", bound));
         let all = all.chain(self.http.iter().map(|bound| ("http_addr", bound)));

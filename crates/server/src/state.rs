@@ -76,7 +76,7 @@ pub(crate) struct NodeIdentity {
     pub(crate) generation: Generation,
 }
 
-/// See the module.
+/// The state of a node that its shards, listeners and disk threads share.
 pub(crate) struct NodeState {
     pub(crate) identity: NodeIdentity,
     pub(crate) clock: Clock,
@@ -97,7 +97,7 @@ pub(crate) struct NodeState {
     pub(crate) span_ids: SpanIds,
     pub(crate) release_memory: Option<ReleaseMemory>,
     pub(crate) security: Arc<Security>,
-    /// Of the current members and keyspaces, for HTTP requests.
+    /// The names of the current members and keyspaces, which HTTP requests use.
     pub(crate) names: watch::Sender<Arc<Names>>,
     /// Whether the topology of a peer was refused since the start.
     pub(crate) has_refused_topology: AtomicBool,

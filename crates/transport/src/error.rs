@@ -111,7 +111,7 @@ pub enum TransportError {
     HandshakeRefused {
         /// The other side.
         peer_addr: String,
-        /// Why.
+        /// The reason that the other side gave.
         refusal: HandshakeRefusal,
     },
     /// The TLS handshake failed, or a later record was invalid.

@@ -2,6 +2,10 @@
 //!
 //! The dialler calls [`initiate`]. The listener calls [`receive_hello`], checks it with [`Host`](quorate_wire::Host), and
 //! replies with [`welcome`] or [`refuse`].
+//!
+//! The hello names the cluster, the node that was meant, and a range of protocol versions. A dialler that offers versions 1 to 5
+//! to a node that knows 1 to 6 is welcomed with 5, which lets releases serve together. One that has reached another cluster
+//! through an outdated address is refused with that reason, before it can send a write.
 
 use std::time::Duration;
 

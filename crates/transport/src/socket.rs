@@ -27,7 +27,7 @@ const MORE_FOLLOWS: i32 = if cfg!(target_os = "linux") { 0x8000 } else { 0 };
 /// How long the other side may take to close.
 const LINGER: Duration = Duration::from_secs(1);
 
-/// See the module.
+/// A connected socket that encrypts and decrypts if TLS was negotiated.
 #[derive(Debug)]
 pub struct Socket {
     stream: TcpStream,

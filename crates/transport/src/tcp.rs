@@ -63,7 +63,7 @@ pub struct Tcp {
 }
 
 impl Tcp {
-    /// TCP within `options`.
+    /// A TCP transport with the limits and timeouts of `options`.
     pub fn new(options: TcpOptions) -> Tcp {
         Tcp { options }
     }

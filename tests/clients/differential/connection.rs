@@ -51,7 +51,7 @@ impl Command {
     }
 }
 
-/// See the module.
+/// A blocking RESP connection to Quorate or to Redis.
 pub struct Connection(BufReader<TcpStream>);
 
 impl Connection {

@@ -11,7 +11,7 @@ use super::connection::Command;
 /// Whether `reason` explains the difference between both replies to a command.
 type Explains = fn(&Command, &Reply, &Reply) -> bool;
 
-/// See the module.
+/// One documented case in which Quorate replies differently than Redis.
 pub struct Difference {
     /// The commands, in capitals, with subcommands after a space; empty: all.
     pub commands: &'static [&'static str],

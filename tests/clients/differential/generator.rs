@@ -300,7 +300,7 @@ fn step(peer: &Peer) -> impl Strategy<Value = Step> + use<> {
     prop_oneof![20 => one(data), 4 => one(mutated().boxed()), 5 => one(fixed), 1 => silent, 3 => transaction(peer)]
 }
 
-/// See the module.
+/// Generates a sequence of commands to send to both servers.
 pub fn sequence(peer: &Peer) -> impl Strategy<Value = Sequence> + use<> {
     let patterns = vec!["*", "key:*", "KEY:?", "[a-b]", "[^a]*", "k*\\\n", "?", "key:[2-9]", "nope", ""];
     let scan = (select(patterns), select(vec!["1", "3", "10", "1000"]), select(vec!["", "string", "hash"]));

@@ -14,7 +14,7 @@ pub struct Login {
     pub secret: String,
 }
 
-/// See the module.
+/// The operations that the test cases need from a client library.
 pub trait Client: Sized {
     /// The name of its package.
     const PACKAGE: &str;

@@ -27,7 +27,7 @@ impl Random {
         (self.0.next_u64() >> 11) as f64 / (1u64 << 53) as f64
     }
 
-    /// Random bytes.
+    /// Fills `bytes` with random data.
     pub fn fill(&mut self, bytes: &mut [u8]) {
         self.0.fill_bytes(bytes);
     }
@@ -35,7 +35,7 @@ impl Random {
 
 /// The distribution of keys.
 pub enum Keys {
-    /// All equally often.
+    /// All keys are drawn equally often.
     Uniform(u64),
     /// A few keys most of the time.
     Zipfian(Zipfian),

@@ -39,9 +39,9 @@ pub struct Plan {
     mixed: Mixed,
     /// Levels that were asked for: (of reads, of writes). The mix draws the others.
     given: (Option<Level>, Option<Level>),
-    /// Of `--history`.
+    /// Records the requests if `--history` is given.
     pub recorder: Option<Arc<Recorder>>,
-    /// Of `--events`.
+    /// Present if `--events` is given.
     pub events: Option<Events>,
     /// The keys that were written: a bit for each.
     written: Mutex<Vec<u64>>,
@@ -159,13 +159,13 @@ impl Shared {
     }
 }
 
-/// One worker.
+/// One of the tasks that send requests concurrently.
 pub struct Worker {
     group: WorkerGroup,
     plan: Arc<Plan>,
     shared: Arc<Shared>,
     random: Random,
-    /// Its number and how many there are.
+    /// The number of this worker, and the count of all workers.
     place: (u64, u64),
 }
 
@@ -205,7 +205,7 @@ impl Worker {
                     let at_all = Overrides { level: Some(Level::All), ttl: None };
                     (Op::Get, self.perform(Op::Get, keys[at as usize], at_all).await)
                 }
-                // Not in the history.
+                // These deletions are not recorded in the history.
                 Work::CleanUp { keys } => {
                     let key = self.plan.key(keys[at as usize]);
                     (Op::Delete, self.group.client.delete(key, &self.group.write).await.map(|_| "removed"))

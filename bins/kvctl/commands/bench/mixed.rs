@@ -36,7 +36,7 @@ pub struct Operation {
     pub overrides: Overrides,
 }
 
-/// See the module's head.
+/// A workload that mixes all operations and consistency levels, so that its history is worth checking.
 pub struct Mixed {
     /// Keys from 0 on that are used again and again.
     hot: u64,

@@ -30,7 +30,7 @@ const BUFFER_BYTES: usize = 1 << 20;
 /// Bytes of a value that make it unlike any other.
 pub const UNIQUE_BYTES: usize = 16;
 
-/// See the module's head.
+/// Writes the beginning and the outcome of each request to the history.
 pub struct Recorder {
     started: Instant,
     levels: Levels,

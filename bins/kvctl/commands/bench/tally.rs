@@ -34,7 +34,7 @@ impl Op {
     }
 }
 
-/// See the module's head.
+/// The latencies of the operations so far, and how often each outcome occurred.
 #[derive(Default)]
 pub struct Tally {
     pub latencies: BTreeMap<Op, Histogram<u64>>,

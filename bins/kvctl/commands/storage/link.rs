@@ -26,7 +26,7 @@ const REPLY_TIMEOUT: Duration = Duration::from_secs(30);
 const DISK_TIMEOUT: Duration = Duration::from_mins(30);
 const NO_ANSWER: &str = "`kvctl status`; leave out a node that is down with --skip NODE";
 
-/// See the module.
+/// Sends storage requests to one node and waits for their answers.
 pub struct Link {
     pub node: String,
     addr: String,

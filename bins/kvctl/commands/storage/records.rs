@@ -33,13 +33,13 @@ type Held = Result<Record, Version>;
 /// What the thread of a snapshot sends.
 enum Batch {
     Records(Vec<(Position, Held)>),
-    /// Of one bucket, or of all.
+    /// The named bucket can't be read; `None` means that no bucket can.
     Unreadable(Option<BucketId>, DiskError),
     /// So that a thread that has panicked is not taken for one that is done.
     End,
 }
 
-/// One key.
+/// A key with its merged record.
 pub struct Entry {
     pub keyspace: KeyspaceId,
     pub key: Bytes,
@@ -93,7 +93,7 @@ struct Stream {
     head: Option<Held>,
 }
 
-/// See the module. Dropping it ends its threads.
+/// Reads several snapshots at once and yields each key with its merged record. Dropping it ends its threads.
 pub struct Records {
     streams: Vec<Stream>,
     heads: BinaryHeap<Reverse<(Position, usize)>>,

@@ -21,7 +21,7 @@ use crate::output::exit::Exit;
 /// The least that is requested of a node at once; each open file keeps that much.
 const READ_AHEAD_BYTES: usize = 128 << 10;
 
-/// See the module.
+/// The files of one node's snapshot, wherever they are kept.
 pub struct Source {
     pub io: Arc<dyn Io>,
     /// Where `io` has its files.

@@ -200,7 +200,7 @@ fn rate(per_second: f64) -> String {
     if per_second > 0.0 && per_second < 0.5 { "<1".to_owned() } else { short(per_second.round() as u64) }
 }
 
-/// `999,999`, `1.2M`, `3.4G`.
+/// Formats a number for a narrow column: `999,999`, `1.2M`, `3.4G`.
 fn short(number: u64) -> String {
     match number {
         0..1_000_000 => count(number),

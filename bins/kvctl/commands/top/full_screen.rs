@@ -30,7 +30,7 @@ pub enum Input {
     End(Exit),
 }
 
-/// See the module.
+/// Keeps the terminal on its alternate screen, and restores it when dropped.
 pub struct FullScreen {
     /// The earlier settings; `None`: standard input is not a terminal.
     settings: Option<Termios>,

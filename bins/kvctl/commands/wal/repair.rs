@@ -17,7 +17,7 @@ use crate::output::answer::{Answer, Ended, Screen};
 use crate::output::exit::Exit;
 use crate::output::text::count;
 
-/// `wal salvage`
+/// Runs `wal salvage`, which reads the intact records of a damaged log.
 pub fn salvaged(dir: &Path, into: Option<&Path>, view: &View, screen: &mut Screen<'_>) -> Ended {
     if !has_log(dir) {
         return Err(no_log(dir).into());
@@ -103,7 +103,7 @@ fn copy(found: &mut Salvage, into: &Path, mut count: impl FnMut(&Salvaged<'_>)) 
     wal.close()
 }
 
-/// `wal truncate`
+/// Runs `wal truncate`, which cuts off the end of a log.
 pub fn truncated(dir: &Path, at: Lsn, consent: Option<Lsn>, screen: &mut Screen<'_>) -> Ended {
     if !has_log(dir) {
         return Err(no_log(dir).into());

@@ -30,9 +30,9 @@ pub(crate) type Replicas = [u16; TARGET_COPIES];
 
 /// Which moves of copies have a cost.
 pub(crate) enum Movement {
-    /// None: there are no copies yet.
+    /// No move counts, because there are no copies yet.
     Free,
-    /// Those since `before`, except to the node that joins.
+    /// The moves since `before` count, except those to the node that joins.
     Since {
         /// Replicas before anything changed.
         before: Vec<Replicas>,
@@ -240,7 +240,7 @@ impl<'a> Plan<'a> {
 /// A count for each node, and its deviation from the target.
 struct Tally {
     counts: Vec<i64>,
-    /// Unit [`UNIT`].
+    /// The count that each node should have, scaled by [`UNIT`].
     targets: Vec<i64>,
     /// The sum of squared deviations, each over its aim, unit [`UNIT`].
     off: i64,

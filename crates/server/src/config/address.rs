@@ -74,7 +74,7 @@ impl Host {
     }
 }
 
-/// Without brackets.
+/// Prints an IPv6 address without brackets.
 impl fmt::Display for Host {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         match self {

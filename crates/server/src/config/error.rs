@@ -17,9 +17,9 @@ pub enum Origin {
     Default,
     /// The file, at this line and column (both from 1; columns count characters).
     File {
-        /// Line.
+        /// The number of the line.
         line: usize,
-        /// Column.
+        /// The position within the line.
         column: usize,
     },
     /// The environment variable of this name.
@@ -44,9 +44,9 @@ impl fmt::Display for Origin {
 pub struct Problem {
     /// The file, if there is one.
     pub file: Option<PathBuf>,
-    /// Where.
+    /// Where the faulty setting came from.
     pub origin: Origin,
-    /// What.
+    /// What is wrong with it.
     pub wrong: ProblemKind,
 }
 
@@ -66,7 +66,7 @@ impl fmt::Display for Problem {
 #[derive(Clone, Debug, Error, PartialEq, Eq)]
 #[non_exhaustive]
 pub enum ProblemKind {
-    /// Not TOML.
+    /// The file is not valid TOML.
     #[error("not TOML: {message}")]
     Syntax {
         /// What is wrong with it.
@@ -143,9 +143,9 @@ pub enum ProblemKind {
         key: String,
         /// What is written.
         found: String,
-        /// Least.
+        /// The smallest value that is allowed.
         min: String,
-        /// Greatest.
+        /// The largest value that is allowed.
         max: String,
     },
     /// A feature that this version does not have.
@@ -260,7 +260,7 @@ pub enum ProblemKind {
     ZonesMixed {
         /// A node with a zone.
         with: String,
-        /// A node without.
+        /// A node that has no zone.
         without: String,
     },
     /// Two tables have the same value for a key that must be unique.
@@ -278,11 +278,11 @@ pub enum ProblemKind {
     /// Two names have the same hash.
     #[error("the names {first:?} and {second:?} have the same number {number}; rename one of them")]
     NumberCollision {
-        /// A name.
+        /// One of the two names.
         first: String,
-        /// Another.
+        /// The other name.
         second: String,
-        /// Their hash.
+        /// The hash that both names have.
         number: String,
     },
     /// More replicas than nodes.
@@ -290,7 +290,7 @@ pub enum ProblemKind {
     ReplicasAboveNodes {
         /// The keyspace.
         keyspace: String,
-        /// Its n.
+        /// The keyspace's number of replicas.
         n: usize,
         /// The nodes there are.
         nodes: usize,
@@ -304,9 +304,9 @@ pub enum ProblemKind {
         key: &'static str,
         /// The level.
         level: Level,
-        /// What it needs.
+        /// The number of replicas that the level needs.
         required: usize,
-        /// What there is.
+        /// The number of replicas that the keyspace has.
         n: usize,
     },
     /// Two values that contradict each other.
@@ -350,13 +350,13 @@ pub enum ConfigError {
     Unreadable {
         /// The file.
         path: PathBuf,
-        /// Why.
+        /// The error of the operating system.
         source: std::io::Error,
     },
     /// It has errors. The text has a line for each, in the order of the file.
     #[error("{}", lines(problems))]
     Invalid {
-        /// All of them.
+        /// Every problem that was found.
         problems: Vec<Problem>,
     },
 }

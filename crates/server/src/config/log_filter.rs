@@ -2,7 +2,7 @@
 
 use tracing_subscriber::EnvFilter;
 
-/// Longest filter.
+/// The length of the longest filter that is accepted.
 const FILTER_BYTES_MAX: usize = 1_024;
 const LEVELS: [&str; 6] = ["off", "error", "warn", "info", "debug", "trace"];
 

@@ -28,7 +28,7 @@ pub struct Overlay {
     ///
     /// `KV__LIMITS__REQUEST_DEADLINE=5s`; a node or keyspace by its name: `KV__NODE__N1__ADDR=…`.
     pub env: Vec<(String, String)>,
-    /// Flags.
+    /// The settings that were given on the command line.
     pub flags: Vec<Flag>,
 }
 

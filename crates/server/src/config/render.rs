@@ -7,7 +7,7 @@ use super::{Config, Origin};
 /// One current value.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct EffectiveValue {
-    /// `limits.request_deadline`, `node.n1.addr`.
+    /// The full name of the setting, such as `limits.request_deadline` or `node.n1.addr`.
     pub path: String,
     /// The value, as TOML.
     pub value: String,

@@ -152,7 +152,7 @@ struct Writer {
     last_written: Instant,
     reported: Option<Instant>,
     is_hurried: bool,
-    /// Of the last attempt.
+    /// The error of the last attempt, if it failed.
     failure: Option<DiskError>,
     disk_space: DiskSpaceMonitor,
 }

@@ -41,7 +41,7 @@ impl OpenConnections {
         Counted(Arc::clone(count))
     }
 
-    /// Those without TLS, and those with it.
+    /// The numbers of open connections without TLS and with TLS.
     pub(crate) fn plain_and_tls(&self) -> (u64, u64) {
         (self.plain.load(Ordering::Relaxed), self.tls.load(Ordering::Relaxed))
     }

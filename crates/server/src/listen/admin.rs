@@ -12,7 +12,7 @@ use crate::logs;
 use crate::state::NodeState;
 use crate::state::storage_queue::StorageJob;
 
-/// See the module.
+/// Carries out the commands that operators send to `admin_addr`.
 pub(crate) struct AdminCommands {
     pub(crate) state: Arc<NodeState>,
     pub(crate) checkpoints: CheckpointRequests,

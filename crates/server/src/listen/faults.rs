@@ -18,7 +18,7 @@ use crate::state::clock::wall_ms;
 /// The longest fault.
 const FAULT_DURATION_MAX: Duration = Duration::from_mins(10);
 
-/// See the module.
+/// Starts an injected fault, and ends it when its time is over.
 pub(crate) struct NodeFaults {
     state: Arc<NodeState>,
     /// The task that ends the fault. Replacing it cancels it, so that it can't end a later fault.

@@ -19,7 +19,7 @@ use crate::state::NodeState;
 use crate::state::clock::wall_ms;
 use crate::state::heartbeats::HUNG_AFTER;
 
-/// See the module.
+/// Gives the HTTP server access to the node's shards and state.
 pub(crate) struct HttpNode {
     pub(crate) state: Arc<NodeState>,
     /// Whether this listener stops while the node is paused. One that injects faults must be able to end them.

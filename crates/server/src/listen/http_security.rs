@@ -15,7 +15,7 @@ use crate::metrics::request_labels::Protocol;
 use crate::state::NodeState;
 use crate::state::security::policy::Policy;
 
-/// See the module.
+/// Applies the node's TLS settings and users to HTTP connections.
 pub(crate) struct HttpSecurity(pub(crate) Arc<NodeState>);
 
 impl quorate_http::Security for HttpSecurity {

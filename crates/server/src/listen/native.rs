@@ -43,7 +43,7 @@ const DELAYED_MAX: usize = 64;
 /// Hosts whose last refusal is remembered.
 const LAST_REFUSALS_MAX: usize = 256;
 
-/// See the module.
+/// Accepts peers and native clients, and passes each connection on after its handshake.
 pub(crate) struct NativeListener {
     state: Arc<NodeState>,
     clients: Arc<Semaphore>,
@@ -57,7 +57,7 @@ pub(crate) struct NativeListener {
 /// A connection after its handshake.
 enum Accepted {
     Shard(ForShard),
-    /// With its place in the storage queue.
+    /// A storage connection, with the place that it has reserved in the storage queue.
     Storage(NativeClient, OwnedSemaphorePermit),
 }
 
@@ -70,7 +70,7 @@ struct ForShard {
 /// A handshake that did not succeed.
 enum HandshakeError {
     Refused(HandshakeRefusal),
-    /// For lack of TLS, a certificate or a login.
+    /// The other side lacks TLS, a certificate or a valid login.
     NotAdmitted(LoginRefused),
     Failed(TransportError),
 }

@@ -17,7 +17,7 @@ const WAITING_BYTES_MAX: usize = 1 << 20;
 /// The pause after a write that would have blocked.
 const WRITE_PAUSE: Duration = Duration::from_millis(10);
 
-/// See the module.
+/// The log lines that wait for the thread that writes them.
 #[derive(Debug, Default)]
 pub(super) struct Output {
     waiting: Mutex<Waiting>,

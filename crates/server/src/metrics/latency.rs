@@ -2,7 +2,7 @@
 
 use quorate_status::LATENCY_BOUNDS_US;
 
-/// See the module.
+/// Counts latencies in the buckets of [`LATENCY_BOUNDS_US`], with one more bucket for all longer ones.
 #[derive(Clone, Debug, Default)]
 pub(crate) struct LatencyHistogram {
     pub(super) buckets: [u64; LATENCY_BOUNDS_US.len() + 1],

@@ -104,7 +104,7 @@ impl RequestCounts {
     }
 }
 
-/// Counts the requests of one shard; see the module.
+/// Counts the requests of one shard and measures their latency.
 #[derive(Debug)]
 pub(crate) struct Meter {
     /// The default levels of each keyspace, for reads and writes.

@@ -5,7 +5,7 @@ use quorate_status::Reason;
 
 pub(super) const TEMPLATE: &str = include_str!("alerts.md");
 
-/// One rule.
+/// One alerting rule for Prometheus.
 #[derive(Clone, Debug)]
 pub(super) struct Alert {
     pub(super) name: &'static str,

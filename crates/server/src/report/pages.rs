@@ -40,7 +40,7 @@ fn heading(group: Group) -> &'static str {
     }
 }
 
-/// docs/metrics.md.
+/// Renders docs/metrics.md.
 pub(super) fn page() -> String {
     include_str!("metrics.md")
         .replace("{{metrics}}", &metrics())

@@ -30,7 +30,7 @@ fn per_keyspace(snapshot: &Snapshot, value: impl Fn(&KeyspaceStatus) -> u64) -> 
     snapshot.status.keyspaces.iter().map(|keyspace| Sample::of(&keyspace.name, value(keyspace))).collect()
 }
 
-/// For keyspaces with more than one replica.
+/// One sample for each keyspace that has more than one replica.
 fn per_repaired(snapshot: &Snapshot, value: impl Fn(&KeyspaceRepair) -> u32) -> Vec<Sample> {
     let replicated = snapshot.status.keyspaces.iter().filter(|keyspace| keyspace.n > 1);
     let sample = |keyspace: &KeyspaceStatus| {
@@ -114,7 +114,7 @@ fn maybe<V: Into<Value>>(value: Option<V>) -> Vec<Sample> {
 /// Declares [`ROWS`]: group, kind, name, labels, source and description of each metric.
 macro_rules! metrics {
     ($($group:ident $kind:ident $name:literal $([$($label:literal),*])? = $source:expr, $help:literal;)*) => {
-        /// See the module.
+        /// The name, help text and source of each of these metrics.
         pub(crate) const ROWS: &[Metric] = &[$(Metric {
             name: Cow::Borrowed($name),
             group: Group::$group,

@@ -35,12 +35,12 @@ pub(crate) enum Value {
 }
 
 impl Sample {
-    /// Without a label.
+    /// A sample without labels.
     pub(crate) fn bare(value: impl Into<Value>) -> Sample {
         Sample { labels: Vec::new(), value: value.into() }
     }
 
-    /// With one label.
+    /// A sample with one label.
     pub(crate) fn of(label: &str, value: impl Into<Value>) -> Sample {
         Sample { labels: vec![label.to_owned()], value: value.into() }
     }
@@ -71,7 +71,7 @@ pub(crate) struct PeerMetrics {
     pub(crate) clock_ahead_ms: i64,
 }
 
-/// See the module.
+/// The figures of the node and all its shards, collected once for a scrape.
 #[derive(Debug)]
 pub(crate) struct Snapshot {
     pub(crate) status: NodeStatus,

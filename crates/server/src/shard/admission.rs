@@ -18,7 +18,7 @@ use crate::state::security::audit::Entry;
 /// The least time between two log lines about large values; the counter has all.
 const WARN_EVERY: Duration = Duration::from_secs(10);
 
-/// See the module.
+/// The checks that a request passes before the shard's state machine sees it.
 #[derive(Clone, Debug)]
 pub(crate) struct Admission {
     deadline_ms: u32,

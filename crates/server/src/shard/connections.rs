@@ -109,7 +109,7 @@ impl OpenConnection {
     }
 }
 
-/// See the module.
+/// The native connections that a shard owns, by their numbers.
 pub(crate) struct ConnectionTable {
     open: HashMap<u64, OpenConnection, BuildHasherDefault<NumberHasher>>,
     /// Connections with a frame to send.
@@ -134,7 +134,7 @@ impl ConnectionTable {
 
     /// Releases memory that is not needed any more.
     pub(crate) fn shrink(&mut self) {
-        // With space for as many new ones.
+        // Keep room for as many new connections as are open.
         self.open.shrink_to(self.open.len() * 2);
         self.dirty.shrink_to(self.open.len());
     }

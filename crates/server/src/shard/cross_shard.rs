@@ -1,5 +1,8 @@
-//! Requests to other shards of the node, and responses to theirs: a connection and the key of a request may belong to
-//! different shards.
+//! Passes requests to the other shards of the node, and returns the responses to theirs.
+//!
+//! A connection belongs to one shard, but its keys may belong to any. If a client of shard 0 reads a key of shard 1, shard 0 puts
+//! the request into the inbox of shard 1. The response returns the same way, so that no socket or store is shared between
+//! threads.
 //!
 //! Invariants:
 //! - one batch per tick and direction;

@@ -53,7 +53,7 @@ const SHARD_QUEUE_MAX: &str = "shard_queue_max";
 /// The limit of requests that wait for a status.
 const STATUS_REQUESTS_MAX: &str = "status_requests_max";
 
-/// See the module.
+/// Drives the state machine of one shard with its sockets, log, store and timers.
 pub(crate) struct ShardLoop {
     pub(crate) index: usize,
     pub(crate) state: Arc<NodeState>,
@@ -78,7 +78,7 @@ pub(crate) struct ShardLoop {
     pub(crate) slow_log: SlowLog,
     /// The time of this tick.
     pub(crate) now: Now,
-    /// As they were last added to the node's limit hits.
+    /// The shard's limit hits at the time when they were last added to those of the node.
     pub(crate) limits_reported: LimitsReached,
 }
 

@@ -14,7 +14,7 @@ use crate::connection_id::ConnectionId;
 use crate::inbox::message::HttpReply;
 use crate::shard::connections::NumberHasher;
 
-/// See the module. Bounded by `http.requests_max`.
+/// Remembers where to send the response to each HTTP request. Bounded by `http.requests_max`.
 #[derive(Debug, Default)]
 pub(crate) struct HttpRequests {
     last: u64,

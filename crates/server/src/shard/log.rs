@@ -23,7 +23,7 @@ use crate::state::counters::Counters;
 /// would wait for the shard (ARCHITECTURE.md).
 const INLINE_RECORDS_MAX: u64 = 128;
 
-/// See the module. After an error the log takes no more records; acknowledged ones are durable.
+/// Appends a shard's records and reports when they are durable. After an error the log takes no more records; acknowledged ones are durable.
 pub(crate) struct ShardLog {
     wal: Wal,
     config: WalConfig,

@@ -53,7 +53,7 @@ struct Peer {
     addresses: watch::Sender<Vec<String>>,
     /// Its number of shards, as far as known.
     shards: watch::Sender<u16>,
-    /// By the shard that is dialled.
+    /// Handles that end the backoff of the dialers, by the peer's shard that they dial.
     redials: Mutex<BTreeMap<u16, Vec<RedialHandle>>>,
 }
 

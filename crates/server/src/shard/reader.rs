@@ -11,11 +11,11 @@ use crate::inbox::Inbox;
 use crate::inbox::message::ShardMessage;
 use crate::shard::in_flight::InFlightLimit;
 
-/// See the module.
+/// Reads the frames of one native connection and queues them for its shard.
 pub(crate) struct Reader {
     pub(crate) id: ConnectionId,
     pub(crate) inbox: Arc<Inbox>,
-    /// Of a client: its requests in flight.
+    /// Limits the requests in flight, if the other side is a client.
     pub(crate) in_flight: Option<Arc<InFlightLimit>>,
 }
 

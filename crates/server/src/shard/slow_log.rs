@@ -23,7 +23,7 @@ const KEY_BYTES_SHOWN: usize = 64;
 /// Shorter waits are left out.
 const WAIT_SHOWN_MIN: Duration = Duration::from_micros(50);
 
-/// See the module.
+/// Logs slow requests, at a limited rate.
 #[derive(Debug, Default)]
 pub(crate) struct SlowLog(LogLimiter);
 

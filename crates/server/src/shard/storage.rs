@@ -21,7 +21,7 @@ const MEASURE_EVERY: Duration = Duration::from_millis(50);
 const LOG_LOST_EVERY: Duration = Duration::from_secs(30);
 const LOGGED_KEYS_MAX: usize = 10;
 
-/// See the module.
+/// Connects a shard's store with the disk threads and the node's memory budget.
 #[derive(Clone)]
 pub(crate) struct StoreDriver {
     readers: Arc<Readers>,

@@ -85,7 +85,7 @@ fn of_keyspaces(config: &Config, topology: &Topology) -> impl Iterator<Item = (S
     })
 }
 
-/// As `kvctl keyspace` takes them.
+/// Formats `settings` as the flags of `kvctl keyspace`.
 fn flags(settings: KeyspaceSettings) -> String {
     let flag = |(key, value)| match key {
         "n" => format!("-n {value}"),

@@ -39,7 +39,7 @@ const HUNG_CHECK_EVERY: Duration = Duration::from_secs(1);
 /// Reads the configuration again.
 type Reread<'a> = dyn Fn() -> Result<Config, ConfigError> + 'a;
 
-/// See the module.
+/// Handles the signals of a process that runs one node.
 pub struct Process {
     runtime: Runtime,
     signals: Signals,

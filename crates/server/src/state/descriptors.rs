@@ -35,7 +35,7 @@ pub fn raise_descriptor_limit() {
     }
 }
 
-/// See the module.
+/// Decides whether enough file descriptors are left to accept another client.
 #[derive(Debug)]
 pub(crate) struct Descriptors {
     /// Descriptors for the links and hints of one peer.

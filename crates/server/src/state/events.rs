@@ -11,7 +11,7 @@ use crate::state::clock::wall_ms;
 use crate::state::counters::Counters;
 use crate::state::limits::LIMITS;
 
-/// See the module.
+/// The feed of the node's recent events, and the limit hits that its shards have reported.
 #[derive(Debug)]
 pub(crate) struct Events {
     feed: Arc<Feed>,

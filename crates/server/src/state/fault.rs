@@ -10,7 +10,7 @@ use tokio::sync::watch;
 use crate::inbox::message::ShardMessage;
 use crate::state::NodeState;
 
-/// See the module.
+/// The fault that an operator has injected, and the peers that are blocked.
 #[derive(Debug, Default)]
 pub(crate) struct FaultState {
     active: Mutex<Option<Fault>>,

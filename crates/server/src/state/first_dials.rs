@@ -8,7 +8,7 @@ use tokio::sync::watch;
 /// The longest delay, if a peer neither accepts nor refuses. Shorter than the timeouts of health checks.
 const WAIT_MAX: Duration = Duration::from_millis(500);
 
-/// See the module.
+/// Counts the first dials that have neither succeeded nor failed yet.
 pub(crate) struct FirstDials {
     missing: watch::Sender<usize>,
 }
@@ -36,7 +36,7 @@ impl FirstDials {
     }
 }
 
-/// See [`FirstDials::pending`].
+/// A first dial in progress, which counts as finished when this is dropped.
 pub(crate) struct PendingDial<'a>(&'a FirstDials);
 
 impl Drop for PendingDial<'_> {

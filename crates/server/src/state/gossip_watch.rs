@@ -11,7 +11,7 @@ use crate::state::NodeState;
 /// Checks in a row, a second apart, after which linked members should have dialled this node.
 const UNREACHED_AFTER: u32 = 4;
 
-/// See the module.
+/// The conclusions from gossip, where other threads than shard 0 can read them.
 #[derive(Debug, Default)]
 pub(crate) struct GossipWatch {
     suspected: BTreeSet<NodeId>,

@@ -17,9 +17,9 @@ use crate::state::disk_space::why_full;
 use crate::state::lineages::Lineages;
 use crate::state::ring_view;
 
-/// See the module.
+/// What handshakes and status reports need to know about the node as a whole.
 pub(crate) struct NodeInfo {
-    /// As it was at the start.
+    /// The configuration as it was when the node started.
     pub(crate) config: Config,
     /// For handshakes and reports. Reads and writes never lock it.
     pub(crate) active: watch::Sender<ActiveTopology>,

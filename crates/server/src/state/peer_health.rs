@@ -49,9 +49,9 @@ impl PeerState {
 /// A change of a peer's state.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum PeerTransition {
-    /// For the first time since this node started.
+    /// The peer is up for the first time since this node started.
     Up,
-    /// After it was down for this long.
+    /// The peer is up again after it was down for this long.
     Back(Duration),
     Down(DownReason),
 }

@@ -5,7 +5,7 @@ use std::fs;
 /// Clock ticks per second in `/proc`: a hundred on every Linux machine.
 const TICKS_PER_SECOND: f64 = 100.0;
 
-/// See the module.
+/// The resources that the process uses, as the operating system reports them.
 #[derive(Clone, Copy, Debug, Default, PartialEq)]
 pub(crate) struct Process {
     pub(crate) resident_bytes: Option<u64>,
@@ -13,7 +13,7 @@ pub(crate) struct Process {
     pub(crate) max_fds: Option<u64>,
     pub(crate) threads: Option<u64>,
     pub(crate) cpu_seconds: Option<f64>,
-    /// Since the Unix epoch.
+    /// When the process started, in seconds since the Unix epoch.
     pub(crate) start_seconds: Option<f64>,
 }
 

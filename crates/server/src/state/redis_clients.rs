@@ -8,7 +8,7 @@ use quorate_resp::{ClientFilter, ClientInfo};
 use crate::connection_id::ConnectionId;
 use crate::state::partial_commands::PartialCommands;
 
-/// See the module. Locked only when a client connects, disconnects, changes its name or lists the others.
+/// The node's list of Redis clients. Locked only when a client connects, disconnects, changes its name or lists the others.
 #[derive(Debug, Default)]
 pub(crate) struct RedisClients {
     clients: Mutex<BTreeMap<u64, ClientInfo>>,

@@ -10,7 +10,7 @@ use xxhash_rust::xxh3::xxh3_64_with_seed;
 
 use crate::state::NodeIdentity;
 
-/// See the module.
+/// Generates an id for each span that this node records.
 #[derive(Debug)]
 pub(crate) struct SpanIds {
     seed: u64,

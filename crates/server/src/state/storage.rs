@@ -15,7 +15,7 @@ use crate::state::clock::wall_ms;
 use crate::state::memory_budget::MemoryBudget;
 use crate::state::process::resident_bytes;
 
-/// See the module.
+/// The node's memory budget, and the latest figures about its memory and disk.
 pub(crate) struct Storage {
     pub(crate) budget: MemoryBudget,
     /// The snapshots as they were last listed, so that a status does not wait for the disk.
@@ -52,7 +52,7 @@ struct DiskStorage {
 #[derive(Clone, Copy, Debug, Default)]
 pub(crate) struct StorageReport {
     pub(crate) memory_bytes_max: u64,
-    /// Resident.
+    /// The resident memory of the process.
     pub(crate) process_bytes: u64,
     pub(crate) index_bytes: u64,
     pub(crate) changed_bytes: u64,
@@ -67,11 +67,11 @@ pub(crate) struct StorageReport {
     /// Keys and values, as of the last checkpoint.
     pub(crate) live_bytes: u64,
     pub(crate) log_bytes: u64,
-    /// Of the records of the log.
+    /// The bytes of the records that were appended to the log.
     pub(crate) bytes_accepted: u64,
-    /// To the log and to runs.
+    /// The bytes that were written to the log and to runs.
     pub(crate) bytes_written: u64,
-    /// Of the runs that were written or read again within `scrub_interval`.
+    /// The share of the runs that was written or verified within `scrub_interval`.
     pub(crate) scrub_percent: u64,
     /// Whether a run still has damage.
     pub(crate) has_damage: bool,

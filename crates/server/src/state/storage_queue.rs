@@ -21,7 +21,7 @@ pub(crate) enum StorageJob {
 
 type Queued = (StorageJob, OwnedSemaphorePermit);
 
-/// See the module.
+/// A bounded queue of work for the thread that serves storage requests.
 pub(crate) struct StorageQueue {
     /// `None` once it is closed.
     sender: watch::Sender<Option<mpsc::Sender<Queued>>>,

@@ -31,7 +31,7 @@ impl Probability {
 /// The distribution of a frame's delay.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Delay {
-    /// Always the same.
+    /// Every frame takes the same time.
     Fixed(Duration),
     /// Anything in between, evenly.
     Uniform {
@@ -78,7 +78,7 @@ pub(super) fn uniform(whole: Duration, drawn: u64) -> Duration {
 pub struct LinkFaults {
     /// The delay of each frame.
     pub delay: Delay,
-    /// It is lost.
+    /// The probability that a frame is lost.
     pub loss: Probability,
     /// A second copy is made, with a delay of its own.
     pub duplication: Probability,

@@ -37,7 +37,7 @@ pub struct Network {
     seed: u64,
     faults: LinkFaults,
     links: BTreeMap<(NodeId, NodeId), Link>,
-    /// By time of arrival, then in random order.
+    /// The frames in flight, ordered by their time of arrival and then at random.
     queue: BTreeMap<(Mono, u64, u64), InFlight>,
     scheduled: u64,
 }

@@ -7,9 +7,9 @@ use std::ops::AddAssign;
 pub struct NetworkStatistics {
     /// Given to the network.
     pub sent: u64,
-    /// Bytes of them.
+    /// The bytes of the frames that were sent.
     pub sent_bytes: u64,
-    /// Delivered, duplicates included.
+    /// The number of frames that arrived, including duplicates.
     pub delivered: u64,
     /// Lost at random, by a cut, or with their node, duplicates included.
     pub dropped: u64,

@@ -21,7 +21,7 @@ thread_local! {
     static RECEIVED: RefCell<BytesMut> = RefCell::new(BytesMut::with_capacity(READ_BYTES));
 }
 
-/// See the module.
+/// The TLS state that the reader and the writer of a socket share.
 #[derive(Debug)]
 pub(super) struct Session {
     tls: rustls::Connection,

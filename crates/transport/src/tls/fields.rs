@@ -77,9 +77,9 @@ impl CertificateFields {
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 #[non_exhaustive]
 pub struct Validity {
-    /// Its first second.
+    /// The first second in which the certificate is valid.
     pub begins_at: u64,
-    /// Its last second.
+    /// The last second in which the certificate is valid.
     pub expires_at: u64,
 }
 

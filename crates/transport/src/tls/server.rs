@@ -34,7 +34,7 @@ pub async fn begins_with_tls(stream: &TcpStream) -> io::Result<bool> {
 pub enum ClientCertificate {
     /// It is, and may present none.
     Requested,
-    /// It is not.
+    /// The client is not asked for a certificate.
     NotRequested,
 }
 

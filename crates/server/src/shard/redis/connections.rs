@@ -39,7 +39,7 @@ mod timeouts;
 /// How long the last replies may take to be sent, and how long a closing client must be silent.
 const CLOSING_TIMEOUT: Duration = Duration::from_secs(1);
 
-/// See the module.
+/// The Redis connections that a shard owns, with their unsent replies.
 pub(crate) struct RedisConnections {
     state: Arc<NodeState>,
     shard: usize,
@@ -108,7 +108,7 @@ impl RedisConnections {
 
     /// Releases memory that is not needed any more, but for `kept` requests.
     pub(crate) fn shrink(&mut self, kept: usize) {
-        // With space for as many new clients.
+        // Keep room for as many new clients as are connected.
         self.open.shrink_to(self.open.len() * 2);
         self.dirty.shrink_to(kept);
         self.requests.shrink_to(kept);

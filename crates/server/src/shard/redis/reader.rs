@@ -51,7 +51,7 @@ impl ReadControl {
     }
 }
 
-/// See the module.
+/// Reads the bytes of one Redis client and queues them for its shard.
 pub(super) struct Reader {
     pub(super) id: ConnectionId,
     pub(super) inbox: Arc<Inbox>,

@@ -36,7 +36,7 @@ const WRITE_BYTES: usize = 256 << 10;
 /// How long the end of a node waits for the last lines.
 const FLUSH_TIMEOUT: Duration = Duration::from_secs(1);
 
-/// One event.
+/// One event of the audit log.
 #[derive(Debug, Default, Serialize)]
 pub(crate) struct Entry<'a> {
     pub(crate) event: &'static str,
