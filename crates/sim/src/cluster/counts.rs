@@ -59,7 +59,8 @@ impl Cluster {
         let (left, durable) = totals(&running.hints);
         let disk = &self.replicas[k - 1].disk;
         let was_correct = disk.fired().reads_stale == 0 && disk.fired().writes_misdirected == 0;
-        let is_known = !hint_log_failed && !disk.is_dark() && was_correct && !self.may_have_lost_hints(k);
+        let is_known =
+            !hint_log_failed && !disk.is_powered_off() && was_correct && !self.may_have_lost_hints(k);
         is_known.then(|| HintCounts {
             at_ns,
             node: node_id(k),

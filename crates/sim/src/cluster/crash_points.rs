@@ -60,13 +60,13 @@ impl SimReplica {
         if self.points.moment == moment {
             self.crash_now();
         }
-        self.disk.is_dark()
+        self.disk.is_powered_off()
     }
 
     /// Crashes if it has reached its crash point.
     pub fn crash_now(&mut self) {
         if let Some(point) = self.points.failpoints.take_noted() {
-            self.disk.darken();
+            self.disk.power_off();
             self.points.crashed_at = Some(point);
         }
     }
@@ -83,7 +83,7 @@ impl Cluster {
     pub fn crash_at(&mut self, k: usize, point: Point, nth: u64, moment: Moment) {
         let replica = self.replica(k);
         let disk = replica.disk.clone();
-        let stop = Box::new(move || disk.darken());
+        let stop = Box::new(move || disk.power_off());
         replica.points.moment = moment;
         replica.points.failpoints.plan(Crash { at: point, nth, at_once: moment == Moment::There, stop });
     }

@@ -243,7 +243,7 @@ impl Cluster {
     /// After a failed start: restores the power, if it was lost. Whether it was.
     pub fn restore_power(&mut self, k: usize) -> bool {
         let disk = &self.replica(k).disk;
-        let dark = disk.is_dark();
+        let dark = disk.is_powered_off();
         if dark {
             disk.cut_power();
         } else {
@@ -375,7 +375,7 @@ impl Cluster {
     /// Whether replica `k` has no power. If so, it is stopped.
     pub(super) fn detect_power_loss(&mut self, k: usize) -> bool {
         let replica = &self.replicas[k - 1];
-        let (dark, up) = (replica.disk.is_dark(), replica.is_up());
+        let (dark, up) = (replica.disk.is_powered_off(), replica.is_up());
         if dark && up {
             self.cut_power(k);
             self.power_losses.push(k);

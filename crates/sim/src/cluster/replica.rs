@@ -413,7 +413,7 @@ impl Cluster {
     fn stop(&mut self, k: usize, how: impl FnOnce(&SimIo)) {
         let replica = self.replica(k);
         // The disk first, so that the end of the process has no effects on it.
-        replica.disk.darken();
+        replica.disk.power_off();
         if let Some(running) = replica.running.take() {
             replica.durable_at_stop = running.wal.durable_lsn();
         }

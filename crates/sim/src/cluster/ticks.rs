@@ -61,7 +61,7 @@ impl Cluster {
             self.find_changes(k);
             self.carry_out(k, shard, &mut out);
             self.replica(k).crash_now();
-            if self.replica(k).disk.is_dark() {
+            if self.replica(k).disk.is_powered_off() {
                 // The crash is handled a little later, so that its last frames arrive, as in a real network.
                 self.replica(k).stop_ticks();
                 self.kernel.at(now.mono + DETECTION_DELAY, Task::Tick { k, incarnation, shard });
