@@ -1,7 +1,7 @@
 //! The arguments of `topology`, `keyspace` and `gossip`.
 
 use clap::{Args, Subcommand};
-use quorate_types::{ConflictPolicy, Level, ReadRepairPolicy};
+use quorate_types::{ConflictPolicy, KeyspaceSettings, Level, ReadRepairPolicy};
 
 use super::{level, read_repair};
 
@@ -186,4 +186,20 @@ pub struct KeyspaceChange {
     pub conflict: Option<ConflictPolicy>,
     #[command(flatten)]
     pub how: ChangeArgs,
+}
+
+impl KeyspaceChange {
+    /// The options that were given.
+    pub fn settings(&self) -> KeyspaceSettings {
+        KeyspaceSettings {
+            n: self.n,
+            read_level: self.read,
+            write_level: self.write,
+            read_repair: self.read_repair,
+            hinted_handoff: self.hinted_handoff,
+            protect: self.protect,
+            sloppy: self.sloppy,
+            conflict: self.conflict,
+        }
+    }
 }

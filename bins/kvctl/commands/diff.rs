@@ -9,7 +9,7 @@ use std::fmt::Write;
 use bytes::Bytes;
 use quorate_client::{Client, ClientError, CopyOutline, Options};
 use quorate_status::ClusterStatus;
-use quorate_types::{AsOf, BucketId, Cut, NodeId, PartitionId, Refusal, Timestamp};
+use quorate_types::{AsOf, BucketId, NodeId, PartitionId, RangeCount, Refusal, Timestamp};
 use quorate_wire::{CopyView, Outline, Outlined};
 use serde_json::{Value, json};
 use tokio::task::JoinSet;
@@ -131,7 +131,7 @@ impl Pair {
     }
 
     async fn differs(&self, bucket: BucketId) -> Result<Option<(BucketId, Timestamp)>, ClientError> {
-        let whole = || Outline::Ranges(Cut::WHOLE);
+        let whole = || Outline::Ranges(RangeCount::WHOLE);
         let first = self.outline(0, bucket, Timestamp(0), whole()).await?;
         let second = self.outline(1, bucket, Timestamp(0), whole()).await?;
         Ok((first.outlined != second.outlined).then(|| (bucket, first.purged.max(second.purged))))
@@ -172,7 +172,7 @@ impl Pair {
     ) -> Result<BTreeMap<Bytes, u64>, ClientError> {
         let (mut held, mut after) = (BTreeMap::new(), None);
         loop {
-            let outline = Outline::Keys { cut: Cut::WHOLE, range: 0, after: after.take() };
+            let outline = Outline::Keys { cut: RangeCount::WHOLE, range: 0, after: after.take() };
             let CopyOutline { outlined, .. } = self.outline(node, bucket, purged, outline).await?;
             let Outlined::Keys { entries, done, .. } = outlined else { return Ok(held) };
             after = entries.last().filter(|_| !done).map(|listed| listed.key.clone());

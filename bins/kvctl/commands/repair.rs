@@ -6,6 +6,7 @@ use std::fmt::Write;
 use std::time::{Duration, Instant};
 
 use quorate_client::Round;
+use quorate_status::admin_json;
 use quorate_types::{PARTITIONS, PartitionId};
 use quorate_wire::{DifferingReplica, KeyspaceRepair, RepairView, RingKeyspace};
 use serde_json::{Value, json};
@@ -218,29 +219,10 @@ fn keyspace_json(
     keyspace: &RingKeyspace,
     repair: &KeyspaceRepair,
 ) -> Value {
-    let replicas = repair.differing.iter().map(|replica| {
-        json!({
-            "node": names.name(replica.node),
-            "down": copies.down_ms(replica.node).is_some(),
-            "partitions": replica.partitions,
-            "since_ms": replica.since_ms,
-        })
-    });
-    let partitions = repair
-        .partitions
-        .iter()
-        .map(|differing| json!({ "partition": differing.partition.0, "since_ms": differing.since_ms }));
-    json!({
-        "name": keyspace.name,
-        "n": keyspace.n,
-        "compared": repair.compared,
-        "identical": repair.identical,
-        "identical_ms": repair.identical_ms,
-        "differing": replicas.collect::<Vec<_>>(),
-        "partitions": partitions.collect::<Vec<_>>(),
-        "dead": repair.dead,
-        "dead_since_ms": repair.dead_since_ms,
-    })
+    let describe = |node| json!({ "node": names.name(node), "down": copies.down_ms(node).is_some() });
+    let mut fields = admin_json::repair(&keyspace.name, repair, describe);
+    fields["n"] = json!(keyspace.n);
+    fields
 }
 
 #[cfg(test)]

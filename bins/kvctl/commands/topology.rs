@@ -7,11 +7,9 @@ mod tables;
 use std::slice::from_ref;
 
 use quorate_status::node_settings;
-use quorate_wire::{Change, KeyspaceSettings, NodeSettings};
+use quorate_wire::{Change, NodeSettings};
 
-use crate::cli::topology::{
-    AskedNode, Keyspace, KeyspaceChange, KeyspaceVerb, Share, Topology, TopologyVerb,
-};
+use crate::cli::topology::{AskedNode, Keyspace, KeyspaceVerb, Share, Topology, TopologyVerb};
 use crate::cluster::session::{Session, rejected};
 use crate::output::answer::{Answer, Ended, Screen};
 use report::AdminSession;
@@ -54,23 +52,13 @@ fn settings(names: &[String], addrs: &[String], share: &Share) -> Result<Vec<Nod
 /// Lists or changes the keyspaces.
 pub async fn keyspace(session: &Session, args: &Keyspace, screen: &mut Screen<'_>) -> Ended {
     let admin = AdminSession::new(session, "keyspace", &args.asked)?;
-    let settings = |args: &KeyspaceChange| KeyspaceSettings {
-        n: args.n,
-        read_level: args.read,
-        write_level: args.write,
-        read_repair: args.read_repair,
-        hinted_handoff: args.hinted_handoff,
-        protect: args.protect,
-        sloppy: args.sloppy,
-        conflict: args.conflict,
-    };
     let (change, how) = match args.verb.as_ref().unwrap_or(&KeyspaceVerb::List) {
         KeyspaceVerb::List => return Ok(screen.show(&tables::keyspaces(&admin.newest().await?.topology))?),
         KeyspaceVerb::Create(args) => {
-            (Change::CreateKeyspace { name: args.name.clone(), settings: settings(args) }, args.how)
+            (Change::CreateKeyspace { name: args.name.clone(), settings: args.settings() }, args.how)
         }
         KeyspaceVerb::Alter(args) => {
-            (Change::AlterKeyspace { name: args.name.clone(), settings: settings(args) }, args.how)
+            (Change::AlterKeyspace { name: args.name.clone(), settings: args.settings() }, args.how)
         }
         KeyspaceVerb::Drop { name, how } => {
             (Change::DropKeyspace { name: name.clone(), is_forced: how.force }, *how)

@@ -14,14 +14,17 @@ pub enum Side {
 /// Rows under a header.
 #[derive(Clone, Debug)]
 pub struct Table {
-    columns: Vec<(&'static str, Side)>,
+    columns: Vec<(String, Side)>,
     rows: Vec<Vec<String>>,
 }
 
 impl Table {
     /// A table of these columns, without rows.
-    pub fn new(columns: &[(&'static str, Side)]) -> Table {
-        Table { columns: columns.to_vec(), rows: Vec::new() }
+    pub fn new(columns: &[(&str, Side)]) -> Table {
+        Table {
+            columns: columns.iter().map(|&(title, side)| (title.to_owned(), side)).collect(),
+            rows: Vec::new(),
+        }
     }
 
     /// Adds a row, a cell for each column.
@@ -38,7 +41,7 @@ impl Table {
 
     /// The text, a line for the head and each row, each with its end of line and without blanks before it.
     pub fn render(&self) -> String {
-        let head: Vec<String> = self.columns.iter().map(|(name, _)| (*name).to_owned()).collect();
+        let head: Vec<String> = self.columns.iter().map(|(name, _)| name.clone()).collect();
         let lines = std::iter::once(&head).chain(&self.rows);
         let widest = |column: usize| lines.clone().map(|row| width(&row[column])).max().unwrap_or(0);
         let widths: Vec<usize> = (0..self.columns.len()).map(widest).collect();
@@ -50,10 +53,10 @@ impl Table {
         let Some(Terminal { columns, .. }) = terminal else { return self.render() };
         let is_too_wide = |text: &str| text.lines().any(|line| width(line) > columns);
         let without = |left_out: &[&str]| {
-            let stays = |place: &usize| !left_out.contains(&self.columns[*place].0);
+            let stays = |place: &usize| !left_out.contains(&self.columns[*place].0.as_str());
             let places: Vec<usize> = (0..self.columns.len()).filter(stays).collect();
             let row = |row: &Vec<String>| places.iter().map(|place| row[*place].clone()).collect();
-            let columns = places.iter().map(|place| self.columns[*place]).collect();
+            let columns = places.iter().map(|place| self.columns[*place].clone()).collect();
             Table { columns, rows: self.rows.iter().map(row).collect() }.render()
         };
         let mut text = self.render();

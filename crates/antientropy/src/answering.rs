@@ -2,7 +2,7 @@
 
 use std::collections::BTreeMap;
 
-use quorate_types::{AsOf, BucketId, Cut, NodeId, Timestamp};
+use quorate_types::{AsOf, BucketId, NodeId, RangeCount, Timestamp};
 use quorate_wire::{BucketSummary, Difference, DifferenceKind, Stage};
 
 use crate::replica::Replica;
@@ -40,7 +40,7 @@ pub(crate) fn compare(
         return Some(DifferenceKind::CatchingUp);
     }
     let known = purged(bucket).max(summary.purged);
-    let digest = |as_of: AsOf| replica.outline(bucket, as_of, Cut::WHOLE)[0];
+    let digest = |as_of: AsOf| replica.outline(bucket, as_of, RangeCount::WHOLE)[0];
     let digest = match stage {
         Stage::Proven => return None,
         Stage::Now => replica.digest(bucket),

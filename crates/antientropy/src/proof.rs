@@ -11,7 +11,7 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use quorate_types::{AsOf, BucketId, Cut, NodeId, Timestamp, mutant};
+use quorate_types::{AsOf, BucketId, NodeId, RangeCount, Timestamp, mutant};
 use quorate_wire::BucketSummary;
 
 use crate::replica::Replica;
@@ -65,7 +65,7 @@ impl Proofs {
         purged: Timestamp,
     ) -> Option<(Timestamp, Batches)> {
         let proof = self.running.as_mut()?;
-        let digest = replica.outline(bucket, AsOf::stamped(proof.through, purged), Cut::WHOLE)[0];
+        let digest = replica.outline(bucket, AsOf::stamped(proof.through, purged), RangeCount::WHOLE)[0];
         *proof.buckets.get_mut(&bucket)? = Some(BucketSummary { bucket, digest, purged });
         let sealed: Vec<BucketSummary> = proof.buckets.values().copied().collect::<Option<_>>()?;
         let mut batches = Batches::default();

@@ -12,7 +12,7 @@ use std::collections::{BTreeSet, VecDeque};
 
 use bytes::Bytes;
 use quorate_types::{
-    AsOf, BucketId, Cut, ListedKey, NodeId, PageStart, Record, Refusal, Siblings, Timestamp, mutant,
+    AsOf, BucketId, ListedKey, NodeId, PageStart, RangeCount, Record, Refusal, Siblings, Timestamp, mutant,
 };
 use quorate_wire::{FullIf, Outline, Outlined, PageResult, ReadResult};
 
@@ -61,9 +61,9 @@ pub(crate) struct Pull {
 #[derive(Debug)]
 enum Step {
     /// Compare ranges.
-    Ranges(Cut),
+    Ranges(RangeCount),
     /// Compare the keys of these ranges, the last one first.
-    Keys { cut: Cut, ranges: Vec<u8>, after: Option<Bytes> },
+    Keys { cut: RangeCount, ranges: Vec<u8>, after: Option<Bytes> },
     /// Fetch everything: the local replica is empty or new.
     Page(PageStart),
     /// Only `keys` are left to fetch.
@@ -79,9 +79,9 @@ impl Pull {
         as_of: AsOf,
     ) -> Pull {
         let step = match replica.records(bucket) {
-            0 => Step::Ranges(Cut::WHOLE),
+            0 => Step::Ranges(RangeCount::WHOLE),
             // The cut for which digests plus one range of keys need the fewest bytes.
-            records => Step::Ranges(Cut::of_at_least((2 * records).isqrt())),
+            records => Step::Ranges(RangeCount::of_at_least((2 * records).isqrt())),
         };
         let keys = VecDeque::new();
         Pull {
@@ -129,7 +129,7 @@ impl Pull {
                 Step::Page(start) => (Request::Page { bucket, start: start.clone() }, None),
                 // Only a list of keys tells up to when the source has purged, so ask for an empty one.
                 Step::Done if self.lacks_purged => {
-                    let outline = Outline::Keys { cut: Cut::WHOLE, range: 0, after: None };
+                    let outline = Outline::Keys { cut: RangeCount::WHOLE, range: 0, after: None };
                     (
                         Request::Outline {
                             bucket,
@@ -151,7 +151,7 @@ impl Pull {
                         Request::Outline {
                             bucket,
                             as_of,
-                            outline: Outline::Keys { cut: Cut::WHOLE, range: 0, after },
+                            outline: Outline::Keys { cut: RangeCount::WHOLE, range: 0, after },
                         },
                         None,
                     )
@@ -301,7 +301,7 @@ impl Pull {
                 Step::Page(PageStart::First)
             }
             1..=RANGES_MAX => Step::Keys { cut, ranges, after: None },
-            _ => Step::Keys { cut: Cut::WHOLE, ranges: vec![0], after: None },
+            _ => Step::Keys { cut: RangeCount::WHOLE, ranges: vec![0], after: None },
         };
         Vec::new()
     }
@@ -425,12 +425,12 @@ mod tests {
             1
         }
 
-        fn outline(&self, _: BucketId, _: AsOf, cut: Cut) -> Vec<u128> {
-            assert_eq!(cut, Cut::of_at_least(1));
+        fn outline(&self, _: BucketId, _: AsOf, cut: RangeCount) -> Vec<u128> {
+            assert_eq!(cut, RangeCount::of_at_least(1));
             vec![1]
         }
 
-        fn keys(&self, _: BucketId, _: AsOf, _: (Cut, u8)) -> Vec<Bytes> {
+        fn keys(&self, _: BucketId, _: AsOf, _: (RangeCount, u8)) -> Vec<Bytes> {
             vec!["k".into()]
         }
 

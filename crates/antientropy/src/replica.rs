@@ -1,7 +1,7 @@
 //! The shard's data, as anti-entropy reads it.
 
 use bytes::Bytes;
-use quorate_types::{AsOf, BucketId, Cut, NodeId, PartitionId, Record, Timestamp, Version};
+use quorate_types::{AsOf, BucketId, NodeId, PartitionId, RangeCount, Record, Timestamp, Version};
 
 /// A summary of a stored record.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -60,10 +60,10 @@ pub trait Replica {
     fn digest(&self, bucket: BucketId) -> u128;
 
     /// The digest of each range. O(records).
-    fn outline(&self, bucket: BucketId, as_of: AsOf, cut: Cut) -> Vec<u128>;
+    fn outline(&self, bucket: BucketId, as_of: AsOf, cut: RangeCount) -> Vec<u128>;
 
     /// The keys of a range.
-    fn keys(&self, bucket: BucketId, as_of: AsOf, range: (Cut, u8)) -> Vec<Bytes>;
+    fn keys(&self, bucket: BucketId, as_of: AsOf, range: (RangeCount, u8)) -> Vec<Bytes>;
 
     /// The newest version of `key`.
     fn newest(&self, bucket: BucketId, key: &[u8]) -> Option<Version>;

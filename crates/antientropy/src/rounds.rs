@@ -8,7 +8,9 @@
 use std::collections::BTreeMap;
 use std::time::Duration;
 
-use quorate_types::{AsOf, BucketId, Cut, Mono, NodeId, Now, PARTITIONS, PartitionId, Timestamp, mutant};
+use quorate_types::{
+    AsOf, BucketId, Mono, NodeId, Now, PARTITIONS, PartitionId, RangeCount, Timestamp, mutant,
+};
 use quorate_wire::{BucketSummary, DifferenceKind, Stage};
 
 use crate::effect::Request;
@@ -217,7 +219,7 @@ impl Rounds {
         {
             records += replica.records(bucket) + 16;
             let purged = purged(bucket);
-            let digest = replica.outline(bucket, AsOf::settled(written, purged), Cut::WHOLE)[0];
+            let digest = replica.outline(bucket, AsOf::settled(written, purged), RangeCount::WHOLE)[0];
             if let Some(led) = self.led.get_mut(&bucket) {
                 led.as_of_ms = led.as_of_ms.min(written.wall_ms());
             }

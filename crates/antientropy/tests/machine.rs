@@ -8,7 +8,7 @@ use std::time::Duration;
 use bytes::Bytes;
 use quorate_antientropy::{Answer, AntiEntropy, Effect, HeldRecord, RepairConfig, Replica, Request, Source};
 use quorate_types::{
-    AsOf, BucketId, Cut, KeyspaceId, Mono, NodeId, Now, PartitionId, Record, Timestamp, Version,
+    AsOf, BucketId, KeyspaceId, Mono, NodeId, Now, PartitionId, RangeCount, Record, Timestamp, Version,
 };
 use quorate_wire::{Outlined, PageResult};
 
@@ -48,11 +48,11 @@ impl Replica for Bucket {
         7
     }
 
-    fn outline(&self, _: BucketId, _: AsOf, _: Cut) -> Vec<u128> {
+    fn outline(&self, _: BucketId, _: AsOf, _: RangeCount) -> Vec<u128> {
         vec![7]
     }
 
-    fn keys(&self, _: BucketId, _: AsOf, _: (Cut, u8)) -> Vec<Bytes> {
+    fn keys(&self, _: BucketId, _: AsOf, _: (RangeCount, u8)) -> Vec<Bytes> {
         Vec::new()
     }
 

@@ -9,7 +9,9 @@
 use std::collections::BTreeSet;
 
 use quorate_store::{Store, StoreConfig};
-use quorate_types::{AsOf, BucketId, Cut, KeyspaceId, NodeId, PARTITIONS, Record, Timestamp, Token, Version};
+use quorate_types::{
+    AsOf, BucketId, KeyspaceId, NodeId, PARTITIONS, RangeCount, Record, Timestamp, Token, Version,
+};
 
 const SEED: u64 = 7;
 const KEY: &[u8] = b"k";
@@ -129,7 +131,7 @@ impl Answers {
         Answers {
             merged: COPIES.map(|copy| COPIES.map(|with| merged(copy, with))),
             is_late: COPIES.map(|copy| COPIES.map(|with| is_late(copy, with))),
-            digest: COPIES.map(|copy| store_of(copy).outline(bucket, as_of, Cut::WHOLE)[0].0),
+            digest: COPIES.map(|copy| store_of(copy).outline(bucket, as_of, RangeCount::WHOLE)[0].0),
             purged: COPIES.map(purged),
         }
     }

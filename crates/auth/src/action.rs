@@ -39,55 +39,37 @@ impl<'a> Action<'a> {
 
     /// The action of a request.
     pub fn of_request(body: &'a RequestBody) -> Action<'a> {
-        let within = |keyspace: &KeyspaceId, verb, needs, subject| Action {
-            keyspace: Some(*keyspace),
-            ..Action::new(verb, needs, subject)
-        };
-        match body {
-            RequestBody::Get { keyspace, key, .. } | RequestBody::CausalGet { keyspace, key, .. } => {
-                within(keyspace, "get", Rights::READ, Subject::Key(key))
+        let mut subject = body.key().map_or(Subject::None, |key| Subject::Key(key));
+        let (verb, needs) = match body {
+            RequestBody::Get { .. } | RequestBody::CausalGet { .. } => ("get", Rights::READ),
+            RequestBody::Put { .. } | RequestBody::CausalWrite { value: Some(_), .. } => {
+                ("put", Rights::WRITE)
             }
-            RequestBody::Put { keyspace, key, .. }
-            | RequestBody::CausalWrite { keyspace, key, value: Some(_), .. } => {
-                within(keyspace, "put", Rights::WRITE, Subject::Key(key))
-            }
-            RequestBody::Delete { keyspace, key, .. }
-            | RequestBody::CausalWrite { keyspace, key, value: None, .. } => {
-                within(keyspace, "delete", Rights::WRITE, Subject::Key(key))
-            }
-            RequestBody::Expire { keyspace, key, .. } => {
-                within(keyspace, "expire", Rights::WRITE, Subject::Key(key))
-            }
-            RequestBody::Change { keyspace, key, commands, .. } => {
-                within(keyspace, "change", needs_of_change(commands), Subject::Key(key))
-            }
-            RequestBody::Explain { keyspace, key } => {
-                within(keyspace, "explain", Rights::READ, Subject::Key(key))
-            }
-            RequestBody::Page { keyspace, .. } => within(keyspace, "scan", Rights::READ, Subject::None),
-            RequestBody::Outline { bucket, .. } => {
-                within(&bucket.keyspace, "diff", Rights::READ, Subject::None)
-            }
-            RequestBody::Truncate { keyspace, force, .. } => {
-                let needs = Rights::WRITE.with(Rights::OPERATE.only_if(*force));
-                within(keyspace, "truncate", needs, Subject::None)
-            }
-            RequestBody::Ring => Action::new("ring", Rights::LOGIN, Subject::None),
-            RequestBody::Status => Action::new("status", Rights::OBSERVE, Subject::None),
-            RequestBody::Repair { start: false } => Action::new("repair", Rights::OBSERVE, Subject::None),
-            RequestBody::Repair { start: true } => {
-                Action::new("repair --now", Rights::OPERATE, Subject::None)
-            }
+            RequestBody::Delete { .. } | RequestBody::CausalWrite { .. } => ("delete", Rights::WRITE),
+            RequestBody::Expire { .. } => ("expire", Rights::WRITE),
+            RequestBody::Change { commands, .. } => ("change", needs_of_change(commands)),
+            RequestBody::Explain { .. } => ("explain", Rights::READ),
+            RequestBody::Page { .. } => ("scan", Rights::READ),
+            RequestBody::Outline { .. } => ("diff", Rights::READ),
+            RequestBody::Truncate { force: false, .. } => ("truncate", Rights::WRITE),
+            RequestBody::Truncate { force: true, .. } => ("truncate", Rights::WRITE.with(Rights::OPERATE)),
+            RequestBody::Ring => ("ring", Rights::LOGIN),
+            RequestBody::Status => ("status", Rights::OBSERVE),
+            RequestBody::Repair { start: false } => ("repair", Rights::OBSERVE),
+            RequestBody::Repair { start: true } => ("repair --now", Rights::OPERATE),
             RequestBody::Admin(admin) => match &**admin {
-                Admin::Show => Action::new("topology", Rights::OBSERVE, Subject::None),
+                Admin::Show => ("topology", Rights::OBSERVE),
                 Admin::DryRun(change) | Admin::ForcedDryRun(change) => {
-                    Action::new("dry run", Rights::OBSERVE, Subject::Change(change))
+                    subject = Subject::Change(change);
+                    ("dry run", Rights::OBSERVE)
                 }
                 Admin::Apply { change, .. } | Admin::ForcedApply { change, .. } => {
-                    Action::new("topology change", Rights::OPERATE, Subject::Change(change))
+                    subject = Subject::Change(change);
+                    ("topology change", Rights::OPERATE)
                 }
             },
-        }
+        };
+        Action { verb, needs, keyspace: body.keyspace(), subject }
     }
 
     /// The action of a storage request.

@@ -17,7 +17,7 @@ const WINDOW: Duration = Duration::from_mins(1);
 /// Addresses that are counted on their own; further ones share a count.
 const ADDRESSES_MAX: usize = 10_000;
 
-/// See the module.
+/// The recent failed logins, by the address that they came from.
 #[derive(Debug, Default)]
 pub struct FailedLogins {
     since: Mono,

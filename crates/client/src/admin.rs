@@ -8,7 +8,6 @@ use tokio::task::JoinSet;
 use tokio::time::{Instant, sleep, timeout_at};
 
 use crate::inner::system_seed;
-use crate::routing::Target;
 use crate::{Client, ClientError, Options, Reply};
 
 /// How long a decided change is given to reach all nodes, and the time between two polls of a node.
@@ -82,6 +81,6 @@ impl Client {
     ) -> Result<Reply<T>, ClientError> {
         let value = |body| if let ResponseBody::Admin(reply) = body { value(*reply) } else { None };
         let admin = if options.skips_room_check { admin.forced() } else { admin };
-        self.call(Target::Anywhere, RequestBody::Admin(Box::new(admin)), options, value).await
+        self.call(RequestBody::Admin(Box::new(admin)), options, value).await
     }
 }

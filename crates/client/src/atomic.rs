@@ -94,10 +94,9 @@ impl Client {
         value: impl FnOnce(Changed) -> Option<T>,
     ) -> Result<Reply<T>, ClientError> {
         let (keyspace, key) = (keyspace(options), Key::new(key)?.into_bytes());
-        let target = self.inner.routing().target_of(keyspace, &key);
         let body = RequestBody::Change { keyspace, key, commands, id: options.version };
         let value = |body| if let ResponseBody::Changed(changed) = body { value(*changed) } else { None };
-        self.call(target, body, options, value).await
+        self.call(body, options, value).await
     }
 }
 

@@ -10,10 +10,7 @@ use std::time::Duration;
 
 use quorate_transport::TransportError;
 use quorate_types::{NodeId, Refusal, Version};
-use quorate_wire::{
-    Admin, Change, ChangeRefusedKind, ExpiryRequest, PROTOCOL_CHANGES, PROTOCOL_ORDER, PROTOCOL_REPAIR,
-    PROTOCOL_TOPOLOGY, Request, RequestBody, Response, ResponseBody,
-};
+use quorate_wire::{ChangeRefusedKind, PROTOCOL_CHANGES, Request, RequestBody, Response, ResponseBody};
 use tokio::time::{Instant, sleep_until, timeout};
 
 use crate::Reply;
@@ -122,7 +119,7 @@ impl<'a> Call<'a> {
         if connection.protocol < PROTOCOL_CHANGES {
             drop_empty_context(&mut self.request.body);
         }
-        if protocol_needed(&self.request.body).is_some_and(|needed| connection.protocol < needed) {
+        if connection.protocol < self.request.body.protocol_min() {
             let failure = Failure::Refused(Refusal::PeerTooOld { node: node.addr().to_owned() });
             let needs_one_new_node = matches!(
                 self.request.body,
@@ -211,7 +208,7 @@ impl<'a> Call<'a> {
     /// Prepares the next attempt, and waits if `mode` requires it.
     async fn prepare(&mut self, mode: RetryMode) {
         if let RetryMode::SameVersion { version, expires_at_ms } = mode {
-            set_version(&mut self.request.body, version, expires_at_ms);
+            self.request.body.set_first_attempt(version, expires_at_ms);
         }
         if self.needs_addresses() {
             self.refresh().await;
@@ -282,25 +279,7 @@ impl<'a> Call<'a> {
     }
 
     fn repeat(&self) -> Repeat {
-        match &self.request.body {
-            RequestBody::Put { version: None, .. }
-            | RequestBody::Delete { version: None, .. }
-            | RequestBody::CausalWrite { version: None, .. }
-            | RequestBody::Change { id: None, .. }
-            | RequestBody::Truncate { version: None, .. } => Repeat::Unsafe,
-            _ => Repeat::Safe,
-        }
-    }
-
-    fn is_write(&self) -> bool {
-        matches!(
-            self.request.body,
-            RequestBody::Put { .. }
-                | RequestBody::Delete { .. }
-                | RequestBody::CausalWrite { .. }
-                | RequestBody::Change { .. }
-                | RequestBody::Truncate { .. }
-        )
+        if self.request.body.is_repeatable() { Repeat::Safe } else { Repeat::Unsafe }
     }
 
     /// The error that describes all attempts best.
@@ -348,20 +327,22 @@ impl<'a> Call<'a> {
             }
             Some(Failure::ChangeRefused(_)) => ClientError::ChangeUndecided { trail },
             _ if may_be_decided => ClientError::ChangeUndecided { trail },
-            Some(_) if unanswered && self.is_write() => match self.given_version() {
-                Some((version, expires_at_ms)) => ClientError::Indeterminate {
-                    acked: 0,
-                    required: 0,
-                    version: Some(version),
-                    expires_at_ms,
-                    trail,
-                },
-                None => ClientError::Unheard { trail },
-            },
+            Some(_) if unanswered && self.request.body.is_write() => {
+                match self.request.body.first_attempt() {
+                    Some((version, expires_at_ms)) => ClientError::Indeterminate {
+                        acked: 0,
+                        required: 0,
+                        version: Some(version),
+                        expires_at_ms,
+                        trail,
+                    },
+                    None => ClientError::Unheard { trail },
+                }
+            }
             Some(Failure::Unavailable { required, alive }) => {
                 ClientError::Unavailable { required, alive, trail }
             }
-            Some(Failure::Partial { answered: acked, required }) if self.is_write() => {
+            Some(Failure::Partial { answered: acked, required }) if self.request.body.is_write() => {
                 ClientError::Indeterminate { acked, required, version: None, expires_at_ms: None, trail }
             }
             Some(Failure::Partial { answered, required }) => {
@@ -377,44 +358,6 @@ impl<'a> Call<'a> {
             }
         }
     }
-
-    /// The version in the options, and its expiry.
-    fn given_version(&self) -> Option<(Version, Option<u64>)> {
-        match self.request.body {
-            RequestBody::Put { version, expiry, .. } | RequestBody::CausalWrite { version, expiry, .. } => {
-                let at_ms = if let ExpiryRequest::AtMs(at_ms) = expiry { Some(at_ms) } else { None };
-                version.map(|version| (version, at_ms))
-            }
-            RequestBody::Delete { version, .. }
-            | RequestBody::Change { id: version, .. }
-            | RequestBody::Truncate { version, .. } => version.map(|version| (version, None)),
-            _ => None,
-        }
-    }
-}
-
-/// The protocol without which a node can't decode the request.
-fn protocol_needed(body: &RequestBody) -> Option<u16> {
-    match body {
-        RequestBody::Truncate { .. } | RequestBody::Repair { .. } | RequestBody::Outline { .. } => {
-            Some(PROTOCOL_REPAIR)
-        }
-        RequestBody::Admin(admin) if admin.is_forced() => Some(PROTOCOL_ORDER),
-        RequestBody::Admin(admin) if sets_conflict(admin) => Some(PROTOCOL_CHANGES),
-        RequestBody::Admin(_) => Some(PROTOCOL_TOPOLOGY),
-        RequestBody::Change { .. } | RequestBody::CausalGet { .. } | RequestBody::CausalWrite { .. } => {
-            Some(PROTOCOL_CHANGES)
-        }
-        _ => None,
-    }
-}
-
-fn sets_conflict(admin: &Admin) -> bool {
-    let (Admin::Apply { change, .. } | Admin::DryRun(change)) = admin else { return false };
-    let (Change::CreateKeyspace { settings, .. } | Change::AlterKeyspace { settings, .. }) = change else {
-        return false;
-    };
-    settings.conflict.is_some()
 }
 
 /// Makes a plain get of one that has seen nothing: a cluster with an older node has no siblings.
@@ -429,19 +372,4 @@ fn drop_empty_context(body: &mut RequestBody) {
 /// Whether the refusal is temporary.
 fn is_temporary(refusal: &Refusal) -> bool {
     matches!(refusal, Refusal::Overloaded { .. } | Refusal::ShuttingDown | Refusal::LogFailed)
-}
-
-/// Sets the version and the absolute expiry of a repeated write.
-fn set_version(body: &mut RequestBody, first: Version, expires_at_ms: Option<u64>) {
-    if let RequestBody::Put { expiry, .. } | RequestBody::CausalWrite { expiry, .. } = body {
-        *expiry = expires_at_ms.map_or(ExpiryRequest::Never, ExpiryRequest::AtMs);
-    }
-    if let RequestBody::Put { version, .. }
-    | RequestBody::CausalWrite { version, .. }
-    | RequestBody::Delete { version, .. }
-    | RequestBody::Change { id: version, .. }
-    | RequestBody::Truncate { version, .. } = body
-    {
-        *version = Some(first);
-    }
 }

@@ -59,10 +59,9 @@ impl Client {
         options: &Options,
     ) -> Result<Reply<Values>, ClientError> {
         let (keyspace, key) = (keyspace(options), Key::new(key)?.into_bytes());
-        let target = self.inner.routing().target_of(keyspace, &key);
         let body =
             RequestBody::CausalGet { keyspace, key, level: options.level, context: Box::new(seen.clone()) };
-        self.call(target, body, options, Values::of).await
+        self.call(body, options, Values::of).await
     }
 
     /// Replaces what `seen` has seen of `key` by `value`; `None` deletes it. Also returns the context for the next write.
@@ -76,7 +75,6 @@ impl Client {
         options: &Options,
     ) -> Result<Reply<(Written, CausalContext)>, ClientError> {
         let (keyspace, key) = (keyspace(options), Key::new(key)?.into_bytes());
-        let target = self.inner.routing().target_of(keyspace, &key);
         let Options { level, expiry, version, .. } = *options;
         let context = Box::new(seen.clone());
         let body = RequestBody::CausalWrite {
@@ -95,7 +93,7 @@ impl Client {
             }
             _ => None,
         };
-        self.call(target, body, options, written).await
+        self.call(body, options, written).await
     }
 
     /// The value of `key`. If it has several, `merge` gets them, newest first, and its result replaces them, with the

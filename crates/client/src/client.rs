@@ -17,7 +17,6 @@ use crate::discovery::follow;
 use crate::error::ClientError;
 use crate::inner::Inner;
 use crate::options::Options;
-use crate::routing::Target;
 use crate::{ClientConfig, Scan, ScanOptions};
 
 /// The keyspace of requests that name none.
@@ -179,9 +178,8 @@ impl Client {
     /// The newest value of `key` on the replicas that the level requires. [`Client::get_all`] also has its siblings.
     pub async fn get(&self, key: impl Into<Bytes>, options: &Options) -> Result<Reply<Read>, ClientError> {
         let (keyspace, key) = (keyspace(options), Key::new(key)?.into_bytes());
-        let target = self.inner.routing().target_of(keyspace, &key);
         let body = RequestBody::Get { keyspace, key, level: options.level };
-        self.call(target, body, options, Read::of).await
+        self.call(body, options, Read::of).await
     }
 
     /// Sets the value of `key`, and its expiry. In a keyspace with siblings it adds one: see [`Client::replace`].
@@ -192,10 +190,9 @@ impl Client {
         options: &Options,
     ) -> Result<Reply<Written>, ClientError> {
         let (keyspace, key, value) = (keyspace(options), Key::new(key)?.into_bytes(), value.into());
-        let target = self.inner.routing().target_of(keyspace, &key);
         let Options { level, expiry, version, .. } = *options;
         let body = RequestBody::Put { keyspace, key, value, level, expiry, version };
-        self.write(target, body, options).await
+        self.write(body, options).await
     }
 
     /// Deletes `key`. A tombstone remains until all replicas have it.
@@ -205,46 +202,39 @@ impl Client {
         options: &Options,
     ) -> Result<Reply<Written>, ClientError> {
         let (keyspace, key) = (keyspace(options), Key::new(key)?.into_bytes());
-        let target = self.inner.routing().target_of(keyspace, &key);
         let body = RequestBody::Delete { keyspace, key, level: options.level, version: options.version };
-        self.write(target, body, options).await
+        self.write(body, options).await
     }
 
     /// Deletes all keys of the keyspace that `options` names, on all nodes. Later writes are kept.
     ///
-    /// A protected one is refused ([`Refusal::Protected`](quorate_types::Refusal::Protected)) but to [`Force::Yes`]. A node that is
+    /// A protected keyspace is refused ([`Refusal::Protected`](quorate_types::Refusal::Protected)) unless you pass [`Force::Yes`]. A node that is
     /// down deletes them when it is back.
     pub async fn truncate(&self, force: Force, options: &Options) -> Result<Reply<Written>, ClientError> {
         let Options { level, version, .. } = *options;
         let (keyspace, force) = (keyspace(options), force == Force::Yes);
         let body = RequestBody::Truncate { keyspace, level, version, force };
-        self.write(Target::Anywhere, body, options).await
+        self.write(body, options).await
     }
 
-    async fn write(
-        &self,
-        target: Target,
-        body: RequestBody,
-        options: &Options,
-    ) -> Result<Reply<Written>, ClientError> {
+    async fn write(&self, body: RequestBody, options: &Options) -> Result<Reply<Written>, ClientError> {
         let value = |body| match body {
             ResponseBody::Write(outcome) => Written::of(&outcome),
             _ => None,
         };
-        self.call(target, body, options, value).await
+        self.call(body, options, value).await
     }
 
     /// One page of one partition.
     pub async fn page(&self, page: PageRequest, options: &Options) -> Result<Reply<Page>, ClientError> {
         let (keyspace, PageRequest { partition, after, limit }) = (keyspace(options), page);
-        let target = Target::Partition(keyspace, partition);
         let body =
             RequestBody::Page { keyspace, partition, start: after.into(), limit, level: options.level };
         let value = |body| match body {
             ResponseBody::Page(PageOutcome::Page { entries, next }) => Some(Page { entries, next }),
             _ => None,
         };
-        self.call(target, body, options, value).await
+        self.call(body, options, value).await
     }
 
     /// All live records, in the order of (token, key), page by page. Of siblings, only the newest.
@@ -259,22 +249,21 @@ impl Client {
         options: &Options,
     ) -> Result<Reply<Explanation>, ClientError> {
         let (keyspace, key) = (keyspace(options), Key::new(key)?.into_bytes());
-        let target = self.inner.routing().target_of(keyspace, &key);
         let body = RequestBody::Explain { keyspace, key };
         let value = |body| if let ResponseBody::Explain(found) = body { Some(*found) } else { None };
-        self.call(target, body, options, value).await
+        self.call(body, options, value).await
     }
 
     /// The status of the node that `options` names, or of any.
     pub async fn status(&self, options: &Options) -> Result<Reply<NodeStatus>, ClientError> {
         let value = |body| if let ResponseBody::Status(status) = body { Some(*status) } else { None };
-        self.call(Target::Anywhere, RequestBody::Status, options, value).await
+        self.call(RequestBody::Status, options, value).await
     }
 
     /// The ring as a node sees it: the one that `options` names, or any.
     pub async fn ring(&self, options: &Options) -> Result<Reply<RingView>, ClientError> {
         let value = |body| if let ResponseBody::Ring(view) = body { Some(*view) } else { None };
-        let reply = self.call(Target::Anywhere, RequestBody::Ring, options, value).await?;
+        let reply = self.call(RequestBody::Ring, options, value).await?;
         self.inner.adopt(&reply.value, None);
         Ok(reply)
     }
@@ -288,17 +277,7 @@ impl Client {
         body: RequestBody,
         options: &Options,
     ) -> Result<Reply<ResponseBody>, ClientError> {
-        let target = match &body {
-            RequestBody::Get { keyspace, key, .. }
-            | RequestBody::Put { keyspace, key, .. }
-            | RequestBody::Delete { keyspace, key, .. }
-            | RequestBody::CausalGet { keyspace, key, .. }
-            | RequestBody::CausalWrite { keyspace, key, .. }
-            | RequestBody::Change { keyspace, key, .. }
-            | RequestBody::Explain { keyspace, key } => self.inner.routing().target_of(*keyspace, key),
-            _ => Target::Anywhere,
-        };
-        self.call(target, body, options, Some).await
+        self.call(body, options, Some).await
     }
 
     /// The known nodes: number, if known, and address.
@@ -322,11 +301,11 @@ impl Client {
     /// Runs a request. `value` returns `None` for an unexpected response type.
     pub(crate) async fn call<T>(
         &self,
-        target: Target,
         body: RequestBody,
         options: &Options,
         value: impl FnOnce(ResponseBody) -> Option<T>,
     ) -> Result<Reply<T>, ClientError> {
+        let target = self.inner.routing().target_of(&body);
         let Reply { value: body, receipt, coordinator, attempts } =
             Call::new(&self.inner, target, body, options).run().await?;
         let Some(value) = value(body) else {

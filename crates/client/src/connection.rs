@@ -30,7 +30,7 @@ const LARGE_BYTES: usize = 64 << 10;
 /// The unit of that limit.
 const BUDGET_UNIT_BYTES: usize = 1 << 10;
 
-/// See the module. Dropping it closes the connection.
+/// The handle through which tasks send requests to one node. Dropping it closes the connection.
 pub(crate) struct Connection {
     shared: Arc<Shared>,
     pub(crate) node: NodeId,

@@ -22,7 +22,7 @@ const NEXT_ADDRESS_DELAY: Duration = Duration::from_millis(150);
 const REFRESH_INTERVAL: Duration = Duration::from_secs(5);
 const REFRESH_INTERVAL_MIN: Duration = Duration::from_millis(250);
 
-/// See the module.
+/// The state of the background refresh that keeps the client's ring current.
 pub(crate) struct Discovery {
     /// Starts a refresh in the background.
     pub(crate) wake: Arc<Notify>,

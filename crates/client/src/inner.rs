@@ -18,7 +18,7 @@ use crate::lineage::KnownLineage;
 use crate::node::{Dialler, Node};
 use crate::routing::Routing;
 
-/// See the module.
+/// The state that all clones of one client share.
 pub(crate) struct Inner {
     pub(crate) dialler: Dialler,
     pub(crate) discovery: Discovery,

@@ -32,7 +32,7 @@ pub(crate) struct Dialler {
     pub(crate) drivers: Mutex<JoinSet<()>>,
 }
 
-/// See the module.
+/// The address of a node, the open connections to it, and its recent failures.
 pub(crate) struct Node {
     addr: String,
     /// Identifies the node in this client.

@@ -51,7 +51,7 @@ struct Slot {
     state: State,
 }
 
-/// See the module.
+/// The requests of one connection that wait to be sent or answered.
 #[derive(Debug, Default)]
 pub(crate) struct Pipeline {
     writer: FrameWriter,

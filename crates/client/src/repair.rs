@@ -3,7 +3,6 @@
 use quorate_types::{AsOf, BucketId, Timestamp};
 use quorate_wire::{Outline, Outlined, RepairView, RequestBody, ResponseBody};
 
-use crate::routing::Target;
 use crate::{Client, ClientError, Options, Reply};
 
 /// When the next comparison starts.
@@ -31,7 +30,7 @@ impl Client {
     pub async fn repair(&self, round: Round, options: &Options) -> Result<Reply<RepairView>, ClientError> {
         let body = RequestBody::Repair { start: round == Round::Now };
         let value = |body| if let ResponseBody::Repair(view) = body { Some(*view) } else { None };
-        self.call(Target::Anywhere, body, options, value).await
+        self.call(body, options, value).await
     }
 
     /// The content of a node's own copy of a bucket. `options` must name a replica of it, not one of release 0.1.0.
@@ -42,12 +41,11 @@ impl Client {
         outline: Outline,
         options: &Options,
     ) -> Result<Reply<CopyOutline>, ClientError> {
-        let target = Target::Partition(bucket.keyspace, bucket.partition);
         let body = RequestBody::Outline { bucket, as_of, outline };
         let value = |body| match body {
             ResponseBody::Outlined { purged, outlined } => Some(CopyOutline { purged, outlined }),
             _ => None,
         };
-        self.call(target, body, options, value).await
+        self.call(body, options, value).await
     }
 }

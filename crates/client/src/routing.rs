@@ -9,7 +9,7 @@ use std::sync::Arc;
 
 use quorate_ring::{Member, Ring};
 use quorate_types::{KeyspaceId, NodeId, PartitionId};
-use quorate_wire::{RingNode, RingView};
+use quorate_wire::{RequestBody, RingNode, RingView};
 
 use crate::node::Node;
 
@@ -93,11 +93,16 @@ impl Routing {
         self.ring.as_ref().map(|known| known.hash)
     }
 
-    /// The target for `key`.
-    pub(crate) fn target_of(&self, keyspace: KeyspaceId, key: &[u8]) -> Target {
-        match &self.ring {
-            Some(known) => Target::Key(keyspace, known.ring.token(key).0),
-            None => Target::Anywhere,
+    /// Where a request is best sent.
+    pub(crate) fn target_of(&self, body: &RequestBody) -> Target {
+        use quorate_wire::Target::{Key, Keyspace, Node, Partition, Topology};
+        match body.target() {
+            Key(keyspace, key) => self
+                .ring
+                .as_ref()
+                .map_or(Target::Anywhere, |known| Target::Key(keyspace, known.ring.token(key).0)),
+            Partition(keyspace, partition) => Target::Partition(keyspace, partition),
+            Keyspace(_) | Topology | Node => Target::Anywhere,
         }
     }
 

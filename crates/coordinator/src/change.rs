@@ -1,4 +1,14 @@
-//! Changes: single-decree Paxos on the record of one key, with its version as the ballot.
+//! Coordinates changes, that is compare-and-set and read-modify-write requests, by single-decree Paxos on the record of one key.
+//!
+//! A *round* takes a new version as its ballot, and asks the replicas to promise that they will refuse older ones. Each answers
+//! with its record. The round runs the commands on the newest record of a majority, and asks the replicas to accept the result.
+//! Any two majorities share a replica, so of two concurrent rounds, either the later sees the result of the earlier, or the
+//! earlier is refused.
+//!
+//! For example, two nodes increment a counter of 5 with the ballots 10 and 11, and both read 5. A majority has promised 11, so
+//! only that round can write its 6. The other starts again with ballot 12, reads 6 and writes 7. A refused round may still have
+//! reached one replica, on which another round then built. That is why a record has a *chain* of its recent changes: a request
+//! runs again only if the chain shows that it was not applied.
 //!
 //! ```text
 //!  reading ── a majority holds one record, and no command would write ───────────────────────► answer
@@ -13,8 +23,7 @@
 //! Invariants:
 //! - a key has one round at a time here, for up to 16 requests in the order of their arrival. It begins again when the
 //!   replicas of the key change, so that promises need not move with a partition;
-//! - a request that may have been proposed is made only if the chain shows that it was not;
-//! - every answer rests on a record that a majority holds, also that a condition is false (CASSANDRA-12126);
+//! - every answer rests on a record that a majority holds, even the answer that a condition is false (CASSANDRA-12126);
 //! - a failure is `Indeterminate` once a proposal that writes for the request was sent.
 //!
 //! Source: Rystsov, CASPaxos: Replicated State Machines without logs (2018).
@@ -32,11 +41,11 @@ use quorate_wire::Promise;
 
 use self::round::{Phases, Rounds, Step, plan_round};
 use self::waiter::Waiter;
-pub use self::waiter::{ChangeKind, ClientChange, SentPut};
+use crate::answer::NotServed;
 use crate::context::Context;
-use crate::plan::{NotServed, admit};
+use crate::plan::admit;
 use crate::quorum::Quorum;
-use crate::request::Liveness;
+use crate::request::{ChangeKind, ClientChange, Liveness};
 use crate::slab::{Kind, Slab, Slot};
 use crate::tracker::Tracker;
 

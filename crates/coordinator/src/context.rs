@@ -8,14 +8,14 @@ use quorate_membership::Topology;
 use quorate_types::{KeyspaceId, Mono, NodeId, Now, Receipt, Refusal, TruncationMark};
 use quorate_wire::{Response, ResponseBody};
 
+use crate::answer::{NotServed, PlanError};
 use crate::config::CoordinatorConfig;
 use crate::counters::Counters;
 use crate::deadlines::Deadlines;
 use crate::effect::{ChangeEffect, Effect};
 use crate::latency::Latencies;
 use crate::limits::{HedgeBudget, Load, REQUEST_BYTES_MAX, REQUESTS_MAX};
-use crate::plan::{NotServed, PlanError};
-use crate::replicas::{Members, Replicas};
+use crate::replicas::{ReplicaMask, Replicas};
 use crate::request::{Liveness, Origin};
 use crate::slab::Slot;
 
@@ -51,7 +51,7 @@ impl Shared {
             && (self.lost.is_empty() || !self.lost.contains(&node))
     }
 
-    pub(crate) fn alive(&self, live: &dyn Liveness, replicas: &Replicas) -> Members {
+    pub(crate) fn alive(&self, live: &dyn Liveness, replicas: &Replicas) -> ReplicaMask {
         replicas.members_where(|node| self.is_alive(live, node))
     }
 

@@ -12,7 +12,8 @@ use quorate_types::{
 };
 use quorate_wire::{ChainedRecord, PageOutcome, Promise, ReadResult, ResponseBody};
 
-use crate::change::{Changes, ClientChange};
+use crate::answer::{NotServed, PlanError};
+use crate::change::Changes;
 use crate::config::CoordinatorConfig;
 use crate::context::{Context, Shared, lost_members};
 use crate::counters::Counters;
@@ -22,16 +23,16 @@ use crate::explain::Explains;
 use crate::latency::Latencies;
 use crate::limits::{HedgeBudget, Load};
 use crate::page::Pages;
-use crate::plan::{NotServed, Operation, PlanError, PlanRequest, choose_replicas, plan};
+use crate::plan::{Operation, PlanRequest, choose_replicas, plan};
 use crate::query::Queries;
 use crate::read::Reads;
 use crate::request::{
-    ClientExplain, ClientPage, ClientRead, ClientWrite, Liveness, Origin, PageReply, ReadHandle, ReadReply,
-    StampHandle, UnstampedWrite, WriteHandle,
+    ClientChange, ClientExplain, ClientPage, ClientRead, ClientWrite, Liveness, Origin, PageReply,
+    ReadHandle, ReadReply, StampHandle, UnstampedWrite, WriteHandle, WriteResult,
 };
 use crate::slab::{Kind, Slot};
 use crate::tracker::Tracker;
-use crate::write::{WriteResult, Writes};
+use crate::write::Writes;
 
 /// Requests in flight.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
@@ -232,18 +233,18 @@ impl Coordinator {
         level.or_else(default) == Some(Level::Linearizable)
     }
 
-    /// Whether enough replicas are alive for `write`, but only if those for which `is_one` is true accept it.
+    /// Whether enough replicas are alive for `write`, but only if those for which `predicate` is true accept it.
     pub fn depends_on(
         &mut self,
         now: Now,
         live: &impl Liveness,
         write: &UnstampedWrite,
-        is_one: impl Fn(NodeId) -> bool,
+        predicate: impl Fn(NodeId) -> bool,
     ) -> bool {
         let context = Context { now, shared: &mut self.shared, out: &mut Vec::new() };
         let bucket = BucketId { keyspace: write.keyspace, partition: write.token.partition() };
         choose_replicas(&context, live, bucket, write.level, Operation::Write).is_ok_and(|plan| {
-            let others = plan.alive.without(plan.quorum.replicas.members_where(is_one));
+            let others = plan.alive.without(plan.quorum.replicas.members_where(predicate));
             plan.quorum.is_met_by(plan.alive) && !plan.quorum.is_met_by(others)
         })
     }

@@ -1,32 +1,10 @@
 //! What happened, counted since the start; the server exports it.
 
-macro_rules! counters {
-    ($($(#[doc = $doc:literal])+ $name:ident,)*) => {
-        /// Counts since the start of the process. Each only grows.
-        #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
-        #[non_exhaustive]
-        pub struct Counters {
-            $($(#[doc = $doc])+ pub $name: u64,)*
-        }
+quorate_types::counters! {
+    /// Counts since the start of the process. Each only grows.
+    #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+    pub struct Counters(u64, u64::clone);
 
-        impl Counters {
-            /// Every counter's name with what it counts, in the order of [`Counters::entries`].
-            pub const DESCRIPTIONS: &[(&str, &str)] = &[$((stringify!($name), concat!($($doc),+))),*];
-
-            /// Every counter with its name, in a fixed order.
-            pub fn entries(&self) -> impl Iterator<Item = (&'static str, u64)> {
-                [$((stringify!($name), self.$name)),*].into_iter()
-            }
-
-            /// Adds what another shard counted.
-            pub fn add(&mut self, other: &Counters) {
-                $(self.$name += other.$name;)*
-            }
-        }
-    };
-}
-
-counters! {
     /// Writes answered `Written`.
     writes_written,
     /// Writes answered `Indeterminate`.
@@ -124,11 +102,10 @@ mod tests {
     use super::*;
 
     #[test]
-    fn entries_name_every_counter_and_shards_add_up() {
-        let mut sum = Counters { hints_taken: 2, ..Counters::default() };
-        sum.add(&Counters { hints_taken: 3, write_acks: 1, ..Counters::default() });
-        let set: Vec<_> = sum.entries().filter(|&(_, n)| n > 0).collect();
+    fn entries_name_every_counter() {
+        let counters = Counters { hints_taken: 5, write_acks: 1, ..Counters::default() };
+        let set: Vec<_> = counters.entries().filter(|&(_, n)| n > 0).collect();
         assert_eq!(set, [("write_acks", 1), ("hints_taken", 5)]);
-        assert_eq!(sum.entries().count() * 8, size_of::<Counters>());
+        assert_eq!(counters.entries().count() * 8, size_of::<Counters>());
     }
 }

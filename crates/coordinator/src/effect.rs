@@ -4,7 +4,8 @@ use bytes::Bytes;
 use quorate_types::{KeyedRecord, KeyspaceId, Mono, NodeId, PageStart, PartitionId, Token, Version};
 use quorate_wire::{FullIf, Purpose, Response};
 
-use crate::{Origin, PageHandle, ReadHandle, SlowRequest, StampHandle, WriteHandle};
+use crate::request::{ClientChange, Origin, PageHandle, ReadHandle, StampHandle, WriteHandle};
+use crate::slow::SlowRequest;
 
 /// What a replica does if its partition is *behind*: incomplete, because its disk replaced a lost one.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
@@ -102,7 +103,7 @@ pub enum ChangeEffect {
         deadline: Mono,
     },
     /// A read has met a change of its key, and continues as one: call `start_change`.
-    Start(Box<crate::ClientChange>),
+    Start(Box<ClientChange>),
     /// A replica lacks the record of a change, and only a round can repair it: start one without commands.
     Repair {
         /// The keyspace.

@@ -144,8 +144,9 @@ fn copy_of(result: ReadResult) -> CopyView {
     let digest = match result {
         ReadResult::Record(None) => return CopyView::Absent,
         ReadResult::Refused(reason) => return CopyView::Refused(reason),
-        ReadResult::Record(Some(record)) if record.view().has_siblings() => {
-            let Siblings { values, context } = Siblings::of(record.view());
+        ReadResult::Record(Some(record))
+            if let Some(Siblings { values, context }) = record.view().siblings() =>
+        {
             let values = values.iter().map(|one| (one.version, one.value.len() as u32)).collect();
             return CopyView::Siblings { version: record.version, values, clock: context.clock() };
         }

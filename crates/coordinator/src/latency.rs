@@ -15,7 +15,7 @@ use std::time::Duration;
 
 use quorate_types::{Mono, NodeId};
 
-use crate::replicas::{MEMBERS_MAX, Members, Replicas};
+use crate::replicas::{MEMBERS_MAX, ReplicaMask, Replicas};
 
 const UP: u64 = 16;
 const DOWN: u64 = UP * 99;
@@ -104,10 +104,10 @@ impl Latencies {
         &mut self,
         now: Mono,
         replicas: &Replicas,
-        awaited: Members,
+        awaited: ReplicaMask,
         asked_at: &[Mono; MEMBERS_MAX],
-    ) -> (Members, Mono) {
-        let (mut expected, mut check_at) = (Members::NONE, now + SILENT_AFTER_MIN);
+    ) -> (ReplicaMask, Mono) {
+        let (mut expected, mut check_at) = (ReplicaMask::NONE, now + SILENT_AFTER_MIN);
         for member in awaited.iter() {
             let (node, asked_at) = (replicas.node(member), asked_at[usize::from(member)]);
             let silent_at = self.replicas.get(&node).map_or(asked_at + SILENT_AFTER_MIN, |estimate| {

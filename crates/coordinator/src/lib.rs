@@ -15,7 +15,7 @@
 //! use std::time::Duration;
 //!
 //! use quorate_coordinator::{
-//!     Attempt, ClientWrite, Coordinator, CoordinatorConfig, Effect, KeyspacePolicy, Liveness, Origin, RecordPart,
+//! ChangeKind, ClientChange, SentPut, WriteResult, Attempt, ClientWrite, Coordinator, CoordinatorConfig, Effect, KeyspacePolicy, Liveness, Origin, RecordPart,
 //!     Tag,
 //! };
 //! use quorate_ring::{Member, Ring};
@@ -96,6 +96,7 @@
 
 #![forbid(unsafe_code)]
 
+mod answer;
 mod change;
 mod config;
 mod context;
@@ -120,7 +121,6 @@ mod tracker;
 mod truncation;
 mod write;
 
-pub use change::{ChangeKind, ClientChange, SentPut};
 pub use config::{CoordinatorConfig, HedgePolicy};
 pub use coordinator::{Coordinator, InFlight};
 pub use counters::Counters;
@@ -128,13 +128,13 @@ pub use effect::{ChangeEffect, Effect, IfBehind, PageAsk, RoundEnd};
 pub use limits::Load;
 pub use quorate_types::{KeyspacePolicy, ReadRepairPolicy};
 pub use request::{
-    Attempt, ClientExplain, ClientPage, ClientRead, ClientWrite, Liveness, Origin, PageHandle, PageReply,
-    ReadHandle, ReadReply, RecordPart, StampHandle, UnstampedWrite, WriteHandle,
+    Attempt, ChangeKind, ClientChange, ClientExplain, ClientPage, ClientRead, ClientWrite, Liveness, Origin,
+    PageHandle, PageReply, ReadHandle, ReadReply, RecordPart, SentPut, StampHandle, UnstampedWrite,
+    WriteHandle, WriteResult,
 };
 pub use slow::{Replies, RequestTarget, SlowRequest};
 pub use tag::Tag;
 pub use truncation::Truncation;
-pub use write::WriteResult;
 
 /// The name of [`RecordPart`] in release 0.1.0.
 #[deprecated(note = "renamed to `RecordPart`")]

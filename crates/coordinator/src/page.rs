@@ -1,12 +1,12 @@
-//! Reading a partition page by page: ask as many replicas as the level needs for their next page, merge.
+//! Reads one page of a partition: asks as many replicas as the level needs for their next page, and merges them.
 //!
-//! Invariants:
-//! - exactly one answer, from the merge of at least `required` distinct replicas;
-//! - the level holds per entry: each returned record is the newest that any of the asked replicas holds;
-//! - pages repair nothing: scans over stale replicas don't get faster, and two scans may go back in time where single
-//!   reads with blocking repair do not.
+//! Each returned record is the newest that any of these replicas holds. Their pages may end at different keys, so the merged page
+//! ends where the first incomplete one does. If A's page ends at key 5 and B's at key 9, key 7 must wait for the next page,
+//! because A may hold a tombstone for it.
 //!
-//! Source: short reads are what makes merged pages wrong (CASSANDRA-8933): see `merge`.
+//! Pages repair nothing. A later scan may therefore return an older value, which single reads with blocking repair never do.
+//!
+//! Source: CASSANDRA-8933 (short reads).
 
 use quorate_types::{BucketId, Level, Mono, NodeId};
 use quorate_wire::{PageOutcome, PageResult, ResponseBody};
@@ -16,7 +16,7 @@ use crate::context::Context;
 use crate::effect::{Effect, IfBehind, PageAsk};
 use crate::latency::SILENT_AFTER_MIN;
 use crate::plan::Plan;
-use crate::replicas::{MEMBERS_MAX, Members};
+use crate::replicas::{MEMBERS_MAX, ReplicaMask};
 use crate::request::{ClientPage, Liveness, PageHandle, PageReply};
 use crate::slab::{Slab, Slot};
 use crate::slow::RequestTarget;
@@ -203,7 +203,7 @@ impl PageTask {
     }
 
     fn ask_for_page(&mut self, context: &mut Context, slot: Slot, member: u8) {
-        self.tracker.ask(Members::one(member));
+        self.tracker.ask(ReplicaMask::one(member));
         self.asked_at[usize::from(member)] = context.now.mono;
         let (to, handle) = (self.tracker.node(member), PageHandle::from(slot));
         context.out.push(Effect::ReadPage { to, handle, ask: self.ask.clone() });

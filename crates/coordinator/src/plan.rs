@@ -3,9 +3,10 @@
 use quorate_types::limits::REPLICAS_MAX;
 use quorate_types::{BucketId, KeyspaceId, KeyspacePolicy, Level, Mono, NodeId, PartitionId, Refusal};
 
+use crate::answer::{NotServed, PlanError};
 use crate::context::Context;
 use crate::quorum::Quorum;
-use crate::replicas::Members;
+use crate::replicas::ReplicaMask;
 use crate::request::{ClientExplain, Liveness, UnstampedWrite};
 
 #[derive(Clone, Copy, Debug)]
@@ -41,34 +42,7 @@ pub(crate) struct Plan {
     pub(crate) policy: KeyspacePolicy,
     pub(crate) level: Level,
     pub(crate) quorum: Quorum,
-    pub(crate) alive: Members,
-}
-
-/// Why a request was not accepted. Nothing was sent.
-#[derive(Debug, PartialEq, Eq)]
-pub(crate) enum PlanError {
-    /// Overload, or the deadline has passed.
-    Refused(Refusal),
-    /// Answered in the form that fits the request.
-    NotServed(NotServed),
-}
-
-#[derive(Debug, PartialEq, Eq)]
-pub(crate) enum NotServed {
-    /// Invalid: unknown keyspace, or a level above `n`.
-    Rejected(Refusal),
-    /// Too few replicas are alive.
-    Unavailable { required: u8, alive: u8 },
-}
-
-impl PlanError {
-    fn rejected(reason: Refusal) -> PlanError {
-        PlanError::NotServed(NotServed::Rejected(reason))
-    }
-
-    pub(crate) fn unsupported(what: &str) -> PlanError {
-        PlanError::rejected(Refusal::Unsupported { what: what.to_owned() })
-    }
+    pub(crate) alive: ReplicaMask,
 }
 
 #[inline]

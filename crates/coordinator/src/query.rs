@@ -10,7 +10,7 @@
 //! This makes each key linearizable whatever the clocks show: what a LINEARIZABLE operation returned or wrote was on
 //! a majority when it ended, so a later write finds a version at least as new and gets a larger one. Reads answer
 //! only what a majority holds ([`crate::read`]). So the order of the versions agrees with real time, and versions are
-//! unique.
+//! unique. For example, if a node with a fast clock wrote version 900, a node whose clock shows 500 writes 901.
 //!
 //! Invariants:
 //! - before the write has its version, nothing is written, no hint is stored, and every failure is `Rejected`;
@@ -29,7 +29,7 @@ use quorate_wire::{FullIf, ReadResult, ResponseBody};
 use crate::context::{Context, TOPOLOGY_SPREADS_WITHIN};
 use crate::effect::{Effect, IfBehind};
 use crate::plan::{Operation, Plan, choose_replicas};
-use crate::replicas::Members;
+use crate::replicas::ReplicaMask;
 use crate::request::{Attempt, Liveness, ReadHandle, ReadReply, StampHandle, UnstampedWrite};
 use crate::slab::{Slab, Slot};
 use crate::slow::RequestTarget;
@@ -195,7 +195,7 @@ impl Queries {
 
 impl QueryTask {
     /// Asks for versions only, not values.
-    fn ask(&mut self, context: &mut Context, slot: Slot, members: Members) {
+    fn ask(&mut self, context: &mut Context, slot: Slot, members: ReplicaMask) {
         self.tracker.ask(members);
         for member in members.iter() {
             context.out.push(Effect::Read {

@@ -5,7 +5,7 @@
 use quorate_membership::ReplicaSets;
 use quorate_types::{Level, NodeId, mutant};
 
-use crate::replicas::{Members, Replicas};
+use crate::replicas::{ReplicaMask, Replicas};
 
 /// The replicas of a request, and how many of each set must answer.
 #[derive(Clone, Copy, Debug)]
@@ -13,13 +13,13 @@ pub(crate) struct Quorum {
     /// The nodes of both sets, in the order in which they are asked.
     pub(crate) replicas: Replicas,
     /// The old and the new set; the same twice unless the partition moves.
-    sets: [Members; 2],
+    sets: [ReplicaMask; 2],
     /// The answers that the old set needs.
     pub(crate) required: u8,
     /// The same for the new set, which is larger or smaller while `n` changes.
     required_of_new: u8,
     /// Positions that other nodes have taken from replicas that are down.
-    pub(crate) stand_ins: Members,
+    pub(crate) stand_ins: ReplicaMask,
 }
 
 /// The answers that `level` needs from a set of this size: more than it has if the level is a larger number.
@@ -30,7 +30,7 @@ pub(crate) fn required_of(level: Level, replicas: usize) -> u8 {
 impl Quorum {
     #[inline]
     pub(crate) fn new(sets: ReplicaSets, level: Level) -> Quorum {
-        let stand_ins = Members::NONE;
+        let stand_ins = ReplicaMask::NONE;
         match sets {
             ReplicaSets::Settled(set) => {
                 let (replicas, required) =
@@ -61,7 +61,8 @@ impl Quorum {
         let is_preferred = |node| before.member(node).is_some_and(|member| preferred.contains(member));
         self.replicas =
             before.sorted_by(|node| if is_preferred(node) { distance(node) } else { u32::MAX - 1 });
-        let moved = |set: Members| set.iter().filter_map(|m| self.replicas.member(before.node(m))).collect();
+        let moved =
+            |set: ReplicaMask| set.iter().filter_map(|m| self.replicas.member(before.node(m))).collect();
         (self.sets, self.stand_ins) = (self.sets.map(moved), moved(self.stand_ins));
     }
 
@@ -77,7 +78,7 @@ impl Quorum {
     }
 
     /// How many of `members` count towards `required`: the set that lacks more answers decides.
-    pub(crate) fn count(&self, members: Members) -> u8 {
+    pub(crate) fn count(&self, members: ReplicaMask) -> u8 {
         let [old, new] = self.sets;
         let count = members.and(old).len();
         if old == new {
@@ -86,7 +87,7 @@ impl Quorum {
         count.min((members.and(new).len() + self.required).saturating_sub(self.required_of_new))
     }
 
-    pub(crate) fn is_met_by(&self, members: Members) -> bool {
+    pub(crate) fn is_met_by(&self, members: ReplicaMask) -> bool {
         self.count(members) >= self.required
     }
 
@@ -96,7 +97,7 @@ impl Quorum {
     }
 
     /// Whether `members` are a majority of both sets, so that they overlap with every round. Stand-ins don't count.
-    pub(crate) fn is_majority(&self, members: Members) -> bool {
+    pub(crate) fn is_majority(&self, members: ReplicaMask) -> bool {
         self.sets.iter().all(|set| 2 * members.without(self.stand_ins).and(*set).len() > set.len())
     }
 }

@@ -1,62 +1,38 @@
-//! Reads: ask as many replicas as the level needs, merge, repair, answer once.
+//! Coordinates a read: asks as many replicas as the level needs, merges their records, repairs stale ones, and answers once.
 //!
-//! ```text
-//!  asking ──enough answered──► a value that would win was only seen as a digest? fetch it, stay
-//!    │                         replicas behind, and repair is blocking ► repairing ─enough hold the winner──► answer
-//!    │                         otherwise ► answer ── repair is background ► comparing ► finishing
-//!    └─ nobody left to ask, or deadline ► answer: TimedOut (Rejected if all replicas refused)
-//! ```
+//! The nearest replica sends its record. The others send only a digest of a large value, and are asked again if their digest
+//! would win. A slow or silent replica is replaced by another (`hedge`). If nobody is left to ask or the deadline passes, the
+//! answer is `TimedOut`, or `Rejected` if all replicas refused. Replicas return what they store: only this node's clock decides,
+//! at the moment of the answer, whether a value has expired.
 //!
-//! Invariants:
-//! - exactly one answer, merged from at least `required` distinct replicas;
-//! - with blocking repair a record is returned only when `required` replicas are known to hold it, which makes quorum
-//!   reads of one key monotonic (CASSANDRA-10726, -14740);
-//! - expiry is judged here, by this node's wall clock at the moment of the answer; replicas return what they store;
-//! - repair writes emit no hints and last no longer than the read, or than `background_timeout` after it (CASSANDRA-15442);
-//! - a silent replica is replaced, and later reads ask it last (`latency`);
-//! - a replica is asked once, and a second time only for a value of which it returned the digest, or for a session.
+//! Suppose that a failed write left version 2 on A, while B and C have version 1. A read at QUORUM asks A and B, and finds
+//! version 2. If it answered at once, a later read of B and C would go back to version 1. So *blocking* repair first writes
+//! version 2 to B, and answers only when as many replicas hold it as the level needs (CASSANDRA-10726, -14740). *Background*
+//! repair gives up that guarantee for a faster answer, and compares all replicas afterwards.
+//!
+//! Repairs store no hints. They end with the read, or at most `background_timeout` after it, so that they can't pile up behind a
+//! slow replica (CASSANDRA-15442).
 //!
 //! Sources: Dynamo (SOSP 2007) §5; Dean and Barroso, The Tail at Scale (2013), for hedging.
 
-use quorate_types::{
-    BucketId, CausalContext, NodeId, ReadOutcome, Record, Sibling, Siblings, TruncationMark,
-};
+use quorate_types::{BucketId, CausalContext, NodeId};
 
+use self::progress::Session;
 use self::task::ReadTask;
 use crate::context::Context;
 use crate::plan::Plan;
-use crate::request::{ClientRead, Liveness, ReadReply};
+use crate::request::{ClientRead, Liveness, ReadReply, WriteResult};
 use crate::slab::{Slab, Slot};
-use crate::write::WriteResult;
 
 mod hedge;
 mod merged;
 mod progress;
 mod repair;
-
 mod session;
 mod task;
 
 /// All reads in flight.
 pub(crate) type Reads = Slab<ReadTask>;
-
-/// What a client gets for the newest record of a key.
-#[inline]
-pub(crate) fn read_outcome(newest: Option<Record>, wall_ms: u64) -> ReadOutcome {
-    match newest {
-        None => ReadOutcome::NotFound { expired: None },
-        Some(Record { value: None, version, .. }) => ReadOutcome::Deleted { version },
-        Some(record) if record.is_expired(wall_ms) => ReadOutcome::NotFound { expired: Some(record.version) },
-        Some(record) => ReadOutcome::Found { record },
-    }
-}
-
-/// What a client that takes one value gets of a record with siblings: the newest, or a tombstone.
-#[cold]
-pub(crate) fn newest_sibling(record: &Record, wall_ms: u64, mark: Option<TruncationMark>) -> Record {
-    let visible = Siblings::of(record.view()).visible(wall_ms, mark);
-    visible.values.first().map_or(Record::tombstone(record.version), Sibling::to_record)
-}
 
 impl Reads {
     pub(crate) fn start(
@@ -72,7 +48,7 @@ impl Reads {
         context.shared.hedges.earn(&hedge);
         let slot = self.insert(ReadTask::new(context, live, read, plan));
         if let Some(task) = self.get_mut(slot) {
-            task.session = seen.map(|seen| Box::new(session::Session::new(*seen)));
+            task.session = seen.map(|seen| Box::new(Session { seen: *seen, ..Session::default() }));
             task.begin(context, slot);
         }
     }

@@ -38,8 +38,8 @@ impl Replicas {
         self.nodes[usize::from(member)] = node;
     }
 
-    pub(crate) fn all(&self) -> Members {
-        Members(((1u16 << self.len) - 1) as u8)
+    pub(crate) fn all(&self) -> ReplicaMask {
+        ReplicaMask(((1u16 << self.len) - 1) as u8)
     }
 
     pub(crate) fn as_slice(&self) -> &[NodeId] {
@@ -55,24 +55,24 @@ impl Replicas {
     }
 
     /// The members for whose node `holds`.
-    pub(crate) fn members_where(&self, mut holds: impl FnMut(NodeId) -> bool) -> Members {
+    pub(crate) fn members_where(&self, mut holds: impl FnMut(NodeId) -> bool) -> ReplicaMask {
         (0..self.len).filter(|&m| holds(self.node(m))).collect()
     }
 
-    pub(crate) fn nodes_of(&self, members: Members) -> Vec<NodeId> {
+    pub(crate) fn nodes_of(&self, members: ReplicaMask) -> Vec<NodeId> {
         members.iter().map(|m| self.node(m)).collect()
     }
 }
 
 /// A set of positions in a [`Replicas`].
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
-pub(crate) struct Members(u8);
+pub(crate) struct ReplicaMask(u8);
 
-impl Members {
-    pub(crate) const NONE: Members = Members(0);
+impl ReplicaMask {
+    pub(crate) const NONE: ReplicaMask = ReplicaMask(0);
 
-    pub(crate) fn one(member: u8) -> Members {
-        Members(1 << member)
+    pub(crate) fn one(member: u8) -> ReplicaMask {
+        ReplicaMask(1 << member)
     }
 
     pub(crate) fn len(self) -> u8 {
@@ -102,16 +102,16 @@ impl Members {
         self.iter().next()
     }
 
-    pub(crate) fn or(self, other: Members) -> Members {
-        Members(self.0 | other.0)
+    pub(crate) fn or(self, other: ReplicaMask) -> ReplicaMask {
+        ReplicaMask(self.0 | other.0)
     }
 
-    pub(crate) fn and(self, other: Members) -> Members {
-        Members(self.0 & other.0)
+    pub(crate) fn and(self, other: ReplicaMask) -> ReplicaMask {
+        ReplicaMask(self.0 & other.0)
     }
 
-    pub(crate) fn without(self, other: Members) -> Members {
-        Members(self.0 & !other.0)
+    pub(crate) fn without(self, other: ReplicaMask) -> ReplicaMask {
+        ReplicaMask(self.0 & !other.0)
     }
 
     /// In the order of the replicas.
@@ -127,9 +127,9 @@ impl Members {
     }
 }
 
-impl FromIterator<u8> for Members {
-    fn from_iter<I: IntoIterator<Item = u8>>(members: I) -> Members {
-        let mut set = Members::NONE;
+impl FromIterator<u8> for ReplicaMask {
+    fn from_iter<I: IntoIterator<Item = u8>>(members: I) -> ReplicaMask {
+        let mut set = ReplicaMask::NONE;
         members.into_iter().for_each(|m| set.insert(m));
         set
     }
@@ -145,8 +145,8 @@ mod tests {
         let set = replicas.members_where(|n| n != NodeId(4));
         assert_eq!(replicas.nodes_of(set), [NodeId(9), NodeId(7)]);
         assert_eq!((set.len(), replicas.member(NodeId(7)), replicas.member(NodeId(1))), (2, Some(2), None));
-        assert_eq!(set.or(Members(2)).without(set), Members(2));
-        assert_eq!(set.and(Members(6)), Members(4));
+        assert_eq!(set.or(ReplicaMask(2)).without(set), ReplicaMask(2));
+        assert_eq!(set.and(ReplicaMask(6)), ReplicaMask(4));
         assert_eq!(
             replicas.sorted_by(|node| u32::from(node != NodeId(7))).as_slice(),
             [NodeId(7), NodeId(9), NodeId(4)]

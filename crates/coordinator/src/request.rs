@@ -2,9 +2,10 @@
 
 use bytes::Bytes;
 use quorate_types::{
-    Expiry, KeyspaceId, Level, Mono, NodeId, PageStart, PartitionId, Record, SessionId, Token, Version,
+    Expiry, KeyspaceId, Level, Mono, NodeId, PageStart, PartitionId, Record, Refusal, SessionId, Token,
+    Version,
 };
-use quorate_wire::{PageResult, ReadResult};
+use quorate_wire::{Command, PageResult, ReadResult};
 
 use crate::slab::Slot;
 use crate::tag::Tag;
@@ -13,7 +14,7 @@ macro_rules! handle {
     ($(#[$doc:meta])* $name:ident) => {
         $(#[$doc])*
         ///
-        /// Contains a guard against reuse: the handle of an ended request finds nothing.
+        /// It includes a generation, so the handle of an ended request finds nothing.
         #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
         pub struct $name(u64);
 
@@ -298,4 +299,82 @@ pub struct PageReply {
     pub handle: PageHandle,
     /// Its answer.
     pub result: PageResult,
+}
+
+/// The result of a write at one replica.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub enum WriteResult {
+    /// Durable and applied.
+    Acked,
+    /// Not applied, and never will be.
+    Refused(Refusal),
+    /// The link ended or no answer came: it may or may not be applied.
+    Lost,
+}
+
+/// A change, or another request that needs a round.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct ClientChange {
+    /// Where the answer goes.
+    pub origin: Origin,
+    /// The keyspace.
+    pub keyspace: KeyspaceId,
+    /// The key, of a legal length.
+    pub key: Bytes,
+    /// The key's token.
+    pub token: Token,
+    /// What it does.
+    pub commands: Vec<Command>,
+    /// What the client asked for.
+    pub kind: ChangeKind,
+    /// A round needs this level, and a majority at least.
+    pub level: Level,
+    /// When to stop waiting.
+    pub deadline: Mono,
+    /// Whether the answer includes a receipt.
+    pub want_receipt: bool,
+}
+
+/// The request behind a [`ClientChange`].
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum ChangeKind {
+    /// A change; with its id if it is sent again.
+    Change(Option<Version>),
+    /// A put or delete that was sent to the replicas, of which some may have taken it.
+    Put(SentPut),
+    /// A write of only the value or only the expiry; with its version if it was sent as a write.
+    Part(Option<Version>),
+    /// A read whose copies differ.
+    Read,
+}
+
+/// What a round must know to tell whether a put was made.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub struct SentPut {
+    pub(crate) version: Version,
+    /// No write that was acknowledged before the request began is newer. `None`: unknown.
+    pub(crate) earlier_max: Option<Version>,
+    pub(crate) is_retry: bool,
+    /// Whether its level needs more replicas than a majority.
+    pub(crate) exceeds_majority: bool,
+    /// The write that continues if the round can't decide, because all replicas may yet refuse it.
+    pub(crate) write: Option<WriteHandle>,
+}
+
+impl SentPut {
+    /// A put that its client repeats with `version`.
+    pub fn repeated(version: Version) -> SentPut {
+        SentPut { version, earlier_max: None, is_retry: true, exceeds_majority: false, write: None }
+    }
+}
+
+impl ChangeKind {
+    /// The version with which the request was sent to replicas before.
+    pub(crate) fn id(self) -> Option<Version> {
+        match self {
+            ChangeKind::Change(id) | ChangeKind::Part(id) => id,
+            ChangeKind::Put(put) => Some(put.version),
+            ChangeKind::Read => None,
+        }
+    }
 }

@@ -2,7 +2,7 @@
 //!
 //! Invariants:
 //! - a handle is valid for one use of a slot: after [`Slab::remove`] it finds nothing, even when the slot is reused
-//!   (the guard counts uses and repeats after 2^32 of them);
+//!   (the generation counts uses and repeats after 2^32 of them);
 //! - in the steady state nothing is allocated: the slot freed last is reused first.
 
 /// The kind of task that a handle belongs to; four bits of the handle.
@@ -17,7 +17,7 @@ pub(crate) enum Kind {
     ChangePhase = 7,
 }
 
-/// `guard << 32 | kind << 28 | index`.
+/// `generation << 32 | kind << 28 | index`.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub(crate) struct Slot(pub(crate) u64);
 
@@ -25,8 +25,8 @@ const INDEX_BITS: u32 = 28;
 const INDEX_MASK: u64 = (1 << INDEX_BITS) - 1;
 
 impl Slot {
-    fn new(guard: u32, kind: Kind, index: usize) -> Slot {
-        Slot((u64::from(guard) << 32) | ((kind as u64) << INDEX_BITS) | index as u64)
+    fn new(generation: u32, kind: Kind, index: usize) -> Slot {
+        Slot((u64::from(generation) << 32) | ((kind as u64) << INDEX_BITS) | index as u64)
     }
 
     /// The kind of task; `None` for a number that is no handle.
@@ -47,14 +47,14 @@ impl Slot {
         (self.0 & INDEX_MASK) as usize
     }
 
-    fn guard(self) -> u32 {
+    fn generation(self) -> u32 {
         (self.0 >> 32) as u32
     }
 }
 
 #[derive(Debug)]
 struct Entry<T> {
-    guard: u32,
+    generation: u32,
     value: Option<T>,
 }
 
@@ -81,24 +81,28 @@ impl<T> Slab<T> {
         if let Some(index) = self.free.pop() {
             let entry = &mut self.entries[index as usize];
             entry.value = Some(value);
-            return Slot::new(entry.guard, self.kind, index as usize);
+            return Slot::new(entry.generation, self.kind, index as usize);
         }
         let index = self.entries.len();
         assert!(index as u64 <= INDEX_MASK, "{index} requests in flight: the limits did not hold");
-        self.entries.push(Entry { guard: 0, value: Some(value) });
+        self.entries.push(Entry { generation: 0, value: Some(value) });
         Slot::new(0, self.kind, index)
     }
 
     pub(crate) fn get_mut(&mut self, slot: Slot) -> Option<&mut T> {
         let mine = slot.kind() == Some(self.kind);
-        let entry = self.entries.get_mut(slot.index()).filter(|entry| mine && entry.guard == slot.guard())?;
+        let entry = self
+            .entries
+            .get_mut(slot.index())
+            .filter(|entry| mine && entry.generation == slot.generation())?;
         entry.value.as_mut()
     }
 
     /// [`Slab::get_mut`], read-only.
     pub(crate) fn get(&self, slot: Slot) -> Option<&T> {
         let mine = slot.kind() == Some(self.kind);
-        let entry = self.entries.get(slot.index()).filter(|entry| mine && entry.guard == slot.guard())?;
+        let entry =
+            self.entries.get(slot.index()).filter(|entry| mine && entry.generation == slot.generation())?;
         entry.value.as_ref()
     }
 
@@ -118,7 +122,7 @@ impl<T> Slab<T> {
         self.get_mut(slot)?;
         self.free.push(slot.index() as u32);
         let entry = &mut self.entries[slot.index()];
-        entry.guard = entry.guard.wrapping_add(1);
+        entry.generation = entry.generation.wrapping_add(1);
         Some(&mut entry.value)
     }
 
@@ -126,7 +130,7 @@ impl<T> Slab<T> {
     pub(crate) fn slots_where(&mut self, wanted: impl Fn(&mut T) -> bool) -> Vec<Slot> {
         let entries = self.entries.iter_mut().enumerate();
         let slot = |index, entry: &mut Entry<T>| {
-            wanted(entry.value.as_mut()?).then(|| Slot::new(entry.guard, self.kind, index))
+            wanted(entry.value.as_mut()?).then(|| Slot::new(entry.generation, self.kind, index))
         };
         entries.filter_map(|(index, entry)| slot(index, entry)).collect()
     }

@@ -9,7 +9,7 @@ use crate::context::{Context, TOPOLOGY_SPREADS_WITHIN};
 use crate::effect::Effect;
 use crate::plan::Plan;
 use crate::quorum::Quorum;
-use crate::replicas::{MEMBERS_MAX, Members, Replicas};
+use crate::replicas::{MEMBERS_MAX, ReplicaMask, Replicas};
 use crate::request::Origin;
 use crate::slab::Slot;
 use crate::slow::{Replies, RequestTarget, SlowRequest};
@@ -19,17 +19,17 @@ pub(crate) struct Tracker {
     pub(crate) origin: Origin,
     pub(crate) started: Mono,
     pub(crate) quorum: Quorum,
-    pub(crate) asked: Members,
-    pub(crate) waiting: Members,
+    pub(crate) asked: ReplicaMask,
+    pub(crate) waiting: ReplicaMask,
     /// Answered a read, or acknowledged a write.
-    pub(crate) answered: Members,
+    pub(crate) answered: ReplicaMask,
     /// Had not answered when the request stopped waiting for them.
-    pub(crate) silent: Members,
+    pub(crate) silent: ReplicaMask,
     /// Refused because their copies are incomplete.
-    pub(crate) behind: Members,
+    pub(crate) behind: ReplicaMask,
     /// Refused because of the topology; they are asked again.
-    pub(crate) outdated: Members,
-    pub(crate) hinted: Members,
+    pub(crate) outdated: ReplicaMask,
+    pub(crate) hinted: ReplicaMask,
     pub(crate) refusals: Vec<(NodeId, Refusal)>,
     /// Of the first phase of a LINEARIZABLE write; boxed, so that other requests have less to move.
     queried: Option<Box<Timings>>,
@@ -45,13 +45,13 @@ impl Tracker {
             origin,
             started: context.now.mono,
             quorum,
-            asked: Members::NONE,
-            waiting: Members::NONE,
-            answered: Members::NONE,
-            silent: Members::NONE,
-            behind: Members::NONE,
-            outdated: Members::NONE,
-            hinted: Members::NONE,
+            asked: ReplicaMask::NONE,
+            waiting: ReplicaMask::NONE,
+            answered: ReplicaMask::NONE,
+            silent: ReplicaMask::NONE,
+            behind: ReplicaMask::NONE,
+            outdated: ReplicaMask::NONE,
+            hinted: ReplicaMask::NONE,
             refusals: Vec::new(),
             queried: None,
             owners: None,
@@ -114,7 +114,7 @@ impl Tracker {
     }
 
     /// `members` are asked; their earlier answers no longer count.
-    pub(crate) fn ask(&mut self, members: Members) {
+    pub(crate) fn ask(&mut self, members: ReplicaMask) {
         self.asked = self.asked.or(members);
         self.waiting = self.waiting.or(members);
         self.answered = self.answered.without(members);
@@ -159,7 +159,7 @@ impl Tracker {
         }
     }
 
-    pub(crate) fn on_blocking_repair(&mut self, stale: Members) {
+    pub(crate) fn on_blocking_repair(&mut self, stale: ReplicaMask) {
         if let Some(receipt) = &mut self.receipt {
             receipt.repair = ReadRepair::Blocking(self.quorum.replicas.nodes_of(stale));
         }
@@ -176,7 +176,7 @@ impl Tracker {
     }
 
     /// Returns the replicas that refused for their topology, and treats them as not asked.
-    pub(crate) fn take_outdated(&mut self) -> Members {
+    pub(crate) fn take_outdated(&mut self) -> ReplicaMask {
         self.asked = self.asked.without(self.outdated);
         self.refusals.retain(|(_, reason)| !matches!(reason, Refusal::RingMismatch { .. }));
         std::mem::take(&mut self.outdated)
@@ -186,10 +186,10 @@ impl Tracker {
     ///
     /// Replicas with another topology are asked again after a short delay. Incomplete ones are asked when all others
     /// have answered: then what they lack is known.
-    pub(crate) fn retry_refused(&mut self, context: &mut Context, slot: Slot) -> Option<Members> {
+    pub(crate) fn retry_refused(&mut self, context: &mut Context, slot: Slot) -> Option<ReplicaMask> {
         if !self.outdated.is_empty() {
             context.wake(context.now.mono + TOPOLOGY_SPREADS_WITHIN, slot);
-            return Some(Members::NONE);
+            return Some(ReplicaMask::NONE);
         }
         if self.behind.is_empty()
             || self.answered.or(self.waiting).or(self.behind) != self.quorum.replicas.all()
@@ -197,7 +197,7 @@ impl Tracker {
             return None;
         }
         if !self.waiting.is_empty() {
-            return Some(Members::NONE);
+            return Some(ReplicaMask::NONE);
         }
         self.quorum.require_all();
         self.refusals.retain(|(_, reason)| *reason != Refusal::CatchingUp);
@@ -212,7 +212,7 @@ impl Tracker {
         (self.quorum, self.owners) = (plan.quorum, owners(context, plan));
         let owners = *self.owners();
         self.take_outdated();
-        [self.asked, self.waiting, self.answered, self.hinted] = [Members::NONE; 4];
+        [self.asked, self.waiting, self.answered, self.hinted] = [ReplicaMask::NONE; 4];
         self.timings = Timings::default();
         if let Some(receipt) = &mut self.receipt {
             (receipt.answered, receipt.hinted) = (Vec::new(), Vec::new());
@@ -288,7 +288,7 @@ fn owners(context: &Context, plan: &Plan) -> Option<Box<Replicas>> {
 /// When each replica answered.
 #[derive(Clone, Copy, Debug, Default)]
 struct Timings {
-    answered: Members,
+    answered: ReplicaMask,
     elapsed_us: [u32; MEMBERS_MAX],
 }
 

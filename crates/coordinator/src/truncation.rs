@@ -48,11 +48,12 @@ impl Truncation {
         self.required
     }
 
-    /// The smallest number of replicas of any partition for which `is_one` holds.
-    pub fn fewest(&self, is_one: impl Fn(NodeId) -> bool) -> u8 {
+    /// The smallest number of replicas of any partition for which `predicate` holds.
+    pub fn min_replicas_where(&self, predicate: impl Fn(NodeId) -> bool) -> u8 {
         let count = |set: &BTreeSet<NodeId>| {
             // While `n` changes, a set may need more or fewer than `required`.
-            let count = set.iter().filter(|node| is_one(**node) && !self.lost.contains(node)).count() as u8;
+            let count =
+                set.iter().filter(|node| predicate(**node) && !self.lost.contains(node)).count() as u8;
             (count + self.required).saturating_sub(required_of(self.level, set.len()))
         };
         self.sets.iter().map(count).min().unwrap_or(0)
@@ -60,7 +61,7 @@ impl Truncation {
 
     /// The smallest number of confirmations of any key.
     pub fn acked(&self) -> u8 {
-        let acked = self.fewest(|node| self.acked.contains(&node));
+        let acked = self.min_replicas_where(|node| self.acked.contains(&node));
         mutant!(TruncationOneShort => return acked + 1);
         acked
     }
@@ -68,7 +69,7 @@ impl Truncation {
     /// Whether the outcome is final: enough replicas confirmed it, or too many refused.
     pub fn is_decided(&self) -> bool {
         let possible_answers = |node| self.acked.contains(&node) || !self.refused.contains(&node);
-        self.acked() >= self.required || self.fewest(possible_answers) < self.required
+        self.acked() >= self.required || self.min_replicas_where(possible_answers) < self.required
     }
 
     /// Whether `node` has confirmed or refused it.
@@ -129,6 +130,6 @@ mod tests {
         assert!(!truncation.is_decided());
         truncation.on_refused(NODES[1]);
         assert!(truncation.is_decided() && truncation.acked() < truncation.required());
-        assert_eq!(truncation.fewest(|node| node != NODES[4]), 2);
+        assert_eq!(truncation.min_replicas_where(|node| node != NODES[4]), 2);
     }
 }

@@ -1,29 +1,23 @@
-//! Writes: sent to all replicas, answered once, with a hint for each replica that did not acknowledge.
+//! Coordinates a write: sends it to all live replicas, answers the client once, and keeps a hint for each replica that missed it.
 //!
-//! Per replica of a write:
-//! ```text
-//!  alive ─ sent ─► waiting ─┬─ ack ─────────────► acked
-//!                           ├─ refused ─────────┐
-//!                           ├─ link lost        ├─► missed ─► hinted (if the keyspace hands off, and the write
-//!                           └─ deadline passed ─┘             may exist somewhere at all)
-//!  believed down ───────────────────────────────► missed
-//! ```
+//! The level only decides how many acknowledgements the client waits for. Take a write at QUORUM to the replicas A, B and C. When
+//! A and B have it on disk, the client gets `Written`, and every later quorum read will meet one of them. The write stays here
+//! until C has answered too. If C is down, refuses, or is silent until the deadline, it gets one hint, also if a stand-in took
+//! its place.
 //!
-//! Invariants:
-//! - nothing is sent unless as many replicas are alive as the level needs;
-//! - exactly one answer: when enough acknowledged, as soon as that is impossible, or at the deadline;
-//! - `Rejected` only if every replica that it was sent to refused it. Hints are made with the answer or after it, for the
-//!   last version, and only once the write may exist somewhere (an acknowledgement, a lost link, silence);
-//! - after its answer the write stays until each replica has acknowledged or missed it; at most one hint per replica;
-//! - a replica may refuse a write because of the topology that it was planned by. If too few others accept it, it is sent to
-//!   all again with the same version, and only the new answers count: an earlier acknowledgement may be of a lost disk.
-//!   If the new topology does not have its keyspace or level, it ends as at its deadline;
-//! - a stand-in takes the position of a replica that is down, which gets its hint all the same;
-//! - a replica that has a newer record or promise refuses the write. If too few others take it, it gets a new version or
-//!   continues as a change ([`conflict`]), so that it wins over every write that was acknowledged before it began.
+//! A failure must tell the client whether the write may exist. If fewer replicas are alive than the level needs, nothing is sent,
+//! and the answer is `Unavailable`. If every replica that received it refused it, the answer is `Rejected`. Otherwise a replica
+//! may have applied it, so the answer is `Indeterminate`, as soon as the level is out of reach or at the deadline. Hints are made
+//! no earlier than the answer, for the last version, and only if the write may exist: a hint must never deliver a rejected write.
 //!
-//! Source: Cassandra lowers a raced ack count (CASSANDRA-6491) and calls everything after sending a timeout; riak_kv's
-//! `enough()` fails early. A client must see from the outcome whether it may retry (gocql#1075).
+//! Two refusals make the write start again if too few other replicas accept it:
+//! - The replica has another topology. The write is sent to all replicas again with the same version. Only the new answers count,
+//!   because an earlier acknowledgement may have come from a disk that is now lost. If the new topology lacks its keyspace or
+//!   can't meet its level, the write ends as it would at its deadline.
+//! - The replica has a newer record or promise. The write gets a new version or continues as a compare-and-set ([`conflict`]), so
+//!   that it wins over every write that was acknowledged before it began.
+//!
+//! Sources: riak_kv's `enough()` for failing early; CASSANDRA-6491 and gocql#1075 for outcomes that mislead clients.
 
 use std::collections::VecDeque;
 
@@ -31,28 +25,16 @@ use quorate_types::{BucketId, NodeId, Refusal, Version, crash_point, mutant};
 
 use self::conflict::Next;
 use self::task::WriteTask;
-use crate::change::ClientChange;
 use crate::context::{Context, TOPOLOGY_SPREADS_WITHIN};
 use crate::effect::{ChangeEffect, Effect, RoundEnd};
 use crate::plan::Plan;
-use crate::replicas::Members;
-use crate::request::{ClientWrite, Liveness, StampHandle, WriteHandle};
+use crate::replicas::ReplicaMask;
+use crate::request::{ClientChange, ClientWrite, Liveness, StampHandle, WriteHandle, WriteResult};
 use crate::slab::{Kind, Slab, Slot};
 use crate::tracker::Tracker;
 
 mod conflict;
 mod task;
-
-/// The result of a write at one replica.
-#[derive(Clone, Debug, PartialEq, Eq)]
-pub enum WriteResult {
-    /// Durable and applied.
-    Acked,
-    /// Not applied, and never will be.
-    Refused(Refusal),
-    /// The link ended or no answer came: it may or may not be applied.
-    Lost,
-}
 
 /// All writes in flight.
 #[derive(Debug)]
@@ -75,7 +57,7 @@ impl Writes {
     }
 
     #[inline]
-    fn begin(&mut self, context: &mut Context, task: WriteTask, alive: Members) {
+    fn begin(&mut self, context: &mut Context, task: WriteTask, alive: ReplicaMask) {
         context.shared.load.enter(task.bytes());
         let deadline = task.deadline;
         let slot = self.tasks.insert(task);

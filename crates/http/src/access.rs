@@ -17,8 +17,8 @@ use quorate_wire::{HandshakeRefusal, Login, RequestBody};
 use tokio::net::TcpStream;
 
 use crate::node::BoxFuture;
+use crate::outcome;
 use crate::problem::Problem;
-use crate::{head, outcome};
 
 /// TLS and the users of a node.
 pub trait Security: Send + Sync + 'static {
@@ -98,7 +98,7 @@ fn check_route(
 ) -> Result<(), Problem> {
     let is_read = matches!(*request.method(), Method::GET | Method::HEAD);
     // A browser adds the credentials that it has stored, also for pages of other ports and subdomains.
-    if !is_read && !user.is_anonymous() && head::is_cross_origin(request.headers()) {
+    if !is_read && !user.is_anonymous() && is_cross_origin(request.headers()) {
         let detail = "a user's writes from pages of other origins are refused; nothing was done";
         return Err(Problem::rejected(StatusCode::FORBIDDEN, "cross-site", detail));
     }
@@ -169,6 +169,18 @@ fn refused(why: &HandshakeRefusal, challenge: &'static str) -> Problem {
                 .header(header::WWW_AUTHENTICATE, HeaderValue::from_static(challenge))
         }
     }
+}
+
+/// Whether the request is from a page that this listener did not serve. Another port of the same host is the same site,
+/// but another origin.
+pub(crate) fn is_cross_origin(headers: &HeaderMap) -> bool {
+    if let Some(site) = headers.get("sec-fetch-site") {
+        return site != "same-origin";
+    }
+    let Some(origin) = headers.get(header::ORIGIN) else { return false };
+    let host = headers.get(header::HOST).map(HeaderValue::as_bytes).unwrap_or_default();
+    let from = |scheme: &[u8]| origin.as_bytes().strip_prefix(scheme);
+    from(b"http://").or_else(|| from(b"https://")) != Some(host)
 }
 
 #[cfg(test)]

@@ -7,15 +7,15 @@
 //! Format, as base64url without padding: 1 byte format (1), 8 hash of keyspace and key, 8 timestamp, 4 node, 4 CRC-32
 //! of the bytes before it; big-endian. Keyspaces with siblings use the text of [`CausalContext`].
 
-use axum::http::HeaderMap;
+use axum::http::{HeaderMap, HeaderName};
 use base64::Engine as _;
 use quorate_types::{CausalContext, KeyspaceId, NodeId, Timestamp, Version};
 use xxhash_rust::xxh3::xxh3_64_with_seed;
 
 use crate::key::BASE64URL;
 use crate::problem::Problem;
-use crate::reply;
 
+pub(crate) const CONTEXT: HeaderName = HeaderName::from_static("x-kv-context");
 const FORMAT: u8 = 1;
 const BYTES: usize = 25;
 const CHECKED: usize = BYTES - 4;
@@ -30,7 +30,7 @@ pub(crate) enum Seen {
 
 impl Seen {
     pub(crate) fn of(headers: &HeaderMap, keyspace: KeyspaceId, key: &[u8]) -> Result<Seen, Problem> {
-        let Some(text) = headers.get(reply::CONTEXT) else { return Ok(Seen::Nothing) };
+        let Some(text) = headers.get(CONTEXT) else { return Ok(Seen::Nothing) };
         match text.to_str().unwrap_or_default().parse::<CausalContext>() {
             Ok(context) if context.is_of(keyspace, key) => Ok(Seen::Key(Box::new(context))),
             Ok(_) => Err(Problem::bad(
@@ -50,7 +50,7 @@ impl Seen {
     }
 }
 
-/// See the module.
+/// A version that a client has seen, with the hash of the key that it belongs to.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) struct Context {
     /// The hash of keyspace and key.

@@ -55,7 +55,7 @@ struct Subscriber {
     _permit: OwnedSemaphorePermit,
 }
 
-/// See the module.
+/// Streams the node's events to one subscriber.
 pub(crate) async fn events(State(frontend): Shared, request: Request) -> Result<Response, Problem> {
     Params::parse(request.uri().query(), params::EVENTS)?;
     let subscriber = match Subscriber::new(&frontend, request.headers().get(LAST_EVENT_ID)) {

@@ -1,45 +1,22 @@
 //! `POST /api/v1/admin/fault`: injects a fault or ends it.
 
-use std::collections::BTreeMap;
-use std::sync::Arc;
 use std::time::Duration;
 
 use axum::extract::{Request, State};
 use axum::http::StatusCode;
 use axum::response::Response;
-use quorate_status::{Fault, FaultAction};
+use quorate_status::FaultAction;
 use serde_json::json;
 
 use crate::frontend::Shared;
-use crate::node::BoxFuture;
 use crate::params::{self, Params, bad};
 use crate::problem::Problem;
-use crate::{head, reply};
-
-/// Injects faults: into one real node, or into the nodes of a demo.
-pub trait Faults: Send + Sync + 'static {
-    /// The longest duration, if faults must have one; `None`: they last until [`FaultAction::Recover`].
-    fn duration_max(&self) -> Option<Duration>;
-
-    /// The faults in effect, by the name of the node.
-    fn active(&self) -> BTreeMap<String, Fault>;
-
-    /// The faults that `node` can be given.
-    fn possible(&self, node: &str) -> Vec<FaultAction>;
-
-    /// Returns what was done, or why nothing was. `duration` is zero where none is needed.
-    fn inject(
-        self: Arc<Self>,
-        node: String,
-        action: FaultAction,
-        duration: Duration,
-    ) -> BoxFuture<'static, Result<String, String>>;
-}
+use crate::{access, reply};
 
 /// `POST /api/v1/admin/fault?do=ACTION&node=NODE&for=DURATION`.
 pub(crate) async fn fault(State(frontend): Shared, request: Request) -> Result<Response, Problem> {
     let params = Params::parse(request.uri().query(), params::FAULT)?;
-    if head::is_cross_origin(request.headers()) {
+    if access::is_cross_origin(request.headers()) {
         let detail = "only the dashboard of this listener may inject faults, no other page; nothing was done";
         return Err(Problem::rejected(StatusCode::FORBIDDEN, "from-a-page", detail));
     }

@@ -156,7 +156,7 @@ impl NodeEvent {
     ];
 }
 
-/// See the module.
+/// The node's recent events, which subscribers read in order.
 #[derive(Debug)]
 pub struct Feed {
     generation: u64,

@@ -13,14 +13,13 @@ use quorate_wire::{Request, RequestBody, Response};
 use tokio::sync::{OwnedSemaphorePermit, Semaphore, SemaphorePermit, oneshot};
 
 use crate::access::{self, Security};
-use crate::dashboard::ViewCache;
-use crate::fault::Faults;
 use crate::limits::Limits;
-use crate::node::{Admin, Counter, InFlight, MetricsError, Node, ServerInfo};
+use crate::node::{Admin, Counter, Faults, InFlight, MetricsError, Node, ServerInfo};
 use crate::problem::Problem;
+use crate::view_cache::{Snapshot, ViewCache};
 use crate::{outcome, trace};
 
-/// See the module. [`Frontend::serve`] accepts connections.
+/// One HTTP listener with its node, role and limits. [`Frontend::serve`] accepts connections.
 pub struct Frontend {
     pub(crate) node: Arc<dyn Node>,
     pub(crate) role: Role,
@@ -146,6 +145,10 @@ impl Frontend {
         self.node.names().with_siblings.contains(&keyspace)
     }
 
+    pub(crate) async fn snapshot(&self) -> Result<Arc<Snapshot>, Problem> {
+        self.views.current(&*self.node, self.faults.as_deref()).await
+    }
+
     pub(crate) fn count(&self, counter: Counter) {
         self.node.count(counter);
     }
@@ -177,15 +180,7 @@ impl Frontend {
             self.count(Counter::RequestsMax);
             overloaded("http.requests_max")
         })?;
-        let is_write = matches!(
-            body,
-            RequestBody::Put { .. }
-                | RequestBody::Delete { .. }
-                | RequestBody::Truncate { .. }
-                | RequestBody::Change { .. }
-                | RequestBody::CausalWrite { .. }
-        );
-        let lost = if is_write { outcome::write_lost } else { outcome::read_lost };
+        let lost = if body.is_write() { outcome::write_lost } else { outcome::read_lost };
         let RequestOptions { deadline_ms, want_receipt } = options;
         let request = Request { number: 0, time_left_ms: deadline_ms, want_receipt, body };
         Ok(PendingRequest { response: self.node.submit(request, trace::current()), lost, _permit: permit })

@@ -4,11 +4,12 @@ use axum::extract::Request;
 use axum::http::uri::Authority;
 use axum::http::{HeaderMap, HeaderName, HeaderValue, Method, StatusCode, Version, header, request};
 
+use crate::access::is_cross_origin;
+use crate::context::CONTEXT;
 use crate::frontend::{Frontend, Role};
 use crate::limits::HEADERS_MAX;
 use crate::node::Counter;
 use crate::problem::Problem;
-use crate::reply;
 
 /// The prefix of headers with a meaning of their own here.
 const PREFIX: &str = "x-kv-";
@@ -99,7 +100,7 @@ fn check_encoding(parts: &request::Parts) -> Result<(), Problem> {
 
 /// Refuses misspelled or misplaced headers, such as `X-Kv-Write: all`, instead of ignoring them.
 fn check_headers(parts: &request::Parts) -> Result<(), Problem> {
-    let is_known = |name: &HeaderName| *name == reply::CONTEXT && parts.uri.path().starts_with(STORE);
+    let is_known = |name: &HeaderName| *name == CONTEXT && parts.uri.path().starts_with(STORE);
     let mut names = parts.headers.keys().filter(|name| name.as_str().starts_with(PREFIX));
     let Some(name) = names.find(|name| !is_known(name)) else { return Ok(()) };
     let detail = format!(
@@ -123,16 +124,4 @@ fn check_origin(frontend: &Frontend, parts: &request::Parts) -> Result<(), Probl
 
 fn is_cross_site(headers: &HeaderMap) -> bool {
     headers.get("sec-fetch-site").map_or_else(|| is_cross_origin(headers), |site| site == "cross-site")
-}
-
-/// Whether the request is from a page that this listener did not serve. Another port of the same host is the same site,
-/// but another origin.
-pub(crate) fn is_cross_origin(headers: &HeaderMap) -> bool {
-    if let Some(site) = headers.get("sec-fetch-site") {
-        return site != "same-origin";
-    }
-    let Some(origin) = headers.get(header::ORIGIN) else { return false };
-    let host = headers.get(header::HOST).map(HeaderValue::as_bytes).unwrap_or_default();
-    let from = |scheme: &[u8]| origin.as_bytes().strip_prefix(scheme);
-    from(b"http://").or_else(|| from(b"https://")) != Some(host)
 }

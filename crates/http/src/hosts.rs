@@ -15,7 +15,7 @@ use axum::http::{HeaderMap, HeaderValue, StatusCode, header, request};
 
 use crate::problem::Problem;
 
-/// See the module.
+/// The host names that a listener accepts in requests.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Hosts {
     names: BTreeSet<String>,

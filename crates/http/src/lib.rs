@@ -72,12 +72,12 @@ mod store;
 mod topology;
 mod trace;
 mod truncate;
+mod view_cache;
 mod views;
 mod write_timeout;
 
 pub use access::{Caller, LoginRefused, Security};
 pub use connection::{DRAIN_GRACE, Stop};
-pub use fault::Faults;
 pub use feed::{Feed, NodeEvent};
 pub use frontend::Frontend;
 pub use hosts::Hosts;
@@ -85,7 +85,7 @@ pub use limits::Limits;
 pub use listener::accept_backlog;
 pub use names::Names;
 pub use node::{
-    Admin, BoxFuture, Checkpointed, Counter, Draining, InFlight, MetricsError, MetricsFuture, Node,
+    Admin, BoxFuture, Checkpointed, Counter, Draining, Faults, InFlight, MetricsError, MetricsFuture, Node,
     ServerInfo, TopologyStatus,
 };
 pub use recovering::recovering;

@@ -5,7 +5,7 @@ use std::time::Duration;
 /// Headers of one request; above, it is answered 431. Not configurable.
 pub(crate) const HEADERS_MAX: usize = 100;
 
-/// See the module.
+/// How many connections, requests and bytes a listener admits, and how long it waits for clients.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Limits {
     /// Connections; above, they are answered 503 and closed.

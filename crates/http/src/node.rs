@@ -1,9 +1,11 @@
 //! What the front end needs of the node.
 
+use std::collections::BTreeMap;
 use std::pin::Pin;
 use std::sync::Arc;
+use std::time::Duration;
 
-use quorate_status::ClusterStatus;
+use quorate_status::{ClusterStatus, Fault, FaultAction};
 use quorate_types::{SpanId, Trace};
 use quorate_wire::{Request, Response, StorageReply, StorageRequest};
 use tokio::sync::oneshot;
@@ -210,4 +212,24 @@ pub struct ServerInfo {
     pub keyspace: String,
     /// Host names that requests may name.
     pub hosts: Hosts,
+}
+
+/// Injects faults: into one real node, or into the nodes of a demo.
+pub trait Faults: Send + Sync + 'static {
+    /// The longest duration, if faults must have one; `None`: they last until [`FaultAction::Recover`].
+    fn duration_max(&self) -> Option<Duration>;
+
+    /// The faults in effect, by the name of the node.
+    fn active(&self) -> BTreeMap<String, Fault>;
+
+    /// The faults that `node` can be given.
+    fn possible(&self, node: &str) -> Vec<FaultAction>;
+
+    /// Returns what was done, or why nothing was. `duration` is zero where none is needed.
+    fn inject(
+        self: Arc<Self>,
+        node: String,
+        action: FaultAction,
+        duration: Duration,
+    ) -> BoxFuture<'static, Result<String, String>>;
 }

@@ -6,7 +6,7 @@ use axum::response::{IntoResponse as _, Response};
 use xxhash_rust::xxh3::xxh3_64;
 
 use crate::frontend::{Role, Shared};
-use crate::routes::no_route;
+use crate::problem::no_route;
 use crate::{accept, reply};
 
 /// No inline script, nothing from other origins, not inside a frame.

@@ -1,10 +1,9 @@
 //! Problem documents (RFC 9457), the bodies of all errors.
 
+use axum::extract::Request;
 use axum::http::{HeaderName, HeaderValue, StatusCode, header};
 use axum::response::{IntoResponse, Response};
 use serde_json::{Map, Value, json};
-
-use crate::reply;
 
 /// The state of the data after an error.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, serde::Serialize)]
@@ -114,10 +113,17 @@ impl Problem {
 
 impl IntoResponse for Problem {
     fn into_response(self) -> Response {
-        let mut response = reply::with_type(self.0.status, self.text().into(), "application/problem+json");
+        let media_type = [(header::CONTENT_TYPE, "application/problem+json")];
+        let mut response = (self.0.status, media_type, self.text()).into_response();
         for (name, value) in self.0.headers {
             response.headers_mut().insert(name, value);
         }
         response
     }
+}
+
+/// The answer to a request for a path that does not exist.
+pub(crate) async fn no_route(request: Request) -> Problem {
+    let detail = format!("no route {}; /openapi.json lists them", request.uri().path());
+    Problem::rejected(StatusCode::NOT_FOUND, "no-such-route", detail)
 }

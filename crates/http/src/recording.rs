@@ -2,23 +2,16 @@
 
 use std::sync::Arc;
 
-use axum::http::StatusCode;
-use axum::routing::get;
 use bytes::Bytes;
 use quorate_status::ClusterStatus;
 use quorate_types::Trace;
 use quorate_wire::{Request, Response};
-use serde_json::json;
 use tokio::sync::oneshot;
 
-use crate::access::Needs;
-use crate::dashboard::SCHEMA;
 use crate::feed::Feed;
 use crate::frontend::{Frontend, Role};
 use crate::names::Names;
 use crate::node::{BoxFuture, Node, ServerInfo};
-use crate::reply;
-use crate::routes::Routes;
 
 impl Frontend {
     /// A front end that serves the page and `recording`.
@@ -27,13 +20,6 @@ impl Frontend {
         frontend.role = Role::Recording(recording);
         frontend
     }
-}
-
-/// The file, and a view that refers the page to it.
-pub(crate) fn routes(file: Bytes) -> Routes {
-    let view = || async { reply::json(StatusCode::OK, &json!({ "schema": SCHEMA, "recording": true })) };
-    let file = || async { reply::with_type(StatusCode::OK, file, "application/x-ndjson") };
-    vec![("/api/v1/view", Needs::Nothing, get(view)), ("/api/v1/recording", Needs::Nothing, get(file))]
 }
 
 /// No route of a recording sends requests to it.

@@ -3,13 +3,13 @@
 use axum::extract::{Request, State};
 use axum::http::{StatusCode, Uri};
 use axum::response::Response;
+use quorate_status::admin_json;
 use quorate_types::KeyspaceId;
-use quorate_wire::{KeyspaceRepair, RepairView, RequestBody, ResponseBody};
+use quorate_wire::{RepairView, RequestBody, ResponseBody};
 use serde_json::{Value, json};
 
 use crate::condition::refuse_conditions;
 use crate::frontend::{Frontend, Shared};
-use crate::names::Names;
 use crate::outcome;
 use crate::problem::Problem;
 use crate::reply;
@@ -38,37 +38,14 @@ async fn comparison(frontend: &Frontend, uri: &Uri, body: RequestBody) -> Result
 fn to_json(view: &RepairView, frontend: &Frontend) -> Value {
     let names = frontend.node.names();
     let name = |id| names.keyspaces.iter().find(|name| KeyspaceId::of_name(name) == id);
+    let describe = |node| json!({ "node": names.name(node) });
     let named = view.keyspaces.iter().filter_map(|repair| Some((name(repair.keyspace)?, repair)));
     json!({
         "node": frontend.info.node,
         "wall_ms": view.wall_ms,
-        "keyspaces": named.map(|(name, repair)| keyspace(name, repair, &names)).collect::<Vec<_>>(),
+        "keyspaces": named.map(|(name, repair)| admin_json::repair(name, repair, describe)).collect::<Vec<_>>(),
         "pulls": view.pulls,
         "pulled_records": view.pulled_records,
         "pulled_bytes": view.pulled_bytes,
-    })
-}
-
-fn keyspace(name: &str, repair: &KeyspaceRepair, names: &Names) -> Value {
-    let replicas = repair.differing.iter().map(|replica| {
-        json!({
-            "node": names.name(replica.node),
-            "partitions": replica.partitions,
-            "since_ms": replica.since_ms,
-        })
-    });
-    let partitions = repair
-        .partitions
-        .iter()
-        .map(|differing| json!({ "partition": differing.partition.0, "since_ms": differing.since_ms }));
-    json!({
-        "name": name,
-        "compared": repair.compared,
-        "identical": repair.identical,
-        "identical_ms": repair.identical_ms,
-        "differing": replicas.collect::<Vec<_>>(),
-        "partitions": partitions.collect::<Vec<_>>(),
-        "dead": repair.dead,
-        "dead_since_ms": repair.dead_since_ms,
     })
 }

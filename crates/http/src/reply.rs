@@ -11,12 +11,11 @@ use serde::Serialize;
 
 use crate::accept::Format;
 use crate::condition::etag;
-use crate::context::Context;
+use crate::context::{CONTEXT, Context};
 use crate::entity_tags::{EntityTag, entity_tags};
 use crate::key::BASE64URL;
 use crate::names::Names;
 
-pub(crate) const CONTEXT: HeaderName = HeaderName::from_static("x-kv-context");
 pub(crate) const COORDINATOR: HeaderName = HeaderName::from_static("x-kv-coordinator");
 pub(crate) const ABSENT: HeaderName = HeaderName::from_static("x-kv-absent");
 const REPLICAS: HeaderName = HeaderName::from_static("x-kv-replicas");

@@ -19,7 +19,7 @@ use crate::problem::Problem;
 const SEED: u64 = 1;
 const SEPARATOR: char = '~';
 
-/// See the module.
+/// The version of a write's first attempt, with a hash of what it wrote.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) struct Retry {
     version: Version,
@@ -58,12 +58,7 @@ impl Retry {
                           answer); nothing was written. Repeat exactly the same write, or omit version";
             return Err(Problem::bad("retry-differs", detail).with("parameter", "version"));
         }
-        if let RequestBody::Put { version, .. }
-        | RequestBody::Delete { version, .. }
-        | RequestBody::CausalWrite { version, .. }
-        | RequestBody::Change { id: version, .. }
-        | RequestBody::Truncate { version, .. } = &mut write
-        {
+        if let Some(version) = write.version_mut() {
             *version = Some(self.version);
         }
         Ok(write)
@@ -72,26 +67,22 @@ impl Retry {
 
 /// The hash of a write. `expires_at_ms` overrides the expiry of the request, which may be relative.
 fn content_hash(attempt: &RequestBody, expires_at_ms: Option<u64>) -> u64 {
-    let (operation, (keyspace, key), expires_at_ms, value) = match attempt {
-        RequestBody::Put { keyspace, key, expiry, .. }
-        | RequestBody::CausalWrite { keyspace, key, value: Some(_), expiry, .. } => {
-            let at = expires_at_ms.or(match expiry {
-                ExpiryRequest::AtMs(at) => Some(*at),
-                _ => None,
-            });
-            (1, (*keyspace, &key[..]), at, attempt.value().map_or(&b""[..], |value| value))
+    let (operation, expires_at_ms, value) = match attempt {
+        RequestBody::Put { expiry, .. } | RequestBody::CausalWrite { value: Some(_), expiry, .. } => {
+            let requested = if let ExpiryRequest::AtMs(at) = *expiry { Some(at) } else { None };
+            (1, expires_at_ms.or(requested), attempt.value())
         }
-        RequestBody::Delete { keyspace, key, .. } | RequestBody::CausalWrite { keyspace, key, .. } => {
-            (2, (*keyspace, &key[..]), None, &b""[..])
-        }
-        RequestBody::Truncate { keyspace, .. } => (3, (*keyspace, &b""[..]), None, &b""[..]),
-        RequestBody::Change { keyspace, key, commands, .. } => match commands.first() {
-            Some(Command::Set { value, .. }) => (4, (*keyspace, &key[..]), None, &value[..]),
-            _ => (5, (*keyspace, &key[..]), None, &b""[..]),
+        RequestBody::Delete { .. } | RequestBody::CausalWrite { .. } => (2, None, None),
+        RequestBody::Truncate { .. } => (3, None, None),
+        RequestBody::Change { commands, .. } => match commands.first() {
+            Some(Command::Set { value, .. }) => (4, None, Some(value)),
+            _ => (5, None, None),
         },
-        // Unreachable: no other request has a version.
-        _ => (0, (KeyspaceId(0), &b""[..]), None, &b""[..]),
+        // No route takes a version for any other request.
+        _ => (0, None, None),
     };
+    let keyspace = attempt.keyspace().unwrap_or(KeyspaceId(0));
+    let [key, value] = [attempt.key(), value].map(|bytes| bytes.map_or(&b""[..], |bytes| bytes));
     let mut hasher = Xxh3::with_seed(SEED);
     hasher.update(&[operation]);
     hasher.update(&keyspace.0.to_be_bytes());

@@ -8,17 +8,20 @@ use axum::http::{HeaderValue, StatusCode, header};
 use axum::middleware::{self, Next};
 use axum::response::{IntoResponse as _, Response};
 use axum::routing::{MethodRouter, get, post};
+use bytes::Bytes;
+use serde_json::json;
 use tracing::{Instrument as _, Span, debug};
 
 use crate::access::Needs::{self, Login, Nothing, ObserveOrOperate};
 use crate::access::{self, USER};
+use crate::dashboard::SCHEMA;
 use crate::frontend::{Frontend, Role};
 use crate::node::Counter;
-use crate::problem::Problem;
+use crate::problem::{Problem, no_route};
 use crate::trace::{self, RequestTrace, TRACEPARENT};
 use crate::{
-    admin, batch, dashboard, events, fault, head, health, page, recording, repair, reply, scan, snapshots,
-    store, topology, truncate, views,
+    admin, batch, dashboard, events, fault, head, health, page, repair, reply, scan, snapshots, store,
+    topology, truncate, views,
 };
 
 /// The OpenAPI document; a test compares it with [`table`].
@@ -36,7 +39,7 @@ pub(crate) fn table(role: &Role) -> Routes {
         }
         Role::Admin(_) => [page_routes(), view_routes(), node_routes(), admin_routes(), fault].concat(),
         Role::Dashboard => [page_routes(), view_routes(), key_routes(), fault].concat(),
-        Role::Recording(file) => [page_routes(), recording::routes(file.clone())].concat(),
+        Role::Recording(file) => [page_routes(), recording_routes(file.clone())].concat(),
     }
 }
 
@@ -106,6 +109,13 @@ fn admin_routes() -> Routes {
     ]
 }
 
+/// The file, and a view that refers the page to it.
+fn recording_routes(file: Bytes) -> Routes {
+    let view = || async { reply::json(StatusCode::OK, &json!({ "schema": SCHEMA, "recording": true })) };
+    let file = || async { reply::with_type(StatusCode::OK, file, "application/x-ndjson") };
+    vec![("/api/v1/view", Nothing, get(view)), ("/api/v1/recording", Nothing, get(file))]
+}
+
 async fn openapi() -> Response {
     reply::with_type(StatusCode::OK, OPENAPI.into(), "application/json")
 }
@@ -122,11 +132,6 @@ pub(crate) fn router(frontend: &Arc<Frontend>) -> Router {
         .method_not_allowed_fallback(no_method)
         .layer(middleware::from_fn_with_state(listener, around))
         .with_state(Arc::clone(frontend))
-}
-
-pub(crate) async fn no_route(request: Request) -> Problem {
-    let detail = format!("no route {}; /openapi.json lists them", request.uri().path());
-    Problem::rejected(StatusCode::NOT_FOUND, "no-such-route", detail)
 }
 
 async fn no_method(request: Request) -> Problem {

@@ -6,6 +6,7 @@ use quorate_types::{NodeId, Sibling, Siblings};
 use serde_json::{Value, json};
 
 use crate::accept::Format;
+use crate::context::CONTEXT;
 use crate::names::Names;
 use crate::problem::Problem;
 use crate::reply::{self, ReadBody, Text};
@@ -36,7 +37,7 @@ pub(crate) fn response(siblings: &Siblings, format: Format, names: &Names) -> Re
     };
     let headers = response.headers_mut();
     reply::add(headers, COUNT, &siblings.values.len().to_string());
-    reply::add(headers, reply::CONTEXT, &siblings.context.to_string());
+    reply::add(headers, CONTEXT, &siblings.context.to_string());
     reply::add(headers, header::VARY, "accept");
     reply::add_expiry(headers, siblings.values.first().and_then(|newest| newest.expires_at_ms));
     response

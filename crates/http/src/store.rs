@@ -12,7 +12,7 @@ use quorate_wire::{Command, RequestBody, ResponseBody};
 
 use crate::accept::{self, Format};
 use crate::body::{self, BufferedBody, Media};
-use crate::context::Seen;
+use crate::context::{CONTEXT, Seen};
 use crate::frontend::{Frontend, RequestOptions, Shared};
 use crate::json_request::{self, JsonRequest};
 use crate::outcome::{self, Read, Written};
@@ -238,7 +238,7 @@ async fn write(
     };
     let mut response = reply::empty(StatusCode::NO_CONTENT);
     if let ResponseBody::SiblingWritten { context, .. } = reply.body {
-        reply::add(response.headers_mut(), reply::CONTEXT, &context.to_string());
+        reply::add(response.headers_mut(), CONTEXT, &context.to_string());
     } else {
         check_newer(version, &seen)?;
         reply::add_version(response.headers_mut(), target.keyspace, &target.key, version, Format::Raw);

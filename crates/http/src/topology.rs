@@ -22,7 +22,7 @@ use crate::views::view;
 use crate::{outcome, reply};
 
 /// The values of `do`, each with its parameters beside [`COMMON`].
-type Actions = [(&'static str, &'static [&'static str])];
+type Actions<'a> = [(&'static str, &'a [&'a str])];
 
 const COMMON: &[&str] = &["do", "dry-run", "force", "id", "deadline"];
 const OF_MEMBERS: &Actions = &[
@@ -33,9 +33,6 @@ const OF_MEMBERS: &Actions = &[
     ("force", &["node", "confirm"]),
     ("undo", &[]),
 ];
-const SETTINGS: &[&str] =
-    &["name", "n", "read", "write", "read-repair", "hinted-handoff", "sloppy", "protect", "conflict"];
-const OF_KEYSPACES: &Actions = &[("create", SETTINGS), ("alter", SETTINGS), ("drop", &["name", "confirm"])];
 
 /// `GET /api/v1/topology`.
 pub(crate) async fn topology(State(frontend): Shared, request: Request) -> Result<Response, Problem> {
@@ -86,22 +83,17 @@ pub(crate) async fn change_members(State(frontend): Shared, request: Request) ->
 
 /// `POST /api/v1/admin/keyspace?do=ACTION&name=NAME`.
 pub(crate) async fn change_keyspace(State(frontend): Shared, request: Request) -> Result<Response, Problem> {
-    let (action, params) = parse(&request, OF_KEYSPACES)?;
+    let options: Vec<String> = KeyspaceSettings::KEYS.iter().map(|key| key.replace('_', "-")).collect();
+    let known: Vec<&str> = std::iter::once("name").chain(options.iter().map(String::as_str)).collect();
+    let (action, params) =
+        parse(&request, &[("create", &known), ("alter", &known), ("drop", &["name", "confirm"])])?;
     let name = params.required("name")?.to_owned();
-    let read_repair =
-        params.text("read-repair")?.map(|text| serde_json::from_value(text.to_lowercase().into()));
-    let settings = KeyspaceSettings {
-        n: params.parsed("n")?,
-        read_level: params.parsed("read")?,
-        write_level: params.parsed("write")?,
-        read_repair: read_repair
-            .transpose()
-            .map_err(|_| bad("read-repair", "use blocking, background or off"))?,
-        hinted_handoff: params.parsed("hinted-handoff")?,
-        protect: params.parsed("protect")?,
-        sloppy: params.parsed("sloppy")?,
-        conflict: params.parsed("conflict")?,
-    };
+    let mut settings = KeyspaceSettings::default();
+    for (key, option) in KeyspaceSettings::KEYS.iter().zip(&options) {
+        if let Some(text) = params.text(option)? {
+            settings.set(key, text).map_err(|why| bad(option, &why))?;
+        }
+    }
     let change = match action {
         "create" => Change::CreateKeyspace { name, settings },
         "alter" => Change::AlterKeyspace { name, settings },

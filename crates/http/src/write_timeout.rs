@@ -8,7 +8,7 @@ use std::time::Duration;
 
 use tokio::time::Sleep;
 
-/// See the module.
+/// Wraps a stream, and fails a write that makes no progress for too long.
 pub(crate) struct WriteTimeout<S> {
     pub(crate) inner: S,
     timeout: Duration,

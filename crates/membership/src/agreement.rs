@@ -1,17 +1,17 @@
-//! Agreement on the next topology: single-decree Paxos for each epoch, as run by one node.
+//! One node's part in the agreement on the next topology, which is single-decree Paxos for each epoch.
 //!
-//! ```text
-//! proposer                            members                                     disks
-//!   prepare(ballot)            --->   promise(ballot, what was accepted)          before the answer
-//!   accept(ballot, step)       --->   accepted(ballot)                            before the answer
-//!   decided(step)              --->   active                                      before any message under it
-//! ```
+//! A proposer chooses a ballot and asks the members to promise that they will ignore lower ones (*prepare*). Each promise
+//! includes the step that the member last accepted in this epoch. With enough promises, the proposer asks the members to *accept*
+//! the reported step with the highest ballot, or its own if none was reported. Once enough have accepted, it announces the step
+//! as *decided*.
 //!
-//! Invariants:
-//! - no message is sent before the state that it depends on is durable;
-//! - a node votes only once its disk is verified not to be an older copy. Disks that the topology does not contain
-//!   count only if every member votes ([`Topology::is_decided_by`]);
-//! - no epoch ever gets two topologies (T1), as long as one disk that voted for the first survives.
+//! Suppose that A proposes to add a node, A and B accept, and A crashes before it announces the decision. C now wants to create a
+//! keyspace. It needs B's promise, learns of A's step from it, and must complete that step. The keyspace waits for the next
+//! epoch. So no epoch ever gets two topologies (T1), as long as one disk that voted for the first survives.
+//!
+//! This holds only if no member forgets. A node therefore saves each promise, vote and topology before it sends a message that
+//! depends on it, and votes only once its disk is verified not to be an older copy. A disk that the topology does not list may
+//! have replaced one that voted, so it counts only if every member votes ([`Topology::is_decided_by`]).
 //!
 //! Source: Lamport, Paxos Made Simple (2001); one instance per epoch as in Reconfiguring a State Machine (2010).
 

@@ -1,9 +1,12 @@
 //! The gossip table: the newest heartbeat of each member, and how likely it is that a silent member has failed.
 //!
-//! Invariants:
-//! - only a member increases its own heartbeat; the larger one wins;
-//! - suspicion is computed here and never passed on, so one bad link convicts nobody;
-//! - time in which this process did not run is nobody's silence (CASSANDRA-9183).
+//! Each member increases only its own heartbeat, and sends its table to others, which keep the larger heartbeat of each member.
+//! Suspicion grows with the time since a heartbeat last increased, relative to its usual interval: a member that is usually heard
+//! of every second is suspected after about 18 seconds.
+//!
+//! Heartbeats are passed on, but suspicion never is. If only the link between A and B fails, A still gets B's heartbeats through
+//! C, and nobody suspects B. A pause of this process doesn't raise suspicion either, as it says nothing about the others
+//! (CASSANDRA-9183).
 //!
 //! Sources: van Renesse et al., A Gossip-Style Failure Detection Service (1998); Hayashibara et al., The φ Accrual Failure
 //! Detector (2004), with exponentially distributed intervals as in Cassandra.
@@ -48,7 +51,7 @@ impl Heartbeats {
             incarnation: generation.0,
             count: 0,
             epoch: 0,
-            owed: Timestamp(0),
+            handed_over_through: Timestamp(0),
             missing: Vec::new(),
         };
         Heartbeats { own, every, last_round: None, rows: BTreeMap::new() }

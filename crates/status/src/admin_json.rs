@@ -1,6 +1,10 @@
-//! Topology, gossip and changes as JSON, the same in `kvctl` and over HTTP. Described in crates/http/openapi.json.
+//! Topology, gossip, repair and changes as JSON, the same in `kvctl` and over HTTP. Described in crates/http/openapi.json.
 
-use quorate_wire::{ChangeReport, ClusterReport, KeyspaceSpec, MemberMoves, Moves, PastChange, TopologyView};
+use quorate_types::NodeId;
+use quorate_wire::{
+    ChangeReport, ClusterReport, KeyspaceRepair, KeyspaceSettings, KeyspaceSpec, MemberMoves, Moves,
+    PastChange, TopologyView,
+};
 use serde_json::{Value, json};
 
 use crate::moves::{self, MemberReport};
@@ -73,17 +77,12 @@ pub fn keyspaces(topology: &TopologyView) -> Vec<Value> {
     let mut specs: Vec<&KeyspaceSpec> = topology.keyspaces.iter().map(|entry| &entry.spec).collect();
     specs.sort_by_key(|spec| &spec.name);
     let keyspace = |KeyspaceSpec { name, policy, .. }: &KeyspaceSpec| {
-        json!({
-            "name": name,
-            "n": policy.n,
-            "read": policy.read_level.to_string(),
-            "write": policy.write_level.to_string(),
-            "read_repair": policy.read_repair,
-            "hinted_handoff": policy.hinted_handoff,
-            "sloppy": policy.sloppy,
-            "protect": policy.protect,
-        "conflict": policy.conflict.to_string(),
-        })
+        let options = KeyspaceSettings::between(None, *policy).given().map(|(key, text)| {
+            // Numbers and flags keep their JSON types. A level is always a string, even "2".
+            let typed = text.parse().ok().filter(|_| !matches!(key, "read" | "write"));
+            (key, typed.unwrap_or(Value::String(text)))
+        });
+        options.chain([("name", json!(name))]).collect::<Value>()
     };
     specs.into_iter().map(keyspace).collect()
 }
@@ -108,5 +107,29 @@ pub fn gossip(report: &ClusterReport) -> Value {
     json!({
         "seen_by": moves::name_of(&report.topology, report.node),
         "members": MemberReport::all(report).iter().map(row).collect::<Value>(),
+    })
+}
+
+/// The comparison of one keyspace's copies. `describe` returns the fields that identify a replica which differs.
+pub fn repair(name: &str, repair: &KeyspaceRepair, describe: impl Fn(NodeId) -> Value) -> Value {
+    let replicas = repair.differing.iter().map(|replica| {
+        let mut fields = describe(replica.node);
+        fields["partitions"] = json!(replica.partitions);
+        fields["since_ms"] = json!(replica.since_ms);
+        fields
+    });
+    let partitions = repair
+        .partitions
+        .iter()
+        .map(|differing| json!({ "partition": differing.partition.0, "since_ms": differing.since_ms }));
+    json!({
+        "name": name,
+        "compared": repair.compared,
+        "identical": repair.identical,
+        "identical_ms": repair.identical_ms,
+        "differing": replicas.collect::<Vec<_>>(),
+        "partitions": partitions.collect::<Vec<_>>(),
+        "dead": repair.dead,
+        "dead_since_ms": repair.dead_since_ms,
     })
 }

@@ -174,13 +174,6 @@ impl ClusterStatus {
         behind
     }
 
-    /// The nodes that refuse writes because their clocks are ahead of most others', and by how many milliseconds.
-    pub fn clocks_ahead(&self) -> Vec<(&str, u64)> {
-        let ahead = self.statuses.iter().flatten();
-        let ahead = ahead.filter_map(|status| Some((&*status.name, counter(status, "clock_ahead_ms")?)));
-        ahead.filter(|(_, ahead_ms)| *ahead_ms > 0).collect()
-    }
-
     /// The hashes of the nodes' rings, and how many nodes have each.
     pub fn rings(&self) -> BTreeMap<u64, usize> {
         let mut rings = BTreeMap::new();

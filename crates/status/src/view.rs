@@ -14,7 +14,7 @@ use crate::fault::{Fault, FaultAction};
 use crate::moves::state_name;
 use crate::requests::{BUCKETS, Requests};
 
-/// See the module.
+/// The state of the cluster at one moment, prepared for display.
 #[derive(Clone, Debug, Serialize)]
 pub struct View {
     pub cluster: String,

@@ -6,9 +6,7 @@
 //! - no key is in the table twice: keys are compared whole, the hash only narrows the search.
 
 use hashbrown::HashTable;
-use quorate_types::{
-    KeyspaceId, Merge, Record, RecordRef, Siblings, Timestamp, Token, TruncationMark, mutant,
-};
+use quorate_types::{KeyspaceId, Merge, Record, RecordRef, Timestamp, Token, TruncationMark, mutant};
 
 use crate::changes::Changes;
 use crate::counts::Counts;
@@ -300,8 +298,8 @@ fn merged<'a>(
     owned: &'a mut Option<Record>,
 ) -> Result<Option<RecordRef<'a>>, ValueNeeded> {
     let Some(held) = held.resident() else { return held.merge_cold(incoming) };
-    if held.has_siblings() || incoming.has_siblings() {
-        let all: &Record = owned.insert(Siblings::merged(held, incoming));
+    if let Some(all) = held.combined(incoming) {
+        let all: &Record = owned.insert(all);
         return Ok(Some(all.view()).filter(|all| *all != held));
     }
     let mut merged = held;

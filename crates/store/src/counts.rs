@@ -52,17 +52,12 @@ impl Counts {
     }
 
     fn count(&mut self, record: RecordRef<'_>) -> &mut u64 {
-        if has_value(record) { &mut self.totals.keys } else { &mut self.totals.tombstones }
+        if record.is_deleted() { &mut self.totals.tombstones } else { &mut self.totals.keys }
     }
 }
 
-/// Deleted siblings count as a tombstone, though their context is stored as a value.
-fn has_value(record: RecordRef<'_>) -> bool {
-    record.value.is_some() && !(record.expiry.at_ms == Some(0) && record.has_siblings())
-}
-
 fn expires(record: RecordRef<'_>) -> bool {
-    has_value(record) && record.expiry.at_ms.is_some()
+    !record.is_deleted() && record.expiry.at_ms.is_some()
 }
 
 fn bytes_of(key: &[u8], held: Held<'_>) -> u64 {

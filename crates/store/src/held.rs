@@ -10,7 +10,7 @@
 
 use bytes::BufMut;
 use quorate_types::limits::VALUE_BYTES_MAX;
-use quorate_types::{Expiry, Merge, RecordRef, Timestamp, TruncationMark, Version, value_hash};
+use quorate_types::{Expiry, Merge, RecordKind, RecordRef, Timestamp, TruncationMark, Version, value_hash};
 
 use crate::cache::Heat;
 use crate::digest::KeyDigest;
@@ -90,7 +90,7 @@ impl<'a> Held<'a> {
     /// The bytes of its value, or of the value's stub, that stay in memory after an eviction.
     pub(crate) fn unevictable_bytes(self) -> usize {
         let bytes = self.record.value.map_or(0, <[u8]>::len);
-        if bytes <= PINNED_BYTES_MAX || self.expiry().marks_siblings(self.version()) {
+        if bytes <= PINNED_BYTES_MAX || !RecordKind::of(self.version(), self.expiry()).merges_by_version() {
             bytes
         } else {
             STUB_BYTES
@@ -125,8 +125,8 @@ impl<'a> Held<'a> {
     #[inline]
     pub(crate) fn new(record: RecordRef<'a>, residency: Residency, checkpoint: u64) -> Held<'a> {
         let is_small = record.value.is_none_or(|value| value.len() <= PINNED_BYTES_MAX);
-        let must_pin =
-            residency == Residency::Cached && (is_small || record.expiry.marks_siblings(record.version));
+        let must_pin = residency == Residency::Cached
+            && (is_small || !RecordKind::of(record.version, record.expiry).merges_by_version());
         let residency = if must_pin { Residency::Pinned } else { residency };
         Held { record, residency, heat: Heat::default(), checkpoint }
     }
@@ -161,7 +161,7 @@ impl<'a> Held<'a> {
 
     /// The merge of this cold record with `incoming`; `None` if that changes nothing.
     pub(crate) fn merge_cold(self, incoming: RecordRef<'_>) -> Result<Option<RecordRef<'_>>, ValueNeeded> {
-        if incoming.has_siblings() {
+        if !incoming.kind().merges_by_version() {
             return Err(ValueNeeded);
         }
         let mut merged = RecordRef { value: None, ..self.record };

@@ -201,7 +201,7 @@ impl Store {
         self.fetches.retries = 0;
         match fetched {
             Ok(value) => self.admit(id, hashed, wanted.hash, &value),
-            Err(_) if incoming.has_siblings() => self.replace(id, hashed, None),
+            Err(_) if !incoming.kind().merges_by_version() => self.replace(id, hashed, None),
             Err(_) => {
                 self.replace(id, hashed, Some(lost));
                 return Access::Ready(Merge::Changed);

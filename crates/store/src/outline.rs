@@ -3,7 +3,7 @@
 //! Both are computed on demand, over the records up to a timestamp, so that writes in flight are not differences.
 
 use bytes::Bytes;
-use quorate_types::{AsOf, BucketId, Cut, ListedKey, RecordRef, Siblings, Token};
+use quorate_types::{AsOf, BucketId, ListedKey, RangeCount, RecordRef, Siblings, Token};
 
 use crate::digest::{BucketDigest, record_digest};
 use crate::held::Held;
@@ -41,7 +41,7 @@ impl Store {
     /// The digest of each range of a bucket, over the records that `as_of` includes.
     ///
     /// Reads every record of the bucket, from memory.
-    pub fn outline(&self, bucket: BucketId, as_of: AsOf, cut: Cut) -> Vec<BucketDigest> {
+    pub fn outline(&self, bucket: BucketId, as_of: AsOf, cut: RangeCount) -> Vec<BucketDigest> {
         let mut digests = vec![BucketDigest::default(); cut.ranges()];
         for (token, key, record) in self.records_as_of(bucket, as_of) {
             digests[usize::from(cut.range_of(token))].add(digest_as_of(key, record, as_of));
@@ -56,7 +56,7 @@ impl Store {
         &self,
         bucket: BucketId,
         as_of: AsOf,
-        (cut, range): (Cut, u8),
+        (cut, range): (RangeCount, u8),
         after: Option<&[u8]>,
         limit: usize,
     ) -> Listing {

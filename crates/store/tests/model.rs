@@ -6,8 +6,8 @@ use bytes::Bytes;
 use proptest::prelude::*;
 use quorate_store::{Access, BucketDigest, Store, StoreConfig, Totals, key_digest, record_digest};
 use quorate_types::{
-    AsOf, BucketId, Cut, Expiry, KeyspaceId, ListedKey, Merge, NodeId, PARTITIONS, PageStart, PartitionId,
-    Record, Timestamp, Token, Version,
+    AsOf, BucketId, Expiry, KeyspaceId, ListedKey, Merge, NodeId, PARTITIONS, PageStart, PartitionId,
+    RangeCount, Record, Timestamp, Token, Version,
 };
 
 const SEED: u64 = 42;
@@ -243,7 +243,7 @@ proptest! {
         model.retain(|_, record| {
             record.newest().timestamp <= written && record.view().dead_from().is_none_or(|from| from > purged)
         });
-        let (keyspace, partition, cut) = (KeyspaceId(1), PartitionId(6), Cut::of_at_least(ranges));
+        let (keyspace, partition, cut) = (KeyspaceId(1), PartitionId(6), RangeCount::of_at_least(ranges));
         let (bucket, as_of) = (BucketId { keyspace, partition }, AsOf::stamped(written, purged));
         let outline = stores[0].outline(bucket, as_of, cut);
         prop_assert_eq!(outline.len(), cut.ranges());
@@ -316,7 +316,13 @@ fn entry(key: &[u8], record: &Record) -> ListedKey {
 }
 
 /// A range, page by page.
-fn listing(store: &Store, bucket: BucketId, as_of: AsOf, range: (Cut, u8), limit: usize) -> Vec<ListedKey> {
+fn listing(
+    store: &Store,
+    bucket: BucketId,
+    as_of: AsOf,
+    range: (RangeCount, u8),
+    limit: usize,
+) -> Vec<ListedKey> {
     let mut entries: Vec<ListedKey> = Vec::new();
     loop {
         let after = entries.last().map(|listed| listed.key.clone());

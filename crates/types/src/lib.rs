@@ -82,6 +82,7 @@ pub use version::{Timestamp, Version, VersionInvalid};
 pub use vote::{EncodedChain, KeyVote};
 
 /// The former name of [`RangeCount`].
+#[deprecated = "renamed to `RangeCount`"]
 pub type Cut = RangeCount;
 
 /// The former name of [`failpoints`].

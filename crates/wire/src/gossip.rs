@@ -24,7 +24,7 @@ pub struct Heartbeat {
     /// The epoch of its topology.
     pub epoch: u64,
     /// It holds no older write as a stand-in, and will accept none. 0 if no keyspace was ever sloppy.
-    pub owed: Timestamp,
+    pub handed_over_through: Timestamp,
     /// The members that it has not heard of for `replace_after`.
     pub missing: Vec<NodeId>,
 }

@@ -4,7 +4,7 @@ use std::collections::BTreeSet;
 
 use quorate_test_support::cluster::Cluster;
 use quorate_test_support::connection::{Connection, basic};
-use quorate_types::{AsOf, BucketId, Cut, KeyspaceId, PageStart, PartitionId, Refusal};
+use quorate_types::{AsOf, BucketId, KeyspaceId, PageStart, PartitionId, RangeCount, Refusal};
 use quorate_wire::{
     Admin, Change, Command, ExpiryRequest, Login, Message, Outline, Request, RequestBody, ResponseBody, Role,
     StorageFailureKind, StorageReply, StorageRequest,
@@ -160,7 +160,7 @@ fn requests() -> Vec<(RequestBody, &'static str)> {
             RequestBody::Outline {
                 bucket: BucketId { keyspace, partition },
                 as_of: AsOf::default(),
-                outline: Outline::Ranges(Cut::WHOLE),
+                outline: Outline::Ranges(RangeCount::WHOLE),
             },
             READ,
         ),

@@ -148,14 +148,12 @@ async fn add_isolated_copies(
 
 /// The response with the meaning of `error`.
 fn outcome(request: &RequestBody, error: ClientError) -> Option<ResponseBody> {
-    let unavailable = |required, alive| match request {
-        RequestBody::Put { .. }
-        | RequestBody::Delete { .. }
-        | RequestBody::Change { .. }
-        | RequestBody::CausalWrite { .. } => {
+    let unavailable = |required, alive| {
+        if request.is_write() {
             ResponseBody::Write(WriteOutcome::Unavailable { required, alive })
+        } else {
+            ResponseBody::Read(ReadOutcome::Unavailable { required, alive })
         }
-        _ => ResponseBody::Read(ReadOutcome::Unavailable { required, alive }),
     };
     Some(match error {
         ClientError::NotConnected { .. } => unavailable(1, 0),

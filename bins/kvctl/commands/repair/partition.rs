@@ -4,7 +4,7 @@ use std::fmt::Write;
 use std::time::{Duration, Instant};
 
 use quorate_client::{ClientError, CopyOutline, Options, Round};
-use quorate_types::{AsOf, BucketId, Cut, NodeId, PartitionId, Timestamp};
+use quorate_types::{AsOf, BucketId, NodeId, PartitionId, RangeCount, Timestamp};
 use quorate_wire::Outline;
 use serde_json::json;
 
@@ -100,7 +100,7 @@ impl Replicas<'_> {
         for &node in self.nodes {
             let options = self.options.clone().coordinator(node);
             let reply =
-                self.session.client.outline(self.bucket, as_of, Outline::Ranges(Cut::WHOLE), &options);
+                self.session.client.outline(self.bucket, as_of, Outline::Ranges(RangeCount::WHOLE), &options);
             copies.push(reply.await.map_err(|error| (node, error))?.value);
         }
         Ok(copies)

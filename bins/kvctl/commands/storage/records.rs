@@ -11,9 +11,7 @@ use std::sync::{Arc, mpsc};
 use bytes::Bytes;
 use quorate_store::DiskError;
 use quorate_store::disk::snapshot::{Stored, for_each_stored, is_damage};
-use quorate_types::{
-    BucketId, KeyspaceId, Record, Sibling, Siblings, Token, TruncationMark, Version, key_to_text,
-};
+use quorate_types::{BucketId, KeyspaceId, Record, Sibling, Token, TruncationMark, Version, key_to_text};
 use quorate_wire::KeyspaceSpec;
 
 use super::Problem;
@@ -62,13 +60,8 @@ impl Entry {
 
     /// The values that a client would get at `wall_ms`, newest first.
     pub fn values(&self, wall_ms: u64) -> Vec<Record> {
-        if self.record.view().has_siblings() {
-            return Siblings::of(self.record.view())
-                .visible(wall_ms, self.mark)
-                .values
-                .iter()
-                .map(Sibling::to_record)
-                .collect();
+        if let Some(siblings) = self.record.view().siblings() {
+            return siblings.visible(wall_ms, self.mark).values.iter().map(Sibling::to_record).collect();
         }
         Vec::from_iter(
             (self.record.value.is_some() && !self.record.is_expired(wall_ms)).then(|| self.record.clone()),
@@ -188,7 +181,7 @@ impl Records {
     /// The next key; `None` after the last.
     pub fn next(&mut self) -> Result<Option<Entry>, Problem> {
         while let Some(entry) = self.merge_next()? {
-            if entry.record.view().has_siblings()
+            if !entry.record.kind().merges_by_version()
                 || Some(entry.record.version) > entry.mark.map(TruncationMark::version)
             {
                 return Ok(Some(entry));

@@ -2,7 +2,7 @@
 
 use quorate_status::admin_json;
 use quorate_status::moves::{self, MemberReport};
-use quorate_wire::{ClusterReport, TopologyView};
+use quorate_wire::{ClusterReport, KeyspaceSettings, TopologyView};
 use serde_json::{Value, json};
 
 use crate::output::answer::Answer;
@@ -58,12 +58,15 @@ pub(super) fn topology(report: &ClusterReport, obstacles: &[String], terminal: O
 }
 
 pub(super) fn keyspaces(topology: &TopologyView) -> Answer {
-    let columns =
-        ["NAME", "N", "READ", "WRITE", "READ_REPAIR", "HINTED_HANDOFF", "SLOPPY", "PROTECT", "CONFLICT"];
-    let (mut table, rows) = (Table::new(&columns.map(|name| (name, Left))), admin_json::keyspaces(topology));
+    let mut keys = [&["name"], KeyspaceSettings::KEYS].concat();
+    // The released order of the columns has `sloppy` before `protect`.
+    keys.swap(6, 7);
+    let titles: Vec<String> = keys.iter().map(|key| key.to_uppercase()).collect();
+    let columns: Vec<_> = titles.iter().map(|title| (title.as_str(), Left)).collect();
+    let (mut table, rows) = (Table::new(&columns), admin_json::keyspaces(topology));
     let cell = |value: &Value| value.as_str().map_or_else(|| value.to_string(), str::to_owned);
     for row in &rows {
-        table.row(columns.map(|name| cell(&row[name.to_lowercase()])));
+        table.row(keys.iter().map(|key| cell(&row[key])));
     }
     Answer::new(Exit::Ok, table.render(), json!({ "verb": "keyspace", "keyspaces": rows })).with_rows(rows)
 }

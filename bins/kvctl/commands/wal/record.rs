@@ -3,7 +3,7 @@
 use std::io;
 
 use quorate_store::log::{KIND_HINT, KIND_HINTS_DELIVERED, LogEntry, PartitionMark, decode};
-use quorate_types::{KeyVote, KeyspaceId, RecordRef, Siblings};
+use quorate_types::{KeyVote, KeyspaceId, RecordRef};
 use quorate_wal::Record;
 use serde_json::{Value, json};
 
@@ -73,7 +73,7 @@ fn node_text(record: &Record<'_>, names: &Names) -> String {
 
 fn write_text(keyspace: KeyspaceId, key: &[u8], record: RecordRef<'_>, names: &Names) -> String {
     let value = match record.value {
-        _ if record.has_siblings() => counted(Siblings::of(record).values.len() as u64, "sibling"),
+        _ if let Some(siblings) = record.siblings() => counted(siblings.values.len() as u64, "sibling"),
         Some(value) => bytes(value.len() as u64),
         None => "deleted".to_owned(),
     };
@@ -151,8 +151,8 @@ fn add_key(fields: &mut Value, entry: &str, keyspace: KeyspaceId, key: &[u8]) {
 
 fn add_record(fields: &mut Value, record: RecordRef<'_>) {
     fields["version"] = Names::default().version_json(record.version);
-    if record.has_siblings() {
-        fields["siblings"] = Siblings::of(record).values.iter().map(|one| json_bytes(&one.value)).collect();
+    if let Some(siblings) = record.siblings() {
+        fields["siblings"] = siblings.values.iter().map(|one| json_bytes(&one.value)).collect();
     } else {
         fields["value"] = record.value.map_or(Value::Null, json_bytes);
     }

@@ -4,8 +4,9 @@ use quorate_commands::KeyState;
 use quorate_types::{Expiry, NodeId, Record, Timestamp, Version, mutant};
 use quorate_wire::{Chain, ChainedRecord, Changed, CommandResult, MadeChange, Promise};
 
-use super::waiter::{ChangeKind, SentPut, Waiter};
+use super::waiter::Waiter;
 use crate::context::Context;
+use crate::request::{ChangeKind, SentPut};
 
 /// The changes that a chain lists.
 const CHANGES_MAX: usize = 32;
@@ -32,8 +33,8 @@ pub(super) struct Draft {
     base: Option<Version>,
     /// Whether that record has the expiry of another write than its value.
     has_other_expiry: bool,
-    /// The indexes of the requests that were made in earlier rounds, and of those that write in this one; as bits.
-    made: u32,
+    /// Bit masks of the waiting requests: those that earlier rounds applied, and those that write in this one.
+    already_applied: u32,
     writers: u32,
 }
 
@@ -66,15 +67,15 @@ impl Draft {
             value_bytes_max: config.value_bytes_max,
         };
         let has_other_expiry = record.is_some_and(|record| record.expiry.version > record.version);
-        let mut draft = Draft { state, chain, base, has_other_expiry, made: 0, writers: 0 };
+        let mut draft = Draft { state, chain, base, has_other_expiry, already_applied: 0, writers: 0 };
         for (index, waiter) in batch.iter_mut().enumerate() {
             waiter.result = match draft.earlier(waiter, repeatable) {
                 Earlier::Made(changed) => {
-                    draft.made |= 1 << index;
+                    draft.already_applied |= 1 << index;
                     Some(changed)
                 }
                 Earlier::Superseded(changed) => {
-                    draft.made |= 1 << index;
+                    draft.already_applied |= 1 << index;
                     waiter.is_superseded = true;
                     Some(changed)
                 }
@@ -92,8 +93,8 @@ impl Draft {
         self.writers != 0
     }
 
-    pub(super) fn has_made(&self) -> bool {
-        self.made != 0
+    pub(super) fn has_already_applied(&self) -> bool {
+        self.already_applied != 0
     }
 
     fn earlier(&self, waiter: &Waiter, repeatable: Timestamp) -> Earlier {
@@ -175,7 +176,7 @@ impl Draft {
         let mut current = self.base;
         for (index, waiter) in batch.iter_mut().enumerate() {
             let Some(changed) = &mut waiter.result else { continue };
-            if self.made >> index & 1 == 0 {
+            if self.already_applied >> index & 1 == 0 {
                 changed.based_on = current;
                 if changed.is_written {
                     let later = (self.writers >> index).count_ones() - 1;

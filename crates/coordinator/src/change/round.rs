@@ -11,10 +11,11 @@ use quorate_wire::{ChainedRecord, FullIf, Promise, Proposal};
 
 use super::proposal::{Draft, merge};
 use super::waiter::Waiter;
+use crate::answer::NotServed;
 use crate::context::{Context, TOPOLOGY_SPREADS_WITHIN};
 use crate::effect::{ChangeEffect, Effect, IfBehind};
-use crate::plan::{NotServed, Operation, Plan, choose_replicas};
-use crate::replicas::Members;
+use crate::plan::{Operation, Plan, choose_replicas};
+use crate::replicas::ReplicaMask;
 use crate::request::{Liveness, ReadHandle, StampHandle};
 use crate::slab::{Slab, Slot};
 use crate::tracker::Tracker;
@@ -74,7 +75,7 @@ pub(super) struct Rounds {
     /// The merged answers; while confirming and accepting, the proposal.
     newest: Promise,
     /// The replicas that hold exactly that record.
-    holders: Members,
+    holders: ReplicaMask,
     /// The highest version that a replica reported.
     above: Option<Version>,
     /// Rounds that failed in a row, and the last refusal.
@@ -109,7 +110,7 @@ impl Rounds {
             handle: None,
             until: context.now.mono,
             newest: Promise::default(),
-            holders: Members::NONE,
+            holders: ReplicaMask::NONE,
             above: None,
             failures: (0, None),
         }
@@ -195,7 +196,7 @@ impl Rounds {
         self.wait(step, SILENCE_MAX * (1 << self.failures.0.min(4)));
         self.tracker = Tracker::new(step.context, self.batch[0].change.origin, self.plan.quorum);
         self.tracker.ask(self.plan.alive);
-        (self.newest, self.holders) = (Promise::default(), Members::NONE);
+        (self.newest, self.holders) = (Promise::default(), ReplicaMask::NONE);
         self.batch.iter_mut().for_each(|waiter| waiter.round_trips += 1);
         self.plan.alive.iter().map(|member| request(self.tracker.node(member), handle, self.until)).collect()
     }
@@ -270,7 +271,7 @@ impl Rounds {
                 let (before, theirs) = (versions(&self.newest), versions(&promise));
                 merge(&mut self.newest, promise);
                 if versions(&self.newest) != before {
-                    self.holders = Members::NONE;
+                    self.holders = ReplicaMask::NONE;
                 }
                 if versions(&self.newest) == theirs {
                     self.holders.insert(member);
@@ -354,7 +355,7 @@ impl Rounds {
 
     fn accept(&mut self, step: &mut Step, ballot: Version) {
         let draft = Draft::new(step.context, &self.newest, &mut self.batch);
-        mutant!(MadeWithoutMajority if draft.has_made() && !draft.writes() => return self.succeed(step));
+        mutant!(MadeWithoutMajority if draft.has_already_applied() && !draft.writes() => return self.succeed(step));
         let all = self.plan.quorum.replicas.all();
         // Rather than give the same value another version, which fails conditions on the old one some time later.
         if !draft.writes() && self.is_outbid() && self.failures.0 < 3 {

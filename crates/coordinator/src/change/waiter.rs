@@ -1,87 +1,16 @@
 //! A request that waits for a round, and its answer.
 
-use bytes::Bytes;
 use quorate_commands::is_unconditional;
-use quorate_types::{
-    KeyspaceId, Level, Mono, ReadOutcome, Record, Refusal, Token, Version, WriteOutcome, mutant,
-};
+use quorate_types::{Mono, ReadOutcome, Record, Refusal, Version, WriteOutcome, mutant};
 use quorate_wire::{Changed, Command, CommandResult, ResponseBody};
 
+use crate::answer::{NotServed, read_outcome};
 use crate::context::Context;
 use crate::effect::{ChangeEffect, RoundEnd};
-use crate::plan::NotServed;
 use crate::quorum::required_of;
-use crate::read::read_outcome;
-use crate::request::{Origin, WriteHandle};
+use crate::request::{ChangeKind, ClientChange, WriteHandle};
 use crate::slow::RequestTarget;
 use crate::tracker::Tracker;
-
-/// A change, or another request that needs a round.
-#[derive(Clone, Debug, PartialEq, Eq)]
-pub struct ClientChange {
-    /// Where the answer goes.
-    pub origin: Origin,
-    /// The keyspace.
-    pub keyspace: KeyspaceId,
-    /// The key, of a legal length.
-    pub key: Bytes,
-    /// The key's token.
-    pub token: Token,
-    /// What it does.
-    pub commands: Vec<Command>,
-    /// What the client asked for.
-    pub kind: ChangeKind,
-    /// A round needs this level, and a majority at least.
-    pub level: Level,
-    /// When to stop waiting.
-    pub deadline: Mono,
-    /// Whether the answer includes a receipt.
-    pub want_receipt: bool,
-}
-
-/// The request behind a [`ClientChange`].
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum ChangeKind {
-    /// A change; with its id if it is sent again.
-    Change(Option<Version>),
-    /// A put or delete that was sent to the replicas, of which some may have taken it.
-    Put(SentPut),
-    /// A write of only the value or only the expiry; with its version if it was sent as a write.
-    Part(Option<Version>),
-    /// A read whose copies differ.
-    Read,
-}
-
-/// What a round must know to tell whether a put was made.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub struct SentPut {
-    pub(crate) version: Version,
-    /// No write that was acknowledged before the request began is newer. `None`: unknown.
-    pub(crate) earlier_max: Option<Version>,
-    pub(crate) is_retry: bool,
-    /// Whether its level needs more replicas than a majority.
-    pub(crate) exceeds_majority: bool,
-    /// The write that continues if the round can't decide, because all replicas may yet refuse it.
-    pub(crate) write: Option<WriteHandle>,
-}
-
-impl SentPut {
-    /// A put that its client repeats with `version`.
-    pub fn repeated(version: Version) -> SentPut {
-        SentPut { version, earlier_max: None, is_retry: true, exceeds_majority: false, write: None }
-    }
-}
-
-impl ChangeKind {
-    /// The version with which the request was sent to replicas before.
-    pub(super) fn id(self) -> Option<Version> {
-        match self {
-            ChangeKind::Change(id) | ChangeKind::Part(id) => id,
-            ChangeKind::Put(put) => Some(put.version),
-            ChangeKind::Read => None,
-        }
-    }
-}
 
 #[derive(Debug)]
 pub(super) struct Waiter {

@@ -9,7 +9,7 @@ use std::collections::BTreeMap;
 
 use bytes::Bytes;
 use quorate_ring::Ring;
-use quorate_types::{Record, Token, TruncationMark};
+use quorate_types::{Record, RecordKind, Token, TruncationMark};
 
 /// The page of one replica.
 #[derive(Debug)]
@@ -57,8 +57,8 @@ fn absorb(have: &mut Record, more: &Record) {
 fn cut(newest: BTreeMap<Place, Record>, end: Option<Bytes>, bounds: &Bounds) -> Merged {
     let (mut live, mut bytes, mut last) = (Vec::new(), 0, None);
     for ((_, key), mut record) in newest {
-        if record.view().has_siblings() {
-            record = crate::read::newest_sibling(&record, bounds.wall_ms, bounds.mark);
+        if record.kind() != RecordKind::Plain {
+            record = record.into_plain(bounds.wall_ms, bounds.mark);
         } else if let Some(mark) = bounds.mark {
             record.merge(&mark.tombstone());
         }

@@ -8,7 +8,7 @@ use super::progress::Reason;
 use super::task::{Phase, ReadTask};
 use crate::context::Context;
 use crate::latency::SILENT_AFTER_MIN;
-use crate::replicas::Members;
+use crate::replicas::ReplicaMask;
 use crate::slab::Slot;
 
 impl ReadTask {
@@ -41,7 +41,7 @@ impl ReadTask {
             context.shared.latencies.check_silence(now, &quorum.replicas, awaited, &self.progress.asked_at);
         let silent = awaited.without(expected);
         let is_enough =
-            |(done, awaited): (Members, Members)| quorum.is_met_by(done.or(awaited.without(silent)));
+            |(done, awaited): (ReplicaMask, ReplicaMask)| quorum.is_met_by(done.or(awaited.without(silent)));
         while context.shared.config.hedge.extra_percent_max > 0
             && !is_enough(self.done_and_awaited())
             && self.can_hedge()
@@ -60,7 +60,7 @@ impl ReadTask {
     }
 
     /// The replicas that count for the level in this phase, and those that still may.
-    fn done_and_awaited(&self) -> (Members, Members) {
+    fn done_and_awaited(&self) -> (ReplicaMask, ReplicaMask) {
         if self.phase == Phase::Repairing {
             (self.repairs.holders, self.repairs.waiting)
         } else {

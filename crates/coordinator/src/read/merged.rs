@@ -12,15 +12,15 @@
 
 use std::cmp::Reverse;
 
-use quorate_types::{Merge, Record};
+use quorate_types::{Merge, Record, RecordKind};
 use quorate_wire::ReadDigest;
 
-use crate::replicas::Members;
+use crate::replicas::ReplicaMask;
 
 #[derive(Debug, Default)]
 pub(super) struct MergedRecord {
     newest: Option<Record>,
-    up_to_date: Members,
+    up_to_date: ReplicaMask,
     #[cfg(feature = "mutants")]
     first: Option<Record>,
     digests: Vec<(u8, ReadDigest)>,
@@ -64,7 +64,7 @@ impl MergedRecord {
                 self.first.clone_from(&first);
                 self.newest = first;
                 self.digest = None;
-                self.up_to_date = Members::one(member);
+                self.up_to_date = ReplicaMask::one(member);
             }
             (None, false) => self.up_to_date.insert(member),
             (None, true) => {}
@@ -84,7 +84,7 @@ impl MergedRecord {
     fn merge(&mut self, record: &Record) {
         let Some(newest) = &mut self.newest else { return };
         if newest.merge(record) == Merge::Changed {
-            self.up_to_date = Members::NONE;
+            self.up_to_date = ReplicaMask::NONE;
             self.digest = None;
         }
     }
@@ -122,13 +122,13 @@ impl MergedRecord {
     }
 
     /// The members of `answered` that lack `newest`. Call it only after [`Self::winner_without_value`] returned `None`.
-    pub(super) fn behind(&mut self, answered: Members) -> Members {
+    pub(super) fn behind(&mut self, answered: ReplicaMask) -> ReplicaMask {
         answered.without(self.up_to_date).without(self.up_to_date_by_digest())
     }
 
-    fn up_to_date_by_digest(&mut self) -> Members {
+    fn up_to_date_by_digest(&mut self) -> ReplicaMask {
         if self.digests.is_empty() {
-            return Members::NONE;
+            return ReplicaMask::NONE;
         }
         let ours = self.own_digest();
         self.digests.iter().filter(|(_, theirs)| Some(*theirs) == ours).map(|&(member, _)| member).collect()
@@ -138,7 +138,8 @@ impl MergedRecord {
 /// Follows [`Record::merge`]. Values with equal hashes and different lengths must be fetched to be compared, and
 /// siblings to be merged.
 fn would_win(theirs: &ReadDigest, ours: &ReadDigest) -> bool {
-    if [theirs, ours].iter().any(|digest| digest.expiry.marks_siblings(digest.version)) {
+    if [theirs, ours].iter().any(|digest| !RecordKind::of(digest.version, digest.expiry).merges_by_version())
+    {
         return theirs != ours;
     }
     let larger =
@@ -186,7 +187,7 @@ mod tests {
             let records = held.iter().filter_map(|(record, _)| record.clone());
             let newest = records.reduce(|a, b| a.merged(&b));
             prop_assert_eq!(merged.newest(), newest.as_ref());
-            let behind: Members = (0..held.len()).filter(|&m| held[m].0 != newest).map(|m| m as u8).collect();
+            let behind: ReplicaMask = (0..held.len()).filter(|&m| held[m].0 != newest).map(|m| m as u8).collect();
             prop_assert_eq!(merged.behind((0..held.len() as u8).collect()), behind);
             prop_assert!(fetched <= held.iter().filter(|(record, by_digest)| record.is_some() && *by_digest).count());
         }

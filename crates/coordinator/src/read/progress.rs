@@ -1,13 +1,13 @@
-//! Which replica a read asks next, and whether for the value or a digest.
+//! How far a read has come: which replica it asks next, which it repairs, and what its session still waits for.
 
 use std::time::Duration;
 
-use quorate_types::{Mono, NodeId};
+use quorate_types::{CausalContext, Mono, NodeId, Timestamp};
 use quorate_wire::FullIf;
 
 use crate::context::Context;
 use crate::quorum::Quorum;
-use crate::replicas::{MEMBERS_MAX, Members};
+use crate::replicas::{MEMBERS_MAX, ReplicaMask};
 use crate::request::Liveness;
 use crate::tracker::Tracker;
 
@@ -23,11 +23,11 @@ pub(super) enum Reason {
 /// What each replica was asked for, and when.
 #[derive(Debug, Default)]
 pub(super) struct Progress {
-    pub(super) alive: Members,
+    pub(super) alive: ReplicaMask,
     /// Those asked for the value whatever its size.
-    pub(super) asked_for_value: Members,
+    pub(super) asked_for_value: ReplicaMask,
     /// Those asked a second time, after a digest.
-    pub(super) asked_again: Members,
+    pub(super) asked_again: ReplicaMask,
     pub(super) asked_at: [Mono; MEMBERS_MAX],
 }
 
@@ -55,7 +55,7 @@ impl Progress {
         if tracker.asked.contains(member) {
             self.asked_again.insert(member);
         }
-        tracker.ask(Members::one(member));
+        tracker.ask(ReplicaMask::one(member));
         self.asked_at[usize::from(member)] = now;
         if !matches!(full, FullIf::UpTo(_)) {
             self.asked_for_value.insert(member);
@@ -85,4 +85,22 @@ pub(super) fn hedge_delay(context: &Context, live: &dyn Liveness, quorum: &Quoru
         .filter(|&&n| n != context.shared.config.node);
     let slowest = others.map(|&n| context.shared.p99(live, n).unwrap_or(policy.delay_unmeasured)).max();
     slowest.unwrap_or(policy.delay_unmeasured).max(policy.delay_min)
+}
+
+/// The replicas that hold the newest record, are being written to, or failed to store it.
+#[derive(Clone, Copy, Debug, Default)]
+pub(super) struct Repairs {
+    pub(super) holders: ReplicaMask,
+    pub(super) waiting: ReplicaMask,
+    pub(super) failed: ReplicaMask,
+}
+
+/// The state of a read that must return nothing older than its client has seen.
+#[derive(Debug, Default)]
+pub(super) struct Session {
+    pub(super) seen: CausalContext,
+    /// The latest purge among the answers.
+    pub(super) purged: Timestamp,
+    /// When the replicas are asked again, once they were found behind.
+    pub(super) again: Option<Mono>,
 }

@@ -8,25 +8,17 @@
 use quorate_types::{KeyedRecord, NodeId, Refusal, Timestamp, crash_point, mutant};
 use quorate_wire::Purpose;
 
+use super::progress::Repairs;
 use super::task::{Phase, ReadTask};
 use crate::context::{Context, TOPOLOGY_SPREADS_WITHIN};
 use crate::effect::Effect;
-use crate::replicas::Members;
-use crate::request::WriteHandle;
+use crate::replicas::ReplicaMask;
+use crate::request::{WriteHandle, WriteResult};
 use crate::slab::Slot;
-use crate::write::WriteResult;
-
-/// The replicas that hold the newest record, are being written to, or failed to store it.
-#[derive(Clone, Copy, Debug, Default)]
-pub(super) struct Repairs {
-    pub(super) holders: Members,
-    pub(super) waiting: Members,
-    pub(super) failed: Members,
-}
 
 impl ReadTask {
     /// Repairs the replicas in `behind` before the client is answered.
-    pub(super) fn repair_blocking(&mut self, context: &mut Context, slot: Slot, behind: Members) {
+    pub(super) fn repair_blocking(&mut self, context: &mut Context, slot: Slot, behind: ReplicaMask) {
         context.counters().repairs_blocking += 1;
         self.phase = Phase::Repairing;
         self.repairs.holders = self.tracker.answered.without(behind);
@@ -62,12 +54,12 @@ impl ReadTask {
 
     pub(super) fn repair_another(&mut self, context: &mut Context, slot: Slot) -> bool {
         let Some(member) = self.next_repair_target() else { return false };
-        self.repair(context, slot, Members::one(member));
+        self.repair(context, slot, ReplicaMask::one(member));
         true
     }
 
     /// Writes the newest record to the replicas in `behind`.
-    pub(super) fn repair(&mut self, context: &mut Context, slot: Slot, behind: Members) {
+    pub(super) fn repair(&mut self, context: &mut Context, slot: Slot, behind: ReplicaMask) {
         let Some(winner) = self.merged.winner() else { return };
         let time_left_ms = context.time_left_ms(self.timing.deadline);
         for member in behind.iter() {

@@ -6,33 +6,19 @@
 
 use std::time::Duration;
 
-use quorate_types::{CausalContext, Mono, Record, Refusal, Siblings, Timestamp, mutant};
+use quorate_types::{Record, Refusal, Siblings, Timestamp, mutant};
 use quorate_wire::{FullIf, ResponseBody};
 
+use super::progress::Session;
 use super::task::{Phase, ReadTask};
-use super::{newest_sibling, read_outcome};
+use crate::answer::read_outcome;
 use crate::context::Context;
-use crate::replicas::Members;
+use crate::replicas::ReplicaMask;
 use crate::slab::Slot;
 
 /// The bounds of the time between two requests to a replica. Between them it is as long as the read has taken.
 const DELAY_MIN: Duration = Duration::from_millis(2);
 const DELAY_MAX: Duration = Duration::from_millis(200);
-
-#[derive(Debug)]
-pub(super) struct Session {
-    pub(super) seen: CausalContext,
-    /// The latest purge among the answers.
-    pub(super) purged: Timestamp,
-    /// When the replicas are asked again, once they were found behind.
-    again: Option<Mono>,
-}
-
-impl Session {
-    pub(super) fn new(seen: CausalContext) -> Session {
-        Session { seen, purged: Timestamp(0), again: None }
-    }
-}
 
 impl ReadTask {
     /// Whether the answers so far are behind the session. Then the replicas are asked again when that is due.
@@ -45,7 +31,7 @@ impl ReadTask {
             context.counters().session_reads_waited += u64::from(session.again.replace(again).is_none());
             context.wake(again, slot);
             self.tracker.refusals.clear();
-            self.tracker.behind = Members::NONE;
+            self.tracker.behind = ReplicaMask::NONE;
             for member in self.progress.alive.without(self.tracker.waiting).iter() {
                 self.ask(context, slot, member, FullIf::Session);
             }
@@ -94,10 +80,8 @@ impl ReadTask {
         let (wall_ms, mark) = (context.now.wall_ms, context.shared.truncated.get(&self.keyspace).copied());
         let keyspace = context.shared.topology.keyspace(self.keyspace);
         if self.session.is_none() || keyspace.is_none_or(|keyspace| !keyspace.policy().has_siblings()) {
-            let one = |record: Record| {
-                if record.view().has_siblings() { newest_sibling(&record, wall_ms, mark) } else { record }
-            };
-            return ResponseBody::Read(read_outcome(newest.map(one), wall_ms));
+            let plain = newest.map(|record| record.into_plain(wall_ms, mark));
+            return ResponseBody::Read(read_outcome(plain, wall_ms));
         }
         let mut siblings =
             newest.map(|record| Siblings::of(record.view()).visible(wall_ms, mark)).unwrap_or_default();

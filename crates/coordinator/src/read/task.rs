@@ -4,21 +4,19 @@ use std::time::Duration;
 
 use bytes::Bytes;
 use quorate_types::{
-    CausalContext, KeyspaceId, Level, Mono, NodeId, ReadOutcome, Record, Refusal, Token, crash_point, mutant,
-    rarely,
+    CausalContext, KeyspaceId, Level, Mono, NodeId, ReadOutcome, ReadRepairPolicy, Record, RecordKind,
+    Refusal, Token, crash_point, mutant, rarely,
 };
 use quorate_wire::{ChainedRecord, FullIf, ReadResult, ResponseBody};
 
 use super::merged::MergedRecord;
-use super::progress::{Progress, Reason, distance, hedge_delay};
-use super::repair::Repairs;
-use super::session::Session;
-use crate::ReadRepairPolicy;
+use super::progress::{Progress, Reason, Repairs, Session, distance, hedge_delay};
+use crate::answer::read_outcome;
 use crate::context::Context;
 use crate::effect::{ChangeEffect, Effect, IfBehind};
 use crate::plan::Plan;
-use crate::replicas::Members;
-use crate::request::{ClientRead, Liveness, ReadHandle};
+use crate::replicas::ReplicaMask;
+use crate::request::{ChangeKind, ClientChange, ClientRead, Liveness, ReadHandle};
 use crate::slab::Slot;
 use crate::slow::RequestTarget;
 use crate::tracker::Tracker;
@@ -288,13 +286,13 @@ impl ReadTask {
     pub(super) fn continue_as_change(&mut self, context: &mut Context) {
         context.shared.load.unanswered -= 1;
         context.counters().reads_as_changes += 1;
-        context.shared.change_effects.push_back(ChangeEffect::Start(Box::new(crate::ClientChange {
+        context.shared.change_effects.push_back(ChangeEffect::Start(Box::new(ClientChange {
             origin: self.tracker.origin,
             keyspace: self.keyspace,
             key: self.key.clone(),
             token: self.token,
             commands: Vec::new(),
-            kind: crate::ChangeKind::Read,
+            kind: ChangeKind::Read,
             level: self.level,
             deadline: self.timing.deadline,
             want_receipt: self.tracker.has_receipt(),
@@ -365,7 +363,7 @@ impl ReadTask {
 
     /// Compares without the replicas that did not answer.
     fn compare_answered(&mut self, context: &mut Context, slot: Slot) {
-        self.tracker.waiting = Members::NONE;
+        self.tracker.waiting = ReplicaMask::NONE;
         while let Some(unseen) = self.merged.winner_without_value() {
             self.tracker.answered.remove(unseen);
         }
@@ -409,7 +407,7 @@ impl ReadTask {
         }
     }
 
-    pub(super) fn time_out(&mut self, context: &mut Context, answered: Members) {
+    pub(super) fn time_out(&mut self, context: &mut Context, answered: ReplicaMask) {
         let answered = self.tracker.quorum.count(answered);
         context.counters().reads_timed_out += 1;
         self.respond(context, ReadOutcome::TimedOut { answered, required: self.tracker.quorum.required });
@@ -419,11 +417,12 @@ impl ReadTask {
     /// Answers with the newest record, whose expiry is judged now.
     pub(super) fn answer(&mut self, context: &mut Context, newest: Option<Record>) {
         context.counters().reads_answered += 1;
-        if self.session.is_some() || newest.as_ref().is_some_and(|record| record.view().has_siblings()) {
+        if self.session.is_some() || newest.as_ref().is_some_and(|record| record.kind() != RecordKind::Plain)
+        {
             let body = self.causal_answer(context, newest);
             return self.respond_with(context, body);
         }
-        self.respond(context, super::read_outcome(newest, context.now.wall_ms));
+        self.respond(context, read_outcome(newest, context.now.wall_ms));
     }
 
     /// Answers with the newest record, moved instead of copied: nothing else needs it.

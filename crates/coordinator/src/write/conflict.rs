@@ -21,7 +21,7 @@ use std::time::Duration;
 
 use quorate_types::{Mono, NodeId, Refusal, Timestamp, Version, mutant};
 
-use crate::replicas::Members;
+use crate::replicas::ReplicaMask;
 use crate::tracker::Tracker;
 
 /// The shortest wait for missing answers. It is longer than a sync, and it is all that a replica that hangs costs.
@@ -90,9 +90,9 @@ pub(super) struct Attempted<'a> {
 /// The refusals of one version of a write that say that it is too low.
 #[derive(Debug)]
 pub(super) struct Conflict {
-    witnesses: Members,
+    witnesses: ReplicaMask,
     /// Those that refused and are no witnesses.
-    others: Members,
+    others: ReplicaMask,
     /// The highest version that was reported.
     pub(super) newest: Version,
     waits_until: Option<Mono>,
@@ -113,7 +113,7 @@ pub(super) fn reported(refusal: &Refusal) -> Option<Version> {
 
 impl Conflict {
     pub(super) fn new(refused: Version) -> Conflict {
-        let none = Members::NONE;
+        let none = ReplicaMask::NONE;
         Conflict { witnesses: none, others: none, newest: refused, waits_until: None, is_undecided: false }
     }
 
@@ -125,7 +125,7 @@ impl Conflict {
         }
     }
 
-    pub(super) fn witnesses(&self) -> Members {
+    pub(super) fn witnesses(&self) -> ReplicaMask {
         self.witnesses
     }
 

@@ -1,18 +1,18 @@
 //! One write, from its version to the last replica's result.
 
 use quorate_types::{
-    BucketId, KeyedRecord, Level, Mono, NodeId, Refusal, Siblings, Version, WriteOutcome, mutant,
+    BucketId, KeyedRecord, Level, Mono, NodeId, RecordKind, Refusal, Siblings, Version, WriteOutcome, mutant,
 };
 use quorate_wire::{Command, Condition, ExpiryRequest, Purpose, ResponseBody};
 
-use super::WriteResult;
 use super::conflict::{Attempted, Conflict, Next, Stamp, reported};
-use crate::change::{ChangeKind, ClientChange, SentPut};
 use crate::context::Context;
 use crate::effect::Effect;
 use crate::plan::{Operation, Plan, choose_replicas};
-use crate::replicas::Members;
-use crate::request::{Attempt, ClientWrite, Liveness, RecordPart, WriteHandle};
+use crate::replicas::ReplicaMask;
+use crate::request::{
+    Attempt, ChangeKind, ClientChange, ClientWrite, Liveness, RecordPart, SentPut, WriteHandle, WriteResult,
+};
 use crate::slab::Slot;
 use crate::slow::RequestTarget;
 use crate::tracker::Tracker;
@@ -50,7 +50,7 @@ pub(crate) struct WriteTask {
     /// Only once a replica has refused the version as too low.
     conflict: Option<Box<Conflict>>,
     /// Replicas that need a hint.
-    missed: Members,
+    missed: ReplicaMask,
     /// Whether a replica that did not answer, or that got an earlier attempt, may have it.
     doubtful: bool,
     /// Whether it was sent before, with another version or by another plan.
@@ -78,7 +78,7 @@ impl WriteTask {
             phase: Phase::Open,
             chosen,
             conflict: None,
-            missed: Members::NONE,
+            missed: ReplicaMask::NONE,
             doubtful: write.attempt == Attempt::Retry,
             is_resent: false,
             wants_context: matches!(write.part, RecordPart::Siblings { wants_context: true, .. }),
@@ -135,7 +135,7 @@ impl WriteTask {
         let next = self.conflict.as_mut()?.next(now, &write);
         mutant!(RefusedPutRestamped if next == Next::Round => return Some(Next::Restamp));
         // Siblings have no rounds. They are never made twice, because a new version keeps their identity.
-        Some(if next == Next::Round && self.write.record.view().has_siblings() {
+        Some(if next == Next::Round && !self.write.record.kind().merges_by_version() {
             self.without_round()
         } else {
             next
@@ -159,7 +159,7 @@ impl WriteTask {
 
     /// Acknowledges a retry: with the replicas that have something newer, it has reached its level.
     pub(super) fn supersede(&mut self, context: &mut Context) {
-        let witnesses = self.conflict.take().map_or(Members::NONE, |conflict| conflict.witnesses());
+        let witnesses = self.conflict.take().map_or(ReplicaMask::NONE, |conflict| conflict.witnesses());
         self.tracker.answered = self.tracker.answered.or(witnesses);
         self.tracker.mark_superseded(context);
     }
@@ -251,7 +251,7 @@ impl WriteTask {
 
     /// The same write, to be sent again. Earlier results may still be read, but don't count.
     pub(super) fn replanned(mut self, context: &Context, plan: &Plan) -> WriteTask {
-        let mut kept = Members::NONE;
+        let mut kept = ReplicaMask::NONE;
         mutant!(AcksKeptAfterReplanning if !self.is_stamping() => kept = self.tracker.answered);
         self.tracker.restart(context, plan);
         self.tracker.answered = kept;
@@ -261,8 +261,7 @@ impl WriteTask {
     /// The same write with a new timestamp. The old one may still be read from a replica.
     pub(super) fn restamped(mut self, stamp: Version) -> WriteTask {
         let record = &mut self.write.record;
-        if record.view().has_siblings() {
-            let mut siblings = Siblings::of(record.view());
+        if let Some(mut siblings) = record.view().siblings() {
             siblings.values.iter_mut().for_each(|sibling| sibling.version = stamp);
             siblings.context.add_dot_of(stamp);
             *record = siblings.into_record(stamp);
@@ -303,14 +302,14 @@ impl WriteTask {
         begins
     }
 
-    pub(super) fn send(&mut self, context: &mut Context, slot: Slot, mut alive: Members) {
+    pub(super) fn send(&mut self, context: &mut Context, slot: Slot, mut alive: ReplicaMask) {
         mutant!(AcksKeptAfterReplanning => alive = alive.without(self.tracker.answered));
         let (replicas, own) = (self.tracker.quorum.replicas, context.shared.config.node);
         self.tracker.ask(alive);
         let stand_ins = self.tracker.quorum.stand_ins;
         let alive = alive.without(stand_ins);
         self.missed = replicas.all().without(alive);
-        mutant!(NoHintForDown => self.missed = Members::NONE);
+        mutant!(NoHintForDown => self.missed = ReplicaMask::NONE);
         let (handle, time_left_ms) = (WriteHandle::from(slot), context.time_left_ms(self.deadline));
         let write_to = |to| Effect::Write {
             to,
@@ -441,10 +440,9 @@ impl WriteTask {
         }
         let receipt =
             self.tracker.finish(context, self.write.keyspace, || RequestTarget::Key(self.write.key.clone()));
-        let body = if self.write.record.view().has_siblings() {
-            self.sibling_answer(outcome)
-        } else {
-            ResponseBody::Write(outcome)
+        let body = match self.write.record.kind() {
+            RecordKind::Siblings => self.sibling_answer(outcome),
+            _ => ResponseBody::Write(outcome),
         };
         context.answer(self.tracker.origin, body, receipt);
     }

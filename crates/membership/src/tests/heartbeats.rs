@@ -17,7 +17,7 @@ fn at(second: u64) -> Mono {
 }
 
 fn heartbeat(node: NodeId, incarnation: u64, count: u64) -> Heartbeat {
-    Heartbeat { node, incarnation, count, epoch: 2, owed: Timestamp(0), missing: Vec::new() }
+    Heartbeat { node, incarnation, count, epoch: 2, handed_over_through: Timestamp(0), missing: Vec::new() }
 }
 
 fn run(table: &mut Heartbeats, seconds: RangeInclusive<u64>) {

@@ -4,7 +4,7 @@ use std::collections::BTreeMap;
 
 use quorate_antientropy::{BucketReport, RepairStatus};
 use quorate_membership::Placement;
-use quorate_types::{AsOf, BucketId, Cut, KeyspaceId, NodeId, Now, Refusal, Timestamp};
+use quorate_types::{AsOf, BucketId, KeyspaceId, NodeId, Now, RangeCount, Refusal, Timestamp};
 use quorate_wire::{
     DifferingPartition, DifferingReplica, KeyspaceRepair, Outline, Outlined, PROTOCOL_REPAIR, RepairView,
     ResponseBody,
@@ -113,7 +113,7 @@ impl Shard {
         let everything = AsOf::stamped(Timestamp(u64::MAX), Timestamp(0));
         let outlined = match outline {
             // Maintained incrementally: no record is read.
-            Outline::Ranges(Cut::WHOLE) if as_of == everything => {
+            Outline::Ranges(RangeCount::WHOLE) if as_of == everything => {
                 let store = &self.replica.store;
                 Outlined::Ranges {
                     digests: vec![store.digest(keyspace, partition).0],

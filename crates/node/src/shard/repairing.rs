@@ -17,8 +17,8 @@ use quorate_coordinator::WriteResult;
 use quorate_store::Store;
 use quorate_store::log::PartitionMark;
 use quorate_types::{
-    AsOf, BucketId, Cut, EncodedChain, KeyVote, KeyedRecord, Mono, NodeId, Now, PageStart, PartitionId,
-    Record, Refusal, Timestamp, Version,
+    AsOf, BucketId, EncodedChain, KeyVote, KeyedRecord, Mono, NodeId, Now, PageStart, PartitionId,
+    RangeCount, Record, Refusal, Timestamp, Version,
 };
 use quorate_wire::{
     Compare, Difference, Inventory, Outline, OutlineRequest, Outlined, PROTOCOL_CHANGES, PROTOCOL_ORDER,
@@ -160,11 +160,11 @@ impl Replica for ShardReplica<'_> {
         self.store.digest(bucket.keyspace, bucket.partition).0
     }
 
-    fn outline(&self, bucket: BucketId, as_of: AsOf, cut: Cut) -> Vec<u128> {
+    fn outline(&self, bucket: BucketId, as_of: AsOf, cut: RangeCount) -> Vec<u128> {
         self.store.outline(bucket, as_of, cut).into_iter().map(|digest| digest.0).collect()
     }
 
-    fn keys(&self, bucket: BucketId, as_of: AsOf, range: (Cut, u8)) -> Vec<Bytes> {
+    fn keys(&self, bucket: BucketId, as_of: AsOf, range: (RangeCount, u8)) -> Vec<Bytes> {
         let listing = self.store.listing(bucket, as_of, range, None, usize::MAX);
         listing.entries.into_iter().map(|listed| listed.key).collect()
     }

@@ -84,7 +84,8 @@ impl Shard {
         }
         let replicas = self.plan_truncation(request).map_err(rejected)?;
         let TruncateRequest { origin, keyspace, version, deadline, .. } = *request;
-        let (required, alive) = (replicas.required(), replicas.fewest(|node| self.peers.is_alive(node)));
+        let (required, alive) =
+            (replicas.required(), replicas.min_replicas_where(|node| self.peers.is_alive(node)));
         if alive < required {
             return Err(ResponseBody::Write(WriteOutcome::Unavailable { required, alive }));
         }

@@ -38,7 +38,8 @@ impl Query {
     /// `Err` if too few nodes have answered. Nothing is deleted then.
     pub(crate) fn result(&self) -> Result<(), Refusal> {
         let replicas = &self.unstamped.replicas;
-        let (answered, required) = (replicas.fewest(|node| self.nodes.contains(&node)), replicas.required());
+        let (answered, required) =
+            (replicas.min_replicas_where(|node| self.nodes.contains(&node)), replicas.required());
         if answered >= required { Ok(()) } else { Err(Refusal::NewestUnknown { answered, required }) }
     }
 }

@@ -6,7 +6,7 @@ use std::path::PathBuf;
 use std::time::Duration;
 
 use quorate_types::limits::{REPLICAS_MAX, SHARDS_MAX, VALUE_BYTES_DEFAULT, VALUE_BYTES_MAX};
-use quorate_types::{ConflictPolicy, KeyspaceId, Level, NodeId, ReadRepairPolicy};
+use quorate_types::{ConflictPolicy, KeyspaceId, KeyspacePolicy, Level, NodeId, ReadRepairPolicy};
 use quorate_wire::{PROTOCOL_MAX, PROTOCOL_TRACED};
 
 use super::hosts::HostNames;
@@ -168,6 +168,23 @@ section! {
         conflict: ConflictPolicy = ConflictPolicy::Lww;
         /// How this node compresses its values on disk, from its next start on. Blocks that would not shrink stay as they are.
         compression: Compression = Compression::Lz4;
+    }
+}
+
+impl KeyspaceConfig {
+    /// The options on which the cluster agrees.
+    pub(super) fn policy(&self, options: &KeyspaceOptions) -> KeyspacePolicy {
+        let KeyspaceConfig {
+            n,
+            read: read_level,
+            write: write_level,
+            read_repair,
+            hinted_handoff,
+            protect,
+            ..
+        } = *self;
+        let KeyspaceOptions { sloppy, conflict, .. } = *options;
+        KeyspacePolicy { n, read_level, write_level, read_repair, hinted_handoff, protect, sloppy, conflict }
     }
 }
 

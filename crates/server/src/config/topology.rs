@@ -5,9 +5,10 @@ use std::time::Duration;
 
 use quorate_node::Topology;
 use quorate_ring::{Member, Ring};
-use quorate_types::{ConflictPolicy, KeyspacePolicy};
+use quorate_types::ConflictPolicy;
 use quorate_wire::{Endpoints, IS_FOUNDED, KeyspaceSpec, PROTOCOL_MAX};
 
+use super::table::KeyspaceOptions;
 use super::{Config, KeyspaceConfig, NodeConfig, Origin};
 
 impl Config {
@@ -90,16 +91,7 @@ impl Config {
 
     fn keyspace_specs(&self) -> Vec<KeyspaceSpec> {
         let spec = |(index, keyspace): (usize, &KeyspaceConfig)| {
-            let policy = KeyspacePolicy {
-                n: keyspace.n,
-                read_level: keyspace.read,
-                write_level: keyspace.write,
-                read_repair: keyspace.read_repair,
-                hinted_handoff: keyspace.hinted_handoff,
-                protect: keyspace.protect,
-                sloppy: self.options.get(index).is_some_and(|options| options.sloppy),
-                conflict: self.conflict(&keyspace.name),
-            };
+            let policy = keyspace.policy(self.options.get(index).unwrap_or(&KeyspaceOptions::default()));
             KeyspaceSpec::new(&keyspace.name, policy)
         };
         self.keyspaces.iter().enumerate().map(spec).collect()

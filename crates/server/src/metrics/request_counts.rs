@@ -11,10 +11,10 @@
 use quorate_coordinator::{Origin, Tag};
 use quorate_status::Requests;
 use quorate_types::{KeyspaceId, Level, Mono};
-use quorate_wire::{RequestBody, ResponseBody, RingKeyspace};
+use quorate_wire::{RequestBody, ResponseBody, RingKeyspace, Verb};
 
 use super::latency::LatencyHistogram;
-use super::request_labels::{LEVELS, Labels, Outcome, Protocol, Verb};
+use super::request_labels::{LEVELS, Labels, Outcome, Protocol};
 use crate::connection_id::ConnectionId;
 
 const PROTOCOLS: usize = Protocol::ALL.len();
@@ -71,7 +71,7 @@ impl RequestCounts {
             let is_usual = self.usual.iter().any(|usual| (usual.verb(), usual.level()) == (verb, level));
             let is_shown = is_usual || counts.iter().any(|count| *count > 0);
             let outcomes = Outcome::ALL.iter().zip(counts).filter(move |(outcome, count)| {
-                **count > 0 || is_shown && Verb::ALL[verb].outcomes().contains(outcome)
+                **count > 0 || is_shown && Outcome::usual_for(Verb::ALL[verb]).contains(outcome)
             });
             outcomes.map(move |(outcome, &count)| AnswerCount {
                 protocol: Protocol::WORDS[protocol],
@@ -146,32 +146,11 @@ impl Meter {
 
     /// The tag of a request that arrived at `now`.
     pub(crate) fn tag(&self, now: Mono, body: &RequestBody) -> Tag {
-        let of = |id| self.keyspaces.iter().find(|(known, ..)| *known == id);
-        let read = |id, named: Option<Level>| named.or_else(|| of(id).map(|(_, read, _)| *read));
-        let write = |id, named: Option<Level>| named.or_else(|| of(id).map(|(_, _, write)| *write));
-        let (verb, level) = match *body {
-            RequestBody::Get { keyspace, level, .. } | RequestBody::CausalGet { keyspace, level, .. } => {
-                (Verb::Get, read(keyspace, level))
-            }
-            RequestBody::Page { keyspace, level, .. } => (Verb::Page, read(keyspace, level)),
-            RequestBody::Put { keyspace, level, .. }
-            | RequestBody::CausalWrite { value: Some(_), keyspace, level, .. } => {
-                (Verb::Put, write(keyspace, level))
-            }
-            RequestBody::Delete { keyspace, level, .. }
-            | RequestBody::CausalWrite { value: None, keyspace, level, .. } => {
-                (Verb::Delete, write(keyspace, level))
-            }
-            RequestBody::Expire { keyspace, write: level, .. } => (Verb::Expire, write(keyspace, level)),
-            RequestBody::Truncate { keyspace, level, .. } => (Verb::Truncate, write(keyspace, level)),
-            RequestBody::Change { .. } => (Verb::Change, None),
-            RequestBody::Explain { .. } => (Verb::Explain, None),
-            RequestBody::Status => (Verb::Status, None),
-            RequestBody::Ring => (Verb::Ring, None),
-            RequestBody::Repair { .. } => (Verb::Repair, None),
-            RequestBody::Outline { .. } => (Verb::Outline, None),
-            RequestBody::Admin(_) => (Verb::Admin, None),
-        };
+        let (verb, level) = body.verb_and_level(|| {
+            let keyspace = body.keyspace()?;
+            let (_, read, write) = self.keyspaces.iter().find(|(id, ..)| *id == keyspace)?;
+            Some(if body.is_write() { *write } else { *read })
+        });
         Tag::new(now, Labels::new(verb, level).0)
     }
 

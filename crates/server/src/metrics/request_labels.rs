@@ -1,29 +1,14 @@
 //! The labels of requests in metrics and log lines.
 
 use quorate_coordinator::Tag;
-use quorate_types::{Level, ReadOutcome, Refusal, WriteOutcome};
-use quorate_wire::{PageOutcome, ResponseBody};
+use quorate_types::{Level, ReadOutcome, Refusal, WriteOutcome, labels};
+use quorate_wire::{PageOutcome, ResponseBody, Verb};
 
 use crate::connection_id::ConnectionId;
 
-/// Declares a list of label values.
-macro_rules! labels {
-    ($(#[$doc:meta])* $Name:ident: $($Value:ident = $word:literal),* $(,)?) => {
-        $(#[$doc])*
-        #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-        pub(crate) enum $Name { $($Value),* }
-
-        impl $Name {
-            pub(crate) const ALL: &[$Name] = &[$($Name::$Value),*];
-            /// The label values, in the order of the enum.
-            pub(crate) const WORDS: &[&str] = &[$($word),*];
-        }
-    };
-}
-
 labels! {
     /// The protocol of a connection; the label is `door`.
-    Protocol: Tcp = "tcp", Resp = "resp", Http = "http"
+    pub(crate) Protocol: Tcp = "tcp", Resp = "resp", Http = "http"
 }
 
 impl Protocol {
@@ -33,15 +18,8 @@ impl Protocol {
 }
 
 labels! {
-    /// The kind of a request.
-    Verb: Get = "get", Put = "put", Delete = "delete", Expire = "expire", Page = "page", Explain = "explain",
-        Status = "status", Ring = "ring", Truncate = "truncate",
-        Repair = "repair", Outline = "outline", Admin = "admin", Change = "change"
-}
-
-labels! {
     /// The result of a request.
-    Outcome: Found = "found", Deleted = "deleted", NotFound = "not_found", Written = "written", Answered = "answered",
+    pub(crate) Outcome: Found = "found", Deleted = "deleted", NotFound = "not_found", Written = "written", Answered = "answered",
         Unavailable = "unavailable", TimedOut = "timed_out", Indeterminate = "indeterminate", Rejected = "rejected",
         Overloaded = "overloaded", Refused = "refused", Duplicate = "duplicate", Unchanged = "unchanged"
 }
@@ -134,16 +112,14 @@ impl Outcome {
     fn declined(reason: &Refusal, otherwise: Outcome) -> Outcome {
         if matches!(reason, Refusal::Overloaded { .. }) { Outcome::Overloaded } else { otherwise }
     }
-}
 
-impl Verb {
-    /// The possible outcomes.
-    pub(crate) fn outcomes(self) -> &'static [Outcome] {
+    /// The outcomes of `verb` that are exported even while their count is 0.
+    pub(crate) fn usual_for(verb: Verb) -> &'static [Outcome] {
         use Outcome::{
             Answered, Deleted, Duplicate, Found, Indeterminate, NotFound, Overloaded, Refused, Rejected,
             TimedOut, Unavailable, Unchanged, Written,
         };
-        match self {
+        match verb {
             Verb::Get => &[Found, Deleted, NotFound, Unavailable, TimedOut, Rejected, Overloaded, Refused],
             Verb::Put | Verb::Delete | Verb::Expire | Verb::Truncate => {
                 &[Written, Unavailable, Indeterminate, Rejected, Overloaded, Refused, Duplicate]
@@ -152,9 +128,7 @@ impl Verb {
                 &[Written, Unchanged, Unavailable, Indeterminate, Rejected, Overloaded, Refused, Duplicate]
             }
             Verb::Page => &[Answered, Unavailable, TimedOut, Rejected, Overloaded, Refused],
-            Verb::Explain | Verb::Status | Verb::Ring | Verb::Repair | Verb::Outline | Verb::Admin => {
-                &[Answered, Overloaded, Refused]
-            }
+            _ => &[Answered, Overloaded, Refused],
         }
     }
 }
@@ -162,6 +136,8 @@ impl Verb {
 /// Verb and level of a request, as one byte of its [`Tag`].
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) struct Labels(pub(crate) u8);
+
+const _: () = assert!(Verb::ALL.len() <= 16, "`Labels` has four bits for the verb");
 
 impl Labels {
     pub(crate) fn new(verb: Verb, level: Option<Level>) -> Labels {

@@ -4,11 +4,12 @@ use std::fmt::Write;
 
 use prometheus_client::registry::Unit;
 use quorate_status::Reason;
+use quorate_wire::Verb;
 use serde_json::{Value, json};
 
 use super::alerts::{self, Alert, alerts};
 use super::table::{Group, Kind, Metric, Source, table};
-use crate::metrics::request_labels::{LEVELS, Outcome, Protocol, Verb};
+use crate::metrics::request_labels::{LEVELS, Outcome, Protocol};
 use crate::state::limits::LIMITS;
 
 /// The name of the samples; those of a histogram have further suffixes.

@@ -101,7 +101,8 @@ fn hints(state: &NodeState, parts: &[ShardStatus]) -> Vec<HintStatus> {
 }
 
 fn counters(state: &NodeState, parts: &[ShardStatus]) -> Vec<(String, u64)> {
-    let mut sums: BTreeMap<String, u64> = state.counters.list().into_iter().collect();
+    let mut sums: BTreeMap<String, u64> =
+        state.counters.entries().map(|(name, count)| (name.to_owned(), count)).collect();
     sums.insert("resp_connections".to_owned(), state.redis_clients.len() as u64);
     sums.insert("resp_connections_max".to_owned(), state.info.config.resp.connections_max as u64);
     sums.insert("started_empty".to_owned(), state.info.started_empty.into());

@@ -11,11 +11,11 @@ use std::time::Duration;
 use quorate_coordinator::{Replies, RequestTarget};
 use quorate_node::{SlowAnswer, Wait, WaitedFor};
 use quorate_types::{Mono, NodeId, NodeTiming, PageStart, ReadRepair, key_to_text};
-use quorate_wire::ResponseBody;
+use quorate_wire::{ResponseBody, Verb};
 use tracing::warn;
 
 use crate::connection_id::ConnectionId;
-use crate::metrics::request_labels::{LEVELS, Labels, Outcome, Protocol, Verb};
+use crate::metrics::request_labels::{LEVELS, Labels, Outcome, Protocol};
 use crate::state::log_limiter::LogLimiter;
 use crate::state::node_info::NodeInfo;
 

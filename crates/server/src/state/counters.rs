@@ -2,25 +2,11 @@
 
 use std::sync::atomic::{AtomicU64, Ordering};
 
-macro_rules! counters {
-    ($($(#[doc = $doc:literal])+ $name:ident,)*) => {
-        /// Counts since the start.
-        #[derive(Debug, Default)]
-        pub(crate) struct Counters { $($(#[doc = $doc])+ pub(crate) $name: Counter,)* }
+quorate_types::counters! {
+    /// Counts since the start.
+    #[derive(Debug, Default)]
+    pub(crate) struct Counters(Counter, Counter::value);
 
-        impl Counters {
-            /// The name and description of each counter.
-            pub(crate) const DESCRIPTIONS: &[(&str, &str)] = &[$((stringify!($name), concat!($($doc),+))),*];
-
-            /// The name and value of each counter.
-            pub(crate) fn list(&self) -> Vec<(String, u64)> {
-                vec![$((stringify!($name).to_owned(), self.$name.value())),*]
-            }
-        }
-    };
-}
-
-counters! {
     /// Client connections accepted.
     connections_accepted,
     /// Connections closed during the handshake for any reason other than `connections_max`.

@@ -49,11 +49,10 @@ impl Events {
 
     /// The hits of each limit since the start, from `counters` and from the shards.
     pub(crate) fn limit_hits(&self, counters: &Counters) -> Vec<(&'static str, u64)> {
-        let counted = counters.list();
         let shard_hits = self.shard_hits.lock().unwrap_or_else(PoisonError::into_inner);
         let hits = |counter| {
-            let counted = counted.iter().find(|(name, _)| *name == counter);
-            counted.map(|(_, hits)| *hits).or_else(|| shard_hits.get(counter).copied())
+            let counted = counters.entries().find(|(name, _)| *name == counter);
+            counted.map(|(_, hits)| hits).or_else(|| shard_hits.get(counter).copied())
         };
         LIMITS.iter().filter_map(|&(limit, counter)| Some((limit, hits(counter)?))).collect()
     }

@@ -6,8 +6,8 @@ use proptest::option;
 use proptest::prelude::*;
 use quorate_types::{Expiry, Generation, KeyspaceId, NodeId, Record, Timestamp, Version};
 use quorate_wire::{
-    FrameReader, FrameWriter, LinkEpoch, Message, PeerMessage, Purpose, ReadResult, ReplicaWrite, WireError,
-    WriteBatch, decode, frame_of,
+    FrameReader, FrameWriter, LinkEpoch, Message, PeerMessage, Purpose, ReadResult, ReplicaWrite, Request,
+    Verb, WireError, WriteBatch, decode, frame_of,
 };
 
 use crate::frames::{framed, message};
@@ -110,4 +110,21 @@ proptest! {
             prop_assert_eq!(again, vec![Ok(decoded)]);
         }
     }
+}
+
+#[test]
+fn a_write_may_be_repeated_only_with_the_version_of_its_first_attempt() {
+    let (first, mut writes) = (samples::version(7), std::collections::BTreeSet::new());
+    for (name, message) in samples::all() {
+        let Message::Request(Request { mut body, .. }) = message else { continue };
+        if let Some(version) = body.version_mut() {
+            *version = None;
+            assert!(body.is_write() && !body.is_repeatable(), "{name}");
+            body.set_first_attempt(first, None);
+            assert_eq!(body.first_attempt(), Some((first, None)), "{name}");
+            writes.insert(Verb::WORDS[body.verb_and_level(|| None).0 as usize]);
+        }
+        assert!(body.is_repeatable(), "{name}");
+    }
+    assert_eq!(Vec::from_iter(writes), ["change", "delete", "expire", "put", "truncate"]);
 }

@@ -118,9 +118,10 @@ impl Shard {
         };
         let missing = started.clone().filter(is_missing).collect();
         let own = table.begin_round(now, topology.members().iter().map(|member| member.node));
-        (own.epoch, own.owed, own.missing) =
+        (own.epoch, own.handed_over_through, own.missing) =
             (topology.epoch(), agreement.moves.owed(self.config.shards), missing);
-        let owed = started.map(|node| table.newest(node).map_or(Timestamp(0), |heartbeat| heartbeat.owed));
+        let owed = started
+            .map(|node| table.newest(node).map_or(Timestamp(0), |heartbeat| heartbeat.handed_over_through));
         let owed = owed.min().unwrap_or_default();
         if std::mem::replace(&mut self.topology.owed, owed) != owed {
             out.topology_updates.push(Update::Owed(owed).into());

@@ -6,8 +6,8 @@ use std::time::Duration;
 use bytes::Bytes;
 use quorate_coordinator::{Origin, Tag};
 use quorate_node::{Drain, Event, LinkId, LinkLoss, TopologyUpdate, TracedRequest};
-use quorate_types::{Now, PartitionId, Refusal, SessionId, Token, Trace};
-use quorate_wire::{PeerMessage, Request, RequestBody, Response, ResponseBody, WireError, decode};
+use quorate_types::{Now, Refusal, SessionId, Token, Trace};
+use quorate_wire::{PeerMessage, Request, RequestBody, Response, ResponseBody, Target, WireError, decode};
 use tracing::info;
 
 use crate::connection_id::ConnectionId;
@@ -255,31 +255,36 @@ impl ShardLoop {
         origin.tag = self.meter.tag(now.mono, &request.body);
         self.admission.admit(now.mono, &mut request, &self.state.counters);
         match owner(&request.body, &self.state) {
-            Owner::Shard(_) if self.is_retried_elsewhere(origin) => {
+            Some(_) if self.is_retried_elsewhere(origin) => {
                 self.respond_with(origin, ResponseBody::Refused(Refusal::ShuttingDown));
             }
-            Owner::Shard(shard) if shard == self.index => {
+            Some(shard) if shard == self.index => {
                 let event = match trace {
                     None => Event::Request { origin, request },
                     Some(trace) => Event::TracedRequest(Box::new(TracedRequest { origin, request, trace })),
                 };
                 self.event(now, event);
             }
-            Owner::Shard(shard) => {
+            Some(shard) => {
                 if let Err(refused) = self.cross_shard.request(shard, origin, request) {
                     self.refuse(refused, SHARD_QUEUE_MAX);
                 }
             }
-            Owner::Ring => {
-                let ring = self.state.ring_view(&self.state.active_topology());
-                self.respond_with(origin, ResponseBody::Ring(Box::new(ring)));
-            }
-            Owner::Repair { start } => self.state.request_repair_view(RepairRequester { origin, start }),
-            Owner::Status => {
-                if self.state.request_status(origin).is_err() {
-                    self.refuse(origin, STATUS_REQUESTS_MAX);
+            None => match request.body {
+                RequestBody::Ring => {
+                    let ring = self.state.ring_view(&self.state.active_topology());
+                    self.respond_with(origin, ResponseBody::Ring(Box::new(ring)));
                 }
-            }
+                RequestBody::Repair { start } => {
+                    self.state.request_repair_view(RepairRequester { origin, start });
+                }
+                RequestBody::Status => {
+                    if self.state.request_status(origin).is_err() {
+                        self.refuse(origin, STATUS_REQUESTS_MAX);
+                    }
+                }
+                _ => unreachable!("the driver answers each request whose target is the node"),
+            },
         }
     }
 
@@ -335,36 +340,17 @@ impl ShardLoop {
 
 /// The shard that handles a request from a thread that is not a shard.
 pub(crate) fn shard_for(body: &RequestBody, state: &NodeState) -> usize {
-    if let Owner::Shard(shard) = owner(body, state) { shard } else { 0 }
+    owner(body, state).unwrap_or(0)
 }
 
-/// Where a request is answered: by one shard, or by the driver if no single shard can.
-enum Owner {
-    Shard(usize),
-    Ring,
-    Status,
-    Repair { start: bool },
-}
-
-fn owner(body: &RequestBody, state: &NodeState) -> Owner {
-    let of_partition = |partition: PartitionId| Owner::Shard(partition.shard(state.inboxes.len()));
-    // The cluster's id is the seed of the token hash in every topology, so requests need no snapshot.
-    let seed = state.identity.cluster.0;
-    match body {
-        RequestBody::Get { key, .. }
-        | RequestBody::Put { key, .. }
-        | RequestBody::Delete { key, .. }
-        | RequestBody::Expire { key, .. }
-        | RequestBody::Change { key, .. }
-        | RequestBody::CausalGet { key, .. }
-        | RequestBody::CausalWrite { key, .. }
-        | RequestBody::Explain { key, .. } => of_partition(Token::of(key, seed).partition()),
-        RequestBody::Page { partition, .. } => of_partition(*partition),
-        RequestBody::Outline { bucket, .. } => of_partition(bucket.partition),
-        RequestBody::Repair { start } => Owner::Repair { start: *start },
-        // Shard 0 coordinates, all take part.
-        RequestBody::Truncate { .. } | RequestBody::Admin(_) => Owner::Shard(0),
-        RequestBody::Status => Owner::Status,
-        RequestBody::Ring => Owner::Ring,
-    }
+/// The shard that answers a request; `None` if the driver answers for the whole node.
+fn owner(body: &RequestBody, state: &NodeState) -> Option<usize> {
+    let partition = match body.target() {
+        // The cluster's id is the seed of the token hash in every topology, so requests need no snapshot.
+        Target::Key(_, key) => Token::of(key, state.identity.cluster.0).partition(),
+        Target::Partition(_, partition) => partition,
+        Target::Keyspace(_) | Target::Topology => return Some(0),
+        Target::Node => return None,
+    };
+    Some(partition.shard(state.inboxes.len()))
 }

@@ -74,8 +74,14 @@ fn view() -> TopologyView {
 }
 
 pub fn gossip() -> Gossip {
-    let heartbeat =
-        Heartbeat { node: N1, incarnation: 1700, count: 5, epoch: 8, owed: Timestamp(6), missing: vec![N2] };
+    let heartbeat = Heartbeat {
+        node: N1,
+        incarnation: 1700,
+        count: 5,
+        epoch: 8,
+        handed_over_through: Timestamp(6),
+        missing: vec![N2],
+    };
     let [addr, resp_addr, http_addr] = ["h:1", "h:2", "h:3"].map(str::to_owned);
     let contact =
         Contact { node: N1, incarnation: 1700, endpoints: Endpoints { addr, resp_addr, http_addr } };
