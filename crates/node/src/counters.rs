@@ -1,27 +1,12 @@
 //! What happened, counted since the start; the server exports it.
 
-macro_rules! counters {
-    ($($(#[doc = $doc:literal])+ $name:ident,)*) => {
-        /// Counts of one shard since its start. Each only grows.
-        #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
-        #[non_exhaustive]
-        pub struct NodeCounters {
-            $($(#[doc = $doc])+ pub $name: u64,)*
-        }
-
-        impl NodeCounters {
-            /// Every counter's name with what it counts, in the order of [`NodeCounters::entries`].
-            pub const DESCRIPTIONS: &[(&str, &str)] = &[$((stringify!($name), concat!($($doc),+))),*];
-
-            /// Every counter with its name, in a fixed order.
-            pub fn entries(&self) -> impl Iterator<Item = (&'static str, u64)> {
-                [$((stringify!($name), self.$name)),*].into_iter()
-            }
-        }
-    };
-}
+use quorate_types::counters;
 
 counters! {
+    /// Counts of one shard since its start. Each only grows.
+    #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+    pub struct NodeCounters(u64, u64::clone);
+
     /// Requests of clients received.
     requests,
     /// Requests refused at once by the node, before they reached its coordinator.

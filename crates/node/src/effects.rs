@@ -5,15 +5,16 @@
 //!   replicas overlap;
 //! - sequence numbers of log records have no gaps and increase over ticks; the driver appends the records in that order.
 
+use std::fmt;
+
 use quorate_coordinator::Origin;
 use quorate_membership::TopologyInvalid;
 use quorate_store::{Fetch, Hint, HintNumber};
 use quorate_types::NodeId;
 use quorate_wire::{ChangeRefused, PeerMessage, Response};
 
-use crate::LinkId;
-use crate::liveness::PeerChange;
-use crate::shard::TopologyUpdate;
+use crate::cross_shard::TopologyUpdate;
+use crate::event::{DialFailure, LinkId, LinkLoss};
 use crate::slow::SlowAnswer;
 use crate::span::FinishedSpan;
 
@@ -222,6 +223,40 @@ impl LogBuffer {
         encode(&mut self.bytes);
         self.marks.push(Mark { end: self.bytes.len(), kind, must_be_durable: false });
         self.marks.last_mut().expect("one was pushed just now")
+    }
+}
+
+/// A peer that came up or went down, as one shard sees it.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub struct PeerChange {
+    /// The peer.
+    pub peer: NodeId,
+    /// Why it counts as down; `None`: it is alive.
+    pub down: Option<DownReason>,
+}
+
+/// Why a peer counts as down.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+#[non_exhaustive]
+pub enum DownReason {
+    /// No link to it has come up yet.
+    NotConnected,
+    /// Nothing was received from it in time.
+    Silent,
+    /// The last link to it ended.
+    LinkLost(LinkLoss),
+    /// A dial failed.
+    DialFailed(DialFailure),
+}
+
+impl fmt::Display for DownReason {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        match self {
+            DownReason::NotConnected => f.write_str("no link to it yet"),
+            DownReason::Silent => f.write_str("no message from it in time"),
+            DownReason::LinkLost(why) => why.fmt(f),
+            DownReason::DialFailed(why) => why.fmt(f),
+        }
     }
 }
 

@@ -16,7 +16,7 @@ use quorate_store::{Fetched, Hint, HintNumber};
 use quorate_types::{Generation, NodeId, SessionId, Trace};
 use quorate_wire::{LinkEpoch, PROTOCOL_MIN, PeerMessage, Request};
 
-use crate::shard::TopologyUpdate;
+use crate::cross_shard::TopologyUpdate;
 
 /// One connection between this shard and a shard of a peer.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]

@@ -75,41 +75,44 @@
 
 #![forbid(unsafe_code)]
 
+mod background;
+mod checks;
+mod clock;
+mod cluster;
 mod config;
+mod context;
 mod counters;
-mod dots;
+mod cross_shard;
 mod effects;
 mod event;
-mod handoff;
-mod headroom;
-mod inbound;
-mod inventories;
-mod latest_seal;
-mod links;
-mod liveness;
-mod log_queue;
-mod outbound;
-mod sessions;
+mod loading;
+mod outcome;
+mod peers;
+mod replica;
+mod report;
+mod requests;
 mod shard;
 mod slow;
 mod span;
-mod stamps;
 mod status;
-mod truncations;
+mod topology;
+mod waiter;
 
+pub use cluster::start::AgreementStart;
 pub use config::{ClockConfig, HandoffConfig, LivenessConfig, MembershipConfig, ShardConfig, ShardLimits};
 pub use counters::NodeCounters;
-pub use effects::{Effects, HintCommand, LogBuffer, LogRecord, TopologyState};
+pub use cross_shard::{ActiveTopology, ShardUpdate, TopologyUpdate};
+pub use effects::{DownReason, Effects, HintCommand, LogBuffer, LogRecord, PeerChange, TopologyState};
 pub use event::{
     DialFailure, Direction, Drain, Event, HintBacklog, LinkId, LinkLoss, LinkPeer, TracedRequest,
 };
-pub use headroom::{Fullness, Shortage};
-pub use liveness::{DownReason, PeerChange, PeerView};
+pub use peers::liveness::PeerView;
 pub use quorate_antientropy::RepairConfig;
 pub use quorate_membership::{
     Contacts, KnownContact, LineageGuard, Placement, ReplicaSets, Saved, Topology, TopologyInvalid,
 };
-pub use shard::{ActiveTopology, AgreementStart, Queue, Shard, ShardUpdate, TopologyUpdate};
+pub use replica::headroom::{Fullness, Shortage};
+pub use shard::Shard;
 pub use slow::{SlowAnswer, Wait, WaitedFor};
 pub use span::{FinishedSpan, Span, SpanKind, SpanOutcome};
-pub use status::{LimitsReached, ShardStatus};
+pub use status::{LimitsReached, Queue, ShardStatus};

@@ -1,178 +1,85 @@
 //! One shard as a state machine: its parts, and how a tick runs.
 //!
+//! The shard has no protocol of its own. It passes each event to the part that it concerns, and each result of a part to
+//! the part that waits for it.
+//!
 //! Invariants:
 //! - a tick is any number of events and one [`Shard::end_tick`], which sends what is batched (writes per link,
 //!   acknowledgements, local reads, a clock ceiling);
 //! - the coordinator's effects are carried out before the next event, until there are none;
 //! - the shard serves only partitions p with p mod `shards` = `shard`, and refuses all others.
 
-use std::collections::{BTreeMap, VecDeque};
+mod access;
+mod dispatch;
+
+use std::collections::VecDeque;
 use std::sync::Arc;
 
-use quorate_coordinator::{Coordinator, Effect, WriteResult};
+use quorate_coordinator::Effect;
 use quorate_membership::Topology;
 use quorate_ring::Ring;
+use quorate_store::Store;
 use quorate_store::disk::SpaceLevel;
-use quorate_store::{Store, Ticket};
-use quorate_types::{
-    KeyspaceId, Mono, NodeId, Now, PARTITIONS, PartitionId, Refusal, Timestamp, crash_point, mutant,
-};
+use quorate_types::{Mono, Now, Timestamp, mutant};
 
+use crate::background::{Jobs, Schedule};
+use crate::clock::Clock;
+use crate::cluster::Cluster;
+use crate::cluster::start::AgreementStart;
 use crate::config::ShardConfig;
+use crate::context::Context;
 use crate::counters::NodeCounters;
+use crate::cross_shard::{ActiveTopology, ShardUpdate, TopologyUpdate, Update};
 use crate::effects::Effects;
-use crate::event::{Drain, Event, LinkLoss};
-use crate::handoff::{Handoff, HintSlot};
-use crate::latest_seal::LatestSeal;
-use crate::links::Links;
-use crate::liveness::Peers;
-use crate::log_queue::{LogQueue, Waiter};
-use crate::outbound::{ReadKind, Settled};
-use crate::sessions::Sessions;
-use crate::stamps::Stamps;
-use crate::status::{LimitsReached, ShardStatus};
-use crate::truncations::Truncations;
-
-use agreement::AgreementDriver;
-use handover::Handover;
-use local::{LocalRead, Waiting};
-use purging::Purges;
-use repairing::Repair;
-use requests::{Parked, PendingWrite};
-use slow_requests::SlowRequests;
-use topology::ShardTopology;
-use traces::Traces;
-use transfers::Transfers;
-
-mod agreement;
-mod causal;
-mod changing;
-mod connections;
-mod disk_room;
-mod handover;
-mod hints;
-mod loading;
-mod local;
-mod lost_values;
-mod memory;
-mod order;
-mod peer;
-mod progress;
-mod promises;
-mod purging;
-mod queues;
-mod read_first;
-mod repair_view;
-mod repairing;
-mod requests;
-mod route;
-mod siblings;
-mod slow_requests;
-mod stamping;
-mod topology;
-mod traces;
-mod transfers;
-mod truncating;
-mod voting;
-
-pub use agreement::AgreementStart;
-pub use queues::Queue;
-pub use topology::{ActiveTopology, ShardUpdate, TopologyUpdate};
-pub(crate) use voting::PendingVote;
+use crate::event::Event;
+use crate::loading::Deferred;
+use crate::outcome::{JobResult, Outcome};
+use crate::peers::Peers;
+use crate::peers::outbound::Settled;
+use crate::replica::LocalReplica;
+use crate::report::Report;
+use crate::requests::Requests;
+use crate::topology::ShardTopology;
+use crate::waiter::{ReadKind, Waiter};
 
 /// One shard of one replica.
 pub struct Shard {
-    config: ShardConfig,
-    replica: Replica,
-    topology: ShardTopology,
-    /// Only in shard 0.
-    agreement: Option<Box<AgreementDriver>>,
-    coordinator: Coordinator,
-    stamps: Stamps,
-    links: Links,
-    peers: Peers,
-    clients: Clients,
-    hints: Hints,
-    promises: promises::Promises,
-    siblings: siblings::SiblingWrites,
-    purges: Purges,
-    latest_seal: LatestSeal,
-    repair: Repair,
-    transfers: Transfers,
-    handover: Handover,
-    traces: Traces,
-    slow_requests: SlowRequests,
-    truncations: Truncations,
-    counters: NodeCounters,
-    scratch: Scratch,
+    shared: Shared,
+    replica: LocalReplica,
+    deferred: Deferred,
+    jobs: Jobs,
+    requests: Requests,
+    cluster: Cluster,
     housekeeping_due: Mono,
-}
-
-/// The store of this shard, and the operations that wait for it.
-struct Replica {
-    store: Store,
-    log: LogQueue,
-    /// Reads of this tick.
-    reads: Vec<LocalRead>,
-    /// Operations that wait for a value from disk.
-    waiting: BTreeMap<Ticket, Waiting>,
-    /// Why durable records are not being applied.
-    stall: Option<local::Stall>,
-    memory: memory::MemoryState,
-    deferred: loading::Deferred,
-    restores: lost_values::Restores,
-    /// Reads that wait for a missed truncation, or until this node's disk is verified.
-    held_back: Vec<Waiting>,
-    /// Writes of peers that wait for the log.
-    peer_writes: usize,
-    peer_bytes: usize,
-}
-
-impl Replica {
-    fn new(config: &ShardConfig, store: Store) -> Replica {
-        Replica {
-            memory: memory::MemoryState::new(config, &store),
-            store,
-            log: LogQueue::new(),
-            reads: Vec::new(),
-            waiting: BTreeMap::new(),
-            stall: None,
-            deferred: loading::Deferred::default(),
-            restores: lost_values::Restores::default(),
-            held_back: Vec::new(),
-            peer_writes: 0,
-            peer_bytes: 0,
-        }
-    }
-}
-
-/// Client sessions and requests that wait.
-#[derive(Debug)]
-struct Clients {
-    sessions: Sessions,
-    /// Writes that wait for a clock ceiling.
-    parked: VecDeque<Parked>,
-    /// Writes that read their key first, by the number of that read.
-    reading_first: BTreeMap<u64, PendingWrite>,
-    read_first_number: u64,
-    draining: Option<Drain>,
-}
-
-/// Hints on disk, and how many of this shard's are not there yet.
-#[derive(Debug)]
-struct Hints {
-    handoff: Handoff,
-    pending: u64,
-    /// Results of hints that another shard delivers to this one.
-    results: Vec<(HintSlot, WriteResult)>,
-}
-
-/// Reused buffers.
-#[derive(Debug, Default)]
-struct Scratch {
+    /// Buffers that are empty between calls, and kept for their memory.
     effects: Vec<Effect>,
-    spare: Vec<Effect>,
     settled: Vec<Settled<Waiter>>,
+}
+
+/// The lower parts, which the others borrow as a [`Context`].
+struct Shared {
+    config: ShardConfig,
+    topology: ShardTopology,
+    peers: Peers,
+    clock: Clock,
+    report: Report,
+    counters: NodeCounters,
+    outcomes: VecDeque<Outcome>,
+}
+
+impl Shared {
+    /// Returns `now` with the wall time that most nodes show, if this node's clock is wrong.
+    #[inline]
+    fn observe_time(&mut self, now: Now) -> Now {
+        self.peers.detector_mut().on_time(now.mono);
+        self.peers.detector_mut().judge_clock(now, self.clock.skew_max_ms())
+    }
+
+    #[inline]
+    fn context<'a>(&'a mut self, now: Now, out: &'a mut Effects) -> Context<'a> {
+        let Shared { config, topology, peers, clock, report, counters, outcomes } = self;
+        Context { now, config, topology, peers, clock, report, counters, outcomes, out }
+    }
 }
 
 impl Shard {
@@ -184,6 +91,20 @@ impl Shard {
         Shard::with_topology(config, ActiveTopology::fixed(Arc::new(topology)), store, clock_start)
     }
 
+    /// As [`Shard::new`], with the members and keyspaces that the cluster agrees on. All shards of a node have the same `start`.
+    pub fn with_agreement(
+        config: ShardConfig,
+        start: &AgreementStart,
+        store: Store,
+        clock_start: Timestamp,
+    ) -> Shard {
+        let (cluster, active) = Cluster::new(&config, start);
+        let mut shard = Shard { cluster, ..Shard::with_topology(config, active, store, clock_start) };
+        // The jobs only look at the store here: they need no time, and have no effects.
+        shard.notify(Now { mono: Mono(0), wall_ms: 0 }, JobResult::Started, &mut Effects::new());
+        shard
+    }
+
     fn with_topology(
         config: ShardConfig,
         active: ActiveTopology,
@@ -192,146 +113,125 @@ impl Shard {
     ) -> Shard {
         let held = store.config();
         assert_eq!((held.shard, held.shards), (config.shard, config.shards), "the store of another shard");
-        let members: Vec<NodeId> = active.topology.members().iter().map(|member| member.node).collect();
-        let rank = members.iter().filter(|&&node| node < config.node).count();
-        let limits = &config.limits;
         mutant!(ClockGoesBack => clock_start = Timestamp(0));
-        let mut coordinator =
-            Coordinator::with_topology(config.for_coordinator(), Arc::clone(&active.topology));
-        store.truncations().for_each(|(keyspace, mark)| coordinator.on_truncated(keyspace, mark));
-        let sweep_due = store.is_sweeping().then_some(Mono(0));
-        let truncations = Truncations::new(sweep_due);
+        let topology = ShardTopology::new(&config, active);
         Shard {
-            coordinator,
-            topology: ShardTopology::new(active),
-            agreement: None,
-            stamps: Stamps::new(config.shard, config.generation, clock_start, config.clock),
-            links: Links::default(),
-            clients: Clients {
-                sessions: Sessions::new(
-                    limits.session_numbers,
-                    limits.session_slots_max,
-                    limits.session_grace,
-                ),
-                parked: VecDeque::new(),
-                reading_first: BTreeMap::new(),
-                read_first_number: 0,
-                draining: None,
-            },
-            hints: Hints {
-                handoff: Handoff::new(config.handoff, (config.shard, config.shards), rank, members.len()),
-                pending: 0,
-                results: Vec::new(),
-            },
-            promises: promises::Promises::default(),
-            siblings: siblings::SiblingWrites::new(&config),
-            purges: Purges::new(),
-            latest_seal: LatestSeal::new(store.latest_seal()),
-            transfers: Transfers::default(),
-            handover: Handover::default(),
-            repair: Repair::new(config.node, config.repair),
-            peers: Peers::new(config.node, members, config.liveness),
-            replica: Replica::new(&config, store),
-            traces: Traces::default(),
-            slow_requests: SlowRequests::default(),
-            truncations,
-            counters: NodeCounters::default(),
-            scratch: Scratch::default(),
+            requests: Requests::new(&config, topology.current(), &store),
+            replica: LocalReplica::new(&config, store),
+            deferred: Deferred::default(),
+            jobs: Jobs::new(&config, &topology),
+            cluster: Cluster::default(),
             housekeeping_due: Mono(0),
-            config,
+            effects: Vec::new(),
+            settled: Vec::new(),
+            shared: Shared {
+                peers: Peers::new(&config, topology.current()),
+                clock: Clock::new(config.shard, config.generation, clock_start, config.clock),
+                report: Report::default(),
+                counters: NodeCounters::default(),
+                outcomes: VecDeque::new(),
+                topology,
+                config,
+            },
         }
     }
 
     /// Handles an event. Appends its effects to `out`; [`Shard::end_tick`] adds more.
     pub fn on_event(&mut self, now: Now, event: Event, out: &mut Effects) {
-        self.peers.on_time(now.mono);
-        let now = self.peers.judge_clock(now, self.skew_max_ms());
+        let now = self.shared.observe_time(now);
         mutant!(HintsForgottenAtStart if matches!(event, Event::HintsFound { .. }) => return);
-        if self.replica.store.is_loading() {
-            self.handle_if_loaded(now, event, out);
-        } else {
+        if !self.replica.store().is_loading() {
+            self.handle(now, event, out);
+        } else if let Some(event) =
+            self.deferred.admit(&self.shared.context(now, out), &mut self.replica, event)
+        {
             self.handle(now, event, out);
         }
     }
 
     fn handle(&mut self, now: Now, event: Event, out: &mut Effects) {
+        let (cx, replica) = (&mut self.shared.context(now, out), &mut self.replica);
         match event {
-            Event::Request { origin, request } => self.on_request(now, origin, request, out),
-            Event::TracedRequest(traced) => self.on_traced_request(now, *traced, out),
-            Event::SessionClosed { session } => self.clients.sessions.on_closed(now.mono, session),
+            Event::Request { origin, request } => self.requests.on_request(cx, replica, origin, request),
+            Event::TracedRequest(traced) => {
+                cx.report.begin_trace(traced.origin, traced.trace);
+                self.requests.on_request(cx, replica, traced.origin, traced.request);
+            }
+            Event::SessionClosed { session } => self.requests.on_session_closed(now, session),
             Event::LinkUp { link, peer, direction } => self.on_link_up(now, link, peer, direction, out),
-            Event::LinkDown { link, why } => self.on_link_down(now, link, why),
-            Event::DialFailed { peer, why } => self.peers.on_dial_failed(now.mono, peer, why),
+            Event::LinkDown { link, why } => self.on_link_down(now, link, why, out),
+            Event::DialFailed { peer, why } => cx.peers.detector_mut().on_dial_failed(now.mono, peer, why),
             Event::Peer { link, message } => self.on_peer(now, link, message, out),
             Event::Logged { through } => self.on_logged(now, through, out),
-            Event::Sibling { shard, message } => self.on_other_shard(now, shard, *message, out),
+            Event::Sibling { shard, message } => self.requests.on_other_shard(cx, replica, shard, *message),
             Event::TopologyUpdate(update) => self.on_topology_update(now, update, out),
-            Event::TopologySaved { number } => self.on_topology_saved(number),
+            Event::TopologySaved { number } => self.cluster.on_topology_saved(number),
             Event::LogFailed => self.on_log_failed(now, out),
-            Event::DiskFull(true) => self.replica.set_disk_level(SpaceLevel::Exhausted),
-            Event::DiskFull(false) => self.replica.set_disk_level(SpaceLevel::Ample),
+            Event::DiskFull(true) => replica.set_disk_level(SpaceLevel::Exhausted),
+            Event::DiskFull(false) => replica.set_disk_level(SpaceLevel::Ample),
             Event::HintsStored { target, settled, refused, backlog } => {
-                self.hints.pending = self.hints.pending.saturating_sub(settled);
-                self.counters.hints_refused += refused;
-                self.hints.handoff.on_backlog(now.mono, target, backlog);
+                replica.on_hints_stored(cx.counters, settled, refused);
+                self.jobs.hints.handoff_mut().on_backlog(now.mono, target, backlog);
             }
-            Event::HintsFound { target, backlog } => self.hints.handoff.on_backlog(now.mono, target, backlog),
-            Event::HintPage { target, hints } => self.on_hint_page(now, target, hints, out),
+            Event::HintsFound { target, backlog } => {
+                self.jobs.hints.handoff_mut().on_backlog(now.mono, target, backlog);
+            }
+            Event::HintPage { target, hints } => self.jobs.hints.on_page(cx, replica, target, hints),
             Event::HintPageFailed { target } => {
-                self.counters.hint_pages_failed += 1;
-                self.hints.handoff.on_page_failed(now.mono, target);
+                cx.counters.hint_pages_failed += 1;
+                self.jobs.hints.handoff_mut().on_page_failed(now.mono, target);
             }
             Event::Fetched(fetched) => self.on_fetched(now, *fetched, out),
-            Event::Runs(runs) => self.replica.store.set_runs(*runs),
+            Event::Runs(runs) => replica.set_runs(*runs),
             Event::Tick => {}
-            Event::Drain(drain) => self.clients.draining = self.clients.draining.max(Some(drain)),
+            Event::Drain(drain) => replica.drain(drain),
         }
-        self.carry_out(now, out);
+        self.dispatch_effects(now, out);
     }
 
     /// Ends a tick: runs timers that are due and sends everything batched.
     pub fn end_tick(&mut self, now: Now, out: &mut Effects) {
-        self.peers.on_time(now.mono);
-        let now = self.peers.judge_clock(now, self.skew_max_ms());
+        let now = self.shared.observe_time(now);
         if now.mono >= self.housekeeping_due {
-            self.housekeeping_due = now.mono + self.config.liveness.ping_every / 2;
+            self.housekeeping_due = now.mono + self.shared.config.liveness.ping_every / 2;
             self.run_periodic(now, out);
         }
-        if self.replica.stall.is_some() {
+        if self.replica.awaits_checkpoint() {
             self.apply_durable(now, out);
         }
-        self.expire_deferred(now, out);
+        if self.deferred.next_timer().is_some_and(|due| due <= now.mono) {
+            for event in self.deferred.take_expired(now, &self.replica) {
+                self.handle(now, event, out);
+            }
+        }
         self.on_liveness_changes(now, out);
-        if self.coordinator.next_timer().is_some_and(|at| at <= now.mono) {
-            self.coordinator.on_tick(now, &self.peers, &mut self.scratch.effects);
+        self.requests.on_tick(&self.shared.context(now, out));
+        self.dispatch_effects(now, out);
+        self.requests.continue_truncations(&mut self.shared.context(now, out), &mut self.replica);
+        self.replica.sweep(now);
+        let decided = self.cluster.poll(&mut self.shared.context(now, out), &self.replica);
+        self.dispatch_outcomes(now, out);
+        if let Some(active) = decided {
+            out.topology_updates.push(TopologyUpdate::Active(active.clone()));
+            self.apply_topology(now, &active, out);
         }
-        self.carry_out(now, out);
-        self.continue_truncations(now, out);
-        self.continue_agreement(now, out);
-        self.poll_promises(now, out);
-        self.issue_unanswered_dots(now, out);
-        // These may have released pages that were held back, or begun changes.
-        self.carry_out(now, out);
+        self.poll_jobs(now, Schedule::BeforeReads, out);
+        self.requests.issue_unanswered_dots(&mut self.shared.context(now, out), &mut self.replica);
         self.answer_reads(now, out);
-        self.poll_hints(now, out);
-        // These pass over all partitions.
-        let is_loaded = !self.replica.store.is_loading();
-        if is_loaded {
-            self.continue_transfers(now, out);
-            self.poll_repair(now, out);
-            self.continue_handover(now, out);
+        self.poll_jobs(now, Schedule::AfterReads, out);
+        if !self.replica.store().is_loading() {
+            self.poll_jobs(now, Schedule::WhenLoaded, out);
         }
-        self.report_progress(now, out);
-        if is_loaded {
-            self.poll_purges(now, out);
-        }
-        self.reserve_stamps(now, out);
+        let cx = &mut self.shared.context(now, out);
+        self.cluster.report_progress(cx, &self.replica, &self.jobs.surplus_buckets);
+        self.requests.reserve_stamps(cx, &mut self.replica);
         // That may have refused writes which the coordinator answers.
-        self.carry_out(now, out);
         self.answer_reads(now, out);
-        self.flush_links(now, out);
-        self.maintain_store(out);
-        self.traces.take_finished(out);
+        let cx = &mut self.shared.context(now, out);
+        self.replica.flush_latest_seal(cx);
+        cx.peers.flush(now, self.replica.credit_bytes(cx.config), cx.out);
+        self.replica.maintain_store(cx);
+        cx.report.flush_spans(cx.out);
     }
 
     /// The name of [`Shard::end_tick`] in release 0.1.0.
@@ -342,178 +242,107 @@ impl Shard {
 
     /// When an [`Event::Tick`] is due if nothing else happens; `None`: never.
     pub fn next_timer(&self) -> Option<Mono> {
-        let ready = |target| self.is_hint_target_ready(target);
-        let hints = if self.is_ending() { None } else { self.hints.handoff.next_timer(ready) };
-        let background = [self.next_purge(), self.next_repair(), self.next_transfer(), self.next_handover()];
         let timers = [
-            self.coordinator.next_timer(),
-            self.peers.next_timer(),
-            self.truncations.next_timer(),
-            self.next_agreement(),
-            hints,
-            self.next_promise(),
-            self.siblings.unanswered.first().map(|_| Mono(0)),
-            background.into_iter().flatten().min().filter(|_| !self.replica.store.is_loading()),
-            self.replica.deferred.next_timer(),
-            self.replica.memory.has_work.then_some(Mono(0)),
+            self.requests.next_timer(),
+            self.shared.peers.detector().next_timer(),
+            self.cluster.next_timer(&self.shared.config),
+            self.jobs.next_timer(&self.shared.topology, &self.shared.peers, &self.replica),
+            self.deferred.next_timer(),
+            self.replica.next_timer(),
             // Only housekeeping expires sessions: an earlier tick would do nothing.
-            self.clients.sessions.next_timer().map(|at| at.max(self.housekeeping_due)),
+            self.requests.sessions().next_timer().map(|at| at.max(self.housekeeping_due)),
         ];
         timers.into_iter().flatten().min()
     }
 
-    /// The store: for checkpoints, digests and tests.
-    pub fn store(&self) -> &Store {
-        &self.replica.store
-    }
-
-    /// The last log record that is applied to the store, with all before it: what a checkpoint started now covers.
-    pub fn applied_through(&self) -> u64 {
-        self.replica.log.applied_through()
-    }
-
-    /// Whether every record that was handed to the log is durable and applied.
-    pub fn has_applied_log(&self) -> bool {
-        self.replica.log.len() == 0
-    }
-
-    /// The highest clock ceiling handed to the log: a checkpoint must contain at least this.
-    pub fn clock_ceiling(&self) -> Timestamp {
-        self.stamps.ceiling()
-    }
-
-    /// Whether the shard is draining and has no client request and no unsaved hint in flight; with
-    /// [`Drain::All`], no log record either.
-    pub fn quiescent(&self) -> bool {
-        let clients_idle = self.clients.parked.is_empty()
-            && self.replica.deferred.is_empty()
-            && self.siblings.waiting.is_empty()
-            && self.coordinator.in_flight().is_idle()
-            && self.truncations.len() == 0
-            && self.hints.pending == 0;
-        let replica_idle = || self.replica.log.len() == 0 && self.replica.waiting.is_empty();
-        match self.clients.draining {
-            None => false,
-            Some(Drain::Clients) => clients_idle,
-            Some(Drain::All) => clients_idle && replica_idle(),
-        }
-    }
-
-    /// Whether peers are refused as well.
-    fn is_ending(&self) -> bool {
-        self.clients.draining == Some(Drain::All)
-    }
-
-    /// Writes that wait for a clock ceiling.
-    pub fn parked(&self) -> usize {
-        self.clients.parked.len()
-    }
-
-    /// The status at `now`.
-    pub fn status(&self, now: Now) -> ShardStatus {
-        let peers = self.peers.views().map(|mut view| {
-            view.in_flight = self.links.in_flight(view.node);
-            view
-        });
-        let (store, topology) = (&self.replica.store, self.topology.topology());
-        let is_of_stand_in = |id: KeyspaceId| topology.keyspace(id.for_stand_ins()).is_some();
-        let is_dropped =
-            |id: KeyspaceId| [id, id.for_stand_ins()].iter().any(|id| topology.dropped().contains(id));
-        let is_shown = |id| !is_of_stand_in(id) && !is_dropped(id) && self.keyspace_of_votes(id).is_none();
-        let of_stand_in = store.stats().filter(|(id, _)| is_of_stand_in(*id));
-        ShardStatus {
-            keyspaces: store.stats().filter(|(id, _)| is_shown(*id)).collect(),
-            expiring: store.expiring().filter(|(id, _)| is_shown(*id)).collect(),
-            expired: store.expired(now.wall_ms).filter(|(id, _)| is_shown(*id)).collect(),
-            stand_in_records: of_stand_in.map(|(_, totals)| totals.keys + totals.tombstones).sum(),
-            surplus_buckets: self.handover.len() as u64,
-            peers: peers.collect(),
-            hints: self.hints.handoff.backlogs().collect(),
-            hints_pending: self.hints.pending,
-            in_flight: self.coordinator.in_flight(),
-            log_pending: self.replica.log.len() as u64,
-            sessions: self.clients.sessions.len() as u64,
-            log_failed: self.replica.log.has_failed(),
-            counters: self.counters.entries().chain(self.coordinator.counters().entries()).collect(),
-        }
-    }
-
-    /// Its counters, without those of the coordinator.
-    pub fn counters(&self) -> &NodeCounters {
-        &self.counters
-    }
-
-    /// How often each limit was reached.
-    pub fn limits_reached(&self) -> LimitsReached {
-        LimitsReached::new(&self.counters, self.coordinator.counters())
-    }
-
     /// Runs timers that need a precision of only half a ping interval.
     fn run_periodic(&mut self, now: Now, out: &mut Effects) {
-        let mut settled = std::mem::take(&mut self.scratch.settled);
-        let mut lost = Vec::new();
-        for (_, link) in self.links.all_outbound() {
-            // The coordinator has its own deadline; the others have none.
-            for read in link.expire(now.mono, &mut settled) {
-                match read.kind {
-                    ReadKind::Repair(ticket) => self.repair.machine.on_unanswered(ticket),
-                    ReadKind::Dot(number) => self.siblings.unanswered.push(number),
-                    ReadKind::LostValue(number) => self.replica.restores.on_unanswered(number),
-                    _ => {}
-                }
+        let (reads, writes) = self.shared.peers.expire(now);
+        for (from, read) in reads {
+            // The coordinator has its own deadlines.
+            if !matches!(read.kind, ReadKind::Key(_) | ReadKind::Page(_) | ReadKind::Proposal(_)) {
+                self.requests.fail_read(&mut self.shared.context(now, out), from, read);
             }
-            lost.extend(settled.drain(..).map(|write| (link.node(), write)));
         }
-        self.scratch.settled = settled;
-        for (from, (waiter, result)) in lost {
-            self.settle(now, from, waiter, result);
+        self.dispatch_outcomes(now, out);
+        for (from, (waiter, result)) in writes {
+            self.on_write_result(now, from, waiter, result, out);
         }
-        for link in self.peers.on_tick(now.mono) {
-            out.close.push(link);
-            self.on_link_down(now, link, LinkLoss::ClosedHere);
+        for link in self.shared.peers.detector_mut().on_tick(now.mono) {
+            self.close_link(now, link, out);
         }
-        self.clients.sessions.on_tick(now.mono);
-        self.measure_load(now.mono);
-        self.expire_dots(now);
-        self.restore_lost_values(now, out);
-        self.trim_store(now.mono);
-        let lost = self.topology.topology().members().iter().filter(|member| member.state.is_lost());
-        self.replica.memory.own.measure(now, &self.replica.store, lost.count());
-        self.clear_recreated(out);
-        self.topology.is_report_due = true;
+        let cx = &mut self.shared.context(now, out);
+        self.requests.expire_sessions(now);
+        self.jobs.repair.measure_load(cx.counters, now.mono);
+        self.replica.expire_dots(now);
+        self.poll_jobs(now, Schedule::Periodic, out);
+        self.replica.run_periodic(&mut self.shared.context(now, out));
+        self.cluster.request_report();
     }
 
-    fn reserve_stamps(&mut self, now: Now, out: &mut Effects) {
-        if let Err(why) = self.replica.log.check_running() {
-            return self.refuse_parked(now, &why, out);
-        }
-        // A ceiling that far ahead would keep timestamps there after the clock is corrected.
-        if let Some(why) = self.clock_is_ahead(now) {
-            let refused = self.clients.parked.len() as u64;
-            self.counters.clock_ahead_refused += refused;
-            self.counters.clock_skew_refused += refused;
-            return self.refuse_parked(now, &why, out);
-        }
-        let log = &mut self.replica.log;
-        if let Some(ceiling) = self.stamps.ceiling_to_log(now, log.next_sequence()) {
-            log.append_ceiling(ceiling, &mut out.log);
-            crash_point!("clock.ceiling_logged");
+    fn on_liveness_changes(&mut self, now: Now, out: &mut Effects) {
+        for change in self.shared.peers.detector_mut().take_changes() {
+            if change.down.is_none() {
+                self.shared.counters.peers_up += 1;
+                self.jobs.hints.handoff_mut().on_alive(now.mono, change.peer);
+            } else {
+                self.shared.counters.peers_down += 1;
+                self.requests.on_peer_down(&self.shared.context(now, out), change.peer);
+            }
+            out.peers.push(change);
         }
     }
 
-    /// Refuses if the log has failed, or the disk has no room even for deletions.
-    fn check_log(&self) -> Result<(), Refusal> {
-        self.replica.check_disk_below(SpaceLevel::Exhausted)
+    fn on_topology_update(&mut self, now: Now, update: TopologyUpdate, out: &mut Effects) {
+        match update {
+            TopologyUpdate::Active(active) => self.apply_topology(now, &active, out),
+            TopologyUpdate::Pulled(partition) => self.cluster.on_pulled(partition),
+            TopologyUpdate::Seed(report) => self.cluster.on_seed(*report),
+            TopologyUpdate::Shard(ShardUpdate(update)) => match *update {
+                Update::Progress(progress) => self.cluster.on_progress(*progress),
+                Update::HandedOver(handed_over) => drop(self.shared.topology.set_handed_over(handed_over)),
+                Update::Hint(slot, write) if self.shared.topology.owns(write.token.partition()) => {
+                    let cx = &mut self.shared.context(now, out);
+                    self.jobs.hints.deliver(cx, &mut self.replica, slot, cx.config.node, write);
+                }
+                Update::HintResult(slot, result) if self.jobs.hints.handoff().serves(slot.target) => {
+                    self.jobs.hints.on_hint_result(slot, &result);
+                }
+                Update::Hint(..) | Update::HintResult(..) => {}
+            },
+        }
     }
 
-    /// The partitions of this shard.
-    fn partitions(&self) -> impl Iterator<Item = PartitionId> + use<> {
-        (self.config.shard..PARTITIONS)
-            .step_by(self.config.shards)
-            .map(|partition| PartitionId(partition as u16))
+    #[inline]
+    fn poll_jobs(&mut self, now: Now, schedule: Schedule, out: &mut Effects) {
+        for (_, poll) in Jobs::POLLS.iter().filter(|(when, _)| *when == schedule) {
+            poll(&mut self.jobs, &mut self.shared.context(now, out), &mut self.replica);
+            self.dispatch_outcomes(now, out);
+        }
     }
 
-    fn owns(&self, partition: PartitionId) -> bool {
-        usize::from(partition.0) < PARTITIONS && partition.shard(self.config.shards) == self.config.shard
+    fn apply_topology(&mut self, now: Now, active: &ActiveTopology, out: &mut Effects) {
+        // What was planned or admitted by the old topology is carried out under it.
+        self.answer_reads(now, out);
+        let old = self.shared.topology.replace(active.clone());
+        let is_new_epoch = active.topology != old.topology;
+        if is_new_epoch {
+            self.shared.peers.set_tag(now, active.topology.tag());
+            self.requests.on_new_epoch(&self.shared.context(now, out));
+            let members = active.topology.members().iter().map(|member| member.node);
+            for link in self.shared.peers.detector_mut().set_members(now.mono, members) {
+                self.close_link(now, link, out);
+            }
+            self.replica.on_new_epoch(&mut self.shared.context(now, out));
+        }
+        if is_new_epoch || active.is_disk_registered != old.is_disk_registered {
+            self.cluster.request_report();
+        }
+        self.notify(now, JobResult::TopologyReplaced(old), out);
+        self.replica.read_held_back(&mut self.shared.context(now, out));
+        self.dispatch_outcomes(now, out);
     }
 }
+
+#[cfg(test)]
+mod tests;

@@ -8,7 +8,7 @@ use quorate_types::{KeyspaceId, NodeId};
 
 use crate::counters::NodeCounters;
 use crate::event::HintBacklog;
-use crate::liveness::PeerView;
+use crate::peers::liveness::PeerView;
 
 /// A snapshot of one shard.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
@@ -74,4 +74,15 @@ reached! { |node, coordinator|
     node.limit_disk_reads,
     node.limit_disk_backlog,
     node.limit_loading,
+}
+
+/// A queue, named by the limit that bounds it.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub struct Queue {
+    /// The limit's name.
+    pub limit: &'static str,
+    /// Its current length.
+    pub depth: u64,
+    /// Its maximum length.
+    pub bound: u64,
 }

@@ -1,0 +1,528 @@
+//! Runs anti-entropy (`quorate-antientropy`) on this shard's links, log and store.
+//!
+//! The first live replica of a bucket compares digests with the others, and replicas that differ pull what they lack. For
+//! example, n2 has missed a put whose hint was lost. The digests of its bucket differ, so n2 asks for the digests of
+//! smaller ranges, then for the keys of the range that differs, and then for the record, which it logs like a write.
+//! [Transfers](transfers) use the same pulls for whole buckets, so this job runs them too.
+//!
+//! Pulled records are never refused by a seal or for their timestamp: they are merged as they are.
+
+mod transfers;
+mod view;
+
+use std::collections::BTreeMap;
+use std::time::Duration;
+
+use bytes::Bytes;
+use quorate_antientropy::{Answer, AntiEntropy, Applied, Effect, HeldRecord, Replica, Request, Source};
+use quorate_coordinator::{IfBehind, WriteResult};
+use quorate_store::Store;
+use quorate_store::log::PartitionMark;
+use quorate_types::{
+    AsOf, BucketId, KeyedRecord, Mono, NodeId, Now, PageStart, PartitionId, RangeCount, Record, RecordKind,
+    Refusal, Timestamp, Version,
+};
+use quorate_wire::{
+    Compare, Difference, Inventory, OutlineRequest, Outlined, PROTOCOL_CHANGES, PROTOCOL_ORDER,
+    PROTOCOL_REPAIR, PeerMessage, Stage,
+};
+
+use self::transfers::Transfers;
+use super::Job;
+use crate::config::ShardConfig;
+use crate::context::Context;
+use crate::counters::NodeCounters;
+use crate::event::LinkId;
+use crate::outcome::JobResult;
+use crate::peers::links::Links;
+use crate::peers::{Peers, RemoteRead};
+use crate::replica::LocalReplica;
+use crate::replica::incoming::Incoming;
+use crate::replica::outline::PAGE_BYTES_MAX;
+use crate::topology::ShardTopology;
+use crate::topology::inventories::{self, placed};
+use crate::waiter::{PendingRead, ReadKind, Waiter};
+
+/// How long to wait for an answer.
+const ANSWER_WAIT: Duration = Duration::from_secs(10);
+/// Most pulls of peers that wait for this replica; each peer has 16 per shard.
+const WAITING_MAX: usize = 4_096;
+/// Most entries of one answer: keys with digests, or records.
+const ENTRIES_MAX: u32 = 4_096;
+
+/// From this many requests and replica writes a second on, moves yield to clients.
+const BUSY_PER_SECOND: u128 = 200;
+
+/// The anti-entropy of a shard, and the peers that wait for its answers.
+#[derive(Debug)]
+pub(crate) struct Repair {
+    machine: AntiEntropy,
+    transfers: Transfers,
+    /// Unanswered comparisons of peers: link, request id, and the inventory if that was asked for.
+    requests: BTreeMap<u64, (LinkId, u64, Option<Box<Inventory>>)>,
+    last_request: u64,
+    /// First requests of pulls that wait for this replica, and until when.
+    waiting: Vec<(LinkId, OutlineRequest, Mono)>,
+    effects: Vec<Effect>,
+    /// When the load was last measured, and the requests until then.
+    load: (Mono, u64),
+    is_busy: bool,
+}
+
+/// The shard's data, as anti-entropy reads it.
+struct ShardReplica<'a> {
+    node: NodeId,
+
+    topology: &'a ShardTopology,
+    store: &'a Store,
+    links: &'a Links,
+    transfers: &'a Transfers,
+    incoming: &'a Incoming,
+    is_clock_ahead: bool,
+    is_busy: bool,
+}
+
+impl Replica for ShardReplica<'_> {
+    /// Only moves yield: copies that are missing after the loss of a disk are urgent.
+    fn should_yield(&self) -> bool {
+        self.is_busy && !self.incoming.is_empty() && self.topology.are_all_readable()
+    }
+
+    fn replicated(&self, partition: PartitionId) -> Vec<BucketId> {
+        let (topology, inventories) = (self.topology.current(), self.topology.inventories());
+        if !self.topology.owns(partition) {
+            return Vec::new();
+        }
+        let bucket = |keyspace| BucketId { keyspace, partition };
+        let mut buckets: Vec<BucketId> = if self.links.older_than(PROTOCOL_ORDER, topology).is_some() {
+            topology.keyspaces().map(|keyspace| bucket(keyspace.id())).collect()
+        } else {
+            let in_use = inventories::keyspaces_in_use(self.store, topology, partition);
+            let covered = in_use.into_iter().filter(|keyspace| inventories.of(*keyspace).is_some());
+            let roots = inventories.layouts(topology).map(|layout| inventories.root(layout.id(), partition));
+            covered.map(bucket).chain(roots).collect()
+        };
+        buckets.retain(|bucket| {
+            let replicas = self.replicas(*bucket);
+            replicas.len() > 1 && replicas.contains(&self.node)
+        });
+        buckets
+    }
+
+    fn inventory_of(&self, bucket: BucketId) -> Option<BucketId> {
+        self.topology.inventories().covering(bucket)
+    }
+
+    fn replicas(&self, bucket: BucketId) -> &[NodeId] {
+        let topology = self.topology.current();
+        topology.replicas(placed(topology, bucket))
+    }
+
+    fn may_prove(&self, bucket: BucketId, through: Timestamp) -> bool {
+        self.topology.may_prove(bucket, through)
+    }
+
+    fn is_new(&self, bucket: BucketId) -> bool {
+        self.transfers.is_new(bucket)
+    }
+
+    fn connection(&self, node: NodeId, partition: PartitionId) -> Option<u64> {
+        self.links.speaking_to(node, partition, PROTOCOL_REPAIR).map(|link| link.0)
+    }
+
+    fn may_seal(&self) -> bool {
+        !self.is_clock_ahead
+    }
+
+    fn is_behind(&self, bucket: BucketId) -> bool {
+        let active = self.topology.active();
+        !active.is_disk_verified
+            || active.behind.contains(bucket.partition)
+            || self.incoming.is_pending(bucket)
+            || !self.replicas(bucket).contains(&self.node)
+    }
+
+    fn records(&self, bucket: BucketId) -> usize {
+        self.store.records_in(bucket)
+    }
+
+    fn digest(&self, bucket: BucketId) -> u128 {
+        self.store.digest(bucket.keyspace, bucket.partition).0
+    }
+
+    fn outline(&self, bucket: BucketId, as_of: AsOf, cut: RangeCount) -> Vec<u128> {
+        self.store.outline(bucket, as_of, cut).into_iter().map(|digest| digest.0).collect()
+    }
+
+    fn keys(&self, bucket: BucketId, as_of: AsOf, range: (RangeCount, u8)) -> Vec<Bytes> {
+        let listing = self.store.listing(bucket, as_of, range, None, usize::MAX);
+        listing.entries.into_iter().map(|listed| listed.key).collect()
+    }
+
+    fn newest(&self, bucket: BucketId, key: &[u8]) -> Option<Version> {
+        Some(self.store.held(bucket.keyspace, self.topology.ring().token(key), key)?.newest())
+    }
+
+    fn held(&self, bucket: BucketId, key: &[u8]) -> Option<HeldRecord> {
+        let token = self.topology.ring().token(key);
+        let record = self.store.held(bucket.keyspace, token, key)?;
+        let is_of_one_write = record.version() == record.expiry().version;
+        Some(HeldRecord {
+            newest: record.newest().timestamp,
+            digest: record.digest(key) as u64,
+            is_of_one_write,
+        })
+    }
+
+    fn siblings(&self, bucket: BucketId, key: &[u8]) -> Option<Record> {
+        let record = self.store.view(bucket.keyspace, self.topology.ring().token(key), key).ready()??;
+        (record.kind() == RecordKind::Siblings).then(|| record.to_record())
+    }
+
+    fn sealed(&self, bucket: BucketId) -> Timestamp {
+        self.store.sealed(bucket.keyspace, bucket.partition)
+    }
+
+    fn purged(&self, bucket: BucketId) -> Timestamp {
+        self.store.purged(bucket.keyspace, bucket.partition)
+    }
+
+    fn is_due(&self, bucket: BucketId, through: Timestamp) -> bool {
+        self.store.is_due(bucket, through)
+    }
+}
+
+impl Job for Repair {
+    fn new(config: &ShardConfig, _: &ShardTopology) -> Repair {
+        Repair {
+            machine: AntiEntropy::new(config.node, config.repair),
+            transfers: Transfers::default(),
+            requests: BTreeMap::new(),
+            last_request: 0,
+            waiting: Vec::new(),
+            effects: Vec::new(),
+            load: (Mono(0), 0),
+            is_busy: false,
+        }
+    }
+
+    fn next_timer(&self, topology: &ShardTopology, _: &Peers, replica: &LocalReplica) -> Option<Mono> {
+        self.next_repair(replica).into_iter().chain(self.transfers.next_timer(topology, replica)).min()
+    }
+
+    /// Continues the transfers, answers the pulls that waited, and runs anti-entropy if it is due.
+    fn poll(&mut self, cx: &mut Context, replica: &mut LocalReplica) {
+        self.transfers.poll(cx, replica, &mut self.machine);
+        if !self.waiting.is_empty() {
+            for (link, request, until) in std::mem::take(&mut self.waiting) {
+                self.answer_outline(cx, replica, link, request, until);
+            }
+        }
+        while self.next_repair(replica).is_some_and(|due| due <= cx.now.mono) {
+            self.with_machine(cx, replica, |machine, now, view, effects| machine.poll(now, view, effects));
+        }
+    }
+
+    fn on_result(&mut self, cx: &mut Context, replica: &mut LocalReplica, result: &JobResult) {
+        match result {
+            JobResult::Started => self.transfers.plan(cx, replica, &mut self.machine),
+            JobResult::TopologyReplaced(old) => {
+                let new = cx.topology.active();
+                if new.topology != old.topology
+                    || new.is_disk_registered != old.is_disk_registered
+                    || new.behind.is_empty() != old.behind.is_empty()
+                {
+                    self.transfers.plan(cx, replica, &mut self.machine);
+                }
+            }
+            JobResult::Written(Waiter::Pull(pull), result) => {
+                self.on_pulled_record(cx.counters, *pull, result);
+            }
+            JobResult::Unanswered(ReadKind::Repair(ticket)) => self.machine.on_unanswered(*ticket),
+            JobResult::Sealed(ticket) => self.with_machine(cx, replica, |machine, now, view, effects| {
+                machine.on_sealed(now, *ticket, view, effects);
+            }),
+            JobResult::Transferred(bucket) => {
+                self.transfers.on_durable(cx, replica, &mut self.machine, *bucket);
+            }
+            JobResult::MovedAway(bucket) => self.machine.cancel_pulls(*bucket),
+            _ => {}
+        }
+    }
+}
+
+impl Repair {
+    /// When anti-entropy is due.
+    fn next_repair(&self, replica: &LocalReplica) -> Option<Mono> {
+        let may_repair = !replica.is_ending() && !replica.log().has_failed();
+        may_repair.then(|| self.machine.next_timer())
+    }
+
+    /// Finds out whether clients have kept this shard busy since the last call.
+    pub(crate) fn measure_load(&mut self, counters: &NodeCounters, now: Mono) {
+        let requests = counters.requests + counters.peer_writes;
+        let (then, before) = std::mem::replace(&mut self.load, (now, requests));
+        self.is_busy = u128::from(requests - before) * 1_000 > BUSY_PER_SECOND * now.since(then).as_millis();
+    }
+
+    /// Starts a round of comparisons now, or after the current one.
+    pub(crate) fn start_now(&mut self) {
+        self.machine.start_round_now();
+    }
+
+    /// A peer answered.
+    pub(crate) fn on_answer(
+        &mut self,
+        cx: &mut Context,
+        replica: &mut LocalReplica,
+        ticket: u64,
+        answer: Answer,
+    ) {
+        self.with_machine(cx, replica, |machine, now, view, effects| {
+            machine.on_answer(now, ticket, answer, view, effects);
+        });
+    }
+
+    /// Takes note of the buckets that a peer has listed. Returns its answer for the inventory buckets themselves.
+    pub(crate) fn on_inventory(
+        &mut self,
+        cx: &mut Context,
+        replica: &mut LocalReplica,
+        inventory: Inventory,
+    ) -> Answer {
+        let listed = inventories::listed(&inventory, replica.store()).into_iter();
+        if let Some(differences) = inventory.differences {
+            self.with_machine(cx, replica, |machine, _, view, _| machine.on_listed(listed, view));
+            Answer::Compared(Ok(differences))
+        } else {
+            self.transfers.add(cx, replica, &mut self.machine, listed);
+            // The inventory bucket itself is empty.
+            Answer::Outlined(Outlined::Ranges { digests: vec![0], sealed: Timestamp(0) })
+        }
+    }
+
+    /// A pulled record is applied, or will not be.
+    fn on_pulled_record(&mut self, counters: &mut NodeCounters, pull: u64, result: &WriteResult) {
+        let is_applied = *result == WriteResult::Acked;
+        counters.pulled += u64::from(is_applied);
+        self.machine.on_applied(pull, if is_applied { Applied::Changed } else { Applied::Never });
+    }
+
+    /// A peer compares its buckets with ours.
+    pub(crate) fn on_compare(
+        &mut self,
+        cx: &mut Context,
+        replica: &mut LocalReplica,
+        link: LinkId,
+        compare: &Compare,
+    ) {
+        let Some(from) = cx.peers.links().inbound_peer(link) else { return };
+        let (topology, buckets) =
+            (cx.topology.current(), compare.buckets.iter().map(|summary| summary.bucket));
+        let checked = buckets
+            .clone()
+            .map(|bucket| {
+                let BucketId { keyspace, partition } = placed(topology, bucket);
+                replica.check_peer_request(
+                    cx.topology,
+                    compare.ring_hash,
+                    keyspace,
+                    partition,
+                    compare.time_left_ms,
+                )
+            })
+            // Buckets without a replica here are refused one by one.
+            .find(|checked| !matches!(checked, Ok(()) | Err(Refusal::UnknownKeyspace | Refusal::NotReplica)))
+            .unwrap_or(Ok(()))
+            .and_then(|()| cx.topology.check_not_older(compare.ring_hash))
+            .and_then(|()| replica.log().check_running());
+        if let Err(why) = checked {
+            let result = Err(why);
+            return cx.out.sends.push((link, PeerMessage::Compared { id: compare.id, result }));
+        }
+        if matches!(compare.stage, Stage::Written(_)) {
+            replica.send_held_marks(cx, link);
+        }
+        let inventory = inventories::answer(replica.store(), topology, compare.id, buckets);
+        self.last_request += 1;
+        let request = self.last_request;
+        self.requests.insert(request, (link, compare.id, inventory));
+        self.with_machine(cx, replica, |machine, now, view, effects| {
+            machine.on_compare(now, from, request, compare, view, effects);
+        });
+    }
+
+    /// A peer asks what this replica of a bucket contains.
+    pub(crate) fn on_outline(
+        &mut self,
+        cx: &mut Context,
+        replica: &LocalReplica,
+        link: LinkId,
+        request: OutlineRequest,
+    ) {
+        self.answer_outline(cx, replica, link, request, cx.now.mono + ANSWER_WAIT);
+    }
+
+    /// Every pull begins with an outline. It is answered once this replica has the puller's epoch and has applied what it
+    /// accepted before: then the pull includes every write that was acknowledged without regard to the puller.
+    fn answer_outline(
+        &mut self,
+        cx: &mut Context,
+        replica: &LocalReplica,
+        link: LinkId,
+        request: OutlineRequest,
+        until: Mono,
+    ) {
+        let (tag, if_behind) = cx.topology.decode_tag(request.ring_hash);
+        if cx.topology.check_not_older(tag).is_err() || !replica.has_applied_older_writes() {
+            // Otherwise the puller times out, and tries again.
+            if cx.now.mono < until && self.waiting.len() < WAITING_MAX {
+                self.waiting.push((link, request, until));
+            }
+            return;
+        }
+        if cx.peers.links().inbound_peer(link).is_none() {
+            return;
+        }
+        let OutlineRequest { id, bucket, as_of, ref outline, time_left_ms, .. } = request;
+        let topology = cx.topology.current();
+        let keyspace =
+            cx.topology.keyspace_of_votes(bucket.keyspace).unwrap_or(placed(topology, bucket).keyspace);
+        let checked = replica.check_peer_request(cx.topology, tag, keyspace, bucket.partition, time_left_ms);
+        let is_unproven = !cx.topology.active().is_disk_verified && if_behind == IfBehind::Refuse;
+        let checked = if is_unproven { checked.and(Err(Refusal::CatchingUp)) } else { checked };
+        let result = match checked.and_then(|()| cx.topology.check_readable(bucket.partition, if_behind)) {
+            Err(why) => Outlined::Refused(why),
+            Ok(()) => match inventories::answer(replica.store(), topology, id, [bucket].into_iter()) {
+                Some(inventory) => return cx.out.sends.push((link, PeerMessage::Inventory(inventory))),
+                None => replica.outlined(bucket, as_of, outline, ENTRIES_MAX as usize),
+            },
+        };
+        // The copy is not complete without the truncation of its keyspace.
+        if matches!(result, Outlined::Ranges { .. }) {
+            replica.send_mark(cx, link, bucket.keyspace);
+        }
+        let result = match result {
+            Outlined::Ranges { digests, sealed }
+                if replica.has_votes(bucket) && cx.peers.links().inbound_speaks(link, PROTOCOL_CHANGES) =>
+            {
+                Outlined::RangesWithVotes { digests, sealed }
+            }
+            other => other,
+        };
+        cx.out.sends.push((link, PeerMessage::Outlined { id, result }));
+    }
+
+    fn with_machine(
+        &mut self,
+        cx: &mut Context,
+        replica: &mut LocalReplica,
+        act: impl FnOnce(&mut AntiEntropy, Now, &dyn Replica, &mut Vec<Effect>),
+    ) {
+        let is_clock_ahead = cx.clock.refusal_if_ahead(cx.now, cx.peers).is_some();
+        let view = ShardReplica {
+            node: cx.config.node,
+
+            topology: cx.topology,
+            store: replica.store(),
+            links: cx.peers.links(),
+            transfers: &self.transfers,
+            incoming: replica.incoming(),
+            is_clock_ahead,
+            is_busy: self.is_busy,
+        };
+        let mut effects = std::mem::take(&mut self.effects);
+        act(&mut self.machine, cx.now, &view, &mut effects);
+        for effect in effects.drain(..) {
+            self.apply_effect(cx, replica, effect);
+        }
+        self.effects = effects;
+    }
+
+    fn apply_effect(&mut self, cx: &mut Context, replica: &mut LocalReplica, effect: Effect) {
+        match effect {
+            Effect::Ask { to, ticket, request, source } => {
+                let sent =
+                    PendingRead { deadline: cx.now.mono + ANSWER_WAIT, kind: ReadKind::Repair(ticket) };
+                let if_behind = if source == Source::Any { IfBehind::Answer } else { IfBehind::Refuse };
+                let partition = request.bucket().partition;
+                if matches!(request, Request::Compare { stage: Stage::Written(_), .. })
+                    && let Some(link) = cx.peers.links().speaking_to(to, partition, PROTOCOL_REPAIR)
+                {
+                    replica.send_held_marks(cx, link);
+                }
+                let read = RemoteRead { to, partition, if_behind, sent, trace: None };
+                if !cx.peers.ask(read, |id, ring_hash| message(id, ring_hash, request), cx.out) {
+                    self.machine.on_unanswered(ticket);
+                }
+            }
+            Effect::Reply { to, result } => self.reply_compared(cx, to, result),
+            Effect::Apply { pull, bucket, key, record, chain } => {
+                let (keyspace, token) = (bucket.keyspace, cx.topology.ring().token(&key));
+                match replica.append_pulled(cx, pull, KeyedRecord { keyspace, token, key, record }, chain) {
+                    Ok(true) => {}
+                    Ok(false) => self.machine.on_applied(pull, Applied::Unchanged),
+                    Err(_) => self.machine.on_applied(pull, Applied::Never),
+                }
+            }
+            Effect::Seal { ticket, bucket, through } => {
+                let mark = PartitionMark { keyspace: bucket.keyspace, partition: bucket.partition, through };
+                match replica.check_log() {
+                    Ok(()) => replica.append_seal(mark, ticket, cx.out),
+                    Err(why) => self.with_machine(cx, replica, |machine, _, _, effects| {
+                        machine.on_unsealed(ticket, why, effects);
+                    }),
+                }
+            }
+            Effect::Purge { bucket: BucketId { keyspace, partition }, through } => {
+                cx.notify_jobs(JobResult::PurgeAgreed(PartitionMark { keyspace, partition, through }));
+            }
+            Effect::Pulled(pulled) => self.transfers.on_source_pulled(cx, replica, &mut self.machine, pulled),
+        }
+    }
+
+    fn reply_compared(&mut self, cx: &mut Context, request: u64, result: Result<Vec<Difference>, Refusal>) {
+        if let Some((link, id, inventory)) = self.requests.remove(&request)
+            && cx.peers.links().inbound_peer(link).is_some()
+        {
+            let reply = match (inventory, result) {
+                (Some(mut inventory), Ok(differences)) => {
+                    inventory.differences = Some(differences);
+                    PeerMessage::Inventory(inventory)
+                }
+                (_, result) => PeerMessage::Compared { id, result },
+            };
+            cx.out.sends.push((link, reply));
+        }
+    }
+}
+
+fn message(id: u64, ring_hash: u64, request: Request) -> PeerMessage {
+    let time_left_ms = ANSWER_WAIT.as_millis() as u32;
+    match request {
+        Request::Compare { stage, buckets } => {
+            PeerMessage::Compare(Box::new(Compare { id, ring_hash, stage, buckets, time_left_ms }))
+        }
+        Request::Outline { bucket, as_of, outline } => {
+            let request = OutlineRequest { id, ring_hash, bucket, as_of, outline, time_left_ms };
+            PeerMessage::Outline(Box::new(request))
+        }
+        Request::Read { bucket, key, full } => {
+            PeerMessage::Read { id, ring_hash, keyspace: bucket.keyspace, key, full, time_left_ms }
+        }
+        Request::Page { bucket, start } => page(id, ring_hash, bucket, start),
+    }
+}
+
+fn page(id: u64, ring_hash: u64, bucket: BucketId, start: PageStart) -> PeerMessage {
+    PeerMessage::ReadPage {
+        id,
+        ring_hash,
+        keyspace: bucket.keyspace,
+        partition: bucket.partition,
+        start,
+        limit: ENTRIES_MAX,
+        bytes_max: PAGE_BYTES_MAX,
+        time_left_ms: ANSWER_WAIT.as_millis() as u32,
+    }
+}

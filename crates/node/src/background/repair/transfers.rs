@@ -1,0 +1,344 @@
+//! Pulls whole buckets: those that move to this node, and all of them after its disk was replaced.
+//!
+//! New writes already reach this node while it pulls, so one pass over each source is enough. For example, a partition of
+//! n1, n2 and n3 moves from n3 to n4. n4 pulls it from all three, logs their seal, and reports the partition to shard 0
+//! once that is durable. Shard 0 then proposes the step that ends the move.
+//!
+//! Invariants:
+//! - a bucket is complete when it was pulled from *every* other replica that is not lost, and that is durable here: a write
+//!   acknowledged at ONE may be on any of them;
+//! - a move that has no [room](crate::replica::headroom) stays begun, and is pulled again when there is room;
+//! - a transfer begins again when its partition changes;
+//! - where keyspaces share a layout, their [inventory](inventories) is pulled first, and adds the buckets that are in use;
+//! - a complete bucket refuses the same late writes as its sources, whose tombstones may be purged; until then it refuses
+//!   all that may be late;
+//! - incomplete replicas are pulled last, and only by each other: records that the complete ones have purged do not come back.
+
+use std::collections::BTreeMap;
+use std::time::Duration;
+
+use quorate_antientropy::{AntiEntropy, PullScope, Pulled, Source};
+use quorate_membership::{Placement, Topology};
+use quorate_store::log::PartitionMark;
+use quorate_types::{BucketId, Mono, NodeId, PartitionId, Timestamp, crash_point, mutant};
+use quorate_wire::PROTOCOL_ORDER;
+
+use crate::context::Context;
+use crate::outcome::Outcome;
+use crate::replica::LocalReplica;
+use crate::topology::ShardTopology;
+use crate::topology::inventories::{self, is_inventory, placed};
+
+/// The ticket of a seal that nobody waits for.
+const NOBODY: u64 = 0;
+/// The delay before a failed pull is retried.
+const RETRY: Duration = Duration::from_secs(1);
+
+/// After this many refusals an incomplete replica is pulled as it is: a starting node refuses for a moment only.
+const BEHIND_AFTER: u8 = 3;
+
+/// A replica from which a bucket must still be pulled.
+#[derive(Clone, Copy, Debug, Default)]
+struct SourceReplica {
+    is_pulling: bool,
+    /// How often it refused because it is incomplete.
+    refusals: u8,
+}
+
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+enum Phase {
+    /// The bucket is moving here, and no source is pulled yet.
+    New,
+    Pulling,
+    /// It waits for this log record.
+    Syncing(u64),
+    Complete,
+}
+
+#[derive(Debug)]
+struct Transfer {
+    /// The epoch in which its partition had last changed when it began.
+    changed: u64,
+    phase: Phase,
+    sources: BTreeMap<NodeId, SourceReplica>,
+    /// Up to when the complete replicas refuse late writes, and have purged.
+    sealed: Timestamp,
+    purged: Timestamp,
+    votes_purged: Timestamp,
+}
+
+impl Transfer {
+    fn new(topology: &Topology, keyspace: Placement<'_>, partition: PartitionId, node: NodeId) -> Transfer {
+        let replicas = keyspace.replicas(partition);
+        let sources = replicas.iter().filter(|other| **other != node && !topology.is_lost(**other));
+        let mut sources: BTreeMap<_, _> = sources.map(|other| (*other, SourceReplica::default())).collect();
+        let phase = if replicas.contains(&node) { Phase::Pulling } else { Phase::New };
+        mutant!(FinishWithoutPull if phase == Phase::New => sources.clear());
+        Transfer {
+            changed: keyspace.changed(partition),
+            phase,
+            sources,
+            sealed: Timestamp(0),
+            purged: Timestamp(0),
+            votes_purged: Timestamp(0),
+        }
+    }
+
+    /// Starts a pull from each source that has none.
+    fn pull(&mut self, bucket: BucketId, machine: &mut AntiEntropy) {
+        let source = if self.are_all_incomplete() { Source::Any } else { Source::Complete };
+        for (from, other) in self.sources.iter_mut().filter(|(_, other)| !other.is_pulling) {
+            other.is_pulling = true;
+            machine.pull_everything(bucket, *from, source);
+        }
+    }
+
+    fn are_all_incomplete(&self) -> bool {
+        self.sources.values().all(|other| other.refusals >= BEHIND_AFTER)
+    }
+}
+
+/// The buckets being pulled, and those that wait for the step that ends their move.
+#[derive(Debug, Default)]
+pub(super) struct Transfers {
+    buckets: BTreeMap<BucketId, Transfer>,
+    due: Mono,
+}
+
+impl Transfers {
+    fn set_phase(&mut self, bucket: BucketId, phase: Phase) {
+        self.buckets.entry(bucket).and_modify(|transfer| transfer.phase = phase);
+    }
+
+    pub(super) fn is_new(&self, bucket: BucketId) -> bool {
+        self.phase(bucket) == Some(Phase::New)
+    }
+
+    fn phase(&self, bucket: BucketId) -> Option<Phase> {
+        self.buckets.get(&bucket).map(|transfer| transfer.phase)
+    }
+
+    /// Begins the transfers that the active topology needs, and cancels the others.
+    pub(super) fn plan(&mut self, cx: &Context, replica: &mut LocalReplica, machine: &mut AntiEntropy) {
+        let (topology, node) = (cx.topology.current(), cx.config.node);
+        let (roots, inventories) = (roots_to_pull(cx, topology), cx.topology.inventories());
+        self.due = Mono(0);
+        let are_inventories_valid = replica.incoming_mut().reset(inventories);
+        for (bucket, transfer) in std::mem::take(&mut self.buckets) {
+            let layout = roots.get(&inventories.root(bucket.keyspace, bucket.partition));
+            if layout.is_some_and(|layout| layout.changed(bucket.partition) == transfer.changed)
+                && (are_inventories_valid || !is_inventory(topology, bucket))
+            {
+                self.insert(replica, bucket, transfer);
+            } else {
+                machine.cancel_pulls(bucket);
+                if transfer.phase != Phase::Complete {
+                    replica.resume_moves();
+                }
+            }
+        }
+        for (root, layout) in roots {
+            if self.phase(root).is_none() {
+                self.insert(replica, root, Transfer::new(topology, layout, root.partition, node));
+            }
+        }
+    }
+
+    /// Begins the transfers of those `buckets` whose inventory is being pulled.
+    pub(super) fn add(
+        &mut self,
+        cx: &Context,
+        replica: &mut LocalReplica,
+        machine: &mut AntiEntropy,
+        buckets: impl Iterator<Item = BucketId>,
+    ) {
+        let topology = cx.topology.current();
+        for bucket in buckets {
+            if self.phase(bucket).is_none()
+                && replica.incoming().is_pending(bucket)
+                && let Some(keyspace) = topology.keyspace(bucket.keyspace)
+            {
+                let mut transfer = Transfer::new(topology, keyspace, bucket.partition, cx.config.node);
+                transfer.pull(bucket, machine);
+                self.insert(replica, bucket, transfer);
+            }
+        }
+    }
+
+    /// When the next pulls are due.
+    pub(super) fn next_timer(&self, topology: &ShardTopology, replica: &LocalReplica) -> Option<Mono> {
+        let has_work =
+            !replica.incoming().is_empty() || (!topology.are_all_readable() && !self.buckets.is_empty());
+        (has_work && !replica.is_ending()).then_some(self.due)
+    }
+
+    pub(super) fn poll(&mut self, cx: &mut Context, replica: &mut LocalReplica, machine: &mut AntiEntropy) {
+        if self.next_timer(cx.topology, replica).is_none_or(|due| cx.now.mono < due) {
+            return;
+        }
+        self.due = cx.now.mono + RETRY;
+        let topology = cx.topology.current();
+        let older: Vec<NodeId> = cx.peers.links().all_older_than(PROTOCOL_ORDER).collect();
+        let (mut pulled, mut unlisted) = (Vec::new(), Vec::new());
+        for (&bucket, transfer) in &mut self.buckets {
+            // An older release has no inventories, so all keyspaces are pulled.
+            if older.iter().any(|node| transfer.sources.contains_key(node)) && is_inventory(topology, bucket)
+            {
+                unlisted.extend(topology.keyspaces().map(|one| BucketId { keyspace: one.id(), ..bucket }));
+                transfer.sources.clear();
+            }
+            let is_move = || !topology.replicas(placed(topology, bucket)).contains(&cx.config.node);
+            if !(replica.headroom().are_moves_paused() && is_move()) {
+                transfer.pull(bucket, machine);
+            }
+            pulled.extend(transfer.sources.is_empty().then_some(bucket));
+        }
+        self.add(cx, replica, machine, unlisted.into_iter());
+        for bucket in pulled {
+            self.advance(cx, replica, machine, bucket);
+        }
+    }
+
+    /// A pull has ended.
+    pub(super) fn on_source_pulled(
+        &mut self,
+        cx: &mut Context,
+        replica: &mut LocalReplica,
+        machine: &mut AntiEntropy,
+        pulled: Pulled,
+    ) {
+        let Pulled { bucket, from, .. } = pulled;
+        let topology = cx.topology.current();
+        let is_behind = cx.topology.active().behind.contains(bucket.partition)
+            & topology.replicas(placed(topology, bucket)).contains(&cx.config.node);
+        let transfer = self.buckets.get_mut(&bucket).filter(|_| pulled.scope != PullScope::Settled);
+        let Some(transfer) = transfer.filter(|transfer| transfer.sources.contains_key(&from)) else { return };
+        if pulled.is_complete {
+            crash_point!("transfer.pulled");
+            transfer.phase = Phase::Pulling;
+            transfer.sealed = transfer.sealed.max(pulled.sealed);
+            transfer.purged = transfer.purged.max(pulled.purged);
+            transfer.votes_purged = transfer.votes_purged.max(pulled.votes_purged);
+            transfer.sources.remove(&from);
+            mutant!(CaughtUpFromOne => transfer.sources.clear());
+        } else if let Some(other) = transfer.sources.get_mut(&from) {
+            let refusals =
+                if pulled.is_source_behind && is_behind { other.refusals.saturating_add(1) } else { 0 };
+            *other = SourceReplica { is_pulling: false, refusals };
+        }
+        if transfer.are_all_incomplete() {
+            self.advance(cx, replica, machine, bucket);
+        }
+    }
+
+    /// Takes over the marks of the complete sources, which are all pulled. Without other sources, makes the bucket durable.
+    fn advance(
+        &mut self,
+        cx: &mut Context,
+        replica: &mut LocalReplica,
+        machine: &mut AntiEntropy,
+        bucket: BucketId,
+    ) {
+        let Some(transfer) = self.buckets.get(&bucket).filter(|_| replica.check_log().is_ok()) else {
+            return;
+        };
+        let (BucketId { keyspace, partition }, &Transfer { phase, sealed, purged, votes_purged, .. }) =
+            (bucket, transfer);
+        let (store, mark) = (replica.store(), PartitionMark { keyspace, partition, through: sealed });
+        let needs_seal = sealed > store.sealed(keyspace, partition);
+        match phase {
+            Phase::Syncing(_) => {}
+            Phase::Complete => report_if_caught_up(cx, replica, partition),
+            _ if !transfer.sources.is_empty() => {
+                if needs_seal {
+                    replica.append_seal(mark, NOBODY, cx.out);
+                }
+            }
+            _ if sealed.max(votes_purged) == Timestamp(0)
+                && store.records_in(bucket) == 0
+                && !replica.is_mark_pending(keyspace) =>
+            {
+                self.complete(cx, replica, machine, bucket);
+            }
+            _ => {
+                if purged > store.purged(keyspace, partition) {
+                    replica.append_purge(PartitionMark { through: purged, ..mark }, cx.out);
+                }
+                replica.purge_votes_of(bucket, votes_purged, cx.out);
+                self.set_phase(bucket, Phase::Syncing(replica.log().next_sequence()));
+                replica.append_transferred(mark, cx.out);
+            }
+        }
+    }
+
+    /// The last record of a transfer is durable, possibly of one that was cancelled.
+    pub(super) fn on_durable(
+        &mut self,
+        cx: &mut Context,
+        replica: &mut LocalReplica,
+        machine: &mut AntiEntropy,
+        bucket: BucketId,
+    ) {
+        if self.phase(bucket) == Some(Phase::Syncing(replica.log().applied_through())) {
+            crash_point!("transfer.durable");
+            self.complete(cx, replica, machine, bucket);
+        }
+    }
+
+    fn complete(
+        &mut self,
+        cx: &mut Context,
+        replica: &mut LocalReplica,
+        machine: &mut AntiEntropy,
+        bucket: BucketId,
+    ) {
+        let topology = cx.topology.current();
+        if is_inventory(topology, bucket) {
+            // What only this node has must become durable too.
+            let own = inventories::keyspaces_in_use(replica.store(), topology, bucket.partition);
+            self.add(cx, replica, machine, own.into_iter().map(|keyspace| BucketId { keyspace, ..bucket }));
+        }
+        self.set_phase(bucket, Phase::Complete);
+        replica.incoming_mut().complete(bucket);
+        if replica.incoming().is_empty() {
+            cx.emit(Outcome::Progressed);
+        }
+        report_if_caught_up(cx, replica, bucket.partition);
+    }
+
+    fn insert(&mut self, replica: &mut LocalReplica, bucket: BucketId, transfer: Transfer) {
+        replica.incoming_mut().insert(bucket);
+        if transfer.phase == Phase::Complete {
+            replica.incoming_mut().complete(bucket);
+        }
+        self.buckets.insert(bucket, transfer);
+    }
+}
+
+/// The roots of the partitions that are incomplete in this shard or are moving to it, each with its layout.
+fn roots_to_pull<'a>(cx: &Context, topology: &'a Topology) -> BTreeMap<BucketId, Placement<'a>> {
+    let (node, inventories) = (cx.config.node, cx.topology.inventories());
+    let mut roots = BTreeMap::new();
+    for layout in inventories.layouts(topology).filter(|_| cx.topology.active().is_disk_registered) {
+        let lacking = cx
+            .topology
+            .incomplete_partitions()
+            .filter(|partition| layout.replicas(*partition).contains(&node));
+        let moving = layout.exchanges().filter(|(_, exchange)| exchange.pulling.contains(&node));
+        let own = lacking.chain(moving.map(|(partition, _)| partition)).filter(|one| cx.topology.owns(*one));
+        roots.extend(own.map(|partition| (inventories.root(layout.id(), partition), layout)));
+    }
+    roots
+}
+
+fn report_if_caught_up(cx: &mut Context, replica: &LocalReplica, partition: PartitionId) {
+    let is_lacking = |layout: Placement<'_>| {
+        layout.replicas(partition).contains(&cx.config.node)
+            && !replica.incoming().is_complete(layout, partition)
+    };
+    if cx.topology.active().behind.contains(partition)
+        && !cx.topology.inventories().layouts(cx.topology.current()).any(is_lacking)
+    {
+        cx.emit(Outcome::Pulled(partition));
+    }
+}

@@ -1,0 +1,43 @@
+//! Checks and refusals that apply to the requests of clients and of peers alike.
+
+use std::time::Duration;
+
+use quorate_types::limits::KEY_BYTES_MAX;
+use quorate_types::{Mono, Record, Refusal};
+
+use crate::config::ShardConfig;
+
+pub(crate) fn check_key(bytes: usize) -> Result<(), Refusal> {
+    if bytes == 0 || bytes > KEY_BYTES_MAX {
+        return Err(Refusal::KeyLength { bytes: bytes as u64, bytes_max: KEY_BYTES_MAX as u64 });
+    }
+    Ok(())
+}
+
+pub(crate) fn check_value(config: &ShardConfig, bytes: usize) -> Result<(), Refusal> {
+    let bytes_max = config.limits.value_bytes_max;
+    if bytes > bytes_max as usize {
+        return Err(Refusal::ValueTooLarge { bytes: bytes as u64, bytes_max: u64::from(bytes_max) });
+    }
+    Ok(())
+}
+
+pub(crate) fn overloaded(limit: &str) -> Refusal {
+    Refusal::Overloaded { limit: limit.to_owned() }
+}
+
+/// The request was sent to the wrong shard. Not `NotReplica`: that would discard a hint.
+pub(crate) fn wrong_shard() -> Refusal {
+    Refusal::Unsupported { what: "the partition belongs to another shard of this node".to_owned() }
+}
+
+/// Milliseconds until `deadline`, rounded up: the time that the other side may still use.
+pub(crate) fn time_left_ms(now: Mono, deadline: Mono) -> u32 {
+    let left: Duration = deadline.since(now);
+    u32::try_from(left.as_nanos().div_ceil(1_000_000)).unwrap_or(u32::MAX)
+}
+
+/// Whether `record` has a client's value. A deletion of siblings has only its context.
+pub(crate) fn has_value(record: &Record) -> bool {
+    record.value.is_some() && record.view().siblings().is_none_or(|siblings| !siblings.values.is_empty())
+}

@@ -1,0 +1,478 @@
+//! Runs the agreement on the topology: once per node, in shard 0, over the links to the shards 0 of the other members.
+//!
+//! The topology changes in numbered steps, each of which a majority decides by Paxos (`quorate-membership`). This part
+//! chooses the step that the node wants next: an operator's change, else an automatic one, else the next step of its own
+//! moves. For example, an operator adds n4 through n1. n1 proposes the new goal. n4 then proposes to begin some moves, and
+//! to end them when all its shards have reported them pulled. Each decision is saved before it becomes the active topology
+//! of the shards.
+//!
+//! Invariants:
+//! - the first message on each link between two shards 0 is a [`DiskReport`];
+//! - peers with a protocol before [`PROTOCOL_TOPOLOGY`] get no message; while one is a member, the cluster is not founded.
+//!
+//! **A restored older copy of a disk** is detected by its log, which ends before a record that a peer knew to be durable. Each
+//! node reports to its peers up to where its log is durable, for the writes of all its shards, as they share one log. That
+//! costs no record and no sync, and an idle node reports nothing. A clock ceiling would need both, and grows with the fastest
+//! clock rather than with each write. Writes acknowledged less than [`REPORT_EVERY`] before the node stopped are not covered.
+
+mod admin;
+mod automatic;
+mod gossip;
+mod moves;
+mod progress;
+pub(crate) mod start;
+
+use std::collections::BTreeMap;
+use std::sync::Arc;
+use std::time::Duration;
+
+use quorate_membership::{Agreement, Due, Effect, PartitionSet, Topology, TopologyInvalid};
+use quorate_types::{DiskId, Generation, Mono, NodeId, PartitionId};
+use quorate_wire::{DiskMark, DiskReport, PROTOCOL_ORDER, PROTOCOL_TOPOLOGY, PeerMessage, TopologyMessage};
+
+use self::admin::AdminRequests;
+use self::automatic::Automatic;
+use self::gossip::GossipState;
+use self::moves::{OwnMoves, is_reachable};
+use self::start::AgreementStart;
+use crate::config::ShardConfig;
+use crate::context::Context;
+use crate::cross_shard::{ActiveTopology, Progress};
+use crate::effects::{Effects, TopologyState};
+use crate::event::{LinkId, LinkPeer};
+use crate::replica::LocalReplica;
+
+/// The least time between two reports to a peer.
+const REPORT_EVERY: Duration = Duration::from_millis(250);
+/// Reports are repeated after this time without a change: the peer may have missed a decision.
+const REPEAT_EVERY: Duration = Duration::from_secs(5);
+/// How long a starting node waits for links to the other members after the first link: running members are linked by then.
+const LINKED_WITHIN: Duration = Duration::from_millis(200);
+/// The shortest delay before a proposal, and how often it doubles.
+const PROPOSE_AFTER: Duration = Duration::from_millis(20);
+const DOUBLINGS_MAX: u32 = 6;
+
+/// A node that is linked to this shard 0.
+#[derive(Debug, Default)]
+struct LinkedPeer {
+    /// Messages go to the last one: the newest, or that of its last message. Others may be closed at its end.
+    links: Vec<LinkId>,
+    /// Whether it has reported its disk since the first of these links came up.
+    has_reported: bool,
+    /// The hash of the topology in its last report.
+    topology_hash: u64,
+}
+
+/// Whether a starting node still waits for links to the members.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+enum LinkWait {
+    /// Until the first link.
+    First,
+    /// For the other members, until this time.
+    Until(Mono),
+    /// No longer: members without a link are down.
+    Over,
+}
+
+/// When this node proposes the step after `epoch`.
+#[derive(Debug, Default)]
+struct Backoff {
+    epoch: u64,
+    attempts: u32,
+    propose_at: Option<Mono>,
+    /// A ballot that makes progress is not interrupted before this time.
+    quiet_until: Mono,
+}
+
+/// The agreement of a node, with its links and timers.
+#[derive(Debug)]
+struct AgreementDriver {
+    machine: Agreement,
+    /// Effects to carry out at the end of the tick.
+    effects: Vec<Effect>,
+    active: Arc<Topology>,
+    linked: BTreeMap<NodeId, LinkedPeer>,
+    generation: Generation,
+    log_end: u64,
+    spare: Option<DiskId>,
+    is_disk_verified: bool,
+    /// Whether anything changed that the end of the tick must handle.
+    has_changed: bool,
+    /// The last refused topology of each peer, so that it is reported once.
+    refused: BTreeMap<NodeId, TopologyInvalid>,
+    wait: LinkWait,
+    /// Whether a peer reported that the cluster may be founded, with another disk for this node.
+    is_replaced: bool,
+    backoff: Backoff,
+    requests: AdminRequests,
+    automatic: Automatic,
+    gossip: GossipState,
+    moves: OwnMoves,
+    /// Up to where our log is durable, and how much of that was reported.
+    durable: u64,
+    reported: u64,
+    report_at: Mono,
+    repeat_at: Mono,
+}
+
+impl AgreementDriver {
+    /// Whether the agreement has anything to do in a tick that ends at `now`: usually not.
+    fn is_due(&self, now: Mono) -> bool {
+        self.report_at.min(self.gossip.table.next_round()) <= now
+            || self.next_timer().is_some_and(|at| at <= now)
+    }
+
+    fn next_timer(&self) -> Option<Mono> {
+        let wait = if let LinkWait::Until(end) = self.wait { Some(end) } else { None };
+        let timers = [
+            self.has_changed.then_some(Mono(0)),
+            self.backoff.propose_at,
+            wait,
+            self.requests.next_deadline(),
+        ];
+        timers.into_iter().flatten().min()
+    }
+
+    /// The attempts to decide the next epoch.
+    fn backoff(&mut self) -> &mut Backoff {
+        let epoch = self.machine.topology().epoch();
+        if self.backoff.epoch != epoch {
+            self.backoff = Backoff { epoch, ..Backoff::default() };
+        }
+        &mut self.backoff
+    }
+
+    /// The members with a vote that are this node or are linked.
+    fn linked_voters(&self) -> impl Iterator<Item = NodeId> {
+        let voters = self.machine.topology().voters().iter().copied();
+        voters.filter(|node| *node == self.machine.node() || self.linked.contains_key(node))
+    }
+
+    /// The disk that a node has by its own word.
+    fn reported_disk(&self, node: NodeId) -> Option<DiskId> {
+        if node == self.machine.node() {
+            Some(self.machine.disk())
+        } else {
+            Some(self.machine.last_mark_of(node)?.disk)
+        }
+    }
+
+    /// Makes `link` the one for messages to its peer, and returns that.
+    fn prefer(&mut self, link: LinkId) -> Option<NodeId> {
+        let (peer, linked) = self.linked.iter_mut().find(|(_, linked)| linked.links.contains(&link))?;
+        linked.links.sort_by_key(|other| *other == link);
+        Some(*peer)
+    }
+
+    fn link_to(&self, peer: NodeId) -> Option<LinkId> {
+        self.linked.get(&peer)?.links.last().copied()
+    }
+
+    fn report(&self, peer: NodeId) -> PeerMessage {
+        let topology = self.machine.topology();
+        PeerMessage::Topology(Box::new(TopologyMessage::Disks(DiskReport {
+            epoch: topology.epoch(),
+            hash: topology.hash(),
+            own: DiskMark { disk: self.machine.disk(), generation: self.generation, durable: self.durable },
+            reported: self.machine.last_mark_of(peer),
+            recorded: self.machine.recorded(peer),
+            asks: self.linked.get(&peer).is_none_or(|linked| !linked.has_reported),
+        })))
+    }
+
+    fn on_report(&mut self, peer: NodeId, report: &DiskReport) {
+        if let Some(linked) = self.linked.get_mut(&peer) {
+            (linked.has_reported, linked.topology_hash) = (true, report.hash);
+        }
+        self.machine.on_mark(peer, report.own);
+        let own = self.machine.disk();
+        self.is_replaced |= report.recorded.is_some_and(|recorded| recorded != own);
+        // Since this start we reported no more than is durable; before it, no more than the log had when it was opened.
+        let held =
+            |mark: &DiskMark| if mark.generation == self.generation { self.durable } else { self.log_end };
+        let had_more = |mark: DiskMark| mark.disk == own && mark.durable > held(&mark);
+        if report.reported.is_some_and(had_more)
+            && let Some(spare) = self.spare.take()
+        {
+            self.machine.on_disk_lost(spare, &mut self.effects);
+        }
+    }
+
+    /// Verifies our disk once all reachable members have reported up to where they saw its log durable.
+    fn verify_disk(&mut self, now: Mono, is_alive: impl Fn(&NodeId) -> bool) {
+        if matches!(self.wait, LinkWait::Until(end) if end <= now) {
+            self.wait = LinkWait::Over;
+        }
+        if self.is_disk_verified {
+            return;
+        }
+        let are_all_linked = self.linked_voters().count() == self.machine.topology().voters().len();
+        let has_reported = |(node, linked): (&NodeId, &LinkedPeer)| linked.has_reported || !is_alive(node);
+        if self.linked.iter().all(has_reported)
+            && (are_all_linked || (self.wait == LinkWait::Over && !self.linked.is_empty()))
+        {
+            self.is_disk_verified = true;
+            self.machine.on_disk_verified();
+        }
+    }
+
+    /// Proposes what is due if a majority is linked, repeatedly, after a growing delay that differs between nodes.
+    fn propose_if_due(&mut self, now: Mono, due: Option<Due>) {
+        let topology = self.machine.topology();
+        let suffice = self.linked_voters().count() >= topology.votes_required();
+        let (node, due) = (self.machine.node(), due.filter(|_| suffice));
+        // All nodes would found the cluster or finish a proposal at the same moment.
+        let is_only_proposer = due == Some(Due::Wanted) || topology.voters() == [node];
+        let backoff = self.backoff();
+        if due.is_none() {
+            return (backoff.attempts, backoff.propose_at) = (0, None);
+        }
+        let first = if is_only_proposer { now } else { now + delay(node, 0) };
+        let at = backoff.propose_at.unwrap_or(first).max(backoff.quiet_until);
+        if now < at {
+            return backoff.propose_at = Some(at);
+        }
+        backoff.attempts += 1;
+        backoff.propose_at = Some(now + delay(node, backoff.attempts));
+        self.machine.propose(&mut self.effects);
+    }
+
+    /// Reports to peers that have not reported to us, and to all if more of our log is durable.
+    fn report_to_all(&mut self, now: Mono, out: &mut Effects) {
+        if now < self.report_at {
+            return;
+        }
+        self.report_at = now + REPORT_EVERY;
+        let is_news = self.reported != self.durable || self.repeat_at <= now;
+        if is_news {
+            self.repeat_at = now + REPEAT_EVERY;
+        }
+        let wait = self.linked.iter().filter(|(_, linked)| is_news || !linked.has_reported);
+        let reports = wait.filter_map(|(peer, linked)| Some((*linked.links.last()?, self.report(*peer))));
+        out.sends.extend(reports);
+        self.reported = self.durable;
+    }
+
+    fn apply_effects(&mut self, out: &mut Effects) {
+        for effect in std::mem::take(&mut self.effects) {
+            match effect {
+                Effect::Persist { number, state } => {
+                    let payload = state.encode().expect("memory suffices for a topology");
+                    out.topology = Some(TopologyState { number, payload });
+                }
+                Effect::Send { to, message } => {
+                    out.sends.extend(self.link_to(to).map(|link| (link, message)));
+                }
+                Effect::Decided(topology) => {
+                    self.gossip.has_news |= topology.last_change() != self.active.last_change();
+                    // The next report shows peers that missed the decision that they did.
+                    (self.active, self.repeat_at) = (topology, Mono(0));
+                }
+                Effect::Refused { peer, why } => {
+                    if self.refused.insert(peer, why.clone()).as_ref() != Some(&why) {
+                        out.topologies_refused.push((peer, why));
+                    }
+                }
+            }
+        }
+    }
+
+    /// The active topology. Before the cluster is founded an empty disk counts as complete, as no other one is known,
+    /// unless a peer reports that the cluster may be founded.
+    fn update(&self, behind_before: &PartitionSet) -> ActiveTopology {
+        let (machine, active) = (&self.machine, &self.active);
+        let (newest, held) = (machine.topology(), || Arc::new(PartitionSet::held_by(machine.node(), active)));
+        let behind = if !newest.is_founded() {
+            if self.is_replaced { held() } else { Arc::new(PartitionSet::EMPTY) }
+        } else if newest == active || (machine.is_registered_in(newest) && behind_before.is_empty()) {
+            Arc::clone(machine.behind())
+        } else if machine.is_registered_in(newest) {
+            // Until the newest topology is durable, partitions that it moves away are still served.
+            Arc::new(machine.behind().iter().chain(behind_before.iter()).collect())
+        } else {
+            held()
+        };
+        ActiveTopology {
+            topology: Arc::clone(active),
+            contacts: Arc::clone(machine.contacts()),
+            behind,
+            is_disk_verified: self.is_disk_verified,
+            is_disk_registered: machine.is_registered_in(active) && machine.is_registered_in(newest),
+            has_pending_edits: self.automatic.has_edits(),
+        }
+    }
+}
+
+/// This shard's part in the agreement on the topology.
+#[derive(Debug, Default)]
+pub(crate) struct Cluster {
+    /// Only in shard 0.
+    agreement: Option<Box<AgreementDriver>>,
+    /// What shard 0 knows of this shard, and whether that is known to be current.
+    reported: Option<Progress>,
+    is_report_current: bool,
+}
+
+impl Cluster {
+    /// Joins the agreement. Also returns the topology with which the shard starts.
+    pub(crate) fn new(config: &ShardConfig, start: &AgreementStart) -> (Cluster, ActiveTopology) {
+        let AgreementStart { saved, log_end, spare, edits } = start.clone();
+        let mut agreement = Agreement::new(config.node, saved);
+        let is_alone = agreement.topology().voters() == [config.node];
+        if is_alone {
+            agreement.on_disk_verified();
+        }
+        let agreement = AgreementDriver {
+            active: Arc::clone(agreement.topology()),
+            requests: AdminRequests::default(),
+            automatic: Automatic::new(edits),
+            gossip: GossipState::new(config),
+            moves: OwnMoves::default(),
+            machine: agreement,
+            effects: Vec::new(),
+            linked: BTreeMap::new(),
+            log_end,
+            spare: Some(spare),
+            is_disk_verified: is_alone,
+            has_changed: true,
+            refused: BTreeMap::new(),
+            generation: config.generation,
+            wait: LinkWait::First,
+            is_replaced: false,
+            backoff: Backoff::default(),
+            durable: log_end,
+            reported: 0,
+            report_at: Mono(0),
+            repeat_at: Mono(0),
+        };
+        let active = agreement.update(&PartitionSet::EMPTY);
+        (
+            Cluster { agreement: (config.shard == 0).then(|| Box::new(agreement)), ..Cluster::default() },
+            active,
+        )
+    }
+
+    /// The node's log is durable up to this LSN. Only shard 0 needs it.
+    pub(crate) fn on_log_durable(&mut self, lsn: u64) {
+        if let Some(agreement) = &mut self.agreement {
+            agreement.durable = lsn;
+        }
+    }
+
+    /// A link came up: if it connects two shards 0, sends a disk report first.
+    pub(crate) fn send_disk_report(
+        &mut self,
+        cx: &mut Context,
+        link: LinkId,
+        protocol: u16,
+        peer: &LinkPeer,
+    ) {
+        let Some(agreement) = self.agreement.as_mut().filter(|_| peer.shard == 0) else { return };
+        if protocol < PROTOCOL_TOPOLOGY {
+            return;
+        }
+        if protocol < PROTOCOL_ORDER {
+            agreement.machine.on_older_release(peer.node);
+        }
+        if agreement.wait == LinkWait::First {
+            agreement.wait = LinkWait::Until(cx.now.mono + LINKED_WITHIN);
+        }
+        agreement.linked.entry(peer.node).or_default().links.push(link);
+        agreement.machine.set_peers(agreement.linked.keys().copied());
+        cx.out.sends.push((link, agreement.report(peer.node)));
+        cx.out.sends.push((link, agreement.gossip_with_contacts()));
+    }
+
+    /// A link ended. The disk that its peer reported is kept.
+    pub(crate) fn on_link_down(&mut self, link: LinkId) {
+        let Some(agreement) = &mut self.agreement else { return };
+        let Some(linked) = agreement.linked.values_mut().find(|linked| linked.links.contains(&link)) else {
+            return;
+        };
+        linked.links.retain(|other| *other != link);
+        if linked.links.is_empty() {
+            agreement.linked.retain(|_, linked| !linked.links.is_empty());
+            agreement.machine.set_peers(agreement.linked.keys().copied());
+            agreement.machine.save(&mut agreement.effects);
+            agreement.has_changed = true;
+        }
+    }
+
+    /// The state `number` is durable.
+    pub(crate) fn on_topology_saved(&mut self, number: u64) {
+        if let Some(agreement) = &mut self.agreement {
+            agreement.machine.on_persisted(number, &mut agreement.effects);
+            agreement.has_changed = true;
+        }
+    }
+
+    /// A `Topology`, `Vote` or `Gossip` message from a peer.
+    pub(crate) fn on_message(&mut self, cx: &mut Context, link: LinkId, message: PeerMessage) {
+        let Some((peer, agreement)) =
+            self.agreement.as_mut().and_then(|agreement| Some((agreement.prefer(link)?, agreement)))
+        else {
+            return cx.counters.messages_unexpected += 1;
+        };
+        agreement.has_changed = true;
+        match message {
+            PeerMessage::Gossip(gossip) => return agreement.on_gossip(cx.now.mono, peer, *gossip),
+            PeerMessage::Vote(ref vote) if vote.epoch == agreement.machine.topology().epoch() + 1 => {
+                let (node, backoff) = (agreement.machine.node(), agreement.backoff());
+                backoff.quiet_until = cx.now.mono + delay(node, backoff.attempts + 1);
+            }
+            PeerMessage::Topology(ref update) => {
+                if let TopologyMessage::Disks(report) = &**update {
+                    agreement.on_report(peer, report);
+                    let link = agreement.link_to(peer).filter(|_| report.asks);
+                    cx.out.sends.extend(link.map(|link| (link, agreement.report(peer))));
+                }
+            }
+            _ => {}
+        }
+        agreement.machine.on_message(peer, message, &mut agreement.effects);
+    }
+
+    pub(crate) fn on_pulled(&mut self, partition: PartitionId) {
+        if let Some(agreement) = &mut self.agreement {
+            agreement.machine.on_pulled(partition, &mut agreement.effects);
+            agreement.has_changed = true;
+        }
+    }
+
+    /// Runs the agreement at the end of a tick. Returns the active topology if it has changed.
+    pub(crate) fn poll(&mut self, cx: &mut Context, replica: &LocalReplica) -> Option<ActiveTopology> {
+        let agreement = self.agreement.as_deref_mut().filter(|agreement| agreement.is_due(cx.now.mono))?;
+        let is_alive = |node: &NodeId| cx.peers.is_alive(*node);
+        agreement.verify_disk(cx.now.mono, is_alive);
+        agreement.apply_effects(cx.out);
+        agreement.gossip(cx);
+        let step = agreement.requested_step(cx, replica).or_else(|| agreement.automatic_step(cx, replica));
+        let step = step.or_else(|| agreement.moving_step(cx, replica, cx.now.mono));
+        agreement.machine.want(step);
+        let topology = agreement.machine.topology();
+        let is_joining =
+            topology.is_founded() && topology.member(cx.config.node).is_some_and(|own| own.disk.is_none());
+        let due = agreement.machine.due().filter(|_| !is_joining || is_reachable(cx, topology));
+        agreement.propose_if_due(cx.now.mono, due);
+        agreement.report_to_all(cx.now.mono, cx.out);
+        agreement.apply_effects(cx.out);
+        agreement.has_changed = false;
+        let update = agreement.update(&cx.topology.active().behind);
+        (*cx.topology.active() != update).then_some(update)
+    }
+
+    pub(crate) fn next_timer(&self, config: &ShardConfig) -> Option<Mono> {
+        let agreement = self.agreement.as_deref()?;
+        // A round of gossip may be late: usually it leaves in the same frames as pings or answers.
+        let slack = config.membership.gossip_every / 2;
+        let gossip =
+            (agreement.active.members().len() > 1).then(|| agreement.gossip.table.next_round() + slack);
+        agreement.next_timer().into_iter().chain(gossip).min()
+    }
+}
+
+/// The delay before a proposal: grows with each attempt and differs between nodes.
+fn delay(node: NodeId, attempt: u32) -> Duration {
+    let mixed = (node.0 ^ attempt).wrapping_mul(0x9e37_79b9) >> 24;
+    PROPOSE_AFTER * (1 << attempt.min(DOUBLINGS_MAX)) * (64 + mixed) / 64
+}

@@ -1,0 +1,299 @@
+//! Operators' requests: reports, dry runs, and changes, which are proposed one after the other.
+//!
+//! Invariant: a change is answered as applied once it is active here, and as refused only if this request can't lead to it.
+
+mod capacity;
+
+use std::collections::BTreeMap;
+use std::sync::Arc;
+
+use quorate_coordinator::Origin;
+use quorate_membership::Topology;
+use quorate_types::{ConflictPolicy, KeyspaceId, Mono, NodeId, Refusal, Timestamp};
+use quorate_wire::ChangeRefusedKind::{Conflict, Unavailable};
+use quorate_wire::{
+    Admin, AdminReply, Change, ChangeRefused, ChangeReport, ClusterReport, GoalChange, Moves, Response,
+    ResponseBody, Step,
+};
+
+use self::capacity::Resource;
+use super::{AgreementDriver, Backoff, Cluster};
+use crate::checks::{overloaded, wrong_shard};
+use crate::context::Context;
+use crate::counters::NodeCounters;
+use crate::peers::Peers;
+use crate::replica::LocalReplica;
+
+/// Most requests that wait for their answer.
+const ADMIN_REQUESTS_MAX: usize = 256;
+
+#[derive(Debug, Default)]
+pub(super) struct AdminRequests(Vec<AdminRequest>);
+
+#[derive(Debug)]
+struct AdminRequest {
+    origin: Origin,
+    admin: Admin,
+    deadline: Mono,
+    planned: Option<GoalChange>,
+}
+
+impl AdminRequests {
+    pub(super) fn next_deadline(&self) -> Option<Mono> {
+        self.0.iter().map(|request| request.deadline).min()
+    }
+}
+
+impl Cluster {
+    pub(crate) fn on_admin(
+        &mut self,
+        counters: &mut NodeCounters,
+        origin: Origin,
+        admin: Admin,
+        deadline: Mono,
+    ) -> Result<(), Refusal> {
+        let agreement = self.agreement.as_mut().ok_or_else(wrong_shard)?;
+        if agreement.requests.0.len() >= ADMIN_REQUESTS_MAX {
+            counters.limit_admin_requests += 1;
+            return Err(overloaded("admin_requests_max"));
+        }
+        if admin.applies() && agreement.backoff.attempts > 2 {
+            agreement.backoff = Backoff::default();
+        }
+        agreement.requests.0.push(AdminRequest { origin, admin, deadline, planned: None });
+        agreement.has_changed = true;
+        Ok(())
+    }
+}
+
+impl AgreementDriver {
+    /// Answers what can be answered. Returns the step of the oldest change that is left.
+    pub(super) fn requested_step(&mut self, cx: &mut Context, replica: &LocalReplica) -> Option<Step> {
+        for mut request in std::mem::take(&mut self.requests.0) {
+            let reply =
+                self.reply(cx, replica, &mut request).unwrap_or_else(|why| Some(AdminReply::Refused(why)));
+            let Some(reply) = reply.or((request.deadline <= cx.now.mono).then_some(AdminReply::Undecided))
+            else {
+                self.requests.0.push(request);
+                continue;
+            };
+            let (origin, body) = (request.origin, ResponseBody::Admin(Box::new(reply)));
+            cx.report.send_response(origin, Response { number: origin.number, body, receipt: None }, cx.out);
+        }
+        let planned = self.requests.0.first()?.planned.as_ref()?;
+        (planned.follows == self.machine.topology().last_change())
+            .then(|| Step::Change(Box::new(planned.clone())))
+    }
+
+    /// `None`: the request waits.
+    fn reply(
+        &mut self,
+        cx: &Context,
+        replica: &LocalReplica,
+        request: &mut AdminRequest,
+    ) -> Result<Option<AdminReply>, ChangeRefused> {
+        let topology = Arc::clone(&self.active);
+        let (id, change) = match &request.admin {
+            Admin::Show => {
+                return Ok(Some(AdminReply::Cluster(Box::new(self.cluster_report(
+                    cx,
+                    replica,
+                    cx.now.mono,
+                )))));
+            }
+            Admin::DryRun(change) | Admin::ForcedDryRun(change) => (None, change),
+            Admin::Apply { id, change } | Admin::ForcedApply { id, change } => (Some(*id), change),
+        };
+        let id = request.planned.as_ref().map(|planned| planned.id).or(id);
+        if let Some(past) = topology.view().history.iter().find(|past| Some(past.id) == id) {
+            let (epoch, description) = (past.epoch, past.description.clone());
+            return Ok(Some(AdminReply::Applied(ChangeReport {
+                epoch,
+                description,
+                moves: pending_moves(cx, replica, &topology),
+            })));
+        }
+        let is_planned =
+            request.planned.as_ref().is_some_and(|planned| planned.follows == topology.last_change());
+        let is_next = self.requests.0.is_empty() && topology == *self.machine.topology();
+        if is_planned || (id.is_some() && !is_next) {
+            return Ok(None);
+        }
+        self.check_reachable(cx.peers, change)?;
+        if !topology.is_founded() {
+            return Ok(None);
+        }
+        let (mut planned, next) = plan(cx, replica, &topology, id.unwrap_or(0), change)?;
+        if capacity::applies_to(change) && !request.admin.is_forced() {
+            check_capacity(cx, replica, &topology, &next)?;
+        }
+        if id.is_none() {
+            let report = ChangeReport {
+                epoch: next.epoch(),
+                description: planned.description,
+                moves: pending_moves(cx, replica, &next),
+            };
+            return Ok(Some(AdminReply::Planned(report)));
+        }
+        if let (Change::Force(_), Some(forced)) = (change, next.view().history.last()) {
+            planned.id = forced.id;
+            self.machine.force(next, &mut self.effects);
+        }
+        request.planned = Some(planned);
+        Ok(None)
+    }
+
+    /// Refuses a change that can't be decided now, or that declares a running node lost.
+    fn check_reachable(&self, peers: &Peers, change: &Change) -> Result<(), ChangeRefused> {
+        let topology = &self.active;
+        let lost = match change {
+            Change::Remove { names, is_lost: true } | Change::Force(names) => &names[..],
+            Change::Replace { name, is_lost: true, .. } | Change::MarkAbsent(name) => {
+                std::slice::from_ref(name)
+            }
+            _ => &[],
+        };
+        if let Some(running) =
+            topology.members().iter().find(|one| lost.contains(&one.name) && peers.is_alive(one.node))
+        {
+            let advice = "stop it first, or remove it without --lost, so that its data is copied";
+            return Err(Conflict.because(format!("{} is running", running.name), advice));
+        }
+        let reachable = self.reachable_voters(peers);
+        let down = topology.voters().iter().filter(|node| !reachable.contains(node));
+        let mut down: Vec<String> =
+            down.filter_map(|node| Some(topology.member(*node)?.name.clone())).collect();
+        down.sort();
+        let (votes, required, names) =
+            (self.reachable_votes(peers), topology.votes_required(), down.join(","));
+        let is_current =
+            |node| self.linked.get(node).is_none_or(|linked| linked.topology_hash == topology.hash());
+        let (kind, problem, advice) = match (change, votes >= required) {
+            (_, false) if !topology.is_founded() => (
+                Unavailable,
+                format!(
+                    "the cluster is not founded: all listed nodes must run this release together once ({names} missing)"
+                ),
+                "start or upgrade them".to_owned(),
+            ),
+            (Change::Force(_), true) => (
+                Conflict,
+                "a majority is reachable".to_owned(),
+                "use `kvctl topology remove --lost`".to_owned(),
+            ),
+            (Change::Force(_), false) if down.iter().any(|name| !lost.contains(name)) => (
+                Conflict,
+                format!("not all unreachable members ({names}) are declared lost"),
+                "start the others first".to_owned(),
+            ),
+            (Change::Force(_), false) if !reachable.iter().all(is_current) => (
+                Unavailable,
+                "the remaining members have different epochs".to_owned(),
+                "try again in a few seconds".to_owned(),
+            ),
+            (Change::Force(_), false) | (_, true) => return Ok(()),
+            (_, false) => (
+                Unavailable,
+                format!(
+                    "a change needs {required} members that still have their disks, and this node reaches {votes}"
+                ),
+                format!(
+                    "start the others or, if they are gone for good, run `kvctl topology force --lost {names}`"
+                ),
+            ),
+        };
+        Err(kind.because(problem, advice))
+    }
+
+    fn reachable_voters(&self, peers: &Peers) -> Vec<NodeId> {
+        self.linked_voters().filter(|node| peers.is_alive(*node)).collect()
+    }
+
+    /// A member with a new disk has no vote, unless all members are reachable.
+    fn reachable_votes(&self, peers: &Peers) -> usize {
+        let (topology, reachable) = (&self.active, self.reachable_voters(peers));
+        let has_vote = |node: &&NodeId| {
+            let registered = topology.member(**node).and_then(|member| member.disk);
+            reachable.len() == topology.voters().len()
+                || registered == self.reported_disk(**node).or(registered)
+        };
+        reachable.iter().filter(has_vote).count()
+    }
+
+    fn cluster_report(&self, cx: &Context, replica: &LocalReplica, now: Mono) -> ClusterReport {
+        ClusterReport {
+            node: cx.config.node,
+            topology: self.active.view().clone(),
+            moves: pending_moves(cx, replica, &self.active),
+            gossip: self.gossip_rows(cx.config, cx.peers, now),
+            votes_required: self.active.votes_required() as u32,
+            votes_reachable: self.reachable_votes(cx.peers) as u32,
+        }
+    }
+}
+
+pub(super) fn plan(
+    cx: &Context,
+    replica: &LocalReplica,
+    topology: &Topology,
+    id: u64,
+    change: &Change,
+) -> Result<(GoalChange, Topology), ChangeRefused> {
+    if matches!(change, Change::CreateKeyspace { settings, .. } if settings.conflict == Some(ConflictPolicy::Siblings))
+    {
+        cx.peers
+            .check_protocol(cx.topology, "siblings")
+            .map_err(|why| Unavailable.because(why.to_string(), "then try again"))?;
+    }
+    let newest = match change {
+        Change::CreateKeyspace { name, .. } => replica.store().newest_of(KeyspaceId::of_name(name)),
+        _ => Timestamp(0),
+    };
+    topology.plan(id, change, newest.max(Timestamp::from_parts(cx.clock.fastest_ms(cx.now, cx.peers), 0)))
+}
+
+/// Refuses a change whose copies don't fit on a member.
+fn check_capacity(
+    cx: &Context,
+    replica: &LocalReplica,
+    current: &Topology,
+    next: &Topology,
+) -> Result<(), ChangeRefused> {
+    let store = replica.store();
+    let room = |node| {
+        if node == cx.config.node { Some(replica.headroom().room()) } else { cx.peers.rooms().of(node) }
+    };
+    let disk = Resource {
+        name: "disk space",
+        bytes_per_copy: &per_copy(cx, store.disk_bytes()),
+        free_bytes: &|node| room(node)?.disk_bytes,
+    };
+    let memory = Resource {
+        name: "memory",
+        bytes_per_copy: &per_copy(cx, store.live_index_bytes(cx.now.wall_ms)),
+        free_bytes: &|node| room(node)?.memory_bytes,
+    };
+    capacity::check(current, next, &[disk, memory])
+}
+
+/// What must move in `topology`.
+fn pending_moves(cx: &Context, replica: &LocalReplica, topology: &Topology) -> Moves {
+    let bytes_per_copy = per_copy(cx, replica.store().stats().map(|(id, totals)| (id, totals.bytes)));
+    topology.moves(bytes_per_copy, cx.config.repair.bytes_per_second * cx.config.shards as u64)
+}
+
+/// The size of one copy of a keyspace, given the `bytes` of each in this shard; `None` if the shard has no copy. Keys are
+/// spread evenly, so the copies of one shard show the size of all.
+fn per_copy(
+    cx: &Context,
+    bytes: impl Iterator<Item = (KeyspaceId, u64)>,
+) -> impl Fn(KeyspaceId) -> Option<f64> {
+    let (bytes, mut sizes) = (bytes.collect::<BTreeMap<_, _>>(), BTreeMap::new());
+    for keyspaces in cx.topology.current().keyspaces_by_layout() {
+        let held =
+            cx.topology.partitions().filter(|one| keyspaces[0].is_held_by(*one, cx.config.node)).count();
+        let size = |id| (held > 0).then(|| bytes.get(&id).map_or(0.0, |bytes| *bytes as f64 / held as f64));
+        sizes.extend(keyspaces.iter().map(|keyspace| (keyspace.id(), size(keyspace.id()))));
+    }
+    move |id| sizes.get(&id).copied().unwrap_or(Some(0.0))
+}

@@ -1,0 +1,110 @@
+//! Changes that a node proposes without an operator: edited `[[keyspace]]` entries, `replace_after`, its own return.
+
+use quorate_types::Mono;
+use quorate_wire::ChangeRefusedKind::Conflict;
+use quorate_wire::{
+    Change, ChangeRefused, GoalChange, KeyspaceSettings, KeyspaceSpec, MemberState, NodeSettings, Step,
+};
+
+use super::AgreementDriver;
+use super::admin::plan;
+use crate::context::Context;
+use crate::replica::LocalReplica;
+
+#[derive(Debug)]
+pub(super) struct Automatic {
+    edits: Vec<KeyspaceSpec>,
+    /// What was planned since the change of this epoch; `None`: it was refused.
+    planned: (u64, Vec<(Change, Option<GoalChange>)>),
+}
+
+impl Automatic {
+    pub(super) fn new(edits: Vec<KeyspaceSpec>) -> Automatic {
+        Automatic { edits, planned: (0, Vec::new()) }
+    }
+
+    pub(super) fn has_edits(&self) -> bool {
+        !self.edits.is_empty()
+    }
+}
+
+impl AgreementDriver {
+    /// The change that applies the edits of an entry; `None`: the cluster has them. Settings that were not edited, or that
+    /// were changed in the cluster too, stay: a node that restarts weeks after the edit must not undo `kvctl keyspace alter`.
+    fn change_for(&self, spec: &KeyspaceSpec) -> Result<Option<Change>, ChangeRefused> {
+        let (name, before) = (spec.name.clone(), self.machine.configured(spec.id));
+        if self.active.dropped().contains(&spec.id) {
+            let advice = format!("remove its [[keyspace]] entry, or run `kvctl keyspace create {name}`");
+            return Err(Conflict.because(format!("keyspace {name} was dropped"), advice));
+        }
+        let Some(keyspace) = self.active.keyspace(spec.id) else {
+            return Ok(Some(Change::CreateKeyspace {
+                name,
+                settings: KeyspaceSettings::between(None, spec.policy),
+            }));
+        };
+        let changed_in = |policy| KeyspaceSettings::between(before.or(Some(spec.policy)), policy);
+        let settings = changed_in(spec.policy).except(changed_in(keyspace.policy()));
+        let differs = settings.applied_to(keyspace.policy()) != keyspace.policy();
+        Ok(differs.then_some(Change::AlterKeyspace { name, settings }))
+    }
+
+    /// This node's return, or the replacement of members that it and a majority miss.
+    fn member_changes(&self, now: Mono) -> Vec<Change> {
+        let (topology, table) = (&self.active, &self.gossip.table);
+        if let Some(own) = topology.member(self.machine.node()).filter(|own| own.state == MemberState::Absent)
+        {
+            return vec![Change::Add(vec![NodeSettings::named(&own.name)])];
+        }
+        let is_missed_by_majority = |missing| {
+            let heard = topology.voters().iter().filter(|voter| !table.is_suspected(now, **voter));
+            let heartbeats = heard.filter_map(|voter| table.newest(*voter));
+            heartbeats.filter(|heartbeat| heartbeat.missing.contains(missing)).count()
+                >= topology.votes_required()
+        };
+        let missing = table
+            .own()
+            .missing
+            .iter()
+            .filter(|node| table.is_suspected(now, **node) && !topology.is_lost(**node));
+        let missing =
+            missing.filter(|node| is_missed_by_majority(*node)).filter_map(|node| topology.member(*node));
+        missing.map(|member| Change::MarkAbsent(member.name.clone())).collect()
+    }
+
+    pub(super) fn automatic_step(&mut self, cx: &mut Context, replica: &LocalReplica) -> Option<Step> {
+        if !self.is_disk_verified || !self.active.is_founded() || self.active != *self.machine.topology() {
+            return None;
+        }
+        while let Some(spec) = self.automatic.edits.last().cloned() {
+            match self.change_for(&spec) {
+                Ok(None) => self.machine.on_configured(&spec, &mut self.effects),
+                Ok(Some(change)) => {
+                    if let Some(step) = self.step_for(cx, replica, change) {
+                        return Some(step);
+                    }
+                }
+                Err(why) => cx.out.changes_refused.push(why),
+            }
+            self.automatic.edits.pop();
+        }
+        self.member_changes(cx.now.mono).into_iter().find_map(|change| self.step_for(cx, replica, change))
+    }
+
+    /// Plans a change once for each goal.
+    fn step_for(&mut self, cx: &mut Context, replica: &LocalReplica, change: Change) -> Option<Step> {
+        let (topology, (follows, planned)) = (&self.active, &mut self.automatic.planned);
+        if std::mem::replace(follows, topology.last_change()) != topology.last_change() {
+            planned.clear();
+        }
+        let at = planned.iter().position(|(known, _)| *known == change).unwrap_or(planned.len());
+        if at == planned.len() {
+            let goal = plan(cx, replica, topology, topology.hash(), &change);
+            planned.push((
+                change,
+                goal.map(|(goal, _)| goal).map_err(|why| cx.out.changes_refused.push(why)).ok(),
+            ));
+        }
+        planned[at].1.clone().map(|goal| Step::Change(Box::new(goal)))
+    }
+}

@@ -1,0 +1,169 @@
+//! Requests that arrive after a start, before the store has loaded their partition.
+//!
+//! Invariants:
+//! - such a request has no effect until its partitions are loaded, which happens next: it only arrives later;
+//! - requests of clients keep their order, because a session drops a write that too many later ones have overtaken;
+//! - a request of a client waits only until its deadline;
+//! - reads of peers keep their order in each partition, and so do all their batches of writes.
+
+use std::collections::{BTreeMap, VecDeque};
+use std::time::Duration;
+
+use quorate_types::{Mono, Now, PARTITIONS, PartitionId};
+use quorate_wire::{PeerMessage, Request, RequestBody};
+
+use crate::context::Context;
+use crate::event::Event;
+use crate::replica::LocalReplica;
+use crate::topology::ShardTopology;
+
+/// The requests that wait.
+#[derive(Debug, Default)]
+pub(crate) struct Deferred {
+    /// Of clients, with the ends of their sessions.
+    requests: VecDeque<DeferredRequest>,
+    /// No deadline among them is earlier.
+    due: Option<Mono>,
+    by_partition: BTreeMap<PartitionId, Vec<Event>>,
+    batches: VecDeque<Event>,
+    comparisons: Vec<Event>,
+}
+
+#[derive(Debug)]
+struct DeferredRequest {
+    event: Event,
+    partition: Option<PartitionId>,
+    deadline: Option<Mono>,
+}
+
+/// What a message of a peer needs of the store.
+enum Needs {
+    Partition(PartitionId),
+    /// Those of a batch of writes.
+    Partitions(Vec<PartitionId>),
+    All,
+}
+
+impl Deferred {
+    pub(crate) fn is_empty(&self) -> bool {
+        self.requests.is_empty()
+            && self.by_partition.is_empty()
+            && self.batches.is_empty()
+            && self.comparisons.is_empty()
+    }
+
+    pub(crate) fn next_timer(&self) -> Option<Mono> {
+        self.due
+    }
+
+    /// Returns the event if it can be handled now, and keeps it otherwise.
+    #[cold]
+    pub(crate) fn admit(&mut self, cx: &Context, replica: &mut LocalReplica, event: Event) -> Option<Event> {
+        match needs(cx.topology, &event) {
+            Some(Needs::Partition(partition)) if !load(replica, &[partition]) => {
+                self.by_partition.entry(partition).or_default().push(event);
+            }
+            Some(Needs::Partitions(all)) if !load(replica, &all) || !self.batches.is_empty() => {
+                self.batches.push_back(event);
+            }
+            Some(Needs::All) => self.comparisons.push(event),
+            None if is_ordered(&event) => return self.defer_request(cx, replica, event),
+            _ => return Some(event),
+        }
+        None
+    }
+
+    fn defer_request(&mut self, cx: &Context, replica: &mut LocalReplica, mut event: Event) -> Option<Event> {
+        let request = request_of(&mut event);
+        let partition = request.as_ref().and_then(|request| cx.topology.partition_for(&request.body));
+        let deadline =
+            request.map(|request| cx.now.mono + Duration::from_millis(request.time_left_ms.into()));
+        if load(replica, partition.as_slice()) && self.requests.is_empty() {
+            return Some(event);
+        }
+
+        self.due = self.due.into_iter().chain(deadline).min();
+        self.requests.push_back(DeferredRequest { event, partition, deadline });
+        None
+    }
+
+    /// Removes the first `overdue` requests of clients, and those after them whose partitions are loaded.
+    fn take_requests(&mut self, now: Now, replica: &LocalReplica, overdue: usize) -> Vec<Event> {
+        let is_loaded =
+            |next: &&DeferredRequest| next.partition.is_none_or(|it| replica.store().is_loaded(it));
+        let count = overdue + self.requests.iter().skip(overdue).take_while(is_loaded).count();
+        self.due.take_if(|_| count == self.requests.len());
+        let events = self.requests.drain(..count).map(|DeferredRequest { mut event, deadline, .. }| {
+            if let Some((request, deadline)) = request_of(&mut event).zip(deadline) {
+                request.time_left_ms = deadline.since(now.mono).as_millis() as u32;
+            }
+            event
+        });
+        events.collect()
+    }
+
+    /// Removes the requests whose deadlines have passed, and all before them.
+    pub(crate) fn take_expired(&mut self, now: Now, replica: &LocalReplica) -> Vec<Event> {
+        let is_overdue = |request: &DeferredRequest| request.deadline.is_some_and(|at| at <= now.mono);
+        let overdue = self.requests.iter().rposition(is_overdue).map_or(0, |last| last + 1);
+        let events = self.take_requests(now, replica, overdue);
+        self.due = self.requests.iter().filter_map(|request| request.deadline).min();
+        events
+    }
+
+    /// Removes the requests whose partitions are loaded now.
+    pub(crate) fn take_loaded(&mut self, cx: &Context, replica: &mut LocalReplica) -> Vec<Event> {
+        let ready = self.by_partition.extract_if(.., |partition, _| replica.store().is_loaded(*partition));
+        let mut events: Vec<_> = ready.flat_map(|(_, events)| events).collect();
+        events.extend(self.take_requests(cx.now, replica, 0));
+        let mut is_ready = |batch: &mut Event| !matches!(needs(cx.topology, batch), Some(Needs::Partitions(all)) if !load(replica, &all));
+        events.extend(std::iter::from_fn(|| self.batches.pop_front_if(&mut is_ready)));
+        if !replica.store().is_loading() {
+            events.append(&mut self.comparisons);
+        }
+        events
+    }
+}
+
+/// Whether all of them are loaded; the others are loaded next.
+fn load(replica: &mut LocalReplica, partitions: &[PartitionId]) -> bool {
+    let valid = partitions.iter().filter(|partition| usize::from(partition.0) < PARTITIONS);
+    valid.filter(|partition| !replica.load_partition(**partition)).count() == 0
+}
+
+fn needs_of_message(topology: &ShardTopology, message: &PeerMessage) -> Option<Needs> {
+    Some(match message {
+        PeerMessage::Traced(traced) => return needs_of_message(topology, &traced.request),
+        PeerMessage::Writes(batch) => {
+            Needs::Partitions(batch.writes.iter().map(|write| topology.partition_of(&write.key)).collect())
+        }
+        PeerMessage::Read { key, .. } => Needs::Partition(topology.partition_of(key)),
+        PeerMessage::ReadPage { partition, .. } => Needs::Partition(*partition),
+        PeerMessage::Propose { proposal, .. } => Needs::Partition(topology.partition_of(&proposal.key)),
+        PeerMessage::IssueDot { request, .. } => Needs::Partition(topology.partition_of(&request.key)),
+        PeerMessage::Outline(request) => Needs::Partition(request.bucket.partition),
+        PeerMessage::Compare(_) => Needs::All,
+        _ => return None,
+    })
+}
+
+/// Whether it is of a client's session. An operator's requests wait for nothing.
+fn is_ordered(event: &Event) -> bool {
+    match event {
+        Event::Request { request, .. } => !matches!(request.body, RequestBody::Admin(_)),
+        Event::TracedRequest(_) | Event::SessionClosed { .. } => true,
+        _ => false,
+    }
+}
+
+fn request_of(event: &mut Event) -> Option<&mut Request> {
+    match event {
+        Event::Request { request, .. } => Some(request),
+        Event::TracedRequest(traced) => Some(&mut traced.request),
+        _ => None,
+    }
+}
+
+fn needs(topology: &ShardTopology, event: &Event) -> Option<Needs> {
+    if let Event::Peer { message, .. } = event { needs_of_message(topology, message) } else { None }
+}

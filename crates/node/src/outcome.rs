@@ -1,0 +1,67 @@
+//! The results that a part reports to the parts above it, which it can't call.
+
+use bytes::Bytes;
+use quorate_coordinator::{Origin, PageReply, ReadHandle, ReadReply, WriteResult};
+use quorate_store::Ticket;
+use quorate_store::log::PartitionMark;
+use quorate_types::{BucketId, KeyspaceId, Mono, PartitionId, Refusal, Timestamp, Token, TruncationMark};
+use quorate_wire::{Admin, Promise};
+
+use crate::cross_shard::ActiveTopology;
+use crate::waiter::{ReadKind, Waiter};
+
+/// Something that happened in one part and concerns another. The shard passes it on before its next step.
+#[derive(Debug)]
+pub(crate) enum Outcome {
+    /// The local replica answered a read of the coordinator that had to wait.
+    Read(ReadReply),
+    /// The local replica answered a page read of the coordinator.
+    Page(PageReply),
+    /// The local replica answered a proposal of the coordinator.
+    Voted(ReadHandle, Result<Promise, Refusal>),
+    /// A truncation was applied to the store.
+    Truncated(KeyspaceId, TruncationMark),
+    /// The promise for this key has been open for so long that this shard must finish its round.
+    RoundAbandoned(KeyspaceId, Token, Bytes),
+    /// An operator's request arrived, with this deadline.
+    Admin(Origin, Box<Admin>, Mono),
+    /// An incomplete partition was pulled from all its other replicas.
+    Pulled(PartitionId),
+    /// The last transfer ended, or the last surplus bucket was dropped.
+    Progressed,
+    /// No member holds an older write as a stand-in.
+    HandedOver(Timestamp),
+    /// Every background job gets this.
+    Job(JobResult),
+}
+
+/// A result that background jobs may wait for. Each job ignores those that don't concern it.
+#[derive(Debug)]
+pub(crate) enum JobResult {
+    /// The shard was created with the topology that the cluster agreed on.
+    Started,
+    /// The store has loaded its last partition.
+    Loaded,
+    /// The active topology has replaced this one.
+    TopologyReplaced(ActiveTopology),
+    /// A job's write has ended.
+    Written(Waiter, WriteResult),
+    /// A job's read will not be answered.
+    Unanswered(ReadKind),
+    /// The values of a read from disk are in memory during this call.
+    Fetched(Ticket),
+    /// The seal with this ticket is durable, and everything before it is applied.
+    Sealed(u64),
+    /// A partition may be purged.
+    PurgeAgreed(PartitionMark),
+    /// A purge was applied, and dropped this many records.
+    Purged(usize),
+    /// The last record of a transfer is durable.
+    Transferred(BucketId),
+    /// This node is no longer a replica of the bucket.
+    MovedAway(BucketId),
+    /// A bucket was removed from the store.
+    Dropped(BucketId),
+    /// The replica accepted a write as a stand-in, as record `sequence` of the log.
+    StoodIn { bucket: BucketId, stamp: Timestamp, sequence: u64 },
+}

@@ -1,0 +1,242 @@
+//! The other nodes as this shard sees them: the links to their shards, whether they are alive, and how full they are.
+//!
+//! Each side dials its own links and sends its requests only on those, so an answer proves that both directions work. The
+//! writes of a tick leave as one numbered batch per link, and are acknowledged by that number. For example, if a link is
+//! reset while batch 7 is unacknowledged, each write in it ends as lost and its coordinator stores a hint. The batch is not
+//! sent again, because the peer may have executed it.
+
+pub(crate) mod inbound;
+pub(crate) mod links;
+pub(crate) mod liveness;
+pub(crate) mod outbound;
+mod rooms;
+
+use std::time::Duration;
+
+use quorate_coordinator::{IfBehind, Liveness};
+use quorate_membership::Topology;
+use quorate_types::{NodeId, Now, PartitionId, Refusal, Trace, crash_point};
+use quorate_wire::{PROTOCOL_CHANGES, PROTOCOL_REPAIR, PROTOCOL_TOPOLOGY, PeerMessage, Room, Traced};
+
+use self::inbound::Inbound;
+use self::links::Links;
+use self::liveness::FailureDetector;
+use self::outbound::{Outbound, Settled};
+use self::rooms::PeerRooms;
+use crate::config::ShardConfig;
+use crate::effects::Effects;
+use crate::event::{Direction, LinkId, LinkLoss, LinkPeer};
+use crate::topology::ShardTopology;
+use crate::waiter::{PendingRead, ReadKind, Waiter};
+
+/// The links of a shard, and what they show about the nodes at their other ends.
+#[derive(Debug)]
+pub(crate) struct Peers {
+    links: Links,
+    detector: FailureDetector,
+    rooms: PeerRooms,
+}
+
+/// A read for a replica on another node.
+#[derive(Clone, Copy)]
+pub(crate) struct RemoteRead {
+    pub(crate) to: NodeId,
+    pub(crate) partition: PartitionId,
+    pub(crate) if_behind: IfBehind,
+    pub(crate) sent: PendingRead,
+    pub(crate) trace: Option<Trace>,
+}
+
+type ByPeer<T> = Vec<(NodeId, T)>;
+
+impl Liveness for Peers {
+    fn is_alive(&self, node: NodeId) -> bool {
+        self.detector.is_alive(node)
+    }
+
+    /// `None`: the coordinator measures its own reads, queueing on this side included, which pings do not show.
+    fn read_p99(&self, _: NodeId) -> Option<Duration> {
+        None
+    }
+}
+
+impl Peers {
+    pub(crate) fn new(config: &ShardConfig, topology: &Topology) -> Peers {
+        let members = topology.members().iter().map(|member| member.node);
+        let detector = FailureDetector::new(config.node, members, config.liveness);
+        Peers { links: Links::default(), detector, rooms: PeerRooms::default() }
+    }
+
+    pub(crate) fn is_alive(&self, node: NodeId) -> bool {
+        self.detector.is_alive(node)
+    }
+
+    pub(crate) fn links(&self) -> &Links {
+        &self.links
+    }
+
+    pub(crate) fn detector(&self) -> &FailureDetector {
+        &self.detector
+    }
+
+    /// For the shard, which passes on the events that concern only liveness and clocks.
+    pub(crate) fn detector_mut(&mut self) -> &mut FailureDetector {
+        &mut self.detector
+    }
+
+    pub(crate) fn rooms(&self) -> &PeerRooms {
+        &self.rooms
+    }
+
+    pub(crate) fn inbound(&mut self, link: LinkId) -> Option<&mut Inbound> {
+        self.links.inbound(link)
+    }
+
+    pub(crate) fn outbound(&mut self, link: LinkId) -> Option<&mut Outbound<Waiter>> {
+        self.links.outbound(link)
+    }
+
+    /// Refuses a `feature` that a member may not know. If all run this release, the founding is a matter of milliseconds.
+    pub(crate) fn check_protocol(&self, topology: &ShardTopology, feature: &str) -> Result<(), Refusal> {
+        let topology = topology.current();
+        let older = self.links.older_than(PROTOCOL_CHANGES, topology).and_then(|node| topology.member(node));
+        let unseen = || topology.members().iter().find(|member| !self.detector.is_alive(member.node));
+        let Some(member) = older.or_else(|| (!topology.is_founded()).then(unseen)?) else { return Ok(()) };
+        Err(Refusal::Unsupported {
+            what: format!(
+                "{feature} until all nodes have run this release together; start or upgrade {}",
+                member.name
+            ),
+        })
+    }
+
+    /// `refusal`, translated for peers that speak an older protocol.
+    pub(crate) fn refusal_for(&self, link: LinkId, refusal: Refusal) -> Refusal {
+        let since =
+            if matches!(refusal, Refusal::Promised { .. }) { PROTOCOL_CHANGES } else { PROTOCOL_REPAIR };
+        if self.links.inbound_speaks(link, since) { refusal } else { refusal.for_older() }
+    }
+
+    /// Sends what was batched in this tick: per link one batch of writes, acknowledgements and a ping.
+    pub(crate) fn flush(&mut self, now: Now, credit_bytes: u32, out: &mut Effects) {
+        for (link, outbound) in self.links.all_outbound() {
+            outbound.flush(now.mono, link, &mut out.sends);
+        }
+        for (link, inbound) in self.links.all_inbound() {
+            if let Some(acks) = inbound.take_acks(credit_bytes) {
+                crash_point!("peer.acks_sent");
+                out.sends.push((link, PeerMessage::Acks(acks)));
+            }
+        }
+        self.detector.pings(self.detector.by_own_clock(now), &mut out.sends);
+    }
+
+    pub(crate) fn on_ping(
+        &mut self,
+        now: Now,
+        link: LinkId,
+        (number, wall_ms): (u64, u64),
+        out: &mut Effects,
+    ) {
+        if let Some(inbound) = self.links.inbound(link) {
+            inbound.last_ping = Some((now.mono, wall_ms));
+            self.detector.on_ping(now.mono, inbound.peer, wall_ms);
+        }
+        let wall_ms = self.detector.by_own_clock(now).wall_ms;
+        out.sends.push((link, PeerMessage::Pong { number, wall_ms }));
+    }
+
+    pub(crate) fn outbound_to(
+        &mut self,
+        node: NodeId,
+        partition: PartitionId,
+    ) -> Option<&mut Outbound<Waiter>> {
+        Some(self.links.to(node, partition)?.1)
+    }
+
+    /// Registers a link. Returns the links that it replaces, or `None` if the link is refused.
+    pub(crate) fn add_link(
+        &mut self,
+        now: Now,
+        topology: &ShardTopology,
+        link: LinkId,
+        peer: LinkPeer,
+        direction: Direction,
+    ) -> Option<Vec<LinkId>> {
+        // A caller that is no member may bring a newer topology, or need ours.
+        let may_be_other =
+            matches!(direction, Direction::InboundSpeaking { protocol } if protocol >= PROTOCOL_TOPOLOGY);
+        if !(self.detector.knows(peer.node) || may_be_other) || peer.shard >= peer.shards {
+            return None;
+        }
+        crash_point!("link.up");
+        let Direction::Outbound { epoch, protocol } = direction else {
+            self.links.up_inbound(link, peer.node, direction.protocol());
+            return Some(Vec::new());
+        };
+        self.detector.on_outbound_up(now.mono, link, peer);
+        Some(self.links.up(link, peer, epoch, protocol, topology.current().tag()))
+    }
+
+    /// Forgets a link. Returns its requests in flight, if this shard dialled it.
+    pub(crate) fn remove_link(&mut self, now: Now, link: LinkId, why: LinkLoss) -> Option<Outbound<Waiter>> {
+        self.detector.on_link_down(now.mono, link, why);
+        self.rooms.remove(link);
+        self.links.down(link)
+    }
+
+    /// Something arrived on `link`. If that is an inbound link, returns its peer, which is dialled if it counts as down.
+    pub(crate) fn on_inbound(&mut self, now: Now, link: LinkId, out: &mut Effects) -> Option<NodeId> {
+        let peer = self.links.inbound_peer(link)?;
+        if self.detector.on_inbound_message(now.mono, peer) {
+            out.redial.push(peer);
+        }
+        Some(peer)
+    }
+
+    pub(crate) fn on_room(&mut self, link: LinkId, peer: NodeId, room: Room) {
+        self.rooms.insert(link, peer, room);
+    }
+
+    /// Tags further requests with a new topology.
+    pub(crate) fn set_tag(&mut self, now: Now, tag: u64) {
+        self.links.all_outbound().for_each(|(_, outbound)| outbound.set_tag(now.mono, tag));
+    }
+
+    /// Removes and returns the reads and the writes that were not answered in time.
+    pub(crate) fn expire(&mut self, now: Now) -> (ByPeer<PendingRead>, ByPeer<Settled<Waiter>>) {
+        let (mut reads, mut writes, mut of_link) = (Vec::new(), Vec::new(), Vec::new());
+        for (_, link) in self.links.all_outbound() {
+            reads.extend(link.expire(now.mono, &mut of_link).into_iter().map(|read| (link.node(), read)));
+            writes.extend(of_link.drain(..).map(|write| (link.node(), write)));
+        }
+        (reads, writes)
+    }
+
+    /// Sends the request that `message` makes of an id and a topology tag. Returns whether there was a link for it.
+    #[must_use]
+    pub(crate) fn ask(
+        &mut self,
+        read: RemoteRead,
+        message: impl FnOnce(u64, u64) -> PeerMessage,
+        out: &mut Effects,
+    ) -> bool {
+        let RemoteRead { to, partition, if_behind, sent, trace } = read;
+        let Some((link, outbound)) = self.links.to(to, partition) else { return false };
+        let trace = trace.filter(|_| outbound.takes_traces());
+        let id = outbound.on_read_sent(sent);
+        // The complement of the tag marks that all replicas are read, so that an incomplete one answers too.
+        // Older peers are never incomplete.
+        let is_marked = if_behind == IfBehind::Answer && outbound.speaks(PROTOCOL_REPAIR);
+        let request = message(id, if is_marked { !outbound.tag() } else { outbound.tag() });
+        let traces = trace.map_or_else(Vec::new, |trace| vec![(0, trace)]);
+        out.sends.push((link, Traced::message(traces, request)));
+        true
+    }
+
+    /// Read `id` of `link` is answered. Returns the peer and who waits for it, unless it has ended before.
+    pub(crate) fn take_read(&mut self, link: LinkId, id: u64) -> Option<(NodeId, ReadKind)> {
+        let outbound = self.links.outbound(link)?;
+        Some((outbound.node(), outbound.on_read_answered(id)?))
+    }
+}

@@ -1,0 +1,278 @@
+//! Records between the log and the store: applied in log order once the log is durable.
+//!
+//! Invariants:
+//! - a record is applied only when it and everything before it is durable;
+//! - sequence numbers have no gaps, so the position of an entry gives its number;
+//! - after [`LogQueue::fail`] nothing is appended, and nothing that waited is applied.
+
+use std::collections::VecDeque;
+
+use bytes::Bytes;
+use quorate_coordinator::ReadHandle;
+use quorate_store::log::{
+    self, KIND_CLOCK_CEILING, KIND_DROP, KIND_MUTATION, KIND_PURGE, KIND_SEAL, KIND_TRUNCATION, KIND_VOTE,
+    PartitionMark,
+};
+use quorate_types::{BucketId, KeyedRecord, KeyspaceId, Record, Refusal, Timestamp, Token, TruncationMark};
+
+use crate::effects::LogBuffer;
+use crate::waiter::{Mutation, ReplyTo, Waiter};
+
+/// An entry between the log and the store.
+#[derive(Debug)]
+pub(crate) enum Entry {
+    Mutation(Mutation),
+    Vote(Box<PendingVote>),
+    /// The truncation of a keyspace.
+    Truncation(KeyspaceId, TruncationMark),
+    /// The seal of a partition, with anti-entropy's ticket for it.
+    Seal(u64),
+    /// The purge of a partition.
+    Purge(PartitionMark),
+    /// The last record of the transfer of a bucket.
+    Transferred(BucketId),
+    /// The drop of a bucket.
+    Drop(BucketId),
+    /// A clock ceiling.
+    Ceiling,
+}
+
+/// The entries that were handed to the log and are not applied yet.
+#[derive(Debug)]
+pub(crate) struct LogQueue {
+    entries: VecDeque<Entry>,
+    /// The sequence number of the first entry.
+    first: u64,
+    durable: u64,
+    /// The sum of [`Entry::bytes`].
+    bytes: usize,
+    /// Once the log has failed: the last record that was applied.
+    failed: Option<u64>,
+}
+
+impl Entry {
+    /// The bytes of its key and value.
+    fn bytes(&self) -> usize {
+        match self {
+            Entry::Mutation(mutation) => mutation.write.bytes(),
+            Entry::Vote(vote) => vote.bytes(),
+            _ => 0,
+        }
+    }
+
+    /// The record that it merges into the store, after the key that it is for.
+    #[inline]
+    pub(super) fn record(&self) -> Option<(&KeyedRecord, &Record)> {
+        match self {
+            Entry::Mutation(Mutation { write, .. }) => Some((write, &write.record)),
+            Entry::Vote(pending) => Some((&pending.vote, pending.record.as_ref()?)),
+            _ => None,
+        }
+    }
+
+    fn mutation(&self) -> Option<&Mutation> {
+        if let Entry::Mutation(mutation) = self { Some(mutation) } else { None }
+    }
+}
+
+impl LogQueue {
+    pub(crate) fn new() -> LogQueue {
+        LogQueue { entries: VecDeque::new(), first: 1, durable: 0, bytes: 0, failed: None }
+    }
+
+    /// The number of the next record.
+    pub(crate) fn next_sequence(&self) -> u64 {
+        self.first + self.entries.len() as u64
+    }
+
+    /// Appends a mutation. Not after a failure.
+    pub(crate) fn append(&mut self, mutation: Mutation, log: &mut LogBuffer) {
+        debug_assert!(!self.has_failed(), "checked by the caller");
+        let KeyedRecord { keyspace, key, record, .. } = &mutation.write;
+        log.push(self.next_sequence(), KIND_MUTATION, |out| {
+            log::encode_mutation(out, *keyspace, key, record);
+        });
+        self.bytes += mutation.write.bytes();
+        self.entries.push_back(Entry::Mutation(mutation));
+    }
+
+    /// Appends a vote, durable under every policy. Not after a failure.
+    pub(crate) fn append_vote(&mut self, pending: Box<PendingVote>, log: &mut LogBuffer) {
+        debug_assert!(!self.has_failed(), "checked by the caller");
+        let KeyedRecord { keyspace, key, record: vote, .. } = &pending.vote;
+        log.push_durable(self.next_sequence(), KIND_VOTE, |out| {
+            log::encode_vote(out, *keyspace, key, vote, pending.record.as_ref());
+        });
+        self.bytes += pending.bytes();
+        self.entries.push_back(Entry::Vote(pending));
+    }
+
+    /// Appends the seal of a partition. Not after a failure.
+    pub(crate) fn append_seal(&mut self, mark: PartitionMark, ticket: u64, log: &mut LogBuffer) {
+        debug_assert!(!self.has_failed(), "checked by the caller");
+        log.push(self.next_sequence(), KIND_SEAL, |out| log::encode_partition_mark(out, mark));
+        self.entries.push_back(Entry::Seal(ticket));
+    }
+
+    /// Appends the purge of a partition. Not after a failure.
+    pub(crate) fn append_purge(&mut self, mark: PartitionMark, log: &mut LogBuffer) {
+        debug_assert!(!self.has_failed(), "checked by the caller");
+        log.push(self.next_sequence(), KIND_PURGE, |out| log::encode_partition_mark(out, mark));
+        self.entries.push_back(Entry::Purge(mark));
+    }
+
+    /// Appends the seal that ends a transfer, durable under every policy. Not after a failure.
+    pub(crate) fn append_transferred(&mut self, mark: PartitionMark, log: &mut LogBuffer) {
+        debug_assert!(!self.has_failed(), "checked by the caller");
+        log.push_durable(self.next_sequence(), KIND_SEAL, |out| log::encode_partition_mark(out, mark));
+        self.entries
+            .push_back(Entry::Transferred(BucketId { keyspace: mark.keyspace, partition: mark.partition }));
+    }
+
+    /// Appends the drop of a bucket, durable under every policy. Not after a failure.
+    pub(crate) fn append_drop(&mut self, bucket: BucketId, log: &mut LogBuffer) {
+        debug_assert!(!self.has_failed(), "checked by the caller");
+        log.push_durable(self.next_sequence(), KIND_DROP, |out| log::encode_drop(out, bucket));
+        self.entries.push_back(Entry::Drop(bucket));
+    }
+
+    /// Appends a ceiling of the clock, durable under every policy. Not after a failure.
+    pub(crate) fn append_ceiling(&mut self, ceiling: Timestamp, log: &mut LogBuffer) {
+        debug_assert!(!self.has_failed(), "checked by the caller");
+        log.push_durable(self.next_sequence(), KIND_CLOCK_CEILING, |out| log::encode_ceiling(out, ceiling));
+        self.entries.push_back(Entry::Ceiling);
+    }
+
+    /// Appends the truncation of a keyspace. Not after a failure.
+    pub(crate) fn append_truncation(
+        &mut self,
+        keyspace: KeyspaceId,
+        mark: TruncationMark,
+        log: &mut LogBuffer,
+    ) {
+        debug_assert!(!self.has_failed(), "checked by the caller");
+        log.push(self.next_sequence(), KIND_TRUNCATION, |out| log::encode_truncation(out, keyspace, mark));
+        self.entries.push_back(Entry::Truncation(keyspace, mark));
+    }
+
+    /// The bucket of each write and vote that is not applied yet.
+    pub(crate) fn pending_buckets(&self) -> impl Iterator<Item = BucketId> {
+        self.entries.iter().filter_map(|entry| match entry {
+            Entry::Vote(pending) => Some(pending.vote.bucket()),
+            entry => Some(entry.mutation()?.write.bucket()),
+        })
+    }
+
+    /// The log is durable up to `through`.
+    pub(crate) fn on_logged(&mut self, through: u64) {
+        assert!(through < self.next_sequence(), "record {through} was never appended");
+        self.durable = self.durable.max(through);
+    }
+
+    /// The keys of the next durable mutations, at most `count`, to prefetch them.
+    pub(crate) fn places_ahead(&self, count: usize) -> impl Iterator<Item = (KeyspaceId, Token)> + Clone {
+        let durable = ((self.durable + 1).saturating_sub(self.first) as usize).min(count);
+        self.entries
+            .iter()
+            .take(durable)
+            .filter_map(Entry::mutation)
+            .map(|mutation| (mutation.write.keyspace, mutation.write.token))
+    }
+
+    /// The next durable entry in log order.
+    pub(crate) fn next_durable(&mut self) -> Option<Entry> {
+        if !self.has_durable() {
+            return None;
+        }
+        self.first += 1;
+        let entry = self.entries.pop_front().expect("durable records were appended");
+        self.bytes -= entry.bytes();
+        Some(entry)
+    }
+
+    /// Whether [`LogQueue::next_durable`] has an entry.
+    pub(crate) fn has_durable(&self) -> bool {
+        self.first <= self.durable
+    }
+
+    /// The entry that was just handed out could not be applied: it is the next one again.
+    pub(crate) fn put_back(&mut self, entry: Entry) {
+        self.first -= 1;
+        self.bytes += entry.bytes();
+        self.entries.push_front(entry);
+    }
+
+    /// The log failed. Returns who waited for its records.
+    pub(crate) fn fail(&mut self) -> Vec<Waiter> {
+        self.failed = Some(self.applied_through());
+        (self.first, self.bytes) = (self.next_sequence(), 0);
+        let entries = std::mem::take(&mut self.entries);
+        entries.iter().filter_map(Entry::mutation).map(|mutation| mutation.waiter).collect()
+    }
+
+    /// Whether the log failed.
+    pub(crate) fn has_failed(&self) -> bool {
+        self.failed.is_some()
+    }
+
+    /// Refuses if the log failed.
+    pub(crate) fn check_running(&self) -> Result<(), Refusal> {
+        if self.has_failed() { Err(Refusal::LogFailed) } else { Ok(()) }
+    }
+
+    /// The bytes of the keys and values that are not applied yet.
+    pub(crate) fn bytes(&self) -> usize {
+        self.bytes
+    }
+
+    /// The last record that is applied, or is being applied.
+    pub(crate) fn applied_through(&self) -> u64 {
+        self.failed.unwrap_or(self.first - 1)
+    }
+
+    /// Records that wait for the log.
+    pub(crate) fn len(&self) -> usize {
+        self.entries.len()
+    }
+}
+
+/// A vote that waits for the log.
+#[derive(Debug)]
+pub(crate) struct PendingVote {
+    /// The key with its [`KeyVote`].
+    pub(crate) vote: KeyedRecord,
+    pub(crate) record: Option<Record>,
+    pub(crate) waiter: VoteWaiter,
+}
+
+impl PendingVote {
+    pub(crate) fn bytes(&self) -> usize {
+        self.vote.bytes() + value_bytes(self.record.as_ref())
+    }
+}
+
+#[derive(Clone, Copy, Debug)]
+pub(crate) enum VoteWaiter {
+    Proposer(ReplyTo<ReadHandle>),
+    Pull(u64),
+    Nobody,
+}
+
+pub(super) fn value_bytes(record: Option<&Record>) -> usize {
+    record.and_then(|record| record.value.as_ref()).map_or(0, Bytes::len)
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn records_that_a_failed_log_drops_do_not_count_as_applied() {
+        let (mut queue, mut log) = (LogQueue::new(), LogBuffer::default());
+        (1..=3).for_each(|ceiling| queue.append_ceiling(Timestamp(ceiling), &mut log));
+        queue.on_logged(2);
+        assert!(queue.next_durable().is_some());
+        queue.fail();
+        assert_eq!((queue.applied_through(), queue.has_durable()), (1, false));
+    }
+}

@@ -1,0 +1,236 @@
+//! Checks the reads and writes that other nodes coordinate, and passes them to the store or the log.
+//!
+//! Invariants:
+//! - a write is logged only after every check. One that fails a check gets a refusal with its reason and is never
+//!   acknowledged; the same holds for a client's write that is older than the record of its key;
+//! - hints and repairs are never refused for their timestamp and never advance the clock;
+//! - work for other coordinators has its own limits, so that neither side starves the other.
+
+use quorate_coordinator::{PageAsk, WriteResult};
+use quorate_types::limits::VALUE_BYTES_MAX;
+use quorate_types::{
+    BucketId, KeyedRecord, KeyspaceId, Mono, NodeId, PartitionId, RecordKind, Refusal, crash_point, mutant,
+    rarely,
+};
+use quorate_wire::{PROTOCOL_ORDER, PageResult, PeerMessage, Purpose, ReadResult, WriteBatch};
+
+use super::LocalReplica;
+use super::order::Sender;
+use super::reads::{LocalPage, LocalRead};
+use crate::checks::{check_key, check_value, has_value, overloaded, wrong_shard};
+use crate::config::ShardConfig;
+use crate::context::Context;
+use crate::event::LinkId;
+use crate::peers::Peers;
+use crate::peers::inbound::Arrival;
+use crate::peers::outbound::write_bytes;
+use crate::report::traces::SpanKey;
+use crate::span::SpanKind;
+use crate::topology::ShardTopology;
+use crate::waiter::{Mutation, PeerWrite, ReplyTo, Waiter};
+
+impl LocalReplica {
+    /// A peer's [`PeerMessage::ReadPage`].
+    pub(crate) fn on_page_request(
+        &mut self,
+        cx: &mut Context,
+        link: LinkId,
+        peer: NodeId,
+        message: PeerMessage,
+    ) {
+        let PeerMessage::ReadPage {
+            id,
+            ring_hash,
+            keyspace,
+            partition,
+            start,
+            limit,
+            bytes_max,
+            time_left_ms,
+        } = message
+        else {
+            return;
+        };
+        cx.counters.peer_reads += 1;
+        let (tag, if_behind) = cx.topology.decode_tag(ring_hash);
+        let span = cx.report.peer_span(peer, 0, SpanKind::Page, keyspace, partition.first_token());
+        if let Err(why) = self.check_peer_request(cx.topology, tag, keyspace, partition, time_left_ms) {
+            cx.report.refuse_span(span, &why);
+            return cx
+                .out
+                .sends
+                .push((link, PeerMessage::PageReply { id, result: PageResult::Refused(why) }));
+        }
+        let (config, reply) = (&cx.config.coordinator, ReplyTo::Link(link, id));
+        let (limit, bytes_max) = (limit.min(config.page_entries_max), bytes_max.min(config.page_bytes_max));
+        let ask = PageAsk { keyspace, partition, start, limit, bytes_max, if_behind, deadline: Mono(0) };
+        cx.report.begin_span(cx.now, SpanKey::Page(reply), span);
+        self.read_page(cx, LocalPage { ask, reply });
+    }
+
+    /// Executes a batch of writes, unless it arrived before. Returns whether it did.
+    pub(crate) fn on_writes(&mut self, cx: &mut Context, link: LinkId, batch: WriteBatch) -> bool {
+        let WriteBatch { epoch, batch, ring_hash, writes } = batch;
+        let Some(inbound) = cx.peers.inbound(link) else { return false };
+        let peer = inbound.peer;
+        let sender = if inbound.protocol >= PROTOCOL_ORDER { Sender::Current } else { Sender::Older };
+        let arrival = inbound.on_batch(epoch, batch, writes.len());
+        if arrival != Arrival::Execute {
+            cx.counters.peer_batches_duplicate += u64::from(arrival == Arrival::Duplicate);
+            cx.counters.peer_batches_too_old += u64::from(arrival == Arrival::TooOld);
+            return false;
+        }
+        cx.counters.peer_writes += writes.len() as u64;
+        let acknowledge = |peers: &mut Peers| {
+            if let Some(inbound) = peers.inbound(link) {
+                inbound.on_applied(epoch, batch);
+            }
+        };
+        for (index, write) in (0..).zip(writes) {
+            let (purpose, time_left_ms, token) =
+                (write.purpose, write.time_left_ms, cx.topology.ring().token(&write.key));
+            let write = write.keyed(token);
+            let bytes = write_bytes(&write);
+            let waiter = Waiter::Peer(PeerWrite { link, epoch, batch, index, bytes: bytes as u32 });
+            let mutation = Mutation { write, purpose, waiter };
+            let span = cx.report.peer_span(peer, index, purpose.into(), mutation.write.keyspace, token);
+            match self.check_write(cx, (peer, sender), ring_hash, &mutation, time_left_ms) {
+                Ok(false) => acknowledge(cx.peers),
+                Ok(true) => {
+                    self.backlog.peer_writes += 1;
+                    self.backlog.peer_bytes += bytes;
+                    cx.report.begin_span(cx.now, SpanKey::Write(waiter), span);
+                    let KeyedRecord { keyspace, key, record, .. } = &mutation.write;
+                    mutant!(MemoryBeforeLog => self.store.apply(*keyspace, token, key, record).ready());
+                    self.log.append(mutation, &mut cx.out.log);
+                    crash_point!("peer.queued");
+                    mutant!(AckBeforeDurable => acknowledge(cx.peers));
+                }
+                Err(why) => {
+                    cx.counters.peer_writes_refused += 1;
+                    cx.report.refuse_span(span, &why);
+                    let why = cx.peers.refusal_for(link, why);
+                    if let Some(inbound) = cx.peers.inbound(link) {
+                        mutant!(RefusedIsAcked => { inbound.on_applied(epoch, batch); continue });
+                        inbound.on_refused(epoch, batch, index, why);
+                    }
+                }
+            }
+        }
+        true
+    }
+
+    /// A peer's write has a result.
+    pub(crate) fn on_peer_write_settled(&mut self, peers: &mut Peers, write: PeerWrite, result: WriteResult) {
+        self.backlog.peer_writes -= 1;
+        self.backlog.peer_bytes -= write.bytes as usize;
+        let Some(inbound) = peers.inbound(write.link) else { return };
+        match result {
+            WriteResult::Acked => inbound.on_applied(write.epoch, write.batch),
+            WriteResult::Refused(why) => inbound.on_refused(write.epoch, write.batch, write.index, why),
+            WriteResult::Lost => {}
+        }
+    }
+
+    fn check_write(
+        &mut self,
+        cx: &mut Context,
+        (peer, sender): (NodeId, Sender),
+        tag: u64,
+        mutation: &Mutation,
+        time_left_ms: u32,
+    ) -> Result<bool, Refusal> {
+        let Mutation { write, purpose, .. } = mutation;
+        self.check_disk(cx.counters, || has_value(&write.record))?;
+        cx.counters.peer_writes_expired += u64::from(time_left_ms == 0);
+        self.check_peer_request(cx.topology, tag, write.keyspace, write.token.partition(), time_left_ms)?;
+        check_key(write.key.len())?;
+        check_size(cx.config, mutation)?;
+        self.check_peer_limits(cx, write_bytes(write))?;
+        if matches!(purpose, Purpose::Write | Purpose::StandIn) {
+            cx.clock.check_stamp(cx.now, cx.peers, cx.counters, peer, write.record.version)?;
+        }
+        let admitted =
+            self.check_promise(write, *purpose).and_then(|()| self.should_log(cx, write, *purpose));
+        self.check_order(cx, write, *purpose, sender, admitted)
+    }
+
+    pub(super) fn check_peer_limits(&self, cx: &mut Context, bytes: usize) -> Result<(), Refusal> {
+        let limits = &cx.config.limits;
+        if self.backlog.peer_writes >= limits.peer_requests_max || rarely!("peer.overloaded") {
+            cx.counters.limit_peer_requests += 1;
+            return Err(overloaded("peer_requests_max"));
+        }
+        if self.backlog.peer_writes > 0 && self.backlog.peer_bytes + bytes > limits.peer_bytes_max {
+            cx.counters.limit_peer_bytes += 1;
+            return Err(overloaded("peer_bytes_max"));
+        }
+        Ok(())
+    }
+
+    /// Refuses a request that this shard may not answer, or not in time.
+    pub(crate) fn check_peer_request(
+        &self,
+        topology: &ShardTopology,
+        tag: u64,
+        keyspace: KeyspaceId,
+        partition: PartitionId,
+        time_left_ms: u32,
+    ) -> Result<(), Refusal> {
+        if self.is_ending() {
+            return Err(Refusal::ShuttingDown);
+        }
+        if time_left_ms == 0 {
+            return Err(Refusal::DeadlinePassed);
+        }
+        if !topology.owns(partition) {
+            return Err(wrong_shard());
+        }
+        topology.check_tag(tag, BucketId { keyspace, partition })
+    }
+
+    /// The credit of each sender of hints: an eighth of the free bytes.
+    pub(crate) fn credit_bytes(&self, config: &ShardConfig) -> u32 {
+        let free = config.limits.peer_bytes_max.saturating_sub(self.backlog.peer_bytes);
+        u32::try_from(free / 8).unwrap_or(u32::MAX)
+    }
+
+    /// A peer's [`PeerMessage::Read`].
+    pub(crate) fn on_read_request(
+        &mut self,
+        cx: &mut Context,
+        link: LinkId,
+        peer: NodeId,
+        message: PeerMessage,
+    ) {
+        let PeerMessage::Read { id, ring_hash, keyspace, key, full, time_left_ms } = message else { return };
+        cx.counters.peer_reads += 1;
+        let (tag, if_behind) = cx.topology.decode_tag(ring_hash);
+        let (token, reply) = (cx.topology.ring().token(&key), ReplyTo::Link(link, id));
+        let span = cx.report.peer_span(peer, 0, SpanKind::Read, keyspace, token);
+        let checked = self.check_peer_request(cx.topology, tag, keyspace, token.partition(), time_left_ms);
+        if let Err(why) = check_key(key.len()).and(checked) {
+            cx.report.refuse_span(span, &why);
+            return cx
+                .out
+                .sends
+                .push((link, PeerMessage::ReadReply { id, result: ReadResult::Refused(why) }));
+        }
+        cx.report.begin_span(cx.now, SpanKey::Read(reply), span);
+        self.queue_read(LocalRead { keyspace, token, key, full, if_behind, reply });
+    }
+}
+
+/// `value_bytes_max` applies to new writes only: hints and repairs carry values that a coordinator has accepted.
+fn check_size(config: &ShardConfig, mutation: &Mutation) -> Result<(), Refusal> {
+    let bytes = mutation.write.record.value.as_ref().map_or(0, bytes::Bytes::len);
+    match mutation.purpose {
+        Purpose::Write | Purpose::StandIn if mutation.write.record.kind() == RecordKind::Plain => {
+            check_value(config, bytes)
+        }
+        _ if bytes > VALUE_BYTES_MAX => {
+            Err(Refusal::ValueTooLarge { bytes: bytes as u64, bytes_max: VALUE_BYTES_MAX as u64 })
+        }
+        _ => Ok(()),
+    }
+}

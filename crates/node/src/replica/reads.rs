@@ -1,0 +1,305 @@
+//! Reads of keys and pages from the local store, for this shard's coordinator and for peers.
+//!
+//! The reads of a tick are answered together at its end, so that their memory can be prefetched. A read of a value on disk
+//! waits under a ticket while the shard goes on, and begins again when the value has arrived.
+
+use std::collections::BTreeMap;
+
+use bytes::Bytes;
+use quorate_coordinator::{IfBehind, PageAsk, PageHandle, PageReply, ReadHandle, ReadReply};
+use quorate_store::{Access, Fetched, LostValue, Page, Ticket};
+use quorate_types::{BucketId, KeyVote, KeyspaceId, PageStart, Record, Refusal, Token, crash_point, mutant};
+use quorate_wire::{
+    ChainedRecord, FullIf, PROTOCOL_CHANGES, PROTOCOL_TOPOLOGY, PageResult, PeerMessage, ReadDigest,
+    ReadResult,
+};
+
+use super::log_queue::PendingVote;
+use super::{LocalReplica, READ_AHEAD, Stall};
+use crate::checks::overloaded;
+use crate::context::Context;
+use crate::counters::NodeCounters;
+use crate::outcome::Outcome;
+use crate::report::traces::SpanKey;
+use crate::waiter::ReplyTo;
+
+/// Most reads of a shard that wait for the disk.
+const DISK_READS_MAX: usize = 65_536;
+
+/// The queue keeps its memory for this many reads between ticks.
+const QUEUED_KEPT: usize = 1_024;
+
+/// A read of the local store.
+#[derive(Clone, Debug)]
+pub(crate) struct LocalRead {
+    pub(crate) keyspace: KeyspaceId,
+    pub(crate) token: Token,
+    pub(crate) key: Bytes,
+    pub(crate) full: FullIf,
+    pub(crate) if_behind: IfBehind,
+    pub(crate) reply: ReplyTo<ReadHandle>,
+}
+
+/// A page read of the local store.
+#[derive(Clone, Debug)]
+pub(crate) struct LocalPage {
+    pub(crate) ask: PageAsk,
+    pub(crate) reply: ReplyTo<PageHandle>,
+}
+
+/// An operation that waits for the store.
+#[derive(Debug)]
+pub(super) enum Waiting {
+    Read(LocalRead),
+    Page(LocalPage),
+    Promise(Box<PendingVote>),
+}
+
+/// The reads that are not answered yet.
+#[derive(Debug, Default)]
+pub(super) struct Reads {
+    /// The reads of this tick.
+    queued: Vec<LocalRead>,
+    /// Operations that wait for a value from disk.
+    pub(super) waiting: BTreeMap<Ticket, Waiting>,
+    /// Reads that wait for a missed truncation, or until this node's disk is verified.
+    held_back: Vec<Waiting>,
+}
+
+impl LocalReplica {
+    /// Queues a read until the end of the tick.
+    pub(crate) fn queue_read(&mut self, read: LocalRead) {
+        self.reads.queued.push(read);
+    }
+
+    /// The result of a read, or `None` if it waits.
+    #[inline]
+    fn read(&mut self, cx: &mut Context, read: &LocalRead) -> Option<ReadResult> {
+        if self.is_mark_missed(read.keyspace) || must_hold_reads(cx) {
+            self.reads.held_back.push(Waiting::Read(read.clone()));
+            return None;
+        }
+        if let Err(why) = cx.topology.check_readable(read.token.partition(), read.if_behind) {
+            return Some(ReadResult::Refused(why));
+        }
+        if let Some(digest) = self.cold_digest(read) {
+            return Some(ReadResult::Digest(digest));
+        }
+        match self
+            .check_disk_reads(cx.counters)
+            .map(|()| self.store.get(read.keyspace, read.token, &read.key))
+        {
+            Ok(Access::Ready(Ok(mut record))) => {
+                mutant!(ReplicaJudgesExpiry => record.take_if(|record| record.is_expired(cx.now.wall_ms)));
+                Some(self.result_of(read, record))
+            }
+            Ok(Access::Pending(ticket)) => {
+                self.reads.waiting.insert(ticket, Waiting::Read(read.clone()));
+                None
+            }
+            Ok(Access::Ready(Err(_))) => Some(ReadResult::Refused(unreadable(cx.counters))),
+            Err(why) => Some(ReadResult::Refused(why)),
+        }
+    }
+
+    /// The digest of a value on disk, if that is enough: then only one replica reads its disk for a request.
+    #[inline]
+    fn cold_digest(&self, LocalRead { keyspace, token, key, full, .. }: &LocalRead) -> Option<ReadDigest> {
+        let FullIf::UpTo(_) = full else { return None };
+        let held = self.store.held(*keyspace, *token, key).filter(|held| held.resident().is_none())?;
+        let digest = ReadDigest {
+            version: held.version(),
+            expiry: held.expiry(),
+            value_bytes: held.value_bytes() as u32,
+            tombstone: false,
+            hash: held.value_hash()?,
+        };
+        // A chain is sent only with its record.
+        self.store.vote(*keyspace, *token, key).is_none().then_some(digest)
+    }
+
+    #[inline]
+    fn check_disk_reads(&self, counters: &mut NodeCounters) -> Result<(), Refusal> {
+        if self.reads.waiting.len() < DISK_READS_MAX {
+            return Ok(());
+        }
+        counters.limit_disk_reads += 1;
+        Err(overloaded("disk_reads_max"))
+    }
+
+    fn result_of(&self, read: &LocalRead, record: Option<Record>) -> ReadResult {
+        let vote = self.uses_votes().then(|| self.store.vote(read.keyspace, read.token, &read.key));
+        match (ReadResult::of(record, read.full), vote.flatten().and_then(KeyVote::chain)) {
+            (ReadResult::Record(record), chain) if read.full == FullIf::Session => {
+                let purged = self.store.purged(read.keyspace, read.token.partition());
+                ReadResult::Purged(Box::new((ChainedRecord { record, chain }, purged)))
+            }
+            (ReadResult::Record(record), chain @ Some(_)) => {
+                ReadResult::Chained(Box::new(ChainedRecord { record, chain }))
+            }
+            (result, _) => result,
+        }
+    }
+
+    pub(crate) fn read_page(&mut self, cx: &mut Context, read: LocalPage) {
+        if self.is_mark_missed(read.ask.keyspace) || must_hold_reads(cx) {
+            return self.reads.held_back.push(Waiting::Page(read));
+        }
+        if let Err(why) = cx
+            .topology
+            .check_readable(read.ask.partition, read.ask.if_behind)
+            .and_then(|()| self.check_disk_reads(cx.counters))
+        {
+            return self.reply_page(cx, &read, PageResult::Refused(why));
+        }
+        let PageAsk { keyspace, partition, ref start, limit, bytes_max, .. } = read.ask;
+        let (limit, bytes_max) = (limit as usize, bytes_max as usize);
+        let bucket = BucketId { keyspace, partition };
+        let result = match self.store.get_page(bucket, start.as_deref(), limit, bytes_max) {
+            Access::Ready(Ok(Page { entries, done })) => PageResult::Page { entries, done },
+            Access::Ready(Err(_)) => PageResult::Refused(unreadable(cx.counters)),
+            Access::Pending(ticket) => {
+                return drop(self.reads.waiting.insert(ticket, Waiting::Page(read)));
+            }
+        };
+        self.reply_page(cx, &read, result);
+    }
+
+    fn reply_page(&self, cx: &mut Context, read: &LocalPage, result: PageResult) {
+        cx.report.end_span(cx.now, SpanKey::Page(read.reply));
+        match read.reply {
+            ReplyTo::Link(link, id) => {
+                self.send_mark(cx, link, read.ask.keyspace);
+                let result = match result {
+                    PageResult::Refused(why) => PageResult::Refused(cx.peers.refusal_for(link, why)),
+                    page if cx.peers.links().inbound_speaks(link, PROTOCOL_CHANGES) => {
+                        self.with_changes(cx.topology, read.ask.keyspace, page)
+                    }
+                    page => page,
+                };
+                cx.out.sends.push((link, PeerMessage::PageReply { id, result }));
+            }
+            ReplyTo::Coordinator(handle) => {
+                cx.emit(Outcome::Page(PageReply { from: cx.config.node, handle, result }));
+            }
+        }
+    }
+
+    /// Retries reads that waited for a mark or for the disk's verification.
+    pub(crate) fn read_held_back(&mut self, cx: &mut Context) {
+        for waiting in std::mem::take(&mut self.reads.held_back) {
+            self.retry(cx, waiting);
+        }
+    }
+
+    /// Begins an operation again. Its partition may have moved meanwhile.
+    fn retry(&mut self, cx: &mut Context, waiting: Waiting) {
+        let (topology, node) = (cx.topology.current(), cx.config.node);
+        let has_moved = |keyspace, partition| {
+            topology.keyspace(keyspace).is_some_and(|it| !it.is_held_by(partition, node))
+        };
+        let moved = || Refusal::RingMismatch { theirs: 0, ours: topology.tag() };
+        match waiting {
+            Waiting::Read(read) => {
+                let refused =
+                    has_moved(read.keyspace, read.token.partition()).then(moved).map(ReadResult::Refused);
+                if let Some(result) = refused.or_else(|| self.read(cx, &read))
+                    && let Some(reply) = reply_read(cx, &read, result)
+                {
+                    cx.emit(Outcome::Read(reply));
+                }
+            }
+            Waiting::Page(read) if has_moved(read.ask.keyspace, read.ask.partition) => {
+                self.reply_page(cx, &read, PageResult::Refused(moved()));
+            }
+
+            Waiting::Page(read) => self.read_page(cx, read),
+            Waiting::Promise(pending) => self.answer_promise_again(cx, pending),
+        }
+    }
+
+    pub(crate) fn has_queued_reads(&self) -> bool {
+        !self.reads.queued.is_empty()
+    }
+
+    /// Whether nothing waits for the log or for a value from disk.
+    pub(crate) fn is_idle(&self) -> bool {
+        self.log.len() == 0 && self.reads.waiting.is_empty()
+    }
+
+    /// Answers the queued reads. The answers for this shard's coordinator go to `on_reply`.
+    pub(crate) fn answer_queued(&mut self, cx: &mut Context, mut on_reply: impl FnMut(&Context, ReadReply)) {
+        let mut queued = std::mem::take(&mut self.reads.queued);
+        for reads in queued.chunks(READ_AHEAD) {
+            self.store.read_ahead(reads.iter().map(|read| (read.keyspace, read.token)));
+            for read in reads {
+                if let Some(result) = self.read(cx, read)
+                    && let Some(reply) = reply_read(cx, read, result)
+                {
+                    on_reply(cx, reply);
+                }
+            }
+        }
+        queued.clear();
+        queued.shrink_to(QUEUED_KEPT);
+        self.reads.queued = queued;
+    }
+
+    /// A read from disk is done, and its values are in memory until [`Self::release_fetched`]. Retries the read that waited for
+    /// them, and returns whether the next durable entry did.
+    pub(crate) fn on_fetched(&mut self, cx: &mut Context, fetched: Fetched) -> bool {
+        let ticket = fetched.ticket();
+        self.store.on_fetched(fetched);
+        if let Some(waiting) = self.reads.waiting.remove(&ticket) {
+            self.retry(cx, waiting);
+        }
+        self.stall.take_if(|stall| *stall == Stall::Value(ticket)).is_some()
+    }
+
+    pub(crate) fn release_fetched(&mut self) {
+        self.store.release_fetched();
+    }
+
+    /// A page of a bucket for a background job. If it is pending, the job gets its ticket when the values are in memory.
+    pub(crate) fn get_page(
+        &mut self,
+        bucket: BucketId,
+        start: PageStart<&[u8]>,
+        limit: usize,
+        bytes_max: usize,
+    ) -> Access<Result<Page, LostValue>> {
+        self.store.get_page(bucket, start, limit, bytes_max)
+    }
+}
+
+/// Counts a read of a value that the disk does not return.
+pub(super) fn unreadable(counters: &mut NodeCounters) -> Refusal {
+    counters.values_unreadable += 1;
+    Refusal::value_unreadable()
+}
+
+/// Sends the result of a read to the peer that asked, or returns it for the coordinator.
+#[inline]
+fn reply_read(cx: &mut Context, read: &LocalRead, result: ReadResult) -> Option<ReadReply> {
+    cx.report.end_span(cx.now, SpanKey::Read(read.reply));
+    match read.reply {
+        ReplyTo::Link(link, id) => {
+            crash_point!("peer.read");
+            let result = match result {
+                ReadResult::Refused(why) => ReadResult::Refused(cx.peers.refusal_for(link, why)),
+                ReadResult::Chained(held) if !cx.peers.links().inbound_speaks(link, PROTOCOL_CHANGES) => {
+                    ReadResult::Record(held.record)
+                }
+                answered => answered,
+            };
+            cx.out.sends.push((link, PeerMessage::ReadReply { id, result }));
+            None
+        }
+        ReplyTo::Coordinator(handle) => Some(ReadReply { from: cx.config.node, handle, result }),
+    }
+}
+
+/// Whether reads must wait until this node's disk is verified.
+fn must_hold_reads(cx: &Context) -> bool {
+    !cx.topology.active().is_disk_verified && cx.peers.links().speaking(PROTOCOL_TOPOLOGY).next().is_some()
+}

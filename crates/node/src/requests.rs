@@ -1,0 +1,336 @@
+//! The requests of clients, from their arrival to their answer.
+//!
+//! The coordinator (`quorate-coordinator`) counts the answers of replicas, but has no clock, store or links. This part does
+//! what comes before and after it. For example, a put is checked against the limits, looked up in its session in case it is
+//! a duplicate, and given a timestamp. The coordinator then asks for a write to each replica, which goes to the local log
+//! or to a link. When enough of them have acknowledged it, the answer is stored in the session and sent.
+
+mod causal;
+mod changes;
+mod read_first;
+mod route;
+mod sessions;
+mod siblings;
+mod stamping;
+mod truncation;
+mod truncation_tasks;
+mod writes;
+
+use std::collections::{BTreeMap, VecDeque};
+use std::sync::Arc;
+use std::time::Duration;
+
+use quorate_coordinator::{
+    ClientExplain, ClientPage, ClientRead, ClientWrite, Coordinator, Effect, Origin, RecordPart,
+    RequestTarget, UnstampedWrite,
+};
+use quorate_membership::Topology;
+use quorate_store::Store;
+use quorate_types::{
+    CausalContext, Dot, KeyspaceId, Mono, NodeId, Now, Refusal, SessionId, Sibling, Siblings, Version, mutant,
+};
+use quorate_wire::{ExpiryRequest, Request, RequestBody, Response, ResponseBody, Target};
+
+use self::causal::check_context;
+use self::sessions::{Admission, Sessions};
+use self::siblings::SiblingWrites;
+use self::stamping::Parked;
+use self::truncation::TruncateRequest;
+use self::truncation_tasks::Truncations;
+use crate::checks::{overloaded, wrong_shard};
+use crate::config::ShardConfig;
+use crate::context::Context;
+use crate::outcome::Outcome;
+use crate::replica::LocalReplica;
+use crate::slow::WaitedFor;
+
+/// A write, and what decides its version and its expiry.
+#[derive(Debug)]
+struct PendingWrite {
+    write: UnstampedWrite,
+    expiry: ExpiryRequest,
+    /// The version of the first attempt, if this is a retry.
+    version: Option<Version>,
+    /// The version that was read before the write: the new one must be larger.
+    above: Option<Version>,
+    causal: Option<Box<Causal>>,
+    /// Whether its key is or was read because memory is full, to find out if it is new.
+    is_looked_up: bool,
+}
+
+impl PendingWrite {
+    /// Whether it may add a key. A retry does not count: its first attempt may have been applied, so no refusal is exact.
+    fn may_add_key(&self) -> bool {
+        self.write.value.is_some()
+            && self.write.part == RecordPart::Both
+            && self.version.is_none()
+            && !self.is_looked_up
+    }
+
+    fn record_if_slow(&self, cx: &mut Context, since: Option<Mono>, what: WaitedFor) {
+        let UnstampedWrite { origin, keyspace, ref key, .. } = self.write;
+        cx.record_if_slow(origin, since, || Some((keyspace, RequestTarget::Key(key.clone()), what)));
+    }
+
+    /// The write as it starts now, from when a time to live counts.
+    fn started(self, now: Now) -> UnstampedWrite {
+        let expires_at_ms = match self.expiry {
+            ExpiryRequest::Never | ExpiryRequest::Keep => None,
+            ExpiryRequest::TtlMs(ttl) => Some(now.wall_ms.saturating_add(ttl)),
+            ExpiryRequest::AtMs(at) => Some(at),
+        };
+        UnstampedWrite { expires_at_ms, ..self.write }
+    }
+}
+
+/// The coordinator of a shard, the sessions of its clients, and the requests that wait before the coordinator gets them.
+pub(crate) struct Requests {
+    coordinator: Coordinator,
+    /// What the coordinator has asked for and the shard has not dispatched yet.
+    effects: Vec<Effect>,
+    sessions: Sessions,
+    /// Writes that wait for a clock ceiling.
+    parked: VecDeque<Parked>,
+    /// Writes that read their key first, by the number of that read.
+    reading_first: BTreeMap<u64, PendingWrite>,
+    last_internal_number: u64,
+    siblings: SiblingWrites,
+    truncations: Truncations,
+}
+
+/// What a write has if it came with a context, or its keyspace has siblings.
+#[derive(Debug, Default)]
+struct Causal {
+    context: CausalContext,
+    wants_context: bool,
+    dot: Option<Dot>,
+}
+
+impl Causal {
+    /// Turns a write with a dot into one of siblings. Sessions allow for a dot that is `lag_max` older than its version.
+    fn encode(self, write: &mut ClientWrite, lag_max: Duration) {
+        let Causal { mut context, wants_context, dot: Some(dot) } = self else { return };
+        let (version, expires_at_ms) = (write.version, write.expires_at_ms);
+        if Duration::from_millis(version.timestamp.wall_ms().saturating_sub(dot.at.wall_ms())) > lag_max {
+            context.add_dot_of(version);
+        }
+        let values = write.value.take().map(|value| Sibling { version, dot, value, expires_at_ms });
+        let record = Siblings { values: values.into_iter().collect(), context }.into_record(version);
+        (write.value, write.part) =
+            (record.value, RecordPart::Siblings { expiry: record.expiry, wants_context });
+    }
+}
+
+impl Requests {
+    pub(crate) fn new(config: &ShardConfig, topology: &Arc<Topology>, store: &Store) -> Requests {
+        let limits = &config.limits;
+        let mut coordinator = Coordinator::with_topology(config.for_coordinator(), Arc::clone(topology));
+        store.truncations().for_each(|(keyspace, mark)| coordinator.on_truncated(keyspace, mark));
+        Requests {
+            coordinator,
+            effects: Vec::new(),
+            sessions: Sessions::new(limits.session_numbers, limits.session_slots_max, limits.session_grace),
+            parked: VecDeque::new(),
+            reading_first: BTreeMap::new(),
+            last_internal_number: 0,
+            siblings: SiblingWrites::default(),
+            truncations: Truncations::default(),
+        }
+    }
+
+    pub(crate) fn coordinator(&self) -> &Coordinator {
+        &self.coordinator
+    }
+
+    pub(crate) fn sessions(&self) -> &Sessions {
+        &self.sessions
+    }
+
+    pub(crate) fn parked(&self) -> usize {
+        self.parked.len()
+    }
+
+    pub(crate) fn on_request(
+        &mut self,
+        cx: &mut Context,
+        replica: &mut LocalReplica,
+        origin: Origin,
+        request: Request,
+    ) {
+        cx.counters.requests += 1;
+        cx.record_if_slow(origin, None, || wait_for_shard(&request.body));
+        let store = replica.store();
+        let started = if replica.draining().is_some() {
+            Err(Refusal::ShuttingDown)
+        } else if store.is_loading()
+            && cx.topology.partition_for(&request.body).is_some_and(|partition| !store.is_loaded(partition))
+        {
+            cx.counters.limit_loading += 1;
+            Err(overloaded("loading"))
+        } else {
+            self.begin(cx, replica, origin, request)
+        };
+        if let Err(refusal) = started {
+            self.refuse(cx, origin, refusal);
+        }
+    }
+
+    fn begin(
+        &mut self,
+        cx: &mut Context,
+        replica: &mut LocalReplica,
+        origin: Origin,
+        request: Request,
+    ) -> Result<(), Refusal> {
+        let Request { body, want_receipt, time_left_ms, .. } = request;
+        let deadline = cx.now.mono + Duration::from_millis(u64::from(time_left_ms));
+        match body {
+            RequestBody::Get { keyspace, key, level } => {
+                let token = cx.topology.checked_key(&key)?;
+                let read = ClientRead { origin, keyspace, key, token, level, deadline, want_receipt };
+                self.coordinator.start_read(cx.now, cx.peers, read, &mut self.effects);
+            }
+            RequestBody::CausalGet { keyspace, key, level, context } => {
+                let token = cx.topology.checked_key(&key)?;
+                check_context(&context, keyspace, &key)?;
+                let read = ClientRead { origin, keyspace, key, token, level, deadline, want_receipt };
+                self.coordinator.start_causal_read(cx.now, cx.peers, read, Some(context), &mut self.effects);
+            }
+            RequestBody::Put { .. }
+            | RequestBody::Delete { .. }
+            | RequestBody::CausalWrite { .. }
+            | RequestBody::Expire { .. } => {
+                self.begin_write(cx, replica, origin, Request { body, ..request }, deadline)?;
+            }
+            RequestBody::Change { .. } => {
+                self.begin_change(cx, replica, origin, Request { body, ..request }, deadline)?;
+            }
+            RequestBody::Page { keyspace, partition, start, limit, level } => {
+                if !cx.topology.owns(partition) {
+                    return Err(wrong_shard());
+                }
+
+                let page = ClientPage { origin, keyspace, partition, start, limit, level, deadline };
+                self.coordinator.start_page(cx.now, cx.peers, page, &mut self.effects);
+            }
+            RequestBody::Explain { keyspace, key } => {
+                let token = cx.topology.checked_key(&key)?;
+                let explain = ClientExplain { origin, keyspace, key, token, deadline };
+                self.coordinator.start_explain(cx.now, cx.peers, explain, &mut self.effects);
+            }
+            RequestBody::Truncate { keyspace, level, version, force } => {
+                let request =
+                    TruncateRequest { origin, keyspace, version, is_forced: force, level, deadline };
+                self.on_truncate_request(cx, replica, &request);
+            }
+            RequestBody::Outline { bucket, as_of, outline } => {
+                let body = replica.outline_of(cx, bucket, as_of, &outline)?;
+                cx.report.send_response(
+                    origin,
+                    Response { number: origin.number, body, receipt: None },
+                    cx.out,
+                );
+            }
+            RequestBody::Admin(admin) => cx.emit(Outcome::Admin(origin, admin, deadline)),
+            RequestBody::Status | RequestBody::Ring | RequestBody::Repair { .. } => {
+                return Err(Refusal::Unsupported {
+                    what: "a request for the node, sent to a shard".to_owned(),
+                });
+            }
+        }
+        Ok(())
+    }
+
+    /// Answers or drops a write that its session has seen before. Returns whether it is new, and must be executed.
+    fn deduplicate(&mut self, cx: &mut Context, origin: Origin, version: Option<Version>) -> bool {
+        mutant!(DuplicateRestamped => return true);
+        let admission = match origin.session {
+            SessionId::NONE => Admission::Execute,
+            _ => self.sessions.admit(cx.now.mono, origin, version),
+        };
+        match admission {
+            Admission::Execute => return true,
+            Admission::InFlight => {
+                cx.counters.duplicates_in_flight += 1;
+                cx.report.drop_duplicate(origin, cx.out);
+            }
+            Admission::TooOld => {
+                cx.counters.duplicates_too_old += 1;
+                cx.report.drop_duplicate(origin, cx.out);
+            }
+            Admission::Answered(response) => {
+                cx.counters.duplicates_answered += 1;
+                cx.report.send_response(origin, *response, cx.out);
+            }
+        }
+        false
+    }
+
+    /// Refuses a request; nothing of it was sent.
+    pub(crate) fn refuse(&mut self, cx: &mut Context, origin: Origin, refusal: Refusal) {
+        cx.counters.requests_refused += 1;
+        match refusal {
+            Refusal::ValueTooLarge { .. } => cx.counters.limit_value_bytes += 1,
+            Refusal::KeyLength { .. } => cx.counters.limit_key_bytes += 1,
+            _ => {}
+        }
+        self.respond(cx, origin, ResponseBody::Refused(refusal));
+    }
+
+    /// Answers a write or truncation, and remembers the answer for duplicates.
+    fn respond(&mut self, cx: &mut Context, mut origin: Origin, body: ResponseBody) {
+        let response = Response { number: origin.number, body, receipt: None };
+        self.sessions.settle(&mut origin, &response);
+        cx.report.send_response(origin, response, cx.out);
+    }
+
+    pub(crate) fn on_session_closed(&mut self, now: Now, session: SessionId) {
+        self.sessions.on_closed(now.mono, session);
+    }
+
+    pub(crate) fn expire_sessions(&mut self, now: Now) {
+        self.sessions.on_tick(now.mono);
+    }
+
+    /// Ends the requests whose deadlines have passed.
+    pub(crate) fn on_tick(&mut self, cx: &Context) {
+        if self.coordinator.next_timer().is_some_and(|at| at <= cx.now.mono) {
+            self.coordinator.on_tick(cx.now, cx.peers, &mut self.effects);
+        }
+    }
+
+    pub(crate) fn on_peer_down(&mut self, cx: &Context, peer: NodeId) {
+        self.coordinator.on_peer_down(cx.now, cx.peers, peer, &mut self.effects);
+    }
+
+    pub(crate) fn on_new_epoch(&mut self, cx: &Context) {
+        self.coordinator.on_topology(cx.now, cx.peers, cx.topology.current(), &mut self.effects);
+        self.truncations.count(cx.topology.current());
+    }
+
+    pub(crate) fn next_timer(&self) -> Option<Mono> {
+        let dots = self.siblings.unanswered.first().map(|_| Mono(0));
+        [self.coordinator.next_timer(), self.truncations.next_timer(), dots].into_iter().flatten().min()
+    }
+
+    /// Whether no request is in flight.
+    pub(crate) fn is_idle(&self) -> bool {
+        self.parked.is_empty()
+            && self.siblings.waiting.is_empty()
+            && self.coordinator.in_flight().is_idle()
+            && self.truncations.len() == 0
+    }
+}
+
+/// The wait of a request that is slow before the shard starts it. Operators' requests are never reported as slow.
+fn wait_for_shard(body: &RequestBody) -> Option<(KeyspaceId, RequestTarget, WaitedFor)> {
+    let target = match (body.target(), body) {
+        (Target::Key(_, key), _) => RequestTarget::Key(key.clone()),
+        (Target::Partition(_, partition), RequestBody::Page { start, .. }) => {
+            RequestTarget::Page { partition, start: start.clone() }
+        }
+        (_, RequestBody::Truncate { .. }) => RequestTarget::Truncation,
+        _ => return None,
+    };
+    Some((body.keyspace()?, target, WaitedFor::Shard))
+}

@@ -1,0 +1,108 @@
+//! Checks the changes of clients, such as a compare-and-set, and passes them to the coordinator.
+
+use bytes::Bytes;
+use quorate_coordinator::{ChangeKind, ClientChange, Origin, SentPut, Tag};
+use quorate_types::{KeyspaceId, Level, Mono, Refusal, Token};
+use quorate_wire::{Command, Condition, ExpiryRequest, Request, RequestBody};
+
+use super::{PendingWrite, Requests};
+use crate::checks::{check_value, overloaded};
+use crate::context::Context;
+use crate::replica::LocalReplica;
+use crate::replica::voting::RECOVER_AFTER;
+
+impl Requests {
+    pub(super) fn begin_change(
+        &mut self,
+        cx: &mut Context,
+        replica: &LocalReplica,
+        origin: Origin,
+        request: Request,
+        deadline: Mono,
+    ) -> Result<(), Refusal> {
+        let RequestBody::Change { keyspace, key, commands, id } = request.body else {
+            unreachable!("called for changes only")
+        };
+        let token = cx.topology.checked_key(&key)?;
+        if commands.len() > Command::PER_CHANGE_MAX {
+            let what =
+                format!("a change of more than {} commands (change_commands_max)", Command::PER_CHANGE_MAX);
+            return Err(Refusal::Unsupported { what });
+        }
+        for command in &commands {
+            if let Command::Set { value, .. } = command {
+                check_value(cx.config, value.len())?;
+            }
+        }
+        if !self.deduplicate(cx, origin, id) {
+            return Ok(());
+        }
+        cx.peers.check_protocol(cx.topology, "compare-and-set")?;
+        if may_write_value(&commands) {
+            replica.check_disk(cx.counters, || true)?;
+        }
+        if replica.backlog().hints >= cx.config.limits.hints_pending_max {
+            cx.counters.limit_hints_pending += 1;
+            return Err(overloaded("hints_pending_max"));
+        }
+        // The ballot must be above the id, so an invented one could put the key far into the future.
+        if let Some(id) =
+            id.filter(|id| id.timestamp > replica.store().newest().max(cx.clock.newest_issued()))
+        {
+            cx.clock.advance_clock(cx.now, cx.counters, id)?;
+        }
+        let (kind, level, want_receipt) = (ChangeKind::Change(id), Level::Linearizable, request.want_receipt);
+        let change =
+            ClientChange { origin, keyspace, key, token, commands, kind, level, deadline, want_receipt };
+        self.coordinator.start_change(cx.now, cx.peers, change, &mut self.effects);
+        Ok(())
+    }
+
+    /// Makes a write of the value or the expiry alone as a change: the other part was made by one, and needs its chain.
+    pub(super) fn write_as_change(&mut self, cx: &Context, pending: PendingWrite) {
+        let PendingWrite { write, expiry, version, .. } = pending;
+        let (command, kind) = match write.value {
+            Some(value) => (
+                Command::Set { value, expiry: ExpiryRequest::Keep, condition: Condition::Always },
+                version.map(|version| ChangeKind::Put(SentPut::repeated(version))),
+            ),
+            None => (Command::Expire(expiry), None),
+        };
+        let default = || Some(cx.topology.current().keyspace(write.keyspace)?.policy().write_level);
+        let change = ClientChange {
+            origin: write.origin,
+            keyspace: write.keyspace,
+            key: write.key,
+            token: write.token,
+            commands: vec![command],
+            kind: kind.unwrap_or(ChangeKind::Part(version)),
+            level: write.level.or_else(default).unwrap_or(Level::Quorum),
+            deadline: write.deadline,
+            want_receipt: write.want_receipt,
+        };
+        self.coordinator.start_change(cx.now, cx.peers, change, &mut self.effects);
+    }
+
+    /// Starts a round without commands, which ends open promises and gives all replicas the newest record with its chain.
+    pub(crate) fn start_empty_round(&mut self, cx: &Context, keyspace: KeyspaceId, token: Token, key: Bytes) {
+        let change = ClientChange {
+            origin: self.internal_origin(Tag::new(cx.now.mono, 0)),
+            keyspace,
+            key,
+            token,
+            commands: Vec::new(),
+            kind: ChangeKind::Change(None),
+            level: Level::Linearizable,
+            deadline: cx.now.mono + RECOVER_AFTER,
+            want_receipt: false,
+        };
+        self.coordinator.start_change(cx.now, cx.peers, change, &mut self.effects);
+    }
+}
+
+/// Whether a change may write a value. One of the expiry writes the value again.
+pub(super) fn may_write_value(commands: &[Command]) -> bool {
+    !commands.iter().all(|command| {
+        matches!(command, Command::Delete(_) | Command::Get | Command::GetBits(_) | Command::ExpiresAt)
+    })
+}

@@ -1,0 +1,137 @@
+//! Writes in keyspaces with siblings, where concurrent writes are all kept.
+//!
+//! Each write gets a *dot* that identifies it, and carries the context of the dots that its client has read. It replaces
+//! exactly the values with those dots. For example, two clients read a cart with the dot a1 and both write it, with the
+//! dots a2 and b1. Each write replaces a1 but not the other, so the next read returns both values.
+//!
+//! Any node can issue a dot. A replica is preferred, because it keeps the key's context short and can check the limits.
+//! With its dot, the write is stamped, sent and hinted like any other.
+
+use std::collections::BTreeMap;
+use std::time::Duration;
+
+use quorate_coordinator::IfBehind;
+use quorate_types::{BucketId, NodeId, Refusal};
+use quorate_wire::{DotRequest, IssuedDot, PROTOCOL_CHANGES, PeerMessage};
+
+use super::{PendingWrite, Requests};
+use crate::checks::overloaded;
+use crate::context::Context;
+use crate::peers::RemoteRead;
+use crate::replica::LocalReplica;
+use crate::slow::WaitedFor;
+use crate::waiter::{PendingRead, ReadKind};
+
+/// How long a write waits for a replica's dot before this node issues one.
+const DOT_WAIT: Duration = Duration::from_millis(250);
+
+/// The writes that wait for a dot from another node.
+#[derive(Debug, Default)]
+pub(super) struct SiblingWrites {
+    pub(super) waiting: BTreeMap<u64, PendingWrite>,
+    waiting_bytes: u64,
+    last_number: u64,
+    /// Those of `waiting` whose replica will not answer.
+    pub(super) unanswered: Vec<u64>,
+}
+
+impl Requests {
+    /// Gets the dot of a write. What can be refused is refused first: an unused dot leaves a gap in the key's context.
+    pub(super) fn write_sibling(
+        &mut self,
+        cx: &mut Context,
+        replica: &mut LocalReplica,
+        pending: PendingWrite,
+    ) -> Result<(), Refusal> {
+        cx.peers.check_protocol(cx.topology, "siblings")?;
+        replica.check_disk(cx.counters, || pending.write.value.is_some())?;
+        if pending.version.is_some_and(|version| version.node == NodeId(0)) {
+            return Err(Refusal::Unsupported {
+                what: "a retry with a version that no node has issued".to_owned(),
+            });
+        }
+        cx.clock.check_not_ahead(cx.now, cx.peers, cx.counters)?;
+        if !self.coordinator.admits_write(cx.now, cx.peers, &pending.write, &mut self.effects) {
+            return Ok(());
+        }
+        let (request, partition) = (dot_request(&pending), pending.write.token.partition());
+        let Some(to) = remote_issuer(cx, BucketId { keyspace: request.keyspace, partition }) else {
+            let issued = replica.issue_dot(cx, request)?;
+            return self.write_with_dot(cx, replica, pending, issued);
+        };
+        let (writes, limits) = (&mut self.siblings, &cx.config.coordinator);
+        if writes.waiting.len() >= limits.requests_max {
+            return Err(overloaded("requests_max"));
+        }
+        if writes.waiting_bytes + pending.write.bytes() > limits.request_bytes_max {
+            return Err(overloaded("request_bytes_max"));
+        }
+        writes.last_number += 1;
+        writes.waiting_bytes += pending.write.bytes();
+        let deadline = cx.now.mono + DOT_WAIT.min(pending.write.deadline.since(cx.now.mono) / 4);
+        let sent = PendingRead { deadline, kind: ReadKind::Dot(writes.last_number) };
+        writes.waiting.insert(writes.last_number, pending);
+        let read = RemoteRead { to, partition, if_behind: IfBehind::Refuse, sent, trace: None };
+        self.ask_replica(cx, read, |id, _| PeerMessage::IssueDot { id, request: Box::new(request) });
+        Ok(())
+    }
+
+    /// The answer of the replica that was asked for a dot.
+    pub(crate) fn on_dot(
+        &mut self,
+        cx: &mut Context,
+        replica: &mut LocalReplica,
+        number: u64,
+        result: Result<IssuedDot, Refusal>,
+    ) {
+        let Some(pending) = self.siblings.waiting.remove(&number) else { return };
+        self.siblings.waiting_bytes -= pending.write.bytes();
+        pending.record_if_slow(cx, None, WaitedFor::Earlier);
+        let origin = pending.write.origin;
+        let issued = match result {
+            Err(why) if !why.is_too_many_siblings() => replica.issue_dot(cx, dot_request(&pending)),
+            answer => answer,
+        };
+        if let Err(why) = issued.and_then(|issued| self.write_with_dot(cx, replica, pending, issued)) {
+            self.refuse(cx, origin, why);
+        }
+    }
+
+    /// Continues the writes whose replica did not answer.
+    pub(crate) fn issue_unanswered_dots(&mut self, cx: &mut Context, replica: &mut LocalReplica) {
+        for number in std::mem::take(&mut self.siblings.unanswered) {
+            self.on_dot(cx, replica, number, Err(Refusal::Unreachable));
+        }
+    }
+
+    fn write_with_dot(
+        &mut self,
+        cx: &mut Context,
+        replica: &LocalReplica,
+        mut pending: PendingWrite,
+        issued: IssuedDot,
+    ) -> Result<(), Refusal> {
+        pending.above = issued.context.version();
+        let causal = pending.causal.get_or_insert_default();
+        (causal.context, causal.dot) = (issued.context, Some(issued.dot));
+        self.try_write(cx, replica, pending)
+    }
+}
+
+fn dot_request(PendingWrite { write, version, causal, .. }: &PendingWrite) -> DotRequest {
+    DotRequest {
+        keyspace: write.keyspace,
+        key: write.key.clone(),
+        context: causal.as_ref().map(|causal| causal.context.clone()).unwrap_or_default(),
+        value_bytes: write.value.as_ref().map(|value| value.len() as u32),
+        version: *version,
+    }
+}
+
+/// The first live replica, unless this node is one.
+fn remote_issuer(cx: &Context, bucket: BucketId) -> Option<NodeId> {
+    let replicas =
+        Some(cx.topology.current().replicas(bucket)).filter(|all| !all.contains(&cx.config.node))?;
+    let is_linked = |node| cx.peers.links().speaking_to(node, bucket.partition, PROTOCOL_CHANGES).is_some();
+    replicas.iter().copied().find(|node| cx.peers.is_alive(*node) && is_linked(*node))
+}

@@ -1,0 +1,179 @@
+//! Gives writes their versions. A write is parked while the clock has no durable ceiling above its timestamp.
+
+use quorate_coordinator::{Attempt, RequestTarget, StampHandle, UnstampedWrite};
+use quorate_store::Held;
+use quorate_types::{Now, Refusal, Timestamp, Version};
+
+use super::truncation_tasks::{Task, Unstamped};
+use super::{PendingWrite, Requests};
+use crate::checks::overloaded;
+use crate::context::Context;
+use crate::replica::LocalReplica;
+use crate::slow::WaitedFor;
+
+/// A write that waits for a clock ceiling, and since when.
+///
+/// Its timestamp is taken from the wall time at which it arrived: a slow disk may make a ceiling durable only after
+/// the clock has passed it.
+#[derive(Debug)]
+pub(super) struct Parked {
+    what: ParkedWrite,
+    since: Now,
+}
+
+#[derive(Debug)]
+pub(super) enum ParkedWrite {
+    /// A write that has not started.
+    Write(Box<PendingWrite>),
+    /// A LINEARIZABLE write between its two phases.
+    Stamp(StampHandle),
+    /// A truncation that has not started.
+    Truncation(Box<Unstamped>),
+}
+
+impl Requests {
+    /// Issues a version larger than `above`. `None`: the write must wait for a clock ceiling, behind earlier ones, so
+    /// that a client's writes keep their order.
+    pub(super) fn issue(&self, cx: &mut Context, above: Option<Version>) -> Result<Option<Version>, Refusal> {
+        cx.clock.check_not_ahead(cx.now, cx.peers, cx.counters)?;
+        let version = |stamp| Some(Version::new(stamp, cx.config.node));
+        if let Some(Version { timestamp: above, .. }) = above
+            && above > cx.clock.latest()
+            && cx.clock.observe(cx.now, above).is_err()
+        {
+            return cx
+                .clock
+                .issue_future(above)
+                .map(version)
+                .ok_or_else(|| cx.clock.refusal_as_behind(cx.now, above));
+        }
+        if !self.parked.is_empty() {
+            return Ok(None);
+        }
+        cx.clock.follow_clock(cx.now, cx.peers.detector().fastest_us(cx.now, cx.clock.skew_max_ms()));
+        Ok(cx.clock.issue(cx.now).ok().and_then(version))
+    }
+
+    /// Issues a timestamp above the versions that the replicas reported.
+    pub(super) fn stamp(
+        &mut self,
+        cx: &mut Context,
+        replica: &LocalReplica,
+        handle: StampHandle,
+        above: Option<Version>,
+    ) {
+        let issued = replica.check_log().and_then(|()| self.issue(cx, above));
+        match issued.transpose() {
+            Some(stamp) => self.on_stamp(cx, handle, stamp),
+            None => {
+                if let Err(refusal) = self.park(cx, ParkedWrite::Stamp(handle)) {
+                    self.on_stamp(cx, handle, Err(refusal));
+                }
+            }
+        }
+    }
+
+    fn on_stamp(&mut self, cx: &Context, handle: StampHandle, stamp: Result<Version, Refusal>) {
+        self.coordinator.on_stamp(cx.now, cx.peers, (handle, stamp), &mut self.effects);
+    }
+
+    pub(super) fn park(&mut self, cx: &mut Context, what: ParkedWrite) -> Result<(), Refusal> {
+        if self.parked.len() >= cx.config.limits.clock_parked_max {
+            cx.counters.limit_clock_parked += 1;
+            return Err(overloaded("clock_ceiling"));
+        }
+        cx.counters.clock_parked += 1;
+        self.parked.push_back(Parked { what, since: cx.now });
+        Ok(())
+    }
+
+    /// A clock ceiling is durable: starts the writes that waited for it. The coordinator rejects those whose deadline
+    /// has passed.
+    pub(crate) fn unpark(&mut self, cx: &mut Context) {
+        while let Some(parked) = self.parked.pop_front() {
+            // At most the current wall time: if the clock was ahead and is right again, no ceiling above the old time
+            // will come.
+            let then = Now { wall_ms: parked.since.wall_ms.min(cx.now.wall_ms), ..cx.now };
+            let Ok(stamp) = cx.clock.issue(then) else { return self.parked.push_front(parked) };
+            let version = Version::new(stamp, cx.config.node);
+            match parked.what {
+                ParkedWrite::Write(pending) => {
+                    pending.record_if_slow(cx, Some(parked.since.mono), WaitedFor::ClockCeiling);
+                    self.start_write(cx, *pending, version, Attempt::First);
+                }
+                ParkedWrite::Stamp(handle) => self.on_stamp(cx, handle, Ok(version)),
+                ParkedWrite::Truncation(unstamped) => {
+                    self.truncations.begin(Task::new(parked.since.mono, *unstamped, version));
+                }
+            }
+        }
+    }
+
+    /// Refuses all writes that wait for a clock ceiling, because none can be logged. Nothing of them was written.
+    pub(crate) fn refuse_parked(&mut self, cx: &mut Context, why: &Refusal) {
+        for parked in std::mem::take(&mut self.parked) {
+            match parked.what {
+                ParkedWrite::Write(pending) => {
+                    pending.record_if_slow(cx, Some(parked.since.mono), WaitedFor::ClockCeiling);
+                    self.refuse(cx, pending.write.origin, why.clone());
+                }
+                ParkedWrite::Stamp(handle) => self.on_stamp(cx, handle, Err(why.clone())),
+                ParkedWrite::Truncation(unstamped) => {
+                    let wait = (unstamped.keyspace, RequestTarget::Truncation, WaitedFor::ClockCeiling);
+                    cx.record_if_slow(unstamped.origin, Some(parked.since.mono), || Some(wait));
+                    self.refuse(cx, unstamped.origin, why.clone());
+                }
+            }
+        }
+    }
+
+    /// Logs the next clock ceiling, or refuses the parked writes if there can be none.
+    pub(crate) fn reserve_stamps(&mut self, cx: &mut Context, replica: &mut LocalReplica) {
+        if let Err(why) = replica.log().check_running() {
+            return self.refuse_parked(cx, &why);
+        }
+        // A ceiling that far ahead would keep timestamps there after the clock is corrected.
+        if let Some(why) = cx.clock.refusal_if_ahead(cx.now, cx.peers) {
+            let refused = self.parked.len() as u64;
+            cx.counters.clock_ahead_refused += refused;
+            cx.counters.clock_skew_refused += refused;
+            return self.refuse_parked(cx, &why);
+        }
+        replica.log_ceiling(cx);
+    }
+}
+
+/// The newest version of the key in the local store, if the store has versions ahead of the clock: it saves a retry.
+pub(super) fn stored_future_version(
+    cx: &Context,
+    replica: &LocalReplica,
+    write: &UnstampedWrite,
+) -> Option<Version> {
+    let newest = replica.store().newest();
+    if newest.wall_ms() <= cx.now.wall_ms || newest <= cx.clock.latest() {
+        return None;
+    }
+    newest_held(replica, write)
+}
+
+fn newest_held(replica: &LocalReplica, write: &UnstampedWrite) -> Option<Version> {
+    replica.store().held(write.keyspace, write.token, &write.key).map(Held::newest)
+}
+
+/// Refuses the version of a client's retry if no node with a correct clock can have issued it: it must lie within
+/// the bound ahead of the clock, of what this node issued, or of what it stores of the key.
+pub(super) fn check_retry(
+    cx: &mut Context,
+    replica: &LocalReplica,
+    write: &UnstampedWrite,
+    version: Version,
+) -> Result<(), Refusal> {
+    let known =
+        cx.clock.newest_issued().max(newest_held(replica, write).map_or(Timestamp(0), |v| v.timestamp));
+    let is_ahead =
+        |ours_ms: u64| version.timestamp.wall_ms() > ours_ms.saturating_add(cx.clock.skew_max_ms());
+    if is_ahead(cx.now.wall_ms) && !is_ahead(known.wall_ms()) {
+        return Ok(());
+    }
+    cx.clock.advance_clock(cx.now, cx.counters, version)
+}

@@ -1,0 +1,302 @@
+//! Truncates a keyspace with one *mark*, a timestamp that hides every older record.
+//!
+//! The coordinator first asks every shard of every node for its newest timestamp, and chooses the mark above the answers,
+//! so that it hides all acknowledged writes whatever the clocks show. Every shard then logs the mark and confirms it to all
+//! others. A node that missed the mark gets it first on each new link, before each page, and whenever anti-entropy finds a
+//! difference. For example, n3 is down during a truncation at QUORUM. When it returns, n1 sends the mark before any
+//! request, and n3 holds back reads of the keyspace until it has applied it.
+//!
+//! Invariants:
+//! - a node whose mark rises sends it on all links before any other response, and sends all its marks first on each
+//!   new link: so a mark spreads to every reachable node even if its coordinator fails;
+//! - the larger mark always wins: repeated or late marks change nothing;
+//! - older releases don't ask first. Between them and this one, a replica that holds a version from the future refuses
+//!   a mark below it, and the coordinator retries with a larger timestamp.
+
+use quorate_coordinator::{Origin, Replies, RequestTarget, Truncation};
+use quorate_membership::EPOCH_FIRST;
+use quorate_types::{
+    KeyspaceId, Level, Mono, NodeId, Receipt, Refusal, Timestamp, TruncationMark, Version, WriteOutcome,
+};
+use quorate_wire::{PROTOCOL_ORDER, PROTOCOL_REPAIR, PeerMessage, ResponseBody};
+
+use super::Requests;
+use super::stamping::ParkedWrite;
+use super::truncation_tasks::query::Query;
+use super::truncation_tasks::{Task, Unstamped};
+use crate::checks::{overloaded, time_left_ms};
+use crate::config::ShardConfig;
+use crate::context::Context;
+use crate::event::{LinkId, LinkPeer};
+use crate::replica::LocalReplica;
+use crate::replica::truncation::Missed;
+use crate::slow::WaitedFor;
+
+/// A client's truncation request.
+#[derive(Debug)]
+pub(super) struct TruncateRequest {
+    pub(super) origin: Origin,
+    pub(super) keyspace: KeyspaceId,
+    pub(super) version: Option<Version>,
+    pub(super) is_forced: bool,
+    pub(super) level: Option<Level>,
+    pub(super) deadline: Mono,
+}
+
+impl Requests {
+    pub(super) fn on_truncate_request(
+        &mut self,
+        cx: &mut Context,
+        replica: &LocalReplica,
+        request: &TruncateRequest,
+    ) {
+        let origin = request.origin;
+        if !self.deduplicate(cx, origin, request.version) {
+            return;
+        }
+        match self.try_truncate(cx, replica, request) {
+            Ok(()) => {}
+            Err(ResponseBody::Refused(refusal)) => self.refuse(cx, origin, refusal),
+            Err(body) => self.respond(cx, origin, body),
+        }
+    }
+
+    fn try_truncate(
+        &mut self,
+        cx: &mut Context,
+        replica: &LocalReplica,
+        request: &TruncateRequest,
+    ) -> Result<(), ResponseBody> {
+        let refused = ResponseBody::Refused;
+        replica.log().check_running().map_err(refused)?;
+        if self.truncations.is_full() {
+            return Err(refused(overloaded("truncations_max")));
+        }
+        if request.deadline <= cx.now.mono {
+            return Err(refused(Refusal::DeadlinePassed));
+        }
+        let replicas = plan_truncation(cx, request).map_err(rejected)?;
+        let TruncateRequest { origin, keyspace, version, deadline, .. } = *request;
+        let (required, alive) =
+            (replicas.required(), replicas.min_replicas_where(|node| cx.peers.is_alive(node)));
+        if alive < required {
+            return Err(ResponseBody::Write(WriteOutcome::Unavailable { required, alive }));
+        }
+        let unstamped = Unstamped { origin, keyspace, deadline, replicas };
+        if let Some(version) = version {
+            check_truncation_retry(cx, replica, keyspace, version).map_err(refused)?;
+            self.truncations.begin(Task::new(cx.now.mono, unstamped, version).keeping_its_stamp());
+            return Ok(());
+        }
+        cx.clock.check_not_ahead(cx.now, cx.peers, cx.counters).map_err(refused)?;
+        let older = cx.peers.links().all_older_than(PROTOCOL_ORDER).collect();
+        let (id, request) = self.truncations.queries.begin(cx.now.mono, unstamped, older);
+        cx.out.sends.extend(cx.peers.links().asking(PROTOCOL_ORDER).map(|link| (link, request.clone())));
+        cx.out.siblings.push(request);
+        self.truncations.queries.on_answer(
+            own_shard(cx.config, cx.config.shard),
+            id,
+            replica.newest_of(cx.clock, keyspace),
+        );
+        Ok(())
+    }
+
+    /// Gives a truncation its mark, above all that the shards have reported.
+    fn end_query(&mut self, cx: &mut Context, replica: &LocalReplica, query: Query) {
+        let (origin, above) = (query.unstamped.origin, Version::new(query.newest, NodeId(u32::MAX)));
+        let request = (origin, query.unstamped.keyspace);
+        self.record_if_truncation_slow(cx, request, query.started, || (query.answered(), &[]));
+        if let Err(why) = query.result() {
+            return self.respond(cx, origin, rejected(why));
+        }
+        let begun = replica.log().check_running().and_then(|()| match self.issue(cx, Some(above))? {
+            Some(stamp) => {
+                self.truncations.begin(Task::new(cx.now.mono, query.unstamped, stamp));
+                Ok(())
+            }
+            None => self.park(cx, ParkedWrite::Truncation(Box::new(query.unstamped))),
+        });
+        if let Err(why) = begun {
+            self.refuse(cx, origin, why);
+        }
+    }
+
+    /// Sends new truncations and answers finished ones, at the end of a tick.
+    pub(crate) fn continue_truncations(&mut self, cx: &mut Context, replica: &mut LocalReplica) {
+        for query in self.truncations.queries.take_ended(cx.now.mono) {
+            self.end_query(cx, replica, query);
+        }
+        self.truncations.count(cx.topology.current());
+        for (keyspace, mark, deadline) in self.truncations.take_unsent() {
+            let order =
+                PeerMessage::Truncate { keyspace, mark, time_left_ms: time_left_ms(cx.now.mono, deadline) };
+            let links = cx.peers.links().asking(PROTOCOL_REPAIR);
+            cx.out.sends.extend(links.map(|link| (link, order.clone())));
+            cx.out.siblings.push(order);
+            if let Some(held) = replica.store().truncation(keyspace) {
+                self.confirm_own(cx, keyspace, held);
+            }
+            match replica.log().check_running() {
+                Ok(()) => replica.append_mark(keyspace, mark, Missed::No, cx.out),
+                Err(why) => self.truncations.on_refused(cx.config.node, keyspace, mark, &why),
+            }
+        }
+        for (task, outcome) in self.truncations.take_ended(cx.now.mono, cx.config.node) {
+            self.end_truncation(cx, &task, outcome);
+        }
+    }
+
+    fn end_truncation(&mut self, cx: &mut Context, task: &Task, outcome: WriteOutcome) {
+        self.record_if_truncation_slow(cx, (task.origin, task.keyspace), task.started, || task.replies());
+        cx.counters.truncations += u64::from(matches!(outcome, WriteOutcome::Written { .. }));
+        self.respond(cx, task.origin, ResponseBody::Write(outcome));
+    }
+
+    /// Records the wait for other nodes, if the request is slow. `replies`: those that answered, and the refusals.
+    fn record_if_truncation_slow<'a>(
+        &self,
+        cx: &mut Context,
+        (origin, keyspace): (Origin, KeyspaceId),
+        started: Mono,
+        replies: impl FnOnce() -> (Vec<NodeId>, &'a [(NodeId, Refusal)]),
+    ) {
+        if !self.coordinator.config().is_slow(cx.now.mono, origin.tag) {
+            return;
+        }
+        let (answered, refusals) = replies();
+        let silent = cx.topology.current().members().iter().map(|member| member.node);
+        let silent = silent.filter(|node| !answered.contains(node)).collect();
+        let receipt = Receipt {
+            coordinator: cx.config.node,
+            replicas: Vec::new(),
+            queried: Vec::new(),
+            answered: Vec::new(),
+            hinted: Vec::new(),
+            refused: refusals.to_vec(),
+            repair: quorate_types::ReadRepair::None,
+        };
+        let what = WaitedFor::Replicas(Replies { receipt, silent });
+        cx.record_if_slow(origin, Some(started), || Some((keyspace, RequestTarget::Truncation, what)));
+    }
+
+    /// Sends all truncation marks and open truncations on a new link, before anything else.
+    pub(crate) fn send_marks(&self, cx: &mut Context, replica: &LocalReplica, link: LinkId, protocol: u16) {
+        if protocol < PROTOCOL_REPAIR {
+            return;
+        }
+        replica.send_held_marks(cx, link);
+        let queries = self.truncations.queries.requests().filter(|_| protocol >= PROTOCOL_ORDER);
+        cx.out.sends.extend(queries.map(|request| (link, request)));
+        let open = self.truncations.sent().map(|(keyspace, mark, deadline)| {
+            let time_left_ms = time_left_ms(cx.now.mono, deadline);
+            PeerMessage::Truncate { keyspace, mark, time_left_ms }
+        });
+        cx.out.sends.extend(open.map(|message| (link, message)));
+    }
+
+    /// Another shard of this node coordinates a truncation, or has confirmed one.
+    pub(crate) fn on_other_shard(
+        &mut self,
+        cx: &mut Context,
+        replica: &mut LocalReplica,
+        shard: usize,
+        message: PeerMessage,
+    ) {
+        match message {
+            PeerMessage::Truncate { keyspace, mark, .. } => {
+                let reply = replica.accept_mark(cx, keyspace, mark, Ok(()));
+                cx.out.siblings.extend(reply);
+            }
+            PeerMessage::Truncated { .. } => {
+                self.on_truncated(cx, replica, Some(own_shard(cx.config, shard)), message);
+            }
+            PeerMessage::AskNewest { id, keyspace } => {
+                cx.out.siblings.push(replica.newest_reply(cx.clock, id, keyspace));
+            }
+            PeerMessage::Newest { id, newest } => {
+                self.truncations.queries.on_answer(own_shard(cx.config, shard), id, newest);
+            }
+            _ => cx.counters.messages_unexpected += 1,
+        }
+    }
+
+    /// A shard has confirmed or refused a truncation. `None`: a peer reported it on an inbound link.
+    pub(crate) fn on_truncated(
+        &mut self,
+        cx: &mut Context,
+        replica: &mut LocalReplica,
+        from: Option<LinkPeer>,
+        message: PeerMessage,
+    ) {
+        let PeerMessage::Truncated { keyspace, mark, refused, epoch } = message else { return };
+        let Some(why) = refused else {
+            self.coordinator.on_truncated(keyspace, mark);
+            replica.append_mark(keyspace, mark, Missed::Yes, cx.out);
+            if let Some(from) = from {
+                self.truncations.on_held(from, epoch.unwrap_or(EPOCH_FIRST), keyspace, mark);
+            }
+            return;
+        };
+        let Some(from) = from else { return };
+        if let Refusal::ClockBehind { newest_ms, .. } = why
+            && self.truncations.may_restamp(keyspace, mark)
+        {
+            let above = Version::new(Timestamp::from_parts(newest_ms, u16::MAX), NodeId(u32::MAX));
+            if let Ok(Some(stamp)) = self.issue(cx, Some(above)) {
+                return self.truncations.restamp(keyspace, mark, stamp);
+            }
+        }
+        self.truncations.on_refused(from.node, keyspace, mark, &why);
+    }
+
+    fn confirm_own(&mut self, cx: &Context, keyspace: KeyspaceId, mark: TruncationMark) {
+        let topology = cx.topology.current();
+        self.truncations.on_held(own_shard(cx.config, cx.config.shard), topology.epoch(), keyspace, mark);
+        self.truncations.count(topology);
+    }
+
+    pub(crate) fn on_newest(&mut self, from: LinkPeer, id: u64, newest: Timestamp) {
+        self.truncations.queries.on_answer(from, id, newest);
+    }
+
+    /// The local replica has applied a mark.
+    pub(crate) fn on_mark_applied(&mut self, cx: &Context, keyspace: KeyspaceId, mark: TruncationMark) {
+        self.coordinator.on_truncated(keyspace, mark);
+        self.confirm_own(cx, keyspace, mark);
+    }
+}
+
+/// The replicas that must confirm the truncation, or why it is refused.
+fn plan_truncation(cx: &Context, request: &TruncateRequest) -> Result<Truncation, Refusal> {
+    let keyspace = cx.topology.current().keyspace(request.keyspace).ok_or(Refusal::UnknownKeyspace)?;
+    let policy = keyspace.policy();
+    if policy.protect && !request.is_forced {
+        return Err(Refusal::Protected);
+    }
+    if let Some(node) = cx.peers.links().older_than(PROTOCOL_REPAIR, cx.topology.current()) {
+        return Err(Refusal::PeerTooOld { node: node.to_string() });
+    }
+    let level = request.level.unwrap_or(policy.write_level);
+    level.required(policy.n)?;
+    Ok(Truncation::new(cx.topology.current(), keyspace, level))
+}
+
+/// Refuses the version of a retry if no node with a correct clock can have issued it.
+fn check_truncation_retry(
+    cx: &mut Context,
+    replica: &LocalReplica,
+    keyspace: KeyspaceId,
+    version: Version,
+) -> Result<(), Refusal> {
+    let known = cx.clock.newest_issued().max(replica.store().newest_of(keyspace));
+    if version.timestamp <= known { Ok(()) } else { cx.clock.advance_clock(cx.now, cx.counters, version) }
+}
+
+fn own_shard(config: &ShardConfig, shard: usize) -> LinkPeer {
+    let (node, generation) = (config.node, config.generation);
+    LinkPeer { node, generation, shard: shard as u16, shards: config.shards as u16 }
+}
+
+fn rejected(reason: Refusal) -> ResponseBody {
+    ResponseBody::Write(WriteOutcome::Rejected { reason })
+}

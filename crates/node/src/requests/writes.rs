@@ -1,0 +1,159 @@
+//! Puts, deletes and changes of an expiry: checks them, and passes them to the coordinator with their version.
+
+use bytes::Bytes;
+use quorate_coordinator::{Attempt, Origin, RecordPart, UnstampedWrite};
+use quorate_types::{BucketId, Level, Mono, Refusal, Version, crash_point, mutant, rarely};
+use quorate_wire::{ExpiryRequest, PROTOCOL_ORDER, Request, RequestBody};
+
+use super::causal::check_context;
+use super::stamping::{ParkedWrite, check_retry, stored_future_version};
+use super::{Causal, PendingWrite, Requests};
+use crate::checks::{check_value, overloaded};
+use crate::context::Context;
+use crate::replica::LocalReplica;
+
+impl Requests {
+    pub(super) fn begin_write(
+        &mut self,
+        cx: &mut Context,
+        replica: &mut LocalReplica,
+        origin: Origin,
+        request: Request,
+        deadline: Mono,
+    ) -> Result<(), Refusal> {
+        // Whether the key is read first, and at which level.
+        let read_level = match request.body {
+            RequestBody::Expire { expiry: ExpiryRequest::Keep, .. } => {
+                return Err(Refusal::Unsupported { what: "an expire that keeps the expiry".to_owned() });
+            }
+            RequestBody::Expire { read, .. } => Some(read),
+            RequestBody::Put { expiry: ExpiryRequest::Keep, .. }
+            | RequestBody::CausalWrite { expiry: ExpiryRequest::Keep, value: Some(_), .. } => Some(None),
+            _ => None,
+        };
+        let mut causal = None;
+        let (keyspace, key, value, level, expiry, version) = match request.body {
+            RequestBody::CausalWrite { keyspace, key, value, level, expiry, version, context } => {
+                check_context(&context, keyspace, &key)?;
+                causal = Some(Box::new(Causal { context: *context, wants_context: true, dot: None }));
+                let expiry = if value.is_some() { expiry } else { ExpiryRequest::Never };
+                (keyspace, key, value.map(|value| *value), level, expiry, version)
+            }
+            RequestBody::Put { keyspace, key, value, level, expiry, version } => {
+                (keyspace, key, Some(value), level, expiry, version)
+            }
+            RequestBody::Delete { keyspace, key, level, version } => {
+                (keyspace, key, None, level, ExpiryRequest::Never, version)
+            }
+            RequestBody::Expire { keyspace, key, expiry, write, version, .. } => {
+                (keyspace, key, None, write, expiry, version)
+            }
+            _ => unreachable!("called for writes only"),
+        };
+        let token = cx.topology.checked_key(&key)?;
+        check_value(cx.config, value.as_ref().map_or(0, Bytes::len))?;
+        if !self.deduplicate(cx, origin, version) {
+            return Ok(());
+        }
+        let write = UnstampedWrite {
+            origin,
+            keyspace,
+            key,
+            token,
+            value,
+            part: RecordPart::Both,
+            expires_at_ms: None,
+            level,
+            deadline,
+            want_receipt: request.want_receipt,
+        };
+        let pending = PendingWrite { write, expiry, version, above: None, causal, is_looked_up: false };
+        match (read_level, cx.topology.has_siblings(keyspace)) {
+            (None, false) if pending.causal.is_none() => self.try_write(cx, replica, pending),
+            (None, _) => self.begin_causal_write(cx, replica, pending),
+            (Some(level), false) => {
+                self.read_first(cx, pending, level);
+                Ok(())
+            }
+            (Some(_), true) => Err(Refusal::Unsupported {
+                what: "changing or keeping the expiry of siblings; write the value with its expiry"
+                    .to_owned(),
+            }),
+        }
+    }
+
+    pub(super) fn try_write(
+        &mut self,
+        cx: &mut Context,
+        replica: &LocalReplica,
+        mut pending: PendingWrite,
+    ) -> Result<(), Refusal> {
+        replica.check_disk(cx.counters, || pending.write.value.is_some())?;
+        if replica.backlog().hints >= cx.config.limits.hints_pending_max || rarely!("write.overloaded") {
+            cx.counters.limit_hints_pending += 1;
+            return Err(overloaded("hints_pending_max"));
+        }
+        // If the other replicas took a new key that a full one refuses, the outcome would be indeterminate.
+        if (replica.headroom().is_memory_full() || cx.peers.rooms().is_any_full())
+            && pending.may_add_key()
+            && self.needs_full_replica(cx, replica, &pending.write)
+        {
+            let UnstampedWrite { keyspace, token, ref key, .. } = pending.write;
+            let bucket = BucketId { keyspace, partition: token.partition() };
+            if !cx.topology.current().replicas(bucket).contains(&cx.config.node)
+                || !cx.topology.is_complete(bucket.partition)
+            {
+                self.read_first(cx, PendingWrite { is_looked_up: true, ..pending }, Some(Level::One));
+                return Ok(());
+            }
+            replica.check_has_value(cx.counters, keyspace, token, key)?;
+        }
+        mutant!(RetryRestamped => pending.version = None);
+        match pending.version {
+            Some(version) => {
+                check_retry(cx, replica, &pending.write, version)?;
+                self.start_write(cx, pending, version, Attempt::Retry);
+            }
+            None if self.coordinator.stamps_later(pending.write.keyspace, pending.write.level) => {
+                let (write, effects) = (pending.started(cx.now), &mut self.effects);
+                self.coordinator.start_unstamped_write(cx.now, cx.peers, write, effects);
+            }
+            None => {
+                match self.issue(cx, pending.above.max(stored_future_version(cx, replica, &pending.write)))? {
+                    Some(version) => self.start_write(cx, pending, version, Attempt::First),
+                    None => self.park(cx, ParkedWrite::Write(Box::new(pending)))?,
+                }
+            }
+        }
+        Ok(())
+    }
+
+    pub(super) fn start_write(
+        &mut self,
+        cx: &Context,
+        mut pending: PendingWrite,
+        version: Version,
+        attempt: Attempt,
+    ) {
+        let causal = pending.causal.take();
+        let mut write = pending.started(cx.now).stamped(version, attempt);
+        if let Some(causal) = causal {
+            causal.encode(&mut write, self.coordinator.config().repeat_within);
+        }
+        crash_point!("write.stamped");
+        self.coordinator.start_write(cx.now, cx.peers, write, &mut self.effects);
+    }
+
+    /// Whether a client's write can reach its level only with a replica whose memory is full.
+    #[cold]
+    fn needs_full_replica(&mut self, cx: &Context, replica: &LocalReplica, write: &UnstampedWrite) -> bool {
+        self.coordinator.depends_on(cx.now, cx.peers, write, |node| {
+            let link = cx.peers.links().speaking_to(node, write.token.partition(), PROTOCOL_ORDER);
+            if node == cx.config.node {
+                replica.headroom().is_memory_full()
+            } else {
+                link.is_some_and(|link| cx.peers.rooms().is_full(link))
+            }
+        })
+    }
+}

@@ -1,0 +1,202 @@
+//! What a driver can read and set between ticks.
+
+use quorate_store::disk::DiskRoom;
+use quorate_store::{Changes, LostValue, MemoryLimits, Store};
+use quorate_types::{KeyspaceId, Mono, Now, PartitionId, Timestamp};
+use quorate_wire::{GossipRow, RepairView};
+
+use super::Shard;
+use crate::counters::NodeCounters;
+use crate::cross_shard::{ActiveTopology, TopologyUpdate};
+use crate::effects::Effects;
+use crate::event::{Drain, LinkId};
+use crate::replica::headroom::Fullness;
+use crate::status::{LimitsReached, Queue, ShardStatus};
+
+impl Shard {
+    /// The store: for checkpoints, digests and tests.
+    pub fn store(&self) -> &Store {
+        self.replica.store()
+    }
+
+    /// The last log record that is applied to the store, with all before it: what a checkpoint started now covers.
+    pub fn applied_through(&self) -> u64 {
+        self.replica.log().applied_through()
+    }
+
+    /// Whether every record that was handed to the log is durable and applied.
+    pub fn has_applied_log(&self) -> bool {
+        self.replica.log().len() == 0
+    }
+
+    /// The highest clock ceiling handed to the log: a checkpoint must contain at least this.
+    pub fn clock_ceiling(&self) -> Timestamp {
+        self.shared.clock.ceiling()
+    }
+
+    /// Whether the shard is draining and has no client request and no unsaved hint in flight; with
+    /// [`Drain::All`], no log record either.
+    pub fn quiescent(&self) -> bool {
+        let clients_idle =
+            self.requests.is_idle() && self.deferred.is_empty() && self.replica.backlog().hints == 0;
+        match self.replica.draining() {
+            None => false,
+            Some(Drain::Clients) => clients_idle,
+            Some(Drain::All) => clients_idle && self.replica.is_idle(),
+        }
+    }
+
+    /// Writes that wait for a clock ceiling.
+    pub fn parked(&self) -> usize {
+        self.requests.parked()
+    }
+
+    /// The status at `now`.
+    pub fn status(&self, now: Now) -> ShardStatus {
+        let peers = self.shared.peers.detector().views().map(|mut view| {
+            view.in_flight = self.shared.peers.links().in_flight(view.node);
+            view
+        });
+        let (store, topology) = (self.replica.store(), self.shared.topology.current());
+        let is_of_stand_in = |id: KeyspaceId| topology.keyspace(id.for_stand_ins()).is_some();
+        let is_dropped =
+            |id: KeyspaceId| [id, id.for_stand_ins()].iter().any(|id| topology.dropped().contains(id));
+        let is_shown = |id| {
+            !is_of_stand_in(id) && !is_dropped(id) && self.shared.topology.keyspace_of_votes(id).is_none()
+        };
+        let of_stand_in = store.stats().filter(|(id, _)| is_of_stand_in(*id));
+        ShardStatus {
+            keyspaces: store.stats().filter(|(id, _)| is_shown(*id)).collect(),
+            expiring: store.expiring().filter(|(id, _)| is_shown(*id)).collect(),
+            expired: store.expired(now.wall_ms).filter(|(id, _)| is_shown(*id)).collect(),
+            stand_in_records: of_stand_in.map(|(_, totals)| totals.keys + totals.tombstones).sum(),
+            surplus_buckets: self.jobs.surplus_buckets.len() as u64,
+            peers: peers.collect(),
+            hints: self.jobs.hints.handoff().backlogs().collect(),
+            hints_pending: self.replica.backlog().hints,
+            in_flight: self.requests.coordinator().in_flight(),
+            log_pending: self.replica.log().len() as u64,
+            sessions: self.requests.sessions().len() as u64,
+            log_failed: self.replica.log().has_failed(),
+            counters: self
+                .shared
+                .counters
+                .entries()
+                .chain(self.requests.coordinator().counters().entries())
+                .collect(),
+        }
+    }
+
+    /// Its counters, without those of the coordinator.
+    pub fn counters(&self) -> &NodeCounters {
+        &self.shared.counters
+    }
+
+    /// How often each limit was reached.
+    pub fn limits_reached(&self) -> LimitsReached {
+        LimitsReached::new(&self.shared.counters, self.requests.coordinator().counters())
+    }
+
+    /// The queues with a strict bound. Excluded are limits that one large item may exceed, and `hints_pending_max`,
+    /// which writes already in progress may exceed.
+    pub fn queues(&self) -> [Queue; 6] {
+        let (limits, coordinator) = (&self.shared.config.limits, self.requests.coordinator().config());
+        let in_flight = self.requests.coordinator().in_flight();
+        let queue =
+            |limit, depth: usize, bound: usize| Queue { limit, depth: depth as u64, bound: bound as u64 };
+        [
+            queue("requests_max", in_flight.load.unanswered, coordinator.requests_max),
+            queue("stragglers_max", in_flight.stragglers, coordinator.stragglers_max),
+            queue("background_max", in_flight.load.background, coordinator.background_max),
+            queue("clock_parked_max", self.requests.parked(), limits.clock_parked_max),
+            queue("peer_requests_max", self.replica.backlog().peer_writes, limits.peer_requests_max),
+            queue("session_slots_max", self.requests.sessions().slots(), limits.session_slots_max),
+        ]
+    }
+
+    /// The links that this shard has dialled to peers that speak `protocol`.
+    pub fn outbound_links(&self, protocol: u16) -> impl Iterator<Item = LinkId> {
+        self.shared.peers.links().asking(protocol)
+    }
+
+    /// How full it was at the end of the last tick.
+    pub fn fullness(&self) -> Fullness {
+        self.replica.headroom().fullness()
+    }
+
+    /// `partition` was pulled from all other replicas and is durable. It is read again once shard 0 has confirmed that.
+    pub fn on_pulled(&mut self, partition: PartitionId, out: &mut Effects) {
+        if self.shared.config.shard == 0 {
+            self.cluster.on_pulled(partition);
+        } else {
+            out.topology_updates.push(TopologyUpdate::Pulled(partition));
+        }
+    }
+
+    /// The active topology, and which partitions of this node are incomplete.
+    pub fn active_topology(&self) -> &ActiveTopology {
+        self.shared.topology.active()
+    }
+
+    /// The incomplete partitions of this shard. None before the node's disk is registered.
+    pub fn incomplete_partitions(&self) -> impl Iterator<Item = PartitionId> + '_ {
+        self.shared.topology.incomplete_partitions()
+    }
+
+    /// Whether no other node holds the partition of `lost`. A node to which the partition is moving does not hold it yet.
+    pub fn is_only_copy(&self, lost: &LostValue) -> bool {
+        self.shared.topology.is_only_copy(lost)
+    }
+
+    /// Removes a record at an operator's request, if its value is still lost and is the only copy. Returns whether it did.
+    /// The next checkpoint makes that durable.
+    pub fn give_up_only_copy(&mut self, lost: &LostValue) -> bool {
+        self.replica.give_up_only_copy(&self.shared.topology, &mut self.shared.counters, lost)
+    }
+
+    /// How far this node's clock is ahead of most others, milliseconds, if that is too far to accept new writes.
+    pub fn clock_ahead_ms(&self, now: Now) -> Option<u64> {
+        self.shared.clock.ahead_ms(now, &self.shared.peers)
+    }
+
+    /// Compares this shard's replicas with the others. O(partitions × keyspaces in use).
+    pub fn repair_view(&self, now: Now) -> RepairView {
+        self.jobs.repair.view(
+            now,
+            &self.shared.config,
+            &self.shared.topology,
+            &self.shared.peers,
+            &self.replica,
+        )
+    }
+
+    /// Starts a round of comparisons now, or after the current one.
+    pub fn start_repair_now(&mut self) {
+        self.jobs.repair.start_now();
+    }
+
+    /// The gossip table; empty except in shard 0.
+    pub fn gossip_table(&self, now: Mono) -> Vec<GossipRow> {
+        self.cluster.gossip_table(&self.shared.config, &self.shared.peers, now)
+    }
+
+    /// The node's log is durable up to this LSN. Only shard 0 needs it.
+    pub fn on_log_durable(&mut self, lsn: u64) {
+        self.cluster.on_log_durable(lsn);
+    }
+
+    /// Sets what the node's disk has room for.
+    pub fn set_disk_room(&mut self, room: DiskRoom) {
+        self.replica.set_disk_room(room);
+    }
+
+    /// Sets the limits of the store's memory.
+    pub fn set_memory_limits(&mut self, limits: MemoryLimits) {
+        self.replica.set_memory_limits(limits);
+    }
+
+    /// What has changed through [`Shard::applied_through`], for a checkpoint. End a tick afterwards: writes may have waited for this.
+    pub fn take_changes(&mut self, spare: Changes) -> Changes {
+        self.replica.take_changes(spare)
+    }
+}

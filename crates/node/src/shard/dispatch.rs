@@ -1,0 +1,364 @@
+//! Passes the results of the parts, of the disk and of peers to the parts that wait for them.
+
+use std::collections::BTreeSet;
+
+use quorate_antientropy::Answer;
+use quorate_coordinator::{PageReply, ReadReply, WriteResult};
+use quorate_store::Fetched;
+use quorate_types::{NodeId, Now, Refusal, crash_point, mutant, rarely};
+use quorate_wire::PeerMessage;
+
+use super::Shard;
+use crate::cross_shard::Update;
+use crate::effects::Effects;
+use crate::event::{Direction, LinkId, LinkLoss, LinkPeer};
+use crate::outcome::{JobResult, Outcome};
+use crate::replica::{Applied, READ_AHEAD};
+use crate::waiter::{ReadKind, Waiter};
+
+impl Shard {
+    /// Dispatches outcomes and the coordinator's effects, and those that follow from them, until there are none.
+    pub(super) fn dispatch_effects(&mut self, now: Now, out: &mut Effects) {
+        loop {
+            self.dispatch_outcomes(now, out);
+            if self.requests.has_effects() {
+                let mut effects = std::mem::take(&mut self.effects);
+                self.requests.take_effects(&mut effects);
+                for effect in effects.drain(..) {
+                    let cx = &mut self.shared.context(now, out);
+                    self.requests.apply_effect(cx, &mut self.replica, &self.jobs.hints, effect);
+                    self.dispatch_outcomes(now, out);
+                }
+                self.effects = effects;
+            } else if let Some(effect) = self.requests.next_change_effect() {
+                let cx = &mut self.shared.context(now, out);
+                self.requests.apply_change_effect(cx, &mut self.replica, effect);
+            } else {
+                return;
+            }
+        }
+    }
+
+    /// Does the same as [`Shard::dispatch_effects`], and also answers all local reads.
+    pub(super) fn answer_reads(&mut self, now: Now, out: &mut Effects) {
+        self.dispatch_effects(now, out);
+        while self.replica.has_queued_reads() {
+            let cx = &mut self.shared.context(now, out);
+            self.replica.answer_queued(cx, |cx, reply| self.requests.on_read_reply(cx, reply));
+            self.dispatch_effects(now, out);
+        }
+    }
+
+    #[inline]
+    pub(super) fn dispatch_outcomes(&mut self, now: Now, out: &mut Effects) {
+        while !self.shared.outcomes.is_empty() {
+            self.dispatch_next_outcome(now, out);
+        }
+    }
+
+    fn dispatch_next_outcome(&mut self, now: Now, out: &mut Effects) {
+        let Some(outcome) = self.shared.outcomes.pop_front() else { return };
+        let cx = &mut self.shared.context(now, out);
+        match outcome {
+            Outcome::Read(reply) => self.requests.on_read_reply(cx, reply),
+            Outcome::Page(reply) => self.requests.on_page_reply(cx, reply),
+            Outcome::Voted(handle, result) => self.requests.on_vote(cx, (cx.config.node, handle), result),
+            Outcome::Truncated(keyspace, mark) => self.requests.on_mark_applied(cx, keyspace, mark),
+            Outcome::RoundAbandoned(keyspace, token, key) => {
+                self.requests.start_empty_round(cx, keyspace, token, key);
+            }
+            Outcome::Admin(origin, admin, deadline) => {
+                if let Err(why) = self.cluster.on_admin(cx.counters, origin, *admin, deadline) {
+                    self.requests.refuse(cx, origin, why);
+                }
+            }
+            Outcome::Pulled(partition) => self.on_pulled(partition, out),
+            Outcome::Progressed => self.cluster.request_report(),
+            Outcome::HandedOver(through) => {
+                if self.shared.topology.set_handed_over(through) {
+                    out.topology_updates.push(Update::HandedOver(through).into());
+                }
+            }
+            Outcome::Job(result) => self.jobs.on_result(cx, &mut self.replica, &result),
+        }
+    }
+
+    /// Passes a result to the background jobs now.
+    pub(super) fn notify(&mut self, now: Now, result: JobResult, out: &mut Effects) {
+        self.shared.outcomes.push_back(Outcome::Job(result));
+        self.dispatch_outcomes(now, out);
+    }
+
+    #[inline]
+    pub(super) fn on_write_result(
+        &mut self,
+        now: Now,
+        from: NodeId,
+        waiter: Waiter,
+        result: WriteResult,
+        out: &mut Effects,
+    ) {
+        let cx = &mut self.shared.context(now, out);
+        if matches!(result, WriteResult::Lost) {
+            cx.counters.writes_lost += 1;
+        }
+        if from == cx.config.node {
+            cx.report.end_write_span(now, waiter, &result);
+        }
+        match waiter {
+            Waiter::Coordinator(handle) => self.requests.on_write_result(now, from, handle, result),
+            Waiter::Peer(write) => self.replica.on_peer_write_settled(cx.peers, write, result),
+            _ => self.notify(now, JobResult::Written(waiter, result), out),
+        }
+    }
+
+    pub(super) fn on_logged(&mut self, now: Now, through: u64, out: &mut Effects) {
+        let cx = &mut self.shared.context(now, out);
+        self.replica.on_logged(through);
+        if cx.clock.on_logged(through).is_some() {
+            cx.counters.clock_ceilings += 1;
+            crash_point!("clock.ceiling_durable");
+            self.requests.unpark(cx);
+        }
+        self.apply_durable(now, out);
+    }
+
+    /// Applies the durable records, up to one that must wait.
+    pub(super) fn apply_durable(&mut self, now: Now, out: &mut Effects) {
+        let (node, was_stalled) = (self.shared.config.node, self.replica.resume());
+        while !self.replica.awaits_checkpoint() && self.replica.prefetch_durable() {
+            for _ in 0..READ_AHEAD {
+                match self.replica.apply_next(&mut self.shared.context(now, out)) {
+                    Applied::Write(waiter) => {
+                        self.on_write_result(now, node, waiter, WriteResult::Acked, out);
+                    }
+                    Applied::Other => self.dispatch_outcomes(now, out),
+                    Applied::Nothing => break,
+                }
+            }
+        }
+        self.shared.counters.writes_stalled += u64::from(self.replica.awaits_checkpoint() && !was_stalled);
+    }
+
+    pub(super) fn on_fetched(&mut self, now: Now, fetched: Fetched, out: &mut Effects) {
+        let (ticket, was_loading) = (fetched.ticket(), self.replica.store().is_loading());
+        let was_stalled = self.replica.on_fetched(&mut self.shared.context(now, out), fetched);
+        self.dispatch_outcomes(now, out);
+        if was_stalled {
+            self.apply_durable(now, out);
+        }
+        self.notify(now, JobResult::Fetched(ticket), out);
+        self.replica.release_fetched();
+        if was_loading {
+            if !self.replica.store().is_loading() {
+                self.notify(now, JobResult::Loaded, out);
+            }
+            for event in self.deferred.take_loaded(&self.shared.context(now, out), &mut self.replica) {
+                self.handle(now, event, out);
+            }
+        }
+    }
+
+    /// The log failed: pending writes may or may not exist after a restart, so none is reported as refused.
+    pub(super) fn on_log_failed(&mut self, now: Now, out: &mut Effects) {
+        let mut senders = BTreeSet::new();
+        for waiter in self.replica.fail_log() {
+            if let Waiter::Peer(write) = waiter {
+                senders.insert(write.link);
+            }
+            let mut result = WriteResult::Lost;
+            mutant!(FailedLogAcks => result = WriteResult::Acked);
+            self.on_write_result(now, self.shared.config.node, waiter, result, out);
+        }
+        for link in senders {
+            // A closed link ends the write at the sender at once, instead of at its deadline.
+            self.close_link(now, link, out);
+        }
+        let cx = &mut self.shared.context(now, out);
+        self.requests.refuse_parked(cx, &Refusal::LogFailed);
+        self.replica.read_held_back(cx);
+    }
+
+    pub(super) fn on_link_up(
+        &mut self,
+        now: Now,
+        link: LinkId,
+        peer: LinkPeer,
+        direction: Direction,
+        out: &mut Effects,
+    ) {
+        let cx = &mut self.shared.context(now, out);
+        let Some(replaced) = cx.peers.add_link(now, cx.topology, link, peer, direction) else {
+            return out.close.push(link);
+        };
+        let protocol = direction.protocol();
+        self.replica.send_latest_seal(link, protocol, cx.out);
+        self.cluster.send_disk_report(cx, link, protocol, &peer);
+        self.requests.send_marks(cx, &self.replica, link, protocol);
+        cx.peers.on_inbound(now, link, cx.out);
+        for old in replaced {
+            self.close_link(now, old, out);
+        }
+    }
+
+    pub(super) fn close_link(&mut self, now: Now, link: LinkId, out: &mut Effects) {
+        out.close.push(link);
+        self.on_link_down(now, link, LinkLoss::ClosedHere, out);
+    }
+
+    pub(super) fn on_link_down(&mut self, now: Now, link: LinkId, why: LinkLoss, out: &mut Effects) {
+        self.cluster.on_link_down(link);
+        let Some(gone) = self.shared.peers.remove_link(now, link, why) else { return };
+        crash_point!("link.lost");
+        let from = gone.node();
+        let reads = gone.lose(now.mono, &mut self.settled);
+        self.dispatch_settled(now, from, out);
+        for read in reads.into_values() {
+            self.requests.fail_read(&mut self.shared.context(now, out), from, read);
+        }
+        self.dispatch_outcomes(now, out);
+    }
+
+    /// Passes on the results that a link to `from` has put into `settled`.
+    fn dispatch_settled(&mut self, now: Now, from: NodeId, out: &mut Effects) {
+        let mut settled = std::mem::take(&mut self.settled);
+        for (waiter, result) in settled.drain(..) {
+            self.on_write_result(now, from, waiter, result, out);
+        }
+        self.settled = settled;
+    }
+
+    pub(super) fn on_peer(&mut self, now: Now, link: LinkId, message: PeerMessage, out: &mut Effects) {
+        if let PeerMessage::LatestSeal { through } = message {
+            self.replica.on_latest_seal(through);
+        } else if let Some(peer) = self.shared.peers.outbound(link).map(|outbound| outbound.peer) {
+            // Members send topology messages unasked: these don't prove that our requests reach them.
+            if matches!(message, PeerMessage::Topology(_) | PeerMessage::Vote(_) | PeerMessage::Gossip(_)) {
+                return self.cluster.on_message(&mut self.shared.context(now, out), link, message);
+            }
+            self.shared.peers.detector_mut().on_answer_received(now.mono, link);
+            self.on_answer(now, link, peer, message, out);
+        } else if let Some(peer) = self.shared.peers.on_inbound(now, link, out) {
+            self.on_peer_request(now, link, peer, message, out);
+        } else {
+            self.shared.counters.messages_unexpected += 1;
+        }
+    }
+
+    /// Handles a message on a link that this shard has dialled.
+    fn on_answer(&mut self, now: Now, link: LinkId, peer: LinkPeer, message: PeerMessage, out: &mut Effects) {
+        let (cx, replica) = (&mut self.shared.context(now, out), &mut self.replica);
+        match message {
+            PeerMessage::Pong { number, wall_ms } => {
+                let detector = cx.peers.detector_mut();
+                detector.on_pong(detector.by_own_clock(now), link, number, wall_ms);
+                if detector.are_clocks_compared() {
+                    cx.clock.begin(now.mono);
+                }
+            }
+            PeerMessage::Room(room) => cx.peers.on_room(link, peer.node, room),
+            PeerMessage::Acks(acks) => {
+                self.jobs.hints.handoff_mut().on_credit(peer.node, acks.credit_bytes);
+                if let Some(outbound) = cx.peers.outbound(link) {
+                    outbound.on_acks(acks, &mut self.settled);
+                }
+                self.dispatch_settled(now, peer.node, out);
+            }
+            PeerMessage::ReadReply { id, result } => self.on_reply(now, link, id, Answer::Read(result), out),
+            PeerMessage::PageReply { id, result } => self.on_reply(now, link, id, Answer::Page(result), out),
+            PeerMessage::Compared { id, result } => {
+                self.on_reply(now, link, id, Answer::Compared(result), out);
+            }
+            PeerMessage::Outlined { id, result } => {
+                self.on_reply(now, link, id, Answer::Outlined(result), out);
+            }
+            PeerMessage::Inventory(inventory) => {
+                let id = inventory.id;
+                let answer = self.jobs.repair.on_inventory(cx, replica, *inventory);
+                self.on_reply(now, link, id, answer, out);
+            }
+            PeerMessage::ProposeReply { id, result } => {
+                if let Some((from, ReadKind::Proposal(handle))) = cx.peers.take_read(link, id) {
+                    self.requests.on_vote(cx, (from, handle), *result);
+                }
+            }
+            PeerMessage::DotIssued { id, result } => {
+                if let Some((_, ReadKind::Dot(number))) = cx.peers.take_read(link, id) {
+                    self.requests.on_dot(cx, replica, number, *result);
+                }
+            }
+            PeerMessage::Truncated { .. } => self.requests.on_truncated(cx, replica, Some(peer), message),
+            PeerMessage::Newest { id, newest } => self.requests.on_newest(peer, id, newest),
+            _ => cx.counters.messages_unexpected += 1,
+        }
+    }
+
+    /// Passes the response to read `id` on to its sender.
+    fn on_reply(&mut self, now: Now, link: LinkId, id: u64, answer: Answer, out: &mut Effects) {
+        let (cx, replica) = (&mut self.shared.context(now, out), &mut self.replica);
+        let Some((from, kind)) = cx.peers.take_read(link, id) else { return };
+        match (kind, answer) {
+            (ReadKind::Key(handle), Answer::Read(result)) => {
+                self.requests.on_read_reply(cx, ReadReply { from, handle, result });
+            }
+            (ReadKind::Page(handle), Answer::Page(result)) => {
+                self.requests.on_page_reply(cx, PageReply { from, handle, result });
+            }
+            (ReadKind::LostValue(number), Answer::Read(result)) => {
+                self.jobs.lost_values.on_answer(cx, replica, number, result);
+            }
+            (ReadKind::Repair(ticket), answer) => self.jobs.repair.on_answer(cx, replica, ticket, answer),
+            _ => {}
+        }
+    }
+
+    /// Handles a message on a link that `peer` has dialled.
+    fn on_peer_request(
+        &mut self,
+        now: Now,
+        link: LinkId,
+        peer: NodeId,
+        message: PeerMessage,
+        out: &mut Effects,
+    ) {
+        let (cx, replica) = (&mut self.shared.context(now, out), &mut self.replica);
+        match message {
+            PeerMessage::Ping { number, wall_ms } => {
+                cx.peers.on_ping(now, link, (number, wall_ms), cx.out);
+                replica.report_room(cx, link);
+            }
+            PeerMessage::Writes(batch) => {
+                let is_executed = replica.on_writes(cx, link, batch);
+                self.dispatch_outcomes(now, out);
+                if is_executed && rarely!("link.closed") {
+                    self.close_link(now, link, out);
+                }
+            }
+            PeerMessage::Read { .. } => replica.on_read_request(cx, link, peer, message),
+            PeerMessage::ReadPage { .. } => replica.on_page_request(cx, link, peer, message),
+            PeerMessage::Propose { .. } => replica.on_propose(cx, link, message),
+            PeerMessage::IssueDot { id, request } => {
+                let result = Box::new(replica.issue_dot(cx, *request));
+                out.sends.push((link, PeerMessage::DotIssued { id, result }));
+            }
+            PeerMessage::Compare(compare) => self.jobs.repair.on_compare(cx, replica, link, &compare),
+            PeerMessage::Outline(request) => self.jobs.repair.on_outline(cx, replica, link, *request),
+            PeerMessage::Truncate { keyspace, mark, time_left_ms } => {
+                replica.on_truncate(cx, link, keyspace, mark, time_left_ms);
+            }
+            PeerMessage::Truncated { .. } => self.requests.on_truncated(cx, replica, None, message),
+            PeerMessage::AskNewest { id, keyspace } => {
+                cx.out.sends.push((link, replica.newest_reply(cx.clock, id, keyspace)));
+            }
+            PeerMessage::Topology(_) | PeerMessage::Vote(_) | PeerMessage::Gossip(_) => {
+                self.cluster.on_message(cx, link, message);
+            }
+            PeerMessage::Traced(traced) => {
+                self.shared.report.set_peer_traces(traced.traces);
+                self.on_peer_request(now, link, peer, traced.request, out);
+                self.shared.report.set_peer_traces(Vec::new());
+            }
+            _ => self.shared.counters.messages_unexpected += 1,
+        }
+    }
+}

@@ -1,0 +1,220 @@
+//! The active topology of this shard, and which of its partitions are incomplete.
+//!
+//! Invariants:
+//! - a partition that is *behind* (its disk replaced a lost one) accepts writes, but is read only together with all
+//!   other replicas: acknowledged writes may exist on the others alone;
+//! - after a start, once a peer is linked, reads wait until shard 0 has verified that this disk is the one that the
+//!   cluster has recorded ([`crate::cluster`]);
+//! - each request carries the tag of the topology that it was planned by, which [`Topology::admits`] checks.
+
+pub(crate) mod inventories;
+
+use std::sync::Arc;
+
+use quorate_coordinator::IfBehind;
+use quorate_membership::{ReplicaSets, Topology};
+use quorate_ring::Ring;
+use quorate_store::LostValue;
+use quorate_types::{
+    BucketId, KeyspaceId, NodeId, PARTITIONS, PartitionId, Refusal, Timestamp, Token, mutant,
+};
+use quorate_wire::{RequestBody, Target};
+
+use self::inventories::Inventories;
+use crate::checks::{check_key, wrong_shard};
+use crate::config::ShardConfig;
+use crate::cross_shard::ActiveTopology;
+
+/// The topology of a shard, and what is derived from it.
+#[derive(Debug)]
+pub(crate) struct ShardTopology {
+    active: ActiveTopology,
+    /// Whether every partition may be read: the usual case, and then a read checks nothing else.
+    are_all_readable: bool,
+    /// Whether any keyspace has siblings.
+    has_siblings: bool,
+    inventories: Inventories,
+    /// No member holds an older write as a stand-in.
+    handed_over: Timestamp,
+    node: NodeId,
+    shard: usize,
+    shards: usize,
+}
+
+impl ShardTopology {
+    pub(crate) fn new(config: &ShardConfig, active: ActiveTopology) -> ShardTopology {
+        let ShardConfig { node, shard, shards, .. } = *config;
+        let mut topology = ShardTopology {
+            inventories: Inventories::new(&active.topology),
+            active: active.clone(),
+            are_all_readable: false,
+            has_siblings: false,
+            handed_over: Timestamp(0),
+            node,
+            shard,
+            shards,
+        };
+        topology.replace(active);
+        topology
+    }
+
+    /// Makes `active` the active topology, and returns the old one.
+    pub(crate) fn replace(&mut self, active: ActiveTopology) -> ActiveTopology {
+        self.are_all_readable = active.is_disk_verified && active.behind.is_empty();
+        self.has_siblings = active.topology.keyspaces().any(|keyspace| keyspace.policy().has_siblings());
+        if active.topology != self.active.topology {
+            self.inventories = Inventories::new(&active.topology);
+        }
+        std::mem::replace(&mut self.active, active)
+    }
+
+    /// Records that no member holds an older write as a stand-in. Returns whether that is news.
+    pub(crate) fn set_handed_over(&mut self, through: Timestamp) -> bool {
+        std::mem::replace(&mut self.handed_over, through) != through
+    }
+
+    pub(crate) fn inventories(&self) -> &Inventories {
+        &self.inventories
+    }
+
+    pub(crate) fn ring(&self) -> &Ring {
+        self.active.topology.ring()
+    }
+
+    /// Whether every partition may be read.
+    pub(crate) fn are_all_readable(&self) -> bool {
+        self.are_all_readable
+    }
+
+    pub(crate) fn current(&self) -> &Arc<Topology> {
+        &self.active.topology
+    }
+
+    /// The topology tag of a request, and whether an incomplete partition answers it: the sender marks that by
+    /// sending the complement of the tag.
+    pub(crate) fn decode_tag(&self, tag: u64) -> (u64, IfBehind) {
+        let is_marked = tag != self.current().tag() && self.current().epoch_of(!tag).is_some();
+        if is_marked { (!tag, IfBehind::Answer) } else { (tag, IfBehind::Refuse) }
+    }
+
+    /// Whether this node is a replica of a bucket whose records up to a time are nowhere but on its replicas.
+    pub(crate) fn may_prove(&self, bucket: BucketId, through: Timestamp) -> bool {
+        self.current().keyspace(bucket.keyspace).is_some_and(|keyspace| {
+            matches!(keyspace.replica_sets(bucket.partition), ReplicaSets::Settled(replicas) if replicas.contains(&self.node))
+                && (!keyspace.entry.was_sloppy || through < self.handed_over)
+        })
+    }
+
+    /// The active topology, and which partitions of this node are incomplete.
+    pub(crate) fn active(&self) -> &ActiveTopology {
+        &self.active
+    }
+
+    /// The incomplete partitions of this shard. None before the node's disk is registered.
+    pub(crate) fn incomplete_partitions(&self) -> impl Iterator<Item = PartitionId> + '_ {
+        let ActiveTopology { behind, is_disk_registered, .. } = &self.active;
+        behind.iter().filter(|partition| *is_disk_registered && self.owns(*partition))
+    }
+
+    /// Refuses a request if its sender chose this node by a topology that does not hold for the partition.
+    #[inline]
+    pub(crate) fn check_tag(&self, tag: u64, bucket: BucketId) -> Result<(), Refusal> {
+        let ActiveTopology { topology, is_disk_verified, is_disk_registered, .. } = &self.active;
+        // A restored disk has forgotten steps that this node proposed.
+        if !(*is_disk_verified && *is_disk_registered) {
+            self.check_not_older(tag)?;
+        }
+        let admitted = topology.admits(tag, bucket, self.node);
+        if admitted.is_err() && self.may_stand_in(bucket.keyspace) && topology.epoch_of(tag).is_some() {
+            return Ok(());
+        }
+        admitted
+    }
+
+    /// Refuses a request of an epoch that this shard does not have yet.
+    pub(crate) fn check_not_older(&self, tag: u64) -> Result<(), Refusal> {
+        let topology = self.current();
+        if topology.is_older_than(tag) {
+            Err(Refusal::RingMismatch { theirs: tag, ours: topology.tag() })
+        } else {
+            Ok(())
+        }
+    }
+
+    /// Refuses a read of an incomplete partition, unless the request allows it.
+    pub(crate) fn check_readable(&self, partition: PartitionId, if_behind: IfBehind) -> Result<(), Refusal> {
+        mutant!(ReadWhileBehind => return Ok(()));
+        let may_read =
+            self.are_all_readable || if_behind == IfBehind::Answer || !self.active.behind.contains(partition);
+        if may_read { Ok(()) } else { Err(Refusal::CatchingUp) }
+    }
+
+    /// The partitions of this shard.
+    pub(crate) fn partitions(&self) -> impl Iterator<Item = PartitionId> + use<> {
+        (self.shard..PARTITIONS).step_by(self.shards).map(|partition| PartitionId(partition as u16))
+    }
+
+    pub(crate) fn owns(&self, partition: PartitionId) -> bool {
+        usize::from(partition.0) < PARTITIONS && partition.shard(self.shards) == self.shard
+    }
+
+    pub(crate) fn partition_of(&self, key: &[u8]) -> PartitionId {
+        self.ring().token(key).partition()
+    }
+
+    /// The token of a client's key, if the key is valid and belongs to this shard.
+    pub(crate) fn checked_key(&self, key: &[u8]) -> Result<Token, Refusal> {
+        check_key(key.len())?;
+        let token = self.ring().token(key);
+        if self.owns(token.partition()) { Ok(token) } else { Err(wrong_shard()) }
+    }
+
+    #[inline]
+    pub(crate) fn has_siblings(&self, keyspace: KeyspaceId) -> bool {
+        self.has_siblings && self.current().keyspace(keyspace).is_some_and(|it| it.policy().has_siblings())
+    }
+
+    /// The keyspace whose votes are stored under `id`, if they are.
+    pub(crate) fn keyspace_of_votes(&self, id: KeyspaceId) -> Option<KeyspaceId> {
+        let topology = self.current();
+        Some(id.for_votes()).filter(|keyspace| {
+            topology.keyspace(*keyspace).is_some() || topology.dropped().contains(keyspace)
+        })
+    }
+
+    /// Whether `stored_as` is the stand-ins' number of a sloppy keyspace, and this node is an active member.
+    pub(crate) fn may_stand_in(&self, stored_as: KeyspaceId) -> bool {
+        let topology = self.current();
+        topology.keyspace(stored_as.for_stand_ins()).is_some_and(|keyspace| keyspace.entry.was_sloppy)
+            && topology.is_founded()
+            && topology.ring().contains(self.node)
+            && self.active().is_disk_registered
+    }
+
+    /// Whether this replica has all records and promises of a partition that it ever acknowledged.
+    pub(crate) fn is_complete(&self, partition: PartitionId) -> bool {
+        let active = self.active();
+        active.is_disk_verified
+            && active.is_disk_registered
+            && self.check_readable(partition, IfBehind::Refuse).is_ok()
+    }
+
+    /// Whether no other node holds the partition of `lost`. A node to which the partition is moving does not hold it yet.
+    pub(crate) fn is_only_copy(&self, lost: &LostValue) -> bool {
+        let topology = self.current();
+        topology.keyspace(lost.keyspace).is_some_and(|placement| {
+            let (ReplicaSets::Settled(holders) | ReplicaSets::Joint(holders, _)) =
+                placement.replica_sets(lost.token.partition());
+            holders.iter().all(|node| *node == self.node || topology.is_lost(*node))
+        })
+    }
+
+    /// The partition that a request reads or writes, if it has only one.
+    pub(crate) fn partition_for(&self, body: &RequestBody) -> Option<PartitionId> {
+        match body.target() {
+            Target::Key(_, key) => Some(self.partition_of(key)),
+            Target::Partition(_, partition) => Some(partition),
+            Target::Keyspace(_) | Target::Topology | Target::Node => None,
+        }
+    }
+}

@@ -1,0 +1,73 @@
+//! Who waits for the result of a write or a read.
+//!
+//! The links and the log store these tags and return them with the result, so they need not know the parts above them.
+
+use quorate_coordinator::{PageHandle, ReadHandle, WriteHandle};
+use quorate_types::{BucketId, KeyedRecord, Mono};
+use quorate_wire::{LinkEpoch, Purpose};
+
+use crate::cross_shard::HintSlot;
+use crate::event::LinkId;
+
+/// Who waits for a local write.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
+pub(crate) enum Waiter {
+    /// The coordinator of this shard.
+    Coordinator(WriteHandle),
+    /// The hint dispatcher of this shard.
+    Handoff(HintSlot),
+    /// The coordinator at the other end of a link.
+    Peer(PeerWrite),
+    /// The pull that fetched the record.
+    Pull(u64),
+    /// The handover of this bucket.
+    Handover(BucketId),
+}
+
+/// A write that a peer sent.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
+pub(crate) struct PeerWrite {
+    pub(crate) link: LinkId,
+    pub(crate) epoch: LinkEpoch,
+    pub(crate) batch: u64,
+    pub(crate) index: u32,
+    pub(crate) bytes: u32,
+}
+
+/// A write to one key that waits for the log.
+#[derive(Clone, Debug)]
+pub(crate) struct Mutation {
+    pub(crate) write: KeyedRecord,
+    pub(crate) purpose: Purpose,
+    pub(crate) waiter: Waiter,
+}
+
+/// A read that is not answered yet.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) struct PendingRead {
+    pub(crate) deadline: Mono,
+    pub(crate) kind: ReadKind,
+}
+
+/// The kind of a read.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) enum ReadKind {
+    Key(ReadHandle),
+    Page(PageHandle),
+    Proposal(ReadHandle),
+    /// The dot of the write with this number.
+    Dot(u64),
+    /// A request of anti-entropy.
+    Repair(u64),
+    /// A read of a value that this replica has lost.
+    LostValue(u32),
+}
+
+/// Where the result of a local read goes.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
+pub(crate) enum ReplyTo<H> {
+    /// To this shard's coordinator.
+    Coordinator(H),
+    /// To a peer, under this request id on this link.
+    Link(LinkId, u64),
+}
