@@ -1,0 +1,72 @@
+//! A shard only dispatches between parts that own their state (ARCHITECTURE.md, "The parts of a shard").
+
+use crate::imports::{imports, modules};
+
+/// The modules of `node` that have a part, from the bottom up, each with its type. All other modules are below them.
+const PARTS: &[(&str, &str)] = &[
+    ("report", "Report"),
+    ("topology", "ShardTopology"),
+    ("peers", "Peers"),
+    ("clock", "Clock"),
+    ("context", "Context"),
+    ("replica", "LocalReplica"),
+    ("loading", "Deferred"),
+    ("background", "Jobs"),
+    ("requests", "Requests"),
+    ("cluster", "Cluster"),
+    ("status", "ShardStatus"),
+    ("shard", "Shard"),
+];
+/// These only group other values, so their fields are not private.
+const GROUPS: &[&str] = &["Context", "Jobs", "ShardStatus"];
+
+/// The module of each line that contains `text`, unless that line plants a bug.
+fn places_of(text: &str) -> Vec<String> {
+    let count =
+        |code: &str| code.lines().filter(|line| line.contains(text) && !line.contains("mutant!")).count();
+    modules("node").into_iter().flat_map(|(module, code)| vec![module; count(&code)]).collect()
+}
+
+#[test]
+fn the_shard_is_implemented_in_three_files() {
+    assert_eq!(places_of("impl Shard {"), ["shard", "shard/access", "shard/dispatch"]);
+}
+
+#[test]
+fn a_part_imports_only_parts_below_it_and_no_job_imports_another() {
+    let height = |module: &str| PARTS.iter().position(|(part, _)| *part == module);
+    for (from, to) in imports(&modules("node")) {
+        assert!(height(&from) >= height(&to), "{from} imports {to}: return a value or emit an `Outcome`");
+        assert!(
+            !matches!(from.rsplit_once('/'), Some(("background", _))),
+            "{from} imports {to}: report a `JobResult`"
+        );
+    }
+}
+
+#[test]
+fn the_fields_of_parts_and_jobs_are_private() {
+    let modules = modules("node");
+    let jobs = modules.iter().filter_map(|(module, code)| {
+        Some((module.as_str(), code.split_once("impl Job for ")?.1.split_once(' ')?.0))
+    });
+    let jobs: Vec<_> = jobs.collect();
+    assert!(!jobs.is_empty());
+    for (module, name) in PARTS.iter().chain(&jobs).filter(|(_, name)| !GROUPS.contains(name)) {
+        let (_, rest) = modules[*module].split_once(&format!("struct {name} {{")).unwrap();
+        let (fields, _) = rest.split_once('}').unwrap();
+        assert!(!fields.contains("pub ") && !fields.contains("pub("), "{name} exposes a field:{fields}");
+    }
+}
+
+#[test]
+fn a_durable_record_enters_the_store_in_one_place() {
+    assert_eq!(places_of("store.apply("), ["replica"]);
+}
+
+#[test]
+fn only_repair_and_operators_requests_use_trait_objects() {
+    let mut places = places_of("dyn ");
+    places.dedup();
+    assert_eq!(places, ["background/repair", "cluster/admin/capacity"]);
+}
