@@ -192,7 +192,7 @@ impl Results {
         });
         self.sweeps[place].1.add(&report);
         self.hash = report.trace.hash();
-        if !report.is_well() {
+        if !report.passed() {
             self.reports.push(report);
             self.reports.sort_by_key(|report| (std::cmp::Reverse(report.ending()), report.seed));
             self.reports.truncate(REPORTS_PRINTED_MAX);

@@ -1,5 +1,9 @@
 //! At the levels that promise it, each key is a linearizable register.
 //!
+//! That means that each operation seems to take effect at one instant between its request and its answer. For example,
+//! while a put of `y` over `x` is under way, a read may return either value. But once one read has returned `y`, the put
+//! has taken effect, so a read that begins later and returns `x` is a violation.
+//!
 //! A key is checked if every write of it that may exist was at such a level. The zone test decides, over versions: each
 //! version is written once, and reads return it. A write that was neither answered nor refused may take effect at any
 //! time or never; an expired value keeps its version. Small keys are also checked by the general search, and both must

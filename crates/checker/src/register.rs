@@ -22,7 +22,7 @@ const PURGE_DELAY_MIN: Duration = Duration::from_secs(1);
 /// In place of a version that no client received.
 const UNKNOWN_VERSION: Version = Version { timestamp: Timestamp(u64::MAX), node: NodeId(u32::MAX) };
 
-/// See the module.
+/// The writes, reads and copies of one key, collected once for all checks.
 pub(super) struct Register<'a> {
     pub(super) key: KeyNumber,
     pub(super) history: &'a History,

@@ -10,7 +10,7 @@ use super::freshness::acknowledged;
 use super::register::Register;
 use crate::history::{History, OpKind};
 
-/// See the module.
+/// How much a history contains. It shows whether a check that passed had anything to examine.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize)]
 pub struct Statistics {
     /// Operations by request, then by their first answer.

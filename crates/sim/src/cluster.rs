@@ -1,102 +1,89 @@
 //! A whole cluster in one thread on a virtual clock: the production `node`, `store`, `wal` and `wire` code over the
 //! memory transport's network and simulated disks, from one seed.
 //!
-//! Invariants:
-//! - everything happens in [`Cluster::step`], in the order of virtual time and then of the seed;
-//! - everything random comes from the seed, so the same seed gives the same [`Cluster::trace`];
-//! - every message is encoded, sent as bytes and decoded, and every disk write goes through the log's own code;
-//! - a shard works in ticks as in production: all events that have arrived, then the end of the tick, then its effects.
+//! Nothing happens by itself. [`Cluster::step`] moves the clock to the next task, frame or timer and runs it. The seed
+//! decides everything random, also the order of simultaneous events, so the same seed gives the same [`Cluster::trace`].
+//!
+//! For example, a put through n1 waits in the inbox of a shard until its next tick. The invariants see the effects of that
+//! tick first. Then the links encode and send its messages, and the log writes its record, in the order of a real server.
+//! The sync is a later task, so a power cut can come in between and tear the record. The sync and the replies of the other
+//! replicas return as events, and the tick that completes the quorum answers the client.
+//!
+//! [`Cluster`] holds the parts and passes results between them. Each part owns its state: `links` the network, `replica`
+//! the machines and their processes, `client` the responses, and `invariants` what the checks have seen.
 
 mod backups;
 mod changes;
 pub mod client;
-mod contents;
-mod counts;
-mod crash_points;
-mod disk_space;
+mod control;
 mod disks;
+mod hint_writer;
 mod inspect;
 mod invariants;
 mod links;
+mod log_writer;
+mod machine;
 mod members;
-mod network;
+mod process;
 mod replica;
+mod run_files;
 mod spec;
 mod storage;
 mod tasks;
-mod ticks;
-mod topology;
 
-use std::collections::{BTreeMap, BTreeSet};
 use std::fmt;
-use std::sync::Arc;
 use std::time::Duration;
 
-use bytes::Bytes;
-use quorate_node::{LinkId, Topology};
-use quorate_transport::memory::{Endpoint, LinkFaults, Network};
-use quorate_types::{BucketId, KeyspaceId, Mono, NodeId, Now, PARTITIONS, PartitionId};
-use quorate_wire::Response;
+use quorate_node::Effects;
+use quorate_store::DiskError;
+use quorate_transport::memory::{LinkFaults, Network};
+use quorate_types::{Mono, NodeId};
+use quorate_wal::testkit::SimIo;
 
 use crate::clocks::ClockError;
 #[doc(hidden)]
 pub use crate::deprecated::cluster::*;
 pub use crate::history::ReadRepairPolicy;
-use crate::kernel::{Kernel, Trace, TraceEvent};
-use crate::observe::MessageEvent;
+use crate::kernel::{Kernel, TraceEvent};
+use crate::observe::{Change, MessageEvent};
 use crate::random::Streams;
 use changes::Changes;
+use client::Clients;
+pub(crate) use client::put_body;
 pub use client::{ClientResponse, WriteResult};
-pub(crate) use contents::Contents;
-pub use crash_points::Moment;
-pub use disk_space::Remedy;
 pub use disks::DiskImage;
-pub(crate) use disks::is_run;
-pub(crate) use inspect::counter_names;
-use invariants::Invariants;
+pub(crate) use disks::{files, is_run};
+pub(crate) use inspect::{Contents, counter_names};
+use invariants::{Invariants, check_slow_requests};
 use links::Links;
+pub(crate) use machine::DiskEvent;
+pub use machine::Moment;
+use machine::{Exit, Host, Incidents, Machine};
 pub use members::Membership;
-pub(crate) use members::listed;
-use replica::SimReplica;
+pub(crate) use members::{Topologies, listed};
+pub(crate) use process::RESERVE_BYTES;
+use process::{Process, Start};
+use replica::Replicas;
+use run_files::{schedule_interval, schedule_space_check};
 pub(crate) use spec::REPAIR_INTERVAL_MS;
 pub use spec::{ClusterSpec, KeyspaceSpec, Tuning};
-pub(crate) use storage::DiskEvent;
-pub use storage::Storage;
-use tasks::Task;
+pub use storage::{Remedy, Storage};
+use tasks::{Task, Work};
+
+/// How long after a crash its links are reset. Until then the frames that were sent before still arrive.
+const DETECTION_DELAY: Duration = Duration::from_millis(5);
 
 /// A simulated cluster with its network and clock.
 pub struct Cluster {
     spec: ClusterSpec,
     membership: Membership,
     storage: Storage,
-    /// All topologies that nodes have had, by epoch.
-    topologies: BTreeMap<u64, Arc<Topology>>,
     kernel: Kernel<Task>,
-    replicas: Vec<SimReplica>,
+    replicas: Replicas,
     links: Links,
-    network: Network,
-    answers: BTreeMap<(u64, u64), Response>,
-    /// All responses since the last [`Cluster::take_responses`].
-    responses: Vec<ClientResponse>,
-    /// Nodes that lost power at a planned operation or point.
-    power_losses: Vec<usize>,
-    /// Nodes whose log has failed.
-    log_failures: Vec<usize>,
-    /// Losses that nodes have found on their disks.
-    disk_events: Vec<(usize, DiskEvent)>,
-    /// All values that were logged, by hash, so that inspection never reads a disk.
-    values: BTreeMap<u64, Bytes>,
-    /// How often each directed link is cut.
-    cut: BTreeMap<(usize, usize), usize>,
-    /// Directed links on which messages are held back.
-    clogged: BTreeSet<(usize, usize)>,
-    /// Nodes to which others do not connect yet: see [`Cluster::hide`].
-    unseen: BTreeSet<usize>,
+    clients: Clients,
+    incidents: Incidents,
     invariants: Invariants,
-    /// The number of requests of the cluster's own client.
-    numbers: u64,
-    /// The messages since the last [`Cluster::take_events`], if they are recorded.
-    messages: Option<Vec<MessageEvent>>,
     /// The changes of copies and hints, if they are recorded.
     changes: Option<Box<Changes>>,
 }
@@ -140,26 +127,16 @@ impl Cluster {
         let mut cluster = Cluster {
             membership,
             storage: Storage::default(),
-            topologies: BTreeMap::from([(listed.epoch(), Arc::new(listed))]),
             kernel: Kernel::new(streams, spec.order, Mono(1_000_000_000)),
-            replicas: (1..=spec.nodes).map(|k| SimReplica::new(k, streams, &spec)).collect(),
-            links: Links::default(),
-            network: Network::new(streams.number("network", &[]), faults),
-            answers: BTreeMap::new(),
-            responses: Vec::new(),
-            power_losses: Vec::new(),
-            log_failures: Vec::new(),
-            disk_events: Vec::new(),
-            values: BTreeMap::new(),
-            cut: BTreeMap::new(),
-            clogged: BTreeSet::new(),
-            unseen: BTreeSet::new(),
-            invariants: Invariants::default(),
-            numbers: 0,
-            messages: None,
+            replicas: Replicas::default(),
+            links: Links::new(Network::new(streams.number("network", &[]), faults), spec.tuning.protocol),
+            clients: Clients::default(),
+            incidents: Incidents::default(),
+            invariants: Invariants::new(listed, Duration::from_millis(spec.tuning.purge_delay_ms)),
             changes: None,
             spec,
         };
+        (0..cluster.spec.nodes).for_each(|_| cluster.replicas.add(streams, &cluster.spec));
         for nodes in [1..=founders.nodes, founders.nodes + 1..=cluster.spec.nodes] {
             if !nodes.is_empty() {
                 nodes.for_each(|k| cluster.restart(k));
@@ -167,84 +144,6 @@ impl Cluster {
             }
         }
         cluster
-    }
-
-    /// Its specification.
-    pub fn spec(&self) -> &ClusterSpec {
-        &self.spec
-    }
-
-    /// The time, with the right wall clock.
-    pub fn now(&self) -> Now {
-        let mono = self.kernel.now();
-        Now { mono, wall_ms: crate::clocks::WallClock::default().wall_ms(mono) }
-    }
-
-    /// The time at node `k`, whose wall clock may be wrong.
-    pub fn now_at(&self, k: usize) -> Now {
-        let mono = self.kernel.now();
-        Now { mono, wall_ms: self.replicas[k - 1].wall.wall_ms(mono) }
-    }
-
-    /// Sets the error of the wall clock of node `k`.
-    pub fn set_clock(&mut self, k: usize, error: ClockError) {
-        let now = self.kernel.now();
-        self.replica(k).wall.set(now, error);
-    }
-
-    /// The trace so far.
-    pub fn trace(&self) -> &Trace {
-        &self.kernel.trace
-    }
-
-    /// Records all later events and messages for [`Cluster::take_events`].
-    pub fn record_events(&mut self) {
-        self.kernel.trace.keep();
-        self.messages = Some(Vec::new());
-    }
-
-    /// The events and messages since the last call.
-    pub fn take_events(&mut self) -> (Vec<TraceEvent>, Vec<MessageEvent>) {
-        (self.kernel.trace.take(), self.messages.as_mut().map(std::mem::take).unwrap_or_default())
-    }
-
-    /// The first keyspace.
-    pub fn keyspace(&self) -> KeyspaceId {
-        self.spec.keyspaces[0].id()
-    }
-
-    /// The replicas of `key` in keyspace number `space`, in the order of the ring, as node numbers from 1.
-    pub fn replicas_in(&self, space: usize, key: &[u8]) -> Vec<usize> {
-        self.topology().replicas(self.bucket_of(space, key)).iter().map(|id| self.number_of(*id)).collect()
-    }
-
-    /// The partition of `key`.
-    pub fn partition_of(&self, key: &[u8]) -> PartitionId {
-        self.topology().ring().token(key).partition()
-    }
-
-    /// The replicas of `key` in the first keyspace.
-    pub fn replicas_of(&self, key: &[u8]) -> Vec<usize> {
-        self.replicas_in(0, key)
-    }
-
-    /// Whether all nodes run, and every bucket has the same digest on all its replicas, which equals the recomputed
-    /// one.
-    pub fn converged(&self) -> bool {
-        self.replicas.iter().all(SimReplica::is_up)
-            && self
-                .spec
-                .keyspaces
-                .iter()
-                .all(|space| (0..PARTITIONS as u16).map(PartitionId).all(|at| self.agrees(space.id(), at)))
-    }
-
-    fn agrees(&self, keyspace: KeyspaceId, partition: PartitionId) -> bool {
-        let owners = self.topology().replicas(BucketId { keyspace, partition });
-        let mut digests =
-            owners.iter().flat_map(|id| self.replicas[self.number_of(*id) - 1].digests(keyspace, partition));
-        let first = digests.next();
-        digests.all(|digest| Some(digest) == first)
     }
 
     /// Runs until `done`.
@@ -296,10 +195,9 @@ impl Cluster {
     pub fn run_until_event(&mut self, until: Mono) {
         self.kernel.at(until, Task::Nothing);
         let quiet = |cluster: &Cluster| {
-            cluster.responses.is_empty()
-                && cluster.power_losses.is_empty()
-                && cluster.log_failures.is_empty()
-                && cluster.disk_events.is_empty()
+            let Incidents { power_losses, log_failures, disk_events } = &cluster.incidents;
+            !cluster.clients.has_responses()
+                && power_losses.len() + log_failures.len() + disk_events.len() == 0
         };
         while self.kernel.now() < until && quiet(self) {
             self.step();
@@ -308,70 +206,252 @@ impl Cluster {
 
     /// Advances the time to the next event, and runs that event.
     pub fn step(&mut self) {
-        let next = [self.kernel.next_at(), self.network.next_at(), self.next_timer()];
+        let timer = self.replicas.machines().flat_map(Machine::timers).map(|(_, at)| at).min();
+        let next = [self.kernel.next_at(), self.links.network.next_at(), timer];
         let Some(at) = next.iter().flatten().min() else { return };
         self.kernel.advance_to(*at);
         let now = self.kernel.now();
         let due: Vec<usize> = (0..3).filter(|i| next[*i].is_some_and(|at| at <= now)).collect();
         match due[self.kernel.choose(due.len())] {
-            0 => {
-                if let Some(action) = self.kernel.take_due() {
-                    self.run_task(action);
-                }
-            }
-            1 => {
-                if let Some(delivery) = self.network.poll(now) {
-                    self.deliver(delivery.to, &delivery.frame);
-                }
-            }
+            0 => self.run_due_task(),
+            1 => self.links.deliver(&mut self.kernel, &mut self.replicas, |replicas, route, message| {
+                self.invariants.on_arrival(now, replicas, route, message);
+            }),
             _ => self.run_due_timer(),
         }
     }
 
-    fn next_timer(&self) -> Option<Mono> {
-        self.replicas.iter().filter_map(SimReplica::next_timer).min()
-    }
-
     /// Runs a tick of one of the shards whose timers are due.
     fn run_due_timer(&mut self) {
-        let now = self.kernel.now();
-        let due: Vec<(usize, usize)> = (1..=self.spec.nodes)
-            .flat_map(|k| self.replicas[k - 1].shards_due(now).map(move |shard| (k, shard)))
-            .collect();
-        let (k, shard) = due[self.kernel.choose(due.len())];
-        self.run_tick(k, self.replicas[k - 1].incarnation, shard);
+        let timers = self.replicas.machines().flat_map(Machine::timers);
+        let due: Vec<_> = timers.filter(|(_, at)| *at <= self.kernel.now()).collect();
+        let ((k, shard), _) = due[self.kernel.choose(due.len())];
+        self.run_tick(k, shard);
     }
 
-    fn run_task(&mut self, action: Task) {
-        match action {
+    fn run_due_task(&mut self) {
+        match self.kernel.take_due().unwrap_or(Task::Nothing) {
             Task::Nothing => {}
-            Task::Tick { k, incarnation, shard } => self.run_tick(k, incarnation, shard),
-            Task::Dial { from, to } => self.dial(from, to),
-            Task::Synced { k, incarnation } => self.log_synced(k, incarnation),
-            Task::Checkpoint { k, incarnation } => self.continue_checkpoint(k, incarnation),
-            Task::Merge { k, incarnation } => self.continue_merge(k, incarnation),
-            Task::CheckSpace { k, incarnation } => self.on_space_check(k, incarnation),
-            Task::Interval { k, incarnation } => self.on_interval(k, incarnation),
-            Task::Fetch { k, incarnation, shard, number } => self.end_fetch(k, incarnation, shard, number),
-            Task::SaveTopology { k, incarnation } => self.save_topology(k, incarnation),
-            Task::HintsSynced { k, incarnation, target } => self.sync_hints(k, incarnation, target),
-            Task::CloseHalfOpen { link } => self.close_half_open(link),
+            Task::Dial { from, to } => self.links.dial(&mut self.kernel, &mut self.replicas, from, to),
+            Task::CloseHalfOpen { link } => {
+                self.links.close_half_open(&mut self.kernel, &mut self.replicas, link);
+            }
+            Task::Process { k, incarnation, .. } if !self.is_up(k) || self.incarnation(k) != incarnation => {}
+            Task::Process { k, work: Work::Tick { shard }, .. } => self.run_tick(k, shard),
+            Task::Process { k, work: Work::Synced, .. } => {
+                let durable = self.in_process(k, |process, host| process.log.end_batch(host));
+                for (shard, through) in durable.unwrap_or_default() {
+                    self.invariants.on_durable((k, shard), through);
+                }
+            }
+            Task::Process { k, work, .. } => _ = self.in_process(k, |process, host| process.run(host, work)),
         }
     }
 
-    /// Adds an event to the trace.
-    fn record(&mut self, node: usize, shard: usize, what: &'static str, detail: [u64; 2]) {
-        let at = self.kernel.now();
-        self.kernel.trace.add(TraceEvent { at, node, shard, what, detail });
+    fn run_tick(&mut self, k: usize, shard: usize) {
+        let (now, epoch) = (self.kernel.now(), self.replicas.topology_of((k, shard)).epoch());
+        let out = self.in_process(k, |process, host| process.run_tick(host, shard));
+        let Some(mut out) = out.flatten() else { return };
+        self.invariants.check_effects(now, &self.replicas, &self.links, ((k, shard), epoch), &out);
+        self.find_changes(k);
+        self.apply_effects(k, shard, &mut out);
+        let machine = &mut self.replicas[k].machine;
+        machine.crash_now();
+        if machine.disk().is_powered_off() {
+            // The crash is handled a little later, so that its last frames arrive, as in a real network.
+            machine.stop_ticks();
+            self.kernel.at(now + DETECTION_DELAY, machine.task(Work::Tick { shard }));
+        }
     }
 
-    /// The number of a node, from 1.
-    fn number_of(&self, id: NodeId) -> usize {
-        (1..=self.spec.nodes).find(|k| node_id(*k) == id).expect("a node of the cluster")
+    /// Carries out the effects of a tick: first frames, then the log. It stops at a crash.
+    fn apply_effects(&mut self, k: usize, shard: usize, out: &mut Effects) {
+        self.links.send_frames(self.kernel.now(), (k, shard), out);
+        if self.replicas[k].machine.crash_after(Moment::Frames) {
+            return;
+        }
+        self.in_process(k, |process, host| process.log.append(host, shard, out));
+        if !self.is_up(k) {
+            return;
+        }
+        check_slow_requests(self.kernel.now(), out);
+        self.replicas[k].running_mut().counts.answered += (out.answers.len() + out.unanswered.len()) as u64;
+        for (origin, response) in out.answers.drain(..) {
+            self.clients.respond(&mut self.kernel, origin, Some(response));
+        }
+        out.unanswered.drain(..).for_each(|origin| self.clients.respond(&mut self.kernel, origin, None));
+        self.in_process(k, |process, host| process.run_hint_commands(host, shard, out));
+        if !self.is_up(k) {
+            return;
+        }
+        for peer in out.redial.drain(..) {
+            self.links.dial_now(&mut self.kernel, &self.replicas, (k, shard), peer);
+        }
+        self.in_process(k, |process, host| process.apply_effects(host, shard, out));
+        for link in out.close.drain(..) {
+            self.links.close(&mut self.kernel, &mut self.replicas, link, (k, shard));
+        }
     }
 
-    fn replica(&mut self, k: usize) -> &mut SimReplica {
-        &mut self.replicas[k - 1]
+    fn host(&mut self, k: usize) -> (Option<&mut Process>, Host<'_>) {
+        let Cluster { replicas, kernel, storage, incidents, .. } = self;
+        let (process, machine) = replicas[k].split();
+        (process, Host { machine, kernel, storage, incidents, exit: None })
+    }
+
+    /// Calls `work` if replica `k` runs, and then stops the replica if it can't go on.
+    fn in_process<R>(&mut self, k: usize, work: impl FnOnce(&mut Process, &mut Host<'_>) -> R) -> Option<R> {
+        let (process, mut host) = self.host(k);
+        let result = work(process?, &mut host);
+        match host.exit {
+            Some(Exit::PowerLoss) => {
+                self.cut_power(k);
+                self.incidents.power_losses.push(k);
+            }
+            Some(Exit::LoadFailure) => self.kill(k),
+            None => {}
+        }
+        Some(result)
+    }
+
+    /// Starts replica `k` from its disk.
+    ///
+    /// # Panics
+    /// On any error of [`Cluster::try_restart`].
+    pub fn restart(&mut self, k: usize) {
+        self.try_restart(k).expect("the disk is sound");
+    }
+
+    /// Starts replica `k` from its disk.
+    ///
+    /// # Errors
+    /// If its disk fails or is corrupt.
+    pub fn try_restart(&mut self, k: usize) -> Result<(), DiskError> {
+        let machine = &self.replicas[k].machine;
+        self.kernel.record(k, 0, "start", [machine.incarnation(), machine.disk().operations()]);
+        let start = Start {
+            spec: &self.spec,
+            membership: self.membership,
+            initial: self.invariants.topologies().initial(k),
+            limits: self.replicas[k].memory_limits(&self.storage),
+            is_lazy: self.storage.lazy_start,
+            now: self.now_at(k),
+        };
+        self.replicas[k].start(&start)?;
+        self.in_process(k, |process, host| {
+            schedule_interval(host);
+            schedule_space_check(host, Duration::ZERO);
+            process.hints.report_damaged(host);
+            host.kernel.record(
+                k,
+                0,
+                "started",
+                [process.generation().0, process.log.wal().durable_lsn().get()],
+            );
+            process.hints.report_found(host);
+        });
+        self.invariants.on_started(self.kernel.now(), &self.replicas, k);
+        self.find_changes(k);
+        self.links.dial_all(&mut self.kernel, &self.replicas, k);
+        Ok(())
+    }
+
+    /// [`Cluster::hide`] and [`Cluster::restart`].
+    pub fn restart_unseen(&mut self, k: usize) {
+        self.hide(k);
+        self.restart(k);
+    }
+
+    /// Starts one more node, which is no member yet, and returns its number.
+    pub(crate) fn start_spare(&mut self, streams: Streams) -> usize {
+        (self.spec.nodes, self.changes) = (self.spec.nodes + 1, None);
+        self.replicas.add(streams, &self.spec);
+        self.restart(self.spec.nodes);
+        self.spec.nodes
+    }
+
+    /// SIGKILL: the process ends, but the data that it has written stays.
+    pub fn kill(&mut self, k: usize) {
+        self.kernel.record(k, 0, "kill", [0, 0]);
+        self.replicas[k].stop(SimIo::kill);
+        self.links.reset(&mut self.kernel, &mut self.replicas, k);
+    }
+
+    /// The machine loses power: unsynced data is lost, kept or torn.
+    pub fn cut_power(&mut self, k: usize) {
+        self.kernel.record(k, 0, "power cut", [0, 0]);
+        self.replicas[k].stop(SimIo::cut_power);
+        self.links.reset(&mut self.kernel, &mut self.replicas, k);
+    }
+
+    /// SIGSTOP: it handles no events, but its links stay.
+    pub fn pause(&mut self, k: usize) {
+        self.kernel.record(k, 0, "pause", [0, 0]);
+        self.replicas[k].machine.pause();
+    }
+
+    /// SIGCONT: it handles the events that have arrived meanwhile.
+    pub fn resume(&mut self, k: usize) {
+        self.kernel.record(k, 0, "resume", [0, 0]);
+        self.replicas[k].machine.resume(&mut self.kernel);
+        self.in_process(k, |process, host| process.log.begin_batch(host));
+    }
+
+    /// Sets the number of shards of replica `k`, which must be down.
+    pub fn set_shards(&mut self, k: usize, shards: usize) {
+        self.replicas[k].machine.set_shards(shards);
+    }
+
+    /// Sets the error of the wall clock of node `k`.
+    pub fn set_clock(&mut self, k: usize, error: ClockError) {
+        self.replicas[k].machine.wall.set(self.kernel.now(), error);
+    }
+
+    /// Checks that node `k`, which has started, has kept its promises.
+    pub(crate) fn check_promises(&mut self, k: usize) {
+        self.invariants.check_promises(self.kernel.now(), &self.replicas, k);
+    }
+
+    /// Tells the invariants that node `k` has lost its promises and its topology with its disk.
+    pub(crate) fn on_disk_lost(&mut self, k: usize) {
+        self.invariants.on_disk_lost(k);
+    }
+
+    /// Records all later events and messages for [`Cluster::take_events`].
+    pub fn record_events(&mut self) {
+        self.kernel.trace.keep();
+        self.links.record_messages();
+    }
+
+    /// The events and messages since the last call.
+    pub fn take_events(&mut self) -> (Vec<TraceEvent>, Vec<MessageEvent>) {
+        (self.kernel.trace.take(), self.links.take_messages())
+    }
+
+    /// Records all later changes for [`Cluster::take_changes`].
+    pub(crate) fn record_changes(&mut self) {
+        self.changes = Some(Box::default());
+    }
+
+    /// The changes since the last call.
+    pub(crate) fn take_changes(&mut self) -> Vec<(Mono, Change)> {
+        self.changes.as_mut().map(|changes| changes.take()).unwrap_or_default()
+    }
+
+    /// Tracks the copies of `key` in keyspace number `space`, if changes are recorded.
+    pub(crate) fn track(&mut self, space: usize, key: &str) {
+        let partition = self.partition_of(key.as_bytes()).0;
+        if let Some(changes) = &mut self.changes {
+            changes.track(self.kernel.now(), &self.spec, space, key, partition);
+        }
+    }
+
+    /// Compares replica `k`, which runs, with its last recorded state, if changes are recorded.
+    fn find_changes(&mut self, k: usize) {
+        let Some(mut changes) = self.changes.take() else { return };
+        changes.compare_copies(self.kernel.now(), k, |space, key| self.copy_in(space, k, key));
+        changes.compare_hints(self.kernel.now(), &self.replicas, k);
+        self.changes = Some(changes);
     }
 }
 
@@ -385,16 +465,4 @@ impl fmt::Debug for Cluster {
 /// The id of node `k`.
 pub fn node_id(k: usize) -> NodeId {
     NodeId::of_name(&format!("n{k}"))
-}
-
-/// The network's address of a shard.
-fn endpoint(k: usize, shard: usize) -> Endpoint {
-    Endpoint { node: node_id(k), port: shard as u64 }
-}
-
-/// A frame with the id of its link in front, because the simulated network has no connections.
-fn with_link(link: LinkId, frame: &[u8]) -> Bytes {
-    let mut bytes = link.0.to_be_bytes().to_vec();
-    bytes.extend_from_slice(frame);
-    bytes.into()
 }

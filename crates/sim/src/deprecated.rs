@@ -1,4 +1,4 @@
-//! The names of 0.1.0. Each module here is re-exported by the one of the same name.
+//! The names of earlier releases. Each module here is re-exported by the one of the same name.
 //!
 //! An enum is re-exported, without a warning, because its variants can't be imported through a type alias.
 
@@ -6,16 +6,11 @@
 
 use std::ops::Range;
 
-use quorate_transport::memory::LinkFaults;
 use quorate_types::Mono;
-use quorate_types::failpoints::Point;
 
 use crate::clocks::WallClock;
-use crate::cluster::{ClientResponse, Cluster, DiskImage};
 use crate::cuts::Cut;
-use crate::history::HintCounts;
 use crate::kernel::{Trace, TraceEvent};
-use crate::observe::MessageEvent;
 use crate::plan::{Fault, Plan};
 
 macro_rules! renamed_types {
@@ -150,11 +145,12 @@ pub mod observe {
 
 pub mod plan {
     pub use crate::plan::{Action as Act, Condition as Wanted, RequestKind as What};
-    use crate::plan::{ClientRequest, Restart};
+    use crate::plan::{ClientRequest, LinkConditions, Restart};
 
     renamed_types! {
         Ask = ClientRequest;
         Return = Restart;
+        Weather = LinkConditions;
     }
 }
 
@@ -166,28 +162,7 @@ macro_rules! renamed_methods {
         })*
     };
 }
-
-impl Cluster {
-    renamed_methods! {
-        forget_disk_faults = clear_disk_faults(&mut Self, k: usize);
-        hint_ledger = hint_counts(&Self, k: usize, at_ns: u64) -> Option<HintCounts>;
-        keep_sights = record_events(&mut Self);
-        life = incarnation(&Self, k: usize) -> u64;
-        lose_power_if_dark = restore_power(&mut Self, k: usize) -> bool;
-        lost_its_tail = has_lost_records(&Self, k: usize) -> bool;
-        passed = point_count(&Self, k: usize, point: Point) -> u64;
-        put_disk_back = restore_disk(&mut Self, k: usize, image: &DiskImage);
-        rot_disk = flip_bits(&mut Self, k: usize, bits: u64) -> usize;
-        run_until_news = run_until_event(&mut Self, until: Mono);
-        set_room = set_free_space(&mut Self, k: usize, bytes: Option<u64>);
-        set_weather = set_all_links(&mut Self, faults: LinkFaults);
-        take_dark = take_power_losses(&mut Self) -> Vec<usize>;
-        take_fall = take_crash_point(&mut Self, k: usize) -> Option<Point>;
-        take_heard = take_responses(&mut Self) -> Vec<ClientResponse>;
-        take_sights = take_events(&mut Self) -> (Vec<TraceEvent>, Vec<MessageEvent>);
-        unite = heal_partition(&mut Self, left: &[usize], right: &[usize]);
-    }
-}
+pub(crate) use renamed_methods;
 
 impl Cut {
     renamed_methods! {
@@ -205,6 +180,12 @@ impl Plan {
     renamed_methods! {
         has_sane_clocks = has_clocks_within_skew(&Self) -> bool;
         is_gentle = converges_by_hints(&Self) -> bool;
+    }
+}
+
+impl crate::run::Report {
+    renamed_methods! {
+        is_well = passed(&Self) -> bool;
     }
 }
 

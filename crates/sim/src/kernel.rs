@@ -71,6 +71,11 @@ impl<A> Kernel<A> {
         self.queue.insert((when.max(self.now), place, self.scheduled), what);
     }
 
+    /// Adds an event of now to the trace.
+    pub(crate) fn record(&mut self, node: usize, shard: usize, what: &'static str, detail: [u64; 2]) {
+        self.trace.add(TraceEvent { at: self.now, node, shard, what, detail });
+    }
+
     /// The time of the next scheduled event.
     pub fn next_at(&self) -> Option<Mono> {
         self.queue.first_key_value().map(|((when, ..), _)| *when)

@@ -1,8 +1,7 @@
 //! The simulator of Quorate: a whole cluster in one thread, from one seed.
 //!
-//! The simulator runs a whole cluster in one thread on a virtual clock, from one seed: the production `node`, `store`,
-//! `wal` and `wire` code. It simulates the network (the memory transport), the disks (the log's simulated ones), the
-//! clocks and crashes.
+//! It runs the production `node`, `store`, `wal` and `wire` code, and simulates the network, the disks, the clocks and
+//! crashes. Time is virtual and every choice comes from the seed, so a failure can be repeated exactly.
 //!
 //! ```
 //! use quorate_sim::plan::{Plan, Shape};
@@ -10,7 +9,7 @@
 //!
 //! let plan = Plan::draw(7, Shape { run_ms: 500, nodes: Some(3) });
 //! let report = run(&plan);
-//! assert!(report.is_well(), "{}", report.text);
+//! assert!(report.passed(), "{}", report.text);
 //! assert_eq!(report.trace.hash(), run(&Plan::parse(&plan.to_toml())?).trace.hash());
 //! # Ok::<(), quorate_sim::plan::PlanInvalid>(())
 //! ```

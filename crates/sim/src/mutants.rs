@@ -98,7 +98,7 @@ pub fn search(mutant: Mutant, range: u64, seeds_max: u64) -> Search {
         let plan = Plan::draw(seed, Shape::default());
         let report = mutant.run(&plan);
         let Some(first) = report.violations.first() else { continue };
-        if !run(&plan).is_well() {
+        if !run(&plan).passed() {
             return Search::Ours(seed);
         }
         return Search::Found(Found { seeds: i + 1, seed, by: format!("{}: {}", first.about, first.what) });

@@ -35,7 +35,7 @@ use crate::history::text;
 pub use changes::Change;
 pub use draw::Shape;
 pub use expect::{Condition, Expect};
-pub use fault::{Fault, Restart, Weather};
+pub use fault::{Fault, LinkConditions, Restart};
 pub use limits::{RUN_MS_MAX, STEPS_MAX, VALUE_BYTES_MAX};
 pub use load::{Grid, Load};
 pub use sessions::SessionRequest;
@@ -46,7 +46,7 @@ const LISTS: [&str; 3] = ["key", "load", "step"];
 /// Clients from this number on send a request only after the answer to their last one, or its timeout.
 pub(crate) const FIRST_RELAY_CLIENT: u64 = 1_000;
 
-/// See the module.
+/// Everything that decides a run: the seed, the cluster, and the steps in the order of their times.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(deny_unknown_fields)]
 pub struct Plan {

@@ -251,7 +251,7 @@ mod tests {
         let full = |name| Some((Path::new(name), File::options().write(true).open("/dev/full").unwrap()));
         let mut observers = Observers::new(&plan, None, full("e.jsonl"), full("h.jsonl"));
         let report = run_observed(&plan, &mut observers);
-        assert!(report.is_well(), "{}", report.text);
+        assert!(report.passed(), "{}", report.text);
         let answer =
             with_incomplete_files(Answer::new(Exit::Ok, "", json!({})), &observers.finish(&report).unwrap());
         assert_eq!(answer.exit, Exit::Usage);

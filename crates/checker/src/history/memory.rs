@@ -115,7 +115,7 @@ pub struct ReplicaCopy {
     pub moment: CopyTime,
 }
 
-/// See the module.
+/// A recorded history, with each answer attached to its operation.
 #[derive(Clone, Debug)]
 pub struct History {
     header: Header,

@@ -1,5 +1,9 @@
 //! Invariants that are checked after every tick, from messages and log records alone.
 //!
+//! Clients notice a broken rule only if further faults happen to expose it. For example, a write that is acknowledged
+//! before its sync is lost only if the power fails just then. These checks report the early acknowledgement itself, so
+//! far fewer seeds are needed to find the bug.
+//!
 //! | | | |
 //! |---|---|---|
 //! | T1 | all nodes have the same topology of one epoch | here |
@@ -16,171 +20,239 @@ mod promises;
 mod requests;
 mod votes;
 
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::BTreeMap;
 use std::sync::Arc;
+use std::time::Duration;
 
 use bytes::Bytes;
-use quorate_node::{ActiveTopology, Effects, LinkId, TopologyUpdate};
+use quorate_node::{ActiveTopology, Effects, LinkId, Topology, TopologyUpdate};
+use quorate_ring::Ring;
+use quorate_store::Store;
 use quorate_store::log::{self, LogEntry};
-use quorate_wire::PeerMessage;
+use quorate_types::{BucketId, KeyVote, KeyspaceId, Mono, PartitionId};
+use quorate_wire::{PeerMessage, Request};
 
-use super::links::ShardId;
-use super::{Cluster, node_id};
+use super::links::{Links, Route};
+use super::members::Topologies;
+use super::replica::Replicas;
+use super::tasks::ShardId;
+use logged::Logged;
+use promises::Promises;
+
+pub(super) use requests::check_slow_requests;
 
 /// A link and the id of a read on it.
 type ReadId = (LinkId, u64);
 
-/// See the module.
-#[derive(Default)]
-pub(super) struct Invariants {
-    /// The last topology of each replica, with its incarnation.
-    active: BTreeMap<usize, (u64, ActiveTopology)>,
-    /// The epochs that no disk has any more. They may be decided again.
-    erased: BTreeSet<u64>,
+/// One bug often shows in every partition, so later violations are dropped.
+const VIOLATIONS_MAX: usize = 16;
+
+/// Shows each message, log entry and answer to the checks that it concerns. It never changes a replica.
+pub(crate) struct Invariants {
+    observed: Observed,
     copies: copies::Copies,
-    pub logged: logged::Logged,
-    promises: promises::Promises,
+    promises: Promises,
     requests: requests::Requests,
     votes: votes::Votes,
-    violated: Vec<String>,
     /// These checks assume one history, so they end when a backup is restored.
-    pub have_ended: bool,
+    have_ended: bool,
 }
 
-impl Cluster {
-    /// The violations so far.
-    pub fn violations(&self) -> &[String] {
-        &self.invariants.violated
+/// The state that the checks share.
+struct Observed {
+    topologies: Topologies,
+    logged: Logged,
+    purge_delay: Duration,
+    violations: Vec<String>,
+}
+
+/// What a check may read, and where it reports.
+pub(crate) struct Context<'a> {
+    now: Mono,
+    replicas: &'a Replicas,
+    topologies: &'a BTreeMap<u64, Arc<Topology>>,
+    ring: &'a Ring,
+    logged: &'a Logged,
+    purge_delay: Duration,
+    violations: &'a mut Vec<String>,
+}
+
+impl Observed {
+    fn context<'a>(&'a mut self, now: Mono, replicas: &'a Replicas) -> Context<'a> {
+        let Observed { ref topologies, ref logged, purge_delay, ref mut violations } = *self;
+        let (topologies, ring) = (topologies.by_epoch(), topologies.newest().ring());
+        Context { now, replicas, topologies, ring, logged, purge_delay, violations }
+    }
+}
+
+impl Context<'_> {
+    fn violated(&mut self, what: String) {
+        if self.violations.len() < VIOLATIONS_MAX {
+            self.violations.push(what);
+        }
     }
 
-    pub(super) fn violated(&mut self, what: String) {
-        /// One bug often shows in every partition.
-        const KEPT_MAX: usize = 16;
-        if self.invariants.violated.len() < KEPT_MAX {
-            self.invariants.violated.push(what);
+    fn partition_of(&self, key: &[u8]) -> PartitionId {
+        self.ring.token(key).partition()
+    }
+
+    fn store_of(&self, k: usize, key: &[u8]) -> &Store {
+        self.replicas[k].running().store_of(self.partition_of(key))
+    }
+
+    fn has_moved_from(&self, k: usize, (keyspace, key): &(KeyspaceId, Bytes)) -> bool {
+        self.logged.has_dropped(k, BucketId { keyspace: *keyspace, partition: self.partition_of(key) })
+    }
+}
+
+impl Invariants {
+    pub fn new(first: Topology, purge_delay: Duration) -> Invariants {
+        let (logged, violations, copies, promises, requests, votes) = Default::default();
+        let observed = Observed { topologies: Topologies::new(first), logged, purge_delay, violations };
+        Invariants { observed, copies, promises, requests, votes, have_ended: false }
+    }
+
+    pub fn topologies(&self) -> &Topologies {
+        &self.observed.topologies
+    }
+
+    pub fn logged(&self) -> &Logged {
+        &self.observed.logged
+    }
+
+    pub fn violations(&self) -> &[String] {
+        &self.observed.violations
+    }
+
+    pub fn promises(&self) -> &Promises {
+        &self.promises
+    }
+
+    pub fn end(&mut self) {
+        self.have_ended = true;
+    }
+
+    pub fn on_request(&mut self, session: u64, request: &Request) {
+        self.requests.note_request(session, request);
+    }
+
+    pub fn on_durable(&mut self, shard: ShardId, through: u64) {
+        self.observed.logged.on_durable(shard, through);
+    }
+
+    pub fn on_disk_lost(&mut self, k: usize) {
+        self.promises.forget_promises(k);
+        self.observed.topologies.forget(k);
+    }
+
+    pub fn on_started(&mut self, now: Mono, replicas: &Replicas, k: usize) {
+        if !self.have_ended {
+            self.check_topology(now, replicas, k, replicas[k].shards()[0].active_topology());
+        }
+        self.observed.logged.on_started(k);
+    }
+
+    pub fn check_promises(&mut self, now: Mono, replicas: &Replicas, k: usize) {
+        self.promises.check_promises(&mut self.observed.context(now, replicas), k);
+    }
+
+    pub fn on_arrival(&mut self, now: Mono, replicas: &Replicas, route: Route, message: &PeerMessage) {
+        match message {
+            _ if self.have_ended => {}
+            PeerMessage::Vote(vote) => self.votes.note_vote(route.peer, vote),
+            _ => self.requests.note_read(
+                &self.observed.context(now, replicas),
+                route.link,
+                route.shard,
+                message,
+            ),
         }
     }
 
     /// Checks the effects of a tick that a shard began in `epoch`.
-    pub(super) fn check_effects(&mut self, shard: ShardId, epoch: u64, out: &Effects) {
-        if self.invariants.have_ended {
+    pub(super) fn check_effects(
+        &mut self,
+        now: Mono,
+        replicas: &Replicas,
+        links: &Links,
+        (shard, epoch): (ShardId, u64),
+        out: &Effects,
+    ) {
+        let (k, mut cx) = (shard.0, self.observed.context(now, replicas));
+        for (peer, why) in &out.topologies_refused {
+            cx.violated(format!("n{k} refuses the topology of {peer}: {why}"));
+        }
+        if self.have_ended {
             return;
         }
-        let k = shard.0;
         for update in &out.topology_updates {
             if let TopologyUpdate::Active(active) = update {
-                self.check_topology(k, active);
+                self.check_topology(now, replicas, k, active);
             }
         }
-        for (link, message) in &out.sends {
-            let Some((to, _)) = self.links.other_end(*link, shard) else { continue };
-            self.check_read(*link, k, message);
-            self.note_sent_writes(shard, to, message);
-            self.check_pull(*link, shard, to, message);
-            self.note_proposal(*link, k, message);
-            self.check_decision(k, message);
+        let cx = &mut self.observed.context(now, replicas);
+        for &(link, ref message) in &out.sends {
+            let Some((peer, _)) = links.other_end(link, shard) else { continue };
+            self.requests.check_read(cx, link, k, message);
+            self.requests.note_sent_writes(cx, shard, peer, message);
+            self.copies.check_pull(cx, Route { link, shard, peer }, message);
+            self.promises.note_proposal(link, k, message);
+            self.votes.check_decision(cx, k, message);
         }
-        let through = out.log.last_sequence().unwrap_or(0);
-        for record in out.log.records() {
-            let entry = log::decode(record.kind, record.bytes);
-            if let Ok(entry) = &entry {
-                self.note_logged(k, entry);
-            }
+        self.check_log(now, replicas, shard, out);
+        let cx = &mut self.observed.context(now, replicas);
+        for (origin, response) in &out.answers {
+            self.requests.check_answer(cx, shard, epoch, origin, response);
+        }
+    }
+
+    /// Checks each new log entry against those before it.
+    fn check_log(&mut self, now: Mono, replicas: &Replicas, shard: ShardId, out: &Effects) {
+        let (k, newest) = (shard.0, Arc::clone(self.topologies().newest()));
+        for entry in out.log.records().map(|record| log::decode(record.kind, record.bytes)) {
+            let cx = &mut self.observed.context(now, replicas);
             match entry {
                 Ok(LogEntry::Mutation { keyspace, key, record }) => {
-                    self.check_write(k, keyspace, key, record.newest());
-                    let key = (keyspace, Bytes::copy_from_slice(key));
-                    self.invariants.logged.on_appended(shard, through, key, record.newest());
+                    self.promises.check_write(cx, k, keyspace, key, record.newest());
                 }
                 Ok(LogEntry::Truncation { keyspace, mark }) => {
-                    self.note_truncation(k, keyspace, mark.version());
+                    self.requests.note_truncation(k, keyspace, mark.version());
                 }
-                Ok(LogEntry::ClockCeiling(ceiling)) => {
-                    self.invariants.logged.on_ceiling(shard, through, ceiling);
+                Ok(LogEntry::Seal(mark)) => self.copies.note_seal(now, k, mark),
+                Ok(LogEntry::Vote { keyspace, key, vote, .. }) => {
+                    self.promises.check_key_vote(cx, k, keyspace, key, KeyVote(vote));
                 }
-                Ok(LogEntry::Seal(mark)) => self.note_seal(k, mark),
-                Ok(LogEntry::Vote { keyspace, key, vote, record }) => {
-                    self.check_key_vote(k, keyspace, key, quorate_types::KeyVote(vote));
-                    if let Some(record) = record {
-                        let key = (keyspace, Bytes::copy_from_slice(key));
-                        self.invariants.logged.on_appended(shard, through, key, record.newest());
-                    }
+                Ok(LogEntry::Purge(mark)) if newest.keyspace(mark.keyspace.for_votes()).is_none() => {
+                    self.copies.check_purge(cx, k, mark);
                 }
-                Ok(LogEntry::Purge(mark))
-                    if self.topology().keyspace(mark.keyspace.for_votes()).is_none() =>
-                {
-                    self.check_purge(k, mark);
-                }
-                Ok(LogEntry::Drop(bucket)) => self.check_drop(shard, bucket),
+                Ok(LogEntry::Drop(bucket)) => self.copies.check_drop(cx, shard, bucket),
                 Ok(_) => {}
-                Err(why) => self.violated(format!("n{k} logs an invalid record: {why}")),
+                Err(ref why) => cx.violated(format!("n{k} logs an invalid record: {why}")),
+            }
+            if let Ok(entry) = &entry {
+                self.observed.logged.on_entry(
+                    newest.ring(),
+                    shard,
+                    out.log.last_sequence().unwrap_or(0),
+                    entry,
+                );
             }
         }
-        for (origin, response) in &out.answers {
-            self.check_answer(shard, epoch, origin, response);
-        }
     }
 
-    /// A message arrives at a running shard.
-    pub(super) fn check_arrival(&mut self, link: LinkId, to: ShardId, message: &PeerMessage) {
-        if self.invariants.have_ended {
-            return;
-        }
-        self.note_read(link, to, message);
-        if let (PeerMessage::Vote(vote), Some(from)) = (message, self.links.sender(link, to)) {
-            self.note_vote(from, vote);
-        }
-    }
-
-    /// The voters whose disks have the newest topology, whether they run or not.
-    pub(crate) fn voters_with_newest_topology(&self) -> impl Iterator<Item = usize> {
-        let newest = self.topology();
-        self.invariants.active.iter().filter_map(|(k, (_, active))| {
-            (active.topology == *newest && newest.voters().contains(&node_id(*k))).then_some(*k)
-        })
-    }
-
-    /// The nodes whose disks have a topology of the founded cluster, whether they run or not.
-    pub(super) fn nodes_with_founded_topology(&self) -> impl Iterator<Item = usize> {
-        self.invariants
-            .active
-            .iter()
-            .filter_map(|(k, (_, active))| active.topology.is_founded().then_some(*k))
-    }
-
-    /// Node `k` lost its disk.
-    pub(crate) fn forget_topology(&mut self, k: usize) {
-        self.invariants.active.remove(&k);
-        let kept = self.invariants.active.values().map(|(_, active)| active.topology.epoch()).max();
-        let erased = self.topologies.range(kept.unwrap_or(0) + 1..).map(|(epoch, _)| *epoch);
-        self.invariants.erased.extend(erased);
-    }
-
-    pub(super) fn check_topology(&mut self, k: usize, active: &ActiveTopology) {
-        if self.invariants.have_ended {
-            return;
-        }
+    fn check_topology(&mut self, now: Mono, replicas: &Replicas, k: usize, active: &ActiveTopology) {
         let (topology, epoch) = (&active.topology, active.topology.epoch());
-        if self.invariants.erased.remove(&epoch) && self.topologies.get(&epoch) != Some(topology) {
-            self.topologies.retain(|known, _| *known < epoch);
-            self.invariants.erased.retain(|erased| *erased < epoch);
+        let is_new = self.observed.topologies.add(topology);
+        let before = self.observed.topologies.activate(k, replicas[k].machine.incarnation(), active.clone());
+        let cx = &mut self.observed.context(now, replicas);
+        if is_new {
+            self.copies.check_moves(cx, topology);
+        } else if cx.topologies[&epoch] != *topology {
+            cx.violated(format!("n{k} has another topology of epoch {epoch} than other nodes"));
         }
-        match self.topologies.get(&epoch) {
-            Some(known) if known == topology => {}
-            Some(_) => self.violated(format!("n{k} has another topology of epoch {epoch} than other nodes")),
-            None => {
-                self.topologies.insert(epoch, Arc::clone(topology));
-                self.check_moves(topology);
-            }
-        }
-        let incarnation = self.incarnation(k);
-        if let Some((of, before)) = self.invariants.active.insert(k, (incarnation, active.clone()))
-            && of == incarnation
-            && before.is_disk_registered
-        {
-            for partition in before.behind.iter().filter(|partition| !active.behind.contains(*partition)) {
-                self.check_caught_up(k, topology, partition);
-            }
+        let Some(before) = before.filter(|before| before.is_disk_registered) else { return };
+        for partition in before.behind.iter().filter(|partition| !active.behind.contains(*partition)) {
+            self.copies.check_caught_up(cx, k, topology, partition);
         }
     }
 }

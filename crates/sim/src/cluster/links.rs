@@ -3,50 +3,76 @@
 //! If a node stops, the other end learns it at once, but after the messages that were sent before. While these are held
 //! back, the link is *half open*, and messages from an earlier incarnation may arrive after the node has started again.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 use std::time::Duration;
 
-use bytes::Bytes;
-use quorate_node::{DialFailure, Direction, Event, LinkId, LinkLoss, LinkPeer};
-use quorate_types::NodeId;
-use quorate_wire::{LinkEpoch, Message, decode};
+use quorate_node::{DialFailure, Direction, Effects, Event, LinkId, LinkLoss, LinkPeer};
+use quorate_transport::memory::{Endpoint, Network};
+use quorate_types::{Mono, NodeId};
+use quorate_wire::{LinkEpoch, Message, PeerMessage, decode};
 
-use quorate_transport::memory;
-
-use super::{Cluster, Task};
+use super::node_id;
+use super::replica::Replicas;
+use super::tasks::{ShardId, Task};
+use crate::kernel::Kernel;
 use crate::observe::MessageEvent;
 
 /// How long after its loss a link is dialled again.
-pub(super) const REDIAL: Duration = Duration::from_millis(200);
+const REDIAL: Duration = Duration::from_millis(200);
 
 /// How long after the release of its messages a half-open link is closed: longer than these take to arrive.
 const CLOSE_DELAY: Duration = Duration::from_millis(1);
 
-/// The number of a node and that of its shard.
-pub(super) type ShardId = (usize, usize);
+/// A link as one of its ends sees it.
+#[derive(Clone, Copy)]
+pub(crate) struct Route {
+    pub link: LinkId,
+    pub shard: ShardId,
+    /// The node at the other end.
+    pub peer: usize,
+}
 
-/// All links.
-#[derive(Default)]
+/// All links, the network that carries their frames, and its faults.
 pub(super) struct Links {
     up: BTreeMap<LinkId, (ShardId, ShardId)>,
     /// Half-open links: the node that has stopped, and the remaining end.
     half_open: BTreeMap<LinkId, (usize, ShardId)>,
     dialled: u64,
+    protocol: u16,
+    pub network: Network,
+    /// How often each directed link is cut.
+    cut: BTreeMap<(usize, usize), usize>,
+    /// Directed links on which messages are held back.
+    clogged: BTreeSet<(usize, usize)>,
+    /// Nodes to which others do not connect yet.
+    unseen: BTreeSet<usize>,
+    /// How many messages each node has got since its start from an earlier incarnation of their sender.
+    late_messages: BTreeMap<usize, u64>,
+    /// The messages that were not taken yet, if they are recorded.
+    messages: Option<Vec<MessageEvent>>,
 }
 
 impl Links {
-    fn between(&self, from: ShardId, to: ShardId) -> Option<LinkId> {
-        self.up.iter().find(|(_, ends)| **ends == (from, to)).map(|(link, _)| *link)
+    pub fn new(network: Network, protocol: u16) -> Links {
+        let (up, half_open, dialled, cut, clogged, unseen, late_messages, messages) = Default::default();
+        Links { up, half_open, dialled, protocol, network, cut, clogged, unseen, late_messages, messages }
     }
 
-    /// Whether `place` is the remaining end of a half-open link.
-    fn is_half_open(&self, link: LinkId, place: ShardId) -> bool {
-        self.half_open.get(&link).is_some_and(|(_, end)| *end == place)
+    pub fn record_messages(&mut self) {
+        self.messages = Some(Vec::new());
+    }
+
+    pub fn take_messages(&mut self) -> Vec<MessageEvent> {
+        self.messages.as_mut().map(std::mem::take).unwrap_or_default()
+    }
+
+    pub fn late_messages(&self, k: usize) -> u64 {
+        self.late_messages.get(&k).copied().unwrap_or(0)
     }
 
     /// The node at the other end of `link`, which may have stopped.
-    pub fn sender(&self, link: LinkId, place: ShardId) -> Option<usize> {
+    fn sender(&self, link: LinkId, place: ShardId) -> Option<usize> {
         let gone = self.half_open.get(&link).filter(|(_, end)| *end == place).map(|(node, _)| *node);
         gone.or_else(|| self.other_end(link, place).map(|(node, _)| node))
     }
@@ -56,159 +82,212 @@ impl Links {
         let (from, to) = *self.up.get(&link)?;
         Some(if from == of { to } else { from })
     }
-}
 
-impl Cluster {
     /// Connects two shards, if both nodes run and can reach each other.
-    pub(super) fn dial(&mut self, from: ShardId, to: ShardId) {
-        let gone = |cluster: &Cluster, place: ShardId| place.1 >= cluster.replicas[place.0 - 1].shards;
-        if !self.replica(from.0).is_up() || gone(self, from) || self.links.between(from, to).is_some() {
+    pub fn dial(&mut self, kernel: &mut Kernel<Task>, replicas: &mut Replicas, from: ShardId, to: ShardId) {
+        let gone = |(k, shard): ShardId| shard >= replicas[k].machine.shards();
+        if !replicas[from.0].is_up() || gone(from) || self.up.values().any(|ends| *ends == (from, to)) {
             return;
         }
-        if self.topology_of(from).member(super::node_id(to.0)).is_none() {
-            return self.redial(from, to); // it may become a member
+        if replicas.topology_of(from).member(node_id(to.0)).is_none() {
+            return redial(kernel, from, to); // it may become a member
         }
-        if !self.replica(to.0).is_up() {
+        if !replicas[to.0].is_up() {
             let why = DialFailure::Refused;
-            self.feed(from.0, from.1, Event::DialFailed { peer: super::node_id(to.0), why });
-            return self.redial(from, to);
+            replicas[from.0].machine.feed(kernel, from.1, Event::DialFailed { peer: node_id(to.0), why });
+            return redial(kernel, from, to);
         }
-        if gone(self, to) {
+        if gone(to) {
             return; // it has started with fewer shards
         }
-        let is_paused = self.replica(from.0).paused || self.replica(to.0).paused;
+        let is_paused = replicas[from.0].machine.is_paused() || replicas[to.0].machine.is_paused();
         if is_paused || self.unseen.contains(&to.0) || self.is_cut(from.0, to.0) || self.is_cut(to.0, from.0)
         {
-            return self.redial(from, to);
+            return redial(kernel, from, to);
         }
-        if !(self.admits(to.0, from.0) && self.admits(from.0, to.0)) {
+        if !(admits(replicas, to.0, from.0) && admits(replicas, from.0, to.0)) {
             let why = DialFailure::HandshakeRefused;
-            self.feed(from.0, from.1, Event::DialFailed { peer: super::node_id(to.0), why });
-            return self.redial(from, to);
+            replicas[from.0].machine.feed(kernel, from.1, Event::DialFailed { peer: node_id(to.0), why });
+            return redial(kernel, from, to);
         }
-        self.links.dialled += 1;
-        let link = LinkId(self.links.dialled);
-        self.links.up.insert(link, (from, to));
-        let epoch = LinkEpoch { generation: self.replica(from.0).generation, connection: link.0 };
-        let (dialler, answerer) = (self.link_peer(from), self.link_peer(to));
-        let protocol = self.spec.tuning.protocol;
+        self.dialled += 1;
+        let link = LinkId(self.dialled);
+        self.up.insert(link, (from, to));
+        let (dialler, answerer) = (link_peer(replicas, from), link_peer(replicas, to));
+        let epoch = LinkEpoch { generation: dialler.generation, connection: link.0 };
+        let protocol = self.protocol;
         let direction = Direction::InboundSpeaking { protocol };
         let inbound = Event::LinkUp { link, peer: dialler, direction };
-        self.feed(to.0, to.1, inbound);
+        replicas[to.0].machine.feed(kernel, to.1, inbound);
         let outbound =
             Event::LinkUp { link, peer: answerer, direction: Direction::Outbound { epoch, protocol } };
-        self.feed(from.0, from.1, outbound);
-    }
-
-    /// Whether node `k` accepts the lineage that node `peer` names in a handshake.
-    fn admits(&mut self, k: usize, peer: usize) -> bool {
-        let theirs =
-            self.running(peer).lineage.announce(self.topology_of((peer, 0)), Some(super::node_id(k)));
-        let topology = Arc::clone(&self.active_topology(k).topology);
-        self.replica(k).running_mut().lineage.admit(&topology, super::node_id(peer), Some(&theirs)).is_ok()
-    }
-
-    fn link_peer(&mut self, place: ShardId) -> LinkPeer {
-        let replica = self.replica(place.0);
-        let shards = replica.shards as u16;
-        LinkPeer { node: replica.id, generation: replica.generation, shard: place.1 as u16, shards }
-    }
-
-    fn redial(&mut self, from: ShardId, to: ShardId) {
-        self.kernel.at(self.kernel.now() + REDIAL, Task::Dial { from, to });
+        replicas[from.0].machine.feed(kernel, from.1, outbound);
     }
 
     /// A shard closes a link. The other end learns it, and the link is dialled again.
-    pub(super) fn close(&mut self, link: LinkId, by: ShardId) {
-        self.replica(by.0).forget_link(by.1, link);
-        self.links.half_open.remove(&link);
-        let Some((from, to)) = self.links.up.remove(&link) else { return };
+    pub fn close(&mut self, kernel: &mut Kernel<Task>, replicas: &mut Replicas, link: LinkId, by: ShardId) {
+        replicas[by.0].machine.forget_link(by.1, link);
+        self.half_open.remove(&link);
+        let Some((from, to)) = self.up.remove(&link) else { return };
         let other = if from == by { to } else { from };
         if !self.is_cut(by.0, other.0) {
-            self.feed(other.0, other.1, Event::LinkDown { link, why: LinkLoss::Closed });
+            replicas[other.0].machine.feed(kernel, other.1, Event::LinkDown { link, why: LinkLoss::Closed });
         }
-        self.redial(from, to);
+        redial(kernel, from, to);
     }
 
     /// Resets all links of a replica that has stopped.
-    pub(super) fn reset_links(&mut self, k: usize) {
-        let gone: Vec<_> = self.links.up.extract_if(.., |_, (from, to)| from.0 == k || to.0 == k).collect();
-        self.links.half_open.retain(|_, (_, end)| end.0 != k);
+    pub fn reset(&mut self, kernel: &mut Kernel<Task>, replicas: &mut Replicas, k: usize) {
+        let gone: Vec<_> = self.up.extract_if(.., |_, (from, to)| from.0 == k || to.0 == k).collect();
+        self.half_open.retain(|_, (_, end)| end.0 != k);
         for (link, (from, to)) in gone {
             let other = if from.0 == k { to } else { from };
-            if self.is_clogged(k, other.0) {
-                self.links.half_open.insert(link, (k, other));
+            if self.clogged.contains(&(k, other.0)) {
+                self.half_open.insert(link, (k, other));
             } else if !self.is_cut(k, other.0) {
-                self.feed(other.0, other.1, Event::LinkDown { link, why: LinkLoss::Reset });
+                replicas[other.0].machine.feed(
+                    kernel,
+                    other.1,
+                    Event::LinkDown { link, why: LinkLoss::Reset },
+                );
             }
             if from.0 != k {
-                self.redial(from, to);
+                redial(kernel, from, to);
             }
         }
     }
 
-    /// Closes half-open links after their messages were released.
-    pub(super) fn end_half_open(&mut self, from: usize, to: usize) {
-        let ended = self.links.half_open.iter().filter(|(_, (gone, end))| (*gone, end.0) == (from, to));
-        for link in ended.map(|(link, _)| *link).collect::<Vec<_>>() {
-            self.kernel.at(self.kernel.now() + CLOSE_DELAY, Task::CloseHalfOpen { link });
+    pub fn close_half_open(&mut self, kernel: &mut Kernel<Task>, replicas: &mut Replicas, link: LinkId) {
+        let Some((gone, end)) = self.half_open.remove(&link) else { return };
+        if !self.is_cut(gone, end.0) {
+            replicas[end.0].machine.feed(kernel, end.1, Event::LinkDown { link, why: LinkLoss::Reset });
         }
     }
 
-    pub(super) fn close_half_open(&mut self, link: LinkId) {
-        let Some((gone, end)) = self.links.half_open.remove(&link) else { return };
-        if !self.is_cut(gone, end.0) {
-            self.feed(end.0, end.1, Event::LinkDown { link, why: LinkLoss::Reset });
+    /// Passes the messages of the next frame to `check` and to the shard, if the link still exists.
+    pub fn deliver(
+        &mut self,
+        kernel: &mut Kernel<Task>,
+        replicas: &mut Replicas,
+        mut check: impl FnMut(&Replicas, Route, &PeerMessage),
+    ) {
+        let Some(delivery) = self.network.poll(kernel.now()) else { return };
+        let (to, with_link) = (delivery.to, delivery.frame);
+        let (link, frame) = with_link.split_first_chunk::<8>().expect("every frame has its link's id");
+        let link = LinkId(u64::from_be_bytes(*link));
+        let (k, shard) = (replicas.number_of(to.node), to.port as usize);
+        kernel.record(k, shard, "frame", [link.0, xxhash_rust::xxh3::xxh3_64(frame)]);
+        for message in decode(with_link.slice_ref(frame)) {
+            let Some(from) = self.sender(link, (k, shard)) else { continue };
+            let Ok(Message::Peer(message)) = message else { panic!("{message:?} between nodes") };
+            if let Some(messages) = &mut self.messages {
+                let (at, kind) = (kernel.now(), message.kind());
+                messages.push(MessageEvent { at, from, to: k, kind, bytes: 0, arrived: true });
+            }
+            if !self.up.contains_key(&link) {
+                *self.late_messages.entry(k).or_default() += 1;
+            }
+            check(replicas, Route { link, shard: (k, shard), peer: from }, &message);
+            replicas[k].machine.feed(kernel, shard, Event::Peer { link, message });
         }
     }
 
     /// Connects a replica that has started with all others, in both directions. The others may know fewer shards of it.
-    pub(super) fn dial_all(&mut self, k: usize) {
-        let (now, others) = (self.kernel.now(), (1..=self.spec.nodes).filter(|other| *other != k));
+    pub fn dial_all(&mut self, kernel: &mut Kernel<Task>, replicas: &Replicas, k: usize) {
+        self.late_messages.remove(&k);
+        let (now, others) = (kernel.now(), (1..=replicas.machines().len()).filter(|other| *other != k));
         let outbound = others.clone().map(|other| (now, k, other));
         for (at, from, to) in outbound.chain(others.map(|other| (now + REDIAL, other, k))) {
-            for from_shard in 0..self.replicas[from - 1].shards {
-                for to_shard in 0..self.replicas[to - 1].shards {
-                    self.kernel.at(at, Task::Dial { from: (from, from_shard), to: (to, to_shard) });
+            for from_shard in 0..replicas[from].machine.shards() {
+                for to_shard in 0..replicas[to].machine.shards() {
+                    kernel.at(at, Task::Dial { from: (from, from_shard), to: (to, to_shard) });
                 }
             }
         }
     }
 
     /// Dials a peer now, because a shard asks for it.
-    pub(super) fn dial_now(&mut self, from: ShardId, peer: NodeId) {
-        let to = self.number_of(peer);
+    pub fn dial_now(&mut self, kernel: &mut Kernel<Task>, replicas: &Replicas, from: ShardId, peer: NodeId) {
+        let to = replicas.number_of(peer);
         self.unseen.remove(&to);
-        for to_shard in 0..self.replicas[to - 1].shards {
-            self.kernel.at(self.kernel.now(), Task::Dial { from, to: (to, to_shard) });
+        for to_shard in 0..replicas[to].machine.shards() {
+            kernel.at(kernel.now(), Task::Dial { from, to: (to, to_shard) });
         }
     }
 
-    /// Passes the messages of a frame to the shard, if the link still exists.
-    pub(super) fn deliver(&mut self, to: memory::Endpoint, with_link: &Bytes) {
-        let (link, frame) = with_link.split_first_chunk::<8>().expect("every frame has its link's id");
-        let link = LinkId(u64::from_be_bytes(*link));
-        let (k, shard) = (self.number_of(to.node), to.port as usize);
-        self.record(k, shard, "frame", [link.0, xxhash_rust::xxh3::xxh3_64(frame)]);
-        for message in decode(with_link.slice_ref(frame)) {
-            self.record_arrival(link, (k, shard), &message);
-            let is_late = self.links.is_half_open(link, (k, shard));
-            if is_late || self.links.up.contains_key(&link) {
-                let Ok(Message::Peer(message)) = message else { panic!("{message:?} between nodes") };
-                self.replica(k).late_messages += u64::from(is_late);
-                self.check_arrival(link, (k, shard), &message);
-                self.feed(k, shard, Event::Peer { link, message });
+    pub fn send_frames(&mut self, now: Mono, (k, shard): ShardId, out: &mut Effects) {
+        for (link, message) in out.sends.drain(..) {
+            let Some((to, to_shard)) = self.other_end(link, (k, shard)) else { continue };
+            let frame = quorate_wire::frame_of(&message).expect("within the frame's limit");
+            if let Some(messages) = &mut self.messages {
+                let (kind, bytes) = (message.kind(), frame.len());
+                messages.push(MessageEvent { at: now, from: k, to, kind, bytes, arrived: false });
             }
+            let (from, to) = (endpoint(k, shard), endpoint(to, to_shard));
+            // The simulated network has no connections, so each frame begins with the id of its link.
+            self.network.send(now, from, to, [&link.0.to_be_bytes()[..], &frame[..]].concat().into());
         }
     }
 
-    fn record_arrival<E>(&mut self, link: LinkId, to: ShardId, message: &Result<Message, E>) {
-        let at = self.kernel.now();
-        if let (Some(messages), Ok(message)) = (&mut self.messages, message)
-            && let Some(from) = self.links.sender(link, to)
-        {
-            let kind = message.kind();
-            messages.push(MessageEvent { at, from, to: to.0, kind, bytes: 0, arrived: true });
+    pub fn cut(&mut self, from: usize, to: usize) {
+        *self.cut.entry((from, to)).or_default() += 1;
+        self.network.cut(node_id(from), node_id(to));
+    }
+
+    pub fn heal(&mut self, from: usize, to: usize) {
+        let Some(times) = self.cut.get_mut(&(from, to)) else { return };
+        *times -= 1;
+        if *times == 0 {
+            self.cut.remove(&(from, to));
+            self.network.heal(node_id(from), node_id(to));
         }
     }
+
+    pub fn clog(&mut self, from: usize, to: usize) {
+        self.clogged.insert((from, to));
+        self.network.clog(node_id(from), node_id(to));
+    }
+
+    pub fn hide(&mut self, k: usize) {
+        self.unseen.insert(k);
+    }
+
+    pub fn unclog(&mut self, kernel: &mut Kernel<Task>, from: usize, to: usize) {
+        self.clogged.remove(&(from, to));
+        self.network.unclog(kernel.now(), node_id(from), node_id(to));
+        let ended = self.half_open.iter().filter(|(_, (gone, end))| (*gone, end.0) == (from, to));
+        for link in ended.map(|(link, _)| *link) {
+            kernel.at(kernel.now() + CLOSE_DELAY, Task::CloseHalfOpen { link });
+        }
+    }
+
+    pub fn heal_all(&mut self) {
+        self.cut.clear();
+        self.network.heal_all();
+    }
+
+    fn is_cut(&self, from: usize, to: usize) -> bool {
+        self.cut.contains_key(&(from, to))
+    }
+}
+
+/// Whether node `k` accepts the lineage that node `peer` names in a handshake.
+fn admits(replicas: &mut Replicas, k: usize, peer: usize) -> bool {
+    let theirs = replicas[peer].running().lineage.announce(replicas.topology_of((peer, 0)), Some(node_id(k)));
+    let topology = Arc::clone(&replicas[k].shards()[0].active_topology().topology);
+    replicas[k].running_mut().lineage.admit(&topology, node_id(peer), Some(&theirs)).is_ok()
+}
+
+fn redial(kernel: &mut Kernel<Task>, from: ShardId, to: ShardId) {
+    kernel.at(kernel.now() + REDIAL, Task::Dial { from, to });
+}
+
+fn link_peer(replicas: &Replicas, (k, shard): ShardId) -> LinkPeer {
+    let (machine, generation) = (&replicas[k].machine, replicas[k].running().generation());
+    LinkPeer { node: machine.id(), generation, shard: shard as u16, shards: machine.shards() as u16 }
+}
+
+/// The network's address of a shard.
+fn endpoint(k: usize, shard: usize) -> Endpoint {
+    Endpoint { node: node_id(k), port: shard as u64 }
 }

@@ -1,17 +1,17 @@
-//! Members that change: the first ones, the newest topology, and operators' requests.
+//! The first members of a cluster, and the topologies that it has had since.
 //!
 //! Every node runs from the start. One that is not a member, not yet or no longer, only coordinates requests.
 
+use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 use std::time::Duration;
 
-use quorate_node::{MembershipConfig, Topology};
+use quorate_node::{ActiveTopology, MembershipConfig, Topology};
 use quorate_ring::{Member, Ring};
 use quorate_types::{BucketId, NodeId};
-use quorate_wire::{Admin, AdminReply, MemberState, RequestBody, ResponseBody};
 use serde::{Deserialize, Serialize};
 
-use super::{Cluster, ClusterSpec, node_id};
+use super::{ClusterSpec, node_id};
 use crate::random::Streams;
 
 /// Which nodes are members at first, and how members change.
@@ -57,82 +57,89 @@ pub(crate) fn listed(seed: u64, founders: &ClusterSpec) -> Topology {
     Topology::listed(Arc::new(ring), specs.collect(), |node| (name(node).unwrap_or_default(), String::new()))
 }
 
-impl Cluster {
+/// All topologies that nodes have had.
+pub(crate) struct Topologies {
+    by_epoch: BTreeMap<u64, Arc<Topology>>,
+    /// The last topology of each replica, with its incarnation.
+    active: BTreeMap<usize, (u64, ActiveTopology)>,
+    /// The epochs that no disk has any more. They may be decided again.
+    erased: BTreeSet<u64>,
+}
+
+impl Topologies {
+    pub fn new(first: Topology) -> Topologies {
+        let by_epoch = BTreeMap::from([(first.epoch(), Arc::new(first))]);
+        Topologies { by_epoch, active: BTreeMap::new(), erased: BTreeSet::new() }
+    }
+
+    pub fn by_epoch(&self) -> &BTreeMap<u64, Arc<Topology>> {
+        &self.by_epoch
+    }
+
     /// The newest topology that any node has had.
-    pub fn topology(&self) -> &Arc<Topology> {
-        self.topologies.values().next_back().expect("there is a first topology")
+    pub fn newest(&self) -> &Arc<Topology> {
+        self.by_epoch.values().next_back().expect("there is a first topology")
     }
 
     /// The topologies that nodes have had after `epoch`.
-    pub(crate) fn topologies_after(&self, epoch: u64) -> impl Iterator<Item = &Arc<Topology>> {
-        self.topologies.range(epoch + 1..).map(|(_, topology)| topology)
+    pub fn after(&self, epoch: u64) -> impl Iterator<Item = &Arc<Topology>> {
+        self.by_epoch.range(epoch + 1..).map(|(_, topology)| topology)
     }
 
     /// The topology of node `k` on an empty disk: that of its list of nodes, or else of a seed. A node that was ever removed
     /// has no list: cut off, it would serve as a cluster of its own (ADR 13). Nor has the last of the listed nodes to lose its disk
     /// after others have joined: they would found a second cluster (ADR 12).
-    pub(super) fn initial_topology(&self, k: usize) -> Arc<Topology> {
-        let was_always_member =
-            self.topologies.values().all(|topology| topology.member(node_id(k)).is_some());
+    pub fn initial(&self, k: usize) -> Arc<Topology> {
+        let was_always_member = self.by_epoch.values().all(|topology| topology.member(node_id(k)).is_some());
         let is_only_cluster = |listed: &Topology| {
             let is_listed = |node| listed.member(node).is_some();
-            self.topology().members().iter().all(|member| is_listed(member.node))
-                || self.nodes_with_founded_topology().any(|other| other != k && is_listed(node_id(other)))
+            self.newest().members().iter().all(|member| is_listed(member.node))
+                || self.active.iter().any(|(&other, (_, active))| {
+                    other != k && active.topology.is_founded() && is_listed(node_id(other))
+                })
         };
-        let first = self.topologies.values().next();
+        let first = self.by_epoch.values().next();
         let listed = first.filter(|listed| was_always_member && is_only_cluster(listed));
-        Arc::clone(listed.unwrap_or(self.topology()))
-    }
-
-    pub(crate) fn bucket_of(&self, space: usize, key: &[u8]) -> BucketId {
-        BucketId { keyspace: self.spec.keyspaces[space].id(), partition: self.partition_of(key) }
+        Arc::clone(listed.unwrap_or(self.newest()))
     }
 
     /// Whether `nodes` were the replicas of a bucket in some epoch, in this order.
-    pub(crate) fn were_replicas(&self, bucket: BucketId, nodes: &[NodeId]) -> bool {
-        let mut keyspaces =
-            self.topologies.values().filter_map(|topology| topology.keyspace(bucket.keyspace));
+    pub fn were_replicas(&self, bucket: BucketId, nodes: &[NodeId]) -> bool {
+        let mut keyspaces = self.by_epoch.values().filter_map(|topology| topology.keyspace(bucket.keyspace));
         keyspaces.any(|keyspace| keyspace.replica_sets(bucket.partition).replicas().eq(nodes.iter().copied()))
     }
 
-    /// Sends an operator's request to node `k`, and waits for the reply.
-    pub fn admin(&mut self, k: usize, admin: Admin) -> AdminReply {
-        let request = self.request(RequestBody::Admin(Box::new(admin)));
-        match self.ask(k, request).body {
-            ResponseBody::Admin(reply) => *reply,
-            other => panic!("{other:?} answers an operator's request"),
-        }
-    }
-
-    /// What keeps the running nodes from having the newest topology, and the members from holding exactly the copies that
-    /// belong on them. `None`: nothing.
-    pub fn unbalanced(&self) -> Option<String> {
-        let topology = self.topology();
-        if let Some((id, place)) = topology.misplaced().next() {
-            return Some(format!(
-                "{} partitions must move, such as {id:?}: {place:?}",
-                topology.misplaced().count()
-            ));
-        }
-        (1..=self.spec.nodes).filter(|k| self.is_up(*k)).find_map(|k| {
-            let active = self.active_topology(k);
-            if active.topology != *topology {
-                return Some(format!("n{k} has epoch {} of {}", active.topology.epoch(), topology.epoch()));
-            }
-            let state = topology.member(node_id(k))?.state;
-            let shards = self.running(k).shards.iter();
-            let surplus: u64 = shards.map(|shard| shard.status(self.now()).surplus_buckets).sum();
-            let behind = active.behind.iter().count();
-            (state != MemberState::Active || surplus > 0 || behind > 0).then(|| {
-                format!("n{k} is {state:?}, has {surplus} surplus buckets, and lacks {behind} partitions")
-            })
+    /// The voters whose disks have the newest topology, whether they run or not.
+    pub fn voters_with_newest(&self) -> impl Iterator<Item = usize> {
+        let newest = self.newest();
+        self.active.iter().filter_map(|(k, (_, active))| {
+            (active.topology == *newest && newest.voters().contains(&node_id(*k))).then_some(*k)
         })
     }
 
-    /// The members that node `k`, which runs, suspects to have failed.
-    pub fn suspected_by(&self, k: usize) -> Vec<usize> {
-        let table = self.running(k).shards[0].gossip_table(self.kernel.now());
-        let is_suspected = |k: &usize| table.iter().any(|row| row.node == node_id(*k) && row.is_suspected);
-        (1..=self.spec.nodes).filter(is_suspected).collect()
+    /// Node `k` lost its disk.
+    pub fn forget(&mut self, k: usize) {
+        self.active.remove(&k);
+        let kept = self.active.values().map(|(_, active)| active.topology.epoch()).max();
+        let erased = self.by_epoch.range(kept.unwrap_or(0) + 1..).map(|(epoch, _)| *epoch);
+        self.erased.extend(erased);
+    }
+
+    /// Adds a topology if its epoch is new, or was erased and decided again. Returns whether it did.
+    pub fn add(&mut self, topology: &Arc<Topology>) -> bool {
+        let epoch = topology.epoch();
+        if self.erased.remove(&epoch) && self.by_epoch.get(&epoch) != Some(topology) {
+            self.by_epoch.retain(|known, _| *known < epoch);
+            self.erased.retain(|erased| *erased < epoch);
+        }
+        let is_new = !self.by_epoch.contains_key(&epoch);
+        self.by_epoch.entry(epoch).or_insert_with(|| Arc::clone(topology));
+        is_new
+    }
+
+    /// Notes the topology of node `k`. Returns the previous one of the same incarnation.
+    pub fn activate(&mut self, k: usize, incarnation: u64, active: ActiveTopology) -> Option<ActiveTopology> {
+        let (of, before) = self.active.insert(k, (incarnation, active))?;
+        (of == incarnation).then_some(before)
     }
 }

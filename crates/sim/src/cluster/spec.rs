@@ -14,6 +14,8 @@ use serde::{Deserialize, Serialize};
 
 use crate::kernel::Order;
 
+/// Slower responses are slow requests. Every run has some.
+pub(super) const SLOW_AFTER: Duration = Duration::from_millis(5);
 /// Longer than any plan.
 pub(crate) const REPAIR_INTERVAL_MS: u64 = 6 * 3_600_000;
 /// The part of the largest record that is not for the value.
@@ -243,7 +245,7 @@ impl ClusterSpec {
         let tuning = &self.tuning;
         let mut coordinator = CoordinatorConfig::new(node);
         coordinator.digest_above_bytes = tuning.digest_above_bytes;
-        coordinator.slow_after = Some(super::ticks::SLOW_AFTER);
+        coordinator.slow_after = Some(SLOW_AFTER);
         let mut config = ShardConfig::new(coordinator, generation, shard, shards);
         let limits = &mut config.limits;
         // The largest record must fit into the log, as in a real configuration. Keys are short here.

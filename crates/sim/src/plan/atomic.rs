@@ -4,7 +4,7 @@ use std::ops::RangeFrom;
 
 use quorate_types::Level;
 
-use super::{Action, ClientRequest, Fault, Plan, RequestKind, Step, Weather};
+use super::{Action, ClientRequest, Fault, LinkConditions, Plan, RequestKind, Step};
 use crate::cuts::Cut;
 use crate::random::{Stream, pick};
 
@@ -35,8 +35,11 @@ pub(super) fn requests(draw: &mut Stream, plan: &mut Plan) {
         let (from_ms, space) =
             (draw.below(plan.run_ms), draw.below(plan.cluster.keyspaces.len() as u64) as usize);
         if is_reordered {
-            let weather =
-                Weather { reordering: 300_000, reorder_by_us: 500 * within_ms, ..Weather::default() };
+            let weather = LinkConditions {
+                reordering: 300_000,
+                reorder_by_us: 500 * within_ms,
+                ..LinkConditions::default()
+            };
             plan.add_fault(from_ms, Fault::Weather(weather));
         } else {
             block_links(draw, plan, from_ms, within_ms);
@@ -95,8 +98,8 @@ fn overtaken_puts(draw: &mut Stream, plan: &mut Plan, ids: &mut RangeFrom<u64>) 
     let other = 1 + slow % plan.cluster.nodes;
     for to in 1..=plan.cluster.nodes {
         let link = |weather| Fault::Link { from: slow, to, weather };
-        plan.add_fault(at_ms, link(Weather { least_us: 150_000, ..Weather::default() }));
-        plan.add_fault(at_ms + 400, link(Weather::default()));
+        plan.add_fault(at_ms, link(LinkConditions { least_us: 150_000, ..LinkConditions::default() }));
+        plan.add_fault(at_ms + 400, link(LinkConditions::default()));
     }
     for _ in 0..2 {
         let key = format!("overtaken-{}", ids.start - IDS);

@@ -5,7 +5,7 @@
 use quorate_types::Level;
 
 use super::draw::SHORT_DEADLINE_MS;
-use super::{Action, ClientRequest, Fault, Plan, RequestKind, Restart, Step, Weather};
+use super::{Action, ClientRequest, Fault, LinkConditions, Plan, RequestKind, Restart, Step};
 use crate::clocks::ClockError;
 use crate::cluster::Tuning;
 use crate::cuts::Cut;
@@ -65,9 +65,9 @@ pub(super) fn duplicate_acks(draw: &mut Stream, plan: &mut Plan) {
     let (at_ms, first) = (draw.below(plan.run_ms - 1_000), plan.random_node(draw));
     let [writer, twice, late] = [0, 1, 2].map(|place| 1 + (first + place) % plan.cluster.nodes);
     let link = |weather| Fault::Link { from: twice, to: writer, weather };
-    plan.add_fault(at_ms, link(Weather { duplication: 1_000_000, ..Weather::default() }));
+    plan.add_fault(at_ms, link(LinkConditions { duplication: 1_000_000, ..LinkConditions::default() }));
     plan.add_fault(at_ms, Fault::Clog { from: writer, to: late, ms: 400 });
-    plan.add_fault(at_ms + 400, link(Weather::default()));
+    plan.add_fault(at_ms + 400, link(LinkConditions::default()));
     let mut combinations = Combinations { plan, ids: DUPLICATE_ACKS_IDS };
     for key in (0..6).map(|key| format!("twice-{key}")) {
         combinations.ask(at_ms + 5, ClientRequest::new(0, writer, key.clone(), Level::All, PUT));
@@ -124,7 +124,7 @@ pub(super) fn deletions(draw: &mut Stream, plan: &mut Plan, deadline_ms: u64) {
         return;
     }
     let at_ms = draw.below(plan.run_ms - away_ms - 1_000);
-    let slow = Weather { least_us: 800 * deadline_ms, more_us: 20_000, ..Weather::default() };
+    let slow = LinkConditions { least_us: 800 * deadline_ms, more_us: 20_000, ..LinkConditions::default() };
     let mut combinations = Combinations { plan, ids: DELETION_IDS };
     combinations.deletion(draw, at_ms, away_ms, slow);
     if is_quick {
@@ -193,7 +193,7 @@ impl Combinations<'_> {
     }
 
     /// See [`deletions`].
-    fn deletion(&mut self, draw: &mut Stream, at_ms: u64, away_ms: u64, slow: Weather) {
+    fn deletion(&mut self, draw: &mut Stream, at_ms: u64, away_ms: u64, slow: LinkConditions) {
         let (nodes, first) = (self.plan.cluster.nodes, draw.below(self.plan.cluster.nodes as u64) as usize);
         let [away, writer, deleter] = [0, 1, 2].map(|place| 1 + (first + place) % nodes);
         let space = draw.below(self.plan.cluster.keyspaces.len() as u64) as usize;
@@ -221,7 +221,7 @@ impl Combinations<'_> {
         for (read, key) in (0..96).zip(keys.iter().cycle()) {
             self.ask(back_ms + 150 + 30 * read, request(writer, key, Level::Quorum, RequestKind::Get));
         }
-        self.plan.add_fault(back_ms + 3_500, link(Weather::default()));
+        self.plan.add_fault(back_ms + 3_500, link(LinkConditions::default()));
     }
 
     /// Writes that reach one replica alone; some answers to the pulls of the others arrive after these keys are deleted and
@@ -233,15 +233,16 @@ impl Combinations<'_> {
         let (at_ms, writer) = (self.plan.run_ms + 3_000, self.plan.random_node(draw));
         let (pulls_ms, deletes_ms) =
             (at_ms + 3_000, at_ms + 3_300 + self.plan.cluster.tuning.repair_interval_ms);
-        let late = Weather { reordering: 150_000, reorder_by_us: 9_000_000, ..Weather::default() };
-        self.plan.add_fault(at_ms - 3_000, Fault::Weather(Weather::default()));
+        let late =
+            LinkConditions { reordering: 150_000, reorder_by_us: 9_000_000, ..LinkConditions::default() };
+        self.plan.add_fault(at_ms - 3_000, Fault::Weather(LinkConditions::default()));
         self.plan
             .add_fault(at_ms, Fault::Cut { ways: Cut::Sides { side: vec![writer] }, ms: 100, flap_ms: 0 });
         for node in 1..=self.plan.cluster.nodes {
             self.plan.add_fault(at_ms - 3_000, Fault::Clock { node, error: ClockError::None });
             self.plan.add_fault(pulls_ms, Fault::Link { from: writer, to: node, weather: late });
         }
-        self.plan.add_fault(deletes_ms, Fault::Weather(Weather::default()));
+        self.plan.add_fault(deletes_ms, Fault::Weather(LinkConditions::default()));
         for key in 0..32 {
             let request = |level, what| ClientRequest {
                 space,

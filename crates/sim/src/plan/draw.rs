@@ -5,7 +5,7 @@
 use quorate_types::Level;
 
 use super::{
-    Action, ClientRequest, Fault, Plan, RequestKind, Restart, Step, Weather, changes, combinations,
+    Action, ClientRequest, Fault, LinkConditions, Plan, RequestKind, Restart, Step, changes, combinations,
     crash_points, disks, inspections, relays,
 };
 use crate::clocks::ClockError;
@@ -236,12 +236,12 @@ fn cut(draw: &mut Stream, nodes: usize, node: usize, to: usize) -> Cut {
     }
 }
 
-fn weather(draw: &mut Stream) -> Weather {
+fn weather(draw: &mut Stream) -> LinkConditions {
     let more_us = pick(draw, &[1_000, 20_000, 150_000, 700_000]);
     let mut chance = || pick(draw, &[0, 0, 20_000, 150_000]);
     let (loss, duplication, reordering) = (chance(), chance(), chance());
     let tailed = draw.one_in(2);
-    Weather {
+    LinkConditions {
         least_us: 50,
         more_us: if tailed { more_us / 4 } else { more_us },
         tailed,

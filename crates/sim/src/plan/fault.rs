@@ -71,9 +71,9 @@ pub enum Fault {
     /// Messages from one node to another are held back and delivered later.
     Clog { from: usize, to: usize, ms: u64 },
     /// The conditions of all links change.
-    Weather(Weather),
+    Weather(LinkConditions),
     /// The conditions of one directed link change, until those of all links do.
-    Link { from: usize, to: usize, weather: Weather },
+    Link { from: usize, to: usize, weather: LinkConditions },
     /// A checkpoint begins.
     Checkpoint { node: usize },
     /// A wall clock becomes wrong or right.
@@ -320,7 +320,7 @@ impl Fault {
 /// The conditions of links. Probabilities are in millionths.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(deny_unknown_fields, default)]
-pub struct Weather {
+pub struct LinkConditions {
     /// The smallest delay of a frame.
     pub least_us: u64,
     /// The largest additional delay; if `tailed`, the average one.
@@ -337,10 +337,10 @@ pub struct Weather {
     pub reorder_by_us: u64,
 }
 
-impl Default for Weather {
+impl Default for LinkConditions {
     /// A delay of 100 µs, and no loss.
-    fn default() -> Weather {
-        Weather {
+    fn default() -> LinkConditions {
+        LinkConditions {
             least_us: 100,
             more_us: 0,
             tailed: false,
@@ -352,8 +352,8 @@ impl Default for Weather {
     }
 }
 
-impl From<Weather> for LinkFaults {
-    fn from(weather: Weather) -> LinkFaults {
+impl From<LinkConditions> for LinkFaults {
+    fn from(weather: LinkConditions) -> LinkFaults {
         let (least, more) = (Duration::from_micros(weather.least_us), Duration::from_micros(weather.more_us));
         LinkFaults {
             delay: if weather.tailed {

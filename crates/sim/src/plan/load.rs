@@ -7,7 +7,7 @@ use super::{Action, ClientRequest, Plan, RequestKind, Step};
 use crate::history::text;
 use crate::random::Streams;
 
-/// See the module.
+/// A description of many random requests, which are drawn from the seed before the run begins.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(deny_unknown_fields, default)]
 pub struct Load {

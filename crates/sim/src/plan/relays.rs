@@ -3,7 +3,9 @@
 
 use quorate_types::Level;
 
-use super::{Action, ClientRequest, FIRST_RELAY_CLIENT, Fault, Plan, RequestKind, Restart, Step, Weather};
+use super::{
+    Action, ClientRequest, FIRST_RELAY_CLIENT, Fault, LinkConditions, Plan, RequestKind, Restart, Step,
+};
 use crate::clocks::ClockError;
 use crate::random::{Stream, pick};
 
@@ -25,10 +27,10 @@ pub(super) fn fast_machines(draw: &mut Stream, plan: &mut Plan) {
     let tuning = &mut plan.cluster.tuning;
     (tuning.sync_us_least, tuning.sync_us_most) = (2, pick(draw, &[5, 30, 100]));
     tuning.turn_us = tuning.turn_us.min(20);
-    let fast = Weather { least_us: 3, more_us: pick(draw, &[0, 10, 60]), ..Weather::default() };
+    let fast = LinkConditions { least_us: 3, more_us: pick(draw, &[0, 10, 60]), ..LinkConditions::default() };
     for step in &mut plan.steps {
         if let Action::Fault(Fault::Weather(weather) | Fault::Link { weather, .. }) = &mut step.act
-            && *weather == Weather::default()
+            && *weather == LinkConditions::default()
         {
             *weather = fast;
         }
@@ -192,9 +194,10 @@ impl<'a> Relay<'a> {
         let most_ms = pick(draw, &[2, 10, 60]);
         for to in 1..=self.plan.cluster.nodes {
             let link = |weather| Fault::Link { from: slow, to, weather };
-            let weather = Weather { least_us: draw.below(1_000 * most_ms), ..Weather::default() };
+            let weather =
+                LinkConditions { least_us: draw.below(1_000 * most_ms), ..LinkConditions::default() };
             self.plan.add_fault(at_ms, link(weather));
-            self.plan.add_fault(at_ms + 400, link(Weather::default()));
+            self.plan.add_fault(at_ms + 400, link(LinkConditions::default()));
         }
         at_ms + 1 + draw.below(most_ms)
     }

@@ -10,24 +10,21 @@
 //! have seen it under an earlier one are left out.
 
 use std::collections::BTreeMap;
-use std::time::Duration;
 
 use bytes::Bytes;
 use quorate_checker::atomic::{Action, Answer, OPERATIONS_MAX, Operation, is_linearizable};
 use quorate_types::{Level, Mono, ReadOutcome, ReadRepairPolicy, Receipt, Version, WriteOutcome};
 use quorate_wire::{
-    Changed, Command, CommandResult, Condition, ExpiryRequest, PageOutcome, RequestBody, Response,
-    ResponseBody,
+    Changed, Command, CommandResult, Condition, ExpiryRequest, RequestBody, Response, ResponseBody,
 };
 
-use super::Run;
+use super::context::Context;
 use super::recorder::Key;
 use crate::cluster::ClientResponse;
 use crate::history::NodeEventKind;
 use crate::observe::RunEvent;
 use crate::plan::{ClientRequest, Expect, RequestKind};
 
-#[derive(Default)]
 pub(super) struct AtomicKeys {
     keys: BTreeMap<Key, AtomicKey>,
     /// The key and index of each unanswered request, by its number.
@@ -59,32 +56,30 @@ pub(super) fn value_of(request: u64) -> i64 {
 }
 
 impl AtomicKeys {
-    pub(super) fn names(&self) -> impl Iterator<Item = &Key> {
+    pub fn new(cx: &Context<'_>) -> AtomicKeys {
+        let requests = cx.plan.requests().filter(|request| request.what.is_atomic());
+        let keys = requests.map(|request| (cx.key(request.space, &request.key), AtomicKey::default()));
+        AtomicKeys { keys: keys.collect(), sent: BTreeMap::new() }
+    }
+
+    pub fn names(&self) -> impl Iterator<Item = &Key> {
         self.keys.keys()
     }
-}
 
-impl Run<'_> {
-    pub(super) fn find_atomic_keys(&mut self) {
-        let requests = self.plan.requests().filter(|request| request.what.is_atomic());
-        self.atomic.keys =
-            requests.map(|request| (self.key(request.space, &request.key), AtomicKey::default())).collect();
+    pub fn contains(&self, key: &Key) -> bool {
+        self.keys.contains_key(key)
     }
 
-    pub(super) fn is_atomic(&self, key: &Key) -> bool {
-        self.atomic.keys.contains_key(key)
-    }
-
-    pub(super) fn atomic_was_sent(&self, request: &ClientRequest) -> bool {
-        let known = self.atomic.keys.get(&self.key(request.space, &request.key));
+    pub fn was_sent(&self, cx: &Context<'_>, request: &ClientRequest) -> bool {
+        let known = self.keys.get(&cx.key(request.space, &request.key));
         known.is_some_and(|known| known.requests.iter().any(|sent| sent.request.id == request.id))
     }
 
     /// Sends a request if it is for such a key. Returns whether it is.
-    pub(super) fn atomic_request(&mut self, request: &ClientRequest) -> bool {
-        let name = self.key(request.space, &request.key);
-        let Some(known) = self.atomic.keys.get_mut(&name) else { return false };
-        let (keyspace, key) = (self.plan.cluster.keyspaces[name.space].id(), Bytes::from(name.name.clone()));
+    pub fn request(&mut self, cx: &mut Context<'_>, request: &ClientRequest) -> bool {
+        let name = cx.key(request.space, &request.key);
+        let Some(known) = self.keys.get_mut(&name) else { return false };
+        let (keyspace, key) = (cx.plan.cluster.keyspaces[name.space].id(), Bytes::from(name.name.clone()));
         let (number, level, expiry) = (value_of(request.id), Some(request.level), ExpiryRequest::Never);
         let (value, index) = (Bytes::from(number.to_string()), known.requests.len());
         let change =
@@ -112,7 +107,7 @@ impl Run<'_> {
             }
             _ => return false,
         };
-        let operation = Operation { action, begun: self.cluster.now().mono, answer: None };
+        let operation = Operation { action, begun: cx.now(), answer: None };
         known.requests.push(Recorded {
             request: request.clone(),
             body,
@@ -120,22 +115,21 @@ impl Run<'_> {
             failure: None,
             version: None,
         });
-        self.cluster.track(name.space, &name.name);
-        self.send_atomic(name, index, request.by, request.time_left_ms);
+        cx.cluster.track(name.space, &name.name);
+        self.send(cx, name, index, request.by, request.time_left_ms);
         true
     }
 
-    fn send_atomic(&mut self, key: Key, index: usize, by: usize, time_left_ms: u32) {
-        let Recorded { request, body, .. } = &self.atomic.keys[&key].requests[index];
-        let sent = self.next_request(request.client, by, time_left_ms, body.clone());
-        self.atomic.sent.insert(sent.request.number, (key, index));
-        self.cluster.send_in(sent.session, by, sent.request);
+    fn send(&mut self, cx: &mut Context<'_>, key: Key, index: usize, by: usize, time_left_ms: u32) {
+        let Recorded { request, body, .. } = &self.keys[&key].requests[index];
+        let sent = cx.send(request.client, by, time_left_ms, body.clone());
+        self.sent.insert(sent.request.number, (key, index));
     }
 
     /// Records an answer if it is for such a key. Returns whether it is.
-    pub(super) fn take_atomic_answer(&mut self, response: &ClientResponse) -> bool {
-        let Some((key, index)) = self.atomic.sent.remove(&response.number) else { return false };
-        let Some((known, answer)) = self.atomic.keys.get_mut(&key).zip(response.response.as_ref()) else {
+    pub fn on_answer(&mut self, cx: &mut Context<'_>, response: &ClientResponse) -> bool {
+        let Some((key, index)) = self.sent.remove(&response.number) else { return false };
+        let Some((known, answer)) = self.keys.get_mut(&key).zip(response.response.as_ref()) else {
             return true;
         };
         let retry_by = known.record(index, response.at, answer);
@@ -145,99 +139,67 @@ impl Run<'_> {
             .map(|(_, answer)| format!("{answer:?}"))
             .or(failure.map(|failure| failure.to_string()));
         let text = format!("#{} {key}: {:?}: {}", request.id, operation.action, ended.unwrap_or_default());
-        self.report(RunEvent::Text(&text));
+        cx.report(RunEvent::Text(&text));
         if matches!(&answer.body, ResponseBody::Changed(changed) if changed.is_repeated) {
-            self.count("repeated change found");
+            cx.count("repeated change found");
         }
-        if let Some(by) = retry_by.filter(|by| self.cluster.is_up(*by)) {
-            self.send_atomic(key, index, by, (self.plan.cluster.tuning.purge_delay_ms / 3).min(2_000) as u32);
+        if let Some(by) = retry_by.filter(|by| cx.cluster.is_up(*by)) {
+            self.send(cx, key, index, by, (cx.plan.cluster.tuning.purge_delay_ms / 3).min(2_000) as u32);
         }
         true
     }
 
-    /// The history does not know these keys.
-    pub(super) fn omit_atomic_keys(&self, answer: &mut ClientResponse) {
-        if let Some(ResponseBody::Page(PageOutcome::Page { entries, .. })) =
-            answer.response.as_mut().map(|response| &mut response.body)
-        {
-            entries.retain(|(listed, _)| self.atomic.keys.keys().all(|key| key.name != *listed));
-        }
-    }
-
-    /// Reads each key once more, and checks all answers.
-    pub(super) fn check_atomic_keys(&mut self) {
-        let keys: Vec<Key> = self.atomic.keys.keys().cloned().collect();
-        if keys.is_empty() {
-            return;
-        }
-        for (index, key) in keys.iter().enumerate() {
-            let by = 1 + index % self.plan.cluster.nodes;
-            for level in [Level::Linearizable, Level::All] {
-                self.atomic_request(&ClientRequest {
-                    space: key.space,
-                    ..ClientRequest::new(0, by, key.name.clone(), level, RequestKind::Get)
-                });
-                self.run_for(Duration::from_millis(20));
-            }
-        }
-        for _ in 0..60 {
-            self.run_for(Duration::from_secs(2));
-            if !keys.iter().any(|key| self.cluster.has_open_promise(key.space, key.name.as_bytes())) {
-                break;
-            }
-        }
-        for key in &keys {
-            let known = &self.atomic.keys[key];
+    /// Checks all answers.
+    pub fn check(&self, cx: &mut Context<'_>) {
+        for (key, known) in &self.keys {
             let mut wrong: Vec<String> = known.requests.iter().filter_map(Recorded::unexpected).collect();
             wrong.extend(
-                self.cluster
+                cx.cluster
                     .has_open_promise(key.space, key.name.as_bytes())
                     .then(|| "a promise stays open".to_owned()),
             );
-            if self.must_be_linearizable(key, known) {
-                wrong.extend(known.interleaved().or_else(|| known.unexplained(self.ordered_reads(key))));
+            if must_be_linearizable(cx, key, known) {
+                wrong.extend(known.interleaved().or_else(|| known.unexplained(ordered_reads(cx, key))));
                 let has_quorum_puts = known.requests.iter().any(Recorded::may_move);
-                self.add("key with changes and quorum puts checked", has_quorum_puts.into());
-                self.count("key with changes checked");
+                cx.add("key with changes and quorum puts checked", has_quorum_puts.into());
+                cx.count("key with changes checked");
             }
             for what in wrong {
-                self.violation(Some(key), what);
+                cx.fail_key(key, what);
             }
         }
     }
+}
 
-    /// The levels that are sure to reach a majority of the key's replicas.
-    fn majorities(&self, key: &Key) -> &'static [Level] {
-        if self.plan.may_be_sloppy(key.space) {
-            &[Level::All, Level::Linearizable]
-        } else {
-            &[Level::Quorum, Level::All, Level::Linearizable]
-        }
+/// The levels that are sure to reach a majority of the key's replicas.
+fn majorities(cx: &Context<'_>, key: &Key) -> &'static [Level] {
+    if cx.plan.may_be_sloppy(key.space) {
+        &[Level::All, Level::Linearizable]
+    } else {
+        &[Level::Quorum, Level::All, Level::Linearizable]
     }
+}
 
-    /// The levels at which reads of the key are linearizable.
-    fn ordered_reads(&self, key: &Key) -> &'static [Level] {
-        let is_blocking = self.plan.cluster.keyspaces[key.space].read_repair == ReadRepairPolicy::Blocking;
-        if is_blocking { self.majorities(key) } else { &[Level::Linearizable] }
-    }
+/// The levels at which reads of the key are linearizable.
+fn ordered_reads(cx: &Context<'_>, key: &Key) -> &'static [Level] {
+    let is_blocking = cx.plan.cluster.keyspaces[key.space].read_repair == ReadRepairPolicy::Blocking;
+    if is_blocking { majorities(cx, key) } else { &[Level::Linearizable] }
+}
 
-    /// Changes survive the loss of one disk. Puts and older copies of disks are promised less, and truncations are not atomic.
-    fn must_be_linearizable(&self, key: &Key, known: &AtomicKey) -> bool {
-        let count =
-            |what| self.recorder.history.observed().nodes.iter().filter(|event| event.what == what).count();
-        let mut puts =
-            known.requests.iter().filter(|one| matches!(one.operation.action, Action::Put(_))).peekable();
-        let bucket = self.cluster.bucket_of(key.space, key.name.as_bytes());
-        let is_replicated =
-            self.cluster.topologies_after(0).all(|topology| topology.replicas(bucket).len() > 1);
-        count(NodeEventKind::Wipe) <= usize::from(is_replicated && puts.peek().is_none())
-            && count(NodeEventKind::OldDisk) == 0
-            && puts.all(|put| self.majorities(key).contains(&put.request.level))
-            && !self
-                .plan
-                .requests()
-                .any(|request| request.what == RequestKind::Truncate && request.space == key.space)
-    }
+/// Changes survive the loss of one disk. Puts and older copies of disks are promised less, and truncations are not atomic.
+fn must_be_linearizable(cx: &Context<'_>, key: &Key, known: &AtomicKey) -> bool {
+    let count = |what| cx.recorder.history.observed().nodes.iter().filter(|event| event.what == what).count();
+    let mut puts =
+        known.requests.iter().filter(|one| matches!(one.operation.action, Action::Put(_))).peekable();
+    let bucket = cx.bucket_of(key);
+    let is_replicated = cx.topologies().after(0).all(|topology| topology.replicas(bucket).len() > 1);
+    count(NodeEventKind::Wipe) <= usize::from(is_replicated && puts.peek().is_none())
+        && count(NodeEventKind::OldDisk) == 0
+        && puts.all(|put| majorities(cx, key).contains(&put.request.level))
+        && !cx
+            .plan
+            .requests()
+            .any(|request| request.what == RequestKind::Truncate && request.space == key.space)
 }
 
 impl AtomicKey {

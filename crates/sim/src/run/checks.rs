@@ -5,114 +5,202 @@ mod restore;
 
 use std::time::Duration;
 
-use quorate_types::Record;
 use quorate_types::failpoints::Point;
+use quorate_types::{Level, Record};
 
-use super::Run;
+use super::context::Context;
+use super::disks::check_contents;
+use super::liveness::{LAST_KEYS, check_overwrites};
 use super::recorder::Key;
-use super::report::Violation;
-use crate::check::check;
-use crate::cluster::{KeyspaceSpec, REPAIR_INTERVAL_MS, ReadRepairPolicy};
-use crate::history::{Event, KeyName, NodeEventKind, StateTime};
+use super::requests::{Intent, Op, READER, WRITER, value};
+use super::sessions::circumstances;
+use super::{Run, full_disks, full_memory};
+use crate::cluster::{KeyspaceSpec, ReadRepairPolicy};
+use crate::history::{Event, NodeEventKind, StateTime};
+use crate::plan::{ClientRequest, RequestKind};
 
 /// Longest virtual time until nothing is in flight after the last request.
 const IDLE_MAX: Duration = Duration::from_secs(30);
-/// Longest virtual time until a new disk has all its copies, with the smallest limits that plans have.
-const CATCH_UP_MAX: Duration = Duration::from_mins(1);
 /// Longer than any sync after the faults.
 const SYNC_MAX: Duration = Duration::from_secs(1);
 
 impl Run<'_> {
     /// All checks. Their order matters, because some change the data that later ones look at.
     pub(super) fn check(&mut self) {
-        self.check_expectations();
+        self.requests.check_expectations(&mut self.cx, &self.atomic);
         self.check_atomic_keys();
         self.wait_for_repair();
         let has_handoff = |space: &KeyspaceSpec| space.hinted_handoff;
-        if self.plan.converges_by_hints() {
-            self.count("converged by hints alone");
-            if self.plan.cluster.keyspaces.iter().all(has_handoff)
-                && !self.recorder.keys.iter().any(|key| self.had_round(key))
+        if self.cx.plan.converges_by_hints() {
+            self.cx.count("converged by hints alone");
+            if self.cx.plan.cluster.keyspaces.iter().all(has_handoff)
+                && !self.cx.recorder.keys.iter().any(|key| had_round(&self.cx, key))
             {
-                self.recorder.record(self.cluster.now().mono, |at_ns| Event::Settled { at_ns });
+                self.cx.recorder.record(self.cx.now(), |at_ns| Event::Settled { at_ns });
             }
             // A proposal that is lost leaves no hint.
-            self.check_convergence("all hints were delivered", has_handoff, Run::had_round);
+            self.check_convergence("all hints were delivered", has_handoff, had_round);
         }
         self.wait_for_repair();
         self.check_sessions();
-        self.recorder.record_final_copies(&self.cluster);
+        self.cx.recorder.record_final_copies(&self.cx.cluster);
         for key in self.read_all() {
-            self.violation(Some(&key), "reads at ALL fail after the faults".to_owned());
+            self.cx.fail_key(&key, "reads at ALL fail after the faults".to_owned());
         }
-        self.count("converged after a read at ALL");
+        self.cx.count("converged after a read at ALL");
         self.check_convergence(
             "a read at ALL",
             |space| space.read_repair != ReadRepairPolicy::Off,
             |_, _| false,
         );
-        if !self.plan.cluster.keyspaces[0].has_siblings() {
+        if !self.cx.plan.cluster.keyspaces[0].has_siblings() {
             self.check_writes();
         }
-        let reported = self.report_cluster_violations(0);
+        self.cx.report_cluster_violations();
         self.check_idle();
         self.wait_for_repair();
-        self.recorder.record(self.cluster.now().mono, |at_ns| Event::Drained { at_ns });
-        self.recorder.record_counts(&self.cluster);
-        if (1..=self.plan.cluster.nodes).all(|k| self.cluster.is_up(k)) {
-            self.recorder.record_buckets(&self.cluster);
+        self.cx.recorder.record(self.cx.now(), |at_ns| Event::Drained { at_ns });
+        self.cx.recorder.record_counts(&self.cx.cluster);
+        if self.cx.are_all_up() {
+            self.cx.recorder.record_buckets(&self.cx.cluster);
         }
-        self.count_at_end();
-        self.keep_last_events();
+        count_at_end(&mut self.cx);
+        self.cx.keep_last_events();
         self.restart_all();
-        self.check_overwrites();
-        self.report_cluster_violations(reported);
-        self.count_points();
-        self.recorder.record_tally(self.cluster.now().mono, &self.tally);
-        self.report_events();
-        self.check_history();
-        // The checks that follow need the replica that `check_overwrites` has left down.
-        let storage = self.plan.storage;
-        let has_more = self.plan.ends_with_restore() || storage.full_disks.or(storage.full_memory).is_some();
-        for k in (1..=self.plan.cluster.nodes).filter(|_| has_more && self.violations.is_empty()) {
-            if !self.cluster.is_up(k) {
-                self.cluster.restart(k);
+        check_overwrites(self);
+        self.cx.report_cluster_violations();
+        count_points(&mut self.cx);
+        self.cx.check_history();
+        self.check_recovery();
+    }
+
+    /// Restores a backup, or fills disks or memory and frees them again, if the plan says so and nothing has failed yet.
+    fn check_recovery(&mut self) {
+        // These checks need the replica that `check_overwrites` has left down.
+        let storage = self.cx.plan.storage;
+        let has_more =
+            self.cx.plan.ends_with_restore() || storage.full_disks.or(storage.full_memory).is_some();
+        for k in self.cx.nodes() {
+            if has_more && self.cx.has_passed() && !self.cx.cluster.is_up(k) {
+                self.cx.cluster.restart(k);
             }
         }
-        if self.plan.ends_with_restore() && self.violations.is_empty() {
-            self.check_restore();
+        if self.cx.plan.ends_with_restore() && self.cx.has_passed() {
+            restore::check(&mut self.cx);
+        }
+        if let Some(remedy) = storage.full_disks.filter(|_| self.cx.has_passed()) {
+            match full_disks::fill_and_recover(&mut self.cx.cluster, remedy) {
+                Ok(()) => self.cx.count("writes returned to full disks"),
+                Err(what) => self.cx.fail(format!("full disks, {remedy:?}: {what}")),
+            }
+            self.cx.report_cluster_violations();
+            self.cx.report_events();
+        }
+        if let Some(remedy) = storage.full_memory.filter(|_| self.cx.has_passed()) {
+            match full_memory::fill_and_recover(&mut self.cx.cluster, remedy, self.cx.plan.seed as usize) {
+                Ok(()) => self.cx.count("writes returned to full memory"),
+                Err(what) => self.cx.fail(format!("full memory, {remedy:?}: {what}")),
+            }
+            self.cx.report_cluster_violations();
         }
     }
 
-    /// Reports what the cluster's own checks have found after the first `reported`. Returns how many there are in all.
-    pub(super) fn report_cluster_violations(&mut self, reported: usize) -> usize {
-        let found = self.cluster.violations()[reported..].to_vec();
-        for what in found {
-            self.violation(None, what);
-        }
-        self.cluster.violations().len()
-    }
-
-    /// If the plan has anti-entropy: waits for two rounds and a purge, until all copies are equal.
-    fn wait_for_repair(&mut self) {
-        let tuning = &self.plan.cluster.tuning;
-        if tuning.repair_interval_ms == REPAIR_INTERVAL_MS {
+    /// Reads each key once more, and checks all answers.
+    fn check_atomic_keys(&mut self) {
+        let keys: Vec<Key> = self.atomic.names().cloned().collect();
+        if keys.is_empty() {
             return;
         }
-        let rounds_ms = 2 * tuning.repair_interval_ms + tuning.purge_delay_ms + 10_000;
-        let mut begun = self.cluster.now().mono;
-        let caught_up_by = begun + CATCH_UP_MAX;
-        while !self.cluster.converged() {
-            // Incomplete copies take no part in rounds.
-            let is_behind = |k| self.cluster.is_up(k) && !self.cluster.active_topology(k).behind.is_empty();
-            if (1..=self.plan.cluster.nodes).any(is_behind) {
-                begun = self.cluster.now().mono.min(caught_up_by);
+        for (index, key) in keys.iter().enumerate() {
+            let by = 1 + index % self.cx.plan.cluster.nodes;
+            for level in [Level::Linearizable, Level::All] {
+                self.atomic.request(
+                    &mut self.cx,
+                    &ClientRequest {
+                        space: key.space,
+                        ..ClientRequest::new(0, by, key.name.clone(), level, RequestKind::Get)
+                    },
+                );
+                self.run_for(Duration::from_millis(20));
             }
-            if self.cluster.now().mono >= begun + Duration::from_millis(rounds_ms) {
-                let what = format!("copies still differ after {rounds_ms} ms without faults");
-                return self.violation(None, what);
+        }
+        for _ in 0..60 {
+            self.run_for(Duration::from_secs(2));
+            if !keys.iter().any(|key| self.cx.cluster.has_open_promise(key.space, key.name.as_bytes())) {
+                break;
             }
-            self.run_for(Duration::from_millis(200));
+        }
+        self.atomic.check(&mut self.cx);
+    }
+
+    /// Reads each key at ALL, and once more in each session; then checks all answers.
+    fn check_sessions(&mut self) {
+        for key in self.sessions.names().cloned().collect::<Vec<_>>() {
+            let circumstances = circumstances(&self.cx, &key);
+            for client in self.sessions.clients(&key).into_iter().filter(|_| circumstances.lost_disks == 0) {
+                self.read_finally(&key, client, Level::One);
+            }
+            self.read_finally(&key, u64::MAX, Level::All);
+            self.sessions.check(&mut self.cx, &key, &circumstances);
+        }
+    }
+
+    fn read_finally(&mut self, key: &Key, client: u64, level: Level) {
+        for by in self.cx.replicas_of(key).into_iter().cycle().take(3) {
+            let ask = ClientRequest::new(0, by, key.name.clone(), level, RequestKind::Get);
+            self.sessions.request(&mut self.cx, &ClientRequest { client, space: key.space, ..ask }.into());
+            for _ in 0..60 {
+                // Longer than a sync, so that repairs in the background stay within the smallest limits.
+                self.run_for(Duration::from_millis(if level == Level::All { 100 } else { 40 }));
+                if self.sessions.is_last_answered(key) {
+                    return;
+                }
+            }
+        }
+        self.cx.fail_key(key, format!("reads of client {client} at {level} fail after the faults"));
+    }
+
+    /// Reads every key at ALL, so that read repair makes the copies equal. Failed reads are tried twice more and
+    /// slower, because they may have hit a limit. Returns the keys whose reads still failed.
+    fn read_all(&mut self) -> Vec<Key> {
+        let mut keys: Vec<Key> = self.cx.recorder.keys.iter().cloned().collect();
+        // A background repair may be skipped at a limit without an error, so these are done one at a time.
+        let mut spaces = self.cx.plan.cluster.keyspaces.iter();
+        let is_background = spaces.any(|space| space.read_repair == ReadRepairPolicy::Background);
+        for at_a_time in [if is_background { 1 } else { 16 }, 1, 1] {
+            let begin = self.cx.recorder.ops.len();
+            for (i, key) in keys.iter().enumerate() {
+                let read = Op::new(key.clone(), Level::All, Intent::Get);
+                let by = 1 + i % self.cx.plan.cluster.nodes;
+                self.requests.send_extra(&mut self.cx, read, READER, by);
+                if i % at_a_time == 0 {
+                    self.run_for(Duration::from_millis(100));
+                }
+            }
+            self.run_for(Duration::from_secs(4));
+            let ops = (begin..).zip(&self.cx.recorder.ops[begin..]);
+            let failed = ops.filter(|(at, op)| !op.writes() && !self.cx.recorder.succeeded(*at));
+            keys = failed.map(|(_, op)| op.key.clone()).collect();
+            if keys.is_empty() {
+                break;
+            }
+        }
+        keys
+    }
+
+    /// Checks that a write at ALL succeeds through every replica.
+    fn check_writes(&mut self) {
+        for by in self.cx.nodes() {
+            let key = Key { space: 0, name: format!("{LAST_KEYS}{by}") };
+            let value = value("last", by as u64, 0);
+            let put = Op::new(key.clone(), Level::All, Intent::Put { value, expires: false });
+            let op = self.requests.send_extra(&mut self.cx, put, WRITER, by);
+            self.run_for(Duration::from_secs(1));
+            if !self.cx.recorder.succeeded(op) {
+                let outcome = self.cx.recorder.outcome(op);
+                let what = format!("a write at ALL through n{by} fails after the faults: {outcome:?}");
+                self.cx.fail_key(&key, what);
+            }
         }
     }
 
@@ -122,131 +210,104 @@ impl Run<'_> {
         &mut self,
         after: &str,
         those: impl Fn(&KeyspaceSpec) -> bool,
-        is_exempt: fn(&Self, &Key) -> bool,
+        is_exempt: fn(&Context<'_>, &Key) -> bool,
     ) {
         self.wait_for_repair();
-        let spaces = &self.plan.cluster.keyspaces;
-        let are_all = spaces.iter().all(&those) && !self.recorder.keys.iter().any(|key| is_exempt(self, key));
-        let keys: Vec<Key> = self
-            .recorder
-            .keys
-            .iter()
-            .filter(|key| those(&spaces[key.space]) && !is_exempt(self, key))
-            .cloned()
-            .collect();
+        let spaces = &self.cx.plan.cluster.keyspaces;
+        let is_checked = |key: &&Key| those(&spaces[key.space]) && !is_exempt(&self.cx, key);
+        let keys: Vec<Key> = self.cx.recorder.keys.iter().filter(is_checked).cloned().collect();
+        let are_all = spaces.iter().all(&those) && keys.len() == self.cx.recorder.keys.len();
         for key in keys {
             let name = key.name.as_bytes();
-            let replicas = self.cluster.replicas_in(key.space, name).into_iter();
+            let replicas = self.cx.cluster.replicas_in(key.space, name).into_iter();
             let copies: Vec<(usize, Option<Record>)> =
-                replicas.map(|k| (k, self.cluster.copy_in(key.space, k, name))).collect();
+                replicas.map(|k| (k, self.cx.cluster.copy_in(key.space, k, name))).collect();
             if copies.windows(2).any(|two| two[0].1 != two[1].1) {
                 let versions: Vec<_> =
                     copies.iter().map(|(k, copy)| (k, copy.as_ref().map(Record::newest))).collect();
-                self.violation(Some(&key), format!("copies differ after {after}: {versions:?}"));
+                self.cx.fail_key(&key, format!("copies differ after {after}: {versions:?}"));
             }
         }
-        if are_all && self.violations.is_empty() && !self.cluster.converged() {
-            self.violation(None, format!("digests differ after {after}"));
+        if are_all && self.cx.has_passed() && !self.cx.cluster.converged() {
+            self.cx.fail(format!("digests differ after {after}"));
         }
-    }
-
-    fn had_round(&self, key: &Key) -> bool {
-        self.cluster.ballots(key.space, key.name.as_bytes()).is_some()
     }
 
     /// Waits until no replica has anything in flight. What still waits after [`IDLE_MAX`] leaks memory.
     fn check_idle(&mut self) {
-        let begun = self.cluster.now().mono;
-        loop {
-            let busy: Vec<(usize, String)> =
-                (1..=self.plan.cluster.nodes).filter_map(|k| Some((k, self.cluster.in_flight(k)?))).collect();
-            if busy.is_empty() {
-                return self.count("idle in peace");
-            }
-            if self.cluster.now().mono >= begun + IDLE_MAX {
-                let what = format!("still in flight after {IDLE_MAX:?} without requests: {busy:?}");
-                return self.violation(None, what);
-            }
-            self.run_for(Duration::from_millis(200));
+        let busy = |cx: &Context<'_>| {
+            let busy: Vec<_> = cx.nodes().filter_map(|k| Some((k, cx.cluster.in_flight(k)?))).collect();
+            (!busy.is_empty())
+                .then(|| format!("still in flight after {IDLE_MAX:?} without requests: {busy:?}"))
+        };
+        if self.wait_for(IDLE_MAX, 200, busy) {
+            self.cx.count("idle in peace");
         }
     }
 
     /// Restarts each running replica twice, and records what it holds before and after. Replicas with a corrupt disk
     /// are left out, because they may refuse to start.
     fn restart_all(&mut self) {
-        for k in 1..=self.plan.cluster.nodes {
-            if !self.cluster.is_up(k) || self.cluster.refuses_writes(k) || self.corrupt_disks.contains_key(&k)
+        for k in self.cx.nodes() {
+            if !self.cx.cluster.is_up(k)
+                || self.cx.cluster.refuses_writes(k)
+                || self.processes.disks.is_corrupt(k)
             {
                 continue;
             }
             // A purge that waits for its sync would be replayed, and its records would seem to be lost.
-            let synced_by = self.cluster.now().mono + SYNC_MAX;
-            while !self.cluster.has_applied_log(k) && self.cluster.now().mono < synced_by {
+            let synced_by = self.cx.now() + SYNC_MAX;
+            while !self.cx.cluster.replica(k).running().has_applied_log() && self.cx.now() < synced_by {
                 self.run_for(Duration::from_millis(10));
             }
-            self.recorder.record_state(&self.cluster, k, StateTime::BeforeStop);
-            let contents = self.cluster.has_applied_log(k).then(|| self.cluster.contents(k));
+            self.cx.recorder.record_state(&self.cx.cluster, k, StateTime::BeforeStop);
+            let contents =
+                self.cx.cluster.replica(k).running().has_applied_log().then(|| self.cx.cluster.contents(k));
             for _ in 0..2 {
-                self.cluster.kill(k);
-                self.recorder.record_node(self.cluster.now().mono, k, NodeEventKind::Stop);
-                if let Err(error) = self.cluster.try_restart(k) {
-                    self.violation(None, format!("n{k} does not restart after the faults: {error}"));
+                self.cx.cluster.kill(k);
+                self.cx.record_node(k, NodeEventKind::Stop);
+                if let Err(error) = self.cx.cluster.try_restart(k) {
+                    self.cx.fail(format!("n{k} does not restart after the faults: {error}"));
                     break;
                 }
-                self.recorder.record_node(self.cluster.now().mono, k, NodeEventKind::Start);
-                self.recorder.record_state(&self.cluster, k, StateTime::AfterStart);
+                self.cx.record_node(k, NodeEventKind::Start);
+                self.cx.recorder.record_state(&self.cx.cluster, k, StateTime::AfterStart);
                 if let Some(contents) = &contents {
-                    self.check_contents(k, contents);
+                    check_contents(&mut self.cx, k, contents);
                 }
             }
         }
     }
+}
 
-    /// Counts what the running replicas have counted, and the faults of all disks.
-    fn count_at_end(&mut self) {
-        for k in 1..=self.plan.cluster.nodes {
-            if self.cluster.is_up(k) {
-                self.add_counters(k);
-            }
-            let fired = self.cluster.fired(k);
-            for (name, count) in [
-                ("sync failed", fired.syncs_failed),
-                ("write failed", fired.writes_failed),
-                ("directory sync failed", fired.dir_syncs_failed),
-                ("write misdirected", fired.writes_misdirected),
-                ("read failed", fired.reads_failed),
-                ("read stale", fired.reads_stale),
-            ] {
-                self.add(name, count);
-            }
+fn had_round(cx: &Context<'_>, key: &Key) -> bool {
+    cx.ballots(key).is_some()
+}
+
+/// Counts what the running replicas have counted, and the faults of all disks.
+fn count_at_end(cx: &mut Context<'_>) {
+    for k in cx.nodes() {
+        if cx.cluster.is_up(k) {
+            cx.add_counters(k);
+        }
+        let fired = cx.cluster.fired(k);
+        for (name, count) in [
+            ("sync failed", fired.syncs_failed),
+            ("write failed", fired.writes_failed),
+            ("directory sync failed", fired.dir_syncs_failed),
+            ("write misdirected", fired.writes_misdirected),
+            ("read failed", fired.reads_failed),
+            ("read stale", fired.reads_stale),
+        ] {
+            cx.add(name, count);
         }
     }
+}
 
-    /// Counts how often the replicas passed each named point, or took it if it is a rare branch.
-    fn count_points(&mut self) {
-        for point in Point::all() {
-            let passed = (1..=self.plan.cluster.nodes).map(|k| self.cluster.point_count(k, point)).sum();
-            self.add(point.name(), passed);
-        }
-    }
-
-    fn check_history(&mut self) {
-        let ballots = self.recorder.keys.iter().filter_map(|key| {
-            let ballots = self.cluster.ballots(key.space, key.name.as_bytes())?;
-            Some((KeyName { keyspace: key.space, key: key.bytes() }, ballots.clone()))
-        });
-        self.recorder.history.set_ballots(ballots.collect());
-        let history = &self.recorder.history;
-        let report = check(history);
-        let name = |key: u32| {
-            let key = &history.keys()[key as usize];
-            Key { space: key.keyspace, name: key.key.to_string() }.to_string()
-        };
-        self.violations.extend(report.violations().map(|(verdict, violation)| Violation {
-            about: verdict.invariant.name(),
-            key: violation.key.map(name),
-            what: violation.what.clone(),
-        }));
-        self.checked = Some(report);
+/// Counts how often the replicas passed each named point, or took it if it is a rare branch.
+fn count_points(cx: &mut Context<'_>) {
+    for point in Point::all() {
+        let passed = cx.nodes().map(|k| cx.cluster.point_count(k, point)).sum();
+        cx.add(point.name(), passed);
     }
 }

@@ -3,56 +3,79 @@
 //! Invariants:
 //! - no fault destroys the last intact disk that has the newest topology: no agreement survives that;
 //! - a replica that refuses to start from a corrupt disk gets an empty one;
+//! - a replica with a sound disk never finds damage;
+//! - a replica that had applied its whole log has the same records, seals and purges after its restart;
 //! - a log that ends before what was durable counts as a lost disk if the disk was corrupt or returned old data.
 //!   Otherwise it is a violation.
 
-use std::time::Duration;
+use std::collections::{BTreeMap, BTreeSet};
 
-use quorate_store::DiskError;
+use quorate_store::{DiskError, LostValue};
+use quorate_types::NodeId;
 use quorate_wal::TailState;
+use quorate_wal::testkit::Fired;
 
-use super::Run;
-use super::faults::FaultEnd;
-use crate::cluster::{DiskImage, is_run};
+use super::context::Context;
+use crate::cluster::{Contents, DiskImage, is_run};
 use crate::history::NodeEventKind;
-use crate::plan::{Action, Fault, Restart};
+use crate::plan::{Fault, Restart};
 
 /// Whether the corruption of a disk can be noticed.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(super) enum Corruption {
+enum Corruption {
     Visible,
     /// Only after a power cut: until then reads are served from the page cache.
     Cached,
 }
 
 /// A copy of a disk, which may replace it later.
-pub(super) struct SavedDisk {
+struct SavedDisk {
     image: DiskImage,
     is_corrupt: bool,
 }
 
-/// Why a replica did not start.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(super) enum StartFailure {
-    PowerCut,
-    /// A disk fault that may be over the next time.
-    Transient,
-    /// The data on its disk is not what it wrote.
-    Corrupt,
-    /// Nothing is wrong with its disk.
-    Unexplained,
+/// What a replica had when it stopped.
+#[derive(Clone, Debug)]
+struct Stopped {
+    shards: usize,
+    incarnation: u64,
+    /// Its durable hints by target.
+    hints: BTreeMap<NodeId, u64>,
+    /// What it held, if it had applied its whole log.
+    contents: Option<Contents>,
 }
 
-/// Disk faults that were noticed so far.
-#[derive(Clone, Copy, Debug, Default)]
-pub(super) struct KnownFaults {
-    writes_misdirected: u64,
-    reads_stale: u64,
+/// What was done to the disk of each node, and what it must still hold.
+#[derive(Default)]
+pub(super) struct Disks {
+    /// What each replica had when it last stopped.
+    stopped: BTreeMap<usize, Stopped>,
+    saved: BTreeMap<usize, SavedDisk>,
+    /// Disks with flipped bits or a misdirected write.
+    corrupt: BTreeMap<usize, Corruption>,
+    /// Disks that ever had flipped bits.
+    ever_rotten: BTreeSet<usize>,
+    /// Disk faults that are already taken into account.
+    known_faults: BTreeMap<usize, Fired>,
+    /// The lost values that the operator has given up.
+    given_up: Vec<LostValue>,
 }
 
-impl Run<'_> {
+impl Disks {
+    pub fn is_corrupt(&self, k: usize) -> bool {
+        self.corrupt.contains_key(&k)
+    }
+
+    pub fn is_saved(&self, k: usize) -> bool {
+        self.saved.contains_key(&k)
+    }
+
+    pub fn given_up(&self) -> &[LostValue] {
+        &self.given_up
+    }
+
     /// Whether `fault` may destroy the only intact disk of a voter that has the newest topology.
-    pub(super) fn would_erase_epoch(&self, fault: &Fault) -> bool {
+    pub fn would_erase_epoch(&self, cx: &Context<'_>, fault: &Fault) -> bool {
         let (Fault::Wipe { node, .. }
         | Fault::OldDisk { node, .. }
         | Fault::Rot { node, .. }
@@ -61,221 +84,230 @@ impl Run<'_> {
         else {
             return false;
         };
-        self.cluster.voters_with_newest_topology().filter(|k| !self.corrupt_disks.contains_key(k)).eq([*node])
+        cx.topologies().voters_with_newest().filter(|k| !self.corrupt.contains_key(k)).eq([*node])
     }
 
-    pub(super) fn disk_fault(&mut self, fault: &Fault) {
-        match fault {
-            Fault::CutPowerAfter { node, operations, back } => {
-                self.planned_restarts.insert(*node, *back);
-                self.cluster.cut_power_after(*node, *operations);
-            }
-            Fault::CrashAt { node, point, nth, moment, back } => {
-                self.planned_restarts.insert(*node, *back);
-                self.cluster.crash_at(*node, *point, *nth, *moment);
-            }
-            Fault::FailSync { node, syncs, back } => {
-                self.planned_restarts.insert(*node, *back);
-                self.cluster.fail_sync_after(*node, *syncs);
-            }
-            Fault::FailDirSync { node, syncs, back } => {
-                self.planned_restarts.insert(*node, *back);
-                self.cluster.fail_dir_sync_after(*node, *syncs);
-            }
-            Fault::FailWrite { node, writes, back } => {
-                self.planned_restarts.insert(*node, *back);
-                self.cluster.fail_write_after(*node, *writes);
-            }
-            Fault::MisdirectWrite { node, writes } => self.cluster.misdirect_write_after(*node, *writes),
-            _ => self.lasting_disk_fault(fault),
-        }
-    }
-
-    fn lasting_disk_fault(&mut self, fault: &Fault) {
-        let (ms, end) = match fault {
-            Fault::ShortWrites { node, one_in, ms } => {
-                self.cluster.short_writes(*node, *one_in);
-                (ms, FaultEnd::ShortWrites(*node))
-            }
-            Fault::Full { node, room_bytes, ms } => {
-                self.cluster.set_free_space(*node, Some(*room_bytes));
-                (ms, FaultEnd::Full(*node))
-            }
-            Fault::FailReads { node, sector, ms } => {
-                self.cluster.fail_reads(*node, *sector);
-                (ms, FaultEnd::Reads(fault.name(), *node))
-            }
-            Fault::StaleReads { node, sector, sectors, reads, ms } => {
-                self.cluster.stale_reads(*node, (*sector, *sectors), *reads);
-                (ms, FaultEnd::Reads(fault.name(), *node))
-            }
-            Fault::MemoryFull { node, ms } => {
-                self.cluster.set_index_bytes_max(*node, Some(0));
-                (ms, FaultEnd::MemoryFull(*node))
-            }
-            Fault::Stall { node, ms } => {
-                self.cluster.stall_disk(*node, Duration::from_millis(*ms));
-                (ms, FaultEnd::Stall(*node))
-            }
-            _ => return self.change_disk(fault),
-        };
-        self.fault_ends.push((self.after(*ms), end));
-    }
-
-    /// Faults after which a disk has other data, most of them with a crash.
-    fn change_disk(&mut self, fault: &Fault) {
+    /// Applies a fault that saves or changes the data of a disk.
+    pub fn change(&mut self, cx: &mut Context<'_>, fault: &Fault) {
         match fault {
             Fault::SaveDisk { node } => {
-                self.note_disk_faults(*node);
+                self.note_faults(cx, *node);
                 let saved = SavedDisk {
-                    image: self.cluster.disk_image(*node),
-                    is_corrupt: self.corrupt_disks.contains_key(node),
+                    image: cx.cluster.disk_image(*node),
+                    is_corrupt: self.corrupt.contains_key(node),
                 };
-                self.saved_disks.insert(*node, saved);
+                self.saved.insert(*node, saved);
             }
-            Fault::Wipe { node, back } => {
-                self.kill(*node, *back);
-                self.wipe(*node);
-            }
-            Fault::OldDisk { node, back } => {
-                let Some(saved) = self.saved_disks.remove(node) else { return };
-                self.kill(*node, *back);
-                self.cluster.restore_disk(*node, &saved.image);
+            Fault::Wipe { node, .. } => self.wipe(cx, *node),
+            Fault::OldDisk { node, .. } => {
+                let Some(saved) = self.saved.remove(node) else { return };
+                cx.cluster.restore_disk(*node, &saved.image);
                 if saved.is_corrupt {
-                    self.corrupt_disks.insert(*node, Corruption::Visible);
+                    self.corrupt.insert(*node, Corruption::Visible);
                 }
-                self.disk_lost(*node, NodeEventKind::OldDisk);
-            }
-            Fault::Rot { node, bits, back } => {
-                self.kill(*node, *back);
-                self.flip_bits(*node, *bits);
+                self.on_loss(cx, *node, NodeEventKind::OldDisk);
             }
             Fault::RotRuns { node, bits, place } => {
-                self.cluster.flip_bits_of_runs(*node, *bits, *place);
+                cx.cluster.flip_bits_of_runs(*node, *bits, *place);
                 self.ever_rotten.insert(*node);
             }
-            Fault::RotAlive { node, bits } => self.flip_bits(*node, *bits),
+            Fault::Rot { node, bits, .. } | Fault::RotAlive { node, bits } => {
+                self.flip_bits(cx, *node, *bits);
+            }
             _ => {}
         }
     }
 
-    fn flip_bits(&mut self, k: usize, bits: u64) {
-        self.cluster.flip_bits(k, bits);
+    fn flip_bits(&mut self, cx: &mut Context<'_>, k: usize, bits: u64) {
+        cx.cluster.flip_bits(k, bits);
         self.ever_rotten.insert(k);
         // The last batch of a hint log may be lost too: it can't be distinguished from a torn tail.
-        self.stopped[k] = None;
-        self.corrupt_disks.insert(k, Corruption::Visible);
+        self.stopped.remove(&k);
+        self.corrupt.insert(k, Corruption::Visible);
     }
 
-    pub(super) fn wipe(&mut self, k: usize) {
-        self.cluster.wipe_disk(k);
-        self.corrupt_disks.remove(&k);
-        self.disk_lost(k, NodeEventKind::Wipe);
+    pub fn wipe(&mut self, cx: &mut Context<'_>, k: usize) {
+        cx.cluster.wipe_disk(k);
+        self.corrupt.remove(&k);
+        self.on_loss(cx, k, NodeEventKind::Wipe);
     }
 
-    pub(super) fn disk_lost(&mut self, k: usize, how: NodeEventKind) {
-        self.record_node(k, how);
-        self.recorder.forget_copies(k);
-        self.cluster.forget_promises(k);
-        self.cluster.forget_topology(k);
-        self.stopped[k] = None;
+    pub fn on_loss(&mut self, cx: &mut Context<'_>, k: usize, how: NodeEventKind) {
+        cx.record_node(k, how);
+        cx.recorder.forget_copies(k);
+        cx.cluster.on_disk_lost(k);
+        self.stopped.remove(&k);
+    }
+
+    /// Runs `kvctl lost give-up` for node `k`.
+    pub fn give_up_lost_values(&mut self, cx: &mut Context<'_>, k: usize) {
+        let given_up = cx.cluster.give_up_lost_values(k);
+        if !given_up.is_empty() {
+            cx.add("lost values given up by the operator", given_up.len() as u64);
+            self.on_loss(cx, k, NodeEventKind::OldDisk);
+            self.given_up.extend(given_up);
+        }
     }
 
     /// Takes into account which disk faults happened so far: they say nothing about the next start.
-    pub(super) fn note_disk_faults(&mut self, k: usize) {
-        let fired = self.cluster.fired(k);
-        if fired.writes_misdirected > self.known_faults[k].writes_misdirected {
-            self.corrupt_disks.entry(k).or_insert(Corruption::Cached);
+    pub fn note_faults(&mut self, cx: &mut Context<'_>, k: usize) {
+        let fired = cx.cluster.fired(k);
+        let known = self.known_faults.insert(k, fired).unwrap_or_default();
+        if fired.writes_misdirected > known.writes_misdirected {
+            self.corrupt.entry(k).or_insert(Corruption::Cached);
         }
-        let (writes_misdirected, reads_stale) = (fired.writes_misdirected, fired.reads_stale);
-        self.known_faults[k] = KnownFaults { writes_misdirected, reads_stale };
-        if self.corrupt_disks.contains_key(&k) {
-            self.stopped[k] = None;
+        if self.corrupt.contains_key(&k) {
+            self.stopped.remove(&k);
         }
     }
 
     /// After a power cut of node `k`, the page cache no longer hides corruption.
-    pub(super) fn lose_page_cache(&mut self, k: usize) {
-        self.note_disk_faults(k);
-        self.corrupt_disks.entry(k).and_modify(|corruption| *corruption = Corruption::Visible);
+    pub fn lose_page_cache(&mut self, cx: &mut Context<'_>, k: usize) {
+        self.note_faults(cx, k);
+        self.corrupt.entry(k).and_modify(|corruption| *corruption = Corruption::Visible);
     }
 
     fn is_visibly_corrupt(&self, k: usize) -> bool {
-        self.corrupt_disks.get(&k) == Some(&Corruption::Visible)
+        self.corrupt.get(&k) == Some(&Corruption::Visible)
     }
 
-    /// Why node `k`, which has power, did not start. After the end of all faults no disk fails any more, but data that
-    /// was recovered from wrong reads stays.
-    pub(super) fn start_failure(&self, k: usize, error: &DiskError) -> StartFailure {
-        // Not every start reads all of a run.
-        let is_in_run = matches!(error, DiskError::Corrupt { path, .. } if is_run(path));
-        if self.is_visibly_corrupt(k)
-            || is_in_run && self.ever_rotten.contains(&k)
-            || self.is_quiescent && self.had_wrong_data(k)
-        {
-            StartFailure::Corrupt
-        } else if !self.is_quiescent && self.has_planned_disk_fault(k) {
-            StartFailure::Transient
-        } else {
-            StartFailure::Unexplained
-        }
-    }
-
-    /// Whether the disk of node `k` ever returned other data than was written: then its hints can't be counted.
-    pub(super) fn had_wrong_data(&self, k: usize) -> bool {
-        let fired = self.cluster.fired(k);
-        fired.reads_stale > 0 || fired.writes_misdirected > 0
-    }
-
-    /// Checks that the log of node `k`, which has started, has everything that was durable. `tail` is how it ended.
-    pub(super) fn check_log_end(&mut self, k: usize, tail: TailState) {
-        let had_stale_reads = self.cluster.fired(k).reads_stale > self.known_faults[k].reads_stale;
-        let was_corrupt = self.is_visibly_corrupt(k);
-        if was_corrupt {
-            self.corrupt_disks.remove(&k);
-        }
-        let is_short = self.cluster.has_lost_records(k);
-        if (was_corrupt || had_stale_reads) && (matches!(tail, TailState::Torn { .. }) || is_short) {
-            // Corruption of the last batch can't be distinguished from a torn tail.
-            self.count("tail lost with a bad disk");
-            self.disk_lost(k, NodeEventKind::OldDisk);
-        } else if is_short {
-            self.violation(None, format!("the log of n{k} ends before what was durable when it stopped"));
-        }
-        self.note_disk_faults(k);
+    /// Whether a read of the disk of node `k` may ever have failed or returned wrong data.
+    pub fn had_bad_reads(&self, cx: &Context<'_>, k: usize) -> bool {
+        self.ever_rotten.contains(&k) || had_wrong_data(cx, k) || cx.cluster.fired(k).reads_failed > 0
     }
 
     /// Records the hint counts of node `k`, which runs, unless its disk is corrupt.
-    pub(super) fn record_hints(&mut self, k: usize) {
-        self.note_disk_faults(k);
-        if !self.corrupt_disks.contains_key(&k) {
-            self.recorder.record_hints(&self.cluster, k);
+    pub fn record_hints(&mut self, cx: &mut Context<'_>, k: usize) {
+        self.note_faults(cx, k);
+        if !self.corrupt.contains_key(&k) {
+            cx.recorder.record_hints(&cx.cluster, k);
         }
     }
 
-    /// Whether the plan has a fault that can make the disk of node `k` fail at a start.
-    fn has_planned_disk_fault(&self, k: usize) -> bool {
-        self.plan.steps.iter().any(|step| match &step.act {
-            Action::Fault(
-                Fault::FailSync { node, .. }
-                | Fault::FailWrite { node, .. }
-                | Fault::Full { node, .. }
-                | Fault::FailReads { node, .. }
-                | Fault::StaleReads { node, .. }
-                | Fault::FailDirSync { node, .. },
-            ) => *node == k,
-            _ => false,
-        })
+    pub fn before_stop(&mut self, cx: &mut Context<'_>, k: usize) {
+        cx.add_counters(k);
+        cx.recorder.record_copies(&cx.cluster, k);
+        let (shards, incarnation) = (cx.cluster.shards(k), cx.cluster.incarnation(k));
+        let contents = cx.cluster.replica(k).running().has_applied_log().then(|| cx.cluster.contents(k));
+        self.stopped.insert(k, Stopped { shards, incarnation, contents, hints: cx.cluster.durable_hints(k) });
+        self.note_faults(cx, k);
     }
 
-    /// Restarts every replica with a corrupt disk after a power cut, so that it finds the corruption.
-    pub(super) fn restart_corrupt(&mut self) {
-        for k in 1..=self.plan.cluster.nodes {
-            self.note_disk_faults(k);
-            if self.corrupt_disks.contains_key(&k) && self.cluster.is_up(k) {
-                let back = Restart { shards: self.cluster.shards(k), ..Restart::default() };
-                self.cut_power(k, back);
+    /// Records the start of node `k`, and checks what it has recovered.
+    pub fn on_start(&mut self, cx: &mut Context<'_>, k: usize, back: Restart) {
+        cx.count("restarted");
+        if self.stopped.get(&k).is_some_and(|stopped| stopped.shards != back.shards) {
+            cx.count("number of shards changed");
+        }
+        let report = cx.cluster.report(k).expect("it has started");
+        if matches!(report.tail, TailState::Torn { .. }) {
+            cx.count("torn tail cut");
+        }
+        if cx.cluster.torn_hint_logs(k) > 0 {
+            cx.count("torn hint log cut");
+        }
+        if report.checkpoint > 0 {
+            cx.count("checkpoint recovered");
+        }
+        self.check_log_end(cx, k, report.tail);
+        cx.record_node(k, NodeEventKind::Start);
+        cx.recorder.record_copies(&cx.cluster, k);
+        self.check_recovered(cx, k);
+        cx.cluster.check_promises(k);
+    }
+
+    /// Handles a failed start of node `k`. After the end of all faults no disk fails any more, but data that was recovered
+    /// from wrong reads stays.
+    pub fn on_failed_start(&mut self, cx: &mut Context<'_>, k: usize, error: &DiskError) {
+        cx.count("recovery interrupted");
+        if cx.cluster.take_crash_point(k).is_some() {
+            cx.count("crashed at a point");
+        }
+        if cx.cluster.restore_power(k) {
+            return self.lose_page_cache(cx, k);
+        }
+        // Not every start reads all of a run.
+        let is_in_run = matches!(error, DiskError::Corrupt { path, .. } if is_run(path));
+        let is_corrupt = self.is_visibly_corrupt(k)
+            || is_in_run && self.ever_rotten.contains(&k)
+            || cx.is_quiescent && had_wrong_data(cx, k);
+        if !is_corrupt {
+            if !cx.is_quiescent && has_planned_disk_fault(cx, k) {
+                return; // The fault may be over at the next attempt.
+            }
+            cx.fail(format!("n{k} does not start again: {error}"));
+        }
+        cx.count("rot refused, disk wiped");
+        self.wipe(cx, k);
+    }
+
+    /// Checks that the log of node `k`, which has started, has everything that was durable. `tail` is how it ended.
+    fn check_log_end(&mut self, cx: &mut Context<'_>, k: usize, tail: TailState) {
+        let known = self.known_faults.get(&k).map_or(0, |known| known.reads_stale);
+        let had_stale_reads = cx.cluster.fired(k).reads_stale > known;
+        let was_corrupt = self.is_visibly_corrupt(k);
+        if was_corrupt {
+            self.corrupt.remove(&k);
+        }
+        let is_short = cx.cluster.has_lost_records(k);
+        if (was_corrupt || had_stale_reads) && (matches!(tail, TailState::Torn { .. }) || is_short) {
+            // Corruption of the last batch can't be distinguished from a torn tail.
+            cx.count("tail lost with a bad disk");
+            self.on_loss(cx, k, NodeEventKind::OldDisk);
+        } else if is_short {
+            cx.fail(format!("the log of n{k} ends before what was durable when it stopped"));
+        }
+        self.note_faults(cx, k);
+    }
+
+    /// Checks that the records and hints which were durable before a stop are there after the start.
+    fn check_recovered(&mut self, cx: &mut Context<'_>, k: usize) {
+        let Some(Stopped { incarnation, hints, contents, .. }) = self.stopped.get(&k).cloned() else {
+            return;
+        };
+        if incarnation + 1 != cx.cluster.incarnation(k) || had_wrong_data(cx, k) {
+            return; // it had another incarnation in between, or its disk returned wrong data
+        }
+        if let Some(contents) = contents {
+            check_contents(cx, k, &contents);
+        }
+        let found = cx.cluster.durable_hints(k);
+        for (target, before) in hints {
+            let now = found.get(&target).copied().unwrap_or(0);
+            if now < before && !cx.cluster.may_have_lost_hints(k) {
+                cx.fail(format!(
+                    "n{k} had {before} durable hints for {target}, and has {now} after its restart"
+                ));
             }
         }
     }
+}
+
+/// Checks that node `k`, which has started, has what it had when it stopped.
+pub(super) fn check_contents(cx: &mut Context<'_>, k: usize, before: &Contents) {
+    let now = cx.cluster.contents(k);
+    cx.count("contents compared after a restart");
+    if let Some(bucket) = before.keys().chain(now.keys()).find(|it| before.get(it) != now.get(it)) {
+        let (before, now) = (before.get(bucket), now.get(bucket));
+        cx.fail(format!("n{k} had {before:?} in {bucket:?}, and has {now:?} after its restart"));
+    }
+}
+
+/// Whether the disk of node `k` ever returned other data than was written: then its hints can't be counted.
+fn had_wrong_data(cx: &Context<'_>, k: usize) -> bool {
+    let fired = cx.cluster.fired(k);
+    fired.reads_stale > 0 || fired.writes_misdirected > 0
+}
+
+/// Whether the plan has a fault that can make the disk of node `k` fail at a start.
+fn has_planned_disk_fault(cx: &Context<'_>, k: usize) -> bool {
+    cx.plan.faults().any(|(_, fault)| match fault {
+        Fault::FailSync { node, .. }
+        | Fault::FailWrite { node, .. }
+        | Fault::Full { node, .. }
+        | Fault::FailReads { node, .. }
+        | Fault::StaleReads { node, .. }
+        | Fault::FailDirSync { node, .. } => *node == k,
+        _ => false,
+    })
 }

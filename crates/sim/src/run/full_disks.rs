@@ -6,12 +6,12 @@
 use std::time::Duration;
 
 use bytes::Bytes;
-use quorate_types::{KeyspaceId, Level, ReadOutcome, WriteOutcome};
+use quorate_types::{KeyspaceId, Level, ReadOutcome};
 use quorate_wal::testkit::SplitMix;
-use quorate_wire::{Admin, AdminReply, Change, ExpiryRequest, KeyspaceSettings, RequestBody, ResponseBody};
+use quorate_wire::{Admin, Change, KeyspaceSettings, RequestBody, ResponseBody};
 
-use super::Run;
-use crate::cluster::{Cluster, Remedy, node_id};
+use super::retry::{self, is_applied, is_written};
+use crate::cluster::{Cluster, RESERVE_BYTES, Remedy, files, node_id, put_body};
 
 /// The keyspace that fills the disks, and one whose data must stay.
 pub(super) const FILLER: &str = "filler";
@@ -19,23 +19,18 @@ const KEPT: &str = "kept";
 const FREE_BYTES: u64 = 2 << 20;
 /// The record of such a value needs log segments of 64 KiB.
 const VALUE_BYTES: usize = 5_000;
-/// A request is repeated for a minute.
-const ATTEMPTS: usize = 240;
 const REPEAT_AFTER: Duration = Duration::from_millis(250);
 
-impl Run<'_> {
-    pub(super) fn check_full_disks(&mut self) {
-        let Some(remedy) = self.plan.storage.full_disks.filter(|_| self.violations.is_empty()) else {
-            return;
-        };
-        let reported = self.cluster.violations().len();
-        match Client::new(&mut self.cluster).fill_and_recover(remedy) {
-            Ok(()) => self.count("writes returned to full disks"),
-            Err(what) => self.violation(None, format!("full disks, {remedy:?}: {what}")),
-        }
-        self.report_cluster_violations(reported);
-        self.report_events();
-    }
+pub(super) fn fill_and_recover(cluster: &mut Cluster, remedy: Remedy) -> Result<(), String> {
+    let mut client = Client::new(cluster);
+    client.create_keyspaces()?;
+    let (full, keys) = client.fill()?;
+    // Only the space of its reserve is left to it, and it may be using that just now.
+    let reserve =
+        files(client.cluster.replica(full).machine.disk()).find(|(path, _)| path.ends_with("reserve"));
+    let held = reserve.map_or(0, |(_, bytes)| bytes.len() as u64);
+    client.cluster.set_free_space(full, Some(RESERVE_BYTES - held));
+    client.recover(remedy, full, (0..keys).map(key))
 }
 
 /// Repeats requests until they succeed.
@@ -57,13 +52,6 @@ impl Client<'_> {
             self.change(self.members[0], Change::CreateKeyspace { name: name.to_owned(), settings })?;
         }
         self.write("a write before the nodes fill", self.members[0], &put(KEPT, 0))
-    }
-
-    fn fill_and_recover(&mut self, remedy: Remedy) -> Result<(), String> {
-        self.create_keyspaces()?;
-        let (full, keys) = self.fill()?;
-        self.cluster.leave_only_the_reserve(full);
-        self.recover(remedy, full, (0..keys).map(key))
     }
 
     /// Gives up the filler, which has these `keys`, through the member `full`. Then writes must return.
@@ -107,7 +95,8 @@ impl Client<'_> {
         let keys_max = 20 * FREE_BYTES as usize / VALUE_BYTES;
         for number in 0..keys_max {
             let k = self.members[number % self.members.len()];
-            if matches!(self.ask(k, &put(FILLER, number)), ResponseBody::Refused(why) if why.is_disk_full()) {
+            let reply = self.cluster.call(k, put(FILLER, number));
+            if matches!(reply, ResponseBody::Refused(why) if why.is_disk_full()) {
                 return Ok((k, number));
             }
         }
@@ -118,16 +107,11 @@ impl Client<'_> {
         self.changes += 1;
         // The changes of the plan count their ids upwards.
         let (what, id) = (format!("{change:?}"), u64::MAX - self.changes);
-        self.repeat(
-            &what,
-            k,
-            &RequestBody::Admin(Box::new(Admin::Apply { id, change })),
-            |reply| matches!(reply, ResponseBody::Admin(reply) if matches!(**reply, AdminReply::Applied(_))),
-        )
+        self.repeat(&what, k, &RequestBody::Admin(Box::new(Admin::Apply { id, change })), is_applied)
     }
 
     fn write(&mut self, what: &str, k: usize, body: &RequestBody) -> Result<(), String> {
-        self.repeat(what, k, body, |reply| matches!(reply, ResponseBody::Write(WriteOutcome::Written { .. })))
+        self.repeat(what, k, body, is_written)
     }
 
     pub(super) fn repeat(
@@ -137,21 +121,16 @@ impl Client<'_> {
         body: &RequestBody,
         is_done: fn(&ResponseBody) -> bool,
     ) -> Result<(), String> {
-        let mut reply = self.ask(k, body);
-        for _ in 0..ATTEMPTS {
-            if is_done(&reply) {
-                return Ok(());
-            }
-            self.cluster.run_for(REPEAT_AFTER);
-            reply = self.ask(k, body);
-        }
-        let disks: Vec<String> = self.members.iter().map(|k| self.cluster.describe_disk(*k)).collect();
-        Err(format!("{what} keeps failing through n{k}: {reply:?}\n{}", disks.join("\n")))
+        let Err(why) = retry::repeat(self.cluster, k, body, REPEAT_AFTER, is_done) else { return Ok(()) };
+        let disks: Vec<String> = self.members.iter().map(|k| self.describe_disk(*k)).collect();
+        Err(format!("{what} {why}\n{}", disks.join("\n")))
     }
 
-    fn ask(&mut self, k: usize, body: &RequestBody) -> ResponseBody {
-        let request = self.cluster.request(body.clone());
-        self.cluster.ask(k, request).body
+    fn describe_disk(&self, k: usize) -> String {
+        let replica = self.cluster.replica(k);
+        let room = replica.process().map(|process| process.files.space().room(process.log.wal()));
+        let sizes: Vec<_> = files(replica.machine.disk()).map(|(path, bytes)| (path, bytes.len())).collect();
+        format!("  n{k}: {room:?}, {sizes:?}")
     }
 }
 
@@ -166,6 +145,5 @@ fn value(number: usize) -> Bytes {
 }
 
 fn put(keyspace: &str, number: usize) -> RequestBody {
-    let (keyspace, level, expiry) = (KeyspaceId::of_name(keyspace), Some(Level::All), ExpiryRequest::Never);
-    RequestBody::Put { keyspace, key: key(number), value: value(number), level, expiry, version: None }
+    put_body(KeyspaceId::of_name(keyspace), key(number), value(number), Level::All)
 }

@@ -8,11 +8,10 @@ use std::time::Duration;
 
 use bytes::Bytes;
 use quorate_types::{KeyspaceId, Level, ReadOutcome, WriteOutcome};
-use quorate_wire::{ExpiryRequest, Request, RequestBody, ResponseBody};
+use quorate_wire::{RequestBody, ResponseBody};
 
-use super::Run;
 use super::full_disks::{Client, FILLER};
-use crate::cluster::Remedy;
+use crate::cluster::{Cluster, Remedy, put_body};
 
 /// The least room of a shard, and how much more each next member has.
 const ROOM_BYTES: usize = 16_000;
@@ -26,26 +25,14 @@ const BETWEEN_WRITES: Duration = Duration::from_millis(50);
 /// Enough for links to come up or go down, and for hints to be delivered.
 const SETTLE: Duration = Duration::from_secs(5);
 
-impl Run<'_> {
-    pub(super) fn check_full_memory(&mut self) {
-        let Some(remedy) = self.plan.storage.full_memory.filter(|_| self.violations.is_empty()) else {
-            return;
-        };
-        let reported = self.cluster.violations().len();
-        match fill_and_recover(&mut Client::new(&mut self.cluster), remedy, self.plan.seed as usize) {
-            Ok(()) => self.count("writes returned to full memory"),
-            Err(what) => self.violation(None, format!("full memory, {remedy:?}: {what}")),
-        }
-        self.report_cluster_violations(reported);
-    }
-}
-
-fn fill_and_recover(client: &mut Client<'_>, remedy: Remedy, seed: usize) -> Result<(), String> {
+pub(super) fn fill_and_recover(cluster: &mut Cluster, remedy: Remedy, seed: usize) -> Result<(), String> {
+    let client = &mut Client::new(cluster);
     client.create_keyspaces()?;
     let mut running = client.members.clone();
     client.cluster.run_for(SETTLE);
     for &k in &running {
-        let limit = client.cluster.key_bytes(k) / 4 * 5 + ROOM_BYTES + k * ROOM_STEP_BYTES;
+        let used = client.cluster.replica(k).shards().iter().map(|shard| shard.fullness().key_bytes).max();
+        let limit = used.unwrap_or(0) as usize / 4 * 5 + ROOM_BYTES + k * ROOM_STEP_BYTES;
         client.cluster.set_index_bytes_max(k, Some(limit));
     }
     let down =
@@ -73,15 +60,9 @@ fn fill(client: &mut Client<'_>, running: &[usize]) -> Result<(Vec<Bytes>, Vec<B
     let (mut accepted, mut refused) = (Vec::new(), Vec::new());
     for (number, &k) in (0..KEYS_MAX).zip(running.iter().cycle()) {
         let key = Bytes::from(format!("{number:0KEY_BYTES$}"));
-        let put = client.cluster.request(RequestBody::Put {
-            keyspace: KeyspaceId::of_name(FILLER),
-            key: key.clone(),
-            value: "v".into(),
-            level: Some(Level::Quorum),
-            expiry: ExpiryRequest::Never,
-            version: None,
-        });
-        let response = client.cluster.ask(k, Request { want_receipt: true, ..put });
+        let put = put_body(KeyspaceId::of_name(FILLER), key.clone(), "v".into(), Level::Quorum);
+        let request = client.cluster.request(put);
+        let response = client.cluster.ask(k, request);
         match response.body {
             ResponseBody::Refused(reason) | ResponseBody::Write(WriteOutcome::Rejected { reason })
                 if reason.is_memory_full() =>

@@ -1,121 +1,155 @@
 //! After the faults: ends them all, restarts every replica, and waits until the hints are delivered.
+//!
+//! All damage to runs must be repaired by then, unless no other replica has the value. The operator gives up such a value
+//! if it was the only copy, and otherwise replaces the disk.
 
+use std::cmp::Ordering;
 use std::time::Duration;
 
-use quorate_transport::memory::LinkFaults;
-use quorate_types::Level;
-
 use super::Run;
-use super::faults::FaultEnd;
-use super::recorder::Key;
+use super::context::Context;
 use super::relays::Relays;
-use super::requests::{Intent, Op, READER, WRITER, value};
-use crate::clocks::ClockError;
-use crate::cluster::ReadRepairPolicy;
+use crate::cluster::{REPAIR_INTERVAL_MS, node_id};
 use crate::observe::RunEvent;
+use crate::plan::Restart;
 
 /// Longest virtual time until all hints are delivered. With the smallest limits that plans have, a page has three
 /// hints, and four pages are sent each second.
 const DELIVERY_MAX: Duration = Duration::from_mins(5);
-
-/// Slower reads from disk are a fault.
-const READ_US_MAX: u64 = 3_000;
-
-/// The beginning of the keys that are first written after the faults.
-pub(super) const LAST_KEYS: &str = "last-";
+/// Longest virtual time until a replica is loaded and repaired. It rewrites a few buckets a second.
+const REPAIR_MAX: Duration = Duration::from_mins(2);
+/// How long a value that no other replica has may stay unreadable before the disk is replaced.
+const REPLACE_AFTER: Duration = Duration::from_secs(8);
+/// Longest virtual time without faults until every copy is where it belongs.
+const BALANCED_WITHIN: Duration = Duration::from_mins(5);
+/// Longest virtual time until a new disk has all its copies, with the smallest limits that plans have.
+const CATCH_UP_MAX: Duration = Duration::from_mins(1);
 
 impl Run<'_> {
     pub(super) fn quiesce(&mut self) {
-        self.is_quiescent = true;
+        self.cx.is_quiescent = true;
         self.relays = Relays::default();
-        self.report(RunEvent::Quiescence);
-        self.cluster.set_all_links(LinkFaults::default());
-        for (_, end) in std::mem::take(&mut self.fault_ends) {
-            if matches!(end, FaultEnd::Pause(..)) {
-                self.end_fault(end);
-            }
-        }
-        self.cluster.heal_all();
-        let stalled_until = self.cluster.stalled_until();
-        for k in 1..=self.plan.cluster.nodes {
-            self.cluster.set_clock(k, ClockError::None);
-            self.cluster.clear_disk_faults(k);
-            self.cluster.set_index_bytes_max(k, None);
-        }
-        let mut storage = self.plan.storage;
-        storage.read_us_most = storage.read_us_most.min(READ_US_MAX);
-        self.cluster.set_storage(storage);
-        self.restart_corrupt();
+        self.cx.report(RunEvent::Quiescence);
+        let stalled_until = self.cx.cluster.stalled_until();
+        self.faults.end_all(&mut self.cx);
+        self.processes.restart_corrupt(&mut self.cx);
         // A stalled sync does not end earlier because the fault is over.
-        let settled = self.cluster.now().mono + Duration::from_secs(8);
+        let settled = self.cx.now() + Duration::from_secs(8);
         self.run_to(settled.max(stalled_until + Duration::from_secs(3)));
         self.wait_for_sound_runs();
         self.wait_for_hints();
-        if self.plan.has_changes() {
+        if self.cx.plan.has_changes() {
             self.wait_until_balanced();
         }
     }
 
-    pub(super) fn wait_for_hints(&mut self) {
-        let begun = self.cluster.now().mono;
-        while !(1..=self.plan.cluster.nodes).all(|k| {
-            self.cluster.is_up(k) && self.cluster.hints_at(k) == 0 && self.cluster.hints_pending(k) == 0
-        }) {
-            if self.cluster.now().mono >= begun + DELIVERY_MAX {
-                let hints = |k| (self.cluster.durable_hints(k), self.cluster.hints_pending(k));
-                let left: Vec<_> = (1..=self.plan.cluster.nodes)
-                    .map(|k| (k, self.cluster.is_up(k).then(|| hints(k))))
-                    .collect();
-                return self
-                    .violation(None, format!("hints are not delivered after {DELIVERY_MAX:?}: {left:?}"));
+    /// Scrubs all runs, and waits until every replica is loaded and its damage is repaired.
+    fn wait_for_sound_runs(&mut self) {
+        let (nodes, mut scrubbed) = (self.cx.plan.cluster.nodes, vec![None; self.cx.plan.cluster.nodes + 1]);
+        let mut begun = self.cx.now();
+        loop {
+            for k in self.cx.running().collect::<Vec<_>>() {
+                if scrubbed[k].replace(self.cx.cluster.incarnation(k)) != Some(self.cx.cluster.incarnation(k))
+                {
+                    self.cx.cluster.scrub(k);
+                }
+                self.processes.disks.give_up_lost_values(&mut self.cx, k);
+                if self.cx.cluster.has_damage(k) {
+                    if !self.processes.disks.had_bad_reads(&self.cx, k) {
+                        return self.cx.fail(format!("n{k} has a damaged run on a sound disk"));
+                    }
+                    self.cx.cluster.begin_checkpoint(k);
+                }
+            }
+            let mut unsound = (1..=nodes).filter(|k| !is_sound(&self.cx, *k));
+            let Some(first) = unsound.clone().next() else { return };
+            let waited = self.cx.now().since(begun);
+            if let Some(k) = unsound.find(|k| waited >= REPLACE_AFTER && is_beyond_repair(&self.cx, *k)) {
+                self.cx.count("value lost on all replicas, disk wiped");
+                self.processes.kill(&mut self.cx, k, Restart::default());
+                self.processes.disks.wipe(&mut self.cx, k);
+                self.run_for(REPLACE_AFTER);
+                begun = self.cx.now();
+            } else if waited >= REPAIR_MAX {
+                let lost = self.cx.cluster.replica(first).lost_values();
+                let what =
+                    format!("n{first} is not loaded and repaired after {REPAIR_MAX:?}; lost: {lost:?}");
+                return self.cx.fail(what);
             }
             self.run_for(Duration::from_millis(200));
         }
-        let took = self.cluster.now().mono.since(begun);
-        self.add("milliseconds until hints were delivered", took.as_millis() as u64);
+    }
+
+    pub(super) fn wait_for_hints(&mut self) {
+        let begun = self.cx.now();
+        let undelivered = |cx: &Context<'_>| {
+            let hints = |k| (cx.cluster.durable_hints(k), cx.cluster.hints_pending(k));
+            let left: Vec<_> = cx.nodes().map(|k| (k, cx.cluster.is_up(k).then(|| hints(k)))).collect();
+            (!cx.are_all_up() || cx.hints() > 0)
+                .then(|| format!("hints are not delivered after {DELIVERY_MAX:?}: {left:?}"))
+        };
+        if !self.wait_for(DELIVERY_MAX, 200, undelivered) {
+            return;
+        }
+        let took = self.cx.now().since(begun);
+        self.cx.add("milliseconds until hints were delivered", took.as_millis() as u64);
         self.run_for(Duration::from_secs(3));
     }
 
-    /// Reads every key at ALL, so that read repair makes the copies equal. Failed reads are tried twice more and
-    /// slower, because they may have hit a limit. Returns the keys whose reads still failed.
-    pub(super) fn read_all(&mut self) -> Vec<Key> {
-        let mut keys: Vec<Key> = self.recorder.keys.iter().cloned().collect();
-        // A background repair may be skipped at a limit without an error, so these are done one at a time.
-        let mut spaces = self.plan.cluster.keyspaces.iter();
-        let is_background = spaces.any(|space| space.read_repair == ReadRepairPolicy::Background);
-        for at_a_time in [if is_background { 1 } else { 16 }, 1, 1] {
-            let begin = self.recorder.ops.len();
-            for (i, key) in keys.iter().enumerate() {
-                let read = Op::new(key.clone(), Level::All, Intent::Get);
-                self.send_extra(read, READER, 1 + i % self.plan.cluster.nodes);
-                if i % at_a_time == 0 {
-                    self.run_for(Duration::from_millis(100));
-                }
-            }
-            self.run_for(Duration::from_secs(4));
-            let ops = (begin..).zip(&self.recorder.ops[begin..]);
-            let failed = ops.filter(|(at, op)| !op.writes() && !self.recorder.succeeded(*at));
-            keys = failed.map(|(_, op)| op.key.clone()).collect();
-            if keys.is_empty() {
-                break;
-            }
+    /// T6: without faults every copy gets where it belongs, and few more have moved than had to.
+    fn wait_until_balanced(&mut self) {
+        let late = |why| format!("after {BALANCED_WITHIN:?} without faults, {why}");
+        if !self.wait_for(BALANCED_WITHIN, 500, |cx| cx.cluster.unbalanced().map(late)) {
+            return;
         }
-        keys
+        let (moved, least) = (self.cx.cluster.topology().view().copies_moved, self.operator.copies_to_move());
+        if moved > least + least / 10 {
+            self.cx.fail(format!("{moved} copies have moved where {least} had to"));
+        }
     }
 
-    /// Checks that a write at ALL succeeds through every replica.
-    pub(super) fn check_writes(&mut self) {
-        for by in 1..=self.plan.cluster.nodes {
-            let key = Key { space: 0, name: format!("{LAST_KEYS}{by}") };
-            let value = value("last", by as u64, 0);
-            let put = Op::new(key.clone(), Level::All, Intent::Put { value, expires: false });
-            let op = self.send_extra(put, WRITER, by);
-            self.run_for(Duration::from_secs(1));
-            if !self.recorder.succeeded(op) {
-                let outcome = self.recorder.outcome(op);
-                let what = format!("a write at ALL through n{by} fails after the faults: {outcome:?}");
-                self.violation(Some(&key), what);
+    /// If the plan has anti-entropy: waits for two rounds and a purge, until all copies are equal.
+    pub(super) fn wait_for_repair(&mut self) {
+        let tuning = &self.cx.plan.cluster.tuning;
+        if tuning.repair_interval_ms == REPAIR_INTERVAL_MS {
+            return;
+        }
+        let rounds_ms = 2 * tuning.repair_interval_ms + tuning.purge_delay_ms + 10_000;
+        let mut begun = self.cx.now();
+        let caught_up_by = begun + CATCH_UP_MAX;
+        while !self.cx.cluster.converged() {
+            // Incomplete copies take no part in rounds.
+            let is_behind =
+                |k| self.cx.cluster.is_up(k) && !self.cx.cluster.active_topology(k).behind.is_empty();
+            if self.cx.nodes().any(is_behind) {
+                begun = self.cx.now().min(caught_up_by);
             }
+            if self.cx.now() >= begun + Duration::from_millis(rounds_ms) {
+                let what = format!("copies still differ after {rounds_ms} ms without faults");
+                return self.cx.fail(what);
+            }
+            self.run_for(Duration::from_millis(200));
         }
     }
+}
+
+fn is_sound(cx: &Context<'_>, k: usize) -> bool {
+    let cluster = &cx.cluster;
+    cluster.is_up(k)
+        && !cluster.is_loading(k)
+        && !cluster.has_damage(k)
+        && cluster.replica(k).lost_values().is_empty()
+}
+
+/// Whether node `k` has lost a value that it can neither restore nor give up. Only anti-entropy brings a newer one, and
+/// only to a member.
+fn is_beyond_repair(cx: &Context<'_>, k: usize) -> bool {
+    let has_repair = cx.plan.cluster.tuning.repair_interval_ms != REPAIR_INTERVAL_MS
+        && !cx.cluster.topology().is_lost(node_id(k));
+    cx.cluster.replica(k).lost_values().iter().any(|lost| {
+        let others = cx.cluster.other_copies(k, lost);
+        let is_restored = others.iter().flatten().any(|it| it.is_eq() || it.is_gt() && has_repair);
+        let is_given_up = !others.is_empty() && others.iter().all(|it| it.is_some_and(Ordering::is_lt));
+        !is_restored && !is_given_up
+    })
 }

@@ -44,7 +44,7 @@ impl fmt::Display for Key {
     }
 }
 
-/// See the module.
+/// Turns requests, answers and samples of the replicas into the history that the checker reads.
 pub(crate) struct Recorder {
     pub history: History,
     /// Events for [`Recorder::take_events`], if they are kept.
@@ -204,7 +204,10 @@ impl Recorder {
             return;
         }
         let is_dropped = version < self.copies[k].get(key).copied()
-            && cluster.has_dropped(k, cluster.bucket_of(key.space, key.name.as_bytes()));
+            && cluster
+                .invariants()
+                .logged()
+                .has_dropped(k, cluster.bucket_of(key.space, key.name.as_bytes()));
         match version {
             Some(version) => self.copies[k].insert(key.clone(), version),
             None => self.copies[k].remove(key),
@@ -223,7 +226,11 @@ impl Recorder {
         let keys = std::mem::take(&mut self.keys);
         for key in &keys {
             for k in cluster.replicas_in(key.space, key.name.as_bytes()) {
-                if cluster.has_dropped(k, cluster.bucket_of(key.space, key.name.as_bytes())) {
+                if cluster
+                    .invariants()
+                    .logged()
+                    .has_dropped(k, cluster.bucket_of(key.space, key.name.as_bytes()))
+                {
                     self.record_copy(cluster, k, key);
                 }
                 let record = cluster.copy_in(key.space, k, key.name.as_bytes());

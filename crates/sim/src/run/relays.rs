@@ -5,9 +5,8 @@ use std::time::Duration;
 
 use quorate_types::Mono;
 
-use super::Run;
 use crate::cluster::ClientResponse;
-use crate::plan::{ClientRequest, FIRST_RELAY_CLIENT};
+use crate::plan::ClientRequest;
 
 /// The time between an answer and the next request. At equal times they would count as concurrent.
 const PAUSE: Duration = Duration::from_micros(1);
@@ -36,30 +35,19 @@ impl Relays {
             (relay.number, relay.ready) = (None, now + PAUSE);
         }
     }
-}
 
-impl Run<'_> {
-    /// Sends a request of the plan as soon as its client is ready.
-    pub(super) fn request_when_ready(&mut self, request: &ClientRequest) {
-        if request.client < FIRST_RELAY_CLIENT {
-            return self.request(request);
-        }
-        self.relays.0.entry(request.client).or_default().waiting.push_back(request.clone());
-        self.advance_relays();
+    pub(super) fn enqueue(&mut self, request: &ClientRequest) {
+        self.0.entry(request.client).or_default().waiting.push_back(request.clone());
     }
 
-    /// Sends the requests that are due. A client waits for an answer until the timeout of its request.
-    pub(super) fn advance_relays(&mut self) {
-        let now = self.cluster.now().mono;
-        let due = |relay: &mut Relay| if relay.ready <= now { relay.waiting.pop_front() } else { None };
-        while let Some(request) = self.relays.0.values_mut().find_map(due) {
-            let before = self.requests_sent;
-            self.request(&request);
-            if self.requests_sent > before {
-                let relay = self.relays.0.entry(request.client).or_default();
-                relay.number = Some(self.requests_sent);
-                relay.ready = now + Duration::from_millis(request.time_left_ms.into());
-            }
-        }
+    pub(super) fn take_due(&mut self, now: Mono) -> Option<ClientRequest> {
+        self.0.values_mut().filter(|relay| relay.ready <= now).find_map(|relay| relay.waiting.pop_front())
+    }
+
+    /// Lets the client wait for the answer, at most until the timeout of its request.
+    pub(super) fn on_sent(&mut self, now: Mono, request: &ClientRequest, number: u64) {
+        let relay = self.0.entry(request.client).or_default();
+        (relay.number, relay.ready) =
+            (Some(number), now + Duration::from_millis(request.time_left_ms.into()));
     }
 }

@@ -5,11 +5,12 @@ use std::collections::BTreeMap;
 use std::fmt::Write as _;
 use std::time::Duration;
 
-use super::Run;
+use quorate_transport::memory::NetworkStatistics;
+
+use super::context::Context;
 use crate::check;
 use crate::kernel::Trace;
 use crate::plan::{Action, Fault, Plan};
-use quorate_transport::memory::NetworkStatistics;
 
 /// Longer plans are printed without their requests and checkpoints.
 const STEPS_PRINTED_MAX: usize = 60;
@@ -41,7 +42,7 @@ pub enum Ending {
     Violated,
 }
 
-/// See the module.
+/// What a run has found, and how much it has exercised.
 #[derive(Clone, Debug, Default)]
 pub struct Report {
     /// The seed.
@@ -67,20 +68,21 @@ pub struct Report {
 }
 
 impl Report {
-    pub(super) fn of(run: Run<'_>) -> Report {
-        let undecided = run.checked.as_ref().map(undecided).unwrap_or_default();
-        let is_well = run.violations.is_empty() && undecided.is_empty();
-        let text = if is_well { String::new() } else { describe(&run, &undecided) };
+    pub(super) fn of(cx: &Context<'_>) -> Report {
+        let findings = cx.findings();
+        let undecided = findings.checked.as_ref().map(undecided).unwrap_or_default();
+        let passed = findings.violations.is_empty() && undecided.is_empty();
+        let text = if passed { String::new() } else { describe(cx, &undecided) };
         Report {
-            seed: run.plan.seed,
+            seed: cx.plan.seed,
             undecided,
-            operations: operations(&run),
-            network: run.cluster.network_statistics(),
-            simulated: run.cluster.now().mono.since(quorate_types::Mono(0)),
-            trace: run.cluster.trace().clone(),
-            violations: run.violations,
-            checked: run.checked,
-            tally: run.tally,
+            operations: operations(cx),
+            network: cx.cluster.network_statistics(),
+            simulated: cx.cluster.now().mono.since(quorate_types::Mono(0)),
+            trace: cx.cluster.trace().clone(),
+            violations: findings.violations.clone(),
+            checked: findings.checked.clone(),
+            tally: findings.tally.clone(),
             text,
         }
     }
@@ -106,7 +108,7 @@ impl Report {
     }
 
     /// Whether there is no violation, and everything could be decided.
-    pub fn is_well(&self) -> bool {
+    pub fn passed(&self) -> bool {
         self.ending() == Ending::Well
     }
 }
@@ -124,30 +126,30 @@ fn undecided(checked: &check::Report) -> Vec<String> {
     open.map(|verdict| format!("{}: {}", verdict.invariant.name(), verdict.notes.join("; "))).collect()
 }
 
-fn describe(run: &Run<'_>, undecided: &[String]) -> String {
-    let seed = run.plan.seed;
-    let mut text = format!("seed {seed}: {} violations\n", run.violations.len());
-    for Violation { about, key, what } in run.violations.iter().take(8) {
+fn describe(cx: &Context<'_>, undecided: &[String]) -> String {
+    let (seed, findings) = (cx.plan.seed, cx.findings());
+    let mut text = format!("seed {seed}: {} violations\n", findings.violations.len());
+    for Violation { about, key, what } in findings.violations.iter().take(8) {
         let key = key.as_deref().unwrap_or("the cluster");
         let _ = writeln!(text, "- {about}, {key}: {what}");
     }
     for what in undecided {
         let _ = writeln!(text, "- undecided, {what}");
     }
-    write_plan(&run.plan, &mut text);
-    let history = &run.recorder.history;
-    let ruled = run.checked.as_ref().filter(|checked| checked.ruling() == check::Ruling::Violated);
+    write_plan(&cx.plan, &mut text);
+    let history = &cx.recorder.history;
+    let ruled = findings.checked.as_ref().filter(|checked| checked.ruling() == check::Ruling::Violated);
     if let Some(checked) = ruled {
         let _ = writeln!(text, "{}", checked.text(history));
-    } else if let Some(key) = run.violations.iter().find_map(|violation| violation.key.as_ref())
+    } else if let Some(key) = findings.violations.iter().find_map(|violation| violation.key.as_ref())
         && let Some(table) = check::key_table(history, key)
     {
         let _ = writeln!(text, "the history of {key}:\n{table}");
     }
-    let skipped = run.last_events.len().saturating_sub(EVENTS_PRINTED);
+    let skipped = findings.last_events.len().saturating_sub(EVENTS_PRINTED);
     let _ = writeln!(text, "the last events before the first violation, or before the restarts at the end:");
-    for event in &run.last_events[skipped..] {
-        let _ = writeln!(text, "{}", event.since(run.begin));
+    for event in &findings.last_events[skipped..] {
+        let _ = writeln!(text, "{}", event.since(cx.begin));
     }
     text
 }
@@ -167,9 +169,9 @@ fn write_plan(plan: &Plan, text: &mut String) {
     let _ = writeln!(text, "{requests} requests; `kvctl sim shrink` reduces it to the steps that matter");
 }
 
-fn operations(run: &Run<'_>) -> Tally {
+fn operations(cx: &Context<'_>) -> Tally {
     let mut tally = Tally::new();
-    for outcome in (0..run.recorder.ops.len()).filter_map(|op| run.recorder.outcome(op)) {
+    for outcome in (0..cx.recorder.ops.len()).filter_map(|op| cx.recorder.outcome(op)) {
         *tally.entry(outcome.kind()).or_default() += 1;
     }
     tally

@@ -3,19 +3,18 @@
 mod guarantees;
 
 use std::collections::{BTreeMap, BTreeSet};
-use std::time::Duration;
 
 use bytes::Bytes;
-use quorate_types::{CausalContext, Level, ReadOutcome, Version, WriteOutcome};
-use quorate_wire::{ExpiryRequest, PageOutcome, RequestBody, ResponseBody};
+use quorate_types::{CausalContext, ReadOutcome, Version, WriteOutcome};
+use quorate_wire::{ExpiryRequest, RequestBody, ResponseBody};
 
-use self::guarantees::{Circumstances, Ending, Operation};
-use super::Run;
+use super::context::Context;
 use super::recorder::Key;
 use crate::cluster::{ClientResponse, node_id};
 use crate::history::NodeEventKind;
 use crate::observe::RunEvent;
 use crate::plan::{ClientRequest, Expect, RequestKind, SessionRequest};
+use guarantees::{Circumstances, Ending, Operation};
 
 /// The number of all sessions as a client of the nodes.
 const CLIENT: u64 = 15;
@@ -30,12 +29,24 @@ pub(super) struct Sessions {
     events: u64,
 }
 
-impl Run<'_> {
-    pub(super) fn session_request(&mut self, request: &SessionRequest) {
-        let (ask, name) = (&request.ask, self.key(request.ask.space, &request.ask.key));
+impl Sessions {
+    pub fn names(&self) -> impl Iterator<Item = &Key> {
+        self.keys.keys()
+    }
+
+    pub fn clients(&self, key: &Key) -> BTreeSet<u64> {
+        self.keys[key].iter().map(|one| one.request.ask.client).collect()
+    }
+
+    pub fn is_last_answered(&self, key: &Key) -> bool {
+        matches!(self.keys[key][..], [.., Operation { ending: Ending::Answered(_), .. }])
+    }
+
+    pub fn request(&mut self, cx: &mut Context<'_>, request: &SessionRequest) {
+        let (ask, name) = (&request.ask, cx.key(request.ask.space, &request.ask.key));
         let (keyspace, key, level) =
-            (self.plan.cluster.keyspaces[ask.space].id(), Bytes::from(name.name.clone()), Some(ask.level));
-        let context = Box::new(self.sessions.contexts.entry((name.clone(), ask.client)).or_default().clone());
+            (cx.plan.cluster.keyspaces[ask.space].id(), Bytes::from(name.name.clone()), Some(ask.level));
+        let context = Box::new(self.contexts.entry((name.clone(), ask.client)).or_default().clone());
         let (value, expiry) = match ask.what {
             RequestKind::Put { ttl_ms, bytes } => {
                 (Some((ask.id.to_string() + &" ".repeat(bytes)).into()), ttl_ms.map(ExpiryRequest::TtlMs))
@@ -56,117 +67,91 @@ impl Run<'_> {
                 context,
             },
         };
-        self.sessions.events += 1;
-        let operations = self.sessions.keys.entry(name.clone()).or_default();
+        self.events += 1;
+        let operations = self.keys.entry(name.clone()).or_default();
         let index = operations.len();
-        operations.push(Operation::new(request.clone(), self.sessions.events));
-        if self.cluster.is_up(ask.by) {
-            self.send_session((name, index, body), ask.by, ask.time_left_ms);
+        operations.push(Operation::new(request.clone(), self.events));
+        if cx.cluster.is_up(ask.by) {
+            self.send(cx, (name, index, body), ask.by, ask.time_left_ms);
         } else {
             operations[index].ending = Ending::Failed;
         }
     }
 
-    fn send_session(&mut self, request: (Key, usize, RequestBody), by: usize, time_left_ms: u32) {
-        let sent = self.next_request(CLIENT, by, time_left_ms, request.2.clone());
-        self.sessions.sent.insert(sent.request.number, request);
-        self.cluster.send_in(sent.session, by, sent.request);
+    fn send(
+        &mut self,
+        cx: &mut Context<'_>,
+        request: (Key, usize, RequestBody),
+        by: usize,
+        time_left_ms: u32,
+    ) {
+        let sent = cx.send(CLIENT, by, time_left_ms, request.2.clone());
+        self.sent.insert(sent.request.number, request);
     }
 
-    /// Records an answer if it is for a session, and returns whether it is. Takes the keys of sessions out of pages.
-    pub(super) fn take_session_answer(&mut self, answer: &mut ClientResponse) -> bool {
-        let (sessions, mut body) = (&mut self.sessions, answer.response.as_mut().map(|it| &mut it.body));
-        if let Some(ResponseBody::Page(PageOutcome::Page { entries, .. })) = &mut body {
-            entries.retain(|(listed, _)| sessions.keys.keys().all(|key| key.name != *listed));
-        }
-        let Some((key, index, mut request)) = sessions.sent.remove(&answer.number) else { return false };
-        let (Some(body), Some(operations)) = (body, sessions.keys.get_mut(&key)) else { return true };
+    /// Records an answer if it is for a session, and returns whether it is.
+    pub fn on_answer(&mut self, cx: &mut Context<'_>, answer: &ClientResponse) -> bool {
+        let body = answer.response.as_ref().map(|it| &it.body);
+        let Some((key, index, mut request)) = self.sent.remove(&answer.number) else { return false };
+        let (Some(body), Some(operations)) = (body, self.keys.get_mut(&key)) else { return true };
         let operation = &mut operations[index];
         let ClientRequest { id, client, retry_by, time_left_ms, ref what, .. } = operation.request.ask;
         let mut text = format!("#{id} {key}: client {client}: {what:?}: ");
-        sessions.events += 1;
+        self.events += 1;
         if let Some((values, context)) = success(body) {
             if *what != RequestKind::Truncate {
-                sessions.contexts.entry((key, client)).or_default().merge(&context);
+                self.contexts.entry((key, client)).or_default().merge(&context);
             }
-            let number = |node| (1..=self.plan.cluster.nodes).find(|k| node_id(*k) == node).unwrap_or(0);
+            let number = |node| cx.nodes().find(|k| node_id(*k) == node).unwrap_or(0);
             operation.clock =
                 context.clock().into_iter().map(|(node, count)| (number(node), count)).collect();
             text = format!("{text}values {:?}, clock {:?}", values.keys(), operation.clock);
             (operation.ending, operation.version, operation.values) =
-                (Ending::Answered(sessions.events), context.version(), values);
+                (Ending::Answered(self.events), context.version(), values);
         } else if let ResponseBody::Write(WriteOutcome::Indeterminate {
             version: first, expires_at_ms, ..
         }) = *body
         {
             text += "indeterminate";
             if let RequestBody::CausalWrite { version: version @ None, expiry, .. } = &mut request
-                && let Some(by) = retry_by.filter(|by| self.cluster.is_up(*by))
+                && let Some(by) = retry_by.filter(|by| cx.cluster.is_up(*by))
             {
                 (*version, *expiry) = (first, expires_at_ms.map(ExpiryRequest::AtMs).unwrap_or_default());
                 operation.is_retried = true;
-                self.send_session((key, index, request), by, time_left_ms);
+                self.send(cx, (key, index, request), by, time_left_ms);
             }
         } else {
             text = format!("{text}{body:?}");
             operation.ending = if operation.is_retried { Ending::Unknown } else { Ending::Failed };
         }
-        self.report(RunEvent::Text(&text));
+        cx.report(RunEvent::Text(&text));
         true
     }
 
-    /// Reads each key at ALL, and once more in each session; then checks all answers.
-    pub(super) fn check_sessions(&mut self) {
-        for key in self.sessions.keys.keys().cloned().collect::<Vec<_>>() {
-            let circumstances = self.circumstances(&key);
-            let clients: BTreeSet<u64> =
-                self.sessions.keys[&key].iter().map(|one| one.request.ask.client).collect();
-            for client in clients.into_iter().filter(|_| circumstances.lost_disks == 0) {
-                self.read_finally(&key, client, Level::One);
-            }
-            self.read_finally(&key, u64::MAX, Level::All);
-            let operations = &self.sessions.keys[&key];
-            let unexpected: Vec<_> = operations.iter().filter_map(unexpected).collect();
-            for what in guarantees::broken(operations, &circumstances).into_iter().chain(unexpected) {
-                self.violation(Some(&key), what);
-            }
+    /// Checks all answers for a key.
+    pub fn check(&self, cx: &mut Context<'_>, key: &Key, circumstances: &Circumstances) {
+        let operations = &self.keys[key];
+        let unexpected: Vec<_> = operations.iter().filter_map(unexpected).collect();
+        for what in guarantees::broken(operations, circumstances).into_iter().chain(unexpected) {
+            cx.fail_key(key, what);
         }
     }
+}
 
-    fn read_finally(&mut self, key: &Key, client: u64, level: Level) {
-        for by in self.cluster.replicas_in(key.space, key.name.as_bytes()).into_iter().cycle().take(3) {
-            let ask = ClientRequest::new(0, by, key.name.clone(), level, RequestKind::Get);
-            self.session_request(&ClientRequest { client, space: key.space, ..ask }.into());
-            for _ in 0..60 {
-                // Longer than a sync, so that repairs in the background stay within the smallest limits.
-                self.run_for(Duration::from_millis(if level == Level::All { 100 } else { 40 }));
-                if matches!(self.sessions.keys[key][..], [.., Operation { ending: Ending::Answered(_), .. }])
-                {
-                    return;
-                }
-            }
-        }
-        self.violation(Some(key), format!("reads of client {client} at {level} fail after the faults"));
-    }
-
-    fn circumstances(&self, key: &Key) -> Circumstances {
-        let (bucket, events) =
-            (self.cluster.bucket_of(key.space, key.name.as_bytes()), &self.recorder.history.observed().nodes);
-        let running = (1..=self.plan.cluster.nodes).filter(|k| self.cluster.is_up(*k));
-        let topologies = || self.cluster.topologies_after(0);
-        Circumstances {
-            has_siblings: self.plan.cluster.keyspaces[key.space].has_siblings(),
-            lost_disks: events
-                .iter()
-                .filter(|it| matches!(it.what, NodeEventKind::Wipe | NodeEventKind::OldDisk))
-                .count(),
-            replicas: topologies().map(|topology| topology.replicas(bucket).len()).min().unwrap_or(1),
-            was_sloppy: topologies()
-                .filter_map(|it| it.keyspace(bucket.keyspace))
-                .any(|it| it.entry.was_sloppy),
-            // A key that was never written reads as the tombstone of the last truncation.
-            truncated: running.filter_map(|k| Some(self.cluster.copy_in(key.space, k, b"\0")?.version)).max(),
-        }
+pub(super) fn circumstances(cx: &Context<'_>, key: &Key) -> Circumstances {
+    let (bucket, events) = (cx.bucket_of(key), &cx.recorder.history.observed().nodes);
+    let running = cx.running();
+    let topologies = || cx.topologies().after(0);
+    Circumstances {
+        has_siblings: cx.plan.cluster.keyspaces[key.space].has_siblings(),
+        lost_disks: events
+            .iter()
+            .filter(|it| matches!(it.what, NodeEventKind::Wipe | NodeEventKind::OldDisk))
+            .count(),
+        replicas: topologies().map(|topology| topology.replicas(bucket).len()).min().unwrap_or(1),
+        was_sloppy: topologies().filter_map(|it| it.keyspace(bucket.keyspace)).any(|it| it.entry.was_sloppy),
+        // A key that was never written reads as the tombstone of the last truncation.
+        truncated: running.filter_map(|k| Some(cx.cluster.copy_in(key.space, k, b"\0")?.version)).max(),
     }
 }
 

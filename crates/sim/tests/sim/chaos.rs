@@ -25,7 +25,7 @@ fn sweep_from(next: &AtomicU64, end: u64) -> Sweep {
     {
         let report = run(&Plan::draw(seed, shape));
         sweep.add(&report);
-        if !report.is_well() {
+        if !report.passed() {
             let again = format!("CHAOS_SEED={seed} CHAOS_MS={}", shape.run_ms);
             eprintln!("{}again: {again} cargo test -p quorate-sim --test sim chaos", report.text);
             if number("CHAOS_FIRST").is_some() {
@@ -72,7 +72,7 @@ fn keys_work_again_once_the_operator_has_given_up_their_lost_values() {
     let plans = (1..1_000 * wanted).map(|seed| Plan::draw(seed, Shape { run_ms: 3_000, ..Shape::default() }));
     let gives_up = |plan: &Plan| {
         let report = run(plan);
-        assert!(report.is_well(), "{}", report.text);
+        assert!(report.passed(), "{}", report.text);
         report.tally.contains_key("lost values given up by the operator")
     };
     assert_eq!(

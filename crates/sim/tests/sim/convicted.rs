@@ -40,8 +40,8 @@ fn each_regression_fails_with_its_planted_bug_and_passes_without() {
         let plan = Scenario::named(name).expect("it is shipped").plan().unwrap();
         let mutant =
             Mutant::all().into_iter().find(|mutant| mutant.to_string() == *bug).expect("it is planted");
-        assert!(run(&plan).is_well(), "{name} ends badly without any bug");
-        if mutant.run(&plan).is_well() {
+        assert!(run(&plan).passed(), "{name} ends badly without any bug");
+        if mutant.run(&plan).passed() {
             missed.push((name, bug));
         }
     }

@@ -41,7 +41,7 @@ const SHAPE: Shape = Shape { run_ms: 1_500, nodes: None };
 /// The hashes of a run: of its trace, and of what was counted.
 fn hashes(seed: u64) -> String {
     let report = run(&Plan::draw(seed, SHAPE));
-    assert!(report.is_well(), "{}", report.text);
+    assert!(report.passed(), "{}", report.text);
     let counts = format!("{:?} {:?} {:?}", report.tally, report.operations, report.network);
     let (events, hash) = (report.trace.events(), report.trace.hash());
     format!("{seed}: {events} {hash:016x} {:016x}", xxhash_rust::xxh3::xxh3_64(counts.as_bytes()))

@@ -11,7 +11,7 @@ fn count(event: &str, plans: u64, wanted: impl Fn(&Plan) -> bool) -> u64 {
         .filter(wanted)
         .take(crate::number("DISK_SEEDS").unwrap_or(plans) as usize)
         .map(|plan| run(&plan));
-    let checked = reports.inspect(|report| assert!(report.is_well(), "{}", report.text));
+    let checked = reports.inspect(|report| assert!(report.passed(), "{}", report.text));
     checked.filter_map(|report| report.tally.get(event).copied()).sum()
 }
 

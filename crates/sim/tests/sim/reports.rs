@@ -14,7 +14,7 @@ fn fault_lines(faults: &str) -> Vec<String> {
     let mut bytes = Vec::new();
     let mut writer = EventWriter::new(&mut bytes, &plan);
     let report = run_observed(&plan, &mut writer);
-    assert!(report.is_well(), "{}", report.text);
+    assert!(report.passed(), "{}", report.text);
     writer.finish(&report).unwrap();
     let text = String::from_utf8(bytes).unwrap();
     let lines = text.lines().map(|line| serde_json::from_str::<Value>(line).unwrap());
@@ -123,7 +123,7 @@ fn a_run_that_left_something_undecided_has_not_ended_well_and_its_seed_is_kept()
     sweep.add(&well);
     assert_eq!(sweep.ending(), Ending::Well);
     sweep.add(&open);
-    assert!(!open.is_well());
+    assert!(!open.passed());
     assert_eq!((sweep.ending(), &sweep.undecided[..]), (Ending::Undecided, &[8][..]));
     sweep.add(&bad);
     let (ending, seeds) = (sweep.ending(), (sweep.bad, sweep.undecided));

@@ -14,7 +14,7 @@ fn ends_well(scenario: &Scenario) {
     for (variant, plan) in plan.variants() {
         for seed in plan.seed..plan.seed + seeds {
             let report = run(&quorate_sim::plan::Plan { seed, ..plan.clone() });
-            assert!(report.is_well(), "{} {variant}\n{}", scenario.name, report.text);
+            assert!(report.passed(), "{} {variant}\n{}", scenario.name, report.text);
         }
     }
 }

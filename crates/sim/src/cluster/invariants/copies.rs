@@ -2,16 +2,16 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
-use std::time::Duration;
 
-use quorate_node::{LinkId, Placement, Topology};
+use quorate_node::{Placement, Topology};
 use quorate_store::log::PartitionMark;
 use quorate_types::{BucketId, Mono, NodeId, PartitionId, Timestamp};
 use quorate_wire::{Outline, Outlined, PeerMessage, Purpose};
 
-use super::ReadId;
-use crate::cluster::links::ShardId;
-use crate::cluster::{Cluster, node_id};
+use super::{Context, ReadId};
+use crate::cluster::links::Route;
+use crate::cluster::node_id;
+use crate::cluster::tasks::ShardId;
 
 /// A bucket on a node.
 type CopyId = (NodeId, BucketId);
@@ -28,31 +28,36 @@ pub(super) struct Copies {
     cancelled_before: BTreeMap<CopyId, Mono>,
     /// The seals of each copy, and when they were logged.
     seals: BTreeMap<CopyId, Vec<(Timestamp, Mono)>>,
-    dropped: BTreeSet<CopyId>,
     /// The buckets of which a node has sent hints.
     handed_over: BTreeSet<CopyId>,
 }
 
-impl Cluster {
-    /// Whether node `k` has ever dropped its copy of a bucket.
-    pub(crate) fn has_dropped(&self, k: usize, bucket: BucketId) -> bool {
-        self.invariants.copies.dropped.contains(&(node_id(k), bucket))
+impl Copies {
+    pub fn note_seal(&mut self, now: Mono, k: usize, mark: PartitionMark) {
+        let PartitionMark { keyspace, partition, through } = mark;
+        let copy = (node_id(k), BucketId { keyspace, partition });
+        self.seals.entry(copy).or_default().push((through, now));
     }
 
-    /// A shard sends a message to node `to`.
-    pub(super) fn check_pull(&mut self, link: LinkId, from: ShardId, to: usize, message: &PeerMessage) {
-        let (epoch, sender) = (self.topology_of(from).epoch(), self.replicas[from.0 - 1].id);
-        let copies = &mut self.invariants.copies;
+    /// Whether every other replica that is not lost has answered a pull of `copy` in epoch `since` or later.
+    fn has_pulled(&self, copy: CopyId, topology: &Topology, since: u64) -> bool {
+        let mut others =
+            topology.replicas(copy.1).iter().filter(|one| **one != copy.0 && !topology.is_lost(**one));
+        others.all(|other| self.pulled.get(&(copy, *other)) >= Some(&since))
+    }
+
+    /// Follows pulls and handovers through the messages that a shard sends.
+    pub fn check_pull(&mut self, cx: &mut Context<'_>, route: Route, message: &PeerMessage) {
+        let Route { link, shard: from, peer: to } = route;
+        let (epoch, sender) = (cx.replicas.topology_of(from).epoch(), cx.replicas[from.0].machine.id());
         match message {
             PeerMessage::Outline(request) => {
                 let copy = (sender, request.bucket);
                 if matches!(request.outline, Outline::Ranges(_)) {
-                    copies.pulls.insert((link, request.id), request.bucket);
-                    copies
-                        .pull_began
-                        .extend(copies.seals.contains_key(&copy).then_some((copy, self.kernel.now())));
-                } else if copies.pull_began.get(&copy) < copies.cancelled_before.get(&copy) {
-                    self.violated(format!(
+                    self.pulls.insert((link, request.id), request.bucket);
+                    self.pull_began.extend(self.seals.contains_key(&copy).then_some((copy, cx.now)));
+                } else if self.pull_began.get(&copy) < self.cancelled_before.get(&copy) {
+                    cx.violated(format!(
                         "n{} continues a pull of partition {} after its purge",
                         from.0, copy.1.partition
                     ));
@@ -63,39 +68,31 @@ impl Cluster {
                 id,
                 result: Outlined::Ranges { .. } | Outlined::RangesWithVotes { .. },
             } => {
-                let (answered, puller) = (copies.pulls.remove(&(link, *id)), self.replicas[to - 1].id);
-                copies.pulled.extend(answered.map(|bucket| (((puller, bucket), sender), epoch)));
+                let (answered, puller) = (self.pulls.remove(&(link, *id)), cx.replicas[to].machine.id());
+                self.pulled.extend(answered.map(|bucket| (((puller, bucket), sender), epoch)));
             }
             // It answers a pull for each keyspace that it leaves out.
-            PeerMessage::Inventory(inventory) if copies.pulls.remove(&(link, inventory.id)).is_some() => {
-                let (puller, (partition, listed)) = (self.replicas[to - 1].id, &inventory.partitions[0]);
-                let all = self.topology_of(from).keyspaces().map(Placement::id);
-                for keyspace in all.filter(|id| !listed.contains(id)).collect::<Vec<_>>() {
+            PeerMessage::Inventory(inventory) if self.pulls.remove(&(link, inventory.id)).is_some() => {
+                let (puller, (partition, listed)) = (cx.replicas[to].machine.id(), &inventory.partitions[0]);
+                let all = cx.replicas.topology_of(from).keyspaces().map(Placement::id);
+                for keyspace in all.filter(|id| !listed.contains(id)) {
                     let bucket = BucketId { keyspace, partition: *partition };
-                    self.invariants.copies.pulled.insert(((puller, bucket), sender), epoch);
+                    self.pulled.insert(((puller, bucket), sender), epoch);
                 }
             }
             PeerMessage::Writes(batch) => {
                 for hint in batch.writes.iter().filter(|write| write.purpose == Purpose::Hint) {
-                    let bucket =
-                        BucketId { keyspace: hint.keyspace, partition: self.partition_of(&hint.key) };
-                    self.invariants.copies.handed_over.insert((sender, bucket));
+                    let bucket = BucketId { keyspace: hint.keyspace, partition: cx.partition_of(&hint.key) };
+                    self.handed_over.insert((sender, bucket));
                 }
             }
             _ => {}
         }
     }
 
-    /// Whether every other replica that is not lost has answered a pull of `copy` in epoch `since` or later.
-    fn has_pulled(&self, copy: CopyId, topology: &Topology, since: u64) -> bool {
-        let mut others =
-            topology.replicas(copy.1).iter().filter(|one| **one != copy.0 && !topology.is_lost(**one));
-        others.all(|other| self.invariants.copies.pulled.get(&(copy, *other)) >= Some(&since))
-    }
-
     /// Checks the exchanges that end with a new topology.
-    pub(super) fn check_moves(&mut self, new: &Topology) {
-        let Some(old) = self.topologies.get(&(new.epoch() - 1)).cloned() else { return };
+    pub fn check_moves(&mut self, cx: &mut Context<'_>, new: &Topology) {
+        let Some(old) = cx.topologies.get(&(new.epoch() - 1)).cloned() else { return };
         for keyspace in old.keyspaces() {
             for (partition, exchange) in keyspace.exchanges() {
                 let (bucket, since) =
@@ -106,7 +103,7 @@ impl Cluster {
                 if has_ended
                     && !exchange.pulling.iter().all(|node| self.has_pulled((*node, bucket), &old, since))
                 {
-                    self.violated(format!(
+                    cx.violated(format!(
                         "partition {partition} has moved without a pull from one of its replicas"
                     ));
                 }
@@ -114,75 +111,64 @@ impl Cluster {
         }
     }
 
-    pub(super) fn check_caught_up(&mut self, k: usize, now: &Topology, partition: PartitionId) {
+    pub fn check_caught_up(
+        &mut self,
+        cx: &mut Context<'_>,
+        k: usize,
+        now: &Topology,
+        partition: PartitionId,
+    ) {
         let (own, disk) = (node_id(k), now.member(node_id(k)).map(|own| own.disk));
         for keyspace in now.keyspaces().map(Placement::id) {
             let bucket = BucketId { keyspace, partition };
             // The replicas may have changed since it pulled.
             let with_this_disk =
-                self.topologies.values().filter(|one| one.member(own).map(|own| own.disk) == disk);
+                cx.topologies.values().filter(|one| one.member(own).map(|own| own.disk) == disk);
             let admitted = with_this_disk.clone().next().map_or(0, |first| first.epoch());
             let is_complete = |then: &Topology| {
                 !then.replicas(bucket).contains(&own) || self.has_pulled((own, bucket), then, admitted)
             };
             if !with_this_disk.rev().any(|then| is_complete(then)) {
-                return self.violated(format!(
+                return cx.violated(format!(
                     "n{k} has caught up on partition {partition} without one of its replicas"
                 ));
             }
         }
     }
 
-    pub(super) fn check_drop(&mut self, by: ShardId, bucket: BucketId) {
-        self.invariants.copies.dropped.insert((node_id(by.0), bucket));
-        self.check_handover(by, bucket);
-        if self.topology_of(by).is_held_by(bucket, node_id(by.0)) {
-            self.violated(format!(
-                "n{} drops partition {}, of which it is a replica",
-                by.0, bucket.partition
-            ));
+    pub fn check_drop(&mut self, cx: &mut Context<'_>, by: ShardId, bucket: BucketId) {
+        self.check_handover(cx, by, bucket);
+        if cx.replicas.topology_of(by).is_held_by(bucket, node_id(by.0)) {
+            cx.violated(format!("n{} drops partition {}, of which it is a replica", by.0, bucket.partition));
         }
     }
 
     /// A stand-in drops its copies only after it has sent them.
-    fn check_handover(&mut self, by: ShardId, stored: BucketId) {
+    fn check_handover(&mut self, cx: &mut Context<'_>, by: ShardId, stored: BucketId) {
         let (own, bucket) = (node_id(by.0), BucketId { keyspace: stored.keyspace.for_stand_ins(), ..stored });
         let has_others = |topology: &Arc<Topology>| topology.replicas(bucket).iter().any(|node| *node != own);
-        if self.running(by.0).shards[by.1].store().records_in(stored) > 0
-            && self.topologies.values().all(has_others)
-            && !self.invariants.copies.handed_over.contains(&(own, bucket))
+        if cx.replicas[by.0].shards()[by.1].store().records_in(stored) > 0
+            && cx.topologies.values().all(has_others)
+            && !self.handed_over.contains(&(own, bucket))
         {
-            self.violated(format!("the stand-in n{} drops partition {} unsent", by.0, bucket.partition));
+            cx.violated(format!("the stand-in n{} drops partition {} unsent", by.0, bucket.partition));
         }
     }
 
-    pub(super) fn note_seal(
-        &mut self,
-        k: usize,
-        PartitionMark { keyspace, partition, through }: PartitionMark,
-    ) {
-        let copy = (node_id(k), BucketId { keyspace, partition });
-        self.invariants.copies.seals.entry(copy).or_default().push((through, self.kernel.now()));
-    }
-
     /// A new replica takes over the purges of the old ones, so the replicas of any epoch may have proven it.
-    pub(super) fn check_purge(
-        &mut self,
-        k: usize,
-        PartitionMark { keyspace, partition, through }: PartitionMark,
-    ) {
-        let (now, delay) = (self.kernel.now(), Duration::from_millis(self.spec.tuning.purge_delay_ms));
-        let (bucket, copies) = (BucketId { keyspace, partition }, &mut self.invariants.copies);
+    pub fn check_purge(&mut self, cx: &mut Context<'_>, k: usize, mark: PartitionMark) {
+        let PartitionMark { keyspace, partition, through } = mark;
+        let (now, delay, bucket) = (cx.now, cx.purge_delay, BucketId { keyspace, partition });
         let due_at = |node: &NodeId| {
-            let mut seals = copies.seals.get(&(*node, bucket))?.iter();
+            let mut seals = self.seals.get(&(*node, bucket))?.iter();
             seals.find(|(sealed, _)| *sealed >= through).map(|(_, at)| *at + delay).filter(|due| *due <= now)
         };
         let is_proven_by =
             |replicas: &[NodeId]| replicas.len() == 1 || replicas.iter().all(|one| due_at(one).is_some());
-        copies.cancelled_before.extend(due_at(&node_id(k)).map(|due| ((node_id(k), bucket), due)));
-        let mut keyspaces = self.topologies.values().rev().filter_map(|topology| topology.keyspace(keyspace));
+        self.cancelled_before.extend(due_at(&node_id(k)).map(|due| ((node_id(k), bucket), due)));
+        let mut keyspaces = cx.topologies.values().rev().filter_map(|topology| topology.keyspace(keyspace));
         if !keyspaces.any(|keyspace| is_proven_by(keyspace.replicas(partition))) {
-            self.violated(format!(
+            cx.violated(format!(
                 "n{k} purges partition {partition} before all replicas were sealed for purge_delay"
             ));
         }

@@ -1,22 +1,29 @@
-//! The versions of each key and the clock ceilings that each node has logged, and which of them are durable.
+//! What each node has logged: versions, values, buckets and clock ceilings, and which of them are durable.
 
-use std::collections::{BTreeMap, VecDeque};
+use std::collections::{BTreeMap, BTreeSet, VecDeque};
 
 use bytes::Bytes;
-use quorate_types::{KeyspaceId, NodeId, Timestamp, Version};
+use quorate_ring::Ring;
+use quorate_store::log::LogEntry;
+use quorate_types::{BucketId, KeyspaceId, NodeId, Timestamp, Version, value_hash};
 
-use crate::cluster::links::ShardId;
 use crate::cluster::node_id;
+use crate::cluster::tasks::ShardId;
 
 type Key = (KeyspaceId, Bytes);
 
 #[derive(Default)]
-pub(in crate::cluster) struct Logged {
+pub(crate) struct Logged {
     newest: BTreeMap<Key, BTreeMap<NodeId, Newest>>,
     /// The records of each shard that wait for a sync, each with the last sequence number of its tick.
     unsynced: BTreeMap<ShardId, VecDeque<(u64, Key, Version)>>,
     /// Since the last start of each shard.
     ceilings: BTreeMap<ShardId, Ceilings>,
+    /// All values by hash, so that inspection never reads a disk.
+    values: BTreeMap<u64, Bytes>,
+    /// The buckets for which each node has logged anything, and whether they hold votes.
+    buckets: BTreeMap<usize, BTreeMap<BucketId, bool>>,
+    dropped: BTreeSet<(usize, BucketId)>,
 }
 
 #[derive(Default)]
@@ -33,13 +40,53 @@ struct Newest {
 }
 
 impl Logged {
-    pub fn on_appended(&mut self, shard: ShardId, through: u64, key: Key, version: Version) {
+    /// Notes an entry of a tick whose last sequence number is `through`.
+    pub fn on_entry(&mut self, ring: &Ring, shard: ShardId, through: u64, entry: &LogEntry<'_>) {
+        let buckets = self.buckets.entry(shard.0).or_default();
+        let mut note = |keyspace, partition, has_votes: bool| {
+            *buckets.entry(BucketId { keyspace, partition }).or_default() |= has_votes;
+        };
+        let (keyspace, key, record) = match *entry {
+            LogEntry::Mutation { keyspace, key, record } => (keyspace, key, Some(record)),
+            LogEntry::Vote { keyspace, key, record, .. } => {
+                note(keyspace.for_votes(), ring.token(key).partition(), true);
+                (keyspace, key, record)
+            }
+            LogEntry::Seal(mark) | LogEntry::Purge(mark) => {
+                return note(mark.keyspace, mark.partition, false);
+            }
+            LogEntry::ClockCeiling(ceiling) => return self.on_ceiling(shard, through, ceiling),
+            LogEntry::Drop(bucket) => return self.dropped.extend([(shard.0, bucket)]),
+            LogEntry::Truncation { .. } => return,
+        };
+        note(keyspace, ring.token(key).partition(), false);
+        let Some(record) = record else { return };
+        if let Some(value) = record.value {
+            self.values.entry(value_hash(value)).or_insert_with(|| Bytes::copy_from_slice(value));
+        }
+        self.on_appended(shard, through, (keyspace, Bytes::copy_from_slice(key)), record.newest());
+    }
+
+    pub fn value(&self, hash: u64) -> Option<&Bytes> {
+        self.values.get(&hash)
+    }
+
+    pub fn buckets(&self, k: usize) -> impl Iterator<Item = (&BucketId, &bool)> {
+        self.buckets.get(&k).into_iter().flatten()
+    }
+
+    /// Whether node `k` has ever dropped its copy of a bucket.
+    pub fn has_dropped(&self, k: usize, bucket: BucketId) -> bool {
+        self.dropped.contains(&(k, bucket))
+    }
+
+    fn on_appended(&mut self, shard: ShardId, through: u64, key: Key, version: Version) {
         let newest = self.newest.entry(key.clone()).or_default().entry(node_id(shard.0)).or_default();
         newest.appended = newest.appended.max(Some(version));
         self.unsynced.entry(shard).or_default().push_back((through, key, version));
     }
 
-    pub fn on_ceiling(&mut self, shard: ShardId, through: u64, ceiling: Timestamp) {
+    fn on_ceiling(&mut self, shard: ShardId, through: u64, ceiling: Timestamp) {
         self.ceilings.entry(shard).or_default().unsynced = Some((through, ceiling));
     }
 

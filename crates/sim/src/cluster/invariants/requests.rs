@@ -2,18 +2,20 @@
 //! LINEARIZABLE read.
 
 use std::collections::{BTreeMap, BTreeSet};
+use std::time::Duration;
 
 use bytes::Bytes;
 use quorate_coordinator::Origin;
-use quorate_node::{LinkId, Topology};
+use quorate_node::{Effects, LinkId, Topology};
 use quorate_types::{
-    BucketId, DiskId, KeyspaceId, Level, NodeId, PartitionId, ReadOutcome, Version, WriteOutcome,
+    BucketId, DiskId, KeyspaceId, Level, Mono, NodeId, PartitionId, ReadOutcome, Version, WriteOutcome,
 };
 use quorate_wire::{PageResult, PeerMessage, ReadResult, Request, RequestBody, Response, ResponseBody};
 
-use super::ReadId;
-use crate::cluster::links::ShardId;
-use crate::cluster::{Cluster, node_id};
+use super::{Context, ReadId};
+use crate::cluster::node_id;
+use crate::cluster::spec::SLOW_AFTER;
+use crate::cluster::tasks::ShardId;
 
 type Write = (KeyspaceId, Bytes, Level);
 
@@ -35,53 +37,48 @@ pub(super) struct Requests {
     sent_in: BTreeMap<(usize, Bytes, NodeId), u64>,
 }
 
-impl Cluster {
-    pub(in crate::cluster) fn note_request(&mut self, session: u64, request: &Request) {
+impl Requests {
+    pub fn note_request(&mut self, session: u64, request: &Request) {
         if let RequestBody::Put { keyspace, key, level: Some(level), .. }
         | RequestBody::Delete { keyspace, key, level: Some(level), .. }
         | RequestBody::Get { keyspace, key, level: Some(level @ Level::Linearizable) } = &request.body
         {
-            let write = self.invariants.requests.writes.entry((session, request.number));
+            let write = self.writes.entry((session, request.number));
             write.or_insert_with(|| Some((*keyspace, key.clone(), *level)));
             if matches!(request.body, RequestBody::Put { version: None, .. }) {
-                self.invariants.requests.new_puts.insert((session, request.number));
+                self.new_puts.insert((session, request.number));
             }
         }
     }
 
-    pub(super) fn note_truncation(&mut self, k: usize, keyspace: KeyspaceId, mark: Version) {
-        let newest = self.invariants.requests.truncated.entry((keyspace, node_id(k))).or_insert(mark);
+    pub fn note_truncation(&mut self, k: usize, keyspace: KeyspaceId, mark: Version) {
+        let newest = self.truncated.entry((keyspace, node_id(k))).or_insert(mark);
         *newest = mark.max(*newest);
     }
 
-    /// A shard sends a message to node `to`.
-    pub(super) fn note_sent_writes(&mut self, from: ShardId, to: usize, message: &PeerMessage) {
-        let keys = match message {
-            PeerMessage::Writes(batch) => batch.writes.iter().map(|write| &write.key).collect(),
-            PeerMessage::Propose { proposal, .. } => vec![&proposal.key],
-            _ => return,
-        };
-        let (epoch, to) = (self.topology_of(from).epoch(), self.replicas[to - 1].id);
-        let sent = keys.into_iter().map(|key| ((from.0, key.clone(), to), epoch));
-        self.invariants.requests.sent_in.extend(sent);
-    }
-
     /// Checks an answer of a tick that began in `epoch`.
-    pub(super) fn check_answer(&mut self, by: ShardId, epoch: u64, origin: &Origin, response: &Response) {
-        let write = self.invariants.requests.writes.get_mut(&(origin.session.0, origin.number));
+    pub fn check_answer(
+        &mut self,
+        cx: &mut Context<'_>,
+        by: ShardId,
+        epoch: u64,
+        origin: &Origin,
+        response: &Response,
+    ) {
+        let write = self.writes.get_mut(&(origin.session.0, origin.number));
         let Some((keyspace, key, level)) = write.and_then(Option::take) else { return };
         let (version, is_read) = match &response.body {
             ResponseBody::Write(WriteOutcome::Written { version, .. }) => (*version, false),
             ResponseBody::Read(ReadOutcome::Found { record }) => (record.version, true),
             _ => return,
         };
-        if self.invariants.requests.new_puts.remove(&(origin.session.0, origin.number)) {
-            self.check_ceiling(by, version);
+        if self.new_puts.remove(&(origin.session.0, origin.number)) {
+            check_ceiling(cx, by, version);
         }
-        let partition = self.partition_of(&key);
-        let Requests { truncated, sent_in, .. } = &self.invariants.requests;
+        let partition = cx.partition_of(&key);
+        let Requests { truncated, sent_in, .. } = self;
         let newest = |node: NodeId| {
-            let record = self.invariants.logged.newest_durable(node, &(keyspace, key.clone()));
+            let record = cx.logged.newest_durable(node, &(keyspace, key.clone()));
             record.max(truncated.get(&(keyspace, node)).copied())
         };
         let bucket = BucketId { keyspace, partition };
@@ -90,8 +87,7 @@ impl Cluster {
             // An acknowledgement from before the partition changed may be that of a lost disk. Keyspaces that come to
             // share their places also share the epochs of changes, so a later epoch alone does not prove a change.
             let is_unchanged_since = |sent: &u64| {
-                let mut earlier =
-                    self.topologies.range(*sent..).take_while(|(at, _)| **at < topology.epoch());
+                let mut earlier = cx.topologies.range(*sent..).take_while(|(at, _)| **at < topology.epoch());
                 *sent >= keyspace.changed(partition)
                     || earlier.all(|(_, earlier)| disks(earlier, bucket) == disks(topology, bucket))
             };
@@ -107,68 +103,76 @@ impl Cluster {
             (keyspace.entry.was_sloppy && !matches!(level, Level::All | Level::Linearizable))
                 || keyspace.replica_sets(partition).sets().all(has_level)
         };
-        let mut topologies = self.topologies.range(epoch..=self.topology_of(by).epoch());
+        let mut topologies = cx.topologies.range(epoch..=cx.replicas.topology_of(by).epoch());
         if !topologies.any(|(_, topology)| is_met(topology)) {
-            self.violated(format!("n{} acknowledges {version} without {level} in every replica set", by.0));
+            cx.violated(format!("n{} acknowledges {version} without {level} in every replica set", by.0));
         }
     }
 
-    /// A version from a node's own clock lies below a durable ceiling. Otherwise a restart could assign it again.
-    fn check_ceiling(&mut self, by: ShardId, version: Version) {
-        let is_from_own_clock =
-            version.node == node_id(by.0) && version.timestamp.wall_ms() <= self.now_at(by.0).wall_ms;
-        if is_from_own_clock && self.invariants.logged.awaits_ceiling(by, version.timestamp) {
-            self.violated(format!("n{} acknowledges {version} before its clock ceiling is durable", by.0));
-        }
+    /// Notes the reads that node `k` sends, and checks its answers to those that it had to refuse.
+    pub fn check_read(&mut self, cx: &mut Context<'_>, link: LinkId, k: usize, message: &PeerMessage) {
+        let (id, is_refused) = match message {
+            PeerMessage::Read { id, .. } | PeerMessage::ReadPage { id, .. } => {
+                return self.sent.extend([(link, *id)]);
+            }
+            PeerMessage::ReadReply { id, result } => (*id, matches!(result, ReadResult::Refused(_))),
+            PeerMessage::PageReply { id, result } => (*id, matches!(result, PageResult::Refused(_))),
+            _ => return,
+        };
+        let (partition, why) = match (self.outdated.remove(&(link, id)), self.too_early.remove(&(link, id))) {
+            _ if is_refused => return,
+            (Some(partition), _) => (partition, "its replicas have changed since the reader's epoch"),
+            (_, Some(partition)) if cx.replicas.is_behind(k, partition) => {
+                (partition, "its copy is incomplete")
+            }
+            _ => return,
+        };
+        cx.violated(format!("n{k} answers a read of partition {partition}, though {why}"));
     }
 
     /// A message arrives. If it is a read, finds out whether it must be refused.
-    pub(super) fn note_read(&mut self, link: LinkId, at: ShardId, message: &PeerMessage) {
+    pub fn note_read(&mut self, cx: &Context<'_>, link: LinkId, at: ShardId, message: &PeerMessage) {
         let (id, tag, keyspace, partition) = match *message {
             PeerMessage::Read { id, ring_hash, keyspace, ref key, .. } => {
-                (id, ring_hash, keyspace, self.partition_of(key))
+                (id, ring_hash, keyspace, cx.partition_of(key))
             }
             PeerMessage::ReadPage { id, ring_hash, keyspace, partition, .. } => {
                 (id, ring_hash, keyspace, partition)
             }
             _ => return,
         };
-        if !self.invariants.requests.sent.remove(&(link, id)) {
+        if !self.sent.remove(&(link, id)) {
             return;
         }
-        let (ours, bucket) = (self.topology_of(at), BucketId { keyspace, partition });
+        let (ours, bucket) = (cx.replicas.topology_of(at), BucketId { keyspace, partition });
         // A request that asks every replica has the complement of its tag.
-        let Some(theirs) = ours.epoch_of(tag).and_then(|epoch| self.topologies.get(&epoch)) else { return };
+        let Some(theirs) = ours.epoch_of(tag).and_then(|epoch| cx.topologies.get(&epoch)) else { return };
         if theirs.epoch() < ours.epoch() && disks(theirs, bucket) != disks(ours, bucket) {
-            self.invariants.requests.outdated.insert((link, id), partition);
-        } else if self.active_topology(at.0).behind.contains(partition) {
-            self.invariants.requests.too_early.insert((link, id), partition);
+            self.outdated.insert((link, id), partition);
+        } else if cx.replicas[at.0].shards()[0].active_topology().behind.contains(partition) {
+            self.too_early.insert((link, id), partition);
         }
     }
 
-    /// Node `k` sends a message.
-    pub(super) fn check_read(&mut self, link: LinkId, k: usize, message: &PeerMessage) {
-        let requests = &mut self.invariants.requests;
-        let (id, is_refused) = match message {
-            PeerMessage::Read { id, .. } | PeerMessage::ReadPage { id, .. } => {
-                return requests.sent.extend([(link, *id)]);
-            }
-            PeerMessage::ReadReply { id, result } => (*id, matches!(result, ReadResult::Refused(_))),
-            PeerMessage::PageReply { id, result } => (*id, matches!(result, PageResult::Refused(_))),
+    /// Notes the epoch in which a shard sends keys to node `to`.
+    pub fn note_sent_writes(&mut self, cx: &Context<'_>, from: ShardId, to: usize, message: &PeerMessage) {
+        let keys = match message {
+            PeerMessage::Writes(batch) => batch.writes.iter().map(|write| &write.key).collect(),
+            PeerMessage::Propose { proposal, .. } => vec![&proposal.key],
             _ => return,
         };
-        let (partition, why) =
-            match (requests.outdated.remove(&(link, id)), requests.too_early.remove(&(link, id))) {
-                _ if is_refused => return,
-                (Some(partition), _) => (partition, "its replicas have changed since the reader's epoch"),
-                (_, Some(partition)) if self.is_behind(k, partition) => (partition, "its copy is incomplete"),
-                _ => return,
-            };
-        self.violated(format!("n{k} answers a read of partition {partition}, though {why}"));
+        let (epoch, to) = (cx.replicas.topology_of(from).epoch(), cx.replicas[to].machine.id());
+        let sent = keys.into_iter().map(|key| ((from.0, key.clone(), to), epoch));
+        self.sent_in.extend(sent);
     }
+}
 
-    pub(super) fn is_behind(&self, k: usize, partition: PartitionId) -> bool {
-        self.running(k).shards.iter().all(|shard| shard.active_topology().behind.contains(partition))
+/// A version from a node's own clock lies below a durable ceiling. Otherwise a restart could assign it again.
+fn check_ceiling(cx: &mut Context<'_>, by: ShardId, version: Version) {
+    let wall_ms = cx.replicas[by.0].machine.wall.wall_ms(cx.now);
+    let is_from_own_clock = version.node == node_id(by.0) && version.timestamp.wall_ms() <= wall_ms;
+    if is_from_own_clock && cx.logged.awaits_ceiling(by, version.timestamp) {
+        cx.violated(format!("n{} acknowledges {version} before its clock ceiling is durable", by.0));
     }
 }
 
@@ -179,4 +183,25 @@ fn disks(topology: &Topology, bucket: BucketId) -> Vec<BTreeSet<DiskId>> {
         .into_iter()
         .flat_map(|one| one.replica_sets(bucket.partition).sets());
     sets.map(|set| set.iter().filter_map(|node| topology.member(*node)?.disk).collect()).collect()
+}
+
+/// Checks that each slow response, and no other, has a record of what it waited for, in the same order.
+pub(in crate::cluster) fn check_slow_requests(now: Mono, out: &mut Effects) {
+    let mut records = out.slow.drain(..).peekable();
+    for (origin, response) in
+        out.answers.iter().filter(|(_, response)| !matches!(response.body, ResponseBody::Admin(_)))
+    {
+        let elapsed = origin.tag.elapsed(now);
+        let slow = records.next_if(|slow| slow.origin == *origin);
+        assert_eq!(
+            slow.is_some(),
+            elapsed >= SLOW_AFTER,
+            "of {origin:?}, answered after {elapsed:?}: {slow:?}, {response:?}"
+        );
+        if let Some(slow) = slow {
+            let waited: Duration = slow.waits.iter().map(|wait| wait.took).sum();
+            assert_eq!(waited, elapsed, "all the time of {slow:?} is accounted for");
+        }
+    }
+    assert!(records.peek().is_none(), "a slow request without a response: {:?}", records.next());
 }

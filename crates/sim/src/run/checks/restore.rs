@@ -6,16 +6,16 @@
 use std::time::Duration;
 
 use bytes::Bytes;
-use quorate_types::{Level, ReadOutcome, WriteOutcome};
-use quorate_wire::{Admin, AdminReply, Capacity, Change, NodeSettings, RequestBody, ResponseBody};
+use quorate_types::{Level, ReadOutcome};
+use quorate_wire::{Admin, Capacity, Change, NodeSettings, RequestBody, ResponseBody};
 
 use crate::cluster::{Cluster, node_id};
 use crate::random::{Stream, Streams, pick};
-use crate::run::Run;
+use crate::run::context::Context;
 use crate::run::recorder::Key;
+use crate::run::retry::{is_applied, is_read, is_written, repeat};
 
-/// How often a request is sent until it must have succeeded, and the pause in between.
-const ATTEMPTS: usize = 120;
+/// The time between two attempts of a request.
 const PAUSE: Duration = Duration::from_millis(500);
 /// Longest virtual time until the restored nodes have compared their copies, with the smallest limits that plans have.
 const CATCH_UP_MAX: Duration = Duration::from_mins(5);
@@ -23,55 +23,50 @@ const CATCH_UP_MAX: Duration = Duration::from_mins(5);
 /// Keys with their values; `None` if a key must have none.
 type Expected = Vec<(Key, Option<Bytes>)>;
 
-impl Run<'_> {
-    pub(super) fn check_restore(&mut self) {
-        let failed = self.back_up_and_restore().err();
-        for what in failed.into_iter().chain(self.cluster.violations().to_vec()) {
-            self.violation(None, format!("in the restore of a backup, {what}"));
-        }
+pub(super) fn check(cx: &mut Context<'_>) {
+    let failed = back_up_and_restore(cx).err();
+    for what in failed.into_iter().chain(cx.cluster.violations().to_vec()) {
+        cx.fail(format!("in the restore of a backup, {what}"));
     }
+}
 
-    fn back_up_and_restore(&mut self) -> Result<(), String> {
-        let streams = Streams::new(self.plan.seed);
-        let (cluster, mut draw) = (&mut self.cluster, streams.stream("restore", &[]));
-        let is_member = |k: &usize| cluster.topology().voters().contains(&node_id(*k));
-        let (members, mut others): (Vec<_>, Vec<_>) = (1..=self.plan.cluster.nodes).partition(is_member);
-        let mut expected = vec![put(cluster, members[0], "before-the-backup")?];
-        for key in &self.recorder.keys {
-            let (value, expires) = read(cluster, members[0], key)?;
-            expected.extend((!expires).then(|| (key.clone(), value)));
-        }
-        members
-            .iter()
-            .try_for_each(|k| cluster.back_up(*k))
-            .map_err(|why| format!("the backup fails: {why}"))?;
-
-        others.push(join_and_truncate(cluster, members[0], streams)?);
-        expected.push((put(cluster, members[0], "after-the-backup")?.0, None));
-        members.iter().chain(&others).for_each(|k| cluster.kill(*k));
-        members
-            .iter()
-            .try_for_each(|k| cluster.restore_backup(*k))
-            .map_err(|why| format!("the restore fails: {why}"))?;
-
-        let (early, late): (Vec<usize>, Vec<usize>) = others.iter().partition(|_| draw.one_in(2));
-        start(cluster, &early, &mut draw);
-        start(cluster, &members, &mut draw);
-        let is_complete =
-            |cluster: &Cluster| members.iter().all(|k| cluster.active_topology(*k).behind.is_empty());
-        cluster
-            .run_until("the copies are complete", CATCH_UP_MAX, is_complete)
-            .map_err(|late| late.to_string())?;
-        for &k in &members {
-            expected.push(put(cluster, k, &format!("after-the-restore-{k}"))?);
-        }
-        start(cluster, &late, &mut draw);
-        cluster.run_for(Duration::from_secs(2));
-        check_values(cluster, &members, expected)?;
-        self.count("backup restored");
-        self.add("old disk started before the restored ones", early.len() as u64);
-        Ok(())
+fn back_up_and_restore(cx: &mut Context<'_>) -> Result<(), String> {
+    let streams = Streams::new(cx.plan.seed);
+    let (cluster, mut draw) = (&mut cx.cluster, streams.stream("restore", &[]));
+    let is_member = |k: &usize| cluster.topology().voters().contains(&node_id(*k));
+    let (members, mut others): (Vec<_>, Vec<_>) = (1..=cx.plan.cluster.nodes).partition(is_member);
+    let mut expected = vec![put(cluster, members[0], "before-the-backup")?];
+    for key in &cx.recorder.keys {
+        let (value, expires) = read(cluster, members[0], key)?;
+        expected.extend((!expires).then(|| (key.clone(), value)));
     }
+    members.iter().try_for_each(|k| cluster.back_up(*k)).map_err(|why| format!("the backup fails: {why}"))?;
+
+    others.push(join_and_truncate(cluster, members[0], streams)?);
+    expected.push((put(cluster, members[0], "after-the-backup")?.0, None));
+    members.iter().chain(&others).for_each(|k| cluster.kill(*k));
+    members
+        .iter()
+        .try_for_each(|k| cluster.restore_backup(*k))
+        .map_err(|why| format!("the restore fails: {why}"))?;
+
+    let (early, late): (Vec<usize>, Vec<usize>) = others.iter().partition(|_| draw.one_in(2));
+    start(cluster, &early, &mut draw);
+    start(cluster, &members, &mut draw);
+    let is_complete =
+        |cluster: &Cluster| members.iter().all(|k| cluster.active_topology(*k).behind.is_empty());
+    cluster
+        .run_until("the copies are complete", CATCH_UP_MAX, is_complete)
+        .map_err(|late| late.to_string())?;
+    for &k in &members {
+        expected.push(put(cluster, k, &format!("after-the-restore-{k}"))?);
+    }
+    start(cluster, &late, &mut draw);
+    cluster.run_for(Duration::from_secs(2));
+    check_values(cluster, &members, expected)?;
+    cx.count("backup restored");
+    cx.add("old disk started before the restored ones", early.len() as u64);
+    Ok(())
 }
 
 /// Makes the changes that a restore must undo. Returns the new node.
@@ -80,8 +75,8 @@ fn join_and_truncate(cluster: &mut Cluster, by: usize, streams: Streams) -> Resu
     let settings =
         NodeSettings { capacity: Some(Capacity::from(0.1)), ..NodeSettings::named(&format!("n{new}")) };
     let add = Admin::Apply { id: u64::MAX, change: Change::Add(vec![settings]) };
-    let is_applied = |body: &ResponseBody| matches!(body, ResponseBody::Admin(reply) if matches!(**reply, AdminReply::Applied(_)));
-    ask(cluster, by, &RequestBody::Admin(Box::new(add)), is_applied)?;
+    repeat(cluster, by, &RequestBody::Admin(Box::new(add)), PAUSE, is_applied)
+        .map_err(|why| format!("the join {why}"))?;
     for space in cluster.spec().keyspaces.clone() {
         let truncate = RequestBody::Truncate {
             keyspace: space.id(),
@@ -89,7 +84,7 @@ fn join_and_truncate(cluster: &mut Cluster, by: usize, streams: Streams) -> Resu
             version: None,
             force: true,
         };
-        ask(cluster, by, &truncate, is_written)?;
+        repeat(cluster, by, &truncate, PAUSE, is_written).map_err(|why| format!("a truncation {why}"))?;
     }
     cluster.run_for(PAUSE);
     Ok(new)
@@ -122,7 +117,7 @@ fn check_values(cluster: &mut Cluster, members: &[usize], expected: Expected) ->
 /// Writes a key at ALL with its name as the value.
 fn put(cluster: &mut Cluster, by: usize, name: &str) -> Result<(Key, Option<Bytes>), String> {
     let body = cluster.put_request(name, name, Level::All).body;
-    ask(cluster, by, &body, is_written)?;
+    repeat(cluster, by, &body, PAUSE, is_written).map_err(|why| format!("a put of {name} {why}"))?;
     Ok((Key { space: 0, name: name.to_owned() }, Some(name.to_owned().into())))
 }
 
@@ -130,39 +125,8 @@ fn put(cluster: &mut Cluster, by: usize, name: &str) -> Result<(Key, Option<Byte
 fn read(cluster: &mut Cluster, by: usize, key: &Key) -> Result<(Option<Bytes>, bool), String> {
     let keyspace = cluster.spec().keyspaces[key.space].id();
     let get = RequestBody::Get { keyspace, key: key.name.clone().into(), level: Some(Level::All) };
-    let is_answered = |body: &ResponseBody| {
-        matches!(
-            body,
-            ResponseBody::Read(
-                ReadOutcome::Found { .. } | ReadOutcome::Deleted { .. } | ReadOutcome::NotFound { .. }
-            )
-        )
-    };
-    Ok(match ask(cluster, by, &get, is_answered)? {
+    Ok(match repeat(cluster, by, &get, PAUSE, is_read).map_err(|why| format!("a read of {key} {why}"))? {
         ResponseBody::Read(ReadOutcome::Found { record }) => (record.value, record.expiry.at_ms.is_some()),
         _ => (None, false),
     })
-}
-
-fn is_written(body: &ResponseBody) -> bool {
-    matches!(body, ResponseBody::Write(WriteOutcome::Written { .. }))
-}
-
-/// Repeats a request through node `by` until its response `is_success`.
-fn ask(
-    cluster: &mut Cluster,
-    by: usize,
-    body: &RequestBody,
-    is_success: impl Fn(&ResponseBody) -> bool,
-) -> Result<ResponseBody, String> {
-    let mut last = None;
-    for _ in 0..ATTEMPTS {
-        let request = cluster.request(body.clone());
-        match cluster.ask(by, request).body {
-            response if is_success(&response) => return Ok(response),
-            response => last = Some(response),
-        }
-        cluster.run_for(PAUSE);
-    }
-    Err(format!("{body:?} through n{by} keeps failing: {last:?}"))
 }

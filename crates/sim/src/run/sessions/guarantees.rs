@@ -34,7 +34,7 @@ pub(super) struct Operation {
 }
 
 /// What happened to a key's keyspace and replicas.
-pub(super) struct Circumstances {
+pub(in crate::run) struct Circumstances {
     pub has_siblings: bool,
     pub lost_disks: usize,
     /// The fewest that the key ever had.

@@ -1,0 +1,154 @@
+//! Writes and syncs the log of one process.
+//!
+//! A batch is written at once and synced later. After a crash in between, the disk has all of it, a part, or nothing.
+//!
+//! Invariants:
+//! - a shard learns that a record is durable only after a successful sync;
+//! - after a failed write or sync, the log accepts nothing more, and its shards are notified once;
+//! - a process without power has no effects.
+
+use std::collections::VecDeque;
+
+use quorate_node::{Effects, Event};
+use quorate_wal::{Lsn, Underway, Wal};
+
+use super::machine::Host;
+use super::tasks::Work;
+
+pub(crate) struct LogWriter {
+    /// The batch that is being synced. It must be dropped before the log, which waits for it.
+    batch: Option<Underway>,
+    wal: Wal,
+    /// For each shard, the appended records that it has not applied yet.
+    outstanding: Vec<VecDeque<Appended>>,
+    /// For each shard, the last sequence number that was reported as durable. It may not have handled that yet.
+    reported: Vec<u64>,
+    has_failed: bool,
+}
+
+/// The records that one tick appended to the log.
+#[derive(Clone, Copy, Debug)]
+struct Appended {
+    first: Lsn,
+    last: Lsn,
+    /// The sequence number of the last record.
+    through: u64,
+}
+
+impl LogWriter {
+    pub fn new(wal: Wal, shards: usize) -> LogWriter {
+        let (outstanding, reported) = (vec![VecDeque::new(); shards], vec![0; shards]);
+        LogWriter { batch: None, wal, outstanding, reported, has_failed: false }
+    }
+
+    pub fn wal(&self) -> &Wal {
+        &self.wal
+    }
+
+    pub fn has_failed(&self) -> bool {
+        self.has_failed
+    }
+
+    /// The LSN up to which the shard has applied everything that it appended. A checkpoint covers the log up to here;
+    /// later records may not be in memory yet.
+    pub fn applied_through(&self, shard: usize) -> Lsn {
+        match self.outstanding[shard].front() {
+            Some(oldest) => Lsn::new(oldest.first.get() - 1),
+            None => self.wal.durable_lsn(),
+        }
+    }
+
+    fn stage(&mut self, shard: usize, out: &Effects) -> Result<(), quorate_wal::Error> {
+        let Some(through) = out.log.last_sequence() else { return Ok(()) };
+        let (mut first, mut last) = (None, Lsn::ZERO);
+        for record in out.log.records() {
+            last = self.wal.stage(record.kind, &[record.bytes])?;
+            first = first.or(Some(last));
+        }
+        self.outstanding[shard].push_back(Appended { first: first.unwrap_or(last), last, through });
+        Ok(())
+    }
+
+    /// The shard's last durable sequence number, if it was not reported yet.
+    fn newly_durable(&mut self, shard: usize) -> Option<u64> {
+        let durable = self.wal.durable_lsn();
+        let safe = self.outstanding[shard].iter().take_while(|appended| appended.last <= durable).last()?;
+        let is_new = safe.through > self.reported[shard];
+        self.reported[shard] = safe.through;
+        is_new.then_some(safe.through)
+    }
+
+    /// Forgets the records that the shard has applied. Durable ones may still wait.
+    pub fn forget_applied(&mut self, shard: usize, through: u64) {
+        while self.outstanding[shard].front().is_some_and(|oldest| oldest.through <= through) {
+            self.outstanding[shard].pop_front();
+        }
+    }
+
+    /// Writes the staged records without sync. Whether there is a new batch to sync.
+    fn write_batch(&mut self) -> Result<bool, quorate_wal::Error> {
+        if self.has_failed || self.batch.is_some() {
+            return Ok(false);
+        }
+        let Some(mut batch) = self.wal.begin_batch()? else { return Ok(false) };
+        if batch.write().is_err() {
+            batch.complete()?;
+            return Ok(false);
+        }
+        self.batch = Some(batch);
+        Ok(true)
+    }
+
+    /// Appends the records of a tick. A full log counts as a failed one.
+    pub fn append(&mut self, host: &mut Host<'_>, shard: usize, out: &Effects) {
+        if self.has_failed || out.log.is_empty() {
+            return;
+        }
+        match self.stage(shard, out) {
+            Ok(()) => self.begin_batch(host),
+            Err(_) => self.fail(host),
+        }
+    }
+
+    /// Writes the staged records, unless a batch is under way. Their sync ends later.
+    pub fn begin_batch(&mut self, host: &mut Host<'_>) {
+        match self.write_batch() {
+            Ok(false) => {}
+            Ok(true) => {
+                let takes = host.sync_time();
+                host.schedule(takes, Work::Synced);
+            }
+            Err(quorate_wal::Error::NoRoom { .. }) if host.storage.watches_space() => {}
+            Err(_) => self.fail(host),
+        }
+    }
+
+    /// Ends the sync. Returns each shard that has new durable records, with the last sequence number of these.
+    pub fn end_batch(&mut self, host: &mut Host<'_>) -> Vec<(usize, u64)> {
+        let Some(batch) = self.batch.take() else { return Vec::new() };
+        let is_synced = batch.complete().is_ok();
+        host.kernel.record(host.k(), 0, "synced", [self.wal.durable_lsn().get(), u64::from(is_synced)]);
+        if host.detect_power_loss() {
+            return Vec::new();
+        }
+        let logged: Vec<_> =
+            (0..self.reported.len()).filter_map(|shard| Some((shard, self.newly_durable(shard)?))).collect();
+        for &(shard, through) in &logged {
+            host.feed(shard, Event::Logged { through });
+        }
+        if !is_synced {
+            self.fail(host);
+        } else if !host.machine.is_paused() {
+            self.begin_batch(host);
+        }
+        logged
+    }
+
+    fn fail(&mut self, host: &mut Host<'_>) {
+        if !host.detect_power_loss() {
+            (self.has_failed, self.batch) = (true, None);
+            host.incidents.log_failures.push(host.k());
+            host.feed_all(&Event::LogFailed);
+        }
+    }
+}

@@ -1,0 +1,317 @@
+//! The process of a running replica: the production shards, and the parts that do the work of a server's other threads.
+
+use std::collections::BTreeMap;
+use std::path::Path;
+use std::sync::Arc;
+use std::time::Duration;
+
+use quorate_node::{
+    AgreementStart, Effects, Event, LineageGuard, Queue, Shard, ShardConfig, Topology, TopologyState,
+};
+use quorate_store::disk::{
+    self, DiskSpace, Identity, OpenOptions, RecoveryReport, SpaceLimits, publish_topology,
+};
+use quorate_store::hints::HintLogs;
+use quorate_store::{DiskError, LostValue, MemoryLimits, Store, record_digest};
+use quorate_types::{
+    BucketId, CausalContext, ClusterId, Generation, KeyspaceId, Now, PageStart, PartitionId, Siblings,
+};
+use quorate_wal::testkit::SimIo;
+use quorate_wal::{Io, Maintenance, Options};
+
+use super::hint_writer::HintWriter;
+use super::log_writer::LogWriter;
+use super::machine::{DIR, DiskEvent, Host, Machine};
+use super::run_files::{RETRY_AFTER, RunFiles};
+use super::tasks::Work;
+use super::{ClusterSpec, Membership};
+
+/// How long after a failure the state of the agreement is saved again.
+const SAVE_AGAIN_AFTER: Duration = Duration::from_millis(20);
+/// The disk space that a replica holds back. It is smaller than that of a server.
+pub(crate) const RESERVE_BYTES: u64 = 512 << 10;
+
+pub(crate) struct Process {
+    pub log: LogWriter,
+    shards: Vec<Shard>,
+    pub lineage: LineageGuard,
+    pub files: RunFiles,
+    /// While it loads: all its data, read from a copy of the disk. Only for inspection.
+    preview: Option<Store>,
+    pub hints: HintWriter,
+    /// The state of the agreement on the topology that is being saved.
+    topology: Option<TopologyState>,
+    generation: Generation,
+    pub counts: Counts,
+}
+
+/// What the simulator counts from outside the shards, for the checker to compare.
+#[derive(Default)]
+pub(crate) struct Counts {
+    /// Requests passed to the shards.
+    pub requests: u64,
+    /// Requests that they answered, or reported as not to be answered.
+    pub answered: u64,
+    /// The largest depth of each queue at the end of a tick.
+    pub queues: BTreeMap<&'static str, Queue>,
+}
+
+/// What a replica starts with.
+pub(crate) struct Start<'a> {
+    pub spec: &'a ClusterSpec,
+    pub membership: Membership,
+    pub initial: Arc<Topology>,
+    pub limits: MemoryLimits,
+    pub is_lazy: bool,
+    pub now: Now,
+}
+
+impl Process {
+    /// Recovers from the disk of `machine`.
+    pub fn open(machine: &Machine, start: &Start<'_>) -> Result<(Process, RecoveryReport), DiskError> {
+        let &Start { spec, membership, ref initial, limits, is_lazy, now } = start;
+        let (dir, node, shards) = (Path::new(DIR), machine.id(), machine.shards());
+        let io: Arc<dyn Io> = Arc::new(machine.disk().clone());
+        let identity = Identity {
+            cluster: ClusterId::of_name("simulated"),
+            cluster_name: "simulated".into(),
+            node,
+            node_name: node.to_string(),
+        };
+        let mut space_limits = SpaceLimits::new(spec.tuning.wal_segment_bytes, 0);
+        (space_limits.reserve_bytes, space_limits.margin_bytes) = (RESERVE_BYTES, RESERVE_BYTES / 2);
+        let space = Arc::new(DiskSpace::new(Arc::clone(&io), dir, space_limits));
+        let reserve = Arc::clone(&space);
+        let wal = Options::new(disk::wal_dir(dir))
+            .shrink_segments()
+            .make_room(Arc::new(move || reserve.spend_reserve()))
+            .segment_bytes(spec.tuning.wal_segment_bytes)
+            .record_bytes_max(spec.tuning.record_bytes_max())
+            .maintenance(Maintenance::Inline);
+        let (disk, spare) = (disk::new_disk_id(&*io)?, disk::new_disk_id(&*io)?);
+        let first = AgreementStart::first(node, disk, initial, &[]);
+        let options = OpenOptions { identity, shards, hash_seed: initial.ring().seed(), wal };
+        let open =
+            || disk::open_lazily(Arc::clone(&io), dir, options.clone(), Some(first.clone()), now.wall_ms);
+        let mut opened = space.with_reserve(open)?;
+        for store in &mut opened.stores {
+            store.set_limits(limits);
+            if !is_lazy {
+                store.finish_fetches()?;
+            }
+        }
+        let is_loading = opened.stores.iter().any(Store::is_loading);
+        let preview = is_loading.then(|| read_copy(machine.disk(), options)).transpose()?;
+        let hints = space.with_reserve(|| HintLogs::open(Arc::clone(&io), dir, spec.tuning.hints()))?;
+        let topology = opened.topology.expect("the options have one for an empty disk");
+        let agreement =
+            AgreementStart::new(&topology, opened.report.last_lsn.get(), spare, Some(initial), &[]);
+        let agreement = agreement.expect("its checksum is right, so a node wrote it");
+        let shard = |(shard, store)| {
+            let config = spec.shard_config(node, opened.generation, shard, shards);
+            let config = ShardConfig { membership: membership.config(), ..config };
+            Shard::with_agreement(config, &agreement, store, opened.clock_start)
+        };
+        let process = Process {
+            shards: opened.stores.into_iter().enumerate().map(shard).collect(),
+            log: LogWriter::new(opened.wal, shards),
+            lineage: agreement.lineage_guard(node, &node.to_string()),
+            files: RunFiles::new(opened.checkpoints, space),
+            preview,
+            hints: HintWriter::new(hints),
+            topology: None,
+            generation: opened.generation,
+            counts: Counts::default(),
+        };
+        Ok((process, opened.report))
+    }
+
+    pub fn shards(&self) -> &[Shard] {
+        &self.shards
+    }
+
+    pub fn generation(&self) -> Generation {
+        self.generation
+    }
+
+    /// Lets a shard handle its events, its timer if that is due, and the end of the tick. Returns the effects, unless the
+    /// process is paused or has lost power.
+    pub fn run_tick(&mut self, host: &mut Host<'_>, index: usize) -> Option<Effects> {
+        if host.detect_power_loss() {
+            return None;
+        }
+        let losses = |shard: &Shard| (shard.store().lost_values().len(), shard.counters().values_given_up);
+        let (now, before) =
+            (Now { mono: host.kernel.now(), wall_ms: host.wall_ms() }, losses(&self.shards[index]));
+        let out = host.machine.with_points(|machine| self.handle_events(machine, index, now)).flatten();
+        let after = losses(&self.shards[index]);
+        if after.0 > before.0 {
+            host.report(DiskEvent::ValueLost);
+        }
+        if after.1 > before.1 {
+            host.report(DiskEvent::ValueGivenUp);
+        }
+        if out.is_none() {
+            host.detect_power_loss();
+        }
+        out
+    }
+
+    fn handle_events(&mut self, machine: &mut Machine, index: usize, now: Now) -> Option<Effects> {
+        let (shard, mut out) = (&mut self.shards[index], Effects::new());
+        machine.begin_tick(index)?.for_each(|event| shard.on_event(now, event, &mut out));
+        if shard.next_timer().is_some_and(|at| at <= now.mono) {
+            shard.on_event(now, Event::Tick, &mut out);
+        }
+        shard.on_log_durable(self.log.wal().durable_lsn().get());
+        shard.end_tick(now, &mut out);
+        machine.set_timer(index, shard.next_timer());
+        for queue in shard.queues() {
+            let fullest = self.counts.queues.entry(queue.limit).or_insert(queue);
+            fullest.depth = fullest.depth.max(queue.depth);
+        }
+        self.log.forget_applied(index, shard.applied_through());
+        self.update_preview(index);
+        Some(out)
+    }
+
+    pub fn run_hint_commands(&mut self, host: &mut Host<'_>, shard: usize, out: &mut Effects) {
+        for command in out.hints.drain(..) {
+            self.hints.run(host, shard, command);
+            if host.detect_power_loss() {
+                return;
+            }
+            self.hints.report_damaged(host);
+        }
+    }
+
+    /// Carries out the effects of a tick on the other shards, the topology file and the runs.
+    pub fn apply_effects(&mut self, host: &mut Host<'_>, shard: usize, out: &mut Effects) {
+        let others = (0..self.shards.len()).filter(|other| *other != shard);
+        let messages =
+            out.siblings.drain(..).map(|message| Event::Sibling { shard, message: Box::new(message) });
+        for event in messages.chain(out.topology_updates.drain(..).map(Event::TopologyUpdate)) {
+            others.clone().for_each(|other| host.feed(other, event.clone()));
+        }
+        if let Some(state) = out.topology.take() {
+            let takes = host.sync_time();
+            if self.topology.replace(state).is_none() {
+                host.schedule(takes, Work::SaveTopology);
+            }
+        }
+        out.fetches.drain(..).for_each(|fetch| self.files.begin_fetch(host, shard, fetch));
+        if self.shards[shard].store().needs_checkpoint() {
+            self.files.begin_checkpoint(host);
+        }
+    }
+
+    /// Does work that is due. A sync ends during a pause too; the work on runs is put off.
+    pub fn run(&mut self, host: &mut Host<'_>, work: Work) {
+        match work {
+            Work::Tick { .. } | Work::Synced => unreachable!("the cluster runs {work:?} to check its result"),
+            Work::SaveTopology => self.save_topology(host),
+            Work::HintsSynced { target } => self.hints.sync(host, target),
+            _ if host.machine.is_paused() => host.schedule(RETRY_AFTER, work),
+            Work::Checkpoint => self.files.continue_checkpoint(host, &mut self.shards, &self.log),
+            Work::Merge => self.files.continue_merge(host),
+            Work::Interval => self.files.on_interval(host, &self.shards),
+            Work::Fetch { shard, number } => self.files.end_fetch(host, shard, number),
+            Work::CheckSpace => {
+                self.files.on_space_check(host, &mut self.shards, self.log.wal());
+                if host.exit.is_none() {
+                    // Records may have waited for a segment.
+                    self.log.begin_batch(host);
+                }
+            }
+        }
+    }
+
+    /// A state is reported as saved only when it is durable. After a crash before that, the disk has it or the previous one.
+    fn save_topology(&mut self, host: &mut Host<'_>) {
+        let Some(state) = self.topology.take() else { return };
+        let publish = || publish_topology(host.machine.disk(), Path::new(DIR), &state.payload);
+        match self.files.space().with_reserve(publish) {
+            _ if host.detect_power_loss() => {}
+            Ok(()) => host.feed(0, Event::TopologySaved { number: state.number }),
+            Err(_) => {
+                self.topology = Some(state);
+                host.schedule(SAVE_AGAIN_AFTER, Work::SaveTopology);
+            }
+        }
+    }
+
+    pub fn checkpoint(&mut self, host: &mut Host<'_>) {
+        self.files.checkpoint(host, &mut self.shards, &self.log);
+    }
+
+    /// Does what `kvctl lost give-up` does. Returns the values of `lost` that it has given up.
+    pub fn give_up(&mut self, host: &mut Host<'_>, mut lost: Vec<LostValue>) -> Vec<LostValue> {
+        lost.retain(|lost| self.shards.iter_mut().any(|shard| shard.give_up_only_copy(lost)));
+        if !lost.is_empty() {
+            self.files.begin_checkpoint(host);
+        }
+        lost
+    }
+
+    pub fn set_memory_limits(&mut self, limits: MemoryLimits) {
+        self.shards.iter_mut().for_each(|shard| shard.set_memory_limits(limits));
+    }
+
+    /// Whether the stores have exactly what the log says.
+    pub fn has_applied_log(&self) -> bool {
+        let is_applied = |shard: &Shard| shard.has_applied_log() && shard.counters().values_given_up == 0;
+        !self.log.has_failed() && self.shards.iter().all(is_applied)
+    }
+
+    /// The store to inspect for a partition, whether it is loaded or not.
+    pub fn store_of(&self, partition: PartitionId) -> &Store {
+        let own = self.shards[partition.shard(self.shards.len())].store();
+        self.preview.as_ref().filter(|_| !own.is_loaded(partition)).unwrap_or(own)
+    }
+
+    pub fn is_loading(&self) -> bool {
+        self.preview.is_some()
+    }
+
+    /// Only a truncation changes a partition that is not loaded.
+    fn update_preview(&mut self, shard: usize) {
+        let Some(preview) = &mut self.preview else { return };
+        for (keyspace, mark) in self.shards[shard].store().truncations() {
+            let _ = preview.truncate(keyspace, mark);
+        }
+        self.preview.take_if(|_| !self.shards.iter().any(|shard| shard.store().is_loading()));
+    }
+
+    /// The digest of a bucket that the store maintains, and the one computed from its records.
+    pub fn digests(&self, keyspace: KeyspaceId, partition: PartitionId) -> [u128; 2] {
+        let store = self.store_of(partition);
+        [store.digest(keyspace, partition), store.recomputed_digest(keyspace, partition)].map(|it| it.0)
+    }
+
+    /// The digest of what a replay must reproduce of a bucket. It may apply a truncation earlier than the shard did, and then
+    /// lacks the dots of truncated siblings.
+    pub fn replayed_digest(&self, spec: &ClusterSpec, BucketId { keyspace, partition }: BucketId) -> u128 {
+        let store = self.store_of(partition);
+        let has_siblings = spec.keyspaces.iter().any(|space| space.has_siblings() && space.id() == keyspace);
+        if !has_siblings || store.truncation(keyspace).is_none() {
+            return store.digest(keyspace, partition).0;
+        }
+        let page = store.page(keyspace, partition, PageStart::First, usize::MAX, usize::MAX).ready();
+        let digests =
+            page.expect("siblings are never on disk only").entries.into_iter().map(|(key, record)| {
+                let values = Siblings { context: CausalContext::default(), ..Siblings::of(record.view()) };
+                record_digest(&key, values.into_record(record.version).view())
+            });
+        digests.fold(0, u128::wrapping_add)
+    }
+}
+
+/// All data on `disk`, read from a copy so that no planned fault is used up.
+fn read_copy(disk: &SimIo, options: OpenOptions) -> Result<Store, DiskError> {
+    let copy = disk.fork(0);
+    copy.kill();
+    copy.end_faults();
+    let options = OpenOptions { shards: 1, ..options };
+    let mut store = disk::open_lazily(Arc::new(copy), Path::new(DIR), options, None, 0)?.stores.remove(0);
+    store.finish_fetches().map(|()| store)
+}

@@ -1,0 +1,266 @@
+//! What all parts of a run share: the plan, the cluster, the history, and a place to report to.
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::ops::RangeInclusive;
+use std::time::Duration;
+
+use quorate_transport::memory::LinkFaults;
+use quorate_types::{BucketId, Mono, Timestamp};
+use quorate_wire::{Request, RequestBody};
+
+use super::Tally;
+use super::recorder::{Key, Recorder};
+use super::report::Violation;
+use crate::check::check;
+use crate::cluster::{Cluster, Topologies};
+use crate::history::{KeyName, NodeEventKind};
+use crate::kernel::TraceEvent;
+use crate::observe::{Observer, RunEvent};
+use crate::plan::Plan;
+
+pub(super) struct Context<'a> {
+    pub plan: Plan,
+    pub cluster: Cluster,
+    pub recorder: Recorder,
+    /// The time from which the steps of the plan count.
+    pub begin: Mono,
+    /// Whether the faults are over.
+    pub is_quiescent: bool,
+    observer: Option<&'a mut dyn Observer>,
+    findings: Findings,
+    /// How many of the cluster's own violations are among the findings.
+    reported: usize,
+    requests_sent: u64,
+    /// The actual names of the plan's placed keys.
+    key_names: BTreeMap<String, String>,
+}
+
+#[derive(Default)]
+pub(super) struct Findings {
+    pub tally: Tally,
+    pub violations: Vec<Violation>,
+    /// The last events before the first violation, or before the restarts at the end.
+    pub last_events: Vec<TraceEvent>,
+    /// The checker's report, at the end.
+    pub checked: Option<crate::check::Report>,
+}
+
+/// A request as it was sent.
+#[derive(Clone, Debug)]
+pub(super) struct Sent {
+    pub by: usize,
+    pub incarnation: u64,
+    pub session: u64,
+    pub request: Request,
+}
+
+impl<'a> Context<'a> {
+    pub fn new(plan: Plan, observer: Option<&'a mut dyn Observer>) -> Context<'a> {
+        let mut cluster =
+            Cluster::start_with(plan.seed, plan.cluster.clone(), plan.membership, LinkFaults::default());
+        cluster.set_storage(plan.storage);
+        let begin = cluster.now().mono;
+        let mut recorder = Recorder::new(&plan, begin);
+        if observer.is_some() {
+            cluster.record_events();
+            recorder.events = Some(Vec::new());
+        }
+        if observer.as_ref().is_some_and(|observer| observer.wants_changes()) {
+            cluster.record_changes();
+        }
+        let (key_names, is_quiescent) = (key_names(&plan, &cluster), false);
+        Context {
+            plan,
+            cluster,
+            recorder,
+            begin,
+            is_quiescent,
+            observer,
+            findings: Findings::default(),
+            reported: 0,
+            requests_sent: 0,
+            key_names,
+        }
+    }
+
+    pub fn now(&self) -> Mono {
+        self.cluster.now().mono
+    }
+
+    pub fn after(&self, ms: u64) -> Mono {
+        self.now() + Duration::from_millis(ms)
+    }
+
+    pub fn nodes(&self) -> RangeInclusive<usize> {
+        1..=self.plan.cluster.nodes
+    }
+
+    pub fn running(&self) -> impl Iterator<Item = usize> {
+        self.nodes().filter(|k| self.cluster.is_up(*k))
+    }
+
+    pub fn are_all_up(&self) -> bool {
+        self.running().eq(self.nodes())
+    }
+
+    pub fn topologies(&self) -> &Topologies {
+        self.cluster.invariants().topologies()
+    }
+
+    /// The key for a name in the plan.
+    pub fn key(&self, space: usize, name: &str) -> Key {
+        let name = self.key_names.get(name).cloned().unwrap_or_else(|| name.to_owned());
+        Key { space, name }
+    }
+
+    pub fn bucket_of(&self, key: &Key) -> BucketId {
+        self.cluster.bucket_of(key.space, key.name.as_bytes())
+    }
+
+    pub fn replicas_of(&self, key: &Key) -> Vec<usize> {
+        self.cluster.replicas_in(key.space, key.name.as_bytes())
+    }
+
+    pub fn ballots(&self, key: &Key) -> Option<&BTreeSet<Timestamp>> {
+        let keyspace = self.plan.cluster.keyspaces[key.space].id();
+        self.cluster.invariants().promises().ballots(keyspace, key.name.as_bytes())
+    }
+
+    pub fn hints(&self) -> u64 {
+        self.running().map(|k| self.cluster.hints_at(k) + self.cluster.hints_pending(k)).sum()
+    }
+
+    /// Sends a request in the session that `client` has with this incarnation of node `by`.
+    pub fn send(&mut self, client: u64, by: usize, time_left_ms: u32, body: RequestBody) -> Sent {
+        self.requests_sent += 1;
+        let request = Request { number: self.requests_sent, time_left_ms, want_receipt: false, body };
+        let incarnation = self.cluster.incarnation(by);
+        let session = client << 32 | (by as u64) << 24 | incarnation;
+        self.cluster.send_in(session, by, request.clone());
+        Sent { by, incarnation, session, request }
+    }
+
+    pub fn requests_sent(&self) -> u64 {
+        self.requests_sent
+    }
+
+    pub fn record_node(&mut self, k: usize, what: NodeEventKind) {
+        self.recorder.record_node(self.now(), k, what);
+    }
+
+    pub fn findings(&self) -> &Findings {
+        &self.findings
+    }
+
+    pub fn count(&mut self, what: &'static str) {
+        self.add(what, 1);
+    }
+
+    pub fn add(&mut self, what: &'static str, times: u64) {
+        *self.findings.tally.entry(what).or_default() += times;
+    }
+
+    /// Adds the counters of this incarnation of a replica to the tally.
+    pub fn add_counters(&mut self, k: usize) {
+        for (name, count) in self.cluster.counters(k) {
+            self.add(name, count);
+        }
+    }
+
+    /// Whether no violation was found so far.
+    pub fn has_passed(&self) -> bool {
+        self.findings.violations.is_empty()
+    }
+
+    /// Reports a violation that concerns the whole cluster.
+    pub fn fail(&mut self, what: String) {
+        self.violation(None, what);
+    }
+
+    pub fn fail_key(&mut self, key: &Key, what: String) {
+        self.violation(Some(key), what);
+    }
+
+    fn violation(&mut self, key: Option<&Key>, what: String) {
+        self.report(RunEvent::Violation(&what));
+        self.keep_last_events();
+        self.findings.violations.push(Violation { about: "the run", key: key.map(Key::to_string), what });
+    }
+
+    /// Keeps the last events, unless earlier ones are kept.
+    pub fn keep_last_events(&mut self) {
+        if self.findings.last_events.is_empty() {
+            self.findings.last_events = self.cluster.trace().last().copied().collect();
+        }
+    }
+
+    /// Reports what the cluster's own checks have found since the last call.
+    pub fn report_cluster_violations(&mut self) {
+        while let Some(what) = self.cluster.violations().get(self.reported).cloned() {
+            self.reported += 1;
+            self.fail(what);
+        }
+    }
+
+    /// Completes the history, and runs the checker on it.
+    pub fn check_history(&mut self) {
+        self.recorder.record_tally(self.now(), &self.findings.tally);
+        self.report_events();
+        let ballots = self.recorder.keys.iter().filter_map(|key| {
+            let ballots = self.ballots(key)?;
+            Some((KeyName { keyspace: key.space, key: key.bytes() }, ballots.clone()))
+        });
+        self.recorder.history.set_ballots(ballots.collect());
+        let history = &self.recorder.history;
+        let report = check(history);
+        let name = |key: u32| {
+            let key = &history.keys()[key as usize];
+            Key { space: key.keyspace, name: key.key.to_string() }.to_string()
+        };
+        self.findings.violations.extend(report.violations().map(|(verdict, violation)| Violation {
+            about: verdict.invariant.name(),
+            key: violation.key.map(name),
+            what: violation.what.clone(),
+        }));
+        self.findings.checked = Some(report);
+    }
+
+    /// Reports an event of now to the observer.
+    pub fn report(&mut self, event: RunEvent<'_>) {
+        let at_ns = self.now().0.saturating_sub(self.begin.0);
+        if let Some(observer) = &mut self.observer {
+            observer.on_event(at_ns, event);
+        }
+    }
+
+    /// Reports everything that the cluster and the recorder have kept since the last call, in the order of time.
+    pub fn report_events(&mut self) {
+        let Some(observer) = &mut self.observer else { return };
+        let at_ns = |at: Mono| at.0.saturating_sub(self.begin.0);
+        let (events, messages) = self.cluster.take_events();
+        for event in &events {
+            observer.on_event(at_ns(event.at), RunEvent::Trace(event));
+        }
+        for message in &messages {
+            observer.on_event(at_ns(message.at), RunEvent::Message(message));
+        }
+        for (at, change) in &self.cluster.take_changes() {
+            observer.on_event(at_ns(*at), RunEvent::Change(change));
+        }
+        for event in &self.recorder.take_events() {
+            observer.on_event(event.at_ns(), RunEvent::History(event));
+        }
+    }
+}
+
+/// For each placed key of the plan, a name whose replicas are the wanted ones.
+fn key_names(plan: &Plan, cluster: &Cluster) -> BTreeMap<String, String> {
+    /// Far more than needed: there are at most a few hundred orders of replicas.
+    const TRIES: u64 = 100_000;
+    let placed = |name: &str, replicas: &[usize]| {
+        let mut names = (0..TRIES).map(|i| if i == 0 { name.to_owned() } else { format!("{name}-{i}") });
+        let found = names.find(|key| cluster.replicas_in(0, key.as_bytes()).starts_with(replicas));
+        found.expect("a ring of vnodes has every order of replicas")
+    };
+    plan.keys.iter().map(|key| (key.name.clone(), placed(&key.name, &key.replicas))).collect()
+}
