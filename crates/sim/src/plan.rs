@@ -295,6 +295,19 @@ impl Plan {
         })
     }
 
+    /// Whether it has a fault after which a replica may lose data or refuse writes.
+    fn may_lose_state(&self) -> bool {
+        self.faults().any(|(_, fault)| fault.may_lose_state())
+    }
+
+    fn random_keyspace(&self, draw: &mut crate::random::Stream) -> usize {
+        draw.below(self.cluster.keyspaces.len() as u64) as usize
+    }
+
+    fn add_request(&mut self, at_ms: u64, request: ClientRequest) {
+        self.steps.push(Step { at_ms, act: Action::Ask(request) });
+    }
+
     /// The clients' requests.
     pub fn requests(&self) -> impl Iterator<Item = &ClientRequest> {
         self.steps

@@ -145,11 +145,8 @@ impl Links {
             if self.clogged.contains(&(k, other.0)) {
                 self.half_open.insert(link, (k, other));
             } else if !self.is_cut(k, other.0) {
-                replicas[other.0].machine.feed(
-                    kernel,
-                    other.1,
-                    Event::LinkDown { link, why: LinkLoss::Reset },
-                );
+                let reset = Event::LinkDown { link, why: LinkLoss::Reset };
+                replicas[other.0].machine.feed(kernel, other.1, reset);
             }
             if from.0 != k {
                 redial(kernel, from, to);

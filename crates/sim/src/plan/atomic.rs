@@ -4,7 +4,7 @@ use std::ops::RangeFrom;
 
 use quorate_types::Level;
 
-use super::{Action, ClientRequest, Fault, LinkConditions, Plan, RequestKind, Step};
+use super::{Action, ClientRequest, Fault, LinkConditions, Plan, RequestKind};
 use crate::cuts::Cut;
 use crate::random::{Stream, pick};
 
@@ -32,8 +32,7 @@ pub(super) fn requests(draw: &mut Stream, plan: &mut Plan) {
         };
         let (count, within_ms) =
             if burst == 0 { (200, 500) } else { (6 + draw.below(10), pick(draw, &[2, 20, 150, 600])) };
-        let (from_ms, space) =
-            (draw.below(plan.run_ms), draw.below(plan.cluster.keyspaces.len() as u64) as usize);
+        let (from_ms, space) = (draw.below(plan.run_ms), plan.random_keyspace(draw));
         if is_reordered {
             let weather = LinkConditions {
                 reordering: 300_000,
@@ -58,10 +57,7 @@ pub(super) fn requests(draw: &mut Stream, plan: &mut Plan) {
             );
             let (retry_by, time_left_ms) =
                 (Some(plan.random_node(draw)), pick(draw, &[3, 40, 2_000, 2_000, 2_000]));
-            plan.steps.push(Step {
-                at_ms,
-                act: Action::Ask(ClientRequest { client: 14, space, retry_by, time_left_ms, ..request }),
-            });
+            plan.add_request(at_ms, ClientRequest { client: 14, space, retry_by, time_left_ms, ..request });
         }
     }
 }
@@ -106,7 +102,7 @@ fn overtaken_puts(draw: &mut Stream, plan: &mut Plan, ids: &mut RangeFrom<u64>) 
         let requests = [(1, slow, PUT), (170, other, RequestKind::Increment)];
         for ((after_ms, by, what), id) in requests.into_iter().zip(&mut *ids) {
             let request = ClientRequest::new(id, by, key.clone(), Level::Linearizable, what);
-            plan.steps.push(Step { at_ms: at_ms + after_ms, act: Action::Ask(request) });
+            plan.add_request(at_ms + after_ms, request);
         }
     }
 }

@@ -102,7 +102,7 @@ pub(super) fn changes(draw: &mut Stream, plan: &mut Plan) {
     }
     let mut at_ms = draw.below(plan.run_ms.div_ceil(8));
     while at_ms < plan.run_ms {
-        let (node, space) = (pick(draw, &members), draw.below(plan.cluster.keyspaces.len() as u64) as usize);
+        let (node, space) = (pick(draw, &members), plan.random_keyspace(draw));
         let can_shrink = plan.cluster.keyspaces.iter().all(|space| space.n < members.len());
         let change = match (draw.below(9), others.first().copied()) {
             (0..3, _) if alters_n => Change::Alter {

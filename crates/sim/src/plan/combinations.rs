@@ -5,7 +5,7 @@
 use quorate_types::Level;
 
 use super::draw::SHORT_DEADLINE_MS;
-use super::{Action, ClientRequest, Fault, LinkConditions, Plan, RequestKind, Restart, Step};
+use super::{Action, ClientRequest, Fault, LinkConditions, Plan, RequestKind, Restart};
 use crate::clocks::ClockError;
 use crate::cluster::Tuning;
 use crate::cuts::Cut;
@@ -27,7 +27,7 @@ const PUT: RequestKind = RequestKind::Put { ttl_ms: None, bytes: 0 };
 
 /// Adds combinations to the plan, if it has faults after which replicas may lose data.
 pub(super) fn combinations(draw: &mut Stream, plan: &mut Plan) {
-    if !plan.faults().any(|(_, fault)| fault.may_lose_state()) {
+    if !plan.may_lose_state() {
         return;
     }
     let run_ms = plan.run_ms;
@@ -172,7 +172,8 @@ impl Combinations<'_> {
         }
     }
 
-    /// See [`two_phases`]. There are several keys, because their replicas are not known here.
+    /// Writes through a node whose clock is ahead, and then through one that was cut off meanwhile. There are several
+    /// keys, because their replicas are not known here.
     fn apart(&mut self, draw: &mut Stream, at_ms: u64) {
         let nodes = self.plan.cluster.nodes as u64;
         let ahead = 1 + draw.below(nodes) as usize;
@@ -192,11 +193,11 @@ impl Combinations<'_> {
         self.plan.add_fault(at_ms + 1_000, Fault::Clock { node: ahead, error: ClockError::None });
     }
 
-    /// See [`deletions`].
+    /// Deletes keys while one replica is away, and reads them over a `slow` link when it is back.
     fn deletion(&mut self, draw: &mut Stream, at_ms: u64, away_ms: u64, slow: LinkConditions) {
         let (nodes, first) = (self.plan.cluster.nodes, draw.below(self.plan.cluster.nodes as u64) as usize);
         let [away, writer, deleter] = [0, 1, 2].map(|place| 1 + (first + place) % nodes);
-        let space = draw.below(self.plan.cluster.keyspaces.len() as u64) as usize;
+        let space = self.plan.random_keyspace(draw);
         let fault = match draw.below(3) {
             0 => Fault::Cut { ways: Cut::Sides { side: vec![away] }, ms: away_ms, flap_ms: 0 },
             1 => Fault::Clog { from: writer, to: away, ms: away_ms },
@@ -255,7 +256,7 @@ impl Combinations<'_> {
 
     /// Adds a request with the next id.
     fn ask(&mut self, at_ms: u64, request: ClientRequest) {
-        self.plan.steps.push(Step { at_ms, act: Action::Ask(ClientRequest { id: self.ids, ..request }) });
+        self.plan.add_request(at_ms, ClientRequest { id: self.ids, ..request });
         self.ids += 1;
     }
 

@@ -12,8 +12,7 @@ use crate::random::{Stream, pick};
 /// only there must hints alone make all copies equal. Turns on rare branches in three quarters of all plans.
 pub(super) fn crashes(draw: &mut Stream, plan: &mut Plan) {
     plan.cluster.tuning.rare_branches = !draw.one_in(4);
-    let may_lose_state = plan.faults().any(|(_, fault)| fault.may_lose_state());
-    if !may_lose_state || draw.one_in(3) {
+    if !plan.may_lose_state() || draw.one_in(3) {
         return;
     }
     let all = Cluster::crash_points();

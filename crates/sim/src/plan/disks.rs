@@ -18,8 +18,7 @@ const WAIT_MS_LEAST: u64 = 4_000;
 /// Adds disk faults to a third of the plans in which replicas may lose data. Other plans stay without, because only
 /// there must hints alone make all copies equal.
 pub(super) fn disk_faults(draw: &mut Stream, plan: &mut Plan) {
-    let may_lose_state = plan.faults().any(|(_, fault)| fault.may_lose_state());
-    if !may_lose_state || !draw.one_in(3) {
+    if !plan.may_lose_state() || !draw.one_in(3) {
         return;
     }
     let kinds: Vec<u64> = (0..KINDS).filter(|_| draw.one_in(2)).collect();
@@ -78,7 +77,7 @@ pub(super) fn full_disks(draw: &mut Stream, plan: &mut Plan) {
         return;
     }
     plan.storage.full_disks = Some(pick(draw, &[Remedy::Delete, Remedy::Truncate, Remedy::Drop]));
-    if plan.faults().any(|(_, fault)| fault.may_lose_state()) {
+    if plan.may_lose_state() {
         let (node, room_bytes, ms) =
             (plan.random_node(draw), pick(draw, &[0, 100_000]), 500 + draw.below(4_000));
         plan.add_fault(draw.below(plan.run_ms), Fault::Full { node, room_bytes, ms });
@@ -87,7 +86,7 @@ pub(super) fn full_disks(draw: &mut Stream, plan: &mut Plan) {
 
 /// In an eighth of the plans in which replicas may lose data, a node with rotten hints restarts twice while another is down.
 pub(super) fn rotten_hints(draw: &mut Stream, plan: &mut Plan) {
-    if !plan.faults().any(|(_, fault)| fault.may_lose_state()) || !draw.one_in(8) {
+    if !plan.may_lose_state() || !draw.one_in(8) {
         return;
     }
     let (holder, at_ms) = (plan.random_node(draw), draw.below(plan.run_ms));

@@ -269,7 +269,7 @@ fn asks(draw: &mut Stream, plan: &mut Plan) {
     let mix = draw.below(3);
     let (ttls, larges, impatient) = (draw.one_in(2), draw.one_in(2), draw.one_in(3));
     for id in 0..count {
-        let space = draw.below(plan.cluster.keyspaces.len() as u64) as usize;
+        let space = plan.random_keyspace(draw);
         let key = match draw.below(3) {
             0 => format!("unique-{id}"),
             _ => format!("hot-{}", draw.below(HOT_KEYS)),
@@ -292,7 +292,7 @@ fn asks(draw: &mut Stream, plan: &mut Plan) {
             retry_by: (!draw.one_in(3)).then(|| plan.random_node(draw)),
             expect: None,
         };
-        plan.steps.push(Step { at_ms: draw.below(plan.run_ms), act: Action::Ask(ask) });
+        plan.add_request(draw.below(plan.run_ms), ask);
     }
 }
 
@@ -350,7 +350,7 @@ fn linearizable(draw: &mut Stream, plan: &mut Plan) {
         let retry_by = draw.one_in(2).then(|| plan.random_node(draw));
         let ask = ClientRequest::new(LINEARIZABLE_IDS + id, by, key, Level::Linearizable, what);
         let ask = ClientRequest { client, retry_by, ..ask };
-        plan.steps.push(Step { at_ms: draw.below(plan.run_ms), act: Action::Ask(ask) });
+        plan.add_request(draw.below(plan.run_ms), ask);
     }
 }
 

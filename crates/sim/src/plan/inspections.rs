@@ -4,7 +4,7 @@
 use quorate_types::Level;
 
 use super::draw::HOT_KEYS;
-use super::{Action, ClientRequest, Plan, RequestKind, Step};
+use super::{ClientRequest, Plan, RequestKind};
 use crate::random::{Stream, pick};
 
 /// The first id of pages and explanations.
@@ -23,10 +23,9 @@ pub(super) fn inspections(draw: &mut Stream, plan: &mut Plan) {
             RequestKind::Page { limit: pick(draw, &[1, 4, 100]) }
         };
         let level = pick(draw, &[Level::One, Level::Quorum, Level::Quorum, Level::All]);
-        let space = draw.below(plan.cluster.keyspaces.len() as u64) as usize;
+        let space = plan.random_keyspace(draw);
         let ask = ClientRequest::new(id, by, format!("hot-{}", draw.below(HOT_KEYS)), level, what);
-        let action = Action::Ask(ClientRequest { client: 6, space, ..ask });
-        plan.steps.push(Step { at_ms: draw.below(plan.run_ms), act: action });
+        plan.add_request(draw.below(plan.run_ms), ClientRequest { client: 6, space, ..ask });
     }
 }
 
@@ -38,15 +37,14 @@ pub(super) fn truncations(draw: &mut Stream, plan: &mut Plan) {
     if !draw.one_in(4) {
         return;
     }
-    let space = draw.below(plan.cluster.keyspaces.len() as u64) as usize;
+    let space = plan.random_keyspace(draw);
     for id in TRUNCATION_IDS..=TRUNCATION_IDS + draw.below(5) {
         let by = plan.random_node(draw);
         let level = pick(draw, &[Level::One, Level::Quorum, Level::Quorum, Level::All]);
         let retry_by = draw.one_in(2).then(|| plan.random_node(draw));
         let key = format!("hot-{}", draw.below(HOT_KEYS));
         let ask = ClientRequest::new(id, by, key, level, RequestKind::Truncate);
-        let action = Action::Ask(ClientRequest { client: 7, space, retry_by, ..ask });
-        plan.steps.push(Step { at_ms: draw.below(plan.run_ms), act: action });
+        plan.add_request(draw.below(plan.run_ms), ClientRequest { client: 7, space, retry_by, ..ask });
     }
     super::combinations::missed_truncation(draw, plan, space);
 }

@@ -43,7 +43,7 @@ pub(super) fn relays(draw: &mut Stream, plan: &mut Plan) {
     if draw.one_in(2) {
         return;
     }
-    let may_restart = plan.faults().any(|(_, fault)| fault.may_lose_state());
+    let may_restart = plan.may_lose_state();
     let levels: &[Level] = pick(
         draw,
         &[&[Level::Quorum][..], &[Level::Quorum], &[Level::Quorum, Level::All], &[Level::One, Level::All]],
@@ -84,7 +84,7 @@ pub(super) fn slow_changes(draw: &mut Stream, plan: &mut Plan) {
             relay.slow_links(draw, at_ms, slow)
         };
         let increment = ClientRequest { client: 14, by: slow, ..relay.request(draw, RequestKind::Increment) };
-        relay.plan.steps.push(Step { at_ms: at_ms + 1, act: Action::Ask(increment) });
+        relay.plan.add_request(at_ms + 1, increment);
         relay.writes(draw, puts_ms, 5);
     }
 }
@@ -111,7 +111,7 @@ impl<'a> Relay<'a> {
         key: String,
         levels: &'a [Level],
     ) -> Relay<'a> {
-        let space = draw.below(plan.cluster.keyspaces.len() as u64) as usize;
+        let space = plan.random_keyspace(draw);
         Relay { client: FIRST_RELAY_CLIENT + *next_id - IDS, plan, next_id, space, key, levels }
     }
 
@@ -130,7 +130,7 @@ impl<'a> Relay<'a> {
             let read = (left == 0 || draw.one_in(2)).then_some(RequestKind::Get);
             for what in std::iter::once(write).chain(read) {
                 let request = self.request(draw, what);
-                self.plan.steps.push(Step { at_ms, act: Action::Ask(request) });
+                self.plan.add_request(at_ms, request);
             }
         }
     }
@@ -153,7 +153,7 @@ impl<'a> Relay<'a> {
                 [(ahead, put_or_delete(draw)), (other, put_or_delete(draw)), (reader, RequestKind::Get)]
             {
                 let request = ClientRequest { by, ..self.request(draw, what) };
-                self.plan.steps.push(Step { at_ms, act: Action::Ask(request) });
+                self.plan.add_request(at_ms, request);
             }
         }
     }

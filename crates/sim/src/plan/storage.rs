@@ -30,7 +30,7 @@ pub(super) fn storage(draw: &mut Stream, plan: &mut Plan) {
         }
     }
     // Otherwise hints alone must make the copies equal.
-    if !plan.faults().any(|(_, fault)| fault.may_lose_state()) {
+    if !plan.may_lose_state() {
         return;
     }
     if draw.one_in(3) {
