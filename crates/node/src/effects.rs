@@ -41,8 +41,8 @@ pub struct Effects {
     pub redial: Vec<NodeId>,
     /// Links to close. No `LinkDown` is needed for them.
     pub close: Vec<LinkId>,
-    /// Messages for all other shards of this node, in order, as [`Event::Sibling`](crate::Event::Sibling).
-    pub siblings: Vec<PeerMessage>,
+    /// Messages for all other shards of this node, in order, as [`Event::CrossShard`](crate::Event::CrossShard).
+    pub cross_shard: Vec<PeerMessage>,
     /// The state of the agreement to save, replacing the last one; answered by
     /// [`Event::TopologySaved`](crate::Event::TopologySaved). Retry if it fails: the agreement waits for it.
     pub topology: Option<TopologyState>,
@@ -75,7 +75,7 @@ impl Effects {
         self.fetches.clear();
         self.redial.clear();
         self.close.clear();
-        self.siblings.clear();
+        self.cross_shard.clear();
         self.topology = None;
         self.topology_updates.clear();
         self.topologies_refused.clear();
@@ -95,7 +95,7 @@ impl Effects {
             && self.fetches.is_empty()
             && self.redial.is_empty()
             && self.close.is_empty()
-            && self.siblings.is_empty()
+            && self.cross_shard.is_empty()
             && self.topology.is_none()
             && self.topology_updates.is_empty()
             && self.topologies_refused.is_empty()

@@ -168,8 +168,8 @@ pub enum Event {
         /// The message.
         message: PeerMessage,
     },
-    /// A message from another shard of this node to all others ([`Effects::siblings`](crate::Effects::siblings)).
-    Sibling {
+    /// A message from another shard of this node to all others ([`Effects::cross_shard`](crate::Effects::cross_shard)).
+    CrossShard {
         /// The sender.
         shard: usize,
         /// The message.

@@ -163,7 +163,9 @@ impl Shard {
             Event::DialFailed { peer, why } => cx.peers.detector_mut().on_dial_failed(now.mono, peer, why),
             Event::Peer { link, message } => self.on_peer(now, link, message, out),
             Event::Logged { through } => self.on_logged(now, through, out),
-            Event::Sibling { shard, message } => self.requests.on_other_shard(cx, replica, shard, *message),
+            Event::CrossShard { shard, message } => {
+                self.requests.on_other_shard(cx, replica, shard, *message);
+            }
             Event::TopologyUpdate(update) => self.on_topology_update(now, update, out),
             Event::TopologySaved { number } => self.cluster.on_topology_saved(number),
             Event::LogFailed => self.on_log_failed(now, out),

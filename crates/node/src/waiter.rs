@@ -9,7 +9,7 @@ use quorate_wire::{LinkEpoch, Purpose};
 use crate::cross_shard::HintSlot;
 use crate::event::LinkId;
 
-/// Who waits for a local write.
+/// Who waits for a write, to the local log or to a link.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub(crate) enum Waiter {
     /// The coordinator of this shard.
@@ -20,8 +20,8 @@ pub(crate) enum Waiter {
     Peer(PeerWrite),
     /// The pull that fetched the record.
     Pull(u64),
-    /// The handover of this bucket.
-    Handover(BucketId),
+    /// The job that hands over this surplus bucket.
+    Surplus(BucketId),
 }
 
 /// A write that a peer sent.

@@ -26,7 +26,7 @@ use crate::context::Context;
 use crate::outcome::JobResult;
 use crate::peers::{Peers, RemoteRead};
 use crate::replica::LocalReplica;
-use crate::replica::damage::{BYTES_MAX, VALUES_MAX};
+use crate::replica::damage::{LOST_BYTES_MAX, LOST_VALUES_MAX};
 use crate::topology::ShardTopology;
 use crate::waiter::{PendingRead, ReadKind};
 
@@ -66,13 +66,14 @@ impl Job for LostValueFetches {
             return;
         }
         let after = self.last.take().map_or(Bound::Unbounded, Bound::Excluded);
-        let (next, mut bytes) = (store.lost_values().range((after, Bound::Unbounded)).take(VALUES_MAX), 0);
+        let (next, mut bytes) =
+            (store.lost_values().range((after, Bound::Unbounded)).take(LOST_VALUES_MAX), 0);
         let loaded = next.filter(|(lost, _)| store.is_loaded(lost.token.partition()));
         let held =
             loaded.filter_map(|(lost, _)| Some((lost, store.held(lost.keyspace, lost.token, &lost.key)?)));
         let fitting = held.take_while(|(_, held)| {
             bytes += held.value_bytes();
-            bytes - held.value_bytes() < BYTES_MAX
+            bytes - held.value_bytes() < LOST_BYTES_MAX
         });
         let next: Vec<_> = fitting.map(|(lost, held)| (lost.clone(), held.version())).collect();
         self.last = next.last().map(|(lost, _)| lost.clone());

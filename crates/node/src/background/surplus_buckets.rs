@@ -143,7 +143,7 @@ impl Job for SurplusBuckets {
                 let oldest = Some(oldest.map_or(stamp, |oldest| oldest.min(stamp)));
                 self.buckets.insert(bucket, Surplus::new(Phase::Sending(PageStart::First), sequence, oldest));
             }
-            JobResult::Written(Waiter::Handover(bucket), ref result) => {
+            JobResult::Written(Waiter::Surplus(bucket), ref result) => {
                 self.on_handed_over(cx, bucket, result);
             }
             JobResult::Fetched(ticket) => self.on_fetched(cx, replica, ticket),
@@ -326,7 +326,7 @@ impl SurplusBuckets {
             let write = KeyedRecord { keyspace, token: cx.topology.ring().token(&key), key, record };
             records += 1 + (write.bytes() >> 10);
             for owner in owners {
-                if let Some(result) = replica.deliver(cx, *owner, write.clone(), Waiter::Handover(bucket)) {
+                if let Some(result) = replica.deliver(cx, *owner, write.clone(), Waiter::Surplus(bucket)) {
                     self.on_handed_over(cx, bucket, &result);
                 }
             }

@@ -1,5 +1,8 @@
 //! Which timestamps are issued and which are accepted, by comparing the clocks of the nodes.
 //!
+//! A timestamp from far in the future would win against every later write of its key. For example, if this node's clock
+//! jumps an hour ahead of the others, their pongs show that, and it refuses new writes until its clock is corrected.
+//!
 //! Invariants:
 //! - a node is judged by its wall clock, as its pongs show it, and never by the newest timestamp that it issued:
 //!   after the clocks were ahead and are corrected, timestamps continue from where they were and are accepted;

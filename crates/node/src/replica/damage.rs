@@ -10,8 +10,8 @@ use crate::counters::NodeCounters;
 use crate::topology::ShardTopology;
 
 /// Most lost values, and about the most bytes, that are asked for or kept at a time.
-pub(crate) const VALUES_MAX: usize = 256;
-pub(crate) const BYTES_MAX: usize = 4 << 20;
+pub(crate) const LOST_VALUES_MAX: usize = 256;
+pub(crate) const LOST_BYTES_MAX: usize = 4 << 20;
 
 impl LocalReplica {
     /// Another replica's record of a key whose value is lost, if it replaces the own record entirely.
@@ -62,8 +62,8 @@ impl LocalReplica {
         let kept = self.votes.newer.values().filter_map(|held| held.record.as_ref()?.value.as_ref());
         if record.version > version
             && self.store.vote(lost.keyspace, lost.token, &lost.key).is_some_and(KeyVote::is_open)
-            && self.votes.newer.len() < VALUES_MAX
-            && kept.map(Bytes::len).sum::<usize>() < BYTES_MAX
+            && self.votes.newer.len() < LOST_VALUES_MAX
+            && kept.map(Bytes::len).sum::<usize>() < LOST_BYTES_MAX
         {
             self.votes.newer.insert(lost.clone(), theirs);
         }

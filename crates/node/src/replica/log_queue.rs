@@ -239,7 +239,7 @@ impl LogQueue {
 /// A vote that waits for the log.
 #[derive(Debug)]
 pub(crate) struct PendingVote {
-    /// The key with its [`KeyVote`].
+    /// The key with its [`KeyVote`](quorate_types::KeyVote).
     pub(crate) vote: KeyedRecord,
     pub(crate) record: Option<Record>,
     pub(crate) waiter: VoteWaiter,

@@ -1,5 +1,8 @@
 //! Judges a client's write when it arrives at this replica, so that a later write wins whatever the clocks show.
 //!
+//! For example, n1's clock is fast and stamps a put with 105. A later put through n2 gets 103, and a merge would silently
+//! drop it. The replicas refuse it instead and report 105, so n2 sends it again with a higher version.
+//!
 //! | the write is | answer |
 //! |---|---|
 //! | below a promise or a seal | `Promised` or `BelowSeal`, with the record's version if that is higher |

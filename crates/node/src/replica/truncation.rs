@@ -142,7 +142,7 @@ impl LocalReplica {
         cx.emit(Outcome::Truncated(keyspace, mark));
         let message = confirmation(cx.topology, keyspace, mark);
         cx.out.sends.extend(cx.peers.links().speaking(PROTOCOL_REPAIR).map(|link| (link, message.clone())));
-        cx.out.siblings.push(message);
+        cx.out.cross_shard.push(message);
         self.read_held_back(cx);
     }
 

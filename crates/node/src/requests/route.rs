@@ -153,7 +153,7 @@ impl Requests {
                 self.on_page_reply(cx, PageReply { from, handle, result });
             }
             ReadKind::Dot(number) => self.siblings.unanswered.push(number),
-            ReadKind::LostValue(_) | ReadKind::Repair(_) => cx.notify_jobs(JobResult::Unanswered(read.kind)),
+            _ => cx.notify_jobs(JobResult::Unanswered(read.kind)),
         }
     }
 

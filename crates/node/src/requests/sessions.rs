@@ -1,5 +1,8 @@
 //! Client sessions: a duplicate of a write is answered again instead of being executed again.
 //!
+//! A client numbers its requests, and the shard keeps the answers to the latest ones. For example, the answer to increment
+//! 7 is lost with its connection. The client sends number 7 again and gets the stored answer, so the counter rises once.
+//!
 //! Invariants:
 //! - at most one write per session and request number is in flight here;
 //! - a number more than [`session_numbers`](crate::ShardLimits) behind the newest is dropped unanswered: whether it

@@ -92,7 +92,7 @@ impl Requests {
         let older = cx.peers.links().all_older_than(PROTOCOL_ORDER).collect();
         let (id, request) = self.truncations.queries.begin(cx.now.mono, unstamped, older);
         cx.out.sends.extend(cx.peers.links().asking(PROTOCOL_ORDER).map(|link| (link, request.clone())));
-        cx.out.siblings.push(request);
+        cx.out.cross_shard.push(request);
         self.truncations.queries.on_answer(
             own_shard(cx.config, cx.config.shard),
             id,
@@ -132,7 +132,7 @@ impl Requests {
                 PeerMessage::Truncate { keyspace, mark, time_left_ms: time_left_ms(cx.now.mono, deadline) };
             let links = cx.peers.links().asking(PROTOCOL_REPAIR);
             cx.out.sends.extend(links.map(|link| (link, order.clone())));
-            cx.out.siblings.push(order);
+            cx.out.cross_shard.push(order);
             if let Some(held) = replica.store().truncation(keyspace) {
                 self.confirm_own(cx, keyspace, held);
             }
@@ -205,13 +205,13 @@ impl Requests {
         match message {
             PeerMessage::Truncate { keyspace, mark, .. } => {
                 let reply = replica.accept_mark(cx, keyspace, mark, Ok(()));
-                cx.out.siblings.extend(reply);
+                cx.out.cross_shard.extend(reply);
             }
             PeerMessage::Truncated { .. } => {
                 self.on_truncated(cx, replica, Some(own_shard(cx.config, shard)), message);
             }
             PeerMessage::AskNewest { id, keyspace } => {
-                cx.out.siblings.push(replica.newest_reply(cx.clock, id, keyspace));
+                cx.out.cross_shard.push(replica.newest_reply(cx.clock, id, keyspace));
             }
             PeerMessage::Newest { id, newest } => {
                 self.truncations.queries.on_answer(own_shard(cx.config, shard), id, newest);

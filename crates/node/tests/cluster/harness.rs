@@ -460,9 +460,9 @@ impl Cluster {
             let peer = self.index(peer);
             self.dial_node(place, peer, Duration::from_micros(10));
         }
-        for message in effects.siblings.drain(..) {
+        for message in effects.cross_shard.drain(..) {
             for shard in (0..self.plan.shards).filter(|&shard| shard != place.shard) {
-                let event = Event::Sibling { shard: place.shard, message: Box::new(message.clone()) };
+                let event = Event::CrossShard { shard: place.shard, message: Box::new(message.clone()) };
                 self.push_to(Place { shard, ..place }, Duration::ZERO, What::Event(event));
             }
         }

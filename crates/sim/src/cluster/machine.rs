@@ -371,7 +371,7 @@ fn describe(event: &Event) -> (&'static str, [u64; 2]) {
         Event::HintPageFailed { target } => ("hint page failed", [u64::from(target.0), 0]),
         Event::Fetched(fetched) => ("fetched", [fetched.ticket().0, 0]),
         Event::Runs(runs) => ("runs", [runs.checkpoint(), 0]),
-        Event::Sibling { shard, message } => ("sibling", [*shard as u64, message.kind() as u64]),
+        Event::CrossShard { shard, message } => ("sibling", [*shard as u64, message.kind() as u64]),
         Event::TopologyUpdate(_) => ("standing", [0, 0]),
         Event::TopologySaved { number } => ("topology saved", [*number, 0]),
         Event::Tick => ("tick", [0, 0]),

@@ -189,7 +189,7 @@ impl Process {
     pub fn apply_effects(&mut self, host: &mut Host<'_>, shard: usize, out: &mut Effects) {
         let others = (0..self.shards.len()).filter(|other| *other != shard);
         let messages =
-            out.siblings.drain(..).map(|message| Event::Sibling { shard, message: Box::new(message) });
+            out.cross_shard.drain(..).map(|message| Event::CrossShard { shard, message: Box::new(message) });
         for event in messages.chain(out.topology_updates.drain(..).map(Event::TopologyUpdate)) {
             others.clone().for_each(|other| host.feed(other, event.clone()));
         }

@@ -42,7 +42,7 @@ impl ShardLoop {
         for node in self.effects.redial.drain(..) {
             self.links.redial_now(node);
         }
-        for message in std::mem::take(&mut self.effects.siblings) {
+        for message in std::mem::take(&mut self.effects.cross_shard) {
             self.send_to_other_shards(&message);
         }
         for link in self.effects.close.drain(..) {
@@ -113,7 +113,7 @@ impl ShardLoop {
             let keyspace = self.state.info.keyspace_name(*keyspace);
             info!(keyspace, up_to_ms = mark.0.wall_ms(), "truncating a keyspace on request of a client");
         }
-        let event = Event::Sibling { shard: self.index, message: Box::new(message.clone()) };
+        let event = Event::CrossShard { shard: self.index, message: Box::new(message.clone()) };
         self.push_to_other_shards(|| ShardMessage::Event(Box::new(event.clone())));
     }
 
