@@ -160,7 +160,7 @@ pub struct Complete {
     pub outcome: Outcome,
 }
 
-/// See [`Event::Duplicate`].
+/// The request of an operation was sent a second time.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(deny_unknown_fields)]
 pub struct Duplicate {

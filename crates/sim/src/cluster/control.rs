@@ -10,7 +10,7 @@ use quorate_transport::memory::{Delay, LinkFaults};
 use quorate_types::failpoints::{Kind, Point};
 use quorate_types::{Level, Mono, ReadOutcome, SessionId};
 use quorate_wal::testkit::SplitMix;
-use quorate_wire::{Admin, AdminReply, Explanation, Request, RequestBody, Response, ResponseBody};
+use quorate_wire::{Admin, AdminReply, Explanation, Request, RequestBody, Response, ResponseBody, Target};
 
 use super::client::put_body;
 use super::disks::{DiskImage, SECTOR_BYTES, files, flip_bit, hint_segments, is_run, sector_of};
@@ -143,21 +143,11 @@ impl Cluster {
     }
 
     fn shard_of(&self, k: usize, body: &RequestBody) -> usize {
-        let partition = match body {
-            RequestBody::Page { partition, .. } => *partition,
-            RequestBody::Get { key, .. }
-            | RequestBody::Put { key, .. }
-            | RequestBody::Delete { key, .. }
-            | RequestBody::Change { key, .. }
-            | RequestBody::CausalGet { key, .. }
-            | RequestBody::CausalWrite { key, .. }
-            | RequestBody::Expire { key, .. }
-            | RequestBody::Explain { key, .. } => self.topology().ring().token(key).partition(),
-            RequestBody::Truncate { .. } | RequestBody::Admin(_) => return 0,
-            RequestBody::Outline { bucket, .. } => bucket.partition,
-            RequestBody::Status | RequestBody::Ring | RequestBody::Repair { .. } => {
-                panic!("not a request for a shard")
-            }
+        let partition = match body.target() {
+            Target::Key(_, key) => self.partition_of(key),
+            Target::Partition(_, partition) => partition,
+            Target::Keyspace(_) | Target::Topology => return 0,
+            Target::Node => panic!("not a request for a shard"),
         };
         partition.shard(self.replicas[k].machine.shards())
     }

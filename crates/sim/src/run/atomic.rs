@@ -20,7 +20,7 @@ use quorate_wire::{
 
 use super::context::Context;
 use super::recorder::Key;
-use crate::cluster::ClientResponse;
+use crate::cluster::{ClientResponse, put_body};
 use crate::history::NodeEventKind;
 use crate::observe::RunEvent;
 use crate::plan::{ClientRequest, Expect, RequestKind};
@@ -87,10 +87,9 @@ impl AtomicKeys {
         let set = |condition| change(Command::Set { value: value.clone(), expiry, condition });
         let (action, body) = match (&request.what, known.seen) {
             (RequestKind::Get, _) => (Action::Get, RequestBody::Get { keyspace, key, level }),
-            (RequestKind::Put { .. }, _) => (
-                Action::Put(Some(number)),
-                RequestBody::Put { keyspace, key, value, level, expiry, version: None },
-            ),
+            (RequestKind::Put { .. }, _) => {
+                (Action::Put(Some(number)), put_body(keyspace, key, value, request.level))
+            }
             (RequestKind::Delete, _) => {
                 (Action::Put(None), RequestBody::Delete { keyspace, key, level, version: None })
             }
@@ -153,11 +152,9 @@ impl AtomicKeys {
     pub fn check(&self, cx: &mut Context<'_>) {
         for (key, known) in &self.keys {
             let mut wrong: Vec<String> = known.requests.iter().filter_map(Recorded::unexpected).collect();
-            wrong.extend(
-                cx.cluster
-                    .has_open_promise(key.space, key.name.as_bytes())
-                    .then(|| "a promise stays open".to_owned()),
-            );
+            if cx.cluster.has_open_promise(key.space, key.name.as_bytes()) {
+                wrong.push("a promise stays open".to_owned());
+            }
             if must_be_linearizable(cx, key, known) {
                 wrong.extend(known.interleaved().or_else(|| known.unexplained(ordered_reads(cx, key))));
                 let has_quorum_puts = known.requests.iter().any(Recorded::may_move);

@@ -48,11 +48,8 @@ impl Run<'_> {
             self.cx.fail_key(&key, "reads at ALL fail after the faults".to_owned());
         }
         self.cx.count("converged after a read at ALL");
-        self.check_convergence(
-            "a read at ALL",
-            |space| space.read_repair != ReadRepairPolicy::Off,
-            |_, _| false,
-        );
+        let has_read_repair = |space: &KeyspaceSpec| space.read_repair != ReadRepairPolicy::Off;
+        self.check_convergence("a read at ALL", has_read_repair, |_, _| false);
         if !self.cx.plan.cluster.keyspaces[0].has_siblings() {
             self.check_writes();
         }
@@ -105,7 +102,7 @@ impl Run<'_> {
         }
     }
 
-    /// Reads each key once more, and checks all answers.
+    /// Reads each key with atomic requests once more, and checks all answers.
     fn check_atomic_keys(&mut self) {
         let keys: Vec<Key> = self.atomic.names().cloned().collect();
         if keys.is_empty() {
@@ -114,13 +111,8 @@ impl Run<'_> {
         for (index, key) in keys.iter().enumerate() {
             let by = 1 + index % self.cx.plan.cluster.nodes;
             for level in [Level::Linearizable, Level::All] {
-                self.atomic.request(
-                    &mut self.cx,
-                    &ClientRequest {
-                        space: key.space,
-                        ..ClientRequest::new(0, by, key.name.clone(), level, RequestKind::Get)
-                    },
-                );
+                let read = ClientRequest::new(0, by, key.name.clone(), level, RequestKind::Get);
+                self.atomic.request(&mut self.cx, &ClientRequest { space: key.space, ..read });
                 self.run_for(Duration::from_millis(20));
             }
         }

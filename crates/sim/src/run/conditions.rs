@@ -45,11 +45,8 @@ pub(super) fn unmet(
         }
         Condition::Shares(ref wanted) => {
             let shares: Vec<usize> = (1..=wanted.len()).map(|k| percent_of(cx, k)).collect();
-            shares
-                .iter()
-                .zip(wanted)
-                .any(|(is, wanted)| is.abs_diff(*wanted) > 2)
-                .then(|| format!("they have {shares:?}"))
+            let differs = shares.iter().zip(wanted).any(|(is, wanted)| is.abs_diff(*wanted) > 2);
+            differs.then(|| format!("they have {shares:?}"))
         }
         Condition::Replicas { ref key, ref nodes } => {
             let replicas = cx.cluster.replicas_of(cx.key(0, key).name.as_bytes());
@@ -87,18 +84,10 @@ fn counter(cx: &Context<'_>, node: Option<usize>, name: &str) -> u64 {
 fn copies_of(cx: &Context<'_>, requests: &Requests, atomic: &AtomicKeys, key: &str, request: u64) -> usize {
     let number = atomic.contains(&cx.key(0, key)).then(|| atomic::value_of(request).to_string());
     let Some(value) = number.as_deref().or(requests.value_of(&cx.recorder, request)) else { return 0 };
-    let holds = |record: &&Record| record.value.as_deref() == Some(value.as_bytes());
-    running_copies(cx, key).iter().filter(holds).count()
+    let holds = |record: &Record| record.value.as_deref() == Some(value.as_bytes());
+    cx.running_copies(&cx.key(0, key)).flatten().filter(holds).count()
 }
 
 fn tombstones(cx: &Context<'_>, key: &str) -> usize {
-    running_copies(cx, key).iter().filter(|record| record.value.is_none()).count()
-}
-
-/// The records of a key at its running replicas.
-fn running_copies(cx: &Context<'_>, key: &str) -> Vec<Record> {
-    let key = cx.key(0, key);
-    let replicas = cx.cluster.replicas_in(0, key.name.as_bytes()).into_iter();
-    let running = replicas.filter(|k| cx.cluster.is_up(*k));
-    running.filter_map(|k| cx.cluster.copy_in(0, k, key.name.as_bytes())).collect()
+    cx.running_copies(&cx.key(0, key)).flatten().filter(|record| record.value.is_none()).count()
 }

@@ -5,7 +5,7 @@ use std::ops::RangeInclusive;
 use std::time::Duration;
 
 use quorate_transport::memory::LinkFaults;
-use quorate_types::{BucketId, Mono, Timestamp};
+use quorate_types::{BucketId, Mono, Record, Timestamp};
 use quorate_wire::{Request, RequestBody};
 
 use super::Tally;
@@ -121,11 +121,18 @@ impl<'a> Context<'a> {
         self.cluster.replicas_in(key.space, key.name.as_bytes())
     }
 
+    /// What each running replica of a key holds.
+    pub fn running_copies(&self, key: &Key) -> impl Iterator<Item = Option<Record>> {
+        let running = self.replicas_of(key).into_iter().filter(|k| self.cluster.is_up(*k));
+        running.map(|k| self.cluster.copy_in(key.space, k, key.name.as_bytes()))
+    }
+
     pub fn ballots(&self, key: &Key) -> Option<&BTreeSet<Timestamp>> {
         let keyspace = self.plan.cluster.keyspaces[key.space].id();
         self.cluster.invariants().promises().ballots(keyspace, key.name.as_bytes())
     }
 
+    /// The number of undelivered hints on all running nodes.
     pub fn hints(&self) -> u64 {
         self.running().map(|k| self.cluster.hints_at(k) + self.cluster.hints_pending(k)).sum()
     }

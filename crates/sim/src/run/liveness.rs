@@ -109,10 +109,8 @@ fn newest_keys<'a>(cx: &Context<'_>, keys: impl Iterator<Item = &'a Key>) -> Vec
 }
 
 /// The version of `key` on each of its running replicas.
-fn versions(cx: &Context<'_>, Key { space, name }: &Key) -> impl Iterator<Item = Option<Version>> {
-    let running =
-        cx.cluster.replicas_in(*space, name.as_bytes()).into_iter().filter(|k| cx.cluster.is_up(*k));
-    running.map(|k| Some(cx.cluster.copy_in(*space, k, name.as_bytes())?.newest()))
+fn versions(cx: &Context<'_>, key: &Key) -> impl Iterator<Item = Option<Version>> {
+    cx.running_copies(key).map(|copy| Some(copy?.newest()))
 }
 
 /// The newest version of `key`, if a majority lacks it. A put at QUORUM need not meet such a write, and may lose to it.

@@ -56,7 +56,7 @@ impl Processes {
         true
     }
 
-    /// Faults after which a disk has other data. Some of them kill the process first.
+    /// Applies a fault that changes the data of a disk. Some of these kill the process first.
     pub fn replace_data(&mut self, cx: &mut Context<'_>, fault: &Fault) {
         match *fault {
             Fault::OldDisk { node, .. } if !self.disks.is_saved(node) => return,
