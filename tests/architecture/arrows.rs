@@ -94,10 +94,11 @@ fn the_table_itself_has_no_upward_arrow() {
 }
 
 /// The modules of `crates/server`: each may use those before it.
-const SERVER_MODULES: [&str; 13] = [
+const SERVER_MODULES: [&str; 14] = [
     "config",
     "error",
     "release_memory",
+    "mutex",
     "logs",
     "connection_id",
     "metrics",

@@ -8,7 +8,6 @@
 //! - the lock is held for one batch, never across an `await` or while a message is decoded or handled.
 
 use std::collections::VecDeque;
-use std::sync::{Mutex, MutexGuard, PoisonError};
 
 use tokio::sync::Notify;
 
@@ -17,6 +16,7 @@ pub(crate) mod message;
 pub(crate) mod new_connection;
 pub(crate) mod scatter_gather;
 
+use crate::mutex::Mutex;
 use message::ShardMessage;
 
 /// The limits of an inbox.
@@ -51,7 +51,7 @@ impl Inbox {
     /// Adds a message whose space was reserved.
     pub(crate) fn push(&self, message: ShardMessage) {
         let is_first = {
-            let mut queue = self.lock();
+            let mut queue = self.queue.lock();
             queue.messages.push_back(message);
             queue.messages.len() == 1
         };
@@ -62,13 +62,13 @@ impl Inbox {
 
     /// Adds frames of `bytes`, then waits until the inbox is below its limit.
     pub(crate) async fn push_frames(&self, message: ShardMessage, bytes: usize) {
-        self.lock().frame_bytes += bytes;
+        self.queue.lock().frame_bytes += bytes;
         self.push(message);
         loop {
             let space = self.space.notified();
             tokio::pin!(space);
             space.as_mut().enable();
-            if self.lock().frame_bytes <= self.limits.frame_bytes_max {
+            if self.queue.lock().frame_bytes <= self.limits.frame_bytes_max {
                 return;
             }
             space.await;
@@ -78,7 +78,7 @@ impl Inbox {
     /// Adds a batch of requests of another shard. Above the limit, returns it.
     pub(crate) fn try_push_batch(&self, batch: ShardMessage) -> Result<(), ShardMessage> {
         {
-            let mut queue = self.lock();
+            let mut queue = self.queue.lock();
             if queue.batches >= self.limits.batches_max {
                 return Err(batch);
             }
@@ -94,24 +94,24 @@ impl Inbox {
     }
 
     pub(crate) fn is_empty(&self) -> bool {
-        self.lock().messages.is_empty()
+        self.queue.lock().messages.is_empty()
     }
 
     /// Moves all messages to the end of `out`.
     pub(crate) fn take(&self, out: &mut VecDeque<ShardMessage>) {
-        out.append(&mut self.lock().messages);
+        out.append(&mut self.queue.lock().messages);
     }
 
     /// Releases memory above that of `kept` messages.
     pub(crate) fn shrink(&self, kept: usize) {
-        self.lock().messages.shrink_to(kept);
+        self.queue.lock().messages.shrink_to(kept);
     }
 
     /// Releases the space of handled frames.
     pub(crate) fn frames_handled(&self, bytes: usize) {
         let limit = self.limits.frame_bytes_max;
         let (before, after) = {
-            let mut queue = self.lock();
+            let mut queue = self.queue.lock();
             let before = queue.frame_bytes;
             queue.frame_bytes -= bytes;
             (before, queue.frame_bytes)
@@ -123,16 +123,12 @@ impl Inbox {
 
     /// Releases the space of a handled batch of requests.
     pub(crate) fn batch_handled(&self) {
-        self.lock().batches -= 1;
+        self.queue.lock().batches -= 1;
     }
 
     /// Resolves when a message was added or [`Inbox::wake`] was called since the last call.
     pub(crate) async fn ready(&self) {
         self.ready.notified().await;
-    }
-
-    fn lock(&self) -> MutexGuard<'_, Queue> {
-        self.queue.lock().unwrap_or_else(PoisonError::into_inner)
     }
 }
 

@@ -70,6 +70,7 @@ mod inbox;
 mod listen;
 pub mod logs;
 mod metrics;
+mod mutex;
 mod release_memory;
 mod report;
 mod shard;

@@ -11,7 +11,7 @@ use std::fs::File;
 use std::io::{self, IsTerminal, Write};
 use std::os::fd::AsFd as _;
 use std::panic::{self, PanicHookInfo};
-use std::sync::{Mutex, OnceLock, PoisonError};
+use std::sync::OnceLock;
 use std::time::Duration;
 
 use tracing::Subscriber;
@@ -22,6 +22,7 @@ use tracing_subscriber::{EnvFilter, Registry, fmt, reload};
 pub use crate::config::log_filter::LogError;
 use crate::config::log_filter::parsed;
 use crate::config::{LogConfig, LogFormat};
+use crate::mutex::Mutex;
 use output::Output;
 
 mod output;
@@ -108,14 +109,14 @@ fn log_panic(panic: &PanicHookInfo<'_>) {
 
 /// The current filter. `None`: [`start`] was not called.
 pub fn filter() -> Option<String> {
-    LOGS.get().map(|logs| logs.filter.lock().unwrap_or_else(PoisonError::into_inner).clone())
+    LOGS.get().map(|logs| logs.filter.lock().clone())
 }
 
 /// Sets the filter of all nodes of the process. Returns the previous one.
 pub fn set_filter(filter: &str) -> Result<String, LogError> {
     let parsed = parsed(filter)?;
     let logs = LOGS.get().ok_or(LogError::NotStarted)?;
-    let mut current = logs.filter.lock().unwrap_or_else(PoisonError::into_inner);
+    let mut current = logs.filter.lock();
     logs.handle.reload(parsed).map_err(|_| LogError::NotStarted)?;
     let before = std::mem::replace(&mut *current, filter.to_owned());
     drop(current);

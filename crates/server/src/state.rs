@@ -30,7 +30,7 @@ pub(crate) mod thread;
 pub(crate) mod topology_log;
 
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
-use std::sync::{Arc, Condvar, Mutex, PoisonError};
+use std::sync::{Arc, Condvar, PoisonError};
 use std::time::{Duration, Instant};
 
 use quorate_auth::{Action, User};
@@ -48,6 +48,7 @@ use crate::inbox::scatter_gather::{
     RepairRequester, SCRAPES_MAX, ScatterGather, ScrapeReply, ShardMetrics, StatusQueue, StatusQueueFull,
 };
 use crate::inbox::{Inbox, InboxLimits};
+use crate::mutex::Mutex;
 use crate::release_memory::ReleaseMemory;
 use clock::Clock;
 use counters::Counters;
@@ -334,20 +335,20 @@ impl NodeState {
 
     /// Records that `shard` has finished all requests that `drain` covers.
     pub(crate) fn drained(&self, shard: usize, drain: Drain) {
-        let mut drained = self.drained.lock().unwrap_or_else(PoisonError::into_inner);
+        let mut drained = self.drained.lock();
         drained[shard] = drained[shard].max(Some(drain));
         self.drained_changed.notify_all();
     }
 
     /// Whether all requests of clients are finished.
     pub(crate) fn is_drained(&self) -> bool {
-        self.drained.lock().unwrap_or_else(PoisonError::into_inner).iter().all(Option::is_some)
+        self.drained.lock().iter().all(Option::is_some)
     }
 
     /// Waits until all requests are finished, `timeout` at most. Returns whether they are.
     pub(crate) fn wait_drained(&self, timeout: Duration) -> bool {
         let deadline = Instant::now() + timeout;
-        let mut drained = self.drained.lock().unwrap_or_else(PoisonError::into_inner);
+        let mut drained = self.drained.lock();
         while !drained.iter().all(|done| *done == Some(Drain::All)) {
             let left = deadline.saturating_duration_since(Instant::now());
             if left.is_zero() || self.run_state.is_stopped() {

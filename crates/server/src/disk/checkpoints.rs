@@ -80,7 +80,7 @@ impl CheckpointRequests {
     }
 
     /// A shard has so many changes that it should not wait for the interval.
-    pub(crate) fn hurry(&self) {
+    pub(crate) fn request_early(&self) {
         let _ = self.0.send(None);
     }
 }

@@ -4,7 +4,7 @@
 //! are slow, each gets a thread.
 
 use std::collections::VecDeque;
-use std::sync::{Arc, Condvar, Mutex, MutexGuard, PoisonError};
+use std::sync::{Arc, Condvar, PoisonError};
 use std::thread::JoinHandle;
 use std::time::{Duration, Instant};
 
@@ -14,6 +14,7 @@ use tracing::error;
 
 use crate::error::StartError;
 use crate::inbox::message::ShardMessage;
+use crate::mutex::Mutex;
 use crate::state::NodeState;
 
 const THREADS_PER_SHARD: usize = 8;
@@ -41,12 +42,8 @@ struct Queue {
 pub(crate) struct Readers(Arc<Shared>);
 
 impl Shared {
-    fn lock(&self) -> MutexGuard<'_, Queue> {
-        self.queue.lock().unwrap_or_else(PoisonError::into_inner)
-    }
-
     fn run(&self, state: &NodeState) {
-        let mut queue = self.lock();
+        let mut queue = self.queue.lock();
         while !queue.is_closed {
             let Some((shard, fetch)) = queue.fetches.pop_front() else {
                 queue = self.ready.wait(queue).unwrap_or_else(PoisonError::into_inner);
@@ -65,7 +62,7 @@ impl Shared {
                 state.fail(&failure.to_string());
             }
             state.inboxes[shard].push(ShardMessage::Event(Box::new(Event::Fetched(Box::new(fetched)))));
-            queue = self.lock();
+            queue = self.queue.lock();
             queue.slow_share = queue.slow_share * 15 / 16 + if is_slow { 16 } else { 0 };
         }
     }
@@ -87,14 +84,14 @@ impl Readers {
 
     /// Takes the reads of one tick of `shard`.
     pub(crate) fn submit(&self, shard: usize, fetches: &mut Vec<Fetch>) {
-        self.0.lock().fetches.extend(fetches.drain(..).map(|fetch| (shard, fetch)));
+        self.0.queue.lock().fetches.extend(fetches.drain(..).map(|fetch| (shard, fetch)));
         self.0.ready.notify_one();
     }
 }
 
 impl Drop for Readers {
     fn drop(&mut self) {
-        self.0.lock().is_closed = true;
+        self.0.queue.lock().is_closed = true;
         self.0.ready.notify_all();
     }
 }

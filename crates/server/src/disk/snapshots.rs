@@ -7,7 +7,7 @@
 use std::io::ErrorKind;
 use std::path::PathBuf;
 use std::sync::atomic::{AtomicU64, Ordering};
-use std::sync::{Arc, Mutex, PoisonError, mpsc};
+use std::sync::{Arc, mpsc};
 
 use quorate_membership::Saved;
 use quorate_store::DiskError;
@@ -22,6 +22,7 @@ use tracing::{error, info, warn};
 
 use crate::disk::checkpoints::CheckpointRequests;
 use crate::disk::lost_values;
+use crate::mutex::Mutex;
 use crate::state::NodeState;
 use crate::state::clock::wall_ms;
 
@@ -144,7 +145,7 @@ impl Snapshots {
 
     /// Reads the snapshots from disk, and keeps the list for the status of the node.
     fn list(&self) -> Result<Vec<SnapshotSummary>, StorageFailure> {
-        let _listing = self.listing.lock().unwrap_or_else(PoisonError::into_inner);
+        let _listing = self.listing.lock();
         let parent = snapshot::snapshots_dir(&self.files.dir);
         let describe = |name: String| match Snapshot::read(&*self.files.io, &parent.join(&name)) {
             Ok(snapshot) => summary(name, &snapshot),
@@ -160,7 +161,7 @@ impl Snapshots {
     }
 
     fn create(&self, name: Option<String>) -> Result<SnapshotSummary, StorageFailure> {
-        let _changing = self.changing.lock().unwrap_or_else(PoisonError::into_inner);
+        let _changing = self.changing.lock();
         let name = match name {
             Some(name) => self.check_new(name)?,
             None => format!("{TEMPORARY}{}", self.temporaries.fetch_add(1, Ordering::Relaxed)),
@@ -203,7 +204,7 @@ impl Snapshots {
     }
 
     fn delete(&self, name: &str) -> Result<(), StorageFailure> {
-        let _changing = self.changing.lock().unwrap_or_else(PoisonError::into_inner);
+        let _changing = self.changing.lock();
         self.path(name)?;
         snapshot::delete(&*self.files.io, &self.files.dir, name).map_err(|failure| of_disk(&failure))?;
         info!(name, "snapshot deleted");

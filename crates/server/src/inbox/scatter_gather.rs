@@ -3,8 +3,6 @@
 //! Statuses are made one at a time. Requests that come meanwhile share the next one, so that each sees everything that
 //! happened before it, and many requests cost two statuses.
 
-use std::sync::{Mutex, MutexGuard, PoisonError};
-
 use quorate_coordinator::Origin;
 use quorate_node::ShardStatus;
 use quorate_status::Requests;
@@ -13,6 +11,7 @@ use quorate_wire::{GossipRow, RepairView};
 use tokio::sync::{OwnedSemaphorePermit, oneshot};
 
 use crate::metrics::request_counts::RequestCounts;
+use crate::mutex::Mutex;
 
 /// `scrapes_max`: scrapes in progress on a node; further ones are `Overloaded`.
 pub(crate) const SCRAPES_MAX: usize = 64;
@@ -40,7 +39,7 @@ impl<R, P> ScatterGather<R, P> {
 
     /// Adds a shard's part. Returns all parts if it was the last.
     pub(crate) fn add(&self, part: P) -> Option<Vec<P>> {
-        let mut parts = self.parts.lock().unwrap_or_else(PoisonError::into_inner);
+        let mut parts = self.parts.lock();
         parts.push(part);
         (parts.len() == self.shards).then(|| std::mem::take(&mut *parts))
     }
@@ -82,7 +81,7 @@ impl ScrapeReply {
     }
 
     pub(crate) fn send(&self, metrics: Vec<ShardMetrics>) {
-        if let Some(sender) = self.metrics.lock().unwrap_or_else(PoisonError::into_inner).take() {
+        if let Some(sender) = self.metrics.lock().take() {
             // Fails only if the client is gone.
             let _ = sender.send(metrics);
         }
@@ -106,7 +105,7 @@ pub(crate) struct StatusQueueFull;
 impl StatusQueue {
     /// Adds a request. Returns the requesters of the status to begin now, if none is in progress.
     pub(crate) fn request(&self, requester: Origin) -> Result<Option<Vec<Origin>>, StatusQueueFull> {
-        let mut waiting = self.lock();
+        let mut waiting = self.0.lock();
         if waiting.requesters.len() >= STATUS_REQUESTS_MAX {
             return Err(StatusQueueFull);
         }
@@ -119,14 +118,10 @@ impl StatusQueue {
 
     /// The status in progress is complete. Returns the requesters of the next one, if there are any.
     pub(crate) fn done(&self) -> Option<Vec<Origin>> {
-        let mut waiting = self.lock();
+        let mut waiting = self.0.lock();
         let requesters = std::mem::take(&mut waiting.requesters);
         waiting.is_in_progress = !requesters.is_empty();
         waiting.is_in_progress.then_some(requesters)
-    }
-
-    fn lock(&self) -> MutexGuard<'_, Waiting> {
-        self.0.lock().unwrap_or_else(PoisonError::into_inner)
     }
 }
 

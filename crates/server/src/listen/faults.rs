@@ -3,7 +3,7 @@
 //! Invariant: each fault ends by itself. Requests and timers run on the operators' thread, which is not paused.
 
 use std::collections::BTreeMap;
-use std::sync::{Arc, Mutex, PoisonError};
+use std::sync::Arc;
 use std::time::Duration;
 
 use quorate_http::{BoxFuture, Faults};
@@ -12,6 +12,7 @@ use tokio::task::JoinSet;
 use tracing::warn;
 
 use crate::config::duration_to_text;
+use crate::mutex::Mutex;
 use crate::state::NodeState;
 use crate::state::clock::wall_ms;
 
@@ -44,7 +45,7 @@ impl NodeFaults {
     }
 
     fn apply(&self, action: FaultAction, duration: Duration) -> String {
-        let mut timer = self.timer.lock().unwrap_or_else(PoisonError::into_inner);
+        let mut timer = self.timer.lock();
         *timer = JoinSet::new();
         let state = Arc::clone(&self.state);
         if action == FaultAction::Recover {

@@ -1,7 +1,7 @@
 //! TLS and users for the HTTP listeners.
 
 use std::net::SocketAddr;
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::sync::Arc;
 
 use quorate_auth::{Action, Principal, Rights};
 use quorate_http::{BoxFuture, LoginRefused};
@@ -12,6 +12,7 @@ use tokio::net::TcpStream;
 
 use crate::inbox::caller::{Caller, Counted};
 use crate::metrics::request_labels::Protocol;
+use crate::mutex::Mutex;
 use crate::state::NodeState;
 use crate::state::security::policy::Policy;
 
@@ -47,14 +48,10 @@ struct HttpClient {
 }
 
 impl HttpClient {
-    fn user(&self) -> MutexGuard<'_, Option<Principal>> {
-        self.user.lock().unwrap_or_else(PoisonError::into_inner)
-    }
-
     /// Only an event stream outlasts its request, and it needs `observe`.
     fn is_revoked(&self, policy: &Policy) -> bool {
         let observes = |user: &Principal| user.rights(None).contains(Rights::OBSERVE);
-        self.user().as_ref().is_some_and(|user| {
+        self.user.lock().as_ref().is_some_and(|user| {
             let renewed = policy.users.renew(user).filter(|_| policy.admits(&self.caller).is_ok());
             renewed.is_none_or(|renewed| observes(user) && !observes(&renewed))
         })
@@ -64,7 +61,7 @@ impl HttpClient {
 impl quorate_http::Caller for HttpClient {
     fn log_in(&self, login: Option<&Login>) -> Result<Principal, LoginRefused> {
         let user = self.state.security.log_in(&self.caller, login)?;
-        if self.user().replace(user.clone()).is_none_or(|last| last.name() != user.name()) {
+        if self.user.lock().replace(user.clone()).is_none_or(|last| last.name() != user.name()) {
             self.state.security.logged_in(&self.caller, &user);
         }
         Ok(user)

@@ -8,8 +8,8 @@
 
 use std::collections::BTreeMap;
 use std::net::SocketAddr;
+use std::sync::Arc;
 use std::sync::atomic::{AtomicUsize, Ordering};
-use std::sync::{Arc, Mutex, PoisonError};
 use std::time::Duration;
 
 use quorate_auth::Principal;
@@ -32,6 +32,7 @@ use crate::inbox::message::ShardMessage;
 use crate::inbox::new_connection::{NativeClient, NewConnection, Remote, Socket};
 use crate::listen::bound::ACCEPT_PAUSE;
 use crate::metrics::request_labels::Protocol;
+use crate::mutex::Mutex;
 use crate::state::NodeState;
 use crate::state::security::Security;
 use crate::state::storage_queue::{STORAGE_JOBS_MAX, StorageJob};
@@ -167,7 +168,7 @@ impl NativeListener {
 
     fn is_new_refusal(&self, peer_addr: &str, refusal: &HandshakeRefusal) -> bool {
         let host = peer_addr.rsplit_once(':').map_or(peer_addr, |(host, _)| host);
-        let mut last = self.last_refusals.lock().unwrap_or_else(PoisonError::into_inner);
+        let mut last = self.last_refusals.lock();
         if last.len() >= LAST_REFUSALS_MAX {
             last.clear();
         }

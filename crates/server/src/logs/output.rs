@@ -7,10 +7,12 @@
 
 use std::io::{self, Write};
 use std::sync::atomic::{AtomicU64, Ordering};
-use std::sync::{Condvar, Mutex, MutexGuard, PoisonError};
+use std::sync::{Condvar, PoisonError};
 use std::time::Duration;
 
 use tracing::warn;
+
+use crate::mutex::Mutex;
 
 /// Bytes of queued lines: about 5,000 lines.
 const WAITING_BYTES_MAX: usize = 1 << 20;
@@ -35,7 +37,7 @@ struct Waiting {
 impl Output {
     /// Adds `line`, which ends with a line feed. `false`: it is lost.
     pub(super) fn add(&self, line: &[u8]) -> bool {
-        let mut waiting = self.lock();
+        let mut waiting = self.waiting.lock();
         if waiting.lines.len() + line.len() > WAITING_BYTES_MAX {
             self.lost.fetch_add(1, Ordering::Relaxed);
             return false;
@@ -54,7 +56,7 @@ impl Output {
     /// Waits until everything is written, `timeout` at most. Returns whether it is.
     pub(super) fn flush(&self, timeout: Duration) -> bool {
         let unwritten = |waiting: &mut Waiting| waiting.writing || !waiting.lines.is_empty();
-        let waited = self.changed.wait_timeout_while(self.lock(), timeout, unwritten);
+        let waited = self.changed.wait_timeout_while(self.waiting.lock(), timeout, unwritten);
         !waited.unwrap_or_else(PoisonError::into_inner).1.timed_out()
     }
 
@@ -76,21 +78,17 @@ impl Output {
                 reported = lost;
                 warn!(lines, "log lines were lost: standard error was not read or could not be written");
             }
-            self.lock().writing = false;
+            self.waiting.lock().writing = false;
             self.changed.notify_all();
         }
     }
 
     fn take(&self) -> Vec<u8> {
         let empty = |waiting: &mut Waiting| waiting.lines.is_empty();
-        let waited = self.changed.wait_while(self.lock(), empty);
+        let waited = self.changed.wait_while(self.waiting.lock(), empty);
         let mut waiting = waited.unwrap_or_else(PoisonError::into_inner);
         waiting.writing = true;
         std::mem::take(&mut waiting.lines)
-    }
-
-    fn lock(&self) -> MutexGuard<'_, Waiting> {
-        self.waiting.lock().unwrap_or_else(PoisonError::into_inner)
     }
 }
 
@@ -136,7 +134,7 @@ mod tests {
 
     impl Write for Pipe {
         fn write(&mut self, bytes: &[u8]) -> io::Result<usize> {
-            if *self.broken.lock().unwrap() {
+            if *self.broken.lock() {
                 return Err(io::ErrorKind::BrokenPipe.into());
             }
             self.pieces.send(bytes.to_vec()).map_err(|_| io::ErrorKind::BrokenPipe)?;
@@ -162,7 +160,7 @@ mod tests {
         let (output, read, _) = output();
         let line = [&[b'x'; 1023][..], b"\n"].concat();
         output.add(b"first\n");
-        while output.lock().lines.capacity() > 0 {
+        while output.waiting.lock().lines.capacity() > 0 {
             std::thread::yield_now();
         }
         for _ in 0..1024 {
@@ -183,12 +181,12 @@ mod tests {
     #[test]
     fn lines_that_cannot_be_written_are_counted_and_later_ones_are_written() {
         let (output, read, broken) = output();
-        *broken.lock().unwrap() = true;
+        *broken.lock() = true;
         output.add(b"one\n");
         output.add(b"two\n");
         assert!(output.flush(PATIENCE));
         assert_eq!(output.lost(), 2);
-        *broken.lock().unwrap() = false;
+        *broken.lock() = false;
         output.add(b"three\n");
         assert_eq!(read.recv_timeout(PATIENCE).unwrap(), b"three\n");
     }

@@ -11,7 +11,7 @@ struct Kept(Arc<Mutex<Vec<u8>>>);
 
 impl Write for Kept {
     fn write(&mut self, bytes: &[u8]) -> io::Result<usize> {
-        self.0.lock().unwrap().write(bytes)
+        self.0.lock().write(bytes)
     }
 
     fn flush(&mut self) -> io::Result<()> {
@@ -29,7 +29,7 @@ fn lines(
     let out = kept.clone();
     let (subscriber, handle) = subscriber(filter, format, move || out.clone()).unwrap();
     with_default(subscriber, || log(&handle));
-    let text = String::from_utf8(kept.0.lock().unwrap().clone()).unwrap();
+    let text = String::from_utf8(kept.0.lock().clone()).unwrap();
     text.lines().map(str::to_owned).collect()
 }
 

@@ -5,7 +5,7 @@
 //! - a connection is reused while views are requested, because each login is a line in the peer's audit log.
 
 use std::collections::BTreeMap;
-use std::sync::{Arc, Mutex, PoisonError};
+use std::sync::Arc;
 use std::time::Duration;
 
 use quorate_transport::Transport;
@@ -16,6 +16,7 @@ use tokio::task::JoinSet;
 use tokio::time::{Instant, timeout, timeout_at};
 use tracing::debug;
 
+use crate::mutex::Mutex;
 use crate::report::node_client::{CallError, NodeClient};
 use crate::state::NodeState;
 
@@ -55,7 +56,7 @@ impl PeerReports {
 
     fn request_all(&self, state: &NodeState) -> Vec<(NodeId, oneshot::Receiver<NodeReport>)> {
         let peers = peers_to_ask(state);
-        let mut connections = self.0.lock().unwrap_or_else(PoisonError::into_inner);
+        let mut connections = self.0.lock();
         connections.retain(|peer, connection| peers.contains_key(peer) && !connection.requests.is_closed());
         let request = |((node, generation), addr)| {
             let open = || PeerConnection::open(state.security.transport(), addr);

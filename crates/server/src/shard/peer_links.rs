@@ -9,7 +9,7 @@
 mod renewal;
 
 use std::collections::BTreeMap;
-use std::sync::{Arc, Mutex, PoisonError};
+use std::sync::Arc;
 use std::time::Duration;
 
 use quorate_node::{ActiveTopology, DialFailure, Direction, LinkPeer};
@@ -26,6 +26,7 @@ use tracing::{info, warn};
 use crate::connection_id::ConnectionId;
 use crate::inbox::message::ShardMessage;
 use crate::inbox::new_connection::{NewConnection, Remote, Socket};
+use crate::mutex::Mutex;
 use crate::state::NodeState;
 use crate::state::security::policy::Policy;
 use renewal::{Dialled, OpenLink};
@@ -72,13 +73,13 @@ impl PeerLinks {
             is_at_start: true,
         };
         let mut links = PeerLinks { local, peers: BTreeMap::new() };
-        links.follow(active);
+        links.set_topology(active);
         links.local.is_at_start = false;
         links
     }
 
     /// Dials new members and new addresses, and stops dialling former members. The state machine closes the links to those.
-    pub(crate) fn follow(&mut self, active: &ActiveTopology) {
+    pub(crate) fn set_topology(&mut self, active: &ActiveTopology) {
         let state = &self.local.state;
         self.peers.retain(|node, _| active.topology.member(*node).is_some());
         for member in active.topology.members().iter().filter(|member| member.node != state.identity.node) {
@@ -97,12 +98,7 @@ impl PeerLinks {
     /// Redials the missing links to `node` now.
     pub(crate) fn redial_now(&self, node: NodeId) {
         if let Some((peer, _)) = self.peers.get(&node) {
-            peer.redials
-                .lock()
-                .unwrap_or_else(PoisonError::into_inner)
-                .values()
-                .flatten()
-                .for_each(RedialHandle::redial_now);
+            peer.redials.lock().values().flatten().for_each(RedialHandle::redial_now);
         }
     }
 }
@@ -163,7 +159,7 @@ impl LocalShard {
         let dialer = |addr: &String| Dialer::new(Arc::clone(&self.transport), addr.clone(), REDIAL, seed);
         let dialers: Vec<Dialer> = addresses.iter().map(dialer).collect();
         let handles = dialers.iter().map(Dialer::redial_handle).collect();
-        peer.redials.lock().unwrap_or_else(PoisonError::into_inner).insert(to_shard, handles);
+        peer.redials.lock().insert(to_shard, handles);
         dialers
     }
 

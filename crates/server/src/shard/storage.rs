@@ -27,7 +27,7 @@ pub(crate) struct StoreDriver {
     readers: Arc<Readers>,
     checkpoints: CheckpointRequests,
     /// With so many bytes of changes a checkpoint is requested; `None`: it was.
-    hurry_at: Option<usize>,
+    early_checkpoint_at: Option<usize>,
     has_changes: bool,
     measure_due: Mono,
     log_lost_due: Mono,
@@ -35,11 +35,11 @@ pub(crate) struct StoreDriver {
 
 impl StoreDriver {
     pub(crate) fn new(readers: Readers, checkpoints: CheckpointRequests, state: &NodeState) -> StoreDriver {
-        let (readers, hurry_at) = (Arc::new(readers), Some(hurry_at(state)));
+        let (readers, early_checkpoint_at) = (Arc::new(readers), Some(early_checkpoint_at(state)));
         StoreDriver {
             readers,
             checkpoints,
-            hurry_at,
+            early_checkpoint_at,
             has_changes: false,
             measure_due: Mono(0),
             log_lost_due: Mono(0),
@@ -89,11 +89,11 @@ impl StoreDriver {
             self.report(state, index, shard);
         }
         if self
-            .hurry_at
+            .early_checkpoint_at
             .take_if(|bytes| changes.bytes() >= *bytes || shard.store().needs_checkpoint())
             .is_some()
         {
-            self.checkpoints.hurry();
+            self.checkpoints.request_early();
         }
     }
 
@@ -107,7 +107,7 @@ impl StoreDriver {
     ) {
         let (applied, ceiling) = (log.applied_lsn(shard.applied_through()), shard.clock_ceiling());
         let changes = shard.take_changes(request.spare);
-        self.hurry_at = Some(hurry_at(state));
+        self.early_checkpoint_at = Some(early_checkpoint_at(state));
         // Fails only if the node is stopped.
         let _ = request.reply.send(TakenChanges { changes, applied, ceiling });
     }
@@ -128,6 +128,6 @@ impl StoreDriver {
 }
 
 /// Half of the changes at which writes wait.
-fn hurry_at(state: &NodeState) -> usize {
+fn early_checkpoint_at(state: &NodeState) -> usize {
     state.storage.budget.limits(0).changes_bytes_max / 2
 }

@@ -2,8 +2,8 @@
 //!
 //! Everything else needs a restart: nodes must agree on keyspaces and members, and limits are divided among the shards.
 
+use std::sync::Arc;
 use std::sync::atomic::Ordering;
-use std::sync::{Arc, PoisonError};
 use std::time::{Duration, Instant};
 
 use quorate_http::NodeEvent;
@@ -24,7 +24,7 @@ const WARN_EVERY: Duration = Duration::from_hours(12);
 
 /// Applies the configuration that was read at SIGHUP. On an error the old values stay.
 pub(crate) fn reload(state: &NodeState, config: Result<Config, ConfigError>) {
-    let mut failures = state.security.reload.lock().unwrap_or_else(PoisonError::into_inner);
+    let mut failures = state.security.reload.lock();
     failures.of_settings = true;
     let config = match config {
         Ok(config) => config,
@@ -90,7 +90,7 @@ fn warn_of_expiry(policy: &Policy) -> bool {
 }
 
 fn reload_changed_files(state: &NodeState) {
-    let mut failures = state.security.reload.lock().unwrap_or_else(PoisonError::into_inner);
+    let mut failures = state.security.reload.lock();
     let ReloadFailures { of_files: failure, of_settings } = &mut *failures;
     let old = state.security.policy();
     let replaced = load(&old, old.config.clone()).and_then(|new| {

@@ -6,13 +6,13 @@
 use std::io;
 use std::os::fd::AsRawFd as _;
 use std::sync::atomic::{AtomicU64, Ordering};
-use std::sync::{Mutex, PoisonError};
 
 use quorate_types::Mono;
 use rustix::io::fcntl_dupfd_cloexec;
 use rustix::process::{Resource, Rlimit, getrlimit, setrlimit};
 use tracing::warn;
 
+use crate::mutex::Mutex;
 use crate::state::log_limiter::LogLimiter;
 
 /// Descriptors for segments, runs, synced directories, health checks and operators.
@@ -91,7 +91,7 @@ impl Descriptors {
         if lowest_free.is_ok_and(|free| free.as_raw_fd() as u64 <= for_clients) {
             return true;
         }
-        let line = self.refusals.lock().unwrap_or_else(PoisonError::into_inner).allow(now);
+        let line = self.refusals.lock().allow(now);
         if let Some(passed_over) = line {
             warn!(
                 for_clients,

@@ -1,12 +1,13 @@
 //! The events that watchers read, and how often each limit was hit.
 
 use std::collections::BTreeMap;
-use std::sync::{Arc, Mutex, PoisonError};
+use std::sync::Arc;
 
 use quorate_http::{Feed, NodeEvent};
 use quorate_status::Event;
 use quorate_wire::TopologyView;
 
+use crate::mutex::Mutex;
 use crate::state::clock::wall_ms;
 use crate::state::counters::Counters;
 use crate::state::limits::LIMITS;
@@ -44,12 +45,12 @@ impl Events {
 
     /// Adds hits of the limit that the shards count as `counter`.
     pub(crate) fn add_limit_hits(&self, counter: &'static str, hits: u64) {
-        *self.shard_hits.lock().unwrap_or_else(PoisonError::into_inner).entry(counter).or_default() += hits;
+        *self.shard_hits.lock().entry(counter).or_default() += hits;
     }
 
     /// The hits of each limit since the start, from `counters` and from the shards.
     pub(crate) fn limit_hits(&self, counters: &Counters) -> Vec<(&'static str, u64)> {
-        let shard_hits = self.shard_hits.lock().unwrap_or_else(PoisonError::into_inner);
+        let shard_hits = self.shard_hits.lock();
         let hits = |counter| {
             let counted = counters.entries().find(|(name, _)| *name == counter);
             counted.map(|(_, hits)| hits).or_else(|| shard_hits.get(counter).copied())

@@ -1,6 +1,5 @@
 //! The injected fault of a node. There is at most one; it is not saved, so a restart ends it.
 
-use std::sync::{Mutex, PoisonError};
 use std::time::Duration;
 
 use quorate_status::{Fault, FaultAction};
@@ -8,6 +7,7 @@ use quorate_types::NodeId;
 use tokio::sync::watch;
 
 use crate::inbox::message::ShardMessage;
+use crate::mutex::Mutex;
 use crate::state::NodeState;
 
 /// The fault that an operator has injected, and the peers that are blocked.
@@ -23,7 +23,7 @@ pub(crate) struct FaultState {
 
 impl NodeState {
     pub(crate) fn fault(&self) -> Option<Fault> {
-        *self.faults.active.lock().unwrap_or_else(PoisonError::into_inner)
+        *self.faults.active.lock()
     }
 
     /// Whether links to peers are refused. Checked when a link is opened, not for each message.
@@ -33,18 +33,17 @@ impl NodeState {
 
     /// Whether links to `peer` are refused, by an isolation or a partition.
     pub(crate) fn is_blocked(&self, peer: NodeId) -> bool {
-        self.is_isolated()
-            || self.faults.blocked.lock().unwrap_or_else(PoisonError::into_inner).contains(&peer)
+        self.is_isolated() || self.faults.blocked.lock().contains(&peer)
     }
 
     pub(crate) fn block_peers(&self, peers: Vec<NodeId>) {
-        *self.faults.blocked.lock().unwrap_or_else(PoisonError::into_inner) = peers;
+        *self.faults.blocked.lock() = peers;
         self.send_to_all(|| ShardMessage::CloseLinks);
     }
 
     /// Replaces the fault; `None` ends it.
     pub(crate) fn set_fault(&self, fault: Option<Fault>) {
-        let mut active = self.faults.active.lock().unwrap_or_else(PoisonError::into_inner);
+        let mut active = self.faults.active.lock();
         *active = fault;
         let kind = fault.map(|fault| fault.kind);
         if kind == Some(FaultAction::Pause) {

@@ -4,11 +4,12 @@
 //! its peers count it as down until their name server has that address. A rolling update must not stop the next node before.
 
 use std::collections::{BTreeMap, BTreeSet};
-use std::sync::{Mutex, MutexGuard, PoisonError};
 use std::time::Duration;
 
 use quorate_node::LinkPeer;
 use quorate_types::{Mono, NodeId};
+
+use crate::mutex::Mutex;
 
 /// The longest wait, so that one peer with a broken route can't keep the node out of service. Name servers in Kubernetes
 /// cache an answer for 30 s, and there may be two of them in a row.
@@ -32,7 +33,7 @@ impl FirstInboundLinks {
     /// Records that a shard of `peer` has dialled `shard` of this node.
     pub(crate) fn on_link(&self, peer: LinkPeer, shard: usize) {
         let all = || (0..peer.shards).flat_map(|from| (0..self.shards).map(move |to| (from, to))).collect();
-        if let Some(missing) = &mut *self.lock() {
+        if let Some(missing) = &mut *self.missing.lock() {
             missing.entry(peer.node).or_insert_with(all).remove(&(peer.shard, shard));
         }
     }
@@ -40,16 +41,12 @@ impl FirstInboundLinks {
     /// Whether readiness still waits for a link from `peer`.
     pub(crate) fn is_awaited(&self, now: Mono, peer: NodeId) -> bool {
         let lacks_a_link = |missing: &MissingLinks| missing.get(&peer).is_none_or(|links| !links.is_empty());
-        now.since(Mono(0)) < WAIT_MAX && self.lock().as_ref().is_some_and(lacks_a_link)
+        now.since(Mono(0)) < WAIT_MAX && self.missing.lock().as_ref().is_some_and(lacks_a_link)
     }
 
     /// Ends the wait for good, so that a peer that starts later does not make this node unready.
     pub(crate) fn stop_waiting(&self) {
-        *self.lock() = None;
-    }
-
-    fn lock(&self) -> MutexGuard<'_, Option<MissingLinks>> {
-        self.missing.lock().unwrap_or_else(PoisonError::into_inner)
+        *self.missing.lock() = None;
     }
 }
 

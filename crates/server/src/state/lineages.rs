@@ -1,13 +1,15 @@
 //! The check of lineages in handshakes, and the nodes that it has refused recently.
 
 use std::collections::BTreeMap;
-use std::sync::{Mutex, MutexGuard, PoisonError};
+use std::sync::MutexGuard;
 use std::time::{Duration, Instant};
 
 use quorate_membership::{LineageGuard, Topology};
 use quorate_types::{NodeId, is_name};
 use quorate_wire::{HandshakeRefusal, Lineage};
 use tracing::error;
+
+use crate::mutex::Mutex;
 
 /// How long a refused node is reported. While it runs, it dials or is dialled every second.
 const REPORTED_FOR: Duration = Duration::from_secs(5);
@@ -27,7 +29,7 @@ impl Lineages {
     }
 
     pub(crate) fn guard(&self) -> MutexGuard<'_, LineageGuard> {
-        self.guard.lock().unwrap_or_else(PoisonError::into_inner)
+        self.guard.lock()
     }
 
     /// As [`LineageGuard::admit`], and records the result.
@@ -66,7 +68,7 @@ impl Lineages {
     }
 
     fn recent(&self) -> MutexGuard<'_, BTreeMap<NodeId, (String, Instant)>> {
-        let mut others = self.others.lock().unwrap_or_else(PoisonError::into_inner);
+        let mut others = self.others.lock();
         others.retain(|_, (_, seen)| seen.elapsed() < REPORTED_FOR);
         others
     }

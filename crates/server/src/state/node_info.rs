@@ -2,7 +2,7 @@
 
 use std::collections::BTreeMap;
 use std::sync::atomic::{AtomicU64, Ordering};
-use std::sync::{Arc, Mutex, OnceLock, PoisonError};
+use std::sync::{Arc, OnceLock};
 
 use quorate_membership::LineageGuard;
 use quorate_node::{ActiveTopology, Topology};
@@ -13,6 +13,7 @@ use quorate_wire::{PeerStatus, RingKeyspace, WalStatus};
 use tokio::sync::watch;
 
 use crate::config::{Config, SyncPolicy};
+use crate::mutex::Mutex;
 use crate::state::disk_space::why_full;
 use crate::state::lineages::Lineages;
 use crate::state::ring_view;
@@ -68,22 +69,19 @@ impl NodeInfo {
 
     /// Records a failed dial to `peer`. Returns whether the reason is new.
     pub(crate) fn is_new_dial_failure(&self, peer: NodeId, why: &str) -> bool {
-        let mut dials = self.dials.lock().unwrap_or_else(PoisonError::into_inner);
+        let mut dials = self.dials.lock();
         dials.insert(peer, why.to_owned()).is_none_or(|known| known != why)
     }
 
     /// Records a successful dial to `peer`.
     pub(crate) fn dialled(&self, peer: NodeId, generation: Generation, addr: &str) {
-        self.dials.lock().unwrap_or_else(PoisonError::into_inner).remove(&peer);
-        self.reached
-            .lock()
-            .unwrap_or_else(PoisonError::into_inner)
-            .insert(peer, (generation, addr.to_owned()));
+        self.dials.lock().remove(&peer);
+        self.reached.lock().insert(peer, (generation, addr.to_owned()));
     }
 
     /// The generation and the address of `peer` at the last successful dial.
     pub(crate) fn reached(&self, peer: NodeId) -> Option<(Generation, String)> {
-        self.reached.lock().unwrap_or_else(PoisonError::into_inner).get(&peer).cloned()
+        self.reached.lock().get(&peer).cloned()
     }
 
     /// Records that a peer is linked to a process of this node's name at `addr`.
@@ -93,10 +91,7 @@ impl NodeInfo {
 
     /// The address of that process, as long as no peer has accepted this one.
     pub(crate) fn other_process(&self) -> Option<String> {
-        self.other_process
-            .get()
-            .filter(|_| self.reached.lock().unwrap_or_else(PoisonError::into_inner).is_empty())
-            .cloned()
+        self.other_process.get().filter(|_| self.reached.lock().is_empty()).cloned()
     }
 
     /// The current topology. Takes a lock; do not keep the result.
@@ -121,7 +116,7 @@ impl NodeInfo {
 
     /// Adds the reason of the last failed dial to a peer that is down.
     pub(crate) fn explain(&self, peer: &mut PeerStatus) {
-        let dials = self.dials.lock().unwrap_or_else(PoisonError::into_inner);
+        let dials = self.dials.lock();
         if let (false, Some(why)) = (peer.alive, dials.get(&peer.node)) {
             peer.why_down = Some(why.clone());
         }

@@ -3,7 +3,6 @@
 
 use std::collections::BTreeMap;
 use std::sync::atomic::{AtomicU64, Ordering};
-use std::sync::{Mutex, MutexGuard, PoisonError};
 use std::time::Duration;
 
 use quorate_node::{ActiveTopology, DownReason, PeerChange};
@@ -11,6 +10,7 @@ use quorate_status::Reason;
 use quorate_types::{Mono, NodeId};
 use tracing::{info, warn};
 
+use crate::mutex::Mutex;
 use crate::state::topology_log::partitions_to_move;
 
 /// A peer repeats its reasons each second while they last. They are forgotten after this time.
@@ -72,17 +72,17 @@ impl PeerHealth {
         let shards = self.clock_ahead_ms.len();
         let unseen =
             || PeerState { shards: vec![Some(DownReason::NotConnected); shards], lost: None, reasons: None };
-        let mut known = self.lock();
+        let mut known = self.peers.lock();
         *known = peers.map(|peer| (peer, known.remove(&peer).unwrap_or_else(unseen))).collect();
     }
 
     pub(crate) fn is_up(&self, peer: NodeId) -> bool {
-        self.lock().get(&peer).is_some_and(|peer| peer.down().is_none())
+        self.peers.lock().get(&peer).is_some_and(|peer| peer.down().is_none())
     }
 
     /// Records a change that `shard` has seen. Returns what it changes for the node.
     pub(crate) fn changed(&self, now: Mono, shard: usize, change: PeerChange) -> Option<PeerTransition> {
-        let mut peers = self.lock();
+        let mut peers = self.peers.lock();
         let peer = peers.get_mut(&change.peer)?;
         let before = peer.down().is_some();
         peer.shards[shard] = change.down;
@@ -101,20 +101,20 @@ impl PeerHealth {
     /// Records the reasons that `peer` reports about itself. Names that this release does not know are ignored.
     pub(crate) fn set_reasons(&self, now: Mono, peer: NodeId, names: &[String]) {
         let known = Reason::all().filter(|reason| names.iter().any(|name| name == reason.name)).collect();
-        if let Some(peer) = self.lock().get_mut(&peer) {
+        if let Some(peer) = self.peers.lock().get_mut(&peer) {
             peer.reasons = Some((now, known));
         }
     }
 
     /// The reasons that `peer` currently reports.
     pub(crate) fn reasons(&self, now: Mono, peer: NodeId) -> Vec<&'static Reason> {
-        let last = self.lock().get(&peer).and_then(|peer| peer.reasons.clone());
+        let last = self.peers.lock().get(&peer).and_then(|peer| peer.reasons.clone());
         last.filter(|(at, _)| now.since(*at) < REASONS_KEPT_FOR).map_or_else(Vec::new, |(_, reasons)| reasons)
     }
 
     /// The peers that are down.
     pub(crate) fn down(&self) -> Vec<NodeId> {
-        let peers = self.lock();
+        let peers = self.peers.lock();
         let down = peers.iter().filter(|(_, peer)| peer.down().is_some());
         down.map(|(peer, _)| *peer).collect()
     }
@@ -127,7 +127,7 @@ impl PeerHealth {
         }
         let before = self.behind.swap(behind, Ordering::Relaxed);
         if behind > before {
-            *self.catch_up.lock().unwrap_or_else(PoisonError::into_inner) = Some((now, behind));
+            *self.catch_up.lock() = Some((now, behind));
             warn!(
                 partitions = behind,
                 "the disk of this node was replaced: until it has caught up, other replicas answer reads of these partitions; \
@@ -150,7 +150,7 @@ impl PeerHealth {
 
     /// The time until all copies are complete, estimated from the progress so far.
     pub(crate) fn catch_up_left(&self, now: Mono) -> Option<Duration> {
-        let (since, partitions) = (*self.catch_up.lock().unwrap_or_else(PoisonError::into_inner))?;
+        let (since, partitions) = (*self.catch_up.lock())?;
         let behind = self.partitions_behind();
         let pulled = partitions.saturating_sub(behind);
         (behind > 0 && pulled > 0).then(|| now.since(since).mul_f64(behind as f64 / pulled as f64))
@@ -180,10 +180,6 @@ impl PeerHealth {
     pub(crate) fn clock_ahead_ms(&self) -> Option<u64> {
         let largest = self.clock_ahead_ms.iter().map(|ahead| ahead.load(Ordering::Relaxed)).max();
         largest.filter(|ahead_ms| *ahead_ms > 0)
-    }
-
-    fn lock(&self) -> MutexGuard<'_, BTreeMap<NodeId, PeerState>> {
-        self.peers.lock().unwrap_or_else(PoisonError::into_inner)
     }
 }
 

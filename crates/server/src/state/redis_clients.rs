@@ -1,11 +1,12 @@
 //! The connected Redis clients of all shards, for `CLIENT LIST` and `CLIENT KILL`.
 
 use std::collections::BTreeMap;
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::sync::Arc;
 
 use quorate_resp::{ClientFilter, ClientInfo};
 
 use crate::connection_id::ConnectionId;
+use crate::mutex::Mutex;
 use crate::state::partial_commands::PartialCommands;
 
 /// The node's list of Redis clients. Locked only when a client connects, disconnects, changes its name or lists the others.
@@ -17,28 +18,24 @@ pub(crate) struct RedisClients {
 
 impl RedisClients {
     pub(crate) fn set(&self, connection: ConnectionId, facts: ClientInfo) {
-        self.lock().insert(connection.0, facts);
+        self.clients.lock().insert(connection.0, facts);
     }
 
     pub(crate) fn remove(&self, connection: ConnectionId) {
-        self.lock().remove(&connection.0);
+        self.clients.lock().remove(&connection.0);
     }
 
     pub(crate) fn len(&self) -> usize {
-        self.lock().len()
+        self.clients.lock().len()
     }
 
     pub(crate) fn all(&self) -> Vec<ClientInfo> {
-        self.lock().values().cloned().collect()
+        self.clients.lock().values().cloned().collect()
     }
 
     /// The connections that match the filter of `CLIENT KILL`.
     pub(crate) fn matching(&self, filter: &ClientFilter) -> Vec<ConnectionId> {
-        let clients = self.lock();
+        let clients = self.clients.lock();
         clients.iter().filter(|(_, client)| filter.matches(client)).map(|(&id, _)| ConnectionId(id)).collect()
-    }
-
-    fn lock(&self) -> MutexGuard<'_, BTreeMap<u64, ClientInfo>> {
-        self.clients.lock().unwrap_or_else(PoisonError::into_inner)
     }
 }

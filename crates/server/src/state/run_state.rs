@@ -6,7 +6,9 @@
 //! - while it runs, the check costs one relaxed load.
 
 use std::sync::atomic::{AtomicU8, Ordering};
-use std::sync::{Condvar, Mutex, PoisonError};
+use std::sync::{Condvar, PoisonError};
+
+use crate::mutex::Mutex;
 
 const RUNNING: u8 = 0;
 const PAUSED: u8 = 1;
@@ -46,7 +48,7 @@ impl RunState {
     }
 
     fn set(&self, next: u8) {
-        let _guard = self.paused.lock().unwrap_or_else(PoisonError::into_inner);
+        let _guard = self.paused.lock();
         if !self.is_stopped() {
             self.state.store(next, Ordering::Release);
         }
@@ -55,7 +57,7 @@ impl RunState {
 
     #[cold]
     fn wait(&self) -> bool {
-        let mut guard = self.paused.lock().unwrap_or_else(PoisonError::into_inner);
+        let mut guard = self.paused.lock();
         loop {
             match self.state.load(Ordering::Acquire) {
                 RUNNING => return true,

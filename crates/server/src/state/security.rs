@@ -11,8 +11,8 @@ mod tls;
 
 use std::io;
 use std::net::SocketAddr;
+use std::sync::Arc;
 use std::sync::atomic::AtomicBool;
-use std::sync::{Arc, Mutex, PoisonError};
 use std::time::Duration;
 
 use quorate_auth::{Action, Decision, FAILED_LOGINS_MAX, FailedLogins, LOGIN_DELAY, Principal, User};
@@ -28,6 +28,7 @@ use tracing::info;
 use crate::error::StartError;
 use crate::inbox::caller::{Caller, OpenConnections};
 use crate::metrics::request_labels::Protocol;
+use crate::mutex::Mutex;
 use crate::state::clock::Clock;
 use crate::state::counters::Counters;
 use audit::{Audit, Entry};
@@ -245,6 +246,6 @@ impl Security {
     }
 
     fn add(&self, counts: &Mutex<FailedLogins>, caller: &Caller) -> u32 {
-        counts.lock().unwrap_or_else(PoisonError::into_inner).add(self.clock.mono(), caller.addr.ip())
+        counts.lock().add(self.clock.mono(), caller.addr.ip())
     }
 }

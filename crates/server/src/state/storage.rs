@@ -1,6 +1,5 @@
 //! The memory and the runs of a node, as its shards and disk threads last reported them.
 
-use std::sync::{Mutex, MutexGuard, PoisonError};
 use std::time::{Duration, Instant};
 
 use quorate_node::Fullness;
@@ -11,6 +10,7 @@ use quorate_wire::SnapshotSummary;
 use tokio::sync::watch;
 
 use crate::config::Config;
+use crate::mutex::Mutex;
 use crate::state::clock::wall_ms;
 use crate::state::memory_budget::MemoryBudget;
 use crate::state::process::resident_bytes;
@@ -80,10 +80,6 @@ pub(crate) struct StorageReport {
     pub(crate) last_checkpoint: Option<(Duration, Duration)>,
 }
 
-fn lock<T>(mutex: &Mutex<T>) -> MutexGuard<'_, T> {
-    mutex.lock().unwrap_or_else(PoisonError::into_inner)
-}
-
 impl Storage {
     pub(crate) fn new(config: &Config, wal: Wal, shards: usize) -> Storage {
         Storage {
@@ -97,12 +93,12 @@ impl Storage {
     }
 
     pub(crate) fn set_shard(&self, index: usize, storage: ShardStorage) {
-        *lock(&self.shards[index]) = storage;
+        *self.shards[index].lock() = storage;
     }
 
     /// How full each shard is.
     pub(crate) fn fullness(&self) -> Vec<Fullness> {
-        self.shards.iter().map(|shard| lock(shard).fullness).collect()
+        self.shards.iter().map(|shard| shard.lock().fullness).collect()
     }
 
     /// The memory of all stores.
@@ -112,11 +108,11 @@ impl Storage {
 
     /// Whether a shard has changes that no checkpoint has taken.
     pub(crate) fn has_changes(&self) -> bool {
-        self.shards.iter().any(|shard| lock(shard).has_changes)
+        self.shards.iter().any(|shard| shard.lock().has_changes)
     }
 
     pub(crate) fn set_runs(&self, checkpoints: &Checkpoints) {
-        let (catalog, mut disk) = (checkpoints.catalog(), lock(&self.disk));
+        let (catalog, mut disk) = (checkpoints.catalog(), self.disk.lock());
         *disk = DiskStorage {
             runs: catalog.runs.len() as u64,
             run_bytes: catalog.bytes(),
@@ -129,15 +125,15 @@ impl Storage {
     }
 
     pub(crate) fn on_checkpoint(&self, took: Duration) {
-        lock(&self.disk).last_checkpoint = Some((Instant::now(), took));
+        self.disk.lock().last_checkpoint = Some((Instant::now(), took));
     }
 
     pub(crate) fn on_damage(&self) {
-        lock(&self.disk).damage_found += 1;
+        self.disk.lock().damage_found += 1;
     }
 
     pub(crate) fn report(&self) -> StorageReport {
-        let (disk, log) = (*lock(&self.disk), self.wal.stats());
+        let (disk, log) = (*self.disk.lock(), self.wal.stats());
         StorageReport {
             memory_bytes_max: self.budget.bytes(),
             process_bytes: resident_bytes().unwrap_or_default(),
@@ -163,6 +159,6 @@ impl Storage {
     }
 
     fn sum(&self, of: impl Fn(&ShardStorage) -> usize) -> u64 {
-        self.shards.iter().map(|shard| of(&lock(shard)) as u64).sum()
+        self.shards.iter().map(|shard| of(&shard.lock()) as u64).sum()
     }
 }

@@ -1,12 +1,13 @@
 //! The queue of operators' storage connections and requests, from the listeners to the thread that serves them.
 
-use std::sync::{Arc, Mutex, PoisonError, mpsc};
+use std::sync::{Arc, mpsc};
 
 use quorate_transport::Detached;
 use quorate_wire::{StorageReply, StorageRequest};
 use tokio::sync::{OwnedSemaphorePermit, Semaphore, oneshot, watch};
 
 use crate::inbox::new_connection::NativeClient;
+use crate::mutex::Mutex;
 
 /// Most connections and requests at one time; further ones are refused. Each takes a thread.
 pub(crate) const STORAGE_JOBS_MAX: usize = 16;
@@ -52,7 +53,7 @@ impl StorageQueue {
 
     /// Waits for the next job; `None` once the queue is closed and empty.
     pub(crate) fn pop(&self) -> Option<Queued> {
-        self.receiver.lock().unwrap_or_else(PoisonError::into_inner).recv().ok()
+        self.receiver.lock().recv().ok()
     }
 
     /// Takes no more jobs, and ends the connections.

@@ -9,7 +9,7 @@ use std::time::Duration;
 use quorate_wal::io::{LockGuard, OpenMode};
 use quorate_wal::{Io, IoFile, StdIo};
 
-/// Every sync fails once [`Faulty::breaks`] was called; no file is opened or synced between [`Faulty::hold`] and
+/// Every sync fails once [`Faulty::fail_syncs`] was called; no file is opened or synced between [`Faulty::hold`] and
 /// [`Faulty::release`].
 pub(super) struct Faulty {
     disk: Arc<dyn Io>,
@@ -102,7 +102,7 @@ impl Faulty {
         self.disk.open(path, OpenMode::Read).and_then(|file| file.len()).unwrap_or(0)
     }
 
-    pub(super) fn breaks(&self) {
+    pub(super) fn fail_syncs(&self) {
         self.faults.broken.store(true, Ordering::SeqCst);
     }
 }

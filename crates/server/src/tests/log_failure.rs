@@ -23,7 +23,7 @@ fn a_failed_log_refuses_writes_by_name_serves_reads_and_says_so() {
         let before = client.call(put("before", "v"));
         assert!(matches!(before, ResponseBody::Write(WriteOutcome::Written { .. })), "{before:?}");
 
-        disk.breaks();
+        disk.fail_syncs();
         let during = client.call(put("during", "v"));
         assert!(!matches!(during, ResponseBody::Write(WriteOutcome::Written { .. })), "{during:?}");
         poll("writes are refused by name", || match client.call(put("after", "v")) {

@@ -94,7 +94,7 @@ impl ShardLoop {
 
     /// Updates what this thread derives from the topology.
     pub(super) fn follow_topology(&mut self, active: &ActiveTopology) {
-        self.links.follow(active);
+        self.links.set_topology(active);
         self.redis.follow_topology();
         self.meter.set_keyspaces(&self.state.info.keyspaces());
     }

@@ -1,7 +1,6 @@
 //! The certificates of a node: whom they make it trust, and when they expire.
 
 use std::collections::HashMap;
-use std::sync::{Mutex, PoisonError};
 
 use quorate_status::CERTIFICATE_WARNING;
 use quorate_transport::tls::{
@@ -10,6 +9,7 @@ use quorate_transport::tls::{
 
 use crate::config::address::Address;
 use crate::config::{Config, path_for_node};
+use crate::mutex::Mutex;
 use crate::state::clock::wall_ms;
 
 /// As what the certificate of the other side is accepted.
@@ -98,7 +98,7 @@ impl Tls {
 
     /// Checks the certificate of a connection from before a reload.
     pub(super) fn recheck(&self, peer: &TlsPeer) -> Trust {
-        let mut rechecked = self.rechecked.lock().unwrap_or_else(PoisonError::into_inner);
+        let mut rechecked = self.rechecked.lock();
         *rechecked.entry(peer.clone()).or_insert_with(|| {
             if self.check_node(peer).is_ok() {
                 Trust::Node
