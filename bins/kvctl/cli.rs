@@ -10,6 +10,7 @@ pub mod security;
 mod sim;
 pub mod storage;
 pub mod topology;
+pub mod wal;
 
 use std::ffi::{OsStr, OsString};
 use std::path::PathBuf;
@@ -26,7 +27,7 @@ pub use self::bench::{Bench, Check, Preset};
 pub use self::command_line::CommandLine;
 pub use self::data::{Create, Del, Entry, Expire, Get, Incr, Put, Resolve, Scan, Truncate, Update};
 pub use self::sim::{SimReplay, SimRun, SimShape, SimShrink, SimVerb};
-use crate::commands::wal::args::WalVerb;
+use self::wal::WalVerb;
 use crate::output::exit::Exit;
 
 /// The default of `--timeout`.

@@ -27,7 +27,7 @@ mod top;
 mod topology;
 mod truncate;
 mod user;
-pub mod wal;
+mod wal;
 
 use std::path::Path;
 

@@ -42,7 +42,7 @@ pub fn clocks_that_jump_an_hour_break_no_promise(settings: &Settings) -> Result<
         let mut nemesis = Nemesis::begin("clocks", seed, settings, cluster)?;
         let mut next = nemesis.chance.below(2) as usize;
         let mut moved = 0;
-        while moved < OFFSETS.len() || nemesis.rages() {
+        while moved < OFFSETS.len() || nemesis.has_time_left() {
             nemesis.pause(PAUSE_MS);
             set(&clock, OFFSETS[next])?;
             nemesis.happened(k, NodeEventKind::ClockMoved);

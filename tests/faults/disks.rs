@@ -62,7 +62,7 @@ pub fn a_replica_whose_disk_is_full_reads_and_starts_and_writes_when_there_is_ro
         cluster.launch(K).arguments = vec!["--data-dir".into(), disk.join("data").into()];
         cluster.start_all();
         let mut nemesis = Nemesis::begin("full", seed, settings, cluster)?;
-        while nemesis.rages() {
+        while nemesis.has_time_left() {
             nemesis.pause(PAUSE_MS);
             fill(&disk.join("ballast"))?;
             nemesis.count("disk full");
@@ -101,7 +101,7 @@ pub fn a_failed_sync_stops_one_replica_and_a_restart_brings_it_back(
     skip_unless!(probe_strace());
     let judged = rounds(settings, |seed| {
         let mut nemesis = Nemesis::begin("eio", seed, settings, Cluster::start(&spec()))?;
-        while nemesis.rages() {
+        while nemesis.has_time_left() {
             nemesis.pause(PAUSE_MS);
             let pid = nemesis.cluster.pid(K).ok_or("n2 does not run")?;
             let strace = Strace::attach(pid, "error=EIO")?;
@@ -231,10 +231,10 @@ fn power_cuts(case: &str, settings: &Settings, whose: &[usize]) -> Result<Outcom
     skip_unless!(probe_power());
     let judged = rounds(settings, |seed| {
         let (mut cluster, mut disks) = (Cluster::prepare(&spec()), Disks::make(whose)?);
-        disks.lend(&mut cluster);
+        disks.hold_data_of(&mut cluster);
         cluster.start_all();
         let mut nemesis = Nemesis::begin(case, seed, settings, cluster)?;
-        while nemesis.rages() {
+        while nemesis.has_time_left() {
             nemesis.pause(2 * PAUSE_MS);
             disks.cut_and_return(&mut nemesis)?;
         }
@@ -249,7 +249,7 @@ fn power_cuts(case: &str, settings: &Settings, whose: &[usize]) -> Result<Outcom
 pub fn replicas_that_do_not_sync_are_detected_by_a_power_cut(settings: &Settings) -> Result<Outcome, Failed> {
     skip_unless!(probe_strace().and_then(|()| probe_power()));
     let (mut cluster, mut disks) = (Cluster::prepare(&no_new_files()), Disks::make(&[1, 2, 3, 4])?);
-    disks.lend(&mut cluster);
+    disks.hold_data_of(&mut cluster);
     cluster.start_all();
     let mut nemesis = Nemesis::begin("no-sync", settings.seed, settings, cluster)?;
     let pids = (1..=nemesis.cluster.nodes()).filter_map(|k| nemesis.cluster.pid(k));
@@ -281,7 +281,7 @@ impl Disks {
     }
 
     /// They are where the replicas of `cluster` will have their data.
-    fn lend(&self, cluster: &mut Cluster) {
+    fn hold_data_of(&self, cluster: &mut Cluster) {
         for (k, disk) in &self.each {
             let data_dir = disk.path().join("data");
             cluster.launch(*k).arguments = vec!["--data-dir".into(), data_dir.into()];

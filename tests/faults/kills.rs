@@ -22,7 +22,7 @@ pub fn acknowledged_writes_survive_sigkill_of_one_replica_after_the_other(
 ) -> Result<Outcome, Failed> {
     let judged = rounds(settings, |seed| {
         let mut nemesis = Nemesis::begin("kills", seed, settings, Cluster::start(&spec()))?;
-        while nemesis.rages() {
+        while nemesis.has_time_left() {
             nemesis.pause(PAUSE_MS);
             let k = nemesis.anyone();
             nemesis.kill(k);
@@ -40,7 +40,7 @@ pub fn acknowledged_writes_survive_sigkill_of_all_replicas_at_once(
 ) -> Result<Outcome, Failed> {
     let judged = rounds(settings, |seed| {
         let mut nemesis = Nemesis::begin("kills-all", seed, settings, Cluster::start(&spec()))?;
-        while nemesis.rages() {
+        while nemesis.has_time_left() {
             nemesis.pause(2 * PAUSE_MS);
             nemesis.cluster.kill_all();
             for k in 1..=nemesis.cluster.nodes() {
@@ -61,7 +61,7 @@ pub fn a_coordinator_frozen_in_the_middle_of_its_writes_breaks_no_promise(
 ) -> Result<Outcome, Failed> {
     let judged = rounds(settings, |seed| {
         let mut nemesis = Nemesis::begin("frozen", seed, settings, Cluster::start(&spec()))?;
-        while nemesis.rages() {
+        while nemesis.has_time_left() {
             nemesis.pause(PAUSE_MS);
             let k = nemesis.anyone();
             nemesis.cluster.signal(k, "STOP");

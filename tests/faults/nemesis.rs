@@ -76,7 +76,7 @@ impl Nemesis {
         let deadline = Instant::now() + PATIENCE;
         while self.keys() == 0 {
             if let Some(status) = self.load.try_wait()? {
-                let output = std::fs::read_to_string(said(&self.cluster)).unwrap_or_default();
+                let output = std::fs::read_to_string(load_output(&self.cluster)).unwrap_or_default();
                 if self.history.exists() || Instant::now() > deadline {
                     return Err(format!("kvctl bench ended with {status} before any fault: {output}").into());
                 }
@@ -91,7 +91,7 @@ impl Nemesis {
     }
 
     /// Whether there is time for another fault.
-    pub fn rages(&self) -> bool {
+    pub fn has_time_left(&self) -> bool {
         Instant::now() < self.until
     }
 
@@ -203,7 +203,7 @@ impl Nemesis {
         match ended {
             Some(status) if status.success() => Ok(()),
             Some(status) => {
-                let said = std::fs::read_to_string(said(&self.cluster)).unwrap_or_default();
+                let said = std::fs::read_to_string(load_output(&self.cluster)).unwrap_or_default();
                 Err(format!("kvctl bench ended with {status}: {said}").into())
             }
             None => Err("kvctl bench did not end when its standard input did".into()),
@@ -240,12 +240,12 @@ impl Drop for Nemesis {
 }
 
 /// The output file of the load.
-fn said(cluster: &Cluster) -> PathBuf {
+fn load_output(cluster: &Cluster) -> PathBuf {
     cluster.folder().join("bench.log")
 }
 
 fn load(cluster: &Cluster, history: &Path, seed: u64, settings: &Settings) -> Result<Child, Failed> {
-    let log = File::create(said(cluster))?;
+    let log = File::create(load_output(cluster))?;
     let mut command = Command::new(binary("kvctl"));
     command.arg("--config").arg(cluster.config()).args([
         "--timeout",

@@ -36,7 +36,7 @@ pub fn one_way_cuts_and_partitions_break_no_promise(settings: &Settings) -> Resu
         let mut nemesis = Nemesis::begin("network", seed, settings, cluster)?;
         let first = nemesis.chance.below(CUTS.len() as u64) as usize;
         for (planted, cut) in CUTS.iter().cycle().skip(first).enumerate() {
-            if planted >= CUTS.len() && !nemesis.rages() {
+            if planted >= CUTS.len() && !nemesis.has_time_left() {
                 break;
             }
             nemesis.pause(PAUSE_MS);

@@ -39,7 +39,7 @@ pub fn delay_and_cut_connections_break_no_promise(settings: &Settings) -> Result
     let judged = rounds(settings, |seed| {
         let (cluster, proxy) = behind_proxy(seed)?;
         let mut nemesis = Nemesis::begin("delay", seed, settings, cluster)?;
-        while nemesis.rages() {
+        while nemesis.has_time_left() {
             let most = if nemesis.chance.one_in(4) { LONG_DELAY_MS_MAX } else { DELAY_MS_MAX };
             let delay = nemesis.chance.below(most);
             proxy.conditions.delay_ms_max.store(delay, Ordering::Relaxed);
@@ -50,7 +50,7 @@ pub fn delay_and_cut_connections_break_no_promise(settings: &Settings) -> Result
                 nemesis.count("all connections cut");
             }
         }
-        proxy.calm();
+        proxy.end_faults();
         connections += proxy.conditions.connections.load(Ordering::Relaxed);
         nemesis.end()
     })?;
@@ -66,14 +66,14 @@ pub fn corrupted_bytes_are_noticed_and_no_wrong_value_is_ever_read(
         let (cluster, proxy) = behind_proxy(seed)?;
         let mut nemesis = Nemesis::begin("corruption", seed, settings, cluster)?;
         proxy.conditions.flip_one_in.store(FLIP_ONE_IN, Ordering::Relaxed);
-        while nemesis.rages() {
+        while nemesis.has_time_left() {
             nemesis.pause(PAUSE_MS);
         }
         // On a slow machine few bytes go over the wire, and few bits are flipped.
         nemesis
             .cluster
             .await_that("a replica notices a flipped bit", || nemesis.counted("connections_garbled") > 0);
-        proxy.calm();
+        proxy.end_faults();
         for _ in 0..proxy.conditions.flipped.load(Ordering::Relaxed) {
             nemesis.count("bit flipped");
         }

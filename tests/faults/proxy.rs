@@ -56,13 +56,13 @@ impl Proxy {
             let to: SocketAddr = to.parse().map_err(std::io::Error::other)?;
             listeners.push((runtime.block_on(TcpListener::bind(from))?, to));
         }
-        let carrier = Carrier { conditions: Arc::clone(&conditions), cut, seed };
+        let forwarder = Forwarder { conditions: Arc::clone(&conditions), cut, seed };
         let stopped = Arc::clone(&stop);
         let thread = std::thread::spawn(move || {
             runtime.block_on(async {
                 let mut accepting = JoinSet::new();
                 for (listener, to) in listeners {
-                    accepting.spawn(carrier.clone().serve(listener, to));
+                    accepting.spawn(forwarder.clone().serve(listener, to));
                 }
                 stopped.notified().await;
             });
@@ -76,7 +76,7 @@ impl Proxy {
     }
 
     /// Ends all faults.
-    pub fn calm(&self) {
+    pub fn end_faults(&self) {
         self.conditions.delay_ms_max.store(0, Ordering::Relaxed);
         self.conditions.flip_one_in.store(0, Ordering::Relaxed);
     }
@@ -91,13 +91,13 @@ impl Drop for Proxy {
 
 /// The state that all connections share.
 #[derive(Clone)]
-struct Carrier {
+struct Forwarder {
     conditions: Arc<Conditions>,
     cut: watch::Receiver<u64>,
     seed: u64,
 }
 
-impl Carrier {
+impl Forwarder {
     async fn serve(self, listener: TcpListener, to: SocketAddr) {
         let mut connections = JoinSet::new();
         // A listener's errors are those of single connections.

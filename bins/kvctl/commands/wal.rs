@@ -9,15 +9,14 @@ use quorate_wal::inspect::{Frames, SegmentFile, SegmentState, Verdict, frames, r
 use quorate_wal::{Error, Io, Lsn, Replay, StdIo, TailState};
 use serde_json::json;
 
-pub mod args;
 mod record;
 mod repair;
 
+use crate::cli::wal::{Payloads, Reading, WalDir, WalVerb};
 use crate::output::answer::{Answer, Ended, Screen};
 use crate::output::exit::Exit;
 use crate::output::table::{Side, Table};
 use crate::output::text::{Names, bytes, count, time};
-use args::{Payloads, Reading, WalDir, WalVerb};
 use record::{View, print_record};
 
 /// Does what `verb` asks for.

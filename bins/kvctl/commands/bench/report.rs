@@ -90,7 +90,7 @@ pub fn render(args: &Bench, run: &Run) -> Answer {
         table.row(cells);
         ops.push(op_json(name, measured, &fixed, rate));
     }
-    let text = format!("{}\n{}{}", head(args, run), table.render(), foot(args, run));
+    let text = format!("{}\n{}{}", head(args, run), table.render(), footer(args, run));
     Answer::new(run.tally.exit(), text, fields(args, run, &ops))
 }
 
@@ -132,7 +132,7 @@ fn head(args: &Bench, run: &Run) -> String {
     )
 }
 
-fn foot(args: &Bench, run: &Run) -> String {
+fn footer(args: &Bench, run: &Run) -> String {
     let outcomes: Vec<String> =
         run.tally.outcomes.iter().map(|(name, times)| format!("{name} {}", count(*times))).collect();
     let cpu = cpu_us_per_op(run)

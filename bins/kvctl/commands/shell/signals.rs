@@ -71,7 +71,7 @@ impl Background {
                 }
             });
             if let Some(signal) = signal {
-                left.tidy();
+                left.clean_up();
                 std::process::exit(128 + signal.as_raw_value());
             }
         })?;
@@ -125,7 +125,7 @@ impl Cleanup {
         })
     }
 
-    fn tidy(&self) {
+    fn clean_up(&self) {
         if let Some(folder) = &self.temporary {
             // The nodes still run: under another name they can't add to it.
             let ended = folder.with_extension("ended");

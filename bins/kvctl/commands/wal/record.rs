@@ -7,9 +7,9 @@ use quorate_types::{KeyVote, KeyspaceId, RecordRef};
 use quorate_wal::Record;
 use serde_json::{Value, json};
 
-use super::args::Payloads;
 use crate::cli::Format;
 use crate::cli::key::quoted_key;
+use crate::cli::wal::Payloads;
 use crate::output::answer::Screen;
 use crate::output::text::{Names, bytes, counted, json_bytes, quoted, time};
 
