@@ -13,6 +13,11 @@ use crate::output::answer::Screen;
 use crate::output::exit::Exit;
 use crate::output::terminal::Terminal;
 
+/// An import frees on one thread what it allocates on another, which is slow with the system's allocator.
+#[cfg(feature = "mimalloc")]
+#[global_allocator]
+static ALLOCATOR: mimalloc::MiMalloc = mimalloc::MiMalloc;
+
 fn main() -> ExitCode {
     commands::completion::answer_scripts();
     let cli = Cli::of(std::env::args_os()).unwrap_or_else(|refused| refused.exit());

@@ -1,13 +1,14 @@
 //! What the verbs share that read or write many keys: patience with failing nodes, and a window of concurrent writes.
 
-use std::collections::HashSet;
+use std::collections::{HashSet, VecDeque};
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 
 use bytes::Bytes;
+use futures_util::future::join_all;
 use quorate_client::{CausalContext, Client, ClientError, Conditional, Options, Record};
 use quorate_interchange::{Entry, Value};
-use quorate_types::{KeyspaceId, Refusal};
+use quorate_types::{KeyspaceId, Refusal, Token};
 use quorate_wire::{ExpiryRequest, RequestBody};
 use tokio::task::JoinSet;
 
@@ -15,8 +16,11 @@ use crate::output::exit::Exit;
 use crate::output::failure;
 use crate::output::text::wall_ms;
 
+/// A batch is sent when it has this many keys or bytes.
+const BATCH_KEYS_MAX: usize = 256;
+const BATCH_BYTES_MAX: usize = 1 << 20;
 /// Most keys in flight, and their most bytes, unless one alone has more.
-const IN_FLIGHT_MAX: usize = 1024;
+const IN_FLIGHT_MAX: usize = 4096;
 const IN_FLIGHT_BYTES_MAX: usize = 8 << 20;
 /// For how long a request is repeated, which is enough for a node to restart.
 const PATIENCE: Duration = Duration::from_secs(30);
@@ -85,19 +89,16 @@ impl Destination {
         let (mut patience, mut keeps_existing) = (Patience::default(), self.keeps_existing);
         loop {
             let (key, value) = (entry.key.clone(), &entry.values[0]);
-            // The rarer cases are boxed, which keeps the task of a plain put small.
             let attempt = if self.has_siblings {
-                Box::pin(self.write_siblings(entry, &mut keeps_existing)).await
+                self.write_siblings(entry, &mut keeps_existing).await
             } else if keeps_existing {
-                Box::pin(self.client.create(key, value.bytes.clone(), &self.options_of(value))).await.map(
-                    |reply| {
-                        if matches!(reply.value, Conditional::Applied { .. }) {
-                            Stored::Written
-                        } else {
-                            Stored::ExistingKept
-                        }
-                    },
-                )
+                self.client.create(key, value.bytes.clone(), &self.options_of(value)).await.map(|reply| {
+                    if matches!(reply.value, Conditional::Applied { .. }) {
+                        Stored::Written
+                    } else {
+                        Stored::ExistingKept
+                    }
+                })
             } else {
                 self.client
                     .put(key, value.bytes.clone(), &self.options_of(value))
@@ -139,34 +140,89 @@ pub struct Finished<T> {
     pub result: Result<Stored, ClientError>,
 }
 
+/// A write that has not ended.
+struct Write<T> {
+    label: T,
+    entry: Entry,
+    destination: Arc<Destination>,
+}
+
+impl<T> Write<T> {
+    fn is_plain_put(&self) -> bool {
+        !self.destination.has_siblings && !self.destination.keeps_existing
+    }
+
+    fn put(&self) -> (Bytes, Bytes, Options) {
+        let value = &self.entry.values[0];
+        (self.entry.key.clone(), value.bytes.clone(), self.destination.options_of(value))
+    }
+}
+
+/// Sends plain puts together. Those that fail, and all other writes, are then made one by one, with retries.
+async fn write_batch<T>(batch: Vec<Write<T>>) -> Vec<Finished<T>> {
+    let acknowledged = if batch.iter().all(Write::is_plain_put) {
+        batch[0].destination.client.try_puts(batch.iter().map(Write::put)).await
+    } else {
+        vec![false; batch.len()]
+    };
+    let (mut finished, mut remaining) = (Vec::with_capacity(batch.len()), Vec::new());
+    for (Write { label, entry, destination }, is_acknowledged) in batch.into_iter().zip(acknowledged) {
+        if is_acknowledged {
+            finished.push(Finished { label, entry, result: Ok(Stored::Written) });
+        } else {
+            remaining.push(async move { Finished { result: destination.write(&entry).await, label, entry } });
+        }
+    }
+    finished.extend(join_all(remaining).await);
+    finished
+}
+
 /// The writes in flight. No two have the same key, so that the later of two entries wins.
 #[derive(Default)]
 pub struct Writes<T> {
-    tasks: JoinSet<Finished<T>>,
-    keys: HashSet<Bytes>,
+    unsent: Vec<Write<T>>,
+    unsent_bytes: usize,
+    batches: JoinSet<Vec<Finished<T>>>,
+    finished: VecDeque<Finished<T>>,
+    /// The hashes of the keys of all these writes. Two keys with the same hash merely wait for each other.
+    keys: HashSet<Token>,
     bytes: usize,
 }
 
-impl<T: Send + 'static> Writes<T> {
+impl<T: Send + Sync + 'static> Writes<T> {
     /// Waits for a write that must end before that of `entry` starts. `None`: it may start now.
     pub async fn make_room(&mut self, entry: &Entry) -> Option<Finished<T>> {
-        let is_full = self.tasks.len() >= IN_FLIGHT_MAX || self.bytes >= IN_FLIGHT_BYTES_MAX;
-        if is_full || self.keys.contains(&entry.key) { self.next().await } else { None }
+        let is_full = self.keys.len() >= IN_FLIGHT_MAX || self.bytes >= IN_FLIGHT_BYTES_MAX;
+        if is_full || self.keys.contains(&Token::of(&entry.key, 0)) { self.next().await } else { None }
     }
 
-    /// Starts to write an entry that has at least one value.
+    /// Starts to write an entry that has at least one value. It is sent when its batch is full, or when the caller waits.
     pub fn start(&mut self, destination: &Arc<Destination>, label: T, entry: Entry) {
-        self.keys.insert(entry.key.clone());
+        self.keys.insert(Token::of(&entry.key, 0));
         self.bytes += entry.bytes();
-        let destination = Arc::clone(destination);
-        self.tasks.spawn(async move { Finished { result: destination.write(&entry).await, label, entry } });
+        self.unsent_bytes += entry.bytes();
+        self.unsent.push(Write { label, entry, destination: Arc::clone(destination) });
+        if self.unsent.len() >= BATCH_KEYS_MAX || self.unsent_bytes >= BATCH_BYTES_MAX {
+            self.send();
+        }
+    }
+
+    fn send(&mut self) {
+        if !self.unsent.is_empty() {
+            self.batches.spawn(write_batch(self.unsent.split_off(0)));
+            self.unsent_bytes = 0;
+        }
     }
 
     /// Waits for any write. `None`: all have ended. It is safe to cancel.
     pub async fn next(&mut self) -> Option<Finished<T>> {
-        let finished =
-            self.tasks.join_next().await?.unwrap_or_else(|task| std::panic::resume_unwind(task.into_panic()));
-        self.keys.remove(&finished.entry.key);
+        if self.finished.is_empty() {
+            self.send();
+            let batch = self.batches.join_next().await?;
+            self.finished = batch.unwrap_or_else(|task| std::panic::resume_unwind(task.into_panic())).into();
+        }
+        let finished = self.finished.pop_front()?;
+        self.keys.remove(&Token::of(&finished.entry.key, 0));
         self.bytes -= finished.entry.bytes();
         Some(finished)
     }

@@ -106,7 +106,9 @@ impl Importer<'_> {
             tokio::select! {
                 biased;
                 Some(batch) = batches.recv() => {
-                    self.on_events(batch.events, screen).await?;
+                    let handled = self.on_events(batch.events, screen).await;
+                    self.duplicates.count_added();
+                    handled?;
                     progress.show(self.counts.imported + self.counts.existing, batch.part);
                 }
                 Some(finished) = self.writes.next() => self.on_finished(finished)?,

@@ -110,16 +110,20 @@ impl Connection {
         } else {
             None
         };
+        self.submit(request, until)?.await.map_err(CallError::Lost)
+    }
+
+    /// Sends `request` regardless of the limits of concurrent requests.
+    pub(crate) fn submit(&self, request: &mut Request, until: Instant) -> Result<Answer<'_>, CallError> {
         let submitted = self.shared.pipeline().submit(request, until + ANSWER_GRACE);
         let (id, frame) = submitted.map_err(|error| match error {
             SubmitError::Ended => CallError::Lost(Lost::Unsent),
             SubmitError::Unencodable(error) => CallError::Unencodable(error),
         })?;
-        let answer = Answer { shared: &self.shared, id: Some(id) };
         if frame == Frame::New {
             self.shared.wake.notify_one();
         }
-        answer.await.map_err(CallError::Lost)
+        Ok(Answer { shared: &self.shared, id: Some(id) })
     }
 
     async fn permits<'a>(
@@ -166,7 +170,7 @@ fn payload_bytes(body: &RequestBody) -> usize {
 }
 
 /// Waits for a response. Dropping it abandons the request.
-struct Answer<'a> {
+pub(crate) struct Answer<'a> {
     shared: &'a Shared,
     id: Option<RequestId>,
 }

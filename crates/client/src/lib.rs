@@ -77,6 +77,7 @@
 
 mod admin;
 mod atomic;
+mod batch;
 mod call;
 mod causal;
 mod client;

@@ -144,10 +144,11 @@ pub(crate) struct LineCounter {
 
 impl LineCounter {
     pub(crate) fn advance(&mut self, bytes: &[u8]) {
-        for &byte in bytes {
-            self.ended += u64::from(byte == b'\r' || (byte == b'\n' && self.last_byte != b'\r'));
-            self.last_byte = byte;
+        for at in memchr::memchr2_iter(b'\n', b'\r', bytes) {
+            let previous = bytes[..at].last().unwrap_or(&self.last_byte);
+            self.ended += u64::from([*previous, bytes[at]] != *b"\r\n");
         }
+        self.last_byte = bytes.last().copied().unwrap_or(self.last_byte);
     }
 
     /// Consumes the bytes that match, and returns the first that does not.

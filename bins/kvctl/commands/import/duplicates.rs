@@ -13,17 +13,35 @@ pub(super) struct Duplicates {
     hasher: RandomState,
     /// Zero marks a free slot.
     slots: Vec<u32>,
+    /// The hashes of the keys that are not counted yet.
+    added: Vec<u64>,
     distinct: usize,
     count: u64,
 }
 
 impl Duplicates {
     pub(super) fn new() -> Duplicates {
-        Duplicates { hasher: RandomState::new(), slots: vec![0; SLOTS], distinct: 0, count: 0 }
+        Duplicates {
+            hasher: RandomState::new(),
+            slots: vec![0; SLOTS],
+            added: Vec::new(),
+            distinct: 0,
+            count: 0,
+        }
     }
 
     pub(super) fn add(&mut self, key: &[u8]) {
-        let hash = self.hasher.hash_one(key);
+        self.added.push(self.hasher.hash_one(key));
+    }
+
+    /// Counts the keys that were added. Nearly every lookup misses the processor's cache, and in one loop these misses overlap.
+    pub(super) fn count_added(&mut self) {
+        while let Some(hash) = self.added.pop() {
+            self.insert(hash);
+        }
+    }
+
+    fn insert(&mut self, hash: u64) {
         let (mut at, mark) = ((hash >> 32) as usize % SLOTS, (hash as u32).max(1));
         while ![0, mark].contains(&self.slots[at]) {
             at = (at + 1) % SLOTS;

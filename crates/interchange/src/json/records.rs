@@ -46,7 +46,7 @@ impl<R: BufRead> Records<R> {
         if matches!(self.layout, Layout::Indented | Layout::Array) {
             self.take_value(0)?;
         } else {
-            self.take_until(|byte| byte == b'\n' || byte == b'\r')?;
+            self.take_until(|bytes| memchr::memchr2(b'\n', b'\r', bytes))?;
             if self.layout == Layout::Unknown && self.record.trim_ascii() == b"{" {
                 self.layout = Layout::Indented;
                 self.take_value(1)?;
@@ -63,25 +63,26 @@ impl<R: BufRead> Records<R> {
     /// Takes the rest of a value of which `depth` brackets are open, and at least one byte.
     fn take_value(&mut self, mut depth: u32) -> io::Result<()> {
         let (mut is_first, mut in_string, mut is_escaped) = (true, false, false);
-        self.take_until(|byte| {
+        let mut is_end = |byte: &u8| {
             let may_end = !std::mem::take(&mut is_first) && depth == 0;
             match byte {
                 _ if is_escaped => is_escaped = false,
                 b'"' => in_string = !in_string,
-                _ if in_string => is_escaped = byte == b'\\',
+                _ if in_string => is_escaped = *byte == b'\\',
                 b',' | b']' | b'{' if may_end => return true,
                 b'{' | b'[' => depth += 1,
                 b'}' | b']' => depth = depth.saturating_sub(1),
                 _ => {}
             }
             false
-        })
+        };
+        self.take_until(|bytes| bytes.iter().position(&mut is_end))
     }
 
-    fn take_until(&mut self, mut is_end: impl FnMut(u8) -> bool) -> io::Result<()> {
+    fn take_until(&mut self, mut find_end: impl FnMut(&[u8]) -> Option<usize>) -> io::Result<()> {
         loop {
             let bytes = self.input.fill_buf()?;
-            let end = bytes.iter().position(|byte| is_end(*byte));
+            let end = find_end(bytes);
             let count = end.unwrap_or(bytes.len());
             if self.record.len() + count > RECORD_BYTES_MAX {
                 return Err(record_too_long(self.lines.line()));
