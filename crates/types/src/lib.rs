@@ -29,6 +29,7 @@
 
 mod causal;
 mod clock;
+pub mod collection;
 pub mod failpoints;
 mod ident;
 mod key;
