@@ -121,6 +121,8 @@ impl sealed::Body for PeerMessage {
             PeerMessage::Inventory(inventory) => out.put(inventory),
             PeerMessage::Room(room) => out.put(room),
             PeerMessage::Reasons(names) => out.put(names),
+            PeerMessage::Broadcast { id, request } => out.put(&(id, request)),
+            PeerMessage::BroadcastReply { id, reply } => out.put(&(id, reply)),
             PeerMessage::Compare(compare) => out.put(compare),
             PeerMessage::Compared { id, result } => out.put(&(id, result)),
             PeerMessage::Outline(request) => out.put(request),

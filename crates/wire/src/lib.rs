@@ -54,6 +54,7 @@
 
 mod admin;
 mod admin_reply;
+mod broadcast;
 mod change;
 mod decode;
 mod dots;
@@ -86,6 +87,7 @@ pub use admin::{Admin, Change, NodeSettings};
 pub use admin_reply::{
     AdminReply, ChangeRefused, ChangeRefusedKind, ChangeReport, ClusterReport, GossipRow, MemberMoves, Moves,
 };
+pub use broadcast::{Broadcast, BroadcastReply, ChannelKind, ChannelRequest};
 pub use change::{
     BitField, Changed, Command, CommandError, CommandResult, Condition, ExpiryCondition, Overflow,
 };

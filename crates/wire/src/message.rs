@@ -70,6 +70,7 @@ kinds! {
     Inventory = 49,
     Room = 50,
     Reasons = 52,
+    Broadcast = 54, BroadcastReply = 55,
 }
 
 impl Kind {

@@ -12,8 +12,9 @@ use bytes::Bytes;
 use quorate_types::{KeyspaceId, PageStart, PartitionId, Refusal, Timestamp, TruncationMark};
 
 use crate::{
-    Acks, Compare, Difference, DotRequest, FullIf, Gossip, Inventory, IssuedDot, OutlineRequest, Outlined,
-    PageResult, Promise, Proposal, ReadResult, Room, TopologyMessage, Traced, Vote, WriteBatch,
+    Acks, Broadcast, BroadcastReply, Compare, Difference, DotRequest, FullIf, Gossip, Inventory, IssuedDot,
+    OutlineRequest, Outlined, PageResult, Promise, Proposal, ReadResult, Room, TopologyMessage, Traced, Vote,
+    WriteBatch,
 };
 
 /// One message between two nodes.
@@ -151,6 +152,20 @@ pub enum PeerMessage {
     /// The names of the sender's own reasons for attention, for the dashboard of the receiver. Sent each second while there
     /// are any, from [`PROTOCOL_ORDER`](crate::PROTOCOL_ORDER) on.
     Reasons(Vec<String>),
+    /// A request to the whole node, sent by the dialler on one link. Needs [`PROTOCOL_ORDER`](crate::PROTOCOL_ORDER).
+    Broadcast {
+        /// The id of the request.
+        id: u64,
+        /// The request.
+        request: Box<Broadcast>,
+    },
+    /// The reply to a `Broadcast`.
+    BroadcastReply {
+        /// The id of the request.
+        id: u64,
+        /// The answer of the node.
+        reply: Box<BroadcastReply>,
+    },
     /// Asks for a promise, or to accept.
     Propose {
         /// The id of the request.

@@ -82,6 +82,8 @@ impl<'a> Body<'a> {
             Kind::Inventory => self.inventory(),
             Kind::Room => self.take().map(PeerMessage::Room),
             Kind::Reasons => self.take().map(PeerMessage::Reasons),
+            Kind::Broadcast => self.take().map(|(id, request)| PeerMessage::Broadcast { id, request }),
+            Kind::BroadcastReply => self.take().map(|(id, reply)| PeerMessage::BroadcastReply { id, reply }),
             Kind::Compare => self.compare(),
             Kind::Compared => self.take().map(|(id, result)| PeerMessage::Compared { id, result }),
             Kind::Outline => self.outline(),

@@ -15,6 +15,7 @@ use quorate_wire::{
 };
 
 mod admin;
+mod broadcast;
 mod changes;
 mod health;
 mod repair;
@@ -90,6 +91,7 @@ pub fn all() -> Vec<(String, Message)> {
     add("order", order().into_iter().map(Message::Peer).collect());
     add("room", room::all());
     add("health", health::all());
+    add("broadcast", broadcast::all());
     named
 }
 
