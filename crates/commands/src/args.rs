@@ -12,6 +12,12 @@ pub fn wrong_arity(name: &str) -> String {
     format!("ERR wrong number of arguments for '{name}' command")
 }
 
+/// The reply to something that Redis would do and Quorate does not. Its code is not `ERR`, which some libraries turn into a
+/// return value that applications ignore.
+pub fn unsupported(what: &str, why: &str) -> String {
+    format!("UNSUPPORTED {what} is not offered: {why}.")
+}
+
 /// Start and end of an argument, relative to the command's first byte.
 pub type Span = (u32, u32);
 

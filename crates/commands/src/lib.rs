@@ -41,7 +41,7 @@ mod strings;
 mod table;
 
 pub use apply::is_unconditional;
-pub use args::{Args, NOT_A_NUMBER, OwnedArgs, SYNTAX_ERROR, Span, integer, wrong_arity};
+pub use args::{Args, NOT_A_NUMBER, OwnedArgs, SYNTAX_ERROR, Span, integer, unsupported, wrong_arity};
 pub use expiry::expiry_option;
 pub use reply::Reply;
 pub use spec::{Access, Group, Keys, Spec};

@@ -70,7 +70,7 @@ fn unsupported(call: &mut Call<'_>, args: &Args<'_>) -> Handled {
             call.context.session.has_refused_watch = args.is(0, "WATCH");
         }
         let name = args.text(0).to_uppercase();
-        return Err(format!("ERR {name} is not offered: {}.", why.text()));
+        return Err(quorate_commands::unsupported(&name, why.text()));
     }
     let mut beginning = String::new();
     for at in 1..args.len() {

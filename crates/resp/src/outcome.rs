@@ -9,7 +9,7 @@
 //! | `NORESULT` | a change was applied, but its result is not known |
 //! | `READTIMEOUT` | too few replicas answered; nothing was changed |
 //! | `MISCONF` | disk full or log failure; nothing was written |
-//! | `ERR` | the same command will be refused again; nothing was changed |
+//! | `UNSUPPORTED` | the same command will be refused again; nothing was changed |
 
 use quorate_types::{ReadOutcome, Refusal, WriteOutcome};
 use quorate_wire::{PageOutcome, ResponseBody};
@@ -69,7 +69,7 @@ fn refused(refusal: &Refusal) -> String {
         full if full.is_memory_full() => format!("OOM {full}: nothing was written"),
         behind if *behind == Refusal::behind_session() => format!("READTIMEOUT {behind}"),
         many if many.is_too_many_siblings() => {
-            format!("ERR {many}. KV.GET key META returns the context, KV.PUT takes it as CONTEXT")
+            format!("UNSUPPORTED {many}. KV.GET key META returns the context, KV.PUT takes it as CONTEXT")
         }
         Refusal::Overloaded { .. }
         | Refusal::DeadlinePassed
@@ -79,7 +79,7 @@ fn refused(refusal: &Refusal) -> String {
         }
         Refusal::LogFailed => format!("MISCONF {refusal}"),
         Refusal::ValueTooLarge { bytes_max, .. } => {
-            format!("ERR value is too large (limit {bytes_max}): {refusal}")
+            format!("UNSUPPORTED value is too large (limit {bytes_max}): {refusal}")
         }
         Refusal::Denied { .. } => format!("NOPERM {refusal}"),
         Refusal::Unsupported { what } if what.contains(UNTIL_UPGRADED) => {
@@ -89,7 +89,7 @@ fn refused(refusal: &Refusal) -> String {
         | Refusal::KeyLength { .. }
         | Refusal::LevelUnmeetable { .. }
         | Refusal::Unsupported { .. }
-        | Refusal::Protected => format!("ERR {refusal}: nothing was changed"),
+        | Refusal::Protected => format!("UNSUPPORTED {refusal}: nothing was changed"),
         // Their texts end with the state of the data.
         Refusal::NewestUnknown { .. } | Refusal::ClockBehind { .. } | Refusal::ClockAhead { .. } => {
             format!("TRYAGAIN {refusal}")
@@ -105,7 +105,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn only_a_refusal_that_needs_another_command_has_the_code_err() {
+    fn only_a_refusal_that_needs_another_command_has_the_code_unsupported() {
         let (version, text) = (Version::new(Timestamp(1), NodeId(1)), str::to_owned);
         let upgrade = "compare-and-set until all nodes have run this release together; start or upgrade n2";
         let passing = vec![
@@ -146,7 +146,7 @@ mod tests {
             ("MISCONF", vec![Refusal::LogFailed, Refusal::disk_full()]),
             ("OOM", vec![Refusal::memory_full()]),
             ("NOPERM", vec![Refusal::Denied { user: text("app"), missing: text("write") }]),
-            ("ERR", lasting),
+            ("UNSUPPORTED", lasting),
         ] {
             for refusal in refusals {
                 assert_eq!(refused(&refusal).split(' ').next(), Some(code), "{refusal:?}");

@@ -123,7 +123,7 @@ fn unsupported_commands_are_refused_with_a_reason() {
     let mut client = TestClient::new();
     for said in ["MSETNX a 1 b 2", "RENAME a b", "RENAMENX a b", "COPY a b", "BITOP NOT a b"] {
         let reply = client.call(said);
-        assert!(reply.starts_with("-ERR ") && reply.contains("MULTI per key"), "{said}: {reply}");
+        assert!(reply.starts_with("-UNSUPPORTED ") && reply.contains("MULTI per key"), "{said}: {reply}");
     }
     for said in ["BITPOS k 1", "LCS a b", "DIGEST k"] {
         assert!(client.call(said).contains("GET and process it in the client"), "{said}");
@@ -321,7 +321,7 @@ fn invalid_input_is_a_protocol_error() {
     {
         let mut client = TestClient::new();
         client.sends(Bytes::copy_from_slice(garbage));
-        assert!(client.output().starts_with("-ERR "), "{:?}", client.output());
+        assert!(client.output().starts_with("-UNSUPPORTED "), "{:?}", client.output());
     }
 }
 

@@ -1,7 +1,7 @@
 //! `ACL` shows the users in the terms of Redis, with their rights in the keyspace of the listener. It shows no hash.
 
 use quorate_auth::{Rights, User};
-use quorate_commands::{Args, wrong_arity};
+use quorate_commands::{Args, unsupported, wrong_arity};
 
 use crate::call::{Call, Handled};
 use crate::context::Context;
@@ -35,7 +35,7 @@ pub(super) fn list(call: &mut Call<'_>, _: &Args<'_>) -> Handled {
 pub(super) fn refused(args: &Args<'_>) -> Handled {
     let name = args.text(1).to_uppercase();
     let why = "users are in the file of [auth] users_file on each node. Use `kvctl user`; refusals are in the audit log";
-    Err(format!("ERR ACL {name} is not offered: {why}."))
+    Err(unsupported(&format!("ACL {name}"), why))
 }
 
 fn reply_for_each_user(call: &mut Call<'_>, text: impl Fn(&Context, &User) -> String) -> Handled {

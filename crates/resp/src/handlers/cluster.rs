@@ -1,6 +1,6 @@
 //! `CLUSTER`, if it is enabled by `resp.cluster`.
 
-use quorate_commands::Args;
+use quorate_commands::{Args, unsupported};
 
 use crate::call::{Call, Handled};
 use crate::cluster::{ClusterMap, ClusterView, slot};
@@ -34,5 +34,5 @@ pub(super) fn refused(call: &mut Call<'_>, args: &Args<'_>) -> Handled {
     let name = args.text(1).to_uppercase();
     let why = "slots only distribute clients over the nodes and do not place keys. Use SCAN to iterate over keys, KV.EXPLAIN \
                for the replicas of a key, and kvctl to manage nodes";
-    Err(format!("ERR CLUSTER {name} is not offered: {why}."))
+    Err(unsupported(&format!("CLUSTER {name}"), why))
 }

@@ -155,7 +155,7 @@ fn a_value_of_a_megabyte_comes_and_goes_in_pieces_and_a_larger_one_is_refused_by
     client.expect("+OK\r\n");
     client.assert_reply("GET k", &format!("${}\r\n{value}\r\n", value.len()));
     client.send(format!("*3\r\n$3\r\nSET\r\n$1\r\nk\r\n${}\r\n{value}v\r\n", value.len() + 1).as_bytes());
-    client.expect("-ERR value is too large (limit 1048576)");
+    client.expect("-UNSUPPORTED value is too large (limit 1048576)");
 }
 
 #[test]

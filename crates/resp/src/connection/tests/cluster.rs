@@ -68,7 +68,7 @@ fn a_listener_with_cluster_support_serves_plain_clients_too() {
     assert!(
         client
             .call("CLUSTER COUNTKEYSINSLOT 1")
-            .starts_with("-ERR CLUSTER COUNTKEYSINSLOT is not offered: slots only")
+            .starts_with("-UNSUPPORTED CLUSTER COUNTKEYSINSLOT is not offered: slots only")
     );
     assert_eq!(client.call("CLUSTER FOO"), "-ERR unknown subcommand 'FOO'. Try CLUSTER HELP.\r\n");
 }
