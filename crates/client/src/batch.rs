@@ -21,22 +21,22 @@ impl Client {
         let usable: Vec<_> = routing.nodes().iter().filter(|node| !node.is_in_backoff(now)).collect();
         let connections: Vec<_> = usable.iter().map(|node| node.open_connection()).collect();
         let send = |(key, value, options): (Bytes, Bytes, Options)| {
-            let keyspace = keyspace(&options);
+            let Options { level, expiry, version, deadline, .. } = options;
+            let body = RequestBody::Put { keyspace: keyspace(&options), key, value, level, expiry, version };
             let node = match options.coordinator {
                 Some(number) => routing.node(number)?,
-                None => routing.pick(routing.target_of(keyspace, &key), 0, |node| {
+                None => routing.pick(routing.target_of(&body), 0, |node| {
                     usable.iter().any(|other| other.index == node.index)
                 })?,
             };
             let connection =
                 connections[usable.iter().position(|other| Arc::ptr_eq(other, node))?].as_ref()?;
-            let Options { level, expiry, version, deadline, .. } = options;
             let deadline = deadline.unwrap_or(self.inner.config().deadline);
             let mut request = Request {
                 number: 0,
                 time_left_ms: u32::try_from(deadline.as_millis()).unwrap_or(u32::MAX).max(1),
                 want_receipt: false,
-                body: RequestBody::Put { keyspace, key, value, level, expiry, version },
+                body,
             };
             Some((node, connection.submit(&mut request, now + deadline).ok()?))
         };
