@@ -18,6 +18,7 @@ use crate::context::Context;
 use crate::outcome::JobResult;
 use crate::peers::Peers;
 use crate::replica::LocalReplica;
+use crate::timers::earliest;
 use crate::topology::ShardTopology;
 
 /// A background job. Each call must be short, because requests wait meanwhile.
@@ -66,8 +67,7 @@ macro_rules! jobs {
 
             pub(crate) fn next_timer(&self, topology: &ShardTopology, peers: &Peers, replica: &LocalReplica) -> Option<Mono> {
                 let runs = |schedule| schedule != Schedule::WhenLoaded || !replica.store().is_loading();
-                let timers = [$(self.$name.next_timer(topology, peers, replica).filter(|_| runs(Schedule::$schedule))),+];
-                timers.into_iter().flatten().min()
+                earliest(&[$(self.$name.next_timer(topology, peers, replica).filter(|_| runs(Schedule::$schedule))),+])
             }
 
             pub(crate) fn on_result(&mut self, cx: &mut Context, replica: &mut LocalReplica, result: &JobResult) {

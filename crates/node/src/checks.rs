@@ -1,9 +1,7 @@
 //! Checks and refusals that apply to the requests of clients and of peers alike.
 
-use std::time::Duration;
-
 use quorate_types::limits::KEY_BYTES_MAX;
-use quorate_types::{Mono, Record, Refusal};
+use quorate_types::{Record, Refusal};
 
 use crate::config::ShardConfig;
 
@@ -29,12 +27,6 @@ pub(crate) fn overloaded(limit: &str) -> Refusal {
 /// The request was sent to the wrong shard. Not `NotReplica`: that would discard a hint.
 pub(crate) fn wrong_shard() -> Refusal {
     Refusal::Unsupported { what: "the partition belongs to another shard of this node".to_owned() }
-}
-
-/// Milliseconds until `deadline`, rounded up: the time that the other side may still use.
-pub(crate) fn time_left_ms(now: Mono, deadline: Mono) -> u32 {
-    let left: Duration = deadline.since(now);
-    u32::try_from(left.as_nanos().div_ceil(1_000_000)).unwrap_or(u32::MAX)
 }
 
 /// Whether `record` has a client's value. A deletion of siblings has only its context.

@@ -41,6 +41,7 @@ use crate::cross_shard::{ActiveTopology, Progress};
 use crate::effects::{Effects, TopologyState};
 use crate::event::{LinkId, LinkPeer};
 use crate::replica::LocalReplica;
+use crate::timers::earliest;
 
 /// The least time between two reports to a peer.
 const REPORT_EVERY: Duration = Duration::from_millis(250);
@@ -124,13 +125,12 @@ impl AgreementDriver {
 
     fn next_timer(&self) -> Option<Mono> {
         let wait = if let LinkWait::Until(end) = self.wait { Some(end) } else { None };
-        let timers = [
+        earliest(&[
             self.has_changed.then_some(Mono(0)),
             self.backoff.propose_at,
             wait,
             self.requests.next_deadline(),
-        ];
-        timers.into_iter().flatten().min()
+        ])
     }
 
     /// The attempts to decide the next epoch.
@@ -467,7 +467,7 @@ impl Cluster {
         let slack = config.membership.gossip_every / 2;
         let gossip =
             (agreement.active.members().len() > 1).then(|| agreement.gossip.table.next_round() + slack);
-        agreement.next_timer().into_iter().chain(gossip).min()
+        earliest(&[agreement.next_timer(), gossip])
     }
 }
 

@@ -95,6 +95,7 @@ mod shard;
 mod slow;
 mod span;
 mod status;
+mod timers;
 mod topology;
 mod waiter;
 

@@ -57,7 +57,6 @@ impl Deferred {
     }
 
     /// Returns the event if it can be handled now, and keeps it otherwise.
-    #[cold]
     pub(crate) fn admit(&mut self, cx: &Context, replica: &mut LocalReplica, event: Event) -> Option<Event> {
         match needs(cx.topology, &event) {
             Some(Needs::Partition(partition)) if !load(replica, &[partition]) => {

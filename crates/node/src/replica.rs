@@ -205,11 +205,11 @@ impl LocalReplica {
         self.log.fail()
     }
 
-    /// Whether durable entries may be waiting to be applied. Prefetches the places of the next [`READ_AHEAD`] of them.
+    /// Whether durable entries may be waiting to be applied. If there are several, prefetches the next [`READ_AHEAD`].
     #[inline]
     pub(crate) fn prefetch_durable(&self) -> bool {
         let may_apply = self.log.has_durable() && !matches!(self.stall, Some(Stall::Value(_)));
-        if may_apply {
+        if may_apply && self.log.len() > 1 {
             self.store.read_ahead(self.log.places_ahead(READ_AHEAD));
         }
         may_apply
@@ -223,19 +223,18 @@ impl LocalReplica {
     /// Applies the next durable entry. Every record of the log enters the store here, in the order of the log.
     #[inline]
     pub(crate) fn apply_next(&mut self, cx: &mut Context) -> Applied {
-        if self.store.needs_checkpoint() && self.log.has_durable() {
+        let Some(entry) = self.log.peek_durable() else { return Applied::Nothing };
+        if self.store.needs_checkpoint() {
             self.stall = Some(Stall::Checkpoint);
             return Applied::Nothing;
         }
-        let Some(entry) = self.log.next_durable() else { return Applied::Nothing };
         let merged =
             entry.record().map(|(of, record)| self.store.apply(of.keyspace, of.token, &of.key, record));
         if let Some(Access::Pending(ticket)) = merged {
-            self.log.put_back(entry);
             self.stall = Some(Stall::Value(ticket));
             return Applied::Nothing;
         }
-        match entry {
+        match self.log.next_durable().expect("it was durable above") {
             Entry::Mutation(mutation) => {
                 cx.counters.applied += 1;
                 cx.counters.applied_changed +=

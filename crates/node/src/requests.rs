@@ -43,6 +43,7 @@ use crate::context::Context;
 use crate::outcome::Outcome;
 use crate::replica::LocalReplica;
 use crate::slow::WaitedFor;
+use crate::timers::earliest;
 
 /// A write, and what decides its version and its expiry.
 #[derive(Debug)]
@@ -310,7 +311,7 @@ impl Requests {
 
     pub(crate) fn next_timer(&self) -> Option<Mono> {
         let dots = self.siblings.unanswered.first().map(|_| Mono(0));
-        [self.coordinator.next_timer(), self.truncations.next_timer(), dots].into_iter().flatten().min()
+        earliest(&[self.coordinator.next_timer(), self.truncations.next_timer(), dots])
     }
 
     /// Whether no request is in flight.

@@ -39,6 +39,7 @@ use crate::peers::outbound::Settled;
 use crate::replica::LocalReplica;
 use crate::report::Report;
 use crate::requests::Requests;
+use crate::timers::earliest;
 use crate::topology::ShardTopology;
 use crate::waiter::{ReadKind, Waiter};
 
@@ -140,11 +141,16 @@ impl Shard {
     pub fn on_event(&mut self, now: Now, event: Event, out: &mut Effects) {
         let now = self.shared.observe_time(now);
         mutant!(HintsForgottenAtStart if matches!(event, Event::HintsFound { .. }) => return);
-        if !self.replica.store().is_loading() {
+        if self.replica.store().is_loading() {
+            self.handle_if_loaded(now, event, out);
+        } else {
             self.handle(now, event, out);
-        } else if let Some(event) =
-            self.deferred.admit(&self.shared.context(now, out), &mut self.replica, event)
-        {
+        }
+    }
+
+    #[cold]
+    fn handle_if_loaded(&mut self, now: Now, event: Event, out: &mut Effects) {
+        if let Some(event) = self.deferred.admit(&self.shared.context(now, out), &mut self.replica, event) {
             self.handle(now, event, out);
         }
     }
@@ -244,7 +250,7 @@ impl Shard {
 
     /// When an [`Event::Tick`] is due if nothing else happens; `None`: never.
     pub fn next_timer(&self) -> Option<Mono> {
-        let timers = [
+        earliest(&[
             self.requests.next_timer(),
             self.shared.peers.detector().next_timer(),
             self.cluster.next_timer(&self.shared.config),
@@ -253,8 +259,7 @@ impl Shard {
             self.replica.next_timer(),
             // Only housekeeping expires sessions: an earlier tick would do nothing.
             self.requests.sessions().next_timer().map(|at| at.max(self.housekeeping_due)),
-        ];
-        timers.into_iter().flatten().min()
+        ])
     }
 
     /// Runs timers that need a precision of only half a ping interval.

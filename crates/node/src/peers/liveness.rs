@@ -49,7 +49,7 @@ pub(crate) struct FailureDetector {
     known: BTreeMap<NodeId, Peer>,
     links: BTreeMap<LinkId, LinkState>,
     changes: Vec<PeerChange>,
-    last_turn: Option<Mono>,
+    last_tick: Option<Mono>,
     ping_due: Mono,
     /// Most nodes' wall clocks showed this or less at our running time 0; `None` until enough peers reported theirs.
     most_at_start_ms: Option<i64>,
@@ -79,7 +79,7 @@ impl FailureDetector {
             known: BTreeMap::new(),
             links: BTreeMap::new(),
             changes: Vec::new(),
-            last_turn: None,
+            last_tick: None,
             ping_due: Mono(0),
             most_at_start_ms: None,
             least_at_start_us: Vec::new(),
@@ -114,14 +114,17 @@ impl FailureDetector {
 
     /// Must be called first with the `now` of each event: time in which this process did not run is not a peer's silence.
     pub(crate) fn on_time(&mut self, now: Mono) {
-        let gap = self.last_turn.map_or(Duration::ZERO, |last| now.since(last));
+        if self.last_tick == Some(now) {
+            return;
+        }
+        let gap = self.last_tick.map_or(Duration::ZERO, |last| now.since(last));
         if gap > self.config.ping_every * 2 {
             for state in self.links.values_mut() {
                 state.last_received =
                     (state.last_received + gap.saturating_sub(self.config.ping_every)).min(now);
             }
         }
-        self.last_turn = Some(now.max(self.last_turn.unwrap_or(now)));
+        self.last_tick = Some(now.max(self.last_tick.unwrap_or(now)));
     }
 
     pub(crate) fn on_outbound_up(&mut self, now: Mono, link: LinkId, peer: LinkPeer) {

@@ -195,11 +195,9 @@ impl LogQueue {
         self.first <= self.durable
     }
 
-    /// The entry that was just handed out could not be applied: it is the next one again.
-    pub(crate) fn put_back(&mut self, entry: Entry) {
-        self.first -= 1;
-        self.bytes += entry.bytes();
-        self.entries.push_front(entry);
+    /// The entry that [`LogQueue::next_durable`] would remove.
+    pub(crate) fn peek_durable(&self) -> Option<&Entry> {
+        self.entries.front().filter(|_| self.has_durable())
     }
 
     /// The log failed. Returns who waited for its records.

@@ -71,9 +71,8 @@ pub(super) struct Votes {
 
 impl LocalReplica {
     /// A peer's [`PeerMessage::Propose`].
-    pub(crate) fn on_propose(&mut self, cx: &mut Context, link: LinkId, message: PeerMessage) {
+    pub(crate) fn on_propose(&mut self, cx: &mut Context, link: LinkId, peer: NodeId, message: PeerMessage) {
         let PeerMessage::Propose { id, tag, proposal, time_left_ms } = message else { return };
-        let Some(peer) = cx.peers.links().inbound_peer(link) else { return };
         let (token, reply) = (cx.topology.ring().token(&proposal.key), ReplyTo::Link(link, id));
         let bytes = value_bytes(proposal.accept.as_ref().and_then(|accept| accept.record.as_ref()));
         let checked = check_key(proposal.key.len())

@@ -92,6 +92,7 @@ impl Report {
         self.traces.get(&(origin.connection, origin.number)).copied()
     }
 
+    #[inline]
     pub(super) fn forget_trace(&mut self, origin: Origin) {
         if !self.traces.is_empty() {
             self.traces.remove(&(origin.connection, origin.number));

@@ -13,7 +13,6 @@ use quorate_wire::{
 use super::Requests;
 use super::read_first::is_internal;
 use crate::background::hints::Hints;
-use crate::checks::time_left_ms;
 use crate::context::Context;
 use crate::outcome::JobResult;
 use crate::peers::RemoteRead;
@@ -21,6 +20,7 @@ use crate::replica::LocalReplica;
 use crate::replica::reads::{LocalPage, LocalRead};
 use crate::report::traces::SpanKey;
 use crate::span::{Span, SpanKind};
+use crate::timers::time_left_ms;
 use crate::waiter::{Mutation, PendingRead, ReadKind, ReplyTo, Waiter};
 
 impl Requests {
@@ -103,6 +103,7 @@ impl Requests {
         }
     }
 
+    #[inline(never)]
     pub(crate) fn apply_change_effect(
         &mut self,
         cx: &mut Context,
@@ -181,10 +182,10 @@ impl Requests {
         cx.report.send_response(origin, response, cx.out);
     }
 
-    /// Exchanges the empty `effects` for those that the coordinator has asked for.
+    /// Exchanges an `empty` buffer for the effects that the coordinator has asked for.
     #[inline]
-    pub(crate) fn take_effects(&mut self, effects: &mut Vec<Effect>) {
-        std::mem::swap(&mut self.effects, effects);
+    pub(crate) fn take_effects(&mut self, empty: Vec<Effect>) -> Vec<Effect> {
+        std::mem::replace(&mut self.effects, empty)
     }
 
     #[inline]

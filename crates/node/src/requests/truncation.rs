@@ -24,13 +24,14 @@ use super::Requests;
 use super::stamping::ParkedWrite;
 use super::truncation_tasks::query::Query;
 use super::truncation_tasks::{Task, Unstamped};
-use crate::checks::{overloaded, time_left_ms};
+use crate::checks::overloaded;
 use crate::config::ShardConfig;
 use crate::context::Context;
 use crate::event::{LinkId, LinkPeer};
 use crate::replica::LocalReplica;
 use crate::replica::truncation::Missed;
 use crate::slow::WaitedFor;
+use crate::timers::time_left_ms;
 
 /// A client's truncation request.
 #[derive(Debug)]

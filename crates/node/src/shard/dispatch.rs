@@ -18,18 +18,12 @@ use crate::waiter::{ReadKind, Waiter};
 
 impl Shard {
     /// Dispatches outcomes and the coordinator's effects, and those that follow from them, until there are none.
+    #[inline]
     pub(super) fn dispatch_effects(&mut self, now: Now, out: &mut Effects) {
         loop {
             self.dispatch_outcomes(now, out);
             if self.requests.has_effects() {
-                let mut effects = std::mem::take(&mut self.effects);
-                self.requests.take_effects(&mut effects);
-                for effect in effects.drain(..) {
-                    let cx = &mut self.shared.context(now, out);
-                    self.requests.apply_effect(cx, &mut self.replica, &self.jobs.hints, effect);
-                    self.dispatch_outcomes(now, out);
-                }
-                self.effects = effects;
+                self.apply_effects(now, out);
             } else if let Some(effect) = self.requests.next_change_effect() {
                 let cx = &mut self.shared.context(now, out);
                 self.requests.apply_change_effect(cx, &mut self.replica, effect);
@@ -37,6 +31,21 @@ impl Shard {
                 return;
             }
         }
+    }
+
+    // Not inlined, so that finding nothing to dispatch stays cheap.
+    #[inline(never)]
+    fn apply_effects(&mut self, now: Now, out: &mut Effects) {
+        let mut effects = self.requests.take_effects(std::mem::take(&mut self.effects));
+        let mut cx = self.shared.context(now, out);
+        for effect in effects.drain(..) {
+            self.requests.apply_effect(&mut cx, &mut self.replica, &self.jobs.hints, effect);
+            if !cx.outcomes.is_empty() {
+                self.dispatch_outcomes(now, out);
+                cx = self.shared.context(now, out);
+            }
+        }
+        self.effects = effects;
     }
 
     /// Does the same as [`Shard::dispatch_effects`], and also answers all local reads.
@@ -56,6 +65,7 @@ impl Shard {
         }
     }
 
+    #[inline(never)]
     fn dispatch_next_outcome(&mut self, now: Now, out: &mut Effects) {
         let Some(outcome) = self.shared.outcomes.pop_front() else { return };
         let cx = &mut self.shared.context(now, out);
@@ -98,16 +108,15 @@ impl Shard {
         result: WriteResult,
         out: &mut Effects,
     ) {
-        let cx = &mut self.shared.context(now, out);
         if matches!(result, WriteResult::Lost) {
-            cx.counters.writes_lost += 1;
+            self.shared.counters.writes_lost += 1;
         }
-        if from == cx.config.node {
-            cx.report.end_write_span(now, waiter, &result);
+        if from == self.shared.config.node {
+            self.shared.report.end_write_span(now, waiter, &result);
         }
         match waiter {
             Waiter::Coordinator(handle) => self.requests.on_write_result(now, from, handle, result),
-            Waiter::Peer(write) => self.replica.on_peer_write_settled(cx.peers, write, result),
+            Waiter::Peer(write) => self.replica.on_peer_write_settled(&mut self.shared.peers, write, result),
             _ => self.notify(now, JobResult::Written(waiter, result), out),
         }
     }
@@ -127,14 +136,21 @@ impl Shard {
     pub(super) fn apply_durable(&mut self, now: Now, out: &mut Effects) {
         let (node, was_stalled) = (self.shared.config.node, self.replica.resume());
         while !self.replica.awaits_checkpoint() && self.replica.prefetch_durable() {
+            let mut cx = self.shared.context(now, out);
             for _ in 0..READ_AHEAD {
-                match self.replica.apply_next(&mut self.shared.context(now, out)) {
+                match self.replica.apply_next(&mut cx) {
+                    Applied::Write(waiter @ Waiter::Coordinator(handle)) => {
+                        cx.report.end_write_span(now, waiter, &WriteResult::Acked);
+                        self.requests.on_write_result(now, node, handle, WriteResult::Acked);
+                        continue;
+                    }
                     Applied::Write(waiter) => {
                         self.on_write_result(now, node, waiter, WriteResult::Acked, out);
                     }
                     Applied::Other => self.dispatch_outcomes(now, out),
                     Applied::Nothing => break,
                 }
+                cx = self.shared.context(now, out);
             }
         }
         self.shared.counters.writes_stalled += u64::from(self.replica.awaits_checkpoint() && !was_stalled);
@@ -336,7 +352,7 @@ impl Shard {
             }
             PeerMessage::Read { .. } => replica.on_read_request(cx, link, peer, message),
             PeerMessage::ReadPage { .. } => replica.on_page_request(cx, link, peer, message),
-            PeerMessage::Propose { .. } => replica.on_propose(cx, link, message),
+            PeerMessage::Propose { .. } => replica.on_propose(cx, link, peer, message),
             PeerMessage::IssueDot { id, request } => {
                 let result = Box::new(replica.issue_dot(cx, *request));
                 out.sends.push((link, PeerMessage::DotIssued { id, result }));
