@@ -22,6 +22,7 @@ const PURE_PACKAGES: &[&str] = &[
     "serde",
     "serde_bytes",
     "serde_json",
+    "sha1_smol",
     "sha2",
     "thiserror",
     "time",
