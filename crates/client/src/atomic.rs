@@ -104,5 +104,6 @@ fn conditional(changed: &Changed) -> Option<Conditional> {
     if changed.is_written {
         return changed.version.map(|version| Conditional::Applied { version });
     }
-    (changed.results == [CommandResult::Unmet]).then_some(Conditional::Unmet { present: changed.version })
+    matches!(changed.results[..], [CommandResult::Unmet | CommandResult::Failed(CommandError::WrongType)])
+        .then_some(Conditional::Unmet { present: changed.version })
 }

@@ -185,6 +185,13 @@ pub enum CommandError {
     /// Earlier commands have returned too much.
     #[error("a change returns at most 8 MiB (change_result_bytes_max); its writes were made, read the key")]
     ResultsTooLarge,
+    /// The command is for strings, and the value is a collection. The later commands of the change are not run, and have this
+    /// result too.
+    #[error("the value is a hash, set, sorted set or list, and the command is for strings")]
+    WrongType,
+    /// The string would begin with the bytes that mark a collection.
+    #[error("{}", quorate_types::collection::MARK_REFUSAL)]
+    ReservedPrefix,
 }
 
 /// The answer to a change that was decided. One that was not is answered as a write.
