@@ -152,7 +152,7 @@ pub enum PeerMessage {
     /// The names of the sender's own reasons for attention, for the dashboard of the receiver. Sent each second while there
     /// are any, from [`PROTOCOL_ORDER`](crate::PROTOCOL_ORDER) on.
     Reasons(Vec<String>),
-    /// A request to the whole node, sent by the dialler on one link. Needs [`PROTOCOL_ORDER`](crate::PROTOCOL_ORDER).
+    /// A request to the whole node, sent on one link in either direction. Needs [`PROTOCOL_ORDER`](crate::PROTOCOL_ORDER).
     Broadcast {
         /// The id of the request.
         id: u64,

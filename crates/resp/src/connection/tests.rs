@@ -321,7 +321,7 @@ fn invalid_input_is_a_protocol_error() {
     {
         let mut client = TestClient::new();
         client.sends(Bytes::copy_from_slice(garbage));
-        assert!(client.output().starts_with("-UNSUPPORTED "), "{:?}", client.output());
+        assert!(client.output().starts_with("-ERR "), "{:?}", client.output());
     }
 }
 
