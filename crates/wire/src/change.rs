@@ -185,11 +185,10 @@ pub enum CommandError {
     /// Earlier commands have returned too much.
     #[error("a change returns at most 8 MiB (change_result_bytes_max); its writes were made, read the key")]
     ResultsTooLarge,
-    /// The command is for strings, and the value is a collection. The later commands of the change are not run, and have this
-    /// result too.
+    /// A command is for strings, and the value is a collection. Nothing was written, and all commands have this result.
     #[error("the value is a hash, set, sorted set or list, and the command is for strings")]
     WrongType,
-    /// The string would begin with the bytes that mark a collection.
+    /// A string would begin with the bytes that mark a collection. Nothing was written, and all commands have this result.
     #[error("{}", quorate_types::collection::MARK_REFUSAL)]
     ReservedPrefix,
 }
