@@ -33,7 +33,7 @@ pub(crate) const COMMANDS: &[Spec<Parse>] = crate::commands! {
         "Returns string, or none if the key does not exist.";
     "unlink" -2 Write WRITE ALL Generic "4.0.0" |_, _| Ok(Statement::Unlink);
         "UNLINK key [key ...]"
-        "Deletes keys without reading them, and returns how many were named.";
+        "Deletes keys, and returns how many of them existed. Unlike with DEL, two clients can both count a key.";
 };
 
 fn exists(args: &Args<'_>, _: Context) -> Parsed {

@@ -12,6 +12,7 @@ pub enum Group {
     String,
     Bitmap,
     Transactions,
+    PubSub,
     Quorate,
 }
 
@@ -25,6 +26,7 @@ impl Group {
             Group::String => "string",
             Group::Bitmap => "bitmap",
             Group::Transactions => "transactions",
+            Group::PubSub => "pubsub",
             Group::Quorate => "quorate",
         }
     }

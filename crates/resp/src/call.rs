@@ -1,9 +1,9 @@
 //! What a handler may use while it starts one command.
 
 use bytes::Bytes;
-use quorate_commands::{Args, Parse, Spec};
+use quorate_commands::{Args, Parse, Reply, Spec};
 use quorate_types::Token;
-use quorate_wire::RequestBody;
+use quorate_wire::{Broadcast, RequestBody};
 
 use crate::context::Context;
 use crate::effects::{DriverRequest, Effects};
@@ -63,6 +63,17 @@ impl Call<'_> {
     pub(crate) fn request_from_driver(&mut self, request: DriverRequest, format: ReplyFormat) -> Handled {
         self.pipeline.request_from_driver(request, format, self.context, self.effects);
         Ok(())
+    }
+
+    /// Asks the driver once the earlier commands have taken effect.
+    pub(crate) fn request_in_order(&mut self, request: DriverRequest, format: ReplyFormat) -> Handled {
+        self.pipeline.request_in_order(request, format, self.context, self.effects);
+        Ok(())
+    }
+
+    /// Sends `reply` when all nodes that can be reached have applied `broadcast`.
+    pub(crate) fn broadcast(&mut self, broadcast: Broadcast, reply: Reply) -> Handled {
+        self.request_from_driver(DriverRequest::Broadcast(broadcast), ReplyFormat::Fixed(reply))
     }
 
     /// Starts an operation on one key, whose first request `body` makes.

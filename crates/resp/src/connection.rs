@@ -20,9 +20,10 @@
 //!   input, all complete commands are executed first.
 
 use std::sync::Arc;
+use std::time::Duration;
 
 use bytes::{Bytes, BytesMut};
-use quorate_auth::Users;
+use quorate_auth::{Rights, Users};
 use quorate_commands::Args;
 use quorate_types::{KeyspacePolicy, Now};
 use quorate_wire::Response;
@@ -30,16 +31,21 @@ use quorate_wire::Response;
 use crate::call::Call;
 use crate::context::Context;
 use crate::effects::{DriverReply, Effects};
+use crate::encode::Writer;
 use crate::handlers::{self, table::COMMANDS};
 use crate::input::{Input, Parsed};
 use crate::limits::{AuthState, Limits};
 use crate::login::Login;
 use crate::pipeline::Pipeline;
+use crate::push::Push;
 use crate::session::Session;
 use crate::settings::{ClientInfo, Peer, Settings};
 
 /// Bytes of commands that are buffered for a client that reads its replies.
 const PIPELINE_AHEAD_BYTES_MAX: usize = 64 << 20;
+
+/// How long input is discarded after a protocol error, so that the client can read the error before it gets a reset.
+const PROTOCOL_ERROR_LINGER: Duration = Duration::from_millis(500);
 
 /// Whether the connection closes after the pending replies. Then no command is started.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -49,6 +55,8 @@ enum Closing {
     Close,
     /// After an error. The client may still be sending: its input is read and discarded.
     DiscardInput,
+    /// The same after a protocol error, but only for [`PROTOCOL_ERROR_LINGER`].
+    ProtocolError,
 }
 
 /// The connection of one Redis client. The driver passes events to the `on_` methods, carries out the [`Effects`], and
@@ -79,6 +87,7 @@ impl Connection {
             settings,
             policy: None,
             has_outdated_slots: false,
+            has_database: true,
             peer,
             session,
             eof: false,
@@ -93,11 +102,45 @@ impl Connection {
         if !self.login.renew(users, self.context.settings.keyspace) && self.closing == Closing::No {
             self.close_with_error("NOAUTH the users have changed, log in again", effects);
         }
+        self.check_subscriber(effects);
     }
 
-    /// Replaces the settings after a change of members or keyspaces.
+    /// Closes the connection if it has subscriptions, and its user may no longer read.
+    fn check_subscriber(&mut self, effects: &mut Effects) {
+        if self.context.session.is_subscribed
+            && self.closing == Closing::No
+            && !self.login.rights_in(self.context.settings.about.channels_keyspace()).contains(Rights::READ)
+        {
+            self.close_with_error("NOPERM the user may no longer read channels", effects);
+        }
+    }
+
+    /// The name of the selected keyspace.
+    pub fn keyspace(&self) -> &str {
+        &self.context.settings.about.keyspace
+    }
+
+    /// Bytes of published messages that it takes now.
+    pub fn room_for_messages(&self) -> usize {
+        let takes_any = self.context.session.is_subscribed && self.closing == Closing::No;
+        if takes_any { self.pipeline.room_for_messages(self.limits()) } else { 0 }
+    }
+
+    /// Messages for its subscriptions.
+    pub fn on_messages(&mut self, messages: &[Push]) {
+        let w = &mut Writer::new(self.pipeline.output(), self.context.session.proto);
+        for message in messages {
+            message.write(w);
+        }
+    }
+
+    /// Replaces the settings after a change of members or keyspaces, or for a `SELECT`.
     pub fn set_settings(&mut self, settings: Arc<Settings>) {
         self.context.has_outdated_slots |= settings.cluster != self.context.settings.cluster;
+        if settings.keyspace != self.context.settings.keyspace {
+            self.login.select(settings.keyspace);
+            self.pipeline.forget_written_keys();
+        }
         self.context.settings = settings;
     }
 
@@ -133,6 +176,18 @@ impl Connection {
     pub fn on_driver_reply(&mut self, now: Now, id: u64, reply: &DriverReply, effects: &mut Effects) {
         self.context.now = now;
         self.pipeline.on_driver_reply(id, reply, &self.context, effects);
+        match reply {
+            DriverReply::Selected => (self.context.has_database, effects.client_info_changed) = (true, true),
+            // A client that ignores the error then connects again, and repeats its `SELECT`.
+            DriverReply::NotCreated(_) => {
+                (self.input, self.closing) = (Input::default(), Closing::DiscardInput);
+            }
+            DriverReply::Subscriptions(Some(confirmation)) => {
+                self.context.session.is_subscribed = confirmation.is_subscribed;
+                self.check_subscriber(effects);
+            }
+            _ => {}
+        }
         self.execute(effects);
     }
 
@@ -233,7 +288,18 @@ impl Connection {
     /// Whether the connection closes after an error while the client may still be sending. Its input must be read before the
     /// socket is closed: else the client gets a reset instead of the last reply.
     pub fn discards_input(&self) -> bool {
-        self.closing == Closing::DiscardInput && !self.context.eof && self.login.is_authenticated()
+        matches!(self.closing, Closing::DiscardInput | Closing::ProtocolError)
+            && !self.context.eof
+            && self.login.is_authenticated()
+    }
+
+    /// How long its input is discarded at most after the last reply.
+    pub fn discard_timeout(&self) -> Duration {
+        if self.closing == Closing::ProtocolError {
+            PROTOCOL_ERROR_LINGER
+        } else {
+            self.limits().command_timeout
+        }
     }
 
     /// Buffered bytes of an incomplete command.
@@ -297,6 +363,7 @@ impl Connection {
                     self.command(&Args::new(&frame, base, &spans), effects);
                     self.input.take_back(frame, spans);
                 }
+                Ok(Some(Parsed::TooLarge)) => self.refuse_large_argument(effects),
                 Ok(Some(Parsed::Line(line))) => {
                     self.command(&Args::new(&line.frame, 0, &line.spans), effects);
                 }
@@ -304,7 +371,7 @@ impl Connection {
                     effects.counts.garbled += 1;
                     self.context.muted = false;
                     self.error(&format!("ERR Protocol error: {error}"), effects);
-                    self.closing = Closing::DiscardInput;
+                    self.closing = Closing::ProtocolError;
                 }
             }
         }
@@ -320,6 +387,18 @@ impl Connection {
             Ok(()) => {}
             Err(error) => self.error(&error, effects),
         }
+    }
+
+    #[cold]
+    fn refuse_large_argument(&mut self, effects: &mut Effects) {
+        effects.counts.commands += 1;
+        effects.counts.arguments_too_large += 1;
+        self.context.begin_command();
+        let max = self.limits().value_bytes_max;
+        let text = format!(
+            "UNSUPPORTED value is too large (limit {max}): nothing was done. Split it, or raise limits.value_bytes_max"
+        );
+        self.error(&text, effects);
     }
 
     /// Replies with an error, which aborts an open transaction.

@@ -17,11 +17,14 @@ use crate::settings::{ClientInfo, Peer, Settings};
 
 /// The settings and the time under which commands run. Handlers may change it; the pipeline only reads it.
 #[derive(Debug)]
+#[expect(clippy::struct_excessive_bools, reason = "they are independent of each other")]
 pub(crate) struct Context {
     pub(crate) settings: Arc<Settings>,
     pub(crate) policy: Option<KeyspacePolicy>,
     /// Whether the nodes have changed since the client connected or last asked for them here.
     pub(crate) has_outdated_slots: bool,
+    /// False from a `SELECT` until it has succeeded.
+    pub(crate) has_database: bool,
     pub(crate) peer: Peer,
     pub(crate) session: Session,
     /// Whether the client has closed its sending side.
@@ -79,6 +82,7 @@ impl Context {
             user: user.to_owned(),
             lib_name: self.session.lib_name.clone(),
             lib_version: self.session.lib_version.clone(),
+            database: self.settings.about.database(),
             protocol: self.session.proto as u8 + 2,
             since_ms: self.session.since_ms,
         }

@@ -1,8 +1,8 @@
-//! `DEL` of one key.
+//! `DEL` or `UNLINK` of one key.
 //!
 //! | write level | requests |
 //! |---|---|
-//! | below a majority; sloppy keyspaces; siblings | a read to count the key, then a delete |
+//! | below a majority; sloppy keyspaces; siblings; `UNLINK` | a read to count the key, then a delete |
 //! | a majority | a change, which deletes the key if it exists |
 //! | above a majority, or a majority in a session | a read at that level, the change, and a last request that brings the deletion to the level |
 //!

@@ -19,6 +19,7 @@ const HEADINGS: &[(Group, &str)] = &[
     (Group::Bitmap, "Bits"),
     (Group::Generic, "Keys"),
     (Group::Transactions, "Transactions on one key"),
+    (Group::PubSub, "Channels"),
     (Group::Quorate, "Levels, sessions and receipts"),
     (Group::Connection, "The connection"),
     (Group::Server, "The server"),
@@ -49,6 +50,10 @@ fn page() -> String {
         ("change_commands_max", quorate_wire::Command::PER_CHANGE_MAX.to_string()),
         ("transaction_bytes_max", kib(crate::transaction::TRANSACTION_BYTES_MAX)),
         ("session_keys_max", crate::seen::SESSION_KEYS_MAX.to_string()),
+        ("subscriptions_max", crate::subscriptions::CHANNELS_MAX.to_string()),
+        ("patterns_max", crate::subscriptions::PATTERNS_MAX.to_string()),
+        ("channels_listed_max", crate::subscriptions::CHANNELS_LISTED_MAX.to_string()),
+        ("channel_bytes_max", kib(quorate_wire::ChannelRequest::NAME_BYTES_MAX)),
         ("commands", commands()),
         ("unsupported", unsupported()),
     ]

@@ -3,9 +3,10 @@
 use bytes::Bytes;
 use quorate_auth::{Principal, Rights};
 use quorate_types::{KeyspaceId, NodeId};
-use quorate_wire::Request;
+use quorate_wire::{Broadcast, BroadcastReply, ChannelRequest, Request};
 
 use crate::settings::ClientInfo;
+use crate::subscriptions::{Confirmation, SubscriptionChange};
 
 /// A request to the driver, for connections or peers of this node. Pass its reply to [`Connection::on_driver_reply`](crate::Connection::on_driver_reply).
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -16,6 +17,21 @@ pub enum DriverRequest {
     Kill(ClientFilter),
     /// List the nodes that clients should not use.
     Down,
+    /// Give the connection the settings and the policy of a keyspace.
+    Select {
+        /// Its name.
+        keyspace: String,
+        /// The user for whom it is created if it is missing.
+        creator: Option<Principal>,
+    },
+    /// Remove the connection's subscriptions, and select the listener's keyspace.
+    Reset,
+    /// Change the connection's subscriptions.
+    Subscriptions(SubscriptionChange),
+    /// Apply this on all nodes.
+    Broadcast(Broadcast),
+    /// Answer this for the subscribers of this node only.
+    OwnChannels(ChannelRequest),
     /// Record a failed login, and reply when the client may learn of it.
     LoginFailed {
         /// The user, if there is one of the name. Another name may be a misplaced secret.
@@ -36,7 +52,7 @@ pub enum AccessEvent {
         name: String,
         /// The rights that it needs.
         needs: Rights,
-        /// The keyspace of the listener.
+        /// The keyspace in which it needs them.
         keyspace: Option<KeyspaceId>,
         /// Its keys.
         keys: Vec<Bytes>,
@@ -76,6 +92,18 @@ pub enum DriverReply {
     Killed(u64),
     /// The nodes that are down or drain.
     Down(Vec<NodeId>),
+    /// The connection has the settings of the keyspace.
+    Selected,
+    /// The keyspace of this name is missing, and may not be created.
+    NoKeyspace(String),
+    /// The keyspace could not be created for this reason.
+    NotCreated(String),
+    /// The result of [`Subscriptions::change`](crate::Subscriptions::change).
+    Subscriptions(Option<Confirmation>),
+    /// The merged answers of the nodes.
+    Broadcast(BroadcastReply),
+    /// The broadcast was sent to no node, because the queue to one is full.
+    LinkFull,
     /// The failed login can be answered.
     LoginFailed,
 }
@@ -88,6 +116,8 @@ pub struct Effects {
     pub asks: Vec<Request>,
     /// Requests to the driver, with their numbers.
     pub driver_requests: Vec<(u64, DriverRequest)>,
+    /// Requests to all nodes whose answers no command waits for.
+    pub broadcasts: Vec<Broadcast>,
     /// Logins and commands for the audit log.
     pub access: Vec<AccessEvent>,
     /// Whether [`Connection::client_info`](crate::Connection::client_info) has changed.
@@ -103,6 +133,7 @@ impl Effects {
     pub fn is_quiet(&self) -> bool {
         self.asks.is_empty()
             && self.driver_requests.is_empty()
+            && self.broadcasts.is_empty()
             && self.access.is_empty()
             && !self.client_info_changed
             && !self.cross_protocol
@@ -132,6 +163,14 @@ pub struct Counts {
     pub session_keys_forgotten: u64,
     /// Commands that exceeded `command_timeout`.
     pub overdue: u64,
+    /// Commands with an argument above `argument_bytes_max`.
+    pub arguments_too_large: u64,
+    /// Commands with a channel above `channel_bytes_max`.
+    pub channels_too_long: u64,
+    /// Commands above `channels_listed_max`.
+    pub too_many_channels: u64,
+    /// Commands above `subscriptions_max`.
+    pub too_many_subscriptions: u64,
     /// Wrong passwords.
     pub auth_failures: u64,
     /// Protocol errors.

@@ -129,6 +129,11 @@ impl<'a> Writer<'a> {
         }
     }
 
+    /// The header of a push of `len` replies; in RESP2 an array.
+    pub(crate) fn push(&mut self, len: usize) {
+        self.length(if self.proto == Proto::Resp2 { b'*' } else { b'>' }, len);
+    }
+
     /// A verbatim string; in RESP2 a bulk string.
     pub fn verbatim(&mut self, text: &str) {
         match self.proto {

@@ -3,16 +3,20 @@
 mod acl;
 pub(crate) mod client;
 mod cluster;
+mod database;
 mod introspection;
 mod keys;
 pub(crate) mod keyspace;
 mod kv;
+mod pubsub;
 pub(crate) mod table;
 mod transaction;
 
-use quorate_commands::{Args, wrong_arity};
+use quorate_auth::Rights;
+use quorate_commands::{Args, Group, wrong_arity};
 
 use crate::call::{Call, Command, Handled, Verb};
+use crate::encode::Proto;
 use crate::login::NO_AUTH;
 use crate::unsupported::{RefusalReason, UNSUPPORTED_OF_ACL, UNSUPPORTED_OF_CLUSTER, is_among, refused};
 
@@ -38,10 +42,21 @@ pub(crate) fn dispatch(call: &mut Call<'_>, args: &Args<'_>) -> Handled {
     if !command.takes(args.len()) && command.name != "exec" {
         return Err(wrong_arity(&command.full_name(of)));
     }
-    if needs_check {
+    if command.group == Group::PubSub {
+        let keyspace = call.context.settings.about.listener_keyspace();
+        call.login.authorize_in(keyspace, &command.full_name(of), command.needs, Vec::new(), call.effects)?;
+    } else if !call.context.has_database && command.needs.without(Rights::READ_WRITE) != command.needs {
+        return Err(database::NO_DATABASE.into());
+    } else if needs_check {
         let keys = command.key_positions(args.len()).map(|at| args.bytes(at)).collect();
         let name = command.full_name(of);
         call.login.authorize(&name, command.needs, keys, &call.context.settings, call.effects)?;
+    }
+    if call.context.session.is_subscribed
+        && call.context.session.proto == Proto::Resp2
+        && let Some(handled) = pubsub::while_subscribed(call, &command.full_name(of), args)
+    {
+        return handled;
     }
     match command.verb {
         Verb::Unqueued(handler) => handler(call, args),

@@ -69,11 +69,12 @@ fn find(status: &NodeStatus, name: &str) -> Option<u64> {
     status.counters.iter().find(|(known, _)| known == name).map(|(_, value)| *value)
 }
 
-type Field = (&'static str, String);
+type Field<'a> = (&'a str, String);
 
 impl View<'_> {
     pub(crate) fn text(&self, sections: &Sections) -> String {
-        let all: [(&str, Vec<Field>); 9] = [
+        let database = format!("db{}", self.about.database());
+        let all: [(&str, Vec<Field<'_>>); 9] = [
             ("Server", self.server()),
             ("Clients", self.clients()),
             ("Memory", self.memory()),
@@ -81,7 +82,7 @@ impl View<'_> {
             ("Stats", self.stats()),
             ("Replication", replication()),
             ("Cluster", vec![("cluster_enabled", u8::from(self.mode == "cluster").to_string())]),
-            ("Keyspace", self.keyspace()),
+            ("Keyspace", self.keyspace(&database)),
             ("Kv", self.kv()),
         ];
         let mut text = String::new();
@@ -95,7 +96,7 @@ impl View<'_> {
         text
     }
 
-    fn server(&self) -> Vec<Field> {
+    fn server(&self) -> Vec<Field<'_>> {
         let seconds = self.status.uptime_ms / 1_000;
         vec![
             ("redis_version", REDIS_VERSION.to_owned()),
@@ -118,7 +119,7 @@ impl View<'_> {
         ]
     }
 
-    fn clients(&self) -> Vec<Field> {
+    fn clients(&self) -> Vec<Field<'_>> {
         vec![
             ("connected_clients", counter(self.status, "resp_connections").to_string()),
             ("maxclients", counter(self.status, "resp_connections_max").to_string()),
@@ -126,7 +127,7 @@ impl View<'_> {
     }
 
     /// Resident memory of the process, and the size of keys and values.
-    fn memory(&self) -> Vec<Field> {
+    fn memory(&self) -> Vec<Field<'_>> {
         let bytes: u64 = self.status.keyspaces.iter().map(|keyspace| keyspace.bytes).sum();
         let resident = find(self.status, "process_resident_bytes");
         let used = resident.unwrap_or(bytes);
@@ -141,7 +142,7 @@ impl View<'_> {
         fields
     }
 
-    fn persistence(&self) -> Vec<Field> {
+    fn persistence(&self) -> Vec<Field<'_>> {
         let status = if self.status.wal.failed.is_some() { "err" } else { "ok" };
         vec![
             ("loading", "0".to_owned()),
@@ -150,7 +151,7 @@ impl View<'_> {
         ]
     }
 
-    fn stats(&self) -> Vec<Field> {
+    fn stats(&self) -> Vec<Field<'_>> {
         let count = |name| counter(self.status, name).to_string();
         let (before, then) = self.since;
         let rate =
@@ -167,13 +168,13 @@ impl View<'_> {
         ]
     }
 
-    fn keyspace(&self) -> Vec<Field> {
+    fn keyspace<'a>(&self, database: &'a str) -> Vec<Field<'a>> {
         // Metrics exporters require both fields.
         let line = || format!("keys={},expires={}", self.keys, self.expires);
-        if self.keys == 0 { Vec::new() } else { vec![("db0", line())] }
+        if self.keys == 0 { Vec::new() } else { vec![(database, line())] }
     }
 
-    fn kv(&self) -> Vec<Field> {
+    fn kv(&self) -> Vec<Field<'_>> {
         let peers = &self.status.peers;
         let hints: u64 = self.status.hints.iter().map(|hint| hint.durable).sum();
         vec![
@@ -193,6 +194,6 @@ impl View<'_> {
 }
 
 /// Every node takes writes: for Redis clients it is a master without replicas.
-fn replication() -> Vec<Field> {
+fn replication() -> Vec<Field<'static>> {
     vec![("role", "master".to_owned()), ("connected_slaves", "0".to_owned())]
 }

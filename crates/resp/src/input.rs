@@ -44,6 +44,8 @@ pub(crate) enum Parsed {
     Array { base: usize },
     /// An inline command.
     Line(InlineCommand),
+    /// A command that was skipped, because an argument is too large.
+    TooLarge,
 }
 
 impl Input {
@@ -119,7 +121,11 @@ impl Input {
                         (self.at, self.incomplete_since) = (base + bytes, None);
                         return Ok(Some(Parsed::Line(command)));
                     }
-                    Step::Empty { bytes } => self.at += bytes,
+                    Step::TooLarge { bytes } => {
+                        (self.at, self.incomplete_since) = (base + bytes, None);
+                        return Ok(Some(Parsed::TooLarge));
+                    }
+                    Step::Empty { bytes } => (self.at, self.incomplete_since) = (base + bytes, None),
                     Step::Incomplete { wanted } => {
                         let chunk = std::mem::take(&mut self.chunk);
                         self.tail = into_tail(chunk, base);

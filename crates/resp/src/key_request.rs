@@ -27,8 +27,6 @@ pub(crate) enum Operation {
     Set,
     /// A write with version and acknowledgements in the reply.
     PutMeta,
-    /// A delete without reading.
-    Unlink,
     Expire,
     Del(Box<Deletion>),
     /// A read, then a change of the expiry.
@@ -53,7 +51,7 @@ impl Operation {
     /// Whether it fetches a value, whose size is unknown.
     pub(crate) fn reads(&self) -> bool {
         match self {
-            Operation::Set | Operation::PutMeta | Operation::Unlink | Operation::Expire => false,
+            Operation::Set | Operation::PutMeta | Operation::Expire => false,
             // A round holds the whole value, whatever it returns; that of a counter is small.
             Operation::Change(change) => {
                 change.commands().any(|command| !matches!(command, Command::Increment(_)))
@@ -182,7 +180,6 @@ impl KeyRequest {
             | Operation::CountReplicas { .. } => Mode::Read,
             Operation::Set
             | Operation::PutMeta
-            | Operation::Unlink
             | Operation::Expire
             | Operation::Del(_)
             | Operation::GetEx { .. }
@@ -194,6 +191,10 @@ impl KeyRequest {
             other => other.value().map_or(0, Bytes::len) as u32,
         };
         KeyRequest { operation, token, mode, key, options, sent_bytes, answer: None, is_superseded: false }
+    }
+
+    pub(crate) fn keyspace(&self) -> KeyspaceId {
+        self.options.keyspace
     }
 
     pub(crate) fn is_in_session(&self) -> bool {
@@ -370,7 +371,7 @@ impl KeyRequest {
                 wall_ms,
                 ..KeyState::default()
             })),
-            Operation::Exists | Operation::Del(_) | Operation::Unlink => w.integer(self.count()),
+            Operation::Exists | Operation::Del(_) => w.integer(self.count()),
             Operation::Change(change) => change.reply(self.results(), wall_ms, w),
             Operation::Set => w.status("OK"),
             Operation::CountReplicas { .. } => w.count(self.acked().unwrap_or(0).into()),

@@ -72,11 +72,13 @@ mod outcome;
 mod parse;
 mod pending;
 mod pipeline;
+mod push;
 mod scan;
 mod sections;
 mod seen;
 mod session;
 mod settings;
+mod subscriptions;
 mod transaction;
 mod unreplicated_writes;
 mod unsupported;
@@ -89,7 +91,9 @@ pub use encode::{Proto, Writer};
 pub use info::{expired_counter, expiring_counter};
 pub use limits::Limits;
 pub use parse::ProtocolError;
+pub use push::Push;
 pub use settings::{ClientInfo, Peer, REDIS_VERSION, ServerInfo, Settings};
+pub use subscriptions::{Confirmation, SubscriptionChange, Subscriptions};
 
 /// The former name of [`ServerInfo`].
 #[deprecated(note = "renamed to `ServerInfo`")]

@@ -7,7 +7,7 @@ use std::time::Duration;
 pub struct Limits {
     /// Arguments of one command.
     pub arguments_max: u32,
-    /// Bytes of one argument; above, the connection is closed.
+    /// Bytes of one argument; above, the command is skipped and refused.
     pub argument_bytes_max: u32,
     /// Bytes of a value.
     pub value_bytes_max: usize,

@@ -65,6 +65,28 @@ impl Login {
         self.user.clone()
     }
 
+    /// Takes the user's rights in another keyspace.
+    pub(crate) fn select(&mut self, keyspace: KeyspaceId) {
+        self.set_user(self.user.clone(), keyspace);
+    }
+
+    pub(crate) fn rights_in(&self, keyspace: KeyspaceId) -> Rights {
+        self.user.as_ref().map_or(Rights::NONE, |user| user.rights(Some(keyspace)))
+    }
+
+    /// The user, if it may create keyspaces.
+    pub(crate) fn operator(&self) -> Option<Principal> {
+        self.user.clone().filter(|user| user.rights(None).contains(Rights::OPERATE))
+    }
+
+    /// Checks that the user may read or write `keyspace`.
+    pub(crate) fn authorize_select(&self, keyspace: &str, effects: &mut Effects) -> Result<(), String> {
+        if self.rights_in(KeyspaceId::of_name(keyspace)).contains(Rights::WRITE) {
+            return Ok(());
+        }
+        self.authorize_in(keyspace, "select", Rights::READ, Vec::new(), effects)
+    }
+
     fn set_user(&mut self, user: Option<Principal>, keyspace: KeyspaceId) {
         self.unaudited = user.as_ref().map_or(Rights::NONE, |user| user.unaudited_rights(Some(keyspace)));
         self.user = user;
@@ -80,11 +102,26 @@ impl Login {
         settings: &Settings,
         effects: &mut Effects,
     ) -> Result<(), String> {
-        let (user, keyspace) = (self.user.clone().ok_or(NO_AUTH)?, Some(settings.keyspace));
+        self.authorize_in(&settings.about.keyspace, name, needs, keys, effects)
+    }
+
+    /// The same for a keyspace that need not be the selected one.
+    pub(crate) fn authorize_in(
+        &self,
+        keyspace_name: &str,
+        name: &str,
+        needs: Rights,
+        keys: Vec<Bytes>,
+        effects: &mut Effects,
+    ) -> Result<(), String> {
+        let (user, keyspace) = (self.user.clone().ok_or(NO_AUTH)?, Some(KeyspaceId::of_name(keyspace_name)));
         let decision = user.decide(&Action { verb: name, needs, keyspace, subject: Subject::None });
+        if decision == Decision::Allow {
+            return Ok(());
+        }
         effects.access.push(AccessEvent::Command { user, name: name.to_owned(), needs, keyspace, keys });
         let Decision::Deny { missing } = decision else { return Ok(()) };
-        let (user, missing) = (self.user_name(), missing.in_keyspace(Some(&settings.about.keyspace)));
+        let (user, missing) = (self.user_name(), missing.in_keyspace(Some(keyspace_name)));
         // A change is named by its request, which is no command of Redis.
         let which = if name == CHANGE { "this".to_owned() } else { format!("the '{name}'") };
         Err(format!("NOPERM User {user} has no permissions to run {which} command: it needs {missing}"))

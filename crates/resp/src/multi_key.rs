@@ -29,7 +29,6 @@ pub(crate) enum ForEach {
     Get,
     Exists,
     Del(Option<AtomicPlan>),
-    Unlink,
     /// Every second argument is a value.
     Set,
     /// Counts the replicas that have the key.
@@ -43,7 +42,7 @@ impl ForEach {
 
     /// Whether its operations fetch values.
     fn reads(self) -> bool {
-        !matches!(self, ForEach::Unlink | ForEach::Set)
+        !matches!(self, ForEach::Set)
     }
 
     /// The operation on `key` and its first request. Only `Set` calls `value`.
@@ -60,7 +59,6 @@ impl ForEach {
                 let (deletion, request) = Deletion::begin(plan, key, options);
                 (Operation::Del(Box::new(deletion)), request)
             }
-            ForEach::Unlink => (Operation::Unlink, options.delete(key)),
             ForEach::Set => (Operation::Set, options.put(key, value(), ExpiryRequest::Never)),
             ForEach::CountReplicas(_) => (Operation::CountReplicas { read: false }, options.get(key)),
         }
@@ -207,7 +205,7 @@ impl MultiKey {
     pub(crate) fn reply(&self, output_bytes_max: usize, w: &mut Writer<'_>) {
         if self.results.too_large {
             return w.error(&format!(
-                "ERR the reply exceeds {output_bytes_max} bytes (resp.output_bytes_max) and is not sent: request fewer keys"
+                "UNSUPPORTED the reply exceeds {output_bytes_max} bytes (resp.output_bytes_max) and is not sent: request fewer keys"
             ));
         }
         if let Some(error) = self.failure() {
@@ -220,7 +218,7 @@ impl MultiKey {
                     w.bulk_or_null(value.as_deref());
                 }
             }
-            ForEach::Exists | ForEach::Del(_) | ForEach::Unlink => w.integer(self.results.count),
+            ForEach::Exists | ForEach::Del(_) => w.integer(self.results.count),
             ForEach::Set => w.status("OK"),
             ForEach::CountReplicas(wait) => w.count(wait.with_acked(self.results.acked).reply()),
         }
@@ -233,7 +231,7 @@ impl MultiKey {
         let first = first_failure.as_ref().filter(|_| !matches!(self.each, ForEach::CountReplicas(_)))?;
         let keys = self.keys();
         let nothing_written = *failures == keys && !sent;
-        let writes = matches!(self.each, ForEach::Del(_) | ForEach::Unlink | ForEach::Set);
+        let writes = matches!(self.each, ForEach::Del(_) | ForEach::Set);
         if !writes || nothing_written || keys == 1 {
             return Some(first.clone());
         }

@@ -9,6 +9,7 @@
 //! - only arrays of bulk strings are accepted, so there is no nesting and no recursion;
 //! - arguments are not allocated one by one, and lengths are checked before memory is allocated for received bytes;
 //! - parsing of an incomplete command continues where it stopped, so the work is linear in the input;
+//! - a command with too large an argument is skipped as it arrives, without being buffered;
 //! - a protocol error closes the connection, as the start of the next command is unknown.
 //!
 //! Source: the RESP specification (redis.io/docs/reference/protocol-spec); limits before authentication are those
@@ -51,12 +52,6 @@ pub enum ProtocolError {
     /// The length of an argument is not a valid number.
     #[error("invalid bulk length")]
     NotALength,
-    /// The length of an argument is too large.
-    #[error("invalid bulk length: an argument has at most {max} bytes (value_bytes_max and 64 KiB)")]
-    ArgumentBytes {
-        /// The limit.
-        max: u32,
-    },
     /// Too large an argument before authentication.
     #[error("unauthenticated bulk length: an argument has at most {max} bytes before AUTH")]
     UnauthenticatedArgumentBytes {
@@ -64,7 +59,7 @@ pub enum ProtocolError {
         max: u32,
     },
     /// All arguments together are too large.
-    #[error("a command has at most {max} bytes (resp.command_bytes_max)")]
+    #[error("invalid bulk length: a command has at most {max} bytes (resp.command_bytes_max)")]
     CommandBytes {
         /// The limit.
         max: u32,
@@ -105,7 +100,9 @@ pub(crate) enum Step {
     Command { bytes: usize },
     /// An inline command of this many bytes.
     Inline { command: InlineCommand, bytes: usize },
-    /// An empty line or array of this many bytes.
+    /// The last bytes of a command that was skipped, because an argument is too large.
+    TooLarge { bytes: usize },
+    /// Bytes to drop: an empty line or array, or a part of a command that is skipped.
     Empty { bytes: usize },
     /// An incomplete command. Continue when there are `wanted` bytes.
     Incomplete { wanted: usize },
@@ -120,6 +117,8 @@ pub(crate) struct Parser {
     /// The length of the argument at `at`, once it is known.
     length: Option<u32>,
     at: usize,
+    /// Whether the command is skipped. Then `length` is what is left of the argument.
+    is_skipping: bool,
 }
 
 impl Parser {
@@ -174,6 +173,9 @@ impl Parser {
                     None => return Ok(more_than(input)),
                 },
             };
+            if self.is_skipping {
+                return self.skip(input, length);
+            }
             let end = self.at + length as usize;
             if input.len() < end + 2 {
                 self.length = Some(length);
@@ -187,6 +189,23 @@ impl Parser {
             self.left -= 1;
         }
         Ok(Step::Command { bytes: self.at })
+    }
+
+    /// Drops the input up to the end of the argument at `at`, or as far as that has arrived.
+    #[cold]
+    fn skip(&mut self, input: &[u8], length: u32) -> Result<Step, ProtocolError> {
+        let end = std::mem::take(&mut self.at) + length as usize;
+        let Some(line_end) = input.get(end..end + 2) else {
+            let bytes = end.min(input.len());
+            self.length = Some((end - bytes) as u32);
+            return Ok(if bytes == 0 { more_than(input) } else { Step::Empty { bytes } });
+        };
+        if line_end != b"\r\n" {
+            return Err(ProtocolError::Unterminated);
+        }
+        self.left -= 1;
+        (self.length, self.is_skipping) = (None, self.left > 0);
+        Ok(if self.is_skipping { Step::Empty { bytes: end + 2 } } else { Step::TooLarge { bytes: end + 2 } })
     }
 
     /// Parses the length of the next argument and moves `at` to its bytes.
@@ -209,7 +228,10 @@ impl Parser {
             _ if auth == AuthState::Unauthenticated => {
                 return Err(ProtocolError::UnauthenticatedArgumentBytes { max });
             }
-            _ => return Err(ProtocolError::ArgumentBytes { max }),
+            Some(length) => {
+                self.is_skipping = true;
+                u32::try_from(length).unwrap_or(u32::MAX)
+            }
         };
         if end + length as usize > limits.command_bytes_max as usize {
             return Err(ProtocolError::CommandBytes { max: limits.command_bytes_max });

@@ -8,9 +8,11 @@
 use std::collections::VecDeque;
 
 use bytes::Bytes;
+use quorate_commands::Reply;
 
 use crate::Proto;
 use crate::cluster::ClusterView;
+use crate::effects::DriverRequest;
 use crate::info::Sections;
 use crate::key_request::KeyRequest;
 use crate::multi_key::MultiKey;
@@ -56,6 +58,8 @@ pub(crate) enum Work {
     Scan(Box<Scan>),
     /// A request for the node's status, on a node that replaces `taken_over` others.
     Status { reply: StatusReply, taken_over: usize, answer: Option<Box<quorate_wire::ResponseBody>> },
+    /// A request to the driver that waits for earlier commands.
+    DeferredDriver(Box<DriverRequest>, ReplyFormat),
     /// A request to the driver, and its encoded reply.
     Driver(ReplyFormat, Option<Bytes>),
     /// `KV.RECEIPT`: replies with the receipt of the last earlier command.
@@ -78,7 +82,7 @@ pub(crate) enum Flush {
 }
 
 /// The format of a driver reply.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+#[derive(Debug)]
 pub(crate) enum ReplyFormat {
     /// A list or a number.
     AsIs,
@@ -86,6 +90,14 @@ pub(crate) enum ReplyFormat {
     OneClient,
     /// A view of the cluster.
     Cluster(ClusterView),
+    /// This reply, unless the request fails.
+    Fixed(Reply),
+    /// How many subscribers got a message. Until then its bytes count as a buffered reply, which slows the publisher down.
+    Deliveries { sent_bytes: usize },
+    /// How many names were listed.
+    NumberOfNames,
+    /// Each of these names with its count.
+    CountOfEach(Vec<Bytes>),
 }
 
 /// The reply from a node's status.
@@ -110,7 +122,7 @@ impl Work {
     pub(crate) fn is_done(&self) -> bool {
         match self {
             Work::Ready(_) | Work::Receipt | Work::Count(_) => true,
-            Work::Wait(_) | Work::Deferred(_) => false,
+            Work::Wait(_) | Work::Deferred(_) | Work::DeferredDriver(..) => false,
             Work::Flush(flush) => matches!(flush, Flush::Answered(_)),
             Work::One(request) => request.is_done(),
             Work::MultiKey(command) => command.is_done(),

@@ -7,6 +7,7 @@
 //! A command that concerns all keys, such as `FLUSHDB` or `KEYS`, is a barrier: it starts when it has become the oldest one,
 //! and no later command starts until it has finished.
 
+mod driver;
 mod multi_key;
 mod replies;
 mod ring;
@@ -16,14 +17,13 @@ use bytes::BytesMut;
 use quorate_wire::{Request, RequestBody, Response};
 
 use crate::context::Context;
-use crate::effects::{DriverReply, DriverRequest, Effects};
+use crate::effects::Effects;
 use crate::encode::Writer;
 use crate::flow_control::FlowControl;
 use crate::key_request::KeyRequest;
 use crate::limits::Limits;
-use crate::login::WRONG_PASSWORD;
 use crate::order::KeyOrder;
-use crate::pending::{Flush, Pending, PendingCommand, ReplyFormat, Work, command_and_request, number};
+use crate::pending::{Flush, Pending, PendingCommand, Work, command_and_request, number};
 use crate::seen::SeenKeys;
 use crate::session::LastResults;
 
@@ -57,6 +57,20 @@ impl Pipeline {
 
     pub(crate) fn forget_receipt(&mut self) {
         self.last.receipt = None;
+    }
+
+    /// The keys of earlier writes are in another keyspace now, so `WAIT` can't check them.
+    pub(crate) fn forget_written_keys(&mut self) {
+        self.last.writes.forget_keys();
+    }
+
+    /// Bytes of messages that may be added to the output. None may overtake the confirmation of its subscription.
+    pub(crate) fn room_for_messages(&self, limits: &Limits) -> usize {
+        if self.pending.oldest_done().is_some() {
+            0
+        } else {
+            limits.output_pause_bytes.saturating_sub(self.output.len())
+        }
     }
 
     pub(crate) fn can_start_command(&self, limits: &Limits) -> bool {
@@ -109,17 +123,6 @@ impl Pipeline {
         }
     }
 
-    pub(crate) fn request_from_driver(
-        &mut self,
-        request: DriverRequest,
-        format: ReplyFormat,
-        context: &Context,
-        effects: &mut Effects,
-    ) {
-        effects.driver_requests.push((number(self.pending.next_position(), 0), request));
-        self.push(Work::Driver(format, None), context);
-    }
-
     /// Adds the current command to the pending ones.
     #[inline(always)]
     #[expect(clippy::inline_always, reason = "a call copies the work once more")]
@@ -129,6 +132,7 @@ impl Pipeline {
             Work::MultiKey(_)
             | Work::Scan(_)
             | Work::Deferred(_)
+            | Work::DeferredDriver(..)
             | Work::Status { .. }
             | Work::Driver(..)
             | Work::Wait(_)
@@ -180,55 +184,6 @@ impl Pipeline {
         if self.flow.has_barrier() {
             self.continue_multi_key(context, effects);
         }
-        self.advance(context, effects);
-    }
-
-    /// Continues the command that asked the driver.
-    pub(crate) fn on_driver_reply(
-        &mut self,
-        id: u64,
-        reply: &DriverReply,
-        context: &Context,
-        effects: &mut Effects,
-    ) {
-        let wall_ms = context.now.wall_ms;
-        if let (DriverReply::Down(down), Some(map)) = (reply, &context.settings.cluster) {
-            let taken_over = map.taken_over(down);
-            if self.continue_ring_command(id, taken_over, context, effects) {
-                return;
-            }
-        }
-        let Some(PendingCommand { proto, work: Work::Driver(format, answer), .. }) =
-            self.pending.at(command_and_request(id).0)
-        else {
-            return;
-        };
-        let mut encoded = BytesMut::new();
-        let mut w = Writer::new(&mut encoded, *proto);
-        match (reply, format) {
-            (DriverReply::LoginFailed, _) => {
-                effects.counts.errors += 1;
-                w.error(WRONG_PASSWORD);
-            }
-            (DriverReply::Killed(0), ReplyFormat::OneClient) => {
-                effects.counts.errors += 1;
-                w.error("ERR No such client");
-            }
-            (DriverReply::Killed(_), ReplyFormat::OneClient) => w.status("OK"),
-            (DriverReply::Clients(clients), _) => {
-                w.verbatim(&clients.iter().map(|client| client.line(wall_ms)).collect::<String>());
-            }
-            (DriverReply::Killed(count), _) => w.count(*count),
-            (DriverReply::Down(down), ReplyFormat::Cluster(view)) => {
-                if let Some(map) = &context.settings.cluster {
-                    map.reply(*view, down, &mut w);
-                }
-            }
-            (DriverReply::Down(_), _) => w.null(),
-        }
-        self.flow.buffer(encoded.len());
-        self.flow.remove_barrier();
-        *answer = Some(encoded.freeze());
         self.advance(context, effects);
     }
 

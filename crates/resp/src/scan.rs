@@ -275,7 +275,7 @@ impl Scan {
             (_, ScanReply::Count { estimate }) => w.count(estimate),
             (Some(Ok(0)), ScanReply::Keys) => w.bulks(self.found.iter()),
             (Some(Ok(_)), ScanReply::Keys) => w.error(&format!(
-                "ERR KEYS examines at most {KEYS_LISTED_MAX} keys and returns at most {FOUND_BYTES_MAX} bytes \
+                "UNSUPPORTED KEYS examines at most {KEYS_LISTED_MAX} keys and returns at most {FOUND_BYTES_MAX} bytes \
                  (keys_listed_max), and there are more. Use SCAN with MATCH."
             )),
             (Some(Ok(cursor)), ScanReply::Page) => {

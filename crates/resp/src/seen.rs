@@ -6,7 +6,7 @@
 
 use std::collections::BTreeMap;
 
-use quorate_types::{CausalContext, ReadOutcome, Token, Version, WriteOutcome};
+use quorate_types::{CausalContext, KeyspaceId, ReadOutcome, Token, Version, WriteOutcome};
 use quorate_wire::{Request, RequestBody, ResponseBody};
 
 use crate::effects::Counts;
@@ -27,8 +27,8 @@ struct Seen {
 /// The causal context of each key that the session has used, which later requests on that key carry.
 #[derive(Debug, Default)]
 pub(crate) struct SeenKeys {
-    by_token: BTreeMap<u64, Seen>,
-    tokens_by_use: BTreeMap<u64, u64>,
+    by_token: BTreeMap<(KeyspaceId, u64), Seen>,
+    tokens_by_use: BTreeMap<u64, (KeyspaceId, u64)>,
 }
 
 impl SeenKeys {
@@ -43,7 +43,7 @@ impl SeenKeys {
         }
         match (body, &request.operation) {
             (ResponseBody::Siblings(siblings), operation) => {
-                let seen = self.entry(request.token, counts);
+                let seen = self.entry(request, counts);
                 if matches!(
                     (operation, siblings.values.len()),
                     (Operation::GetMeta, _) | (Operation::Get, 1) | (_, 0)
@@ -55,7 +55,7 @@ impl SeenKeys {
                 seen.all.clone_from(&siblings.context);
             }
             (ResponseBody::SiblingWritten { context, .. }, _) => {
-                let seen = self.entry(request.token, counts);
+                let seen = self.entry(request, counts);
                 seen.all.merge(context);
                 seen.received = (seen.all != **context).then(|| context.clone());
             }
@@ -66,13 +66,14 @@ impl SeenKeys {
             ) => {}
             _ => {
                 if let Some(version) = version_of(body) {
-                    self.entry(request.token, counts).all.merge(&version.into());
+                    self.entry(request, counts).all.merge(&version.into());
                 }
             }
         }
     }
 
-    fn entry(&mut self, token: u64, counts: &mut Counts) -> &mut Seen {
+    fn entry(&mut self, request: &KeyRequest, counts: &mut Counts) -> &mut Seen {
+        let token = (request.keyspace(), request.token);
         if self.by_token.len() >= SESSION_KEYS_MAX
             && !self.by_token.contains_key(&token)
             && let Some((_, oldest)) = self.tokens_by_use.pop_first()
@@ -91,10 +92,10 @@ impl SeenKeys {
     pub(crate) fn add_contexts(&self, requests: &mut [Request], hash_seed: u64) {
         for Request { body, .. } in requests {
             let is_put = matches!(body, RequestBody::CausalWrite { value: Some(_), .. });
-            if let RequestBody::CausalGet { key, context, .. } | RequestBody::CausalWrite { key, context, .. } =
-                body
+            if let RequestBody::CausalGet { keyspace, key, context, .. }
+            | RequestBody::CausalWrite { keyspace, key, context, .. } = body
                 && **context == CausalContext::default()
-                && let Some(seen) = self.by_token.get(&Token::of(key, hash_seed).0)
+                && let Some(seen) = self.by_token.get(&(*keyspace, Token::of(key, hash_seed).0))
             {
                 **context = seen.received.as_deref().filter(|_| is_put).unwrap_or(&seen.all).clone();
             }

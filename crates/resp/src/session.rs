@@ -32,6 +32,8 @@ pub(crate) struct Session {
     pub(crate) is_causal: bool,
     pub(crate) receipts: bool,
     pub(crate) reply: ReplyMode,
+    /// Whether the client has any subscription.
+    pub(crate) is_subscribed: bool,
     /// Between `MULTI` and `EXEC`.
     pub(crate) transaction: Option<Box<Transaction>>,
     /// Whether a `WATCH` was refused since the last `MULTI` or `UNWATCH`.

@@ -15,7 +15,7 @@ pub const REDIS_VERSION: &str = "7.2.0";
 pub struct Settings {
     /// The limits of a connection.
     pub limits: Limits,
-    /// The keyspace.
+    /// The keyspace of the selected database.
     pub keyspace: KeyspaceId,
     /// The seed of the token hash.
     pub hash_seed: u64,
@@ -51,6 +51,8 @@ pub struct ServerInfo {
     pub port: u16,
     /// The keyspace's name.
     pub keyspace: String,
+    /// The keyspace of each database, beginning with that of the listener.
+    pub databases: Vec<String>,
     /// How many replicas a key has.
     pub replicas: usize,
     /// Whether the keyspace keeps concurrent writes as siblings.
@@ -64,6 +66,21 @@ pub struct ServerInfo {
 }
 
 impl ServerInfo {
+    /// The name of the keyspace of database 0.
+    pub(crate) fn listener_keyspace(&self) -> &str {
+        self.databases.first().unwrap_or(&self.keyspace)
+    }
+
+    /// The keyspace to which channels belong. As in Redis, they are the same in all databases.
+    pub(crate) fn channels_keyspace(&self) -> KeyspaceId {
+        KeyspaceId::of_name(self.listener_keyspace())
+    }
+
+    /// The number of the selected database, or the first unused number if its keyspace has none.
+    pub(crate) fn database(&self) -> usize {
+        self.databases.iter().take_while(|name| **name != self.keyspace).count()
+    }
+
     /// The name of `node`, or else its number.
     pub(crate) fn name(&self, node: NodeId) -> String {
         self.names.get(&node).cloned().unwrap_or_else(|| node.to_string())
@@ -99,6 +116,8 @@ pub struct ClientInfo {
     pub lib_name: String,
     /// The version of the client library.
     pub lib_version: String,
+    /// The number of its database.
+    pub database: usize,
     /// The protocol version.
     pub protocol: u8,
     /// When it was accepted, wall milliseconds.
@@ -108,10 +127,10 @@ pub struct ClientInfo {
 impl ClientInfo {
     /// Its line in `CLIENT LIST`, at `wall_ms`.
     pub fn line(&self, wall_ms: u64) -> String {
-        let ClientInfo { peer, name, user, lib_name, lib_version, protocol, since_ms } = self;
+        let ClientInfo { peer, name, user, lib_name, lib_version, database, protocol, since_ms } = self;
         let age = wall_ms.saturating_sub(*since_ms) / 1_000;
         format!(
-            "id={} addr={} laddr={} name={name} age={age} db=0 user={user} resp={protocol} lib-name={lib_name} lib-ver={lib_version}\n",
+            "id={} addr={} laddr={} name={name} age={age} db={database} user={user} resp={protocol} lib-name={lib_name} lib-ver={lib_version}\n",
             peer.id, peer.addr, peer.local_addr
         )
     }

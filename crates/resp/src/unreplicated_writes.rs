@@ -17,7 +17,7 @@ const KEYS_BYTES_MAX: usize = 2 << 10;
 pub(crate) struct UnreplicatedWrites {
     keys: BytesMut,
     ends: Vec<u32>,
-    too_many: bool,
+    are_keys_forgotten: bool,
     /// The lowest number of acknowledgements of these writes.
     acked: Option<u8>,
     /// Whether a `WAIT` succeeded: the next write clears the keys.
@@ -38,12 +38,16 @@ impl UnreplicatedWrites {
             return;
         }
         self.acked = Some(self.acked.map_or(acked, |least| least.min(acked)));
-        if self.too_many || self.keys.len() + request.key().len() > KEYS_BYTES_MAX {
-            (self.keys, self.ends, self.too_many) = (BytesMut::new(), Vec::new(), true);
-            return;
+        if self.are_keys_forgotten || self.keys.len() + request.key().len() > KEYS_BYTES_MAX {
+            return self.forget_keys();
         }
         self.keys.extend_from_slice(request.key());
         self.ends.push(self.keys.len() as u32);
+    }
+
+    /// Keeps only the lowest number of acknowledgements.
+    pub(crate) fn forget_keys(&mut self) {
+        (self.keys, self.ends, self.are_keys_forgotten) = (BytesMut::new(), Vec::new(), self.acked.is_some());
     }
 
     /// A `WAIT` succeeded.
@@ -54,7 +58,7 @@ impl UnreplicatedWrites {
     /// How many of `replicas` are known to have all writes, and the keys to check for more.
     pub(crate) fn known(&self, replicas: usize) -> (usize, Option<OwnedArgs>) {
         let Some(acked) = self.acked else { return (replicas, None) };
-        if self.too_many {
+        if self.are_keys_forgotten {
             return (usize::from(acked), None);
         }
         let mut from = 0;

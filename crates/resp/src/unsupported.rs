@@ -9,8 +9,6 @@ pub(crate) enum RefusalReason {
     Watch,
     /// Scripts.
     Script,
-    /// Publish and subscribe.
-    PubSub,
     /// For types other than strings.
     OtherType,
     /// For all keys at once.
@@ -41,7 +39,6 @@ impl RefusalReason {
                 "scripts can't run atomically, as each key has its own replicas. Use DELEX key IFEQ token to release a \
                  lock, SET key token IFEQ token PX ms to extend it, and MULTI for several commands on one key"
             }
-            RefusalReason::PubSub => "there is no publish/subscribe. Use a message broker",
             RefusalReason::OtherType => {
                 "all values are strings. Store a serialised value, or use one key per element"
             }
@@ -64,14 +61,10 @@ impl RefusalReason {
 }
 
 /// The names of each reason, sorted.
-pub(crate) const UNSUPPORTED: [(RefusalReason, &str); 10] = [
+pub(crate) const UNSUPPORTED: [(RefusalReason, &str); 9] = [
     (RefusalReason::SeveralKeys, "bitop copy msetex msetnx rename renamenx"),
     (RefusalReason::Watch, "unwatch watch"),
     (RefusalReason::Script, "eval eval_ro evalsha evalsha_ro fcall fcall_ro function script"),
-    (
-        RefusalReason::PubSub,
-        "psubscribe publish pubsub punsubscribe spublish ssubscribe subscribe sunsubscribe unsubscribe",
-    ),
     (
         RefusalReason::OtherType,
         "blmove blmpop blpop brpop brpoplpush bzmpop bzpopmax bzpopmin geoadd geodist geohash geopos \

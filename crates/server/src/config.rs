@@ -23,6 +23,7 @@ use quorate_types::{ClusterId, NodeId, toml_text};
 
 pub(crate) mod address;
 mod check;
+mod databases;
 mod discovery;
 mod error;
 mod hosts;

@@ -5,11 +5,13 @@
 //! | `event_loop` | takes messages from the inbox, passes them to the state machine, carries out the effects |
 //! | `connections`, `redis`, `http_requests` | open connections and requests by protocol |
 //! | `peer_links` | outgoing connections to peers |
+//! | `broadcasts` | requests of Redis clients to all nodes |
 //! | `cross_shard` | requests for keys of other shards, and their answers |
 //! | `log` | the shard's records in the log that all shards share |
 //! | `checkpoint_walk` | the shard's part of a checkpoint |
 
 pub(crate) mod admission;
+pub(crate) mod broadcasts;
 pub(crate) mod connections;
 pub(crate) mod cross_shard;
 pub(crate) mod event_loop;

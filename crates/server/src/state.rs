@@ -38,6 +38,7 @@ use quorate_coordinator::Origin;
 use quorate_http::{Names, NodeEvent};
 use quorate_node::{ActiveTopology, Drain, Event, PeerChange};
 use quorate_types::{ClusterId, Generation, NodeId, Refusal, SessionId};
+use quorate_wire::{BroadcastReply, ChannelRequest};
 use tokio::sync::{Semaphore, oneshot, watch};
 use tracing::{info, warn};
 
@@ -193,6 +194,21 @@ impl NodeState {
     /// Decides whether `user` may do `action`, and writes that to the audit log.
     pub(crate) fn authorize(&self, caller: &Caller, user: &User, action: &Action<'_>) -> Result<(), Refusal> {
         self.security.authorize(caller, user, action, |keyspace| self.info.keyspace_name(keyspace))
+    }
+
+    /// Answers `request` for the subscribers of this node, and wakes the shards of those that get a message.
+    pub(crate) fn answer_for_channels(&self, request: &ChannelRequest) -> BroadcastReply {
+        let (queue_bytes_max, mut woken) =
+            (self.info.config.resp.subscriber_bytes_max.0 as usize, Vec::new());
+        let reply = self
+            .redis_clients
+            .subscriptions
+            .lock()
+            .answer(request, queue_bytes_max, |id| woken.push(ConnectionId(id)));
+        for id in woken {
+            self.inboxes[id.shard()].push(ShardMessage::RedisMessages(id));
+        }
+        reply
     }
 
     pub(crate) fn send_to_all(&self, message: impl Fn() -> ShardMessage) {

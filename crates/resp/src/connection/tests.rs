@@ -27,7 +27,7 @@ fn values_are_set_read_and_deleted() {
     assert_eq!(client.call("TYPE a"), "+string\r\n");
     assert_eq!(client.call("TYPE nobody"), "+none\r\n");
     assert_eq!(client.call("DEL a nobody"), ":1\r\n");
-    assert_eq!(client.call("UNLINK b nobody"), ":2\r\n");
+    assert_eq!(client.call("UNLINK b nobody"), ":1\r\n");
     assert_eq!(client.call("EXISTS a b"), ":0\r\n");
 }
 
@@ -91,7 +91,8 @@ fn invalid_arguments_are_refused_with_the_errors_of_redis_and_not_sent() {
         ("MSET a", "-ERR wrong number of arguments for 'mset' command\r\n"),
         ("MSET a 1 b", "-ERR wrong number of arguments for 'mset' command\r\n"),
         ("SELECT 1", "-ERR DB index is out of range\r\n"),
-        ("SELECT x", "-ERR value is not an integer or out of range\r\n"),
+        ("SELECT ?", "-ERR value is not an integer or out of range\r\n"),
+        ("SELECT 0", "+OK\r\n"),
         ("MEMORY USAGE k SAMPLES x", "-ERR value is not an integer or out of range\r\n"),
         ("MEMORY USAGE k SAMPLES -1", "-ERR syntax error\r\n"),
         ("EXPIRE k x BOGUS", "-ERR Unsupported option BOGUS\r\n"),
@@ -200,14 +201,14 @@ fn a_scan_passes_deleted_keys_within_one_call() {
 #[test]
 fn a_pipeline_of_commands_on_many_keys_has_no_more_requests_in_flight_than_one_of_single_keys() {
     let mut client = TestClient::new();
-    let unlink = |command| {
-        let keys: Vec<String> = (0..100).map(|key| format!("k{command}-{key}")).collect();
-        format!("UNLINK {}\r\n", keys.join(" "))
+    let mset = |command| {
+        let keys: Vec<String> = (0..100).map(|key| format!("k{command}-{key} v")).collect();
+        format!("MSET {}\r\n", keys.join(" "))
     };
-    client.sends((0..600).map(unlink).collect::<String>().into());
+    client.sends((0..600).map(mset).collect::<String>().into());
     assert_eq!(client.waiting.len(), crate::Limits::default().pipeline_max);
     client.answer_all();
-    assert!(client.output() == ":100\r\n".repeat(600), "all are answered");
+    assert!(client.output() == "+OK\r\n".repeat(600), "all are answered");
 }
 
 #[test]

@@ -1,4 +1,4 @@
-//! `ACL` shows the users in the terms of Redis, with their rights in the keyspace of the listener. It shows no hash.
+//! `ACL` shows the users in the terms of Redis, with their rights in the selected database. It shows no hash.
 
 use quorate_auth::{Rights, User};
 use quorate_commands::{Args, unsupported, wrong_arity};
@@ -26,7 +26,7 @@ pub(super) fn users(call: &mut Call<'_>, _: &Args<'_>) -> Handled {
 
 pub(super) fn list(call: &mut Call<'_>, _: &Args<'_>) -> Handled {
     reply_for_each_user(call, |context, user| {
-        format!("user {} on ~* resetchannels {}", user.name(), rules(context, user))
+        format!("user {} on ~* &* {}", user.name(), rules(context, user))
     })
 }
 
@@ -62,7 +62,7 @@ pub(super) fn get_user(call: &mut Call<'_>, args: &Args<'_>) -> Handled {
         w.array(0);
         w.field("commands", rules);
         w.field("keys", "~*");
-        w.field("channels", "");
+        w.field("channels", "&*");
         w.bulk(b"selectors");
         w.array(0);
     })

@@ -1,7 +1,7 @@
 //! Commands for the connection: `HELLO`, `CLIENT` and others.
 
 use quorate_auth::DEFAULT_USER;
-use quorate_commands::{Args, SYNTAX_ERROR};
+use quorate_commands::{Args, Reply, SYNTAX_ERROR};
 
 use crate::call::{Call, Handled};
 use crate::effects::{AccessEvent, ClientFilter, DriverRequest};
@@ -18,10 +18,6 @@ const NO_PASSWORD: &str = "ERR AUTH <password> called without any password confi
     sure your configuration is correct?";
 /// Bytes of the name of a client or library.
 pub(crate) const NAME_BYTES_MAX: usize = 256;
-
-pub(super) fn select(call: &mut Call<'_>, args: &Args<'_>) -> Handled {
-    if args.number(1)? == 0 { call.ok() } else { Err("ERR DB index is out of range".into()) }
-}
 
 pub(super) fn quit(call: &mut Call<'_>, _: &Args<'_>) -> Handled {
     call.closes = true;
@@ -127,7 +123,7 @@ pub(super) fn reset(call: &mut Call<'_>, _: &Args<'_>) -> Handled {
     call.pipeline.forget_receipt();
     call.context.muted = false;
     call.effects.client_info_changed = true;
-    call.reply(|w| w.status("RESET"))
+    call.request_in_order(DriverRequest::Reset, ReplyFormat::Fixed(Reply::Status("RESET".into())))
 }
 
 pub(super) fn hello(call: &mut Call<'_>, args: &Args<'_>) -> Handled {

@@ -95,7 +95,7 @@ pub(super) fn config_get(call: &mut Call<'_>, args: &Args<'_>) -> Handled {
     let settings = [
         ("appendfsync", about.appendfsync.to_owned()),
         ("appendonly", "yes".to_owned()),
-        ("databases", "1".to_owned()),
+        ("databases", about.databases.len().max(1).to_string()),
         ("maxmemory", "0".to_owned()),
         ("maxmemory-policy", "noeviction".to_owned()),
         ("port", about.port.to_string()),

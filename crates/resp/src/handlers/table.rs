@@ -6,7 +6,7 @@ use std::sync::LazyLock;
 
 use quorate_commands::{Spec, commands};
 
-use super::{acl, client, cluster, introspection, keys, keyspace, kv, transaction};
+use super::{acl, client, cluster, database, introspection, keys, keyspace, kv, pubsub, transaction};
 use crate::call::Command;
 use crate::call::Verb::{Handler, Statement, Subcommands, Unqueued};
 use crate::cluster::ClusterView;
@@ -14,6 +14,7 @@ use crate::cluster::ClusterView;
 /// The commands of this crate and of `quorate-commands`, sorted by name.
 pub(crate) static COMMANDS: LazyLock<Vec<Command>> = LazyLock::new(|| {
     let mut all = OWN.to_vec();
+    all.extend(pubsub::COMMANDS);
     for row in quorate_commands::COMMANDS.iter() {
         let Spec { name, arity, access, needs, keys, group, since, syntax, summary, .. } = *row;
         let (verb, subcommands) = (Statement(row.verb), &[]);
@@ -65,7 +66,7 @@ const OWN: &[Command] = commands! {
         "Runs the commands since MULTI atomically.";
     "flushall" -1 Write WRITE NONE Server "1.0.0" Handler(keyspace::flush);
         "FLUSHALL [ASYNC | SYNC]"
-        "Deletes all keys of the listener's keyspace, as FLUSHDB does.";
+        "Deletes all keys of the selected database only, as FLUSHDB does.";
     "flushdb" -1 Write WRITE NONE Server "1.0.0" Handler(keyspace::flush);
         "FLUSHDB [ASYNC | SYNC]"
         "Deletes all keys of the keyspace, on all nodes, unless it is protected; memory is freed soon after, either way.";
@@ -120,9 +121,9 @@ const OWN: &[Command] = commands! {
     "scan" -2 Read READ NONE Generic "2.8.0" Handler(keyspace::scan);
         "SCAN cursor [MATCH pattern] [COUNT count] [TYPE type]"
         "Iterates over all keys, with resp.cluster over those of this node's part of the ring. Any node accepts a cursor.";
-    "select" 2 None LOGIN NONE Connection "1.0.0" Handler(client::select);
-        "SELECT index"
-        "Selects a database. Only database 0 exists.";
+    "select" 2 None LOGIN NONE Connection "1.0.0" Handler(database::select);
+        "SELECT index | keyspace"
+        "Selects a database by its number, or by the name of its keyspace.";
     "time" 1 None LOGIN NONE Server "2.6.0" Handler(introspection::time);
         "TIME"
         "Returns the time of this node.";

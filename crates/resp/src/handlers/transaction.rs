@@ -39,7 +39,9 @@ pub(super) fn discard(call: &mut Call<'_>, _: &Args<'_>) -> Handled {
 pub(super) fn queue(call: &mut Call<'_>, command: &Command, args: &Args<'_>) -> Handled {
     let parse: Option<Parse> = match command.verb {
         Verb::Statement(parse) => Some(parse),
-        _ if command.name == "select" && args.is(1, "0") => Some(|_, _| Ok(Statement::Reply(Reply::OK))),
+        _ if command.name == "select" && super::database::is_selected(call, args) => {
+            Some(|_, _| Ok(Statement::Reply(Reply::OK)))
+        }
         _ => None,
     };
     let context = call.context.for_parsing();

@@ -28,6 +28,10 @@ fn parsed(
                     wanted = more;
                 }
                 Ok(Step::Empty { bytes }) => (start, wanted) = (start + bytes, 1),
+                Ok(Step::TooLarge { bytes }) => {
+                    commands.push(Vec::new());
+                    (start, wanted) = (start + bytes, 1);
+                }
                 Ok(Step::Command { bytes }) => {
                     let spans = parser.take_spans();
                     let args = Args::new(&frame, 0, &spans);
@@ -94,6 +98,17 @@ fn by_the_oracle(input: &[u8]) -> Vec<Command> {
 
 proptest! {
     #[test]
+    fn only_the_commands_with_too_large_an_argument_are_skipped(
+        sent in commands(),
+        cuts in prop::collection::vec(any::<usize>(), 0..80),
+    ) {
+        let limits = Limits { argument_bytes_max: 15, ..Limits::default() };
+        let mut expected = sent.clone();
+        expected.iter_mut().filter(|command| command.iter().any(|word| word.len() > 15)).for_each(Vec::clear);
+        prop_assert_eq!(parsed(&encoded(&sent), &cuts, &limits, AuthState::Authenticated), (expected, None));
+    }
+
+    #[test]
     fn however_the_bytes_are_cut_the_commands_are_the_same(
         input in nearly(),
         cuts in prop::collection::vec(any::<usize>(), 0..8),
@@ -148,8 +163,8 @@ fn a_length_beyond_its_limit_is_refused_before_anything_of_it_has_come() {
         refused("*1048577\r\n", &limits, AuthState::Authenticated),
         Some(ProtocolError::ArgumentCount { max })
     );
-    let bytes = ProtocolError::ArgumentBytes { max: limits.argument_bytes_max };
-    assert_eq!(refused("*1\r\n$2000000\r\n", &limits, AuthState::Authenticated), Some(bytes));
+    let bytes = ProtocolError::CommandBytes { max: limits.command_bytes_max };
+    assert_eq!(refused("*1\r\n$2000000000\r\n", &limits, AuthState::Authenticated), Some(bytes));
     let (line, few) = (format!("MGET{}\r\n", " a".repeat(16)), Limits { arguments_max: 16, ..limits });
     assert_eq!(
         refused(&line, &few, AuthState::Authenticated),

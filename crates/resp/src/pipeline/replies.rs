@@ -24,6 +24,9 @@ impl Pipeline {
             self.begin_wait(context, effects);
             self.begin_flush(context, effects);
             self.begin_deferred(context, effects);
+            if let Some((position, Work::DeferredDriver(..))) = self.pending.oldest() {
+                self.send_deferred(position, effects);
+            }
         }
     }
 
@@ -74,7 +77,8 @@ impl Replies<'_> {
             | Work::Status { answer: None, .. }
             | Work::Wait(_)
             | Work::Flush(_)
-            | Work::Deferred(_) => {}
+            | Work::Deferred(_)
+            | Work::DeferredDriver(..) => {}
         }
     }
 

@@ -9,6 +9,7 @@ use quorate_types::limits::{REPLICAS_MAX, SHARDS_MAX, VALUE_BYTES_DEFAULT, VALUE
 use quorate_types::{ConflictPolicy, KeyspaceId, KeyspacePolicy, Level, NodeId, ReadRepairPolicy};
 use quorate_wire::{PROTOCOL_MAX, PROTOCOL_TRACED};
 
+use super::databases::Databases;
 use super::hosts::HostNames;
 use super::listeners::RespListeners;
 use super::section::section;
@@ -247,8 +248,10 @@ section! {
 section! {
     /// Redis clients. The address is `resp_addr` of each node.
     pub struct RespConfig = "resp" {
-        /// Keyspace that Redis clients use.
+        /// Keyspace of database 0, in which Redis clients begin.
         keyspace: String = "default".to_owned();
+        /// Keyspaces of databases 1, 2 and so on. Beyond this list and up to 15, database N is the keyspace dbN.
+        databases: Databases = Databases::default();
         /// File with the password of clients (AUTH) in its first line, relative to this file; empty: no password. With a users file
         /// it is a secret of the user `default`. Reloaded at SIGHUP.
         password_file: PathBuf = PathBuf::new();
@@ -268,6 +271,8 @@ section! {
         output_pause_bytes: ByteSize = ByteSize(redis().output_pause_bytes as u64), kib(16) => ByteSize(1 << 30);
         /// Maximum size of the values in one reply. A command with a larger reply is refused.
         output_bytes_max: ByteSize = ByteSize(redis().output_bytes_max as u64), mib(1) => ByteSize(4 << 30);
+        /// A subscriber is disconnected when the messages that wait for it exceed this size.
+        subscriber_bytes_max: ByteSize = mib(32), kib(64) => ByteSize(4 << 30);
         /// A client that reads none of its replies for this long is disconnected.
         write_timeout: Duration = redis().write_timeout, millis(10) => secs(3600);
         /// Longest time from the first byte of a command to the last.

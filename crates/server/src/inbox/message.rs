@@ -38,6 +38,8 @@ pub(crate) enum ShardMessage {
     RedisReadClosed(ConnectionId),
     /// A Redis client's socket is writable again.
     RedisWritable(ConnectionId),
+    /// Messages wait for this subscriber.
+    RedisMessages(ConnectionId),
     /// Check the timeouts of Redis clients.
     RedisTimeouts,
     /// Another client asked to close this connection.

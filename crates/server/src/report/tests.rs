@@ -38,6 +38,11 @@ const FIXED: &[&str] = &[
     "siblings_max",
     "siblings_warn",
     "sibling_bytes_max",
+    "argument_bytes_max",
+    "channel_bytes_max",
+    "channels_listed_max",
+    "subscriptions_max",
+    "broadcast_backlog",
 ];
 
 #[test]

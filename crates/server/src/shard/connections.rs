@@ -144,6 +144,11 @@ impl ConnectionTable {
         self.open.get(&id.0).map(|open| &open.kind)
     }
 
+    /// The bytes that wait to be sent on a connection.
+    pub(crate) fn queued_bytes(&self, id: ConnectionId) -> usize {
+        self.open.get(&id.0).map_or(0, |open| open.sink.queued_bytes())
+    }
+
     /// The number of clients.
     pub(crate) fn clients(&self) -> u64 {
         self.open.values().filter(|open| matches!(open.kind, ConnectionKind::Client(..))).count() as u64

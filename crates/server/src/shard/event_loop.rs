@@ -27,6 +27,7 @@ use crate::disk::topology::TopologyQueue;
 use crate::inbox::message::ShardMessage;
 use crate::metrics::request_counts::Meter;
 use crate::shard::admission::Admission;
+use crate::shard::broadcasts::Broadcasts;
 use crate::shard::connections::ConnectionTable;
 use crate::shard::cross_shard::CrossShard;
 use crate::shard::http_requests::HttpRequests;
@@ -64,6 +65,7 @@ pub(crate) struct ShardLoop {
     pub(crate) topology: TopologyQueue,
     pub(crate) connections: ConnectionTable,
     pub(crate) redis: RedisConnections,
+    pub(crate) broadcasts: Broadcasts,
     pub(crate) http_requests: HttpRequests,
     pub(crate) cross_shard: CrossShard,
     pub(crate) admission: Admission,
@@ -189,8 +191,12 @@ impl ShardLoop {
 
     fn report_drained(&mut self) {
         let Draining::Started(drain) = self.draining else { return };
-        let clients_idle =
-            || self.messages.is_empty() && !self.redis.has_work() && self.cross_shard.is_idle();
+        let clients_idle = || {
+            self.messages.is_empty()
+                && !self.redis.has_work()
+                && self.cross_shard.is_idle()
+                && self.broadcasts.is_idle()
+        };
         let log_idle = || drain == Drain::Clients || self.log.is_idle();
         if self.shard.quiescent() && clients_idle() && log_idle() {
             self.draining = Draining::Done;

@@ -106,8 +106,7 @@ fn spare_segments_max(segment_bytes: u64) -> usize {
     wal::SPARE_SEGMENTS_MAX.max(wanted as usize)
 }
 
-/// Arguments may be this much larger than the largest value: a slightly larger key or value gets an error, and the connection
-/// stays open.
+/// Arguments may be this much larger than the largest value: keys and the payloads of `RESTORE` need that room.
 const ARGUMENT_SLACK_BYTES: u64 = 64 << 10;
 
 /// The settings of the listener for Redis clients at `port`, without what each shard adds from the topology.
@@ -127,6 +126,7 @@ pub(crate) fn resp(state: &NodeState, listener: &RespListener, port: u16) -> Set
             version: env!("CARGO_PKG_VERSION").to_owned(),
             port,
             keyspace: config.resp.keyspace.clone(),
+            databases: config.resp.databases.all(&config.resp.keyspace),
             replicas: 1,
             appendfsync: match config.wal.sync {
                 SyncPolicy::Always => "always",

@@ -14,6 +14,7 @@ use crate::inbox::message::ShardMessage;
 use crate::metrics::request_counts::Meter;
 use crate::release_memory::report_pace;
 use crate::shard::admission::Admission;
+use crate::shard::broadcasts::Broadcasts;
 use crate::shard::connections::ConnectionTable;
 use crate::shard::cross_shard::CrossShard;
 use crate::shard::event_loop::{Draining, ShardLoop};
@@ -65,11 +66,12 @@ impl ShardThread {
             index,
             log: ShardLog::new(&state, index),
             links: PeerLinks::start(&state, transport, index, shard.active_topology()),
+            redis: RedisConnections::new(Arc::clone(&state), index, shard.active_topology()),
             shard,
             hints,
             topology,
             connections: ConnectionTable::new(Arc::clone(&state.counters)),
-            redis: RedisConnections::new(Arc::clone(&state), index),
+            broadcasts: Broadcasts::new(Arc::clone(&state)),
             http_requests: HttpRequests::default(),
             cross_shard: CrossShard::new(index, &state.inboxes, config.limits.requests_max),
             admission: Admission::new(config),

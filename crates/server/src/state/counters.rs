@@ -80,6 +80,24 @@ quorate_types::counters! {
     resp_misses,
     /// Wrong passwords of Redis clients.
     resp_auth_failures,
+    /// Commands of Redis clients refused: `argument_bytes_max`.
+    resp_argument_bytes_max_hit,
+    /// Commands of Redis clients refused: `channel_bytes_max`.
+    resp_channel_bytes_max_hit,
+    /// Commands of Redis clients refused: `channels_listed_max`.
+    resp_channels_listed_max_hit,
+    /// Commands of Redis clients refused: `subscriptions_max`.
+    resp_subscriptions_max_hit,
+    /// Subscribers closed because they read too slowly: `resp.subscriber_bytes_max`.
+    resp_subscriber_bytes_max_hit,
+    /// Published messages passed to subscribers of this node.
+    resp_messages_delivered,
+    /// Requests that this node sent to all nodes: publications, `PUBSUB` commands and scripts.
+    broadcasts,
+    /// Broadcasts that a node did not answer in time. Its subscribers may have missed messages.
+    broadcasts_unanswered,
+    /// Broadcasts refused, or not sent to one node, because half of `link_queue_bytes_max` was in use: `broadcast_backlog`.
+    broadcast_backlog_hit,
     /// Connections of HTTP clients accepted.
     http_connections_accepted,
     /// Connections of HTTP clients refused because `http.connections_max` were open.

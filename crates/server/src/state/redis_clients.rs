@@ -1,9 +1,9 @@
-//! The connected Redis clients of all shards, for `CLIENT LIST` and `CLIENT KILL`.
+//! The connected Redis clients of all shards, for `CLIENT LIST` and `CLIENT KILL`, and their subscriptions.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
-use quorate_resp::{ClientFilter, ClientInfo};
+use quorate_resp::{ClientFilter, ClientInfo, Subscriptions};
 
 use crate::connection_id::ConnectionId;
 use crate::mutex::Mutex;
@@ -13,6 +13,8 @@ use crate::state::partial_commands::PartialCommands;
 #[derive(Debug, Default)]
 pub(crate) struct RedisClients {
     clients: Mutex<BTreeMap<u64, ClientInfo>>,
+    /// Locked for each message too.
+    pub(crate) subscriptions: Mutex<Subscriptions>,
     pub(crate) partial_commands: Arc<PartialCommands>,
 }
 
@@ -23,6 +25,7 @@ impl RedisClients {
 
     pub(crate) fn remove(&self, connection: ConnectionId) {
         self.clients.lock().remove(&connection.0);
+        self.subscriptions.lock().remove(connection.0);
     }
 
     pub(crate) fn len(&self) -> usize {

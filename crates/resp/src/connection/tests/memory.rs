@@ -125,7 +125,7 @@ fn a_reply_that_would_be_too_large_is_an_error_and_its_values_are_not_kept() {
     assert!(client.asked - before < 10, "nothing more is read when it is clear: {}", client.asked - before);
     assert_eq!(
         client.output(),
-        "-ERR the reply exceeds 100000 bytes (resp.output_bytes_max) and is not sent: request fewer keys\r\n+PONG\r\n"
+        "-UNSUPPORTED the reply exceeds 100000 bytes (resp.output_bytes_max) and is not sent: request fewer keys\r\n+PONG\r\n"
     );
     assert_eq!(client.counts.replies_too_large, 1);
     assert_eq!(client.call(&format!("EXISTS{}", " k".repeat(500))), ":500\r\n", "of these no value is kept");

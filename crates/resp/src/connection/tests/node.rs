@@ -247,6 +247,14 @@ impl TestClient {
             let reply = match request {
                 DriverRequest::Clients => DriverReply::Clients(vec![facts]),
                 DriverRequest::LoginFailed { .. } => DriverReply::LoginFailed,
+                // Databases and channels are tested on real nodes.
+                DriverRequest::Select { .. } | DriverRequest::Reset => DriverReply::Selected,
+                DriverRequest::Subscriptions(change) => {
+                    DriverReply::Subscriptions(crate::Subscriptions::default().change(0, change))
+                }
+                DriverRequest::Broadcast(_) | DriverRequest::OwnChannels(_) => {
+                    DriverReply::Broadcast(quorate_wire::BroadcastReply::default())
+                }
                 DriverRequest::Down => DriverReply::Down(self.down.clone()),
                 DriverRequest::Kill(filter) => DriverReply::Killed(u64::from(filter.matches(&facts))),
             };

@@ -9,8 +9,9 @@ use crate::Effects;
 use crate::handlers::table::COMMANDS;
 
 const READ: &str = "bitfield_ro dbsize dump exists expiretime get getbit getrange keys kv.explain kv.get memory|usage mget \
-    pexpiretime pttl scan strlen substr touch ttl type";
-const WRITE: &str = "del expire expireat flushall flushdb kv.del kv.put mset persist pexpire pexpireat psetex set setex unlink";
+    pexpiretime pttl scan strlen substr touch ttl type \
+    psubscribe pubsub|channels pubsub|numpat pubsub|numsub pubsub|shardchannels pubsub|shardnumsub ssubscribe subscribe";
+const WRITE: &str = "del expire expireat flushall flushdb kv.del kv.put mset persist pexpire pexpireat psetex set setex unlink publish spublish";
 const BOTH: &str = "append bitfield decr decrby delex getdel getex getset incr incrby incrbyfloat restore restore-asking setbit setnx setrange";
 const OBSERVE: &str = "client|list";
 const OPERATE: &str = "acl|getuser acl|list acl|users client|kill";
@@ -109,9 +110,7 @@ fn acl_shows_users_without_hashes_and_info_hides_what_needs_observe() {
     let mut client = client_with("read = \"default\"\noperate = true");
     assert_eq!(client.call("ACL WHOAMI\r\nACL USERS"), "$1\r\nu\r\n*1\r\n$1\r\nu\r\n");
     assert!(
-        client
-            .call("ACL LIST")
-            .ends_with("user u on ~* resetchannels -@all +@connection +@read +@observe +@admin\r\n")
+        client.call("ACL LIST").ends_with("user u on ~* &* -@all +@connection +@read +@observe +@admin\r\n")
     );
     assert_eq!(client.call("ACL GETUSER nobody\r\nACL CAT observe"), "$-1\r\n*1\r\n$11\r\nclient|list\r\n");
     assert!(client.call("ACL SETUSER u on").contains("users are in the file of [auth] users_file"));

@@ -45,6 +45,7 @@ impl ShardLoop {
                 if !matches!(direction, Direction::Outbound { .. }) {
                     self.state.first_inbound_links.on_link(peer, self.index);
                 }
+                self.broadcasts.on_link(id, peer, direction, &self.connections);
                 self.event(now, Event::LinkUp { link: LinkId(id.0), peer, direction });
             }
         }

@@ -6,6 +6,7 @@ use std::time::Duration;
 use bytes::Bytes;
 use quorate_coordinator::{Origin, Tag};
 use quorate_node::{Drain, Event, LinkId, LinkLoss, TopologyUpdate, TracedRequest};
+use quorate_resp::DriverReply;
 use quorate_types::{Now, Refusal, SessionId, Token, Trace};
 use quorate_wire::{PeerMessage, Request, RequestBody, Response, ResponseBody, Target, WireError, decode};
 use tracing::info;
@@ -83,9 +84,10 @@ impl ShardLoop {
             }
             ShardMessage::RedisConnected(client) => self.redis.on_connected(*client),
             ShardMessage::RedisWritable(connection) => self.redis.on_writable(connection),
+            ShardMessage::RedisMessages(connection) => self.redis.deliver(connection),
             ShardMessage::RedisTimeouts => self.redis.check_timeouts(),
             ShardMessage::RedisLoginFailed(connection, number) => {
-                self.redis.answer_failed_login(connection, number);
+                self.redis.on_driver_reply((connection, number), &DriverReply::LoginFailed);
             }
             ShardMessage::PolicyChanged => self.follow_policy(now),
             ShardMessage::RedisKill(connection) => self.redis.kill(connection),
@@ -205,6 +207,10 @@ impl ShardLoop {
             let message = PeerMessage::try_from(message?)?;
             taken += 1;
             match message {
+                PeerMessage::Broadcast { id, request } => {
+                    self.broadcasts.on_request(link, id, &request, &mut self.connections)
+                }
+                PeerMessage::BroadcastReply { id, reply } => self.broadcasts.on_reply(link, id, *reply),
                 PeerMessage::Reasons(names) => self.on_peer_reasons(now, link, &names),
                 message => self.event(now, Event::Peer { link: LinkId(link.0), message }),
             }

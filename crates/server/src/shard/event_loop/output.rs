@@ -32,6 +32,7 @@ impl ShardLoop {
             self.finish_duplicate(origin);
         }
         self.flush_cross_shard();
+        self.broadcasts.advance(self.now.mono, &mut self.redis, &mut self.connections);
         self.connections.flush();
         self.redis.flush();
         if !self.effects.hints.is_empty() {
@@ -95,7 +96,7 @@ impl ShardLoop {
     /// Updates what this thread derives from the topology.
     pub(super) fn follow_topology(&mut self, active: &ActiveTopology) {
         self.links.set_topology(active);
-        self.redis.follow_topology();
+        self.redis.follow_topology(active);
         self.meter.set_keyspaces(&self.state.info.keyspaces());
     }
 

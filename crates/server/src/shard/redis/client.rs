@@ -34,6 +34,10 @@ pub(super) struct RedisClient {
     pub(super) partial_command: PartialCommand,
     /// Whether it is not read from, because it does not read its replies and its commands have no space.
     pub(super) is_read_stopped: bool,
+    /// Whether messages wait for room in its output.
+    pub(super) has_messages: bool,
+    /// The keyspace that its `SELECT` is creating. No other request is in progress meanwhile.
+    pub(super) creating: Option<String>,
     pub(super) closing: Option<Closing>,
     /// Its permit within `resp.connections_max`, and its place among the open connections.
     pub(super) _permit: (OwnedSemaphorePermit, Counted),

@@ -15,10 +15,11 @@ use std::time::Duration;
 
 use bytes::Bytes;
 use quorate_coordinator::{Origin, Tag};
+use quorate_node::ActiveTopology;
 use quorate_resp::{Connection, Counts, DriverReply, DriverRequest, Effects};
 use quorate_transport::Socket;
 use quorate_types::{Now, SessionId};
-use quorate_wire::{Request, Response};
+use quorate_wire::{Broadcast, Request, Response};
 use tracing::{debug, info, warn};
 
 use super::client::{Blocked, Closing, RedisClient};
@@ -33,11 +34,16 @@ use crate::state::partial_commands::PartialCommand;
 use timeouts::TimeoutCheck;
 
 mod access;
+mod databases;
 mod drain;
+mod subscribers;
 mod timeouts;
 
 /// How long the last replies may take to be sent, and how long a closing client must be silent.
 const CLOSING_TIMEOUT: Duration = Duration::from_secs(1);
+
+/// A connection, and the number of its request to the driver.
+pub(crate) type Requester = (ConnectionId, u64);
 
 /// The Redis connections that a shard owns, with their unsent replies.
 pub(crate) struct RedisConnections {
@@ -50,6 +56,8 @@ pub(crate) struct RedisConnections {
     settings: CurrentSettings,
     effects: Effects,
     requests: Vec<(Origin, Request)>,
+    /// Requests to all nodes, each with the client that waits for the answers.
+    broadcasts: Vec<(Option<Requester>, Broadcast)>,
     timeout_check: TimeoutCheck,
     /// For clients that wait for replicas (`WAIT`).
     replica_check: TimeoutCheck,
@@ -58,16 +66,17 @@ pub(crate) struct RedisConnections {
 }
 
 impl RedisConnections {
-    pub(crate) fn new(state: Arc<NodeState>, shard: usize) -> RedisConnections {
+    pub(crate) fn new(state: Arc<NodeState>, shard: usize, active: &ActiveTopology) -> RedisConnections {
         RedisConnections {
             state,
             shard,
             now: Now::default(),
             open: HashMap::default(),
             dirty: Vec::new(),
-            settings: CurrentSettings::default(),
+            settings: CurrentSettings::new(active),
             effects: Effects::default(),
             requests: Vec::new(),
+            broadcasts: Vec::new(),
             timeout_check: TimeoutCheck::default(),
             replica_check: TimeoutCheck::default(),
             is_draining: false,
@@ -80,10 +89,12 @@ impl RedisConnections {
     }
 
     /// Gives all clients the current members and keyspace.
-    pub(crate) fn follow_topology(&mut self) {
-        self.settings = CurrentSettings::default();
+    pub(crate) fn follow_topology(&mut self, active: &ActiveTopology) {
+        self.settings = CurrentSettings::new(active);
         for client in self.open.values_mut() {
-            let (current, policy) = self.settings.of(&client.listener, &self.state);
+            let name = client.machine.keyspace();
+            let (current, policy) =
+                (self.settings.of(&client.listener, name, &self.state), self.settings.policy(name));
             client.machine.set_settings(current);
             client.machine.set_policy(policy);
         }
@@ -91,7 +102,12 @@ impl RedisConnections {
 
     /// Whether something is left for the next tick.
     pub(crate) fn has_work(&self) -> bool {
-        !self.requests.is_empty() || !self.dirty.is_empty()
+        !self.requests.is_empty() || !self.dirty.is_empty() || !self.broadcasts.is_empty()
+    }
+
+    /// The broadcasts of commands since the last call, in order.
+    pub(crate) fn take_broadcasts(&mut self) -> Vec<(Option<Requester>, Broadcast)> {
+        std::mem::take(&mut self.broadcasts)
     }
 
     /// The requests of commands since the last call. Return the buffer with [`RedisConnections::reuse`].
@@ -124,9 +140,9 @@ impl RedisConnections {
             Ok(socket) => Arc::new(socket),
             Err(failure) => return debug!(%failure, "connection closed before its shard had it"),
         };
-        let (current, keyspace_policy) = self.settings.of(&settings, &self.state);
+        let current = self.settings.of(&settings, &settings.about.keyspace, &self.state);
         let mut machine = Connection::with_users(current, Arc::clone(&policy.users), peer, self.now);
-        machine.set_policy(keyspace_policy);
+        machine.set_policy(self.settings.policy(&settings.about.keyspace));
         let clients = &self.state.redis_clients;
         clients.set(id, machine.client_info());
         let read_control = Arc::new(ReadControl::default());
@@ -142,6 +158,8 @@ impl RedisConnections {
             is_dirty: false,
             partial_command: PartialCommand::new(&clients.partial_commands),
             is_read_stopped: false,
+            has_messages: false,
+            creating: None,
             closing: None,
             _permit: (permit, self.state.security.clients.add(caller.tls.as_ref())),
             caller,
@@ -170,6 +188,9 @@ impl RedisConnections {
 
     pub(crate) fn on_response(&mut self, id: ConnectionId, response: Response) {
         let Some(client) = self.open.get_mut(&id.0) else { return };
+        if let Some(name) = client.creating.take() {
+            return self.on_created(id, &name, &response);
+        }
         client.machine.on_response(self.now, response, &mut self.effects);
         if self.effects.is_quiet() && !client.machine.awaits_replicas() {
             // The usual case: everything else is done when the replies of this tick are sent.
@@ -177,6 +198,13 @@ impl RedisConnections {
         } else {
             self.carry_out(id);
         }
+    }
+
+    /// Passes on a reply that was not known at once.
+    pub(crate) fn on_driver_reply(&mut self, (id, number): Requester, reply: &DriverReply) {
+        let Some(client) = self.open.get_mut(&id.0) else { return };
+        client.machine.on_driver_reply(self.now, number, reply, &mut self.effects);
+        self.carry_out(id);
     }
 
     pub(crate) fn on_writable(&mut self, id: ConnectionId) {
@@ -188,11 +216,7 @@ impl RedisConnections {
 
     /// Carries out the effects of the machine of `id`.
     fn carry_out(&mut self, id: ConnectionId) {
-        while let Some((number, request)) = self.effects.driver_requests.pop() {
-            let Some(answer) = self.answer(id, number, request) else { continue };
-            let Some(client) = self.open.get_mut(&id.0) else { return };
-            client.machine.on_driver_reply(self.now, number, &answer, &mut self.effects);
-        }
+        self.answer_driver_requests(id);
         if !self.effects.access.is_empty() {
             self.report_access(id);
         }
@@ -229,10 +253,42 @@ impl RedisConnections {
         }
     }
 
+    /// Answers the requests of the machine in order, and then those of the commands that waited for them.
+    fn answer_driver_requests(&mut self, id: ConnectionId) {
+        while !self.effects.driver_requests.is_empty() || !self.effects.broadcasts.is_empty() {
+            self.broadcasts.extend(self.effects.broadcasts.drain(..).map(|broadcast| (None, broadcast)));
+            for (number, request) in std::mem::take(&mut self.effects.driver_requests) {
+                if let Some(answer) = self.answer(id, number, request)
+                    && let Some(client) = self.open.get_mut(&id.0)
+                {
+                    client.machine.on_driver_reply(self.now, number, &answer, &mut self.effects);
+                }
+            }
+        }
+    }
+
     /// Answers a request of the machine. `None`: the reply follows later.
-    fn answer(&self, id: ConnectionId, number: u64, request: DriverRequest) -> Option<DriverReply> {
+    fn answer(&mut self, id: ConnectionId, number: u64, request: DriverRequest) -> Option<DriverReply> {
         Some(match request {
             DriverRequest::LoginFailed { user } => return self.login_failed(id, number, user.as_deref()),
+            DriverRequest::Select { keyspace, creator } => {
+                return self.select((id, number), keyspace, creator.as_ref());
+            }
+            DriverRequest::Reset => {
+                self.state.redis_clients.subscriptions.lock().remove(id.0);
+                self.switch(id, &self.state.info.config.resp.keyspace.clone());
+                DriverReply::Selected
+            }
+            DriverRequest::Subscriptions(change) => {
+                DriverReply::Subscriptions(self.state.redis_clients.subscriptions.lock().change(id.0, change))
+            }
+            DriverRequest::OwnChannels(request) => {
+                DriverReply::Broadcast(self.state.answer_for_channels(&request))
+            }
+            DriverRequest::Broadcast(broadcast) => {
+                self.broadcasts.push((Some((id, number)), broadcast));
+                return None;
+            }
             DriverRequest::Clients => DriverReply::Clients(self.state.redis_clients.all()),
             DriverRequest::Down => {
                 let own = self.state.is_draining().then_some(self.state.identity.node);
@@ -287,11 +343,15 @@ impl RedisConnections {
         if client.machine.is_over() && client.machine.output().is_empty() {
             return if self.is_draining { self.close_after_last_reply(id) } else { self.end(id) };
         }
+        let has_messages = client.has_messages;
         if is_paused {
             client.machine.on_sent(self.now, &mut self.effects);
             self.carry_out(id);
         } else {
             client.update_reading(&self.state.counters);
+        }
+        if has_messages {
+            self.deliver(id);
         }
     }
 
@@ -322,6 +382,10 @@ impl RedisConnections {
             too_many_keys,
             session_keys_forgotten,
             overdue,
+            arguments_too_large,
+            channels_too_long,
+            too_many_channels,
+            too_many_subscriptions,
             auth_failures,
             garbled,
             cross_protocol,
@@ -338,6 +402,10 @@ impl RedisConnections {
             (&counters.resp_keys_listed_max_hit, too_many_keys),
             (&counters.resp_session_keys_max_hit, session_keys_forgotten),
             (&counters.resp_command_timeout_hit, overdue),
+            (&counters.resp_argument_bytes_max_hit, arguments_too_large),
+            (&counters.resp_channel_bytes_max_hit, channels_too_long),
+            (&counters.resp_channels_listed_max_hit, too_many_channels),
+            (&counters.resp_subscriptions_max_hit, too_many_subscriptions),
             (&counters.resp_auth_failures, auth_failures),
             (&counters.resp_garbled, garbled),
             (&counters.resp_cross_protocol, cross_protocol),

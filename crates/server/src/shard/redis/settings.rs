@@ -5,36 +5,51 @@ use std::sync::Arc;
 use quorate_membership::Placement;
 use quorate_node::ActiveTopology;
 use quorate_resp::{ClusterEndpoint, Settings};
-use quorate_types::{KeyspacePolicy, PartitionId};
+use quorate_types::{KeyspaceId, KeyspacePolicy, PartitionId};
 use quorate_wire::{MemberState, TopologyMember};
 
 use crate::config::{RespListeners, Setting as _};
 use crate::state::NodeState;
 
-/// The settings that listeners pass on with their clients, each with what was derived from them.
-#[derive(Debug, Default)]
-pub(super) struct CurrentSettings(Vec<(Arc<Settings>, Derived)>);
-
-type Derived = (Arc<Settings>, Option<KeyspacePolicy>);
+/// The topology that a shard has, and the settings that were derived from it.
+#[derive(Debug)]
+pub(super) struct CurrentSettings {
+    active: ActiveTopology,
+    /// The settings of a listener, and those of its clients in one keyspace.
+    derived: Vec<(Arc<Settings>, Arc<Settings>)>,
+}
 
 impl CurrentSettings {
-    /// `listener` with the members and the keyspace of the topology, and the policy of that keyspace.
-    pub(super) fn of(&mut self, listener: &Arc<Settings>, state: &NodeState) -> Derived {
-        if let Some((_, current)) = self.0.iter().find(|(known, _)| Arc::ptr_eq(known, listener)) {
-            return current.clone();
+    pub(super) fn new(active: &ActiveTopology) -> CurrentSettings {
+        CurrentSettings { active: active.clone(), derived: Vec::new() }
+    }
+
+    /// The policy of the keyspace `name`, if it exists. Another name with the same hash does not find it.
+    pub(super) fn policy(&self, name: &str) -> Option<KeyspacePolicy> {
+        let keyspace = self.active.topology.keyspace(KeyspaceId::of_name(name));
+        keyspace.filter(|keyspace| keyspace.entry.spec.name == name).map(Placement::policy)
+    }
+
+    /// The settings of the clients of `listener` that have selected the keyspace `name`.
+    pub(super) fn of(&mut self, listener: &Arc<Settings>, name: &str, state: &NodeState) -> Arc<Settings> {
+        let found = self
+            .derived
+            .iter()
+            .find(|(known, current)| Arc::ptr_eq(known, listener) && current.about.keyspace == name);
+        if let Some((_, current)) = found {
+            return Arc::clone(current);
         }
-        let active = state.active_topology();
-        let policy = active.topology.keyspace(listener.keyspace).map(Placement::policy);
-        let current = (Arc::new(derived(listener, state, &active)), policy);
-        self.0.push((Arc::clone(listener), current.clone()));
+        let current = Arc::new(derived(listener, name, state, &self.active));
+        self.derived.push((Arc::clone(listener), Arc::clone(&current)));
         current
     }
 }
 
-fn derived(listener: &Settings, state: &NodeState, active: &ActiveTopology) -> Settings {
+fn derived(listener: &Settings, name: &str, state: &NodeState, active: &ActiveTopology) -> Settings {
     let (mut settings, members) = (listener.clone(), active.topology.members());
+    (settings.keyspace, settings.about.keyspace) = (KeyspaceId::of_name(name), name.to_owned());
     settings.about.names = members.iter().map(|member| (member.node, member.name.clone())).collect();
-    if let Some(keyspace) = active.topology.keyspace(listener.keyspace) {
+    if let Some(keyspace) = active.topology.keyspace(settings.keyspace) {
         settings.about.has_siblings = keyspace.policy().has_siblings();
         settings.about.replicas = keyspace.goal(PartitionId(0)).len();
         settings.about.partitions_held =

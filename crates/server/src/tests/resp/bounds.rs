@@ -114,7 +114,7 @@ fn a_reply_beyond_the_limit_is_refused_before_its_first_byte_and_one_below_it_is
     client.assert_reply(&format!("MGET{}", " k".repeat(8)), &format!("*8\r\n{}", reply.repeat(8)));
     client.assert_reply(
         &format!("MGET{}", " k".repeat(9)),
-        "-ERR the reply exceeds 8388608 bytes (resp.output_bytes_max) and is not sent: request fewer keys\r\n",
+        "-UNSUPPORTED the reply exceeds 8388608 bytes (resp.output_bytes_max) and is not sent: request fewer keys\r\n",
     );
     client.assert_reply("PING", "+PONG\r\n");
     assert_eq!(cluster.client("n1").counter("resp_output_bytes_max_hit"), 1);

@@ -51,13 +51,13 @@ fn a_pipeline_beyond_its_limit_ends_with_an_error_that_names_it() {
 }
 
 #[test]
-fn a_client_that_is_still_sending_a_too_large_value_gets_the_error() {
+fn a_client_that_is_still_sending_after_a_protocol_error_gets_the_error() {
     let cluster = Cluster::start(1, ONE);
     let mut client = Client::new(cluster.resp_addr("n1"));
-    client.send(array(&["SET", "k", &"v".repeat(30 << 20)]).as_bytes());
+    client.send(format!("*1\r\n$2000000000\r\n{}", "v".repeat(1 << 20)).as_bytes());
     let replies = client.rest();
     assert!(
-        replies.starts_with("-ERR Protocol error: invalid bulk length: an argument has at most"),
+        replies.starts_with("-ERR Protocol error: invalid bulk length: a command has at most"),
         "{replies}"
     );
     drop(client);
@@ -85,7 +85,7 @@ fn commands_of_many_keys_are_taken_as_bulk_loaders_send_them() {
     // Each key of a DEL takes a round, so it gets fewer: still many times as many as run at once.
     client.assert_reply(&format!("DEL {}", keys[..2_000].join(" ")), ":2000\r\n");
     client.send(on_all("UNLINK").as_bytes());
-    client.expect(":20000\r\n");
+    client.expect(":18000\r\n");
 }
 
 #[test]

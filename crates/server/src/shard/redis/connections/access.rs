@@ -49,7 +49,7 @@ impl RedisConnections {
         }
     }
 
-    /// Reports a failed login. `None`: the reply follows by [`RedisConnections::answer_failed_login`].
+    /// Reports a failed login. `None`: the reply follows by [`RedisConnections::on_driver_reply`].
     pub(super) fn login_failed(
         &self,
         id: ConnectionId,
@@ -66,11 +66,5 @@ impl RedisConnections {
             inbox.push(ShardMessage::RedisLoginFailed(id, number));
         });
         None
-    }
-
-    pub(crate) fn answer_failed_login(&mut self, id: ConnectionId, number: u64) {
-        let Some(client) = self.open.get_mut(&id.0) else { return };
-        client.machine.on_driver_reply(self.now, number, &DriverReply::LoginFailed, &mut self.effects);
-        self.carry_out(id);
     }
 }

@@ -71,10 +71,11 @@ impl RedisConnections {
 
     fn check_timeout(&mut self, id: ConnectionId) {
         let Some(client) = self.open.get_mut(&id.0) else { return };
-        let Limits { write_timeout, command_timeout, .. } = *client.machine.limits();
+        let (write_timeout, discard_timeout) =
+            (client.machine.limits().write_timeout, client.machine.discard_timeout());
         let now = self.now.mono;
         let is_closed = |closing: Closing| {
-            now.since(closing.since) >= command_timeout || now.since(closing.silent_since) >= CLOSING_TIMEOUT
+            now.since(closing.since) >= discard_timeout || now.since(closing.silent_since) >= CLOSING_TIMEOUT
         };
         if client.closing.is_some_and(is_closed) {
             return self.close(id);

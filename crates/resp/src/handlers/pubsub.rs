@@ -1,0 +1,148 @@
+//! The commands for publishing and subscribing.
+
+use bytes::Bytes;
+use quorate_commands::{Args, commands, unsupported, wrong_arity};
+use quorate_wire::ChannelKind::{self, Pattern, Plain, Sharded};
+use quorate_wire::{Broadcast, ChannelRequest};
+
+use crate::call::Verb::{Handler, Subcommands};
+use crate::call::{Call, Command, Handled};
+use crate::effects::DriverRequest;
+use crate::pending::ReplyFormat;
+use crate::subscriptions::{CHANNELS_LISTED_MAX, SubscriptionChange};
+
+pub(super) const COMMANDS: &[Command] = commands! {
+    "psubscribe" -2 None READ NONE PubSub "2.0.0" Handler(|call, args| subscribe(call, args, Pattern));
+        "PSUBSCRIBE pattern [pattern ...]"
+        "Subscribes to the channels that match the patterns.";
+    "publish" 3 None WRITE NONE PubSub "2.0.0" Handler(|call, args| publish(call, args, Plain));
+        "PUBLISH channel message"
+        "Sends a message to the subscribers at all nodes, and returns their number.";
+    "pubsub" -2 None LOGIN NONE PubSub "2.8.0" Subcommands, PUBSUB;
+        "PUBSUB subcommand"
+        "Describes the subscriptions at all nodes, or with resp.cluster at this node.";
+    "punsubscribe" -1 None LOGIN NONE PubSub "2.0.0" Handler(|call, args| unsubscribe(call, args, Pattern));
+        "PUNSUBSCRIBE [pattern ...]"
+        "Unsubscribes from these patterns, or from all.";
+    "spublish" 3 None WRITE NONE PubSub "7.0.0" Handler(|call, args| publish(call, args, Sharded));
+        "SPUBLISH channel message"
+        "PUBLISH for the channels of SSUBSCRIBE.";
+    "ssubscribe" -2 None READ NONE PubSub "7.0.0" Handler(|call, args| subscribe(call, args, Sharded));
+        "SSUBSCRIBE channel [channel ...]"
+        "Subscribes to sharded channels, at any node.";
+    "subscribe" -2 None READ NONE PubSub "2.0.0" Handler(|call, args| subscribe(call, args, Plain));
+        "SUBSCRIBE channel [channel ...]"
+        "Subscribes to channels.";
+    "sunsubscribe" -1 None LOGIN NONE PubSub "7.0.0" Handler(|call, args| unsubscribe(call, args, Sharded));
+        "SUNSUBSCRIBE [channel ...]"
+        "Unsubscribes from these sharded channels, or from all.";
+    "unsubscribe" -1 None LOGIN NONE PubSub "2.0.0" Handler(|call, args| unsubscribe(call, args, Plain));
+        "UNSUBSCRIBE [channel ...]"
+        "Unsubscribes from these channels, or from all.";
+};
+
+const PUBSUB: &[Command] = commands! {
+    "channels" -2 None READ NONE PubSub "2.8.0" Handler(|call, args| list(call, args, Plain));
+        "PUBSUB CHANNELS [pattern]"
+        "Returns the channels that have subscribers.";
+    "help" 2 None LOGIN NONE PubSub "6.2.0" Handler(super::introspection::help);
+        "PUBSUB HELP"
+        "Lists the subcommands.";
+    "numpat" 2 None READ NONE PubSub "2.8.0" Handler(count_patterns);
+        "PUBSUB NUMPAT"
+        "Returns how many different patterns have subscribers.";
+    "numsub" -2 None READ NONE PubSub "2.8.0" Handler(|call, args| count(call, args, Plain));
+        "PUBSUB NUMSUB [channel ...]"
+        "Returns the number of subscribers of each channel.";
+    "shardchannels" -2 None READ NONE PubSub "7.0.0" Handler(|call, args| list(call, args, Sharded));
+        "PUBSUB SHARDCHANNELS [pattern]"
+        "Returns the sharded channels that have subscribers.";
+    "shardnumsub" -2 None READ NONE PubSub "7.0.0" Handler(|call, args| count(call, args, Sharded));
+        "PUBSUB SHARDNUMSUB [channel ...]"
+        "Returns the number of subscribers of each sharded channel.";
+};
+
+/// Handles the commands that differ while a client of RESP2 is subscribed, since it can't tell replies from messages.
+/// Returns `None` for those that run as usual.
+#[cold]
+pub(super) fn while_subscribed(call: &mut Call<'_>, name: &str, args: &Args<'_>) -> Option<Handled> {
+    Some(match (name, args.len()) {
+        ("ping", 1) => call.reply(|w| w.bulks(["pong", ""].iter())),
+        ("ping", 2) => call.reply(|w| w.bulks([b"pong", args.at(1)].iter())),
+        ("ping" | "quit" | "reset", _) => return None,
+        _ if name.ends_with("subscribe") => return None,
+        _ => Err(format!(
+            "ERR Can't execute '{name}': only (P|S)SUBSCRIBE / (P|S)UNSUBSCRIBE / PING / QUIT / RESET are allowed in this context"
+        )),
+    })
+}
+
+fn subscribe(call: &mut Call<'_>, args: &Args<'_>, kind: ChannelKind) -> Handled {
+    let names = names(call, args, 1)?;
+    change(call, SubscriptionChange::Add(kind, names))
+}
+
+fn unsubscribe(call: &mut Call<'_>, args: &Args<'_>, kind: ChannelKind) -> Handled {
+    let names = names(call, args, 1)?;
+    change(call, SubscriptionChange::Remove(kind, names))
+}
+
+fn change(call: &mut Call<'_>, change: SubscriptionChange) -> Handled {
+    // `CLIENT REPLY` does not apply to pushes.
+    call.context.muted = false;
+    call.request_in_order(DriverRequest::Subscriptions(change), ReplyFormat::AsIs)
+}
+
+fn publish(call: &mut Call<'_>, args: &Args<'_>, kind: ChannelKind) -> Handled {
+    let request = ChannelRequest::Publish { kind, channel: name(call, args.at(1))?, message: args.bytes(2) };
+    let broadcast = Broadcast::Channels(call.context.settings.about.channels_keyspace(), request);
+    let format = ReplyFormat::Deliveries { sent_bytes: broadcast.bytes() };
+    call.request_in_order(DriverRequest::Broadcast(broadcast), format)
+}
+
+fn list(call: &mut Call<'_>, args: &Args<'_>, kind: ChannelKind) -> Handled {
+    if args.len() > 3 {
+        return Err(wrong_arity(&format!("pubsub|{}", args.text(1).to_lowercase())));
+    }
+    let pattern = names(call, args, 2)?.pop().unwrap_or("*".into());
+    ask(call, ChannelRequest::List(kind, pattern), ReplyFormat::AsIs)
+}
+
+fn count_patterns(call: &mut Call<'_>, _: &Args<'_>) -> Handled {
+    ask(call, ChannelRequest::List(Pattern, "*".into()), ReplyFormat::NumberOfNames)
+}
+
+fn count(call: &mut Call<'_>, args: &Args<'_>, kind: ChannelKind) -> Handled {
+    if args.len() - 2 > CHANNELS_LISTED_MAX {
+        call.effects.counts.too_many_channels += 1;
+        let what = format!("counting more than {CHANNELS_LISTED_MAX} channels (channels_listed_max)");
+        return Err(unsupported(&what, "send several commands"));
+    }
+    let names = names(call, args, 2)?;
+    ask(call, ChannelRequest::Count(kind, names.clone()), ReplyFormat::CountOfEach(names))
+}
+
+/// Asks all nodes. Cluster clients add up the answers of the nodes themselves, so they get only that of this node.
+fn ask(call: &mut Call<'_>, request: ChannelRequest, format: ReplyFormat) -> Handled {
+    let settings = &call.context.settings;
+    let request = match settings.cluster {
+        Some(_) => DriverRequest::OwnChannels(request),
+        None => DriverRequest::Broadcast(Broadcast::Channels(settings.about.channels_keyspace(), request)),
+    };
+    call.request_in_order(request, format)
+}
+
+fn names(call: &mut Call<'_>, args: &Args<'_>, from: usize) -> Result<Vec<Bytes>, String> {
+    (from..args.len()).map(|at| name(call, args.at(at))).collect()
+}
+
+/// Checks a channel or pattern and copies it, as a subscription outlives the buffer of its command.
+fn name(call: &mut Call<'_>, name: &[u8]) -> Result<Bytes, String> {
+    if name.len() > ChannelRequest::NAME_BYTES_MAX {
+        call.effects.counts.channels_too_long += 1;
+        let what =
+            format!("a channel of more than {} bytes (channel_bytes_max)", ChannelRequest::NAME_BYTES_MAX);
+        return Err(unsupported(&what, "use a shorter name"));
+    }
+    Ok(Bytes::copy_from_slice(name))
+}

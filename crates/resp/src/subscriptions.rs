@@ -1,0 +1,228 @@
+//! The subscriptions of all Redis clients of one node, and the messages that wait for each of them.
+//!
+//! Other nodes know nothing of them, because every message goes to every node. So a subscription is in force in the whole
+//! cluster as soon as it is recorded here.
+//!
+//! Invariants:
+//! - a confirmation follows all messages that were published before it, so none arrives after an `UNSUBSCRIBE` is confirmed;
+//! - a subscriber misses no message in silence: if its queue overflows, it gets no further one and must be closed.
+
+use std::collections::{BTreeMap, BTreeSet, VecDeque};
+
+use bytes::Bytes;
+use quorate_wire::{BroadcastReply, ChannelKind, ChannelRequest};
+
+use crate::glob;
+use crate::push::Push;
+
+/// `subscriptions_max`: the subscriptions of a node to plain channels, and those to sharded channels.
+pub(crate) const CHANNELS_MAX: usize = 1_000_000;
+/// The same for patterns, each of which is tried on every message.
+pub(crate) const PATTERNS_MAX: usize = 10_000;
+/// `channels_listed_max`: the names that a node lists or counts for one command. That many fit into a frame.
+pub(crate) const CHANNELS_LISTED_MAX: usize = 10_000;
+
+/// A command that changes the subscriptions of a client.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub enum SubscriptionChange {
+    /// Subscribes to these names.
+    Add(ChannelKind, Vec<Bytes>),
+    /// Unsubscribes from these names, or from all of the kind if there are none.
+    Remove(ChannelKind, Vec<Bytes>),
+}
+
+/// The result of a [`SubscriptionChange`].
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct Confirmation {
+    /// The messages that were waiting, and then a confirmation for each name.
+    pub(crate) pushes: Vec<Push>,
+    /// Whether the client has any subscription left.
+    pub(crate) is_subscribed: bool,
+}
+
+/// The subscribers of a node, by the numbers of their connections.
+#[derive(Debug, Default)]
+pub struct Subscriptions {
+    by_kind: [Index; 3],
+    subscribers: BTreeMap<u64, Subscriber>,
+}
+
+/// The subscribers of each name of one kind.
+#[derive(Debug, Default)]
+struct Index {
+    by_name: BTreeMap<Bytes, BTreeSet<u64>>,
+    subscriptions: usize,
+}
+
+#[derive(Debug, Default)]
+struct Subscriber {
+    names_by_kind: [BTreeSet<Bytes>; 3],
+    queue: VecDeque<Push>,
+    queued_bytes: usize,
+    has_overflowed: bool,
+}
+
+impl Subscriptions {
+    /// Changes the subscriptions of `client`. Returns `None` and changes nothing above `subscriptions_max`.
+    pub fn change(&mut self, client: u64, change: SubscriptionChange) -> Option<Confirmation> {
+        if let SubscriptionChange::Add(kind, names) = &change {
+            let max = if *kind == ChannelKind::Pattern { PATTERNS_MAX } else { CHANNELS_MAX };
+            if self.by_kind[*kind as usize].subscriptions + names.len() > max {
+                return None;
+            }
+        }
+        let subscriber = self.subscribers.entry(client).or_default();
+        let mut pushes = subscriber.take(usize::MAX);
+        match change {
+            SubscriptionChange::Add(kind, names) => {
+                for name in names {
+                    subscriber.names_by_kind[kind as usize].insert(name.clone());
+                    self.by_kind[kind as usize].add(name.clone(), client);
+                    pushes.push(Push::Subscribed(kind, name, subscriber.count(kind)));
+                }
+            }
+            SubscriptionChange::Remove(kind, mut names) => {
+                if names.is_empty() {
+                    names.extend(subscriber.names_by_kind[kind as usize].iter().cloned());
+                }
+                if names.is_empty() {
+                    pushes.push(Push::Unsubscribed(kind, None, subscriber.count(kind)));
+                }
+                for name in names {
+                    subscriber.names_by_kind[kind as usize].remove(&name);
+                    self.by_kind[kind as usize].remove(&name, client);
+                    pushes.push(Push::Unsubscribed(kind, Some(name), subscriber.count(kind)));
+                }
+            }
+        }
+        Some(Confirmation {
+            pushes,
+            is_subscribed: subscriber.names_by_kind.iter().any(|names| !names.is_empty()),
+        })
+    }
+
+    /// Forgets the subscriptions and messages of `client`.
+    pub fn remove(&mut self, client: u64) {
+        let Some(subscriber) = self.subscribers.remove(&client) else { return };
+        for (index, names) in self.by_kind.iter_mut().zip(subscriber.names_by_kind) {
+            for name in names {
+                index.remove(&name, client);
+            }
+        }
+    }
+
+    /// Takes about `bytes` of the messages for `client`, and says whether more are left. Returns `None` if its queue has
+    /// overflowed.
+    pub fn take(&mut self, client: u64, bytes: usize) -> Option<(Vec<Push>, bool)> {
+        let Some(subscriber) = self.subscribers.get_mut(&client) else { return Some((Vec::new(), false)) };
+        (!subscriber.has_overflowed).then(|| (subscriber.take(bytes), !subscriber.queue.is_empty()))
+    }
+
+    /// Answers `request` for this node. Calls `wake` with each client whose queue gets its first message or overflows.
+    pub fn answer(
+        &mut self,
+        request: &ChannelRequest,
+        queue_bytes_max: usize,
+        mut wake: impl FnMut(u64),
+    ) -> BroadcastReply {
+        let mut reply = BroadcastReply::default();
+        match request {
+            ChannelRequest::Publish { kind, channel, message } => {
+                let mut deliveries = 0;
+                for (push, clients) in matching(&self.by_kind, *kind, channel, message) {
+                    deliveries += clients.len() as u64;
+                    for client in clients {
+                        if self
+                            .subscribers
+                            .get_mut(client)
+                            .is_some_and(|it| it.enqueue(&push, queue_bytes_max))
+                        {
+                            wake(*client);
+                        }
+                    }
+                }
+                reply.counts.push(deliveries);
+            }
+            ChannelRequest::Count(kind, names) => {
+                let by_name = &self.by_kind[*kind as usize].by_name;
+                reply
+                    .counts
+                    .extend(names.iter().map(|name| by_name.get(name).map_or(0, BTreeSet::len) as u64));
+            }
+            ChannelRequest::List(kind, pattern) => {
+                let mut names =
+                    self.by_kind[*kind as usize].by_name.keys().filter(|name| glob::matches(pattern, name));
+                reply.names.extend(names.by_ref().take(CHANNELS_LISTED_MAX).cloned());
+                reply.is_truncated = names.next().is_some();
+            }
+        }
+        reply
+    }
+}
+
+/// The subscribers of `channel` and of each pattern that matches it, with the message as they get it.
+fn matching<'a>(
+    by_kind: &'a [Index; 3],
+    kind: ChannelKind,
+    channel: &[u8],
+    message: &[u8],
+) -> impl Iterator<Item = (Push, &'a BTreeSet<u64>)> {
+    let exact = by_kind[kind as usize].by_name.get(channel).map(|clients| (kind, None, clients));
+    let patterns = by_kind[ChannelKind::Pattern as usize]
+        .by_name
+        .iter()
+        .filter(move |(pattern, _)| kind == ChannelKind::Plain && glob::matches(pattern, channel))
+        .map(|(pattern, clients)| (ChannelKind::Pattern, Some(pattern.clone()), clients));
+    // All queues share one copy. A slice would keep the publisher's whole buffer alive.
+    let mut copies = None;
+    exact.into_iter().chain(patterns).map(move |(kind, pattern, clients)| {
+        let [channel, message] =
+            copies.get_or_insert_with(|| [channel, message].map(Bytes::copy_from_slice)).clone();
+        (Push::Message { kind, pattern, channel, message }, clients)
+    })
+}
+
+impl Index {
+    fn add(&mut self, name: Bytes, client: u64) {
+        self.subscriptions += usize::from(self.by_name.entry(name).or_default().insert(client));
+    }
+
+    fn remove(&mut self, name: &[u8], client: u64) {
+        let Some(clients) = self.by_name.get_mut(name) else { return };
+        self.subscriptions -= usize::from(clients.remove(&client));
+        if clients.is_empty() {
+            self.by_name.remove(name);
+        }
+    }
+}
+
+impl Subscriber {
+    /// The number in a confirmation. Redis counts sharded channels apart from the others.
+    fn count(&self, kind: ChannelKind) -> usize {
+        let [plain, patterns, sharded] = &self.names_by_kind;
+        if kind == ChannelKind::Sharded { sharded.len() } else { plain.len() + patterns.len() }
+    }
+
+    /// Returns whether its connection must be woken.
+    fn enqueue(&mut self, push: &Push, queue_bytes_max: usize) -> bool {
+        if self.queued_bytes > queue_bytes_max {
+            self.queue = VecDeque::new();
+            return !std::mem::replace(&mut self.has_overflowed, true);
+        }
+        self.queued_bytes += push.bytes();
+        self.queue.push_back(push.clone());
+        self.queue.len() == 1
+    }
+
+    fn take(&mut self, bytes: usize) -> Vec<Push> {
+        let (mut taken, left) = (Vec::new(), self.queued_bytes.saturating_sub(bytes));
+        while self.queued_bytes > left
+            && let Some(push) = self.queue.pop_front()
+        {
+            self.queued_bytes -= push.bytes();
+            taken.push(push);
+        }
+        self.queue.shrink_to(2 * self.queue.len() + 4);
+        taken
+    }
+}
