@@ -20,6 +20,7 @@ mod logs;
 mod members;
 mod one_killed;
 mod process;
+mod redis;
 mod released;
 mod repairing;
 mod rolling;

@@ -1,0 +1,117 @@
+//! Publish and subscribe.
+
+use super::{Client, prepare, start, start_with_users};
+
+/// A busy machine must not make a node miss the deadline of a broadcast.
+const PATIENT: &str = "[limits]\nrequest_deadline = \"30s\"\n";
+
+#[test]
+fn messages_reach_the_subscribers_of_all_nodes_and_shards_in_order() {
+    let cluster = start(3, PATIENT);
+    let [mut publisher, mut near, mut far, mut pattern, mut resp3] = [1, 1, 2, 2, 3].map(|k| Client::at(&cluster, k));
+    near.check("SUBSCRIBE news", "*[subscribe news :1]");
+    far.check("SUBSCRIBE news other; SSUBSCRIBE news", "*[subscribe news :1]; *[subscribe other :2]; *[ssubscribe news :1]");
+    pattern.check("PSUBSCRIBE n*; GET k; PING", "*[psubscribe n* :1]; -ERR Can't execute 'get'…; *[pong ]");
+    resp3.check("HELLO 3; SET k 1; PSUBSCRIBE n*; GET k; CLIENT REPLY OFF", "%…; +OK; >[psubscribe n* :1]; 1");
+    publisher.check("PUBSUB NUMSUB news none; PUBSUB CHANNELS; PUBSUB NUMPAT", "*[news :2 none :0]; *[news other]; :1");
+
+    let messages: Vec<_> = (0..500).map(|number| format!("PUBLISH news {number}")).collect();
+    publisher.send(&messages.join("; "));
+    for number in 0..500 {
+        publisher.expect(":4");
+        near.expect(&format!("*[message news {number}]"));
+        far.expect(&format!("*[message news {number}]"));
+        pattern.expect(&format!("*[pmessage n* news {number}]"));
+        resp3.expect(&format!(">[pmessage n* news {number}]"));
+    }
+    publisher.check("SPUBLISH news sharded", ":1");
+    far.expect("*[smessage news sharded]");
+
+    // A subscriber finds what was written before the message.
+    for (commands, replies, value) in [
+        ("INCR k; PUBLISH other done", ":2; :1", "2"),
+        ("MULTI; INCR k; PUBLISH other done; EXEC", "+OK; +QUEUED; +QUEUED; *[:3 :0]", "3"),
+    ] {
+        publisher.send(commands);
+        far.expect("*[message other done]");
+        Client::at(&cluster, 2).check("GET k", value);
+        publisher.expect(replies);
+    }
+
+    near.check("UNSUBSCRIBE; PING", "*[unsubscribe news :0]; +PONG");
+    far.check("RESET; PING", "+RESET; +PONG");
+    drop((pattern, resp3));
+    cluster.await_that("no subscriber is left", || publisher.0.redis("PUBLISH news last").unwrap() == ":0");
+}
+
+#[test]
+fn a_frozen_node_does_not_stop_publishers_and_a_restarted_one_gets_messages_at_once() {
+    let mut cluster = start(2, "[limits]\nrequest_deadline = \"300ms\"\n");
+    let mut publisher = Client::at(&cluster, 1);
+    cluster.signal(2, "STOP");
+    cluster.await_that("n2 misses a message", || {
+        publisher.check("PUBLISH news lost", ":0");
+        cluster.counter(1, "broadcasts_unanswered") > Some(0)
+    });
+    cluster.kill(2);
+    cluster.spawn(2);
+    let mut subscriber = Client::at(&cluster, 2);
+    subscriber.check("SUBSCRIBE news", "*[subscribe news :1]");
+    publisher.send("PUBLISH news back");
+    subscriber.expect("*[message news back]");
+}
+
+#[test]
+fn a_node_of_an_older_protocol_is_sent_no_broadcast() {
+    let mut cluster = prepare(2, PATIENT);
+    cluster.edit_config(|text| text.replace("[cluster]\n", "[cluster]\nprotocol_max = 3\n"));
+    cluster.start_all();
+    let mut subscribers = [1, 2].map(|k| Client::at(&cluster, k));
+    for subscriber in &mut subscribers {
+        subscriber.check("SUBSCRIBE news", "*[subscribe news :1]");
+    }
+    Client::at(&cluster, 1).check("PUBLISH news m", ":1");
+}
+
+#[test]
+fn a_slow_subscriber_is_closed_and_each_limit_is_counted() {
+    let cluster = start(1, "[resp]\nsubscriber_bytes_max = \"8MiB\"\n");
+    let [mut publisher, mut reading, mut stuck] = [1; 3].map(|k| Client::at(&cluster, k));
+    reading.check("SUBSCRIBE news", "*[subscribe news :1]");
+    stuck.check("SUBSCRIBE news", "*[subscribe news :1]");
+    let publish = format!("PUBLISH news {}", "m".repeat(1 << 20));
+    cluster.await_that("the subscriber that does not read is closed", || {
+        (0..6).for_each(|_| publisher.check(&publish, ":…"));
+        (0..6).for_each(|_| reading.expect("*[message news mmm…"));
+        cluster.counter(1, "resp_subscriber_bytes_max_hit") == Some(1)
+    });
+    stuck.0.rest();
+    publisher.check("PUBLISH news m", ":1");
+
+    for (command, limit) in [
+        (format!("PUBLISH {} m", "c".repeat(1025)), "channel_bytes_max"),
+        (format!("PSUBSCRIBE{}", " p".repeat(10_001)), "subscriptions_max"),
+        (format!("PUBSUB NUMSUB{}", " c".repeat(10_001)), "channels_listed_max"),
+    ] {
+        publisher.check(&format!("{command}; PING"), &format!("-…({limit})…; +PONG"));
+        assert_eq!(cluster.counter(1, &format!("resp_{limit}_hit")), Some(1));
+    }
+}
+
+#[test]
+fn channels_need_the_rights_of_the_listeners_keyspace_in_every_database() {
+    let cluster = start_with_users(&["reader --read default", "cache --read db1 --write db1"]);
+    let [mut admin, mut reader, mut cache] = ["admin", "reader", "cache"].map(|user| Client::logged_in(&cluster, user));
+    reader.check("PUBLISH news m; SUBSCRIBE news", "-NOPERM…; *[subscribe news :1]");
+    admin.check("SELECT 1", "+OK");
+    cache.check("SELECT 1; SUBSCRIBE news; PUBLISH news m", "+OK; -NOPERM…keyspace default; -NOPERM…keyspace default");
+    cache.check("MULTI; PUBLISH news m; EXEC", "+OK; -NOPERM…; -EXECABORT…");
+    cache.check("EVAL return(redis.call('publish','news','m')) 0", "-…NOPERM…");
+    admin.check("PUBLISH news allowed", ":1");
+    reader.expect("*[message news allowed]");
+
+    cluster.write("users.toml", &cluster.text("users.toml").replace("\"default\"", "\"other\""));
+    cluster.reload(1);
+    reader.expect("-NOPERM the user may no longer read channels…");
+    assert_eq!(reader.0.rest(), b"");
+}
