@@ -13,7 +13,9 @@ fn prepare(nodes: usize, more: &'static str) -> Cluster {
     let cluster = Cluster::prepare(&Spec { nodes, n: nodes, shards: 2, more, ..Spec::default() });
     for k in 1..=nodes {
         let id = format!("id = \"n{k}\"\n");
-        cluster.edit_config(|text| text.replace(&id, &format!("{id}resp_addr = \"{}.{k}:7379\"\n", cluster.subnet())));
+        cluster.edit_config(|text| {
+            text.replace(&id, &format!("{id}resp_addr = \"{}.{k}:7379\"\n", cluster.subnet()))
+        });
     }
     cluster
 }
@@ -50,10 +52,13 @@ impl Client {
     /// Sends commands, which are separated by `; `, at once.
     fn send(&mut self, commands: &str) {
         let encode = |command: &str| {
-            let words: Vec<_> = command.split(' ').map(|word| format!("${}\r\n{word}\r\n", word.len())).collect();
+            let words: Vec<_> =
+                command.split(' ').map(|word| format!("${}\r\n{word}\r\n", word.len())).collect();
             format!("*{}\r\n{}", words.len(), words.concat())
         };
-        self.0.send(commands.split("; ").map(encode).collect::<String>().as_bytes()).expect("the connection is open");
+        self.0
+            .send(commands.split("; ").map(encode).collect::<String>().as_bytes())
+            .expect("the connection is open");
     }
 
     /// The next reply on one line, such as `*[subscribe news :1]`.
@@ -62,7 +67,8 @@ impl Client {
         match (&line[..1], line[1..].parse::<usize>()) {
             ("$", Ok(_)) => self.0.line().expect("a string"),
             (kind @ ("*" | ">" | "%"), Ok(len)) => {
-                let items: Vec<_> = (0..if kind == "%" { 2 * len } else { len }).map(|_| self.reply()).collect();
+                let items: Vec<_> =
+                    (0..if kind == "%" { 2 * len } else { len }).map(|_| self.reply()).collect();
                 format!("{kind}[{}]", items.join(" "))
             }
             _ => line,
@@ -74,7 +80,10 @@ impl Client {
     fn expect(&mut self, replies: &str) {
         for expected in replies.split("; ") {
             let reply = self.reply();
-            assert!(quorate_test_support::pattern::matches(&reply, expected), "{reply:.300} is not {expected}");
+            assert!(
+                quorate_test_support::pattern::matches(&reply, expected),
+                "{reply:.300} is not {expected}"
+            );
         }
     }
 
@@ -90,8 +99,14 @@ fn a_refusal_keeps_the_connection_and_a_protocol_error_ends_it() {
     let cluster = start(1, "[resp]\ncommand_timeout = \"1h\"\n");
     let mut client = Client::at(&cluster, 1);
     let large = format!("SET k {} EX 60", "v".repeat(5 << 20));
-    client.check(&format!("SET k old; {large}; XADD s * a b; GET k"), "+OK; -UNSUPPORTED value is too large…; -UNSUPPORTED XADD…; old");
-    client.check(&format!("MULTI; DEL k; {large}; EXEC; UNLINK k k absent"), "+OK; +QUEUED; -UNSUPPORTED…; -EXECABORT…; :1");
+    client.check(
+        &format!("SET k old; {large}; XADD s * a b; GET k"),
+        "+OK; -UNSUPPORTED value is too large…; -UNSUPPORTED XADD…; old",
+    );
+    client.check(
+        &format!("MULTI; DEL k; {large}; EXEC; UNLINK k k absent"),
+        "+OK; +QUEUED; -UNSUPPORTED…; -EXECABORT…; :1",
+    );
     assert_eq!(cluster.counter(1, "resp_argument_bytes_max_hit"), Some(2));
 
     client.0.send(b"*1\r\n:1\r\n").unwrap();

@@ -8,12 +8,20 @@ const PATIENT: &str = "[limits]\nrequest_deadline = \"30s\"\n";
 #[test]
 fn messages_reach_the_subscribers_of_all_nodes_and_shards_in_order() {
     let cluster = start(3, PATIENT);
-    let [mut publisher, mut near, mut far, mut pattern, mut resp3] = [1, 1, 2, 2, 3].map(|k| Client::at(&cluster, k));
+    let [mut publisher, mut near, mut far, mut pattern, mut resp3] =
+        [1, 1, 2, 2, 3].map(|k| Client::at(&cluster, k));
     near.check("SUBSCRIBE news", "*[subscribe news :1]");
-    far.check("SUBSCRIBE news other; SSUBSCRIBE news", "*[subscribe news :1]; *[subscribe other :2]; *[ssubscribe news :1]");
+    far.check(
+        "SUBSCRIBE news other; SSUBSCRIBE news",
+        "*[subscribe news :1]; *[subscribe other :2]; *[ssubscribe news :1]",
+    );
     pattern.check("PSUBSCRIBE n*; GET k; PING", "*[psubscribe n* :1]; -ERR Can't execute 'get'…; *[pong ]");
-    resp3.check("HELLO 3; SET k 1; PSUBSCRIBE n*; GET k; CLIENT REPLY OFF", "%…; +OK; >[psubscribe n* :1]; 1");
-    publisher.check("PUBSUB NUMSUB news none; PUBSUB CHANNELS; PUBSUB NUMPAT", "*[news :2 none :0]; *[news other]; :1");
+    resp3
+        .check("HELLO 3; SET k 1; PSUBSCRIBE n*; GET k; CLIENT REPLY OFF", "%…; +OK; >[psubscribe n* :1]; 1");
+    publisher.check(
+        "PUBSUB NUMSUB news none; PUBSUB CHANNELS; PUBSUB NUMPAT",
+        "*[news :2 none :0]; *[news other]; :1",
+    );
 
     let messages: Vec<_> = (0..500).map(|number| format!("PUBLISH news {number}")).collect();
     publisher.send(&messages.join("; "));
@@ -82,7 +90,7 @@ fn a_slow_subscriber_is_closed_and_each_limit_is_counted() {
     let publish = format!("PUBLISH news {}", "m".repeat(1 << 20));
     cluster.await_that("the subscriber that does not read is closed", || {
         (0..6).for_each(|_| publisher.check(&publish, ":…"));
-        (0..6).for_each(|_| reading.expect("*[message news mmm…"));
+        (0..6).for_each(|_| assert_eq!(reading.reply().len(), "*[message news ]".len() + (1 << 20)));
         cluster.counter(1, "resp_subscriber_bytes_max_hit") == Some(1)
     });
     stuck.0.rest();
@@ -101,10 +109,14 @@ fn a_slow_subscriber_is_closed_and_each_limit_is_counted() {
 #[test]
 fn channels_need_the_rights_of_the_listeners_keyspace_in_every_database() {
     let cluster = start_with_users(&["reader --read default", "cache --read db1 --write db1"]);
-    let [mut admin, mut reader, mut cache] = ["admin", "reader", "cache"].map(|user| Client::logged_in(&cluster, user));
+    let [mut admin, mut reader, mut cache] =
+        ["admin", "reader", "cache"].map(|user| Client::logged_in(&cluster, user));
     reader.check("PUBLISH news m; SUBSCRIBE news", "-NOPERM…; *[subscribe news :1]");
     admin.check("SELECT 1", "+OK");
-    cache.check("SELECT 1; SUBSCRIBE news; PUBLISH news m", "+OK; -NOPERM…keyspace default; -NOPERM…keyspace default");
+    cache.check(
+        "SELECT 1; SUBSCRIBE news; PUBLISH news m",
+        "+OK; -NOPERM…keyspace default; -NOPERM…keyspace default",
+    );
     cache.check("MULTI; PUBLISH news m; EXEC", "+OK; -NOPERM…; -EXECABORT…");
     cache.check("EVAL return(redis.call('publish','news','m')) 0", "-…NOPERM…");
     admin.check("PUBLISH news allowed", ":1");

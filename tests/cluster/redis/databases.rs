@@ -4,7 +4,8 @@ use super::{Client, start, start_with_users};
 
 #[test]
 fn the_first_select_creates_a_database_for_all_nodes_and_needs_a_majority() {
-    let mut cluster = start(3, "[resp]\ndatabases = [\"cache\", \"default\"]\n[limits]\nrequest_deadline = \"30s\"\n");
+    let mut cluster =
+        start(3, "[resp]\ndatabases = [\"cache\", \"default\"]\n[limits]\nrequest_deadline = \"30s\"\n");
     cluster.await_members(&[1, 2, 3]);
     let mut clients = [1, 1, 2, 2, 3, 3].map(|k| Client::at(&cluster, k));
     for client in &mut clients {
@@ -19,7 +20,9 @@ fn the_first_select_creates_a_database_for_all_nodes_and_needs_a_majority() {
     client.check("SELECT 1; GET k; SET k one; SELECT db3; FLUSHDB; DBSIZE", "+OK; $-1; +OK; +OK; +OK; :0");
     client.check("SELECT cache; GET k; RESET; GET k", "+OK; one; +RESET; zero");
     client.check("KV.SESSION ON; SET new v; SELECT 1; GET new; KV.SESSION OFF", "+OK; +OK; +OK; $-1; +OK");
-    for (database, error) in [("2", "-UNSUPPORTED…another database…"), ("16", "-ERR…"), ("typo", "-UNSUPPORTED…")] {
+    for (database, error) in
+        [("2", "-UNSUPPORTED…another database…"), ("16", "-ERR…"), ("typo", "-UNSUPPORTED…")]
+    {
         client.check(&format!("SELECT {database}"), error);
         client.check("FLUSHDB; PING; SELECT 0; GET k", "-UNSUPPORTED the last SELECT…; +PONG; +OK; zero");
     }
@@ -35,11 +38,21 @@ fn the_first_select_creates_a_database_for_all_nodes_and_needs_a_majority() {
 fn a_database_has_its_own_rights_and_only_an_operator_creates_it() {
     let cluster = start_with_users(&["app --read default --read db1 --write default"]);
     let mut app = Client::logged_in(&cluster, "app");
-    app.check("SET k zero; SELECT 1; FLUSHDB", "+OK; -UNSUPPORTED…`kvctl keyspace create db1`; -UNSUPPORTED…");
+    app.check(
+        "SET k zero; SELECT 1; FLUSHDB",
+        "+OK; -UNSUPPORTED…`kvctl keyspace create db1`; -UNSUPPORTED…",
+    );
     Client::logged_in(&cluster, "admin").check("SELECT 1; SET k one; SELECT 2", "+OK; +OK; +OK");
     app.check("SELECT 1; GET k; FLUSHDB", "+OK; one; -NOPERM…write in keyspace db1");
-    app.check("SELECT 2; GET k; SELECT 0; GETDEL k", "-NOPERM…read in keyspace db2; -UNSUPPORTED…; +OK; zero");
+    app.check(
+        "SELECT 2; GET k; SELECT 0; GETDEL k",
+        "-NOPERM…read in keyspace db2; -UNSUPPORTED…; +OK; zero",
+    );
     cluster.await_that("the creation is audited", || {
-        cluster.audit().iter().map(ToString::to_string).any(|line| line.contains("topology change") && line.contains("db1"))
+        cluster
+            .audit()
+            .iter()
+            .map(ToString::to_string)
+            .any(|line| line.contains("topology change") && line.contains("db1"))
     });
 }
