@@ -66,6 +66,11 @@ pub fn first_of(cluster: &Cluster) -> String {
     format!("{}.1:7501", cluster.subnet())
 }
 
+/// The URL of node `k`, counted from 1.
+pub fn url_of(cluster: &Cluster, k: usize) -> String {
+    format!("redis://{}.1:{}", cluster.subnet(), 7500 + k)
+}
+
 /// The configuration of `nodes`, each key on all of them or on three, with the lines `resp` in its section of that name.
 /// Its deadline is at least the timeout of the differential test, so that a busy machine changes no reply.
 pub fn config(nodes: usize, resp: &str) -> String {

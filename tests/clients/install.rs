@@ -13,7 +13,7 @@ use std::time::Duration;
 use libtest_mimic::Failed;
 
 use crate::deadline;
-use crate::roster::{Client, Language};
+use crate::roster::{Client, LIBRARIES, Language};
 
 /// The timeout of one step, so that an unresponsive registry does not block the tests.
 const FETCH_MAX: Duration = Duration::from_mins(4);
@@ -26,6 +26,16 @@ pub enum Missing {
     Skipped(String),
     /// It is installed, but its test program does not build.
     Broken(String),
+}
+
+impl Missing {
+    /// The result of a test that needs the client: skipped with the reason, or failed.
+    pub fn into_result(self) -> Result<Option<String>, Failed> {
+        match self {
+            Missing::Skipped(why) => Ok(Some(why)),
+            Missing::Broken(why) => Err(why.into()),
+        }
+    }
 }
 
 type Installed = Arc<OnceLock<Result<(), Missing>>>;
@@ -52,13 +62,18 @@ pub fn is_there(client: &Client) -> bool {
     marked(client, &folder(client))
 }
 
-fn sources(language: Language) -> PathBuf {
-    Path::new(env!("CARGO_MANIFEST_DIR")).join("tests/clients").join(format!("{language:?}").to_lowercase())
+fn sources(client: &Client) -> PathBuf {
+    let mut path = Path::new(env!("CARGO_MANIFEST_DIR")).join("tests/clients");
+    if client.name == LIBRARIES {
+        path.push(LIBRARIES);
+    }
+    path.join(format!("{:?}", client.language).to_lowercase())
 }
 
 /// Where it is installed; clients of one manifest share a folder.
 fn folder(client: &Client) -> PathBuf {
     let name = match client.language {
+        language if client.name == LIBRARIES => format!("{LIBRARIES}-{language:?}").to_lowercase(),
         Language::Python | Language::Shell => client.name.to_owned(),
         language => format!("{language:?}").to_lowercase(),
     };
@@ -66,15 +81,17 @@ fn folder(client: &Client) -> PathBuf {
 }
 
 /// The inputs of the installation; if they change, it is made again.
-fn wanted(client: &Client) -> String {
+pub fn wanted(client: &Client) -> String {
     let manifest = match client.language {
-        Language::Python | Language::Ruby | Language::Shell => return client.requires.to_owned(),
+        Language::Php | Language::Python | Language::Ruby | Language::Shell => {
+            return client.requires.to_owned();
+        }
         Language::Go => "go.mod",
         Language::Java => "pom.xml",
         Language::Node => "package.json",
         Language::Rust => "Cargo.lock",
     };
-    fs::read_to_string(sources(client.language).join(manifest)).unwrap_or_default()
+    fs::read_to_string(sources(client).join(manifest)).unwrap_or_default()
 }
 
 fn marked(client: &Client, folder: &Path) -> bool {
@@ -86,11 +103,14 @@ fn install(client: &Client, folder: &Path) -> Result<(), Missing> {
     if client.language == Language::Shell {
         return fetched(Command::new(client.requires).arg("--version"));
     }
+    let libraries = client.requires.split(' ');
     if client.language == Language::Ruby {
-        let libraries = client.requires.split(' ').map(|library| format!("-r{library}"));
-        let loaded = done(Command::new("ruby").args(libraries).args(["-e", ""]), FETCH_MAX);
-        return loaded
-            .map_err(|_| Missing::Skipped(format!("ruby with {} is not installed", client.requires)));
+        let options = libraries.map(|library| format!("-r{library}"));
+        return loaded(client, Command::new("ruby").args(options).args(["-e", ""]));
+    }
+    if client.language == Language::Php {
+        let code: Vec<_> = libraries.map(|library| format!("require '{library}/autoload.php';")).collect();
+        return loaded(client, Command::new("php").args(["-r", &code.concat()]));
     }
     fs::create_dir_all(folder).map_err(|why| Missing::Skipped(format!("{}: {why}", folder.display())))?;
     if !marked(client, folder) {
@@ -98,17 +118,23 @@ fn install(client: &Client, folder: &Path) -> Result<(), Missing> {
         let mark = fs::write(folder.join("installed"), wanted(client));
         mark.map_err(|why| Missing::Skipped(format!("{}: {why}", folder.display())))?;
     }
-    build(client.language, folder)
+    build(client, folder)
+}
+
+/// Runs a command that only loads libraries of the system.
+fn loaded(client: &Client, command: &mut Command) -> Result<(), Missing> {
+    let why = format!("{:?} with {} is not installed", client.language, client.requires);
+    done(command, FETCH_MAX).map_err(|_| Missing::Skipped(why))
 }
 
 fn fetch(client: &Client, folder: &Path) -> Result<(), Missing> {
-    let from = sources(client.language);
+    let from = sources(client);
     match client.language {
-        Language::Shell | Language::Ruby => Ok(()),
+        Language::Shell | Language::Php | Language::Ruby => Ok(()),
         Language::Python => {
             fetched(Command::new("python3").args(["-m", "venv"]).arg(folder))?;
-            let pip = ["install", "--quiet", "--disable-pip-version-check"];
-            fetched(Command::new(folder.join("bin/pip")).args(pip).args(client.requires.split(' ')))
+            let pip = ["install", "--quiet", "--no-compile", "--disable-pip-version-check"];
+            fetched(Command::new(folder.join("bin/pip")).args(pip).args(client.requires.split_whitespace()))
         }
         Language::Node => {
             copied(&from, folder)?;
@@ -128,10 +154,10 @@ fn fetch(client: &Client, folder: &Path) -> Result<(), Missing> {
 }
 
 /// Builds the test program; fast if it was built before.
-fn build(language: Language, folder: &Path) -> Result<(), Missing> {
-    let from = sources(language);
-    match language {
-        Language::Shell | Language::Python | Language::Ruby => Ok(()),
+fn build(client: &Client, folder: &Path) -> Result<(), Missing> {
+    let from = sources(client);
+    match client.language {
+        Language::Shell | Language::Php | Language::Python | Language::Ruby => Ok(()),
         // Modules are looked for beside the program.
         Language::Node => copied(&from, folder),
         Language::Go => {
@@ -146,20 +172,25 @@ fn build(language: Language, folder: &Path) -> Result<(), Missing> {
             let mut command = Command::new("javac");
             command.arg("-cp").arg(format!("{}/*", folder.join("jars").display()));
             command.arg("-d").arg(folder.join("classes"));
-            let programs = ["Suite", "JedisSuite", "LettuceSuite", "SpringCache"]
-                .map(|name| from.join(format!("{name}.java")));
-            built(command.args(programs))
+            let files = fs::read_dir(from).into_iter().flatten().flatten().map(|entry| entry.path());
+            built(command.args(files.filter(|file| file.extension().is_some_and(|ending| ending == "java"))))
         }
     }
 }
 
 fn command(client: &Client, folder: &Path) -> Command {
-    let from = sources(client.language);
+    let from = sources(client);
     match client.language {
         Language::Shell => Command::new(from.join(format!("{}.sh", client.program))),
         Language::Python => {
             let mut command = Command::new(folder.join("bin/python"));
-            command.arg("-B").arg(from.join(format!("{}.py", client.program)));
+            command.env("PYTHONPYCACHEPREFIX", folder.join("bytecode")).env_remove("PYTHONDONTWRITEBYTECODE");
+            command.arg(from.join(format!("{}.py", client.program)));
+            command
+        }
+        Language::Php => {
+            let mut command = Command::new("php");
+            command.arg(from.join(format!("{}.php", client.program)));
             command
         }
         Language::Ruby => {
@@ -188,7 +219,8 @@ fn command(client: &Client, folder: &Path) -> Command {
                 folder.join("classes").display().to_string(),
                 format!("{}/*", folder.join("jars").display()),
             ];
-            command.arg("-cp").arg(paths.join(":")).arg(client.program);
+            // The optimising compiler only costs time in runs that are this short.
+            command.args(["-XX:TieredStopAtLevel=1", "-cp"]).arg(paths.join(":")).arg(client.program);
             command
         }
     }

@@ -5,6 +5,7 @@
 //! - **handshakes**: the recorded handshakes are replayed, and must get the same replies;
 //! - **spreading**: cluster clients on four nodes, of which one is killed;
 //! - **applications**: cache back ends, a lock and a rate limiter, likewise;
+//! - **libraries**: each library in the table of docs/redis.md does what the table says;
 //! - **differential**: random commands to a node and to a `redis-server`; the replies must be the same.
 //!
 //! A client or server that is not available is *ignored* with the reason, never counted as passed. Plain
@@ -15,6 +16,7 @@
 //! cargo test --test clients                                # small
 //! CLIENTS=all cargo test --test clients                    # every client; the first time, some minutes to install
 //! CLIENTS=jedis,ioredis cargo test --test clients
+//! CLIENTS=libraries cargo test --test clients libraries::
 //! CLIENTS_RECORD=1 CLIENTS=all cargo test --test clients handshake_of   # records the fixtures again
 //! CLIENTS_SEQUENCES=5000 CLIENTS_SEED=7 cargo test --test clients differential
 //! ```
@@ -27,6 +29,7 @@ mod differential;
 mod endpoints;
 mod handshakes;
 mod install;
+mod libraries;
 mod recorder;
 mod reply;
 mod roster;
@@ -44,7 +47,7 @@ use quorate_test_support::NOT_ASKED_FOR;
 
 use crate::endpoints::Endpoints;
 use crate::install::Installations;
-use crate::roster::{APPLICATIONS, CLIENTS};
+use crate::roster::{APPLICATIONS, CLIENTS, LIBRARIES};
 use crate::runs::Runs;
 use crate::settings::Settings;
 
@@ -68,6 +71,7 @@ fn main() -> ExitCode {
     let installations = Installations::default();
     let mut trials = suite.of_clients(&installations);
     trials.extend(suite.of_applications(&installations));
+    trials.extend(suite.of_libraries(&installations));
     trials.extend(suite.of_handshakes());
     trials.extend(suite.of_redis());
     let conclusion = libtest_mimic::run(&arguments, trials);
@@ -128,6 +132,23 @@ impl Suite {
                 trials.push(trial.with_ignored_flag(!self.settings.wants(client)));
             }
         }
+        trials
+    }
+
+    fn of_libraries(&self, installations: &Installations) -> Vec<Trial> {
+        let is_asked_for = self.settings.asks_for(LIBRARIES);
+        let title = "libraries::the_table_is_complete_and_has_the_pinned_versions";
+        let mut trials = vec![Trial::test(title, libraries::check_table)];
+        for library in libraries::table() {
+            let is_wanted = is_asked_for.unwrap_or(library.runs_by_default());
+            let installations = installations.clone();
+            let trial = self.trial(LIBRARIES, library.title(), move || library.check(&installations));
+            trials.push(trial.with_ignored_flag(!is_wanted));
+        }
+        let title = "libraries::no_lock_has_two_holders_and_no_count_is_lost_while_nodes_fail".to_owned();
+        let installations = installations.clone();
+        let trial = self.trial(LIBRARIES, title, move || libraries::faults::check(&installations));
+        trials.push(trial.with_ignored_flag(is_asked_for == Some(false)));
         trials
     }
 

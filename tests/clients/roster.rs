@@ -6,6 +6,8 @@ pub enum Language {
     Go,
     Java,
     Node,
+    /// With the libraries of the system.
+    Php,
     Python,
     /// With the libraries of the system.
     Ruby,
@@ -96,6 +98,21 @@ pub const CLIENTS: &[Client] = &[
     client("fred", Language::Rust, "fred", ""),
     client("rustis", Language::Rust, "rustis", ""),
 ];
+
+/// The name of the programs that test libraries, and of the folder with their sources and manifests.
+pub const LIBRARIES: &str = "libraries";
+
+/// The program that tests the libraries of `language`.
+pub fn libraries(language: Language) -> Client {
+    let (program, requires) = match language {
+        Language::Java => ("Cases", ""),
+        Language::Php => ("cases", "Illuminate/Queue Symfony/Component/Lock"),
+        Language::Python => ("cases", include_str!("libraries/python/requirements.txt")),
+        Language::Ruby => ("cases", "active_support rack/attack redis-rack rollout sidekiq/version"),
+        _ => ("cases", ""),
+    };
+    Client { cases: &[], ..client(LIBRARIES, language, program, requires) }
+}
 
 /// Users of atomic commands. Each case gets four nodes of its own, and kills one while it uses all.
 pub const APPLICATIONS: &[Client] = &[

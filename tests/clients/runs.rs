@@ -14,7 +14,7 @@ use crate::roster::Client;
 use crate::secured::Secured;
 
 /// The longest that all cases of one client may take.
-const CASES_MAX: Duration = Duration::from_mins(3);
+pub const CASES_MAX: Duration = Duration::from_mins(3);
 
 /// A client, and its results once it has run.
 #[derive(Clone, Debug)]
@@ -49,8 +49,7 @@ impl Runs {
     pub fn result_of(&self, case: &str) -> Result<Option<String>, Failed> {
         let results = match self.results.get_or_init(|| self.ask()) {
             Ok(results) => results,
-            Err(Missing::Skipped(why)) => return Ok(Some(why.clone())),
-            Err(Missing::Broken(why)) => return Err(why.into()),
+            Err(missing) => return missing.clone().into_result(),
         };
         match results.cases.get(case) {
             Some(None) => Ok(None),

@@ -3,7 +3,7 @@
 use std::env::{self, VarError};
 
 use crate::install;
-use crate::roster::{APPLICATIONS, CLIENTS, Client};
+use crate::roster::{APPLICATIONS, CLIENTS, Client, LIBRARIES};
 
 /// Which clients are tested, and how thoroughly.
 #[derive(Clone, Debug)]
@@ -33,10 +33,12 @@ impl Settings {
 
     /// Whether to test `client`.
     pub fn wants(&self, client: &Client) -> bool {
-        match &self.wanted {
-            None => client.cheap || install::is_there(client),
-            Some(names) => names.iter().any(|name| name == "all" || name == client.name),
-        }
+        self.asks_for(client.name).unwrap_or_else(|| client.cheap || install::is_there(client))
+    }
+
+    /// Whether `CLIENTS` includes `name`, if it is set.
+    pub fn asks_for(&self, name: &str) -> Option<bool> {
+        Some(self.wanted.as_ref()?.iter().any(|wanted| wanted == "all" || wanted == name))
     }
 }
 
@@ -56,13 +58,10 @@ fn number<N: std::str::FromStr<Err: std::fmt::Display>>(name: &str, default: N) 
 }
 
 fn known(names: Vec<String>) -> Result<Vec<String>, String> {
-    match names.iter().find(|name| {
-        *name != "all" && !CLIENTS.iter().chain(APPLICATIONS).any(|client| client.name == **name)
-    }) {
+    let clients = CLIENTS.iter().chain(APPLICATIONS).map(|client| client.name);
+    let all: Vec<&str> = ["all", LIBRARIES].into_iter().chain(clients).collect();
+    match names.iter().find(|name| !all.contains(&name.as_str())) {
         None => Ok(names),
-        Some(unknown) => {
-            let all: Vec<&str> = CLIENTS.iter().chain(APPLICATIONS).map(|client| client.name).collect();
-            Err(format!("CLIENTS: there is no {unknown}; there are all, {}", all.join(", ")))
-        }
+        Some(unknown) => Err(format!("CLIENTS: there is no {unknown}; there are {}", all.join(", "))),
     }
 }

@@ -4,7 +4,6 @@ use libtest_mimic::Failed;
 use quorate_test_support::cluster::Cluster;
 
 use crate::endpoints;
-use crate::install::Missing;
 use crate::runs::Runs;
 use crate::secured::Secured;
 
@@ -36,8 +35,7 @@ fn run_cases(
         let victim = cluster.pid(NODES).ok_or("no victim")?;
         match runs.spread(endpoint, case, victim) {
             Ok(ran) => ran?,
-            Err(Missing::Skipped(why)) => return Ok(Some(why)),
-            Err(Missing::Broken(why)) => return Err(why.into()),
+            Err(missing) => return missing.into_result(),
         }
         let after = commands(cluster);
         let taken: Vec<u64> = before.iter().zip(&after).map(|(before, after)| after - before).collect();
@@ -51,8 +49,7 @@ pub fn application(runs: &Runs, case: &str) -> Result<Option<String>, Failed> {
     let (cluster, endpoint) = endpoints::start(NODES, "");
     match runs.spread(&endpoint, case, cluster.pid(NODES).ok_or("no victim")?) {
         Ok(ran) => ran?,
-        Err(Missing::Skipped(why)) => return Ok(Some(why)),
-        Err(Missing::Broken(why)) => return Err(why.into()),
+        Err(missing) => return missing.into_result(),
     }
     if commands(&cluster).len() == NODES - 1 { Ok(None) } else { Err("three nodes should be left".into()) }
 }

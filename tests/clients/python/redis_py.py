@@ -122,8 +122,10 @@ def transaction() -> None:
     one, other = PREFIX + "in-transaction", PREFIX + "in-transaction-too"
     with client() as c, c.pipeline(transaction=True) as batch:
         expect(batch.set(one, "before").get(one).execute(), [True, b"before"])
-        refused(lambda: batch.set(one, "v").set(other, "v").execute(), "is not offered: commands on several keys")
+        refused(lambda: batch.set(one, "v").incr(other).execute(), "more than one key")
         expect(c.mget(one, other), [b"before", None])
+        expect(batch.set(one, "v").set(other, "v").execute(), [True, True])
+        expect(c.mget(one, other), [b"v", b"v"])
 
 
 def secured(user: str, secret: str, endpoint: list[str] = SECURED) -> redis.Redis:

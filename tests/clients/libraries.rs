@@ -1,0 +1,149 @@
+//! Checks each row of the table of libraries in docs/redis.md on four new nodes.
+//!
+//! The program in `libraries/<language>` gets the name of a case, and two nodes in `URL` and `OTHER_URL`. It uses the library as
+//! an application would, and prints `ok`. It catches no errors, and its own assertions fail with the words `wrong result`.
+//! Every case passes at a Redis server.
+
+pub mod faults;
+
+use std::process::{Command, Stdio};
+
+use libtest_mimic::Failed;
+
+use crate::deadline::{self, Finished};
+use crate::install::{self, Installations};
+use crate::roster::{self, Language};
+use crate::{endpoints, runs};
+
+const NODES: usize = 4;
+/// The number of rows, so that none can drop out of the tests unnoticed.
+const ROWS: usize = 42;
+
+/// The cases that run unless `CLIENTS` is set.
+const DEFAULT_CASES: &[&str] = &[
+    "symfony_lock",
+    "laravel_ratelimiter",
+    "redis_rack",
+    "django_redis",
+    "keyv",
+    "laravel_cache",
+    "launchdarkly",
+    "spring_data_redishash",
+    "celery_result_backend",
+    "socket_io_redis_adapter",
+    "laravel_queue",
+];
+
+/// A row of the table.
+pub struct Library {
+    /// The words of its name in lower case, joined by underscores.
+    case: String,
+    version: &'static str,
+    language: Language,
+    support: Support,
+}
+
+#[derive(Clone, Copy)]
+enum Support {
+    Works,
+    /// It works with this line in the section `[resp]`, and raises an error without it.
+    WorksWith(&'static str),
+    RaisesAnError,
+}
+
+/// The libraries that the manual lists.
+pub fn table() -> Vec<Library> {
+    let lines = include_str!("../../docs/redis.md").lines();
+    let rows = lines.skip_while(|line| !line.starts_with("| use | library |")).skip(2);
+    rows.take_while(|line| line.starts_with('|')).filter_map(Library::parse).collect()
+}
+
+/// Checks that every row was understood, and that it names the version that the tests install.
+pub fn check_table() -> Result<(), Failed> {
+    let table = table();
+    assert_eq!(table.len(), ROWS);
+    assert_eq!(table.iter().filter(|library| library.runs_by_default()).count(), DEFAULT_CASES.len());
+    for Library { case, version, language, .. } in table {
+        let is_from_debian = matches!(language, Language::Php | Language::Ruby);
+        if !is_from_debian && !install::wanted(&roster::libraries(language)).contains(version) {
+            return Err(format!("{case}: version {version} is not in the manifest for {language:?}").into());
+        }
+    }
+    Ok(())
+}
+
+impl Library {
+    fn parse(row: &'static str) -> Option<Library> {
+        let cells: Vec<&str> = row.split('|').map(str::trim).collect();
+        let [_, _, name, version, language, result, _] = cells[..] else { return None };
+        let words: Vec<&str> =
+            name.split(|c: char| !c.is_alphanumeric()).filter(|word| !word.is_empty()).collect();
+        let language = match language {
+            "Go" => Language::Go,
+            "Java" => Language::Java,
+            "Node" => Language::Node,
+            "PHP" => Language::Php,
+            "Python" => Language::Python,
+            "Ruby" => Language::Ruby,
+            _ => return None,
+        };
+        let support = match result.split([':', ';']).next()? {
+            "works" => Support::Works,
+            "does not work" => Support::RaisesAnError,
+            other => Support::WorksWith(other.strip_prefix("works with `")?.strip_suffix('`')?),
+        };
+        Some(Library { case: words.join("_").to_lowercase(), version, language, support })
+    }
+
+    pub fn runs_by_default(&self) -> bool {
+        DEFAULT_CASES.contains(&self.case.as_str())
+    }
+
+    /// The name of its test.
+    pub fn title(&self) -> String {
+        let claim = match self.support {
+            Support::Works => "works",
+            Support::WorksWith(_) => "works_with_a_setting_and_raises_an_error_without_it",
+            Support::RaisesAnError => "raises_an_error",
+        };
+        format!("libraries::{:?}::{}_{claim}", self.language, self.case).to_lowercase()
+    }
+
+    /// Runs its case. `Ok(Some)` has the reason why it was skipped.
+    pub fn check(&self, installations: &Installations) -> Result<Option<String>, Failed> {
+        let mut command = match installations.command(&roster::libraries(self.language)) {
+            Ok(command) => command,
+            Err(missing) => return missing.into_result(),
+        };
+        command.arg(&self.case).stdin(Stdio::null());
+        match self.support {
+            Support::Works => run(&mut command, "", has_passed)?,
+            Support::RaisesAnError => run(&mut command, "", has_raised_a_refusal)?,
+            Support::WorksWith(setting) => {
+                run(&mut command, "", has_raised_a_refusal)?;
+                run(&mut command, setting, has_passed)?;
+            }
+        }
+        Ok(None)
+    }
+}
+
+fn run(command: &mut Command, setting: &str, is_expected: fn(&Finished) -> bool) -> Result<(), Failed> {
+    let (cluster, _) = endpoints::start(NODES, setting);
+    command.env("URL", endpoints::url_of(&cluster, 1)).env("OTHER_URL", endpoints::url_of(&cluster, NODES));
+    let ran = deadline::run(command, runs::CASES_MAX)?;
+    if is_expected(&ran) {
+        return Ok(());
+    }
+    Err(format!("exit code {:?} with the setting {setting:?}\n{}{}", ran.code, ran.stdout, ran.stderr).into())
+}
+
+fn has_passed(ran: &Finished) -> bool {
+    ran.code == Some(0) && ran.stdout.lines().last() == Some("ok")
+}
+
+/// Whether the program ended with a node's refusal, and not with a wrong result or by the timeout.
+fn has_raised_a_refusal(ran: &Finished) -> bool {
+    let says = |words| ran.stdout.contains(words) || ran.stderr.contains(words);
+    ran.code.is_some_and(|code| code != 0) && says("UNSUPPORTED") && !says("wrong result")
+}
