@@ -1,7 +1,7 @@
 //! What each request of the native protocol needs. HTTP requests become such requests; Redis commands have their own table.
 
 use quorate_types::KeyspaceId;
-use quorate_wire::{Admin, Change, Command, RequestBody, StorageRequest};
+use quorate_wire::{Admin, Change, Command, RequestBody, StorageRequest, Writes};
 
 use crate::Rights;
 
@@ -48,6 +48,11 @@ impl<'a> Action<'a> {
             RequestBody::Delete { .. } | RequestBody::CausalWrite { .. } => ("delete", Rights::WRITE),
             RequestBody::Expire { .. } => ("expire", Rights::WRITE),
             RequestBody::Change { commands, .. } => ("change", needs_of_change(commands)),
+            RequestBody::Program { key: None, .. } => ("change", Rights::LOGIN),
+            RequestBody::Program { program, .. } if program.writes == Writes::Never => {
+                ("change", Rights::READ)
+            }
+            RequestBody::Program { .. } => ("change", Rights::READ_WRITE),
             RequestBody::Explain { .. } => ("explain", Rights::READ),
             RequestBody::Page { .. } => ("scan", Rights::READ),
             RequestBody::Outline { .. } => ("diff", Rights::READ),

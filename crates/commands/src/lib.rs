@@ -16,7 +16,8 @@
 //! In a cluster these steps happen in different places. `quorate-resp` parses `INCR visits` and sends the wire command
 //! `Increment(1)`, as a native client would. The coordinator applies it in a round of Paxos with [`KeyState::run_all`], and
 //! [`Atomic::reply`] turns the result into the reply. A [`Read`] such as `STRLEN` needs no round: it is evaluated on the record
-//! that a plain get returns.
+//! that a plain get returns. A [`Write`] such as `HSET`, a transaction and a script go to the coordinator as a *program*, which
+//! it passes to [`run_program`].
 //!
 //! A round may be attempted several times, so a command depends only on its arguments and the [`KeyState`], which includes the
 //! time. Replicas, connections and the encoding of RESP are left to other crates.
@@ -31,8 +32,10 @@ mod args;
 mod bits;
 mod echo;
 mod expiry;
+mod host;
 mod keys;
 mod numbers;
+mod program;
 mod reply;
 mod spec;
 mod state;
@@ -43,8 +46,11 @@ mod table;
 pub use apply::is_unconditional;
 pub use args::{Args, NOT_A_NUMBER, OwnedArgs, SYNTAX_ERROR, Span, integer, unsupported, wrong_arity};
 pub use expiry::expiry_option;
+pub use host::{Aborted, Host, Interpreter};
+pub use program::{Environment, run_program};
+pub use quorate_wire::{Publication, Script};
 pub use reply::Reply;
 pub use spec::{Access, Group, Keys, Spec};
 pub use state::KeyState;
-pub use statement::{Atomic, Context, Parse, Part, Read, Statement, failure};
+pub use statement::{Atomic, Context, Parse, Part, Read, Statement, Write, failure};
 pub use table::{COMMANDS, call, find};

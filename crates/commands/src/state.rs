@@ -1,5 +1,7 @@
 //! The state of one key, which is all that a command can read or write.
 
+use std::cell::Cell;
+
 use bytes::{Bytes, BytesMut};
 use quorate_types::Version;
 use quorate_wire::{CommandError, CommandResult, Condition, ExpiryRequest};
@@ -19,9 +21,36 @@ pub struct KeyState {
     pub wall_ms: u64,
     /// The size of the largest value that may be written.
     pub value_bytes_max: u32,
+    /// Whether a collection was refused for its size, which aborts the program.
+    pub is_oversized: bool,
+    /// The seed of [`KeyState::random`].
+    pub seed: u64,
+    /// How many random numbers were drawn.
+    pub draws: Cell<u64>,
 }
 
 impl KeyState {
+    /// The next random number (`SplitMix64`).
+    pub fn random(&self) -> u64 {
+        self.draws.set(self.draws.get() + 1);
+        let mut bits = self.seed.wrapping_add(self.draws.get().wrapping_mul(0x9e37_79b9_7f4a_7c15));
+        bits = (bits ^ (bits >> 30)).wrapping_mul(0xbf58_476d_1ce4_e5b9);
+        bits = (bits ^ (bits >> 27)).wrapping_mul(0x94d0_49bb_1331_11eb);
+        bits ^ (bits >> 31)
+    }
+
+    /// Makes `value` current.
+    pub fn flush(&mut self) {}
+
+    /// Whether the value or tombstone is still that of the version `given`.
+    pub fn has_version(&self, given: Version) -> bool {
+        self.versions.is_some_and(|(first, last)| {
+            given == first
+                || given == last
+                || (first.timestamp < given.timestamp && given.timestamp < last.timestamp)
+        })
+    }
+
     pub(crate) fn meets(&self, condition: &Condition) -> bool {
         match condition {
             Condition::Always => true,
@@ -29,13 +58,7 @@ impl KeyState {
             Condition::Exists => self.value.is_some(),
             Condition::Equals(value) => self.value.as_ref() == Some(value),
             Condition::Differs(value) => self.value.as_ref() != Some(value),
-            Condition::Version(given) => {
-                self.versions.filter(|_| self.value.is_some()).is_some_and(|(first, last)| {
-                    *given == first
-                        || *given == last
-                        || (first.timestamp < given.timestamp && given.timestamp < last.timestamp)
-                })
-            }
+            Condition::Version(given) => self.value.is_some() && self.has_version(*given),
         }
     }
 

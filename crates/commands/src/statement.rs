@@ -3,8 +3,9 @@
 use std::fmt;
 
 use bytes::Bytes;
-use quorate_wire::{Command, CommandError, CommandResult, Condition, ExpiryCondition, ExpiryRequest};
+use quorate_wire::{Command, CommandError, CommandResult, Condition, ExpiryCondition, ExpiryRequest, Writes};
 
+use crate::apply::is_unconditional;
 use crate::args::Args;
 use crate::reply::Reply;
 use crate::state::KeyState;
@@ -24,15 +25,17 @@ pub struct Context {
 
 /// A command with valid arguments.
 ///
-/// Most commands are a `Read` or an `Atomic`. The variants from `Get` on have requests of their own, which cost less than a
-/// round of Paxos. In a transaction, every variant is converted by [`Statement::into_atomic`].
+/// Most commands are a `Read` or a `Write`. The variants from `Get` on have requests of their own, which cost less than a
+/// round of Paxos. In a program, every variant runs in the round.
 #[derive(Debug)]
 pub enum Statement {
     /// Replies without looking at a key.
     Reply(Reply),
     /// Computes its reply from the key.
     Read(Read),
-    /// Reads and writes the key in one step.
+    /// Reads and writes the key in one step, as a program.
+    Write(Write),
+    /// Reads and writes the key in one step, with commands of the native protocol.
     Atomic(Atomic),
     /// Returns the value.
     Get,
@@ -65,39 +68,77 @@ impl Statement {
         Statement::Read(Read { part, reply: Box::new(reply) })
     }
 
+    /// A command that nearly always writes. If `apply` fails, it has written nothing.
+    pub fn write(
+        apply: impl Fn(&mut KeyState) -> Result<Reply, String> + Send + Sync + 'static,
+    ) -> Statement {
+        Statement::Write(Write { writes: Writes::Usually, apply: Box::new(apply) })
+    }
+
+    /// A write that often finds nothing to do, so that its key is read before a round begins.
+    pub fn removal(
+        apply: impl Fn(&mut KeyState) -> Result<Reply, String> + Send + Sync + 'static,
+    ) -> Statement {
+        Statement::Write(Write { writes: Writes::Sometimes, apply: Box::new(apply) })
+    }
+
     /// A command that runs `commands` in one step. Unless one of them fails, `reply` gets their results.
     pub(crate) fn atomic(
         commands: impl Into<Vec<Command>>,
         reply: fn(&[CommandResult]) -> Reply,
     ) -> Statement {
-        Statement::Atomic(Atomic { commands: commands.into(), format: Format::Results(reply) })
+        Statement::Atomic(Atomic { commands: commands.into(), reply })
     }
 
-    /// The form in which it runs in a round. All keys that it names must be the same.
-    pub fn into_atomic(self) -> Atomic {
-        use Format::Results;
-        let (commands, format) = match self {
-            Statement::Atomic(atomic) => return atomic,
-            Statement::Reply(reply) => (Vec::new(), Format::Fixed(reply)),
-            Statement::Read(read) if read.part == Part::Value => (vec![Command::Get], Format::Read(read)),
-            Statement::Read(read) => (vec![Command::ExpiresAt], Format::Read(read)),
-            Statement::Get => (vec![Command::Get], Results(first)),
-            Statement::GetEx(expiry) => (vec![Command::Get, Command::Expire(expiry)], Results(first)),
-            Statement::Put(value, expiry) => {
-                (vec![Command::Set { value, expiry, condition: Condition::Always }], Results(first))
-            }
-            Statement::Expire(expiry) => (vec![Command::Expire(expiry)], Results(count)),
-            Statement::Persist => {
-                (vec![Command::ExpireIf(ExpiryRequest::Never, ExpiryCondition::Exists)], Results(count))
-            }
-            Statement::GetEach(keys) => (vec![Command::Get; keys], Results(array)),
-            Statement::PutEach(value) => return Statement::Put(value, ExpiryRequest::Never).into_atomic(),
-            Statement::CountExisting(keys) => (vec![Command::ExpiresAt; keys], Results(count)),
-            Statement::Delete | Statement::Unlink => {
-                (vec![Command::Delete(Condition::Exists)], Results(count))
-            }
+    /// What is known of its writes before it runs.
+    pub fn writes(&self) -> Writes {
+        let of_command = |command: &Command| match command {
+            Command::Get | Command::GetBits(_) | Command::ExpiresAt => Writes::Never,
+            Command::Delete(_) => Writes::OnlyDeletes,
+            _ if is_unconditional(command) => Writes::Usually,
+            _ => Writes::Sometimes,
         };
-        Atomic { commands, format }
+        match self {
+            Statement::Reply(_)
+            | Statement::Read(_)
+            | Statement::Get
+            | Statement::GetEach(_)
+            | Statement::CountExisting(_) => Writes::Never,
+            Statement::Delete | Statement::Unlink => Writes::OnlyDeletes,
+            Statement::Persist => Writes::Sometimes,
+            Statement::GetEx(_) | Statement::Put(..) | Statement::PutEach(_) | Statement::Expire(_) => {
+                Writes::Usually
+            }
+            Statement::Write(write) => write.writes,
+            Statement::Atomic(atomic) => atomic.commands.iter().map(of_command).max().unwrap_or_default(),
+        }
+    }
+
+    /// Runs it on `key`. All keys that it names must be the same.
+    pub(crate) fn run(self, key: &mut KeyState) -> Reply {
+        let (commands, reply): (_, Format) = match self {
+            Statement::Reply(reply) => return reply,
+            Statement::Read(read) => return read.reply(key),
+            Statement::Write(write) => return (write.apply)(key).unwrap_or_else(Reply::Error),
+            Statement::Atomic(atomic) => (atomic.commands, atomic.reply),
+            Statement::Get => (vec![Command::Get], first),
+            Statement::GetEx(expiry) => (vec![Command::Get, Command::Expire(expiry)], first),
+            Statement::Put(value, expiry) => {
+                (vec![Command::Set { value, expiry, condition: Condition::Always }], first)
+            }
+            Statement::Expire(expiry) => (vec![Command::Expire(expiry)], count),
+            Statement::Persist => {
+                (vec![Command::ExpireIf(ExpiryRequest::Never, ExpiryCondition::Exists)], count)
+            }
+            Statement::GetEach(keys) => return Reply::Array(vec![key.value.clone().into(); keys]),
+            Statement::PutEach(value) => return Statement::Put(value, ExpiryRequest::Never).run(key),
+            Statement::CountExisting(keys) => {
+                return Reply::count(if key.value.is_some() { keys } else { 0 });
+            }
+            Statement::Delete | Statement::Unlink => (vec![Command::Delete(Condition::Exists)], count),
+        };
+        let results = key.run_all(&commands);
+        Atomic { commands, reply }.reply(&results)
     }
 }
 
@@ -132,40 +173,35 @@ impl fmt::Debug for Read {
     }
 }
 
-/// A Redis command as a part of a change.
+type Apply = dyn Fn(&mut KeyState) -> Result<Reply, String> + Send + Sync;
+
+/// A command that may write.
+pub struct Write {
+    writes: Writes,
+    apply: Box<Apply>,
+}
+
+impl fmt::Debug for Write {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        self.writes.fmt(f)
+    }
+}
+
+/// How the reply follows from the results.
+type Format = fn(&[CommandResult]) -> Reply;
+
+/// A Redis command as a change of the native protocol.
 #[derive(Debug)]
 pub struct Atomic {
     /// The commands to send to the coordinator, possibly none.
     pub commands: Vec<Command>,
-    format: Format,
-}
-
-/// How the reply follows from the results.
-#[derive(Debug)]
-enum Format {
-    Fixed(Reply),
-    Read(Read),
-    Results(fn(&[CommandResult]) -> Reply),
+    reply: Format,
 }
 
 impl Atomic {
-    /// The reply at time `wall_ms`, given one result for each command.
-    pub fn reply(&self, results: &[CommandResult], wall_ms: u64) -> Reply {
-        if let Some(error) = failure(results) {
-            return Reply::Error(error);
-        }
-        match &self.format {
-            Format::Fixed(reply) => reply.clone(),
-            Format::Results(reply) => reply(results),
-            Format::Read(read) => {
-                let (value, expires_at_ms) = match results {
-                    [CommandResult::Value(value)] => (value.clone(), None),
-                    [CommandResult::Integer(at @ -1..)] => (Some(Bytes::new()), u64::try_from(*at).ok()),
-                    _ => (None, None),
-                };
-                read.reply(&KeyState { value, expires_at_ms, wall_ms, ..KeyState::default() })
-            }
-        }
+    /// The reply, given one result for each command.
+    pub fn reply(&self, results: &[CommandResult]) -> Reply {
+        failure(results).map_or_else(|| (self.reply)(results), Reply::Error)
     }
 }
 

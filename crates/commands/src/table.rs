@@ -6,7 +6,7 @@ use crate::args::{Args, wrong_arity};
 use crate::reply::Reply;
 use crate::spec::Spec;
 use crate::state::KeyState;
-use crate::statement::{Context, Parse, Statement};
+use crate::statement::{Context, Parse};
 use crate::{bits, echo, expiry, keys, numbers, strings};
 
 const FAMILIES: &[&[Spec<Parse>]] =
@@ -32,14 +32,7 @@ pub fn call(args: &Args<'_>, key: &mut KeyState) -> Reply {
         Some(command) => Err(wrong_arity(command.name)),
         None => Err(format!("ERR unknown command '{:.128}'", args.text(0))),
     };
-    match parsed {
-        Ok(Statement::Read(read)) => read.reply(key),
-        Ok(statement) => {
-            let atomic = statement.into_atomic();
-            atomic.reply(&key.run_all(&atomic.commands), key.wall_ms)
-        }
-        Err(error) => Reply::Error(error),
-    }
+    parsed.map_or_else(Reply::Error, |statement| statement.run(key))
 }
 
 #[cfg(test)]

@@ -20,6 +20,9 @@
 //! (*confirming*). A replica may have promised first and then acknowledged a higher put; a round that built on a later put
 //! with a lower version would let the earlier one win.
 //!
+//! A request may have a *program* in place of commands. It runs anew in each attempt, and is answered with the output of the
+//! attempt that the chain names, so it need not be deterministic.
+//!
 //! Invariants:
 //! - a key has one round at a time here, for up to 16 requests in the order of their arrival. It begins again when the
 //!   replicas of the key change, so that promises need not move with a partition;
@@ -144,6 +147,7 @@ impl Changes {
     ) {
         let Some(rounds) = self.rounds.get_mut(slot) else { return };
         act(rounds, &mut Step { context, live, phases: &mut self.phases, slot });
+        rounds.count_value(&mut context.shared.load);
         if rounds.is_over() {
             self.slots.remove(&(rounds.token, rounds.plan.bucket.keyspace, std::mem::take(&mut rounds.key)));
             self.rounds.end(slot);

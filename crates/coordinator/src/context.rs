@@ -4,6 +4,7 @@ use std::collections::{BTreeMap, VecDeque};
 use std::sync::Arc;
 use std::time::Duration;
 
+use quorate_commands::Environment;
 use quorate_membership::Topology;
 use quorate_types::{KeyspaceId, Mono, NodeId, Now, Receipt, Refusal, TruncationMark};
 use quorate_wire::{Response, ResponseBody};
@@ -43,6 +44,7 @@ pub(crate) struct Shared {
     /// The truncation mark of each keyspace, as far as known.
     pub(crate) truncated: BTreeMap<KeyspaceId, TruncationMark>,
     pub(crate) change_effects: VecDeque<ChangeEffect>,
+    pub(crate) programs: Environment,
 }
 
 impl Shared {

@@ -4,13 +4,14 @@ use std::collections::{BTreeMap, VecDeque};
 use std::sync::Arc;
 
 use bytes::Bytes;
+use quorate_commands::{Environment, Interpreter, KeyState, run_program};
 use quorate_membership::Topology;
 use quorate_ring::Ring;
 use quorate_types::{
     BucketId, CausalContext, KeyspaceId, Level, Mono, NodeId, Now, ReadOutcome, Record, Refusal,
     TruncationMark, Version, WriteOutcome, mutant,
 };
-use quorate_wire::{ChainedRecord, PageOutcome, Promise, ReadResult, ResponseBody};
+use quorate_wire::{ChainedRecord, Executed, PageOutcome, Program, Promise, ReadResult, ResponseBody};
 
 use crate::answer::{NotServed, PlanError};
 use crate::change::Changes;
@@ -97,6 +98,7 @@ impl Coordinator {
             behind: BTreeMap::new(),
             truncated: BTreeMap::new(),
             change_effects: VecDeque::new(),
+            programs: Environment::default(),
         };
         Coordinator {
             shared,
@@ -151,6 +153,19 @@ impl Coordinator {
         out: &mut Vec<Effect>,
     ) {
         self.changes.start(&mut Context { now, shared: &mut self.shared, out }, live, change);
+    }
+
+    /// Sets the interpreter for the scripts of programs.
+    pub fn set_interpreter(&mut self, interpreter: Box<dyn Interpreter>) {
+        self.shared.programs.interpreter = Some(interpreter);
+    }
+
+    /// Runs a program that has no key, and so needs no round.
+    pub fn run_without_key(&mut self, now: Now, program: &Program, seed: u64) -> Executed {
+        let value_bytes_max = self.shared.config.value_bytes_max;
+        let mut state = KeyState { wall_ms: now.wall_ms, value_bytes_max, seed, ..KeyState::default() };
+        let output = run_program(program, None, &mut state, &mut self.shared.programs);
+        Executed { output, is_written: false, version: None }
     }
 
     /// Carries out [`ChangeEffect::Continue`].

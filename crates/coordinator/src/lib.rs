@@ -126,6 +126,7 @@ pub use coordinator::{Coordinator, InFlight};
 pub use counters::Counters;
 pub use effect::{ChangeEffect, Effect, IfBehind, PageAsk, RoundEnd};
 pub use limits::Load;
+pub use quorate_commands::Interpreter;
 pub use quorate_types::{KeyspacePolicy, ReadRepairPolicy};
 pub use request::{
     Attempt, ChangeKind, ClientChange, ClientExplain, ClientPage, ClientRead, ClientWrite, Liveness, Origin,

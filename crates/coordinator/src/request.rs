@@ -5,7 +5,7 @@ use quorate_types::{
     Expiry, KeyspaceId, Level, Mono, NodeId, PageStart, PartitionId, Record, Refusal, SessionId, Token,
     Version,
 };
-use quorate_wire::{Command, PageResult, ReadResult};
+use quorate_wire::{Command, PageResult, Program, ReadResult};
 
 use crate::slab::Slot;
 use crate::tag::Tag;
@@ -325,6 +325,8 @@ pub struct ClientChange {
     pub token: Token,
     /// What it does.
     pub commands: Vec<Command>,
+    /// The program that runs in place of commands.
+    pub program: Option<Box<Program>>,
     /// What the client asked for.
     pub kind: ChangeKind,
     /// A round needs this level, and a majority at least.

@@ -98,8 +98,18 @@ impl Peers {
 
     /// Refuses a `feature` that a member may not know. If all run this release, the founding is a matter of milliseconds.
     pub(crate) fn check_protocol(&self, topology: &ShardTopology, feature: &str) -> Result<(), Refusal> {
+        self.check_members_speak(PROTOCOL_CHANGES, topology, feature)
+    }
+
+    /// Refuses `feature` while a member is known to speak less than `protocol`.
+    pub(crate) fn check_members_speak(
+        &self,
+        protocol: u16,
+        topology: &ShardTopology,
+        feature: &str,
+    ) -> Result<(), Refusal> {
         let topology = topology.current();
-        let older = self.links.older_than(PROTOCOL_CHANGES, topology).and_then(|node| topology.member(node));
+        let older = self.links.older_than(protocol, topology).and_then(|node| topology.member(node));
         let unseen = || topology.members().iter().find(|member| !self.detector.is_alive(member.node));
         let Some(member) = older.or_else(|| (!topology.is_founded()).then(unseen)?) else { return Ok(()) };
         Err(Refusal::Unsupported {

@@ -21,7 +21,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use quorate_coordinator::{
-    ClientExplain, ClientPage, ClientRead, ClientWrite, Coordinator, Effect, Origin, RecordPart,
+    ClientExplain, ClientPage, ClientRead, ClientWrite, Coordinator, Effect, Interpreter, Origin, RecordPart,
     RequestTarget, UnstampedWrite,
 };
 use quorate_membership::Topology;
@@ -143,6 +143,10 @@ impl Requests {
         &self.coordinator
     }
 
+    pub(crate) fn set_interpreter(&mut self, interpreter: Box<dyn Interpreter>) {
+        self.coordinator.set_interpreter(interpreter);
+    }
+
     pub(crate) fn sessions(&self) -> &Sessions {
         &self.sessions
     }
@@ -202,6 +206,9 @@ impl Requests {
             | RequestBody::CausalWrite { .. }
             | RequestBody::Expire { .. } => {
                 self.begin_write(cx, replica, origin, Request { body, ..request }, deadline)?;
+            }
+            RequestBody::Program { .. } => {
+                self.begin_program(cx, replica, origin, Request { body, ..request }, deadline)?;
             }
             RequestBody::Change { .. } => {
                 self.begin_change(cx, replica, origin, Request { body, ..request }, deadline)?;

@@ -248,6 +248,11 @@ impl Shard {
         self.end_tick(now, out);
     }
 
+    /// Sets the interpreter for scripts. A shard without one refuses them.
+    pub fn set_interpreter(&mut self, interpreter: Box<dyn quorate_coordinator::Interpreter>) {
+        self.requests.set_interpreter(interpreter);
+    }
+
     /// When an [`Event::Tick`] is due if nothing else happens; `None`: never.
     pub fn next_timer(&self) -> Option<Mono> {
         earliest(&[

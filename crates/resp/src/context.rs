@@ -2,7 +2,7 @@
 
 use std::sync::Arc;
 
-use quorate_types::{KeyspacePolicy, Now, Token};
+use quorate_types::{KeyspacePolicy, Level, Now, Token};
 use quorate_wire::{Request, RequestBody};
 
 use crate::cluster::ClusterMap;
@@ -51,9 +51,15 @@ impl Context {
     }
 
     pub(crate) fn request_options(&self) -> RequestOptions {
+        // After `WATCH`, a read must return neither an older value than was watched nor one that `EXEC` could overlook.
+        let is_watching = self.session.watched.is_some() && !self.settings.about.has_siblings;
         RequestOptions {
             keyspace: self.settings.keyspace,
-            read: self.session.read.or(self.settings.read),
+            read: if is_watching {
+                Some(Level::Linearizable)
+            } else {
+                self.session.read.or(self.settings.read)
+            },
             write: self.session.write.or(self.settings.write),
             version: None,
             is_in_session: self.session.is_causal,

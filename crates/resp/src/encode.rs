@@ -31,17 +31,41 @@ impl<'a> Writer<'a> {
     /// The reply of a command.
     pub(crate) fn reply(&mut self, reply: &Reply) {
         match reply {
-            Reply::Null => self.null(),
+            Reply::NullArray if self.proto == Proto::Resp2 => self.line(b'*', "-1"),
+            Reply::Null | Reply::NullArray => self.null(),
+            Reply::Boolean(value) if self.proto == Proto::Resp2 => self.integer((*value).into()),
+            Reply::Boolean(value) => self.line(b'#', if *value { "t" } else { "f" }),
+            Reply::Double(text) if self.proto == Proto::Resp2 => self.bulk(text),
+            Reply::Double(text) => self.line(b',', &String::from_utf8_lossy(text)),
             Reply::Status(text) => self.status(text),
             Reply::Error(text) => self.error(text),
             Reply::Integer(number) => self.integer(*number),
             Reply::Bulk(bytes) => self.bulk(bytes),
             Reply::Array(items) => {
                 self.array(items.len());
-                for item in items {
-                    self.reply(item);
+                self.replies(items);
+            }
+            Reply::Set(items) => {
+                self.set(items.len());
+                self.replies(items);
+            }
+            Reply::Pairs(pairs) if self.proto != Proto::Resp2 => {
+                self.array(pairs.len());
+                for (first, second) in pairs {
+                    self.array(2);
+                    self.replies([first, second]);
                 }
             }
+            Reply::Map(pairs) | Reply::Pairs(pairs) => {
+                self.map(pairs.len());
+                self.replies(pairs.iter().flat_map(|(name, value)| [name, value]));
+            }
+        }
+    }
+
+    pub(crate) fn replies<'r>(&mut self, replies: impl IntoIterator<Item = &'r Reply>) {
+        for reply in replies {
+            self.reply(reply);
         }
     }
 

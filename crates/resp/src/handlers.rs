@@ -8,6 +8,7 @@ mod introspection;
 mod keys;
 pub(crate) mod keyspace;
 mod kv;
+mod program;
 mod pubsub;
 pub(crate) mod table;
 mod transaction;
@@ -18,7 +19,7 @@ use quorate_commands::{Args, Group, wrong_arity};
 use crate::call::{Call, Command, Handled, Verb};
 use crate::encode::Proto;
 use crate::login::NO_AUTH;
-use crate::unsupported::{RefusalReason, UNSUPPORTED_OF_ACL, UNSUPPORTED_OF_CLUSTER, is_among, refused};
+use crate::unsupported::{UNSUPPORTED_OF_ACL, UNSUPPORTED_OF_CLUSTER, is_among, refused};
 
 /// Bytes of an unknown command that its error quotes.
 const QUOTED_BYTES_MAX: usize = 128;
@@ -81,9 +82,6 @@ fn unsupported(call: &mut Call<'_>, args: &Args<'_>) -> Handled {
         return Err(NO_AUTH.into());
     }
     if let Some(why) = refused(name) {
-        if why == RefusalReason::Watch && call.context.session.transaction.is_none() {
-            call.context.session.has_refused_watch = args.is(0, "WATCH");
-        }
         let name = args.text(0).to_uppercase();
         return Err(quorate_commands::unsupported(&name, why.text()));
     }

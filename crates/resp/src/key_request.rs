@@ -4,11 +4,14 @@
 //! `DEL` has up to three steps. Other operations on the key wait until the last one is answered.
 
 use bytes::Bytes;
-use quorate_commands::{KeyState, Part, Read};
+use quorate_commands::{KeyState, Part, Read, Reply};
 use quorate_types::{CausalContext, KeyspaceId, Level, ReadOutcome, Record, Version, WriteOutcome};
-use quorate_wire::{Command, CommandResult, CopyView, ExpiryRequest, Explanation, RequestBody, ResponseBody};
+use quorate_wire::{
+    Command, CommandResult, CopyView, Executed, ExpiryRequest, Explanation, Output, Program, RequestBody,
+    ResponseBody, Watch,
+};
 
-use crate::change::Change;
+use crate::change::{Change, undecided};
 use crate::deletion::Deletion;
 use crate::encode::Writer;
 use crate::order::Mode;
@@ -39,6 +42,12 @@ pub(crate) enum Operation {
         expires: bool,
     },
     Change(Box<Change>),
+    /// A program of one command or script.
+    Program,
+    /// A program whose reply is an array.
+    Transaction,
+    /// A read of the state that `EXEC` will compare.
+    Watch,
     GetMeta,
     Explain,
     /// A read from as many replicas as should have the key, then an explanation to count those that do.
@@ -54,10 +63,15 @@ impl Operation {
             Operation::Set | Operation::PutMeta | Operation::Expire => false,
             // A round holds the whole value, whatever it returns; that of a counter is small.
             Operation::Change(change) => {
-                change.commands().any(|command| !matches!(command, Command::Increment(_)))
+                change.commands().iter().any(|command| !matches!(command, Command::Increment(_)))
             }
             _ => true,
         }
+    }
+
+    /// Whether no later command may start until it has finished.
+    pub(crate) fn is_barrier(&self) -> bool {
+        matches!(self, Operation::Watch)
     }
 
     /// Whether a second request on the key may follow.
@@ -132,12 +146,11 @@ impl RequestOptions {
     }
 
     pub(crate) fn change(self, key: Bytes, change: &Change, id: Option<Version>) -> RequestBody {
-        RequestBody::Change {
-            keyspace: self.keyspace,
-            key,
-            commands: change.commands().cloned().collect(),
-            id,
-        }
+        RequestBody::Change { keyspace: self.keyspace, key, commands: change.commands().to_vec(), id }
+    }
+
+    pub(crate) fn program(self, key: Option<Bytes>, program: Program) -> RequestBody {
+        RequestBody::Program { keyspace: self.keyspace, key, program: Box::new(program) }
     }
 
     pub(crate) fn expire(self, key: Bytes, expiry: ExpiryRequest) -> RequestBody {
@@ -176,6 +189,7 @@ impl KeyRequest {
             | Operation::Read(_)
             | Operation::Exists
             | Operation::GetMeta
+            | Operation::Watch
             | Operation::Explain
             | Operation::CountReplicas { .. } => Mode::Read,
             Operation::Set
@@ -184,10 +198,13 @@ impl KeyRequest {
             | Operation::Del(_)
             | Operation::GetEx { .. }
             | Operation::Persist { .. }
+            | Operation::Program
+            | Operation::Transaction
             | Operation::Change(_) => Mode::Write,
         };
         let sent_bytes = match body {
             RequestBody::Change { commands, .. } => Command::memory_of(commands) as u32,
+            RequestBody::Program { program, .. } => program.bytes() as u32,
             other => other.value().map_or(0, Bytes::len) as u32,
         };
         KeyRequest { operation, token, mode, key, options, sent_bytes, answer: None, is_superseded: false }
@@ -219,8 +236,21 @@ impl KeyRequest {
         if let Some(ResponseBody::Siblings(siblings)) = &self.answer {
             return siblings.values.iter().map(|sibling| sibling.value.len()).sum();
         }
+        if let Some(executed) = self.executed() {
+            return executed.bytes();
+        }
         let bytes = |result: &_| if let CommandResult::Value(Some(value)) = result { value.len() } else { 0 };
         self.value().map_or_else(|| self.results().iter().map(bytes).sum(), Bytes::len)
+    }
+
+    /// The result of its program, if that was decided.
+    pub(crate) fn executed(&self) -> Option<&Executed> {
+        if let Some(ResponseBody::Executed(executed)) = &self.answer { Some(executed) } else { None }
+    }
+
+    /// The state of the key that it has read.
+    pub(crate) fn watch(&self) -> Option<Watch> {
+        if let Some(ResponseBody::Read(outcome)) = &self.answer { Watch::of(outcome) } else { None }
     }
 
     fn results(&self) -> &[CommandResult] {
@@ -229,7 +259,7 @@ impl KeyRequest {
 
     /// Whether it is a change whose outcome a majority has.
     pub(crate) fn is_decided(&self) -> bool {
-        matches!(self.answer, Some(ResponseBody::Changed(_)))
+        matches!(self.answer, Some(ResponseBody::Changed(_) | ResponseBody::Executed(_)))
     }
 
     /// Drops the value, as the reply does not need it.
@@ -287,7 +317,10 @@ impl KeyRequest {
         self.answer = Some(body);
         if matches!(
             self.operation,
-            Operation::Exists | Operation::Read(Read { part: Part::Expiry, .. }) | Operation::Del(_)
+            Operation::Watch
+                | Operation::Exists
+                | Operation::Read(Read { part: Part::Expiry, .. })
+                | Operation::Del(_)
         ) {
             self.drop_value();
         }
@@ -297,10 +330,17 @@ impl KeyRequest {
     /// The error, if it failed.
     pub(crate) fn error(&self) -> Option<String> {
         let answer = self.answer.as_ref()?;
-        if let Operation::Change(change) = &self.operation {
-            change.error(answer)
-        } else {
-            outcome::error(answer)
+        match (&self.operation, answer) {
+            (Operation::Change(change), _) => change.error(answer),
+            (Operation::Program, ResponseBody::Executed(executed)) => executed.errors().next().cloned(),
+            (_, ResponseBody::Executed(executed)) => match &executed.output {
+                Output::Aborted(error) => {
+                    Some(format!("EXECABORT Transaction discarded, nothing was written: {error}"))
+                }
+                _ => None,
+            },
+            (Operation::Program | Operation::Transaction, _) => undecided(answer),
+            _ => outcome::error(answer),
         }
     }
 
@@ -308,6 +348,7 @@ impl KeyRequest {
     pub(crate) fn changed_nothing(&self) -> bool {
         matches!(&self.answer, Some(ResponseBody::Read(_))) && self.error().is_none()
             || matches!(&self.answer, Some(ResponseBody::Changed(changed)) if !changed.is_written)
+            || self.executed().is_some_and(|executed| !executed.is_written)
     }
 
     /// The number of replicas that have the write or, for an explanation, the newest version. `None` for reads and errors.
@@ -357,8 +398,8 @@ impl KeyRequest {
         }
     }
 
-    /// Writes the reply at time `wall_ms`.
-    pub(crate) fn reply(&self, about: &ServerInfo, wall_ms: u64, w: &mut Writer<'_>) {
+    /// Writes the reply at time `wall_ms`. `seed` is for commands that choose at random.
+    pub(crate) fn reply(&self, about: &ServerInfo, wall_ms: u64, seed: u64, w: &mut Writer<'_>) {
         if let Some(error) = self.error() {
             return w.error(&error);
         }
@@ -369,11 +410,23 @@ impl KeyRequest {
                 value: record.map(|_| value.cloned().unwrap_or_default()),
                 expires_at_ms: record.and_then(|record| record.expiry.at_ms),
                 wall_ms,
+                seed,
                 ..KeyState::default()
             })),
             Operation::Exists | Operation::Del(_) => w.integer(self.count()),
-            Operation::Change(change) => change.reply(self.results(), wall_ms, w),
-            Operation::Set => w.status("OK"),
+            Operation::Change(change) => change.reply(self.results(), w),
+            Operation::Program | Operation::Transaction => {
+                match self.executed().map(|executed| &executed.output) {
+                    Some(Output::Finished { replies, .. }) => {
+                        if matches!(self.operation, Operation::Transaction) {
+                            w.array(replies.len());
+                        }
+                        w.replies(replies);
+                    }
+                    _ => w.reply(&Reply::NullArray),
+                }
+            }
+            Operation::Set | Operation::Watch => w.status("OK"),
             Operation::CountReplicas { .. } => w.count(self.acked().unwrap_or(0).into()),
             Operation::Expire | Operation::Persist { .. } => w.integer(i64::from(self.acked().is_some())),
             Operation::PutMeta | Operation::GetMeta | Operation::Explain => self.reply_kv(about, w),

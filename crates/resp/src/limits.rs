@@ -2,6 +2,18 @@
 
 use std::time::Duration;
 
+/// Which transactions on several keys run as one change for each key, which is not atomic. The others are refused.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+pub enum Split {
+    /// None.
+    None,
+    /// Those that only set, expire and delete keys unconditionally.
+    #[default]
+    Writes,
+    /// All of them, and `RENAME`.
+    All,
+}
+
 /// The limits of one connection, named as in the section `[resp]` of the configuration.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Limits {
@@ -13,6 +25,8 @@ pub struct Limits {
     pub value_bytes_max: usize,
     /// Bytes of one command with all its arguments.
     pub command_bytes_max: u32,
+    /// Which transactions may have several keys.
+    pub split: Split,
     /// Bytes of an inline command.
     pub inline_bytes_max: u32,
     /// Unanswered commands; above, no further command is started.
@@ -45,6 +59,7 @@ impl Default for Limits {
             argument_bytes_max: (1 << 20) + (64 << 10),
             value_bytes_max: 1 << 20,
             command_bytes_max: 512 << 20,
+            split: Split::default(),
             inline_bytes_max: 64 << 10,
             pipeline_max: 1_024,
             reads_max: 64,

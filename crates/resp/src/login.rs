@@ -50,6 +50,10 @@ impl Login {
         self.unaudited
     }
 
+    pub(crate) fn may_write(&self, keyspace: KeyspaceId) -> bool {
+        self.rights_in(keyspace).contains(Rights::WRITE)
+    }
+
     /// Replaces the users. Returns false if the client's user or its secret was removed.
     pub(crate) fn renew(&mut self, users: Arc<Users>, keyspace: KeyspaceId) -> bool {
         self.users = users;

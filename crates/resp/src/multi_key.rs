@@ -8,7 +8,7 @@
 use bytes::Bytes;
 use quorate_commands::OwnedArgs;
 use quorate_types::{Token, key_to_text};
-use quorate_wire::{ExpiryRequest, RequestBody};
+use quorate_wire::{ExpiryRequest, Publication, RequestBody};
 
 use crate::deletion::{AtomicPlan, Deletion};
 use crate::effects::Counts;
@@ -16,6 +16,7 @@ use crate::encode::Writer;
 use crate::flow_control::FlowControl;
 use crate::key_request::{KeyRequest, Operation, RequestOptions};
 use crate::outcome;
+use crate::split::SplitTransaction;
 use crate::wait::Wait;
 
 /// Concurrent requests of one command.
@@ -65,13 +66,20 @@ impl ForEach {
     }
 }
 
+/// Where the requests come from.
+#[derive(Debug)]
+enum Source {
+    /// The same operation on all arguments of a command.
+    Command(ForEach, OwnedArgs),
+    Transaction(SplitTransaction),
+}
+
 /// A command on several keys: its requests in progress, and the results of the finished ones.
 #[derive(Debug)]
 pub(crate) struct MultiKey {
-    each: ForEach,
+    source: Source,
     options: RequestOptions,
-    /// The command, and the number of keys whose requests were started.
-    command: OwnedArgs,
+    /// The number of keys whose requests were started.
     started: usize,
     /// Requests in progress by request index, with the index of their key.
     requests: Vec<Option<(usize, KeyRequest)>>,
@@ -102,37 +110,65 @@ struct Results {
 impl MultiKey {
     /// `each` on all arguments after the command name. No request is started.
     pub(crate) fn new(each: ForEach, command: OwnedArgs, options: RequestOptions) -> MultiKey {
-        let mut many = MultiKey {
-            each,
-            options,
-            command,
-            started: 0,
-            requests: Vec::new(),
-            free: Vec::new(),
-            results: Results::default(),
-        };
+        let mut many = MultiKey::of(Source::Command(each, command), options);
         if each == ForEach::Get {
             many.results.values = vec![None; many.keys()];
         }
         many
     }
 
+    pub(crate) fn of_transaction(split: SplitTransaction, options: RequestOptions) -> MultiKey {
+        MultiKey::of(Source::Transaction(split), options)
+    }
+
+    fn of(source: Source, options: RequestOptions) -> MultiKey {
+        MultiKey {
+            source,
+            options,
+            started: 0,
+            requests: Vec::new(),
+            free: Vec::new(),
+            results: Results::default(),
+        }
+    }
+
+    /// The operation on each key, unless it is a transaction.
+    fn each(&self) -> Option<ForEach> {
+        if let Source::Command(each, _) = self.source { Some(each) } else { None }
+    }
+
+    /// The messages of a transaction, if all of its programs were committed.
+    pub(crate) fn publications(&self) -> &[Publication] {
+        match &self.source {
+            Source::Transaction(split) if self.results.failures == 0 => split.publications(),
+            _ => &[],
+        }
+    }
+
     fn keys(&self) -> usize {
-        (self.command.args().len() - 1) / self.each.arguments()
+        match &self.source {
+            Source::Command(each, command) => (command.args().len() - 1) / each.arguments(),
+            Source::Transaction(split) => split.keys(),
+        }
     }
 
     /// Starts the next request, if flow control allows, and returns its index.
     pub(crate) fn next(&mut self, flow: &FlowControl, hash_seed: u64) -> Option<(usize, RequestBody)> {
         let (at, options) = (self.started, self.options);
         let in_progress = self.requests.len() - self.free.len();
-        let is_admitted = if self.each.reads() { flow.admits_read() } else { flow.admits_write() };
+        let is_admitted =
+            if self.each().is_none_or(ForEach::reads) { flow.admits_read() } else { flow.admits_write() };
         if self.all_started() || in_progress >= CONCURRENT_MAX || !is_admitted {
             return None;
         }
-        let first = 1 + at * self.each.arguments();
-        let key = self.command.args().bytes(first);
-        let (operation, body) =
-            self.each.begin(key.clone(), || self.command.args().bytes(first + 1), options);
+        let (operation, body) = match &mut self.source {
+            Source::Command(each, command) => {
+                let (args, first) = (command.args(), 1 + at * each.arguments());
+                each.begin(args.bytes(first), || args.bytes(first + 1), options)
+            }
+            Source::Transaction(split) => (Operation::Transaction, split.next_request()?),
+        };
+        let key = body.key()?.clone();
         let token = Token::of(&key, hash_seed).0;
         let request = KeyRequest::new(operation, token, key, &body, options);
         self.started += 1;
@@ -149,16 +185,22 @@ impl MultiKey {
         self.requests.get_mut(number)?.as_mut().map(|(_, request)| request)
     }
 
-    /// Finishes a request. If the values exceed `value_bytes_max`, they are dropped and no further request is started. Returns
+    /// Finishes a request. If the values exceed `value_bytes_max`, they are dropped and no further read is started. Returns
     /// the number of dropped bytes.
     pub(crate) fn finish(&mut self, number: usize, value_bytes_max: usize) -> usize {
         let Some((at, request)) = self.requests.get_mut(number).and_then(Option::take) else { return 0 };
         self.free.push(number);
         self.results.add(at, &request);
         if self.results.value_bytes <= value_bytes_max && !self.results.too_large {
+            if let (Source::Transaction(split), Some(executed)) = (&mut self.source, request.executed()) {
+                split.add_result(at, executed);
+            }
             return 0;
         }
-        self.started = self.keys();
+        // The remaining writes of a transaction are still made.
+        if self.each().is_some() {
+            self.started = self.keys();
+        }
         self.results.too_large = true;
         self.results.values = Vec::new();
         std::mem::take(&mut self.results.value_bytes)
@@ -180,7 +222,7 @@ impl MultiKey {
 
     /// The `WAIT` of this command with the replicas counted so far, if it is one.
     pub(crate) fn wait(&self) -> Option<Wait> {
-        let ForEach::CountReplicas(wait) = self.each else { return None };
+        let ForEach::CountReplicas(wait) = self.each()? else { return None };
         Some(wait.with_acked(self.results.acked))
     }
 
@@ -203,7 +245,7 @@ impl MultiKey {
     }
 
     pub(crate) fn reply(&self, output_bytes_max: usize, w: &mut Writer<'_>) {
-        if self.results.too_large {
+        if self.results.too_large && self.each().is_some() {
             return w.error(&format!(
                 "UNSUPPORTED the reply exceeds {output_bytes_max} bytes (resp.output_bytes_max) and is not sent: request fewer keys"
             ));
@@ -211,7 +253,17 @@ impl MultiKey {
         if let Some(error) = self.failure() {
             return w.error(&error);
         }
-        match self.each {
+        let each = match &self.source {
+            Source::Command(each, _) => *each,
+            Source::Transaction(_) if self.results.too_large => {
+                return w.error(&format!(
+                    "NORESULT the transaction was applied, but its reply exceeds {output_bytes_max} bytes \
+                     (resp.output_bytes_max)"
+                ));
+            }
+            Source::Transaction(split) => return split.reply(w),
+        };
+        match each {
             ForEach::Get => {
                 w.array(self.results.values.len());
                 for value in &self.results.values {
@@ -228,10 +280,10 @@ impl MultiKey {
     /// automatically.
     fn failure(&self) -> Option<String> {
         let Results { failures, failed, first_failure, sent, .. } = &self.results;
-        let first = first_failure.as_ref().filter(|_| !matches!(self.each, ForEach::CountReplicas(_)))?;
+        let first = first_failure.as_ref().filter(|_| self.wait().is_none())?;
         let keys = self.keys();
         let nothing_written = *failures == keys && !sent;
-        let writes = matches!(self.each, ForEach::Del(_) | ForEach::Set);
+        let writes = !matches!(self.each(), Some(ForEach::Get | ForEach::Exists));
         if !writes || nothing_written || keys == 1 {
             return Some(first.clone());
         }

@@ -9,6 +9,7 @@ use std::collections::VecDeque;
 
 use bytes::Bytes;
 use quorate_commands::Reply;
+use quorate_wire::{Executed, Publication};
 
 use crate::Proto;
 use crate::cluster::ClusterView;
@@ -116,6 +117,15 @@ impl Work {
             Work::MultiKey(command) => command.value_bytes(),
             Work::Scan(scan) => scan.found_bytes(),
             _ => 0,
+        }
+    }
+
+    /// The messages of its committed programs.
+    pub(crate) fn publications(&self) -> &[Publication] {
+        match self {
+            Work::One(request) => request.executed().map_or(&[], Executed::publications),
+            Work::MultiKey(command) => command.publications(),
+            _ => &[],
         }
     }
 

@@ -14,13 +14,13 @@ mod ring;
 mod wait;
 
 use bytes::BytesMut;
-use quorate_wire::{Request, RequestBody, Response};
+use quorate_wire::{Request, RequestBody, Response, Watch};
 
 use crate::context::Context;
 use crate::effects::Effects;
 use crate::encode::Writer;
 use crate::flow_control::FlowControl;
-use crate::key_request::KeyRequest;
+use crate::key_request::{KeyRequest, Operation};
 use crate::limits::Limits;
 use crate::order::KeyOrder;
 use crate::pending::{Flush, Pending, PendingCommand, Work, command_and_request, number};
@@ -53,6 +53,11 @@ impl Pipeline {
 
     pub(crate) fn output_bytes(&self) -> usize {
         self.output.len()
+    }
+
+    /// What the last `WATCH` has read, unless it failed.
+    pub(crate) fn watch(&self) -> Option<Watch> {
+        self.last.watch
     }
 
     pub(crate) fn forget_receipt(&mut self) {
@@ -158,6 +163,9 @@ impl Pipeline {
                 if let Some(body) = one.on_response(body) {
                     context.submit(id, body, effects);
                 } else {
+                    if matches!(one.operation, Operation::Watch) {
+                        self.last.watch = one.watch();
+                    }
                     self.flow.finish(one, &context.settings.limits);
                     self.last.writes.record(one, context.settings.about.replicas);
                     self.order.release(one.token, one.order_mode(), &mut effects.asks);

@@ -109,6 +109,7 @@ fn version_of(body: &ResponseBody) -> Option<Version> {
         ResponseBody::Read(ReadOutcome::Deleted { version })
         | ResponseBody::Write(WriteOutcome::Written { version, .. }) => Some(*version),
         ResponseBody::Read(ReadOutcome::NotFound { expired }) => *expired,
+        ResponseBody::Executed(executed) => executed.version,
         ResponseBody::Changed(changed) => changed.version.or(changed.based_on),
         _ => None,
     }

@@ -1,10 +1,11 @@
 //! Settings of a connection that commands change. Changes apply to later commands only.
 
 use quorate_types::{Level, Receipt};
+use quorate_wire::Watch;
 
 use crate::Proto;
 use crate::seen::SeenKeys;
-use crate::transaction::Transaction;
+use crate::transaction::{Transaction, Watched};
 use crate::unreplicated_writes::UnreplicatedWrites;
 
 /// The mode of `CLIENT REPLY`.
@@ -36,8 +37,8 @@ pub(crate) struct Session {
     pub(crate) is_subscribed: bool,
     /// Between `MULTI` and `EXEC`.
     pub(crate) transaction: Option<Box<Transaction>>,
-    /// Whether a `WATCH` was refused since the last `MULTI` or `UNWATCH`.
-    pub(crate) has_refused_watch: bool,
+    /// Between `WATCH` and `EXEC`, `DISCARD` or `UNWATCH`.
+    pub(crate) watched: Option<Watched>,
     pub(crate) since_ms: u64,
 }
 
@@ -46,6 +47,9 @@ pub(crate) struct Session {
 pub(crate) struct LastResults {
     pub(crate) writes: UnreplicatedWrites,
     pub(crate) seen: SeenKeys,
+    pub(crate) watch: Option<Watch>,
+    /// The number of replies to operations on one key, which varies the seed of random choices.
+    pub(crate) replies: u64,
     pub(crate) receipt: Option<Box<Receipt>>,
     /// The number of commands and the time at the last `INFO`.
     pub(crate) info: Option<(u64, u64)>,

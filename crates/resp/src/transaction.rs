@@ -1,21 +1,55 @@
-//! The commands between `MULTI` and `EXEC`. They run as one change, so they must all be on one key.
+//! The commands between `MULTI` and `EXEC`, sorted into one program for each key.
+//!
+//! A transaction on one key is atomic. One on several keys is *split* if `resp.split` allows it, and is refused otherwise.
+//! Commands without a key belong to the first program.
+
+use std::collections::BTreeMap;
 
 use bytes::Bytes;
-use quorate_commands::{Args, Atomic, Context, Parse, Reply, Spec, Statement};
+use quorate_commands::{Args, OwnedArgs, Reply, Spec, Statement};
+use quorate_types::KeyspaceId;
+use quorate_wire::Program;
 
-use crate::change::Change;
-use crate::unsupported::RefusalReason;
+use crate::limits::Split;
+use crate::program::Step;
 
 /// Bytes of the commands of a transaction.
 pub(crate) const TRANSACTION_BYTES_MAX: usize = 16 << 20;
 const COMMANDS_MAX: usize = quorate_wire::Command::PER_CHANGE_MAX;
+/// The memory for a program without its instructions, roughly.
+const PROGRAM_BYTES: usize = 512;
+
+/// What the client has asked to watch.
+#[derive(Debug, PartialEq, Eq)]
+pub(crate) enum Watched {
+    Key(KeyspaceId, Bytes),
+    /// Several keys. The next transaction must fail, since some clients do not await the reply to `WATCH`.
+    Refused,
+}
+
+/// Where the reply to a command, or to its part on one key, will be found.
+#[derive(Clone, Copy, Debug)]
+pub(crate) struct Position {
+    pub(crate) program: usize,
+    pub(crate) instruction: usize,
+}
+
+/// The programs of a transaction with their keys, and the positions of each command in them.
+#[derive(Debug, Default)]
+pub(crate) struct Block {
+    pub(crate) programs: Vec<(Option<Bytes>, Program)>,
+    pub(crate) commands: Vec<Vec<Position>>,
+}
 
 /// The commands that were queued since `MULTI`, or the reason why `EXEC` will fail.
 #[derive(Debug, Default)]
 pub(crate) struct Transaction {
-    key: Option<Bytes>,
-    statements: Vec<Atomic>,
-    commands: usize,
+    block: Block,
+    programs_by_key: BTreeMap<Bytes, usize>,
+    split: Split,
+    /// Whether it has a command that is no unconditional write.
+    has_other_commands: bool,
+    is_watched: bool,
     bytes: usize,
     /// The reply to `EXEC` after a command was refused.
     aborted: Option<String>,
@@ -24,57 +58,118 @@ pub(crate) struct Transaction {
 /// Why a transaction that Redis would run is refused.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 pub(crate) enum NotQueued {
-    #[error("MULTI with more than one key is not offered: {}", RefusalReason::SeveralKeys.text())]
-    SecondKey,
-    /// Clients that send `WATCH` without awaiting its reply rely on it.
-    #[error("it follows WATCH, which is not offered: {}", RefusalReason::Watch.text())]
-    Watched,
     #[error(
-        "{0} is not offered in MULTI, which takes commands on the value and expiry of one key. Send it on its own"
+        "this MULTI with more than one key is not offered: it would not be atomic, as each key has its own replicas. Use \
+         one MULTI per key or a plain pipeline (redis-py: pipeline(transaction=False)), or set resp.split = \"all\""
     )]
+    SecondKey,
+    #[error("WATCH and its transaction must all be on one key, as each key has its own replicas")]
+    NotWatchedKey,
+    #[error("it follows a WATCH that failed")]
+    WatchFailed,
+    #[error("{0} is not offered in MULTI. Send it on its own")]
     Unsupported(String),
     #[error(
-        "a transaction has at most {COMMANDS_MAX} commands and {TRANSACTION_BYTES_MAX} bytes (transaction_size_max). Split it"
+        "a transaction has at most {COMMANDS_MAX} commands on a key and {TRANSACTION_BYTES_MAX} bytes (transaction_size_max). Split it"
     )]
     TooLarge,
 }
 
 impl Transaction {
-    /// Adds a command, or refuses it if it has no `parse`. After an error, the caller aborts the transaction.
-    pub(crate) fn queue<Verb>(
+    pub(crate) fn new(split: Split) -> Transaction {
+        let block = Block { programs: vec![(None, Program::default())], commands: Vec::new() };
+        Transaction { block, split, ..Transaction::default() }
+    }
+
+    /// Restricts a new transaction to the watched key.
+    pub(crate) fn watch(&mut self, key: &[u8]) {
+        self.program_of(key);
+        self.is_watched = true;
+    }
+
+    /// Adds a command whose reply is already known.
+    pub(crate) fn add_reply(&mut self, reply: Reply) -> Result<(), NotQueued> {
+        self.add([(None, Step::reply(reply))])
+    }
+
+    /// Adds a script, or a command without a key.
+    pub(crate) fn add_step(&mut self, key: Option<&[u8]>, step: Step) -> Result<(), NotQueued> {
+        self.has_other_commands = true;
+        self.add([(key, step)])
+    }
+
+    /// Adds a command on keys. One such as `MSET a 1 b 2` becomes `MSET a 1` and `MSET b 2`.
+    pub(crate) fn add_command<Verb>(
         &mut self,
         command: &Spec<Verb>,
-        parse: Option<Parse>,
+        statement: &Statement,
         args: &Args<'_>,
-        context: Context,
     ) -> Result<(), NotQueued> {
-        if self.aborted.is_some() {
-            return Ok(());
+        use Statement::{CountExisting, Delete, Expire, GetEach, Put, PutEach, Unlink};
+        self.has_other_commands |= !matches!(statement, Put(..) | PutEach(_) | Expire(_) | Delete | Unlink);
+        let mut keys = command.key_positions(args.len()).map(|at| args.at(at));
+        let first = keys.next();
+        if keys.all(|key| Some(key) == first) {
+            return self.add([(first, Step::command(statement, args))]);
         }
-        for at in command.key_positions(args.len()) {
-            if *self.key.get_or_insert_with(|| Bytes::copy_from_slice(args.at(at))) != args.at(at) {
-                return Err(NotQueued::SecondKey);
+        let words_per_key = match statement {
+            PutEach(_) => 2,
+            GetEach(_) | CountExisting(_) | Delete | Unlink => 1,
+            _ => {
+                return Err(NotQueued::Unsupported(format!(
+                    "{} of several keys",
+                    command.name.to_uppercase()
+                )));
             }
+        };
+        self.add(command.key_positions(args.len()).map(|at| {
+            let part: OwnedArgs =
+                std::iter::once(0).chain(at..at + words_per_key).map(|at| args.at(at)).collect();
+            (Some(args.at(at)), Step::command(statement, &part.args()))
+        }))
+    }
+
+    /// Adds the parts of one command. After an error, the caller aborts the transaction.
+    fn add<'a>(
+        &mut self,
+        parts: impl IntoIterator<Item = (Option<&'a [u8]>, Step)>,
+    ) -> Result<(), NotQueued> {
+        let mut positions = Vec::new();
+        for (key, step) in parts {
+            let index = key.map_or(0, |key| self.program_of(key));
+            self.check_keys()?;
+            let (_, program) = &mut self.block.programs[index];
+            self.bytes += step.bytes();
+            if program.instructions.len() == COMMANDS_MAX || self.bytes > TRANSACTION_BYTES_MAX {
+                return Err(NotQueued::TooLarge);
+            }
+            positions.push(Position { program: index, instruction: program.instructions.len() });
+            step.append_to(program);
         }
-        self.bytes += (0..args.len()).map(|at| args.at(at).len() + size_of::<Bytes>()).sum::<usize>();
-        if self.bytes > TRANSACTION_BYTES_MAX {
-            return Err(NotQueued::TooLarge);
+        self.block.commands.push(positions);
+        Ok(())
+    }
+
+    /// The index of the program on `key`, which is added if the key is new.
+    fn program_of(&mut self, key: &[u8]) -> usize {
+        if let Some(index) = self.programs_by_key.get(key) {
+            return *index;
         }
-        let (frame, spans) = args.copied();
-        let parse = parse.ok_or_else(|| NotQueued::Unsupported(args.text(0).to_uppercase()))?;
-        let statement = parse(&Args::new(&frame, 0, spans), context);
-        // As in Redis, an invalid argument fails only its own command, in the reply to `EXEC`.
-        let statement = statement.unwrap_or_else(|error| Statement::Reply(Reply::Error(error))).into_atomic();
-        if command.name.starts_with("restore") {
-            // Its value is a decompressed copy, and not a part of the arguments.
-            self.bytes += statement.commands.iter().map(quorate_wire::Command::bytes).sum::<usize>();
-        }
-        self.commands += statement.commands.len().max(1);
-        self.statements.push(statement);
-        if self.commands > COMMANDS_MAX || self.bytes > TRANSACTION_BYTES_MAX {
-            Err(NotQueued::TooLarge)
-        } else {
-            Ok(())
+        let (key, index) = (Bytes::copy_from_slice(key), self.programs_by_key.len());
+        self.bytes += PROGRAM_BYTES + key.len();
+        self.block.programs.resize_with(index + 1, Default::default);
+        self.block.programs[index].0 = Some(key.clone());
+        self.programs_by_key.insert(key, index);
+        index
+    }
+
+    fn check_keys(&self) -> Result<(), NotQueued> {
+        match self.split {
+            _ if self.block.programs.len() == 1 => Ok(()),
+            _ if self.is_watched => Err(NotQueued::NotWatchedKey),
+            Split::All => Ok(()),
+            Split::Writes if !self.has_other_commands => Ok(()),
+            Split::Writes | Split::None => Err(NotQueued::SecondKey),
         }
     }
 
@@ -87,13 +182,17 @@ impl Transaction {
         *self = Transaction { aborted: Some(aborted), ..Transaction::default() };
     }
 
+    pub(crate) fn is_aborted(&self) -> bool {
+        self.aborted.is_some()
+    }
+
     /// Bytes of the queued commands.
     pub(crate) fn bytes(&self) -> usize {
         self.bytes
     }
 
-    /// Its key and change, or the error of `EXEC`.
-    pub(crate) fn finish(self) -> Result<(Bytes, Change), String> {
-        self.aborted.map_or(Ok((self.key.unwrap_or_default(), Change::transaction(self.statements))), Err)
+    /// Its programs, of which there is at least one, or the error of `EXEC`.
+    pub(crate) fn finish(self) -> Result<Block, String> {
+        self.aborted.map_or(Ok(self.block), Err)
     }
 }

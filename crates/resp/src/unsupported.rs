@@ -5,8 +5,6 @@
 pub(crate) enum RefusalReason {
     /// Atomic over several keys.
     SeveralKeys,
-    /// Optimistic locking.
-    Watch,
     /// Scripts.
     Script,
     /// For types other than strings.
@@ -30,10 +28,6 @@ impl RefusalReason {
             RefusalReason::SeveralKeys => {
                 "commands on several keys are not atomic, as each key has its own replicas. Use one command or MULTI per \
                  key, or a plain pipeline (redis-py: pipeline(transaction=False))"
-            }
-            RefusalReason::Watch => {
-                "a node does not see the writes that other nodes take. Use GET, then SET key new IFEQ old, and repeat \
-                 both if the reply is nil"
             }
             RefusalReason::Script => {
                 "scripts can't run atomically, as each key has its own replicas. Use DELEX key IFEQ token to release a \
@@ -61,9 +55,8 @@ impl RefusalReason {
 }
 
 /// The names of each reason, sorted.
-pub(crate) const UNSUPPORTED: [(RefusalReason, &str); 9] = [
+pub(crate) const UNSUPPORTED: [(RefusalReason, &str); 8] = [
     (RefusalReason::SeveralKeys, "bitop copy msetex msetnx rename renamenx"),
-    (RefusalReason::Watch, "unwatch watch"),
     (RefusalReason::Script, "eval eval_ro evalsha evalsha_ro fcall fcall_ro function script"),
     (
         RefusalReason::OtherType,

@@ -57,7 +57,7 @@ pub use setting::{ByteSize, Setting, Written, duration_from_text, duration_to_te
 pub use table::{
     AdminConfig, CheckpointConfig, ClockConfig, ClusterConfig, ConflictRule, HintsConfig, HttpConfig,
     KeyspaceConfig, LimitsConfig, LivenessConfig, LogConfig, LogFormat, NodeConfig, ReadsConfig,
-    RepairConfig, RespConfig, ServerConfig, SyncPolicy, WalConfig,
+    RepairConfig, RespConfig, ServerConfig, SplitPolicy, SyncPolicy, WalConfig,
 };
 
 use address::{Address, Host};

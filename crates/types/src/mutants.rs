@@ -13,11 +13,11 @@
 /// Plants a bug in one statement of its own, which a reader can skip: the code around it is the production code.
 ///
 /// `mutant!(Name => what goes wrong)` or `mutant!(Name if condition => what goes wrong)`. It is type-checked in every
-/// build, so it stays in step with the code around it. `order::Name` is one of [`order`](crate::mutants::order).
+/// build, so it stays in step with the code around it. `list::Name` is in a list such as [`order`](crate::mutants::order).
 #[macro_export]
 macro_rules! mutant {
-    (order::$name:ident $(if $condition:expr)? => $bug:expr) => {
-        if $crate::mutants::order::planted($crate::mutants::order::Mutant::$name) $(&& $condition)? {
+    ($list:ident::$name:ident $(if $condition:expr)? => $bug:expr) => {
+        if $crate::mutants::$list::planted($crate::mutants::$list::Mutant::$name) $(&& $condition)? {
             $bug;
         }
     };
@@ -194,5 +194,16 @@ pub mod order {
         ListedAtAll: "a put at ALL counts as made because a round of a majority has built on it",
         BaseUnconfirmed: "a round builds on a put of a minority without reading a majority again",
         EarlyHint: "replicas that are down get their hints before the put has its last version",
+    }
+}
+
+/// Bugs in the execution of programs.
+pub mod programs {
+    mutants! {
+        #[non_exhaustive]
+        ReplyOfFailedAttempt: "a program replies with the result of its first attempt, even if a later one was committed",
+        AbortedScriptWrites: "the writes of a script that hit a limit are kept",
+        PublishedBeforeCommit: "the messages of a program count as published when an attempt is proposed",
+        WatchIgnored: "a transaction runs although its watched key has changed",
     }
 }

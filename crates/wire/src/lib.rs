@@ -68,11 +68,13 @@ mod lineage;
 mod login;
 mod message;
 mod peer;
+mod program;
 mod proposal;
 mod reading;
 mod repair;
 mod repair_view;
 mod replication;
+mod reply;
 mod request;
 mod response;
 mod ring_view;
@@ -103,13 +105,14 @@ pub use frame::{
 pub use gossip::{Contact, Endpoints, Gossip, Heartbeat};
 pub use handshake::{
     HANDSHAKE_BYTES_MAX, HandshakeRefusal, Hello, HelloReply, Host, IS_FOUNDED, MAGIC, PROTOCOL_CHANGES,
-    PROTOCOL_MAX, PROTOCOL_MIN, PROTOCOL_ORDER, PROTOCOL_REPAIR, PROTOCOL_TOPOLOGY, PROTOCOL_TRACED, Role,
-    Welcome,
+    PROTOCOL_MAX, PROTOCOL_MIN, PROTOCOL_ORDER, PROTOCOL_PROGRAMS, PROTOCOL_REPAIR, PROTOCOL_TOPOLOGY,
+    PROTOCOL_TRACED, Role, Welcome,
 };
 pub use lineage::Lineage;
 pub use login::Login;
 pub use message::{Kind, Message};
 pub use peer::PeerMessage;
+pub use program::{Executed, Instruction, Output, Program, Publication, Script, Watch, Writes};
 pub use proposal::{Bases, CHAIN_BYTES_MAX, Chain, ChainedRecord, MadeChange, Promise, Proposal};
 pub use quorate_types::KeyspaceSettings;
 pub use reading::{FullIf, PageResult, ReadDigest, ReadResult};
@@ -118,6 +121,7 @@ pub use repair::{
 };
 pub use repair_view::{DifferingPartition, DifferingReplica, KeyspaceRepair, RepairView};
 pub use replication::{Acks, BatchRange, LinkEpoch, PartialBatch, Purpose, ReplicaWrite, WriteBatch};
+pub use reply::Reply;
 pub use request::description::{Target, Verb};
 pub use request::{ExpiryRequest, Request, RequestBody};
 pub use response::{PageOutcome, Response, ResponseBody};

@@ -12,7 +12,7 @@ use bytes::Bytes;
 use quorate_types::{AsOf, BucketId, CausalContext, KeyspaceId, Level, PageStart, PartitionId, Version};
 use serde::{Deserialize, Serialize};
 
-use crate::{Admin, Command, Outline};
+use crate::{Admin, Command, Outline, Program};
 
 /// The requested expiry of a value.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Hash, Serialize, Deserialize)]
@@ -188,6 +188,16 @@ pub enum RequestBody<B = Bytes> {
         version: Option<Version>,
         /// What the client has seen of the key.
         context: Box<CausalContext>,
+    },
+    /// Runs a program atomically, at most once. It has no encoding, and must stay the last variant so that it takes no number.
+    #[serde(skip)]
+    Program {
+        /// The keyspace.
+        keyspace: KeyspaceId,
+        /// The key. A program without one runs at once, without replicas.
+        key: Option<B>,
+        /// The program.
+        program: Box<Program>,
     },
 }
 

@@ -6,7 +6,7 @@ use quorate_types::{
 };
 use serde::{Deserialize, Serialize};
 
-use crate::{AdminReply, Changed, Explanation, NodeStatus, Outlined, RepairView, RingView};
+use crate::{AdminReply, Changed, Executed, Explanation, NodeStatus, Outlined, RepairView, RingView};
 
 /// The answer to one request. Exactly one is sent per request, in no particular order.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
@@ -58,6 +58,9 @@ pub enum ResponseBody {
         /// The context of the request with this write. It has no sibling that the client has not seen.
         context: Box<CausalContext>,
     },
+    /// The result of a program. It has no encoding, and must stay the last variant so that it takes no number.
+    #[serde(skip)]
+    Executed(Box<Executed>),
 }
 
 /// The outcome of a page read.

@@ -1,10 +1,15 @@
 //! Computes what a round proposes, from what the replicas hold and the requests that wait.
 
-use quorate_commands::KeyState;
-use quorate_types::{Expiry, NodeId, Record, Timestamp, Version, mutant};
-use quorate_wire::{Chain, ChainedRecord, Changed, CommandResult, MadeChange, Promise};
+use std::sync::Arc;
+use std::time::Duration;
 
-use super::waiter::Waiter;
+use quorate_commands::{Environment, KeyState, run_program};
+use quorate_types::{Expiry, NodeId, Record, Timestamp, Version, mutant};
+use quorate_wire::{
+    Chain, ChainedRecord, Changed, CommandResult, MadeChange, Output, Program, Promise, Watch,
+};
+
+use super::waiter::{Attempt, Waiter};
 use crate::context::Context;
 use crate::request::{ChangeKind, SentPut};
 
@@ -12,6 +17,8 @@ use crate::request::{ChangeKind, SentPut};
 const CHANGES_MAX: usize = 32;
 /// The puts that a chain lists.
 const BASES_MAX: usize = 8;
+/// Once the scripts of a round have taken this long, further requests wait for the next round, so that other keys are served.
+const SCRIPT_TIME_PER_ROUND: Duration = Duration::from_millis(10);
 
 /// Adds the answer of a replica to those of the others.
 pub(super) fn merge(newest: &mut Promise, Promise { held, purged }: Promise) {
@@ -36,6 +43,8 @@ pub(super) struct Draft {
     /// Bit masks of the waiting requests: those that earlier rounds applied, and those that write in this one.
     already_applied: u32,
     writers: u32,
+    /// How many requests of the batch it includes.
+    pub(super) requests: usize,
 }
 
 /// What a chain tells of a request.
@@ -49,7 +58,7 @@ enum Earlier {
 
 impl Draft {
     /// Runs the commands of `batch`, and gives each request its result.
-    pub(super) fn new(context: &Context, newest: &Promise, batch: &mut [Waiter]) -> Draft {
+    pub(super) fn new(context: &mut Context, newest: &Promise, batch: &mut [Waiter], seed: u64) -> Draft {
         let (record, wall_ms, config) =
             (newest.held.record.as_ref(), context.now.wall_ms, &context.shared.config);
         let mut chain = current_chain(newest);
@@ -62,13 +71,23 @@ impl Draft {
             value: live.and_then(|record| record.value.clone()),
             expires_at_ms: live.and_then(|record| record.expiry.at_ms),
             versions: chain.written.or(base).zip(base),
-            is_written: false,
             wall_ms,
             value_bytes_max: config.value_bytes_max,
+            seed,
+            ..KeyState::default()
         };
         let has_other_expiry = record.is_some_and(|record| record.expiry.version > record.version);
-        let mut draft = Draft { state, chain, base, has_other_expiry, already_applied: 0, writers: 0 };
+        let mut draft =
+            Draft { state, chain, base, has_other_expiry, already_applied: 0, writers: 0, requests: 0 };
+        let environment = &mut context.shared.programs;
+        let script_time_max = environment.script_time + SCRIPT_TIME_PER_ROUND;
+        // A request that was proposed can't skip a round, because the chain keeps only the last ballot of each node.
+        let last_proposed = batch.iter().rposition(|waiter| !waiter.attempts.is_empty());
         for (index, waiter) in batch.iter_mut().enumerate() {
+            if environment.script_time > script_time_max && Some(index) > last_proposed {
+                break;
+            }
+            draft.requests += 1;
             waiter.result = match draft.earlier(waiter, repeatable) {
                 Earlier::Made(changed) => {
                     draft.already_applied |= 1 << index;
@@ -81,7 +100,7 @@ impl Draft {
                 }
                 Earlier::NotMade => {
                     waiter.is_superseded = false;
-                    Some(draft.run(index, waiter))
+                    Some(draft.run(index, waiter, environment))
                 }
                 Earlier::Unknown => None,
             };
@@ -97,11 +116,13 @@ impl Draft {
         self.already_applied != 0
     }
 
-    fn earlier(&self, waiter: &Waiter, repeatable: Timestamp) -> Earlier {
+    /// Looks for the request in the chain. If it was made, its program gets the output of that attempt.
+    fn earlier(&self, waiter: &mut Waiter, repeatable: Timestamp) -> Earlier {
         mutant!(ChangeMadeAgain => return Earlier::NotMade);
         let chain = &self.chain;
-        if let Some((_, changed)) = waiter.attempts.iter().find(|(ballot, _)| chain.rounds.contains(ballot)) {
-            return Earlier::Made(changed.clone());
+        if let Some(made) = waiter.attempts.iter().find(|attempt| chain.rounds.contains(&attempt.ballot)) {
+            waiter.output.clone_from(&made.output);
+            return Earlier::Made(made.changed.clone());
         }
         if waiter.id.is_some_and(|id| id.timestamp <= chain.purged) {
             return Earlier::Unknown;
@@ -146,7 +167,27 @@ impl Draft {
         }
     }
 
-    fn run(&mut self, index: usize, waiter: &Waiter) -> Changed {
+    /// Whether the key is as `WATCH` read it.
+    fn is_unchanged(&self, watch: Watch) -> bool {
+        mutant!(programs::WatchIgnored => return true);
+        !self.writes()
+            && watch.version.map_or(self.base.is_none(), |version| self.state.has_version(version))
+            && (watch.exists, watch.expires_at_ms) == (self.state.value.is_some(), self.state.expires_at_ms)
+    }
+
+    fn run_program(&mut self, program: &Program, key: &[u8], environment: &mut Environment) -> Output {
+        if program.watch.is_some_and(|watch| !self.is_unchanged(watch)) {
+            return Output::WatchFailed;
+        }
+        run_program(program, Some(key), &mut self.state, environment)
+    }
+
+    fn run(&mut self, index: usize, waiter: &mut Waiter, environment: &mut Environment) -> Changed {
+        if let Some(program) = &waiter.change.program {
+            let run = || Arc::new(self.run_program(program, &waiter.change.key, environment));
+            waiter.output = Some(waiter.aborted.take().unwrap_or_else(run));
+            waiter.aborted = waiter.output.clone().filter(|output| matches!(**output, Output::Aborted(_)));
+        }
         let state = &mut self.state;
         let results = state.run_all(&waiter.change.commands);
         let is_written = std::mem::take(&mut state.is_written);
@@ -193,8 +234,9 @@ impl Draft {
             {
                 changed.version = Some(ballot);
             }
-            waiter.attempts.push((ballot, changed.clone()));
+            waiter.attempts.push(Attempt { ballot, changed: changed.clone(), output: waiter.output.clone() });
         }
+        self.state.flush();
         let (value, at_ms) = match before {
             Some(unchanged) if !self.writes() => (unchanged.value, unchanged.expiry.at_ms),
             _ => (self.state.value, self.state.expires_at_ms),

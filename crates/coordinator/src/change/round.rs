@@ -14,14 +14,17 @@ use super::waiter::Waiter;
 use crate::answer::NotServed;
 use crate::context::{Context, TOPOLOGY_SPREADS_WITHIN};
 use crate::effect::{ChangeEffect, Effect, IfBehind};
+use crate::limits::Load;
 use crate::plan::{Operation, Plan, choose_replicas};
 use crate::replicas::ReplicaMask;
-use crate::request::{Liveness, ReadHandle, StampHandle};
+use crate::request::{ChangeKind, Liveness, ReadHandle, StampHandle};
 use crate::slab::{Slab, Slot};
 use crate::tracker::Tracker;
 
 /// The requests in one round.
 const BATCH_MAX: usize = 16;
+/// A change of a larger value leaves no hint, because each would hold the whole value. Anti-entropy repairs the replica.
+const HINT_BYTES_MAX: usize = 16 << 10;
 /// A phase without enough answers begins again after this time, which doubles.
 const SILENCE_MAX: Duration = Duration::from_millis(250);
 /// The bounds of the estimated time of a round.
@@ -80,6 +83,8 @@ pub(super) struct Rounds {
     above: Option<Version>,
     /// Rounds that failed in a row, and the last refusal.
     failures: (u32, Option<Refusal>),
+    /// The bytes of the value that are included in the load of the coordinator.
+    counted_bytes: u64,
 }
 
 /// The replicas of a round for a request at `level`. Stand-ins never count.
@@ -113,6 +118,7 @@ impl Rounds {
             holders: ReplicaMask::NONE,
             above: None,
             failures: (0, None),
+            counted_bytes: 0,
         }
     }
 
@@ -122,6 +128,16 @@ impl Rounds {
 
     pub(super) fn is_over(&self) -> bool {
         self.batch.is_empty() && self.queue.is_empty()
+    }
+
+    fn value_bytes(&self) -> usize {
+        self.newest.held.record.as_ref().and_then(|record| record.value.as_ref()).map_or(0, Bytes::len)
+    }
+
+    /// Keeps the fetched or proposed value counted in `load`: a small request may hold a large one.
+    pub(super) fn count_value(&mut self, load: &mut Load) {
+        let bytes = if self.is_over() { 0 } else { self.value_bytes() as u64 };
+        load.bytes = load.bytes + bytes - std::mem::replace(&mut self.counted_bytes, bytes);
     }
 
     /// Begins a round, in place of the one that is under way.
@@ -345,16 +361,24 @@ impl Rounds {
         self.wait(step, 2 * step.phases.round_time.max(ROUND_MIN));
     }
 
+    /// Runs the batch on the newest record. Requests for which no time is left return to the queue.
+    fn draft(&mut self, context: &mut Context, seed: u64) -> Draft {
+        let draft = Draft::new(context, &self.newest, &mut self.batch, seed ^ self.token.0);
+        self.batch.drain(draft.requests..).rev().for_each(|waiter| self.queue.push_front(waiter));
+        draft
+    }
+
     /// A majority holds one record: answers if no request would write.
     fn judge(&mut self, step: &mut Step) {
-        if Draft::new(step.context, &self.newest, &mut self.batch).writes() {
+        let seed = step.context.now.mono.0 ^ self.batch[0].change.origin.number.rotate_left(32);
+        if self.draft(step.context, seed).writes() {
             return self.stamp(step);
         }
         self.succeed(step);
     }
 
     fn accept(&mut self, step: &mut Step, ballot: Version) {
-        let draft = Draft::new(step.context, &self.newest, &mut self.batch);
+        let draft = self.draft(step.context, ballot.timestamp.0);
         mutant!(MadeWithoutMajority if draft.has_already_applied() && !draft.writes() => return self.succeed(step));
         let all = self.plan.quorum.replicas.all();
         // Rather than give the same value another version, which fails conditions on the old one some time later.
@@ -384,10 +408,11 @@ impl Rounds {
         let took = (2 * step.context.now.mono.since(self.tracker.started)).min(ROUND_MAX);
         step.phases.round_time = (7 * step.phases.round_time + took) / 8;
         let down = self.plan.quorum.replicas.all().without(self.plan.alive);
-        for (member, record) in down
-            .iter()
-            .filter(|_| self.plan.policy.hinted_handoff)
-            .zip(self.newest.held.record.iter().cycle())
+        let is_put = |waiter: &Waiter| matches!(waiter.change.kind, ChangeKind::Put(_) | ChangeKind::Part(_));
+        let leaves_hints = self.plan.policy.hinted_handoff
+            && (self.value_bytes() <= HINT_BYTES_MAX || self.batch.iter().any(is_put));
+        for (member, record) in
+            down.iter().filter(|_| leaves_hints).zip(self.newest.held.record.iter().cycle())
         {
             let hint = KeyedRecord {
                 keyspace: self.plan.bucket.keyspace,

@@ -1,8 +1,10 @@
 //! A request that waits for a round, and its answer.
 
+use std::sync::Arc;
+
 use quorate_commands::is_unconditional;
 use quorate_types::{Mono, ReadOutcome, Record, Refusal, Version, WriteOutcome, mutant};
-use quorate_wire::{Changed, Command, CommandResult, ResponseBody};
+use quorate_wire::{Changed, Command, CommandResult, Executed, Output, Program, ResponseBody, Writes};
 
 use crate::answer::{NotServed, read_outcome};
 use crate::context::Context;
@@ -12,16 +14,27 @@ use crate::request::{ChangeKind, ClientChange, WriteHandle};
 use crate::slow::RequestTarget;
 use crate::tracker::Tracker;
 
+/// The result of a request in a round that was proposed.
+#[derive(Debug)]
+pub(super) struct Attempt {
+    pub(super) ballot: Version,
+    pub(super) changed: Changed,
+    pub(super) output: Option<Arc<Output>>,
+}
+
 #[derive(Debug)]
 pub(super) struct Waiter {
     pub(super) change: ClientChange,
     started: Mono,
     /// The version with which it was first sent to a replica: from then on it may have been made.
     pub(super) id: Option<Version>,
-    /// Its result in each round that was proposed, by ballot.
-    pub(super) attempts: Vec<(Version, Changed)>,
+    pub(super) attempts: Vec<Attempt>,
     /// Its result in this round; `None`: it can't be known whether it was made before.
     pub(super) result: Option<Changed>,
+    /// The output of its program in this round.
+    pub(super) output: Option<Arc<Output>>,
+    /// The output with which its program was aborted. It is not run again.
+    pub(super) aborted: Option<Arc<Output>>,
     /// Whether it is a repeated put whose result only says that it is superseded.
     pub(super) is_superseded: bool,
     pub(super) round_trips: u32,
@@ -29,7 +42,9 @@ pub(super) struct Waiter {
 
 impl ClientChange {
     pub(super) fn bytes(&self) -> u64 {
-        (self.key.len() + Command::memory_of(&self.commands)) as u64
+        (self.key.len()
+            + Command::memory_of(&self.commands)
+            + self.program.as_deref().map_or(0, Program::bytes)) as u64
     }
 }
 
@@ -38,16 +53,29 @@ impl Waiter {
         context.shared.load.enter(change.bytes());
         let id = change.kind.id();
         let (started, attempts) = (context.now.mono, Vec::new());
-        Waiter { change, started, id, attempts, result: None, is_superseded: false, round_trips: 0 }
+        Waiter {
+            change,
+            started,
+            id,
+            attempts,
+            result: None,
+            output: None,
+            aborted: None,
+            is_superseded: false,
+            round_trips: 0,
+        }
     }
 
     /// Whether a read may answer it. A change without commands closes a promise, which no read does.
     pub(super) fn may_only_read(&self) -> bool {
-        let ClientChange { commands, kind, .. } = &self.change;
-        self.id.is_none()
-            && self.attempts.is_empty()
-            && (*kind == ChangeKind::Read || !commands.is_empty())
-            && !commands.iter().any(is_unconditional)
+        let ClientChange { commands, program, kind, .. } = &self.change;
+        let may_write_nothing = match program {
+            Some(program) => program.writes < Writes::Usually,
+            None => {
+                (*kind == ChangeKind::Read || !commands.is_empty()) && !commands.iter().any(is_unconditional)
+            }
+        };
+        self.id.is_none() && self.attempts.is_empty() && may_write_nothing
     }
 
     /// Its round is decided, and the key has `record`.
@@ -66,25 +94,50 @@ impl Waiter {
             return self.fail(context, tracker, &NotServed::Rejected(Refusal::too_late()));
         };
         context.counters().changes_written += u64::from(changed.is_written);
-        let body = match (self.change.kind, changed.version.filter(|_| changed.is_written)) {
-            (ChangeKind::Change(_), _) => {
-                context.counters().changes_unmet +=
-                    u64::from(!changed.is_written && changed.results.contains(&CommandResult::Unmet));
-                ResponseBody::Changed(Box::new(Changed { round_trips: self.round_trips, ..changed }))
-            }
-            (ChangeKind::Read, _) => ResponseBody::Read(read_outcome(record.cloned(), context.now.wall_ms)),
-            (_, None) => ResponseBody::Read(ReadOutcome::NotFound { expired: None }),
-            (_, Some(version)) => {
-                let (acked, required) = (tracker.count(), self.required(tracker));
-                ResponseBody::Write(WriteOutcome::Written {
-                    version,
-                    expires_at_ms: self.expires_at_ms().or(changed.expires_at_ms),
-                    acked,
-                    required,
-                })
-            }
-        };
+        let body =
+            match (self.change.kind, changed.version.filter(|_| changed.is_written), self.take_output()) {
+                (.., Some(output)) => {
+                    context.counters().changes_unmet += u64::from(output == Output::WatchFailed);
+                    let (is_written, version) = (changed.is_written, changed.version.or(changed.based_on));
+                    ResponseBody::Executed(Box::new(Executed { output, is_written, version }))
+                }
+                (ChangeKind::Change(_), ..) => {
+                    context.counters().changes_unmet +=
+                        u64::from(!changed.is_written && changed.results.contains(&CommandResult::Unmet));
+                    ResponseBody::Changed(Box::new(Changed { round_trips: self.round_trips, ..changed }))
+                }
+                (ChangeKind::Read, ..) => {
+                    ResponseBody::Read(read_outcome(record.cloned(), context.now.wall_ms))
+                }
+                (_, None, _) => ResponseBody::Read(ReadOutcome::NotFound { expired: None }),
+                (_, Some(version), _) => {
+                    let (acked, required) = (tracker.count(), self.required(tracker));
+                    ResponseBody::Write(WriteOutcome::Written {
+                        version,
+                        expires_at_ms: self.expires_at_ms().or(changed.expires_at_ms),
+                        acked,
+                        required,
+                    })
+                }
+            };
         self.answer(context, tracker, body);
+    }
+
+    /// The output of the attempt that was committed, if the request has a program.
+    fn take_output(&mut self) -> Option<Output> {
+        let mut output = self.output.take()?;
+        let earlier = || self.attempts.iter().filter_map(|attempt| attempt.output.clone());
+        mutant!(programs::ReplyOfFailedAttempt => output = earlier().next().unwrap_or(output));
+        mutant!(programs::PublishedBeforeCommit => if let Output::Finished { publications: all, .. } = Arc::make_mut(&mut output) {
+            for failed in earlier().rev().skip(1) {
+                if let Output::Finished { publications, .. } = &*failed {
+                    all.extend_from_slice(publications);
+                }
+            }
+        });
+        // Without other references, the output is not copied.
+        self.attempts.clear();
+        Some(Arc::unwrap_or_clone(output))
     }
 
     pub(super) fn fail(self, context: &mut Context, tracker: &Tracker, why: &NotServed) {

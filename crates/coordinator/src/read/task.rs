@@ -287,6 +287,7 @@ impl ReadTask {
         context.shared.load.unanswered -= 1;
         context.counters().reads_as_changes += 1;
         context.shared.change_effects.push_back(ChangeEffect::Start(Box::new(ClientChange {
+            program: None,
             origin: self.tracker.origin,
             keyspace: self.keyspace,
             key: self.key.clone(),

@@ -211,6 +211,7 @@ impl WriteTask {
         };
         let (origin, want_receipt) = (self.tracker.origin, self.tracker.has_receipt());
         ClientChange {
+            program: None,
             origin,
             keyspace,
             key,

@@ -3,7 +3,9 @@
 use bytes::Bytes;
 use quorate_coordinator::{ChangeKind, ClientChange, Origin, SentPut, Tag};
 use quorate_types::{KeyspaceId, Level, Mono, Refusal, Token};
-use quorate_wire::{Command, Condition, ExpiryRequest, Request, RequestBody};
+use quorate_wire::{
+    Command, Condition, ExpiryRequest, PROTOCOL_PROGRAMS, Request, RequestBody, ResponseBody, Writes,
+};
 
 use super::{PendingWrite, Requests};
 use crate::checks::{check_value, overloaded};
@@ -41,10 +43,7 @@ impl Requests {
         if may_write_value(&commands) {
             replica.check_disk(cx.counters, || true)?;
         }
-        if replica.backlog().hints >= cx.config.limits.hints_pending_max {
-            cx.counters.limit_hints_pending += 1;
-            return Err(overloaded("hints_pending_max"));
-        }
+        check_hints(cx, replica)?;
         // The ballot must be above the id, so an invented one could put the key far into the future.
         if let Some(id) =
             id.filter(|id| id.timestamp > replica.store().newest().max(cx.clock.newest_issued()))
@@ -52,8 +51,61 @@ impl Requests {
             cx.clock.advance_clock(cx.now, cx.counters, id)?;
         }
         let (kind, level, want_receipt) = (ChangeKind::Change(id), Level::Linearizable, request.want_receipt);
-        let change =
-            ClientChange { origin, keyspace, key, token, commands, kind, level, deadline, want_receipt };
+        let change = ClientChange {
+            origin,
+            keyspace,
+            key,
+            token,
+            commands,
+            program: None,
+            kind,
+            level,
+            deadline,
+            want_receipt,
+        };
+        self.coordinator.start_change(cx.now, cx.peers, change, &mut self.effects);
+        Ok(())
+    }
+
+    /// Starts a program. It comes from a connection of this node, so it is never a duplicate.
+    pub(super) fn begin_program(
+        &mut self,
+        cx: &mut Context,
+        replica: &LocalReplica,
+        origin: Origin,
+        request: Request,
+        deadline: Mono,
+    ) -> Result<(), Refusal> {
+        let RequestBody::Program { keyspace, key, program } = request.body else {
+            unreachable!("called for programs only")
+        };
+        if program.needs_upgrade {
+            cx.peers.check_members_speak(PROTOCOL_PROGRAMS, cx.topology, "collections, scripts and WATCH")?;
+        }
+        let Some(key) = key else {
+            let seed = cx.now.mono.0 ^ cx.counters.requests.rotate_left(32);
+            let executed = self.coordinator.run_without_key(cx.now, &program, seed);
+            self.respond(cx, origin, ResponseBody::Executed(Box::new(executed)));
+            return Ok(());
+        };
+        let token = cx.topology.checked_key(&key)?;
+        cx.peers.check_protocol(cx.topology, "compare-and-set")?;
+        if program.writes > Writes::OnlyDeletes {
+            replica.check_disk(cx.counters, || true)?;
+        }
+        check_hints(cx, replica)?;
+        let change = ClientChange {
+            origin,
+            keyspace,
+            key,
+            token,
+            commands: Vec::new(),
+            program: Some(program),
+            kind: ChangeKind::Change(None),
+            level: Level::Linearizable,
+            deadline,
+            want_receipt: request.want_receipt,
+        };
         self.coordinator.start_change(cx.now, cx.peers, change, &mut self.effects);
         Ok(())
     }
@@ -75,6 +127,7 @@ impl Requests {
             key: write.key,
             token: write.token,
             commands: vec![command],
+            program: None,
             kind: kind.unwrap_or(ChangeKind::Part(version)),
             level: write.level.or_else(default).unwrap_or(Level::Quorum),
             deadline: write.deadline,
@@ -91,6 +144,7 @@ impl Requests {
             key,
             token,
             commands: Vec::new(),
+            program: None,
             kind: ChangeKind::Change(None),
             level: Level::Linearizable,
             deadline: cx.now.mono + RECOVER_AFTER,
@@ -98,6 +152,14 @@ impl Requests {
         };
         self.coordinator.start_change(cx.now, cx.peers, change, &mut self.effects);
     }
+}
+
+fn check_hints(cx: &mut Context, replica: &LocalReplica) -> Result<(), Refusal> {
+    if replica.backlog().hints >= cx.config.limits.hints_pending_max {
+        cx.counters.limit_hints_pending += 1;
+        return Err(overloaded("hints_pending_max"));
+    }
+    Ok(())
 }
 
 /// Whether a change may write a value. One of the expiry writes the value again.

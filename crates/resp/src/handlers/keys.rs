@@ -26,7 +26,8 @@ pub(super) fn start(call: &mut Call<'_>, statement: Statement, args: &Args<'_>) 
         Statement::Expire(expiry) => {
             call.begin(Operation::Expire, args.bytes(1), options, |key| options.expire(key, expiry))
         }
-        Statement::Atomic(atomic) => begin_change(call, args.bytes(1), Change::single(atomic)),
+        Statement::Atomic(atomic) => begin_change(call, args.bytes(1), Change::new(atomic)),
+        Statement::Write(_) => super::program::run_command(call, &statement, args),
         Statement::GetEach(_) => on_each(call, ForEach::Get, args),
         Statement::PutEach(_) => on_each(call, ForEach::Set, args),
         Statement::CountExisting(_) => on_each(call, ForEach::Exists, args),
@@ -54,9 +55,9 @@ fn on_each(call: &mut Call<'_>, each: ForEach, args: &Args<'_>) -> Handled {
     call.begin(operation, args.bytes(1), options, |_| body)
 }
 
-pub(super) fn begin_change(call: &mut Call<'_>, key: Bytes, change: Change) -> Handled {
-    if change.commands().next().is_none() {
-        return call.reply(|w| change.reply(&[], 0, w));
+fn begin_change(call: &mut Call<'_>, key: Bytes, change: Change) -> Handled {
+    if change.commands().is_empty() {
+        return call.reply(|w| change.reply(&[], w));
     }
     let options = call.context.request_options();
     let body = options.change(key.clone(), &change, None);

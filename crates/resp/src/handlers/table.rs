@@ -63,7 +63,7 @@ const OWN: &[Command] = commands! {
         "Drops the commands since MULTI.";
     "exec" 1 None LOGIN NONE Transactions "1.2.0" Unqueued(transaction::exec);
         "EXEC"
-        "Runs the commands since MULTI atomically.";
+        "Runs the commands since MULTI, atomically if they are on one key.";
     "flushall" -1 Write WRITE NONE Server "1.0.0" Handler(keyspace::flush);
         "FLUSHALL [ASYNC | SYNC]"
         "Deletes all keys of the selected database only, as FLUSHDB does.";
@@ -105,7 +105,7 @@ const OWN: &[Command] = commands! {
         "Reports memory usage.";
     "multi" 1 None LOGIN NONE Transactions "1.2.0" Unqueued(transaction::multi);
         "MULTI"
-        "Begins a transaction on one key.";
+        "Begins a transaction.";
     "quit" -1 None NONE NONE Connection "1.0.0" Unqueued(client::quit);
         "QUIT"
         "Ends the connection.";
@@ -127,9 +127,15 @@ const OWN: &[Command] = commands! {
     "time" 1 None LOGIN NONE Server "2.6.0" Handler(introspection::time);
         "TIME"
         "Returns the time of this node.";
+    "unwatch" 1 None LOGIN NONE Transactions "2.2.0" Handler(transaction::unwatch);
+        "UNWATCH"
+        "Forgets the watched key.";
     "wait" 3 None LOGIN NONE Generic "3.0.0" Handler(keys::wait);
         "WAIT numreplicas timeout"
         "Waits until this many replicas besides the first have the connection's writes since its last successful WAIT, and returns how many do. A timeout of 0 waits forever.";
+    "watch" -2 Read READ ALL Transactions "2.2.0" Unqueued(transaction::watch);
+        "WATCH key"
+        "Makes the next EXEC return nil if the key has changed by then.";
 };
 
 const ACL: &[Command] = commands! {

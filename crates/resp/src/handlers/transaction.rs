@@ -1,56 +1,128 @@
-//! Opens, fills and ends transactions.
+//! Opens, fills and ends transactions, and watches their key.
 
-use quorate_commands::{Args, Parse, Reply, Statement};
+use bytes::Bytes;
+use quorate_commands::{Args, Reply, Statement};
+use quorate_types::Level;
+use quorate_wire::{Instruction, RequestBody};
 
-use super::keys::begin_change;
+use super::program;
 use crate::call::{Call, Command, Handled, Verb};
-use crate::transaction::NotQueued;
+use crate::key_request::Operation;
+use crate::multi_key::MultiKey;
+use crate::pending::Work;
+use crate::program::Step;
+use crate::split::SplitTransaction;
+use crate::transaction::{Block, NotQueued, Transaction, Watched};
 
 pub(super) fn multi(call: &mut Call<'_>, _: &Args<'_>) -> Handled {
     if call.context.session.transaction.is_some() {
-        // As in Redis, this error does not abort the transaction, so it is not returned.
-        call.effects.counts.errors += 1;
-        return call.reply(|w| w.error("ERR MULTI calls can not be nested"));
+        return fail_without_abort(call, "ERR MULTI calls can not be nested");
     }
-    let open = call.context.session.transaction.insert(Box::default());
-    if std::mem::take(&mut call.context.session.has_refused_watch) {
-        open.abort(Some(&NotQueued::Watched));
+    let mut open = Transaction::new(call.context.settings.limits.split);
+    match &call.context.session.watched {
+        None => {}
+        Some(Watched::Key(..)) if call.pipeline.watch().is_none() => {
+            open.abort(Some(&NotQueued::WatchFailed));
+        }
+        Some(Watched::Key(keyspace, key)) if *keyspace == call.context.settings.keyspace => open.watch(key),
+        Some(_) => open.abort(Some(&NotQueued::NotWatchedKey)),
     }
+    call.context.session.transaction = Some(Box::new(open));
     call.ok()
+}
+
+/// Replies with one of the errors after which Redis keeps the transaction. An error that a handler returns would abort it.
+fn fail_without_abort(call: &mut Call<'_>, error: &str) -> Handled {
+    call.effects.counts.errors += 1;
+    call.reply(|w| w.error(error))
 }
 
 pub(super) fn exec(call: &mut Call<'_>, args: &Args<'_>) -> Handled {
     let open = call.context.session.transaction.take();
+    let watched = call.context.session.watched.take_if(|_| open.is_some() || args.len() > 1);
     if args.len() > 1 {
         return Err(
             "EXECABORT Transaction discarded because of: wrong number of arguments for 'exec' command".into(),
         );
     }
-    let (key, change) = open.ok_or("ERR EXEC without MULTI")?.finish()?;
-    begin_change(call, key, change)
+    let mut block = open.ok_or("ERR EXEC without MULTI")?.finish()?;
+    if block.programs.len() > 1 {
+        return split(call, block);
+    }
+    let (key, mut program) = block.programs.remove(0);
+    if key.is_none()
+        && let Some(replies) = program.instructions.iter().map(known_reply).collect()
+    {
+        return call.reply(|w| w.reply(&Reply::Array(replies)));
+    }
+    program.watch = watched.and(call.pipeline.watch());
+    program.needs_upgrade |= program.watch.is_some();
+    program::begin(call, Operation::Transaction, key, program)
 }
 
-pub(super) fn discard(call: &mut Call<'_>, _: &Args<'_>) -> Handled {
+fn known_reply(instruction: &Instruction) -> Option<Reply> {
+    if let Instruction::Reply(reply) = instruction { Some(reply.clone()) } else { None }
+}
+
+fn split(call: &mut Call<'_>, Block { programs, commands }: Block) -> Handled {
+    let requests = programs.into_iter().map(|(key, program)| program::request(call, key, program));
+    let split = SplitTransaction::new(requests.collect::<Result<_, _>>()?, commands);
+    call.effects.counts.splits += 1;
+    call.start(Work::MultiKey(Box::new(MultiKey::of_transaction(split, call.context.request_options()))))
+}
+
+pub(super) fn discard(call: &mut Call<'_>, args: &Args<'_>) -> Handled {
     call.context.session.transaction.take().ok_or("ERR DISCARD without MULTI")?;
+    unwatch(call, args)
+}
+
+pub(super) fn watch(call: &mut Call<'_>, args: &Args<'_>) -> Handled {
+    if call.context.session.transaction.is_some() {
+        return fail_without_abort(call, "ERR WATCH inside MULTI is not allowed");
+    }
+    let (keyspace, key) = (call.context.settings.keyspace, Bytes::copy_from_slice(args.at(1)));
+    let wanted = Watched::Key(keyspace, key.clone());
+    // A client that calls `WATCH` again after a failure has started over.
+    let earlier =
+        call.context.session.watched.take_if(|earlier| *earlier != wanted || call.pipeline.watch().is_some());
+    if (2..args.len()).any(|at| args.at(at) != key)
+        || earlier.as_ref().is_some_and(|earlier| *earlier != wanted)
+    {
+        call.context.session.watched = Some(Watched::Refused);
+        call.effects.counts.refused += 1;
+        return Err(format!("UNSUPPORTED {}. Send UNWATCH to start over.", NotQueued::NotWatchedKey));
+    }
+    call.context.session.watched = Some(wanted);
+    if earlier.is_some() {
+        return call.ok();
+    }
+    let read = |key| RequestBody::Get { keyspace, key, level: Some(Level::Linearizable) };
+    call.begin(Operation::Watch, key, call.context.request_options(), read)
+}
+
+pub(super) fn unwatch(call: &mut Call<'_>, _: &Args<'_>) -> Handled {
+    call.context.session.watched = None;
     call.ok()
 }
 
 /// Adds the command to the open transaction.
 pub(super) fn queue(call: &mut Call<'_>, command: &Command, args: &Args<'_>) -> Handled {
-    let parse: Option<Parse> = match command.verb {
-        Verb::Statement(parse) => Some(parse),
-        _ if command.name == "select" && super::database::is_selected(call, args) => {
-            Some(|_, _| Ok(Statement::Reply(Reply::OK)))
-        }
-        _ => None,
-    };
     let context = call.context.for_parsing();
-    let open = call.context.session.transaction.get_or_insert_default();
-    let Err(why) = open.queue(command, parse, args, context) else {
-        return call.reply(|w| w.status("QUEUED"));
-    };
-    open.abort(Some(&why));
-    call.effects.counts.refused += 1;
-    call.effects.counts.transactions_too_large += u64::from(why == NotQueued::TooLarge);
-    Err(format!("ERR {why}."))
+    let has_no_effect =
+        command.name == "unwatch" || command.name == "select" && super::database::is_selected(call, args);
+    program::queue(call, |open| match command.verb {
+        Verb::Statement(parse) => match parse(args, context) {
+            // A queued reply must not keep the whole input buffer alive.
+            Ok(Statement::Reply(Reply::Bulk(echo))) => {
+                open.add_reply(Reply::Bulk(Bytes::copy_from_slice(&echo)))
+            }
+            Ok(Statement::Reply(reply)) => open.add_reply(reply),
+            Ok(statement) => open.add_command(command, &statement, args),
+            // As in Redis, an invalid argument fails only its own command, in the reply to `EXEC`.
+            Err(error) => open.add_reply(Reply::Error(error)),
+        },
+        _ if has_no_effect => open.add_reply(Reply::OK),
+        _ if matches!(command.name, "publish" | "time") => open.add_step(None, Step::without_key(args)),
+        _ => Err(NotQueued::Unsupported(args.text(0).to_uppercase())),
+    })
 }

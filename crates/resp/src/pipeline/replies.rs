@@ -2,7 +2,7 @@
 
 use bytes::BytesMut;
 use quorate_types::Now;
-use quorate_wire::{NodeStatus, ResponseBody};
+use quorate_wire::{Broadcast, ChannelKind, ChannelRequest, NodeStatus, Publication, ResponseBody};
 
 use crate::cluster::ClusterMap;
 use crate::context::Context;
@@ -36,6 +36,10 @@ impl Pipeline {
         while output.len() < settings.limits.output_pause_bytes {
             let Some(entry) = pending.oldest_done() else { return };
             effects.counts.add(&entry.work);
+            for Publication { channel, message } in entry.work.publications().iter().cloned() {
+                let publish = ChannelRequest::Publish { kind: ChannelKind::Plain, channel, message };
+                effects.broadcasts.push(Broadcast::Channels(settings.about.channels_keyspace(), publish));
+            }
             if !entry.muted {
                 replies.write(entry, output);
             }
@@ -57,7 +61,11 @@ impl Replies<'_> {
         let w = &mut Writer::new(output, entry.proto);
         match &entry.work {
             Work::Ready(reply) | Work::Driver(_, Some(reply)) => output.extend_from_slice(reply),
-            Work::One(request) => request.reply(&self.settings.about, self.now.wall_ms, w),
+            Work::One(request) => {
+                self.last.replies += 1;
+                let seed = self.now.mono.0 ^ self.last.replies.rotate_left(32);
+                request.reply(&self.settings.about, self.now.wall_ms, seed, w);
+            }
             Work::MultiKey(command) => command.reply(self.settings.limits.output_bytes_max, w),
             Work::Scan(scan) => scan.reply(w),
             Work::Count(count) => w.count(*count),

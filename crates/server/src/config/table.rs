@@ -76,6 +76,20 @@ word_setting! {
 }
 
 word_setting! {
+    /// Which transactions of Redis clients may have several keys.
+    #[non_exhaustive]
+    pub enum SplitPolicy {
+        /// None.
+        None = "none",
+        /// Those that only set, expire and delete keys unconditionally.
+        Writes = "writes",
+        /// All of them, and `RENAME`.
+        All = "all",
+    }
+    "\"none\", \"writes\" or \"all\""
+}
+
+word_setting! {
     /// How log lines are written.
     pub enum LogFormat {
         /// Plain text.
@@ -257,6 +271,9 @@ section! {
         password_file: PathBuf = PathBuf::new();
         /// Whether cluster clients get the addresses of all nodes (CLUSTER SLOTS), to distribute their requests.
         cluster: bool = false;
+        /// Which MULTI blocks on several keys run key by key, which is not atomic. The others are refused. "writes" allows
+        /// blocks that only set, expire and delete unconditionally; "all" allows any block, and RENAME.
+        split: SplitPolicy = SplitPolicy::Writes;
         /// Maximum number of connections from Redis clients.
         connections_max: usize = 10_000, 1 => 1_000_000;
         /// Maximum number of arguments of a command.

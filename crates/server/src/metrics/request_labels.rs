@@ -77,7 +77,8 @@ impl Outcome {
             }
             ResponseBody::Write(WriteOutcome::Indeterminate { .. }) => Outcome::Indeterminate,
             ResponseBody::Changed(changed) if changed.is_written => Outcome::Written,
-            ResponseBody::Changed(_) => Outcome::Unchanged,
+            ResponseBody::Executed(executed) if executed.is_written => Outcome::Written,
+            ResponseBody::Changed(_) | ResponseBody::Executed(_) => Outcome::Unchanged,
             ResponseBody::Siblings(siblings) if siblings.values.is_empty() => Outcome::NotFound,
             ResponseBody::Read(ReadOutcome::Found { .. }) | ResponseBody::Siblings(_) => Outcome::Found,
             ResponseBody::Read(ReadOutcome::Deleted { .. }) => Outcome::Deleted,

@@ -87,8 +87,18 @@ pub(crate) fn authorize(state: &NodeState, client: &NativeClient, body: &Request
     state.authorize(caller, user, &action)
 }
 
-/// Counts the limits that the commands of a change have hit.
+/// Counts the limits that the commands of a change or a program have hit.
 pub(crate) fn count_limits(body: &ResponseBody, counters: &Counters) {
+    if let ResponseBody::Executed(executed) = body {
+        // The error of a limit names it.
+        for error in executed.errors() {
+            if error.contains("value_bytes_max") {
+                counters.changes_too_large.increment();
+            } else if error.contains("change_result_bytes_max") {
+                counters.change_result_bytes_max_hit.increment();
+            }
+        }
+    }
     let ResponseBody::Changed(changed) = body else { return };
     for result in &changed.results {
         match result {

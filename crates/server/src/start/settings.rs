@@ -10,7 +10,7 @@ use quorate_types::limits::{KEY_BYTES_MAX, VALUE_BYTES_MAX};
 use quorate_types::{KeyspaceId, NodeId};
 use quorate_wal as wal;
 
-use crate::config::{Config, NodeConfig, RespListener, SyncPolicy};
+use crate::config::{Config, NodeConfig, RespListener, SplitPolicy, SyncPolicy};
 use crate::listen::bound::Bound;
 use crate::state::{NodeIdentity, NodeState};
 
@@ -154,6 +154,11 @@ fn resp_limits(config: &Config) -> quorate_resp::Limits {
         command_bytes_max: resp.command_bytes_max.0.min(resp.commands_bytes_max.0) as u32,
         pipeline_max: resp.pipeline_max,
         value_bytes_max: config.limits.value_bytes_max.0 as usize,
+        split: match resp.split {
+            SplitPolicy::None => quorate_resp::Split::None,
+            SplitPolicy::Writes => quorate_resp::Split::Writes,
+            SplitPolicy::All => quorate_resp::Split::All,
+        },
         reads_max: resp.reads_max,
         output_pause_bytes: resp.output_pause_bytes.0 as usize,
         output_bytes_max: resp.output_bytes_max.0 as usize,

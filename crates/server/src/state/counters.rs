@@ -72,6 +72,8 @@ quorate_types::counters! {
     resp_commands,
     /// Commands of Redis clients refused because they are not supported.
     resp_refused,
+    /// Transactions and renames of Redis clients that ran as separate steps on several keys (`resp.split`).
+    resp_splits,
     /// Error replies to Redis clients.
     resp_errors,
     /// Reads of Redis clients that found their key.

@@ -276,6 +276,7 @@ impl<'a> Body<'a> {
             RequestBody::Admin(ref admin) => RequestBody::Admin(admin.clone()),
             RequestBody::Status => RequestBody::Status,
             RequestBody::Ring => RequestBody::Ring,
+            RequestBody::Program { .. } => unreachable!("a program has no encoding"),
         })
     }
 

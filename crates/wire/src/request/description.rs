@@ -9,10 +9,10 @@ use quorate_types::{KeyspaceId, Level, PartitionId, Version};
 
 use super::ExpiryRequest;
 use super::RequestBody::{
-    self, Admin, CausalGet, CausalWrite, Change, Delete, Expire, Explain, Get, Outline, Page, Put, Repair,
-    Ring, Status, Truncate,
+    self, Admin, CausalGet, CausalWrite, Change, Delete, Expire, Explain, Get, Outline, Page, Program, Put,
+    Repair, Ring, Status, Truncate,
 };
-use crate::{PROTOCOL_CHANGES, PROTOCOL_MIN, PROTOCOL_REPAIR};
+use crate::{PROTOCOL_CHANGES, PROTOCOL_MIN, PROTOCOL_PROGRAMS, PROTOCOL_REPAIR};
 
 quorate_types::labels! {
     /// The name of a request in metrics and logs.
@@ -48,10 +48,11 @@ impl<B> RequestBody<B> {
             | Change { keyspace, key, .. }
             | CausalGet { keyspace, key, .. }
             | CausalWrite { keyspace, key, .. }
+            | Program { keyspace, key: Some(key), .. }
             | Explain { keyspace, key } => Target::Key(*keyspace, key),
             Page { keyspace, partition, .. } => Target::Partition(*keyspace, *partition),
             Outline { bucket, .. } => Target::Partition(bucket.keyspace, bucket.partition),
-            Truncate { keyspace, .. } => Target::Keyspace(*keyspace),
+            Truncate { keyspace, .. } | Program { keyspace, key: None, .. } => Target::Keyspace(*keyspace),
             Admin(_) => Target::Topology,
             Status | Ring | Repair { .. } => Target::Node,
         }
@@ -84,7 +85,7 @@ impl<B> RequestBody<B> {
             Page { level, .. } => (Verb::Page, level.or_else(default)),
             Expire { write, .. } => (Verb::Expire, write.or_else(default)),
             Truncate { level, .. } => (Verb::Truncate, level.or_else(default)),
-            Change { .. } => (Verb::Change, None),
+            Change { .. } | Program { .. } => (Verb::Change, None),
             Explain { .. } => (Verb::Explain, None),
             Status => (Verb::Status, None),
             Ring => (Verb::Ring, None),
@@ -107,12 +108,13 @@ impl<B> RequestBody<B> {
             | Expire { .. } => PROTOCOL_MIN,
             Truncate { .. } | Repair { .. } | Outline { .. } => PROTOCOL_REPAIR,
             Change { .. } | CausalGet { .. } | CausalWrite { .. } => PROTOCOL_CHANGES,
+            Program { .. } => PROTOCOL_PROGRAMS,
             Admin(admin) => admin.protocol_min(),
         }
     }
 }
 
-/// The version field of a write, and its expiry field if it has one; `None` if the request writes no record. It is a macro so
+/// The version field of a write, and its expiry field if it has one; `None` if the request has neither. It is a macro so
 /// that one list serves both shared and mutable references.
 macro_rules! write_fields {
     ($body:expr) => {
@@ -120,6 +122,8 @@ macro_rules! write_fields {
             Put { version, expiry, .. } | CausalWrite { version, expiry, .. } | Expire { version, expiry, .. } => Some((version, Some(expiry))),
             Delete { version, .. } | Truncate { version, .. } | Change { id: version, .. } => Some((version, None)),
             Get { .. } | CausalGet { .. } | Page { .. } | Explain { .. } | Outline { .. } => None,
+            // A program is never sent again.
+            Program { .. } => None,
             // A change of the topology has an id from its first attempt on, by which the nodes recognise a repetition.
             Admin(_) | Status | Ring | Repair { .. } => None,
         }
@@ -130,7 +134,7 @@ impl<B> RequestBody<B> {
     /// Whether it may write records.
     #[inline]
     pub fn is_write(&self) -> bool {
-        write_fields!(self).is_some()
+        write_fields!(self).is_some() || matches!(self, Program { .. })
     }
 
     /// Whether it may be sent again after its answer was lost. A write without a version may not: the second attempt would get

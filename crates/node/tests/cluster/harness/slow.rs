@@ -31,6 +31,7 @@ pub(super) fn target(body: &RequestBody) -> RequestTarget {
         | RequestBody::CausalGet { key, .. }
         | RequestBody::CausalWrite { key, .. }
         | RequestBody::Change { key, .. }
+        | RequestBody::Program { key: Some(key), .. }
         | RequestBody::Expire { key, .. }
         | RequestBody::Explain { key, .. } => RequestTarget::Key(key.clone()),
         RequestBody::Truncate { .. } => RequestTarget::Truncation,

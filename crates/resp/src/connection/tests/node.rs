@@ -5,13 +5,14 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use bytes::Bytes;
+use quorate_commands::{Environment, KeyState, run_program};
 use quorate_types::{
     ClusterId, Expiry, Generation, KeyspaceId, Level, NodeId, Now, PageStart, ReadOutcome, Receipt, Record,
     Timestamp, Token, Version, WriteOutcome,
 };
 use quorate_wire::{
-    CopyView, ExpiryRequest, Explanation, KeyspaceStatus, NodeStatus, PageOutcome, ReplicaView, Request,
-    RequestBody, Response, ResponseBody, WalStatus,
+    CopyView, Executed, ExpiryRequest, Explanation, KeyspaceStatus, NodeStatus, PageOutcome, Program,
+    ReplicaView, Request, RequestBody, Response, ResponseBody, WalStatus,
 };
 
 use crate::{
@@ -234,6 +235,7 @@ impl TestClient {
     pub fn take(&mut self, effects: Effects) {
         self.asked += effects.asks.len() as u64;
         self.waiting.extend(effects.asks);
+        self.counts.splits += effects.counts.splits;
         self.counts.refused += effects.counts.refused;
         self.counts.transactions_too_large += effects.counts.transactions_too_large;
         self.counts.too_many_keys += effects.counts.too_many_keys;
@@ -300,6 +302,7 @@ impl TestClient {
             }
             RequestBody::Explain { key, .. } => ResponseBody::Explain(Box::new(self.explained(&key))),
             RequestBody::Status => ResponseBody::Status(Box::new(self.status())),
+            RequestBody::Program { key, program, .. } => self.run(key, &program),
             // What changes do is tested on real nodes, beside Redis.
             RequestBody::Change { .. } => ResponseBody::Refused(quorate_types::Refusal::DeadlinePassed),
             other @ (RequestBody::Ring
@@ -311,6 +314,29 @@ impl TestClient {
                 panic!("unexpected request: {other:?}")
             }
         }
+    }
+
+    /// Runs a program, whatever it watches.
+    fn run(&mut self, key: Option<Bytes>, program: &Program) -> ResponseBody {
+        let record = key.as_ref().and_then(|key| self.records.get(key));
+        let mut state = KeyState {
+            value: record.and_then(|record| record.value.clone()),
+            expires_at_ms: record.and_then(|record| record.expiry.at_ms),
+            wall_ms: WALL_MS,
+            value_bytes_max: 1 << 20,
+            ..KeyState::default()
+        };
+        let output = run_program(program, key.as_deref(), &mut state, &mut Environment::default());
+        state.flush();
+        if let Some(key) = key.filter(|_| state.is_written) {
+            let version = self.stamp();
+            let expiry = Expiry { version, at_ms: state.expires_at_ms };
+            let outcome = self.written(key, Record { version, value: state.value, expiry });
+            if !matches!(outcome, ResponseBody::Write(WriteOutcome::Written { .. })) {
+                return outcome;
+            }
+        }
+        ResponseBody::Executed(Box::new(Executed { output, is_written: state.is_written, version: None }))
     }
 
     fn read(&self, key: &Bytes) -> ReadOutcome {

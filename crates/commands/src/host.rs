@@ -1,0 +1,159 @@
+//! The interface between a script and its key.
+
+use std::fmt::Debug;
+use std::time::Duration;
+
+use bytes::Bytes;
+use quorate_types::limits::VALUE_BYTES_MAX;
+use quorate_wire::{Program, Publication, Reply, Script};
+
+use crate::args::{Args, wrong_arity};
+use crate::spec::Access;
+use crate::state::KeyState;
+use crate::table::{call, find};
+
+/// The limit `change_result_bytes_max`, for the replies of a program and for its messages.
+pub(crate) const RESULT_BYTES_MAX: usize = VALUE_BYTES_MAX;
+
+/// Runs scripts. The driver provides it, because it needs a clock to limit their time.
+pub trait Interpreter: Debug + Send {
+    /// The reply of `script`. An ordinary error is a [`Reply::Error`], and the writes before it stay, as in Redis.
+    fn run(&mut self, script: &Script, host: &mut Host<'_>) -> Result<Reply, Aborted>;
+}
+
+/// An error that a script can't catch, such as a limit. Its program writes nothing, publishes nothing, and is not run again.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct Aborted(pub String);
+
+/// Everything that a running program can reach.
+#[derive(Debug)]
+pub struct Host<'a> {
+    /// The time that the scripts of this program have taken. The interpreter adds to it, so that they share one limit.
+    pub time_used: Duration,
+    program: &'a Program,
+    key: Option<&'a [u8]>,
+    state: &'a mut KeyState,
+    /// Whether the current script was called by `EVAL_RO` or `EVALSHA_RO`.
+    is_read_only: bool,
+    publications: Vec<Publication>,
+    published_bytes: usize,
+}
+
+impl<'a> Host<'a> {
+    pub(crate) fn new(program: &'a Program, key: Option<&'a [u8]>, state: &'a mut KeyState) -> Host<'a> {
+        Host {
+            time_used: Duration::ZERO,
+            program,
+            key,
+            state,
+            is_read_only: false,
+            publications: Vec::new(),
+            published_bytes: 0,
+        }
+    }
+
+    /// The key of the program, or nothing if it has none.
+    pub fn key(&self) -> &'a [u8] {
+        self.key.unwrap_or_default()
+    }
+
+    /// The next random number.
+    pub fn random(&self) -> u64 {
+        self.state.random()
+    }
+
+    /// Runs a command of a script, after the checks that a connection makes for the commands of a client.
+    pub fn call(&mut self, args: &Args<'_>) -> Result<Reply, Aborted> {
+        let error = |text: &str| Ok(Reply::Error(text.to_owned()));
+        if args.len() == 0 {
+            return error("ERR Please specify at least one argument for this redis lib call");
+        }
+        let command = find(args.at(0));
+        let writes = command.is_some_and(|command| command.access == Access::Write);
+        match command {
+            None if args.is(0, "TIME") || args.is(0, "PUBLISH") => {}
+            None => {
+                return error(&format!(
+                    "ERR Unknown Redis command called from script: '{:.128}'",
+                    args.text(0)
+                ));
+            }
+            Some(command) if !command.takes(args.len()) => {
+                return error("ERR Wrong number of args calling Redis command from script");
+            }
+            Some(command) if command.key_positions(args.len()).any(|at| Some(args.at(at)) != self.key) => {
+                return Err(Aborted(
+                    "UNSUPPORTED a script can use only one key, which it must declare in KEYS; nothing was written".into(),
+                ));
+            }
+            Some(_) => {}
+        }
+        if self.is_read_only && (writes || args.is(0, "PUBLISH")) {
+            return error("ERR Write commands are not allowed from read-only scripts.");
+        }
+        if writes && !self.program.may_write {
+            return Ok(no_permission(args));
+        }
+        self.run_command(args)
+    }
+
+    /// Runs a command whose keys and permissions on them have been checked.
+    pub(crate) fn run_command(&mut self, args: &Args<'_>) -> Result<Reply, Aborted> {
+        if args.is(0, "PUBLISH") {
+            return self.publish(args);
+        }
+        if args.is(0, "TIME") {
+            return Ok(self.time(args));
+        }
+        self.state.is_oversized = false;
+        match call(args, self.state) {
+            Reply::Error(error) if self.state.is_oversized => Err(Aborted(error)),
+            reply => Ok(reply),
+        }
+    }
+
+    pub(crate) fn run_script(
+        &mut self,
+        script: &Script,
+        interpreter: &mut dyn Interpreter,
+    ) -> Result<Reply, Aborted> {
+        self.is_read_only = script.is_read_only;
+        interpreter.run(script, self)
+    }
+
+    pub(crate) fn into_publications(self) -> Vec<Publication> {
+        self.publications
+    }
+
+    fn time(&self, args: &Args<'_>) -> Reply {
+        if args.len() != 1 {
+            return Reply::Error(wrong_arity("time"));
+        }
+        let seconds_and_micros = [self.state.wall_ms / 1_000, self.state.wall_ms % 1_000 * 1_000];
+        Reply::Array(seconds_and_micros.map(|number| Reply::Bulk(number.to_string().into())).into())
+    }
+
+    /// Keeps a message until the commit. Nobody has received it yet, so the reply is 0.
+    fn publish(&mut self, args: &Args<'_>) -> Result<Reply, Aborted> {
+        if args.len() != 3 {
+            return Ok(Reply::Error(wrong_arity("publish")));
+        }
+        if !self.program.may_publish {
+            return Ok(no_permission(args));
+        }
+        let [channel, message] = [1, 2].map(|at| Bytes::copy_from_slice(args.at(at)));
+        self.published_bytes += size_of::<Publication>() + channel.len() + message.len();
+        if self.published_bytes > RESULT_BYTES_MAX {
+            return Err(Aborted(format!(
+                "ERR a script or transaction publishes at most {RESULT_BYTES_MAX} bytes (change_result_bytes_max); nothing was written"
+            )));
+        }
+        self.publications.push(Publication { channel, message });
+        Ok(Reply::Integer(0))
+    }
+}
+
+fn no_permission(args: &Args<'_>) -> Reply {
+    let name = args.text(0).to_lowercase();
+    Reply::Error(format!("NOPERM This user has no permissions to run the '{name}' command: it needs write"))
+}

@@ -1,0 +1,80 @@
+//! Runs a program on the state of its key.
+//!
+//! As in Redis, a command that fails does not undo the commands before it. Only an [`Aborted`] does: the key is then restored
+//! to the state that it had before the program.
+
+use std::time::Duration;
+
+use quorate_types::mutant;
+use quorate_wire::{CommandError, Instruction, Output, Program, Reply};
+
+use crate::args::Args;
+use crate::host::{Aborted, Host, Interpreter, RESULT_BYTES_MAX};
+use crate::spec::Access;
+use crate::state::KeyState;
+use crate::table::find;
+
+/// Replies up to this size, such as `OK` and errors, are returned even beyond [`RESULT_BYTES_MAX`].
+const SMALL_REPLY_BYTES: usize = 256;
+
+/// What the programs of one shard share.
+#[derive(Debug, Default)]
+pub struct Environment {
+    /// The interpreter. Without one, scripts are refused.
+    pub interpreter: Option<Box<dyn Interpreter>>,
+    /// The time that all scripts have taken so far.
+    pub script_time: Duration,
+}
+
+/// Runs `program` on the `state` of `key`. The caller has checked its `watch`.
+pub fn run_program(
+    program: &Program,
+    key: Option<&[u8]>,
+    state: &mut KeyState,
+    environment: &mut Environment,
+) -> Output {
+    // A single command that fails has written nothing, so it needs no copy.
+    let mut before = (!matches!(program.instructions[..], [Instruction::Command(..)])).then(|| state.clone());
+    mutant!(programs::AbortedScriptWrites => before = None);
+    let mut host = Host::new(program, key, state);
+    let replies = run_instructions(&program.instructions, &mut host, environment);
+    environment.script_time += host.time_used;
+    match replies {
+        Ok(replies) => Output::Finished { replies, publications: host.into_publications() },
+        Err(Aborted(error)) => {
+            if let Some(before) = before {
+                *state = before;
+            }
+            Output::Aborted(error)
+        }
+    }
+}
+
+fn run_instructions(
+    instructions: &[Instruction],
+    host: &mut Host<'_>,
+    environment: &mut Environment,
+) -> Result<Vec<Reply>, Aborted> {
+    let omitted = || Reply::Error(format!("NORESULT {}", CommandError::ResultsTooLarge));
+    let (mut replies, mut returned) = (Vec::with_capacity(instructions.len()), 0);
+    for instruction in instructions {
+        let reply = match instruction {
+            Instruction::Reply(reply) => reply.clone(),
+            Instruction::Command(buffer, spans) => {
+                let args = Args::new(buffer, 0, spans);
+                let only_reads = || find(args.at(0)).is_some_and(|command| command.access == Access::Read);
+                if returned > RESULT_BYTES_MAX && only_reads() { omitted() } else { host.run_command(&args)? }
+            }
+            Instruction::Script(script) => {
+                let refused =
+                    || Aborted("UNSUPPORTED this node was built without scripts; nothing was written".into());
+                host.run_script(script, environment.interpreter.as_deref_mut().ok_or_else(refused)?)?
+            }
+        };
+        let bytes = reply.bytes();
+        let is_large = bytes > SMALL_REPLY_BYTES;
+        returned += if is_large { bytes } else { 0 };
+        replies.push(if is_large && returned > RESULT_BYTES_MAX { omitted() } else { reply });
+    }
+    Ok(replies)
+}

@@ -1,0 +1,100 @@
+//! Starts programs, or adds their steps to an open transaction.
+
+use bytes::Bytes;
+use quorate_auth::Rights;
+use quorate_commands::{Args, Reply, Script, Statement};
+use quorate_wire::{Program, RequestBody, Writes};
+
+use crate::call::{Call, Handled};
+use crate::key_request::Operation;
+use crate::program::Step;
+use crate::transaction::{NotQueued, Transaction};
+
+/// Runs a command on one key outside a transaction.
+pub(super) fn run_command(call: &mut Call<'_>, statement: &Statement, args: &Args<'_>) -> Handled {
+    let key_at =
+        quorate_commands::find(args.at(0)).and_then(|command| command.key_positions(args.len()).next());
+    run(call, key_at.map(|at| args.bytes(at)), Step::command(statement, args))
+}
+
+/// Runs a script, or queues it in the open transaction.
+pub(super) fn run_script(call: &mut Call<'_>, key: Option<Bytes>, mut script: Script) -> Handled {
+    let settings = &call.context.settings;
+    let may_write = !script.is_read_only && call.login.may_write(settings.keyspace);
+    if may_write && !call.login.unaudited().contains(Rights::WRITE) {
+        // The command itself needs only the permission to read, so the audit log does not have it as a write yet.
+        call.login.authorize(
+            "eval",
+            Rights::READ_WRITE,
+            key.iter().cloned().collect(),
+            settings,
+            call.effects,
+        )?;
+    }
+    let writes = if may_write { Writes::Usually } else { Writes::Never };
+    if call.context.session.transaction.is_none() {
+        return run(call, key, Step::script(script, writes));
+    }
+    // A queued script must not keep the whole input buffer alive.
+    for argument in &mut script.arguments {
+        *argument = Bytes::copy_from_slice(argument);
+    }
+    queue(call, |open| open.add_step(key.as_deref(), Step::script(script, writes)))
+}
+
+/// Replies with an error. In a transaction, it becomes an element of the reply to `EXEC`.
+pub(super) fn fail(call: &mut Call<'_>, error: String) -> Handled {
+    if call.context.session.transaction.is_none() {
+        return Err(error);
+    }
+    queue(call, |open| open.add_reply(Reply::Error(error)))
+}
+
+/// Adds a command to the open transaction, or aborts that.
+pub(super) fn queue(
+    call: &mut Call<'_>,
+    add: impl FnOnce(&mut Transaction) -> Result<(), NotQueued>,
+) -> Handled {
+    if let Some(open) = &mut call.context.session.transaction
+        && !open.is_aborted()
+        && let Err(why) = add(open)
+    {
+        open.abort(Some(&why));
+        call.effects.counts.refused += 1;
+        call.effects.counts.transactions_too_large += u64::from(why == NotQueued::TooLarge);
+        return Err(format!("UNSUPPORTED {why}."));
+    }
+    call.reply(|w| w.status("QUEUED"))
+}
+
+fn run(call: &mut Call<'_>, key: Option<Bytes>, step: Step) -> Handled {
+    let mut program = Program::default();
+    step.append_to(&mut program);
+    begin(call, Operation::Program, key, program)
+}
+
+pub(super) fn begin(
+    call: &mut Call<'_>,
+    operation: Operation,
+    key: Option<Bytes>,
+    program: Program,
+) -> Handled {
+    let body = request(call, key.clone(), program)?;
+    call.begin(operation, key.unwrap_or_default(), call.context.request_options(), |_| body)
+}
+
+/// The request for `program`, with the permissions that the user has now.
+pub(super) fn request(
+    call: &mut Call<'_>,
+    key: Option<Bytes>,
+    mut program: Program,
+) -> Result<RequestBody, String> {
+    let options = call.context.request_options();
+    program.may_write = program.writes != Writes::Never && call.login.may_write(options.keyspace);
+    program.may_publish = call.login.may_write(call.context.settings.about.channels_keyspace());
+    let body = options.program(key, program);
+    if let Some(key) = body.key() {
+        call.login.authorize_change(key, &body, &call.context.settings, call.effects)?;
+    }
+    Ok(body)
+}

@@ -1,0 +1,50 @@
+//! Builds programs from commands and scripts.
+
+use quorate_commands::{Args, Group, Reply, Script, Statement, find};
+use quorate_wire::{Instruction, Program, Writes};
+
+/// An instruction, and what it means for the program that includes it.
+#[derive(Debug)]
+pub(crate) struct Step {
+    instruction: Instruction,
+    writes: Writes,
+    needs_upgrade: bool,
+}
+
+impl Step {
+    pub(crate) fn reply(reply: Reply) -> Step {
+        Step { instruction: Instruction::Reply(reply), writes: Writes::Never, needs_upgrade: false }
+    }
+
+    /// A command that uses no key.
+    pub(crate) fn without_key(args: &Args<'_>) -> Step {
+        let (buffer, spans) = args.copied();
+        Step {
+            instruction: Instruction::Command(buffer, spans.into()),
+            writes: Writes::Never,
+            needs_upgrade: false,
+        }
+    }
+
+    /// The command `args`, which was parsed as `statement`.
+    pub(crate) fn command(statement: &Statement, args: &Args<'_>) -> Step {
+        // Nodes of earlier releases would take a collection for a string.
+        let needs_upgrade = matches!(statement, Statement::Write(_))
+            && find(args.at(0)).is_some_and(|command| command.group != Group::String);
+        Step { writes: statement.writes(), needs_upgrade, ..Step::without_key(args) }
+    }
+
+    pub(crate) fn script(script: Script, writes: Writes) -> Step {
+        Step { instruction: Instruction::Script(script), writes, needs_upgrade: true }
+    }
+
+    pub(crate) fn bytes(&self) -> usize {
+        self.instruction.bytes()
+    }
+
+    pub(crate) fn append_to(self, program: &mut Program) {
+        program.instructions.push(self.instruction);
+        program.writes = program.writes.max(self.writes);
+        program.needs_upgrade |= self.needs_upgrade;
+    }
+}

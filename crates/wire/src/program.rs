@@ -1,0 +1,183 @@
+//! Programs: Redis commands and scripts that run atomically on one key.
+//!
+//! A program goes from the connection of a Redis client to a shard of the same node, and only the record that it writes is
+//! sent to other nodes. These types therefore have no encoding. A shard can trust the permissions in a program, because no
+//! client can send one.
+
+use bytes::Bytes;
+use quorate_types::{ReadOutcome, Version};
+
+use crate::Reply;
+
+/// One command, one script, or the commands of a transaction on one key.
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
+pub struct Program {
+    /// What it runs, in order.
+    pub instructions: Vec<Instruction>,
+    /// The state that the key must still have.
+    pub watch: Option<Watch>,
+    /// The most that any of its instructions writes.
+    pub writes: Writes,
+    /// Whether its user may write the key.
+    pub may_write: bool,
+    /// Whether its user may publish messages.
+    pub may_publish: bool,
+    /// Whether it is refused until all members speak [`PROTOCOL_PROGRAMS`](crate::PROTOCOL_PROGRAMS).
+    pub needs_upgrade: bool,
+}
+
+impl Program {
+    /// Whether it needs the interpreter.
+    pub fn has_script(&self) -> bool {
+        self.instructions.iter().any(|instruction| matches!(instruction, Instruction::Script(_)))
+    }
+
+    /// The memory that it takes.
+    pub fn bytes(&self) -> usize {
+        self.instructions.iter().map(Instruction::bytes).sum()
+    }
+}
+
+/// What is known of a program's writes before it runs.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord)]
+pub enum Writes {
+    /// It only reads.
+    #[default]
+    Never,
+    /// It may delete the key, which a node allows even when its disk is full.
+    OnlyDeletes,
+    /// It often writes nothing, so reading the key first may save a round.
+    Sometimes,
+    /// It nearly always writes.
+    Usually,
+}
+
+/// A part of a program that has one reply.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub enum Instruction {
+    /// A Redis command: a buffer, and the start and end of each argument in it.
+    Command(Bytes, Box<[(u32, u32)]>),
+    /// A script.
+    Script(Script),
+    /// A command whose reply is already known, such as one with an invalid argument.
+    Reply(Reply),
+}
+
+impl Instruction {
+    /// The memory that it takes.
+    pub fn bytes(&self) -> usize {
+        size_of::<Instruction>()
+            + match self {
+                Instruction::Command(buffer, spans) => buffer.len() + size_of_val(&**spans),
+                Instruction::Script(Script { source, arguments, .. }) => {
+                    source.len() + size_of_val(&**arguments) + arguments.iter().map(Bytes::len).sum::<usize>()
+                }
+                Instruction::Reply(reply) => reply.bytes(),
+            }
+    }
+}
+
+/// A call of a script.
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
+pub struct Script {
+    /// Its text.
+    pub source: Bytes,
+    /// The SHA-1 of that text.
+    pub sha: [u8; 20],
+    /// The elements of `ARGV`.
+    pub arguments: Vec<Bytes>,
+    /// The length of `KEYS`. Each element is the key of the program.
+    pub keys: usize,
+    /// Whether commands that write are refused.
+    pub is_read_only: bool,
+    /// Whether it is only compiled, for `SCRIPT LOAD`.
+    pub is_compile_only: bool,
+}
+
+/// The state of a key as `WATCH` read it.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub struct Watch {
+    /// The version of its value or tombstone.
+    pub version: Option<Version>,
+    /// Whether it had a value that had not expired.
+    pub exists: bool,
+    /// When that value expires, which can change without a new version of the value.
+    pub expires_at_ms: Option<u64>,
+}
+
+impl Watch {
+    /// The state that a read found, or `None` if the read failed.
+    pub fn of(outcome: &ReadOutcome) -> Option<Watch> {
+        let (version, exists, expires_at_ms) = match outcome {
+            ReadOutcome::Found { record } => (Some(record.version), true, record.expiry.at_ms),
+            ReadOutcome::Deleted { version } => (Some(*version), false, None),
+            ReadOutcome::NotFound { expired } => (*expired, false, None),
+            _ => return None,
+        };
+        Some(Watch { version, exists, expires_at_ms })
+    }
+}
+
+/// A message that a program publishes once it is committed.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct Publication {
+    /// The channel.
+    pub channel: Bytes,
+    /// The message.
+    pub message: Bytes,
+}
+
+/// The result of one run of a program.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub enum Output {
+    /// It ran to its end.
+    Finished {
+        /// The reply to each instruction.
+        replies: Vec<Reply>,
+        /// Its messages, in order.
+        publications: Vec<Publication>,
+    },
+    /// It did not run, because the watched key has changed.
+    WatchFailed,
+    /// It ended with this error, and wrote nothing.
+    Aborted(String),
+}
+
+/// The answer to a program that was decided. One that was not is answered as a write.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct Executed {
+    /// The result of the run that was committed.
+    pub output: Output,
+    /// Whether it wrote.
+    pub is_written: bool,
+    /// The version that it wrote, or else the one that it read.
+    pub version: Option<Version>,
+}
+
+impl Executed {
+    /// The reply to each instruction; none unless the program finished.
+    pub fn replies(&self) -> &[Reply] {
+        if let Output::Finished { replies, .. } = &self.output { replies } else { &[] }
+    }
+
+    /// The messages to publish.
+    pub fn publications(&self) -> &[Publication] {
+        if let Output::Finished { publications, .. } = &self.output { publications } else { &[] }
+    }
+
+    /// The error that aborted the program, or else those of its instructions.
+    pub fn errors(&self) -> impl Iterator<Item = &String> {
+        let aborted = if let Output::Aborted(error) = &self.output { Some(error) } else { None };
+        let failed = self
+            .replies()
+            .iter()
+            .filter_map(|reply| if let Reply::Error(error) = reply { Some(error) } else { None });
+        failed.chain(aborted)
+    }
+
+    /// The memory that its replies and messages take.
+    pub fn bytes(&self) -> usize {
+        let published = self.publications().iter().map(|one| one.channel.len() + one.message.len());
+        self.replies().iter().map(Reply::bytes).chain(published).sum()
+    }
+}
