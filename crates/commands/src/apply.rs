@@ -1,5 +1,6 @@
 //! Applies the commands of the native protocol to a key. Those of Redis clients arrive in this form too.
 
+use quorate_types::collection::{MARK, has_mark};
 use quorate_types::limits::VALUE_BYTES_MAX;
 use quorate_wire::{Command, CommandError, CommandResult, Condition, ExpiryRequest};
 
@@ -12,22 +13,46 @@ impl KeyState {
     }
 
     /// Runs the commands of one change. Its results fit into a frame.
+    ///
+    /// If a command would treat a collection as a string, or turn a string into one, the whole change fails.
     pub fn run_all(&mut self, commands: &[Command]) -> Vec<CommandResult> {
+        // Keeping the old state makes the next edit copy the value, so it is kept only where it may be needed.
+        let before = (!matches!(commands, [only] if !self.edits_prefix(only))).then(|| self.clone());
         let mut returned = 0;
-        let run = |command| {
-            let result = self.run(command);
-            if let (Command::Get, CommandResult::Value(Some(value))) = (command, &result) {
-                returned += value.len();
-                if returned > VALUE_BYTES_MAX {
-                    return CommandResult::Failed(CommandError::ResultsTooLarge);
-                }
+        let run = |command| match self.run(command) {
+            CommandResult::Failed(error @ (CommandError::WrongType | CommandError::ReservedPrefix)) => {
+                Err(error)
             }
-            result
+            CommandResult::Value(Some(value)) if *command == Command::Get => {
+                returned += value.len();
+                let too_large = CommandResult::Failed(CommandError::ResultsTooLarge);
+                Ok(if returned > VALUE_BYTES_MAX { too_large } else { CommandResult::Value(Some(value)) })
+            }
+            result => Ok(result),
         };
-        commands.iter().map(run).collect()
+        commands.iter().map(run).collect::<Result<_, _>>().unwrap_or_else(|error| {
+            if let Some(before) = before {
+                *self = before;
+            }
+            vec![CommandResult::Failed(error); commands.len()]
+        })
+    }
+
+    /// Whether `command` edits the bytes in which a collection has its mark.
+    fn edits_prefix(&self, command: &Command) -> bool {
+        let offset = match command {
+            Command::Append(_) => self.bytes().len(),
+            Command::SetRange(offset, _) => *offset as usize,
+            Command::SetBits(field, ..) | Command::IncrementBits(field, ..) => field.offset as usize / 8,
+            _ => return false,
+        };
+        offset < MARK.len()
     }
 
     fn try_run(&mut self, command: &Command) -> Result<CommandResult, CommandError> {
+        if has_mark(self.bytes()) && needs_string(command) {
+            return Err(CommandError::WrongType);
+        }
         let exists = self.value.is_some();
         match *command {
             Command::Get => Ok(CommandResult::Value(self.value.clone())),
@@ -58,6 +83,16 @@ impl KeyState {
             Command::SetBits(field, number, overflow) => bits::set(self, field, number, overflow),
             Command::IncrementBits(field, by, overflow) => bits::increment(self, field, by, overflow),
         }
+    }
+}
+
+fn needs_string(command: &Command) -> bool {
+    match command {
+        Command::Set { condition, .. } | Command::Delete(condition) => {
+            matches!(condition, Condition::Equals(_) | Condition::Differs(_))
+        }
+        Command::ExpiresAt | Command::Expire(_) | Command::ExpireIf(..) => false,
+        _ => true,
     }
 }
 

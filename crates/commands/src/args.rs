@@ -110,6 +110,11 @@ impl<'a> Args<'a> {
         Args { spans, ..*self }
     }
 
+    /// All arguments.
+    pub(crate) fn iter(self) -> impl DoubleEndedIterator<Item = &'a [u8]> {
+        (0..self.len()).map(move |at| self.at(at))
+    }
+
     /// Argument `at`; it must exist.
     #[inline]
     pub fn at(&self, at: usize) -> &'a [u8] {

@@ -1,19 +1,29 @@
 //! Commands on bits, and on integers of any width within a value.
 
+use std::ops::Range;
+
 use quorate_wire::{BitField, Command, CommandError, CommandResult, Overflow};
 
 use crate::args::{Args, SYNTAX_ERROR, integer};
+use crate::collections::{self, Outcome};
+use crate::reply::Reply;
 use crate::spec::Spec;
 use crate::state::KeyState;
-use crate::statement::{Context, Parse, Parsed, Statement, array, first};
+use crate::statement::{Context, Parse, Parsed, Part, Statement, array, first};
 
 pub(crate) const COMMANDS: &[Spec<Parse>] = crate::commands! {
+    "bitcount" -2 Read READ ONE Bitmap "2.6.0" |args, _| collections::read(args, count);
+        "BITCOUNT key [start end [BYTE | BIT]]"
+        "Counts the bits that are set.";
     "bitfield" -2 Write READ_WRITE ONE Bitmap "3.2.0" fields;
         "BITFIELD key [GET type offset | SET type offset value | INCRBY type offset increment | OVERFLOW WRAP|SAT|FAIL ...]"
         "Reads, writes and increments integers within a value.";
     "bitfield_ro" -2 Read READ ONE Bitmap "6.0.0" fields;
         "BITFIELD_RO key [GET type offset ...]"
         "Returns integers within a value, read from a majority.";
+    "bitpos" -3 Read READ ONE Bitmap "2.8.7" |args, _| collections::read(args, position);
+        "BITPOS key 0|1 [start [end [BYTE | BIT]]]"
+        "Returns the position of the first bit that is 0, or 1.";
     "getbit" 3 Read READ ONE Bitmap "2.2.0" bit;
         "GETBIT key offset"
         "Returns a bit of a value, read from a majority.";
@@ -21,6 +31,66 @@ pub(crate) const COMMANDS: &[Spec<Parse>] = crate::commands! {
         "SETBIT key offset 0|1"
         "Sets a bit of a value, and returns the old one.";
 };
+
+fn count(args: &Args<'_>, key: &KeyState) -> Outcome {
+    let value = key.string()?;
+    let bits = match args.len() {
+        _ if key.value.is_none() => 0..0,
+        2 => 0..value.len() * 8,
+        4 | 5 => match (args.number(2)?, args.number(3)?) {
+            (start @ ..0, end) if start > end => 0..0,
+            (start, end) => bit_range(value, start, end, unit_bits(args, 4)?),
+        },
+        _ => return Err(SYNTAX_ERROR.into()),
+    };
+    Ok(Reply::count(masks(bits).map(|(at, mask)| (value[at] & mask).count_ones()).sum::<u32>()))
+}
+
+fn position(args: &Args<'_>, key: &KeyState) -> Outcome {
+    let wanted @ 0..=1 = args.number(2)? else { return Err("ERR The bit argument must be 1 or 0.".into()) };
+    let value = key.string()?;
+    if key.value.is_none() {
+        return Ok(Reply::Integer(if wanted == 0 { 0 } else { -1 }));
+    }
+    if args.len() > 6 {
+        return Err(SYNTAX_ERROR.into());
+    }
+    let optional = |at| (at < args.len()).then(|| args.number(at)).transpose();
+    let (start, unit, end) = (optional(3)?, unit_bits(args, 5)?, optional(4)?);
+    let bits = bit_range(value, start.unwrap_or(0), end.unwrap_or(-1), unit);
+    // Without an end, the value counts as followed by zeros.
+    let beyond = (wanted == 0 && end.is_none() && !bits.is_empty()).then_some(bits.end);
+    let found = masks(bits).find_map(|(at, mask)| {
+        let matching = mask & if wanted == 1 { value[at] } else { !value[at] };
+        (matching != 0).then_some(at * 8 + matching.leading_zeros() as usize)
+    });
+    Ok(found.or(beyond).map_or(Reply::Integer(-1), Reply::count))
+}
+
+/// The size of the unit that the optional argument `at` names.
+fn unit_bits(args: &Args<'_>, at: usize) -> Result<usize, &'static str> {
+    if at >= args.len() || args.is(at, "BYTE") {
+        Ok(8)
+    } else {
+        args.is(at, "BIT").then_some(1).ok_or(SYNTAX_ERROR)
+    }
+}
+
+/// The bits of the units from `start` to `end` inclusive. Negative numbers count from the end, and stop at the first unit.
+fn bit_range(value: &[u8], start: i64, end: i64, unit_bits: usize) -> Range<usize> {
+    let units = ((value.len() * 8 / unit_bits) as u64).cast_signed();
+    let absolute = |at: i64| if at < 0 { (units + at).max(0) } else { at };
+    let (start, end) = (absolute(start), absolute(end).min(units - 1));
+    if start > end { 0..0 } else { start as usize * unit_bits..(end as usize + 1) * unit_bits }
+}
+
+/// The position of each byte that has some of `bits`, and the mask of those.
+fn masks(bits: Range<usize>) -> impl Iterator<Item = (usize, u8)> {
+    (bits.start / 8..bits.end.div_ceil(8)).map(move |at| {
+        let (before, after) = (bits.start.saturating_sub(at * 8), (at * 8 + 8).saturating_sub(bits.end));
+        (at, (u8::MAX >> before) & (u8::MAX << after))
+    })
+}
 
 /// `GETBIT` and `SETBIT`.
 fn bit(args: &Args<'_>, _: Context) -> Parsed {
@@ -62,6 +132,9 @@ fn fields(args: &Args<'_>, context: Context) -> Parsed {
     }
     if args.is(0, "BITFIELD_RO") && !commands.iter().all(|command| matches!(command, Command::GetBits(_))) {
         return Err("ERR BITFIELD_RO only supports the GET subcommand".into());
+    }
+    if commands.is_empty() {
+        return Ok(Statement::read(Part::Value, |key| Ok(key.string().map(|_| Reply::Array(Vec::new()))?)));
     }
     Ok(Statement::atomic(too_large.map(|at| vec![commands.swap_remove(at)]).unwrap_or(commands), array))
 }

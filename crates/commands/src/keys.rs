@@ -1,6 +1,7 @@
 //! Commands on a key as a whole, whatever its value is.
 
 use quorate_interchange::rdb;
+use quorate_types::collection::type_name;
 use quorate_wire::{Command, CommandResult, Condition, ExpiryRequest};
 
 use crate::args::{Args, SYNTAX_ERROR};
@@ -30,7 +31,7 @@ pub(crate) const COMMANDS: &[Spec<Parse>] = crate::commands! {
         "Returns how many of the keys exist; nothing is recorded.";
     "type" 2 Read READ ONE Generic "1.0.0" type_of;
         "TYPE key"
-        "Returns string, or none if the key does not exist.";
+        "Returns string, hash, set, zset or list, or none if the key does not exist.";
     "unlink" -2 Write WRITE ALL Generic "4.0.0" |_, _| Ok(Statement::Unlink);
         "UNLINK key [key ...]"
         "Deletes keys, and returns how many of them existed. Unlike with DEL, two clients can both count a key.";
@@ -41,8 +42,8 @@ fn exists(args: &Args<'_>, _: Context) -> Parsed {
 }
 
 fn type_of(_: &Args<'_>, _: Context) -> Parsed {
-    Ok(Statement::read(Part::Expiry, |key| {
-        Ok(Reply::Status(if key.value.is_some() { "string" } else { "none" }.into()))
+    Ok(Statement::read(Part::Value, |key| {
+        Ok(Reply::Status(key.value.as_deref().map_or("none", type_name).into()))
     }))
 }
 

@@ -30,8 +30,10 @@
 mod apply;
 mod args;
 mod bits;
+mod collections;
 mod echo;
 mod expiry;
+pub mod glob;
 mod host;
 mod keys;
 mod numbers;
@@ -45,6 +47,8 @@ mod table;
 
 pub use apply::is_unconditional;
 pub use args::{Args, NOT_A_NUMBER, OwnedArgs, SYNTAX_ERROR, Span, integer, unsupported, wrong_arity};
+pub use collections::REPLY_TOO_LARGE;
+pub use collections::scan::PATTERN_TOO_SLOW;
 pub use expiry::expiry_option;
 pub use host::{Aborted, Host, Interpreter};
 pub use program::{Environment, run_program};
@@ -53,4 +57,5 @@ pub use reply::Reply;
 pub use spec::{Access, Group, Keys, Spec};
 pub use state::KeyState;
 pub use statement::{Atomic, Context, Parse, Part, Read, Statement, Write, failure};
+pub use strings::{WRONG_TYPE, string_argument};
 pub use table::{COMMANDS, call, find};

@@ -69,7 +69,8 @@ pub(crate) fn sum(a: &[u8], b: &[u8]) -> Result<String, CommandError> {
     Ok(text.trim_end_matches('0').trim_end_matches('.').to_owned())
 }
 
-fn parse(text: &[u8]) -> Option<(f64, Option<i128>)> {
+/// The number as a float, and in fixed point if it fits.
+pub(crate) fn parse(text: &[u8]) -> Option<(f64, Option<i128>)> {
     let text = str::from_utf8(Some(text).filter(|text| text.len() < TEXT_BYTES_MAX)?).ok()?;
     let float = text.parse().ok().filter(|float: &f64| !float.is_nan())?;
     Some((float, fixed_point(text)))

@@ -11,6 +11,10 @@ pub enum Group {
     Generic,
     String,
     Bitmap,
+    Hash,
+    Set,
+    SortedSet,
+    List,
     Transactions,
     PubSub,
     Quorate,
@@ -25,6 +29,10 @@ impl Group {
             Group::Generic => "generic",
             Group::String => "string",
             Group::Bitmap => "bitmap",
+            Group::Hash => "hash",
+            Group::Set => "set",
+            Group::SortedSet => "sorted-set",
+            Group::List => "list",
             Group::Transactions => "transactions",
             Group::PubSub => "pubsub",
             Group::Quorate => "quorate",
@@ -59,7 +67,9 @@ impl Keys {
     pub const NONE: Keys = Keys { first: 0, last: 0, step: 0 };
     /// The first argument.
     pub const ONE: Keys = Keys { first: 1, last: 1, step: 1 };
-    /// The second argument, after a subcommand.
+    /// The first two arguments.
+    pub const TWO: Keys = Keys { first: 1, last: 2, step: 1 };
+    /// The second argument, after a subcommand or the number of keys.
     pub const SECOND: Keys = Keys { first: 2, last: 2, step: 1 };
     /// All arguments.
     pub const ALL: Keys = Keys { first: 1, last: -1, step: 1 };

@@ -4,7 +4,10 @@ use std::cell::Cell;
 
 use bytes::{Bytes, BytesMut};
 use quorate_types::Version;
+use quorate_types::collection::{Builder, Collection, Kind, has_mark};
 use quorate_wire::{CommandError, CommandResult, Condition, ExpiryRequest};
+
+use crate::strings::WRONG_TYPE;
 
 /// A key while commands run on it.
 #[derive(Clone, Debug, Default)]
@@ -23,6 +26,8 @@ pub struct KeyState {
     pub value_bytes_max: u32,
     /// Whether a collection was refused for its size, which aborts the program.
     pub is_oversized: bool,
+    /// Whether a command has just encoded the value as a collection, so that the next one need not validate it.
+    pub is_validated: bool,
     /// The seed of [`KeyState::random`].
     pub seed: u64,
     /// How many random numbers were drawn.
@@ -38,9 +43,6 @@ impl KeyState {
         bits = (bits ^ (bits >> 27)).wrapping_mul(0x94d0_49bb_1331_11eb);
         bits ^ (bits >> 31)
     }
-
-    /// Makes `value` current.
-    pub fn flush(&mut self) {}
 
     /// Whether the value or tombstone is still that of the version `given`.
     pub fn has_version(&self, given: Version) -> bool {
@@ -75,6 +77,41 @@ impl KeyState {
         self.value.as_deref().unwrap_or_default()
     }
 
+    /// The value as a string, which is empty if the key does not exist.
+    pub(crate) fn string(&self) -> Result<&[u8], &'static str> {
+        if has_mark(self.bytes()) { Err(WRONG_TYPE) } else { Ok(self.bytes()) }
+    }
+
+    /// The value as a collection of `kind`, which is empty if the key does not exist.
+    pub(crate) fn collection(&self, kind: Kind) -> Result<Collection<'_>, String> {
+        let Some(value) = &self.value else { return Ok(Collection::empty(kind)) };
+        let parsed =
+            if self.is_validated { Collection::parse_header(value) } else { Collection::parse(value) };
+        match parsed {
+            Ok(Some(collection)) if collection.kind() == kind => Ok(collection),
+            Ok(_) => Err(WRONG_TYPE.into()),
+            Err(invalid) => Err(format!("WRONGTYPE {invalid}; nothing was done. Replace or delete the key")),
+        }
+    }
+
+    /// Writes a collection and keeps the expiry, or deletes the key if the collection is empty.
+    pub(crate) fn store(&mut self, collection: Builder) -> Result<(), String> {
+        let value = collection.finish();
+        let bytes = value.as_ref().map_or(0, Bytes::len);
+        // A collection from before the limit was lowered can still shrink.
+        if bytes > self.bytes().len() && self.check_size(bytes).is_err() {
+            self.is_oversized = true;
+            return Err(format!(
+                "UNSUPPORTED the collection exceeds maximum allowed size (value_bytes_max = {}); nothing was written. \
+                 Remove elements, or spread them over several keys",
+                self.value_bytes_max
+            ));
+        }
+        self.write(value, ExpiryRequest::Keep);
+        self.is_validated = true;
+        Ok(())
+    }
+
     pub(crate) fn check_size(&self, bytes: usize) -> Result<(), CommandError> {
         let max = self.value_bytes_max;
         if bytes > max as usize { Err(CommandError::TooLarge(max)) } else { Ok(()) }
@@ -88,6 +125,8 @@ impl KeyState {
     }
 
     /// Pads the value with zeros to `bytes_min`, and edits it. Of several edits in a row only the first copies it.
+    ///
+    /// After [`CommandError::ReservedPrefix`] the value is gone, and [`KeyState::run_all`] restores it.
     pub(crate) fn edit(
         &mut self,
         bytes_min: usize,
@@ -98,6 +137,9 @@ impl KeyState {
         let mut value = BytesMut::from(self.value.take().unwrap_or_default());
         value.resize(bytes, 0);
         edit(&mut value);
+        if has_mark(&value) {
+            return Err(CommandError::ReservedPrefix);
+        }
         self.write(Some(value.freeze()), ExpiryRequest::Keep);
         Ok(())
     }
@@ -107,7 +149,7 @@ impl KeyState {
         let at_ms = self.at_ms(expiry);
         self.value = value.filter(|_| at_ms.is_none_or(|at| at > self.wall_ms));
         self.expires_at_ms = at_ms.filter(|_| self.value.is_some());
-        (self.versions, self.is_written) = (None, true);
+        (self.versions, self.is_written, self.is_validated) = (None, true, false);
         CommandResult::Done
     }
 }

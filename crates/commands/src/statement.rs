@@ -3,12 +3,14 @@
 use std::fmt;
 
 use bytes::Bytes;
+use quorate_types::collection::has_mark;
 use quorate_wire::{Command, CommandError, CommandResult, Condition, ExpiryCondition, ExpiryRequest, Writes};
 
 use crate::apply::is_unconditional;
 use crate::args::Args;
 use crate::reply::Reply;
 use crate::state::KeyState;
+use crate::strings::WRONG_TYPE;
 
 /// Parses arguments whose number the command's row allows. An error is the text of the reply.
 pub type Parse = fn(&Args<'_>, Context) -> Result<Statement, String>;
@@ -130,7 +132,9 @@ impl Statement {
             Statement::Persist => {
                 (vec![Command::ExpireIf(ExpiryRequest::Never, ExpiryCondition::Exists)], count)
             }
-            Statement::GetEach(keys) => return Reply::Array(vec![key.value.clone().into(); keys]),
+            Statement::GetEach(keys) => {
+                return Reply::Array(vec![key.value.clone().filter(|value| !has_mark(value)).into(); keys]);
+            }
             Statement::PutEach(value) => return Statement::Put(value, ExpiryRequest::Never).run(key),
             Statement::CountExisting(keys) => {
                 return Reply::count(if key.value.is_some() { keys } else { 0 });
@@ -229,11 +233,20 @@ pub(crate) fn count(results: &[CommandResult]) -> Reply {
 /// The reply to a statement, if one of its commands failed.
 pub fn failure(results: &[CommandResult]) -> Option<String> {
     results.iter().find_map(|result| match result {
-        CommandResult::Failed(CommandError::TooLarge(max)) => {
-            Some(format!("ERR string exceeds maximum allowed size (value_bytes_max = {max})"))
-        }
-        CommandResult::Failed(error @ CommandError::ResultsTooLarge) => Some(format!("NORESULT {error}")),
-        CommandResult::Failed(error) => Some(format!("ERR {error}")),
+        CommandResult::Failed(error) => Some(error_text(*error)),
         _ => None,
     })
+}
+
+/// The reply that stands for `error`.
+pub(crate) fn error_text(error: CommandError) -> String {
+    match error {
+        CommandError::TooLarge(max) => {
+            format!("UNSUPPORTED string exceeds maximum allowed size (value_bytes_max = {max})")
+        }
+        CommandError::ResultsTooLarge => format!("NORESULT {error}"),
+        CommandError::WrongType => WRONG_TYPE.to_owned(),
+        CommandError::ReservedPrefix => format!("UNSUPPORTED {error}"),
+        _ => format!("ERR {error}"),
+    }
 }

@@ -1,5 +1,7 @@
 //! Commands that read and write a value as a string of bytes.
 
+use bytes::Bytes;
+use quorate_types::collection::has_mark;
 use quorate_wire::{Command, CommandError, Condition, ExpiryRequest};
 
 use crate::args::{Args, SYNTAX_ERROR, wrong_arity};
@@ -7,7 +9,7 @@ use crate::expiry::{EXPIRIES, MILLISECONDS, SECONDS, expiry_option, ttl};
 use crate::reply::Reply;
 use crate::spec::Spec;
 use crate::state::KeyState;
-use crate::statement::{Context, Parse, Parsed, Part, Statement, count, first};
+use crate::statement::{Context, Parse, Parsed, Part, Statement, count, error_text, first};
 
 pub(crate) const COMMANDS: &[Spec<Parse>] = crate::commands! {
     "append" 3 Write READ_WRITE ONE String "2.0.0" append;
@@ -60,9 +62,18 @@ pub(crate) const COMMANDS: &[Spec<Parse>] = crate::commands! {
         "Returns a part of the value of a key: the old name of GETRANGE.";
 };
 
+/// The reply to a command on a key of another type.
+pub const WRONG_TYPE: &str = "WRONGTYPE Operation against a key holding the wrong kind of value";
+
+/// Argument `at` as a string to write, which must not look like a collection.
+#[inline]
+pub fn string_argument(args: &Args<'_>, at: usize) -> Result<Bytes, String> {
+    if has_mark(args.at(at)) { Err(error_text(CommandError::ReservedPrefix)) } else { Ok(args.bytes(at)) }
+}
+
 fn set(args: &Args<'_>, context: Context) -> Parsed {
     if args.len() == 3 {
-        return Ok(Statement::Put(args.bytes(2), ExpiryRequest::Never));
+        return Ok(Statement::Put(string_argument(args, 2)?, ExpiryRequest::Never));
     }
     set_with_options(args, context)
 }
@@ -90,7 +101,8 @@ fn set_with_options(args: &Args<'_>, context: Context) -> Parsed {
     }
     let rest = (!taken.is_empty()).then(|| args.spans_except(&taken));
     let rest = rest.as_ref().map_or(*args, |rest| args.with(rest));
-    let (value, expiry) = (args.bytes(2), expiry_option(&rest, 3, context.wall_ms)?.unwrap_or_default());
+    let (value, expiry) =
+        (string_argument(args, 2)?, expiry_option(&rest, 3, context.wall_ms)?.unwrap_or_default());
     if condition == Condition::Always && !returns_old {
         return Ok(Statement::Put(value, expiry));
     }
@@ -105,24 +117,27 @@ fn comparison(args: &Args<'_>, at: usize) -> Option<Condition> {
 }
 
 fn set_ex<const UNIT_MS: u32>(args: &Args<'_>, context: Context) -> Parsed {
-    Ok(Statement::Put(args.bytes(3), ttl(args, 2, UNIT_MS, context.wall_ms)?))
+    Ok(Statement::Put(string_argument(args, 3)?, ttl(args, 2, UNIT_MS, context.wall_ms)?))
 }
 
 fn set_nx(args: &Args<'_>, _: Context) -> Parsed {
-    Ok(Statement::atomic([set_if(args, Condition::Absent)], count))
+    Ok(Statement::atomic([set_if(args, Condition::Absent)?], count))
 }
 
 fn get_set(args: &Args<'_>, _: Context) -> Parsed {
-    Ok(Statement::atomic([Command::Get, set_if(args, Condition::Always)], first))
+    Ok(Statement::atomic([Command::Get, set_if(args, Condition::Always)?], first))
 }
 
-fn set_if(args: &Args<'_>, condition: Condition) -> Command {
-    Command::Set { value: args.bytes(2), expiry: ExpiryRequest::Never, condition }
+fn set_if(args: &Args<'_>, condition: Condition) -> Result<Command, String> {
+    Ok(Command::Set { value: string_argument(args, 2)?, expiry: ExpiryRequest::Never, condition })
 }
 
 fn mset(args: &Args<'_>, _: Context) -> Parsed {
     if args.len().is_multiple_of(2) {
         return Err(wrong_arity("mset"));
+    }
+    for at in (2..args.len()).step_by(2) {
+        string_argument(args, at)?;
     }
     Ok(Statement::PutEach(args.bytes(args.len() - 1)))
 }
@@ -145,14 +160,14 @@ fn del_ex(args: &Args<'_>, _: Context) -> Parsed {
 }
 
 fn strlen(_: &Args<'_>, _: Context) -> Parsed {
-    Ok(Statement::read(Part::Value, |key| Ok(Reply::count(key.bytes().len()))))
+    Ok(Statement::read(Part::Value, |key| Ok(Reply::count(key.string()?.len()))))
 }
 
 fn get_range(args: &Args<'_>, _: Context) -> Parsed {
     let (start, end) = (args.number(2)?, args.number(3)?);
     Ok(Statement::read(Part::Value, move |key| {
         let value = key.value.clone().unwrap_or_default();
-        Ok(Reply::Bulk(value.slice_ref(range(&value, start, end))))
+        Ok(Reply::Bulk(value.slice_ref(range(key.string()?, start, end))))
     }))
 }
 

@@ -3,14 +3,26 @@
 use std::sync::LazyLock;
 
 use crate::args::{Args, wrong_arity};
+use crate::collections::{hashes, lists, sets, sort, sorted_sets};
 use crate::reply::Reply;
 use crate::spec::Spec;
 use crate::state::KeyState;
 use crate::statement::{Context, Parse};
 use crate::{bits, echo, expiry, keys, numbers, strings};
 
-const FAMILIES: &[&[Spec<Parse>]] =
-    &[bits::COMMANDS, echo::COMMANDS, expiry::COMMANDS, keys::COMMANDS, numbers::COMMANDS, strings::COMMANDS];
+const FAMILIES: &[&[Spec<Parse>]] = &[
+    bits::COMMANDS,
+    echo::COMMANDS,
+    expiry::COMMANDS,
+    hashes::COMMANDS,
+    keys::COMMANDS,
+    lists::COMMANDS,
+    numbers::COMMANDS,
+    sets::COMMANDS,
+    sort::COMMANDS,
+    sorted_sets::COMMANDS,
+    strings::COMMANDS,
+];
 
 /// All commands of this crate, sorted by name.
 pub static COMMANDS: LazyLock<Vec<Spec<Parse>>> = LazyLock::new(|| {

@@ -15,8 +15,12 @@ use crate::unsupported::UNSUPPORTED;
 
 const TEMPLATE: &str = include_str!("docs/redis.md");
 const HEADINGS: &[(Group, &str)] = &[
-    (Group::String, "Values"),
+    (Group::String, "Strings"),
     (Group::Bitmap, "Bits"),
+    (Group::Hash, "Hashes"),
+    (Group::Set, "Sets"),
+    (Group::SortedSet, "Sorted sets"),
+    (Group::List, "Lists"),
     (Group::Generic, "Keys"),
     (Group::Transactions, "Transactions on one key"),
     (Group::PubSub, "Channels"),

@@ -161,6 +161,10 @@ pub struct Counts {
     pub splits: u64,
     /// `KEYS` commands above `keys_listed_max`.
     pub too_many_keys: u64,
+    /// Commands refused because of `collection_reply_bytes_max`.
+    pub collection_replies_too_large: u64,
+    /// Commands refused because of `match_steps_max`.
+    pub patterns_too_slow: u64,
     /// Keys that sessions forgot: `session_keys_max`.
     pub session_keys_forgotten: u64,
     /// Commands that exceeded `command_timeout`.

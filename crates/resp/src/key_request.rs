@@ -4,7 +4,8 @@
 //! `DEL` has up to three steps. Other operations on the key wait until the last one is answered.
 
 use bytes::Bytes;
-use quorate_commands::{KeyState, Part, Read, Reply};
+use quorate_commands::{KeyState, Part, Read, Reply, WRONG_TYPE};
+use quorate_types::collection::has_mark;
 use quorate_types::{CausalContext, KeyspaceId, Level, ReadOutcome, Record, Version, WriteOutcome};
 use quorate_wire::{
     Command, CommandResult, CopyView, Executed, ExpiryRequest, Explanation, Output, Program, RequestBody,
@@ -13,6 +14,7 @@ use quorate_wire::{
 
 use crate::change::{Change, undecided};
 use crate::deletion::Deletion;
+use crate::effects::Counts;
 use crate::encode::Writer;
 use crate::order::Mode;
 use crate::outcome;
@@ -301,7 +303,9 @@ impl KeyRequest {
                         key: self.key.clone(),
                     });
                 }
-                (Operation::GetEx { expiry, found: found @ None }, ReadOutcome::Found { record }) => {
+                (Operation::GetEx { expiry, found: found @ None }, ReadOutcome::Found { record })
+                    if !record.value.as_deref().is_some_and(has_mark) =>
+                {
                     *found = Some(Box::new(record.clone()));
                     return Some(self.options.expire(self.key.clone(), *expiry));
                 }
@@ -399,20 +403,40 @@ impl KeyRequest {
     }
 
     /// Writes the reply at time `wall_ms`. `seed` is for commands that choose at random.
-    pub(crate) fn reply(&self, about: &ServerInfo, wall_ms: u64, seed: u64, w: &mut Writer<'_>) {
+    pub(crate) fn reply(
+        &self,
+        about: &ServerInfo,
+        wall_ms: u64,
+        seed: u64,
+        counts: &mut Counts,
+        w: &mut Writer<'_>,
+    ) {
         if let Some(error) = self.error() {
             return w.error(&error);
         }
         let (record, value) = (self.record(), self.value());
         match &self.operation {
+            Operation::Get | Operation::GetEx { .. } | Operation::GetMeta
+                if value.is_some_and(|value| has_mark(value)) =>
+            {
+                counts.errors += 1;
+                w.error(WRONG_TYPE);
+            }
             Operation::Get | Operation::GetEx { .. } => w.bulk_or_null(value.map(|value| &value[..])),
-            Operation::Read(read) => w.reply(&read.reply(&KeyState {
-                value: record.map(|_| value.cloned().unwrap_or_default()),
-                expires_at_ms: record.and_then(|record| record.expiry.at_ms),
-                wall_ms,
-                seed,
-                ..KeyState::default()
-            })),
+            Operation::Read(read) => {
+                let reply = read.reply(&KeyState {
+                    value: record.map(|_| value.cloned().unwrap_or_default()),
+                    expires_at_ms: record.and_then(|record| record.expiry.at_ms),
+                    wall_ms,
+                    seed,
+                    ..KeyState::default()
+                });
+                if let Reply::Error(error) = &reply {
+                    counts.errors += 1;
+                    counts.add_limit_of(error);
+                }
+                w.reply(&reply);
+            }
             Operation::Exists | Operation::Del(_) => w.integer(self.count()),
             Operation::Change(change) => change.reply(self.results(), w),
             Operation::Program | Operation::Transaction => {

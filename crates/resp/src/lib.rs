@@ -58,7 +58,6 @@ mod docs;
 mod effects;
 mod encode;
 mod flow_control;
-mod glob;
 mod handlers;
 mod info;
 mod input;

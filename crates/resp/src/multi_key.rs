@@ -7,6 +7,7 @@
 
 use bytes::Bytes;
 use quorate_commands::OwnedArgs;
+use quorate_types::collection::has_mark;
 use quorate_types::{Token, key_to_text};
 use quorate_wire::{ExpiryRequest, Publication, RequestBody};
 
@@ -267,7 +268,7 @@ impl MultiKey {
             ForEach::Get => {
                 w.array(self.results.values.len());
                 for value in &self.results.values {
-                    w.bulk_or_null(value.as_deref());
+                    w.bulk_or_null(value.as_deref().filter(|value| !has_mark(value)));
                 }
             }
             ForEach::Exists | ForEach::Del(_) => w.integer(self.results.count),

@@ -11,14 +11,16 @@
 use std::time::Duration;
 
 use bytes::Bytes;
-use quorate_types::{KeyspaceId, Level, Mono, PageStart, PartitionId, Token};
+use quorate_commands::glob;
+use quorate_types::collection::type_name;
+use quorate_types::{KeyspaceId, Level, Mono, PageStart, PartitionId, Record, Token};
 use quorate_wire::{PageOutcome, RequestBody, ResponseBody};
 
 use crate::cursor::Cursor;
 use crate::effects::Counts;
 use crate::encode::Writer;
+use crate::outcome;
 use crate::sections::RingSections;
-use crate::{glob, outcome};
 
 /// Time after which a call ends.
 const TIME_MAX: Duration = Duration::from_millis(500);
@@ -64,8 +66,8 @@ pub(crate) struct ScanOptions {
     pub(crate) pattern: Option<Bytes>,
     /// The number of keys after which a call ends.
     pub(crate) count: usize,
-    /// Whether `TYPE` is absent or `string`.
-    pub(crate) strings: bool,
+    /// The argument of `TYPE`, in lower case.
+    pub(crate) type_name: Option<String>,
     pub(crate) reply: ScanReply,
 }
 
@@ -83,7 +85,7 @@ pub(crate) enum ScanReply {
 impl ScanOptions {
     /// All keys of a small store.
     pub(crate) fn all(reply: ScanReply) -> ScanOptions {
-        ScanOptions { cursor: None, pattern: None, count: KEYS_LISTED_MAX + 1, strings: true, reply }
+        ScanOptions { cursor: None, pattern: None, count: KEYS_LISTED_MAX + 1, type_name: None, reply }
     }
 }
 
@@ -183,13 +185,12 @@ impl Scan {
                 self.end = Some(Err(error));
                 return;
             };
-            let keys: Vec<Bytes> = entries.into_iter().map(|(key, _)| key).collect();
             if let Some(next) = next {
-                self.cut(keys, next);
+                self.cut(entries, next);
                 return self.stop_in_time(now);
             }
-            for key in keys {
-                self.add(&key);
+            for (key, record) in entries {
+                self.add(&key, &record);
             }
             if !self.next_partition() {
                 self.end = Some(Ok(0));
@@ -228,18 +229,18 @@ impl Scan {
 
     /// Processes a page that ends within its partition, at the key `last`. The keys of the last place are read again, as the place
     /// may have more. If the page has only one place, the scan continues after `last`.
-    fn cut(&mut self, keys: Vec<Bytes>, last: Bytes) {
+    fn cut(&mut self, entries: Vec<(Bytes, Record)>, last: Bytes) {
         let end = self.place(&last);
         if end <= self.at.from {
-            for key in keys {
-                self.add(&key);
+            for (key, record) in entries {
+                self.add(&key, &record);
             }
             self.after = Some(last);
             return;
         }
-        for key in keys {
+        for (key, record) in entries {
             if self.place(&key) < end {
-                self.add(&key);
+                self.add(&key, &record);
             }
         }
         (self.at.from, self.after) = (end, None);
@@ -255,10 +256,12 @@ impl Scan {
         self.at.place(Token::of(key, self.hash_seed))
     }
 
-    fn add(&mut self, key: &[u8]) {
+    fn add(&mut self, key: &[u8], record: &Record) {
         self.seen += 1;
         let pattern = self.wanted.pattern.as_ref();
-        if self.wanted.strings && pattern.is_none_or(|pattern| glob::matches(pattern, key)) {
+        let value = record.value.as_deref().unwrap_or_default();
+        let has_type = self.wanted.type_name.as_ref().is_none_or(|wanted| wanted == type_name(value));
+        if has_type && pattern.is_none_or(|pattern| glob::matches(pattern, key)) {
             self.found_bytes += key.len();
             // A copy, as the key may share its buffer with the values of its page.
             self.found.push(Bytes::copy_from_slice(key));

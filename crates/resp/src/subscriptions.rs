@@ -10,9 +10,9 @@
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
 
 use bytes::Bytes;
+use quorate_commands::glob;
 use quorate_wire::{BroadcastReply, ChannelKind, ChannelRequest};
 
-use crate::glob;
 use crate::push::Push;
 
 /// `subscriptions_max`: the subscriptions of a node to plain channels, and those to sharded channels.

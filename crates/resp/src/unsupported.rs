@@ -7,8 +7,12 @@ pub(crate) enum RefusalReason {
     SeveralKeys,
     /// Scripts.
     Script,
-    /// For types other than strings.
+    /// For streams, geospatial indexes and HyperLogLogs.
     OtherType,
+    /// Waits for an element.
+    Blocking,
+    /// The commands on hashes that Redis added after 7.2.
+    FieldExpiry,
     /// For all keys at once.
     AllKeys,
     /// Persistence, replication and administration of Redis.
@@ -33,8 +37,12 @@ impl RefusalReason {
                 "scripts can't run atomically, as each key has its own replicas. Use DELEX key IFEQ token to release a \
                  lock, SET key token IFEQ token PX ms to extend it, and MULTI for several commands on one key"
             }
-            RefusalReason::OtherType => {
-                "all values are strings. Store a serialised value, or use one key per element"
+            RefusalReason::OtherType => "the only types are strings, hashes, sets, sorted sets and lists",
+            RefusalReason::Blocking => {
+                "no command waits for an element. Poll with LPOP or ZPOPMIN, or use a message broker"
+            }
+            RefusalReason::FieldExpiry => {
+                "hashes have the commands of Redis 7.2, in which fields do not expire. Use EXPIRE on the key, or one key per field"
             }
             RefusalReason::AllKeys => {
                 "keys are distributed over all nodes. Use SCAN to iterate over them, and UNLINK to delete them"
@@ -55,23 +63,23 @@ impl RefusalReason {
 }
 
 /// The names of each reason, sorted.
-pub(crate) const UNSUPPORTED: [(RefusalReason, &str); 8] = [
-    (RefusalReason::SeveralKeys, "bitop copy msetex msetnx rename renamenx"),
+pub(crate) const UNSUPPORTED: [(RefusalReason, &str); 10] = [
+    (
+        RefusalReason::SeveralKeys,
+        "bitop copy msetex msetnx rename renamenx sdiffstore sintercard sinterstore smove sunionstore zdiff \
+         zdiffstore zinter zintercard zinterstore zrangestore zunion zunionstore",
+    ),
     (RefusalReason::Script, "eval eval_ro evalsha evalsha_ro fcall fcall_ro function script"),
     (
         RefusalReason::OtherType,
-        "blmove blmpop blpop brpop brpoplpush bzmpop bzpopmax bzpopmin geoadd geodist geohash geopos \
-         georadius georadius_ro georadiusbymember georadiusbymember_ro geosearch geosearchstore hdel \
-         hexists hexpire hexpireat hexpiretime hget hgetall hgetdel hgetex hincrby hincrbyfloat hkeys \
-         hlen hmget hmset hpersist hpexpire hpexpireat hpexpiretime hpttl hrandmember hscan hset hsetex \
-         hsetnx hstrlen httl hvals lindex linsert llen lmove lmpop lpop lpos lpush lpushx lrange lrem \
-         lset ltrim pfadd pfcount pfdebug pfmerge pfselftest rpop rpoplpush rpush rpushx sadd scard sdiff \
-         sdiffstore sinter sintercard sinterstore sismember smembers smismember smove sort sort_ro spop \
-         srandmember srem sscan sunion sunionstore xack xadd xautoclaim xclaim xdel xgroup xinfo xlen \
-         xpending xrange xread xreadgroup xrevrange xsetid xtrim zadd zcard zcount zdiff zdiffstore \
-         zincrby zinter zintercard zinterstore zlexcount zmpop zmscore zpopmax zpopmin zrandmember zrange \
-         zrangebylex zrangebyscore zrangestore zrank zrem zremrangebylex zremrangebyrank zremrangebyscore \
-         zrevrange zrevrangebylex zrevrangebyscore zrevrank zscan zscore zunion zunionstore",
+        "geoadd geodist geohash geopos georadius georadius_ro georadiusbymember georadiusbymember_ro geosearch \
+         geosearchstore pfadd pfcount pfdebug pfmerge pfselftest xack xadd xautoclaim xclaim xdel xgroup xinfo \
+         xlen xpending xrange xread xreadgroup xrevrange xsetid xtrim",
+    ),
+    (RefusalReason::Blocking, "blmove blmpop blpop brpop brpoplpush bzmpop bzpopmax bzpopmin"),
+    (
+        RefusalReason::FieldExpiry,
+        "hexpire hexpireat hexpiretime hgetdel hgetex hpersist hpexpire hpexpireat hpexpiretime hpttl hsetex httl",
     ),
     (RefusalReason::AllKeys, "move randomkey swapdb"),
     (
@@ -81,7 +89,7 @@ pub(crate) const UNSUPPORTED: [(RefusalReason, &str); 8] = [
     ),
     (RefusalReason::NotKept, "lolwut object"),
     (RefusalReason::SlowLog, "latency slowlog"),
-    (RefusalReason::PartOfValue, "bitcount bitpos digest lcs"),
+    (RefusalReason::PartOfValue, "digest lcs"),
 ];
 
 /// Subcommands of `ACL` that change users or belong to that.

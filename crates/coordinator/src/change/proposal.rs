@@ -236,7 +236,6 @@ impl Draft {
             }
             waiter.attempts.push(Attempt { ballot, changed: changed.clone(), output: waiter.output.clone() });
         }
-        self.state.flush();
         let (value, at_ms) = match before {
             Some(unchanged) if !self.writes() => (unchanged.value, unchanged.expiry.at_ms),
             _ => (self.state.value, self.state.expires_at_ms),

@@ -7,8 +7,9 @@ use quorate_wire::{
     Command, Condition, ExpiryRequest, PROTOCOL_PROGRAMS, Request, RequestBody, ResponseBody, Writes,
 };
 
+use super::writes::check_new_value;
 use super::{PendingWrite, Requests};
-use crate::checks::{check_value, overloaded};
+use crate::checks::overloaded;
 use crate::context::Context;
 use crate::replica::LocalReplica;
 use crate::replica::voting::RECOVER_AFTER;
@@ -33,7 +34,7 @@ impl Requests {
         }
         for command in &commands {
             if let Command::Set { value, .. } = command {
-                check_value(cx.config, value.len())?;
+                check_new_value(cx, keyspace, value)?;
             }
         }
         if !self.deduplicate(cx, origin, id) {

@@ -1,9 +1,10 @@
 //! Puts, deletes and changes of an expiry: checks them, and passes them to the coordinator with their version.
 
-use bytes::Bytes;
 use quorate_coordinator::{Attempt, Origin, RecordPart, UnstampedWrite};
-use quorate_types::{BucketId, Level, Mono, Refusal, Version, crash_point, mutant, rarely};
-use quorate_wire::{ExpiryRequest, PROTOCOL_ORDER, Request, RequestBody};
+use quorate_types::{
+    BucketId, KeyspaceId, Level, Mono, Refusal, Version, collection, crash_point, mutant, rarely,
+};
+use quorate_wire::{ExpiryRequest, PROTOCOL_ORDER, PROTOCOL_PROGRAMS, Request, RequestBody};
 
 use super::causal::check_context;
 use super::stamping::{ParkedWrite, check_retry, stored_future_version};
@@ -51,7 +52,7 @@ impl Requests {
             _ => unreachable!("called for writes only"),
         };
         let token = cx.topology.checked_key(&key)?;
-        check_value(cx.config, value.as_ref().map_or(0, Bytes::len))?;
+        check_new_value(cx, keyspace, value.as_deref().unwrap_or_default())?;
         if !self.deduplicate(cx, origin, version) {
             return Ok(());
         }
@@ -156,4 +157,19 @@ impl Requests {
             }
         })
     }
+}
+
+/// Checks a value that a client writes. With the mark of a collection, as in an import, it must be a valid one.
+pub(super) fn check_new_value(cx: &Context, keyspace: KeyspaceId, value: &[u8]) -> Result<(), Refusal> {
+    check_value(cx.config, value.len())?;
+    if !collection::has_mark(value) {
+        return Ok(());
+    }
+    if let Err(invalid) = collection::check(value) {
+        return Err(Refusal::Unsupported { what: format!("{invalid}, and {}", collection::MARK_REFUSAL) });
+    }
+    if cx.topology.has_siblings(keyspace) {
+        return Err(Refusal::Unsupported { what: "collections in a keyspace with siblings".to_owned() });
+    }
+    cx.peers.check_members_speak(PROTOCOL_PROGRAMS, cx.topology, "collections")
 }

@@ -1,13 +1,13 @@
-//! Commands that describe the server: `COMMAND`, `CONFIG GET`, `INFO` and `TIME`.
+//! Commands that describe the server: `COMMAND`, `CONFIG`, `INFO` and `TIME`.
 
 use quorate_auth::Rights;
-use quorate_commands::{Access, Args, Keys, SYNTAX_ERROR};
+use quorate_commands::{Access, Args, Keys, SYNTAX_ERROR, glob, unsupported};
 
 use crate::call::{Call, Command, Handled};
 use crate::encode::Writer;
-use crate::glob;
 use crate::info::Sections;
 use crate::pending::{StatusReply, Work};
+use crate::unsupported::is_among;
 
 pub(super) fn count(call: &mut Call<'_>, _: &Args<'_>) -> Handled {
     let count = call.commands.len();
@@ -90,6 +90,25 @@ pub(super) fn time(call: &mut Call<'_>, _: &Args<'_>) -> Handled {
 }
 
 /// The settings that clients and load generators read.
+/// Accepts the settings that only tune how Redis encodes collections in memory.
+pub(super) fn config_set(call: &mut Call<'_>, args: &Args<'_>) -> Handled {
+    const ENCODING_LIMITS: &str = "hash-max-listpack-entries hash-max-listpack-value hash-max-ziplist-entries \
+        hash-max-ziplist-value list-compress-depth list-max-listpack-size list-max-ziplist-size set-max-intset-entries \
+        set-max-listpack-entries set-max-listpack-value zset-max-listpack-entries zset-max-listpack-value \
+        zset-max-ziplist-entries zset-max-ziplist-value";
+    if !args.len().is_multiple_of(2) {
+        return Err(SYNTAX_ERROR.into());
+    }
+    let Some(other) = (2..args.len()).step_by(2).find(|at| !is_among(ENCODING_LIMITS, args.at(*at))) else {
+        return call.ok();
+    };
+    call.effects.counts.refused += 1;
+    Err(unsupported(
+        &format!("CONFIG SET {:.64}", args.text(other)),
+        "a node takes its settings from its config file",
+    ))
+}
+
 pub(super) fn config_get(call: &mut Call<'_>, args: &Args<'_>) -> Handled {
     let (limits, about) = (&call.context.settings.limits, &call.context.settings.about);
     let settings = [

@@ -31,7 +31,7 @@ pub(super) fn scan(call: &mut Call<'_>, args: &Args<'_>) -> Handled {
             let count @ 1.. = args.number(at + 1)? else { return Err(SYNTAX_ERROR.into()) };
             wanted.count = count.min(SCAN_COUNT_MAX) as usize;
         } else if args.is(at, "TYPE") {
-            wanted.strings = args.is(at + 1, "string");
+            wanted.type_name = Some(args.text(at + 1).to_lowercase());
         } else {
             return Err(SYNTAX_ERROR.into());
         }

@@ -4,7 +4,7 @@ use std::fmt::Display;
 use std::str::FromStr;
 
 use bytes::Bytes;
-use quorate_commands::{Access, Args, SYNTAX_ERROR, expiry_option};
+use quorate_commands::{Access, Args, SYNTAX_ERROR, expiry_option, string_argument};
 use quorate_types::{CausalContext, Level, Version};
 use quorate_wire::{ExpiryRequest, RequestBody};
 
@@ -82,7 +82,7 @@ pub(super) fn put(call: &mut Call<'_>, args: &Args<'_>) -> Handled {
     if given.version.is_some() && matches!(given.expiry, Some(ExpiryRequest::TtlMs(_))) {
         return Err(RELATIVE_EXPIRY.into());
     }
-    write(call, args.bytes(1), Some(args.bytes(2)), given)
+    write(call, args.bytes(1), Some(string_argument(args, 2)?), given)
 }
 
 pub(super) fn del(call: &mut Call<'_>, args: &Args<'_>) -> Handled {

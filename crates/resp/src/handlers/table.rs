@@ -247,6 +247,9 @@ const CONFIG: &[Command] = commands! {
     "help" 2 None LOGIN NONE Server "5.0.0" Handler(introspection::help);
         "CONFIG HELP"
         "Lists the subcommands.";
+    "set" -4 None LOGIN NONE Server "2.0.0" Handler(introspection::config_set);
+        "CONFIG SET name value [name value ...]"
+        "Accepts the limits of Redis' encodings, such as hash-max-listpack-entries, without effect. Other settings are refused.";
 };
 
 const MEMORY: &[Command] = commands! {

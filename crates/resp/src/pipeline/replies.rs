@@ -1,6 +1,7 @@
 //! Writes the replies of finished commands, in order.
 
 use bytes::BytesMut;
+use quorate_commands::{PATTERN_TOO_SLOW, REPLY_TOO_LARGE};
 use quorate_types::Now;
 use quorate_wire::{Broadcast, ChannelKind, ChannelRequest, NodeStatus, Publication, ResponseBody};
 
@@ -41,7 +42,7 @@ impl Pipeline {
                 effects.broadcasts.push(Broadcast::Channels(settings.about.channels_keyspace(), publish));
             }
             if !entry.muted {
-                replies.write(entry, output);
+                replies.write(entry, &mut effects.counts, output);
             }
             flow.release_bytes(entry.work.buffered_bytes());
             pending.pop();
@@ -57,14 +58,14 @@ struct Replies<'a> {
 }
 
 impl Replies<'_> {
-    fn write(&mut self, entry: &PendingCommand, output: &mut BytesMut) {
+    fn write(&mut self, entry: &PendingCommand, counts: &mut Counts, output: &mut BytesMut) {
         let w = &mut Writer::new(output, entry.proto);
         match &entry.work {
             Work::Ready(reply) | Work::Driver(_, Some(reply)) => output.extend_from_slice(reply),
             Work::One(request) => {
                 self.last.replies += 1;
                 let seed = self.now.mono.0 ^ self.last.replies.rotate_left(32);
-                request.reply(&self.settings.about, self.now.wall_ms, seed, w);
+                request.reply(&self.settings.about, self.now.wall_ms, seed, counts, w);
             }
             Work::MultiKey(command) => command.reply(self.settings.limits.output_bytes_max, w),
             Work::Scan(scan) => scan.reply(w),
@@ -138,7 +139,16 @@ impl Counts {
         }
     }
 
+    /// Counts the limit that a command on a collection has hit, if `error` is about one.
+    pub(crate) fn add_limit_of(&mut self, error: &str) {
+        self.collection_replies_too_large += u64::from(error.starts_with(REPLY_TOO_LARGE));
+        self.patterns_too_slow += u64::from(error.starts_with(PATTERN_TOO_SLOW));
+    }
+
     fn of(&mut self, request: &KeyRequest) {
+        if let Some(executed) = request.executed() {
+            executed.errors().for_each(|error| self.add_limit_of(error));
+        }
         match request.hit() {
             Some(true) => self.hits += 1,
             Some(false) => self.misses += 1,

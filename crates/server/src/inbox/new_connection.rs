@@ -25,6 +25,7 @@ pub(crate) enum Remote {
 pub(crate) struct NativeClient {
     pub(crate) caller: Arc<Caller>,
     pub(crate) user: Principal,
+    pub(crate) protocol: u16,
 }
 
 pub(crate) enum Socket {

@@ -193,7 +193,7 @@ impl NativeListener {
         let id = self.state.new_connection(shard);
         let welcome = self.check(&hello, SessionId(id.0)).map_err(Refused)?;
         let own_lineage = self.check_lineage(&hello, lineage.as_ref()).map_err(Refused)?;
-        let client = |caller| NativeClient { caller: Arc::new(caller), user };
+        let client = |caller| NativeClient { caller: Arc::new(caller), user, protocol: welcome.protocol };
         let accepted = match hello.role {
             Role::Storage {} => {
                 let full = HandshakeRefusal::TooManyConnections { connections_max: STORAGE_JOBS_MAX as u32 };

@@ -110,7 +110,7 @@ impl Session<'_> {
     }
 
     fn execute(&mut self, request: StorageRequest) -> StorageReply {
-        let NativeClient { caller, user } = &self.client;
+        let NativeClient { caller, user, .. } = &self.client;
         if let Err(denied) = self.state.authorize(caller, user, &Action::of_storage(&request)) {
             return StorageReply::Failed(StorageFailureKind::Denied.because(denied.to_string()));
         }

@@ -34,6 +34,8 @@ const FIXED: &[&str] = &[
     "change_result_bytes_max",
     "transaction_size_max",
     "keys_listed_max",
+    "collection_reply_bytes_max",
+    "match_steps_max",
     "session_keys_max",
     "siblings_max",
     "siblings_warn",

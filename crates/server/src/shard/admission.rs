@@ -74,7 +74,7 @@ impl Admission {
 
 /// Checks that the user of `client` may send `body`, and writes that to the audit log.
 pub(crate) fn authorize(state: &NodeState, client: &NativeClient, body: &RequestBody) -> Result<(), Refusal> {
-    let (NativeClient { caller, user }, action) = (client, Action::of_request(body));
+    let (NativeClient { caller, user, .. }, action) = (client, Action::of_request(body));
     if let Subject::Change(Change::Add(nodes)) = action.subject
         && let ([NodeSettings { name, addr, .. }], Some(tls), true) =
             (&nodes[..], &caller.tls, user.is_node())

@@ -13,7 +13,10 @@ use std::time::Duration;
 use quorate_node::LinkId;
 use quorate_transport::{FrameSink, SendError};
 use quorate_types::{NodeId, Refusal};
-use quorate_wire::{Encode, FrameWriter, PeerMessage, Response, ResponseBody, WireError};
+use quorate_wire::{
+    CommandError, CommandResult, Encode, FrameWriter, PROTOCOL_PROGRAMS, PeerMessage, Response, ResponseBody,
+    WireError,
+};
 use tokio::task::AbortHandle;
 use tracing::{error, warn};
 
@@ -187,11 +190,20 @@ impl ConnectionTable {
     }
 
     /// Adds `response` to the connection's next frame; drops it if the connection is closed.
-    pub(crate) fn respond(&mut self, id: ConnectionId, response: &Response) {
+    pub(crate) fn respond(&mut self, id: ConnectionId, mut response: Response) {
         let Some(open) = self.open.get_mut(&id.0) else { return };
         open.finish_request();
+        if let (ResponseBody::Changed(changed), ConnectionKind::Client(_, client)) =
+            (&mut response.body, &open.kind)
+            && client.protocol < PROTOCOL_PROGRAMS
+            && let [CommandResult::Failed(CommandError::WrongType | CommandError::ReservedPrefix), ..] =
+                changed.results[..]
+        {
+            // An older client cannot decode these errors. This one also tells it that the value does not suit the command.
+            changed.results.fill(CommandResult::Failed(CommandError::NotAnInteger));
+        }
         if let Err(WireError::MessageTooLarge { .. }) =
-            open.push(id.0, response, &mut self.dirty, &self.counters)
+            open.push(id.0, &response, &mut self.dirty, &self.counters)
         {
             // Impossible with the limits of pages and values. If it happens all the same, the client must not wait for ever.
             let refusal = Refusal::Overloaded { limit: "frame_bytes_max".to_owned() };

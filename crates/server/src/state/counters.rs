@@ -48,6 +48,10 @@ quorate_types::counters! {
     resp_transaction_size_max_hit,
     /// `KEYS` commands refused: `keys_listed_max`.
     resp_keys_listed_max_hit,
+    /// Commands on collections refused: `collection_reply_bytes_max`.
+    resp_collection_reply_bytes_max_hit,
+    /// Scans of collections refused: `match_steps_max`.
+    resp_match_steps_max_hit,
     /// Keys that sessions of Redis clients forgot: `session_keys_max`.
     resp_session_keys_max_hit,
     /// Changes refused: `change_commands_max`.

@@ -11,6 +11,8 @@ pub(crate) const LIMITS: &[(&str, &str)] = &[
     ("change_result_bytes_max", "change_result_bytes_max_hit"),
     ("transaction_size_max", "resp_transaction_size_max_hit"),
     ("keys_listed_max", "resp_keys_listed_max_hit"),
+    ("collection_reply_bytes_max", "resp_collection_reply_bytes_max_hit"),
+    ("match_steps_max", "resp_match_steps_max_hit"),
     ("session_keys_max", "resp_session_keys_max_hit"),
     ("siblings_max", "limit_siblings"),
     ("siblings_warn", "siblings_warned"),

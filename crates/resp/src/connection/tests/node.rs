@@ -327,7 +327,6 @@ impl TestClient {
             ..KeyState::default()
         };
         let output = run_program(program, key.as_deref(), &mut state, &mut Environment::default());
-        state.flush();
         if let Some(key) = key.filter(|_| state.is_written) {
             let version = self.stamp();
             let expiry = Expiry { version, at_ms: state.expires_at_ms };

@@ -8,11 +8,17 @@ use super::node::TestClient;
 use crate::Effects;
 use crate::handlers::table::COMMANDS;
 
-const READ: &str = "bitfield_ro dbsize dump exists expiretime get getbit getrange keys kv.explain kv.get memory|usage mget \
-    pexpiretime pttl scan strlen substr touch ttl type \
-    psubscribe pubsub|channels pubsub|numpat pubsub|numsub pubsub|shardchannels pubsub|shardnumsub ssubscribe subscribe";
+const READ: &str = "bitcount bitfield_ro bitpos dbsize dump exists expiretime get getbit getrange hexists hget hgetall hkeys \
+    hlen hmget hrandfield hscan hstrlen hvals keys kv.explain kv.get lindex llen lpos lrange memory|usage \
+    mget pexpiretime psubscribe pttl pubsub|channels pubsub|numpat pubsub|numsub pubsub|shardchannels \
+    pubsub|shardnumsub scan scard sdiff sinter sismember smembers smismember sort sort_ro srandmember sscan \
+    ssubscribe strlen subscribe substr sunion touch ttl type zcard zcount zlexcount zmscore zrandmember \
+    zrange zrangebylex zrangebyscore zrank zrevrange zrevrangebylex zrevrangebyscore zrevrank zscan zscore";
 const WRITE: &str = "del expire expireat flushall flushdb kv.del kv.put mset persist pexpire pexpireat psetex set setex unlink publish spublish";
-const BOTH: &str = "append bitfield decr decrby delex getdel getex getset incr incrby incrbyfloat restore restore-asking setbit setnx setrange";
+const BOTH: &str = "append bitfield decr decrby delex getdel getex getset hdel hincrby hincrbyfloat hmset hset hsetnx incr \
+    incrby incrbyfloat linsert lmove lmpop lpop lpush lpushx lrem lset ltrim restore restore-asking rpop \
+    rpoplpush rpush rpushx sadd setbit setnx setrange spop srem zadd zincrby zmpop zpopmax zpopmin zrem \
+    zremrangebylex zremrangebyrank zremrangebyscore";
 const OBSERVE: &str = "client|list";
 const OPERATE: &str = "acl|getuser acl|list acl|users client|kill";
 

@@ -149,7 +149,7 @@ impl ShardLoop {
         } else if connection.is_redis() {
             self.redis.on_response(connection, response);
         } else {
-            self.connections.respond(connection, &response);
+            self.connections.respond(connection, response);
         }
     }
 

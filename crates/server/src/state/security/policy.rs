@@ -89,7 +89,11 @@ impl Policy {
         {
             return None;
         }
-        Some(NativeClient { caller: Arc::clone(&client.caller), user: self.users.renew(&client.user)? })
+        Some(NativeClient {
+            caller: Arc::clone(&client.caller),
+            user: self.users.renew(&client.user)?,
+            ..*client
+        })
     }
 
     /// The TLS of dials.

@@ -32,7 +32,7 @@ fn locks_counters_and_key_counts_are_the_same_through_every_node() {
 fn a_change_above_a_limit_writes_nothing_and_is_counted() {
     let cluster = Cluster::start(1, ONE);
     let mut client = Client::new(cluster.resp_addr("n1"));
-    let too_large = "-ERR string exceeds maximum allowed size (value_bytes_max = 1048576)\r\n";
+    let too_large = "-UNSUPPORTED string exceeds maximum allowed size (value_bytes_max = 1048576)\r\n";
     for command in [
         "SETRANGE k 9223372036854775807 x",
         "SETBIT k 4294967295 1",

@@ -4,41 +4,48 @@
 //! (Redis's own matcher takes exponential time for many stars: CVE-2022-36021.)
 
 /// Whether `text` matches `pattern`.
-pub(crate) fn matches(pattern: &[u8], text: &[u8]) -> bool {
+pub fn matches(pattern: &[u8], text: &[u8]) -> bool {
+    let mut unlimited = usize::MAX;
+    matches_within(pattern, text, &mut unlimited) == Some(true)
+}
+
+/// Like [`matches()`], but each byte of the pattern that is read uses up one of `steps`. Returns `None` if they run out.
+pub fn matches_within(pattern: &[u8], text: &[u8], steps: &mut usize) -> Option<bool> {
     let (mut p, mut t) = (0, 0);
     let mut star: Option<(usize, usize)> = None;
-    while t < text.len() {
+    loop {
+        *steps = steps.checked_sub(1)?;
         if pattern.get(p) == Some(&b'*') {
             p += 1;
             star = Some((p, t));
             continue;
         }
-        match one(&pattern[p..], text[t]) {
-            Some(used) => (p, t) = (p + used, t + 1),
-            None => match star {
-                Some((after, from)) => {
-                    (p, t) = (after, from + 1);
-                    star = Some((after, from + 1));
-                }
-                None => return false,
-            },
+        let Some(&byte) = text.get(t) else { return Some(p == pattern.len()) };
+        let (length, is_match) = one(&pattern[p..], byte);
+        *steps = steps.checked_sub(length.saturating_sub(1))?;
+        if is_match {
+            (p, t) = (p + length, t + 1);
+        } else if let Some((after, from)) = star {
+            (p, t) = (after, from + 1);
+            star = Some((p, t));
+        } else {
+            return Some(false);
         }
     }
-    pattern[p..].iter().all(|byte| *byte == b'*')
 }
 
-/// The length of the first element of `pattern`, if it matches `byte`.
-fn one(pattern: &[u8], byte: u8) -> Option<usize> {
+/// The length of the first element of `pattern`, and whether it matches `byte`.
+fn one(pattern: &[u8], byte: u8) -> (usize, bool) {
     match pattern {
-        [] => None,
-        [b'?', ..] => Some(1),
+        [] => (0, false),
+        [b'?', ..] => (1, true),
         [b'[', ..] => class(pattern, byte),
-        [b'\\', escaped, ..] => (*escaped == byte).then_some(2),
-        [literal, ..] => (*literal == byte).then_some(1),
+        [b'\\', escaped, ..] => (2, *escaped == byte),
+        [literal, ..] => (1, *literal == byte),
     }
 }
 
-fn class(pattern: &[u8], byte: u8) -> Option<usize> {
+fn class(pattern: &[u8], byte: u8) -> (usize, bool) {
     let negated = pattern.get(1) == Some(&b'^');
     let (mut at, mut found) = (1 + usize::from(negated), false);
     loop {
@@ -63,7 +70,7 @@ fn class(pattern: &[u8], byte: u8) -> Option<usize> {
             }
         }
     }
-    (found != negated).then_some(at)
+    (at, found != negated)
 }
 
 #[cfg(test)]

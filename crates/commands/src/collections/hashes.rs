@@ -1,0 +1,150 @@
+//! Commands on hashes.
+
+use std::collections::BTreeMap;
+
+use quorate_types::collection::Kind::Hash;
+use quorate_types::collection::{Builder, Element};
+use quorate_wire::CommandError;
+
+use super::{
+    Outcome, find, length, member, presence, random, read, removal, remove_members, reply_for_each, scan,
+    value, with_value, write,
+};
+use crate::args::{Args, integer, wrong_arity};
+use crate::numbers;
+use crate::reply::Reply;
+use crate::spec::Spec;
+use crate::state::KeyState;
+use crate::statement::{Parse, error_text};
+
+pub(crate) const COMMANDS: &[Spec<Parse>] = crate::commands! {
+    "hdel" -3 Write READ_WRITE ONE Hash "2.0.0" |args, _| removal(args, |args, key| remove_members(args, key, Hash));
+        "HDEL key field [field ...]"
+        "Removes fields, and returns how many of them existed.";
+    "hexists" 3 Read READ ONE Hash "2.0.0" |args, _| read(args, |args, key| field(args, key).map(presence));
+        "HEXISTS key field"
+        "Returns 1 if the field exists.";
+    "hget" 3 Read READ ONE Hash "2.0.0" |args, _| read(args, |args, key| field(args, key).map(value_or_null));
+        "HGET key field"
+        "Returns the value of a field.";
+    "hgetall" 2 Read READ ONE Hash "2.0.0" |args, _| read(args, |_, key| all(key, with_value).map(Reply::Map));
+        "HGETALL key"
+        "Returns all fields with their values, in the order in which they were added.";
+    "hincrby" 4 Write READ_WRITE ONE Hash "2.0.0" |args, _| write(args, increment);
+        "HINCRBY key field increment"
+        "Adds to the integer in a field, and returns the sum.";
+    "hincrbyfloat" 4 Write READ_WRITE ONE Hash "2.6.0" |args, _| write(args, increment_float);
+        "HINCRBYFLOAT key field increment"
+        "Adds to the decimal fraction in a field, and returns the sum.";
+    "hkeys" 2 Read READ ONE Hash "2.0.0" |args, _| read(args, |_, key| all(key, member).map(Reply::Array));
+        "HKEYS key"
+        "Returns the names of all fields.";
+    "hlen" 2 Read READ ONE Hash "2.0.0" |_, _| length(Hash);
+        "HLEN key"
+        "Returns the number of fields.";
+    "hmget" -3 Read READ ONE Hash "2.0.0" |args, _| read(args, get_each);
+        "HMGET key field [field ...]"
+        "Returns the values of fields.";
+    "hmset" -4 Write READ_WRITE ONE Hash "2.0.0" |args, _| write(args, |args, key| set(args, key).and(Ok(Reply::OK)));
+        "HMSET key field value [field value ...]"
+        "Sets fields, and returns OK.";
+    "hrandfield" -2 Read READ ONE Hash "6.2.0" |args, _| read(args, |args, key| random::members(args, key, Hash));
+        "HRANDFIELD key [count [WITHVALUES]]"
+        "Returns random fields. With a negative count they may repeat.";
+    "hscan" -3 Read READ ONE Hash "2.8.0" |args, _| read(args, |args, key| scan::matching(args, key, Hash));
+        "HSCAN key cursor [MATCH pattern] [COUNT count]"
+        "Returns all matching fields with their values in one call.";
+    "hset" -4 Write READ_WRITE ONE Hash "2.0.0" |args, _| write(args, set);
+        "HSET key field value [field value ...]"
+        "Sets fields, and returns how many of them are new.";
+    "hsetnx" 4 Write READ_WRITE ONE Hash "2.0.0" |args, _| removal(args, set_if_absent);
+        "HSETNX key field value"
+        "Sets a field that does not exist, and returns 1 if it did.";
+    "hstrlen" 3 Read READ ONE Hash "3.2.0" |args, _| read(args, value_length);
+        "HSTRLEN key field"
+        "Returns the length of the value of a field.";
+    "hvals" 2 Read READ ONE Hash "2.0.0" |args, _| read(args, |_, key| all(key, value).map(Reply::Array));
+        "HVALS key"
+        "Returns the values of all fields.";
+};
+
+/// The field that is named after the key.
+fn field<'a>(args: &Args<'_>, key: &'a KeyState) -> Result<Option<Element<'a>>, String> {
+    Ok(find(key.collection(Hash)?, args.at(2)))
+}
+
+fn value_or_null(field: Option<Element<'_>>) -> Reply {
+    field.map_or(Reply::Null, value)
+}
+
+fn value_length(args: &Args<'_>, key: &KeyState) -> Outcome {
+    Ok(Reply::count(field(args, key)?.map_or(0, |field| field.value.len())))
+}
+
+fn get_each(args: &Args<'_>, key: &KeyState) -> Outcome {
+    reply_for_each(args, key.collection(Hash)?, value_or_null)
+}
+
+fn all<Item>(key: &KeyState, reply: fn(Element<'_>) -> Item) -> Result<Vec<Item>, String> {
+    Ok(key.collection(Hash)?.iter().map(reply).collect())
+}
+
+fn set(args: &Args<'_>, key: &mut KeyState) -> Outcome {
+    if !args.len().is_multiple_of(2) {
+        return Err(wrong_arity(&args.text(0).to_lowercase()));
+    }
+    if args.len() == 4 {
+        return set_field(key, args.at(2), args.at(3));
+    }
+    let fields = (2..args.len()).step_by(2).map(|at| (args.at(at), args.at(at + 1)));
+    let mut unwritten = BTreeMap::new();
+    unwritten.extend(fields.clone());
+    let old = key.collection(Hash)?;
+    let mut new = Builder::replacing(old);
+    for field in old.iter() {
+        new.push(Element::field(field.member, unwritten.remove(field.member).unwrap_or(field.value)));
+    }
+    let added = unwritten.len();
+    new.extend(fields.filter_map(|(name, _)| Some(Element::field(name, unwritten.remove(name)?))));
+    key.store(new)?;
+    Ok(Reply::count(added))
+}
+
+/// Replies with 1 if the field is new.
+fn set_field(key: &mut KeyState, name: &[u8], value: &[u8]) -> Outcome {
+    let mut rest = key.collection(Hash)?;
+    let mut new = Builder::replacing(rest);
+    new.append(rest.take_while(|field| field.member != name));
+    let is_new = rest.pop_front().is_none();
+    new.push(Element::field(name, value));
+    new.append(rest);
+    key.store(new)?;
+    Ok(Reply::Integer(is_new.into()))
+}
+
+fn set_if_absent(args: &Args<'_>, key: &mut KeyState) -> Outcome {
+    if field(args, key)?.is_some() { Ok(Reply::Integer(0)) } else { set(args, key) }
+}
+
+fn increment(args: &Args<'_>, key: &mut KeyState) -> Outcome {
+    let by = args.number(3)?;
+    let old = field(args, key)?.map_or(Some(0), |field| integer(field.value));
+    let old = old.ok_or("ERR hash value is not an integer")?;
+    let sum = old.checked_add(by).ok_or_else(|| error_text(CommandError::Overflow))?;
+    set_field(key, args.at(2), sum.to_string().as_bytes())?;
+    Ok(Reply::Integer(sum))
+}
+
+fn increment_float(args: &Args<'_>, key: &mut KeyState) -> Outcome {
+    let (by, _) = numbers::parse(args.at(3)).ok_or_else(|| error_text(CommandError::NotAFloat))?;
+    if by.is_infinite() {
+        return Err("ERR value is NaN or Infinity".into());
+    }
+    let old = field(args, key)?.map_or(&b"0"[..], |field| field.value);
+    let sum = numbers::sum(old, args.at(3)).map_err(|error| match error {
+        CommandError::NotAFloat => "ERR hash value is not a float".into(),
+        other => error_text(other),
+    })?;
+    set_field(key, args.at(2), sum.as_bytes())?;
+    Ok(Reply::Bulk(sum.into()))
+}

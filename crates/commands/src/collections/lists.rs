@@ -1,0 +1,206 @@
+//! Commands on lists.
+
+use quorate_types::collection::Kind::List;
+use quorate_types::collection::{Builder, Element};
+
+use super::End::{self, Back, Front};
+use super::{
+    Outcome, at_least, check_one_key, length, magnitude, member, pop_count, pop_named, positions, read,
+    removal, remove_where, signed_count, slice, splice, write,
+};
+use crate::args::{Args, SYNTAX_ERROR, wrong_arity};
+use crate::reply::Reply;
+use crate::spec::Spec;
+use crate::state::KeyState;
+use crate::statement::{Context, Parse, Parsed, Statement};
+
+pub(crate) const COMMANDS: &[Spec<Parse>] = crate::commands! {
+    "lindex" 3 Read READ ONE List "1.0.0" |args, _| read(args, get);
+        "LINDEX key index"
+        "Returns the element at an index. Negative indexes count from the end.";
+    "linsert" 5 Write READ_WRITE ONE List "2.2.0" |args, _| write(args, insert);
+        "LINSERT key BEFORE|AFTER pivot element"
+        "Inserts an element next to the first that equals the pivot, and returns the new length.";
+    "llen" 2 Read READ ONE List "1.0.0" |_, _| length(List);
+        "LLEN key"
+        "Returns the number of elements.";
+    "lmove" 5 Write READ_WRITE TWO List "6.2.0" rotate;
+        "LMOVE key key LEFT|RIGHT LEFT|RIGHT"
+        "Moves an element between the ends of a list, and returns it. Both keys must be the same.";
+    "lmpop" -4 Write READ_WRITE SECOND List "7.0.0" |args, _| pop_named(args, List, ENDS, member);
+        "LMPOP 1 key LEFT|RIGHT [COUNT count]"
+        "Removes elements from one end, and returns them with the key. Other keys are refused.";
+    "lpop" -2 Write READ_WRITE ONE List "1.0.0" |args, _| removal(args, |args, key| pop(args, key, Front));
+        "LPOP key [count]"
+        "Removes the first elements, and returns them.";
+    "lpos" -3 Read READ ONE List "6.0.6" |args, _| read(args, search);
+        "LPOS key element [RANK rank] [COUNT count] [MAXLEN length]"
+        "Returns the indexes at which an element occurs.";
+    "lpush" -3 Write READ_WRITE ONE List "1.0.0" |args, _| write(args, |args, key| push(args, key, Front));
+        "LPUSH key element [element ...]"
+        "Adds elements at the front, and returns the new length.";
+    "lpushx" -3 Write READ_WRITE ONE List "2.2.0" |args, _| removal(args, |args, key| push_if_exists(args, key, Front));
+        "LPUSHX key element [element ...]"
+        "LPUSH, if the list exists.";
+    "lrange" 4 Read READ ONE List "1.0.0" |args, _| read(args, range);
+        "LRANGE key start stop"
+        "Returns the elements between two indexes.";
+    "lrem" 4 Write READ_WRITE ONE List "1.0.0" |args, _| removal(args, remove);
+        "LREM key count element"
+        "Removes the first occurrences of an element, the last with a negative count, or all with 0. Returns how many.";
+    "lset" 4 Write READ_WRITE ONE List "1.0.0" |args, _| write(args, set);
+        "LSET key index element"
+        "Replaces the element at an index.";
+    "ltrim" 4 Write READ_WRITE ONE List "1.0.0" |args, _| write(args, trim);
+        "LTRIM key start stop"
+        "Keeps only the elements between two indexes.";
+    "rpop" -2 Write READ_WRITE ONE List "1.0.0" |args, _| removal(args, |args, key| pop(args, key, Back));
+        "RPOP key [count]"
+        "Removes the last elements, and returns them.";
+    "rpoplpush" 3 Write READ_WRITE TWO List "1.2.0" rotate;
+        "RPOPLPUSH key key"
+        "Moves the last element to the front, and returns it. Both keys must be the same.";
+    "rpush" -3 Write READ_WRITE ONE List "1.0.0" |args, _| write(args, |args, key| push(args, key, Back));
+        "RPUSH key element [element ...]"
+        "Adds elements at the end, and returns the new length.";
+    "rpushx" -3 Write READ_WRITE ONE List "2.2.0" |args, _| removal(args, |args, key| push_if_exists(args, key, Back));
+        "RPUSHX key element [element ...]"
+        "RPUSH, if the list exists.";
+};
+
+const ENDS: [&str; 2] = ["LEFT", "RIGHT"];
+const RANK_IS_ZERO: &str = "ERR RANK can't be zero: use 1 to start from the first match, 2 from the second ... \
+    or use negative to start from the end of the list";
+
+fn get(args: &Args<'_>, key: &KeyState) -> Outcome {
+    let list = key.collection(List)?;
+    if list.is_empty() {
+        return Ok(Reply::Null);
+    }
+    let index = args.number(2)?;
+    Ok(slice(list, positions(index, index, list.len())).pop_front().map_or(Reply::Null, member))
+}
+
+fn range(args: &Args<'_>, key: &KeyState) -> Outcome {
+    let (start, stop, list) = (args.number(2)?, args.number(3)?, key.collection(List)?);
+    Ok(Reply::Array(slice(list, positions(start, stop, list.len())).iter().map(member).collect()))
+}
+
+fn search(args: &Args<'_>, key: &KeyState) -> Outcome {
+    let (mut rank, mut count, mut compared) = (1, None, 0);
+    for at in (3..args.len()).step_by(2) {
+        let is = |option| at + 1 < args.len() && args.is(at, option);
+        if is("RANK") {
+            rank = Some(signed_count(args, at + 1)?).filter(|rank| *rank != 0).ok_or(RANK_IS_ZERO)?;
+        } else if is("COUNT") {
+            count = Some(at_least(0, args, at + 1).ok_or("ERR COUNT can't be negative")?);
+        } else if is("MAXLEN") {
+            compared = at_least(0, args, at + 1).ok_or("ERR MAXLEN can't be negative")?;
+        } else {
+            return Err(SYNTAX_ERROR.into());
+        }
+    }
+    let (list, end) = (key.collection(List)?, if rank < 0 { Back } else { Front });
+    let searched = end.locate(0..limit(compared, list.len()), list.len());
+    let elements = slice(list, searched.clone()).iter().zip(searched);
+    let found =
+        end.collect(elements.filter_map(|(element, at)| (element.member == args.at(2)).then_some(at)));
+    let mut found = found.into_iter().skip(magnitude(rank) - 1).map(Reply::count);
+    Ok(match count {
+        Some(count) => Reply::Array(found.take(limit(count, list.len())).collect()),
+        None => found.next().unwrap_or(Reply::Null),
+    })
+}
+
+/// How many of `available` a limit allows, where 0 means no limit.
+fn limit(given: usize, available: usize) -> usize {
+    if given == 0 { available } else { given.min(available) }
+}
+
+fn push(args: &Args<'_>, key: &mut KeyState, end: End) -> Outcome {
+    let (list, elements) = (key.collection(List)?, args.skip(2).iter().map(Element::new));
+    let len = list.len();
+    key.store(match end {
+        Front => splice(list, 0..0, elements.rev()),
+        Back => splice(list, len..len, elements),
+    })?;
+    Ok(Reply::count(len + args.len() - 2))
+}
+
+fn push_if_exists(args: &Args<'_>, key: &mut KeyState, end: End) -> Outcome {
+    if key.value.is_some() { push(args, key, end) } else { Ok(Reply::Integer(0)) }
+}
+
+fn pop(args: &Args<'_>, key: &mut KeyState, end: End) -> Outcome {
+    if args.len() > 3 {
+        return Err(wrong_arity(&args.text(0).to_lowercase()));
+    }
+    Ok(match pop_count(args)? {
+        None => super::pop(key, List, (end, 1), member)?.pop().unwrap_or(Reply::Null),
+        Some(_) if key.value.is_none() => Reply::NullArray,
+        Some(count) => Reply::Array(super::pop(key, List, (end, count), member)?),
+    })
+}
+
+/// `LMOVE` and `RPOPLPUSH` within one list. It is one write, so a list of one element keeps its expiry.
+fn rotate(args: &Args<'_>, _: Context) -> Parsed {
+    let (from, to) = if args.len() == 3 {
+        (Back, Front)
+    } else {
+        (End::parse(args, 3, ENDS)?, End::parse(args, 4, ENDS)?)
+    };
+    check_one_key(args, 1..3)?;
+    Ok(Statement::removal(move |key| {
+        let list = key.collection(List)?;
+        let (front, back) = list.split_at(if from == Front { 1 } else { list.len().saturating_sub(1) });
+        let (moved, others) = if from == Front { (front, back) } else { (back, front) };
+        let Some(reply) = moved.iter().next().map(member) else { return Ok(Reply::Null) };
+        key.store(splice(others, to.locate(0..0, others.len()), moved.iter()))?;
+        Ok(reply)
+    }))
+}
+
+fn insert(args: &Args<'_>, key: &mut KeyState) -> Outcome {
+    let (side, list) = (End::parse(args, 2, ["BEFORE", "AFTER"])?, key.collection(List)?);
+    let Some(pivot) = list.iter().position(|element| element.member == args.at(3)) else {
+        return Ok(Reply::Integer(if list.is_empty() { 0 } else { -1 }));
+    };
+    let (at, len) = (pivot + usize::from(side == Back), list.len() + 1);
+    key.store(splice(list, at..at, [Element::new(args.at(4))]))?;
+    Ok(Reply::count(len))
+}
+
+fn set(args: &Args<'_>, key: &mut KeyState) -> Outcome {
+    let list = key.collection(List)?;
+    if list.is_empty() {
+        return Err("ERR no such key".into());
+    }
+    let index = args.number(2)?;
+    let replaced = positions(index, index, list.len());
+    if replaced.is_empty() {
+        return Err("ERR index out of range".into());
+    }
+    key.store(splice(list, replaced, [Element::new(args.at(3))]))?;
+    Ok(Reply::OK)
+}
+
+fn trim(args: &Args<'_>, key: &mut KeyState) -> Outcome {
+    let (start, stop, list) = (args.number(2)?, args.number(3)?, key.collection(List)?);
+    if !list.is_empty() {
+        let kept = slice(list, positions(start, stop, list.len()));
+        let mut new = Builder::replacing(kept);
+        new.append(kept);
+        key.store(new)?;
+    }
+    Ok(Reply::OK)
+}
+
+fn remove(args: &Args<'_>, key: &mut KeyState) -> Outcome {
+    let (count, unwanted) = (args.number(2)?, args.at(3));
+    let occurrences = key.collection(List)?.iter().filter(|element| element.member == unwanted).count();
+    let end = if count < 0 { Back } else { Front };
+    let removed = end.locate(0..limit(magnitude(count), occurrences), occurrences);
+    let mut is_removed = (0..occurrences).map(|occurrence| removed.contains(&occurrence));
+    remove_where(key, List, |element| element.member == unwanted && is_removed.next() == Some(true))
+        .map(Reply::count)
+}

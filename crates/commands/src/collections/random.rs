@@ -1,0 +1,85 @@
+//! Chooses random elements of a collection.
+
+use std::collections::BTreeSet;
+
+use quorate_types::collection::{Collection, Element, Kind};
+
+use super::{
+    Outcome, REPLY_BYTES_MAX, REPLY_ELEMENT_BYTES, REPLY_TOO_LARGE, check_reply_size, magnitude, member,
+    signed_count, with_score, with_value,
+};
+use crate::args::{Args, SYNTAX_ERROR};
+use crate::reply::Reply;
+use crate::state::KeyState;
+
+/// `HRANDFIELD`, `SRANDMEMBER` and `ZRANDMEMBER`.
+pub(super) fn members(args: &Args<'_>, key: &KeyState, kind: Kind) -> Outcome {
+    if args.len() == 2 {
+        return Ok(distinct(key, 1, key.collection(kind)?).pop().map_or(Reply::Null, member));
+    }
+    let wants_pairs = args.len() > 3;
+    if wants_pairs && kind == Kind::Set {
+        return Err(SYNTAX_ERROR.into());
+    }
+    let count = signed_count(args, 2)?;
+    let option = if kind == Kind::Hash { "WITHVALUES" } else { "WITHSCORES" };
+    if wants_pairs && (args.len() > 4 || !args.is(3, option)) {
+        return Err(SYNTAX_ERROR.into());
+    }
+    if wants_pairs && count.abs() > i64::MAX / 2 {
+        return Err("ERR value is out of range".into());
+    }
+    let collection = key.collection(kind)?;
+    let chosen = if count < 0 {
+        let chosen = repeating(key, magnitude(count), collection)?;
+        let values = chosen.iter().filter(|_| wants_pairs).map(|element| element.value.len());
+        check_reply_size(chosen.iter().map(|element| element.member.len()).chain(values))?;
+        chosen.into_iter()
+    } else {
+        distinct(key, magnitude(count), collection).into_iter()
+    };
+    Ok(match kind {
+        _ if !wants_pairs => Reply::Array(chosen.map(member).collect()),
+        Kind::Hash => Reply::Pairs(chosen.map(with_value).collect()),
+        _ => Reply::Pairs(chosen.map(with_score).collect()),
+    })
+}
+
+fn repeating<'a>(
+    key: &KeyState,
+    count: usize,
+    collection: Collection<'a>,
+) -> Result<Vec<Element<'a>>, &'static str> {
+    let all: Vec<_> = collection.iter().collect();
+    if all.is_empty() {
+        return Ok(all);
+    }
+    if count > REPLY_BYTES_MAX / REPLY_ELEMENT_BYTES {
+        return Err(REPLY_TOO_LARGE);
+    }
+    Ok((0..count).map(|_| all[below(key, all.len())]).collect())
+}
+
+fn distinct<'a>(key: &KeyState, count: usize, collection: Collection<'a>) -> Vec<Element<'a>> {
+    let chosen = distinct_positions(key, count, collection.len());
+    collection
+        .iter()
+        .enumerate()
+        .filter_map(|(at, element)| chosen.contains(&at).then_some(element))
+        .collect()
+}
+
+/// `count` of the positions below `len`, or all of them. Each subset is equally likely (Floyd's algorithm).
+pub(super) fn distinct_positions(key: &KeyState, count: usize, len: usize) -> BTreeSet<usize> {
+    let mut chosen = BTreeSet::new();
+    for last in len.saturating_sub(count)..len {
+        if !chosen.insert(below(key, last + 1)) {
+            chosen.insert(last);
+        }
+    }
+    chosen
+}
+
+fn below(key: &KeyState, end: usize) -> usize {
+    (key.random() % end as u64) as usize
+}

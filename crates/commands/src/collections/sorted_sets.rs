@@ -1,0 +1,230 @@
+//! Commands on sorted sets.
+
+use std::collections::BTreeMap;
+
+use quorate_types::collection::Kind::SortedSet;
+use quorate_types::collection::{Builder, Collection, Element, parse_score};
+
+use super::End::{self, Back, Front};
+use super::ranges::{self, By};
+use super::{
+    Outcome, copy_except, find, find_all, length, member, pop_count, pop_named, random, read, removal,
+    remove_members, reply_for_each, scan, score, with_score, write,
+};
+use crate::args::{Args, SYNTAX_ERROR, wrong_arity};
+use crate::reply::Reply;
+use crate::spec::Spec;
+use crate::state::KeyState;
+use crate::statement::Parse;
+
+pub(crate) const COMMANDS: &[Spec<Parse>] = crate::commands! {
+    "zadd" -4 Write READ_WRITE ONE SortedSet "1.2.0" |args, _| write(args, add);
+        "ZADD key [NX | XX] [GT | LT] [CH] [INCR] score member [score member ...]"
+        "Adds members or changes their scores, and returns how many are new.";
+    "zcard" 2 Read READ ONE SortedSet "1.2.0" |_, _| length(SortedSet);
+        "ZCARD key"
+        "Returns the number of members.";
+    "zcount" 4 Read READ ONE SortedSet "2.0.0" |args, _| read(args, |args, key| ranges::count(args, key, By::Score));
+        "ZCOUNT key min max"
+        "Counts the members between two scores.";
+    "zincrby" 4 Write READ_WRITE ONE SortedSet "1.2.0" |args, _| write(args, add);
+        "ZINCRBY key increment member"
+        "Adds to the score of a member, and returns the sum.";
+    "zlexcount" 4 Read READ ONE SortedSet "2.8.9" |args, _| read(args, |args, key| ranges::count(args, key, By::Member));
+        "ZLEXCOUNT key min max"
+        "Counts the members between two strings. All scores must be equal.";
+    "zmpop" -4 Write READ_WRITE SECOND SortedSet "7.0.0" |args, _| pop_named(args, SortedSet, ["MIN", "MAX"], pair);
+        "ZMPOP 1 key MIN|MAX [COUNT count]"
+        "Removes the lowest or highest members, and returns them with the key. Other keys are refused.";
+    "zmscore" -3 Read READ ONE SortedSet "6.2.0" |args, _| read(args, score_of_each);
+        "ZMSCORE key member [member ...]"
+        "Returns the scores of members.";
+    "zpopmax" -2 Write READ_WRITE ONE SortedSet "5.0.0" |args, _| removal(args, |args, key| pop(args, key, Back));
+        "ZPOPMAX key [count]"
+        "Removes the highest members, and returns them with their scores.";
+    "zpopmin" -2 Write READ_WRITE ONE SortedSet "5.0.0" |args, _| removal(args, |args, key| pop(args, key, Front));
+        "ZPOPMIN key [count]"
+        "Removes the lowest members, and returns them with their scores.";
+    "zrandmember" -2 Read READ ONE SortedSet "6.2.0" |args, _| read(args, |args, key| random::members(args, key, SortedSet));
+        "ZRANDMEMBER key [count [WITHSCORES]]"
+        "Returns random members. With a negative count they may repeat.";
+    "zrange" -4 Read READ ONE SortedSet "1.2.0" |args, _| read(args, |args, key| ranges::get(args, key, None));
+        "ZRANGE key start stop [BYSCORE | BYLEX] [REV] [LIMIT offset count] [WITHSCORES]"
+        "Returns the members between two ranks, scores or strings.";
+    "zrangebylex" -4 Read READ ONE SortedSet "2.8.9"
+        |args, _| read(args, |args, key| ranges::get(args, key, Some((By::Member, Front))));
+        "ZRANGEBYLEX key min max [LIMIT offset count]"
+        "ZRANGE with BYLEX.";
+    "zrangebyscore" -4 Read READ ONE SortedSet "1.0.5"
+        |args, _| read(args, |args, key| ranges::get(args, key, Some((By::Score, Front))));
+        "ZRANGEBYSCORE key min max [WITHSCORES] [LIMIT offset count]"
+        "ZRANGE with BYSCORE.";
+    "zrank" -3 Read READ ONE SortedSet "2.0.0" |args, _| read(args, |args, key| rank(args, key, Front));
+        "ZRANK key member [WITHSCORE]"
+        "Returns the position of a member, counted from the lowest.";
+    "zrem" -3 Write READ_WRITE ONE SortedSet "1.2.0" |args, _| removal(args, |args, key| remove_members(args, key, SortedSet));
+        "ZREM key member [member ...]"
+        "Removes members, and returns how many of them existed.";
+    "zremrangebylex" 4 Write READ_WRITE ONE SortedSet "2.8.9"
+        |args, _| removal(args, |args, key| ranges::remove(args, key, By::Member));
+        "ZREMRANGEBYLEX key min max"
+        "Removes the members between two strings, and returns how many. All scores must be equal.";
+    "zremrangebyrank" 4 Write READ_WRITE ONE SortedSet "2.0.0"
+        |args, _| removal(args, |args, key| ranges::remove(args, key, By::Rank));
+        "ZREMRANGEBYRANK key start stop"
+        "Removes the members between two ranks, and returns how many.";
+    "zremrangebyscore" 4 Write READ_WRITE ONE SortedSet "1.2.0"
+        |args, _| removal(args, |args, key| ranges::remove(args, key, By::Score));
+        "ZREMRANGEBYSCORE key min max"
+        "Removes the members between two scores, and returns how many.";
+    "zrevrange" -4 Read READ ONE SortedSet "1.2.0"
+        |args, _| read(args, |args, key| ranges::get(args, key, Some((By::Rank, Back))));
+        "ZREVRANGE key start stop [WITHSCORES]"
+        "ZRANGE with REV.";
+    "zrevrangebylex" -4 Read READ ONE SortedSet "2.8.9"
+        |args, _| read(args, |args, key| ranges::get(args, key, Some((By::Member, Back))));
+        "ZREVRANGEBYLEX key max min [LIMIT offset count]"
+        "ZRANGE with BYLEX and REV.";
+    "zrevrangebyscore" -4 Read READ ONE SortedSet "2.2.0"
+        |args, _| read(args, |args, key| ranges::get(args, key, Some((By::Score, Back))));
+        "ZREVRANGEBYSCORE key max min [WITHSCORES] [LIMIT offset count]"
+        "ZRANGE with BYSCORE and REV.";
+    "zrevrank" -3 Read READ ONE SortedSet "2.0.0" |args, _| read(args, |args, key| rank(args, key, Back));
+        "ZREVRANK key member [WITHSCORE]"
+        "Returns the position of a member, counted from the highest.";
+    "zscan" -3 Read READ ONE SortedSet "2.8.0" |args, _| read(args, |args, key| scan::matching(args, key, SortedSet));
+        "ZSCAN key cursor [MATCH pattern] [COUNT count]"
+        "Returns all matching members with their scores in one call.";
+    "zscore" 3 Read READ ONE SortedSet "1.2.0" |args, _| read(args, score_of);
+        "ZSCORE key member"
+        "Returns the score of a member.";
+};
+
+fn pair(element: Element<'_>) -> Reply {
+    Reply::Array(vec![member(element), score(element)])
+}
+
+fn score_or_null(element: Option<Element<'_>>) -> Reply {
+    element.map_or(Reply::Null, score)
+}
+
+fn score_of(args: &Args<'_>, key: &KeyState) -> Outcome {
+    Ok(score_or_null(find(key.collection(SortedSet)?, args.at(2))))
+}
+
+fn score_of_each(args: &Args<'_>, key: &KeyState) -> Outcome {
+    reply_for_each(args, key.collection(SortedSet)?, score_or_null)
+}
+
+fn rank(args: &Args<'_>, key: &KeyState, from: End) -> Outcome {
+    let wants_score = match args.len() {
+        3 => false,
+        4 if args.is(3, "WITHSCORE") => true,
+        4 => return Err(SYNTAX_ERROR.into()),
+        _ => return Err(wrong_arity(&args.text(0).to_lowercase())),
+    };
+    let mut rest = key.collection(SortedSet)?;
+    let lower = rest.take_while(|element| element.member != args.at(2));
+    let Some(found) = rest.pop_front() else {
+        return Ok(if wants_score { Reply::NullArray } else { Reply::Null });
+    };
+    let rank = Reply::count(if from == Front { lower.len() } else { rest.len() });
+    Ok(if wants_score { Reply::Array(vec![rank, score(found)]) } else { rank })
+}
+
+fn pop(args: &Args<'_>, key: &mut KeyState, end: End) -> Outcome {
+    Ok(match pop_count(args)? {
+        Some(count) => Reply::Pairs(super::pop(key, SortedSet, (end, count), with_score)?),
+        None => super::pop(key, SortedSet, (end, 1), pair)?.pop().unwrap_or(Reply::Array(Vec::new())),
+    })
+}
+
+/// The options of `ZADD`.
+#[derive(Clone, Copy, Debug)]
+#[expect(clippy::struct_excessive_bools, reason = "each is an option of the command")]
+struct AddOptions {
+    only_new: bool,
+    only_existing: bool,
+    only_greater: bool,
+    only_less: bool,
+    counts_changed: bool,
+    increments: bool,
+}
+
+impl AddOptions {
+    /// The options, and the position of the first score.
+    fn parse(args: &Args<'_>) -> Result<(AddOptions, usize), &'static str> {
+        const WORDS: [&str; 6] = ["NX", "XX", "GT", "LT", "CH", "INCR"];
+        let first = (2..args.len()).find(|at| !WORDS.iter().any(|word| args.is(*at, word)));
+        let first = first.filter(|first| (args.len() - first).is_multiple_of(2)).ok_or(SYNTAX_ERROR)?;
+        let [only_new, only_existing, only_greater, only_less, counts_changed, increments] =
+            WORDS.map(|word| (2..first).any(|at| args.is(at, word)));
+        if only_new && only_existing {
+            return Err("ERR XX and NX options at the same time are not compatible");
+        }
+        if u8::from(only_new) + u8::from(only_greater) + u8::from(only_less) > 1 {
+            return Err("ERR GT, LT, and/or NX options at the same time are not compatible");
+        }
+        if increments && args.len() > first + 2 {
+            return Err("ERR INCR option supports a single increment-element pair");
+        }
+        let increments = increments || args.is(0, "ZINCRBY");
+        Ok((
+            AddOptions { only_new, only_existing, only_greater, only_less, counts_changed, increments },
+            first,
+        ))
+    }
+
+    /// The new score of a member, or `None` if an option forbids the change.
+    fn apply(self, old: Option<f64>, given: f64) -> Result<Option<f64>, &'static str> {
+        let Some(old) = old else { return Ok((!self.only_existing).then_some(given)) };
+        let new = if self.increments { old + given } else { given };
+        if self.only_new || self.only_greater && new <= old || self.only_less && new >= old {
+            return Ok(None);
+        }
+        if new.is_nan() { Err("ERR resulting score is not a number (NaN)") } else { Ok(Some(new)) }
+    }
+}
+
+/// `ZADD` and `ZINCRBY`. A member that is given twice is changed twice, in the order of the arguments.
+fn add(args: &Args<'_>, key: &mut KeyState) -> Outcome {
+    let (options, first) = AddOptions::parse(args)?;
+    // Adding zero turns -0 into 0, as Redis does in a small sorted set.
+    let parse = |at| Some(Element::scored(args.at(at + 1), parse_score(args.at(at))? + 0.0));
+    let given: Option<Vec<_>> = (first..args.len()).step_by(2).map(parse).collect();
+    let given = given.ok_or("ERR value is not a valid float")?;
+    let set = key.collection(SortedSet)?;
+    let mut named = find_all(set, given.iter().map(|element| element.member));
+    let (mut added, mut changed, mut last) = (0, 0, None);
+    for Element { member, score, .. } in given {
+        let current = named.entry(member).or_default();
+        last = options.apply(current.map(|old| old.score), score)?.map(|new| Element::scored(member, new));
+        if last.is_some() && last != *current {
+            added += i64::from(current.is_none());
+            changed += 1;
+            *current = last;
+        }
+    }
+    let count = if options.counts_changed { changed } else { added };
+    let reply = if options.increments { score_or_null(last) } else { Reply::Integer(count) };
+    if changed > 0 {
+        key.store(merge(set, &named))?;
+    }
+    Ok(reply)
+}
+
+/// The sorted set `rest`, with the elements in `named` instead of those that have the same members.
+fn merge(mut rest: Collection<'_>, named: &BTreeMap<&[u8], Option<Element<'_>>>) -> Builder {
+    let mut inserted: Vec<_> = named.values().flatten().copied().collect();
+    inserted.sort_unstable_by(Element::order);
+    let mut new = Builder::replacing(rest);
+    for next in inserted.into_iter().map(Some).chain([None]) {
+        let lower = match next {
+            Some(next) => rest.take_while(|element| element.order(&next).is_lt()),
+            None => rest,
+        };
+        copy_except(&mut new, lower, |element| named.contains_key(element.member));
+        new.extend(next);
+    }
+    new
+}
