@@ -5,6 +5,7 @@ mod connection;
 mod differences;
 mod generator;
 mod peer;
+mod templates;
 
 use std::cell::RefCell;
 use std::collections::{BTreeMap, BTreeSet};
@@ -13,10 +14,9 @@ use std::io;
 use libtest_mimic::Failed;
 use proptest::test_runner::{Config, RngAlgorithm, TestCaseError, TestRng, TestRunner};
 
-use self::alike::same_keys;
 use self::connection::{Command, Connection};
 use self::differences::{AS_IN_7_2, DIFFERENCES, Difference, LONG_NAME, is_our_own, reason};
-use self::generator::{KEYS, Sequence, Step, generated, sequence};
+use self::generator::{KEYS, Sequence, Step, called_by, generated, sequence};
 use self::peer::{NOT_INSTALLED, Peer};
 use crate::reply::Reply;
 use crate::settings::Settings;
@@ -79,7 +79,9 @@ impl Both<'_> {
                     (Reply::Array(ours), Reply::Array(theirs))
                         if command.word(0) == "EXEC" && ours.len() == theirs.len() =>
                     {
-                        for (queued, (ours, theirs)) in commands[1..].iter().zip(ours.iter().zip(theirs)) {
+                        let block = commands.iter().skip_while(|command| command.word(0) != "MULTI");
+                        let queued = block.filter(|command| !matches!(&*command.word(0), "MULTI" | "WATCH"));
+                        for (queued, (ours, theirs)) in queued.zip(ours.iter().zip(theirs)) {
                             self.compare(queued, ours, theirs)?;
                         }
                     }
@@ -91,11 +93,12 @@ impl Both<'_> {
     }
 
     fn compare(&self, command: &Command, ours: &Reply, theirs: &Reply) -> Result<(), String> {
-        if ours == theirs || command.word(0) == "KEYS" && same_keys(ours, theirs) {
+        if ours == theirs {
             self.tally.borrow_mut().same += 1;
             return Ok(());
         }
-        match reason(command, ours, theirs) {
+        let found = reason(&called_by(command), ours, theirs);
+        match found.filter(|reason| !reason.ends_with(AS_IN_7_2) || self.peer.is_before(7, 2)) {
             Some(reason) => {
                 *self.tally.borrow_mut().differing.entry(reason).or_default() += 1;
                 Ok(())
@@ -119,14 +122,14 @@ impl Both<'_> {
                 return Err(format!("SCAN {options:?}\n  ours   {our_keys:?}\n  theirs {their_keys:?}"));
             }
         }
-        let looks = KEYS.iter().flat_map(|key| ["GET", "PEXPIRETIME"].map(|name| on_key(name, key)));
-        let farewell = sequence.quits.then(|| Command::of(&["QUIT"]));
-        for command in looks.chain(farewell) {
-            let (ours, theirs) = (
-                ours.ask(&command).map_err(connection_error(QUORATE))?,
-                theirs.ask(&command).map_err(connection_error(REDIS))?,
-            );
-            self.compare(&command, &ours, &theirs)?;
+        let reads = ["GET", "HGETALL", "SMEMBERS", "ZRANGE 0 -1 WITHSCORES", "LRANGE 0 -1", "PEXPIRETIME"];
+        let mut commands: Vec<_> = KEYS.iter().flat_map(|key| reads.map(|read| on_key(read, key))).collect();
+        commands.extend(sequence.quits.then(|| Command::of(&["QUIT"])));
+        ours.send(&commands).map_err(connection_error(QUORATE))?;
+        theirs.send(&commands).map_err(connection_error(REDIS))?;
+        for command in &commands {
+            let our_reply = ours.receive().map_err(connection_error(QUORATE))?;
+            self.compare(command, &our_reply, &theirs.receive().map_err(connection_error(REDIS))?)?;
         }
         let end = |connection: &mut Connection| connection.receive().map_err(|why| why.kind());
         if sequence.quits
@@ -148,8 +151,11 @@ fn emptied(addr: &str) -> io::Result<Connection> {
     }
 }
 
-fn on_key(name: &str, key: &[u8]) -> Command {
-    Command(vec![name.as_bytes().to_vec(), key.to_vec()])
+/// The command in `line`, with `key` after its name.
+fn on_key(line: &str, key: &[u8]) -> Command {
+    let mut words: Vec<_> = line.split(' ').map(Vec::from).collect();
+    words.insert(1, key.to_vec());
+    Command(words)
 }
 
 fn del() -> Command {
@@ -253,7 +259,7 @@ pub fn every_difference_is_still_there() -> Result<Option<String>, Failed> {
     let is_shown = |difference: &&Difference| {
         !difference.shown_by.is_empty()
             && difference.shown_by.iter().all(|line| peer.knows(line))
-            && (difference.reason != AS_IN_7_2 || peer.is_before(7, 2))
+            && (!difference.reason.ends_with(AS_IN_7_2) || peer.is_before(7, 2))
     };
     for Difference { reason: wanted, shown_by, .. } in DIFFERENCES.iter().filter(is_shown) {
         let (mut ours, mut theirs) = (Connection::new(&endpoint)?, Connection::new(&peer.addr)?);

@@ -1,4 +1,4 @@
-//! Parses replies: every type of RESP2 and RESP3 that commands on strings return.
+//! Parses replies: every type of RESP2 and RESP3 that the supported commands return.
 
 use std::fmt;
 use std::io::{self, BufRead};
@@ -9,6 +9,8 @@ pub enum Reply {
     Status(String),
     Error(String),
     Integer(i64),
+    Double(String),
+    Boolean(bool),
     Bulk(Vec<u8>),
     Verbatim(String),
     Null,
@@ -16,6 +18,7 @@ pub enum Reply {
     NullArray,
     Array(Vec<Reply>),
     Set(Vec<Reply>),
+    Push(Vec<Reply>),
     Map(Vec<(Reply, Reply)>),
 }
 
@@ -54,6 +57,8 @@ impl Reply {
             ("+", text) => Reply::Status(text.to_owned()),
             ("-", text) => Reply::Error(text.to_owned()),
             (":", _) => Reply::Integer(number()?),
+            (",", text) => Reply::Double(text.to_owned()),
+            ("#", "t" | "f") => Reply::Boolean(rest == "t"),
             ("_", "") => Reply::Null,
             ("$", "-1") => Reply::NullBulk,
             ("*", "-1") => Reply::NullArray,
@@ -61,6 +66,7 @@ impl Reply {
             ("=", _) => Reply::Verbatim(String::from_utf8_lossy(&blob(input, length()?)?).into_owned()),
             ("*", _) => Reply::Array(Reply::read_many(input, length()?)?),
             ("~", _) => Reply::Set(Reply::read_many(input, length()?)?),
+            (">", _) => Reply::Push(Reply::read_many(input, length()?)?),
             ("%", _) => {
                 let flat = Reply::read_many(input, 2 * length()?)?;
                 Reply::Map(flat.chunks_exact(2).map(|pair| (pair[0].clone(), pair[1].clone())).collect())
@@ -73,11 +79,11 @@ impl Reply {
         (0..count).map(|_| Reply::read(input)).collect()
     }
 
-    /// The text of a bulk or verbatim string or a status.
+    /// The text of a bulk or verbatim string, a status or a double.
     pub fn text(&self) -> Option<&str> {
         match self {
             Reply::Bulk(bytes) => std::str::from_utf8(bytes).ok(),
-            Reply::Verbatim(text) | Reply::Status(text) => Some(text),
+            Reply::Verbatim(text) | Reply::Status(text) | Reply::Double(text) => Some(text),
             _ => None,
         }
     }
@@ -110,10 +116,13 @@ impl fmt::Display for Reply {
             Reply::Integer(number) => write!(f, ":{number}"),
             Reply::Bulk(bytes) => write!(f, "\"{}\"", bytes.escape_ascii()),
             Reply::Verbatim(text) => write!(f, "=\"{}\"", text.escape_default()),
+            Reply::Double(text) => write!(f, ",{text}"),
+            Reply::Boolean(value) => write!(f, "#{value}"),
             Reply::Null => f.write_str("_"),
             Reply::NullBulk => f.write_str("$-1"),
             Reply::NullArray => f.write_str("*-1"),
             Reply::Array(replies) => f.write_str("*").and_then(|()| many(f, replies)),
+            Reply::Push(replies) => f.write_str(">").and_then(|()| many(f, replies)),
             Reply::Set(replies) => f.write_str("~").and_then(|()| many(f, replies)),
             Reply::Map(pairs) => {
                 let texts: Vec<String> = pairs.iter().map(|(key, value)| format!("{key}: {value}")).collect();

@@ -10,10 +10,44 @@ pub fn same_type(_: &Command, ours: &Reply, theirs: &Reply) -> bool {
     !matches!(ours, Reply::Error(_)) && std::mem::discriminant(ours) == std::mem::discriminant(theirs)
 }
 
-/// The same keys in any order.
-pub fn same_keys(ours: &Reply, theirs: &Reply) -> bool {
-    let (Reply::Array(ours), Reply::Array(theirs)) = (ours, theirs) else { return false };
-    ours.len() == theirs.len() && theirs.iter().all(|key| ours.contains(key))
+/// The same members in any order, also after a cursor.
+pub fn same_members(_: &Command, ours: &Reply, theirs: &Reply) -> bool {
+    fn sorted(reply: &Reply) -> Reply {
+        let mut reply = reply.clone();
+        if let Reply::Array(members) | Reply::Set(members) = &mut reply {
+            *members = members.iter().map(sorted).collect();
+            members.sort_by_cached_key(Reply::to_string);
+        }
+        reply
+    }
+    sorted(ours) == sorted(theirs)
+}
+
+/// Whether both differ only in strings and doubles for which `are_alike` holds.
+fn same_structure(ours: &Reply, theirs: &Reply, are_alike: fn(&Reply, &Reply) -> bool) -> bool {
+    match (ours, theirs) {
+        _ if ours == theirs => true,
+        (Reply::Array(ours), Reply::Array(theirs)) => {
+            ours.len() == theirs.len()
+                && ours.iter().zip(theirs).all(|(ours, theirs)| same_structure(ours, theirs, are_alike))
+        }
+        (Reply::Bulk(_), Reply::Bulk(_)) | (Reply::Double(_), Reply::Double(_)) => are_alike(ours, theirs),
+        _ => false,
+    }
+}
+
+/// As many elements of the same types.
+pub fn same_count(_: &Command, ours: &Reply, theirs: &Reply) -> bool {
+    same_structure(ours, theirs, |_, _| true)
+}
+
+/// The same scores, printed with any number of digits.
+pub fn same_scores(command: &Command, ours: &Reply, theirs: &Reply) -> bool {
+    command.word(0).starts_with('Z')
+        && same_structure(ours, theirs, |ours, theirs| {
+            let score = |reply: &Reply| reply.text()?.parse::<f64>().ok();
+            score(ours).is_some() && score(ours) == score(theirs)
+        })
 }
 
 /// A cursor and a page.

@@ -4,7 +4,8 @@
 use crate::reply::Reply;
 
 use super::alike::{
-    same_client_info, same_commands, same_docs, same_memory, same_settings, same_shape, same_type,
+    same_client_info, same_commands, same_count, same_docs, same_members, same_memory, same_scores,
+    same_settings, same_shape, same_type,
 };
 use super::connection::Command;
 
@@ -31,8 +32,10 @@ const fn difference(
     Difference { commands, reason, shown_by, explains }
 }
 
-/// Applies only in a comparison with a Redis before 7.2.
+/// A reason that ends with this applies only in a comparison with a Redis before 7.2.
 pub const AS_IN_7_2: &str = "as in Redis 7.2, unlike older versions";
+
+const SCORES_AS_IN_7_2: &str = "scores have the fewest digits, as in Redis 7.2, unlike older versions";
 
 /// In `shown_by`: a name that is too long.
 pub const LONG_NAME: &str = "LONG-NAME";
@@ -51,14 +54,13 @@ pub const DIFFERENCES: &[Difference] = &[
         |_, ours, theirs| matches!((ours, theirs), (Reply::Error(_), Reply::Error(theirs)) if theirs.starts_with("BUSYKEY")),
     ),
     difference(
-        &["UNLINK"],
-        "returns the number of keys that were named, because it reads nothing",
-        &["DEL a", "UNLINK a"],
-        |command, ours, theirs| {
-            matches!((ours, theirs), (Reply::Integer(ours), Reply::Integer(theirs))
-            if usize::try_from(*ours) == Ok(command.0.len() - 1) && theirs <= ours)
-        },
+        &["KEYS", "SDIFF", "SINTER", "SMEMBERS", "SPOP", "SSCAN", "SUNION"],
+        "the order, which Redis does not define",
+        &[],
+        same_members,
     ),
+    difference(&["HRANDFIELD", "SRANDMEMBER", "ZRANDMEMBER"], "the choice is random", &[], same_count),
+    difference(&[], SCORES_AS_IN_7_2, &["ZINCRBY scores 0.1 m"], same_scores),
     difference(
         &["HELLO"],
         "the version that is emulated, no modules, and the number of the connection",
@@ -184,7 +186,16 @@ pub const DIFFERENCES: &[Difference] = &[
     ),
     difference(&["COMMAND DOCS"], "summary, since and group only", &["COMMAND DOCS get"], same_docs),
     difference(
-        &["ACL HELP", "CLIENT HELP", "CLUSTER HELP", "COMMAND HELP", "CONFIG HELP", "MEMORY HELP"],
+        &[
+            "ACL HELP",
+            "CLIENT HELP",
+            "CLUSTER HELP",
+            "COMMAND HELP",
+            "CONFIG HELP",
+            "MEMORY HELP",
+            "PUBSUB HELP",
+            "SCRIPT HELP",
+        ],
         "the subcommands differ",
         &["CLIENT HELP"],
         same_type,

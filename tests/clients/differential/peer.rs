@@ -42,7 +42,6 @@ impl Peer {
             ("--port", &PORT.to_string()),
             ("--save", ""),
             ("--appendonly", "no"),
-            ("--databases", "1"),
             // The default of `value_bytes_max`.
             ("--proto-max-bulk-len", "1mb"),
         ];
@@ -50,6 +49,8 @@ impl Peer {
         let mut command = Command::new("redis-server");
         command.args(settings.iter().chain(more).flat_map(|(name, value)| [name, value]));
         let log = File::create(folder.path().join("log"))?;
+        // `SORT ALPHA` of Redis follows the locale.
+        command.env("LC_ALL", "C");
         command.current_dir(&folder).stdin(Stdio::null()).stdout(log.try_clone()?).stderr(log);
         let child = command.spawn().map_err(|why| format!("redis-server: {why}"))?;
         Peer { child, addr: format!("{host}:{PORT}"), version, folder }.listening().map(Some)
@@ -74,7 +75,8 @@ impl Peer {
 impl Peer {
     /// Whether its version has the command and options in `line`.
     pub fn knows(&self, line: &str) -> bool {
-        !self.is_before(8, 4) || !(line.starts_with("DELEX") || line.contains(" IF"))
+        let needs_8_4 = line.starts_with("DELEX") || line.contains(" IF");
+        !(needs_8_4 && self.is_before(8, 4) || line.ends_with("WITHSCORE") && self.is_before(7, 2))
     }
 
     /// Whether its version is below `major.minor`.
