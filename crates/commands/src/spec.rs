@@ -17,6 +17,7 @@ pub enum Group {
     List,
     Transactions,
     PubSub,
+    Scripting,
     Quorate,
 }
 
@@ -35,6 +36,7 @@ impl Group {
             Group::List => "list",
             Group::Transactions => "transactions",
             Group::PubSub => "pubsub",
+            Group::Scripting => "scripting",
             Group::Quorate => "quorate",
         }
     }

@@ -38,6 +38,7 @@ use crate::limits::{AuthState, Limits};
 use crate::login::Login;
 use crate::pipeline::Pipeline;
 use crate::push::Push;
+use crate::script_cache::ScriptCache;
 use crate::session::Session;
 use crate::settings::{ClientInfo, Peer, Settings};
 
@@ -88,6 +89,7 @@ impl Connection {
             policy: None,
             has_outdated_slots: false,
             has_database: true,
+            scripts: Arc::default(),
             peer,
             session,
             eof: false,
@@ -95,6 +97,11 @@ impl Connection {
             now,
         };
         Connection { context, login, input: Input::default(), pipeline, closing: Closing::No }
+    }
+
+    /// Uses the scripts of the node instead of a cache of its own.
+    pub fn set_scripts(&mut self, scripts: Arc<ScriptCache>) {
+        self.context.scripts = scripts;
     }
 
     /// Replaces the users after a reload. Closes the connection if its user or its secret was removed.

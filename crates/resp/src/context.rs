@@ -11,6 +11,7 @@ use crate::effects::Effects;
 use crate::key_request::RequestOptions;
 use crate::pending::Work;
 use crate::scan::{Scan, ScanOptions, ScanReply};
+use crate::script_cache::ScriptCache;
 use crate::sections::RingSections;
 use crate::session::{ReplyMode, Session};
 use crate::settings::{ClientInfo, Peer, Settings};
@@ -25,6 +26,7 @@ pub(crate) struct Context {
     pub(crate) has_outdated_slots: bool,
     /// False from a `SELECT` until it has succeeded.
     pub(crate) has_database: bool,
+    pub(crate) scripts: Arc<ScriptCache>,
     pub(crate) peer: Peer,
     pub(crate) session: Session,
     /// Whether the client has closed its sending side.

@@ -23,6 +23,7 @@ const HEADINGS: &[(Group, &str)] = &[
     (Group::List, "Lists"),
     (Group::Generic, "Keys"),
     (Group::Transactions, "Transactions on one key"),
+    (Group::Scripting, "Lua"),
     (Group::PubSub, "Channels"),
     (Group::Quorate, "Levels, sessions and receipts"),
     (Group::Connection, "The connection"),
@@ -58,6 +59,8 @@ fn page() -> String {
         ("patterns_max", crate::subscriptions::PATTERNS_MAX.to_string()),
         ("channels_listed_max", crate::subscriptions::CHANNELS_LISTED_MAX.to_string()),
         ("channel_bytes_max", kib(quorate_wire::ChannelRequest::NAME_BYTES_MAX)),
+        ("script_bytes_max", kib(crate::handlers::script::SCRIPT_BYTES_MAX)),
+        ("script_cache_bytes_max", kib(crate::script_cache::CACHE_BYTES_MAX)),
         ("commands", commands()),
         ("unsupported", unsupported()),
     ]

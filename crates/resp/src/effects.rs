@@ -157,6 +157,8 @@ pub struct Counts {
     pub replies_too_large: u64,
     /// Transactions above `transaction_size_max`.
     pub transactions_too_large: u64,
+    /// Scripts refused: `script_bytes_max`.
+    pub scripts_too_large: u64,
     /// Transactions and renames that ran as separate steps on several keys.
     pub splits: u64,
     /// `KEYS` commands above `keys_listed_max`.

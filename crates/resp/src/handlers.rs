@@ -10,6 +10,7 @@ pub(crate) mod keyspace;
 mod kv;
 mod program;
 mod pubsub;
+pub(crate) mod script;
 pub(crate) mod table;
 mod transaction;
 

@@ -74,6 +74,7 @@ mod pipeline;
 mod program;
 mod push;
 mod scan;
+mod script_cache;
 mod sections;
 mod seen;
 mod session;
@@ -93,6 +94,7 @@ pub use info::{expired_counter, expiring_counter};
 pub use limits::{Limits, Split};
 pub use parse::ProtocolError;
 pub use push::Push;
+pub use script_cache::ScriptCache;
 pub use settings::{ClientInfo, Peer, REDIS_VERSION, ServerInfo, Settings};
 pub use subscriptions::{Confirmation, SubscriptionChange, Subscriptions};
 

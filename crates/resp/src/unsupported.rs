@@ -5,8 +5,8 @@
 pub(crate) enum RefusalReason {
     /// Atomic over several keys.
     SeveralKeys,
-    /// Scripts.
-    Script,
+    /// Stored functions.
+    Function,
     /// For streams, geospatial indexes and HyperLogLogs.
     OtherType,
     /// Waits for an element.
@@ -33,10 +33,7 @@ impl RefusalReason {
                 "commands on several keys are not atomic, as each key has its own replicas. Use one command or MULTI per \
                  key, or a plain pipeline (redis-py: pipeline(transaction=False))"
             }
-            RefusalReason::Script => {
-                "scripts can't run atomically, as each key has its own replicas. Use DELEX key IFEQ token to release a \
-                 lock, SET key token IFEQ token PX ms to extend it, and MULTI for several commands on one key"
-            }
+            RefusalReason::Function => "nodes do not store functions. Use EVAL",
             RefusalReason::OtherType => "the only types are strings, hashes, sets, sorted sets and lists",
             RefusalReason::Blocking => {
                 "no command waits for an element. Poll with LPOP or ZPOPMIN, or use a message broker"
@@ -69,7 +66,7 @@ pub(crate) const UNSUPPORTED: [(RefusalReason, &str); 10] = [
         "bitop copy msetex msetnx rename renamenx sdiffstore sintercard sinterstore smove sunionstore zdiff \
          zdiffstore zinter zintercard zinterstore zrangestore zunion zunionstore",
     ),
-    (RefusalReason::Script, "eval eval_ro evalsha evalsha_ro fcall fcall_ro function script"),
+    (RefusalReason::Function, "fcall fcall_ro function"),
     (
         RefusalReason::OtherType,
         "geoadd geodist geohash geopos georadius georadius_ro georadiusbymember georadiusbymember_ro geosearch \

@@ -124,6 +124,7 @@ pub struct Config {
     faults: table::FaultsConfig,
     stop: table::StopConfig,
     memory: table::MemoryConfig,
+    pub(crate) scripts: table::ScriptsConfig,
     scrub: table::ScrubConfig,
     file: Option<PathBuf>,
     origins: BTreeMap<String, Origin>,
@@ -371,7 +372,7 @@ macro_rules! singles {
     };
 }
 singles!(
-    cluster, join, server, stop, limits, memory, resp, http, admin, faults, tls, trust, auth, audit,
+    cluster, join, server, stop, limits, memory, scripts, resp, http, admin, faults, tls, trust, auth, audit,
     security, reads, liveness, gossip, clock, wal, checkpoint, scrub, hints, repair, log
 );
 

@@ -11,6 +11,8 @@ pub(crate) mod process;
 mod reload;
 pub(crate) mod replica;
 mod retry;
+#[cfg(feature = "scripts")]
+mod scripts;
 mod seed;
 mod settings;
 mod setup;

@@ -11,6 +11,8 @@ it_has_all_its_files() {
     done
     dpkg-deb --fsys-tarfile "$PACKAGE" | tar -xO ./usr/share/doc/quorate/copyright >copyright
     prints '^  ring v[0-9.]+: Apache-2.0 AND ISC$' grep ' ring ' copyright
+    prints 'contain Luau' grep Luau copyright
+    prints 'libstdc\+\+6' dpkg-deb --field "$PACKAGE" Depends
 }
 
 lintian_finds_no_error() {

@@ -130,7 +130,7 @@ fn unsupported_commands_are_refused_with_a_reason() {
         assert!(client.call(said).contains("GET and process it in the client"), "{said}");
     }
     assert!(client.call("SLOWLOG GET").contains("log.slow_request"));
-    assert!(client.call("EVAL x 0").contains("DELEX key IFEQ token"));
+    assert!(client.call("FCALL x 0").contains("Use EVAL"));
     assert_eq!((client.asked, client.counts.refused), (0, 10));
 }
 

@@ -3,6 +3,7 @@
 use quorate_auth::Rights;
 use quorate_commands::{Access, Args, Keys, SYNTAX_ERROR, glob, unsupported};
 
+use super::script;
 use crate::call::{Call, Command, Handled};
 use crate::encode::Writer;
 use crate::info::Sections;
@@ -71,7 +72,11 @@ pub(super) fn get_keys(call: &mut Call<'_>, args: &Args<'_>) -> Handled {
     if !command.takes(arguments) {
         return Err("ERR Invalid number of arguments specified for command".into());
     }
-    let keys: Vec<usize> = command.key_positions(arguments).collect();
+    let keys: Vec<usize> = if script::is_eval(command) {
+        script::key_positions(&args.skip(2))?.collect()
+    } else {
+        command.key_positions(arguments).collect()
+    };
     if keys.is_empty() {
         return Err("ERR The command has no key arguments".into());
     }
@@ -158,7 +163,9 @@ fn flags(command: &Command) -> Vec<&'static str> {
     if command.needs == Rights::NONE {
         flags.push("no_auth");
     }
-    if command.keys == Keys::ONE || command.keys == Keys::NONE && command.name != "keys" {
+    if script::is_eval(command) {
+        flags.push("movablekeys");
+    } else if command.keys == Keys::ONE || command.keys == Keys::NONE && command.name != "keys" {
         flags.push("fast");
     }
     flags

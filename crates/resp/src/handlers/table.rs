@@ -6,7 +6,7 @@ use std::sync::LazyLock;
 
 use quorate_commands::{Spec, commands};
 
-use super::{acl, client, cluster, database, introspection, keys, keyspace, kv, pubsub, transaction};
+use super::{acl, client, cluster, database, introspection, keys, keyspace, kv, pubsub, script, transaction};
 use crate::call::Command;
 use crate::call::Verb::{Handler, Statement, Subcommands, Unqueued};
 use crate::cluster::ClusterView;
@@ -15,6 +15,7 @@ use crate::cluster::ClusterView;
 pub(crate) static COMMANDS: LazyLock<Vec<Command>> = LazyLock::new(|| {
     let mut all = OWN.to_vec();
     all.extend(pubsub::COMMANDS);
+    all.extend(script::COMMANDS);
     for row in quorate_commands::COMMANDS.iter() {
         let Spec { name, arity, access, needs, keys, group, since, syntax, summary, .. } = *row;
         let (verb, subcommands) = (Statement(row.verb), &[]);

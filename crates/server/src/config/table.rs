@@ -260,6 +260,16 @@ section! {
 }
 
 section! {
+    /// Lua scripts of Redis clients; a part of `[limits]`.
+    pub struct ScriptsConfig = "limits" {
+        /// Processor time after which a script is stopped. The scripts of one transaction share it. Their shard waits meanwhile.
+        script_time_max: Duration = millis(100), millis(20) => secs(5);
+        /// Maximum memory of the scripts of one shard, and maximum size of a script's reply.
+        script_memory_max: ByteSize = mib(32), mib(4) => mib(256);
+    }
+}
+
+section! {
     /// Redis clients. The address is `resp_addr` of each node.
     pub struct RespConfig = "resp" {
         /// Keyspace of database 0, in which Redis clients begin.

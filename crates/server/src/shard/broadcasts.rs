@@ -173,7 +173,12 @@ impl Broadcasts {
                     return self.state.answer_for_channels(request);
                 }
             }
-            Broadcast::LoadScript(_) | Broadcast::FlushScripts => {}
+            Broadcast::LoadScript(source) => {
+                let scripts = &self.state.redis_clients.scripts;
+                scripts.insert(source);
+                self.state.counters.script_cache_bytes_max_hit.add(scripts.take_evictions());
+            }
+            Broadcast::FlushScripts => self.state.redis_clients.scripts.clear(),
         }
         BroadcastReply::default()
     }

@@ -59,6 +59,8 @@ impl ShardThread {
     /// Must be called on the shard's runtime, since the links begin to dial.
     fn into_loop(self, transport: &Arc<dyn Transport>) -> ShardLoop {
         let ShardThread { index, state, shard, hints, topology, store_driver } = self;
+        #[cfg(feature = "scripts")]
+        let shard = super::scripts::with_interpreter(shard, &state);
         let config = &state.info.config;
         let listeners = config.nodes.iter().flat_map(|node| &node.resp_addr.0);
         let levels: Vec<_> = listeners.map(|listener| (listener.read, listener.write)).collect();

@@ -54,6 +54,18 @@ quorate_types::counters! {
     resp_match_steps_max_hit,
     /// Keys that sessions of Redis clients forgot: `session_keys_max`.
     resp_session_keys_max_hit,
+    /// Scripts stopped: `script_time_max`.
+    script_time_max_hit,
+    /// Scripts stopped: `script_memory_max`.
+    script_memory_max_hit,
+    /// Scripts stopped: `script_depth_max`.
+    script_depth_max_hit,
+    /// Scripts stopped: `script_pattern_steps_max`.
+    script_pattern_steps_max_hit,
+    /// Scripts refused: `script_bytes_max`.
+    script_bytes_max_hit,
+    /// Scripts evicted: `script_cache_bytes_max`.
+    script_cache_bytes_max_hit,
     /// Changes refused: `change_commands_max`.
     change_commands_max_hit,
     /// Values that a change did not return: `change_result_bytes_max`.

@@ -3,7 +3,7 @@
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
-use quorate_resp::{ClientFilter, ClientInfo, Subscriptions};
+use quorate_resp::{ClientFilter, ClientInfo, ScriptCache, Subscriptions};
 
 use crate::connection_id::ConnectionId;
 use crate::mutex::Mutex;
@@ -15,6 +15,7 @@ pub(crate) struct RedisClients {
     clients: Mutex<BTreeMap<u64, ClientInfo>>,
     /// Locked for each message too.
     pub(crate) subscriptions: Mutex<Subscriptions>,
+    pub(crate) scripts: Arc<ScriptCache>,
     pub(crate) partial_commands: Arc<PartialCommands>,
 }
 

@@ -144,6 +144,7 @@ impl RedisConnections {
         let mut machine = Connection::with_users(current, Arc::clone(&policy.users), peer, self.now);
         machine.set_policy(self.settings.policy(&settings.about.keyspace));
         let clients = &self.state.redis_clients;
+        machine.set_scripts(Arc::clone(&clients.scripts));
         clients.set(id, machine.client_info());
         let read_control = Arc::new(ReadControl::default());
         let inbox = Arc::clone(&self.state.inboxes[self.shard]);
@@ -379,6 +380,7 @@ impl RedisConnections {
             misses,
             replies_too_large,
             transactions_too_large,
+            scripts_too_large,
             splits,
             too_many_keys,
             collection_replies_too_large,
@@ -402,6 +404,7 @@ impl RedisConnections {
             (&counters.resp_misses, misses),
             (&counters.resp_output_bytes_max_hit, replies_too_large),
             (&counters.resp_transaction_size_max_hit, transactions_too_large),
+            (&counters.script_bytes_max_hit, scripts_too_large),
             (&counters.resp_splits, splits),
             (&counters.resp_keys_listed_max_hit, too_many_keys),
             (&counters.resp_collection_reply_bytes_max_hit, collection_replies_too_large),

@@ -1,0 +1,171 @@
+//! `EVAL`, its variants, and `SCRIPT`.
+//!
+//! New sources are sent to all nodes, because a client behind a load balancer may load a script at one and call it at another.
+
+use bytes::Bytes;
+use quorate_commands::{Args, Reply, Script, commands, unsupported};
+use quorate_wire::Broadcast;
+
+use super::{introspection, program};
+use crate::call::Verb::{Handler, Subcommands, Unqueued};
+use crate::call::{Call, Command, Handled};
+use crate::script_cache::{Sha1, sha1};
+
+/// The limit `script_bytes_max`. It bounds the time and the memory of the compiler.
+pub(crate) const SCRIPT_BYTES_MAX: usize = 64 << 10;
+/// The position of the first key, after the script and the number of keys.
+const FIRST_KEY: usize = 3;
+
+pub(super) const COMMANDS: &[Command] = commands! {
+    "eval" -3 Write READ NONE Scripting "2.6.0" Unqueued(eval);
+        "EVAL script numkeys [key] [arg ...]"
+        "Runs a Lua script atomically on at most one key. Its writes need the permission to write.";
+    "eval_ro" -3 Read READ NONE Scripting "7.0.0" Unqueued(eval);
+        "EVAL_RO script numkeys [key] [arg ...]"
+        "Runs a script that may only read.";
+    "evalsha" -3 Write READ NONE Scripting "2.6.0" Unqueued(eval_sha);
+        "EVALSHA sha1 numkeys [key] [arg ...]"
+        "Runs a script that was loaded or run before.";
+    "evalsha_ro" -3 Read READ NONE Scripting "7.0.0" Unqueued(eval_sha);
+        "EVALSHA_RO sha1 numkeys [key] [arg ...]"
+        "Runs a script that was loaded or run before, and that may only read.";
+    "script" -2 None LOGIN NONE Scripting "2.6.0" Subcommands, SCRIPT;
+        "SCRIPT subcommand"
+        "Manages the cache of scripts.";
+};
+
+const SCRIPT: &[Command] = commands! {
+    "exists" -3 None READ NONE Scripting "2.6.0" Handler(exists);
+        "SCRIPT EXISTS sha1 [sha1 ...]"
+        "Returns whether this node has each script.";
+    "flush" -2 None WRITE NONE Scripting "2.6.0" Handler(flush);
+        "SCRIPT FLUSH [ASYNC | SYNC]"
+        "Removes all scripts from all nodes.";
+    "help" 2 None LOGIN NONE Scripting "5.0.0" Handler(introspection::help);
+        "SCRIPT HELP"
+        "Lists the subcommands.";
+    "kill" 2 None LOGIN NONE Scripting "2.6.0" Handler(|_, _| Err("NOTBUSY No scripts in execution right now.".into()));
+        "SCRIPT KILL"
+        "Replies NOTBUSY, because a script is stopped at its time limit.";
+    "load" 3 None READ NONE Scripting "2.6.0" Unqueued(load);
+        "SCRIPT LOAD script"
+        "Checks the syntax of a script, sends it to all nodes, and returns its SHA-1.";
+};
+
+/// Whether `command` is `EVAL` or one of its variants, whose keys are at [`key_positions`].
+pub(super) fn is_eval(command: &Command) -> bool {
+    command.name.starts_with("eval")
+}
+
+pub(super) fn key_positions(args: &Args<'_>) -> Result<std::ops::Range<usize>, &'static str> {
+    let count = usize::try_from(args.number(2)?).map_err(|_| "ERR Number of keys can't be negative")?;
+    if count > args.len() - FIRST_KEY {
+        return Err("ERR Number of keys can't be greater than number of args");
+    }
+    Ok(FIRST_KEY..FIRST_KEY + count)
+}
+
+fn eval(call: &mut Call<'_>, args: &Args<'_>) -> Handled {
+    let sha = checked_sha(call, args.at(1))?;
+    let source = call.context.scripts.source(sha).unwrap_or_else(|| {
+        let source = call.context.scripts.insert(args.at(1));
+        call.effects.broadcasts.push(Broadcast::LoadScript(source.clone()));
+        source
+    });
+    run(call, args, parse_header(sha, source))
+}
+
+fn eval_sha(call: &mut Call<'_>, args: &Args<'_>) -> Handled {
+    let script = match cached(call, args.at(1)) {
+        Some((sha, source)) => parse_header(sha, source),
+        None => Err("NOSCRIPT No matching script. Please use EVAL.".into()),
+    };
+    run(call, args, script)
+}
+
+fn run(call: &mut Call<'_>, args: &Args<'_>, script: Result<Script, String>) -> Handled {
+    let (keys, mut script) =
+        match key_positions(args).map_err(String::from).and_then(|keys| Ok((keys, script?))) {
+            Ok(both) => both,
+            Err(error) => return program::fail(call, error),
+        };
+    if keys.clone().any(|at| args.at(at) != args.at(FIRST_KEY)) {
+        call.effects.counts.refused += 1;
+        return Err(unsupported(
+            "a script on several keys",
+            "each key has its own replicas. Use one script for each key",
+        ));
+    }
+    script.keys = keys.len();
+    script.arguments = (keys.end..args.len()).map(|at| args.bytes(at)).collect();
+    script.is_read_only |= args.is(0, "EVAL_RO") || args.is(0, "EVALSHA_RO");
+    program::run_script(call, (!keys.is_empty()).then(|| args.bytes(FIRST_KEY)), script)
+}
+
+fn load(call: &mut Call<'_>, args: &Args<'_>) -> Handled {
+    let sha = checked_sha(call, args.at(2))?;
+    let source = call.context.scripts.insert(args.at(2));
+    let script = Script { is_compile_only: true, is_read_only: true, ..parse_header(sha, source.clone())? };
+    // The broadcast gets no reply of its own. Replies are sent in order, so that of the compiler waits for it.
+    let muted = std::mem::replace(&mut call.context.muted, true);
+    call.broadcast(Broadcast::LoadScript(source), Reply::OK)?;
+    call.context.muted = muted;
+    program::run_script(call, None, script)
+}
+
+fn exists(call: &mut Call<'_>, args: &Args<'_>) -> Handled {
+    let found = (2..args.len()).map(|at| Reply::Integer(cached(call, args.at(at)).is_some().into()));
+    let reply = Reply::Array(found.collect());
+    call.reply(|w| w.reply(&reply))
+}
+
+fn flush(call: &mut Call<'_>, args: &Args<'_>) -> Handled {
+    if args.len() > 3 || args.len() == 3 && !args.is(2, "SYNC") && !args.is(2, "ASYNC") {
+        return Err("ERR SCRIPT FLUSH only support SYNC|ASYNC option".into());
+    }
+    call.broadcast(Broadcast::FlushScripts, Reply::OK)
+}
+
+/// The name of `source`, unless that is too long.
+fn checked_sha(call: &mut Call<'_>, source: &[u8]) -> Result<Sha1, String> {
+    if source.len() > SCRIPT_BYTES_MAX {
+        call.effects.counts.scripts_too_large += 1;
+        let what = format!("a script of more than {SCRIPT_BYTES_MAX} bytes (script_bytes_max)");
+        return Err(unsupported(&what, "it could take too long to compile. Pass its data as arguments"));
+    }
+    Ok(sha1(source))
+}
+
+fn cached(call: &Call<'_>, name: &[u8]) -> Option<(Sha1, Bytes)> {
+    let hex = str::from_utf8(name).ok().filter(|hex| hex.bytes().all(|byte| byte.is_ascii_hexdigit()))?;
+    let sha = hex.parse::<sha1_smol::Digest>().ok()?.bytes();
+    Some((sha, call.context.scripts.source(sha)?))
+}
+
+/// A script without arguments. A first line such as `#!lua flags=no-writes` is applied and removed.
+fn parse_header(sha: Sha1, source: Bytes) -> Result<Script, String> {
+    let mut script = Script { source, sha, ..Script::default() };
+    if !script.source.starts_with(b"#!") {
+        return Ok(script);
+    }
+    let end = script.source.iter().position(|byte| *byte == b'\n').ok_or("ERR Invalid script shebang")?;
+    let header = script.source.split_to(end);
+    let header = String::from_utf8_lossy(&header);
+    let mut words = header.split_whitespace();
+    if let Some(engine) = words.next().filter(|engine| *engine != "#!lua") {
+        return Err(format!("ERR Unexpected engine in script shebang: {engine}"));
+    }
+    for option in words {
+        let flags = option
+            .strip_prefix("flags=")
+            .ok_or_else(|| format!("ERR Unknown lua shebang option: {option}"))?;
+        for flag in flags.split_terminator(',') {
+            match flag {
+                "no-writes" => script.is_read_only = true,
+                "allow-cross-slot-keys" | "allow-oom" | "allow-stale" | "no-cluster" => {}
+                _ => return Err(format!("ERR Unexpected flag in script shebang: {flag}")),
+            }
+        }
+    }
+    Ok(script)
+}

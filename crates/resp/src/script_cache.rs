@@ -1,0 +1,95 @@
+//! The sources of scripts that a node knows, for `EVALSHA`.
+//!
+//! There are two generations. A source that is used moves to the recent one. When that is full, the older one is evicted.
+
+use std::collections::BTreeMap;
+use std::sync::{Mutex, MutexGuard, PoisonError};
+
+use bytes::Bytes;
+
+/// The limit `script_cache_bytes_max`.
+pub(crate) const CACHE_BYTES_MAX: usize = 16 << 20;
+/// An estimate of the memory of an entry without its source.
+const ENTRY_BYTES: usize = 128;
+
+/// The name of a script.
+pub(crate) type Sha1 = [u8; 20];
+
+pub(crate) fn sha1(source: &[u8]) -> Sha1 {
+    sha1_smol::Sha1::from(source).digest().bytes()
+}
+
+/// A bounded cache of sources, which all connections of a node share.
+#[derive(Debug, Default)]
+pub struct ScriptCache(Mutex<Generations>);
+
+#[derive(Debug, Default)]
+struct Generations {
+    recent: BTreeMap<Sha1, Bytes>,
+    recent_bytes: usize,
+    older: BTreeMap<Sha1, Bytes>,
+    evictions: u64,
+}
+
+impl ScriptCache {
+    /// Keeps a copy of `source`, and returns that.
+    pub fn insert(&self, source: &[u8]) -> Bytes {
+        let (sha, source) = (sha1(source), Bytes::copy_from_slice(source));
+        let mut generations = self.lock();
+        generations.source(sha).unwrap_or_else(|| generations.add(sha, source))
+    }
+
+    /// Forgets all sources.
+    pub fn clear(&self) {
+        let mut generations = self.lock();
+        *generations = Generations { evictions: generations.evictions, ..Generations::default() };
+    }
+
+    /// The number of sources that were evicted since the last call.
+    pub fn take_evictions(&self) -> u64 {
+        std::mem::take(&mut self.lock().evictions)
+    }
+
+    pub(crate) fn source(&self, sha: Sha1) -> Option<Bytes> {
+        self.lock().source(sha)
+    }
+
+    fn lock(&self) -> MutexGuard<'_, Generations> {
+        self.0.lock().unwrap_or_else(PoisonError::into_inner)
+    }
+}
+
+impl Generations {
+    fn source(&mut self, sha: Sha1) -> Option<Bytes> {
+        self.recent.get(&sha).cloned().or_else(|| self.older.remove(&sha).map(|source| self.add(sha, source)))
+    }
+
+    fn add(&mut self, sha: Sha1, source: Bytes) -> Bytes {
+        let bytes = ENTRY_BYTES + source.len();
+        if self.recent_bytes + bytes > CACHE_BYTES_MAX / 2 {
+            self.evictions += self.older.len() as u64;
+            self.older = std::mem::take(&mut self.recent);
+            self.recent_bytes = 0;
+        }
+        self.recent_bytes += bytes;
+        self.recent.insert(sha, source.clone());
+        source
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_full_cache_evicts_the_sources_that_are_not_used() {
+        let (cache, large) = (ScriptCache::default(), Bytes::from(vec![0; CACHE_BYTES_MAX / 5]));
+        cache.insert(b"used");
+        cache.insert(b"unused");
+        for name in 0..10 {
+            cache.lock().add([name; 20], large.clone());
+            assert_eq!(cache.source(sha1(b"used")), Some("used".into()));
+        }
+        assert_eq!((cache.source(sha1(b"unused")), cache.take_evictions()), (None, 7));
+    }
+}

@@ -1,0 +1,96 @@
+//! Takes a script from its source to its reply, and accounts for its time.
+
+use std::cell::Cell;
+use std::fmt;
+use std::panic::{AssertUnwindSafe, catch_unwind};
+
+use quorate_commands::{Aborted, Host, Interpreter, Reply, Script};
+
+use crate::clock::thread_time;
+use crate::compiler::Compiler;
+use crate::errors::one_line;
+use crate::limits::{Limit, Limits, Stop};
+use crate::running;
+use crate::sandbox::{Sandbox, name};
+
+thread_local! {
+    /// A sandbox can't move to another thread, but an [`Interpreter`] can.
+    static SANDBOX: Cell<Option<Box<Sandbox>>> = const { Cell::new(None) };
+}
+
+/// The interpreter of one shard.
+pub struct Luau {
+    limits: Limits,
+    compiler: Compiler,
+    on_limit: Box<dyn Fn(Limit) + Send>,
+}
+
+impl Luau {
+    /// An interpreter that calls `on_limit` for each script that it stops. Its virtual machine is created for the first script.
+    pub fn new(limits: Limits, on_limit: impl Fn(Limit) + Send + 'static) -> Luau {
+        Luau { limits, compiler: Compiler::default(), on_limit: Box::new(on_limit) }
+    }
+
+    fn run_in_sandbox(&mut self, script: &Script, host: &mut Host<'_>) -> Result<Reply, Stop> {
+        let mut sandbox = SANDBOX.take().map_or_else(|| Sandbox::new().map(Box::new), Ok).map_err(failure)?;
+        let reply = self.compile_and_run(&mut sandbox, script, host);
+        // Dropping the machine bounds the compiled scripts, and the garbage that counts against the next script.
+        if sandbox.bytes() <= self.limits.memory_bytes_max / 4 {
+            SANDBOX.set(Some(sandbox));
+        }
+        reply
+    }
+
+    fn compile_and_run(
+        &mut self,
+        sandbox: &mut Sandbox,
+        script: &Script,
+        host: &mut Host<'_>,
+    ) -> Result<Reply, Stop> {
+        let Limits { time_max, memory_bytes_max } = self.limits;
+        if !sandbox.has(script) {
+            match self.compiler.compile(script.source.clone(), &mut host.time_used, time_max)? {
+                Ok(bytecode) => sandbox.load(script, &bytecode).map_err(failure)?,
+                Err(error) => {
+                    let error = one_line(error.as_bytes());
+                    return Ok(Reply::Error(format!(
+                        "ERR Error compiling script (new function): user_script:{error}"
+                    )));
+                }
+            }
+        }
+        if script.is_compile_only {
+            return Ok(Reply::Bulk(name(script).into()));
+        }
+        let (key, deadline) = (host.key(), thread_time() + time_max.saturating_sub(host.time_used));
+        running::enter(host, deadline, memory_bytes_max, || sandbox.run(script, key))?.map_err(failure)
+    }
+}
+
+impl Interpreter for Luau {
+    fn run(&mut self, script: &Script, host: &mut Host<'_>) -> Result<Reply, Aborted> {
+        let start = thread_time();
+        // mlua panics if its stack can't grow. The sandbox is then dropped, and the caller restores the key.
+        let result = catch_unwind(AssertUnwindSafe(|| self.run_in_sandbox(script, host)));
+        host.time_used += thread_time().saturating_sub(start);
+        result.unwrap_or_else(|_| Err(failure("it panicked"))).map_err(|stop| match stop {
+            Stop::Aborted(aborted) => aborted,
+            Stop::Limit(limit) => {
+                (self.on_limit)(limit);
+                self.limits.error(limit)
+            }
+        })
+    }
+}
+
+impl fmt::Debug for Luau {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.debug_struct("Luau").field("limits", &self.limits).finish_non_exhaustive()
+    }
+}
+
+fn failure(reason: impl fmt::Display) -> Stop {
+    Stop::Aborted(Aborted(format!(
+        "ERR the interpreter failed: {reason}; nothing was written. Please report this bug."
+    )))
+}

@@ -1,0 +1,98 @@
+//! The library `redis`.
+
+use mlua::{BorrowedBytes, Lua, LuaString, MultiValue, Result, Table, Value};
+use quorate_commands::{OwnedArgs, Reply};
+
+use crate::errors::{one_line, with_code};
+use crate::limits::Stop;
+use crate::replies::{double_text, tagged, to_lua};
+use crate::running::{USES_RESP3, check_time, stop, with_host};
+
+const CONSTANTS: [(&str, i32); 10] = [
+    ("LOG_DEBUG", 0),
+    ("LOG_VERBOSE", 1),
+    ("LOG_NOTICE", 2),
+    ("LOG_WARNING", 3),
+    ("REPL_NONE", 0),
+    ("REPL_AOF", 1),
+    ("REPL_SLAVE", 2),
+    ("REPL_REPLICA", 2),
+    ("REPL_ALL", 3),
+    ("REDIS_VERSION_NUM", 0x07_02_00),
+];
+
+pub(crate) fn library(lua: &Lua) -> Result<Table> {
+    let redis = lua.create_table_from(CONSTANTS)?;
+    redis.set("REDIS_VERSION", "7.2.0")?;
+    redis.set("call", lua.create_function(|lua, args| call(lua, &args))?)?;
+    redis.set("pcall", lua.create_function(|lua, args| to_lua(lua, run_command(&args)?))?)?;
+    redis.set("status_reply", lua.create_function(|lua, text: LuaString| tagged(lua, "ok", text))?)?;
+    redis.set("error_reply", lua.create_function(|lua, text| error_reply(lua, &text))?)?;
+    redis.set("sha1hex", lua.create_function(|_, text| sha1hex(&text))?)?;
+    redis.set("setresp", lua.create_function(|_, version| setresp(version))?)?;
+    // The result of a script is always replicated, and clients can't write to the node's log.
+    redis.set("replicate_commands", lua.create_function(|_, ()| Ok(true))?)?;
+    for ignored in ["set_repl", "log"] {
+        redis.set(ignored, lua.create_function(|_, ()| Ok(()))?)?;
+    }
+    Ok(redis)
+}
+
+fn call(lua: &Lua, args: &MultiValue) -> Result<Value> {
+    match run_command(args)? {
+        Reply::Error(error) => Err(with_code(format!("{error:.1024}"))),
+        reply => to_lua(lua, reply),
+    }
+}
+
+/// An argument of a command.
+enum Word {
+    String(BorrowedBytes),
+    Number(String),
+}
+
+impl AsRef<[u8]> for Word {
+    fn as_ref(&self) -> &[u8] {
+        match self {
+            Word::String(bytes) => bytes,
+            Word::Number(text) => text.as_bytes(),
+        }
+    }
+}
+
+fn run_command(args: &MultiValue) -> Result<Reply> {
+    let word = |value: &Value| match value {
+        Value::String(text) => Some(Word::String(text.as_bytes())),
+        Value::Integer(integer) => Some(Word::Number(integer.to_string())),
+        Value::Number(number) => Some(Word::Number(double_text(*number))),
+        _ => None,
+    };
+    let Some(words) = args.iter().map(word).collect::<Option<OwnedArgs>>() else {
+        return Ok(Reply::Error("ERR Lua redis lib command arguments must be strings or integers".into()));
+    };
+    with_host(|host| host.call(&words.args())).map_err(|aborted| stop(Stop::Aborted(aborted)))
+}
+
+/// As in Redis, the first of several words is the code, and a single word gets the code `ERR`.
+fn error_reply(lua: &Lua, text: &LuaString) -> Result<Value> {
+    let text = one_line(&text.as_bytes());
+    let text = text.strip_prefix('-').unwrap_or(&text);
+    tagged(lua, "err", format!("{}{text}", if text.contains(' ') { "" } else { "ERR " }))
+}
+
+fn sha1hex(text: &LuaString) -> Result<String> {
+    let mut hasher = sha1_smol::Sha1::new();
+    for part in text.as_bytes().chunks(64 << 10) {
+        check_time()?;
+        hasher.update(part);
+    }
+    Ok(hasher.digest().to_string())
+}
+
+fn setresp(version: i64) -> Result<()> {
+    if !matches!(version, 2 | 3) {
+        return Err(with_code("ERR RESP version must be 2 or 3."));
+    }
+    USES_RESP3.set(version == 3);
+    Ok(())
+}

@@ -1,0 +1,126 @@
+//! Converts between replies and Lua's values, by the rules of Redis.
+
+use bytes::Bytes;
+use mlua::{IntoLua, Lua, Result, Table, Value};
+use quorate_commands::Reply;
+use quorate_types::collection::{parse_score, score_text};
+
+use crate::errors::one_line;
+use crate::library::as_number;
+use crate::limits::{DEPTH_MAX, Limit, Stop};
+use crate::running::{USES_RESP3, check_limits, check_time, stop};
+
+/// A table with one field, whose name gives the type of a reply.
+pub(crate) fn tagged(lua: &Lua, tag: &str, value: impl IntoLua) -> Result<Value> {
+    lua.create_table_from([(tag, value)]).map(Value::Table)
+}
+
+/// The reply of a command as the script gets it.
+pub(crate) fn to_lua(lua: &Lua, reply: Reply) -> Result<Value> {
+    check_time()?;
+    let resp3 = USES_RESP3.get();
+    match reply {
+        Reply::Null | Reply::NullArray if resp3 => Ok(Value::Nil),
+        Reply::Boolean(flag) if resp3 => Ok(Value::Boolean(flag)),
+        Reply::Double(text) if resp3 => tagged(lua, "double", parse_score(&text)),
+        Reply::Set(members) if resp3 => {
+            map(lua, "set", members.into_iter().map(|member| (member, Reply::Boolean(true))))
+        }
+        Reply::Map(pairs) if resp3 => map(lua, "map", pairs),
+        Reply::Pairs(pairs) if resp3 => {
+            sequence(lua, pairs.into_iter().map(|(a, b)| Reply::Array(vec![a, b])))
+        }
+        Reply::Null | Reply::NullArray => Ok(Value::Boolean(false)),
+        Reply::Boolean(flag) => Ok(Value::Integer(flag.into())),
+        Reply::Integer(integer) => Ok(Value::Number(integer as f64)),
+        Reply::Double(bytes) | Reply::Bulk(bytes) => lua.create_string(bytes).map(Value::String),
+        Reply::Status(text) => tagged(lua, "ok", &*text),
+        Reply::Error(text) => tagged(lua, "err", text),
+        Reply::Array(items) | Reply::Set(items) => sequence(lua, items),
+        Reply::Map(pairs) | Reply::Pairs(pairs) => sequence(lua, pairs.into_iter().flat_map(|(a, b)| [a, b])),
+    }
+}
+
+fn sequence(lua: &Lua, items: impl IntoIterator<Item = Reply>) -> Result<Value> {
+    let table = lua.create_table()?;
+    for (index, item) in (1..).zip(items) {
+        table.raw_seti(index, to_lua(lua, item)?)?;
+    }
+    Ok(Value::Table(table))
+}
+
+fn map(lua: &Lua, tag: &str, pairs: impl IntoIterator<Item = (Reply, Reply)>) -> Result<Value> {
+    let table = lua.create_table()?;
+    for (key, value) in pairs {
+        table.raw_set(to_lua(lua, key)?, to_lua(lua, value)?)?;
+    }
+    tagged(lua, tag, table)
+}
+
+/// The result of a script as its client gets it.
+pub(crate) fn from_lua(value: &Value) -> Result<Reply> {
+    ReplyBuilder { bytes: 0 }.value(value, 0)
+}
+
+/// Counts the size of a reply, which can be far larger than the script's memory, because tables can share their elements.
+struct ReplyBuilder {
+    bytes: usize,
+}
+
+impl ReplyBuilder {
+    fn count(&mut self, bytes: usize) -> Result<()> {
+        self.bytes += bytes;
+        check_limits(self.bytes)
+    }
+
+    fn value(&mut self, value: &Value, depth: usize) -> Result<Reply> {
+        self.count(size_of::<Reply>())?;
+        Ok(match value {
+            Value::Boolean(flag) if USES_RESP3.get() => Reply::Boolean(*flag),
+            Value::Boolean(true) => Reply::Integer(1),
+            Value::String(text) => {
+                let text = text.as_bytes();
+                self.count(text.len())?;
+                Reply::Bulk(Bytes::copy_from_slice(&text))
+            }
+            Value::Table(_) if depth == DEPTH_MAX => return Err(stop(Stop::Limit(Limit::Depth))),
+            Value::Table(table) => self.table(table, depth + 1)?,
+            other => as_number(other).map_or(Reply::Null, |number| Reply::Integer(number as i64)),
+        })
+    }
+
+    fn line(&mut self, text: &[u8]) -> Result<String> {
+        let line = one_line(text);
+        self.count(line.len()).map(|()| line)
+    }
+
+    fn table(&mut self, table: &Table, depth: usize) -> Result<Reply> {
+        if let Value::String(text) = table.raw_get("err")? {
+            self.line(&text.as_bytes()).map(Reply::Error)
+        } else if let Value::String(text) = table.raw_get("ok")? {
+            Ok(Reply::Status(self.line(&text.as_bytes())?.into()))
+        } else if let Some(number) = as_number(&table.raw_get("double")?) {
+            Ok(Reply::Double(double_text(number).into()))
+        } else if let Value::Table(map) = table.raw_get("map")? {
+            let pair = |pair: Result<(Value, Value)>| {
+                let (key, value) = pair?;
+                Ok((self.value(&key, depth)?, self.value(&value, depth)?))
+            };
+            map.pairs().map(pair).collect::<Result<_>>().map(Reply::Map)
+        } else if let Value::Table(set) = table.raw_get("set")? {
+            let members = set.pairs::<Value, Value>().map(|pair| self.value(&pair?.0, depth));
+            members.collect::<Result<_>>().map(Reply::Set)
+        } else {
+            table
+                .sequence_values()
+                .map(|item| self.value(&item?, depth))
+                .collect::<Result<_>>()
+                .map(Reply::Array)
+        }
+    }
+}
+
+/// `number` as Redis prints it in replies and passes it to commands.
+pub(crate) fn double_text(number: f64) -> String {
+    if number.is_nan() { "nan".into() } else { score_text(number) }
+}

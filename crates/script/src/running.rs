@@ -1,0 +1,87 @@
+//! The state of the script that is running on this thread.
+//!
+//! The hooks and the library are created once for many scripts, so they find the current one here.
+
+use std::cell::{Cell, RefCell};
+use std::ptr::NonNull;
+use std::time::Duration;
+
+use quorate_commands::Host;
+
+use crate::clock::thread_time;
+use crate::limits::{Limit, Stop};
+
+thread_local! {
+    static HOST: Cell<Option<NonNull<()>>> = const { Cell::new(None) };
+    /// The processor time at which the script must end. It is zero once the script was stopped.
+    static DEADLINE: Cell<Duration> = const { Cell::new(Duration::MAX) };
+    static STOP: RefCell<Option<Stop>> = const { RefCell::new(None) };
+    static MEMORY_BYTES_MAX: Cell<usize> = const { Cell::new(0) };
+    /// The line of the last instruction.
+    pub(crate) static LINE: Cell<i32> = const { Cell::new(0) };
+    /// Whether the script has called `redis.setresp(3)`.
+    pub(crate) static USES_RESP3: Cell<bool> = const { Cell::new(false) };
+    /// Whether `math.random` has been seeded for this script.
+    pub(crate) static IS_SEEDED: Cell<bool> = const { Cell::new(false) };
+}
+
+/// Calls `script` as the running script. If it is stopped, its result is discarded.
+pub(crate) fn enter<T>(
+    host: &mut Host<'_>,
+    deadline: Duration,
+    memory_bytes_max: usize,
+    script: impl FnOnce() -> T,
+) -> Result<T, Stop> {
+    struct Exit;
+    impl Drop for Exit {
+        fn drop(&mut self) {
+            HOST.set(None);
+            DEADLINE.set(Duration::MAX);
+        }
+    }
+
+    let _exit = Exit;
+    HOST.set(Some(NonNull::from(host).cast()));
+    DEADLINE.set(deadline);
+    STOP.set(None);
+    MEMORY_BYTES_MAX.set(memory_bytes_max);
+    USES_RESP3.set(false);
+    IS_SEEDED.set(false);
+    let result = script();
+    STOP.take().map_or(Ok(result), Err)
+}
+
+/// Lends the host of the running script to `action`.
+pub(crate) fn with_host<T>(action: impl FnOnce(&mut Host<'_>) -> T) -> T {
+    let host = HOST.take().expect("only a running script calls the library, and the host calls no script");
+    // SAFETY: `enter` holds the exclusive borrow behind this pointer, and removes the pointer before it returns or unwinds.
+    // Taking it out of the cell prevents a second borrow. `action` must work for any lifetimes, so it can't keep a reference
+    // or store a shorter one in the host.
+    let result = action(unsafe { host.cast().as_mut() });
+    HOST.set(Some(host));
+    result
+}
+
+pub(crate) fn memory_bytes_max() -> usize {
+    MEMORY_BYTES_MAX.get()
+}
+
+/// Stops the script and returns an error to raise. Catching it is useless, because every later instruction fails too.
+#[cold]
+pub(crate) fn stop(reason: Stop) -> mlua::Error {
+    STOP.with_borrow_mut(|first| {
+        first.get_or_insert(reason);
+    });
+    DEADLINE.set(Duration::ZERO);
+    mlua::Error::runtime("the script was stopped")
+}
+
+/// Fails if the script has used up its time, or was stopped for another reason.
+pub(crate) fn check_time() -> mlua::Result<()> {
+    if thread_time() < DEADLINE.get() { Ok(()) } else { Err(stop(Stop::Limit(Limit::Time))) }
+}
+
+/// Like [`check_time`], and also fails if `bytes` exceed the limit on memory.
+pub(crate) fn check_limits(bytes: usize) -> mlua::Result<()> {
+    if bytes <= memory_bytes_max() { check_time() } else { Err(stop(Stop::Limit(Limit::Memory))) }
+}

@@ -1,0 +1,91 @@
+//! A virtual machine with its libraries and its compiled scripts.
+
+use std::collections::BTreeMap;
+
+use mlua::chunk::ChunkMode;
+use mlua::{Function, Lua, LuaOptions, LuaString, Result, StdLib, Table, Value};
+use quorate_commands::{Reply, Script};
+
+use crate::running::{LINE, check_limits, memory_bytes_max};
+use crate::{errors, hooks, json, library, redis, replies};
+
+/// For mlua, a memory limit of zero means none.
+const UNLIMITED: usize = 0;
+
+pub(crate) struct Sandbox {
+    /// The compiled scripts, by the SHA-1 of their sources.
+    functions: BTreeMap<[u8; 20], Function>,
+    globals: Table,
+    /// Luau's own `pcall`, which returns the value of an error unchanged.
+    pcall: Function,
+    lua: Lua,
+}
+
+impl Sandbox {
+    pub(crate) fn new() -> Result<Sandbox> {
+        let lua = Lua::new_with(StdLib::MATH | StdLib::STRING | StdLib::TABLE, LuaOptions::default())?;
+        let globals = lua.globals();
+        let pcall = globals.get("pcall")?;
+        library::restrict(&lua)?;
+        globals.set("redis", redis::library(&lua)?)?;
+        globals.set("cjson", json::library(&lua)?)?;
+        library::seal(&lua)?;
+        hooks::install(&lua)?;
+        Ok(Sandbox { functions: BTreeMap::new(), globals, pcall, lua })
+    }
+
+    /// The memory of the machine, including garbage.
+    pub(crate) fn bytes(&self) -> usize {
+        self.lua.used_memory()
+    }
+
+    pub(crate) fn has(&self, script: &Script) -> bool {
+        self.functions.contains_key(&script.sha)
+    }
+
+    /// Keeps `bytecode` as the code of `script`. It must come from the compiler, because Luau does not verify it.
+    pub(crate) fn load(&mut self, script: &Script, bytecode: &[u8]) -> Result<()> {
+        let chunk = self.lua.load(bytecode).set_name("=user_script").set_mode(ChunkMode::Binary);
+        self.functions.insert(script.sha, chunk.into_function()?);
+        Ok(())
+    }
+
+    /// Runs a script that was loaded. It must be the running script of this thread.
+    pub(crate) fn run(&self, script: &Script, key: &[u8]) -> Result<Reply> {
+        let keys = self.strings(std::iter::repeat_n(key, script.keys))?;
+        let arguments = self.strings(script.arguments.iter())?;
+        self.globals.set_readonly(false);
+        let assigned =
+            self.globals.raw_set("KEYS", keys).and_then(|()| self.globals.raw_set("ARGV", arguments));
+        self.globals.set_readonly(true);
+        assigned?;
+
+        // While a limit is set, mlua makes a protected call for each allocation. The code around the script counts for itself.
+        self.lua.set_memory_limit(memory_bytes_max())?;
+        let ended = self.pcall.call(&self.functions[&script.sha]);
+        self.lua.set_memory_limit(UNLIMITED)?;
+
+        match ended.unwrap_or_else(|error| (false, Value::Error(Box::new(error)))) {
+            (true, result) => replies::from_lua(&result),
+            (false, error) => {
+                let (error, line) = (errors::uncaught(&error)?, LINE.get());
+                let sha = name(script);
+                Ok(Reply::Error(format!("{error} script: {sha}, on @user_script:{line}.")))
+            }
+        }
+    }
+
+    fn strings(&self, strings: impl ExactSizeIterator<Item: AsRef<[u8]>>) -> Result<Table> {
+        let table = self.lua.create_table_with_capacity(strings.len(), 0)?;
+        for (index, string) in (1..).zip(strings) {
+            check_limits(self.bytes() + string.as_ref().len())?;
+            table.raw_seti(index, LuaString::wrap(string))?;
+        }
+        Ok(table)
+    }
+}
+
+/// The SHA-1 of a script as clients write it.
+pub(crate) fn name(script: &Script) -> String {
+    script.sha.map(|byte| format!("{byte:02x}")).concat()
+}
