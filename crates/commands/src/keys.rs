@@ -49,7 +49,8 @@ fn type_of(_: &Args<'_>, _: Context) -> Parsed {
 
 fn dump(_: &Args<'_>, _: Context) -> Parsed {
     Ok(Statement::read(Part::Value, |key| {
-        Ok(key.value.as_ref().map_or(Reply::Null, |value| Reply::Bulk(rdb::to_payload(value).into())))
+        let Some(value) = &key.value else { return Ok(Reply::Null) };
+        Ok(Reply::Bulk(rdb::to_payload(value).map_err(|why| format!("ERR {why}"))?.into()))
     }))
 }
 
@@ -74,11 +75,8 @@ fn restore(args: &Args<'_>, context: Context) -> Parsed {
         _ => ttl(args, 2, MILLISECONDS, context.wall_ms)?,
     };
     let value = rdb::from_payload(args.at(3), context.value_bytes_max).map_err(|why| format!("ERR {why}"))?;
-    Ok(Statement::atomic(
-        [Command::Set { value: value.into(), expiry, condition }],
-        |results| match results {
-            [CommandResult::Unmet] => Reply::Error("BUSYKEY Target key name already exists.".into()),
-            _ => first(results),
-        },
-    ))
+    Ok(Statement::atomic([Command::Set { value, expiry, condition }], |results| match results {
+        [CommandResult::Unmet] => Reply::Error("BUSYKEY Target key name already exists.".into()),
+        _ => first(results),
+    }))
 }

@@ -3,6 +3,7 @@
 use std::io;
 
 use bytes::Bytes;
+use quorate_types::collection::{MARK_REFUSAL, has_mark};
 use quorate_types::key_to_text;
 use time::OffsetDateTime;
 use time::format_description::well_known::Rfc3339;
@@ -36,7 +37,7 @@ impl Entry {
 #[derive(Clone, Debug, PartialEq, Eq)]
 #[non_exhaustive]
 pub struct Value {
-    /// Any bytes.
+    /// A string or a collection, as it is stored.
     pub bytes: Bytes,
     /// Milliseconds since the Unix epoch.
     pub expires_at_ms: Option<u64>,
@@ -89,6 +90,15 @@ pub type Sink<'a> = &'a mut dyn FnMut(u64, Event) -> io::Result<()>;
 
 pub(crate) fn invalid(why: impl Into<String>) -> io::Error {
     io::Error::new(io::ErrorKind::InvalidData, why.into())
+}
+
+/// The value to store for a string of any bytes. UTF-8 needs no such check, as it can't begin with the mark.
+pub(crate) fn checked_string(bytes: Vec<u8>) -> Result<Bytes, String> {
+    if has_mark(&bytes) { Err(MARK_REFUSAL.to_owned()) } else { Ok(bytes.into()) }
+}
+
+pub(crate) fn too_large(bytes_max: usize) -> String {
+    format!("its value has more than {bytes_max} bytes (value_bytes_max)")
 }
 
 pub(crate) fn record_too_long(line: u64) -> io::Error {

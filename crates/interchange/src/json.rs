@@ -1,5 +1,6 @@
 //! JSON Lines and JSON arrays: the listings of Quorate, or any objects of which one field is the key.
 
+pub(crate) mod collection;
 mod listing;
 mod object;
 mod records;
@@ -8,6 +9,7 @@ use std::io::{self, BufRead, Write};
 
 use base64::prelude::{BASE64_STANDARD, BASE64_URL_SAFE_NO_PAD, Engine as _};
 
+pub use self::collection::{JsonCollection, parse_collection};
 use self::listing::Listing;
 use self::object::{Object, parse};
 use self::records::Records;
@@ -71,9 +73,12 @@ pub fn write(out: &mut impl Write, entry: &Entry) -> io::Result<()> {
 
 fn write_value(out: &mut impl Write, value: &Value) -> io::Result<()> {
     out.write_all(b"\"value\":")?;
-    match printable(&value.bytes) {
-        Some(text) => serde_json::to_writer(&mut *out, text)?,
-        None => write!(out, "\"{}\",\"encoding\":\"base64\"", BASE64_STANDARD.encode(&value.bytes))?,
+    if let Some(text) = printable(&value.bytes) {
+        serde_json::to_writer(&mut *out, text)?;
+    } else if let Some(json) = collection::exported(&value.bytes) {
+        write!(out, "{json},\"encoding\":\"collection\"")?;
+    } else {
+        write!(out, "\"{}\",\"encoding\":\"base64\"", BASE64_STANDARD.encode(&value.bytes))?;
     }
     value.expires_at_ms.map_or(Ok(()), |at_ms| write!(out, ",\"expires_at_ms\":{at_ms}"))
 }

@@ -6,12 +6,14 @@
 //! # Guaranteed
 //! - No record is dropped in silence. It becomes an entry, or it is reported as rejected or deleted.
 //! - Values stay as they were written: `007` is not 7, and `1.10` is not 1.1.
-//! - Memory is bounded by the size of one record, at most [`RECORD_BYTES_MAX`], whatever lengths the input claims.
+//! - A string never becomes a collection: one that begins with the mark of a collection is rejected.
+//! - Memory is proportional to the size of one record, at most [`RECORD_BYTES_MAX`], whatever lengths the input claims.
 //! - An error of the kind `InvalidData` means that the rest of the input can't be read. Its text says why.
 
 #![forbid(unsafe_code)]
 
 pub mod csv;
+mod elements;
 mod entry;
 pub mod json;
 pub mod rdb;

@@ -1,22 +1,25 @@
 //! The snapshots of Redis (`dump.rdb`), and the payloads of `DUMP` and `RESTORE`, which hold one value in the same format.
 //!
-//! Strings are read, and every key of another type is reported as rejected. The checksum is at the end of a file, so a caller
-//! that must not act on damaged data reads the file twice.
+//! Strings and collections are read, and every key of another type is reported as rejected. The checksum is at the end of a
+//! file, so a caller that must not act on damaged data reads the file twice.
 
+mod collections;
 mod input;
 mod layouts;
+mod packed;
+mod payload;
 
 use std::io::{self, BufRead};
 
 use quorate_types::limits::VALUE_BYTES_MAX;
 
-use self::input::{CRC, Input};
+use self::input::Input;
 use self::layouts::Part::{Bytes, FieldsOfModule, Numbers, Text};
 use self::layouts::{skip, skip_value};
-use crate::entry::{Event, Sink, Value, invalid};
+pub use self::payload::{PayloadError, from_payload, to_payload};
+use crate::entry::{Event, Sink, Value, checked_string, invalid, too_large};
 
 /// The first byte of each item in a file. Other bytes are the types of keys.
-const STRING: u8 = 0;
 const SLOT_SIZES: u8 = 244;
 const FUNCTIONS: u8 = 245;
 const MODULE_STATE: u8 = 247;
@@ -29,8 +32,12 @@ const EXPIRY_SECONDS: u8 = 253;
 const DATABASE: u8 = 254;
 const END: u8 = 255;
 
-/// The oldest version of payloads, which every Redis accepts. Strings have not changed since.
-const PAYLOAD_VERSION: u16 = 6;
+/// The types of keys in their plain encodings.
+const STRING: u8 = 0;
+const LIST: u8 = 1;
+const SET: u8 = 2;
+const HASH: u8 = 4;
+const SORTED_SET: u8 = 5;
 
 /// Whether a file that begins with `start` is a snapshot.
 pub fn is_snapshot(start: &[u8]) -> bool {
@@ -100,46 +107,16 @@ pub fn read(source: &mut dyn BufRead, database: Option<u64>, sink: Sink<'_>) -> 
 }
 
 /// A value of the type `code`, or why it was skipped.
-fn value(input: &mut Input<'_>, code: u8, bytes_max: usize) -> io::Result<Result<Vec<u8>, String>> {
-    Ok(match code {
-        STRING => input.string(bytes_max)?.ok_or_else(|| too_large(bytes_max)),
-        _ => Err(not_a_string(skip_value(input, code)?)),
+fn value(input: &mut Input<'_>, code: u8, bytes_max: usize) -> io::Result<Result<bytes::Bytes, String>> {
+    if code == STRING {
+        return Ok(input.string(bytes_max)?.ok_or_else(|| too_large(bytes_max)).and_then(checked_string));
+    }
+    Ok(match collections::read(input, code, bytes_max)? {
+        Some(value) => value,
+        None => Err(unsupported_type(skip_value(input, code)?)),
     })
 }
 
-pub(crate) fn not_a_string(type_name: &str) -> String {
-    format!("its type is {type_name}, and only strings are supported")
-}
-
-pub(crate) fn too_large(bytes_max: usize) -> String {
-    format!("its value has more than {bytes_max} bytes (value_bytes_max)")
-}
-
-/// The reply to `DUMP` of a string.
-pub fn to_payload(value: &[u8]) -> Vec<u8> {
-    let mut payload = vec![STRING];
-    match value.len() {
-        length @ 0..0x40 => payload.push(length as u8),
-        length @ 0x40..0x4000 => payload.extend((length as u16 | 0x4000).to_be_bytes()),
-        length => payload.extend([0x80].into_iter().chain((length as u32).to_be_bytes())),
-    }
-    payload.extend_from_slice(value);
-    payload.extend(PAYLOAD_VERSION.to_le_bytes());
-    payload.extend(CRC.checksum(&payload).to_le_bytes());
-    payload
-}
-
-/// The string in the argument of `RESTORE`, or the text of an error reply.
-pub fn from_payload(payload: &[u8], bytes_max: usize) -> Result<Vec<u8>, String> {
-    let checked = payload
-        .split_last_chunk()
-        .filter(|(checked, stored)| CRC.checksum(checked).to_le_bytes() == **stored);
-    let Some(([code, body @ .., _, _], _)) = checked else {
-        return Err("DUMP payload version or checksum are wrong".to_owned());
-    };
-    let mut rest = body;
-    match value(&mut Input::new(&mut rest), *code, bytes_max) {
-        Ok(value) if rest.is_empty() => value.map_err(|why| format!("the key was not restored: {why}")),
-        _ => Err("Bad data format".to_owned()),
-    }
+pub(crate) fn unsupported_type(name: &str) -> String {
+    format!("its type is {name}, which is not supported")
 }

@@ -1,13 +1,16 @@
 //! Reads the keys of a running Redis with `SCAN`, which hosted services allow even where they forbid replication.
 //!
 //! That is not a snapshot: a key that changes meanwhile is read with any of its values, and `SCAN` may repeat a key.
+//! A collection is read with `DUMP`, which returns it whole and shows whether its fields expire.
 
 use std::io::{self, BufRead, Read as _, Write};
 
+use bytes::Bytes;
+use quorate_types::collection::Kind;
 use quorate_types::limits::VALUE_BYTES_MAX;
 
-use crate::entry::{Event, RECORD_BYTES_MAX, Sink, Value, invalid};
-use crate::rdb::{not_a_string, too_large};
+use crate::entry::{Event, RECORD_BYTES_MAX, Sink, Value, checked_string, invalid, too_large};
+use crate::rdb::{PayloadError, from_payload, unsupported_type};
 
 /// The longest line of a reply, apart from the content of strings.
 const LINE_BYTES_MAX: u64 = 4096;
@@ -43,32 +46,45 @@ impl<R: BufRead, W: Write> Server<R, W> {
     /// Reads all keys of the selected database. `wall_ms` gives the time from which a time to live counts.
     pub fn read(&mut self, wall_ms: fn() -> u64, sink: Sink<'_>) -> io::Result<()> {
         let (mut cursor, mut number) = ("0".to_owned(), 0);
+        let mut report = |event| {
+            number += 1;
+            sink(number, event)
+        };
         loop {
-            let keys = self.scan(&mut cursor)?;
-            for key in &keys {
-                ["TYPE", "GET", "PTTL"].iter().try_for_each(|name| self.send(&[name.as_bytes(), key]))?;
-            }
+            let (keys, mut collections) = (self.scan(&mut cursor)?, Vec::new());
+            self.send_for_each(&keys, &["TYPE", "GET", "PTTL"])?;
             let asked_at = wall_ms();
             for key in keys {
-                number += 1;
-                let (type_name, value, ttl) = (self.text()?, self.reply()?, self.text()?);
-                let expiry = ttl.parse().ok().map(|ttl| asked_at.saturating_add(ttl));
-                let event = match value {
-                    _ if ttl == "-2" => Event::Deleted,
-                    Reply::Null => Event::Deleted,
-                    Reply::Text(value) => Event::of_key(key, Ok(Value::new(value, expiry))),
-                    Reply::TooLarge => Event::of_key(key, Err(too_large(VALUE_BYTES_MAX))),
-                    Reply::Error(why) if why.starts_with("WRONGTYPE") => {
-                        Event::of_key(key, Err(not_a_string(&type_name)))
-                    }
-                    other => return Err(unexpected(&other)),
+                let (type_name, reply, ttl) = (self.text()?, self.reply()?, self.text()?);
+                let is_other_type = matches!(&reply, Reply::Error(why) if why.starts_with("WRONGTYPE"));
+                if !is_other_type {
+                    report(event(key, value(reply, checked_string)?, &ttl, asked_at))?;
+                } else if Kind::from_name(&type_name).is_some() || ["string", "none"].contains(&&*type_name) {
+                    // In the last two cases, the key was replaced between TYPE and GET.
+                    collections.push(key);
+                } else {
+                    report(event(key, Some(Err(unsupported_type(&type_name))), &ttl, asked_at))?;
+                }
+            }
+            self.send_for_each(&collections, &["DUMP", "PTTL"])?;
+            let asked_at = wall_ms();
+            for key in collections {
+                let value = match self.reply()? {
+                    Reply::Error(why) => Some(Err(format!(
+                        "the server answers DUMP with {why:?}; allow it, or import a snapshot"
+                    ))),
+                    reply => value(reply, |payload| dumped(&payload))?,
                 };
-                sink(number, event)?;
+                report(event(key, value, &self.text()?, asked_at))?;
             }
             if cursor == "0" {
                 return Ok(());
             }
         }
+    }
+
+    fn send_for_each(&mut self, keys: &[Vec<u8>], names: &[&str]) -> io::Result<()> {
+        keys.iter().try_for_each(|key| names.iter().try_for_each(|name| self.send(&[name.as_bytes(), key])))
     }
 
     fn scan(&mut self, cursor: &mut String) -> io::Result<Vec<Vec<u8>>> {
@@ -121,7 +137,7 @@ impl<R: BufRead, W: Write> Server<R, W> {
             (b'+' | b':', _) => Reply::Text(text.to_vec()),
             (b'-', _) => Reply::Error(String::from_utf8_lossy(text).into_owned()),
             (b'*', Ok(count)) => Reply::Array(count),
-            (b'$', Ok(length)) if length > VALUE_BYTES_MAX as u64 => {
+            (b'$', Ok(length)) if length > RECORD_BYTES_MAX as u64 => {
                 io::copy(&mut (&mut self.replies).take(length.saturating_add(2)), &mut io::sink())?;
                 Reply::TooLarge
             }
@@ -134,6 +150,34 @@ impl<R: BufRead, W: Write> Server<R, W> {
             (b'$', _) if text == b"-1" => Reply::Null,
             _ => return Err(unexpected(&Reply::Null)),
         })
+    }
+}
+
+/// The value to store, or why the key is rejected.
+type Decoded = Result<Bytes, String>;
+
+/// Decodes the reply to `GET` or `DUMP`; `None` if the key is gone.
+fn value(reply: Reply, decode: fn(Vec<u8>) -> Decoded) -> io::Result<Option<Decoded>> {
+    match reply {
+        Reply::Null => Ok(None),
+        Reply::Text(bytes) => Ok(Some(decode(bytes))),
+        Reply::TooLarge => Ok(Some(Err(too_large(VALUE_BYTES_MAX)))),
+        other => Err(unexpected(&other)),
+    }
+}
+
+fn dumped(payload: &[u8]) -> Decoded {
+    from_payload(payload, VALUE_BYTES_MAX).map_err(|error| match error {
+        PayloadError::Rejected(why) => why,
+        _ => "its reply to DUMP is damaged or of a newer Redis than 8.8".to_owned(),
+    })
+}
+
+fn event(key: Vec<u8>, value: Option<Decoded>, ttl: &str, asked_at_ms: u64) -> Event {
+    let expiry = ttl.parse().ok().map(|ttl| asked_at_ms.saturating_add(ttl));
+    match value {
+        Some(value) if ttl != "-2" => Event::of_key(key, value.map(|value| Value::new(value, expiry))),
+        _ => Event::Deleted,
     }
 }
 

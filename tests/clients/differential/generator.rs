@@ -101,7 +101,7 @@ fn word(template: &'static str) -> BoxedStrategy<Vec<u8>> {
             1 => (0..70_000_usize).prop_map(|len| vec![b'v'; len]),
         ]
         .boxed(),
-        "P" => word("V").prop_map(|value| quorate_interchange::rdb::to_payload(&value)).boxed(),
+        "P" => word("V").prop_map(|value| quorate_interchange::rdb::to_payload(&value).unwrap()).boxed(),
         "N" => number().boxed(),
         "I" => (-14_i64..14).prop_map(|number| number.to_string().into_bytes()).boxed(),
         "B" => word("u1/u5/u8/u16/u63/i1/i4/i8/i33/i63/i64/u64/i0"),

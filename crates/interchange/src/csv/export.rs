@@ -9,7 +9,8 @@ use std::io::{self, Write};
 use base64::prelude::{BASE64_STANDARD, Engine as _};
 use quorate_types::key_to_text;
 
-use crate::entry::{Entry, Value, expiry_from_text, expiry_to_text, invalid};
+use crate::entry::{Entry, Value, checked_string, expiry_from_text, expiry_to_text, invalid};
+use crate::json::collection::{exported, parse_collection};
 use crate::text::printable;
 
 pub(super) const COLUMNS: [&str; 4] = ["key", "value", "expires_at", "encoding"];
@@ -27,9 +28,12 @@ pub fn write(out: &mut impl Write, delimiter: char, entry: &Entry) -> io::Result
             key_to_text(&entry.key)
         )));
     };
-    let (cells, encoding) = match printable(&entry.key).zip(printable(&value.bytes)) {
-        Some((key, value)) => ([key, value].map(Cow::from), "utf8"),
-        None => ([&entry.key, &value.bytes].map(|bytes| BASE64_STANDARD.encode(bytes).into()), "base64"),
+    let base64 = |bytes: &[u8]| Cow::from(BASE64_STANDARD.encode(bytes));
+    let (cells, encoding) = match (printable(&entry.key), printable(&value.bytes), exported(&value.bytes)) {
+        (Some(key), _, Some(json)) => ([key.into(), json.into()], "collection"),
+        (None, _, Some(json)) => ([base64(&entry.key), json.into()], "key64+collection"),
+        (Some(key), Some(text), None) => ([key.into(), text.into()], "utf8"),
+        _ => ([base64(&entry.key), base64(&value.bytes)], "base64"),
     };
     for cell in cells {
         let is_guarded =
@@ -41,14 +45,15 @@ pub fn write(out: &mut impl Write, delimiter: char, entry: &Entry) -> io::Result
 
 /// The entry in a row that has at least the [`COLUMNS`].
 pub(super) fn entry(cells: &[Cow<'_, str>]) -> Result<Entry, String> {
-    let bytes = |cell: &str| {
-        let cell = cell.strip_prefix('\'').unwrap_or(cell);
-        match cells[3].trim() {
-            "utf8" | "" => Ok(cell.as_bytes().to_vec()),
-            "base64" => BASE64_STANDARD.decode(cell).map_err(|error| format!("invalid base64: {error}")),
-            other => Err(format!("the encoding {other:?} is unknown; use utf8 or base64")),
-        }
+    let [key, value] = [&cells[0], &cells[1]].map(|cell| cell.strip_prefix('\'').unwrap_or(cell));
+    let base64 = |cell| BASE64_STANDARD.decode(cell).map_err(|error| format!("invalid base64: {error}"));
+    let (key, value) = match cells[3].trim() {
+        "base64" => (base64(key)?, checked_string(base64(value)?)?),
+        "utf8" | "" => (key.into(), value.to_owned().into()),
+        "collection" => (key.into(), parse_collection(value)?),
+        "key64+collection" => (base64(key)?, parse_collection(value)?),
+        other => return Err(format!("the encoding {other:?} is unknown; use utf8, base64 or collection")),
     };
     let expiry = Some(cells[2].trim()).filter(|cell| !cell.is_empty()).map(expiry_from_text).transpose()?;
-    Ok(Entry::new(bytes(&cells[0])?, [Value::new(bytes(&cells[1])?, expiry)]))
+    Ok(Entry::new(key, [Value::new(value, expiry)]))
 }

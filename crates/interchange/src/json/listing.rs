@@ -5,14 +5,18 @@
 //! | `kvctl export`, `GET /scan` | `key64`, `encoding` | `expires_at_ms` | a list in `siblings` |
 //! | `kvctl scan -o ndjson` | `{"base64":…}` in place of `{"utf8":…}` | `expires_at` | a list in `siblings` |
 //! | `kvctl snapshot dump` | the same | `expires_at` | a line for each, of the `type` `sibling` |
+//!
+//! A collection has the `encoding` `collection` in the first form, and stands in place of `{"utf8":…}` in the others.
 
 use std::io;
 
 use base64::prelude::{BASE64_STANDARD, BASE64_URL_SAFE_NO_PAD, Engine as _};
+use bytes::Bytes;
 use quorate_types::limits::SIBLINGS_MAX;
 
+use super::collection::parse_collection;
 use super::object::{Object, parse};
-use crate::entry::{Entry, Event, RECORD_BYTES_MAX, Sink, Value, expiry_from_text, invalid};
+use crate::entry::{Entry, Event, RECORD_BYTES_MAX, Sink, Value, checked_string, expiry_from_text, invalid};
 
 const FIELDS: [&str; 13] = [
     "key",
@@ -121,18 +125,21 @@ fn is_wrapped(object: &Object<'_>) -> bool {
 }
 
 fn entry(object: &Object<'_>) -> Result<Entry, String> {
-    let bytes = |of: &Object<'_>, name| {
-        let text = of.text(name)?;
-        if is_wrapped(object) { unwrapped(&text) } else { Ok(text.into_bytes()) }
-    };
     let value = |of: &Object<'_>| {
         let expiry = ["expires_at_ms", "expires_at"].into_iter().find(|name| of.json(name).is_some());
+        let text = of.text("value")?;
         let value = match of.json("encoding") {
-            None | Some("\"utf8\"") => bytes(of, "value")?,
+            None | Some("\"utf8\"") if is_wrapped(object) => wrapped_value(&text)?,
+            None | Some("\"utf8\"") => text.into(),
             Some("\"base64\"") => {
-                BASE64_STANDARD.decode(bytes(of, "value")?).map_err(|_| "the value is not base64")?
+                checked_string(BASE64_STANDARD.decode(text).map_err(|_| "the value is not base64")?)?
             }
-            Some(other) => return Err(format!("the encoding {other} is unknown; use \"base64\" or none")),
+            Some("\"collection\"") => parse_collection(&text)?,
+            Some(other) => {
+                return Err(format!(
+                    "the encoding {other} is unknown; use \"base64\", \"collection\" or none"
+                ));
+            }
         };
         Ok(Value::new(value, expiry.map(|name| expiry_from_text(&of.text(name)?)).transpose()?))
     };
@@ -140,19 +147,15 @@ fn entry(object: &Object<'_>) -> Result<Entry, String> {
         Some(_) => BASE64_URL_SAFE_NO_PAD
             .decode(object.text("key64")?.trim_end_matches('='))
             .map_err(|_| "key64 is not base64url")?,
-        None => bytes(object, "key")?,
+        None if is_wrapped(object) => parse::<Object<'_>>(&object.text("key")?)?.unwrapped()?,
+        None => object.text("key")?.into_bytes(),
     };
     let siblings: Vec<Object<'_>> = object.json("siblings").map(parse).transpose()?.unwrap_or_default();
     let holders = if siblings.is_empty() { std::slice::from_ref(object) } else { &siblings };
     Ok(Entry::new(key, holders.iter().map(value).collect::<Result<Vec<_>, String>>()?))
 }
 
-fn unwrapped(json: &str) -> Result<Vec<u8>, String> {
+fn wrapped_value(json: &str) -> Result<Bytes, String> {
     let wrapper: Object<'_> = parse(json)?;
-    match wrapper.json("base64") {
-        Some(_) => BASE64_STANDARD
-            .decode(wrapper.text("base64")?)
-            .map_err(|error| format!("invalid base64: {error}")),
-        None => wrapper.text("utf8").map(String::into_bytes),
-    }
+    if wrapper.json("type").is_some() { parse_collection(json) } else { checked_string(wrapper.unwrapped()?) }
 }

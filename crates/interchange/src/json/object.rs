@@ -3,6 +3,7 @@
 use std::borrow::Cow;
 use std::fmt;
 
+use base64::prelude::{BASE64_STANDARD, Engine as _};
 use serde::de::{MapAccess, Visitor};
 use serde::{Deserialize, Deserializer};
 use serde_json::value::RawValue;
@@ -38,6 +39,16 @@ impl<'a> Object<'a> {
             Some(json) if json.starts_with('"') => parse(json),
             Some(json) => Ok(json.to_owned()),
             None => Err(format!("the field {name:?} is missing or null; the fields are {}", self.list())),
+        }
+    }
+
+    /// The bytes of an object that is `{"base64":…}` or `{"utf8":…}`.
+    pub(super) fn unwrapped(&self) -> Result<Vec<u8>, String> {
+        match self.json("base64") {
+            Some(_) => BASE64_STANDARD
+                .decode(self.text("base64")?)
+                .map_err(|error| format!("invalid base64: {error}")),
+            None => self.text("utf8").map(String::into_bytes),
         }
     }
 }

@@ -56,6 +56,12 @@ impl Input<'_> {
         self.take(count, |_| {})
     }
 
+    pub(super) fn bytes(&mut self, count: u64) -> io::Result<Vec<u8>> {
+        let mut bytes = Vec::new();
+        self.take(count, |part| bytes.extend_from_slice(part))?;
+        Ok(bytes)
+    }
+
     pub(super) fn array<const N: usize>(&mut self) -> io::Result<[u8; N]> {
         let (mut array, mut filled) = ([0; N], 0);
         self.take(N as u64, |bytes| {
@@ -98,8 +104,7 @@ impl Input<'_> {
         if stored.max(original.unwrap_or(0)) > bytes_max as u64 {
             return self.skip(stored).map(|()| None);
         }
-        let mut bytes = Vec::new();
-        self.take(stored, |part| bytes.extend_from_slice(part))?;
+        let bytes = self.bytes(stored)?;
         let Some(original) = original else { return Ok(Some(bytes)) };
         let whole =
             lzf::decompress(&bytes, original as usize).ok().filter(|whole| whole.len() as u64 == original);

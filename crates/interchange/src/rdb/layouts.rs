@@ -2,7 +2,7 @@
 
 use std::io;
 
-use self::Part::{Bytes, ElementOfArray, FieldsOfModule, List, Numbers, Score, Text};
+use self::Part::{Bytes, ElementOfArray, FieldsOfModule, List, Numbers, Text};
 use super::input::Input;
 
 pub(super) enum Part {
@@ -11,8 +11,6 @@ pub(super) enum Part {
     Text,
     /// A count, and then these parts that many times.
     List(&'static [Part]),
-    /// A floating-point number as text.
-    Score,
     FieldsOfModule,
     ElementOfArray,
 }
@@ -29,18 +27,6 @@ const PRODUCERS: Part = List(&[Text, List(&[Text, Numbers(2)])]);
 /// Skips a value of the type `code`, and returns the name of that type.
 pub(super) fn skip_value(input: &mut Input<'_>, code: u8) -> io::Result<&'static str> {
     let (name, parts): (_, &[Part]) = match code {
-        1 | 14 => ("list", &[List(&[Text])]),
-        10 => ("list", &[Text]),
-        18 => ("list", &[List(&[Numbers(1), Text])]),
-        2 => ("set", &[List(&[Text])]),
-        11 | 20 => ("set", &[Text]),
-        3 => ("zset", &[List(&[Text, Score])]),
-        5 => ("zset", &[List(&[Text, Bytes(8)])]),
-        12 | 17 => ("zset", &[Text]),
-        4 => ("hash", &[List(&[Text, Text])]),
-        9 | 13 | 16 => ("hash", &[Text]),
-        24 => ("hash", &[Bytes(8), List(&[Numbers(1), Text, Text])]),
-        25 => ("hash", &[Bytes(8), Text]),
         7 => ("module", &[FieldsOfModule]),
         15 => ("stream", &[NODES, Numbers(3), List(&[Text, Numbers(2), PENDING, CONSUMERS_BEFORE_7_2])]),
         19 => ("stream", &[NODES, Numbers(8), List(&[Text, Numbers(3), PENDING, CONSUMERS_BEFORE_7_2])]),
@@ -74,11 +60,6 @@ pub(super) fn skip(input: &mut Input<'_>, parts: &[Part]) -> io::Result<()> {
         Numbers(count) => (0..*count).try_for_each(|_| input.number().map(drop)),
         Text => input.string(0).map(drop),
         List(element) => (0..input.number()?).try_for_each(|_| skip(input, element)),
-        Score => match input.byte()? {
-            // Infinite, or not a number.
-            253.. => Ok(()),
-            length => input.skip(length.into()),
-        },
         ElementOfArray => match input.number()? {
             0 | 3 => skip(input, &[Text]),
             1 | 2 => input.skip(8),

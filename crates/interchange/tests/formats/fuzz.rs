@@ -4,15 +4,17 @@ use std::io;
 
 use proptest::collection::vec;
 use proptest::prelude::*;
-use proptest::sample::Index;
-use quorate_interchange::{Entry, Value, csv, json, redis};
+use proptest::sample::{Index, select};
+use quorate_interchange::{Entry, Value, csv, json, rdb, redis};
+use quorate_types::collection::{self, Element, Kind};
 
+use crate::collections::{ENCODINGS, payload};
 use crate::snapshots::{RDB, REDIS_7, REDIS_8};
 use crate::{Reader, columns, read};
 
-const SERVER: Reader = |input, _, sink| redis::Server::new(input, io::sink()).read(|| 0, sink);
+pub const SERVER: Reader = |input, _, sink| redis::Server::new(input, io::sink()).read(|| 0, sink);
 
-const SAMPLES: [(Reader, &[u8]); 8] = [
+const SAMPLES: [(Reader, &[u8]); 9] = [
     (RDB, REDIS_7),
     (RDB, REDIS_8),
     (SERVER, b"*2\r\n$1\r\n0\r\n*2\r\n$1\r\na\r\n$1\r\nb\r\n+string\r\n$1\r\nv\r\n:5\r\n+hash\r\n-WRONGTYPE\r\n:-1\r\n"),
@@ -20,6 +22,7 @@ const SAMPLES: [(Reader, &[u8]); 8] = [
     (csv::read, b"\xff\xfek\0e\0y\0;\0v\0\n\0a\0;\0b\0"),
     (json::read, br#"[{"key64":"YQ","siblings":[{"value":"YQ==","encoding":"base64","expires_at_ms":5}]},{"next":"1"}]"#),
     (json::read, br#"{"key":{"utf8":"a"},"value":{"base64":"YQ=="},"type":"sibling","keyspace":"k"}"#),
+    (json::read, br#"{"key":"a","value":{"type":"zset","elements":[[{"base64":"YQ=="},"inf"],["b",1]]},"encoding":"collection"}"#),
     (json::read, b"{\n\"key\":1,\"value\":\"\\u00e4\"}\n{\n\"key\":2,\"value\":[]}"),
 ];
 
@@ -30,13 +33,48 @@ fn bytes() -> impl Strategy<Value = Vec<u8>> {
     ]
 }
 
+/// A string or a collection, as it is stored.
+fn stored() -> impl Strategy<Value = Vec<u8>> {
+    let score = prop_oneof![any::<f64>(), select(&[f64::INFINITY, f64::NEG_INFINITY, -0.0, 0.1][..])];
+    let elements = prop::collection::btree_map(bytes(), (bytes(), score), 1..4);
+    let collection = (select(&Kind::ALL[..]), elements).prop_map(|(kind, elements)| {
+        let elements = elements.iter().rev().map(|(member, (value, score))| match kind {
+            Kind::Hash => Element::field(member, value),
+            Kind::SortedSet => Element::scored(member, *score),
+            Kind::Set | Kind::List => Element::new(member),
+        });
+        collection::encode(kind, elements).unwrap().to_vec()
+    });
+    prop_oneof![bytes(), collection]
+}
+
 fn entries(siblings_max: usize) -> impl Strategy<Value = Vec<Entry>> {
     let expiry = prop::option::of(prop_oneof![0..1_u64 << 48, any::<u64>()]);
-    let value = (bytes(), expiry).prop_map(|(bytes, expiry)| Value::new(bytes, expiry));
+    let value = (stored(), expiry).prop_map(|(bytes, expiry)| Value::new(bytes, expiry));
     vec((bytes(), vec(value, 1..=siblings_max)).prop_map(|(key, values)| Entry::new(key, values)), 0..6)
 }
 
 proptest! {
+    #[test]
+    fn a_dumped_value_is_restored_unchanged(value in stored()) {
+        prop_assert_eq!(rdb::from_payload(&rdb::to_payload(&value)?, value.len()), Ok(value.into()));
+    }
+
+    #[test]
+    fn a_changed_payload_with_a_right_checksum_is_refused_or_gives_a_valid_value(
+        edits in vec((any::<Index>(), prop_oneof![0..30_u8, 0xf0_u8.., any::<u8>()]), 1..4),
+    ) {
+        for (body, ..) in ENCODINGS {
+            let mut body = body.to_vec();
+            for (at, byte) in &edits {
+                *at.get_mut(&mut body) = *byte;
+            }
+            if let Ok(value) = rdb::from_payload(&payload(&body), 100) {
+                prop_assert!(value.len() <= 100 && collection::check(&value).is_ok());
+            }
+        }
+    }
+
     #[test]
     fn an_export_as_json_lines_is_read_back_unchanged(entries in entries(3)) {
         let mut file = Vec::new();

@@ -1,7 +1,9 @@
 //! The two files were saved by `redis-cli < snapshot.redis`, with Redis 7.0 and 8.8. The older one lacks some of the types.
 
 use quorate_interchange::{Entry, TextOptions, Value, rdb};
+use quorate_types::collection::{has_mark, type_name};
 
+use crate::collections::elements;
 use crate::{Reader, entry, read};
 
 pub const REDIS_7: &[u8] = include_bytes!("redis-7.0.rdb");
@@ -9,7 +11,7 @@ pub const REDIS_8: &[u8] = include_bytes!("redis-8.8.rdb");
 pub const RDB: Reader = |input, _, sink| rdb::read(input, None, sink);
 
 #[test]
-fn every_string_is_read_and_every_other_key_is_rejected_with_its_type() {
+fn strings_and_collections_are_read_and_every_other_key_is_rejected_with_the_reason() {
     let strings = [
         entry("compressed", "\0".repeat(19_999) + "x"),
         Entry::new("expiring", [Value::new("soon", Some(4_102_444_800_000))]),
@@ -20,17 +22,33 @@ fn every_string_is_read_and_every_other_key_is_rejected_with_its_type() {
         entry("small", "-7"),
         entry(b"\xff\0", ""),
     ];
-    for (file, others) in [(REDIS_7, 11), (REDIS_8, 13)] {
+    let mut members: Vec<_> = (0..130).map(|number| format!("x{number}")).collect();
+    members.sort();
+    let large_set = serde_json::to_string(&members).unwrap();
+    for (file, counts) in [(REDIS_7, (10, 1)), (REDIS_8, (8, 5))] {
         let mut found = read(RDB, file, &TextOptions::default()).unwrap();
         found.entries.sort_by_key(|entry| entry.key.clone());
+        let collections: Vec<_> =
+            found.entries.extract_if(.., |entry| has_mark(&entry.values[0].bytes)).collect();
         assert_eq!(found.entries, strings);
         assert_eq!(found.rejected.pop().unwrap().1, "it is in database 3, which --db 3 imports");
-        assert_eq!(found.rejected.len(), others);
+        assert_eq!((collections.len(), found.rejected.len()), counts);
+        for Entry { key, values, .. } in collections {
+            let expected = match &key[..] {
+                b"list" | b"set:small" => r#"["a","b"]"#,
+                b"set:integers" => r#"["1","2"]"#,
+                b"set:large" => &large_set,
+                b"zset:small" | b"zset:large" => r#"[["a","1.5"]]"#,
+                b"hash:large-expiring" => r#"[["a","b"],["c","d"]]"#,
+                _ => r#"[["a","b"]]"#,
+            };
+            assert!(key.starts_with(type_name(&values[0].bytes).as_bytes()));
+            assert_eq!(elements(&values[0].bytes), expected);
+            assert_eq!(values[0].expires_at_ms.is_some(), key == "hash:large");
+        }
         for (_, reason, key) in found.rejected {
-            assert!(
-                reason.starts_with(&format!("its type is {},", key.split(':').next().unwrap())),
-                "{key}: {reason}"
-            );
+            let cause = if key.ends_with("-expiring") { "HPERSIST" } else { &key };
+            assert!(reason.contains(cause), "{key}: {reason}");
         }
         let third =
             read(|input, _, sink| rdb::read(input, Some(3), sink), file, &TextOptions::default()).unwrap();
@@ -54,10 +72,13 @@ fn a_snapshot_that_is_cut_or_changed_anywhere_is_refused() {
 #[test]
 fn a_payload_is_decoded_only_if_it_is_whole_and_within_the_limit() {
     let of_redis = b"\x00\x05hello\x0a\x00\x63\x72\xdf\x76\x65\x34\x20\x0a";
-    assert_eq!(rdb::from_payload(of_redis, 5).unwrap(), b"hello");
-    assert!(rdb::from_payload(of_redis, 4).unwrap_err().contains("value_bytes_max"));
+    assert_eq!(rdb::from_payload(of_redis, 5).unwrap(), "hello");
+    assert!(rdb::from_payload(of_redis, 4).unwrap_err().to_string().contains("value_bytes_max"));
     assert!(damaged(of_redis).all(|payload| rdb::from_payload(&payload, 100).is_err()));
     for length in [0, 63, 64, 16_383, 16_384] {
-        assert_eq!(rdb::from_payload(&rdb::to_payload(&vec![7; length]), length), Ok(vec![7; length]));
+        assert_eq!(
+            rdb::from_payload(&rdb::to_payload(&vec![7; length]).unwrap(), length).unwrap(),
+            vec![7; length]
+        );
     }
 }
